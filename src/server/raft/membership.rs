@@ -92,3 +92,8 @@ pub enum MembershipCheck {
     /// Its id was never used.
     Unknown,
 }
+
+/// Whether `nodes` include a majority of `voters`.
+pub(super) fn is_majority(nodes: &BTreeSet<u64>, voters: &BTreeSet<u64>) -> bool {
+    voters.intersection(nodes).count() > voters.len() / 2
+}

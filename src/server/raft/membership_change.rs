@@ -26,7 +26,7 @@ use crate::store::ENTRY_BYTES_MAX;
 
 use super::{
     ChangeError, LeaderHint, NodeRecord,
-    membership::NodeRecords,
+    membership::{NodeRecords, is_majority},
     monitor::{last_contact, matched},
     network::{HelloError, PeerIntroduction, hello, is_valid_address},
     node::RaftNode,
@@ -496,7 +496,7 @@ impl LeaderView {
     }
 
     fn has_live_quorum(&self, voters: &BTreeSet<u64>) -> bool {
-        voters.intersection(&self.alive).count() > voters.len() / 2
+        is_majority(&self.alive, voters)
     }
 
     /// Refuses a node that is down, which must get neither a vote nor leadership (etcd#6420).

@@ -3,18 +3,25 @@
 //! A read is linearizable if a quorum has confirmed this node as the leader after the read was requested. One
 //! round of heartbeats confirms it for all reads that were waiting when the round began. This module does not
 //! use leader leases, because a restarted follower forgets the lease that it has granted.
+//!
+//! openraft supplies the read index and sends the heartbeats, but its confirmation is not enough. It also counts replies
+//! on the append stream, and dates such a reply by the last request that ends at the same entry. An old reply that arrives
+//! late can thus pass for the reply to a commit announcement that never arrived. So this module counts the replies to
+//! heartbeats itself. Each heartbeat is a separate call, and its reply belongs to no other request.
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
 use openraft::{
     LinearizerOption,
+    async_runtime::watch::WatchReceiver,
     errors::{LinearizableReadError, RaftError},
 };
 use tokio::sync::{mpsc, oneshot};
 
-use super::{ReadError, state_machine::Raft};
+use super::{ReadError, membership::is_majority, network::LocalNode, state_machine::Raft};
 
-const ROUND_TIMEOUT: Duration = Duration::from_secs(1);
+/// A round may take this long, or an election timeout if that is longer.
+const ROUND_TIMEOUT_MIN: Duration = Duration::from_secs(1);
 
 /// The maximum number of queued reads. Further reads wait until there is space.
 const QUEUE_LEN_MAX: usize = 4_096;
@@ -51,10 +58,14 @@ impl ReadBarrier {
     }
 }
 
-pub(super) async fn run(raft: Raft, mut queue: mpsc::Receiver<oneshot::Sender<ReadIndexResult>>) {
+pub(super) async fn run(
+    raft: Raft,
+    local: Arc<LocalNode>,
+    mut queue: mpsc::Receiver<oneshot::Sender<ReadIndexResult>>,
+) {
     let mut waiting = Vec::new();
     while queue.recv_many(&mut waiting, QUEUE_LEN_MAX).await > 0 {
-        let result = confirm_leadership(&raft).await;
+        let result = confirm_leadership(&raft, &local).await;
         for sender in waiting.drain(..) {
             // The reader may have given up.
             drop(sender.send(result.clone()));
@@ -62,11 +73,16 @@ pub(super) async fn run(raft: Raft, mut queue: mpsc::Receiver<oneshot::Sender<Re
     }
 }
 
-async fn confirm_leadership(raft: &Raft) -> ReadIndexResult {
-    let read_index =
-        LinearizerOption::new(Some(Duration::ZERO), true).with_wait_timeout(ROUND_TIMEOUT);
+async fn confirm_leadership(raft: &Raft, local: &LocalNode) -> ReadIndexResult {
+    let limit = ROUND_TIMEOUT_MIN.max(local.config.timing.election_max);
+    let round = local.heartbeat_replies.begin_round();
+    let read_index = LinearizerOption::new(Some(Duration::ZERO), true).with_wait_timeout(limit);
     match raft.ensure_linearizable(read_index).await {
-        Ok(_) => ReadIndexResult::Confirmed,
+        Ok(read_at) => {
+            let quorum = wait_for_quorum(raft, local, read_at.committed_leader_id().term, round);
+            let result = tokio::time::timeout(limit, quorum).await;
+            result.unwrap_or(ReadIndexResult::NoQuorum)
+        }
         Err(RaftError::APIError(LinearizableReadError::ForwardToLeader(forward))) => {
             ReadIndexResult::NotLeader(forward.leader_id)
         }
@@ -74,6 +90,31 @@ async fn confirm_leadership(raft: &Raft) -> ReadIndexResult {
             ReadIndexResult::NoQuorum
         }
         Err(RaftError::Fatal(_)) => ReadIndexResult::Stopped,
+    }
+}
+
+/// Waits until a quorum has answered the heartbeats of `round`, or until `term` ends.
+async fn wait_for_quorum(raft: &Raft, local: &LocalNode, term: u64, round: u64) -> ReadIndexResult {
+    let mut replies = local.heartbeat_replies.subscribe();
+    let mut metrics = raft.server_metrics();
+    loop {
+        let now = metrics.borrow_and_update().clone();
+        if now.vote.leader_id.term > term {
+            return ReadIndexResult::NotLeader(now.current_leader);
+        }
+        let mut confirmed = local.heartbeat_replies.confirmed_by(term, round);
+        confirmed.insert(local.node_id);
+        let mut configs = now.membership_config.membership().get_joint_config().iter();
+        if configs.all(|voters| is_majority(&confirmed, voters)) {
+            return ReadIndexResult::Confirmed;
+        }
+        tokio::select! {
+            // The sender lives as long as `local`.
+            _ = replies.changed() => {}
+            changed = metrics.changed() => if changed.is_err() {
+                return ReadIndexResult::Stopped;
+            },
+        }
     }
 }
 

@@ -107,7 +107,8 @@ impl RaftNode {
             }),
         };
         node.spawn(leader_watch::run(raft.clone(), factory));
-        node.spawn(read_index::run(raft.clone(), read_requests));
+        let local = Arc::clone(&node.inner.local);
+        node.spawn(read_index::run(raft.clone(), local, read_requests));
         node.spawn(monitor::watch_leadership(
             raft.clone(),
             leadership_tx,

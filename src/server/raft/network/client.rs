@@ -15,9 +15,9 @@ use openraft::{
     errors::{RPCError, ReplicationClosed, StreamingError},
     network::{Backoff, RPCOption, stream_append_sequential},
     raft::{
-        AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendResult,
-        TransferLeaderError, TransferLeaderRequest, TransferLeaderResponse, VoteRequest,
-        VoteResponse,
+        AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendError,
+        StreamAppendResult, TransferLeaderError, TransferLeaderRequest, TransferLeaderResponse,
+        VoteRequest, VoteResponse,
     },
 };
 
@@ -26,6 +26,7 @@ use super::{
     connections::Traffic,
     convert,
     flow_control::MESSAGE_BYTES_MIN,
+    heartbeat_replies::HeartbeatReply,
     peer_network::{NetworkFactory, NetworkPurpose, PeerNetwork},
     snapshot,
 };
@@ -83,12 +84,19 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
         let local = Arc::clone(&self.network_factory.local);
         message.election_rank = local.rank_follower(self.target);
         let sent_us = local.wall_clock_us();
+        let round = local.heartbeat_replies.round();
         let call = client.heartbeat(message);
         let reply = self
             .call(RPCTypes::AppendEntries, option.hard_ttl(), call)
             .await?;
         local.record_clock(self.target, reply.clock_us, sent_us);
         let result = self.decode_append_reply(reply, last_index(&request))?;
+        if !matches!(result, Err(StreamAppendError::HigherVote(_))) {
+            let term = request.vote.leader_id.term;
+            local
+                .heartbeat_replies
+                .record(self.target, HeartbeatReply { term, round });
+        }
         Ok(AppendEntriesResponse::from(result))
     }
 

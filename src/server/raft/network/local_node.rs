@@ -28,6 +28,7 @@ use crate::{
 };
 
 use super::convert::encode_log_id;
+use super::heartbeat_replies::HeartbeatReplies;
 use super::process_identity::{SecretHash, hash};
 use super::spare_followers::{ReplyTimes, SPARE_LAG_MAX, is_spare};
 
@@ -46,6 +47,7 @@ pub(in crate::raft) struct LocalNode {
     why_no_part: Mutex<Option<String>>,
     pub(in crate::raft) peer_clocks: PeerClocks,
     pub(super) reply_times: ReplyTimes,
+    pub(in crate::raft) heartbeat_replies: HeartbeatReplies,
     /// What the leader with this vote said last about the order of campaigns.
     election_rank: Mutex<Option<(Vote, u32)>>,
     /// By node id.
@@ -95,6 +97,7 @@ impl LocalNode {
             why_no_part: Mutex::default(),
             peer_clocks: PeerClocks::default(),
             reply_times: ReplyTimes::default(),
+            heartbeat_replies: HeartbeatReplies::default(),
             election_rank: Mutex::default(),
             voter_logs: Mutex::default(),
         }

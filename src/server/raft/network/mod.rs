@@ -13,6 +13,7 @@ mod client;
 mod connections;
 mod convert;
 mod flow_control;
+mod heartbeat_replies;
 mod hello;
 mod local_node;
 mod peer_network;
