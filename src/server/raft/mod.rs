@@ -46,6 +46,7 @@ mod encoding;
 mod error;
 mod forward;
 mod handlers;
+mod leader_view;
 mod leader_watch;
 mod log;
 mod membership;
@@ -66,6 +67,7 @@ mod start;
 mod state_machine;
 mod status;
 mod token_floor;
+mod transfer;
 mod types;
 
 pub use config::{

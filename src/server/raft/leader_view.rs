@@ -1,0 +1,227 @@
+//! What the leader knows about the members: which of them are alive, and how much of the log they have.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::{Duration, Instant},
+};
+
+use openraft::{RaftMetrics, ServerState, async_runtime::watch::WatchReceiver};
+use tokio::time::Instant as Deadline;
+
+use super::{
+    ChangeError,
+    membership::{NodeRecords, is_majority},
+    monitor::{last_contact, matched},
+    node::RaftNode,
+    types::{RaftLogId, TypeConfig},
+};
+
+/// A learner has caught up if it lacks at most this many entries. It receives them within a heartbeat.
+const CAUGHT_UP_LAG_MAX: u64 = 1_000;
+
+/// A member that answers nothing for this many heartbeats counts as dead.
+const ALIVE_TIMEOUT_HEARTBEATS: u32 = 20;
+
+/// A member has at least this long to answer, because a full disk queue delays a living node too.
+const ALIVE_TIMEOUT_MIN: Duration = Duration::from_secs(1);
+
+impl RaftNode {
+    /// Waits until the leader's view `is_enough`, or until every living member has had time to answer. Only
+    /// members that answered a message sent after this call began count as alive.
+    pub(super) async fn wait_for_view(
+        &self,
+        is_enough: impl Fn(&LeaderView) -> bool,
+        deadline: Instant,
+    ) -> Result<LeaderView, ChangeError> {
+        let local = &self.inner.local;
+        let heartbeat = local.config.timing.heartbeat;
+        let started_at = local.now();
+        let alive_timeout = ALIVE_TIMEOUT_MIN.max(heartbeat * ALIVE_TIMEOUT_HEARTBEATS);
+        let give_up_at = (started_at + alive_timeout).min(Deadline::from_std(deadline));
+        loop {
+            let now = local.now();
+            let view = self.view(now.duration_since(started_at))?;
+            if is_enough(&view) || now >= give_up_at {
+                return Ok(view);
+            }
+            tokio::time::sleep(heartbeat).await;
+        }
+    }
+
+    pub(super) fn check_is_leader(&self) -> Result<(), ChangeError> {
+        self.view(Duration::ZERO).map(drop)
+    }
+
+    /// The leader's current view of the cluster; an error on every other node.
+    fn view(&self, alive_timeout: Duration) -> Result<LeaderView, ChangeError> {
+        let inner = &self.inner;
+        if inner.shutdown_reason.get().is_some() {
+            return Err(ChangeError::Stopped);
+        }
+        let metrics = inner.raft.metrics();
+        let view = {
+            let metrics = metrics.borrow_watched();
+            (metrics.state == ServerState::Leader).then(|| LeaderView::new(&metrics, alive_timeout))
+        };
+        let Some(view) = view else {
+            let hint = self.leadership().borrow().leader.clone();
+            return Err(ChangeError::NotLeader { hint });
+        };
+        // A leader that was removed hands over and stops. The next leader takes the changes.
+        if !view.members.nodes.contains_key(&view.node_id) {
+            return Err(ChangeError::NotLeader { hint: None });
+        }
+        Ok(view)
+    }
+}
+
+pub(super) fn refusal(why: impl Into<String>) -> ChangeError {
+    ChangeError::Refused(why.into())
+}
+
+pub(super) fn unknown_outcome(why: &'static str) -> ChangeError {
+    ChangeError::Unknown { why }
+}
+
+#[derive(Clone)]
+pub(super) struct Members {
+    pub(super) voters: BTreeSet<u64>,
+    pub(super) nodes: NodeRecords,
+}
+
+pub(super) struct LeaderView {
+    node_id: u64,
+    pub(super) members: Members,
+    pub(super) membership_log_id: Option<RaftLogId>,
+    pub(super) is_committed: bool,
+    pub(super) alive: BTreeSet<u64>,
+    last_log_index: Option<u64>,
+    matched: BTreeMap<u64, u64>,
+}
+
+impl LeaderView {
+    fn new(metrics: &RaftMetrics<TypeConfig>, alive_timeout: Duration) -> Self {
+        let membership = metrics.membership_config.membership();
+        let nodes: NodeRecords = membership
+            .nodes()
+            .map(|(id, record)| (*id, record.clone()))
+            .collect();
+        let is_alive =
+            |id: &u64| last_contact(metrics, *id).is_some_and(|ago| ago <= alive_timeout);
+        Self {
+            node_id: metrics.id,
+            membership_log_id: *metrics.membership_config.log_id(),
+            is_committed: metrics.committed_membership_config.log_id()
+                == metrics.membership_config.log_id(),
+            alive: nodes.keys().copied().filter(is_alive).collect(),
+            last_log_index: metrics.last_log_index,
+            matched: nodes
+                .keys()
+                .filter_map(|id| Some((*id, matched(metrics, *id)?.index)))
+                .collect(),
+            members: Members {
+                voters: membership.voter_ids().collect(),
+                nodes,
+            },
+        }
+    }
+
+    /// How many entries of the leader's log a node lacks; `None` if it has acknowledged nothing.
+    fn lag(&self, id: u64) -> Option<u64> {
+        let matched = self.matched.get(&id)?;
+        Some(
+            self.last_log_index
+                .unwrap_or_default()
+                .saturating_sub(*matched),
+        )
+    }
+
+    pub(super) fn check_quorum(&self, voters: &BTreeSet<u64>) -> Result<(), ChangeError> {
+        if voters.is_empty() {
+            return Err(refusal(
+                "it is the last voter, and a cluster needs at least one",
+            ));
+        }
+        if self.has_live_quorum(voters) {
+            return Ok(());
+        }
+        let alive: Vec<u64> = voters.intersection(&self.alive).copied().collect();
+        let quorum = voters.len() / 2 + 1;
+        let dead: Vec<u64> = voters.difference(&self.alive).copied().collect();
+        let mut remedy = format!("bring back one of {dead:?}");
+        // Do not suggest a removal that would be refused as well.
+        let removable: Vec<u64> = dead
+            .into_iter()
+            .filter(|id| self.is_removable(*id))
+            .collect();
+        if !removable.is_empty() {
+            remedy = format!("{remedy}, or remove one of {removable:?} first");
+        }
+        Err(refusal(format!(
+            "the cluster would lose its quorum: of the voters {voters:?}, {quorum} are needed, and only \
+             {alive:?} answer the leader; {remedy}"
+        )))
+    }
+
+    /// Whether this voter can be removed: there must be a live quorum both with it and without it.
+    fn is_removable(&self, id: u64) -> bool {
+        let mut rest = self.members.voters.clone();
+        rest.remove(&id)
+            && [&self.members.voters, &rest]
+                .iter()
+                .all(|voters| self.has_live_quorum(voters))
+    }
+
+    fn has_live_quorum(&self, voters: &BTreeSet<u64>) -> bool {
+        is_majority(&self.alive, voters)
+    }
+
+    /// Refuses a node that is down, which must get neither a vote nor leadership (etcd#6420).
+    fn check_is_alive(&self, id: u64) -> Result<(), ChangeError> {
+        if self.alive.contains(&id) {
+            return Ok(());
+        }
+        Err(refusal(format!(
+            "node {id} does not answer the leader: check that it runs and can be reached"
+        )))
+    }
+
+    /// Refuses a learner that does not answer, or that would delay commits.
+    pub(super) fn check_can_vote(&self, id: u64) -> Result<(), ChangeError> {
+        match self.lag(id) {
+            Some(entries) if entries <= CAUGHT_UP_LAG_MAX => self.check_is_alive(id),
+            Some(entries) => Err(refusal(format!(
+                "node {id} lacks {entries} entries: promote it once it has caught up; \
+                 `fencepost cluster status` shows how far it is"
+            ))),
+            None => Err(refusal(format!(
+                "node {id} has not received anything yet: check that it runs and that the leader reaches it"
+            ))),
+        }
+    }
+
+    pub(super) fn check_can_lead(&self, id: u64) -> Result<(), ChangeError> {
+        if !self.members.voters.contains(&id) {
+            return Err(refusal(format!(
+                "node {id} is a learner and has no vote: promote it first"
+            )));
+        }
+        self.check_is_alive(id)?;
+        match self.lag(id) {
+            Some(entries) if entries <= CAUGHT_UP_LAG_MAX => Ok(()),
+            Some(entries) => Err(refusal(format!("node {id} lacks {entries} entries"))),
+            None => Err(refusal(format!("node {id} has not received anything yet"))),
+        }
+    }
+
+    pub(super) fn most_up_to_date_other(&self) -> Option<u64> {
+        let others = self
+            .members
+            .voters
+            .iter()
+            .filter(|id| **id != self.node_id && self.alive.contains(id));
+        others
+            .copied()
+            .max_by_key(|id| self.matched.get(id).copied())
+    }
+}
