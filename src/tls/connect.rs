@@ -6,7 +6,7 @@ use hyper_util::{client::legacy::connect::HttpConnector, rt::TokioIo};
 use tokio::{
     io::{AsyncBufReadExt, BufReader},
     net::TcpStream,
-    time::timeout,
+    time::{sleep, timeout, timeout_at},
 };
 use tokio_rustls::{
     TlsConnector,
@@ -74,6 +74,8 @@ async fn connect(
             ServerName::try_from(host.trim_matches(['[', ']']).to_owned())?
         }
     };
+    // With a distant server, the optional wait below must not use up the time of a connection that works.
+    let stop_waiting_at = sleep(limit * 7 / 8).deadline();
     let has_certificate = config.client_auth_cert_resolver.has_certs();
     let mut tcp = HttpConnector::new();
     tcp.set_nodelay(true);
@@ -83,7 +85,8 @@ async fn connect(
     if has_certificate {
         // The server verifies this certificate after the client's part of the handshake. Then it sends either an alert
         // or its HTTP/2 settings. Some proxies send nothing before the client does.
-        if let Ok(received) = timeout(limit / 2, stream.fill_buf()).await
+        let first_bytes = timeout(limit / 2, stream.fill_buf());
+        if let Ok(Ok(received)) = timeout_at(stop_waiting_at, first_bytes).await
             && received.map_err(explain)?.is_empty()
         {
             return Err(io::Error::from(io::ErrorKind::UnexpectedEof).into());

@@ -33,7 +33,7 @@ impl Follower {
         if let Some(previous) = missing {
             return AppendReply {
                 outcome: Some(Outcome::Conflict(previous)),
-                clock_us: 0,
+                ..AppendReply::default()
             };
         }
         let (mut last, mut entries) = (request.previous, &request.entries[..]);

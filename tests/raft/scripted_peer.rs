@@ -30,7 +30,7 @@ pub(crate) type Replies<T> = BoxStream<'static, Result<T, tonic::Status>>;
 pub(crate) fn stored(last: Option<LogId>) -> AppendReply {
     AppendReply {
         outcome: Some(Outcome::Stored(Stored { last })),
-        clock_us: 0,
+        ..AppendReply::default()
     }
 }
 
@@ -73,6 +73,7 @@ where
         Ok(Response::new(AppendReply {
             outcome: Some(Outcome::Higher(IMPOSSIBLE)),
             clock_us: 1,
+            ..AppendReply::default()
         }))
     }
 

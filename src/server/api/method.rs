@@ -263,6 +263,9 @@ impl Api {
                     Ok(response) => return Ok(response),
                     Err(error) => error,
                 }
+            } else if let Some(why) = self.raft.why_stuck() {
+                let leader = self.leadership.borrow().leader.clone();
+                return Err(self.failure_status(no_leader(leader, Some(why))));
             } else {
                 match self
                     .forward_to_leader::<M>(request, context.caller, deadline)

@@ -77,7 +77,7 @@ fn propose_error(error: ProposeError, deadline: Instant) -> CallError {
         ),
         ProposeError::Overloaded { retry_after } => Failure::new(
             Reason::Overloaded,
-            "too many proposals wait to be committed: retry later",
+            "too many proposals wait to be committed, or for the leader's disk: retry later",
         )
         .retry_after(retry_after),
         ProposeError::NoTokens { why } => Failure::new(Reason::NoLeader, why),

@@ -136,6 +136,9 @@ pub struct AppendReply {
     /// own before it raises the token floor to its clock.
     #[prost(uint64, tag = "4")]
     pub clock_us: u64,
+    /// The state of the receiver's disk, in responses to heartbeats.
+    #[prost(enumeration = "DiskState", tag = "5")]
+    pub disk: i32,
     #[prost(oneof = "append_reply::Outcome", tags = "1, 2, 3")]
     pub outcome: ::core::option::Option<append_reply::Outcome>,
 }
@@ -143,7 +146,8 @@ pub struct AppendReply {
 pub mod append_reply {
     #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Oneof)]
     pub enum Outcome {
-        /// The receiver has durably stored the log up to this entry.
+        /// The receiver has durably stored the log up to this entry. In response to a heartbeat, it only means that the
+        /// receiver has not voted in a later term.
         #[prost(message, tag = "1")]
         Stored(super::Stored),
         /// The receiver's log does not contain `previous`.
@@ -389,6 +393,46 @@ impl Standing {
             "STANDING_STRANGER" => Some(Self::Stranger),
             "STANDING_REPLACED" => Some(Self::Replaced),
             "STANDING_REMOVED" => Some(Self::Removed),
+            _ => None,
+        }
+    }
+}
+/// Whether a node's disk allows it to lead. A higher number is worse.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum DiskState {
+    /// The node's version does not report it.
+    Unspecified = 0,
+    Working = 1,
+    /// The current or the last sync has taken more than a second.
+    Slow = 2,
+    /// Free space is below the configured minimum.
+    SpaceLow = 3,
+    /// A sync or a write to the audit log has not ended for 3 seconds.
+    Stuck = 4,
+}
+impl DiskState {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "DISK_STATE_UNSPECIFIED",
+            Self::Working => "DISK_STATE_WORKING",
+            Self::Slow => "DISK_STATE_SLOW",
+            Self::SpaceLow => "DISK_STATE_SPACE_LOW",
+            Self::Stuck => "DISK_STATE_STUCK",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "DISK_STATE_UNSPECIFIED" => Some(Self::Unspecified),
+            "DISK_STATE_WORKING" => Some(Self::Working),
+            "DISK_STATE_SLOW" => Some(Self::Slow),
+            "DISK_STATE_SPACE_LOW" => Some(Self::SpaceLow),
+            "DISK_STATE_STUCK" => Some(Self::Stuck),
             _ => None,
         }
     }

@@ -135,24 +135,38 @@ impl HealthMonitor {
             ),
             ("fencepost_calls_in_flight", status.calls),
             (
-                "fencepost_tls_expires_at",
-                self.tls.as_ref().map_or(0, NodeTls::expires_at),
-            ),
-            (
-                "fencepost_tls_reload_failed",
-                self.tls.as_ref().is_some_and(NodeTls::has_failed).into(),
-            ),
-            (
                 "fencepost_proposals_in_flight",
                 number(raft.proposals_in_flight),
             ),
         ] {
             read(metric, "", value.into());
         }
-        let uptime = now.saturating_duration_since(self.started);
-        read("fencepost_process_uptime_seconds_total", "", uptime.into());
+        for (metric, value) in self.local_values(now) {
+            read(metric, "", value);
+        }
         self.read_labelled(raft.leadership.role, read);
         samples
+    }
+
+    /// The metrics of this process and its files.
+    fn local_values(&self, now: Instant) -> Vec<(&'static str, SampleValue)> {
+        let uptime = now.saturating_duration_since(self.started);
+        let tls = self.tls.as_ref();
+        vec![
+            ("fencepost_process_uptime_seconds_total", uptime.into()),
+            (
+                "fencepost_storage_sync_age_seconds",
+                self.raft.write_age().into(),
+            ),
+            (
+                "fencepost_tls_expires_at",
+                tls.map_or(0, NodeTls::expires_at).into(),
+            ),
+            (
+                "fencepost_tls_reload_failed",
+                u64::from(tls.is_some_and(NodeTls::has_failed)).into(),
+            ),
+        ]
     }
 
     /// Collects the metrics with a label for the role or the port.
@@ -247,7 +261,7 @@ impl ProbeHandler for HealthMonitor {
         if self.stopping.load(Ordering::Relaxed) {
             return Err("this node is stopping".to_owned());
         }
-        if let Some(why) = self.raft.why_no_part() {
+        if let Some(why) = self.raft.why_stuck().or_else(|| self.raft.why_no_part()) {
             return Err(why);
         }
         if self.raft.leadership().borrow().leader.is_none() {

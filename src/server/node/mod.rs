@@ -5,6 +5,7 @@
 //! directory.
 
 mod descriptors;
+mod disk_warnings;
 mod error;
 mod health_monitor;
 mod listeners;
@@ -16,6 +17,7 @@ use std::{
     time::{Duration, Instant},
 };
 
+use disk_warnings::DiskWarnings;
 use fencepost_core::limits::WAITERS_PER_RESOURCE_MAX;
 use fencepost_tls::{NodeTls, Port, TlsFiles};
 use futures_util::future::BoxFuture;
@@ -201,11 +203,21 @@ impl Node {
             tasks: JoinSet::new(),
         };
         node.serve(listeners, api, metrics);
+        node.spawn_file_tasks(config, access);
+        Ok(node)
+    }
+
+    /// Starts the tasks that watch the disk and reload the access file.
+    fn spawn_file_tasks(&mut self, config: &Config, access: Option<AccessControl>) {
+        let warnings = DiskWarnings::new(config, self.raft.clone(), Arc::clone(&self.store));
+        self.tasks.spawn(async move {
+            warnings.run().await;
+            Ok(())
+        });
         if let Some(access) = access {
             let reload = async move { match access.reload().await {} };
-            node.tasks.spawn(reload);
+            self.tasks.spawn(reload);
         }
-        Ok(node)
     }
 
     fn serve(&mut self, listeners: Listeners, api: Api, metrics: Arc<Metrics>) {

@@ -14,7 +14,7 @@
 //!
 //! A node that already belongs to a cluster first asks the members whether it lacks entries that it
 //! acknowledged, and whether another process runs as this node. It neither votes nor campaigns until each
-//! member has answered, refused the connection, or been silent for a second.
+//! member has answered, refused the connection, or been silent until the timeout.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -291,7 +291,7 @@ fn check_still_member(own: u64, id: u64, standing: Standing) -> Result<(), Strin
     }
 }
 
-fn member_addresses(node: &RaftNode) -> BTreeMap<u64, String> {
+pub(super) fn member_addresses(node: &RaftNode) -> BTreeMap<u64, String> {
     let metrics = node.inner.raft.metrics();
     let metrics = openraft::async_runtime::watch::WatchReceiver::borrow_watched(&metrics);
     let membership = metrics.membership_config.membership();

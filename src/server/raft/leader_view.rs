@@ -1,12 +1,15 @@
 //! What the leader knows about the members: which of them are alive, and how much of the log they have.
 
 use std::{
+    cmp::Reverse,
     collections::{BTreeMap, BTreeSet},
     time::{Duration, Instant},
 };
 
 use openraft::{RaftMetrics, ServerState, async_runtime::watch::WatchReceiver};
 use tokio::time::Instant as Deadline;
+
+use crate::peer_v1::DiskState;
 
 use super::{
     ChangeError,
@@ -22,9 +25,6 @@ const CAUGHT_UP_LAG_MAX: u64 = 1_000;
 /// A member that answers nothing for this many heartbeats counts as dead.
 const ALIVE_TIMEOUT_HEARTBEATS: u32 = 20;
 
-/// A member has at least this long to answer, because a full disk queue delays a living node too.
-const ALIVE_TIMEOUT_MIN: Duration = Duration::from_secs(1);
-
 impl RaftNode {
     /// Waits until the leader's view `is_enough`, or until every living member has had time to answer. Only
     /// members that answered a message sent after this call began count as alive.
@@ -36,7 +36,11 @@ impl RaftNode {
         let local = &self.inner.local;
         let heartbeat = local.config.timing.heartbeat;
         let started_at = local.now();
-        let alive_timeout = ALIVE_TIMEOUT_MIN.max(heartbeat * ALIVE_TIMEOUT_HEARTBEATS);
+        let alive_timeout = local
+            .config
+            .timing
+            .round_timeout()
+            .max(heartbeat * ALIVE_TIMEOUT_HEARTBEATS);
         let give_up_at = (started_at + alive_timeout).min(Deadline::from_std(deadline));
         loop {
             let now = local.now();
@@ -58,12 +62,14 @@ impl RaftNode {
         if inner.shutdown_reason.get().is_some() {
             return Err(ChangeError::Stopped);
         }
+        let disks = inner.local.heartbeat_replies.disks();
         let metrics = inner.raft.metrics();
         let view = {
             let metrics = metrics.borrow_watched();
-            (metrics.state == ServerState::Leader).then(|| LeaderView::new(&metrics, alive_timeout))
+            (metrics.state == ServerState::Leader)
+                .then(|| LeaderView::new(&metrics, disks, alive_timeout))
         };
-        let Some(view) = view else {
+        let Some(view) = view.filter(|_| !self.is_saving_later_vote()) else {
             let hint = self.leadership().borrow().leader.clone();
             return Err(ChangeError::NotLeader { hint });
         };
@@ -97,17 +103,24 @@ pub(super) struct LeaderView {
     pub(super) alive: BTreeSet<u64>,
     last_log_index: Option<u64>,
     matched: BTreeMap<u64, u64>,
+    disks: BTreeMap<u64, DiskState>,
 }
 
 impl LeaderView {
-    fn new(metrics: &RaftMetrics<TypeConfig>, alive_timeout: Duration) -> Self {
+    fn new(
+        metrics: &RaftMetrics<TypeConfig>,
+        disks: BTreeMap<u64, DiskState>,
+        alive_timeout: Duration,
+    ) -> Self {
         let membership = metrics.membership_config.membership();
         let nodes: NodeRecords = membership
             .nodes()
             .map(|(id, record)| (*id, record.clone()))
             .collect();
-        let is_alive =
-            |id: &u64| last_contact(metrics, *id).is_some_and(|ago| ago <= alive_timeout);
+        let is_alive = |id: &u64| {
+            last_contact(metrics, *id).is_some_and(|ago| ago <= alive_timeout)
+                && disks.get(id) != Some(&DiskState::Stuck)
+        };
         Self {
             node_id: metrics.id,
             membership_log_id: *metrics.membership_config.log_id(),
@@ -123,6 +136,7 @@ impl LeaderView {
                 voters: membership.voter_ids().collect(),
                 nodes,
             },
+            disks,
         }
     }
 
@@ -182,7 +196,7 @@ impl LeaderView {
             return Ok(());
         }
         Err(refusal(format!(
-            "node {id} does not answer the leader: check that it runs and can be reached"
+            "node {id} does not answer the leader: check that it runs and can be reached, and that its disk works"
         )))
     }
 
@@ -214,14 +228,32 @@ impl LeaderView {
         }
     }
 
-    pub(super) fn most_up_to_date_other(&self) -> Option<u64> {
+    /// What a member says about its disk. The disk of a node that is too old to say it is taken to work.
+    pub(super) fn disk(&self, id: u64) -> DiskState {
+        let reported = self.disks.get(&id).copied().unwrap_or_default();
+        reported.max(DiskState::Working)
+    }
+
+    /// The other live voter with the best disk, and among equals the most up-to-date one.
+    pub(super) fn best_successor(&self) -> Option<u64> {
         let others = self
             .members
             .voters
-            .iter()
-            .filter(|id| **id != self.node_id && self.alive.contains(id));
-        others
+            .intersection(&self.alive)
             .copied()
-            .max_by_key(|id| self.matched.get(id).copied())
+            .filter(|id| *id != self.node_id);
+        others.max_by_key(|id| (Reverse(self.disk(*id)), self.matched.get(id).copied()))
+    }
+
+    /// Refuses a transfer if the next leader would need the vote of this node, and this node cannot save one.
+    pub(super) fn check_can_elect(&self, can_vote: bool) -> Result<(), ChangeError> {
+        let mut others = self.alive.clone();
+        others.remove(&self.node_id);
+        if can_vote || is_majority(&others, &self.members.voters) {
+            return Ok(());
+        }
+        Err(refusal(
+            "the leader's disk is stuck, and too few other voters answer to elect a leader without it",
+        ))
     }
 }

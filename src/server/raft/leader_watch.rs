@@ -29,9 +29,11 @@ use super::{
 /// so its listener may briefly outlive its connections.
 const PROBE_DELAYS_MS: [u64; 5] = [0, 2, 8, 30, 100];
 
+/// How long an attempt may take, in addition to a round trip.
 const PROBE_TIMEOUT: Duration = Duration::from_millis(100);
 
-/// Followers campaign one after the other, so that they do not split the vote. The leader tells them the order.
+/// Followers campaign one after the other, so that they do not split the vote. The leader tells them the order. Each
+/// gets this time, and two round trips for its pre-vote and vote.
 const CAMPAIGN_STAGGER: Duration = Duration::from_millis(40);
 
 /// How long the first follower waits for the others to detect the failure.
@@ -64,8 +66,9 @@ pub(super) async fn run(raft: Raft, network_factory: NetworkFactory) {
                 Err(_) => return,
             },
         }
-        if has_exited(&followed.record.peer_address).await {
-            campaign(&raft, &network_factory.local, &followed).await;
+        let round_trip = *network_factory.local.round_trip.borrow();
+        if has_exited(&followed.record.peer_address, round_trip).await {
+            campaign(&raft, &network_factory.local, &followed, round_trip).await;
         }
         // A new leader is watched immediately.
         drop(tokio::time::timeout(RETRY_INTERVAL, metrics.changed()).await);
@@ -108,10 +111,11 @@ async fn wait_for_disconnect(network_factory: &NetworkFactory, followed: &Follow
     }
 }
 
-async fn has_exited(address: &str) -> bool {
+async fn has_exited(address: &str, round_trip: Duration) -> bool {
     for delay in PROBE_DELAYS_MS {
         tokio::time::sleep(Duration::from_millis(delay)).await;
-        let probe = tokio::time::timeout(PROBE_TIMEOUT, TcpStream::connect(address)).await;
+        let limit = PROBE_TIMEOUT + round_trip;
+        let probe = tokio::time::timeout(limit, TcpStream::connect(address)).await;
         match probe {
             Ok(Err(error)) if error.kind() == io::ErrorKind::ConnectionRefused => return true,
             // The leader listens, is unreachable or does not answer. Its lease then decides.
@@ -122,7 +126,7 @@ async fn has_exited(address: &str) -> bool {
 }
 
 /// Lifts the dead leader's lease on this node, and campaigns when it is this node's turn.
-async fn campaign(raft: &Raft, local: &LocalNode, followed: &FollowedLeader) {
+async fn campaign(raft: &Raft, local: &LocalNode, followed: &FollowedLeader, round_trip: Duration) {
     let Some(election_rank) = followed
         .election_rank
         .filter(|_| still_follows(raft, followed))
@@ -138,12 +142,13 @@ async fn campaign(raft: &Raft, local: &LocalNode, followed: &FollowedLeader) {
         return;
     }
     let election_rank = local.election_rank(&followed.vote).unwrap_or(election_rank);
-    tokio::time::sleep(DETECTION_DELAY + CAMPAIGN_STAGGER * election_rank).await;
+    let stagger = CAMPAIGN_STAGGER + 2 * round_trip;
+    tokio::time::sleep(DETECTION_DELAY + stagger * election_rank).await;
     for _ in 0..CAMPAIGN_ROUNDS {
         if !still_follows(raft, followed) || raft.trigger().elect(true).await.is_err() {
             return;
         }
-        tokio::time::sleep(CAMPAIGN_STAGGER * 2).await;
+        tokio::time::sleep(stagger * 2).await;
     }
 }
 

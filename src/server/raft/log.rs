@@ -4,7 +4,7 @@
 //! them. Therefore a purge need not be awaited, and an append after a truncation can never be durable without
 //! it.
 
-use std::{fmt::Debug, future::Future, io, ops::RangeBounds};
+use std::{fmt::Debug, future::Future, io, ops::RangeBounds, sync::Arc};
 
 use openraft::{
     OptionalSend, RaftLogReader,
@@ -13,6 +13,7 @@ use openraft::{
 };
 
 use super::{
+    disk::Disk,
     encoding::{decode_payload, encode_payload, raises_floor},
     token_floor::TokenFloor,
     types::{Entry, RaftLogId, TypeConfig, Vote, to_log_id, to_raft_log_id},
@@ -40,6 +41,7 @@ pub(super) async fn with_bytes_max<T>(bytes_max: usize, message: impl Future<Out
 #[derive(Clone)]
 pub struct LogStore {
     store: SharedStore,
+    disk: Arc<Disk>,
     token_floor: TokenFloor,
 }
 
@@ -47,8 +49,15 @@ impl LogStore {
     /// Creates a log on this store.
     #[must_use]
     pub fn new(store: SharedStore) -> Self {
+        let disk = Disk::new(Arc::clone(&store), Vec::new(), Arc::new(crate::clock::now));
+        Self::on_disk(store, Arc::new(disk))
+    }
+
+    /// Creates a log that reports its writes to `disk`.
+    pub(super) fn on_disk(store: SharedStore, disk: Arc<Disk>) -> Self {
         Self {
             store,
+            disk,
             token_floor: TokenFloor::default(),
         }
     }
@@ -106,7 +115,10 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         };
         let (done, completed) = completion();
         self.store.save_vote(stored, done);
-        completed.wait_async().await.map_err(to_io_error)
+        self.disk
+            .wait_for_vote(completed)
+            .await
+            .map_err(to_io_error)
     }
 
     async fn save_committed(&mut self, committed: Option<RaftLogId>) -> io::Result<()> {
@@ -130,12 +142,14 @@ impl RaftLogStorage<TypeConfig> for LogStore {
             }
             into_store(entry)
         });
-        let entries = entries.collect();
+        let entries: Vec<_> = entries.collect();
         if let Some(term) = floor_term {
             // Commands that are proposed from now on follow this entry.
             self.token_floor.open(term);
         }
+        let queued = self.disk.count_as_queued(&entries);
         let done = move |result: Result<(), StoreError>| {
+            drop(queued);
             callback.io_completed(result.map_err(to_io_error))
         };
         self.store.append(entries, Box::new(done));
@@ -145,7 +159,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     async fn truncate_after(&mut self, last: Option<RaftLogId>) -> io::Result<()> {
         let (done, completed) = completion();
         self.store.truncate_after(last.map(to_log_id), done);
-        completed.wait_async().await.map_err(to_io_error)
+        self.disk.wait_for(completed).await.map_err(to_io_error)
     }
 
     async fn purge(&mut self, upto: RaftLogId) -> io::Result<()> {

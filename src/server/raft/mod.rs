@@ -30,9 +30,15 @@
 //! sending. Followers notice a dead leader process by its closed connections (see `leader_watch`). Each read
 //! confirms the leader with a quorum (see `read_index`); no leader lease is trusted.
 //!
+//! # Slow disks and networks
+//!
+//! A slow node is not dead. Heartbeats do not wait for the follower's disk, votes may take as long as the disks need (see
+//! `timeouts` and `election_backoff`), and a leader whose disk is stuck or nearly full hands over (see `disk` and
+//! `transfer`).
+//!
 //! # Not supported
 //!
-//! Encryption and authentication between nodes. Witnesses. Changing a member's address: remove the node and
+//! Witnesses. Changing a member's address: remove the node and
 //! add it under a new id. `docs/failure-modes.md` describes which lost entries and copied directories no node
 //! can detect.
 //!
@@ -42,6 +48,8 @@
 mod bootstrap;
 mod config;
 mod contact;
+mod disk;
+mod election_backoff;
 mod encoding;
 mod error;
 mod forward;
@@ -59,6 +67,8 @@ mod peer_clocks;
 mod proposal_limits;
 mod reachability;
 mod read_index;
+mod round_trips;
+mod runtime;
 mod settings;
 mod shutdown;
 mod sink;
@@ -66,6 +76,7 @@ mod snapshot;
 mod start;
 mod state_machine;
 mod status;
+mod timeouts;
 mod token_floor;
 mod transfer;
 mod types;
@@ -75,6 +86,7 @@ pub use config::{
     WallClock,
 };
 pub use contact::{ClusterContact, NotCaughtUp};
+pub(crate) use disk::STUCK_AFTER;
 pub use error::{
     ChangeError, FatalError, FatalKind, ForwardError, ForwardStatus, ProposeError, ReadError,
 };

@@ -1,8 +1,8 @@
 //! Watches Raft: fatal errors, due snapshots and leadership. Also collects the node's status.
 
-use std::sync::{
-    Arc,
-    atomic::{AtomicU64, Ordering},
+use std::{
+    sync::{Arc, atomic::Ordering},
+    time::Duration,
 };
 
 use openraft::{
@@ -14,12 +14,16 @@ use tokio::sync::{Notify, watch};
 use super::{
     AppliedMembership, FatalError, FatalKind, LeaderHint, Leadership, MemberStatus,
     MembershipCheck, Role, Status,
+    network::LocalNode,
     node::{Inner, RaftNode},
     shutdown::ShutdownReason,
     state_machine::Raft,
     types::{TypeConfig, to_log_id},
 };
 use crate::store::{AddNodeHelp, SharedStore, StoreErrorKind};
+
+/// Ticks resume this soon after a slow write, which is well before any election timeout.
+const BLOCKED_CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Returns why Raft stopped. The store knows best, then the state machine, then Raft itself.
 pub(super) fn shutdown_cause(
@@ -108,18 +112,40 @@ pub(super) async fn trigger_snapshots(raft: Raft, snapshot_due: Arc<Notify>) {
     }
 }
 
+/// Stops openraft's clock ticks while it waits for the disk. They would fill its queue within minutes, and it would then
+/// wait forever to add its own message.
+pub(super) async fn pause_ticks(node: RaftNode) {
+    let mut was_blocked = false;
+    loop {
+        tokio::time::sleep(BLOCKED_CHECK_INTERVAL).await;
+        let is_blocked = node.inner.local.disk.blocks_raft();
+        node.inner
+            .raft
+            .runtime_config()
+            .tick(!(was_blocked && is_blocked));
+        was_blocked = is_blocked;
+    }
+}
+
 /// Publishes changes of leadership, and counts new terms.
-pub(super) async fn watch_leadership(
-    raft: Raft,
-    leadership: watch::Sender<Leadership>,
-    elections: Arc<AtomicU64>,
-) {
+pub(super) async fn watch_leadership(node: RaftNode, published: watch::Sender<Leadership>) {
+    let Inner {
+        raft,
+        local,
+        elections,
+        ..
+    } = &*node.inner;
     let mut metrics = raft.server_metrics();
-    while metrics.changed().await.is_ok() {
-        // Use the metrics that have just changed. openraft updates `raft.metrics()` a moment later, and would
-        // not notify this task again.
-        let now = leadership_from_metrics(&metrics.borrow_watched());
-        let before = leadership.borrow().clone();
+    let mut announced = local.announced_leader.subscribe();
+    announced.mark_changed();
+    loop {
+        tokio::select! {
+            changed = metrics.changed() => if changed.is_err() { return },
+            // The sender lives as long as `local`.
+            _ = announced.changed() => {}
+        }
+        let now = leadership(raft, local);
+        let before = published.borrow().clone();
         if before == now {
             continue;
         }
@@ -127,7 +153,7 @@ pub(super) async fn watch_leadership(
             elections.fetch_add(1, Ordering::Relaxed);
         }
         log_change(&before, &now);
-        leadership.send_replace(now);
+        published.send_replace(now);
     }
 }
 
@@ -148,24 +174,31 @@ fn log_change(before: &Leadership, now: &Leadership) {
     }
 }
 
-pub(super) fn leadership(raft: &Raft) -> Leadership {
-    leadership_from_metrics(&raft.server_metrics().borrow_watched())
-}
-
-fn leadership_from_metrics(metrics: &RaftServerMetrics<TypeConfig>) -> Leadership {
-    let membership = metrics.membership_config.membership();
-    let leader = metrics.current_leader.map(|id| {
-        let record = membership.get_node(&id);
+/// Who leads according to Raft, or according to a newer heartbeat that Raft has not seen because it waits for the disk.
+pub(super) fn leadership(raft: &Raft, local: &LocalNode) -> Leadership {
+    let announced = *local.announced_leader.borrow();
+    // openraft updates `raft.metrics()` a moment after these, which are the ones that report changes.
+    let metrics = raft.server_metrics();
+    let metrics = metrics.borrow_watched();
+    let (term, role, leader) = match (
+        announced.filter(|vote| *vote > metrics.vote),
+        role(&metrics),
+    ) {
+        (Some(vote), Role::Follower | Role::Candidate | Role::Leader) => (
+            vote.leader_id.term,
+            Role::Follower,
+            Some(vote.leader_id.voted_for),
+        ),
+        (_, role) => (metrics.vote.leader_id.term, role, metrics.current_leader),
+    };
+    let leader = leader.map(|id| {
+        let record = metrics.membership_config.membership().get_node(&id);
         record.map_or_else(
             || LeaderHint::unknown(id),
             |record| LeaderHint::new(id, record),
         )
     });
-    Leadership {
-        term: metrics.vote.leader_id.term,
-        role: role(metrics),
-        leader,
-    }
+    Leadership { term, role, leader }
 }
 
 fn role(metrics: &RaftServerMetrics<TypeConfig>) -> Role {
@@ -190,7 +223,7 @@ impl RaftNode {
 }
 
 pub(super) fn collect_status(inner: &Inner) -> Status {
-    let leadership = leadership(&inner.raft);
+    let leadership = leadership(&inner.raft, &inner.local);
     let metrics = inner.raft.metrics();
     let metrics = metrics.borrow_watched();
     let membership = metrics.membership_config.membership();
@@ -232,13 +265,10 @@ pub(super) fn matched(
 }
 
 /// How long ago the leader sent the last message that a member has answered. Zero for the leader itself.
-pub(super) fn last_contact(
-    metrics: &RaftMetrics<TypeConfig>,
-    id: u64,
-) -> Option<std::time::Duration> {
+pub(super) fn last_contact(metrics: &RaftMetrics<TypeConfig>, id: u64) -> Option<Duration> {
     let heartbeats = metrics.heartbeat.as_ref()?;
     if id == metrics.id {
-        return Some(std::time::Duration::ZERO);
+        return Some(Duration::ZERO);
     }
     let sent = (*heartbeats.get(&id)?)?.into_inner();
     Some(sent.elapsed())

@@ -30,6 +30,7 @@ use super::{
     AppliedMembership, FatalError, ForwardError, ForwardedCall, LeaderHint, Leadership,
     ProposeError, ReadError, StateView,
     contact::{CONTACT_TIMEOUT, ClusterContact, NotCaughtUp},
+    disk::STUCK_AFTER,
     encoding::command_prefix,
     forward,
     network::{LocalNode, PeerConnections, PeerService},
@@ -63,7 +64,7 @@ pub(super) struct Inner {
     pub(super) applied_membership: Receiver<Arc<AppliedMembership>>,
     pub(super) shutdown_reason: ShutdownReason,
     pub(super) proposal_limits: ProposalLimits,
-    pub(super) elections: Arc<AtomicU64>,
+    pub(super) elections: AtomicU64,
     pub(super) read_barrier: ReadBarrier,
     pub(super) leadership: Receiver<Leadership>,
     pub(super) token_floor: TokenFloor,
@@ -132,7 +133,8 @@ impl RaftNode {
             _ => None,
         };
         let class = class.unwrap_or_else(|| ProposalClass::classify(command, None));
-        let Some(permit) = inner.proposal_limits.try_acquire(class) else {
+        let permit = inner.proposal_limits.try_acquire(class);
+        let Some(permit) = permit.filter(|_| inner.local.disk.has_room_for(class)) else {
             return Err(ProposeError::Overloaded {
                 retry_after: RETRY_AFTER,
             });
@@ -173,7 +175,7 @@ impl RaftNode {
                 let now = metrics.borrow_watched();
                 (now.state, now.vote.leader_id.term, now.current_leader)
             };
-            if state != ServerState::Leader {
+            if state != ServerState::Leader || self.is_saving_later_vote() {
                 let hint = self.other_leader(leader);
                 return Err(ProposeError::NotLeader { hint });
             }
@@ -192,6 +194,13 @@ impl RaftNode {
                 () = tokio::time::sleep_until(deadline) => return Err(ProposeError::DeadlineExceeded),
             }
         }
+    }
+
+    /// Whether this node has left the term that Raft's metrics show. A call to Raft would wait for the disk.
+    pub(super) fn is_saving_later_vote(&self) -> bool {
+        let Inner { raft, local, .. } = &*self.inner;
+        local.disk.blocks_raft()
+            && local.term() > raft.server_metrics().borrow_watched().vote.leader_id.term
     }
 
     /// Submits an entry to Raft once, for this node's leadership in `term`. The inner error is Raft's.
@@ -244,6 +253,10 @@ impl RaftNode {
     /// Waits until reads on this node reflect everything that was acknowledged before this call, or until
     /// `deadline`.
     pub async fn read_barrier(&self, deadline: Instant) -> Result<(), ReadError> {
+        if self.is_saving_later_vote() {
+            let hint = self.other_leader(None);
+            return Err(ReadError::NotLeader { hint });
+        }
         let deadline = tokio::time::Instant::from_std(deadline);
         match timeout_at(deadline, self.inner.read_barrier.wait()).await {
             Ok(result) => result.into_result(|leader| self.leader_hint(leader?)),
@@ -295,6 +308,22 @@ impl RaftNode {
     pub fn why_no_part(&self) -> Option<String> {
         let why = self.inner.local.why_no_part();
         why.or_else(|| self.inner.token_floor.obstacle())
+    }
+
+    /// The age of the oldest sync or audit write in progress; zero if there is none.
+    pub(crate) fn write_age(&self) -> Duration {
+        self.inner.local.disk.write_age()
+    }
+
+    /// A sentence that says for how long this node's disk has been stuck; `None` if it works.
+    pub(crate) fn why_stuck(&self) -> Option<String> {
+        let age = self.write_age();
+        (age >= STUCK_AFTER).then(|| {
+            format!(
+                "the disk of this node is stuck: a write has not ended for {} s",
+                age.as_secs()
+            )
+        })
     }
 
     /// Whether this node is the leader, and its clock differs from those of a majority.
@@ -441,6 +470,8 @@ impl RaftNode {
     }
 
     fn contact_within(&self, within: Duration, now: Instant) -> ClusterContact {
+        // A follower with a stuck disk receives heartbeats, but soon applies no more entries.
+        let is_stuck = self.inner.local.disk.is_stuck();
         let metrics = self.inner.raft.metrics();
         let metrics = metrics.borrow_watched();
         let (silence, failure) = if metrics.current_leader == Some(metrics.id) {
@@ -451,7 +482,7 @@ impl RaftNode {
             let silence = last_ack.map(|last_ack| last_ack.into_inner().elapsed());
             (silence, ClusterContact::NoQuorum)
         } else {
-            let last_contact = self.inner.service.last_contact.get();
+            let last_contact = self.inner.service.last_contact.get().filter(|_| !is_stuck);
             let silence =
                 last_contact.map(|last_contact| now.saturating_duration_since(last_contact));
             (silence, ClusterContact::NoLeader)

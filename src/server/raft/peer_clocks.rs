@@ -110,6 +110,11 @@ impl ClockComparison {
         self.agreeing + 1 > others.div_ceil(2)
     }
 
+    /// Whether the clocks of a majority are known, this node's included.
+    pub(super) fn has_majority_reported(&self) -> bool {
+        self.agreeing + self.differing.len() + 1 > self.unknown.len()
+    }
+
     /// How far the latest clock of the agreeing nodes is ahead of this node's, in microseconds.
     pub(super) fn most_ahead_us(&self) -> u64 {
         u64::try_from(self.most_ahead.as_micros()).unwrap_or(0)

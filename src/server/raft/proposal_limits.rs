@@ -1,7 +1,7 @@
 //! Limits the proposals in flight.
 //!
 //! Without a limit, a slow disk would delay every call beyond its deadline. New work is therefore refused
-//! beyond a number. Proposals that end or extend a grant are counted but never refused, because delaying them
+//! beyond a number. Proposals that end or extend a grant are counted but not refused here, because delaying them
 //! would turn load into lost leases. They do not use up the limit of new work. A withdrawal of an unknown
 //! request only leaves a tombstone, and anyone can make up such requests, so these have a small separate
 //! limit.

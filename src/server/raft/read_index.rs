@@ -20,9 +20,6 @@ use tokio::sync::{mpsc, oneshot};
 
 use super::{ReadError, membership::is_majority, network::LocalNode, state_machine::Raft};
 
-/// A round may take this long, or an election timeout if that is longer.
-const ROUND_TIMEOUT_MIN: Duration = Duration::from_secs(1);
-
 /// The maximum number of queued reads. Further reads wait until there is space.
 const QUEUE_LEN_MAX: usize = 4_096;
 
@@ -74,7 +71,7 @@ pub(super) async fn run(
 }
 
 async fn confirm_leadership(raft: &Raft, local: &LocalNode) -> ReadIndexResult {
-    let limit = ROUND_TIMEOUT_MIN.max(local.config.timing.election_max);
+    let limit = local.config.timing.round_timeout();
     let round = local.heartbeat_replies.begin_round();
     let read_index = LinearizerOption::new(Some(Duration::ZERO), true).with_wait_timeout(limit);
     match raft.ensure_linearizable(read_index).await {

@@ -61,10 +61,6 @@ const _: () = assert!(
     (PEER_HTTP2.budget.shared_bytes + PEER_CONNECTIONS_MAX * PEER_BYTES) as u64 <= PEERS_BYTES_MAX
 );
 
-/// While openraft waits for a vote to reach the disk, this queue receives a clock tick every 10 ms, and openraft stops for
-/// good once it is full. This takes 3 hours and about 200 MiB. With openraft's own limit, it takes 11 minutes.
-const NOTIFICATIONS_MAX: u64 = 1 << 20;
-
 pub(super) fn openraft_config(config: &RaftConfig) -> Result<Config, FatalError> {
     let timing = config.timing;
     let election_max = millis(timing.election_max);
@@ -88,7 +84,6 @@ pub(super) fn openraft_config(config: &RaftConfig) -> Result<Config, FatalError>
         allow_log_reversion: Some(true),
         // A starting node first checks whether it lacks entries: see `bootstrap`.
         enable_elect: false,
-        notification_channel_size: Some(NOTIFICATIONS_MAX),
         ..Config::default()
     };
     settings.validate().map_err(|error| FatalError {

@@ -1,6 +1,6 @@
 //! Observers of applied entries.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
 use fencepost_issuer::{Command, Event, InstanceId, LogId, Outcome, Replica};
 
@@ -17,6 +17,12 @@ pub trait AppliedSink: Send + Sync {
     /// Called when a snapshot replaces the state: the node's own at a start, the leader's later. The sinks do
     /// not receive the entries up to `at`.
     fn on_snapshot(&self, at: LogId, replica: &Replica);
+
+    /// For a sink that writes to a file: the age of its write in progress. The node treats a stalled write like a stuck
+    /// disk.
+    fn write_age(&self) -> Duration {
+        Duration::ZERO
+    }
 }
 
 /// One applied entry.

@@ -19,10 +19,10 @@ use super::{
     proposal_limits::ProposalLimits,
     reachability,
     read_index::{self, ReadBarrier},
-    settings,
+    round_trips, settings,
     shutdown::ShutdownReason,
     state_machine::Raft,
-    token_floor,
+    token_floor, transfer,
 };
 
 fn state_machine(
@@ -52,11 +52,11 @@ impl RaftNode {
     ) -> Result<Self, FatalError> {
         check_not_retired(&store)?;
         let shutdown_reason = ShutdownReason::new();
-        let machine = state_machine(&config, &store, sinks, &shutdown_reason);
+        let machine = state_machine(&config, &store, sinks.clone(), &shutdown_reason);
         let (view, membership) = (machine.view(), machine.applied_membership());
         let snapshot_due = machine.snapshot_due();
-        let local = Arc::new(LocalNode::new(config, Arc::clone(&store)));
-        let connections = Arc::new(PeerConnections::new(local.config.tls.clone()));
+        let local = Arc::new(LocalNode::new(config, Arc::clone(&store), sinks));
+        let connections = Arc::new(PeerConnections::new(&local.config));
         let factory = NetworkFactory {
             local: Arc::clone(&local),
             connections: Arc::clone(&connections),
@@ -64,7 +64,7 @@ impl RaftNode {
             outgoing_snapshots: machine.outgoing_snapshots(),
         };
         let settings = Arc::new(settings::openraft_config(&local.config)?);
-        let log = LogStore::new(Arc::clone(&store));
+        let log = LogStore::on_disk(Arc::clone(&store), Arc::clone(&local.disk));
         let token_floor = log.token_floor();
         let raft = Raft::new(local.node_id, settings, factory.clone(), log, machine).await;
         let raft =
@@ -73,8 +73,7 @@ impl RaftNode {
         local.set_metrics(raft.metrics());
         let validator = Arc::new(factory.validator(raft.clone(), membership.clone()));
         let (read_barrier, read_requests) = ReadBarrier::new();
-        let elections = Arc::new(AtomicU64::new(0));
-        let (leadership_tx, leadership) = channel(monitor::leadership(&raft));
+        let (leadership_tx, leadership) = channel(monitor::leadership(&raft, &local));
         bootstrap::set_initial_status(&local);
         let stop = CancellationToken::new();
         let service = PeerService {
@@ -96,7 +95,7 @@ impl RaftNode {
                 view,
                 applied_membership: membership,
                 shutdown_reason,
-                elections: Arc::clone(&elections),
+                elections: AtomicU64::new(0),
                 read_barrier,
                 leadership,
                 token_floor,
@@ -109,17 +108,13 @@ impl RaftNode {
         node.spawn(leader_watch::run(raft.clone(), factory));
         let local = Arc::clone(&node.inner.local);
         node.spawn(read_index::run(raft.clone(), local, read_requests));
-        node.spawn(monitor::watch_leadership(
-            raft.clone(),
-            leadership_tx,
-            elections,
-        ));
+        node.spawn(monitor::watch_leadership(node.clone(), leadership_tx));
         node.spawn(monitor::trigger_snapshots(raft, snapshot_due));
         node.spawn_monitors();
         Ok(node)
     }
 
-    /// Starts the tasks that detect a fatal error, log unreachable members, and form or join the cluster.
+    /// Starts the tasks that detect a fatal error, watch the members and the disk, and form or join the cluster.
     fn spawn_monitors(&self) {
         let inner = &self.inner;
         self.spawn(monitor::watch_for_shutdown(
@@ -129,6 +124,9 @@ impl RaftNode {
             inner.applied_membership.clone(),
         ));
         self.spawn(reachability::run(self.clone()));
+        self.spawn(round_trips::run(self.clone()));
+        self.spawn(monitor::pause_ticks(self.clone()));
+        self.spawn(transfer::hand_over_on_disk_faults(self.clone()));
         self.spawn(token_floor::run(self.clone()));
         self.spawn(bootstrap::run(self.clone()));
     }

@@ -128,7 +128,8 @@ async fn lead(node: &RaftNode, term: u64) {
     let mut is_raised = false;
     loop {
         let clocks = compare_clocks(node);
-        let has_waited = local.now() >= wait_until;
+        // Without replies from a majority, this leader could not commit a token anyway.
+        let has_waited = local.now() >= wait_until && (is_raised || clocks.has_majority_reported());
         let is_first = is_new_cluster(node);
         // A new cluster begins with correct clocks on all nodes: this is the best time to find a wrong one.
         let agrees = clocks.has_majority()

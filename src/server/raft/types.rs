@@ -7,7 +7,7 @@ use fencepost_issuer::{LogId, Outcome};
 use openraft::{impls::leader_id_std::LeaderId, raft::responder::Responder, vote::RaftLeaderId};
 use tokio::sync::oneshot;
 
-use super::{NodeRecord, proposal_limits::ProposalPermit};
+use super::{NodeRecord, proposal_limits::ProposalPermit, runtime::Runtime};
 
 /// openraft's type configuration. Each term has one leader, as in the Raft paper, so the term of a token
 /// identifies its leader.
@@ -24,7 +24,7 @@ impl openraft::RaftTypeConfig for TypeConfig {
     type Vote = openraft::impls::Vote<Self::LeaderId>;
     type Payload = openraft::EntryPayload<Proposal, u64, NodeRecord>;
     type Entry = openraft::impls::Entry<<Self::LeaderId as RaftLeaderId>::Committed, Self::Payload>;
-    type AsyncRuntime = openraft_rt_tokio::TokioRuntime;
+    type AsyncRuntime = Runtime;
     type Responder<T>
         = ProposalResponder<T>
     where

@@ -110,6 +110,21 @@ pub trait Store: Send + Sync + 'static {
     /// Returns whether free disk space is below the configured minimum. A leader then refuses new
     /// grants.
     fn space_low(&self) -> bool;
+
+    /// Returns how long the disk takes. The times are zero for a store without a disk.
+    fn sync_times(&self) -> SyncTimes {
+        SyncTimes::default()
+    }
+}
+
+/// How long a store waits for its disk.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+#[non_exhaustive]
+pub struct SyncTimes {
+    /// The age of the sync in progress, including its writes. Zero if there is none.
+    pub current: std::time::Duration,
+    /// The duration of the last completed sync.
+    pub last: std::time::Duration,
 }
 
 /// A snapshot to save. Its content is opaque to the store.

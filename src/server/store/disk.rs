@@ -10,7 +10,9 @@ use fencepost_issuer::CommitTimes;
 use tokio::sync::watch;
 
 use super::acknowledged::AcknowledgedEntries;
-use super::contract::{Completion, NewSnapshot, SnapshotManifest, SnapshotReader, Store};
+use super::contract::{
+    Completion, NewSnapshot, SnapshotManifest, SnapshotReader, Store, SyncTimes,
+};
 use super::entry::{LogEntry, LogId, LogState, StoredVote};
 use super::error::{OpenError, StoreError};
 use super::identity::{BindingError, ClusterBinding, Identity, IdentityState};
@@ -18,7 +20,7 @@ use super::open::{self, Options, RecoveredState};
 use super::queue::{Append, Job};
 use super::shared::{Database, StoreShared};
 use super::state::{EvictedRange, ReadBatch, StoreState};
-use super::writer::Writer;
+use super::writer::{self, Writer};
 use super::{panics, reader};
 
 /// A node's store on disk: sled, one storage thread, and a few small files.
@@ -312,6 +314,10 @@ impl Store for DiskStore {
 
     fn space_low(&self) -> bool {
         self.shared.space_low.load(Ordering::Relaxed)
+    }
+
+    fn sync_times(&self) -> SyncTimes {
+        self.shared.sync_timer.times(writer::now())
     }
 }
 

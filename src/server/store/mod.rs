@@ -46,6 +46,7 @@ mod shared;
 mod snapshot_writer;
 mod state;
 mod sync_interpose;
+mod sync_timer;
 mod trees;
 mod watermark;
 mod writer;
@@ -53,7 +54,7 @@ mod writer;
 pub use acknowledged::AcknowledgedEntries;
 pub use contract::{
     Completion, CompletionReceiver, DiskSpace, GroupCommit, NewSnapshot, NoopObserver, SharedStore,
-    SnapshotManifest, SnapshotReader, Store, StoreObserver, completion,
+    SnapshotManifest, SnapshotReader, Store, StoreObserver, SyncTimes, completion,
 };
 pub use disk::DiskStore;
 pub use entry::{LogEntry, LogId, LogState, StoredVote};

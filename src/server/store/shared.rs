@@ -12,6 +12,7 @@ use super::identity::{Identity, IdentityState};
 use super::panics;
 use super::queue::WriteQueue;
 use super::state::StoreState;
+use super::sync_timer::SyncTimer;
 use super::trees::Trees;
 
 /// The open database and the lock on its directory. The lock is released last.
@@ -59,6 +60,7 @@ pub(super) struct StoreShared {
     ready: AtomicBool,
     pub(super) queue: WriteQueue,
     pub(super) space_low: AtomicBool,
+    pub(super) sync_timer: SyncTimer,
     failure: watch::Sender<Option<StoreError>>,
 }
 
@@ -70,6 +72,7 @@ impl StoreShared {
             identity: Mutex::new(identity),
             queue: WriteQueue::default(),
             space_low: AtomicBool::new(false),
+            sync_timer: SyncTimer::default(),
             failure: watch::Sender::new(None),
         }
     }

@@ -144,7 +144,9 @@ impl Writer {
     pub(super) fn run(mut self) {
         let mut jobs = VecDeque::new();
         loop {
+            self.shared.sync_timer.on_busy(now());
             let round = panics::catch(|| self.round(&mut jobs));
+            self.shared.sync_timer.on_idle();
             let round = round
                 .unwrap_or_else(|message| Err(StoreError::panicked("writing", &message)))
                 .and_then(|()| self.shared.failure().map_or(Ok(()), Err));
@@ -309,6 +311,7 @@ impl Writer {
 
     /// Reports a group commit, and records it in the watermark.
     fn on_durable(&mut self, flush: Duration) -> Result<(), StoreError> {
+        self.shared.sync_timer.on_synced(flush, now());
         let tip = self.tip();
         self.shared.state().last_durable = tip;
         let Group { entries, bytes, .. } = self.group;
@@ -348,6 +351,7 @@ impl Writer {
             let synced = self.watermark.sync();
             synced.map_err(|e| StoreError::io("syncing the watermark", &e))?;
             let took = elapsed_since(started);
+            self.shared.sync_timer.on_synced(took, now());
             self.options.observer.on_watermark_sync(took);
         }
         Ok(())

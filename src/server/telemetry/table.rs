@@ -315,6 +315,11 @@ pub const METRICS: &[Metric] = &[
         "Free disk space for the data directory in bytes.",
     ),
     gauge(
+        "fencepost_storage_sync_age_seconds",
+        "Age of the oldest sync or audit write in progress, 0 if there is none. From 3 seconds on, \
+         the disk counts as stuck.",
+    ),
+    gauge(
         "fencepost_storage_space_low",
         "1 if free disk space is below the configured minimum. The node then refuses new grants \
          while it is the leader.",

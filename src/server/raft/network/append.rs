@@ -3,7 +3,7 @@
 //! openraft passes a stream of requests and expects a stream of results in the same order. Both belong to one
 //! gRPC call. Requests are pipelined: [`FlowControl`] allows as many and as large messages as the link
 //! carries without a queue. So every message is answered soon on any link, and the call is given up only if
-//! there was no reply at all for longer than [`reply_timeout`].
+//! there was no reply at all for longer than a disk may take.
 //!
 //! A new leader does not know where the log of a follower ends, and openraft searches for the last common entry with one
 //! call at a time. If the follower voted for this leader, the end of its log is known, and [`answer_search`] answers for
@@ -39,22 +39,13 @@ use crate::{
     peer_v1 as wire,
     peer_v1::peer_client::PeerClient,
     raft::{
-        SnapshotPolicy, Timing, log,
+        SnapshotPolicy, log,
         state_machine::{SNAPSHOT_DELAY_FACTOR_MAX, TRANSFER_LOG_ENTRIES_MAX},
         types::{TypeConfig, to_log_id},
     },
 };
 
 type AppendResult = Result<StreamAppendResult<TypeConfig>, RPCError<TypeConfig>>;
-
-/// The shortest reply timeout. An fdatasync may take seconds on a bad day, and sending everything again would
-/// not make it faster.
-const REPLY_TIMEOUT_MIN: Duration = Duration::from_secs(2);
-
-/// How long a follower may take to answer before the call is given up and retried.
-fn reply_timeout(timing: &Timing) -> Duration {
-    REPLY_TIMEOUT_MIN.max(timing.election_max * 4)
-}
 
 /// How long a commit waits for entries that can announce it to the follower.
 const COMMIT_DELAY: Duration = Duration::from_millis(1);
@@ -83,7 +74,7 @@ pub(super) fn session<'s, S>(
 where
     S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Send + Unpin + 'static,
 {
-    let reply_timeout = reply_timeout(&local.config.timing);
+    let reply_timeout = local.config.timing.disk_reply_timeout();
     let lag_max = lag_max(local.config.snapshots);
     let flow = Arc::new(FlowControl::new(Arc::clone(&local)));
     let sent = Arc::new(SentIndexes::default());

@@ -12,7 +12,7 @@ use futures_util::{
 };
 use openraft::{
     RPCTypes, RaftNetworkFactory, RaftNetworkV2,
-    errors::{RPCError, ReplicationClosed, StreamingError},
+    errors::{RPCError, ReplicationClosed, StreamingError, Unreachable},
     network::{Backoff, RPCOption, stream_append_sequential},
     raft::{
         AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendError,
@@ -76,7 +76,7 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
     async fn append_entries(
         &mut self,
         request: AppendEntriesRequest<TypeConfig>,
-        option: RPCOption,
+        _option: RPCOption,
     ) -> Result<AppendEntriesResponse<TypeConfig>, RPCError<TypeConfig>> {
         let mut message = convert::encode_append_request(&request);
         message.envelope = Some(self.envelope()?);
@@ -87,15 +87,20 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
         let round = local.heartbeat_replies.round();
         let call = client.heartbeat(message);
         let reply = self
-            .call(RPCTypes::AppendEntries, option.hard_ttl(), call)
+            .call(
+                RPCTypes::AppendEntries,
+                self.timing().heartbeat_timeout(),
+                call,
+            )
             .await?;
         local.record_clock(self.target, reply.clock_us, sent_us);
+        let disk = reply.disk();
         let result = self.decode_append_reply(reply, last_index(&request))?;
         if !matches!(result, Err(StreamAppendError::HigherVote(_))) {
             let term = request.vote.leader_id.term;
             local
                 .heartbeat_replies
-                .record(self.target, HeartbeatReply { term, round });
+                .record(self.target, HeartbeatReply { term, round, disk });
         }
         Ok(AppendEntriesResponse::from(result))
     }
@@ -139,17 +144,23 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
     async fn vote(
         &mut self,
         request: VoteRequest<TypeConfig>,
-        option: RPCOption,
+        _option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
-        self.request_vote(request, false, option.soft_ttl()).await
+        self.request_vote(request, false, self.timing().disk_reply_timeout())
+            .await
     }
 
     async fn pre_vote(
         &mut self,
         request: VoteRequest<TypeConfig>,
-        option: RPCOption,
+        _option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
-        self.request_vote(request, true, option.soft_ttl()).await
+        if self.network_factory.local.disk.is_backing_off() {
+            let why = "this node waits for the result of the last election";
+            return Err(RPCError::Unreachable(Unreachable::from_string(why)));
+        }
+        self.request_vote(request, true, self.timing().pre_vote_timeout())
+            .await
     }
 
     async fn full_snapshot(
@@ -172,7 +183,7 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
     async fn transfer_leader(
         &mut self,
         request: TransferLeaderRequest<TypeConfig>,
-        option: RPCOption,
+        _option: RPCOption,
     ) -> Result<TransferLeaderResponse<TypeConfig>, RPCError<TypeConfig>> {
         let message = wire::TransferLeaderRequest {
             envelope: Some(self.envelope()?),
@@ -186,7 +197,11 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
         let mut client = self.client(Traffic::Control)?;
         let call = client.transfer_leader(message);
         let reply = self
-            .call(RPCTypes::TransferLeader, option.hard_ttl(), call)
+            .call(
+                RPCTypes::TransferLeader,
+                self.timing().disk_reply_timeout(),
+                call,
+            )
             .await?;
         if let Some(higher) = reply.higher {
             let actual = self.decode_vote(Some(higher))?;

@@ -10,9 +10,7 @@ use fencepost_tls::NodeTls;
 use tonic::transport::{Channel, Endpoint};
 
 use super::MESSAGE_BYTES_MAX;
-use crate::peer_v1::peer_client::PeerClient;
-
-const CONNECT_TIMEOUT: Duration = Duration::from_millis(500);
+use crate::{peer_v1::peer_client::PeerClient, raft::RaftConfig};
 
 /// HTTP/2 pings detect a connection that a partition has broken, so that it is replaced as soon as the
 /// partition heals. TCP's own timeouts grow to minutes.
@@ -37,6 +35,7 @@ pub(in crate::raft) enum Traffic {
 
 pub(in crate::raft) struct PeerConnections {
     tls: Option<NodeTls>,
+    connect_timeout: Duration,
     channels: Mutex<Channels>,
 }
 
@@ -52,9 +51,12 @@ struct Channels {
 pub(in crate::raft) struct InvalidAddress(String);
 
 impl PeerConnections {
-    pub(in crate::raft) fn new(tls: Option<NodeTls>) -> Self {
-        let channels = Mutex::default();
-        Self { tls, channels }
+    pub(in crate::raft) fn new(config: &RaftConfig) -> Self {
+        Self {
+            tls: config.tls.clone(),
+            connect_timeout: config.timing.connect_timeout(),
+            channels: Mutex::default(),
+        }
     }
 
     fn lock(&self) -> MutexGuard<'_, Channels> {
@@ -91,8 +93,10 @@ impl PeerConnections {
             None => {
                 let endpoint = endpoint(address, traffic)?;
                 let channel = match &self.tls {
-                    Some(tls) => tls.connect_lazy(endpoint, CONNECT_TIMEOUT),
-                    None => endpoint.connect_timeout(CONNECT_TIMEOUT).connect_lazy(),
+                    Some(tls) => tls.connect_lazy(endpoint, self.connect_timeout),
+                    None => endpoint
+                        .connect_timeout(self.connect_timeout)
+                        .connect_lazy(),
                 };
                 channels.open.insert(key, channel.clone());
                 channel

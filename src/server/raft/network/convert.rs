@@ -168,7 +168,7 @@ pub(super) fn encode_append_reply(result: StreamAppendResult<TypeConfig>) -> wir
     };
     wire::AppendReply {
         outcome: Some(outcome),
-        clock_us: 0,
+        ..wire::AppendReply::default()
     }
 }
 

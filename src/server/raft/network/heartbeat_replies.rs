@@ -7,6 +7,8 @@ use std::{
 
 use tokio::sync::watch;
 
+use crate::peer_v1::DiskState;
+
 /// Replies in which followers accepted this node as their leader.
 #[derive(Default)]
 pub(in crate::raft) struct HeartbeatReplies {
@@ -21,6 +23,7 @@ pub(in crate::raft) struct HeartbeatReply {
     pub(super) term: u64,
     /// The round that had begun before the heartbeat was sent.
     pub(super) round: u64,
+    pub(super) disk: DiskState,
 }
 
 impl HeartbeatReplies {
@@ -44,6 +47,15 @@ impl HeartbeatReplies {
 
     pub(in crate::raft) fn subscribe(&self) -> watch::Receiver<BTreeMap<u64, HeartbeatReply>> {
         self.replies.subscribe()
+    }
+
+    /// What each follower said last about its disk.
+    pub(in crate::raft) fn disks(&self) -> BTreeMap<u64, DiskState> {
+        let replies = self.replies.borrow();
+        replies
+            .iter()
+            .map(|(id, reply)| (*id, reply.disk))
+            .collect()
     }
 
     /// The followers that accepted this node as the leader of `term` after `round` began.

@@ -1,6 +1,6 @@
 //! Asks a node for its identity. The reply may come from a non-member, so it is validated here.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::collections::BTreeMap;
 
 use fencepost_core::{
     grant::ClusterId,
@@ -18,8 +18,6 @@ use super::{
     convert::{bytes16, cluster_id},
     process_identity::SecretHash,
 };
-
-const HELLO_TIMEOUT: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(in crate::raft) struct PeerIntroduction {
@@ -68,7 +66,8 @@ pub(in crate::raft) async fn hello(
     let request = wire::HelloRequest {
         introduction: Some(local.introduction()),
     };
-    let reply = tokio::time::timeout(HELLO_TIMEOUT, client.hello(request)).await;
+    let limit = local.config.timing.hello_timeout();
+    let reply = tokio::time::timeout(limit, client.hello(request)).await;
     let reply = reply.map_err(|_| no_answer("no answer in time".to_owned()))?;
     let reply = reply.map_err(|status| match status.code() {
         // Another gRPC server listens there, such as another port of a node.

@@ -3,6 +3,7 @@
 use std::{
     collections::BTreeMap,
     sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError},
+    time::Duration,
 };
 
 use bytes::Bytes;
@@ -12,11 +13,13 @@ use fencepost_core::{
 };
 use fencepost_issuer::LogId;
 use openraft::async_runtime::watch::WatchReceiver;
+use tokio::sync::watch;
 
 use crate::{
     peer_v1 as wire,
     raft::{
-        Bootstrap, RaftConfig,
+        AppliedSink, Bootstrap, RaftConfig,
+        disk::Disk,
         encoding::DecodeError,
         peer_clocks::{CallTimes, PeerClocks},
         types::{TypeConfig, Vote, to_log_id},
@@ -38,6 +41,11 @@ pub(in crate::raft) struct LocalNode {
     pub(in crate::raft) boot: u64,
     pub(in crate::raft) config: RaftConfig,
     store: SharedStore,
+    pub(in crate::raft) disk: Arc<Disk>,
+    /// The newest leader whose heartbeat Raft did not answer in time. Raft may not know it yet.
+    pub(in crate::raft) announced_leader: watch::Sender<Option<Vote>>,
+    /// The longest round trip to a member, as last measured.
+    pub(in crate::raft) round_trip: watch::Sender<Duration>,
     /// The cluster binding in the store, cached. It never changes once it exists.
     cluster: OnceLock<(ClusterId, ClusterKey)>,
     /// Lock this before reading `metrics`, never after: Raft waits for all readers of its metrics, and new readers wait for
@@ -76,7 +84,12 @@ pub(in crate::raft) struct MissingEntries {
 }
 
 impl LocalNode {
-    pub(in crate::raft) fn new(config: RaftConfig, store: SharedStore) -> Self {
+    pub(in crate::raft) fn new(
+        config: RaftConfig,
+        store: SharedStore,
+        sinks: Vec<Arc<dyn AppliedSink>>,
+    ) -> Self {
+        let disk = Disk::new(Arc::clone(&store), sinks, Arc::clone(&config.clock));
         let identity = store.identity();
         let boot = store.boots();
         let cluster = OnceLock::new();
@@ -91,6 +104,9 @@ impl LocalNode {
             boot,
             config,
             store,
+            disk: Arc::new(disk),
+            announced_leader: watch::Sender::default(),
+            round_trip: watch::Sender::default(),
             cluster,
             acknowledged_entries,
             metrics: OnceLock::new(),
@@ -187,10 +203,25 @@ impl LocalNode {
         found.is_ok_and(|found| found.iter().any(|found| found.log_id() == entry))
     }
 
+    /// The term of this node's last vote, durable or not. No other node has seen a later one from this node.
+    pub(in crate::raft) fn term(&self) -> u64 {
+        self.store.vote().map_or(0, |vote| vote.term)
+    }
+
+    pub(super) fn announce_leader(&self, leader: Vote) {
+        self.announced_leader.send_if_modified(|announced| {
+            let is_newer = Some(leader) > *announced;
+            if is_newer {
+                *announced = Some(leader);
+            }
+            is_newer
+        });
+    }
+
     /// Refuses a term that no election can have reached since this node's last vote. Raft would adopt it, and use up
     /// the tokens below it.
     pub(super) fn check_term(&self, term: u64) -> Result<(), DecodeError> {
-        let own = self.store.vote().map_or(0, |vote| vote.term);
+        let own = self.term();
         let is_new = own == 0 && matches!(self.config.bootstrap, Bootstrap::Join(_));
         // A node that joins an old cluster knows none of its terms.
         let max = if is_new {
@@ -448,7 +479,7 @@ pub(in crate::raft) fn retired_remedy(node: u64) -> String {
 
 #[cfg(test)]
 mod tests {
-    use std::{sync::mpsc, thread, time::Duration};
+    use std::{sync::mpsc, thread};
 
     use openraft::{RaftMetrics, async_runtime::watch::WatchSender, type_config::TypeConfigExt};
 
@@ -479,7 +510,7 @@ mod tests {
             wall_clock: Arc::new(|| 0),
         };
         let disk = MemoryDisk::new(1, InstanceId::from_bytes([1; 16]));
-        LocalNode::new(config, Arc::new(MemoryStore::open(&disk).0))
+        LocalNode::new(config, Arc::new(MemoryStore::open(&disk).0), Vec::new())
     }
 
     /// One thread updates the metrics, as Raft does. Two others ask for the acknowledged entries and merge some.

@@ -21,7 +21,7 @@ use crate::{
     peer_v1 as wire,
     peer_v1::peer_client::PeerClient,
     raft::{
-        AppliedMembership, NodeRecord,
+        AppliedMembership, NodeRecord, Timing,
         encoding::DecodeError,
         shutdown::ShutdownReason,
         state_machine::Raft,
@@ -131,6 +131,10 @@ impl NetworkFactory {
 }
 
 impl PeerNetwork {
+    pub(super) fn timing(&self) -> Timing {
+        self.network_factory.local.config.timing
+    }
+
     pub(super) fn client(
         &self,
         traffic: Traffic,

@@ -1,6 +1,10 @@
 //! The gRPC service for other nodes. Every call is validated before openraft sees it.
 
-use std::{pin::Pin, sync::Arc, time::Duration};
+use std::{
+    pin::{Pin, pin},
+    sync::Arc,
+    time::Duration,
+};
 
 use fencepost_issuer::LogId;
 use futures_util::{
@@ -11,7 +15,7 @@ use openraft::{
     async_runtime::watch::WatchReceiver,
     raft::{
         AppendEntriesRequest, StreamAppendResult, TransferLeaderError, TransferLeaderRequest,
-        VoteRequest,
+        TransferLeaderResponse, VoteRequest,
     },
 };
 use tokio::sync::oneshot;
@@ -46,6 +50,9 @@ use super::{
 
 /// How long the first message of a stream may take. The sender has it ready when it calls.
 const FIRST_MESSAGE_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// How long the reply to a heartbeat waits for Raft.
+const HEARTBEAT_WAIT_MAX: Duration = Duration::from_millis(10);
 
 /// The maximum deadline of a forwarded call. Longer ones are shortened.
 const FORWARD_TIMEOUT_MAX: Duration = Duration::from_secs(24 * 60 * 60);
@@ -175,20 +182,18 @@ impl Peer for PeerService {
         if !contains_committed_entries(&self.local, &self.shutdown_reason, &request) {
             return Err(stopping_status());
         }
-        let (previous, last) = (request.prev_log_id, request.prev_log_id);
         let vote = request.vote;
-        let response = self
-            .raft
-            .append_entries(request)
-            .await
-            .map_err(|_| stopping_status())?;
-        let result = response.into_stream_result(previous, last);
+        let result = self.answer_heartbeat(request).await?;
         if result.is_ok() {
             self.local.set_election_rank(vote, election_rank);
-            self.last_contact.record((self.local.config.clock)());
+            // A blocked node applies no entries, so its watches and waiting calls should move elsewhere.
+            if !self.local.disk.blocks_raft() {
+                self.last_contact.record((self.local.config.clock)());
+            }
         }
         Ok(Response::new(wire::AppendReply {
             clock_us: self.local.wall_clock_us(),
+            disk: self.local.disk.state().into(),
             ..convert::encode_append_reply(result)
         }))
     }
@@ -211,9 +216,10 @@ impl Peer for PeerService {
             self.raft.vote(request).await
         };
         let response = response.map_err(|_| stopping_status())?;
+        let abstains = message.pre_vote && self.local.disk.is_backing_off();
         Ok(Response::new(wire::VoteReply {
             ballot: Some(convert::encode_vote(&response.vote)),
-            granted: response.vote_granted,
+            granted: response.vote_granted && !abstains,
             last: response.last_log_id.map(convert::encode_raft_log_id),
             clock_us: self.local.wall_clock_us(),
         }))
@@ -239,11 +245,7 @@ impl Peer for PeerService {
         let leader = decode_vote(&self.local, sender, message.leader, Sender::Leader)?;
         let last = message.last.map(convert::decode_log_id);
         let request = TransferLeaderRequest::new(leader, message.to, last);
-        let result = self
-            .raft
-            .handle_transfer_leader(request)
-            .await
-            .map_err(|_| stopping_status())?;
+        let result = self.handle_transfer(request).await?;
         Ok(Response::new(match result {
             Ok(()) => wire::TransferLeaderReply::default(),
             Err(TransferLeaderError::VoteChanged { actual, .. }) => wire::TransferLeaderReply {
@@ -321,6 +323,50 @@ impl Peer for PeerService {
 }
 
 impl PeerService {
+    /// Passes a heartbeat to Raft, and replies without waiting for the disk.
+    ///
+    /// Raft replies only after all earlier writes are durable, so a leader would take slow followers for dead ones. But
+    /// a heartbeat stores nothing. The leader learns only that this node has not voted in a later term, and the store
+    /// knows each vote before any other node does.
+    async fn answer_heartbeat(
+        &self,
+        request: AppendEntriesRequest<TypeConfig>,
+    ) -> Result<StreamAppendResult<TypeConfig>, Status> {
+        let (leader, previous) = (request.vote, request.prev_log_id);
+        let mut handled = pin!(self.raft.append_entries(request));
+        let response = match tokio::time::timeout(HEARTBEAT_WAIT_MAX, &mut handled).await {
+            Ok(response) => response,
+            Err(_) if self.local.term() > leader.leader_id.term => handled.await,
+            Err(_) => {
+                self.local.announce_leader(leader);
+                if self.local.disk.is_stuck() {
+                    // A leader that needs this node then refuses calls, instead of leaving their outcome unknown.
+                    return Err(Status::unavailable("the disk of this node is stuck"));
+                }
+                return Ok(Ok(previous));
+            }
+        };
+        let response = response.map_err(|_| stopping_status())?;
+        Ok(response.into_stream_result(previous, previous))
+    }
+
+    /// Passes a transfer to Raft. The chosen node must first store the leader's log, and Raft waits for that only until
+    /// `election_min`.
+    async fn handle_transfer(
+        &self,
+        request: TransferLeaderRequest<TypeConfig>,
+    ) -> Result<TransferLeaderResponse<TypeConfig>, Status> {
+        self.local.disk.back_off_for_transfer();
+        loop {
+            let result = self.raft.handle_transfer_leader(request.clone()).await;
+            match result.map_err(|_| stopping_status())? {
+                Err(TransferLeaderError::LogNotFlushed { .. })
+                    if self.local.disk.is_backing_off() => {}
+                result => return Ok(result),
+            }
+        }
+    }
+
     /// Accepts a snapshot only from the leader that this node follows, because it takes memory while it
     /// arrives.
     fn check_follows(&self, leader: &Vote) -> Result<(), Status> {

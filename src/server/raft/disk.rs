@@ -1,0 +1,146 @@
+//! The state of this node's disk, and the writes that wait for it.
+//!
+//! The followers alone can commit an entry. So a leader whose disk hangs continues to grant, while its entries pile up in
+//! memory and the cluster survives one failure less. Such a node does not stop, because the disk may recover. It reports
+//! the disk, limits what piles up, and hands over (see `transfer`).
+
+use std::{
+    sync::{
+        Arc, Mutex, MutexGuard, PoisonError,
+        atomic::{AtomicBool, AtomicUsize, Ordering},
+    },
+    time::Duration,
+};
+
+use super::{
+    AppliedSink, Clock, election_backoff::ElectionBackoff, proposal_limits::ProposalClass,
+};
+use crate::{
+    peer_v1::DiskState,
+    store::{CompletionReceiver, LogEntry, SharedStore, StoreError},
+};
+
+/// A disk is stuck if a write has not ended after this time.
+pub(crate) const STUCK_AFTER: Duration = Duration::from_secs(3);
+
+/// A disk with such syncs is no better than a stuck one, and its node does not take over. The gap between the two
+/// limits keeps the leadership from moving back and forth.
+const SLOW_AFTER: Duration = Duration::from_secs(1);
+
+/// The leader refuses new work while this much waits for its disk: several seconds at the highest throughput. Proposals
+/// that end or extend grants may use as much again.
+const QUEUED_BYTES_MAX: usize = 16 << 20;
+
+/// The memory of a queued entry besides its payload.
+const ENTRY_OVERHEAD_BYTES: usize = 256;
+
+pub(super) struct Disk {
+    store: SharedStore,
+    sinks: Vec<Arc<dyn AppliedSink>>,
+    clock: Clock,
+    queued_bytes: Arc<AtomicUsize>,
+    blocks_raft: AtomicBool,
+    backoff: Mutex<ElectionBackoff>,
+}
+
+/// Counts entries as queued until it is dropped.
+pub(super) struct QueuedEntries {
+    bytes: usize,
+    total: Arc<AtomicUsize>,
+}
+
+impl Drop for QueuedEntries {
+    fn drop(&mut self) {
+        self.total.fetch_sub(self.bytes, Ordering::Relaxed);
+    }
+}
+
+impl Disk {
+    pub(super) fn new(store: SharedStore, sinks: Vec<Arc<dyn AppliedSink>>, clock: Clock) -> Self {
+        Self {
+            store,
+            sinks,
+            clock,
+            queued_bytes: Arc::default(),
+            blocks_raft: AtomicBool::new(false),
+            backoff: Mutex::default(),
+        }
+    }
+
+    /// The age of the oldest write in progress, of the store or of a sink.
+    pub(super) fn write_age(&self) -> Duration {
+        let sinks = self.sinks.iter().map(|sink| sink.write_age());
+        sinks.fold(self.store.sync_times().current, Duration::max)
+    }
+
+    pub(super) fn is_stuck(&self) -> bool {
+        self.write_age() >= STUCK_AFTER
+    }
+
+    pub(super) fn state(&self) -> DiskState {
+        let age = self.write_age();
+        if age >= STUCK_AFTER {
+            DiskState::Stuck
+        } else if self.store.space_low() {
+            DiskState::SpaceLow
+        } else if age.max(self.store.sync_times().last) >= SLOW_AFTER {
+            DiskState::Slow
+        } else {
+            DiskState::Working
+        }
+    }
+
+    pub(super) fn count_as_queued(&self, entries: &[LogEntry]) -> QueuedEntries {
+        let size = |entry: &LogEntry| entry.payload.len() + ENTRY_OVERHEAD_BYTES;
+        let bytes = entries.iter().map(size).sum();
+        self.queued_bytes.fetch_add(bytes, Ordering::Relaxed);
+        let total = Arc::clone(&self.queued_bytes);
+        QueuedEntries { bytes, total }
+    }
+
+    pub(super) fn has_room_for(&self, class: ProposalClass) -> bool {
+        let bytes_max = match class {
+            ProposalClass::NewWork | ProposalClass::UnknownWithdrawal => QUEUED_BYTES_MAX,
+            ProposalClass::ExistingWork => 2 * QUEUED_BYTES_MAX,
+        };
+        self.queued_bytes.load(Ordering::Relaxed) < bytes_max
+    }
+
+    /// Waits for a write during which openraft handles no messages.
+    pub(super) async fn wait_for(&self, write: CompletionReceiver) -> Result<(), StoreError> {
+        self.blocks_raft.store(true, Ordering::Relaxed);
+        let written = write.wait_async().await;
+        self.blocks_raft.store(false, Ordering::Relaxed);
+        written
+    }
+
+    /// Like [`Self::wait_for`], and then backs off if the disk is slow.
+    pub(super) async fn wait_for_vote(&self, write: CompletionReceiver) -> Result<(), StoreError> {
+        let started = (self.clock)();
+        self.wait_for(write).await?;
+        let (now, last_sync) = ((self.clock)(), self.store.sync_times().last);
+        let took = now.saturating_duration_since(started);
+        self.backoff().on_vote_saved(took, last_sync, now);
+        Ok(())
+    }
+
+    /// Whether openraft waits for the disk. Its metrics do not change meanwhile.
+    pub(super) fn blocks_raft(&self) -> bool {
+        self.blocks_raft.load(Ordering::Relaxed)
+    }
+
+    /// Leaves the next election to the node that the leader has chosen, for as long as a disk like this one needs.
+    pub(super) fn back_off_for_transfer(&self) {
+        let last_sync = self.store.sync_times().last.min(SLOW_AFTER);
+        self.backoff().on_transfer(last_sync, (self.clock)());
+    }
+
+    /// Whether this node neither requests nor grants pre-votes.
+    pub(super) fn is_backing_off(&self) -> bool {
+        self.backoff().is_active((self.clock)())
+    }
+
+    fn backoff(&self) -> MutexGuard<'_, ElectionBackoff> {
+        self.backoff.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}

@@ -1,0 +1,78 @@
+//! Gives an election on slow disks the time that it needs.
+//!
+//! The candidate saves its vote, then the voters do, and then the winner saves that it has won. If this takes longer than
+//! the election timeout, some node starts the next term before a leader is known, again and again.
+//!
+//! So a node whose disk is slow backs off after each vote: it neither requests nor grants pre-votes. It still votes. Each
+//! node judges only by its own disk. A majority with fast disks therefore elects a leader as quickly as ever, and a
+//! majority that needs a slow node waits for it.
+
+use std::time::{Duration, Instant};
+
+/// The backoff, in times of one vote: for the voters, for the winner, and for writes that were queued before theirs.
+const BACKOFF_VOTES: u32 = 3;
+
+/// The syncs of one vote: the database and the watermark, and two periodic ones that may be in progress.
+const SYNCS_PER_VOTE: u32 = 4;
+
+/// A shorter backoff is skipped. The election timeout covers it, and it would only delay the quick failover.
+const BACKOFF_MIN: Duration = Duration::from_millis(100);
+
+/// Enough for a disk that is almost stuck.
+const BACKOFF_MAX: Duration = Duration::from_secs(15);
+
+#[derive(Default)]
+pub(super) struct ElectionBackoff {
+    until: Option<Instant>,
+    previous_vote: Duration,
+}
+
+impl ElectionBackoff {
+    /// Records that a vote `took` this long to save.
+    pub(super) fn on_vote_saved(&mut self, took: Duration, last_sync: Duration, now: Instant) {
+        // A disk that hung once and works again needs no backoff.
+        let usual = self.previous_vote.max(last_sync * SYNCS_PER_VOTE);
+        self.previous_vote = took;
+        self.start(took.min(usual), now);
+    }
+
+    /// Records that the leader has asked a node to campaign. That node first saves its vote.
+    pub(super) fn on_transfer(&mut self, last_sync: Duration, now: Instant) {
+        self.start(last_sync * SYNCS_PER_VOTE, now);
+    }
+
+    fn start(&mut self, vote: Duration, now: Instant) {
+        let backoff = (vote * BACKOFF_VOTES).min(BACKOFF_MAX);
+        self.until = (backoff >= BACKOFF_MIN).then(|| now + backoff);
+    }
+
+    pub(super) fn is_active(&self, now: Instant) -> bool {
+        self.until.is_some_and(|until| now < until)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The backoff after votes with these times of the vote and of its last sync, all in milliseconds.
+    fn backoff_after(votes: &[(u64, u64)]) -> u128 {
+        let (mut backoff, now) = (ElectionBackoff::default(), crate::clock::now());
+        let ms = Duration::from_millis;
+        for (took, last_sync) in votes {
+            backoff.on_vote_saved(ms(*took), ms(*last_sync), now);
+        }
+        backoff.until.map_or(0, |until| (until - now).as_millis())
+    }
+
+    #[test]
+    fn only_a_disk_that_is_still_slow_backs_off() {
+        assert_eq!(backoff_after(&[(4, 2)]), 0);
+        assert_eq!(backoff_after(&[(1_000, 500)]), 3_000);
+        assert_eq!(backoff_after(&[(1_000, 500), (4, 2)]), 0);
+        assert_eq!(backoff_after(&[(4, 2), (60_000, 2)]), 0);
+        // Only the database is slow.
+        assert_eq!(backoff_after(&[(400, 2), (400, 2)]), 1_200);
+        assert_eq!(backoff_after(&[(60_000, 30_000)]), 15_000);
+    }
+}

@@ -1,0 +1,105 @@
+//! Measures the round trips to the other members, and warns if the election timeouts are too short for them.
+//!
+//! Hello calls need neither a disk nor a leader, so this also works in a cluster that cannot elect one. They keep the
+//! connections between followers open, too, and an election need not wait for TLS handshakes.
+
+use std::{collections::BTreeMap, time::Duration};
+
+use futures_util::future::join_all;
+
+use super::{
+    Timing,
+    bootstrap::member_addresses,
+    network::{HelloError, hello},
+    node::RaftNode,
+};
+
+const CALL_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The round trip is the shortest of this many calls. A new connection or a busy machine delays only some of them.
+const CALLS: u32 = 4;
+
+/// The leader's lease must outlast two heartbeats in a row. This many round trips in `election_min` leave room for
+/// delays.
+const ROUND_TRIPS_MIN: u32 = 4;
+
+const ROUND_TRIPS_ADVISED: u32 = 10;
+
+const WARNING_INTERVAL: Duration = Duration::from_secs(600);
+
+pub(super) async fn run(node: RaftNode) {
+    let local = &node.inner.local;
+    let timing = local.config.timing;
+    let mut next_warning = local.now();
+    loop {
+        let round_trips = measure(&node).await;
+        let Some((peer, round_trip)) = round_trips.into_iter().max_by_key(|(_, time)| *time) else {
+            continue;
+        };
+        local.round_trip.send_replace(round_trip);
+        if let Some(advice) = advice(timing, round_trip).filter(|_| local.now() >= next_warning) {
+            next_warning = local.now() + WARNING_INTERVAL;
+            tracing::warn!(
+                peer,
+                round_trip_ms = round_trip.as_millis(),
+                election_min_ms = timing.election_min.as_millis(),
+                advice,
+                "the election timeouts are too short for the round trip to a node"
+            );
+        }
+    }
+}
+
+/// Returns the round trip to each member that answered all calls.
+async fn measure(node: &RaftNode) -> BTreeMap<u64, Duration> {
+    let mut members = member_addresses(node);
+    members.remove(&node.inner.local.node_id);
+    let measured = members
+        .iter()
+        .map(async |(id, address)| Some((*id, round_trip(node, *id, address).await?)));
+    let (measured, ()) = tokio::join!(join_all(measured), tokio::time::sleep(CALL_INTERVAL));
+    measured.into_iter().flatten().collect()
+}
+
+async fn round_trip(node: &RaftNode, peer: u64, address: &str) -> Option<Duration> {
+    let local = &node.inner.local;
+    let mut shortest = Duration::MAX;
+    for _ in 0..CALLS {
+        tokio::time::sleep(CALL_INTERVAL).await;
+        let sent = local.now();
+        let reply = hello(local, &node.inner.connections, address).await;
+        if let Err(error @ HelloError::NotANode { .. }) = &reply {
+            tracing::error!(peer, %error, "this node cannot work with the version of a member");
+        }
+        reply.ok()?;
+        shortest = shortest.min(local.now().duration_since(sent));
+    }
+    Some(shortest)
+}
+
+/// Names settings that fit a round trip; `None` if the present ones do.
+fn advice(timing: Timing, round_trip: Duration) -> Option<String> {
+    (timing.election_min < round_trip * ROUND_TRIPS_MIN).then(|| {
+        let min = (round_trip * ROUND_TRIPS_ADVISED)
+            .as_millis()
+            .next_multiple_of(100);
+        let max = 2 * min;
+        format!("start all nodes with --election-min {min}ms --election-max {max}ms")
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_settings_that_do_not_fit_get_advice() {
+        let for_ms = |ms| advice(Timing::default(), Duration::from_millis(ms));
+        assert_eq!(for_ms(15), None);
+        assert!(
+            for_ms(61)
+                .unwrap()
+                .ends_with("--election-min 700ms --election-max 1400ms")
+        );
+    }
+}
