@@ -19,7 +19,7 @@ use crate::{
 };
 
 /// A correct envelope of a call between two members.
-fn envelope(from: &Node, to: &Node) -> Envelope {
+pub(crate) fn envelope(from: &Node, to: &Node) -> Envelope {
     let (sender, receiver) = (from.status(), to.status());
     let cluster = sender.cluster.unwrap();
     Envelope {
@@ -35,13 +35,13 @@ fn envelope(from: &Node, to: &Node) -> Envelope {
     }
 }
 
-async fn connect(to: &Node) -> PeerClient<Channel> {
+pub(crate) async fn connect(to: &Node) -> PeerClient<Channel> {
     let address = format!("http://{}", to.setup.address);
     PeerClient::connect(address).await.unwrap()
 }
 
 /// The leader, and a follower that gets its calls. Both know the latest grant.
-async fn leader_and_follower(cluster: &Cluster) -> (&Node, &Node) {
+pub(crate) async fn leader_and_follower(cluster: &Cluster) -> (&Node, &Node) {
     token(&cluster.propose(&acquire("before", "a")).await);
     cluster.converge().await;
     let leader = cluster.leader().await;
@@ -49,7 +49,7 @@ async fn leader_and_follower(cluster: &Cluster) -> (&Node, &Node) {
     (leader, &cluster.nodes[&follower])
 }
 
-fn leader_ballot(status: &Status) -> Ballot {
+pub(crate) fn leader_ballot(status: &Status) -> Ballot {
     Ballot {
         term: status.leadership.term,
         node_id: status.node_id,

@@ -14,6 +14,7 @@ mod churn;
 mod conformance;
 mod copies;
 mod elections;
+mod hanging_disks;
 mod harness;
 mod identity;
 mod invalid_input;

@@ -24,7 +24,7 @@ use futures_util::{
 };
 use openraft::{
     RPCTypes,
-    errors::{NetworkError, RPCError},
+    errors::{NetworkError, RPCError, Unreachable},
     raft::{AppendEntriesRequest, StreamAppendResult},
 };
 use prost::Message;
@@ -247,6 +247,16 @@ impl Session<'_> {
                     let last = self.sent.last.load(Ordering::Relaxed);
                     let result = self.network.decode_append_reply(reply, Some(last));
                     return Some(result.and_then(|result| self.check_lag(result)));
+                }
+                // After a clean end without any reply, openraft could resume an old plan whose entries are purged.
+                Ok(Ok(None))
+                    if !self.has_replied
+                        && self.flow.has_in_flight()
+                        && !matches!(self.state, StreamState::Closed) =>
+                {
+                    self.state = StreamState::Closed;
+                    let why = "the follower ended the call without a reply";
+                    return Some(Err(RPCError::Unreachable(Unreachable::from_string(why))));
                 }
                 Ok(Ok(None)) => return None,
                 Ok(Err(status)) => {

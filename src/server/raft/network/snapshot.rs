@@ -20,7 +20,10 @@ use futures_util::{
     stream::{self, BoxStream},
 };
 use openraft::{
-    RPCTypes, async_runtime::watch::WatchReceiver, errors::StreamingError, raft::SnapshotResponse,
+    RPCTypes,
+    async_runtime::watch::WatchReceiver,
+    errors::StreamingError,
+    raft::{AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse},
 };
 use tonic::{Status, Streaming, transport::Channel};
 
@@ -31,7 +34,7 @@ use crate::{
         encoding::SnapshotHeader,
         state_machine::Raft,
         state_machine::SnapshotContent,
-        types::{TypeConfig, Vote, to_log_id},
+        types::{RaftLogId, TypeConfig, Vote, to_log_id},
     },
 };
 
@@ -271,11 +274,39 @@ impl IncomingSnapshot {
             meta,
             snapshot: content.await.map_err(|error| refuse(self.sender, &error))?,
         };
-        let installed = self.raft.install_full_snapshot(self.vote, snapshot).await;
-        let installed = installed.map_err(|_| stopping_status())?;
+        let last = snapshot.meta.last_log_id;
+        // openraft mixes up its progress if it installs a snapshot while writes are queued, or while the log already
+        // has the snapshot's entries and they are not known to be committed.
+        let mut vote = commit_and_flush(&self.raft, self.vote, last).await?;
+        if vote == self.vote {
+            let installed = self.raft.install_full_snapshot(vote, snapshot).await;
+            installed.map_err(|_| stopping_status())?;
+            // It skips a snapshot whose entries are in the log, even if they are not durable yet.
+            vote = commit_and_flush(&self.raft, vote, last).await?;
+        }
         Ok(wire::SnapshotReply {
-            ballot: Some(convert::encode_vote(&installed.vote)),
+            ballot: Some(convert::encode_vote(&vote)),
         })
+    }
+}
+
+/// Tells Raft what a snapshot implies, that its last entry is committed, and waits until all earlier writes are durable.
+/// Returns this node's vote.
+async fn commit_and_flush(
+    raft: &Raft,
+    leader: Vote,
+    last: Option<RaftLogId>,
+) -> Result<Vote, Status> {
+    let request = AppendEntriesRequest {
+        vote: leader,
+        prev_log_id: None,
+        entries: Vec::new(),
+        leader_commit: last,
+    };
+    match raft.append_entries(request).await {
+        Ok(AppendEntriesResponse::HigherVote(higher)) => Ok(higher),
+        Ok(_) => Ok(leader),
+        Err(_) => Err(stopping_status()),
     }
 }
 
