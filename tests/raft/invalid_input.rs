@@ -143,6 +143,12 @@ async fn entries_that_cannot_be_applied_are_refused() {
         let stream = stream::iter([append.clone()]);
         let refused = peer.append(stream).await.unwrap_err();
         assert_eq!(refused.code(), Code::InvalidArgument, "{refused}");
+        let is_unknown = matches!(entries[12..], [77] | [2, 1, 99, ..]);
+        assert_eq!(
+            refused.message().contains("Another version"),
+            is_unknown,
+            "{refused}"
+        );
 
         // A later message of a stream gets its answer after the earlier ones.
         let first = AppendRequest {

@@ -31,12 +31,13 @@ const COMMAND: u8 = 2;
 const MEMBERSHIP: u8 = 3;
 const SNAPSHOT_HEADER: u8 = 1;
 
-/// Stored or received bytes that no version of this node writes.
+/// Stored or received bytes that this version does not write.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 #[error("cannot read {what}: {why}")]
 pub(super) struct DecodeError {
     what: &'static str,
     why: String,
+    pub(super) is_other_version: bool,
 }
 
 impl DecodeError {
@@ -44,6 +45,28 @@ impl DecodeError {
         Self {
             what,
             why: why.into(),
+            is_other_version: false,
+        }
+    }
+
+    /// For a format or kind that a newer version may have added.
+    fn other_version(what: &'static str, found: impl std::fmt::Display) -> Self {
+        let why = format!(
+            "{found}. Another version of fencepost wrote it: run this node with that version"
+        );
+        Self {
+            what,
+            why,
+            is_other_version: true,
+        }
+    }
+
+    pub(super) fn from_codec(what: &'static str, error: codec::DecodeError) -> Self {
+        match error {
+            codec::DecodeError::Format { .. } | codec::DecodeError::Tag { .. } => {
+                Self::other_version(what, error)
+            }
+            _ => Self::new(what, error.to_string()),
         }
     }
 }
@@ -76,7 +99,7 @@ pub(super) fn check_payload(payload: &EntryPayload) -> Result<(), DecodeError> {
         EntryPayload::Blank => Ok(()),
         EntryPayload::Normal(proposal) => codec::decode_command(command_body(proposal))
             .map(drop)
-            .map_err(|error| DecodeError::new("a command", error.to_string())),
+            .map_err(|error| DecodeError::from_codec("a command", error)),
         EntryPayload::Membership(membership) => check_voters(membership),
     }
 }
@@ -113,7 +136,8 @@ pub(super) fn decode_payload(payload: Bytes) -> Result<EntryPayload, DecodeError
             expect_end(&rest, "a membership")?;
             Ok(EntryPayload::Membership(membership))
         }
-        Some(kind) => Err(DecodeError::new(
+        Some(&BLANK) => Err(DecodeError::new("a blank entry", "it has content")),
+        Some(kind) => Err(DecodeError::other_version(
             "a log entry",
             format!("unknown kind {kind}"),
         )),
@@ -170,7 +194,12 @@ impl SnapshotHeader {
         const WHAT: &str = "a snapshot header";
         match bytes.try_get_u8() {
             Ok(SNAPSHOT_HEADER) => {}
-            Ok(other) => return Err(DecodeError::new(WHAT, format!("unknown format {other}"))),
+            Ok(other) => {
+                return Err(DecodeError::other_version(
+                    WHAT,
+                    format!("unknown format {other}"),
+                ));
+            }
             Err(_) => return Err(DecodeError::new(WHAT, "it is empty")),
         }
         let last = get_log_id(&mut bytes)?;

@@ -6,7 +6,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use fencepost_issuer::{Machine, Replica, Snapshot};
+use fencepost_issuer::{Machine, Replica, Snapshot, SnapshotError};
 use openraft::{RaftSnapshotBuilder, alias::SnapshotOf};
 
 use crate::store::{NewSnapshot, SharedStore, SnapshotReader, completion};
@@ -55,7 +55,11 @@ impl SnapshotContent {
         let read =
             tokio::task::spawn_blocking(move || read_machine(Box::new(copy.into_iter().map(Ok))));
         let machine = unwrap_join(read.await);
-        let machine = machine.map_err(|error| DecodeError::new(WHAT, error.to_string()))?;
+        let machine = machine.map_err(|error| {
+            error
+                .downcast()
+                .unwrap_or_else(|error| DecodeError::new(WHAT, error.to_string()))
+        })?;
         // Only the initial membership, at index 0, comes before the first state.
         let applied = machine.as_ref().map(Machine::applied).unwrap_or_default();
         let last = header.last.unwrap_or_default();
@@ -189,7 +193,12 @@ fn read_machine(pieces: Pieces) -> io::Result<Option<Machine>> {
     };
     Machine::read_snapshot(reader)
         .map(Some)
-        .map_err(io::Error::other)
+        .map_err(|error| match error {
+            SnapshotError::Decode(error) => {
+                DecodeError::from_codec("the state in a snapshot", error).into()
+            }
+            error => io::Error::other(error),
+        })
 }
 
 fn unwrap_join<T>(result: Result<io::Result<T>, tokio::task::JoinError>) -> io::Result<T> {

@@ -27,7 +27,7 @@ use crate::store::SharedStore;
 
 use super::{
     AppliedMembership, Clock, FatalKind, SnapshotPolicy,
-    encoding::{SnapshotHeader, command_body},
+    encoding::{DecodeError, SnapshotHeader, command_body},
     log::to_io_error,
     shutdown::ShutdownReason,
     sink::{AppliedRecord, AppliedRecordKind, AppliedSink},
@@ -334,7 +334,10 @@ impl PendingEntry {
                 bytes += body.len() as u64;
                 let command = codec::decode_command(body);
                 EntryBody::Command(command.map_err(|error| {
-                    StateMachineError(format!("the committed entry {at} cannot be read: {error}"))
+                    let error = DecodeError::from_codec("its command", error);
+                    StateMachineError(format!(
+                        "the committed entry {at} cannot be applied: {error}"
+                    ))
                 })?)
             }
         };

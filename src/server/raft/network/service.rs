@@ -503,6 +503,10 @@ fn encode_append_result(
 
 /// Logs that a member sent invalid data, and returns the status for it. This node stores none of it.
 pub(super) fn refuse(peer: u64, error: &DecodeError) -> Status {
-    tracing::error!(peer, %error, "refused invalid data of another node");
+    if error.is_other_version {
+        tracing::error!(peer, %error, "this node cannot work with the version of a member");
+    } else {
+        tracing::error!(peer, %error, "refused invalid data of another node");
+    }
     Status::invalid_argument(error.to_string())
 }
