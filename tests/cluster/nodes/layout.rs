@@ -15,6 +15,9 @@ use tempfile::TempDir;
 
 use super::network::Network;
 
+/// The highest id of a node in any test, including nodes that join later.
+pub(super) const NODE_ID_MAX: u64 = 8;
+
 /// Number of clusters that this process has created.
 static CLUSTERS: AtomicU32 = AtomicU32::new(0);
 
@@ -50,6 +53,11 @@ impl Layout {
     /// The address for metrics and health checks.
     pub(crate) fn http_address(&self, node: u64) -> SocketAddr {
         self.port(7_300, node)
+    }
+
+    /// The address of the relay for connections that `caller` opens to `called`.
+    pub(super) fn relay_address(&self, caller: u64, called: u64) -> SocketAddr {
+        self.port(7_400, caller * NODE_ID_MAX + called)
     }
 
     fn port(&self, base: u16, node: u64) -> SocketAddr {

@@ -2,14 +2,17 @@
 //!
 //! Dropping a [`Cluster`] kills all its processes, also stopped ones. If the test failed, the logs of the
 //! nodes are printed and their directories are kept. `FENCEPOST_KEEP_CLUSTERS` keeps the directories of all
-//! tests.
+//! tests. `FENCEPOST_TEST_BINARY` names another build for the nodes.
 
 pub(crate) mod client;
 pub(crate) mod layout;
 pub(crate) mod network;
 pub(crate) mod pages;
 mod power;
+mod preload;
 pub(crate) mod process;
+pub(crate) mod relays;
+mod sync_delays;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -29,9 +32,10 @@ use crate::{
 
 use self::{
     client::NodeClient,
-    layout::Layout,
+    layout::{Layout, NODE_ID_MAX},
     network::Network,
     process::{FENCEPOST, NodeProcess, clean_command},
+    relays::Relays,
 };
 
 /// Two clusters run at the same time. An exclusive cluster takes both slots.
@@ -52,6 +56,10 @@ pub(crate) struct Cluster {
     clock_shifts: BTreeMap<u64, i64>,
     /// The simulated disks of nodes that have one.
     disks: BTreeMap<u64, Disk>,
+    relays: Option<Relays>,
+    has_sync_delays: bool,
+    /// The programs of nodes that do not run the default one.
+    binaries: BTreeMap<u64, String>,
     _permit: SemaphorePermit<'static>,
 }
 
@@ -85,6 +93,9 @@ impl Cluster {
             processes: BTreeMap::new(),
             clock_shifts: BTreeMap::new(),
             disks: BTreeMap::new(),
+            relays: None,
+            has_sync_delays: false,
+            binaries: BTreeMap::new(),
             _permit: permit,
         }
     }
@@ -105,6 +116,12 @@ impl Cluster {
     /// Shifts the wall clock of a node from its next start on.
     pub(crate) fn shift_clock(&mut self, node: u64, seconds: i64) {
         self.clock_shifts.insert(node, seconds);
+    }
+
+    /// Runs a node with another build of `fencepost` from its next start on.
+    pub(crate) fn use_binary(&mut self, node: u64, path: impl AsRef<Path>) {
+        let path = path.as_ref().to_str().expect("the path is UTF-8");
+        self.binaries.insert(node, path.to_owned());
     }
 
     /// The arguments of `fencepost serve` for an initial member.
@@ -149,10 +166,14 @@ impl Cluster {
 
     /// Starts a node with the given arguments.
     pub(crate) fn start_with(&mut self, node: u64, arguments: &[String]) {
+        let binary = self.binaries.get(&node).cloned();
+        let binary = binary.unwrap_or_else(process::default_binary);
         let mut command = match self.layout.network() {
-            Some(network) => network.command(node, FENCEPOST),
-            None => clean_command(FENCEPOST),
+            Some(network) => network.command(node, &binary),
+            None => clean_command(&binary),
         };
+        self.preload_relays(node, &mut command);
+        self.preload_sync_delays(node, &mut command);
         command.args(arguments);
         if let Some(seconds) = self.clock_shifts.get(&node) {
             command.env("FENCEPOST_TEST_CLOCK_SHIFT_SECONDS", seconds.to_string());
@@ -371,7 +392,7 @@ impl Drop for Cluster {
             .initial_members
             .iter()
             .copied()
-            .chain(self.initial_members.len() as u64 + 1..9)
+            .chain(self.initial_members.len() as u64 + 1..=NODE_ID_MAX)
         {
             let text = self.read_log(node);
             let lines: Vec<&str> = text.lines().collect();

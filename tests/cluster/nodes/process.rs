@@ -14,6 +14,11 @@ use crate::waiting::eventually;
 
 pub(crate) const FENCEPOST: &str = env!("CARGO_BIN_EXE_fencepost");
 
+/// The program that nodes run: `FENCEPOST_TEST_BINARY`, or else this build.
+pub(crate) fn default_binary() -> String {
+    std::env::var("FENCEPOST_TEST_BINARY").unwrap_or_else(|_| FENCEPOST.to_owned())
+}
+
 /// A running process. Dropping it kills it, even if it is stopped.
 pub(crate) struct NodeProcess {
     node: u64,
