@@ -1,13 +1,15 @@
-//! A leader that was stopped and replaced still considers itself the leader when it resumes. It must not respond from
+//! A leader that was replaced while it was stopped or cut off still considers itself the leader. It must not respond from
 //! its old state.
 
 use std::time::Duration;
 
 use fencepost_proto::v1::{AdmitRequest, InspectResponse, admit_response::Outcome as Admitted};
+use tokio::time::sleep;
 
 use crate::{
     history::{Outcome, recorder::Recorder},
     nodes::{Cluster, client::NodeClient},
+    observe::try_grant,
     rng::Rng,
     test_client::TestClient,
     waiting::{TIMEOUT, eventually},
@@ -140,5 +142,59 @@ async fn a_resumed_leader_never_admits_a_stale_token() {
             }
         }
         println!("round {round}: {stale} of 32 early calls got a response, all of them stale");
+    }
+}
+
+/// A follower's reply from before the election arrives after a read has begun. It lets the old leader commit an entry,
+/// and announce that to the other follower, whose old reply must not pass for the answer.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn late_replies_do_not_confirm_a_deposed_leader() {
+    let ms = Duration::from_millis;
+    let mut cluster = Cluster::new(3).await;
+    cluster.attach_relays().await;
+    for _ in 0..3 {
+        let [old, one, other] = cluster.start_and_grant().await;
+        let (relays, at_old) = (cluster.relays(), cluster.client(old));
+        let first = cluster.wait_for_grant(old, RESOURCE).await;
+        at_old.admit(admit_request(first)).await.unwrap();
+        cluster.wait_until_caught_up().await;
+
+        relays.hold(one, old);
+        relays.hold(other, old);
+        assert_eq!(
+            try_grant(&at_old.with_deadline(ms(100)), "other").await,
+            None
+        );
+        relays.hold(old, one);
+        relays.hold(old, other);
+        let new = cluster.wait_for_successor(one, old).await;
+        let second = cluster.wait_for_grant(new, RESOURCE).await;
+        cluster
+            .client(new)
+            .admit(admit_request(second))
+            .await
+            .unwrap();
+
+        let (admitted, inspected, ()) = tokio::join!(
+            at_old.admit(admit_request(first)),
+            at_old.inspect(RESOURCE),
+            async {
+                sleep(ms(50)).await;
+                relays.release(if new == one { other } else { one }, old);
+                sleep(ms(30)).await;
+                relays.release(new, old);
+                sleep(ms(200)).await;
+                relays.release_all();
+            }
+        );
+        if let Ok(response) = admitted {
+            assert!(
+                matches!(response.outcome, Some(Admitted::Stale(_))),
+                "{response:?}"
+            );
+        }
+        if let Ok(response) = inspected {
+            assert_eq!(token(&response), Some(second));
+        }
     }
 }
