@@ -4,14 +4,7 @@
 //! the wall clock does not change them (etcd#6700). The wall clock is used for display, and decides
 //! where the tokens of a new leader start.
 
-use std::{
-    sync::LazyLock,
-    time::{Duration, Instant, SystemTime},
-};
-
-/// Shifts the wall clock of this process by a number of seconds, so that tests can give a node a
-/// wrong clock.
-const TEST_SHIFT_ENV: &str = "FENCEPOST_TEST_CLOCK_SHIFT_SECONDS";
+use std::time::{Duration, Instant, SystemTime};
 
 /// Returns the current time of the monotonic clock.
 #[expect(
@@ -46,23 +39,31 @@ pub fn wall_us() -> u64 {
     reason = "the only place where the server reads the wall clock"
 )]
 fn since_1970() -> Duration {
-    let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH);
-    let (now, seconds) = (now.unwrap_or_default(), *TEST_SHIFT);
-    let shift = Duration::from_secs(seconds.unsigned_abs());
-    match seconds < 0 {
-        true => now.saturating_sub(shift),
+    let now = SystemTime::now();
+    #[cfg(debug_assertions)]
+    let now = shift_for_test(now);
+    now.duration_since(SystemTime::UNIX_EPOCH)
+        .unwrap_or_default()
+}
+
+/// Shifts the wall clock of this process by a number of seconds, so that tests can give a node a
+/// wrong clock. Release builds lack this switch, because it moves the token floor for ever.
+#[cfg(debug_assertions)]
+fn shift_for_test(now: SystemTime) -> SystemTime {
+    static SECONDS: std::sync::LazyLock<i32> = std::sync::LazyLock::new(|| {
+        let seconds = std::env::var("FENCEPOST_TEST_CLOCK_SHIFT_SECONDS").ok();
+        let Some(seconds) = seconds.and_then(|text| text.parse().ok()) else {
+            return 0;
+        };
+        tracing::warn!(seconds, "the wall clock of this node is shifted for a test");
+        seconds
+    });
+    let shift = Duration::from_secs(SECONDS.unsigned_abs().into());
+    match *SECONDS < 0 {
+        true => now - shift,
         false => now + shift,
     }
 }
-
-static TEST_SHIFT: LazyLock<i64> = LazyLock::new(|| {
-    let seconds = std::env::var(TEST_SHIFT_ENV).ok();
-    let Some(seconds) = seconds.and_then(|text| text.parse().ok()) else {
-        return 0;
-    };
-    tracing::warn!(seconds, "the wall clock of this node is shifted for a test");
-    seconds
-});
 
 /// Detects that the process was suspended, because its regular tick is late.
 ///

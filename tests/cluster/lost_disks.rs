@@ -93,6 +93,10 @@ async fn tokens_increase_after_all_data_is_replaced_by_old_copies() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[cfg_attr(
+    not(debug_assertions),
+    ignore = "only debug builds can shift their clock"
+)]
 async fn a_new_cluster_with_a_wrong_clock_issues_no_tokens_and_names_the_node() {
     let mut cluster = Cluster::new(3).await;
     cluster.shift_clock(2, HOUR_S);
@@ -123,6 +127,10 @@ async fn a_new_cluster_with_a_wrong_clock_issues_no_tokens_and_names_the_node() 
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[cfg_attr(
+    not(debug_assertions),
+    ignore = "only debug builds can shift their clock"
+)]
 async fn a_running_cluster_with_a_wrong_clock_fails_over() {
     let mut cluster = Cluster::start_three().await;
     let before = make_grants(&cluster, "before", 1).await;

@@ -11,4 +11,5 @@ mod metrics;
 mod promises;
 mod samples;
 mod snippets;
+mod test_switches;
 mod tree;
