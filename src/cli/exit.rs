@@ -51,7 +51,7 @@ pub(crate) const COMMAND_NOT_FOUND: u8 = 127;
 pub(crate) type CommandResult = Result<(), Failure>;
 
 /// An error with an exit code, a message and hints.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(crate) struct Failure {
     code: u8,
     message: String,
@@ -126,14 +126,14 @@ pub(crate) fn report(outcome: CommandResult) -> ExitCode {
     let Err(failure) = outcome else {
         return ExitCode::SUCCESS;
     };
-    let mut stderr = console::stderr();
+    // A silent failure must not lock standard error: the log of a node may hang in a write to it.
     // If standard error is closed, the exit code is all that remains.
     if !failure.is_silent() {
-        let _ = writeln!(stderr, "fencepost: {}", failure.message);
+        let _ = writeln!(console::stderr(), "fencepost: {}", failure.message);
     }
     for hint in &failure.hints {
         for line in hint.lines() {
-            let _ = writeln!(stderr, "  {line}");
+            let _ = writeln!(console::stderr(), "  {line}");
         }
     }
     ExitCode::from(failure.code)

@@ -31,6 +31,8 @@ mod hold;
 mod holder;
 mod inspect;
 mod man;
+#[cfg(feature = "node")]
+mod node_output;
 mod parent_death;
 #[cfg(feature = "node")]
 mod ports;
@@ -181,7 +183,7 @@ fn run(cli: Cli) -> exit::CommandResult {
     let connection = &cli.connection;
     match cli.command {
         #[cfg(feature = "node")]
-        Command::Serve(args) => serve::run(args),
+        Command::Serve(args) => node_output::finish(serve::run(args)),
         Command::Acquire(args) => caller::run(connection, |caller| acquire::run(args, caller)),
         Command::Hold(args) => hold::run(args, connection),
         Command::HoldHelper(args) => hold::run_helper(args),
@@ -203,7 +205,7 @@ fn run(cli: Cli) -> exit::CommandResult {
         Command::Guard(args) => guard::run(&args, connection),
         Command::Cert(args) => cert::run(&args),
         #[cfg(feature = "node")]
-        Command::Dev(args) => dev::run(&args),
+        Command::Dev(args) => node_output::finish(dev::run(&args)),
         #[cfg(feature = "node")]
         Command::Demo(args) => demo::run(&args),
         Command::Completions(args) => completions::run(&args),

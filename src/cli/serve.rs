@@ -4,6 +4,7 @@ use std::{
     io::{self, Write},
     path::PathBuf,
     process,
+    time::Duration,
 };
 
 use clap::{Arg, ArgAction, ArgMatches, Command, FromArgMatches};
@@ -13,11 +14,14 @@ use fencepost_server::{
         settings::{CONFIG_ENV, SETTINGS, Setting, SettingKind},
     },
     node::{self, Addresses, Listeners, NodeError, NodeErrorKind},
-    telemetry::{LogFormat, start_logging},
+    telemetry::{LogFormat, flush_log, start_queued_logging},
 };
 use rustix::fs::Mode;
 
-use super::exit::{self, Failure};
+use super::{
+    exit::{self, Failure},
+    node_output,
+};
 
 const ABOUT: &str = "Run one node of a cluster";
 
@@ -134,7 +138,7 @@ pub(crate) fn run(args: Args) -> exit::CommandResult {
         io::stdout().lock().write_all(report(&config).as_bytes())?;
         return Ok(());
     }
-    start_logging(config.log_format, &config.log_level)
+    start_queued_logging(config.log_format, &config.log_level)
         .map_err(|error| Failure::new(exit::CONFIGURATION, error))?;
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .enable_all()
@@ -182,7 +186,7 @@ fn print_addresses(config: &Config, addresses: &Addresses) {
         "http": http,
     });
     // The node works without a reader of standard output.
-    let _ = writeln!(io::stdout().lock(), "{line}");
+    let _ = node_output::print(&line.to_string());
 }
 
 /// Returns a future that completes at the first SIGTERM, SIGINT or SIGHUP. A second signal exits immediately,
@@ -238,6 +242,7 @@ fn is_sighup_ignored() -> bool {
     reason = "a second signal asks for an immediate exit"
 )]
 fn exit_now(code: i32) {
+    flush_log(Duration::from_millis(100));
     process::exit(code);
 }
 

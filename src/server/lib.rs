@@ -26,6 +26,7 @@ pub mod raft;
 pub mod store;
 pub mod telemetry;
 pub mod waits;
+mod write_queue;
 
 /// The protocol between the nodes of a cluster. Only [`raft`] uses it.
 #[allow(

@@ -24,7 +24,7 @@ const WRITERS: [&str; 9] = [
     "src/cli/man.rs",
     "src/cli/cluster/catch_up.rs",
     "src/cli/demo/",
-    "src/cli/dev/",
+    "src/cli/node_output.rs",
     "src/cli/serve.rs",
     "src/cli/exit.rs",
 ];

@@ -9,17 +9,18 @@ mod layout;
 mod security;
 
 use std::{
-    io::{self, Write as _},
+    io,
     path::{Path, PathBuf},
 };
 
 use cluster::Cluster;
-use fencepost_server::telemetry::{LogFormat, check_level, start_logging};
+use fencepost_server::telemetry::{LogFormat, check_level, start_queued_logging};
 use layout::{Layout, LayoutOptions};
 use security::Security;
 
 use super::{
     exit::{self, CONFIGURATION, Failure},
+    node_output::print,
     ports,
     serve::keep_files_private,
     shell,
@@ -84,7 +85,7 @@ fn log_level(text: &str) -> Result<String, String> {
 
 /// Runs the cluster until a signal or an error stops it.
 pub(crate) fn run(args: &Args) -> exit::CommandResult {
-    start_logging(LogFormat::Text, &args.log_level)
+    start_queued_logging(LogFormat::Text, &args.log_level)
         .map_err(|reason| Failure::new(CONFIGURATION, reason))?;
     keep_files_private();
     let temporary = match args.ephemeral {
@@ -196,10 +197,4 @@ fn stop_instructions(layout: &Layout, secured: bool, ephemeral: bool) -> String 
         command.push_str(" --tls");
     }
     format!("Ctrl-C stops the cluster. `{command}` starts it again with its data.")
-}
-
-fn print(text: &str) -> io::Result<()> {
-    let mut out = io::stdout().lock();
-    writeln!(out, "{text}")?;
-    out.flush()
 }

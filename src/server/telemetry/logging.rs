@@ -5,12 +5,12 @@ use std::io::{self, IsTerminal};
 use tracing_subscriber::{
     EnvFilter,
     filter::LevelFilter,
-    fmt::{self, format::JsonFields},
+    fmt::{self, MakeWriter, format::JsonFields},
     layer::SubscriberExt,
     util::SubscriberInitExt,
 };
 
-use super::log_rate_limit::RateLimitedFormat;
+use super::{log_queue::LogQueue, log_rate_limit::RateLimitedFormat};
 
 /// Format of the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -53,12 +53,39 @@ fn filter(level: &str) -> Result<EnvFilter, String> {
 
 /// Starts logging to standard error. Does nothing if the process already has a subscriber.
 ///
+/// Each line is written immediately, so a reader that stalls blocks the node. [`start_queued_logging`] avoids this.
+///
 /// # Errors
 ///
 /// [`check_level`] rejects `level`.
 pub fn start(format: LogFormat, level: &str) -> Result<(), String> {
-    let registry = tracing_subscriber::registry().with(filter(level)?);
-    let lines = fmt::layer().with_writer(io::stderr);
+    install(format, filter(level)?, io::stderr);
+    Ok(())
+}
+
+/// Starts logging to standard error on a separate thread. If the reader stalls, lines are dropped and counted.
+///
+/// Replaces the panic hook, so that panics do not wait for the reader either. Call this before the first node starts,
+/// and [`flush_log`](super::flush_log) before the process exits.
+///
+/// # Errors
+///
+/// [`check_level`] rejects `level`, or the thread cannot be started.
+pub fn start_queued_logging(format: LogFormat, level: &str) -> Result<(), String> {
+    let filter = filter(level)?;
+    let queue = LogQueue::start()
+        .map_err(|error| format!("cannot start the thread for the log: {error}"))?;
+    install(format, filter, move || queue);
+    Ok(())
+}
+
+fn install(
+    format: LogFormat,
+    filter: EnvFilter,
+    writer: impl for<'a> MakeWriter<'a> + Send + Sync + 'static,
+) {
+    let registry = tracing_subscriber::registry().with(filter);
+    let lines = fmt::layer().with_writer(writer);
     // A program that embeds a node may have installed its own subscriber. Keep it.
     let _ = match format {
         LogFormat::Text => {
@@ -76,5 +103,4 @@ pub fn start(format: LogFormat, level: &str) -> Result<(), String> {
             registry.with(lines).try_init()
         }
     };
-    Ok(())
 }

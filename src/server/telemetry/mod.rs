@@ -1,6 +1,7 @@
 //! Logs, metrics and health checks of a node.
 
 mod http;
+pub(crate) mod log_queue;
 mod log_rate_limit;
 mod logging;
 mod metrics;
@@ -10,7 +11,8 @@ mod table;
 pub(crate) use log_rate_limit::{RateBucket, RateLimit};
 
 pub use http::{ProbeHandler, serve};
-pub use logging::{LogFormat, check_level, start as start_logging};
+pub use log_queue::flush_log;
+pub use logging::{LogFormat, check_level, start as start_logging, start_queued_logging};
 pub use metrics::{CallMetrics, Counter, Gauge, Histogram, Metrics};
 pub use samples::{Sample, SampleValue, process_samples};
 pub use table::{METRICS, Metric, MetricKind};
