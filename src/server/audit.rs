@@ -6,18 +6,20 @@
 //! loses no lines; a power cut may lose the last ones. The Raft log remains authoritative, so
 //! errors of the audit log are counted and logged but do not stop the node.
 //!
+//! A separate thread writes. While a write hangs, the state machine waits for it, so no entry is answered without its
+//! line. Calls wait only briefly and leave their lines in the queue, so that an operator can still move the leadership.
+//!
 //! At each start the node rebuilds its state from snapshot and log. The lines after a `start` line
 //! therefore repeat entries from before the restart. `docs/running-a-cluster.md` describes the format.
 
+mod file;
 mod lines;
 
 use std::{
-    fs::{File, OpenOptions},
-    io::{self, Read, Seek, SeekFrom, Write},
+    io,
     net::IpAddr,
-    os::unix::fs::OpenOptionsExt as _,
     path::Path,
-    sync::{Arc, Mutex, PoisonError},
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
     time::Duration,
 };
 
@@ -27,22 +29,24 @@ use lines::LineHeader;
 
 use crate::{
     clock,
+    limit::Limit,
     raft::{AppliedRecord, AppliedSink},
     store::SharedStore,
     telemetry::{Metrics, RateBucket, RateLimit},
+    write_queue::WriteQueue,
 };
 
 /// Appends applied entries to a file.
 pub struct AuditLog {
     issuer: IssuerName,
     store: SharedStore,
-    metrics: Arc<Metrics>,
-    out: Mutex<AuditFile>,
+    queue: WriteQueue,
+    waiting_calls: Limit,
+    out: Mutex<AuditLines>,
 }
 
 #[derive(Debug)]
-struct AuditFile {
-    file: File,
+struct AuditLines {
     started: bool,
     buffer: Vec<u8>,
     refusals: RateBucket,
@@ -55,6 +59,19 @@ const REFUSALS: RateLimit = RateLimit {
     burst: 1_000,
     refill_interval: Duration::from_millis(100),
 };
+
+/// Calls do not wait for their lines while a write is older than this.
+const CALL_WAIT_MAX: Duration = Duration::from_millis(500);
+
+/// How many calls may wait for their lines. Each occupies a thread.
+const WAITING_CALLS_MAX: usize = 32;
+
+/// Behind a write that hangs, refused calls are only counted if the queue is larger than this: about 1,000 lines.
+const REFUSALS_BYTES_MAX: usize = 256 << 10;
+
+/// Behind a write that hangs, calls of operators are refused if the queue is larger than this. Refused calls cannot
+/// use up this room.
+pub(crate) const QUEUED_BYTES_MAX: usize = 4 * REFUSALS_BYTES_MAX;
 
 /// A call that was refused, or that operates the cluster.
 #[derive(Clone, Copy, Debug)]
@@ -83,15 +100,8 @@ impl AuditLog {
         store: SharedStore,
         metrics: Arc<Metrics>,
     ) -> io::Result<Self> {
-        let mut file = OpenOptions::new()
-            .read(true)
-            .append(true)
-            .create(true)
-            .mode(0o600)
-            .open(path)?;
-        terminate_partial_line(&mut file)?;
-        let out = AuditFile {
-            file,
+        let queue = file::open(path, metrics.audit_failures.clone())?;
+        let out = AuditLines {
             started: false,
             buffer: Vec::new(),
             refusals: RateBucket::new(REFUSALS, clock::now()),
@@ -100,21 +110,49 @@ impl AuditLog {
         Ok(AuditLog {
             issuer,
             store,
-            metrics,
+            queue,
+            waiting_calls: Limit::new(WAITING_CALLS_MAX),
             out: Mutex::new(out),
         })
     }
 
-    /// Writes a line about a call that this node has received.
+    /// Writes a line about a call that this node has received. If the disk hangs, the line is written later.
     pub fn record_call(&self, call: &CallRecord<'_>) {
         let mut out = self.out.lock().unwrap_or_else(PoisonError::into_inner);
-        if call.refusal.is_some() && !out.refusals.take(REFUSALS, clock::now()) {
+        if call.refusal.is_some()
+            && (self.hangs_with(REFUSALS_BYTES_MAX) || !out.refusals.take(REFUSALS, clock::now()))
+        {
             out.refusals_left_out += 1;
             return;
         }
         let left_out = std::mem::take(&mut out.refusals_left_out);
         lines::call(&mut out.buffer, call, left_out, clock::wall_ms());
-        self.flush(&mut out);
+        let permit = self.waiting_calls.try_acquire();
+        let timeout = match permit {
+            Some(_) => CALL_WAIT_MAX.saturating_sub(self.oldest_write_age()),
+            None => Duration::ZERO,
+        };
+        self.flush(out, timeout);
+    }
+
+    /// Returns the age of the oldest unfinished write; zero if there is none.
+    pub(crate) fn oldest_write_age(&self) -> Duration {
+        self.queue.oldest_write_age()
+    }
+
+    /// Returns the size of the lines that are not written yet.
+    pub(crate) fn queued_bytes(&self) -> usize {
+        self.queue.queued_bytes()
+    }
+
+    /// Whether calls of operators must be refused, because there is no room for their lines.
+    pub(crate) fn is_full(&self) -> bool {
+        self.hangs_with(QUEUED_BYTES_MAX)
+    }
+
+    /// Whether a write hangs while more than `bytes` are queued. One large batch on a healthy disk does not count.
+    fn hangs_with(&self, bytes: usize) -> bool {
+        self.queued_bytes() > bytes && self.oldest_write_age() >= CALL_WAIT_MAX
     }
 
     fn cluster(&self) -> Option<ClusterId> {
@@ -123,7 +161,7 @@ impl AuditLog {
     }
 
     /// Writes the `start` line, with the state that the following entries build on.
-    fn start(&self, out: &mut AuditFile, at: LogId, hash: [u8; 32]) {
+    fn start(&self, out: &mut AuditLines, at: LogId, hash: [u8; 32]) {
         out.started = true;
         let life = lines::ProcessStart {
             cluster: self.cluster(),
@@ -134,29 +172,25 @@ impl AuditLog {
         lines::start(&mut out.buffer, &head, &life);
     }
 
-    fn flush(&self, out: &mut AuditFile) {
-        let written = out.file.write_all(&out.buffer);
-        out.buffer.clear();
-        if let Err(error) = written {
-            self.metrics.audit_failures.inc();
-            tracing::warn!(%error, "cannot write to the audit log; these lines are lost");
-        }
+    /// Queues the buffered lines, unlocks `out`, and waits for the write for at most `timeout`.
+    fn flush(&self, mut out: MutexGuard<'_, AuditLines>, timeout: Duration) {
+        let write = self.queue.push(std::mem::take(&mut out.buffer));
+        drop(out);
+        file::wait_for(&self.queue, write, timeout);
     }
 }
 
-/// A process that was killed during a write may leave half a line. End it, so that new lines stay
-/// valid.
-fn terminate_partial_line(file: &mut File) -> io::Result<()> {
-    if file.seek(SeekFrom::End(0))? == 0 {
-        return Ok(());
+impl Drop for AuditLog {
+    fn drop(&mut self) {
+        // The process may exit next, and not all calls have waited for their lines.
+        if !self.queue.flush(CALL_WAIT_MAX) {
+            let bytes = self.queued_bytes();
+            tracing::warn!(
+                bytes,
+                "a write to the audit log hangs; its last lines may be lost"
+            );
+        }
     }
-    file.seek(SeekFrom::End(-1))?;
-    let mut last = [0];
-    file.read_exact(&mut last)?;
-    if last == *b"\n" {
-        return Ok(());
-    }
-    file.write_all(b"\n")
 }
 
 impl AppliedSink for AuditLog {
@@ -174,7 +208,7 @@ impl AppliedSink for AuditLog {
             let head = LineHeader::new(record.at, record.hash, now_ms);
             lines::entry(&mut out.buffer, &head, &record.kind);
         }
-        self.flush(&mut out);
+        self.flush(out, Duration::MAX);
     }
 
     fn on_snapshot(&self, at: LogId, replica: &Replica) {
@@ -186,6 +220,6 @@ impl AppliedSink for AuditLog {
         } else {
             self.start(&mut out, at, hash);
         }
-        self.flush(&mut out);
+        self.flush(out, Duration::MAX);
     }
 }

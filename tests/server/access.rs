@@ -13,6 +13,7 @@ use tonic::{Code, Status, transport::Channel};
 
 use crate::{
     nodes::{Nodes, acquire, eventually, expect_granted, inspect, release, renew, value},
+    stalled_output::Pipe,
     tls::files::{Authority, Files, client_addresses},
 };
 
@@ -491,4 +492,37 @@ async fn refusals_and_the_calls_of_operators_are_in_the_audit_log() {
         ]
     );
     assert_eq!(calls[0]["why"], refused.message());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn operators_get_responses_during_a_stalled_audit_write_until_the_queue_is_full() {
+    let files = files();
+    let mut nodes = files.prepare_nodes(1);
+    let pipe = Pipe::new(files.path("audit.log"));
+    nodes.set(0, "audit-log", pipe.path.to_str().unwrap());
+    nodes.run(0).await.unwrap();
+    nodes.leader().await;
+    pipe.fill();
+    let mut ops = ClusterClient::new(channel(&files, &nodes, 0, Some("ops")));
+    // The node records the call before it finds that the request is invalid. Escapes make its line long.
+    let request = v1::RevokeRequest {
+        resource: "\u{1}".repeat(160),
+        ..Default::default()
+    };
+    let mut recorded = 0;
+    let refusal = loop {
+        let call = tokio::time::timeout(Duration::from_secs(30), ops.revoke(request.clone()));
+        match call.await.unwrap().unwrap_err() {
+            status if status.code() == Code::InvalidArgument => recorded += 1,
+            status => break status,
+        }
+        assert!(recorded < 5_000, "the queue has no limit");
+    };
+    assert!(refusal.message().contains("--audit-log"), "{refusal}");
+    let mut log = String::new();
+    while log.matches("operator_call").count() < recorded {
+        log.push_str(&pipe.read_until("\n").await);
+    }
+    let again = ops.revoke(request).await.unwrap_err();
+    assert_eq!(again.code(), Code::InvalidArgument);
 }

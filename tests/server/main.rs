@@ -26,6 +26,7 @@ mod refusals;
 mod register;
 mod serve;
 mod shutdown;
+mod stalled_output;
 mod tls;
 mod waiting;
 mod watch;

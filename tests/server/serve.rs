@@ -17,7 +17,7 @@ fn fencepost() -> Command {
     command
 }
 
-fn with_flags(nodes: &Nodes, n: usize) -> Command {
+pub(crate) fn with_flags(nodes: &Nodes, n: usize) -> Command {
     let mut command = fencepost();
     for (name, value) in &nodes.slots[n].flags {
         command.arg(format!("--{name}")).arg(value);

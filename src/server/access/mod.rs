@@ -20,7 +20,7 @@ use tokio::sync::watch;
 use tonic::Request;
 
 use crate::{
-    audit::{AuditLog, CallRecord},
+    audit::{self, AuditLog, CallRecord},
     port::{ConnectionBudget, ConnectionInfo, TlsClient},
     telemetry::{Counter, Gauge, Metrics},
 };
@@ -191,10 +191,26 @@ impl AccessControl {
             memory.share();
         }
         let is_operation = needed.iter().any(|needed| needed.right == Right::Operate);
+        if is_operation && result.is_ok() {
+            self.check_audit_room()?;
+        }
         if is_operation || record.refusal.is_some() {
             self.record(&record);
         }
         result
+    }
+
+    /// Refuses the call of an operator if the audit log cannot record it.
+    fn check_audit_room(&self) -> Result<(), Failure> {
+        if self.audit.upgrade().is_some_and(|audit| audit.is_full()) {
+            let message = format!(
+                "a write to the --audit-log of this node hangs, and its queue has reached the limit of {} bytes: \
+                 use another node",
+                audit::QUEUED_BYTES_MAX
+            );
+            return Err(Failure::new(Reason::Overloaded, message));
+        }
+        Ok(())
     }
 
     fn record(&self, call: &CallRecord<'_>) {

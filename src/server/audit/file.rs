@@ -1,0 +1,69 @@
+//! Appends to the file of the audit log, and waits for these writes without blocking other tasks.
+
+use std::{
+    fs::{File, OpenOptions},
+    io::{self, Read, Seek, SeekFrom, Write},
+    os::unix::fs::OpenOptionsExt as _,
+    path::Path,
+    time::Duration,
+};
+
+use tokio::runtime::{Handle, RuntimeFlavor};
+
+use crate::{
+    telemetry::Counter,
+    write_queue::{WriteId, WriteQueue},
+};
+
+/// A write to the page cache takes less than this, which is not worth moving tasks to another thread.
+const QUICK_WRITE: Duration = Duration::from_millis(1);
+
+/// Opens or creates the file, and starts the thread that appends to it.
+pub(super) fn open(path: &Path, failures: Counter) -> io::Result<WriteQueue> {
+    let mut file = OpenOptions::new()
+        .read(true)
+        .append(true)
+        .create(true)
+        .mode(0o600)
+        .open(path)?;
+    terminate_partial_line(&mut file)?;
+    WriteQueue::start("fencepost-audit", move |lines| {
+        if let Err(error) = file.write_all(lines) {
+            failures.inc();
+            tracing::warn!(%error, "cannot write to the audit log; these lines are lost");
+        }
+    })
+}
+
+/// A process that was killed during a write may leave half a line. End it, so that new lines stay
+/// valid.
+fn terminate_partial_line(file: &mut File) -> io::Result<()> {
+    // A named pipe cannot seek, and has no length.
+    if file.metadata()?.len() == 0 {
+        return Ok(());
+    }
+    file.seek(SeekFrom::End(-1))?;
+    let mut last = [0];
+    file.read_exact(&mut last)?;
+    if last == *b"\n" {
+        return Ok(());
+    }
+    file.write_all(b"\n")
+}
+
+/// Blocks the calling task until `write` has finished, for at most `timeout`. On a multi-threaded runtime, another
+/// thread takes over the other tasks of this worker.
+pub(super) fn wait_for(queue: &WriteQueue, write: WriteId, timeout: Duration) {
+    if timeout.is_zero() || queue.wait_for(write, QUICK_WRITE) {
+        return;
+    }
+    let wait = || queue.wait_for(write, timeout);
+    let is_worker = tokio::task::try_id().is_some()
+        && Handle::try_current()
+            .is_ok_and(|runtime| runtime.runtime_flavor() == RuntimeFlavor::MultiThread);
+    if is_worker {
+        tokio::task::block_in_place(wait);
+    } else {
+        wait();
+    }
+}
