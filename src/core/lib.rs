@@ -22,4 +22,6 @@ pub mod id;
 pub mod limits;
 pub mod resource;
 pub mod sequencer;
+#[doc(hidden)]
+pub mod slew;
 pub mod token;

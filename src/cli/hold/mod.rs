@@ -21,6 +21,7 @@ use fencepost::{Client, HeldBy, HeldLock, HoldError};
 use fencepost_core::{
     grant::{LeftHow, Ttl},
     resource::{Holder, ResourceName},
+    slew::{Slew, SlewDetector},
 };
 use signals::ForwardedSignals;
 
@@ -197,6 +198,7 @@ async fn hold(args: Args, caller: Caller) -> Result<exit::CommandResult, Failure
         }
     };
     let client = &caller.client;
+    tokio::spawn(SlewDetector::default().run(print_slew));
     let held_since = client.now();
     let command_result = supervisor::run(&args.command, client, &held, grace, &mut signals).await;
     // If the command cannot be run here, another machine can try it immediately.
@@ -329,6 +331,11 @@ fn conflict(args: &Args, refused: exit::CommandResult) -> Failure {
         Some(code) => failure.map_code(|_| code).without_message(),
         None => failure,
     }
+}
+
+/// Prints the warning on another thread, so that a full pipe cannot delay the renewals.
+fn print_slew(slew: Slew) {
+    let _ = std::thread::Builder::new().spawn(move || print_notice(&slew.to_string()));
 }
 
 /// Prints a message on standard error, because standard output belongs to the command.

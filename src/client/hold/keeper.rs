@@ -13,6 +13,7 @@ use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use fencepost_core::slew::SlewDetector;
 use tokio::sync::{Notify, oneshot};
 use tokio::task::JoinSet;
 use tokio_util::task::TaskTracker;
@@ -198,7 +199,11 @@ async fn run(client: Client, mut on_drop: MarkLostOnDrop) {
     let mut calls = JoinSet::new();
     let mut releasing: usize = 0;
     let mut lowest_token = client.shared.lowest_token.subscribe();
+    let mut slews = SlewDetector::default();
     while let Some((due, next)) = keeper.take_due(client.now(), calls.is_empty()) {
+        if let Some(slew) = slews.check() {
+            tracing::warn!("{slew}");
+        }
         for batch in due.batches {
             calls.spawn(renew(client.clone(), batch));
         }
