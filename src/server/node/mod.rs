@@ -18,7 +18,7 @@ use std::{
 };
 
 use disk_warnings::DiskWarnings;
-use fencepost_core::limits::WAITERS_PER_RESOURCE_MAX;
+use fencepost_core::{limits::WAITERS_PER_RESOURCE_MAX, slew::SlewDetector};
 use fencepost_tls::{NodeTls, Port, TlsFiles};
 use futures_util::future::BoxFuture;
 use health_monitor::HealthMonitor;
@@ -255,8 +255,10 @@ impl Node {
         });
     }
 
-    /// Starts the tasks that expire leases and manage waiting calls.
+    /// Starts the tasks that expire leases, check their clock and manage waiting calls.
     fn spawn_lease_tasks(&mut self, metrics: &Arc<Metrics>) {
+        let slews = SlewDetector::default().run(|slew| tracing::warn!("{slew}"));
+        self.tasks.spawn(async move { match slews.await {} });
         let (raft, waits) = (self.raft.clone(), Arc::clone(&self.waits));
         self.tasks.spawn(async move {
             waits::report_open_calls(raft, waits).await;
