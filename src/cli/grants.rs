@@ -1,5 +1,7 @@
 //! `fencepost renew`, `release` and `revoke`: commands that act on one grant, identified by its token.
 
+use std::io::Write as _;
+
 use fencepost::{EndedGrant, ReleaseOutcome, RenewOutcome, Renewal, RevokeOutcome};
 use fencepost_core::grant::Ttl;
 use fencepost_core::resource::{ResourceName, RevokeReason};
@@ -8,6 +10,8 @@ use serde::Serialize;
 
 use super::acquire::{EndedJson, millis};
 use super::caller::{Caller, NextStep};
+use super::connection::OutputFormat;
+use super::console;
 use super::duration;
 use super::exit::{self, Failure, REFUSED};
 use super::holder;
@@ -20,6 +24,9 @@ const REPEAT_ADVICE: &str =
 #[command(after_help = "\
 After a renewal the lease lasts for the whole TTL again. The token does not change. Renew after a third of \
 the TTL, to leave time for retries.
+
+Rely only on the shortest --ttl of all renewals of a grant, even of those that failed: a delayed renewal can \
+arrive after a later one, and shorten the lease again.
 
 Examples:
   fencepost renew nightly-report 65547
@@ -80,6 +87,23 @@ pub(crate) async fn renew(args: RenewArgs, caller: Caller) -> exit::CommandResul
         ttl: args.ttl,
     };
     let outcomes = caller.client.renew(&[renewal]).await;
+    let may_arrive_later = match &outcomes {
+        Ok(outcomes) => {
+            matches!(outcomes[..], [RenewOutcome::Renewed { .. }]) && caller.client.resends() > 0
+        }
+        Err(error) => error.can_have_had_effect(),
+    };
+    // The next command cannot know about this one, so the user must.
+    if let Some(ttl) = args.ttl
+        && may_arrive_later
+        && caller.output == OutputFormat::Human
+    {
+        let _ = writeln!(
+            console::stderr(),
+            "fencepost: a copy of this renewal may still arrive, so do not rely on a longer TTL than {} for this grant",
+            duration::human(ttl.as_duration())
+        );
+    }
     let outcomes =
         outcomes.map_err(|error| caller.report_error(&error, &NextStep::repeat(REPEAT_ADVICE)))?;
     let grant = TargetGrant {

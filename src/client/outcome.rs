@@ -77,7 +77,8 @@ pub struct AcquiredGrant {
 
 impl AcquiredGrant {
     /// Until when the holder may rely on the lease, on a clock that includes suspension: the time of the first
-    /// attempt plus the lease. The cluster ends the lease later than that, never earlier.
+    /// attempt plus the lease. The cluster ends the lease later than that, unless a renewal sets a shorter
+    /// [`Renewal::ttl`].
     ///
     /// `None` if this process does not know when the lease began, because the grant came from the queue or the
     /// answer was repeated. The token already protects the resource, but renew the lease before you rely on its
@@ -143,6 +144,10 @@ pub struct Renewal {
     /// The token of the grant.
     pub token: fencepost_core::token::TokenValue,
     /// The new TTL; `None` keeps that of the grant.
+    ///
+    /// Rely only on the shortest TTL that any renewal of the grant has set or may still set: a delayed copy of a
+    /// renewal can arrive after a later one. The `safe_until` of later outcomes and of a [`HeldLock`](crate::HeldLock)
+    /// follows this rule for the renewals of one client and its clones. It cannot know those of other clients.
     pub ttl: Option<Ttl>,
 }
 
@@ -154,7 +159,7 @@ pub enum RenewOutcome {
         /// The duration of the lease, counted from the renewal.
         lease: Duration,
         /// Until when the holder may rely on the lease: the time at which this renewal was sent, plus the
-        /// lease.
+        /// lease, or plus the shortest [`Renewal::ttl`] that this client has sent for the grant if that is less.
         safe_until: BootInstant,
     },
     /// The grant had ended and cannot be renewed. Stop the work, and acquire the resource again.

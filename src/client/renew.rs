@@ -17,16 +17,21 @@ use super::method::{Method, Release, Renew};
 use super::outcome::{ReleaseOutcome, RenewOutcome, Renewal};
 
 impl Client {
-    /// Renews 1 to 400 grants. Each has its own outcome, in the order of `renewals`.
+    /// Renews 1 to 400 grants. Each has its own outcome, in the order of `renewals`. To change a TTL, see
+    /// the rule at [`Renewal::ttl`].
     ///
     /// # Errors
     ///
     /// A failure says nothing about any of the grants. Renew them again: the call is safe to repeat.
     pub async fn renew(&self, renewals: &[Renewal]) -> Result<Vec<RenewOutcome>, Error> {
+        self.keeper.record_ttls(self.now(), renewals);
         let mut attempts = self.shared.attempts::<Renew>();
         let request = |_| renew_request(renewals);
         let answer = self.shared.call::<Renew>(&mut attempts, request).await?;
-        self.decode_renewals(&attempts, renewals, answer)
+        let mut outcomes = self.decode_renewals(&attempts, renewals, answer)?;
+        self.keeper
+            .limit_deadlines(self.now(), renewals, &mut outcomes);
+        Ok(outcomes)
     }
 
     /// As [`renew`](Self::renew), but asks only one node, and waits for its answer for `timeout`. If there is none
@@ -95,7 +100,11 @@ impl Client {
                 Outcome::Unknown(_) => ReleaseOutcome::Unknown,
             })
         };
-        self.call::<Release, _>(request, decode).await
+        let outcome = self.call::<Release, _>(request, decode).await?;
+        if outcome != ReleaseOutcome::Unknown {
+            self.keeper.forget_ttls(token);
+        }
+        Ok(outcome)
     }
 }
 

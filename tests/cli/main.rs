@@ -36,6 +36,7 @@ mod running;
 mod sample_configs;
 mod scheduled_jobs;
 mod secured_cluster;
+mod shortest_ttl;
 mod slewed_clock;
 mod terminal;
 mod unknown_outcome;

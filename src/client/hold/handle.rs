@@ -81,7 +81,8 @@ impl HeldLock {
 
     /// Until when the lease certainly lives, on the clock of [`Client::now`]: the time at which the last
     /// acknowledged renewal was sent, plus the lease. Until then the cluster grants the resource to no other holder,
-    /// unless an operator revokes the grant or the same holder acquires the resource again.
+    /// unless an operator revokes the grant or the same holder acquires the resource again. A renewal with a shorter
+    /// [`ttl`](crate::Renewal::ttl) moves this time back, but only if this client sends it.
     ///
     /// `None` after the lock is lost. Also `None` before the first renewal if the start of the lease is not
     /// known, because the grant came from the queue or its response was repeated; see [`claimed`](Self::claimed).

@@ -14,6 +14,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use fencepost_core::slew::SlewDetector;
+use fencepost_core::token::TokenValue;
 use tokio::sync::{Notify, oneshot};
 use tokio::task::JoinSet;
 use tokio_util::task::TaskTracker;
@@ -71,6 +72,36 @@ impl LeaseKeeper {
         let id = client.keeper.state().schedule.insert(now, lease);
         Self::wake_task(client);
         id
+    }
+
+    /// Records the TTLs of renewals that the application is about to send.
+    pub(crate) fn record_ttls(&self, now: BootInstant, renewals: &[Renewal]) {
+        for renewal in renewals {
+            if let Some(ttl) = renewal.ttl {
+                self.state()
+                    .schedule
+                    .record_ttl(now, renewal, ttl.as_duration());
+                self.changed.notify_one();
+            }
+        }
+    }
+
+    /// Limits the deadline of each outcome to the shortest TTL that was sent for its grant.
+    pub(crate) fn limit_deadlines(
+        &self,
+        now: BootInstant,
+        renewals: &[Renewal],
+        outcomes: &mut [RenewOutcome],
+    ) {
+        let mut state = self.state();
+        for (renewal, outcome) in renewals.iter().zip(outcomes) {
+            state.schedule.sent_ttls.limit(now, renewal.token, outcome);
+        }
+    }
+
+    /// Forgets the TTLs of a grant that has ended.
+    pub(crate) fn forget_ttls(&self, token: TokenValue) {
+        self.state().schedule.sent_ttls.remove(token);
     }
 
     /// Starts the background task, or wakes it because there is new work.

@@ -117,6 +117,24 @@ impl Lease {
         self.state.borrow().lost.is_none()
     }
 
+    /// Shortens the lease, because a renewal with this TTL may arrive at any time from `now` on.
+    pub(super) fn shorten(&self, now: BootInstant, ttl: Duration) {
+        // A shorter lease has a smaller margin, which must not bring back an expired one.
+        self.state(now);
+        self.state.send_if_modified(|state| match state.safe_until {
+            Some(until) if ttl < state.lease => {
+                *state = LeaseState::new(until.min(now.plus(ttl)), ttl);
+                true
+            }
+            _ => false,
+        });
+    }
+
+    /// Makes the deadline unknown until the next renewal.
+    pub(super) fn forget_deadline(&self) {
+        self.state.send_modify(|state| state.safe_until = None);
+    }
+
     /// Records a failed renewal, which says nothing about the lease itself.
     pub(super) fn record_failure(&self, cause: &Arc<Error>) {
         self.state.send_if_modified(|state| {

@@ -7,6 +7,7 @@ mod keeper;
 mod lease;
 mod lost;
 mod schedule;
+mod sent_ttls;
 
 pub use error::HoldError;
 pub use handle::HeldLock;

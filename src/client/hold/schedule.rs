@@ -21,6 +21,7 @@ use crate::{Error, ErrorKind, RenewOutcome, Renewal};
 
 use super::lease::Lease;
 use super::lost::LossReason;
+use super::sent_ttls::SentTtls;
 
 /// How much earlier than scheduled a lease may be renewed to share a batch. The limit for each lease is a
 /// twelfth of its duration.
@@ -46,6 +47,7 @@ pub(super) struct Schedule {
     /// The latest grant for each resource and holder. It supersedes earlier grants.
     newest: BTreeMap<(ResourceName, Holder), LeaseId>,
     last_id: LeaseId,
+    pub(super) sent_ttls: SentTtls,
 }
 
 struct Entry {
@@ -109,6 +111,10 @@ impl Schedule {
                 other.map(|(id, _)| id)
             }
         };
+        let shortest = self.sent_ttls.shortest(lease.grant.token.value());
+        if shortest.is_some_and(|ttl| ttl < lease.grant.lease) {
+            lease.forget_deadline();
+        }
         let state = lease.state(now);
         let entry = Entry {
             lease,
@@ -125,6 +131,20 @@ impl Schedule {
             lease.mark_lost(LossReason::Ended(EndedHow::Superseded));
         }
         id
+    }
+
+    /// Records the TTL of a renewal before it is sent, and shortens the lease if this client keeps it alive.
+    pub(super) fn record_ttl(&mut self, now: BootInstant, renewal: &Renewal, ttl: Duration) {
+        self.sent_ttls.insert(now, renewal.token, ttl);
+        let key = (renewal.resource.clone(), renewal.holder.clone());
+        if let Some(&id) = self.newest.get(&key)
+            && let Some(entry) = self.leases.get_mut(&id)
+            && entry.lease.grant.token.value() == renewal.token
+        {
+            entry.lease.shorten(now, ttl);
+            entry.renew_at = entry.renew_at.min(entry.lease.state(now).renew_at(now));
+            self.reschedule(id, now);
+        }
     }
 
     pub(super) fn remove(&mut self, id: LeaseId) -> Option<Arc<Lease>> {
@@ -247,10 +267,13 @@ impl Schedule {
             }
         };
         let mut late = Vec::new();
-        for ((id, renewal), outcome) in batch.ids.iter().zip(&batch.renewals).zip(outcomes) {
+        for ((id, renewal), mut outcome) in batch.ids.iter().zip(&batch.renewals).zip(outcomes) {
+            self.sent_ttls.limit(now, renewal.token, &mut outcome);
+            let shortest = self.sent_ttls.shortest(renewal.token);
             let was_renewed = matches!(outcome, RenewOutcome::Renewed { .. });
             let is_alive = self.leases.get_mut(id).is_some_and(|entry| match outcome {
                 RenewOutcome::Renewed { lease, safe_until } => {
+                    let lease = shortest.map_or(lease, |ttl| ttl.min(lease));
                     let is_alive = entry.lease.apply_renewal(now, safe_until, lease);
                     entry.unanswered = 0;
                     entry.renew_at = entry.lease.state(now).renew_at(now);

@@ -236,6 +236,10 @@ pub struct RenewItem {
     #[prost(uint64, tag = "3")]
     pub token: u64,
     /// The new TTL, with the limits of AcquireRequest. 0 or absent keeps the current one.
+    ///
+    /// Rely only on the shortest TTL that any renewal of the grant has set or may still set. Renewals have no order:
+    /// one that timed out may arrive after a later one, and then shortens the lease again. A holder that always
+    /// sends 0 is not affected.
     #[prost(uint64, tag = "4")]
     pub ttl_ms: u64,
 }
@@ -266,7 +270,8 @@ pub mod renew_outcome {
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Renewed {
-    /// The length of the lease, in milliseconds. Count it from the moment you *sent* this renewal.
+    /// The length of the lease, in milliseconds. Count it from the moment you *sent* this renewal. If another
+    /// renewal of the grant had a shorter RenewItem.ttl_ms, rely only on that.
     #[prost(uint64, tag = "1")]
     pub lease_ms: u64,
 }

@@ -5,6 +5,7 @@ mod lost;
 mod names;
 mod release;
 mod renew;
+mod shortest_ttl;
 mod waiting;
 
 use std::sync::Arc;
