@@ -129,20 +129,10 @@ impl AuditLog {
         lines::call(&mut out.buffer, call, left_out, clock::wall_ms());
         let permit = self.waiting_calls.try_acquire();
         let timeout = match permit {
-            Some(_) => CALL_WAIT_MAX.saturating_sub(self.oldest_write_age()),
+            Some(_) => CALL_WAIT_MAX.saturating_sub(self.write_age()),
             None => Duration::ZERO,
         };
         self.flush(out, timeout);
-    }
-
-    /// Returns the age of the oldest unfinished write; zero if there is none.
-    pub(crate) fn oldest_write_age(&self) -> Duration {
-        self.queue.oldest_write_age()
-    }
-
-    /// Returns the size of the lines that are not written yet.
-    pub(crate) fn queued_bytes(&self) -> usize {
-        self.queue.queued_bytes()
     }
 
     /// Whether calls of operators must be refused, because there is no room for their lines.
@@ -152,7 +142,7 @@ impl AuditLog {
 
     /// Whether a write hangs while more than `bytes` are queued. One large batch on a healthy disk does not count.
     fn hangs_with(&self, bytes: usize) -> bool {
-        self.queued_bytes() > bytes && self.oldest_write_age() >= CALL_WAIT_MAX
+        self.queue.queued_bytes() > bytes && self.write_age() >= CALL_WAIT_MAX
     }
 
     fn cluster(&self) -> Option<ClusterId> {
@@ -184,7 +174,7 @@ impl Drop for AuditLog {
     fn drop(&mut self) {
         // The process may exit next, and not all calls have waited for their lines.
         if !self.queue.flush(CALL_WAIT_MAX) {
-            let bytes = self.queued_bytes();
+            let bytes = self.queue.queued_bytes();
             tracing::warn!(
                 bytes,
                 "a write to the audit log hangs; its last lines may be lost"
@@ -194,6 +184,10 @@ impl Drop for AuditLog {
 }
 
 impl AppliedSink for AuditLog {
+    fn write_age(&self) -> Duration {
+        self.queue.oldest_write_age()
+    }
+
     fn on_applied(&self, records: &[Arc<AppliedRecord>]) {
         let mut out = self.out.lock().unwrap_or_else(PoisonError::into_inner);
         if !out.started

@@ -112,3 +112,29 @@ async fn a_leader_without_free_space_hands_over_only_to_a_node_with_some() {
     cluster.wait_for_grant(leader, "a").await;
     assert_eq!(cluster.wait_until_ready().await, with_space);
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_stalled_audit_log_counts_as_a_stuck_disk() {
+    let mut cluster = patient_cluster().await;
+    let pipe = cluster.layout.audit_log(1);
+    rustix::fs::mkfifoat(rustix::fs::CWD, &pipe, rustix::fs::Mode::RWXU).unwrap();
+    let [leader, ..] = cluster.start_and_grant().await;
+    let at_leader = cluster.client(leader).with_deadline(TIMEOUT);
+    at_leader.transfer_leader(1).await.unwrap();
+    // The pipe has no reader, and is full after a few dozen lines.
+    let client = cluster.client(1);
+    eventually("the node is stuck", TIMEOUT, async || {
+        try_grant(&client, &"a".repeat(50)).await;
+        cluster
+            .page(1, "/readyz")
+            .await
+            .1
+            .contains("disk")
+            .then_some(())
+    })
+    .await;
+    let new = cluster.wait_for_successor(2, 1).await;
+    cluster.wait_for_grant(new, "a").await;
+    assert_reports_stuck(&cluster, 1, &pipe).await;
+    assert_eq!(cluster.terminate(1).await, 0);
+}

@@ -1,8 +1,9 @@
-//! A node whose log or audit log is a pipe that nobody reads.
+//! A node whose log or audit log is a pipe that is not read.
 
 use std::{
     fs::File,
     io::{Read, Write},
+    net::TcpStream,
     os::unix::fs::OpenOptionsExt,
     path::PathBuf,
     sync::Arc,
@@ -149,6 +150,13 @@ async fn a_reader_that_continues_learns_of_dropped_lines_and_gets_the_last_ones(
     let warning = log.lines().find(|line| line.contains("dropped log lines"));
     let warning: serde_json::Value = serde_json::from_str(warning.unwrap()).unwrap();
     assert!(warning["total"].as_u64().unwrap() > 0);
+    let mut http = TcpStream::connect(nodes.flag(0, "http-listen")).unwrap();
+    http.write_all(b"GET /metrics HTTP/1.0\r\n\r\n").unwrap();
+    let metrics = std::io::read_to_string(http).unwrap();
+    let (_, count) = metrics
+        .split_once("\nfencepost_log_lines_dropped_total ")
+        .unwrap();
+    assert!(!count.starts_with('0'), "{metrics}");
     terminate(&node);
     pipe.read_until("\"stopped\"").await;
     assert_eq!(exit_code(&mut node).await, Some(0));

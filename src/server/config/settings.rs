@@ -319,8 +319,9 @@ pub const SETTINGS: &[Setting] = &[
         "SIZE",
         Some("256MiB"),
         STORAGE,
-        "The minimum free disk space for --data-dir, 0 to 1TiB. With less, this node refuses new \
-         grants while it is the leader; renewals and releases still work. 0 disables the check.",
+        "The minimum free disk space for --data-dir, 0 to 1TiB. With less, a leader hands over \
+         to a node that has enough. If there is none, it refuses new grants; renewals and releases \
+         still work. 0 disables the check.",
     ),
     value(
         "audit-log",

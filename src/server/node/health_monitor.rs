@@ -155,6 +155,10 @@ impl HealthMonitor {
         vec![
             ("fencepost_process_uptime_seconds_total", uptime.into()),
             (
+                "fencepost_log_lines_dropped_total",
+                telemetry::log_queue::dropped_log_lines().into(),
+            ),
+            (
                 "fencepost_storage_sync_age_seconds",
                 self.raft.write_age().into(),
             ),

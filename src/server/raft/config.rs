@@ -41,7 +41,7 @@ pub struct RaftConfig {
     pub timing: Timing,
     /// When to take a snapshot.
     pub snapshots: SnapshotPolicy,
-    /// The maximum number of proposals in flight. Those that end or extend grants are never refused.
+    /// The maximum number of proposals in flight. Those that end or extend grants do not count.
     pub in_flight_max: usize,
     /// This node's monotonic clock, for lease deadlines.
     pub clock: Clock,

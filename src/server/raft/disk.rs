@@ -103,7 +103,9 @@ impl Disk {
             ProposalClass::NewWork | ProposalClass::UnknownWithdrawal => QUEUED_BYTES_MAX,
             ProposalClass::ExistingWork => 2 * QUEUED_BYTES_MAX,
         };
+        // Behind a stuck sink, committed entries wait to be applied, and no caller would get an answer.
         self.queued_bytes.load(Ordering::Relaxed) < bytes_max
+            && self.sinks.iter().all(|sink| sink.write_age() < STUCK_AFTER)
     }
 
     /// Waits for a write during which openraft handles no messages.

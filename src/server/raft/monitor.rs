@@ -118,7 +118,10 @@ pub(super) async fn pause_ticks(node: RaftNode) {
     let mut was_blocked = false;
     loop {
         tokio::time::sleep(BLOCKED_CHECK_INTERVAL).await;
-        let is_blocked = node.inner.local.disk.blocks_raft();
+        let disk = &node.inner.local.disk;
+        // It may also wait for the state machine, behind a stuck audit log. A leader needs its ticks for heartbeats.
+        let is_leader = node.inner.leadership.borrow().role == Role::Leader;
+        let is_blocked = disk.blocks_raft() || (disk.is_stuck() && !is_leader);
         node.inner
             .raft
             .runtime_config()

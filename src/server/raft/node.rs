@@ -370,8 +370,17 @@ impl RaftNode {
         self.inner.tasks.wait().await;
         let raft = self.inner.raft.clone();
         // The other calls, from peers and clients, must not end this task.
-        if let Err(error) = tokio::spawn(async move { raft.shutdown().await }).await {
-            tracing::warn!(%error, "openraft panicked while it stopped");
+        let mut stopping = tokio::spawn(async move { raft.shutdown().await });
+        loop {
+            match tokio::time::timeout(STUCK_AFTER, &mut stopping).await {
+                Ok(Ok(_)) => {}
+                Ok(Err(error)) => tracing::warn!(%error, "openraft panicked while it stopped"),
+                Err(_) if self.inner.local.disk.is_stuck() => {
+                    tracing::warn!("stopping without waiting for the stuck disk")
+                }
+                Err(_) => continue,
+            }
+            break;
         }
         self.inner.peer_connection_limit.close_all();
     }

@@ -61,6 +61,10 @@ const _: () = assert!(
     (PEER_HTTP2.budget.shared_bytes + PEER_CONNECTIONS_MAX * PEER_BYTES) as u64 <= PEERS_BYTES_MAX
 );
 
+/// Commits that may wait for the state machine before openraft stops sending heartbeats. A busy leader whose audit log
+/// stalls needs room for those until it has handed over.
+const APPLY_QUEUE_MAX: u64 = 1 << 16;
+
 pub(super) fn openraft_config(config: &RaftConfig) -> Result<Config, FatalError> {
     let timing = config.timing;
     let election_max = millis(timing.election_max);
@@ -84,6 +88,7 @@ pub(super) fn openraft_config(config: &RaftConfig) -> Result<Config, FatalError>
         allow_log_reversion: Some(true),
         // A starting node first checks whether it lacks entries: see `bootstrap`.
         enable_elect: false,
+        state_machine_channel_size: Some(APPLY_QUEUE_MAX),
         ..Config::default()
     };
     settings.validate().map_err(|error| FatalError {

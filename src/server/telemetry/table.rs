@@ -363,6 +363,10 @@ pub const METRICS: &[Metric] = &[
         "CPU time of this process in seconds, user and system.",
     ),
     counter(
+        "fencepost_log_lines_dropped_total",
+        "Log lines dropped because standard error was too slow or failed.",
+    ),
+    counter(
         "fencepost_process_uptime_seconds_total",
         "Seconds since this process started.",
     ),
