@@ -71,3 +71,15 @@ async fn slow_followers_cause_no_election_and_can_take_over() {
         .await;
     assert!(output.status.success(), "{output:?}");
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn fast_nodes_wait_for_a_slow_one_that_is_to_take_over() {
+    let (cluster, [leader, slow, _]) = start(Cluster::new_exclusive(3).await).await;
+    cluster.delay_syncs(slow, Duration::from_millis(400));
+    cluster.wait_for_grant(leader, "a").await;
+    cluster.wait_for_warning(slow, "sync_ms=").await;
+    let client = cluster.client(leader).with_deadline(TIMEOUT);
+    client.transfer_leader(slow).await.unwrap();
+    cluster.wait_for_grant(leader, "a").await;
+    assert_eq!(cluster.wait_until_ready().await, slow);
+}

@@ -89,6 +89,7 @@ async fn a_stuck_leader_stays_if_the_others_cannot_elect_one() {
     assert!(refused.message().contains("disk"), "{refused}");
     client.inspect("a").await.unwrap();
     assert_eq!(cluster.term(alive).await, term);
+    assert_eq!(cluster.terminate(leader).await, 0);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

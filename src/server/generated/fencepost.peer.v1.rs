@@ -139,6 +139,9 @@ pub struct AppendReply {
     /// The state of the receiver's disk, in responses to heartbeats.
     #[prost(enumeration = "DiskState", tag = "5")]
     pub disk: i32,
+    /// How long its syncs take at present, in responses to heartbeats.
+    #[prost(uint32, tag = "6")]
+    pub sync_ms: u32,
     #[prost(oneof = "append_reply::Outcome", tags = "1, 2, 3")]
     pub outcome: ::core::option::Option<append_reply::Outcome>,
 }
@@ -210,6 +213,9 @@ pub struct TransferLeaderRequest {
     /// The new leader must have stored the log up to this entry.
     #[prost(message, optional, tag = "4")]
     pub last: ::core::option::Option<LogId>,
+    /// How long the syncs of the new leader take. The others give it the time for an election with such syncs.
+    #[prost(uint32, tag = "5")]
+    pub sync_ms: u32,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct TransferLeaderReply {

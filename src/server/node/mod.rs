@@ -38,7 +38,7 @@ use super::{
     port::ConnectionLimit,
     raft::{
         AppliedSink, Bootstrap, FatalError, FatalKind, ForwardHandler, Handlers, InitialMembers,
-        OpenCallsHandler, RaftConfig, RaftNode, SnapshotPolicy, Timing,
+        OpenCallsHandler, RaftConfig, RaftNode, STUCK_AFTER, SnapshotPolicy, Timing,
     },
     store::{ClusterId, ClusterKey, DiskStore, Identity, InstanceId, Options, SharedStore},
     telemetry::{self, Metrics},
@@ -48,8 +48,11 @@ use super::{
 pub use error::{NodeError, NodeErrorKind};
 pub use listeners::{Addresses, Listeners};
 
-/// How long a stopping leader tries to transfer leadership.
+/// How long a stopping leader tries to transfer leadership, in addition to the syncs of the election.
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// The syncs in a row until the next leader is known.
+const TRANSFER_SYNCS: u32 = 10;
 
 /// How long running calls may take to complete when a node stops.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(5);
@@ -363,7 +366,8 @@ impl Node {
         if !leads || voters < 2 {
             return;
         }
-        let deadline = clock::now() + TRANSFER_TIMEOUT;
+        let sync = self.store.sync_times().usual.min(Duration::from_secs(1));
+        let deadline = clock::now() + TRANSFER_TIMEOUT + sync * TRANSFER_SYNCS;
         match self.raft.transfer_leader(None, deadline).await {
             Ok(leader) => tracing::info!(leader = leader.node_id, "transferred leadership"),
             Err(error) => tracing::warn!(%error, "could not transfer leadership"),
@@ -395,9 +399,10 @@ impl Node {
         while Arc::strong_count(&store) > 1 && clock::now() < deadline {
             tokio::time::sleep(Duration::from_millis(2)).await;
         }
+        let is_stuck = store.sync_times().current >= STUCK_AFTER;
         // Dropping the store waits for the storage thread, so do it off the async threads.
         let closed = tokio::task::spawn_blocking(move || drop(store));
-        if closed.await.is_err() {
+        if !is_stuck && closed.await.is_err() {
             tracing::error!("the store panicked while it was closed");
         }
     }

@@ -77,6 +77,16 @@ impl Disk {
         self.write_age() >= STUCK_AFTER
     }
 
+    /// Whether this node can store entries and votes. A stuck audit log does not prevent that.
+    pub(super) fn can_store(&self) -> bool {
+        self.store.sync_times().current < STUCK_AFTER
+    }
+
+    /// How long a sync takes at present.
+    pub(super) fn sync_ms(&self) -> u32 {
+        u32::try_from(self.store.sync_times().usual.as_millis()).unwrap_or(u32::MAX)
+    }
+
     pub(super) fn state(&self) -> DiskState {
         let age = self.write_age();
         if age >= STUCK_AFTER {
@@ -117,12 +127,20 @@ impl Disk {
     }
 
     /// Like [`Self::wait_for`], and then backs off if the disk is slow.
-    pub(super) async fn wait_for_vote(&self, write: CompletionReceiver) -> Result<(), StoreError> {
+    pub(super) async fn wait_for_vote(
+        &self,
+        write: CompletionReceiver,
+        is_elected: bool,
+    ) -> Result<(), StoreError> {
         let started = (self.clock)();
         self.wait_for(write).await?;
-        let (now, last_sync) = ((self.clock)(), self.store.sync_times().last);
+        let (now, sync) = ((self.clock)(), self.store.sync_times().usual);
         let took = now.saturating_duration_since(started);
-        self.backoff().on_vote_saved(took, last_sync, now);
+        let mut backoff = self.backoff();
+        backoff.on_vote_saved(took, sync, now);
+        if is_elected {
+            backoff.on_leader_elected();
+        }
         Ok(())
     }
 
@@ -131,10 +149,11 @@ impl Disk {
         self.blocks_raft.load(Ordering::Relaxed)
     }
 
-    /// Leaves the next election to the node that the leader has chosen, for as long as a disk like this one needs.
-    pub(super) fn back_off_for_transfer(&self) {
-        let last_sync = self.store.sync_times().last.min(SLOW_AFTER);
-        self.backoff().on_transfer(last_sync, (self.clock)());
+    /// Leaves the next election to the node that the leader has chosen, whose syncs take `sync_ms`.
+    pub(super) fn back_off_for_transfer(&self, sync_ms: u32) {
+        let sync = Duration::from_millis(sync_ms.max(self.sync_ms()).into());
+        self.backoff()
+            .on_transfer(sync.min(SLOW_AFTER), (self.clock)());
     }
 
     /// Whether this node neither requests nor grants pre-votes.

@@ -5,7 +5,7 @@
 //!
 //! So a node whose disk is slow backs off after each vote: it neither requests nor grants pre-votes. It still votes. Each
 //! node judges only by its own disk. A majority with fast disks therefore elects a leader as quickly as ever, and a
-//! majority that needs a slow node waits for it.
+//! majority that needs a slow node waits for it. Only in a transfer do all nodes wait for the chosen one.
 
 use std::time::{Duration, Instant};
 
@@ -24,43 +24,48 @@ const BACKOFF_MAX: Duration = Duration::from_secs(15);
 #[derive(Default)]
 pub(super) struct ElectionBackoff {
     until: Option<Instant>,
+    transfer_until: Option<Instant>,
     previous_vote: Duration,
 }
 
 impl ElectionBackoff {
     /// Records that a vote `took` this long to save.
-    pub(super) fn on_vote_saved(&mut self, took: Duration, last_sync: Duration, now: Instant) {
+    pub(super) fn on_vote_saved(&mut self, took: Duration, sync: Duration, now: Instant) {
         // A disk that hung once and works again needs no backoff.
-        let usual = self.previous_vote.max(last_sync * SYNCS_PER_VOTE);
+        let usual = self.previous_vote.max(sync * SYNCS_PER_VOTE);
         self.previous_vote = took;
-        self.start(took.min(usual), now);
+        self.until = end_of_backoff(took.min(usual), now);
     }
 
     /// Records that the leader has asked a node to campaign. That node first saves its vote.
-    pub(super) fn on_transfer(&mut self, last_sync: Duration, now: Instant) {
-        self.start(last_sync * SYNCS_PER_VOTE, now);
+    pub(super) fn on_transfer(&mut self, sync: Duration, now: Instant) {
+        self.transfer_until = end_of_backoff(sync * SYNCS_PER_VOTE, now);
     }
 
-    fn start(&mut self, vote: Duration, now: Instant) {
-        let backoff = (vote * BACKOFF_VOTES).min(BACKOFF_MAX);
-        self.until = (backoff >= BACKOFF_MIN).then(|| now + backoff);
+    pub(super) fn on_leader_elected(&mut self) {
+        self.transfer_until = None;
     }
 
     pub(super) fn is_active(&self, now: Instant) -> bool {
-        self.until.is_some_and(|until| now < until)
+        Some(now) < self.until.max(self.transfer_until)
     }
+}
+
+fn end_of_backoff(vote: Duration, now: Instant) -> Option<Instant> {
+    let backoff = (vote * BACKOFF_VOTES).min(BACKOFF_MAX);
+    (backoff >= BACKOFF_MIN).then(|| now + backoff)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    /// The backoff after votes with these times of the vote and of its last sync, all in milliseconds.
+    /// The backoff after votes with these times of the vote and of a usual sync, all in milliseconds.
     fn backoff_after(votes: &[(u64, u64)]) -> u128 {
         let (mut backoff, now) = (ElectionBackoff::default(), crate::clock::now());
         let ms = Duration::from_millis;
-        for (took, last_sync) in votes {
-            backoff.on_vote_saved(ms(*took), ms(*last_sync), now);
+        for (took, sync) in votes {
+            backoff.on_vote_saved(ms(*took), ms(*sync), now);
         }
         backoff.until.map_or(0, |until| (until - now).as_millis())
     }

@@ -242,7 +242,14 @@ impl LeaderView {
             .intersection(&self.alive)
             .copied()
             .filter(|id| *id != self.node_id);
-        others.max_by_key(|id| (Reverse(self.disk(*id)), self.matched.get(id).copied()))
+        let is_confirmed = |id: &u64| self.disks.get(id) == Some(&DiskState::Working);
+        others.max_by_key(|id| {
+            (
+                Reverse(self.disk(*id)),
+                is_confirmed(id),
+                self.matched.get(id).copied(),
+            )
+        })
     }
 
     /// Refuses a transfer if the next leader would need the vote of this node, and this node cannot save one.

@@ -122,7 +122,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         let (done, completed) = completion();
         self.store.save_vote(stored, done);
         self.disk
-            .wait_for_vote(completed)
+            .wait_for_vote(completed, vote.committed)
             .await
             .map_err(to_io_error)
     }

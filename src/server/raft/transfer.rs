@@ -6,7 +6,6 @@ use tokio::time::{Instant as Deadline, sleep, timeout_at};
 
 use super::{
     ChangeError, LeaderHint, Leadership,
-    disk::STUCK_AFTER,
     leader_view::{LeaderView, refusal, unknown_outcome},
     node::RaftNode,
 };
@@ -97,7 +96,7 @@ impl RaftNode {
     }
 
     fn can_vote(&self) -> bool {
-        self.inner.store.sync_times().current < STUCK_AFTER
+        self.inner.local.disk.can_store()
     }
 
     /// A voter whose disk works, and that can be elected now.

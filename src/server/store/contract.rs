@@ -125,6 +125,8 @@ pub struct SyncTimes {
     pub current: std::time::Duration,
     /// The duration of the last completed sync.
     pub last: std::time::Duration,
+    /// The shorter one of the last two syncs, so that a single long one does not count.
+    pub usual: std::time::Duration,
 }
 
 /// A snapshot to save. Its content is opaque to the store.

@@ -14,6 +14,7 @@ struct TimerState {
     /// as well. `None` while it waits for work.
     busy_since: Option<Instant>,
     last_sync: Duration,
+    sync_before: Duration,
 }
 
 impl SyncTimer {
@@ -26,7 +27,9 @@ impl SyncTimer {
     }
 
     pub(super) fn on_synced(&self, took: Duration, now: Instant) {
-        *self.lock() = TimerState {
+        let mut state = self.lock();
+        *state = TimerState {
+            sync_before: state.last_sync,
             busy_since: Some(now),
             last_sync: took,
         };
@@ -41,6 +44,7 @@ impl SyncTimer {
         SyncTimes {
             current: now.saturating_duration_since(state.busy_since.unwrap_or(now)),
             last: state.last_sync,
+            usual: state.last_sync.min(state.sync_before),
         }
     }
 }

@@ -94,13 +94,19 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
             )
             .await?;
         local.record_clock(self.target, reply.clock_us, sent_us);
-        let disk = reply.disk();
+        let (disk, sync_ms) = (reply.disk(), reply.sync_ms);
         let result = self.decode_append_reply(reply, last_index(&request))?;
         if !matches!(result, Err(StreamAppendError::HigherVote(_))) {
             let term = request.vote.leader_id.term;
-            local
-                .heartbeat_replies
-                .record(self.target, HeartbeatReply { term, round, disk });
+            local.heartbeat_replies.record(
+                self.target,
+                HeartbeatReply {
+                    term,
+                    round,
+                    disk,
+                    sync_ms,
+                },
+            );
         }
         Ok(AppendEntriesResponse::from(result))
     }
@@ -185,7 +191,11 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
         request: TransferLeaderRequest<TypeConfig>,
         _option: RPCOption,
     ) -> Result<TransferLeaderResponse<TypeConfig>, RPCError<TypeConfig>> {
+        let local = &self.network_factory.local;
+        let sync_ms = local.heartbeat_replies.sync_ms(*request.to_node_id());
+        local.disk.back_off_for_transfer(sync_ms);
         let message = wire::TransferLeaderRequest {
+            sync_ms,
             envelope: Some(self.envelope()?),
             leader: Some(convert::encode_vote(request.from_leader())),
             to: *request.to_node_id(),

@@ -24,6 +24,7 @@ pub(in crate::raft) struct HeartbeatReply {
     /// The round that had begun before the heartbeat was sent.
     pub(super) round: u64,
     pub(super) disk: DiskState,
+    pub(super) sync_ms: u32,
 }
 
 impl HeartbeatReplies {
@@ -47,6 +48,14 @@ impl HeartbeatReplies {
 
     pub(in crate::raft) fn subscribe(&self) -> watch::Receiver<BTreeMap<u64, HeartbeatReply>> {
         self.replies.subscribe()
+    }
+
+    /// How long the syncs of a follower take; 0 if it has not said it.
+    pub(super) fn sync_ms(&self, follower: u64) -> u32 {
+        self.replies
+            .borrow()
+            .get(&follower)
+            .map_or(0, |reply| reply.sync_ms)
     }
 
     /// What each follower said last about its disk.

@@ -132,6 +132,7 @@ impl Peer for PeerService {
             .validate(first.envelope.take(), CallKind::Leader)
             .await?;
         let first = decode_append(&self.local, leader, first)?;
+        self.check_can_store(first.vote)?;
         let (refusal_tx, refusal) = oneshot::channel();
         let requests = requests(
             Arc::clone(&self.local),
@@ -193,6 +194,7 @@ impl Peer for PeerService {
         }
         Ok(Response::new(wire::AppendReply {
             clock_us: self.local.wall_clock_us(),
+            sync_ms: self.local.disk.sync_ms(),
             disk: self.local.disk.state().into(),
             ..convert::encode_append_reply(result)
         }))
@@ -245,6 +247,9 @@ impl Peer for PeerService {
         let leader = decode_vote(&self.local, sender, message.leader, Sender::Leader)?;
         let last = message.last.map(convert::decode_log_id);
         let request = TransferLeaderRequest::new(leader, message.to, last);
+        if self.local.term() <= leader.leader_id.term {
+            self.local.disk.back_off_for_transfer(message.sync_ms);
+        }
         let result = self.handle_transfer(request).await?;
         Ok(Response::new(match result {
             Ok(()) => wire::TransferLeaderReply::default(),
@@ -323,6 +328,16 @@ impl Peer for PeerService {
 }
 
 impl PeerService {
+    /// Refuses the call of a leader while the disk is stuck. Raft would keep each one in memory until the disk works. And
+    /// a leader that needs this node then refuses its callers, instead of leaving their outcomes unknown.
+    fn check_can_store(&self, leader: Vote) -> Result<(), Status> {
+        if self.local.disk.can_store() {
+            return Ok(());
+        }
+        self.local.announce_leader(leader);
+        Err(Status::unavailable("the disk of this node is stuck"))
+    }
+
     /// Passes a heartbeat to Raft, and replies without waiting for the disk.
     ///
     /// Raft replies only after all earlier writes are durable, so a leader would take slow followers for dead ones. But
@@ -333,16 +348,13 @@ impl PeerService {
         request: AppendEntriesRequest<TypeConfig>,
     ) -> Result<StreamAppendResult<TypeConfig>, Status> {
         let (leader, previous) = (request.vote, request.prev_log_id);
+        self.check_can_store(leader)?;
         let mut handled = pin!(self.raft.append_entries(request));
         let response = match tokio::time::timeout(HEARTBEAT_WAIT_MAX, &mut handled).await {
             Ok(response) => response,
             Err(_) if self.local.term() > leader.leader_id.term => handled.await,
             Err(_) => {
                 self.local.announce_leader(leader);
-                if self.local.disk.is_stuck() {
-                    // A leader that needs this node then refuses calls, instead of leaving their outcome unknown.
-                    return Err(Status::unavailable("the disk of this node is stuck"));
-                }
                 return Ok(Ok(previous));
             }
         };
@@ -356,7 +368,6 @@ impl PeerService {
         &self,
         request: TransferLeaderRequest<TypeConfig>,
     ) -> Result<TransferLeaderResponse<TypeConfig>, Status> {
-        self.local.disk.back_off_for_transfer();
         loop {
             let result = self.raft.handle_transfer_leader(request.clone()).await;
             match result.map_err(|_| stopping_status())? {
