@@ -15,9 +15,12 @@ pub(crate) struct AccessToken(Option<MetadataValue<Ascii>>);
 impl AccessToken {
     #[cfg(feature = "tls")]
     pub(crate) fn read(path: &std::path::Path) -> Result<Self, String> {
+        use fencepost_core::{input_file, limits::SMALL_FILE_BYTES_MAX};
+
         let cannot_use =
             |why: &str| format!("cannot use the access token in {}: {why}", path.display());
-        let text = std::fs::read_to_string(path).map_err(|error| cannot_use(&error.to_string()))?;
+        let text = input_file::read_text(path, SMALL_FILE_BYTES_MAX)
+            .map_err(|error| cannot_use(&error.to_string()))?;
         let token = text.trim();
         if token.is_empty() || token.contains(char::is_whitespace) {
             return Err(cannot_use(

@@ -19,6 +19,8 @@
 pub mod grant;
 pub mod guard;
 pub mod id;
+#[doc(hidden)]
+pub mod input_file;
 pub mod limits;
 pub mod resource;
 pub mod sequencer;

@@ -199,7 +199,26 @@ pub const NODE_ADDRESS_BYTES_MAX: usize = 300;
 /// direction then cannot end a lease before the holder's own deadline.
 pub const LEASE_MARGIN_PER_MILLE: u64 = 2;
 
+/// The largest configuration file. One with all settings and their explanations has a few KiB.
+pub const CONFIG_FILE_BYTES_MAX: u64 = MIB / 4;
+
+/// The largest access file: about 7,000 callers with a token and two resources each. A running node parses it
+/// every few seconds, which takes many times its size in memory.
+pub const ACCESS_FILE_BYTES_MAX: u64 = MIB;
+
+/// The largest file with certificates or a key: ten times the size of a list of all public authorities.
+pub const PEM_FILE_BYTES_MAX: u64 = 4 * MIB;
+
+/// The largest file with an access token, or with a small record such as `IDENTITY`, `COMMIT-TIMES` or
+/// `dev.json`. The longest of them, `IDENTITY` with the most founders and the longest addresses, has 12 KiB.
+pub const SMALL_FILE_BYTES_MAX: u64 = MIB / 16;
+
+/// How long a named pipe may be without a writer. A shell opens the pipe before it starts the writing program.
+/// That program may then take any time, for example to ask for a password.
+pub const PIPE_WRITER_WAIT_MS: u64 = 3_000;
+
 const _: () = {
+    assert!(((MEMBERS_MAX * (NODE_ADDRESS_BYTES_MAX + 64)) as u64) < SMALL_FILE_BYTES_MAX / 2);
     assert!(TTL_MS_MIN <= TTL_MS_DEFAULT && TTL_MS_DEFAULT <= TTL_MS_MAX);
     // The state stores a TTL as 32 bits, and a renewal encodes it as a varint of at most four bytes.
     assert!(TTL_MS_MAX < 1 << 28);

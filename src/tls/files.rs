@@ -1,12 +1,13 @@
 //! Reads certificates and keys from PEM files.
 
 use std::{
-    fs,
+    io,
     path::{Path, PathBuf},
     sync::Arc,
     time::Duration,
 };
 
+use fencepost_core::{input_file, limits::PEM_FILE_BYTES_MAX};
 use tokio_rustls::rustls::{
     RootCertStore,
     pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject},
@@ -79,6 +80,18 @@ impl TlsFiles {
         Ok(Contents { ca, certificate })
     }
 
+    /// Like [`Self::read`], but refuses pipes: waiting for one could stop all further comparisons.
+    pub(crate) fn read_again(&self) -> Result<Contents, TlsError> {
+        let own = self
+            .certificate
+            .iter()
+            .flat_map(|(chain, key)| [chain, key]);
+        for path in own.chain([&self.ca]) {
+            input_file::require_regular(path).map_err(|error| unreadable(path, &error))?;
+        }
+        self.read()
+    }
+
     pub(crate) fn parse(&self, contents: &Contents) -> Result<Credentials, TlsError> {
         let mut roots = RootCertStore::empty();
         for ca in certificates(&self.ca, &contents.ca)? {
@@ -117,7 +130,11 @@ fn read(path: &Path) -> Result<Vec<u8>, TlsError> {
             "a certificate and its key need each other: name both files".to_owned(),
         ));
     }
-    fs::read(path).map_err(|error| TlsError(format!("cannot read {}: {error}", path.display())))
+    input_file::read(path, PEM_FILE_BYTES_MAX).map_err(|error| unreadable(path, &error))
+}
+
+fn unreadable(path: &Path, error: &io::Error) -> TlsError {
+    TlsError(format!("cannot read {}: {error}", path.display()))
 }
 
 /// Returns the certificates in a file, at least one.

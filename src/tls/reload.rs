@@ -105,7 +105,7 @@ where
             if waited != Err(mpsc::RecvTimeoutError::Timeout) {
                 return;
             }
-            let read = self.files.read();
+            let read = self.files.read_again();
             if read != last {
                 last = read;
                 is_new = true;

@@ -27,6 +27,7 @@ mod guard_sql;
 mod help;
 mod hold;
 mod hold_in_cluster;
+mod input_files;
 mod lock_services;
 mod membership;
 mod output;

@@ -119,6 +119,10 @@ async fn a_damaged_file_refuses_every_write_and_is_not_changed() {
         assert!(store.read(&account).await.is_err(), "{shown}");
         assert_eq!(fs::read(&file).unwrap(), damaged, "it was changed");
     }
+    // A terabyte is refused without reading it.
+    fs::File::create(&file).unwrap().set_len(1 << 40).unwrap();
+    let failed = store.read(&account).await.unwrap_err();
+    assert!(matches!(failed, FileError::Damaged { .. }), "{failed}");
     // A value with an intact mark may be replaced, but cannot be read until then.
     fs::write(&file, flipped(good.len() - 1)).unwrap();
     let failed = store.read(&account).await.unwrap_err();

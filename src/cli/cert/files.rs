@@ -1,18 +1,16 @@
 //! Reads and writes PEM files.
 
 use std::{
-    fs::{self, File, Permissions},
-    io::{Read as _, Write as _},
+    fs::{self, Permissions},
+    io::Write as _,
     os::unix::fs::PermissionsExt as _,
     path::{Path, PathBuf},
 };
 
+use fencepost_core::{input_file, limits::PEM_FILE_BYTES_MAX};
 use rustls::pki_types::{CertificateDer, pem::PemObject as _};
 
 use super::super::exit::{Failure, UNEXPECTED, USAGE};
-
-/// Ten times the size of a list of all public authorities.
-const FILE_BYTES_MAX: u64 = 4 << 20;
 
 /// A certificate and its key: `NAME.pem` and `NAME-key.pem`.
 pub(crate) struct Pair {
@@ -83,16 +81,8 @@ fn write(path: &Path, text: &str, mode: u32, force: bool) -> Result<(), Failure>
 
 pub(super) fn read(path: &Path) -> Result<Vec<u8>, Failure> {
     let fail = |why: String| Failure::new(USAGE, format_args!("{}: {why}", path.display()));
-    let unreadable = |error: std::io::Error| fail(format!("it cannot be read: {error}"));
-    let mut bytes = Vec::new();
-    let file = File::open(path).map_err(unreadable)?;
-    file.take(FILE_BYTES_MAX + 1)
-        .read_to_end(&mut bytes)
-        .map_err(unreadable)?;
-    match bytes.len() as u64 > FILE_BYTES_MAX {
-        true => Err(fail(format!("it is larger than {FILE_BYTES_MAX} bytes"))),
-        false => Ok(bytes),
-    }
+    input_file::read(path, PEM_FILE_BYTES_MAX)
+        .map_err(|error| fail(format!("it cannot be read: {error}")))
 }
 
 /// Reads at least one certificate.

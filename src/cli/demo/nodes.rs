@@ -1,8 +1,8 @@
 //! Runs three nodes, each as a `fencepost serve` process with its own directory.
 
 use std::{
-    fs::{self, File},
-    io,
+    fs::File,
+    io::{self, Read as _, Seek as _, SeekFrom},
     net::SocketAddr,
     path::{Path, PathBuf},
 };
@@ -21,6 +21,9 @@ pub(super) const COUNT: usize = 3;
 
 /// The number of log lines that are printed when a node fails.
 const LOG_LINES: usize = 8;
+
+/// How much of the end of a log is searched for these lines.
+const LOG_TAIL_BYTES: u64 = 64 * 1024;
 
 /// The addresses of a node, and its process while it runs.
 struct NodeProcess {
@@ -192,8 +195,17 @@ fn log_file(directory: &Path, id: u64) -> PathBuf {
     directory.join(format!("node-{id}.log"))
 }
 
+fn read_tail(log: &Path) -> io::Result<String> {
+    let mut file = File::open(log)?;
+    let start = file.metadata()?.len().saturating_sub(LOG_TAIL_BYTES);
+    file.seek(SeekFrom::Start(start))?;
+    let mut tail = Vec::new();
+    file.take(LOG_TAIL_BYTES).read_to_end(&mut tail)?;
+    Ok(String::from_utf8_lossy(&tail).into_owned())
+}
+
 fn last_lines(log: &Path) -> Vec<String> {
-    let text = fs::read_to_string(log).unwrap_or_default();
+    let text = read_tail(log).unwrap_or_default();
     let lines: Vec<_> = text.lines().map(str::to_owned).collect();
     lines[lines.len().saturating_sub(LOG_LINES)..].to_vec()
 }

@@ -10,6 +10,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use fencepost_core::{input_file, limits::SMALL_FILE_BYTES_MAX};
 use serde_json::{Value, json};
 
 use super::super::{
@@ -154,7 +155,12 @@ fn load_members(
     is_free: IsFree,
 ) -> Result<Vec<MemberAddresses>, Failure> {
     let shown = directory.display();
-    let text = fs::read_to_string(record)?;
+    let text = input_file::read_text(record, SMALL_FILE_BYTES_MAX).map_err(|error| {
+        Failure::new(
+            UNEXPECTED,
+            format_args!("cannot read {}: {error}", record.display()),
+        )
+    })?;
     let members = parse(&text).map_err(|reason| {
         Failure::new(
             IDENTITY,

@@ -2,11 +2,11 @@
 
 use std::cmp::Reverse;
 use std::fmt::Display;
-use std::fs::File;
 use std::io::{self, BufRead, BufReader, Read, Write};
 use std::path::{Path, PathBuf};
 
 use fencepost::{AheadToken, ReportOutcome};
+use fencepost_core::input_file;
 use fencepost_core::resource::{IssuerName, ResourceName};
 use fencepost_core::sequencer::Sequencer;
 use fencepost_core::token::TokenValue;
@@ -20,6 +20,9 @@ use super::register::{PresentedToken, issuer};
 
 /// The highest number of tokens in one run, which is also the limit of the cluster's own register.
 const LINES_MAX: usize = 1_000_000;
+
+/// The highest number of lines, with blank and invalid ones, so that endless input is refused too.
+const ALL_LINES_MAX: u64 = 3 * LINES_MAX as u64;
 
 /// The longest line: an issuer and a resource with names of maximum length, percent-encoded.
 const LINE_BYTES_MAX: u64 = 4_096;
@@ -79,7 +82,7 @@ pub(crate) async fn run(args: &Args, caller: Caller) -> exit::CommandResult {
     let sequencers = match args.from.as_deref() {
         Some(path) if path != Path::new("-") => {
             let name = path.display().to_string();
-            let file = File::open(path).map_err(|error| {
+            let file = input_file::open(path).map_err(|error| {
                 Failure::new(USAGE, format_args!("cannot open {name}: {error}"))
             })?;
             read(BufReader::new(file), &name)?
@@ -127,6 +130,9 @@ fn read(mut lines: impl BufRead, name: &str) -> Result<Vec<Sequencer>, Failure> 
             Ok(_) if sequencers.len() == LINES_MAX && !line.trim().is_empty() => Err(at(
                 &format_args!("more than {LINES_MAX} tokens: report them in parts"),
             )),
+            Ok(1..) if number > ALL_LINES_MAX => {
+                Err(at(&format_args!("more than {ALL_LINES_MAX} lines")))
+            }
             Ok(line_result) => Ok(line_result),
             Err(error) => Err(at(&error)),
         };
@@ -300,6 +306,12 @@ mod tests {
         let tokens: Vec<_> = read.iter().map(|one| one.token.get()).collect();
         assert_eq!(tokens, [7, 8, 9]);
         assert_eq!(read[1].resource.as_str(), "café");
+    }
+
+    #[test]
+    fn endless_blank_lines_are_refused() {
+        let failure = read(BufReader::new(io::repeat(b'\n')), "here").unwrap_err();
+        assert!(format!("{failure:?}").contains("more than 3000000 lines"));
     }
 
     #[test]

@@ -2,16 +2,17 @@
 
 use std::{
     fs::{self, File},
-    io::{self, Read as _},
+    io::{self, Read as _, Seek as _},
     path::{Path, PathBuf},
 };
 
 use fencepost_core::guard::Mark;
+use fencepost_core::input_file;
 use fencepost_core::resource::ResourceName;
 
 use crate::{frame::Damage, naming::path_segments};
 
-use super::{FileError, HEAD_BYTES, parse_header};
+use super::{FileError, HEAD_BYTES, VALUE_BYTES_MAX, parse_header};
 
 /// The file of one resource.
 pub(super) struct ValueFile {
@@ -34,21 +35,27 @@ impl ValueFile {
         let Some(file) = self.open()? else {
             return Ok(None);
         };
+        self.read_mark(&file).map(Some)
+    }
+
+    /// Reads the header, and checks it against the length of the file.
+    fn read_mark(&self, file: &File) -> Result<Mark, FileError> {
         let total = file.metadata().map_err(self.io_error("read"))?.len();
         let mut head = Vec::new();
         let read = file.take(HEAD_BYTES).read_to_end(&mut head);
         read.map_err(self.io_error("read"))?;
         let header = parse_header(&head, total, &self.resource).map_err(self.damage_error())?;
-        Ok(Some(header.mark()))
+        Ok(header.mark())
     }
 
     /// Reads the value and its mark.
     pub(super) fn value(&self) -> Result<Option<(Vec<u8>, Mark)>, FileError> {
-        let Some(mut file) = self.open()? else {
+        let Some(file) = self.open()? else {
             return Ok(None);
         };
-        let mut bytes = Vec::new();
-        file.read_to_end(&mut bytes)
+        self.read_mark(&file)?;
+        (&file).rewind().map_err(self.io_error("read"))?;
+        let mut bytes = input_file::read_opened(&file, HEAD_BYTES + VALUE_BYTES_MAX as u64)
             .map_err(self.io_error("read"))?;
         let header = parse_header(&bytes, bytes.len() as u64, &self.resource)
             .map_err(self.damage_error())?;
@@ -64,11 +71,7 @@ impl ValueFile {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
             found => found.map_err(self.io_error("open"))?,
         };
-        let found = fs::metadata(&self.file).map_err(self.io_error("open"))?;
-        if !found.is_file() {
-            let kind = io::Error::new(io::ErrorKind::InvalidInput, "it is not a regular file");
-            return Err(self.io_error("open")(kind));
-        }
+        input_file::require_regular(&self.file).map_err(self.io_error("open"))?;
         File::open(&self.file)
             .map(Some)
             .map_err(self.io_error("open"))

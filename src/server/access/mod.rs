@@ -14,6 +14,7 @@ use std::{
     time::Duration,
 };
 
+use fencepost_core::input_file;
 use fencepost_proto::failure::{Failure, Reason};
 use rules::TokenHash;
 use tokio::sync::watch;
@@ -141,7 +142,11 @@ impl AccessControl {
     /// Reads the file. A read that hangs is counted as a failure, and the next one waits for it.
     async fn read(&self) -> Result<AccessRules, String> {
         let path = Arc::clone(&self.path);
-        let mut read = tokio::task::spawn_blocking(move || AccessRules::read(&path));
+        let mut read = tokio::task::spawn_blocking(move || {
+            // Waiting for a pipe could stop all further reloads.
+            input_file::require_regular(&path).map_err(|error| error.to_string())?;
+            AccessRules::read(&path)
+        });
         loop {
             match tokio::time::timeout(READ_TIMEOUT, &mut read).await {
                 Ok(read) => return read.unwrap_or_else(|error| Err(error.to_string())),

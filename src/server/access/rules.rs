@@ -7,7 +7,8 @@ use std::{
     sync::Arc,
 };
 
-use fencepost_core::limits::{CALLER_CHARS_MAX, RESOURCE_NAME_CHARS_MAX};
+use fencepost_core::input_file;
+use fencepost_core::limits::{ACCESS_FILE_BYTES_MAX, CALLER_CHARS_MAX, RESOURCE_NAME_CHARS_MAX};
 use fencepost_proto::failure::Failure;
 use serde::Deserialize;
 use sha2::{Digest, Sha256};
@@ -175,7 +176,8 @@ impl AccessRules {
     ///
     /// Why it cannot be read, or its first mistake.
     pub fn read(path: &Path) -> Result<Self, String> {
-        let text = std::fs::read_to_string(path).map_err(|error| error.to_string())?;
+        let text = input_file::read_text(path, ACCESS_FILE_BYTES_MAX)
+            .map_err(|error| error.to_string())?;
         Self::parse(&text)
     }
 

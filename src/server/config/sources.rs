@@ -2,6 +2,8 @@
 
 use std::{collections::BTreeMap, fmt, path::Path};
 
+use fencepost_core::{input_file, limits::CONFIG_FILE_BYTES_MAX};
+
 use super::{
     ConfigError,
     settings::{SETTINGS, Setting, SettingKind},
@@ -79,9 +81,9 @@ impl Sources {
     ///
     /// # Errors
     ///
-    /// The file cannot be read.
+    /// The file cannot be read, or is too large.
     pub fn with_file(mut self, path: &Path) -> Result<Self, ConfigError> {
-        let text = std::fs::read_to_string(path).map_err(|error| {
+        let text = input_file::read_text(path, CONFIG_FILE_BYTES_MAX).map_err(|error| {
             ConfigError::general(format!(
                 "the configuration file {} cannot be read: {error}",
                 path.display()

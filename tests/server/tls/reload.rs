@@ -233,6 +233,27 @@ async fn files_that_do_not_fit_together_are_not_used() {
     }
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_huge_file_or_a_pipe_is_not_used_and_does_not_stop_reloads() {
+    let files = Files::new(&Authority::new("ca"));
+    let nodes = files.start_nodes(1).await;
+    let key = std::fs::read_to_string(files.path("node-key.pem")).unwrap();
+    files.write("huge", &(key.clone() + &" ".repeat(4 << 20)));
+    rustix::fs::mkfifoat(rustix::fs::CWD, files.path("pipe"), rustix::fs::Mode::RWXU).unwrap();
+    for (name, failed) in [("huge", 1.0), ("good", 0.0), ("pipe", 1.0), ("good", 0.0)] {
+        files.write("good", &key);
+        std::fs::rename(files.path(name), files.path("node-key.pem")).unwrap();
+        eventually("the metric shows whether the key is usable", || async {
+            let value = files.metric(&nodes, 0, "fencepost_tls_reload_failed").await;
+            (value == Some(failed)).then_some(())
+        })
+        .await;
+        use_lock(&files.client(&nodes, "client"), "a")
+            .await
+            .unwrap();
+    }
+}
+
 /// Clients with separate connections.
 const HOLDERS: usize = 200;
 

@@ -3,14 +3,10 @@
 //! Files are validated before the first request. Otherwise, a wrong file would look like a service with an untrusted
 //! certificate.
 
-use std::fs::File;
-use std::io::Read as _;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
+use fencepost_core::{input_file, limits::PEM_FILE_BYTES_MAX};
 use ureq::tls::{Certificate, PemItem, RootCerts, parse_pem};
-
-/// The maximum file size in bytes: ten times the size of a list of all public authorities.
-const FILE_BYTES_MAX: u64 = 4 * 1024 * 1024;
 
 /// Returns the authorities in these files, or the public ones if there are no files.
 ///
@@ -24,22 +20,11 @@ pub(super) fn read(paths: &[PathBuf]) -> Result<RootCerts, String> {
     let mut all = Vec::new();
     for path in paths {
         let wrong = |why: String| format!("{}: {why}", path.display());
-        let bytes = contents(path).map_err(wrong)?;
+        let bytes = input_file::read(path, PEM_FILE_BYTES_MAX)
+            .map_err(|error| wrong(format!("it cannot be read: {error}")))?;
         all.extend(certificates(&bytes).map_err(wrong)?);
     }
     Ok(RootCerts::from(all))
-}
-
-fn contents(path: &Path) -> Result<Vec<u8>, String> {
-    let unreadable = |error: std::io::Error| format!("it cannot be read: {error}");
-    let file = File::open(path).map_err(unreadable)?;
-    let mut bytes = Vec::new();
-    let mut bounded = file.take(FILE_BYTES_MAX + 1);
-    bounded.read_to_end(&mut bytes).map_err(unreadable)?;
-    if bytes.len() as u64 > FILE_BYTES_MAX {
-        return Err(format!("it is larger than {FILE_BYTES_MAX} bytes"));
-    }
-    Ok(bytes)
 }
 
 fn certificates(bytes: &[u8]) -> Result<Vec<Certificate<'static>>, String> {
