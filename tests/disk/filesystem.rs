@@ -29,6 +29,8 @@ pub(super) struct DiskState {
     /// One flush hangs after this many others.
     pub(super) flushes_before_hang: Option<u64>,
     pub(super) is_hanging: bool,
+    /// Writes that contain these bytes fail.
+    pub(super) unwritable: Option<&'static [u8]>,
 }
 
 pub(super) struct SharedDisk {
@@ -44,6 +46,7 @@ impl SharedDisk {
             flushes: FlushMode::Take(Duration::ZERO),
             flushes_before_hang: None,
             is_hanging: false,
+            unwritable: None,
         };
         Self {
             state: Mutex::new(state),
@@ -153,7 +156,11 @@ impl Filesystem for DiskFilesystem {
         _: Option<LockOwner>,
         reply: ReplyWrite,
     ) {
-        match self.state() {
+        let contains = |bytes: &[u8]| data.windows(bytes.len()).any(|window| window == bytes);
+        match self
+            .state()
+            .filter(|state| !state.unwritable.is_some_and(contains))
+        {
             Some(mut state) => {
                 state.contents.write(place(offset), data);
                 reply.written(u32::try_from(data.len()).unwrap());

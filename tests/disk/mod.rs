@@ -150,6 +150,14 @@ impl Disk {
         self.shared.change(|state| state.flushes = flushes);
     }
 
+    /// Makes the writes fail that contain these bytes. The file system can still write its own records.
+    pub(crate) fn set_unwritable(&self, bytes: Option<&'static [u8]>) {
+        self.shared.change(|state| state.unwritable = bytes);
+        // The kernel also caches the file behind the loop device, with the writes that failed.
+        let file = File::open(self.file()).unwrap();
+        rustix::fs::fadvise(file, 0, None, rustix::fs::Advice::DontNeed).unwrap();
+    }
+
     /// Makes one flush hang after this many others, until [`Disk::resume_flush`] or a power cut.
     pub(crate) fn hang_after(&self, flushes: u64) {
         self.shared

@@ -43,7 +43,7 @@ pub(crate) fn create_history(dir: &Path) -> (DiskStore, ExpectedState) {
 }
 
 /// Returns an image of such a directory, and its expected state.
-fn template() -> (tempfile::TempDir, ExpectedState) {
+pub(crate) fn template() -> (tempfile::TempDir, ExpectedState) {
     let dir = tempfile::tempdir().unwrap();
     let (store, expected) = create_history(dir.path());
     let image = image(dir.path());
@@ -409,4 +409,44 @@ fn a_forming_node_may_start_over_and_keeps_its_instance() {
     drop(store);
     fs::remove_dir_all(database(dir.path())).unwrap();
     assert!(matches!(open(dir.path()), Err(OpenError::Damaged(_))));
+}
+
+#[test]
+fn huge_files_and_pipes_in_the_directory_are_not_read() {
+    let (dir, expected) = template();
+    let with_huge = |name: &str| {
+        let copy = image(dir.path());
+        let file = fs::File::create(copy.path().join(name)).unwrap();
+        file.set_len(100_000_000).unwrap();
+        check_directory(copy.path(), &expected)
+    };
+    let with_pipe = |name: &str| {
+        let copy = image(dir.path());
+        let pipe = copy.path().join("pipe");
+        rustix::fs::mkfifoat(rustix::fs::CWD, &pipe, rustix::fs::Mode::RWXU).unwrap();
+        fs::rename(pipe, copy.path().join(name)).unwrap();
+        open(copy.path()).map(drop)
+    };
+    let loaded = [
+        "IDENTITY",
+        "log.sled/conf",
+        "log.sled/snap.0000000000FFFFFF",
+    ];
+    for name in loaded {
+        let what = with_huge(name).expect_refused();
+        assert!(what.contains(name) && what.contains("limit"), "{what}");
+    }
+    for name in loaded
+        .into_iter()
+        .chain(["LOCK", "WATERMARK", "JOURNAL", "log.sled/db"])
+    {
+        let error = with_pipe(name).unwrap_err().to_string();
+        assert!(
+            error.ends_with(&format!("{name}: it is not a regular file")),
+            "{error}"
+        );
+    }
+    // This file is only a hint.
+    with_huge("COMMIT-TIMES").expect_intact();
+    with_pipe("COMMIT-TIMES").unwrap();
 }

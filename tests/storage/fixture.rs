@@ -181,6 +181,21 @@ pub(crate) fn database(dir: &Path) -> PathBuf {
     dir.join("log.sled")
 }
 
+/// Returns a copy of a directory in which a tree of sled was edited.
+pub(crate) fn edit_tree(
+    dir: &Path,
+    name: &str,
+    edit: impl FnOnce(&sled::Tree),
+) -> tempfile::TempDir {
+    let copy = image(dir);
+    let config = sled::Config::new().path(database(copy.path()));
+    let db = config.flush_every_ms(None).open().unwrap();
+    edit(&db.open_tree(name).unwrap());
+    db.flush().unwrap();
+    // The threads of sled may keep the first copy locked for a while.
+    image(copy.path())
+}
+
 /// A small seeded generator (SplitMix64).
 pub(crate) struct Random(pub(crate) u64);
 

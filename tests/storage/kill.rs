@@ -16,6 +16,10 @@ const KILLS: u64 = 30;
 pub(crate) struct AcknowledgedHistory {
     /// Terms of acknowledged entries by index.
     entries: std::collections::BTreeMap<u64, u64>,
+    /// Terms by index of the entries that the last truncation was asked to remove.
+    cutting: std::collections::BTreeMap<u64, u64>,
+    /// Index and term of the entries whose truncation was acknowledged.
+    truncated: std::collections::BTreeSet<(u64, u64)>,
     voted: u64,
     saved: u64,
     boots: u64,
@@ -61,7 +65,8 @@ impl AcknowledgedHistory {
                     .extend((first..=*last).map(|index| (index, *term)));
             }
             // The tail may or may not be truncated from now on.
-            ("cutting", Some(keep), _) => drop(self.entries.split_off(&(keep + 1))),
+            ("cutting", Some(keep), _) => self.cutting = self.entries.split_off(&(keep + 1)),
+            ("cut", ..) => self.truncated.extend(std::mem::take(&mut self.cutting)),
             ("voted", Some(term), _) => self.voted = *term,
             ("saved", Some(_), Some(last)) => self.saved = *last,
             ("purging", Some(upto), _) => self.purging = *upto,
@@ -81,6 +86,11 @@ impl AcknowledgedHistory {
         let found = store.read_all_entries();
         for entry in &found {
             assert_eq!(*entry, crate::fixture::entry(entry.term, entry.index));
+            assert!(
+                !self.truncated.contains(&(entry.index, entry.term)),
+                "the truncated entry {} returned",
+                entry.log_id()
+            );
         }
         for (index, term) in self.entries.range(state.first_index()..) {
             let at = usize::try_from(index - state.first_index()).unwrap();

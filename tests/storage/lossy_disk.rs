@@ -5,8 +5,11 @@ use std::{
     time::{Duration, Instant},
 };
 
+use fencepost_server::store::{LogEntry, NewSnapshot};
+
 use crate::{
     disk::{self, Disk, FlushMode, Loss},
+    fixture::*,
     kill::AcknowledgedHistory,
     rng::Rng,
     worker::{self, TIMEOUT, Worker},
@@ -87,4 +90,55 @@ fn nothing_acknowledged_is_lost_by_power_cuts_and_no_healthy_directory_is_refuse
         history.check(&dir);
     }
     println!("after the power cuts: {:?}", history.counts);
+}
+
+#[test]
+fn a_start_after_a_failed_sync_uses_only_what_is_on_the_disk() {
+    const UNWRITABLE: &[u8] = b"these bytes never reach the disk";
+    if !disk::is_supported() {
+        return;
+    }
+    let root = tempfile::tempdir().unwrap();
+    let mountpoint = root.path().join("data");
+    let mut disk = Disk::new(&mountpoint);
+    for file in ["database", "growing database", "journal"] {
+        let dir = mountpoint.join(file);
+        if file == "database" {
+            // At its second start, sled allocates the blocks for its next writes.
+            drop(open(&dir).unwrap());
+        }
+        let (store, _) = open(&dir).unwrap();
+        store.append_blocking(entries(1, 0..5)).unwrap();
+        disk.set_unwritable(Some(UNWRITABLE));
+        let payload = UNWRITABLE.repeat(1_000).into();
+        let failed = match file {
+            "journal" => store.append_blocking(vec![LogEntry {
+                payload,
+                ..entry(1, 5)
+            }]),
+            _ => store.save_snapshot_blocking(NewSnapshot {
+                meta: payload,
+                ..snapshot(log_id(1, 3), 100)
+            }),
+        };
+        assert!(failed.unwrap_err().is_fatal());
+        drop(store);
+        disk.set_unwritable(None);
+
+        let (store, recovered) = open(&dir).unwrap_or_else(|error| {
+            // Some kernels refuse to read blocks that they failed to add to a file.
+            assert_eq!(file, "growing database", "{error}");
+            assert!(error.to_string().contains("unmount and mount"), "{error}");
+            disk.cut_power(Loss::Unflushed);
+            disk.restart();
+            open(&dir).unwrap()
+        });
+        assert_eq!(recovered.log.last, Some(log_id(1, 4)), "{file}");
+        store.append_blocking(entries(1, 5..9)).unwrap();
+        drop(store);
+        disk.cut_power(Loss::Unflushed);
+        disk.restart();
+        let (store, _) = open(&dir).unwrap();
+        assert_eq!(store.read_all_entries(), entries(1, 0..9), "{file}");
+    }
 }

@@ -2,7 +2,7 @@
 
 use std::fs;
 use std::path::Path;
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Barrier, Mutex};
 
 use fencepost_server::store::{DiskStore, GroupCommit, Options, Store, StoreObserver, completion};
 
@@ -87,6 +87,55 @@ fn a_crash_around_a_truncation_is_not_damage() {
     .unwrap();
     let what = check_directory(lost.path(), &before).expect_refused();
     assert!(what.contains("acknowledged entries are missing"), "{what}");
+}
+
+#[test]
+fn truncated_entries_never_return_after_a_power_cut() {
+    let dir = tempfile::tempdir().unwrap();
+    let (store, _) = open(dir.path()).unwrap();
+    store.append_blocking(entries(1, 0..3)).unwrap();
+    // The truncation lowers the watermark to this state before it changes the database.
+    let watermark = fs::read(dir.path().join("WATERMARK")).unwrap();
+    store.append_blocking(entries(1, 3..5)).unwrap();
+    // Hold the storage thread after a write to the journal, so that the next two writes share a flush.
+    let gate = Arc::new(Barrier::new(2));
+    let held = Arc::clone(&gate);
+    store.append(
+        entries(1, 5..6),
+        Box::new(move |_| {
+            held.wait();
+            held.wait();
+        }),
+    );
+    gate.wait();
+    let before = fs::read(database(dir.path()).join("db"));
+    let (done, appended) = completion();
+    store.truncate_after(Some(log_id(1, 2)), Box::new(drop));
+    store.append(entries(2, 3..4), done);
+    gate.wait();
+    appended.wait().unwrap();
+    let after = image(dir.path());
+    drop(store);
+    let old = entries(1, 0..6);
+    let new = [entries(1, 0..3), entries(2, 3..4)].concat();
+    let (before, flushed) = (
+        before.unwrap(),
+        fs::read(database(after.path()).join("db")).unwrap(),
+    );
+    let changed = |at: &usize| before.get(*at) != Some(&flushed[*at]);
+    let first = (0..flushed.len()).find(changed).unwrap();
+    let end = (0..flushed.len()).rfind(changed).unwrap() + 1;
+    // A sector can end anywhere in the flush. The steps are shorter than the records.
+    let mut logs = Vec::new();
+    for cut in (first..end).step_by(24).chain([end]) {
+        let crashed = image(after.path());
+        let torn = [&flushed[..cut], before.get(cut..).unwrap_or_default()].concat();
+        fs::write(database(crashed.path()).join("db"), torn).unwrap();
+        fs::write(crashed.path().join("WATERMARK"), &watermark).unwrap();
+        logs.push(open(crashed.path()).unwrap().0.read_all_entries());
+    }
+    logs.dedup();
+    assert_eq!(logs, [old, entries(1, 0..3), new]);
 }
 
 /// Name of a write, the write itself, and the last entry it keeps if it is a truncation.

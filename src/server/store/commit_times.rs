@@ -15,6 +15,7 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use bytes::{Buf, BufMut};
+use fencepost_core::{input_file, limits::SMALL_FILE_BYTES_MAX};
 use fencepost_issuer::CommitTimes;
 
 use super::identity::InstanceId;
@@ -39,7 +40,10 @@ impl CommitTimesFile {
     ) -> io::Result<(Self, CommitTimes)> {
         let clock = clock_identity(instance)?;
         let path = dir.join(NAME);
-        let content = std::fs::read(&path).unwrap_or_default();
+        if path.exists() {
+            input_file::require_regular(&path)?;
+        }
+        let content = input_file::read(&path, SMALL_FILE_BYTES_MAX).unwrap_or_default();
         let mut options = OpenOptions::new();
         let file = options
             .write(true)

@@ -186,7 +186,8 @@ pub enum OpenError {
         /// Error of the operating system.
         source: io::Error,
     },
-    /// A file could not be accessed.
+    /// A file could not be accessed. Or the directory has a format that this version cannot read: then
+    /// `source` has the kind [`io::ErrorKind::Unsupported`].
     #[error("cannot {action} {path}: {source}")]
     Io {
         /// The operation that failed.
@@ -199,6 +200,17 @@ pub enum OpenError {
 }
 
 impl OpenError {
+    /// The directory is intact, but has a format that this version cannot read.
+    pub(super) fn other_version(dir: impl Into<PathBuf>, what: &str) -> Self {
+        let message = format!(
+            "it was written by another version of fencepost, and version {} cannot read it: {what}. \
+             Keep the directory, and start the node with the version that used it last, or a newer one",
+            env!("CARGO_PKG_VERSION")
+        );
+        let source = io::Error::new(io::ErrorKind::Unsupported, message);
+        Self::io("use the data directory", dir, source)
+    }
+
     pub(super) fn io(action: &'static str, path: impl Into<PathBuf>, source: io::Error) -> Self {
         let path = path.into();
         match source.kind() {
@@ -283,6 +295,17 @@ pub struct Damage {
 }
 
 impl Damage {
+    /// The system cannot read a file, whose data may still be intact.
+    pub(super) fn unreadable(dir: impl Into<PathBuf>, node_id: u64, what: String) -> Self {
+        let mut damage = Self::new(dir, node_id, what);
+        damage.remedy = format!(
+            "Fix the disk, unmount and mount its file system or reboot, and start the node. If the \
+             error remains, the directory is lost. {}",
+            damage.remedy
+        );
+        damage
+    }
+
     pub(super) fn new(dir: impl Into<PathBuf>, node_id: u64, what: impl Into<String>) -> Self {
         let remedy = format!(
             "Do not delete it and start again with the same node id: the node may have lost a \

@@ -10,14 +10,21 @@
 //! ```
 
 use std::fs::{self, DirBuilder, File, OpenOptions, TryLockError};
-use std::io::{self, Read, Seek, Write};
+use std::io::{self, Seek, Write};
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
+
+use fencepost_core::{input_file, limits::SMALL_FILE_BYTES_MAX};
+use rustix::fs::{Advice, fadvise};
 
 use super::error::OpenError;
 
 pub(super) const LOCK: &str = "LOCK";
 pub(super) const DATABASE: &str = "log.sled";
+
+/// A snapshot of sled lists where its pages are, and is far smaller than the database. It is refused if it
+/// exceeds both this size and that of the database.
+const ENGINE_SNAPSHOT_BYTES_MAX: u64 = 64 << 20;
 
 /// Creates the directory durably with mode 0700. An existing directory keeps its mode.
 pub(super) fn create_dir(dir: &Path) -> Result<(), OpenError> {
@@ -39,6 +46,7 @@ pub(super) fn sync_dir(dir: &Path) -> io::Result<()> {
 /// process, so a stale lock cannot block a start.
 pub(super) fn lock(dir: &Path) -> Result<File, OpenError> {
     let path = dir.join(LOCK);
+    exists_as_regular_file(&path)?;
     let mut file = OpenOptions::new()
         .read(true)
         .write(true)
@@ -49,9 +57,8 @@ pub(super) fn lock(dir: &Path) -> Result<File, OpenError> {
     match file.try_lock() {
         Ok(()) => {}
         Err(TryLockError::WouldBlock) => {
-            let mut text = String::new();
-            let read = file.read_to_string(&mut text);
-            let pid = read.ok().and_then(|_| text.trim().parse().ok());
+            let text = input_file::read_text(&path, SMALL_FILE_BYTES_MAX);
+            let pid = text.ok().and_then(|text| text.trim().parse().ok());
             return Err(OpenError::Busy {
                 dir: dir.to_owned(),
                 pid,
@@ -65,6 +72,67 @@ pub(super) fn lock(dir: &Path) -> Result<File, OpenError> {
         .and_then(|()| writeln!(file, "{}", std::process::id()));
     written.map_err(|e| OpenError::io("write", path, e))?;
     Ok(file)
+}
+
+/// Returns whether a file exists. A pipe or a device in its place is an error: reading it might never end.
+fn exists_as_regular_file(path: &Path) -> Result<bool, OpenError> {
+    match input_file::require_regular(path) {
+        Ok(()) => Ok(true),
+        Err(e) if e.kind() == io::ErrorKind::NotFound => Ok(false),
+        Err(e) => Err(OpenError::io("open", path, e)),
+    }
+}
+
+/// Makes the next reads of a file come from the disk, if the file exists.
+///
+/// After a failed sync, Linux keeps the unwritten pages in its cache and marks them as clean. No later sync
+/// writes them. A node that recovered from these pages would build on data that is not on the disk.
+pub(super) fn drop_cached_pages(path: &Path) -> Result<(), OpenError> {
+    if !exists_as_regular_file(path)? {
+        return Ok(());
+    }
+    let file = File::open(path).map_err(|e| OpenError::io("open", path, e))?;
+    // Only clean pages are dropped, and a killed process leaves dirty ones.
+    file.sync_data()
+        .map_err(|e| OpenError::io("sync", path, e))?;
+    if let Err(error) = fadvise(&file, 0, None, Advice::DontNeed) {
+        tracing::warn!(
+            path = %path.display(),
+            %error,
+            "cannot drop a file from the page cache: after a disk error, reboot before you start this node"
+        );
+    }
+    Ok(())
+}
+
+/// Lists the files that sled reads, each with its largest valid size. sled loads all but `db` into memory.
+pub(super) fn database_files(database: &Path) -> Result<Vec<(String, u64)>, OpenError> {
+    let database_bytes = fs::metadata(database_file(database)).map_or(0, |file| file.len());
+    let with_limit = |name: String| {
+        let bytes_max = match name.as_str() {
+            "db" => u64::MAX,
+            "conf" => SMALL_FILE_BYTES_MAX,
+            _ if name.starts_with("snap.") => ENGINE_SNAPSHOT_BYTES_MAX.max(database_bytes),
+            _ => return None,
+        };
+        Some((name, bytes_max))
+    };
+    Ok(names(database)?
+        .into_iter()
+        .filter_map(with_limit)
+        .collect())
+}
+
+/// Whether the file with sled's version and settings matches its checksum. sled ignores a mismatch, and then
+/// reports a flipped bit as another version.
+pub(super) fn has_intact_settings(database: &Path) -> bool {
+    let content =
+        input_file::read(&database.join("conf"), SMALL_FILE_BYTES_MAX).unwrap_or_default();
+    content
+        .split_last_chunk()
+        .is_some_and(|(settings, checksum)| {
+            crc32fast::hash(settings) == u32::from_le_bytes(*checksum)
+        })
 }
 
 /// Replaces a file atomically: after a crash it has either the old or the new content.

@@ -136,15 +136,25 @@ impl Identity {
         text
     }
 
-    /// Parses the file. Returns `None` unless the content is exactly as [`Self::encode`] writes it.
-    pub(super) fn decode(text: &str) -> Option<Self> {
+    /// Returns the lines before the checksum, if they match it. All formats end with this checksum.
+    fn verify(text: &str) -> Option<&str> {
         let body_bytes = text.trim_end_matches('\n').rfind('\n')? + 1;
         let (body, last) = text.split_at_checked(body_bytes)?;
         let checksum = u32::from_str_radix(last.strip_prefix("checksum ")?.trim_end(), 16).ok()?;
-        if crc32c::crc32c(body.as_bytes()) != checksum {
-            return None;
-        }
-        let mut lines = body.lines();
+        (crc32c::crc32c(body.as_bytes()) == checksum).then_some(body)
+    }
+
+    /// Describes the format of a file that [`Self::decode`] refused. Returns `None` if the file is damaged.
+    pub(super) fn unknown_format(text: &str) -> Option<String> {
+        Some(match Self::verify(text)?.lines().next()? {
+            HEAD => format!("{NAME} has unknown fields"),
+            head => format!("{NAME} has format {head:?} instead of {HEAD:?}"),
+        })
+    }
+
+    /// Parses the file. Returns `None` unless the content is exactly as [`Self::encode`] writes it.
+    pub(super) fn decode(text: &str) -> Option<Self> {
+        let mut lines = Self::verify(text)?.lines();
         if lines.next()? != HEAD {
             return None;
         }

@@ -17,6 +17,21 @@
 //!
 //! Each group begins in a new block, so that a torn write never destroys an earlier group. The
 //! checksum covers the data directory and the position, so that only groups of this file are found.
+//!
+//! # The end of the journal, or damage
+//!
+//! The journal ends at the first block that does not begin a valid group of the current epoch. What
+//! follows is normally zeros, earlier epochs, or any sectors of one torn write. Two findings prove that
+//! acknowledged entries are lost:
+//!
+//! - A valid group of the current epoch follows. A group is written only after the previous one is
+//!   synced. An earlier crash cannot have left it, because each start begins a new epoch.
+//! - The first group has a later epoch than sled. An epoch begins only after sled is flushed.
+//!
+//! Payloads of users could imitate a group, because the checksum has no secret. So entries go to sled
+//! directly if an inner block of their group would begin like a group.
+//!
+//! Damage that includes the last group looks like a torn write. Only the watermark can detect it.
 
 use std::fs::{File, OpenOptions};
 use std::io;
@@ -39,6 +54,30 @@ const BLOCK: usize = 4096;
 const CHECKSUM_BYTES: usize = 4;
 const HEAD: usize = CHECKSUM_BYTES + 4 + 8;
 
+/// The first record of a group begins a run, so its key is an index.
+const FIRST_KEY_BYTES: u8 = 8;
+
+struct GroupHead {
+    checksum: u32,
+    /// Length of the records.
+    length: usize,
+    epoch: u64,
+}
+
+impl GroupHead {
+    /// Returns `None` if no group can begin with these bytes. It looks at one sector only, so a torn write
+    /// cannot combine two blocks that it refuses into one that it accepts.
+    fn parse(block: &[u8]) -> Option<Self> {
+        let mut bytes = block.get(..=HEAD)?;
+        let head = Self {
+            checksum: bytes.get_u32_le(),
+            length: usize::try_from(bytes.get_u32_le()).ok()?,
+            epoch: bytes.get_u64_le(),
+        };
+        ((1..BYTES).contains(&head.length) && bytes.get_u8() == FIRST_KEY_BYTES).then_some(head)
+    }
+}
+
 pub(super) struct Journal {
     file: File,
     instance: InstanceId,
@@ -47,6 +86,8 @@ pub(super) struct Journal {
     end: usize,
     /// The next group. Its head is still empty.
     group: Vec<u8>,
+    /// The loss that was found when the journal was opened.
+    damage: Option<String>,
 }
 
 impl Journal {
@@ -66,32 +107,36 @@ impl Journal {
             io::ErrorKind::NotFound => ScanError::Damage(format!("{NAME} is missing")),
             _ => sled::Error::from(error).into(),
         })?;
-        let journal = Self {
+        let mut journal = Self {
             file,
             instance,
             epoch: epoch.unwrap_or(0),
             end: 0,
             group: vec![0; HEAD],
+            damage: None,
         };
         journal.replay(trees)?;
         Ok(journal)
     }
 
-    fn replay(&self, trees: &Trees) -> Result<(), ScanError> {
+    /// Fails if the journal proves that acknowledged entries are lost. This is a separate step, because the
+    /// checks of the database explain a replaced database better.
+    pub(super) fn check(&self) -> Result<(), String> {
+        self.damage.clone().map_or(Ok(()), Err)
+    }
+
+    fn replay(&mut self, trees: &Trees) -> Result<(), ScanError> {
         let mut content = vec![0; BYTES];
         let read = self.file.read_exact_at(&mut content, 0);
         read.map_err(|error| ScanError::Damage(format!("{NAME} cannot be read: {error}")))?;
         let mut at = 0;
         let mut next = 0;
-        while let Some(mut records) = self.decode(&content, at) {
+        while let Some(mut records) = self.decode(&content, at, self.epoch) {
             at += (HEAD + records.len()).next_multiple_of(BLOCK);
             while records.has_remaining() {
-                let lengths = (
-                    usize::from(records.get_u8()),
-                    usize::from(records.get_u16_le()),
-                );
-                let (key, rest) = records.split_at(lengths.0);
-                let (value, rest) = rest.split_at(lengths.1);
+                let (key, value) = take_record(&mut records).ok_or_else(|| {
+                    ScanError::OtherVersion(format!("{NAME} has records of an unknown format"))
+                })?;
                 if run::parse_key(key).is_some_and(|(first, _)| first >= next) {
                     // sled may have more entries in this run. They are the same, so it is kept.
                     match trees.log.get(key)?.and_then(|kept| last_entry(key, &kept)) {
@@ -99,20 +144,37 @@ impl Journal {
                         None => drop(trees.log.insert(key, value)?),
                     }
                 }
-                records = rest;
             }
         }
+        self.damage = self.find_damage(&content, at);
         Ok(())
     }
 
-    /// Returns the records of the group at this position, if it belongs to the current epoch.
-    fn decode<'a>(&self, content: &'a [u8], at: usize) -> Option<&'a [u8]> {
-        let mut head = content.get(at..)?.get(..HEAD)?;
-        let checksum = head.get_u32_le();
-        let length = usize::try_from(head.get_u32_le()).ok()?;
-        let epoch = head.get_u64_le();
-        let group = content[at..].get(..HEAD.checked_add(length)?)?;
-        (epoch == self.epoch && checksum == self.checksum(group, at)).then(|| &group[HEAD..])
+    /// Looks for groups that cannot exist if the journal really ends at `end`.
+    fn find_damage(&self, content: &[u8], end: usize) -> Option<String> {
+        if let Some(GroupHead { epoch, .. }) = GroupHead::parse(content)
+            && epoch > self.epoch
+            && self.decode(content, 0, epoch).is_some()
+        {
+            return Some(format!(
+                "acknowledged entries are missing: {NAME} continues after flush {epoch} of the \
+                 database, but the database ends at flush {}",
+                self.epoch
+            ));
+        }
+        let mut blocks = (end..BYTES).step_by(BLOCK);
+        let valid = blocks.find(|at| self.decode(content, *at, self.epoch).is_some())?;
+        Some(format!(
+            "acknowledged entries were changed: {NAME} is invalid at byte {end}, but later entries \
+             follow at byte {valid}"
+        ))
+    }
+
+    /// Returns the records of the group at this position, if it is valid and belongs to `epoch`.
+    fn decode<'a>(&self, content: &'a [u8], at: usize, epoch: u64) -> Option<&'a [u8]> {
+        let head = GroupHead::parse(content.get(at..)?)?;
+        let group = content[at..].get(..HEAD + head.length)?;
+        (head.epoch == epoch && head.checksum == self.checksum(group, at)).then(|| &group[HEAD..])
     }
 
     fn checksum(&self, group: &[u8], at: usize) -> u32 {
@@ -134,9 +196,17 @@ impl Journal {
         self.group.put_slice(value);
     }
 
-    /// Whether the next group fits. Otherwise, sled must be flushed.
+    /// Whether the journal can take the next group. Otherwise, sled must be flushed.
     pub(super) fn has_room(&self) -> bool {
-        self.epoch > 0 && self.end + self.group.len() <= BYTES
+        self.epoch > 0 && self.end + self.group.len() <= BYTES && !self.imitates_group()
+    }
+
+    /// Whether a start could take an inner block of the next group for a group, now or in a later epoch.
+    fn imitates_group(&self) -> bool {
+        let inner = self.group.chunks(BLOCK).skip(1);
+        inner
+            .filter_map(GroupHead::parse)
+            .any(|head| head.epoch >= self.epoch)
     }
 
     /// Makes the next group durable.
@@ -168,6 +238,18 @@ impl Journal {
         self.end = 0;
         self.group.truncate(HEAD);
     }
+}
+
+/// Removes the first record, and returns its key and value. Returns `None` if its format is unknown.
+fn take_record<'a>(records: &mut &'a [u8]) -> Option<(&'a [u8], &'a [u8])> {
+    let key_length = usize::from(records.try_get_u8().ok()?);
+    let value_length = usize::from(records.try_get_u16_le().ok()?);
+    let (key, rest) = records.split_at_checked(key_length)?;
+    let (value, rest) = rest.split_at_checked(value_length)?;
+    *records = rest;
+    run::unknown_format(key, value)
+        .is_none()
+        .then_some((key, value))
 }
 
 /// Returns the index of the last entry of an undamaged record.

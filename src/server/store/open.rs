@@ -10,11 +10,13 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use fencepost_core::{input_file, limits::SMALL_FILE_BYTES_MAX};
+
 use super::contract::{NoopObserver, SnapshotManifest, StoreObserver};
 use super::entry::{LogId, LogState, StoredVote};
 use super::error::{Damage, OpenError};
 use super::identity::{self, ClusterId, Identity, IdentityState, InstanceId};
-use super::journal::Journal;
+use super::journal::{self, Journal};
 use super::run::RECORD_BYTES_MAX;
 use super::scan::{self, DatabaseContents, ScanError};
 use super::shared::Database;
@@ -129,6 +131,7 @@ pub(super) fn open(dir: &Path, options: &Options) -> Result<OpenedDirectory, Ope
     };
     found
         .check(&identity, watermark.durable())
+        .and_then(|()| journal.check())
         .map_err(damage)?;
     let database = Database::new(db, trees, lock);
     count_boot(dir, &mut watermark)?;
@@ -148,11 +151,18 @@ pub(super) fn open(dir: &Path, options: &Options) -> Result<OpenedDirectory, Ope
 fn read_or_create_identity(dir: &Path, options: &Options) -> Result<Identity, OpenError> {
     let path = dir.join(identity::NAME);
     let damage = |what: &str| OpenError::from(Damage::new(dir, options.node_id, what));
-    let identity = match fs::read(&path) {
+    files::drop_cached_pages(&path)?;
+    let identity = match input_file::read(&path, SMALL_FILE_BYTES_MAX) {
         Ok(bytes) => {
             let text = String::from_utf8_lossy(&bytes);
             let identity = Identity::decode(&text);
-            identity.ok_or_else(|| damage("IDENTITY does not match its checksum"))?
+            identity.ok_or_else(|| match Identity::unknown_format(&text) {
+                Some(what) => OpenError::other_version(dir, &what),
+                None => damage("IDENTITY does not match its checksum"),
+            })?
+        }
+        Err(e) if e.kind() == io::ErrorKind::FileTooLarge => {
+            return Err(damage(&format!("IDENTITY cannot be read: {e}")));
         }
         Err(e) if e.kind() == io::ErrorKind::NotFound => {
             let others = [watermark::NAME, files::DATABASE];
@@ -204,12 +214,16 @@ fn open_watermark(dir: &Path, identity: &Identity) -> Result<Watermark, OpenErro
     let path = dir.join(watermark::NAME);
     let damage = |what: &str| OpenError::from(Damage::new(dir, identity.node_id, what));
     let is_bound = identity.binding().is_some();
+    files::drop_cached_pages(&path)?;
     let watermark = match Watermark::open(dir, identity.instance) {
         Ok(Some(watermark)) => watermark,
         Ok(None) if is_bound => return Err(damage("WATERMARK is missing")),
         Ok(None) => Watermark::create(dir, identity.instance, DurableState::default())
             .map_err(|e| OpenError::io("write", path, e))?,
         Err(WatermarkError::Io(e)) => return Err(OpenError::io("read", path, e)),
+        Err(other @ WatermarkError::OtherVersion(_)) => {
+            return Err(OpenError::other_version(dir, &other.to_string()));
+        }
         Err(unfit) => return Err(damage(&unfit.to_string())),
     };
     if watermark.has_damaged_slot() {
@@ -260,6 +274,8 @@ fn open_database(
             "the database has unexpected blob files: {names}"
         )));
     }
+    files::drop_cached_pages(&dir.join(journal::NAME))?;
+    check_database_files(dir, identity.node_id)?;
     let config = sled::Config::new()
         .path(&database)
         .cache_capacity(options.cache_bytes)
@@ -274,11 +290,34 @@ fn open_database(
     match opened {
         Ok(Ok(opened)) => Ok(opened),
         Ok(Err(ScanError::Damage(what))) => Err(damage(what)),
+        Ok(Err(ScanError::OtherVersion(what))) => Err(OpenError::other_version(dir, &what)),
         Ok(Err(ScanError::Sled(error))) => {
             Err(classify_open_error(dir, &database, identity, error))
         }
         Err(message) => Err(damage(format!("the database cannot be read: {message}"))),
     }
+}
+
+/// Checks that sled's files have a valid size and can be read from the disk.
+///
+/// sled takes a read error for the end of its data, and overwrites what follows. But the error may pass: after a
+/// failed write, ext4 can refuse to read the new blocks until it is mounted again.
+fn check_database_files(dir: &Path, node_id: u64) -> Result<(), OpenError> {
+    let database = dir.join(files::DATABASE);
+    for (name, bytes_max) in files::database_files(&database)? {
+        let path = database.join(&name);
+        let what = |e: io::Error| format!("{}/{name} cannot be read: {e}", files::DATABASE);
+        files::drop_cached_pages(&path)?;
+        let mut file = fs::File::open(&path).map_err(|e| OpenError::io("open", &path, e))?;
+        let metadata = file
+            .metadata()
+            .map_err(|e| OpenError::io("read", &path, e))?;
+        input_file::check_size(metadata.len(), bytes_max)
+            .map_err(|e| Damage::new(dir, node_id, what(e)))?;
+        io::copy(&mut file, &mut io::sink())
+            .map_err(|e| Damage::unreadable(dir, node_id, what(e)))?;
+    }
+    Ok(())
 }
 
 fn classify_open_error(
@@ -301,6 +340,15 @@ fn classify_open_error(
         {
             OpenError::io("open", database, error)
         }
+        sled::Error::Unsupported(why)
+            if (why.contains("pagecache version") || why.contains("across restarts"))
+                && files::has_intact_settings(database) =>
+        {
+            tracing::warn!(error = why, "the database engine cannot open the database");
+            let what =
+                "log.sled/conf names another version or other settings of the database engine";
+            OpenError::other_version(dir, what)
+        }
         other => {
             // sled's own message helps only readers of its source code.
             tracing::warn!(error = %other, "the database engine cannot open the database");
@@ -312,9 +360,8 @@ fn classify_open_error(
 
 /// Counts this start in the watermark, durably, before the database is written.
 ///
-/// The recovered data may still be only in the page cache, if the previous process was killed
-/// before its flush. The flush in the self-test makes it durable; after that the storage thread
-/// records it in the watermark.
+/// The entries from the journal are still only in sled's memory. The flush in the self-test makes
+/// them durable; after that the storage thread records them in the watermark.
 fn count_boot(dir: &Path, watermark: &mut Watermark) -> Result<(), OpenError> {
     let before = *watermark.durable();
     let updated = DurableState {

@@ -177,6 +177,13 @@ fn checksum(key: &[u8], value: &[u8]) -> u32 {
     crc32c::crc32c_append(crc, &value[RECORD_HEAD..])
 }
 
+/// Returns the format of an intact record that another version wrote.
+pub(super) fn unknown_format(key: &[u8], value: &[u8]) -> Option<u8> {
+    let [format, crc @ ..] = *value.first_chunk::<RECORD_HEAD>()?;
+    let is_known = matches!(format, RUN | SPLIT | PART);
+    (!is_known && u32::from_le_bytes(crc) == checksum(key, value)).then_some(format)
+}
+
 fn seal(key: &[u8], mut value: Vec<u8>) -> Vec<u8> {
     debug_assert!(
         value.len() <= RECORD_BYTES_MAX,

@@ -11,7 +11,7 @@ use bytes::Bytes;
 use super::contract::SnapshotManifest;
 use super::entry::{LogId, LogState, StoredVote};
 use super::identity::{Identity, IdentityState};
-use super::run::{Run, Unpacker, check_consecutive};
+use super::run::{self, Run, Unpacker, check_consecutive};
 use super::state::StoreState;
 use super::trees::{self, CHUNK_BYTES, MetaRecord, Owner, StoredManifest, Trees};
 use super::watermark::DurableState;
@@ -32,10 +32,12 @@ pub(super) struct DatabaseContents {
     tip_term: Option<u64>,
 }
 
-#[derive(Debug)]
+#[derive(Debug, PartialEq)]
 pub(super) enum ScanError {
     /// Data is missing or was changed.
     Damage(String),
+    /// Data is intact, but has a format that this version cannot read.
+    OtherVersion(String),
     /// sled failed.
     Sled(sled::Error),
 }
@@ -115,6 +117,10 @@ fn scan_log(
     let mut tip_term = None;
     for item in &trees.log {
         let (key, value) = item?;
+        if let Some(format) = run::unknown_format(&key, &value) {
+            let what = format!("a record of the log has the unknown format {format}");
+            return Err(ScanError::OtherVersion(what));
+        }
         let Some((run, entries)) = unpacker.push(&key, &value)? else {
             continue;
         };
@@ -159,6 +165,7 @@ fn scan_snapshots(
         if key != trees::chunk_key(number, expected) {
             return Err(format!("snapshot {number} lacks chunk {chunks}").into());
         }
+        trees::check_format("a chunk of the snapshot", &value)?;
         let content = trees::decode_chunk(&key, &value)?;
         let missing = usize::try_from(manifest.meta_bytes).unwrap_or(usize::MAX) - meta.len();
         meta.extend_from_slice(&content[..missing.min(content.len())]);

@@ -11,6 +11,7 @@ use sled::{Db, Tree};
 use super::entry::{LogId, StoredVote};
 use super::identity::InstanceId;
 use super::run::RECORD_BYTES_MAX;
+use super::scan::ScanError;
 
 const FORMAT: u8 = 1;
 const CHUNK_HEAD: usize = 1 + 4;
@@ -59,13 +60,26 @@ pub(super) trait MetaRecord: Sized {
         value
     }
 
-    fn decode(name: &str, value: &[u8]) -> Result<Self, String> {
+    fn decode(name: &str, value: &[u8]) -> Result<Self, ScanError> {
+        check_format(&format!("the record `{name}`"), value)?;
         let content = verify(name.as_bytes(), value).map_err(|what| format!("`{name}` {what}"))?;
         let mut content = Bytes::copy_from_slice(content);
         match Self::read_from(&mut content) {
             Some(record) if content.is_empty() => Ok(record),
-            _ => Err(format!("`{name}` is not what this version writes")),
+            _ => Err(ScanError::OtherVersion(format!(
+                "the record `{name}` has unknown fields"
+            ))),
         }
+    }
+}
+
+/// Refuses a record or chunk of another version. sled's own checksum protects the format byte.
+pub(super) fn check_format(what: &str, value: &[u8]) -> Result<(), ScanError> {
+    match value.first() {
+        None | Some(&FORMAT) => Ok(()),
+        Some(format) => Err(ScanError::OtherVersion(format!(
+            "{what} has format {format} instead of {FORMAT}"
+        ))),
     }
 }
 

@@ -31,6 +31,8 @@ const FORMAT: u8 = 2;
 const FORMAT_WITHOUT_INSTANCE: u8 = 1;
 const MAGIC: &[u8; 4] = b"FPWM";
 const SLOT_BYTES: usize = 96;
+/// A slot of any format fits into one sector.
+const SECTOR_BYTES: usize = 512;
 const SLOT_DISTANCE: u64 = 4096;
 
 /// The durable state that the watermark records.
@@ -72,6 +74,9 @@ pub(super) enum WatermarkError {
     /// Neither slot has a valid checksum.
     #[error("WATERMARK does not match its checksums")]
     Corrupt,
+    /// A slot is intact, but another version wrote it.
+    #[error("WATERMARK has format {0} instead of {FORMAT}")]
+    OtherVersion(u8),
     /// The file belongs to another data directory.
     #[error("WATERMARK belongs to another data directory (instance {0})")]
     OtherInstance(InstanceId),
@@ -115,8 +120,12 @@ impl Watermark {
         let mut newest: Option<(u64, Slot)> = None;
         let mut has_damaged_slot = false;
         for number in 0..2 {
-            let bytes = read_slot(&file, number * SLOT_DISTANCE)?;
+            let bytes: [u8; SLOT_BYTES] = read_slot(&file, number * SLOT_DISTANCE)?;
             let Some(slot) = decode(&bytes) else {
+                // The other slot may be readable, but it is outdated.
+                if let Some(format) = unknown_format(&read_slot(&file, number * SLOT_DISTANCE)?) {
+                    return Err(WatermarkError::OtherVersion(format));
+                }
                 // A new file has one empty slot.
                 has_damaged_slot |= bytes.iter().any(|byte| *byte != 0);
                 continue;
@@ -187,13 +196,23 @@ impl Watermark {
 }
 
 /// Returns the bytes at `offset`, padded with zeros beyond the end of the file.
-fn read_slot(file: &File, offset: u64) -> io::Result<[u8; SLOT_BYTES]> {
-    let mut bytes = [0; SLOT_BYTES];
+fn read_slot<const N: usize>(file: &File, offset: u64) -> io::Result<[u8; N]> {
+    let mut bytes = [0; N];
     match file.read_exact_at(&mut bytes, offset) {
         Ok(()) => Ok(bytes),
-        Err(e) if e.kind() == io::ErrorKind::UnexpectedEof => Ok([0; SLOT_BYTES]),
+        Err(e) if e.kind() == io::ErrorKind::UnexpectedEof => Ok([0; N]),
         Err(e) => Err(e),
     }
+}
+
+/// Returns the format of an intact slot of another version. Formats differ in length, but each begins with the
+/// magic bytes and its number, and ends with a checksum.
+fn unknown_format(sector: &[u8; SECTOR_BYTES]) -> Option<u8> {
+    let format = *sector.strip_prefix(MAGIC)?.first()?;
+    let ends_at =
+        |end: usize| sector[end..].starts_with(&crc32c::crc32c(&sector[..end]).to_le_bytes());
+    let is_known = matches!(format, FORMAT | FORMAT_WITHOUT_INSTANCE);
+    (!is_known && (MAGIC.len() + 1..SECTOR_BYTES).any(ends_at)).then_some(format)
 }
 
 fn encode(sequence: u64, instance: InstanceId, durable: &DurableState) -> [u8; SLOT_BYTES] {
