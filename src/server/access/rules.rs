@@ -12,11 +12,16 @@ use fencepost_core::limits::{ACCESS_FILE_BYTES_MAX, CALLER_CHARS_MAX, RESOURCE_N
 use fencepost_proto::failure::Failure;
 use serde::Deserialize;
 use sha2::{Digest, Sha256};
+use toml_parser::lexer::TokenKind;
 
 /// The SHA-256 hash of an access token. The file has no token itself.
 pub(super) type TokenHash = [u8; 32];
 
 const HASH_PREFIX: &str = "sha256:";
+
+/// The most tables and arrays in a file; a caller has up to six. The parser needs over 1 KiB for a table, which
+/// takes two bytes in a dotted key. So the limit on the size alone would allow 660 MiB.
+const CONTAINERS_MAX: usize = 100_000;
 
 /// The name that stands for all resources.
 const EVERYTHING: &str = "*";
@@ -187,6 +192,7 @@ impl AccessRules {
     ///
     /// The first mistake, with the caller and the key that it concerns.
     pub fn parse(text: &str) -> Result<Self, String> {
+        check_containers(text)?;
         let tables: BTreeMap<String, CallerTable> =
             toml::from_str(text).map_err(|error| error.to_string().trim_end().to_owned())?;
         if tables.is_empty() {
@@ -324,9 +330,33 @@ fn check_certificate_name(name: &str) -> Result<(), String> {
     Ok(())
 }
 
+fn check_containers(text: &str) -> Result<(), String> {
+    let tokens = toml_parser::Source::new(text).lex();
+    let mut containers = tokens.filter(|token| {
+        matches!(
+            token.kind(),
+            TokenKind::Dot | TokenKind::LeftSquareBracket | TokenKind::LeftCurlyBracket
+        )
+    });
+    match containers.nth(CONTAINERS_MAX) {
+        Some(_) => Err(format!(
+            "it has more than {CONTAINERS_MAX} tables and arrays"
+        )),
+        None => Ok(()),
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn too_many_tables_are_refused_before_they_are_parsed() {
+        let dots = ".a".repeat(CONTAINERS_MAX + 1);
+        let error = AccessRules::parse(&format!("a{dots} = 1")).unwrap_err();
+        assert_eq!(error, "it has more than 100000 tables and arrays");
+        AccessRules::parse(&format!("[ops] # {dots}")).unwrap();
+    }
 
     const FILE: &str = r#"
         [billing]
