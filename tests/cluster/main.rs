@@ -17,6 +17,7 @@ mod checks;
 mod distant_nodes;
 mod durability;
 mod elections;
+mod harness_faults;
 mod history;
 mod hostile;
 mod interop;

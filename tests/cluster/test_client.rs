@@ -6,9 +6,9 @@
 use std::time::{Duration, Instant};
 
 use fencepost_proto::v1::{
-    AcquireRequest, AskedAt, ReleaseRequest, RenewItem, ResponseHeader, RevokeRequest,
-    WithdrawRequest, acquire_response, release_response, renew_outcome, revoke_response,
-    withdraw_response,
+    AcquireRequest, AdmitRequest, AskedAt, ReleaseRequest, RenewItem, ResponseHeader,
+    RevokeRequest, WithdrawRequest, acquire_response, admit_response, release_response,
+    renew_outcome, revoke_response, withdraw_response,
 };
 use tokio::task::JoinHandle;
 use tonic::Status;
@@ -67,6 +67,12 @@ impl TestClient {
             rng,
             attempt_timeout: None,
         }
+    }
+
+    /// Sends the next call to the node with this id.
+    pub(crate) fn prefer(&mut self, node: u64) -> &mut Self {
+        self.preferred_node = usize::try_from(node - 1).unwrap() % self.nodes.len();
+        self
     }
 
     /// Creates a request that does not wait.
@@ -336,6 +342,30 @@ impl TestClient {
         outcome
     }
 
+    /// Presents a token to the cluster's guard register, in one attempt.
+    pub(crate) async fn admit(&self, resource: &str, token: u64) -> Outcome {
+        use admit_response::Outcome as Response;
+        let invocation = Invocation::Admit { token };
+        let pending = self.recorder.invoke(self.id, resource, invocation);
+        let request = AdmitRequest {
+            issuer: "fencepost".into(),
+            resource: resource.into(),
+            token,
+            once: false,
+        };
+        let outcome = match self.nodes[self.preferred_node].admit(request).await {
+            Ok(response) => match response.outcome.expect("a response has an outcome") {
+                Response::Admitted(_) => Outcome::Admitted,
+                Response::Stale(stale) => Outcome::Stale(stale.required),
+                Response::Ahead(_) => Outcome::NeverIssued,
+                Response::Foreign(_) => Outcome::Refused("foreign".into()),
+            },
+            Err(status) => error_outcome(&status),
+        };
+        self.complete(pending, &outcome);
+        outcome
+    }
+
     /// Revokes a grant, until the outcome is known or `timeout` has passed.
     pub(crate) async fn revoke(
         &mut self,
@@ -385,7 +415,7 @@ impl TestClient {
     fn record_header(&mut self, header: Option<ResponseHeader>) {
         let header = header.expect("a response has a header");
         if let Some(leader) = header.leader {
-            self.preferred_node = usize::try_from(leader.node_id - 1).unwrap() % self.nodes.len();
+            self.prefer(leader.node_id);
         }
         self.last_seen = Some(AskedAt {
             cluster_id: header.cluster_id,

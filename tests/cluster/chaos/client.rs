@@ -12,6 +12,7 @@ use std::{
 use super::{guards::GrantedTokens, queueing};
 use crate::{
     history::Outcome,
+    rng::Rng,
     test_client::{LockRequest, TestClient},
 };
 
@@ -24,6 +25,8 @@ pub(super) const CALL_TIMEOUT: Duration = Duration::from_secs(4);
 pub(crate) struct RunState {
     /// The clients finish their current operation and stop.
     pub(crate) stop: Arc<AtomicBool>,
+    /// Readers and guards send nothing while this is set.
+    pub(crate) are_reads_paused: Arc<AtomicBool>,
     /// The number of replayed responses to known request ids.
     pub(crate) replays: Arc<AtomicU64>,
     /// Requests that got two different responses.
@@ -43,21 +46,23 @@ pub(crate) fn resource_name(number: u64) -> String {
     format!("resource-{number}")
 }
 
+/// Half of the requests go to a tenth of the resources, so that many are refused.
+pub(super) fn random_resource(rng: &mut Rng) -> String {
+    let count = if rng.percent(50) {
+        RESOURCES / 10
+    } else {
+        RESOURCES
+    };
+    resource_name(rng.below(count))
+}
+
 /// Runs until [`RunState::stop`] is set.
 pub(crate) async fn run(mut client: TestClient, state: RunState) {
     let holder = format!("client-{}", client.id);
     while !state.stop.load(Ordering::Relaxed) {
         tokio::time::sleep(client.rng.millis(5, 45)).await;
-        // Half of the requests go to a tenth of the resources, so that many are refused.
-        let resource_count = if client.rng.percent(50) {
-            RESOURCES / 10
-        } else {
-            RESOURCES
-        };
-        let (resource, ttl) = (
-            resource_name(client.rng.below(resource_count)),
-            client.rng.millis(300, 1_500),
-        );
+        let resource = random_resource(&mut client.rng);
+        let ttl = client.rng.millis(300, 1_500);
         if client.rng.percent(40) {
             queueing::acquire_with_wait(&mut client, &resource, &holder, &state).await;
             continue;

@@ -1,15 +1,8 @@
-//! Guards that use the cluster's register. They present recent and old tokens to random nodes.
+//! Guards that use the cluster's register. Each presents recent and old tokens to one node, whether it leads or not.
 
 use std::sync::{Mutex, PoisonError, atomic::Ordering};
 
-use fencepost_proto::v1::{AdmitRequest, admit_response::Outcome as Response};
-
-use crate::{
-    history::{Invocation, Outcome, recorder::Recorder},
-    nodes::client::NodeClient,
-    rng::Rng,
-    test_client::error_outcome,
-};
+use crate::{rng::Rng, test_client::TestClient};
 
 use super::client::RunState;
 
@@ -44,40 +37,14 @@ impl GrantedTokens {
     }
 }
 
-/// One guard. It sends each request once.
-pub(super) struct RegisterGuard {
-    pub(super) id: u32,
-    pub(super) nodes: Vec<NodeClient>,
-    pub(super) recorder: Recorder,
-    pub(super) rng: Rng,
-}
-
-impl RegisterGuard {
-    /// Presents tokens until [`RunState::stop`] is set.
-    pub(super) async fn run(mut self, state: RunState) {
-        while !state.stop.load(Ordering::Relaxed) {
-            tokio::time::sleep(self.rng.millis(5, 40)).await;
-            let Some((resource, token)) = state.tokens.pick(&mut self.rng) else {
-                continue;
-            };
-            let node = self.rng.pick(&self.nodes).clone();
-            let invocation = Invocation::Admit { token };
-            let pending = self.recorder.invoke(self.id, &resource, invocation);
-            let request = AdmitRequest {
-                issuer: "fencepost".into(),
-                resource,
-                token,
-                once: false,
-            };
-            pending.complete(match node.admit(request).await {
-                Ok(response) => match response.outcome.expect("a response has an outcome") {
-                    Response::Admitted(_) => Outcome::Admitted,
-                    Response::Stale(stale) => Outcome::Stale(stale.required),
-                    Response::Ahead(_) => Outcome::NeverIssued,
-                    Response::Foreign(_) => Outcome::Refused("foreign".into()),
-                },
-                Err(status) => error_outcome(&status),
-            });
+/// Presents tokens until [`RunState::stop`] is set.
+pub(super) async fn run(mut client: TestClient, node: u64, state: RunState) {
+    while !state.stop.load(Ordering::Relaxed) {
+        tokio::time::sleep(client.rng.millis(5, 40)).await;
+        if !state.are_reads_paused.load(Ordering::Relaxed)
+            && let Some((resource, token)) = state.tokens.pick(&mut client.rng)
+        {
+            client.prefer(node).admit(&resource, token).await;
         }
     }
 }

@@ -4,13 +4,16 @@
 //! different rates are not covered. A pass means that the checks found nothing under the listed faults.
 
 pub(crate) mod client;
+mod delays;
 mod guards;
 mod library_client;
 mod nemesis;
 mod queueing;
+mod readers;
 mod report;
 mod schedule;
 mod soak;
+mod upgrade;
 mod watcher;
 
 use std::{
@@ -23,7 +26,6 @@ use tokio::task::JoinHandle;
 
 use self::{
     client::{RESOURCES, RunState, resource_name},
-    guards::RegisterGuard,
     library_client::LibraryClient,
     nemesis::{InjectedFault, Nemesis},
     report::RunCounts,
@@ -43,9 +45,6 @@ use crate::{
 const CLIENTS: u32 = 14;
 
 const LIBRARY_CLIENTS: u32 = 4;
-
-/// The number of guards that use the cluster's register.
-const GUARDS: u32 = 3;
 
 /// The prefixes that are watched, each by one watcher: all resources, and the most used ones.
 const WATCHED_PREFIXES: [&str; 3] = ["", "resource-1", "resource-"];
@@ -78,9 +77,11 @@ fn seed() -> u64 {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn repeatedly_killing_the_leader_breaks_no_promise() {
+async fn killing_the_leader_and_delaying_messages_and_syncs_breaks_no_promise() {
     let rng = Rng::new(seed());
     let mut cluster = Cluster::new_exclusive(3).await;
+    cluster.attach_relays().await;
+    cluster.attach_sync_delays();
     start(&mut cluster);
     let summary = run(cluster, schedule::PROCESS_FAULTS, &rng).await;
     assert_eq!(summary.violations, Vec::<String>::new());
@@ -101,18 +102,40 @@ fn start(cluster: &mut Cluster) {
 }
 
 /// Injects faults into a cluster under load and checks the history.
-async fn run(mut cluster: Cluster, fault_counts: &FaultCounts, rng: &Rng) -> RunSummary {
+async fn run(cluster: Cluster, fault_counts: &FaultCounts, rng: &Rng) -> RunSummary {
+    run_with(cluster, rng, async |nemesis| {
+        let mut faults = Vec::new();
+        for fault in schedule::shuffled_faults(fault_counts, &mut rng.fork(0)) {
+            faults.push(nemesis.inject(fault).await);
+        }
+        faults
+    })
+    .await
+}
+
+/// Runs a scenario on a cluster under load and checks the history. The scenario returns the faults for the report.
+async fn run_with(
+    mut cluster: Cluster,
+    rng: &Rng,
+    scenario: impl AsyncFnOnce(&mut Nemesis<'_>) -> Vec<InjectedFault>,
+) -> RunSummary {
     cluster.wait_until_ready().await;
 
     let recorder = Recorder::new();
     let state = RunState::default();
     let mut tasks = clients(&cluster, &recorder, &state, rng);
     tasks.extend(library_clients(&cluster, &recorder, &state, rng));
-    tasks.extend(guards(&cluster, &recorder, &state, rng));
+    tasks.extend(guards_and_readers(&cluster, &recorder, &state, rng));
     let watchers = watchers(&cluster, &state, rng).await;
 
-    let (initial_rate, faults) =
-        inject_faults(&mut cluster, &recorder, &state, fault_counts, rng).await;
+    let mut nemesis = Nemesis {
+        cluster: &mut cluster,
+        recorder: &recorder,
+        state: &state,
+        rng: rng.fork(2_000),
+    };
+    let initial_rate = nemesis.measure_throughput(Duration::from_secs(3)).await;
+    let faults = scenario(&mut nemesis).await;
 
     let healed_at = recorder.now();
     state.stop.store(true, Ordering::Relaxed);
@@ -190,23 +213,21 @@ fn library_clients(
     (1..=LIBRARY_CLIENTS).map(start_client).collect()
 }
 
-/// Starts guards that present granted tokens, old and new.
-fn guards(
+/// Starts a guard and a reader for each node.
+fn guards_and_readers(
     cluster: &Cluster,
     recorder: &Recorder,
     state: &RunState,
     rng: &Rng,
 ) -> Vec<JoinHandle<()>> {
-    let start_guard = |number: u32| {
-        let guard = RegisterGuard {
-            id: 200 + number,
-            nodes: node_clients(cluster),
-            recorder: recorder.clone(),
-            rng: rng.fork(u64::from(200 + number)),
-        };
-        tokio::spawn(guard.run(state.clone()))
+    let client = |id| test_client(cluster, recorder, rng, u32::try_from(id).unwrap());
+    let start_both = |node: u64| {
+        [
+            tokio::spawn(guards::run(client(200 + node), node, state.clone())),
+            tokio::spawn(readers::run(client(300 + node), node, state.clone())),
+        ]
     };
-    (1..=GUARDS).map(start_guard).collect()
+    cluster.initial_members().flat_map(start_both).collect()
 }
 
 /// Starts the watchers. They receive all events from now on.
@@ -259,28 +280,6 @@ fn test_client(cluster: &Cluster, recorder: &Recorder, rng: &Rng, id: u32) -> Te
     )
 }
 
-/// Injects all faults. Returns the operations per second before the first fault, and the injected faults.
-async fn inject_faults(
-    cluster: &mut Cluster,
-    recorder: &Recorder,
-    state: &RunState,
-    fault_counts: &FaultCounts,
-    rng: &Rng,
-) -> (u64, Vec<InjectedFault>) {
-    let mut nemesis = Nemesis {
-        cluster,
-        recorder,
-        state,
-        rng: rng.fork(2_000),
-    };
-    let initial_rate = nemesis.measure_throughput(Duration::from_secs(3)).await;
-    let mut faults = Vec::new();
-    for fault in schedule::shuffled_faults(fault_counts, &mut rng.fork(0)) {
-        faults.push(nemesis.inject(fault).await);
-    }
-    (initial_rate, faults)
-}
-
 /// Acquires every resource with a new client.
 async fn acquire_all(mut client: TestClient) {
     for number in 0..RESOURCES {
@@ -326,12 +325,13 @@ fn required_events(
     let faults = faults.len() as u64;
     let replays = state.replays.load(Ordering::Relaxed);
     let resumed_waits = state.resumed_waits.load(Ordering::Relaxed);
-    let required: [(&'static str, u64, u64); 20] = [
+    let required: [(&'static str, u64, u64); 21] = [
         ("leader changes", counts.terms.saturating_sub(1), faults / 3),
         ("snapshots installed", counts.snapshots_installed, 1),
         ("restarts from a snapshot", counts.snapshots_loaded, 1),
         ("responses replayed for a known request id", replays, 10),
         ("refusals", counts.refused, 100),
+        ("reads", counts.reads, 200),
         ("renewals", counts.renewals, 200),
         ("expiries", counts.expiries, 20),
         ("grants superseded", counts.superseded, 20),

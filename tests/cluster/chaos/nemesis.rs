@@ -12,7 +12,7 @@ use super::{
 };
 use crate::{
     disk::Loss,
-    history::{Timestamp, recorder::Recorder},
+    history::{Invocation, Timestamp, recorder::Recorder},
     hostile::{self, Target},
     nodes::Cluster,
     partitions::Partition,
@@ -25,7 +25,7 @@ const FLAPS: u32 = 6;
 const SLOW_KBIT: u32 = 400;
 
 /// The number of grants between two faults, so that each fault hits a busy cluster.
-const GRANTS_BETWEEN_FAULTS: u64 = 25;
+pub(super) const GRANTS_BETWEEN_FAULTS: u64 = 25;
 
 /// A fault, with the times of its start and its end.
 #[derive(Clone, Copy, Debug)]
@@ -40,7 +40,7 @@ pub(crate) struct Nemesis<'a> {
     pub(crate) cluster: &'a mut Cluster,
     pub(crate) recorder: &'a Recorder,
     pub(crate) state: &'a RunState,
-    /// Determines what the disks lose.
+    /// Determines the details of faults: links, delays, and what the disks lose.
     pub(crate) rng: Rng,
 }
 
@@ -61,6 +61,11 @@ impl Nemesis<'_> {
             }
             FaultKind::SlowLink => self.cluster.network().remove_limit(leader),
             FaultKind::HostileCallers => {}
+            FaultKind::HeldLinks | FaultKind::LateReplies => self.cluster.relays().release_all(),
+            FaultKind::Latency => self.cluster.relays().set_delay(Duration::ZERO),
+            FaultKind::SlowSyncs | FaultKind::SlowElection | FaultKind::HangingSyncs => {
+                self.delay_all_syncs(Duration::ZERO);
+            }
             FaultKind::KillLeader
             | FaultKind::KillAll
             | FaultKind::PowerCut
@@ -78,15 +83,12 @@ impl Nemesis<'_> {
     }
 
     async fn start(&mut self, kind: FaultKind, leader: u64) {
-        let mut followers = self
-            .cluster
-            .initial_members()
-            .filter(|node| *node != leader);
+        let mut followers = self.nodes_except(leader).into_iter();
         match kind {
             FaultKind::KillLeader => self.cluster.kill(leader),
             FaultKind::KillAll => self.cluster.kill_all(),
             FaultKind::PowerCut => {
-                let nodes: Vec<u64> = self.cluster.initial_members().collect();
+                let nodes = self.nodes();
                 let loss = Loss::Partial(Rng::new(self.rng.next()));
                 self.cluster.cut_power(&nodes, &loss);
             }
@@ -104,13 +106,25 @@ impl Nemesis<'_> {
                 self.cluster.start(leader);
             }
             FaultKind::SlowLink => self.cluster.network().limit_bandwidth(leader, SLOW_KBIT),
+            FaultKind::Latency => self.cluster.relays().set_delay(self.rng.millis(5, 60)),
+            FaultKind::SlowSyncs => self.delay_random_syncs(),
+            FaultKind::SlowElection => {
+                let delay = self.rng.millis(60, 100);
+                self.delay_all_syncs(delay);
+                self.cluster.kill(leader);
+                self.cluster.start(leader);
+            }
+            FaultKind::HangingSyncs => self.cluster.hang_syncs(leader),
             // These faults happen in `sustain`.
-            FaultKind::Flapping | FaultKind::HostileCallers => {}
+            FaultKind::Flapping
+            | FaultKind::HeldLinks
+            | FaultKind::LateReplies
+            | FaultKind::HostileCallers => {}
         }
     }
 
     /// Keeps a fault for its scheduled duration and, if the schedule says so, until other nodes grant.
-    async fn sustain(&self, fault: Fault, leader: u64) {
+    async fn sustain(&mut self, fault: Fault, leader: u64) {
         match fault.kind {
             FaultKind::Flapping => {
                 for _ in 0..FLAPS {
@@ -132,6 +146,8 @@ impl Nemesis<'_> {
                 });
                 tokio::time::sleep(fault.duration).await;
             }
+            FaultKind::HeldLinks => self.hold_random_links(fault.duration).await,
+            FaultKind::LateReplies => self.deliver_late_replies(leader, fault.duration).await,
             _ => tokio::time::sleep(fault.duration).await,
         }
         let others_can_grant = matches!(
@@ -140,10 +156,21 @@ impl Nemesis<'_> {
                 | FaultKind::PauseLeader
                 | FaultKind::Partition(_)
                 | FaultKind::RestartIsolatedLeader
+                | FaultKind::SlowElection
+                | FaultKind::HangingSyncs
         );
         if others_can_grant && fault.until_grants {
             self.wait_for_grants(1, RECOVERY_BOUND).await;
         }
+    }
+
+    pub(super) fn nodes(&self) -> Vec<u64> {
+        self.cluster.initial_members().collect()
+    }
+
+    pub(super) fn nodes_except(&self, excluded: u64) -> Vec<u64> {
+        let nodes = self.cluster.initial_members();
+        nodes.filter(|node| *node != excluded).collect()
     }
 
     fn partition(&self, partition: Partition, leader: u64) {
@@ -166,13 +193,13 @@ impl Nemesis<'_> {
     }
 
     /// Kills a follower and waits until the leader has purged entries that the follower needs.
-    async fn outdate_follower(&mut self, follower: u64, leader: u64) {
-        let follower_index = self
-            .cluster
-            .status(follower)
-            .await
-            .map_or(0, |status| status.last_log_index);
+    pub(super) async fn outdate_follower(&mut self, follower: u64, leader: u64) {
         self.cluster.kill(follower);
+        // The follower's log is at most as long as the leader's.
+        let follower_index = eventually("the leader reports its status", TIMEOUT, async || {
+            Some(self.cluster.status(leader).await?.last_log_index)
+        })
+        .await;
         eventually(
             "the leader purges entries that the follower needs",
             2 * TIMEOUT,
@@ -184,7 +211,7 @@ impl Nemesis<'_> {
         .await;
     }
 
-    async fn wait_for_grants(&self, more: u64, within: Duration) {
+    pub(super) async fn wait_for_grants(&self, more: u64, within: Duration) {
         let target = self.state.grants.load(Ordering::Relaxed) + more;
         eventually("the cluster grants", within, async || {
             (self.state.grants.load(Ordering::Relaxed) >= target).then_some(())
@@ -192,11 +219,14 @@ impl Nemesis<'_> {
         .await;
     }
 
-    /// Returns the operations per second without faults.
+    /// Returns the operations per second without faults. Reads do not count.
     pub(crate) async fn measure_throughput(&self, duration: Duration) -> u64 {
         let (before, started_at) = (self.recorder.len(), Instant::now());
         tokio::time::sleep(duration).await;
-        let operations = u64::try_from(self.recorder.len() - before).unwrap();
+        let recent = self.recorder.history().into_iter().skip(before);
+        let operations = recent
+            .filter(|op| op.invocation != Invocation::Inspect)
+            .count() as u64;
         operations * 1_000
             / u64::try_from(started_at.elapsed().as_millis())
                 .unwrap()

@@ -18,6 +18,7 @@ pub(crate) struct RunCounts {
     pub(crate) nodes: u64,
     pub(crate) grants: u64,
     pub(crate) refused: u64,
+    pub(crate) reads: u64,
     pub(crate) renewals: u64,
     pub(crate) unknown_outcomes: u64,
     pub(crate) expiries: u64,
@@ -72,6 +73,7 @@ impl RunCounts {
             refused: operations(|outcome| {
                 matches!(outcome, Outcome::Refused(_) | Outcome::HeldByOther(_))
             }),
+            reads: operations(|outcome| matches!(outcome, Outcome::Inspected(_))),
             renewals: operations(|outcome| matches!(outcome, Outcome::Renewed)),
             unknown_outcomes: operations(|outcome| matches!(outcome, Outcome::Unknown(_))),
             expiries: history.applied.expiries.len() as u64,

@@ -28,6 +28,18 @@ pub(crate) enum FaultKind {
     Flapping,
     SlowLink,
     HostileCallers,
+    /// Holds and releases the bytes of random links, separately in each direction.
+    HeldLinks,
+    /// A deposed leader gets a read, and then the replies that its followers sent before the election.
+    LateReplies,
+    /// Delays all bytes between nodes.
+    Latency,
+    /// Slows down the syncs of random nodes.
+    SlowSyncs,
+    /// Slows down the syncs of all nodes, and restarts the leader.
+    SlowElection,
+    /// The leader's syncs hang for long enough that it reports a stuck disk.
+    HangingSyncs,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -42,13 +54,17 @@ pub(crate) struct Fault {
 /// The number of times that each fault occurs.
 pub(crate) type FaultCounts = [(FaultKind, usize)];
 
-/// Faults that every machine supports.
+/// Faults for clusters with [`Relays`](crate::nodes::relays::Relays) and sync delays. They need no root.
 pub(crate) const PROCESS_FAULTS: &FaultCounts = &[
-    (FaultKind::KillLeader, 14),
-    (FaultKind::KillAll, 4),
-    (FaultKind::PauseLeader, 3),
-    (FaultKind::OutdateFollower, 2),
-    (FaultKind::KillFollowers, 2),
+    (FaultKind::KillLeader, 7),
+    (FaultKind::KillAll, 2),
+    (FaultKind::PauseLeader, 2),
+    (FaultKind::OutdateFollower, 1),
+    (FaultKind::KillFollowers, 1),
+    (FaultKind::LateReplies, 4),
+    (FaultKind::HeldLinks, 2),
+    (FaultKind::Latency, 1),
+    (FaultKind::SlowSyncs, 1),
 ];
 
 /// Faults for clusters with a [`Network`](crate::nodes::network::Network). They take about a minute.
@@ -72,9 +88,23 @@ pub(crate) const SHORT_FAULTS: &FaultCounts = &[
     (FaultKind::HostileCallers, 1),
 ];
 
-/// Faults that take longer or need simulated disks.
-pub(crate) const LONG_FAULTS: &FaultCounts =
-    &[(FaultKind::LongIsolation, 1), (FaultKind::PowerCut, 2)];
+/// What the soak test adds to [`SHORT_FAULTS`].
+pub(crate) const LONG_FAULTS: &FaultCounts = &[(FaultKind::LongIsolation, 1)];
+
+/// What the soak test adds to [`PROCESS_FAULTS`].
+pub(crate) const RELAY_FAULTS: &FaultCounts = &[
+    (FaultKind::LateReplies, 6),
+    (FaultKind::HeldLinks, 8),
+    (FaultKind::Latency, 2),
+];
+
+/// Faults of every round of the soak test. They need simulated disks and sync delays.
+pub(crate) const DISK_FAULTS: &FaultCounts = &[
+    (FaultKind::PowerCut, 2),
+    (FaultKind::SlowSyncs, 3),
+    (FaultKind::SlowElection, 1),
+    (FaultKind::HangingSyncs, 1),
+];
 
 /// Returns all faults in random order, with random durations.
 pub(crate) fn shuffled_faults(counts: &FaultCounts, rng: &mut Rng) -> Vec<Fault> {
@@ -91,8 +121,16 @@ pub(crate) fn shuffled_faults(counts: &FaultCounts, rng: &mut Rng) -> Vec<Fault>
                 | FaultKind::RestartIsolatedLeader
                 | FaultKind::Flapping
                 | FaultKind::SlowLink
+                | FaultKind::HeldLinks
+                | FaultKind::Latency
+                | FaultKind::SlowSyncs
+                | FaultKind::SlowElection
                 | FaultKind::HostileCallers => rng.millis(700, 1_800),
                 FaultKind::LongIsolation => rng.millis(20_000, 40_000),
+                FaultKind::HangingSyncs => rng.millis(3_500, 6_000),
+                // Around the end of the leader's lease. After it, the leader appends nothing, so the held replies
+                // cover its whole log.
+                FaultKind::LateReplies => rng.millis(250, 600),
                 _ => rng.millis(0, 800),
             },
             until_grants: rng.percent(70),
@@ -117,6 +155,12 @@ impl fmt::Display for FaultKind {
             Self::Flapping => "repeated isolation of the leader",
             Self::SlowLink => "a slow link to the leader",
             Self::HostileCallers => "hostile callers",
+            Self::HeldLinks => "held bytes on random links",
+            Self::LateReplies => "late replies to a deposed leader",
+            Self::Latency => "latency on all links",
+            Self::SlowSyncs => "slow syncs on random nodes",
+            Self::SlowElection => "kill -9 of the leader while all syncs are slow",
+            Self::HangingSyncs => "hanging syncs on the leader",
         })
     }
 }

@@ -1,7 +1,8 @@
 //! The soak test: all faults in random order, for a configurable time.
 //!
 //! It runs in rounds. Each round has its own cluster, checks and seed, so memory does not grow, and the seed
-//! repeats a single round.
+//! repeats a single round. Rounds with an even seed cut links in a network, and those with an odd seed hold bytes in
+//! relays. One cluster cannot have both.
 
 use std::{
     any::Any,
@@ -64,22 +65,44 @@ fn run_round(seed: u64, soak: bool) -> Option<RunSummary> {
     let size = if rng.fork(1).percent(50) { 3 } else { 5 };
     let mut runtime = Builder::new_multi_thread();
     let runtime = runtime.worker_threads(2).enable_all().build().unwrap();
-    runtime.block_on(async {
-        let mut cluster = Cluster::with_network(size).await?;
-        let mut faults = schedule::SHORT_FAULTS.to_vec();
-        if soak {
-            cluster.attach_disks();
-            faults.extend(schedule::LONG_FAULTS);
-        }
-        // The cluster must form although some nodes cannot reach each other at first.
-        let mut first = rng.fork(2);
-        let partition = *first.pick(&Partition::ALL);
-        cluster.network().cut_links(partition.cut_links(1, size));
-        start(&mut cluster);
-        tokio::time::sleep(first.millis(0, 2_000)).await;
-        cluster.network().cut_links([]);
-        Some(run(cluster, &faults, &rng).await)
-    })
+    if soak && !seed.is_multiple_of(2) {
+        Some(runtime.block_on(run_with_relays(size, &rng)))
+    } else {
+        runtime.block_on(run_with_network(size, &rng, soak))
+    }
+}
+
+async fn run_with_relays(size: u64, rng: &Rng) -> RunSummary {
+    let mut cluster = Cluster::new_exclusive(size).await;
+    cluster.attach_relays().await;
+    cluster.attach_disks();
+    cluster.attach_sync_delays();
+    start(&mut cluster);
+    let faults = [
+        schedule::PROCESS_FAULTS,
+        schedule::RELAY_FAULTS,
+        schedule::DISK_FAULTS,
+    ];
+    run(cluster, &faults.concat(), rng).await
+}
+
+async fn run_with_network(size: u64, rng: &Rng, soak: bool) -> Option<RunSummary> {
+    let mut cluster = Cluster::with_network(size).await?;
+    let mut faults = schedule::SHORT_FAULTS.to_vec();
+    if soak {
+        cluster.attach_disks();
+        cluster.attach_sync_delays();
+        faults.extend(schedule::LONG_FAULTS);
+        faults.extend(schedule::DISK_FAULTS);
+    }
+    // The cluster must form although some nodes cannot reach each other at first.
+    let mut first = rng.fork(2);
+    let partition = *first.pick(&Partition::ALL);
+    cluster.network().cut_links(partition.cut_links(1, size));
+    start(&mut cluster);
+    tokio::time::sleep(first.millis(0, 2_000)).await;
+    cluster.network().cut_links([]);
+    Some(run(cluster, &faults, rng).await)
 }
 
 fn panic_message(panic: &dyn Any) -> String {

@@ -39,13 +39,14 @@ impl Timeline {
             let granted = op.grant().map(|granted| granted.index);
             Some((granted.max(op.applied_index)?, op.completed_at?))
         });
-        // A lease check involves no node, and a node without a leader can answer some guard calls.
+        // A lease check involves no node, and a node without a leader can answer some guard calls. Reads need no
+        // sync, so they succeed while slow disks commit nothing.
         let has_response = |op: &&Operation| {
             let failed = matches!(op.outcome, Outcome::Unknown(_) | Outcome::Failed(_));
             !failed
                 && !matches!(
                     op.invocation,
-                    Invocation::LeaseCheck { .. } | Invocation::Admit { .. }
+                    Invocation::LeaseCheck { .. } | Invocation::Admit { .. } | Invocation::Inspect
                 )
         };
         let mut responses: Vec<Timestamp> = operations

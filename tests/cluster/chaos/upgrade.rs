@@ -1,0 +1,144 @@
+//! A rolling upgrade from an older build and back, with the load and the checks of the chaos tests.
+
+use std::{env, fs, time::Duration};
+
+use fencepost::{Client, Options, ReleaseOutcome};
+
+use super::{
+    nemesis::{GRANTS_BETWEEN_FAULTS, Nemesis},
+    run_with, seed, start,
+};
+use crate::{
+    history::{
+        Invocation, Outcome,
+        audit::{AuditLineKind, NodeAudit},
+    },
+    library_locks::{hold_lock, record_lease_check},
+    nodes::{Cluster, process::default_binary},
+    rng::Rng,
+    waiting::{TIMEOUT, eventually},
+};
+
+/// The TTL of the leases that must outlast the test. Leaders of both versions renew them many times.
+const TTL: Duration = Duration::from_secs(5);
+
+/// So long that only a handover changes the leader, and that an election cannot be mistaken for a handover.
+const ELECTION_MIN: Duration = Duration::from_secs(3);
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs an older build in FENCEPOST_OLD_BINARY; `.ci/run upgrade` builds one"]
+async fn a_rolling_upgrade_and_downgrade_lose_no_lease() {
+    let old = env::var("FENCEPOST_OLD_BINARY")
+        .expect("FENCEPOST_OLD_BINARY must be the path of an older build of fencepost");
+    let new = default_binary();
+    let read = |path| fs::read(path).unwrap_or_else(|error| panic!("{path}: {error}"));
+    assert!(read(&old) != read(&new), "{old} and {new} are one build");
+
+    let mut cluster = Cluster::new_exclusive(3).await;
+    let seconds = ELECTION_MIN.as_secs();
+    cluster.set_flag("election-min", &format!("{seconds}s"));
+    cluster.set_flag("election-max", &format!("{}s", 2 * seconds));
+    for node in cluster.initial_members() {
+        cluster.use_binary(node, &old);
+    }
+    start(&mut cluster);
+    let summary = run_with(cluster, &Rng::new(seed()), async |nemesis| {
+        let (endpoints, recorder) = (nemesis.cluster.endpoints(), nemesis.recorder);
+        let client = Client::connect(endpoints.split(','), Options::default()).unwrap();
+        let mut locks = Vec::new();
+        for binary in [&new, &old] {
+            for node in 1..=3 {
+                let id = 400 + u32::try_from(locks.len()).unwrap();
+                locks.push((id, hold_lock(&client, recorder, id, TTL).await));
+                replace_binary(nemesis, node, binary).await;
+                // Node 3 is replaced last, so until then it has the other version.
+                if node != 3 {
+                    for (leader, follower) in [(node, 3), (3, node)] {
+                        hand_over_to(nemesis, leader).await;
+                        send_snapshot(nemesis, leader, follower).await;
+                        hand_over_to(nemesis, follower).await;
+                    }
+                }
+                for (id, held) in &locks {
+                    held.check().unwrap();
+                    record_lease_check(recorder, *id, held);
+                }
+            }
+        }
+        for (id, held) in locks {
+            let token = held.token().value().get();
+            let release = Invocation::Release { token };
+            let pending = recorder.invoke(id, held.resource().as_str(), release);
+            assert_eq!(held.release().await.unwrap(), ReleaseOutcome::Released);
+            pending.complete(Outcome::Released);
+        }
+        Vec::new()
+    })
+    .await;
+    assert_eq!(summary.violations, Vec::<String>::new());
+}
+
+/// Restarts a node with another build. The node leads when it gets SIGTERM, so it also hands over by itself.
+async fn replace_binary(nemesis: &mut Nemesis<'_>, node: u64, binary: &str) {
+    hand_over_to(nemesis, node).await;
+    println!("node {node} restarts as {binary}");
+    assert_eq!(nemesis.cluster.terminate(node).await, 0);
+    eventually("another node takes over", ELECTION_MIN, async || {
+        nemesis.cluster.agreed_leader().await
+    })
+    .await;
+    nemesis.cluster.use_binary(node, binary);
+    restart(nemesis, node).await;
+}
+
+async fn hand_over_to(nemesis: &Nemesis<'_>, node: u64) {
+    let cluster = &*nemesis.cluster;
+    let leader = cluster.wait_until_ready().await;
+    if leader == node {
+        return;
+    }
+    println!("node {leader} hands over to node {node}");
+    let client = cluster.client(leader).with_deadline(ELECTION_MIN);
+    client.transfer_leader(node).await.unwrap();
+    eventually("the chosen node takes over", ELECTION_MIN, async || {
+        cluster.agreed_leader().await.filter(|new| *new == node)
+    })
+    .await;
+    nemesis
+        .wait_for_grants(GRANTS_BETWEEN_FAULTS, TIMEOUT)
+        .await;
+}
+
+async fn send_snapshot(nemesis: &mut Nemesis<'_>, leader: u64, follower: u64) {
+    println!("node {leader} sends a snapshot to node {follower}");
+    let path = nemesis.cluster.layout.audit_log(follower);
+    let installed = || {
+        let lines = NodeAudit::read(follower, &path).unwrap().lines.into_iter();
+        lines
+            .filter(|line| line.kind == AuditLineKind::Snapshot)
+            .count()
+    };
+    nemesis.outdate_follower(follower, leader).await;
+    let before = installed();
+    restart(nemesis, follower).await;
+    eventually("the follower installs a snapshot", TIMEOUT, async || {
+        (installed() > before).then_some(())
+    })
+    .await;
+    assert_eq!(nemesis.cluster.wait_until_ready().await, leader);
+}
+
+/// Starts a node and waits until it has the entries that it missed.
+async fn restart(nemesis: &mut Nemesis<'_>, node: u64) {
+    let cluster = &mut *nemesis.cluster;
+    cluster.start(node);
+    let leader = cluster.wait_until_ready().await;
+    let target = cluster.status(leader).await.unwrap().applied_index;
+    eventually("the restarted node catches up", TIMEOUT, async || {
+        (cluster.status(node).await?.applied_index > target).then_some(())
+    })
+    .await;
+    nemesis
+        .wait_for_grants(GRANTS_BETWEEN_FAULTS, TIMEOUT)
+        .await;
+}

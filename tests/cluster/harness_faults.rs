@@ -1,0 +1,63 @@
+//! Tests of the harness. If its faults had no effect, the tests that use them would pass and prove nothing.
+
+use std::time::{Duration, Instant};
+
+use crate::nodes::Cluster;
+use crate::{
+    history::{Outcome, recorder::Recorder},
+    rng::Rng,
+    test_client::TestClient,
+    waiting::{TIMEOUT, eventually},
+};
+
+const DELAY: Duration = Duration::from_millis(100);
+
+/// Returns how long a grant takes.
+async fn grant(client: &mut TestClient) -> Duration {
+    let started_at = Instant::now();
+    let mut request = client.request("door", "holder", TIMEOUT);
+    let outcome = client.acquire(&mut request, TIMEOUT).await;
+    assert!(matches!(outcome, Outcome::Granted(_)), "{outcome:?}");
+    started_at.elapsed()
+}
+
+async fn assert_no_grant_until(client: &mut TestClient, heal: impl FnOnce()) {
+    let mut granted = Box::pin(grant(client));
+    assert!(tokio::time::timeout(DELAY, &mut granted).await.is_err());
+    heal();
+    granted.await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn relays_and_sync_delays_slow_down_grants_and_hide_no_dead_leader() {
+    let mut cluster = Cluster::new(3).await;
+    cluster.attach_relays().await;
+    cluster.attach_sync_delays();
+    cluster.set_flag("election-min", "1s");
+    cluster.set_flag("election-max", "2s");
+    cluster.start_all();
+    let leader = cluster.wait_until_ready().await;
+    let nodes = vec![cluster.client(leader)];
+    let mut client = TestClient::new(1, nodes, Recorder::new(), Rng::new(1));
+    grant(&mut client).await;
+
+    let relays = cluster.relays();
+    (1..=3).for_each(|node| relays.hold(node, leader));
+    assert_no_grant_until(&mut client, || relays.release_all()).await;
+    relays.set_delay(DELAY / 2);
+    assert!(grant(&mut client).await >= DELAY);
+    relays.set_delay(Duration::ZERO);
+
+    let delay_syncs = |delay| (1..=3).for_each(|node| cluster.delay_syncs(node, delay));
+    delay_syncs(DELAY);
+    assert!(grant(&mut client).await >= DELAY);
+    (1..=3).for_each(|node| cluster.hang_syncs(node));
+    assert_no_grant_until(&mut client, || delay_syncs(Duration::ZERO)).await;
+
+    cluster.kill(leader);
+    eventually("a follower's connection is refused", TIMEOUT, async || {
+        let mut logs = (1..=3).map(|node| cluster.read_log(node));
+        logs.find(|log| log.contains("the leader's process has exited"))
+    })
+    .await;
+}
