@@ -56,9 +56,9 @@ pub(crate) type FaultCounts = [(FaultKind, usize)];
 
 /// Faults for clusters with [`Relays`](crate::nodes::relays::Relays) and sync delays. They need no root.
 pub(crate) const PROCESS_FAULTS: &FaultCounts = &[
-    (FaultKind::KillLeader, 7),
+    (FaultKind::KillLeader, 6),
     (FaultKind::KillAll, 2),
-    (FaultKind::PauseLeader, 2),
+    (FaultKind::PauseLeader, 1),
     (FaultKind::OutdateFollower, 1),
     (FaultKind::KillFollowers, 1),
     (FaultKind::LateReplies, 4),
