@@ -115,6 +115,20 @@ impl Attempts {
         timeout.min(remaining)
     }
 
+    /// Gives the next attempt more time if a node worked on this one until its deadline. A node reports that just before
+    /// the client would give up, and another attempt of the same length would end in the same way.
+    pub(crate) fn record_duration(
+        &mut self,
+        error: &AttemptError,
+        took: Duration,
+        timeout: Duration,
+    ) {
+        let is_reported = matches!(error.cause, Cause::NodeError { .. });
+        if is_reported && error.outcome_unknown && took >= timeout / 2 {
+            self.unanswered += 1;
+        }
+    }
+
     /// Records a failed attempt. Returns the kind of error if the failure ends the call.
     pub(crate) fn record_failure(
         &mut self,

@@ -59,6 +59,7 @@ impl Shared {
                     return Ok(Answer { response, sent });
                 }
                 Err(error) => {
+                    attempts.record_duration(&error, self.clock.now().since(sent), timeout);
                     if let Some(kind) = attempts.record_failure(address, error) {
                         return Err(self.error(attempts, kind));
                     }

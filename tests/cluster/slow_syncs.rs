@@ -83,3 +83,15 @@ async fn fast_nodes_wait_for_a_slow_one_that_is_to_take_over() {
     cluster.wait_for_grant(leader, "a").await;
     assert_eq!(cluster.wait_until_ready().await, slow);
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_command_succeeds_if_a_commit_takes_longer_than_its_first_attempt() {
+    let (cluster, roles) = start(Cluster::new(3).await).await;
+    for node in roles {
+        cluster.delay_syncs(node, Duration::from_millis(1_050));
+    }
+    let output = cluster
+        .run_command(&["acquire", "a", "--timeout", "25s"])
+        .await;
+    assert!(output.status.success(), "{output:?}");
+}

@@ -29,8 +29,13 @@ use super::trees::{self, MetaRecord};
 use super::watermark::{DurableState, Watermark};
 use super::{files, panics, scan};
 
-/// Maximum time between two syncs of the watermark and two checks of the free disk space.
+/// The time between two checks of the free disk space, and usually between two periodic syncs.
 const TICK: Duration = Duration::from_secs(1);
+
+/// The periodic syncs of sled and the watermark are at least this many sync times apart, up to [`SYNC_INTERVAL_MAX`].
+/// Otherwise they would leave a slow disk no time for new entries.
+const SYNC_INTERVAL_SYNCS: u32 = 20;
+const SYNC_INTERVAL_MAX: Duration = Duration::from_secs(10);
 
 pub(super) struct Writer {
     database: Arc<Database>,
@@ -53,6 +58,7 @@ pub(super) struct Writer {
     /// them.
     unflushed: bool,
     last_tick: Option<Instant>,
+    last_periodic_sync: Option<Instant>,
     group: Group,
 }
 
@@ -129,6 +135,7 @@ impl Writer {
             snapshots: SnapshotWriter::new(found.manifest, found.orphans),
             unflushed: false,
             last_tick: None,
+            last_periodic_sync: None,
             // The self-test flushed the recovered data, so the first round records it in the
             // watermark.
             group: Group {
@@ -185,21 +192,29 @@ impl Writer {
         let ticks = self
             .last_tick
             .is_none_or(|last_tick| elapsed_since(last_tick) >= TICK);
-        if self.group.dirty || ticks {
+        let syncs = ticks && self.is_periodic_sync_due();
+        if self.group.dirty || syncs {
             self.write_entries()?;
             self.write_committed()?;
         }
-        if ticks {
+        if syncs {
             self.write_acknowledged()?;
         }
-        if self.group.dirty || (ticks && self.unflushed) {
+        if self.group.dirty || (syncs && self.unflushed) {
             self.flush()?;
         }
         self.complete_group();
         if ticks {
-            self.tick()?;
+            self.tick(syncs)?;
         }
         Ok(())
+    }
+
+    fn is_periodic_sync_due(&self) -> bool {
+        let sync = self.shared.sync_timer.times(now()).usual;
+        let interval = (sync * SYNC_INTERVAL_SYNCS).min(SYNC_INTERVAL_MAX);
+        self.last_periodic_sync
+            .is_none_or(|last| elapsed_since(last) >= interval)
     }
 
     /// Tells the callers of this group that their writes are durable, and begins the next group.
@@ -379,11 +394,14 @@ impl Writer {
         }
     }
 
-    fn tick(&mut self) -> Result<(), StoreError> {
+    fn tick(&mut self, syncs: bool) -> Result<(), StoreError> {
         self.last_tick = Some(now());
         self.record_commit_time();
-        let durable = *self.watermark.durable();
-        self.write_watermark(durable, true)?;
+        if syncs {
+            self.last_periodic_sync = self.last_tick;
+            let durable = *self.watermark.durable();
+            self.write_watermark(durable, true)?;
+        }
         let database = files::database_file(&self.dir.join(files::DATABASE));
         let used = std::fs::metadata(database).map(|file| file.len());
         let space = used.and_then(|used_bytes| {
