@@ -63,6 +63,17 @@ async fn a_leader_whose_sync_hangs_reports_it_and_hands_over() {
     assert!(refused.message().contains("disk"), "{refused}");
     let output = cluster.run_command(&["acquire", "b"]).await;
     assert!(output.status.success(), "{output:?}");
+    let address = cluster.layout.client_address(old).to_string();
+    eventually("`status` names the disk", TIMEOUT, async || {
+        let output = cluster
+            .run_command(&["status", "--endpoints", &address])
+            .await;
+        String::from_utf8_lossy(&output.stdout)
+            .contains("stuck")
+            .then_some(())
+    })
+    .await;
+    assert!(!cluster.read_log(old).contains("ERROR"));
     cluster.delay_syncs(old, Duration::ZERO);
     wait_until_recovered(&cluster, old).await;
 }

@@ -144,8 +144,13 @@ pub(super) async fn run(node: RaftNode) {
     );
     loop {
         tokio::time::sleep(CHECK_INTERVAL).await;
-        // A node without a cluster reports what it waits for.
-        if node.why_no_part().is_some() {
+        // A node without a cluster reports what it waits for. One that waits for a disk must not blame its peers.
+        let disk = &node.inner.local.disk;
+        if node.why_no_part().is_some()
+            || disk.is_stuck()
+            || disk.blocks_raft()
+            || disk.is_backing_off()
+        {
             continue;
         }
         let now = node.inner.local.now().into_std();

@@ -16,7 +16,7 @@ const DISK_CHECK_INTERVAL: Duration = Duration::from_millis(100);
 /// How long free space must stay low. Nodes check it once a second, and their disks often fill up together.
 const SPACE_LOW_DELAY: Duration = Duration::from_millis(1_500);
 
-/// The pause after a hand-over, successful or not, because each one interrupts the cluster.
+/// The pause after a failed hand-over, because each one interrupts the cluster.
 const HAND_OVER_PAUSE: Duration = Duration::from_secs(10);
 
 /// Hands the leadership over while this node's disk is stuck or nearly full. Only a voter whose disk works takes over,
@@ -53,10 +53,10 @@ pub(super) async fn hand_over_on_disk_faults(node: RaftNode) {
             to,
             "handing the leadership over because of this node's disk"
         );
-        if let Err(error) = node.transfer_to(to, true, deadline).await {
+        if let Err(error) = node.transfer_to(to, false, deadline).await {
             tracing::warn!(%error, "could not transfer leadership");
+            sleep(HAND_OVER_PAUSE).await;
         }
-        sleep(HAND_OVER_PAUSE).await;
     }
 }
 

@@ -49,8 +49,12 @@ impl Api {
         // Hash and index must belong together, so they are read under one lock.
         let state = self.raft.state().read(StateSummary::of).unwrap_or_default();
         let history = self.history.stats();
+        let mut header = self.header(state.applied_index);
+        if let Some(why) = self.raft.why_stuck() {
+            header.why_no_part = why;
+        }
         v1::StatusResponse {
-            header: Some(self.header(state.applied_index)),
+            header: Some(header),
             role: role(status.leadership.role).into(),
             term: status.leadership.term,
             last_log_index: status.last_log_index.unwrap_or(0),
