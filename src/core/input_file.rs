@@ -11,9 +11,9 @@ use std::path::Path;
 ///
 /// # Errors
 ///
-/// Those of [`open`], and [`io::ErrorKind::FileTooLarge`] if there are more than `bytes_max` bytes.
+/// Those of the system, and [`io::ErrorKind::FileTooLarge`] if there are more than `bytes_max` bytes.
 pub fn read(path: &Path, bytes_max: u64) -> io::Result<Vec<u8>> {
-    read_opened(&open(path)?, bytes_max)
+    read_opened(&File::open(path)?, bytes_max)
 }
 
 /// Like [`read`], for UTF-8.
@@ -49,31 +49,15 @@ pub fn require_regular(path: &Path) -> io::Result<()> {
     Err(io::Error::new(io::ErrorKind::InvalidInput, message))
 }
 
-/// Opens a file for reading.
-///
-/// # Errors
-///
-/// Those of the system, and [`io::ErrorKind::TimedOut`] for a named pipe that no program opens for writing.
-pub fn open(path: &Path) -> io::Result<File> {
-    #[cfg(unix)]
-    if std::os::unix::fs::FileTypeExt::is_fifo(&fs::metadata(path)?.file_type()) {
-        return open_pipe(path);
+/// Describes an error of a parser in bounded space. It may quote a line of any length, and ends with the reason.
+pub fn describe_parse_error(error: &impl std::fmt::Display) -> String {
+    const KEPT_BYTES: usize = 500;
+    let text = error.to_string();
+    let text = text.trim_end();
+    if text.len() <= 2 * KEPT_BYTES {
+        return text.to_owned();
     }
-    File::open(path)
-}
-
-/// Opening a named pipe blocks until it has a writer, so another thread does it. With `O_NONBLOCK`, a writer
-/// that starts a moment later would look like an empty file.
-#[cfg(unix)]
-fn open_pipe(path: &Path) -> io::Result<File> {
-    let wait = std::time::Duration::from_millis(crate::limits::PIPE_WRITER_WAIT_MS);
-    let (sender, opened) = std::sync::mpsc::channel();
-    let pipe = path.to_owned();
-    std::thread::Builder::new().spawn(move || drop(sender.send(File::open(pipe))))?;
-    opened.recv_timeout(wait).unwrap_or_else(|_| {
-        // A writer ends the wait of the thread. Opening both ends at once does not block.
-        drop(File::options().read(true).write(true).open(path));
-        let message = format!("it is a pipe, and no program opened it for writing within {wait:?}");
-        Err(io::Error::new(io::ErrorKind::TimedOut, message))
-    })
+    let start = &text[..text.floor_char_boundary(KEPT_BYTES)];
+    let end = &text[text.ceil_char_boundary(text.len() - KEPT_BYTES)..];
+    format!("{start} [...] {end}")
 }

@@ -213,10 +213,6 @@ pub const PEM_FILE_BYTES_MAX: u64 = 4 * MIB;
 /// `dev.json`. The longest of them, `IDENTITY` with the most founders and the longest addresses, has 12 KiB.
 pub const SMALL_FILE_BYTES_MAX: u64 = MIB / 16;
 
-/// How long a named pipe may be without a writer. A shell opens the pipe before it starts the writing program.
-/// That program may then take any time, for example to ask for a password.
-pub const PIPE_WRITER_WAIT_MS: u64 = 3_000;
-
 const _: () = {
     assert!(((MEMBERS_MAX * (NODE_ADDRESS_BYTES_MAX + 64)) as u64) < SMALL_FILE_BYTES_MAX / 2);
     assert!(TTL_MS_MIN <= TTL_MS_DEFAULT && TTL_MS_DEFAULT <= TTL_MS_MAX);

@@ -1,4 +1,4 @@
-//! Every file has a limit on its size, and pipes work unless they have no writer.
+//! Every file has a limit on its size, and pipes work.
 
 use std::fs::{self, File};
 use std::path::Path;
@@ -32,7 +32,7 @@ fn make_pipe(path: &Path) {
 }
 
 #[tokio::test]
-async fn huge_files_endless_devices_and_pipes_without_a_writer_are_refused() {
+async fn huge_files_and_endless_devices_are_refused() {
     let dir = directory().await;
     make_huge(&dir.path().join("huge"));
     let access = format!("{SERVE} --access-file");
@@ -49,14 +49,8 @@ async fn huge_files_endless_devices_and_pipes_without_a_writer_are_refused() {
     // No command gets as far as connecting.
     let unused = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let mut checks = tokio::task::JoinSet::new();
-    for (number, (arguments, code, limit)) in cases.into_iter().enumerate() {
-        let (pipe, limit) = (format!("pipe-{number}"), format!("{limit} bytes"));
-        make_pipe(&dir.path().join(&pipe));
-        for (file, why) in [
-            ("huge", &*limit),
-            ("/dev/zero", &*limit),
-            (&*pipe, "it is a pipe"),
-        ] {
+    for (arguments, code, limit) in cases {
+        for file in ["huge", "/dev/zero"] {
             let mut command = binary();
             command
                 .current_dir(dir.path())
@@ -66,7 +60,7 @@ async fn huge_files_endless_devices_and_pipes_without_a_writer_are_refused() {
                 "FENCEPOST_ENDPOINTS",
                 unused.local_addr().unwrap().to_string(),
             );
-            let why = why.to_owned();
+            let why = format!("{limit} bytes");
             checks.spawn(async move {
                 let run = finish(&mut command).await;
                 assert!(run.stderr.contains(&why), "{command:?}: {}", run.stderr);
@@ -142,4 +136,15 @@ async fn a_node_keeps_its_rules_if_the_access_file_becomes_huge() {
 #[tokio::test]
 async fn a_node_keeps_its_rules_if_the_access_file_becomes_a_pipe() {
     expect_old_rules_after(make_pipe, "not a regular file").await;
+}
+
+#[tokio::test]
+async fn an_error_quotes_only_a_part_of_a_long_line() {
+    let dir = tempfile::tempdir().unwrap();
+    fs::write(dir.path().join("long"), "é".repeat(100_000)).unwrap();
+    for flag in ["--config", "--access-file"] {
+        let run = run(dir.path(), &format!("{SERVE} {flag} long")).await;
+        assert!(run.stderr.len() < 5_000, "{} bytes", run.stderr.len());
+        assert!(run.stderr.contains("line 1"), "{}", run.stderr);
+    }
 }

@@ -2,11 +2,11 @@
 
 use std::cmp::Reverse;
 use std::fmt::Display;
+use std::fs::File;
 use std::io::{self, BufRead, BufReader, Read, Write};
 use std::path::{Path, PathBuf};
 
 use fencepost::{AheadToken, ReportOutcome};
-use fencepost_core::input_file;
 use fencepost_core::resource::{IssuerName, ResourceName};
 use fencepost_core::sequencer::Sequencer;
 use fencepost_core::token::TokenValue;
@@ -82,7 +82,7 @@ pub(crate) async fn run(args: &Args, caller: Caller) -> exit::CommandResult {
     let sequencers = match args.from.as_deref() {
         Some(path) if path != Path::new("-") => {
             let name = path.display().to_string();
-            let file = input_file::open(path).map_err(|error| {
+            let file = File::open(path).map_err(|error| {
                 Failure::new(USAGE, format_args!("cannot open {name}: {error}"))
             })?;
             read(BufReader::new(file), &name)?

@@ -194,7 +194,7 @@ impl AccessRules {
     pub fn parse(text: &str) -> Result<Self, String> {
         check_containers(text)?;
         let tables: BTreeMap<String, CallerTable> =
-            toml::from_str(text).map_err(|error| error.to_string().trim_end().to_owned())?;
+            toml::from_str(text).map_err(|error| input_file::describe_parse_error(&error))?;
         if tables.is_empty() {
             return Err("it names no caller, so no call would be accepted".to_owned());
         }

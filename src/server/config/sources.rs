@@ -142,7 +142,7 @@ impl Sources {
             Err(error) => {
                 errors.push(ConfigError::general(format!(
                     "the configuration file {path} is not valid TOML: {}",
-                    error.to_string().trim_end()
+                    input_file::describe_parse_error(&error)
                 )));
                 return values;
             }
