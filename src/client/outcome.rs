@@ -147,7 +147,7 @@ pub struct Renewal {
     ///
     /// Rely only on the shortest TTL that any renewal of the grant has set or may still set: a delayed copy of a
     /// renewal can arrive after a later one. The `safe_until` of later outcomes and of a [`HeldLock`](crate::HeldLock)
-    /// follows this rule for the renewals of one client and its clones. It cannot know those of other clients.
+    /// follows this rule for the renewals of one client and its clones, failed ones included. It cannot know those of other clients.
     pub ttl: Option<Ttl>,
 }
 

@@ -116,7 +116,7 @@ mod tests {
 
     /// Returns the warnings of 100 s at this rate. Each reading has a pause, in turn before and after its middle.
     fn warnings(rate: f64, pause: Duration) -> Vec<String> {
-        let start = ClockReading::now().unwrap().slewed;
+        let start = ClockReading::now().expect("Linux has a raw clock").slewed;
         let mut detector = SlewDetector::default();
         let slews = (1..50).filter_map(|step| {
             let raw = Duration::from_secs(2) * step;

@@ -63,7 +63,7 @@ const REFUSALS: RateLimit = RateLimit {
 /// Calls do not wait for their lines while a write is older than this.
 const CALL_WAIT_MAX: Duration = Duration::from_millis(500);
 
-/// How many calls may wait for their lines. Each occupies a thread.
+/// How many refused calls may wait for their lines. Each occupies a thread.
 const WAITING_CALLS_MAX: usize = 32;
 
 /// Behind a write that hangs, refused calls are only counted if the queue is larger than this: about 1,000 lines.
@@ -128,9 +128,9 @@ impl AuditLog {
         let left_out = std::mem::take(&mut out.refusals_left_out);
         lines::call(&mut out.buffer, call, left_out, clock::wall_ms());
         let permit = self.waiting_calls.try_acquire();
-        let timeout = match permit {
-            Some(_) => CALL_WAIT_MAX.saturating_sub(self.write_age()),
-            None => Duration::ZERO,
+        let timeout = match permit.is_some() || call.refusal.is_none() {
+            true => CALL_WAIT_MAX.saturating_sub(self.write_age()),
+            false => Duration::ZERO,
         };
         self.flush(out, timeout);
     }

@@ -124,6 +124,9 @@ impl NodeError {
                     NodeErrorKind::StorageDamaged
                 }
                 OpenError::DiskFull { .. } => NodeErrorKind::DiskFull,
+                OpenError::Io { source, .. } if source.raw_os_error() == Some(libc::EIO) => {
+                    NodeErrorKind::StorageDamaged
+                }
                 // Usually missing permissions for a path. No data is lost.
                 OpenError::Io { .. } => NodeErrorKind::Configuration,
             },
@@ -139,5 +142,25 @@ impl NodeError {
             },
             NodeError::Serve { .. } => NodeErrorKind::Unexpected,
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_disk_that_fails_at_the_start_is_not_a_wrong_setting() {
+        let kind = |code| {
+            let source = io::Error::from_raw_os_error(code);
+            NodeError::Open(OpenError::Io {
+                action: "read",
+                path: "a".into(),
+                source,
+            })
+            .kind()
+        };
+        assert_eq!(kind(libc::EIO), NodeErrorKind::StorageDamaged);
+        assert_eq!(kind(libc::EACCES), NodeErrorKind::Configuration);
     }
 }
