@@ -51,11 +51,9 @@ impl Drop for PartitionProxy {
 }
 
 async fn forward(mut incoming: TcpStream, target: String, mut is_connected: watch::Receiver<bool>) {
-    if is_connected
-        .wait_for(|is_connected| *is_connected)
-        .await
-        .is_err()
-    {
+    if !*is_connected.borrow() {
+        // What is sent during the partition is lost. The node would otherwise receive the entries that it is to miss.
+        drop(is_connected.wait_for(|is_connected| *is_connected).await);
         return;
     }
     let Ok(mut outgoing) = TcpStream::connect(target).await else {
