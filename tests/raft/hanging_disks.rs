@@ -152,16 +152,16 @@ async fn a_late_read_of_purged_entries_does_not_return_later_ones() {
 }
 
 #[tokio::test]
-#[ignore = "takes 90 s; `.ci/run long` runs it"]
+#[ignore = "takes 200 s; `.ci/run long` runs it"]
 async fn a_node_recovers_after_its_vote_waited_for_more_ticks_than_raft_can_queue() {
-    // A tick every millisecond, for a queue of 65,536.
+    // A tick every one or two milliseconds, for a queue of 65,536.
     let mut cluster =
         Cluster::with(3, |setup| setup.timing.heartbeat = Duration::from_millis(5)).await;
     let (leader, follower) = leader_and_follower(&cluster).await;
     let (leader, disk) = (leader.setup.id, follower.setup.disk.clone());
     disk.pause_writes();
     cluster.kill(leader);
-    holds_for("no node leads", Duration::from_secs(90), || {
+    holds_for("no node leads", Duration::from_secs(200), || {
         !cluster.nodes.values().any(|node| node.is_leader())
     })
     .await;
