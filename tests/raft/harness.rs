@@ -375,7 +375,12 @@ impl Cluster {
                 |other: LeaderHint| other.node_id == leader && !other.peer_address.is_empty();
             other.term == first.term && other.leader.is_some_and(known)
         });
-        (same && self.nodes.get(&leader)?.is_leader()).then_some(leader)
+        // Calls use the published leadership and members, which follow the status a moment later.
+        let is_published = self.nodes.values().all(|node| {
+            let status = node.status();
+            !status.members.is_empty() && *node.raft.leadership().borrow() == status.leadership
+        });
+        (same && is_published && self.nodes.get(&leader)?.is_leader()).then_some(leader)
     }
 
     pub(crate) fn followers(&self, leader: u64) -> Vec<u64> {
