@@ -12,12 +12,8 @@ use std::{
     time::{Duration, Instant},
 };
 
+use fencepost_testing::nodes::{Cluster, client::NodeClient};
 use tokio::task::JoinSet;
-
-use crate::{
-    nodes::{Cluster, client::NodeClient},
-    try_acquire,
-};
 
 const TRIALS: usize = 10;
 
@@ -34,7 +30,9 @@ enum Failure {
 pub(crate) async fn measure() {
     println!("failover: from the leader's end to the next grant, {TRIALS} trials each, ms");
     for (name, failure) in [("kill -9", Failure::Killed), ("SIGSTOP", Failure::Stopped)] {
-        let mut cluster = Cluster::start_three().await;
+        let mut cluster = Cluster::on_disk(3).await;
+        cluster.start_all();
+        cluster.wait_until_ready().await;
         let mut times = Vec::new();
         for _ in 0..TRIALS {
             times.push(trial(&mut cluster, failure).await.as_millis());
@@ -82,7 +80,7 @@ async fn first_grant(
     loop {
         let count = call_count.fetch_add(1, Ordering::Relaxed);
         let resource = format!("failover/{node}/{count}");
-        if try_acquire(&calls, resource, 1_000).await.is_some() {
+        if calls.try_grant(&resource, 1_000).await.is_some() {
             return start.elapsed();
         }
         tokio::time::sleep(Duration::from_millis(5)).await;

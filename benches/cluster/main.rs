@@ -8,25 +8,14 @@
 //! Their results go to `docs/benchmarks.md`, with the machine that they were measured on.
 
 #![allow(
-    dead_code,
     clippy::unwrap_used,
     clippy::disallowed_methods,
-    reason = "shares the harness of tests/cluster; reads clocks to measure, and a panic is its failure"
+    reason = "a benchmark reads clocks to measure, and a panic is its failure"
 )]
 
-#[path = "../../tests/disk/mod.rs"]
-mod disk;
 mod failover;
 mod memory;
-#[path = "../../tests/cluster/nodes/mod.rs"]
-mod nodes;
 mod register;
-#[path = "../../tests/cluster/rng.rs"]
-mod rng;
-#[path = "../../tests/cluster/waiting.rs"]
-mod waiting;
-
-use fencepost_proto::v1::{AcquireRequest, acquire_response};
 
 const USAGE: &str = "usage: cargo bench --bench cluster -- [failover] [memory] [register]";
 
@@ -54,23 +43,5 @@ async fn main() {
     }
     if is_selected("register") {
         register::measure().await;
-    }
-}
-
-/// Tries once to acquire a resource, and returns the token if it is granted.
-async fn try_acquire(
-    calls: &nodes::client::NodeClient,
-    resource: String,
-    ttl_ms: u64,
-) -> Option<u64> {
-    let message = AcquireRequest {
-        resource,
-        holder: "bench".into(),
-        ttl_ms,
-        ..AcquireRequest::default()
-    };
-    match calls.acquire(message).await.ok()?.outcome? {
-        acquire_response::Outcome::Granted(granted) => granted.token.map(|token| token.value),
-        _ => None,
     }
 }

@@ -3,12 +3,8 @@
 use std::fs;
 
 use fencepost_proto::v1::ReleaseRequest;
+use fencepost_testing::nodes::{Cluster, client::NodeClient, observe::HOLDER};
 use tokio::task::JoinSet;
-
-use crate::{
-    nodes::{Cluster, client::NodeClient},
-    try_acquire,
-};
 
 const LEASES: u64 = 100_000;
 const PAIRS: u64 = 1_000_000;
@@ -45,7 +41,7 @@ pub(crate) async fn measure() {
 
 /// Starts three nodes without audit logs, which would need more disk space than everything else here.
 async fn cluster_without_audit_logs() -> Cluster {
-    let mut cluster = Cluster::new(3).await;
+    let mut cluster = Cluster::on_disk(3).await;
     for node in cluster.initial_members() {
         let mut arguments = cluster.initial_member_args(node);
         let audit = arguments
@@ -103,12 +99,12 @@ async fn run_operations(cluster: &Cluster, count: u64, work: Work) {
 
 async fn run_operation(calls: &NodeClient, number: u64, work: Work) {
     let resource = format!("tenant-{}/resource-{number:08}", number % 100);
-    let token = try_acquire(calls, resource.clone(), HOUR_MS).await;
+    let token = calls.try_grant(&resource, HOUR_MS).await;
     let token = token.expect("no other client uses the resource");
     if let Work::Pair = work {
         let message = ReleaseRequest {
             resource,
-            holder: "bench".into(),
+            holder: HOLDER.into(),
             token,
         };
         calls.release(message).await.unwrap();

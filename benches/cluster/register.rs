@@ -9,9 +9,8 @@ use fencepost::{AdmitOutcome, Client, Options};
 use fencepost_core::{
     guard::EqualTokens, resource::ResourceName, sequencer::Sequencer, token::TokenValue,
 };
+use fencepost_testing::nodes::Cluster;
 use tokio::task::JoinSet;
-
-use crate::nodes::Cluster;
 
 const WRITERS: [u64; 2] = [1, 16];
 const RUN: Duration = Duration::from_secs(4);
@@ -26,7 +25,9 @@ enum CallKind {
 }
 
 pub(crate) async fn measure() {
-    let cluster = Cluster::start_three().await;
+    let mut cluster = Cluster::on_disk(3).await;
+    cluster.start_all();
+    cluster.wait_until_ready().await;
     let endpoints = cluster.endpoints();
     let client = Client::connect(endpoints.split(','), Options::default()).unwrap();
     // Tokens below the floor count as issued, so the benchmark can use any of them.

@@ -16,8 +16,6 @@
     reason = "a bench reads clocks to measure, and a panic is its failure"
 )]
 
-#[path = "../../tests/databases/mod.rs"]
-mod databases;
 mod file;
 mod http;
 mod mariadb;

@@ -6,11 +6,11 @@ use fencepost_guards::{
     enforcement::Dialect,
     sql::{GuardTable, GuardedTable, WriteOutcome},
 };
+use fencepost_testing::databases::{Durability, Postgres};
 use sqlx::{AssertSqlSafe, Connection as _};
 
 use crate::{
     at, body,
-    databases::{Durability, Postgres},
     rounds::{self, Writes},
     row, sequencers,
     sql::writers,

@@ -4,11 +4,11 @@
 use std::sync::OnceLock;
 
 use fencepost_guards::{Verdict, fenced::FencedResource, redis::RedisStore};
+use fencepost_testing::databases::{Durability, Redis};
 use redis::{AsyncCommands as _, aio::MultiplexedConnection};
 
 use crate::{
     at, body,
-    databases::{Durability, Redis},
     rounds::{self, Variant, Writes},
     row, rules, sequencers,
 };

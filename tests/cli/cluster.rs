@@ -1,11 +1,11 @@
 //! A cluster of `fencepost serve` processes.
 
 use crate::binary;
-use crate::ports;
 use std::path::Path;
 use std::process::Stdio;
 use std::time::Duration;
 
+use fencepost_testing::ports;
 use tempfile::TempDir;
 use tokio::process::{Child, Command};
 

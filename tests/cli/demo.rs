@@ -2,9 +2,11 @@
 
 use std::{fs, path::Path};
 
+use fencepost_testing::{
+    binary::fencepost,
+    running::{Running, processes_naming, wait_until_gone},
+};
 use rustix::process::Signal;
-
-use crate::running::{Running, fencepost, processes_naming, wait_until_gone};
 
 /// Starts the demo, with its temporary files below `directory`.
 fn demo(directory: &Path) -> Running {

@@ -4,9 +4,11 @@ use std::{net::TcpListener, path::Path, time::Duration};
 
 use fencepost::{AcquireOutcome, Client, Options};
 use fencepost_core::grant::Ttl;
+use fencepost_testing::{
+    binary::fencepost,
+    running::{PATIENCE, Running},
+};
 use rustix::process::Signal;
-
-use crate::running::{PATIENCE, Running, fencepost};
 
 /// The start of the last line, which is printed when everything is ready.
 const READY: &str = "Ctrl-C";

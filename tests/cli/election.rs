@@ -7,10 +7,10 @@ use fencepost_core::grant::Ttl;
 use fencepost_core::guard::memory::MemoryGuard;
 use fencepost_core::guard::{Rules, Verdict};
 use fencepost_core::resource::{Holder, ResourceName};
+use fencepost_testing::running::PATIENCE;
 use tokio::time::timeout;
 
 use crate::cluster::Cluster;
-use crate::running::PATIENCE;
 
 fn client(cluster: &Cluster) -> Client {
     let endpoints = cluster.endpoints();

@@ -1,8 +1,8 @@
 //! Failed calls: the exit code says what may have happened.
 
 use fencepost_proto::failure::{Failure, Reason};
+use fencepost_testing::fake::{Action, FakeNode, unused_address};
 
-use crate::fake::{Action, FakeNode, unused_address};
 use crate::{binary, fencepost, finish};
 
 #[tokio::test]

@@ -1,7 +1,9 @@
 //! The commands in the help of `fencepost guard` work as printed, on a new cluster.
 
+use fencepost_testing::databases;
+
 use crate::cluster::Cluster;
-use crate::{Run, databases, fencepost, finish};
+use crate::{Run, fencepost, finish};
 
 async fn page(words: &[&str]) -> String {
     let run = fencepost(&[words, &["--help"]].concat()).await;

@@ -6,10 +6,12 @@ use std::path::Path;
 
 use fencepost_proto::failure::{Failure, Reason};
 use fencepost_proto::v1::EndedHow;
+use fencepost_testing::{
+    binary::fencepost,
+    fake::{Action, FakeNode},
+    running::{Running, wait_until_gone},
+};
 use rustix::process::Signal;
-
-use crate::fake::{Action, FakeNode};
-use crate::running::{Running, fencepost, wait_until_gone};
 
 /// The output of a command that runs.
 const UP: &str = "the command is up";
@@ -148,7 +150,7 @@ async fn a_second_signal_ends_the_release() {
     running.signal(Signal::TERM);
     let start = std::time::Instant::now();
     while node.count("release") == 0 {
-        assert!(start.elapsed() < crate::running::PATIENCE);
+        assert!(start.elapsed() < fencepost_testing::running::PATIENCE);
         std::thread::sleep(std::time::Duration::from_millis(10));
     }
     running.signal(Signal::TERM);
@@ -177,7 +179,7 @@ async fn processes_that_left_the_group_end_with_the_command() {
         running.signal(signal);
         running.end();
         if signal == Signal::TERM {
-            let remaining = crate::running::processes_naming(files.path());
+            let remaining = fencepost_testing::running::processes_naming(files.path());
             assert_eq!(remaining, Vec::<String>::new());
         }
         wait_until_gone(files.path());
@@ -252,7 +254,7 @@ async fn remaining_processes_are_ended_before_the_release() {
     expect_code(running, 5);
     assert_eq!(node.count("release"), 1);
     assert_eq!(
-        crate::running::processes_naming(files.path()),
+        fencepost_testing::running::processes_naming(files.path()),
         Vec::<String>::new()
     );
 }
@@ -274,7 +276,7 @@ async fn a_command_whose_lease_cannot_be_renewed_gets_sigterm_and_sigkill() {
     let printed = expect_code(running, 124);
     assert!(printed.contains("jobs is not held any more"), "{printed}");
     assert_eq!(
-        crate::running::processes_naming(files.path()),
+        fencepost_testing::running::processes_naming(files.path()),
         Vec::<String>::new()
     );
 
@@ -310,7 +312,7 @@ async fn a_command_that_survives_sigterm_continues_if_the_lease_is_renewed_after
         running.wait_for("asked");
         let renewed = node.count("renew");
         is_back.store(true, ordering);
-        let end = std::time::Instant::now() + crate::running::PATIENCE;
+        let end = std::time::Instant::now() + fencepost_testing::running::PATIENCE;
         while node.count("renew") < renewed + 2 {
             assert!(std::time::Instant::now() < end, "the lease is not renewed");
             std::thread::sleep(std::time::Duration::from_millis(10));
@@ -364,8 +366,8 @@ async fn the_watchdog_kills_the_command_of_a_stopped_fencepost() {
     running.signal(Signal::STOP);
     // The watchdog kills the command, because it gets no later deadline.
     let own = |pid: &String| *pid != running.pid().to_string();
-    let deadline = std::time::Instant::now() + crate::running::PATIENCE;
-    while crate::running::processes_naming(files.path())
+    let deadline = std::time::Instant::now() + fencepost_testing::running::PATIENCE;
+    while fencepost_testing::running::processes_naming(files.path())
         .iter()
         .any(own)
     {
@@ -401,7 +403,7 @@ async fn a_command_survives_failed_renewals_if_a_later_one_succeeds() {
     let script = format!("echo {UP}; while test ! -e $1/go; do sleep 0.01; done; exit 8");
     let mut running = hold(&node, &["--ttl", "6s"], &script, files.path());
     running.wait_for(UP);
-    let deadline = std::time::Instant::now() + crate::running::PATIENCE;
+    let deadline = std::time::Instant::now() + fencepost_testing::running::PATIENCE;
     while node.count("renew") < 4 {
         assert!(
             std::time::Instant::now() < deadline,

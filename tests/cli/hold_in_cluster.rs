@@ -4,10 +4,13 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use fencepost::{Client, HeldLock, Options};
+use fencepost_testing::{
+    binary::fencepost,
+    running::{PATIENCE, Running, processes_naming, wait_until_gone},
+};
 use rustix::process::Signal;
 
 use crate::cluster::Cluster;
-use crate::running::{PATIENCE, Running, fencepost, processes_naming, wait_until_gone};
 
 /// The output of a command that runs.
 const UP: &str = "the command is up";

@@ -3,9 +3,9 @@
 use std::fs::{self, File};
 use std::path::Path;
 
+use fencepost_testing::running::Running;
 use rustix::fs::{CWD, Mode, mkfifoat};
 
-use crate::running::{self, Running};
 use crate::{Run, binary, finish};
 
 const SERVE: &str = "serve --issuer a --node-id 1 --data-dir data";
@@ -102,13 +102,14 @@ async fn expect_old_rules_after(replace: fn(&Path), why: &str) {
     let (access, new) = (dir.path().join("access"), dir.path().join("new"));
     fs::write(&access, "[ops]\ncertificates = ['ops.internal']").unwrap();
     run(dir.path(), "cert client ops.internal --out ops").await;
-    let [client, peer, http] = [(); 3].map(|()| format!("127.0.0.1:{}", crate::ports::free()));
+    let [client, peer, http] =
+        [(); 3].map(|()| format!("127.0.0.1:{}", fencepost_testing::ports::free()));
     let serve = format!(
         "{SERVE} --listen {client} --peer-listen {peer} --http-listen {http} --peers 1={peer} \
          --tls-ca ca.pem --tls-cert node.pem --tls-key node-key.pem --access-file access"
     );
     let mut node = Running::start(
-        running::fencepost(&[])
+        fencepost_testing::binary::fencepost(&[])
             .args(serve.split(' '))
             .current_dir(dir.path()),
     );

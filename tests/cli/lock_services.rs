@@ -2,12 +2,15 @@
 
 use std::fs;
 
+use fencepost_testing::{
+    databases::{self, lock_services, or_skip},
+    ports,
+    running::Running,
+};
 use tempfile::TempDir;
 
 use crate::cluster::Cluster;
-use crate::databases::{self, lock_services, or_skip};
-use crate::running::Running;
-use crate::{Run, finish, ports};
+use crate::{Run, finish};
 
 const PAGE: &str = include_str!("../../docs/with-your-lock-service.md");
 

@@ -5,13 +5,6 @@
     reason = "tests read clocks for timeouts, and fail by a panic"
 )]
 
-#[path = "../databases/mod.rs"]
-mod databases;
-#[path = "../client/fake/mod.rs"]
-mod fake;
-#[path = "../server/ports.rs"]
-mod ports;
-
 mod bench;
 mod cert;
 mod client_commands;
@@ -33,7 +26,6 @@ mod membership;
 mod output;
 mod queue;
 mod queue_in_cluster;
-mod running;
 mod sample_configs;
 mod scheduled_jobs;
 mod secured_cluster;

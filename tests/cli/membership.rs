@@ -1,8 +1,8 @@
 //! `fencepost cluster`: changes and shows the members.
 
 use fencepost_proto::v1::Member;
+use fencepost_testing::fake::{Action, FakeNode, unused_address};
 
-use crate::fake::{Action, FakeNode, unused_address};
 use crate::fencepost;
 
 fn member(node_id: u64, matched_index: u64) -> Member {

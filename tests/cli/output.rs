@@ -1,9 +1,9 @@
 //! The output of commands: text for people, one JSON object for scripts.
 
 use fencepost_proto::v1::Member;
+use fencepost_testing::fake::{Action, FakeNode, grant};
 use serde_json::json;
 
-use crate::fake::{Action, FakeNode, grant};
 use crate::{Run, fencepost};
 
 /// A node that holds two grants, one of them for "jobs" and "me".

@@ -4,9 +4,9 @@ use std::process::Stdio;
 use std::time::Duration;
 
 use fencepost_proto::v1::{EndedHow, LeftHow};
+use fencepost_testing::fake::{Action, FakeNode};
 use serde_json::json;
 
-use crate::fake::{Action, FakeNode};
 use crate::{binary, fencepost};
 
 async fn node(act: impl Fn(usize) -> Action + Send + Sync + 'static) -> FakeNode {

@@ -4,11 +4,15 @@ use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
+use fencepost_testing::{
+    binary::fencepost,
+    databases,
+    fake::{Action, FakeNode},
+    running::{Running, processes_naming},
+};
 use rustix::process::{Pid, Signal, kill_process};
 
-use crate::fake::{Action, FakeNode};
-use crate::running::{Running, fencepost, processes_naming};
-use crate::{binary, databases, finish};
+use crate::{binary, finish};
 
 /// Runs `fencepost hold jobs OPTIONS -- sh -c SCRIPT` and returns the exit code and the output.
 fn hold(node: &FakeNode, options: &[&str], script: &str) -> (Option<i32>, String) {
@@ -59,7 +63,7 @@ async fn an_expected_conflict_has_the_chosen_code_and_no_message() {
         let result = hold(&node, &["--conflict-exit-code", &option], "echo ran");
         assert_eq!(result, (Some(code), String::new()));
     }
-    let unreachable = crate::fake::unused_address().await;
+    let unreachable = fencepost_testing::fake::unused_address().await;
     let args = [
         "hold",
         "jobs",

@@ -2,9 +2,12 @@
 
 use std::time::Duration;
 
-use crate::fake::{Action, FakeNode};
+use fencepost_testing::{
+    fake::{Action, FakeNode},
+    running::{PATIENCE, Running},
+};
+
 use crate::fencepost;
-use crate::running::{self, PATIENCE, Running};
 
 fn sent_ttls(node: &FakeNode) -> Vec<u64> {
     let items = node.renews().into_iter().flat_map(|renew| renew.items);
@@ -16,7 +19,8 @@ async fn hold_sets_a_ttl_only_after_its_command_has_ended() {
     // A grant from the queue is renewed immediately.
     let node = FakeNode::start_with("acquire", || Action::GrantFromQueue).await;
     node.configure(|node| node.lease_ms = 3_000);
-    let mut command = running::fencepost(&["hold", "jobs", "--endpoints", &node.address]);
+    let mut command =
+        fencepost_testing::binary::fencepost(&["hold", "jobs", "--endpoints", &node.address]);
     command.args(["--at-least", "10m", "--grace", "100ms", "--", "head", "-n1"]);
     let mut hold = Running::start_typed(&mut command);
     let renewed = async {

@@ -2,8 +2,7 @@
 
 use std::process::Command;
 
-use crate::ports;
-use crate::running::{Running, fencepost};
+use fencepost_testing::{binary::fencepost, ports, running::Running};
 
 #[test]
 fn a_node_and_a_holder_warn_about_a_slewed_clock() {

@@ -2,8 +2,11 @@
 //!
 //! The terminal comes from `script` of util-linux, which every Linux system has.
 
-use crate::fake::{Action, FakeNode};
-use crate::running::Running;
+use fencepost_testing::{
+    fake::{Action, FakeNode},
+    running::Running,
+};
+
 use std::process::Command;
 
 /// Runs a shell command on a new terminal with an input.

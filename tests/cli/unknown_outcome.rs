@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use fencepost_proto::failure::{Failure, Reason};
+use fencepost_testing::fake::{Action, FakeNode};
 
-use crate::fake::{Action, FakeNode};
 use crate::{binary, fencepost, finish};
 
 fn unknown_outcome() -> Action {

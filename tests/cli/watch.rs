@@ -2,12 +2,17 @@
 
 use fencepost_proto::failure::{Failure, Reason};
 use fencepost_proto::v1::{WatchEventKind as Kind, watch_request::What};
+use fencepost_testing::{
+    fake::{
+        Action, FakeNode, grant,
+        watch::{Step, event, granted},
+    },
+    running,
+};
 use rustix::process::Signal;
 use serde_json::{Value, json};
 
-use crate::fake::watch::{Step, event, granted};
-use crate::fake::{Action, FakeNode, grant};
-use crate::{fencepost, running};
+use crate::fencepost;
 
 const CLUSTER: &str = "00000000000000000000000000000001";
 
@@ -126,7 +131,7 @@ async fn an_interrupted_watch_succeeds_and_prints_its_cursor() {
     .await;
     let address = node.address.clone();
     let process = tokio::task::spawn_blocking(move || {
-        let mut command = running::fencepost(&["watch", "--endpoints", &address]);
+        let mut command = fencepost_testing::binary::fencepost(&["watch", "--endpoints", &address]);
         let mut process = running::Running::start(&mut command);
         process.wait_for("granted");
         process.signal(Signal::INT);
@@ -138,7 +143,7 @@ async fn an_interrupted_watch_succeeds_and_prints_its_cursor() {
 
 #[tokio::test]
 async fn an_unreachable_cluster_gives_code_4() {
-    let unused_address = crate::fake::unused_address().await;
+    let unused_address = fencepost_testing::fake::unused_address().await;
     for args in [&["watch"][..], &["wait", "jobs"]] {
         let flags = ["--endpoints", &unused_address, "--timeout", "300ms"];
         let run = fencepost(&[args, &flags[..]].concat()).await;

@@ -5,12 +5,15 @@ use std::time::Duration;
 
 use fencepost::grant::LeftHow;
 use fencepost::{AcquireOutcome, Client, Options, WithdrawOutcome};
+use fencepost_testing::{
+    fake::{Action, FakeNode, client},
+    waiting::wait_until,
+};
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 use tokio::task::JoinSet;
 
-use crate::fake::{Action, FakeNode, client};
-use crate::{LONG_TIMEOUT, acquire, acquire_grant, wait_until, waiting_request};
+use crate::{LONG_TIMEOUT, acquire, acquire_grant, waiting_request};
 
 const HOUR: Duration = Duration::from_secs(3_600);
 

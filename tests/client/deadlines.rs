@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use fencepost::{ErrorKind, RenewOutcome};
+use fencepost_testing::fake::{Action, FakeNode, client};
 
-use crate::fake::{Action, FakeNode, client};
 use crate::{LONG_TIMEOUT, SHORT_TIMEOUT, acquire, acquire_grant};
 
 #[tokio::test]

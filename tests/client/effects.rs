@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use fencepost::{Cause, ErrorKind};
 use fencepost_proto::failure::{Failure, Reason};
+use fencepost_testing::fake::{Action, FakeNode, client};
 use tonic::Status;
 
-use crate::fake::{Action, FakeNode, client};
 use crate::{LONG_TIMEOUT, SHORT_TIMEOUT, acquire, acquire_grant};
 
 /// A node that always responds to `call` with this action.

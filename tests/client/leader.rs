@@ -2,8 +2,8 @@
 
 use fencepost_proto::failure::{Failure, Reason};
 use fencepost_proto::v1::Member;
+use fencepost_testing::fake::{Action, FakeNode, client, unused_address};
 
-use crate::fake::{Action, FakeNode, client, unused_address};
 use crate::{LONG_TIMEOUT, acquire_grant};
 
 fn no_leader() -> Action {

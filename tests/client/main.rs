@@ -8,13 +8,11 @@
 mod cancellation;
 mod deadlines;
 mod effects;
-mod fake;
 mod hold;
 mod leader;
 mod one_cluster;
 mod one_effect;
 mod pipeline;
-mod proxy;
 mod register;
 mod waiting;
 mod watching;
@@ -50,15 +48,4 @@ pub(crate) fn waiting_request(client: &Client, wait: Duration) -> AcquireRequest
     client
         .acquire_request(resource, holder, Ttl::default())
         .wait(wait)
-}
-
-/// Waits until `condition` is true, and fails after [`LONG_TIMEOUT`].
-pub(crate) async fn wait_until(what: &str, condition: impl Fn() -> bool) {
-    let polling = async {
-        while !condition() {
-            tokio::time::sleep(Duration::from_millis(1)).await;
-        }
-    };
-    let result = tokio::time::timeout(LONG_TIMEOUT, polling).await;
-    result.unwrap_or_else(|_| panic!("timed out waiting until {what}"));
 }

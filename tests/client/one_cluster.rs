@@ -4,9 +4,9 @@ use std::sync::Arc;
 
 use fencepost::grant::ClusterId;
 use fencepost::{Client, ClusterMismatch, Error, ErrorKind, LossReason, Options};
+use fencepost_testing::fake::{Action, FakeNode, client, unused_address};
 use tokio::sync::Notify;
 
-use crate::fake::{Action, FakeNode, client, unused_address};
 use crate::{LONG_TIMEOUT, SHORT_TIMEOUT, acquire, acquire_grant};
 
 fn mismatch(error: &Error) -> &ClusterMismatch {

@@ -6,8 +6,8 @@ use fencepost::grant::Ttl;
 use fencepost::resource::Holder;
 use fencepost::{AcquireOutcome, ErrorKind};
 use fencepost_proto::failure::{Failure, Reason};
+use fencepost_testing::fake::{Action, FakeNode, client};
 
-use crate::fake::{Action, FakeNode, client};
 use crate::{LONG_TIMEOUT, SHORT_TIMEOUT, acquire_grant};
 
 fn unknown_outcome() -> Action {

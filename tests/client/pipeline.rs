@@ -4,11 +4,14 @@ use std::sync::Arc;
 
 use fencepost::{Cause, Client, ErrorKind, Options};
 use fencepost_proto::failure::{Failure, Reason};
+use fencepost_testing::{
+    fake::{Action, FakeNode, client},
+    waiting::wait_until,
+};
 use tokio::sync::Notify;
 use tokio::task::JoinSet;
 
-use crate::fake::{Action, FakeNode, client};
-use crate::{LONG_TIMEOUT, SHORT_TIMEOUT, acquire, acquire_grant, wait_until, waiting_request};
+use crate::{LONG_TIMEOUT, SHORT_TIMEOUT, acquire, acquire_grant, waiting_request};
 
 /// A client with a long timeout for each attempt.
 fn patient(node: &FakeNode) -> Client {

@@ -8,10 +8,13 @@ use fencepost::sequencer::Sequencer;
 use fencepost::token::TokenValue;
 use fencepost::{AdmitOutcome, Client, ErrorKind, GuardRegisterError, ReportOutcome};
 use fencepost_proto::failure::{Failure, Reason};
+use fencepost_testing::{
+    fake::{Action, FakeNode, client},
+    waiting::wait_until,
+};
 use tonic::Status;
 
-use crate::fake::{Action, FakeNode, client};
-use crate::{LONG_TIMEOUT, SHORT_TIMEOUT, wait_until};
+use crate::{LONG_TIMEOUT, SHORT_TIMEOUT};
 
 fn sequencer(issuer: &str, token: u64) -> Sequencer {
     Sequencer {

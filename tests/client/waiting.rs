@@ -7,11 +7,14 @@ use fencepost::grant::LeftHow;
 use fencepost::{AcquireOutcome, AcquireRequest, AcquiredGrant, Cause, Client, ErrorKind};
 use fencepost_proto::failure::{Failure, Reason};
 use fencepost_proto::v1;
+use fencepost_testing::{
+    fake::{Action, FakeNode, client},
+    proxy::Proxy,
+    waiting::wait_until,
+};
 use tokio::sync::Notify;
 
-use crate::fake::{Action, FakeNode, client};
-use crate::proxy::Proxy;
-use crate::{LONG_TIMEOUT, SHORT_TIMEOUT, wait_until, waiting_request};
+use crate::{LONG_TIMEOUT, SHORT_TIMEOUT, waiting_request};
 
 const HOUR: Duration = Duration::from_secs(3_600);
 
@@ -126,10 +129,10 @@ async fn a_request_that_waits_at_an_isolated_member_moves_to_another() {
 async fn a_half_open_connection_is_detected_in_time_to_keep_the_position() {
     let first = node(|_| Some(Action::Wait)).await;
     let second = node(|_| None).await;
-    let proxy = Proxy::to(first.address.clone()).await;
-    first.configure(|node| node.leader.clone_from(&proxy.address));
+    let proxy = Proxy::start(&first.address);
+    first.configure(|node| node.leader = proxy.address().to_string());
     second.configure(|node| node.leader.clear());
-    let client = client(&[&proxy.address], LONG_TIMEOUT);
+    let client = client(&[&proxy.address().to_string()], LONG_TIMEOUT);
     let mut request = waiting_request(&client, HOUR);
     let cut = async {
         wait_until("the request is in the queue", || {
@@ -139,7 +142,7 @@ async fn a_half_open_connection_is_detected_in_time_to_keep_the_position() {
         // A response names another node as the leader. Then the connection fails without a notice.
         first.configure(|node| node.leader.clone_from(&second.address));
         client.inspect(&"jobs".parse().unwrap()).await.unwrap();
-        proxy.cut();
+        proxy.pause();
     };
     let (grant, ()) = tokio::join!(acquire_grant(&client, &mut request), cut);
     assert!(grant.after_wait);

@@ -8,10 +8,15 @@ use fencepost::grant::{ClusterId, EndedHow};
 use fencepost::{Change, Client, Cursor, Error, ErrorKind, EventBatch, Watch, WatchOptions};
 use fencepost_proto::failure::{Failure, Reason};
 use fencepost_proto::v1::WatchEventKind as Kind;
+use fencepost_testing::{
+    fake::{
+        Action, FakeNode, client,
+        watch::{Step, event, granted},
+    },
+    waiting::wait_until,
+};
 use tokio_stream::StreamExt;
 
-use crate::fake::watch::{Step, event, granted};
-use crate::fake::{Action, FakeNode, client};
 use crate::{LONG_TIMEOUT, SHORT_TIMEOUT, acquire};
 
 fn cursor(index: u64) -> Cursor {
@@ -296,7 +301,7 @@ async fn wait_until_free_checks_only_after_the_end_of_a_grant() {
         ]
     })
     .await;
-    node.configure(|node| node.grants = vec![crate::fake::grant("jobs", "me", 11)]);
+    node.configure(|node| node.grants = vec![fencepost_testing::fake::grant("jobs", "me", 11)]);
     let waiting = {
         let (client, signal) = (client(&[&node.address], LONG_TIMEOUT), signal.clone());
         tokio::spawn(async move {
@@ -306,14 +311,7 @@ async fn wait_until_free_checks_only_after_the_end_of_a_grant() {
     };
     signal.notify_one();
     // One check at the start, and one after the lease expired, but none after the hand-over.
-    let deadline = std::time::Instant::now() + LONG_TIMEOUT;
-    while node.count("inspect") < 2 {
-        assert!(
-            std::time::Instant::now() < deadline,
-            "timed out waiting for the second check"
-        );
-        tokio::time::sleep(Duration::from_millis(5)).await;
-    }
+    wait_until("the second check", || node.count("inspect") >= 2).await;
     assert!(!waiting.is_finished());
     waiting.abort();
     node.configure(|node| node.grants.clear());

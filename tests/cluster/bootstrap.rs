@@ -3,8 +3,7 @@
 use std::collections::BTreeSet;
 
 use fencepost_proto::v1::Role;
-
-use crate::{
+use fencepost_testing::{
     nodes::{Cluster, pages},
     waiting::{TIMEOUT, eventually},
 };

@@ -2,17 +2,15 @@
 
 use std::time::Duration;
 
-use crate::{
-    nodes::{
-        Cluster,
-        process::{FENCEPOST, clean_command},
-    },
+use fencepost_testing::{
+    binary::fencepost,
+    nodes::Cluster,
     waiting::{TIMEOUT, eventually},
 };
 
 async fn with_round_trip(ms: u64) -> Cluster {
     let mut cluster = Cluster::new(3).await;
-    cluster.attach_relays().await;
+    cluster.attach_relays();
     cluster.relays().set_delay(Duration::from_millis(ms / 2));
     cluster
 }
@@ -53,7 +51,7 @@ async fn a_cluster_with_tls_forms_and_fails_over_with_round_trips_of_300_ms() {
         &["cert", "node", &ip, "--out", "node"],
         &["cert", "client", "ops.test", "--out", "ops"],
     ] {
-        let mut command = clean_command(FENCEPOST);
+        let mut command = fencepost(&[]);
         let output = command.args(arguments).current_dir(&dir).output().unwrap();
         assert!(output.status.success(), "{output:?}");
     }

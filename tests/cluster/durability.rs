@@ -5,6 +5,12 @@ use std::{
     time::{Duration, SystemTime, UNIX_EPOCH},
 };
 
+use fencepost_testing::{
+    disk::Loss,
+    nodes::{Cluster, client::NodeClient},
+    rng::Rng,
+    waiting::{TIMEOUT, eventually},
+};
 use tokio::task::JoinHandle;
 
 use crate::{
@@ -12,12 +18,8 @@ use crate::{
         client::{self, RunState},
         env_number,
     },
-    disk::Loss,
     history::{Outcome, recorder::Recorder},
-    nodes::{Cluster, client::NodeClient},
-    rng::Rng,
     test_client::TestClient,
-    waiting::{TIMEOUT, eventually},
 };
 
 /// A TTL that does not end during a test.

@@ -4,16 +4,18 @@
 use std::time::{Duration, Instant};
 
 use fencepost::{Client, HeldLock, Options};
+use fencepost_testing::{
+    nodes::{Cluster, client::NodeClient},
+    proxy::{Direction, Proxy},
+    rng::Rng,
+    waiting::{TIMEOUT, eventually},
+};
 
 use crate::{
     history::{Outcome, recorder::Recorder},
     library_locks::{hold_lock, record_lease_check, resource_name},
-    nodes::{Cluster, client::NodeClient},
-    rng::Rng,
-    tcp_proxy::TcpProxy,
     test_client::{LockRequest, TestClient},
     verify::{SAFETY_CHECKS, verify_history},
-    waiting::{TIMEOUT, eventually},
 };
 
 const RESOURCE: &str = "ledger";
@@ -227,11 +229,11 @@ async fn a_retry_returns_the_grant_of_a_leader_that_died_before_its_response() {
     let mut cluster = Cluster::start_three().await;
     let recorder = Recorder::new();
     let leader = cluster.wait_until_ready().await;
-    let proxy = TcpProxy::start(cluster.layout.client_address(leader), false).await;
+    let proxy = Proxy::start(cluster.layout.client_address(leader));
     let through = NodeClient::new(proxy.address(), 2 * TIMEOUT);
     through.inspect(RESOURCE).await.unwrap();
     // From now on the leader receives requests, but its responses are held back.
-    proxy.pause_responses();
+    proxy.hold(Direction::Responses);
     let mut holder = test_client(&cluster, &recorder, 1);
     let mut request = holder.request(RESOURCE, "A", 4 * TIMEOUT);
     let lost = holder.spawn_send(&mut request, through);

@@ -2,12 +2,15 @@
 
 use std::time::{Duration, Instant};
 
-use crate::nodes::Cluster;
+use fencepost_testing::{
+    nodes::Cluster,
+    rng::Rng,
+    waiting::{TIMEOUT, eventually},
+};
+
 use crate::{
     history::{Outcome, recorder::Recorder},
-    rng::Rng,
     test_client::TestClient,
-    waiting::{TIMEOUT, eventually},
 };
 
 const DELAY: Duration = Duration::from_millis(100);
@@ -31,7 +34,7 @@ async fn assert_no_grant_until(client: &mut TestClient, heal: impl FnOnce()) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn relays_and_sync_delays_slow_down_grants_and_hide_no_dead_leader() {
     let mut cluster = Cluster::new(3).await;
-    cluster.attach_relays().await;
+    cluster.attach_relays();
     cluster.attach_sync_delays();
     cluster.set_flag("election-min", "1s");
     cluster.set_flag("election-max", "2s");

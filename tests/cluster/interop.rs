@@ -3,15 +3,15 @@
 
 use std::{path::Path, process::Command};
 
-use crate::environment;
-use crate::nodes::Cluster;
+use fencepost_testing::{nodes::Cluster, python};
 
 const PROJECT: &str = env!("CARGO_MANIFEST_DIR");
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs Python and pip"]
 async fn a_python_client_made_from_the_protos_alone_acquires_renews_and_is_refused() {
     let requirements = Path::new(PROJECT).join("tests/interop/python/requirements.txt");
-    let environment = move || environment::python("interop-python", &requirements);
+    let environment = move || python::python("interop-python", &requirements);
     let Some(python) = tokio::task::spawn_blocking(environment).await.unwrap() else {
         return;
     };

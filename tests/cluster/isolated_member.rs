@@ -7,21 +7,21 @@ use fencepost_core::{
     grant::Ttl,
     resource::{Holder, ResourceName},
 };
-
-use crate::{
+use fencepost_testing::{
     nodes::{Cluster, pages},
-    startup_errors::with_flag,
-    tcp_proxy::TcpProxy,
+    proxy::Proxy,
     waiting::{TIMEOUT, eventually},
 };
+
+use crate::startup_errors::with_flag;
 
 /// The longest time for an acquire and a release: three seconds, doubled for busy machines.
 const CALL_MAX: Duration = Duration::from_secs(6);
 
 /// Starts a cluster whose other nodes reach node 3 only through a proxy. Node 3 is a follower.
-async fn cluster_with_proxy() -> (Cluster, TcpProxy) {
+async fn cluster_with_proxy() -> (Cluster, Proxy) {
     let mut cluster = Cluster::new(3).await;
-    let proxy = TcpProxy::start(cluster.layout.peer_address(3), false).await;
+    let proxy = Proxy::start(cluster.layout.peer_address(3));
     let others = cluster.layout.peer_list([1, 2]);
     let peers = format!("{others},3={}", proxy.address());
     for node in cluster.initial_members() {

@@ -1,7 +1,7 @@
 //! A delayed copy of an acquire arrives after the operation has completed. It must have no effect, and its response
 //! must report the outcome of the original request.
 //!
-//! A [`TcpProxy`] delays the copy. The checks verify that no request took effect twice (NO-LOST-GRANT), and that no
+//! A [`Proxy`] delays the copy. The checks verify that no request took effect twice (NO-LOST-GRANT), and that no
 //! refused request took effect (HONEST).
 
 use std::{
@@ -13,17 +13,19 @@ use fencepost_proto::v1::{
     AcquireRequest, PipelineRequest, issuer_client::IssuerClient, pipeline_request::Operation,
     pipeline_response::Answer,
 };
+use fencepost_testing::{
+    nodes::{Cluster, client::NodeClient},
+    proxy::Proxy,
+    rng::Rng,
+    waiting::{TIMEOUT, eventually},
+};
 use tokio::task::JoinHandle;
 use tokio_stream::wrappers::ReceiverStream;
 
 use crate::{
     history::{GrantResponse, Outcome, recorder::Recorder},
-    nodes::{Cluster, client::NodeClient},
-    rng::Rng,
-    tcp_proxy::TcpProxy,
     test_client::{LockRequest, SendResult, TestClient},
     verify::{SAFETY_CHECKS, verify_history},
-    waiting::{TIMEOUT, eventually},
 };
 
 const RESOURCE: &str = "ledger";
@@ -34,7 +36,7 @@ struct LateCopyTest {
     cluster: Cluster,
     recorder: Recorder,
     client: TestClient,
-    proxy: TcpProxy,
+    proxy: Proxy,
     /// The node behind the proxy.
     node: u64,
 }
@@ -50,7 +52,8 @@ impl LateCopyTest {
         let leader = cluster.wait_until_ready().await;
         let follower = cluster.initial_members().find(|node| *node != leader);
         let node = follower.unwrap_or(leader);
-        let proxy = TcpProxy::start(cluster.layout.client_address(node), true).await;
+        let proxy = Proxy::start(cluster.layout.client_address(node));
+        proxy.pause();
         let mut test = Self {
             cluster,
             recorder,

@@ -8,12 +8,12 @@ use std::{
 
 use fencepost::{Client, LossReason, Options};
 use fencepost_proto::v1::{AcquireRequest, acquire_response::Outcome};
-
-use crate::{
+use fencepost_testing::{
     nodes::{Cluster, pages},
-    startup_errors::{IDENTITY, run_until_exit},
     waiting::{TIMEOUT, eventually},
 };
+
+use crate::startup_errors::{IDENTITY, run_until_exit};
 
 const HOUR_S: i64 = 3_600;
 

@@ -6,11 +6,6 @@
     reason = "tests read clocks for their timeouts, and fail by panicking"
 )]
 
-#[path = "../disk/mod.rs"]
-mod disk;
-#[path = "../interop/python/environment.rs"]
-mod environment;
-
 mod bootstrap;
 mod chaos;
 mod checks;
@@ -28,14 +23,11 @@ mod lost_disks;
 mod monitoring;
 mod no_faults;
 mod node_replacement;
-mod nodes;
-mod observe;
 mod partitions;
 mod power_cuts;
 mod promises;
 mod queue;
 mod register;
-mod rng;
 mod shutdown;
 mod slow_disks;
 mod slow_link;
@@ -43,8 +35,6 @@ mod slow_syncs;
 mod stale_leader;
 mod startup_errors;
 mod stuck_disks;
-mod tcp_proxy;
 mod test_client;
 mod verify;
-mod waiting;
 mod wrong_data_dirs;

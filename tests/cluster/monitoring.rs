@@ -2,11 +2,9 @@
 
 use std::time::Duration;
 
-use crate::{
-    nodes::{
-        Cluster, pages,
-        process::{FENCEPOST, clean_command},
-    },
+use fencepost_testing::{
+    binary::fencepost,
+    nodes::{Cluster, pages},
     waiting::{TIMEOUT, eventually},
 };
 
@@ -216,7 +214,7 @@ async fn check_prints_the_configuration_and_starts_nothing() {
     let cluster = Cluster::new(3).await;
     let mut arguments = cluster.initial_member_args(1);
     arguments.push("--check".into());
-    let mut command = clean_command(FENCEPOST);
+    let mut command = fencepost(&[]);
     command.args(&arguments).env("FENCEPOST_HEARTBEAT", "45ms");
     let output = tokio::task::spawn_blocking(move || command.output().unwrap())
         .await

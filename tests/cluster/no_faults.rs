@@ -3,14 +3,13 @@
 use std::time::{Duration, Instant};
 
 use fencepost::{Client, Options};
+use fencepost_testing::{nodes::Cluster, waiting::TIMEOUT};
 
 use crate::{
     chaos::env_number,
     history::recorder::Recorder,
     library_locks::{hold_lock, record_lease_check},
-    nodes::Cluster,
     verify::{SAFETY_CHECKS, verify_history},
-    waiting::TIMEOUT,
 };
 
 /// The default duration: several TTLs, with several renewals each.

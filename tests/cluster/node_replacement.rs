@@ -2,7 +2,7 @@
 
 use std::{fs, path::PathBuf};
 
-use crate::{
+use fencepost_testing::{
     nodes::Cluster,
     waiting::{TIMEOUT, eventually},
 };

@@ -3,15 +3,14 @@
 use std::time::{Duration, Instant};
 
 use fencepost::{Client, Options};
+use fencepost_testing::{nodes::Cluster, waiting::eventually};
 use futures_util::future::join_all;
 
 use crate::{
     chaos::RECOVERY_BOUND,
     history::recorder::Recorder,
     library_locks::hold_lock,
-    nodes::Cluster,
     verify::{SAFETY_CHECKS, verify_history},
-    waiting::eventually,
 };
 
 /// The longest time that a call may take after the election: three seconds, doubled for busy machines.
@@ -84,10 +83,9 @@ impl Partition {
 /// Applies all partitions to one cluster. Clients that know all nodes must be granted within ten seconds, and
 /// quickly from then on, whichever node they call first (etcd#8308). The cluster must then recover by itself.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs root, iproute2 and nftables"]
 async fn a_connected_majority_continues_in_every_partition() {
-    let Some(mut cluster) = Cluster::with_network(5).await else {
-        return;
-    };
+    let mut cluster = Cluster::with_network(5).await;
     cluster.start_all();
     cluster.wait_until_ready().await;
     let recorder = Recorder::new();

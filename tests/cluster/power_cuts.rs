@@ -6,20 +6,21 @@
 
 use std::time::Duration;
 
-use crate::{
-    disk::{self, FlushMode, Loss},
-    durability::{DurabilityTest, cut_count, seeded_rng},
+use fencepost_testing::{
+    disk::{FlushMode, Loss},
     rng::Rng,
-    startup_errors::IDENTITY,
-    verify::{SAFETY_CHECKS, verify_history},
     waiting::{TIMEOUT, eventually},
 };
 
+use crate::{
+    durability::{DurabilityTest, cut_count, seeded_rng},
+    startup_errors::IDENTITY,
+    verify::{SAFETY_CHECKS, verify_history},
+};
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs root, FUSE and loop devices"]
 async fn a_power_cut_during_an_election_loses_no_grant() {
-    if !disk::is_supported() {
-        return;
-    }
     let mut test = DurabilityTest::start(seeded_rng().fork(1)).await;
     let mut hits = 0;
     for round in 0..cut_count(6) {
@@ -56,10 +57,8 @@ async fn a_power_cut_during_an_election_loses_no_grant() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs root, FUSE and loop devices"]
 async fn a_power_cut_while_an_old_leader_truncates_its_log_loses_no_grant() {
-    if !disk::is_supported() {
-        return;
-    }
     let mut test = DurabilityTest::start(seeded_rng().fork(2)).await;
     let mut hits = 0;
     for _ in 0..cut_count(3) {
@@ -88,10 +87,8 @@ async fn a_power_cut_while_an_old_leader_truncates_its_log_loses_no_grant() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs root, FUSE and loop devices"]
 async fn a_power_cut_during_writes_and_snapshots_loses_no_grant() {
-    if !disk::is_supported() {
-        return;
-    }
     let mut test = DurabilityTest::start(seeded_rng().fork(3)).await;
     for _ in 0..cut_count(4) {
         let (leader, follower, _) = test.roles().await;
@@ -115,10 +112,8 @@ async fn a_power_cut_during_writes_and_snapshots_loses_no_grant() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs root, FUSE and loop devices"]
 async fn a_cluster_forms_despite_power_cuts() {
-    if !disk::is_supported() {
-        return;
-    }
     let mut rng = seeded_rng().fork(4);
     for round in 0..cut_count(4) {
         let mut test = DurabilityTest::new(rng.fork(round)).await;
@@ -134,10 +129,8 @@ async fn a_cluster_forms_despite_power_cuts() {
 
 /// The control: if disks ignore flushes, the tests above must find lost grants.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs root, FUSE and loop devices"]
 async fn disks_that_ignore_flushes_lose_grants() {
-    if !disk::is_supported() {
-        return;
-    }
     let mut test = DurabilityTest::start(Rng::new(5)).await;
     test.cluster.wait_until_caught_up().await;
     let nodes: Vec<u64> = test.cluster.initial_members().collect();
@@ -156,10 +149,8 @@ async fn disks_that_ignore_flushes_lose_grants() {
 /// A faulty disk loses entries that only one other node has. If that node dies, the faulty one must not help to
 /// elect the third node, which never had these entries.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs root, FUSE and loop devices"]
 async fn a_node_that_lost_acknowledged_entries_never_votes_again() {
-    if !disk::is_supported() {
-        return;
-    }
     let mut test = DurabilityTest::start(seeded_rng().fork(8)).await;
     let (leader, faulty, stopped) = test.roles().await;
     test.cluster.wait_until_caught_up().await;

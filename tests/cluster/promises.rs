@@ -12,13 +12,15 @@ use fencepost_core::{
     sequencer::Sequencer,
     token::TokenValue,
 };
+use fencepost_testing::{
+    nodes::{Cluster, client::NodeClient},
+    rng::Rng,
+    waiting::{TIMEOUT, eventually},
+};
 
 use crate::{
     history::{Outcome, recorder::Recorder},
-    nodes::{Cluster, client::NodeClient},
-    rng::Rng,
     test_client::{LockRequest, TestClient},
-    waiting::{TIMEOUT, eventually},
 };
 
 const RESOURCE: &str = "ledger";

@@ -10,16 +10,18 @@ use std::{
 };
 
 use fencepost_proto::v1::RenewItem;
+use fencepost_testing::{
+    nodes::{Cluster, client::NodeClient},
+    proxy::Proxy,
+    rng::Rng,
+    waiting::{TIMEOUT, eventually},
+};
 use tokio::task::JoinHandle;
 
 use crate::{
     history::{Outcome, recorder::Recorder},
-    nodes::{Cluster, client::NodeClient},
-    rng::Rng,
-    tcp_proxy::TcpProxy,
     test_client::{LockRequest, SendResult, TestClient},
     verify::{SAFETY_CHECKS, verify_history},
-    waiting::{TIMEOUT, eventually},
 };
 
 const RESOURCE: &str = "ledger";
@@ -59,7 +61,7 @@ async fn wait_for_position(cluster: &Cluster, holder: &str) -> (u32, u32) {
 
 /// Sends a request through a proxy and waits until the proxy has received it.
 async fn send_through(
-    proxy: &TcpProxy,
+    proxy: &Proxy,
     client: &mut TestClient,
     request: &mut LockRequest,
 ) -> JoinHandle<SendResult> {
@@ -78,7 +80,7 @@ async fn a_disconnected_waiter_keeps_its_place_when_it_retries_at_another_node()
     let mut held = holder.request(RESOURCE, "A", FOREVER);
     let first = acquire_lock(&mut holder, &mut held).await;
 
-    let proxy = TcpProxy::start(cluster.layout.client_address(2), false).await;
+    let proxy = Proxy::start(cluster.layout.client_address(2));
     let mut waiter = test_client(&cluster, &recorder, 2);
     let mut request = waiter.waiting_request(RESOURCE, "B", FOREVER, FOREVER);
     let disconnected = send_through(&proxy, &mut waiter, &mut request).await;
@@ -132,7 +134,7 @@ async fn check_dead_head(release_at_once: bool) {
     let mut held = holder.request(RESOURCE, "A", FOREVER);
     let first = acquire_lock(&mut holder, &mut held).await;
 
-    let proxy = TcpProxy::start(cluster.layout.client_address(1), false).await;
+    let proxy = Proxy::start(cluster.layout.client_address(1));
     let mut dead = test_client(&cluster, &recorder, 2);
     // With an endless TTL: a grant from the queue with the full TTL would block the resource forever.
     let mut request = dead.waiting_request(RESOURCE, "dead", FOREVER, FOREVER);

@@ -4,8 +4,7 @@
 use std::time::Duration;
 
 use fencepost_proto::v1::{AdmitRequest, admit_response::Outcome};
-
-use crate::{
+use fencepost_testing::{
     nodes::Cluster,
     waiting::{TIMEOUT, eventually},
 };

@@ -2,13 +2,16 @@
 
 use std::{sync::atomic::Ordering, time::Duration};
 
+use fencepost_testing::{
+    nodes::{Cluster, client::NodeClient, pages},
+    rng::Rng,
+    waiting::{TIMEOUT, eventually},
+};
+
 use crate::{
     chaos::client::{self, RunState},
     history::{Invocation, Outcome, recorder::Recorder},
-    nodes::{Cluster, client::NodeClient, pages},
-    rng::Rng,
     test_client::TestClient,
-    waiting::{TIMEOUT, eventually},
 };
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

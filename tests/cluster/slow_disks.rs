@@ -4,22 +4,22 @@
 use std::time::{Duration, Instant};
 
 use fencepost::{Client, Options};
+use fencepost_testing::{
+    disk::FlushMode,
+    waiting::{TIMEOUT, eventually},
+};
 
 use crate::{
-    disk::{self, FlushMode},
     durability::{DurabilityTest, seeded_rng},
     library_locks::{hold_lock, record_lease_check},
     verify::{SAFETY_CHECKS, verify_history},
-    waiting::{TIMEOUT, eventually},
 };
 
 /// etcd#15247: a leader that was stuck in a flush did not notice that it had been deposed, and revoked all leases
 /// after the flush.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs root, FUSE and loop devices"]
 async fn a_leader_deposed_during_a_hanging_flush_ends_no_lease() {
-    if !disk::is_supported() {
-        return;
-    }
     let ttl = Duration::from_secs(4);
     let mut test = DurabilityTest::start(seeded_rng().fork(6)).await;
     let endpoints = test.cluster.endpoints();
@@ -62,10 +62,8 @@ async fn a_leader_deposed_during_a_hanging_flush_ends_no_lease() {
 /// tikv/pd#3423: a node lost the leadership during a flush of four seconds, while it was taking over, and
 /// continued with its state in memory.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs root, FUSE and loop devices"]
 async fn a_new_leader_with_slow_flushes_grants_nothing_in_an_old_term() {
-    if !disk::is_supported() {
-        return;
-    }
     let mut test = DurabilityTest::start(seeded_rng().fork(7)).await;
     let load = test.start_load();
     for _ in 0..2 {

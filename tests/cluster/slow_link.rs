@@ -12,12 +12,11 @@ use fencepost_core::{
     grant::Ttl,
     resource::{Holder, ResourceName},
 };
-use tokio::{sync::watch, task::JoinSet};
-
-use crate::{
+use fencepost_testing::{
     nodes::{Cluster, pages},
     waiting::{TIMEOUT, eventually},
 };
+use tokio::{sync::watch, task::JoinSet};
 
 const LINK_KBIT: u32 = 4_000;
 
@@ -85,10 +84,9 @@ async fn wait_until_ready(cluster: &Cluster, node: u64) -> Vec<String> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs root, iproute2 and nftables"]
 async fn a_rolling_restart_waits_for_a_member_that_lags_behind() {
-    let Some(mut cluster) = Cluster::with_network(3).await else {
-        return;
-    };
+    let mut cluster = Cluster::with_network(3).await;
     cluster.start_all();
     cluster.wait_until_ready().await;
     cluster.kill(3);

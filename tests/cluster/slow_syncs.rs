@@ -2,9 +2,8 @@
 
 use std::time::{Duration, Instant};
 
+use fencepost_testing::{nodes::Cluster, waiting::TIMEOUT};
 use futures_util::future::join_all;
-
-use crate::{nodes::Cluster, observe::try_grant, waiting::TIMEOUT};
 
 /// Returns the cluster, its leader and its followers.
 pub(crate) async fn start(mut cluster: Cluster) -> (Cluster, [u64; 3]) {
@@ -62,7 +61,7 @@ async fn slow_followers_cause_no_election_and_can_take_over() {
     // Entries arrive while a sync runs, so that they wait for two or more.
     let grants = (0..40).map(async |n| {
         tokio::time::sleep(Duration::from_millis(100) * n).await;
-        try_grant(&client, "a").await
+        client.try_grant("a", 600_000).await
     });
     let granted = join_all(grants).await.into_iter().flatten().count();
     assert_eq!((cluster.term(leader).await, granted), (term, 40));

@@ -4,15 +4,16 @@
 use std::time::Duration;
 
 use fencepost_proto::v1::{AdmitRequest, InspectResponse, admit_response::Outcome as Admitted};
+use fencepost_testing::{
+    nodes::{Cluster, client::NodeClient},
+    rng::Rng,
+    waiting::{TIMEOUT, eventually},
+};
 use tokio::time::sleep;
 
 use crate::{
     history::{Outcome, recorder::Recorder},
-    nodes::{Cluster, client::NodeClient},
-    observe::try_grant,
-    rng::Rng,
     test_client::TestClient,
-    waiting::{TIMEOUT, eventually},
 };
 
 const RESOURCE: &str = "ledger";
@@ -151,7 +152,7 @@ async fn a_resumed_leader_never_admits_a_stale_token() {
 async fn late_replies_do_not_confirm_a_deposed_leader() {
     let ms = Duration::from_millis;
     let mut cluster = Cluster::new(3).await;
-    cluster.attach_relays().await;
+    cluster.attach_relays();
     for _ in 0..3 {
         let [old, one, other] = cluster.start_and_grant().await;
         let (relays, at_old) = (cluster.relays(), cluster.client(old));
@@ -162,7 +163,10 @@ async fn late_replies_do_not_confirm_a_deposed_leader() {
         relays.hold(one, old);
         relays.hold(other, old);
         assert_eq!(
-            try_grant(&at_old.with_deadline(ms(100)), "other").await,
+            at_old
+                .with_deadline(ms(100))
+                .try_grant("other", 600_000)
+                .await,
             None
         );
         relays.hold(old, one);

@@ -3,7 +3,7 @@
 
 use std::fs;
 
-use crate::{
+use fencepost_testing::{
     nodes::{Cluster, pages},
     waiting::{TIMEOUT, eventually},
 };

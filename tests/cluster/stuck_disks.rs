@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
-use crate::{
+use fencepost_testing::{
     nodes::Cluster,
-    observe::try_grant,
-    slow_syncs::start,
     waiting::{TIMEOUT, eventually},
 };
+
+use crate::slow_syncs::start;
 
 /// A cluster in which a busy machine causes no election.
 async fn patient_cluster() -> Cluster {
@@ -93,7 +93,7 @@ async fn a_stuck_leader_stays_if_the_others_cannot_elect_one() {
     let term = cluster.term(leader).await;
     cluster.kill(dead);
     cluster.hang_syncs(leader);
-    assert_eq!(try_grant(&cluster.client(leader), "a").await, None);
+    assert_eq!(cluster.client(leader).try_grant("a", 600_000).await, None);
     assert_reports_stuck(&cluster, leader, &cluster.layout.data_dir(leader)).await;
     let client = cluster.client(leader).with_deadline(TIMEOUT);
     let refused = client.transfer_leader(alive).await.unwrap_err();
@@ -111,7 +111,7 @@ async fn a_leader_without_free_space_hands_over_only_to_a_node_with_some() {
     }
     let leader = cluster.wait_until_ready().await;
     let term = cluster.term(leader).await;
-    assert_eq!(try_grant(&cluster.client(leader), "a").await, None);
+    assert_eq!(cluster.client(leader).try_grant("a", 600_000).await, None);
     let changed = tokio::time::timeout(
         Duration::from_secs(4),
         cluster.wait_for_successor(leader, leader),
@@ -136,7 +136,7 @@ async fn a_stalled_audit_log_counts_as_a_stuck_disk() {
     // The pipe has no reader, and is full after a few dozen lines.
     let client = cluster.client(1);
     eventually("the node is stuck", TIMEOUT, async || {
-        try_grant(&client, &"a".repeat(50)).await;
+        client.try_grant(&"a".repeat(50), 600_000).await;
         cluster
             .page(1, "/readyz")
             .await

@@ -10,17 +10,14 @@ use fencepost_proto::v1::{
     RevokeRequest, WithdrawRequest, acquire_response, admit_response, release_response,
     renew_outcome, revoke_response, withdraw_response,
 };
+use fencepost_testing::{nodes::client::NodeClient, rng::Rng};
 use tokio::task::JoinHandle;
 use tonic::Status;
 use tonic_types::StatusExt;
 
-use crate::{
-    history::{
-        GrantResponse, Invocation, Outcome, Timestamp,
-        recorder::{PendingOperation, Recorder},
-    },
-    nodes::client::NodeClient,
-    rng::Rng,
+use crate::history::{
+    GrantResponse, Invocation, Outcome, Timestamp,
+    recorder::{PendingOperation, Recorder},
 };
 
 /// A client that calls the nodes itself.

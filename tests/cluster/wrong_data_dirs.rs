@@ -1,14 +1,14 @@
 //! Nodes that start with the data directory of another cluster, or with a copy. They are refused, and the healthy nodes
 //! are not affected.
 
-use crate::{
-    nodes::{
-        Cluster, pages,
-        process::{FENCEPOST, NodeProcess, clean_command},
-    },
-    startup_errors::{IDENTITY, run_until_exit, with_flag},
+use fencepost_testing::{
+    binary::fencepost,
+    nodes::{Cluster, pages},
+    process::Process,
     waiting::{TIMEOUT, eventually},
 };
+
+use crate::startup_errors::{IDENTITY, run_until_exit, with_flag};
 
 /// etcd#3710, etcd#11562: with the directory of another cluster, a node logged errors forever, or even answered for
 /// both clusters.
@@ -111,9 +111,9 @@ async fn running_copies_of_all_nodes_stop_no_original() {
         let audit = cluster.layout.audit_log(elsewhere);
         arguments = with_flag(arguments, "audit-log", audit.display());
         let log = cluster.layout.log_file(elsewhere);
-        let mut command = clean_command(FENCEPOST);
+        let mut command = fencepost(&[]);
         command.args(arguments);
-        copies.push((elsewhere, NodeProcess::spawn(elsewhere, command, &log)));
+        copies.push((elsewhere, Process::with_log(&mut command, &log)));
     }
     for (copy, _) in &copies {
         eventually("the copy detects that it is one", TIMEOUT, async || {

@@ -12,26 +12,12 @@
 )]
 
 mod client;
-#[path = "../databases/mod.rs"]
-mod databases;
-#[path = "../disk/mod.rs"]
-mod disk;
-#[allow(
-    dead_code,
-    reason = "this test uses only a part of the harness of tests/cluster"
-)]
-#[path = "../cluster/nodes/mod.rs"]
-mod nodes;
 mod number_set;
 mod process;
 mod protocol;
 mod reading;
 mod registers;
 mod report;
-#[path = "../cluster/rng.rs"]
-mod rng;
 mod settings;
 mod stopped_holder;
 mod tally;
-#[path = "../cluster/waiting.rs"]
-mod waiting;

@@ -7,14 +7,16 @@ use std::{
     time::Duration,
 };
 
+use fencepost_testing::{
+    binary::clean_command,
+    waiting::{TIMEOUT, eventually},
+};
 use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, kill_process, waitid};
 use tokio::sync::mpsc::UnboundedSender;
 
 use crate::{
     client::{CONFIG_VARIABLE, MESSAGE_PREFIX},
-    nodes::process::clean_command,
     protocol::{ClientCommand, ClientConfig, ClientMessage},
-    waiting::{TIMEOUT, eventually},
 };
 
 /// A running client process. Dropping it kills the process, even if it is stopped.
@@ -34,7 +36,7 @@ impl ClientProcess {
         messages: UnboundedSender<(u64, ClientMessage)>,
     ) -> Self {
         let binary = std::env::current_exe().unwrap();
-        let mut child = clean_command(&binary.display().to_string())
+        let mut child = clean_command(binary)
             .args(["--exact", test, "--nocapture", "--test-threads=1"])
             .env(CONFIG_VARIABLE, serde_json::to_string(config).unwrap())
             .stdin(Stdio::piped())

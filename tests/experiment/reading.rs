@@ -8,9 +8,9 @@ use fencepost_core::{
     sequencer::Sequencer,
     token::TokenValue,
 };
+use fencepost_testing::databases;
 
 use crate::{
-    databases,
     number_set::NumberSet,
     protocol::Outcome,
     registers::{GuardedRead, ISSUER, LEDGER, Registers},

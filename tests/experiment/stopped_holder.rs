@@ -3,18 +3,17 @@
 
 use std::time::{Duration, Instant};
 
+use fencepost_testing::{databases, nodes::Cluster, waiting::TIMEOUT};
 use tokio::sync::mpsc::{self, UnboundedReceiver};
 
 use crate::{
-    client, databases,
-    nodes::Cluster,
+    client,
     process::ClientProcess,
     protocol::{ClientCommand, ClientConfig, ClientMessage, Outcome},
     registers::{ISSUER, Registers},
     report::{RegisterResult, Report, Verdict},
     settings::Settings,
     tally::{Tally, Updates},
-    waiting::TIMEOUT,
 };
 
 const TEST: &str =

@@ -4,9 +4,8 @@
 //! it.
 
 use fencepost_guards::sql::SqlDatabase;
+use fencepost_testing::databases::{self, Durability, Mariadb};
 use sqlx::{MySql, Postgres};
-
-use crate::databases::{self, Durability, Mariadb};
 
 /// A database with a server that a single test can use.
 pub(crate) trait DedicatedServer: SqlDatabase {

@@ -7,13 +7,9 @@
 
 mod conformance;
 mod context;
-#[path = "../databases/mod.rs"]
-mod databases;
 mod dedicated_servers;
 mod ended_runtimes;
 mod enforcement;
-#[path = "../interop/python/environment.rs"]
-mod environment;
 mod fenced;
 mod files;
 mod fixtures;

@@ -7,7 +7,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use crate::databases;
+use fencepost_testing::databases;
 
 /// Set in the process that is to be killed.
 const ROLE: &str = "FENCEPOST_TEST_STARTS_SERVERS";

@@ -5,10 +5,10 @@ use fencepost_guards::{
     fenced::{ApplyError, FencedResource},
     redis::{RedisError, RedisStore},
 };
+use fencepost_testing::databases;
 use redis::{AsyncCommands as _, aio::MultiplexedConnection};
 
 use crate::{
-    databases,
     fixtures::{resource, rules, sequencer, sequencer_for, token},
     redis_servers::{RedisServer, free_port},
     stores::connect,

@@ -8,9 +8,9 @@ use std::{
 };
 
 use fencepost_guards::{Verdict, fenced::FencedResource, redis::RedisStore};
+use fencepost_testing::python;
 
 use crate::{
-    environment,
     fixtures::{issuer, resource, rules, sequencer_for, token},
     redis_servers::RedisServer,
 };
@@ -128,7 +128,7 @@ async fn the_script_takes_no_token_above_the_highest() {
 /// Runs the page's Python code, followed by this call, on the connection `client`.
 fn python(server: &RedisServer, call: &str, arguments: &[&str]) -> Option<Output> {
     let requirements = Path::new(PROJECT).join("tests/guards/redis-py.txt");
-    let python = environment::python("redis-python", &requirements)?;
+    let python = python::python("redis-python", &requirements)?;
     let directory = tempfile::tempdir().unwrap();
     let (lua, program) = (
         directory.path().join("fenced.lua"),

@@ -12,15 +12,13 @@ use fencepost_guards::{
     resource::ResourceName,
     sequencer::Sequencer,
 };
+use fencepost_testing::databases;
 use object_store::memory::InMemory;
 use rand::{RngExt as _, SeedableRng as _, rngs::StdRng};
 use redis::aio::MultiplexedConnection;
 use tokio::sync::Barrier;
 
-use crate::{
-    databases,
-    fixtures::{issuer, resource, rules, sequencer, sequencer_for, token},
-};
+use crate::fixtures::{issuer, resource, rules, sequencer, sequencer_for, token};
 
 /// A store whose values are bytes and can be read back with their token.
 pub(crate) trait Readable: MarkStore<Mutation: Send> + Send + Sync + 'static {

@@ -2,13 +2,13 @@
 //! was applied directly, replayed from its encoding, or continued from a snapshot.
 
 use fencepost_issuer::{Machine, decode_command};
+use fencepost_testing::rng::Rng;
 
 use crate::fixture::machine_within;
 use crate::random_log::{
     Coverage, Entry, Payload, RealMachine, SEEDS_WITHOUT_BYTE_LIMITS, bounds_of, run_random_log,
     through_snapshot,
 };
-use crate::rng::Rng;
 
 /// `FENCEPOST_SEED` runs one seed, `FENCEPOST_SEEDS` the given number of them.
 pub(crate) fn seeds(usual: u64) -> std::ops::Range<u64> {

@@ -15,11 +15,11 @@ use fencepost_issuer::{
     Command, DecodeError, DueLease, Expire, Machine, Renew, Renewal, RequestKey, Withdraw,
     Withdrawal, decode_command, encode_command, encode_outcome,
 };
+use fencepost_testing::rng::Rng;
 
 use crate::edited_snapshots::records;
 use crate::fixture::{Fixture, acquire, machine_with, token, ttl, waiting};
 use crate::random_log::{Coverage, Payload, RealMachine, run_random_log};
-use crate::rng::Rng;
 use crate::samples::{
     commands, commands_before_queues, commands_of_queues, commands_of_register, outcomes,
 };

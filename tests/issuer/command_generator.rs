@@ -8,9 +8,9 @@ use fencepost_issuer::{
     Acquire, Admit, Command, DueLease, Event, Expire, LogId, Promote, RaiseFloor, Release, Renew,
     Renewal, Revoke, Withdraw, Withdrawal,
 };
+use fencepost_testing::rng::Rng;
 
 use crate::fixture::{STAMP_MS, acquire, cluster, resource, token, ttl};
-use crate::rng::Rng;
 
 pub(crate) const RESOURCES: [&str; 6] = ["a", "a/b", "a/c", "b", "ä", "日本"];
 /// Anna occurs twice, so that she reaches her limit.

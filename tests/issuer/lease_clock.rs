@@ -6,9 +6,9 @@ use std::time::{Duration, Instant};
 use fencepost_issuer::{
     Command, CommitTimes, DueLease, LeaseClock, LogId, Machine, Renew, Renewal, Replica,
 };
+use fencepost_testing::rng::Rng;
 
 use crate::fixture::{Fixture, STAMP_MS, acquire, token, ttl};
-use crate::rng::Rng;
 
 #[test]
 fn a_lease_expires_exactly_after_its_ttl_and_the_margin() {

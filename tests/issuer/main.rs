@@ -24,8 +24,6 @@ mod queues;
 mod random_log;
 mod register;
 mod request_ids;
-#[path = "../cluster/rng.rs"]
-mod rng;
 mod samples;
 mod simulation;
 mod simulator;

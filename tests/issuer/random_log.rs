@@ -5,11 +5,11 @@ use fencepost_issuer::{
     AppliedEntry, Bounds, Command, Event, InstanceId, LogId, Machine, NodeId, Outcome,
     encode_command,
 };
+use fencepost_testing::rng::Rng;
 
 use crate::command_generator::{CommandGenerator, RESOURCES};
 use crate::fixture::{cluster, machine_within, resource, token};
 use crate::oracle::{Grant, Oracle};
-use crate::rng::Rng;
 
 /// Small limits, so that ids are often forgotten and grants often refused.
 const BOUNDS: Bounds = Bounds {

@@ -3,10 +3,10 @@
 use std::io::Read;
 
 use fencepost_issuer::{AdmitOutcome, Machine, SnapshotError};
+use fencepost_testing::rng::Rng;
 
 use crate::fixture::{Fixture, acquire, machine, machine_with, machine_within, waiting};
 use crate::random_log::{Coverage, RealMachine, bounds_of, run_random_log};
-use crate::rng::Rng;
 
 /// A state with records of every type.
 fn full_state() -> Fixture {

@@ -12,11 +12,11 @@ use fencepost_guards::{
     enforcement::{Dialect, Enforcement},
     sql::GuardTable,
 };
+use fencepost_testing::{databases, python};
 use sqlx::{Connection as _, PgConnection};
 use tempfile::TempDir;
 
 use crate::service::{Service, correct_service};
-use crate::{databases, environment};
 
 const PROJECT: &str = env!("CARGO_MANIFEST_DIR");
 const PAGE: &str = "docs/guarding-a-resource.md";
@@ -100,7 +100,7 @@ fn callers_recognize_a_stale_token() {
 async fn psycopg(name: &str) -> Option<(PathBuf, String)> {
     let postgres = databases::postgres()?;
     let requirements = project("tests/probe/guide/requirements.txt");
-    let python = environment::python("guide-python", &requirements)?;
+    let python = python::python("guide-python", &requirements)?;
     Some((python, postgres.fresh(name).await))
 }
 

@@ -6,19 +6,6 @@
     reason = "a test reads clocks to bound its waiting, and a panic is its failure"
 )]
 
-#[path = "../databases/mod.rs"]
-mod databases;
-#[path = "../interop/python/environment.rs"]
-mod environment;
-#[path = "../server/ports.rs"]
-mod ports;
-#[path = "../cli/running.rs"]
-#[allow(
-    dead_code,
-    reason = "the tests of the command line use more of this module"
-)]
-mod running;
-
 mod correct_services;
 mod faulty_services;
 mod guard_layer;

@@ -1,8 +1,8 @@
 //! Runs the probe and reads its report.
 
+use fencepost_testing::{binary::fencepost, running::Running};
 use serde_json::Value;
 
-use crate::running::{Running, fencepost};
 use crate::service::Service;
 
 /// The result of a run.

@@ -9,10 +9,8 @@ use std::{
     time::{Duration, Instant},
 };
 
+use fencepost_testing::{ports, running::PATIENCE};
 use tempfile::TempDir;
-
-use crate::ports;
-use crate::running::PATIENCE;
 
 const SERVICES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/probe/services");
 

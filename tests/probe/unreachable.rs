@@ -7,7 +7,8 @@ use std::{
     time::Duration,
 };
 
-use crate::ports;
+use fencepost_testing::ports;
+
 use crate::probe_run::{ProbeRun, probe, probe_url};
 use crate::service::{Service, modified_service};
 

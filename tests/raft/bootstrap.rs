@@ -3,10 +3,9 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use fencepost_server::raft::{Bootstrap, InitialMembers, InitialMembersError, Role};
+use fencepost_testing::waiting::wait_until;
 
-use crate::harness::{
-    Cluster, Node, NodeSetup, acquire, addresses, eventually, holds_for, setups, token,
-};
+use crate::harness::{Cluster, Node, NodeSetup, acquire, addresses, holds_for, setups, token};
 
 #[tokio::test]
 async fn three_nodes_form_a_cluster_and_grant_increasing_tokens() {
@@ -105,7 +104,7 @@ async fn a_founder_that_crashed_after_creating_the_cluster_creates_no_second_one
         cluster.restart(setup).await;
     }
     // From here on the cluster id is durable. The founder's other steps may not be.
-    eventually("the founder creates the cluster", || {
+    wait_until("the founder creates the cluster", || {
         cluster.nodes[&1].status().cluster.is_some()
     })
     .await;
@@ -121,7 +120,7 @@ async fn a_founder_that_crashed_after_creating_the_cluster_creates_no_second_one
 
 /// Waits until a node reports why it does not form a cluster, with all these words.
 async fn wait_for_reported_mistake(node: &Node, words: &[&str]) {
-    eventually("the node reports the wrong setting", || {
+    wait_until("the node reports the wrong setting", || {
         let why = node.raft.why_no_part().unwrap_or_default();
         words.iter().all(|word| why.contains(word))
     })

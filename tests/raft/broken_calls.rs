@@ -6,11 +6,12 @@ use std::{
 };
 
 use fencepost_server::peer_v1::{AppendReply, AppendRequest, Ballot, LogId, append_reply::Outcome};
+use fencepost_testing::waiting::wait_until;
 use futures_util::{StreamExt, stream};
 use tonic::Status;
 
 use crate::{
-    harness::{Cluster, acquire, eventually},
+    harness::{Cluster, acquire},
     scripted_peer::{ScriptedPeer, stored},
     snapshots::wide_name,
 };
@@ -98,7 +99,7 @@ async fn a_call_that_breaks_after_its_last_reply_repeats_no_entries() {
         replies.boxed()
     });
     let leader = &cluster.nodes[&followers[0]];
-    eventually("the follower has the log", || {
+    wait_until("the follower has the log", || {
         leader.status().last_log_index == Some(follower.lock().unwrap().last_index)
     })
     .await;

@@ -6,10 +6,11 @@ use std::{
     time::{Duration, Instant},
 };
 
+use fencepost_testing::{rng::Rng, waiting::wait_until};
+
 use crate::{
-    harness::{Cluster, NodeSetup, acquire, eventually, token},
+    harness::{Cluster, NodeSetup, acquire, token},
     membership::{add_and_promote, deadline_in_10s},
-    rng::Rng,
 };
 
 /// The steps of one run, and the number of runs. `FENCEPOST_CHURN_RUNS` overrides the latter.
@@ -120,7 +121,7 @@ impl Churn {
         if self.cluster.nodes.contains_key(&id) {
             self.cluster.kill(id);
         }
-        eventually("another one leads", || {
+        wait_until("another one leads", || {
             self.cluster.nodes.values().any(|node| node.is_leader())
         })
         .await;

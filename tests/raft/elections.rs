@@ -3,12 +3,10 @@
 use std::time::{Duration, Instant};
 
 use fencepost_server::raft::{ProposeError, ReadError, Role, Timing};
+use fencepost_testing::{proxy::Proxy, waiting::wait_until};
 use tokio::net::TcpListener;
 
-use crate::{
-    harness::{Cluster, Node, NodeSetup, acquire, addresses, eventually, holds_for, setups, token},
-    partition_proxy::PartitionProxy,
-};
+use crate::harness::{Cluster, Node, NodeSetup, acquire, addresses, holds_for, setups, token};
 
 #[tokio::test]
 async fn a_new_leader_grants_higher_tokens_than_the_killed_one() {
@@ -106,14 +104,14 @@ async fn a_paused_leader_is_replaced_and_steps_down_when_it_wakes() {
         .values()
         .filter(|node| node.setup.id != old.setup.id)
         .collect();
-    eventually("another node leads", || {
+    wait_until("another node leads", || {
         others.iter().any(|node| node.is_leader())
     })
     .await;
     let new = others.iter().find(|node| node.is_leader()).unwrap();
     let after = token(&new.propose(&acquire("after", "a")).await.unwrap());
     assert!(after > before);
-    eventually("the old leader has stepped down", || {
+    wait_until("the old leader has stepped down", || {
         let now = old.status().leadership;
         now.term > term && now.role == Role::Follower
     })
@@ -150,7 +148,7 @@ async fn a_leader_without_a_quorum_grants_nothing_and_reads_nothing() {
         "{read:?}"
     );
     // After that the leader refuses without an effect.
-    eventually("it refuses without an effect", || {
+    wait_until("it refuses without an effect", || {
         alone.status().proposals_in_flight <= 1
     })
     .await;
@@ -160,11 +158,11 @@ async fn a_leader_without_a_quorum_grants_nothing_and_reads_nothing() {
 }
 
 /// Three nodes. The connections from the others to the third can be cut.
-async fn with_partition_proxy() -> (Cluster, PartitionProxy) {
+async fn with_partition_proxy() -> (Cluster, Proxy) {
     let mut list = addresses(3);
     let direct = list[&3].clone();
-    let proxy = PartitionProxy::start(direct.clone()).await;
-    list.insert(3, proxy.address.clone());
+    let proxy = Proxy::start(&direct);
+    list.insert(3, proxy.address().to_string());
     let mut cluster = Cluster {
         nodes: std::collections::BTreeMap::new(),
     };

@@ -11,11 +11,12 @@ use fencepost_server::{
     raft::{ProposeError, SnapshotPolicy, Timing, adapter::LogStore},
     store::{MemoryStore, Store},
 };
+use fencepost_testing::waiting::wait_until;
 use futures_util::{TryStreamExt, future::join_all, stream};
 use openraft::RaftLogReader;
 
 use crate::{
-    harness::{Cluster, acquire, eventually, holds_for, token},
+    harness::{Cluster, acquire, holds_for, token},
     invalid_input::{connect, envelope, leader_and_follower, leader_ballot},
     snapshots::wide_name,
 };
@@ -98,7 +99,7 @@ async fn a_snapshot_is_not_confirmed_while_its_entries_are_only_in_memory() {
                 .unwrap(),
         );
     }
-    eventually("the follower has applied the entries of a snapshot", || {
+    wait_until("the follower has applied the entries of a snapshot", || {
         leader
             .status()
             .snapshot
@@ -137,7 +138,7 @@ async fn a_late_read_of_purged_entries_does_not_return_later_ones() {
         token(&cluster.propose(&acquire(&format!("r{n}"), "a")).await);
     }
     let node = &cluster.nodes[&1];
-    eventually("entries are purged", || node.status().purged.is_some()).await;
+    wait_until("entries are purged", || node.status().purged.is_some()).await;
     let (stored, _) = MemoryStore::open(&node.setup.disk.copy());
     let purged = stored.log_state().purged.unwrap().index;
     let mut log = LogStore::new(Arc::new(stored));

@@ -28,10 +28,8 @@ use fencepost_server::{
     },
     store::{InstanceId, MemoryDisk, MemoryStore},
 };
+use fencepost_testing::waiting::{TIMEOUT, wait_until};
 use tokio::{net::TcpListener, runtime::Runtime};
-
-/// Timeout of any step, on a machine that is busy with other tests.
-pub(crate) const TIMEOUT: Duration = Duration::from_secs(30);
 
 static NEXT: AtomicU64 = AtomicU64::new(1);
 
@@ -49,15 +47,6 @@ pub(crate) fn unique_bits() -> u128 {
 pub(crate) fn wall_clock_us() -> u64 {
     let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH);
     u64::try_from(now.unwrap().as_micros()).unwrap()
-}
-
-/// Waits until a condition holds.
-pub(crate) async fn eventually(what: &str, mut holds: impl FnMut() -> bool) {
-    let end = Instant::now() + TIMEOUT;
-    while !holds() {
-        assert!(Instant::now() < end, "timed out after {TIMEOUT:?}: {what}");
-        tokio::time::sleep(Duration::from_millis(5)).await;
-    }
 }
 
 /// Checks that a condition holds for some time.
@@ -356,7 +345,7 @@ impl Cluster {
 
     /// Waits until one node leads, and all other running nodes know it.
     pub(crate) async fn leader(&self) -> &Node {
-        eventually("one node leads and all know it", || {
+        wait_until("one node leads and all know it", || {
             self.agreed_leader().is_some()
         })
         .await;
@@ -426,7 +415,7 @@ impl Cluster {
 
     /// Waits until all nodes have applied the same entries and have the same state.
     pub(crate) async fn converge(&self) {
-        eventually("all nodes have applied the same", || {
+        wait_until("all nodes have applied the same", || {
             let mut hashes = self.nodes.values().map(Node::hash);
             let first = hashes.next().flatten();
             first.is_some() && hashes.all(|hash| hash == first)

@@ -3,10 +3,9 @@
 use std::time::{Duration, Instant};
 
 use fencepost_server::raft::{Bootstrap, FatalKind};
+use fencepost_testing::waiting::wait_until;
 
-use crate::harness::{
-    Cluster, NodeSetup, acquire, addresses, blank_disk, eventually, free_address, token,
-};
+use crate::harness::{Cluster, NodeSetup, acquire, addresses, blank_disk, free_address, token};
 
 fn deadline_in_10s() -> Instant {
     Instant::now() + Duration::from_secs(10)
@@ -53,7 +52,7 @@ async fn a_joining_node_mistaken_for_a_member_keeps_waiting_and_reports_it() {
         ..NodeSetup::joining(3, &cluster.nodes)
     };
     let joining = joining.start().await;
-    eventually("it reports which cluster takes it for a member", || {
+    wait_until("it reports which cluster takes it for a member", || {
         let why = joining.raft.why_no_part().unwrap_or_default();
         why.contains("takes it for a member")
     })
@@ -68,7 +67,7 @@ async fn a_joining_node_mistaken_for_a_member_keeps_waiting_and_reports_it() {
         })
         .await;
     added.unwrap();
-    eventually("it is in the cluster that added it", || {
+    wait_until("it is in the cluster that added it", || {
         joining.status().cluster == cluster.nodes[&1].status().cluster
     })
     .await;
@@ -105,7 +104,7 @@ async fn a_new_node_waits_when_its_list_names_a_node_of_another_cluster() {
     let mut list = addresses(3);
     list.insert(2, cluster.nodes[&2].setup.address.clone());
     let new = NodeSetup::founding(1, &list).start().await;
-    eventually("it reports the node of the other cluster", || {
+    wait_until("it reports the node of the other cluster", || {
         let why = new.raft.why_no_part().unwrap_or_default();
         why.contains("node 2") && why.contains("correct the list of initial members")
     })
@@ -173,7 +172,7 @@ async fn a_member_keeps_running_when_a_listed_address_belongs_to_another_cluster
     let [replaced, first, second] = [1, 2, 3].map(|id| cluster.kill(id));
     let alone = std::collections::BTreeMap::from([(1, replaced.address)]);
     let foreign = NodeSetup::founding(1, &alone).start().await;
-    eventually("the other cluster has formed", || foreign.is_leader()).await;
+    wait_until("the other cluster has formed", || foreign.is_leader()).await;
     cluster.restart(&first).await;
     let ended = tokio::time::timeout(Duration::from_secs(2), cluster.nodes[&2].raft.fatal());
     assert!(ended.await.is_err(), "it waits for its members");
@@ -236,7 +235,7 @@ async fn the_persisted_membership_overrides_the_configuration() {
     let list = fencepost_server::raft::InitialMembers::new(alone).unwrap();
     setup.bootstrap = Bootstrap::Form(list);
     cluster.restart(&setup).await;
-    eventually("it follows the persisted members", || {
+    wait_until("it follows the persisted members", || {
         cluster.nodes[&2]
             .status()
             .leadership

@@ -10,11 +10,12 @@ use fencepost_server::{
     },
     raft::Status,
 };
+use fencepost_testing::waiting::wait_until;
 use futures_util::{StreamExt, stream};
 use tonic::{Code, transport::Channel};
 
 use crate::{
-    harness::{Cluster, Node, acquire, eventually, holds_for, token},
+    harness::{Cluster, Node, acquire, holds_for, token},
     scripted_peer::{ScriptedPeer, stored},
 };
 
@@ -172,7 +173,7 @@ async fn a_snapshot_that_cannot_be_read_is_refused() {
     let status = leader.status();
     let term = status.leadership.term;
     // The vote is compared with the one that the follower has stored.
-    eventually("it follows the leader", || {
+    wait_until("it follows the leader", || {
         follower.status().leadership.leader.is_some()
     })
     .await;

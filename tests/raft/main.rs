@@ -20,12 +20,8 @@ mod identity;
 mod invalid_input;
 mod membership;
 mod open_calls;
-mod partition_proxy;
 mod proposals;
-#[path = "../cluster/rng.rs"]
-mod rng;
 mod scripted_peer;
 mod slow;
-mod slow_link;
 mod snapshots;
 mod tokens;

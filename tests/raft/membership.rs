@@ -6,8 +6,9 @@ use std::{
 };
 
 use fencepost_server::raft::{ChangeError, Role};
+use fencepost_testing::waiting::wait_until;
 
-use crate::harness::{Cluster, Node, NodeSetup, acquire, eventually, token};
+use crate::harness::{Cluster, Node, NodeSetup, acquire, token};
 
 pub(crate) fn deadline_in_10s() -> Instant {
     Instant::now() + Duration::from_secs(10)
@@ -30,7 +31,7 @@ pub(crate) async fn add_and_promote(cluster: &mut Cluster, id: u64) {
         .unwrap();
     assert_eq!(record.instance, node.status().instance);
     assert_eq!(record.client_address, format!("client-of-{id}"));
-    eventually("it is a learner", || {
+    wait_until("it is a learner", || {
         node.status().leadership.role == Role::Learner
     })
     .await;
@@ -43,7 +44,7 @@ pub(crate) async fn add_and_promote(cluster: &mut Cluster, id: u64) {
         "it says what to do next: {again}"
     );
     promote_when_caught_up(cluster, id).await;
-    eventually("it votes", || {
+    wait_until("it votes", || {
         node.status().leadership.role == Role::Follower
     })
     .await;
@@ -51,7 +52,7 @@ pub(crate) async fn add_and_promote(cluster: &mut Cluster, id: u64) {
 }
 
 async fn promote_when_caught_up(cluster: &Cluster, id: u64) {
-    eventually("it has caught up", || {
+    wait_until("it has caught up", || {
         let leader = cluster.nodes.values().find(|node| node.is_leader());
         let Some(status) = leader.map(Node::status) else {
             return false;
@@ -250,7 +251,7 @@ async fn a_learner_is_not_promoted_before_it_has_caught_up() {
         .change_members(async |raft| raft.add_node(4, &setup.address, deadline_in_10s()).await)
         .await
         .unwrap();
-    eventually("it is a learner", || {
+    wait_until("it is a learner", || {
         learner.status().leadership.role == Role::Learner
     })
     .await;
@@ -292,7 +293,7 @@ async fn a_change_that_would_lose_the_quorum_is_refused() {
         .change_members(async |raft| raft.add_node(4, &setup.address, deadline_in_10s()).await)
         .await
         .unwrap();
-    eventually("it is a learner", || {
+    wait_until("it is a learner", || {
         learner.status().leadership.role == Role::Learner
     })
     .await;
@@ -405,7 +406,7 @@ async fn a_removal_is_atomic_during_a_leadership_transfer() {
             members.iter().all(|member| member.node_id != removed_id)
         };
         match removed {
-            Ok(()) => eventually("the node is removed", is_out).await,
+            Ok(()) => wait_until("the node is removed", is_out).await,
             Err(ChangeError::NotLeader { .. }) => {
                 assert!(!is_out(), "nothing was done");
                 cluster.kill(survivor);
@@ -451,7 +452,7 @@ async fn a_joining_node_accepts_only_the_members_in_its_list() {
         .change_members(async |raft| raft.add_node(4, &setup.address, deadline_in_10s()).await)
         .await
         .unwrap();
-    eventually("it reports who called", || {
+    wait_until("it reports who called", || {
         let why = node.raft.why_no_part().unwrap_or_default();
         why.contains("accepts only the nodes in its list")
     })
@@ -463,9 +464,9 @@ async fn a_joining_node_accepts_only_the_members_in_its_list() {
         ..setup
     };
     let node = setup.start().await;
-    eventually("it is a learner", || {
+    wait_until("it is a learner", || {
         node.status().leadership.role == Role::Learner
     })
     .await;
-    eventually("it takes part", || node.raft.why_no_part().is_none()).await;
+    wait_until("it takes part", || node.raft.why_no_part().is_none()).await;
 }

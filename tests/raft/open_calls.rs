@@ -11,9 +11,10 @@ use fencepost_server::{
     peer_v1::{Envelope, VouchRequest, peer_client::PeerClient},
     raft::{OpenCall, ReportOpenCallsError},
 };
+use fencepost_testing::waiting::wait_until;
 use tonic::Code;
 
-use crate::harness::{Cluster, eventually};
+use crate::harness::Cluster;
 
 fn open_calls(count: usize) -> Vec<OpenCall> {
     (0..count)
@@ -79,7 +80,7 @@ async fn open_calls_that_the_leader_did_not_record_are_an_error() {
     // Without the third node there is no new leader, so the follower still contacts the dead one.
     cluster.kill(followers[1]);
     let dead_leader = cluster.kill(leader);
-    eventually("the leader's port is closed", || {
+    wait_until("the leader's port is closed", || {
         std::net::TcpStream::connect(&dead_leader.address).is_err()
     })
     .await;

@@ -7,8 +7,9 @@ use std::{
 
 use bytes::Bytes;
 use fencepost_server::raft::{ForwardError, ForwardedCall, ProposeError, ReadError};
+use fencepost_testing::waiting::wait_until;
 
-use crate::harness::{Cluster, acquire, eventually, token};
+use crate::harness::{Cluster, acquire, token};
 
 #[tokio::test]
 async fn a_follower_refuses_a_proposal_and_names_the_leader() {
@@ -101,7 +102,7 @@ async fn forwarding_to_a_dead_leader_has_no_effect() {
     // Without the third node there is no new leader, so the hint stays.
     cluster.kill(followers[1]);
     let dead_leader = cluster.kill(leader);
-    eventually("the leader's port is closed", || {
+    wait_until("the leader's port is closed", || {
         std::net::TcpStream::connect(&dead_leader.address).is_err()
     })
     .await;
@@ -141,7 +142,7 @@ async fn a_proposal_that_times_out_may_still_take_effect() {
     for node in cluster.nodes.values() {
         node.setup.disk.resume_writes();
     }
-    eventually("it took effect after all", || {
+    wait_until("it took effect after all", || {
         leader
             .raft
             .state()
@@ -157,7 +158,7 @@ async fn too_many_proposals_at_once_are_refused_without_an_effect() {
     let leader = cluster.leader().await;
     // The leader's token floor is then committed.
     token(&leader.propose(&acquire("before", "a")).await.unwrap());
-    eventually("nothing is in flight", || {
+    wait_until("nothing is in flight", || {
         leader.status().proposals_in_flight == 0
     })
     .await;
@@ -172,7 +173,7 @@ async fn too_many_proposals_at_once_are_refused_without_an_effect() {
             })
         })
         .collect();
-    eventually("four are in flight", || {
+    wait_until("four are in flight", || {
         leader.status().proposals_in_flight == 4
     })
     .await;

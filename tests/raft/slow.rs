@@ -3,10 +3,10 @@
 use std::time::{Duration, Instant};
 
 use fencepost_server::raft::{ClusterContact, SnapshotPolicy, Timing};
+use fencepost_testing::{proxy::Proxy, waiting::wait_until};
 
 use crate::{
-    harness::{Cluster, Node, NodeSetup, acquire, addresses, eventually, holds_for, token},
-    slow_link::SlowLink,
+    harness::{Cluster, Node, NodeSetup, acquire, addresses, holds_for, token},
     snapshots::wide_name,
 };
 
@@ -30,13 +30,13 @@ async fn with_slow_links(
     linked: &[u64],
     rate: u32,
     snapshots: SnapshotPolicy,
-) -> (Cluster, Vec<SlowLink>) {
+) -> (Cluster, Vec<Proxy>) {
     let direct = addresses(3);
     let mut list = direct.clone();
     let mut links = Vec::new();
     for id in linked {
-        let link = SlowLink::start(direct[id].clone(), rate).await;
-        list.insert(*id, link.address.clone());
+        let link = Proxy::with_bandwidth(&direct[id], rate);
+        list.insert(*id, link.address().to_string());
         links.push(link);
     }
     let mut cluster = Cluster {
@@ -89,11 +89,11 @@ async fn a_follower_behind_a_slow_link_receives_the_log_once() {
     let (leader, follower) = (&cluster.nodes[&leader], &cluster.nodes[&3]);
     let term = leader.status().leadership.term;
     let contact = || follower.raft.contact(Instant::now());
-    eventually("it has contact with its leader", || {
+    wait_until("it has contact with its leader", || {
         contact() == ClusterContact::InTouch
     })
     .await;
-    eventually("it has caught up", || {
+    wait_until("it has caught up", || {
         assert_eq!(
             contact(),
             ClusterContact::InTouch,
@@ -124,7 +124,7 @@ async fn a_new_leader_knows_the_logs_of_its_voters() {
     grant(&cluster.nodes[&1], 600).await;
     cluster.converge().await;
     cluster.kill(1);
-    let carried = || links.iter().map(SlowLink::bytes_carried).sum::<u64>();
+    let carried = || links.iter().map(Proxy::bytes_carried).sum::<u64>();
     let before = carried();
     cluster.propose(&acquire("after", "a")).await;
     let sent = carried() - before;
@@ -166,7 +166,7 @@ async fn a_slow_follower_receives_a_snapshot_while_newer_ones_become_due() {
     let stopped = cluster.kill(3);
     let grants = 300;
     grant(&cluster.nodes[&leader], grants).await;
-    eventually("the entries that it lacks are purged", || {
+    wait_until("the entries that it lacks are purged", || {
         let purged = cluster.nodes[&leader].status().purged;
         // The larger the state, the rarer the snapshots.
         purged.is_some_and(|at| at.index >= 50)
@@ -185,7 +185,7 @@ async fn a_slow_follower_receives_a_snapshot_while_newer_ones_become_due() {
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
     });
-    eventually("it keeps up with the writer", || {
+    wait_until("it keeps up with the writer", || {
         follower.applied() > 0 && follower.applied() + 50 > leader.applied()
     })
     .await;
@@ -211,5 +211,5 @@ async fn a_cluster_recovers_after_a_disk_hung_during_an_election() {
     let before = slow.applied();
     slow.setup.disk.resume_writes();
     token(&cluster.propose(&acquire("a", "a")).await);
-    eventually("the slow node follows", || slow.applied() > before + 1).await;
+    wait_until("the slow node follows", || slow.applied() > before + 1).await;
 }

@@ -6,8 +6,9 @@ use fencepost_server::{
     raft::SnapshotPolicy,
     store::{MemoryStore, Store},
 };
+use fencepost_testing::waiting::wait_until;
 
-use crate::harness::{Cluster, Node, NodeSetup, acquire, eventually, token};
+use crate::harness::{Cluster, Node, NodeSetup, acquire, token};
 
 const SMALL: SnapshotPolicy = SnapshotPolicy {
     entries: 100,
@@ -29,7 +30,7 @@ async fn a_restarted_node_begins_from_its_snapshot_and_has_the_same_state() {
         cluster.propose(&acquire(&format!("r{n}"), "a")).await;
     }
     cluster.converge().await;
-    eventually("all have taken snapshots and purged their logs", || {
+    wait_until("all have taken snapshots and purged their logs", || {
         cluster.nodes.values().all(|node| {
             snapshot_index(node) >= 300 && node.status().purged.is_some_and(|at| at.index >= 200)
         })
@@ -63,7 +64,7 @@ async fn a_node_that_was_down_for_long_receives_a_snapshot() {
         cluster.propose(&acquire(&format!("r{n}"), "a")).await;
     }
     let leader = &cluster.nodes[&leader];
-    eventually("the entries that it lacks are purged", || {
+    wait_until("the entries that it lacks are purged", || {
         leader.status().purged.is_some_and(|at| at.index >= 200)
     })
     .await;
@@ -91,7 +92,7 @@ async fn the_log_is_purged_while_two_nodes_are_down() {
         cluster.propose(&acquire(&format!("r{n}"), "a")).await;
     }
     let leader = &cluster.nodes[&leader];
-    eventually("the entries that they lack are purged", || {
+    wait_until("the entries that they lack are purged", || {
         leader.status().purged.is_some_and(|at| at.index >= 200)
     })
     .await;
@@ -107,7 +108,7 @@ async fn enough_log_bytes_trigger_a_snapshot() {
     for n in 0..300 {
         cluster.propose(&acquire(&format!("r{n}"), "a")).await;
     }
-    eventually("there is a snapshot", || {
+    wait_until("there is a snapshot", || {
         snapshot_index(&cluster.nodes[&1]) > 0
     })
     .await;
@@ -145,7 +146,7 @@ async fn a_state_of_64_mib_reaches_a_new_node() {
     }
     println!("{grants} grants after {:?}", began.elapsed());
     let last = leader.applied();
-    eventually("there is a snapshot of the state", || {
+    wait_until("there is a snapshot of the state", || {
         snapshot_index(leader) + 12_000 > last && leader.status().purged.is_some()
     })
     .await;
@@ -159,7 +160,7 @@ async fn a_state_of_64_mib_reaches_a_new_node() {
         .add_node(2, &setup.address, deadline_in_10s())
         .await
         .unwrap();
-    eventually("the new node has the same state", || {
+    wait_until("the new node has the same state", || {
         learner.hash().is_some() && learner.hash() == leader.hash()
     })
     .await;

@@ -7,10 +7,9 @@ use std::{
 
 use fencepost_issuer::{Acquire, Command, Outcome, Release};
 use fencepost_server::raft::ProposeError;
+use fencepost_testing::waiting::{TIMEOUT, wait_until};
 
-use crate::harness::{
-    Cluster, Node, TIMEOUT, acquire, blank_disk, eventually, setups, token, wall_clock_us,
-};
+use crate::harness::{Cluster, Node, acquire, blank_disk, setups, token, wall_clock_us};
 
 /// Proposes a command at each running node until one of them commits it.
 async fn propose_at_any(cluster: &Cluster, command: &Command) -> Outcome {
@@ -136,7 +135,7 @@ async fn a_running_cluster_fails_over_to_a_wrong_clock_and_keeps_its_floor() {
         "the floor stays: {before}, {after}"
     );
     let leader = cluster.leader().await;
-    eventually("the leader reports its clock", || {
+    wait_until("the leader reports its clock", || {
         leader.raft.is_clock_wrong()
     })
     .await;

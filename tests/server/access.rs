@@ -7,12 +7,13 @@ use fencepost_proto::v1::{
     self, cluster_client::ClusterClient, guard_client::GuardClient, issuer_client::IssuerClient,
     pipeline_request::Operation, pipeline_response::Answer,
 };
+use fencepost_testing::waiting::{TIMEOUT, eventually};
 use fencepost_tls::{ClientTls, TlsFiles};
 use sha2::{Digest, Sha256};
 use tonic::{Code, Status, transport::Channel};
 
 use crate::{
-    nodes::{Nodes, acquire, eventually, expect_granted, inspect, release, renew, value},
+    nodes::{Nodes, acquire, expect_granted, inspect, release, renew, value},
     stalled_output::Pipe,
     tls::files::{Authority, Files, client_addresses},
 };
@@ -344,7 +345,7 @@ async fn callers_cannot_use_the_leases_of_others_and_replicas_exclude_each_other
         "access.toml",
         "[ops]\ncertificates = [\"ops.internal\"]\nhold = [\"*\"]",
     );
-    eventually("the holder is no longer a caller", || async {
+    eventually("the holder is no longer a caller", TIMEOUT, async || {
         one.who_am_i().await.err()
     })
     .await;
@@ -361,7 +362,7 @@ async fn a_removed_caller_loses_its_watches_and_waits() {
     let mut watch = client.watch(WatchOptions::prefix("orders/"));
     let waiting = client.hold(&resource).wait(Duration::from_secs(3_600));
     let waiting = tokio::spawn(async move { waiting.await });
-    eventually("the second request waits", || async {
+    eventually("the second request waits", TIMEOUT, async || {
         (client.status().await.ok()?.waiters == 1).then_some(())
     })
     .await;
@@ -408,7 +409,7 @@ async fn an_access_token_identifies_a_caller_once_the_file_has_it() {
     let by_certificate = files.client(&nodes, "client").who_am_i().await.unwrap();
     assert_eq!(by_certificate.unwrap().name, "billing");
     files.write("access.toml", &nightly);
-    let identity = eventually("the new rules apply", || async {
+    let identity = eventually("the new rules apply", TIMEOUT, async || {
         client.who_am_i().await.ok()
     });
     assert_eq!(identity.await.unwrap().name, "nightly");

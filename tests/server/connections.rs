@@ -7,13 +7,11 @@ use std::{
 };
 
 use fencepost_proto::v1;
+use fencepost_testing::http2::{Connection, WINDOW};
 use tonic::{Code, Request, client::Grpc, codegen::http::uri::PathAndQuery};
 use tonic_prost::ProstCodec;
 
-use crate::{
-    connection::{Connection, WINDOW},
-    nodes::{Nodes, acquire, error_info, expect_granted},
-};
+use crate::nodes::{Nodes, acquire, error_info, expect_granted};
 
 const TTL: u64 = 60_000;
 

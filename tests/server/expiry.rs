@@ -3,12 +3,13 @@
 use std::time::{Duration, Instant};
 
 use fencepost_proto::v1::{self, acquire_response::Outcome as Acquired};
+use fencepost_testing::waiting::{TIMEOUT, eventually};
 
-use crate::nodes::{Nodes, acquire, eventually, expect_granted, renew, value};
+use crate::nodes::{Nodes, acquire, expect_granted, renew, value};
 
 /// Retries until the resource is granted to `holder`.
 async fn acquire_when_free(nodes: &Nodes, n: usize, resource: &str, holder: &str) -> v1::Granted {
-    eventually("the successor is granted", || async {
+    eventually("the successor is granted", TIMEOUT, async || {
         let mut issuer = nodes.issuer(n);
         let response = issuer
             .acquire(acquire(resource, holder, 60_000))
@@ -90,7 +91,7 @@ async fn thousands_of_leases_that_end_together_all_end() {
     for asked in asking.collect::<Vec<_>>() {
         asked.await.unwrap();
     }
-    eventually("all leases ended", || async {
+    eventually("all leases ended", TIMEOUT, async || {
         let mut cluster = nodes.cluster(0);
         let status = cluster
             .status(v1::StatusRequest {})

@@ -1,6 +1,7 @@
 //! Every node accepts every call. A follower forwards it to the leader.
 
 use fencepost_proto::v1::{self, renew_outcome::Outcome as Renewed};
+use fencepost_testing::waiting::TIMEOUT;
 
 use crate::nodes::{Nodes, acquire, error_info, expect_granted, inspect, renew, value};
 
@@ -90,12 +91,13 @@ async fn tokens_rise_over_a_change_of_leader_and_leases_survive_it() {
     let first = expect_granted(&mut issuer, acquire("r", "a", TTL)).await;
     nodes.crash(leader).await;
     // Sent while there is no leader: the node waits for the new one until the caller's deadline.
-    let other = crate::nodes::eventually("a node responds again", || {
-        let mut issuer = issuer.clone();
-        async move { issuer.acquire(acquire("r", "b", TTL)).await.ok() }
-    })
-    .await
-    .into_inner();
+    let other =
+        fencepost_testing::waiting::eventually("a node responds again", TIMEOUT, async || {
+            let mut issuer = issuer.clone();
+            issuer.acquire(acquire("r", "b", TTL)).await.ok()
+        })
+        .await
+        .into_inner();
     let Some(v1::acquire_response::Outcome::Held(held)) = other.outcome else {
         panic!("{other:?}")
     };

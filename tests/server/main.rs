@@ -7,8 +7,6 @@
 
 mod access;
 mod conformance;
-#[path = "../cluster/hostile/connection.rs"]
-mod connection;
 mod connections;
 mod expiry;
 mod floods;
@@ -17,10 +15,7 @@ mod grants;
 mod invalid_inputs;
 mod memory_limits;
 mod nodes;
-#[path = "../raft/partition_proxy.rs"]
-mod partition_proxy;
 mod pipeline;
-mod ports;
 mod probes;
 mod refusals;
 mod register;

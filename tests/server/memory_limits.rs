@@ -6,12 +6,11 @@ use fencepost_proto::failure::{Failure, Reason};
 use fencepost_server::port::{
     self, BudgetLimits, ConnectionLimit, ConnectionTimeouts, Http2Settings,
 };
+use fencepost_testing::http2::{Connection, WINDOW, framed, unfinished};
 use tokio::{net::TcpListener, task::JoinSet, time::timeout};
 use tokio_util::sync::CancellationToken;
 use tonic::{Status, codegen::http::HeaderMap, service::Routes};
 use tonic_health::pb::HealthCheckRequest;
-
-use crate::connection::{Connection, WINDOW, framed, unfinished};
 
 const CHECK: &str = "/grpc.health.v1.Health/Check";
 const WATCH: &str = "/grpc.health.v1.Health/Watch";

@@ -1,10 +1,6 @@
 //! Nodes that run in the test process, each with its own data directory and ports.
 
-use std::{
-    future::Future,
-    path::PathBuf,
-    time::{Duration, Instant},
-};
+use std::{path::PathBuf, time::Duration};
 
 use fencepost_proto::v1::{self, cluster_client::ClusterClient, issuer_client::IssuerClient};
 use fencepost_server::{
@@ -12,31 +8,12 @@ use fencepost_server::{
     node::{Listeners, Node, NodeError},
     raft::Role,
 };
+use fencepost_testing::{ports, scratch, waiting::wait_until};
 use tempfile::TempDir;
 use tonic::{Code, Status, transport::Channel};
 
-use crate::ports;
-
-/// How long a condition may take before a test fails.
-const TIMEOUT: Duration = Duration::from_secs(30);
-
 /// How often nodes and clients look for new certificates.
 pub(crate) const TLS_CHECK_INTERVAL: Duration = Duration::from_millis(50);
-
-/// Waits until `check` returns a value.
-pub(crate) async fn eventually<T, F>(what: &str, mut check: impl FnMut() -> F) -> T
-where
-    F: Future<Output = Option<T>>,
-{
-    let deadline = Instant::now() + TIMEOUT;
-    loop {
-        if let Some(found) = check().await {
-            return found;
-        }
-        assert!(Instant::now() < deadline, "timed out: {what}");
-        tokio::time::sleep(Duration::from_millis(10)).await;
-    }
-}
 
 /// The settings of a node, and the node while it runs.
 pub(crate) struct NodeSlot {
@@ -63,7 +40,7 @@ impl Nodes {
 
     /// Prepares `count` nodes without starting them.
     pub(crate) fn prepare(count: usize) -> Self {
-        let dir = tempfile::tempdir().unwrap();
+        let dir = scratch::in_memory();
         let peer_ports: Vec<u16> = (0..count).map(|_| ports::free()).collect();
         let peers = peer_ports
             .iter()
@@ -145,23 +122,30 @@ impl Nodes {
 
     /// Waits until all running nodes are ready, and agree on a leader that runs.
     pub(crate) async fn leader(&self) -> usize {
-        eventually("all nodes agree on a leader", || async {
-            let mut leader = None;
-            for (n, node) in self.running() {
-                node.check_ready().ok()?;
-                let leadership = node.raft().leadership().borrow().clone();
-                let known = leadership.leader?.node_id;
-                if leadership.role == Role::Leader {
-                    leader = Some((n, known));
-                }
-                if leader.is_some_and(|(_, id)| id != known) {
-                    return None;
-                }
-            }
-            let (n, id) = leader?;
-            (u64::try_from(n).unwrap() + 1 == id).then_some(n)
+        let mut leader = None;
+        wait_until("all nodes agree on a leader", || {
+            leader = self.agreed_leader();
+            leader.is_some()
         })
-        .await
+        .await;
+        leader.unwrap()
+    }
+
+    fn agreed_leader(&self) -> Option<usize> {
+        let mut leader = None;
+        for (n, node) in self.running() {
+            node.check_ready().ok()?;
+            let leadership = node.raft().leadership().borrow().clone();
+            let known = leadership.leader?.node_id;
+            if leadership.role == Role::Leader {
+                leader = Some((n, known));
+            }
+            if leader.is_some_and(|(_, id)| id != known) {
+                return None;
+            }
+        }
+        let (n, id) = leader?;
+        (u64::try_from(n).unwrap() + 1 == id).then_some(n)
     }
 
     /// Returns a running node that is not the leader.

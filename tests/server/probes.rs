@@ -3,6 +3,10 @@
 use std::{net::Ipv4Addr, time::Duration};
 
 use fencepost_server::telemetry::{METRICS, Metric, MetricKind};
+use fencepost_testing::{
+    http2::{Connection, WINDOW},
+    waiting::{TIMEOUT, eventually},
+};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::{TcpSocket, TcpStream},
@@ -12,10 +16,7 @@ use tonic_health::pb::{
 };
 use tonic_reflection::pb::{v1, v1alpha};
 
-use crate::{
-    connection::{Connection, WINDOW},
-    nodes::{Nodes, acquire, eventually, expect_granted},
-};
+use crate::nodes::{Nodes, acquire, expect_granted};
 
 /// Returns the status code and the body of an HTTP response.
 pub(crate) async fn get(nodes: &Nodes, n: usize, path: &str) -> (u16, String) {
@@ -57,7 +58,8 @@ async fn health_and_readiness_follow_the_leader() {
         ] {
             eventually(
                 "the health check reports that the service is serving",
-                || async {
+                TIMEOUT,
+                async || {
                     (serving(&nodes, n, service).await == ServingStatus::Serving).then_some(())
                 },
             )
@@ -66,15 +68,17 @@ async fn health_and_readiness_follow_the_leader() {
     }
     nodes.crash(1).await;
     nodes.crash(2).await;
-    eventually("an isolated node is not ready", || async {
+    eventually("an isolated node is not ready", TIMEOUT, async || {
         let (code, why) = get(&nodes, 0, "/readyz").await;
         assert_eq!(get(&nodes, 0, "/healthz").await.0, 200);
         (code == 503 && why.contains("leader")).then_some(())
     })
     .await;
-    eventually("the gRPC health check reports it too", || async {
-        (serving(&nodes, 0, "").await == ServingStatus::NotServing).then_some(())
-    })
+    eventually(
+        "the gRPC health check reports it too",
+        TIMEOUT,
+        async || (serving(&nodes, 0, "").await == ServingStatus::NotServing).then_some(()),
+    )
     .await;
 }
 
@@ -199,7 +203,7 @@ async fn a_health_watch_reports_the_stop_of_its_node_despite_many_pings() {
     let watch = HealthClient::new(channel).watch(request).await.unwrap();
     let mut watch = watch.into_inner();
     let mut last = watch.message().await.unwrap().unwrap().status();
-    eventually("hundreds of pings went by", || async {
+    eventually("hundreds of pings went by", TIMEOUT, async || {
         let text = get(&nodes, 0, "/metrics").await.1;
         let uptime = text
             .lines()

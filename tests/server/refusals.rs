@@ -2,9 +2,10 @@
 
 use fencepost_proto::v1;
 use fencepost_server::node::{NodeError, NodeErrorKind};
+use fencepost_testing::waiting::{TIMEOUT, eventually};
 use tonic::Code;
 
-use crate::nodes::{Nodes, acquire, error_info, eventually, expect_granted, release, renew, value};
+use crate::nodes::{Nodes, acquire, error_info, expect_granted, release, renew, value};
 
 fn assert_refused(result: Result<(), NodeError>, kind: NodeErrorKind, words: &[&str]) {
     let error = result.unwrap_err();
@@ -85,14 +86,12 @@ async fn with_little_disk_space_new_grants_are_refused_and_holders_continue() {
     nodes.run(0).await.unwrap();
     nodes.leader().await;
     let mut issuer = nodes.issuer(0);
-    let (code, reason) = eventually("the floor is noticed", || {
+    let (code, reason) = eventually("the floor is noticed", TIMEOUT, async || {
         let mut issuer = issuer.clone();
-        async move {
-            let status = issuer.acquire(acquire("s", "a", 60_000)).await.err()?;
-            let (code, reason, metadata) = error_info(&status);
-            assert_eq!(metadata["effect"], "none");
-            Some((code, reason))
-        }
+        let status = issuer.acquire(acquire("s", "a", 60_000)).await.err()?;
+        let (code, reason, metadata) = error_info(&status);
+        assert_eq!(metadata["effect"], "none");
+        Some((code, reason))
     })
     .await;
     assert_eq!(

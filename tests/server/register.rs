@@ -9,9 +9,10 @@ use fencepost_proto::v1::{
     self, admit_response::Outcome as Admitted, guard_client::GuardClient,
     report_response::Outcome as Reported,
 };
+use fencepost_testing::waiting::{TIMEOUT, eventually};
 use tonic::{Code, transport::Channel};
 
-use crate::nodes::{Nodes, acquire, error_info, eventually, expect_granted, value};
+use crate::nodes::{Nodes, acquire, error_info, expect_granted, value};
 use crate::probes::get;
 
 const TTL: u64 = 60_000;
@@ -159,7 +160,7 @@ async fn tokens_at_or_below_the_mark_cost_no_log_entry_even_when_sent_together()
     let tokens = tokens(&nodes, 2).await;
     let mut first = guard(&nodes, nodes.leader().await);
     assert_eq!(admit(&mut first, presented("r", tokens[1])).await, ADMITTED);
-    eventually("every node knows the mark", || async {
+    eventually("every node knows the mark", TIMEOUT, async || {
         for n in 0..3 {
             let look = |replica: &fencepost_issuer::Replica| replica.machine().marks_len();
             nodes
@@ -202,7 +203,7 @@ async fn an_isolated_node_refuses_a_lower_token() {
     let leader = nodes.leader().await;
     admit(&mut guard(&nodes, leader), presented("r", tokens[1])).await;
     let alone = nodes.follower().await;
-    eventually("it knows the mark", || async {
+    eventually("it knows the mark", TIMEOUT, async || {
         let look = |replica: &fencepost_issuer::Replica| replica.machine().marks_len();
         nodes
             .node(alone)

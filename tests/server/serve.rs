@@ -3,10 +3,11 @@
 use std::{
     io::{BufRead, BufReader},
     os::unix::fs::PermissionsExt,
-    process::{Child, Command, Output, Stdio},
-    time::{Duration, Instant},
+    process::{Command, Output, Stdio},
 };
 
+use fencepost_testing::{process::Process, waiting::block_until};
+use rustix::process::Signal;
 use serde_json::Value;
 
 use crate::nodes::Nodes;
@@ -37,57 +38,14 @@ fn ends_with(output: &Output, code: i32, words: &[&str]) {
     }
 }
 
-/// A node process that has printed its addresses.
-struct Process {
-    child: Child,
-    announced: Value,
-}
-
-impl Process {
-    fn start(mut command: Command) -> Self {
-        let mut child = command
-            .stdout(Stdio::piped())
-            .stderr(Stdio::null())
-            .spawn()
-            .unwrap();
-        let mut line = String::new();
-        BufReader::new(child.stdout.take().unwrap())
-            .read_line(&mut line)
-            .unwrap();
-        let announced = serde_json::from_str(&line).unwrap();
-        Process { child, announced }
-    }
-
-    fn signal(&self, name: &str) {
-        let pid = self.child.id().to_string();
-        assert!(
-            Command::new("kill")
-                .args(["-s", name, &pid])
-                .status()
-                .unwrap()
-                .success()
-        );
-    }
-
-    /// Waits until the process ends, and returns its exit code.
-    fn code(&mut self) -> Option<i32> {
-        let deadline = Instant::now() + Duration::from_secs(30);
-        loop {
-            if let Some(status) = self.child.try_wait().unwrap() {
-                return status.code();
-            }
-            assert!(Instant::now() < deadline, "the process did not end");
-            std::thread::sleep(Duration::from_millis(10));
-        }
-    }
-}
-
-impl Drop for Process {
-    fn drop(&mut self) {
-        // The process has usually ended already.
-        let _ = self.child.kill();
-        let _ = self.child.wait();
-    }
+/// Starts a node, and returns it with the line that announces its addresses.
+fn start(mut command: Command) -> (Process, Value) {
+    let mut process = Process::spawn(command.stdout(Stdio::piped()).stderr(Stdio::null()));
+    let mut line = String::new();
+    BufReader::new(process.child.stdout.take().unwrap())
+        .read_line(&mut line)
+        .unwrap();
+    (process, serde_json::from_str(&line).unwrap())
 }
 
 #[test]
@@ -163,19 +121,19 @@ fn two_and_four_nodes_are_refused_with_the_reason() {
 #[test]
 fn a_signal_stops_a_node_cleanly_and_a_busy_port_or_directory_has_its_own_code() {
     let nodes = Nodes::prepare(1);
-    let mut process = Process::start(with_flags(&nodes, 0));
-    assert_eq!(process.announced["event"], "listening");
-    assert_eq!(process.announced["client"], nodes.flag(0, "listen"));
+    let (mut process, announced) = start(with_flags(&nodes, 0));
+    assert_eq!(announced["event"], "listening");
+    assert_eq!(announced["client"], nodes.flag(0, "listen"));
     let output = with_flags(&nodes, 0).output().unwrap();
     ends_with(&output, 15, &["--listen", "another process uses this port"]);
     let mut other = Nodes::prepare(1);
     other.set(0, "data-dir", nodes.flag(0, "data-dir"));
     ends_with(&with_flags(&other, 0).output().unwrap(), 11, &["in use"]);
-    process.signal("TERM");
-    assert_eq!(process.code(), Some(0));
-    let mut again = Process::start(with_flags(&nodes, 0));
-    again.signal("INT");
-    assert_eq!(again.code(), Some(0));
+    process.signal(Signal::TERM);
+    assert_eq!(process.block_until_exit().code(), Some(0));
+    let (mut again, _) = start(with_flags(&nodes, 0));
+    again.signal(Signal::INT);
+    assert_eq!(again.block_until_exit().code(), Some(0));
 }
 
 #[test]
@@ -189,27 +147,27 @@ fn a_closed_terminal_stops_a_node_cleanly_unless_it_runs_under_nohup() {
             .arg(own.get_program())
             .args(own.get_args())
             .stdin(Stdio::null());
-        Process::start(command)
+        start(command).0
     };
     // If the tests run under nohup, their children ignore SIGHUP too, unless the default is restored.
     let mut process = under(&["env", "--default-signal=HUP"]);
-    process.signal("HUP");
-    assert_eq!(process.code(), Some(0));
+    process.signal(Signal::HUP);
+    assert_eq!(process.block_until_exit().code(), Some(0));
     let mut process = under(&["nohup"]);
-    process.signal("HUP");
-    process.signal("TERM");
+    process.signal(Signal::HUP);
+    process.signal(Signal::TERM);
     // If the node handled both signals, the second one would end it immediately with code 143.
-    assert_eq!(process.code(), Some(0));
+    assert_eq!(process.block_until_exit().code(), Some(0));
 }
 
 #[test]
 fn damage_has_its_own_code_and_names_the_remedy() {
     let nodes = Nodes::prepare(1);
-    let mut process = Process::start(with_flags(&nodes, 0));
-    let http = process.announced["http"].as_str().unwrap().to_owned();
-    wait_for(|| ready(&http));
-    process.signal("KILL");
-    process.code();
+    let (mut process, announced) = start(with_flags(&nodes, 0));
+    let http = announced["http"].as_str().unwrap().to_owned();
+    block_until("the node is ready", || ready(&http));
+    process.signal(Signal::KILL);
+    process.block_until_exit();
     std::fs::remove_dir_all(std::path::Path::new(nodes.flag(0, "data-dir")).join("log.sled"))
         .unwrap();
     let output = with_flags(&nodes, 0).output().unwrap();
@@ -223,11 +181,11 @@ fn the_audit_log_has_every_entry_without_a_gap() {
     nodes.set(0, "audit-log", &path.display().to_string());
     std::fs::write(&path, "{\"v\":1,\"torn").unwrap();
     for _ in 0..2 {
-        let mut process = Process::start(with_flags(&nodes, 0));
-        let http = process.announced["http"].as_str().unwrap().to_owned();
-        wait_for(|| ready(&http));
-        process.signal("TERM");
-        assert_eq!(process.code(), Some(0));
+        let (mut process, announced) = start(with_flags(&nodes, 0));
+        let http = announced["http"].as_str().unwrap().to_owned();
+        block_until("the node is ready", || ready(&http));
+        process.signal(Signal::TERM);
+        assert_eq!(process.block_until_exit().code(), Some(0));
     }
     let log = std::fs::read_to_string(&path).unwrap();
     let lines: Vec<Value> = log
@@ -266,14 +224,6 @@ fn ready(http: &str) -> bool {
         && answer.starts_with("HTTP/1.1 200")
 }
 
-fn wait_for(mut condition: impl FnMut() -> bool) {
-    let deadline = Instant::now() + Duration::from_secs(30);
-    while !condition() {
-        assert!(Instant::now() < deadline, "never happened");
-        std::thread::sleep(Duration::from_millis(10));
-    }
-}
-
 #[test]
 fn the_files_of_a_node_are_readable_only_by_its_user() {
     let mut nodes = Nodes::prepare(1);
@@ -288,9 +238,9 @@ fn the_files_of_a_node_are_readable_only_by_its_user() {
         .args(["-c", "umask 000; exec \"$@\"", "sh"])
         .args(words)
         .env_clear();
-    let mut process = Process::start(shell);
-    process.signal("TERM");
-    assert_eq!(process.code(), Some(0));
+    let (mut process, _) = start(shell);
+    process.signal(Signal::TERM);
+    assert_eq!(process.block_until_exit().code(), Some(0));
     let mut left = vec![root];
     let mut seen = 0;
     while let Some(path) = left.pop() {

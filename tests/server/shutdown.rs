@@ -6,9 +6,11 @@ use std::{
     time::{Duration, Instant},
 };
 
+use fencepost_testing::waiting::{TIMEOUT, eventually};
+
 use crate::{
     connections::silent_http2_connection,
-    nodes::{Nodes, acquire, eventually, expect_granted, value},
+    nodes::{Nodes, acquire, expect_granted, value},
 };
 
 const TTL: u64 = 60_000;
@@ -34,13 +36,17 @@ async fn a_stopping_leader_transfers_leadership_and_continues_after_a_restart() 
     let third = expect_granted(&mut nodes.issuer(leader), acquire("t", "a", TTL)).await;
     tokens.push(value(third.token.as_ref()));
     assert!(tokens.is_sorted_by(|a, b| a < b), "{tokens:?}");
-    eventually("the restarted node has all three grants", || async {
-        let status = nodes
-            .cluster(leader)
-            .status(fencepost_proto::v1::StatusRequest {})
-            .await;
-        (status.unwrap().into_inner().live_leases == 3).then_some(())
-    })
+    eventually(
+        "the restarted node has all three grants",
+        TIMEOUT,
+        async || {
+            let status = nodes
+                .cluster(leader)
+                .status(fencepost_proto::v1::StatusRequest {})
+                .await;
+            (status.unwrap().into_inner().live_leases == 3).then_some(())
+        },
+    )
     .await;
 }
 

@@ -7,10 +7,10 @@ use std::{
     os::unix::fs::OpenOptionsExt,
     path::PathBuf,
     sync::Arc,
-    time::{Duration, Instant},
 };
 
 use fencepost_proto::v1::{self, issuer_client::IssuerClient};
+use fencepost_testing::waiting::{TIMEOUT, eventually, wait_until};
 use rustix::{
     fs::{CWD, Mode, OFlags, mkfifoat},
     process::{Pid, Signal, kill_process},
@@ -18,12 +18,10 @@ use rustix::{
 use tokio::process::{Child, Command};
 
 use crate::{
-    nodes::{Nodes, acquire, eventually, expect_granted},
+    nodes::{Nodes, acquire, expect_granted},
     probes::get,
     serve::with_flags,
 };
-
-const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A named pipe. Reads and writes of the test do not block.
 pub(crate) struct Pipe {
@@ -59,12 +57,12 @@ impl Pipe {
     }
 
     pub(crate) async fn read_until(&self, expected: &str) -> String {
-        let (mut text, deadline) = (String::new(), Instant::now() + TIMEOUT);
-        while !text.contains(expected) {
-            assert!(Instant::now() < deadline, "{expected:?} is missing");
+        let mut text = String::new();
+        wait_until(expected, || {
             text.push_str(&self.read());
-            tokio::time::sleep(Duration::from_millis(2)).await;
-        }
+            text.contains(expected)
+        })
+        .await;
         text
     }
 }
@@ -94,7 +92,7 @@ async fn make_grants(nodes: &Nodes, count: usize) {
         tokio::time::timeout(TIMEOUT, call).await.ok()?.ok()
     };
     for _ in 0..count {
-        eventually("the node grants", grant).await;
+        eventually("the node grants", TIMEOUT, grant).await;
     }
 }
 

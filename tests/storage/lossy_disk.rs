@@ -6,12 +6,14 @@ use std::{
 };
 
 use fencepost_server::store::{LogEntry, NewSnapshot};
+use fencepost_testing::{
+    disk::{Disk, FlushMode, Loss},
+    rng::Rng,
+};
 
 use crate::{
-    disk::{self, Disk, FlushMode, Loss},
     fixture::*,
     kill::AcknowledgedHistory,
-    rng::Rng,
     worker::{self, TIMEOUT, Worker},
 };
 
@@ -19,10 +21,8 @@ use crate::{
 const CUTS: u64 = 15;
 
 #[test]
+#[ignore = "needs root, FUSE and loop devices"]
 fn a_disk_keeps_what_was_flushed_unless_it_lies() {
-    if !disk::is_supported() {
-        return;
-    }
     let root = tempfile::tempdir().unwrap();
     let dir = root.path().join("data");
     let mut disk = Disk::new(&dir);
@@ -49,12 +49,10 @@ fn a_disk_keeps_what_was_flushed_unless_it_lies() {
 }
 
 #[test]
+#[ignore = "needs root, FUSE and loop devices"]
 fn nothing_acknowledged_is_lost_by_power_cuts_and_no_healthy_directory_is_refused() {
     if let Some((dir, seed)) = worker::role() {
         worker::work(&dir, seed);
-    }
-    if !disk::is_supported() {
-        return;
     }
     let number = |name, default| std::env::var(name).map_or(default, |text| text.parse().unwrap());
     let seed = number("FENCEPOST_POWER_SEED", u64::from(std::process::id()));
@@ -93,11 +91,9 @@ fn nothing_acknowledged_is_lost_by_power_cuts_and_no_healthy_directory_is_refuse
 }
 
 #[test]
+#[ignore = "needs root, FUSE and loop devices"]
 fn a_start_after_a_failed_sync_uses_only_what_is_on_the_disk() {
     const UNWRITABLE: &[u8] = b"these bytes never reach the disk";
-    if !disk::is_supported() {
-        return;
-    }
     let root = tempfile::tempdir().unwrap();
     let mountpoint = root.path().join("data");
     let mut disk = Disk::new(&mountpoint);

@@ -6,11 +6,6 @@
     reason = "tests use clocks for timeouts and panic on failure"
 )]
 
-#[path = "../disk/mod.rs"]
-mod disk;
-#[path = "../cluster/rng.rs"]
-mod rng;
-
 mod contract;
 mod damage;
 mod failing;

@@ -18,13 +18,10 @@ fn append(dir: &Path) {
 }
 
 #[test]
+#[ignore = "needs strace"]
 fn a_flush_is_an_fdatasync_and_never_a_sync_file_range() {
     if let Some((dir, _)) = worker::role() {
         return append(&dir);
-    }
-    if Command::new("strace").arg("-V").output().is_err() {
-        assert!(std::env::var_os("CI").is_none(), "CI must have strace");
-        return eprintln!("skipped: strace is not installed");
     }
     let test = "sync::a_flush_is_an_fdatasync_and_never_a_sync_file_range";
     let root = tempfile::tempdir().unwrap();
@@ -46,17 +43,9 @@ fn a_flush_is_an_fdatasync_and_never_a_sync_file_range() {
             .get_envs()
             .filter_map(|(name, value)| Some((name, value?))),
     );
-    let run = command.output().unwrap();
-    let trace = std::fs::read_to_string(&trace).unwrap_or_default();
-    if trace.is_empty() {
-        let why = String::from_utf8_lossy(&run.stderr);
-        return eprintln!("skipped: strace is not permitted here: {why}");
-    }
-    assert!(
-        run.status.success(),
-        "{}",
-        String::from_utf8_lossy(&run.stdout)
-    );
+    let run = command.output().expect("strace is installed");
+    assert!(run.status.success(), "{run:?}");
+    let trace = std::fs::read_to_string(&trace).unwrap();
     let count = |call: &str, file: &str| {
         trace
             .lines()

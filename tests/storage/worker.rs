@@ -37,7 +37,13 @@ pub(crate) fn report(line: &str) {
 /// Returns the command that runs `test` in a child process.
 pub(crate) fn command(test: &str, dir: &Path, seed: u64) -> Command {
     let mut command = Command::new(std::env::current_exe().unwrap());
-    command.args(["--exact", test, "--nocapture", "--test-threads=1"]);
+    command.args([
+        "--include-ignored",
+        "--exact",
+        test,
+        "--nocapture",
+        "--test-threads=1",
+    ]);
     command.env(DIR, dir).env(SEED, seed.to_string());
     command
 }

@@ -5,11 +5,13 @@ use std::time::Duration;
 
 use fencepost::grant::Ttl;
 use fencepost::{AcquireOutcome, BlockingClient};
+use fencepost_testing::{
+    fake::{Action, FakeNode},
+    waiting::wait_until,
+};
 use tokio::runtime::Runtime;
 
-use crate::fake::{Action, FakeNode};
-
-use super::{client, wait_until};
+use super::client;
 
 #[test]
 fn a_blocking_client_renews_its_locks_and_releases_them_when_it_is_dropped() {
@@ -21,7 +23,9 @@ fn a_blocking_client_renews_its_locks_and_releases_them_when_it_is_dropped() {
     let hold = hold.ttl(Ttl::try_from(Duration::from_secs(1)).unwrap());
     let lock = client.block_on(hold).unwrap();
     // Nothing calls the client in the meantime.
-    server.block_on(wait_until(|| node.count("renew") > 4));
+    server.block_on(wait_until("the lease is renewed", || {
+        node.count("renew") > 4
+    }));
     lock.check().unwrap();
     drop(lock);
     drop(client);

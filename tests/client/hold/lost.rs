@@ -7,11 +7,13 @@ use fencepost::LossReason;
 use fencepost::grant::EndedHow;
 use fencepost_proto::failure::{Failure, Reason};
 use fencepost_proto::v1;
+use fencepost_testing::{
+    fake::{Action, FakeNode},
+    waiting::wait_until,
+};
 use tokio::sync::Notify;
 
-use crate::fake::{Action, FakeNode};
-
-use super::{ManualClock, client, client_on, hold, in_time, wait_lost, wait_until};
+use super::{ManualClock, client, client_on, hold, in_time, wait_lost};
 
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -41,7 +43,7 @@ async fn a_lock_is_lost_when_no_node_answers_and_all_waiting_tasks_notice() {
             .contains("no renewal was acknowledged in time"),
         "{lost}"
     );
-    wait_until(|| node.count("release") > 0).await;
+    wait_until("the lock is released", || node.count("release") > 0).await;
 }
 
 #[tokio::test]
@@ -52,9 +54,9 @@ async fn the_client_clock_decides_when_a_lock_is_lost() {
     let clock = ManualClock::new();
     let lock = hold(&client_on(clock.clone(), &node), "jobs", 30_000).await;
     clock.advance(30 * SECOND - Duration::from_millis(201));
-    wait_until(|| node.count("renew") > 0).await;
+    wait_until("the lease is renewed", || node.count("renew") > 0).await;
     clock.advance(Duration::from_millis(100));
-    wait_until(|| node.count("renew") > 1).await;
+    wait_until("the lease is renewed", || node.count("renew") > 1).await;
     assert!(lock.check().is_ok());
     clock.advance(Duration::from_millis(1));
     assert_eq!(lock.check().unwrap_err().reason(), LossReason::NotRenewed);
@@ -72,7 +74,7 @@ async fn a_loss_during_suspension_is_noticed_before_a_late_renewal() {
     let client = client_on(clock.clone(), &node);
     let lock = hold(&client, "jobs", 30_000).await;
     clock.advance(10 * SECOND);
-    wait_until(|| node.count("renew") == 1).await;
+    wait_until("the lease is renewed", || node.count("renew") == 1).await;
     let lost = tokio::spawn(lock.lost());
     // The machine is suspended for a minute, and the response to the renewal is there when it resumes.
     answer.notify_one();
@@ -83,7 +85,7 @@ async fn a_loss_during_suspension_is_noticed_before_a_late_renewal() {
     );
     assert!(lock.check().is_err());
     // The grant is released, because the renewal may have succeeded.
-    wait_until(|| node.count("release") > 0).await;
+    wait_until("the lock is released", || node.count("release") > 0).await;
     assert!(lock.check().is_err());
 }
 
@@ -100,11 +102,11 @@ async fn a_late_renewal_does_not_restore_a_lost_lock() {
     // Another lease of the client lives longer, and shares the renewal message.
     let other = hold(&client, "more", 29_000).await;
     clock.advance(10 * SECOND);
-    wait_until(|| node.count("renew") >= 1).await;
+    wait_until("the lease is renewed", || node.count("renew") >= 1).await;
     clock.advance(19 * SECOND + Duration::from_millis(950));
     assert_eq!(wait_lost(&lock).await.reason(), LossReason::NotRenewed);
     answer.notify_waiters();
-    wait_until(|| node.count("release") >= 2).await;
+    wait_until("the lock is released", || node.count("release") >= 2).await;
     let tokens: Vec<_> = node
         .releases()
         .iter()

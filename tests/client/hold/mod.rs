@@ -15,10 +15,10 @@ use fencepost::grant::Ttl;
 use fencepost::{
     BootClock, BootInstant, Client, Clock, Environment, HeldLock, LockLost, Options, Sleep,
 };
+use fencepost_testing::fake::FakeNode;
 use tokio::sync::watch;
 
 use crate::LONG_TIMEOUT;
-use crate::fake::FakeNode;
 
 /// A clock that only the test advances.
 pub(super) struct ManualClock(watch::Sender<BootInstant>);
@@ -83,14 +83,4 @@ pub(super) async fn in_time<T>(future: impl IntoFuture<Output = T>) -> T {
 /// Waits until the lock is lost.
 pub(super) async fn wait_lost(lock: &HeldLock) -> LockLost {
     in_time(lock.lost()).await
-}
-
-/// Waits until `condition` is true.
-pub(super) async fn wait_until(mut condition: impl FnMut() -> bool) {
-    in_time(async {
-        while !condition() {
-            tokio::time::sleep(Duration::from_millis(1)).await;
-        }
-    })
-    .await;
 }

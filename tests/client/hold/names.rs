@@ -4,8 +4,7 @@ use std::collections::BTreeSet;
 
 use fencepost::resource::Holder;
 use fencepost_proto::v1;
-
-use crate::fake::{Action, FakeNode};
+use fencepost_testing::fake::{Action, FakeNode};
 
 use super::{client, in_time};
 

@@ -6,10 +6,12 @@ use fencepost::grant::EndedHow;
 use fencepost::{HoldError, LossReason, ReleaseOutcome};
 use fencepost_proto::failure::{Failure, Reason};
 use fencepost_proto::v1;
+use fencepost_testing::{
+    fake::{Action, FakeNode},
+    waiting::wait_until,
+};
 
-use crate::fake::{Action, FakeNode};
-
-use super::{ManualClock, client, client_on, hold, in_time, wait_until};
+use super::{ManualClock, client, client_on, hold, in_time};
 
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -42,7 +44,7 @@ async fn a_dropped_lock_is_released_and_no_longer_renewed() {
     let (token, lost) = (lock.token(), lock.lost());
     drop(lock);
     assert_eq!(in_time(lost).await.reason(), LossReason::Released);
-    wait_until(|| node.count("release") == 1).await;
+    wait_until("the lock is released", || node.count("release") == 1).await;
     assert_eq!(node.releases()[0].token, token.value().get());
     clock.advance(60 * SECOND);
     let other = hold(&client, "more", 30_000).await;
@@ -60,7 +62,7 @@ async fn a_release_continues_after_its_future_is_dropped() {
     let lock = hold(&client(&node), "jobs", 30_000).await;
     let cancelled = tokio::time::timeout(Duration::ZERO, lock.release()).await;
     assert!(cancelled.is_err());
-    wait_until(|| node.count("release") == 4).await;
+    wait_until("the lock is released", || node.count("release") == 4).await;
 }
 
 #[tokio::test]
@@ -69,7 +71,7 @@ async fn a_renewal_in_progress_does_not_delay_a_release() {
     let clock = ManualClock::new();
     let lock = hold(&client_on(clock.clone(), &node), "jobs", 30_000).await;
     clock.advance(10 * SECOND);
-    wait_until(|| node.count("renew") > 0).await;
+    wait_until("the lease is renewed", || node.count("renew") > 0).await;
     assert_eq!(
         in_time(lock.release()).await.unwrap(),
         ReleaseOutcome::Released
@@ -108,8 +110,8 @@ async fn many_dropped_locks_leave_no_task() {
     }
     assert!(tasks() <= baseline + 3, "{} tasks for 300 leases", tasks());
     drop(locks);
-    wait_until(|| node.count("release") == 301).await;
-    wait_until(|| tasks() <= baseline).await;
+    wait_until("the lock is released", || node.count("release") == 301).await;
+    wait_until("the tasks end", || tasks() <= baseline).await;
 }
 
 #[tokio::test]
@@ -157,7 +159,7 @@ async fn a_grant_whose_response_was_lost_is_released() {
         _ => Action::Answer,
     })
     .await;
-    let client = crate::fake::client(&[&node.address], Duration::from_secs(1));
+    let client = fencepost_testing::fake::client(&[&node.address], Duration::from_secs(1));
     let error = in_time(client.hold(&"jobs".parse().unwrap())).await;
     let HoldError::Failed(error) = error.unwrap_err() else {
         panic!("expected a failed call")

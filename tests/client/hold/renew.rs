@@ -4,11 +4,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use fencepost_proto::failure::{Failure, Reason};
+use fencepost_testing::{
+    fake::{Action, FakeNode},
+    waiting::wait_until,
+};
 use tokio::sync::Notify;
 
-use crate::fake::{Action, FakeNode};
-
-use super::{ManualClock, client, client_on, hold, in_time, wait_lost, wait_until};
+use super::{ManualClock, client, client_on, hold, in_time, wait_lost};
 
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -69,7 +71,7 @@ async fn a_grant_with_an_unknown_start_has_no_deadline_before_its_renewal() {
         let lock = client.keep_alive(crate::acquire_grant(&client).await);
         // The token is available immediately, and the renewal is sent immediately.
         assert!(lock.token().value().get() > 0);
-        wait_until(|| node.count("renew") == 1).await;
+        wait_until("the lease is renewed", || node.count("renew") == 1).await;
         assert_eq!(
             (lock.safe_until(), lock.remaining()),
             (None, Duration::ZERO)
@@ -137,7 +139,7 @@ async fn a_lease_survives_a_broken_stream() {
     node.configure(|node| node.lease_ms = 3_000);
     let client = client(&node);
     let lock = hold(&client, "jobs", 3_000).await;
-    wait_until(|| node.count("renew") > 4).await;
+    wait_until("the lease is renewed", || node.count("renew") > 4).await;
     assert!(lock.check().is_ok());
 }
 
@@ -176,7 +178,7 @@ async fn running_out_completes_before_the_lock_is_lost() {
     let lock = hold(&client_on(clock.clone(), &node), "jobs", 30_000).await;
     let running_out = tokio::spawn(lock.running_out(5 * SECOND));
     clock.advance(24 * SECOND);
-    wait_until(|| node.count("renew") > 0).await;
+    wait_until("the lease is renewed", || node.count("renew") > 0).await;
     assert!(!running_out.is_finished());
     clock.advance(SECOND);
     in_time(running_out).await.unwrap();

@@ -5,11 +5,14 @@ use std::time::Duration;
 
 use fencepost::grant::Ttl;
 use fencepost::{AcquiredGrant, Client, RenewOutcome, Renewal};
+use fencepost_testing::{
+    fake::{Action, FakeNode},
+    waiting::wait_until,
+};
 
 use crate::acquire_grant;
-use crate::fake::{Action, FakeNode};
 
-use super::{ManualClock, client_on, hold, in_time, wait_until};
+use super::{ManualClock, client_on, hold, in_time};
 
 const SHORT: Duration = Duration::from_secs(3);
 const LONG: Duration = Duration::from_secs(30);
@@ -35,7 +38,7 @@ async fn send_short_ttl(client: &Client, node: &FakeNode, grant: &AcquiredGrant)
     let renewals = [renewal(grant, SHORT)];
     tokio::select! {
         _ = client.renew(&renewals) => {}
-        () = wait_until(|| node.count("renew") > 0) => {}
+        () = wait_until("the lease is renewed", || node.count("renew") > 0) => {}
     }
 }
 

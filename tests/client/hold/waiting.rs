@@ -6,12 +6,14 @@ use std::time::Duration;
 
 use fencepost::{Client, HoldError, Options};
 use fencepost_proto::v1::{EndedHow, LeftHow};
+use fencepost_testing::{
+    fake::{Action, FakeNode, unused_address},
+    waiting::wait_until,
+};
 use tracing::span::{Attributes, Id, Record};
 use tracing::{Event, Level, Metadata, Subscriber};
 
-use crate::fake::{Action, FakeNode, unused_address};
-
-use super::{client, in_time, wait_until};
+use super::{client, in_time};
 
 const MINUTE: Duration = Duration::from_secs(60);
 
@@ -115,6 +117,6 @@ async fn until_held_logs_that_the_cluster_cannot_be_reached() {
     let hold = client.hold(&"jobs".parse().unwrap());
     tokio::select! {
         result = hold.until_held() => panic!("expected no result, got {result:?}"),
-        () = wait_until(|| count.load(Ordering::SeqCst) > 0) => {}
+        () = wait_until("the count increases", || count.load(Ordering::SeqCst) > 0) => {}
     }
 }

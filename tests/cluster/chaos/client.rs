@@ -9,10 +9,11 @@ use std::{
     time::Duration,
 };
 
+use fencepost_testing::rng::Rng;
+
 use super::{guards::GrantedTokens, queueing};
 use crate::{
     history::Outcome,
-    rng::Rng,
     test_client::{LockRequest, TestClient},
 };
 

@@ -2,7 +2,9 @@
 
 use std::sync::{Mutex, PoisonError, atomic::Ordering};
 
-use crate::{rng::Rng, test_client::TestClient};
+use fencepost_testing::rng::Rng;
+
+use crate::test_client::TestClient;
 
 use super::client::RunState;
 

@@ -9,11 +9,11 @@ use fencepost_core::{
     grant::Ttl,
     resource::{Holder, ResourceName},
 };
+use fencepost_testing::rng::Rng;
 
 use crate::{
     history::{GrantResponse, Invocation, Outcome, recorder::Recorder},
     library_locks::record_lease_check,
-    rng::Rng,
 };
 
 use super::client::{RESOURCES, RunState, resource_name};

@@ -22,6 +22,11 @@ use std::{
     time::{Duration, Instant, SystemTime, UNIX_EPOCH},
 };
 
+use fencepost_testing::{
+    nodes::{Cluster, client::NodeClient},
+    rng::Rng,
+    waiting::TIMEOUT,
+};
 use tokio::task::JoinHandle;
 
 use self::{
@@ -35,10 +40,7 @@ use self::{
 use crate::{
     checks::{RequiredEvent, RunHistory, RunInfo},
     history::{Outcome, audit::NodeAudit, recorder::Recorder, watches::WatchRecord},
-    nodes::{Cluster, client::NodeClient},
-    rng::Rng,
     test_client::TestClient,
-    waiting::TIMEOUT,
 };
 
 /// The number of clients that call the nodes themselves.
@@ -80,7 +82,7 @@ fn seed() -> u64 {
 async fn killing_the_leader_and_delaying_messages_and_syncs_breaks_no_promise() {
     let rng = Rng::new(seed());
     let mut cluster = Cluster::new_exclusive(3).await;
-    cluster.attach_relays().await;
+    cluster.attach_relays();
     cluster.attach_sync_delays();
     start(&mut cluster);
     let summary = run(cluster, schedule::PROCESS_FAULTS, &rng).await;

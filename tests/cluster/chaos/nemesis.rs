@@ -5,19 +5,22 @@ use std::{
     time::{Duration, Instant},
 };
 
+use fencepost_testing::{
+    disk::Loss,
+    nodes::Cluster,
+    rng::Rng,
+    waiting::{TIMEOUT, eventually},
+};
+
 use super::{
     RECOVERY_BOUND,
     client::RunState,
     schedule::{Fault, FaultKind},
 };
 use crate::{
-    disk::Loss,
     history::{Invocation, Timestamp, recorder::Recorder},
     hostile::{self, Target},
-    nodes::Cluster,
     partitions::Partition,
-    rng::Rng,
-    waiting::{TIMEOUT, eventually},
 };
 
 const FLAPS: u32 = 6;

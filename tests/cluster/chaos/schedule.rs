@@ -3,7 +3,9 @@
 
 use std::{fmt, time::Duration};
 
-use crate::{partitions::Partition, rng::Rng};
+use fencepost_testing::rng::Rng;
+
+use crate::partitions::Partition;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum FaultKind {
@@ -54,7 +56,7 @@ pub(crate) struct Fault {
 /// The number of times that each fault occurs.
 pub(crate) type FaultCounts = [(FaultKind, usize)];
 
-/// Faults for clusters with [`Relays`](crate::nodes::relays::Relays) and sync delays. They need no root.
+/// Faults for clusters with [`Relays`](fencepost_testing::nodes::relays::Relays) and sync delays. They need no root.
 pub(crate) const PROCESS_FAULTS: &FaultCounts = &[
     (FaultKind::KillLeader, 6),
     (FaultKind::KillAll, 2),
@@ -67,7 +69,7 @@ pub(crate) const PROCESS_FAULTS: &FaultCounts = &[
     (FaultKind::SlowSyncs, 1),
 ];
 
-/// Faults for clusters with a [`Network`](crate::nodes::network::Network). They take about a minute.
+/// Faults for clusters with a [`Network`](fencepost_testing::nodes::network::Network). They take about a minute.
 pub(crate) const SHORT_FAULTS: &FaultCounts = &[
     (FaultKind::KillLeader, 1),
     (FaultKind::KillAll, 1),

@@ -11,6 +11,7 @@ use std::{
     time::{Duration, Instant},
 };
 
+use fencepost_testing::{nodes::Cluster, rng::Rng};
 use tokio::runtime::Builder;
 
 use super::{
@@ -18,7 +19,7 @@ use super::{
     schedule::{self, FaultKind},
     seed, start,
 };
-use crate::{disk, nodes::Cluster, partitions::Partition, rng::Rng};
+use crate::partitions::Partition;
 
 #[derive(Default)]
 struct SoakTotals {
@@ -31,12 +32,9 @@ struct SoakTotals {
 
 /// Runs one short round, or long rounds for `FENCEPOST_SOAK_SECS`.
 #[test]
+#[ignore = "needs root, iproute2 and nftables"]
 fn no_order_of_faults_breaks_a_promise() {
     let soak = env_number("FENCEPOST_SOAK_SECS").map(Duration::from_secs);
-    assert!(
-        soak.is_none() || disk::is_supported(),
-        "a soak test needs disks with simulated power cuts"
-    );
     let repeat = soak.map_or("", |_| "FENCEPOST_SOAK_SECS=1 ");
     let (started_at, first) = (Instant::now(), seed());
     let mut total = SoakTotals::default();
@@ -45,11 +43,7 @@ fn no_order_of_faults_breaks_a_promise() {
         let number = total.rounds + 1;
         println!("round {number}: {repeat}FENCEPOST_CHAOS_SEED={seed} repeats it");
         match panic::catch_unwind(|| run_round(seed, soak.is_some())) {
-            Ok(None) => {
-                assert!(soak.is_none(), "a soak test needs network namespaces");
-                return;
-            }
-            Ok(Some(summary)) => total.add(seed, summary),
+            Ok(summary) => total.add(seed, summary),
             // A failed round does not end the soak test.
             Err(panic) => total.add_violations(seed, &[panic_message(&*panic)]),
         }
@@ -58,15 +52,14 @@ fn no_order_of_faults_breaks_a_promise() {
     assert_eq!(total.violations, Vec::<String>::new());
 }
 
-/// Runs one round. It has its own runtime, which ends all clients. Returns `None` if the machine does not
-/// support network namespaces.
-fn run_round(seed: u64, soak: bool) -> Option<RunSummary> {
+/// Runs one round. It has its own runtime, which ends all clients.
+fn run_round(seed: u64, soak: bool) -> RunSummary {
     let rng = Rng::new(seed);
     let size = if rng.fork(1).percent(50) { 3 } else { 5 };
     let mut runtime = Builder::new_multi_thread();
     let runtime = runtime.worker_threads(2).enable_all().build().unwrap();
     if soak && !seed.is_multiple_of(2) {
-        Some(runtime.block_on(run_with_relays(size, &rng)))
+        runtime.block_on(run_with_relays(size, &rng))
     } else {
         runtime.block_on(run_with_network(size, &rng, soak))
     }
@@ -74,7 +67,7 @@ fn run_round(seed: u64, soak: bool) -> Option<RunSummary> {
 
 async fn run_with_relays(size: u64, rng: &Rng) -> RunSummary {
     let mut cluster = Cluster::new_exclusive(size).await;
-    cluster.attach_relays().await;
+    cluster.attach_relays();
     cluster.attach_disks();
     cluster.attach_sync_delays();
     start(&mut cluster);
@@ -86,8 +79,8 @@ async fn run_with_relays(size: u64, rng: &Rng) -> RunSummary {
     run(cluster, &faults.concat(), rng).await
 }
 
-async fn run_with_network(size: u64, rng: &Rng, soak: bool) -> Option<RunSummary> {
-    let mut cluster = Cluster::with_network(size).await?;
+async fn run_with_network(size: u64, rng: &Rng, soak: bool) -> RunSummary {
+    let mut cluster = Cluster::with_network(size).await;
     let mut faults = schedule::SHORT_FAULTS.to_vec();
     if soak {
         cluster.attach_disks();
@@ -102,7 +95,7 @@ async fn run_with_network(size: u64, rng: &Rng, soak: bool) -> Option<RunSummary
     start(&mut cluster);
     tokio::time::sleep(first.millis(0, 2_000)).await;
     cluster.network().cut_links([]);
-    Some(run(cluster, &faults, rng).await)
+    run(cluster, &faults, rng).await
 }
 
 fn panic_message(panic: &dyn Any) -> String {

@@ -3,6 +3,11 @@
 use std::{env, fs, time::Duration};
 
 use fencepost::{Client, Options, ReleaseOutcome};
+use fencepost_testing::{
+    nodes::{Cluster, default_binary},
+    rng::Rng,
+    waiting::{TIMEOUT, eventually},
+};
 
 use super::{
     nemesis::{GRANTS_BETWEEN_FAULTS, Nemesis},
@@ -14,9 +19,6 @@ use crate::{
         audit::{AuditLineKind, NodeAudit},
     },
     library_locks::{hold_lock, record_lease_check},
-    nodes::{Cluster, process::default_binary},
-    rng::Rng,
-    waiting::{TIMEOUT, eventually},
 };
 
 /// The TTL of the leases that must outlast the test. Leaders of both versions renew them many times.

@@ -6,13 +6,10 @@ use std::{sync::atomic::Ordering, time::Duration};
 use fencepost_proto::v1::{
     Cursor, WatchEventKind, WatchRequest, WatchResponse, watch_request::What,
 };
+use fencepost_testing::{nodes::client::NodeClient, rng::Rng};
 use tonic::{Code, Status, Streaming};
 
-use crate::{
-    history::watches::{ObservedEvent, WatchMessage, WatchRecord},
-    nodes::client::NodeClient,
-    rng::Rng,
-};
+use crate::history::watches::{ObservedEvent, WatchMessage, WatchRecord};
 
 use super::client::RunState;
 

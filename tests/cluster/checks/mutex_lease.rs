@@ -125,11 +125,12 @@ fn expiries_missing_renewals(history: &RunHistory) -> impl Iterator<Item = Strin
 
 #[cfg(test)]
 mod tests {
+    use fencepost_testing::rng::Rng;
+
     use super::*;
     use crate::{
         checks::builder::{HistoryBuilder, ms},
         history::GrantResponse,
-        rng::Rng,
     };
 
     fn is_invalid(history: HistoryBuilder) -> bool {

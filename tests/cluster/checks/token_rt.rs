@@ -57,8 +57,10 @@ fn sweep(scope: &str, grants: &[&Grant]) -> Vec<String> {
 
 #[cfg(test)]
 mod tests {
+    use fencepost_testing::rng::Rng;
+
     use super::*;
-    use crate::{checks::builder::HistoryBuilder, history::Outcome, rng::Rng};
+    use crate::{checks::builder::HistoryBuilder, history::Outcome};
 
     #[test]
     fn rejects_a_later_lower_token_for_another_resource() {

@@ -1,13 +1,10 @@
 //! Callers that open many connections or calls, and do nothing with them.
 
 use fencepost_proto::v1::{InspectRequest, ReleaseRequest, WithdrawRequest};
+use fencepost_testing::http2::{Connection, ConnectionResult, WINDOW, framed};
 use tokio::{io::AsyncReadExt, net::TcpStream, task::JoinSet};
 
-use super::{
-    Target,
-    connection::{Connection, ConnectionResult, WINDOW, framed},
-    pause,
-};
+use super::{Target, pause};
 
 pub(super) async fn idle_connections(target: Target) -> ConnectionResult {
     let mut connections = JoinSet::new();

@@ -3,14 +3,11 @@
 use std::net::SocketAddr;
 
 use fencepost_proto::v1::{WatchRequest, issuer_client::IssuerClient, watch_request::What};
+use fencepost_testing::http2::{Connection, ConnectionResult, WINDOW, other_address};
 use tokio::task::JoinSet;
 use tonic::transport::Channel;
 
-use super::{
-    Target,
-    connection::{Connection, ConnectionResult, WINDOW, other_address},
-    pause,
-};
+use super::{Target, pause};
 
 /// Opens more connections than a node allows.
 pub(super) async fn busy_connections(target: Target) -> ConnectionResult {

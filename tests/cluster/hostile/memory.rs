@@ -6,12 +6,9 @@ use bytes::BytesMut;
 use fencepost_proto::v1::{
     InspectRequest, ListRequest, PipelineRequest, pipeline_request::Operation,
 };
+use fencepost_testing::http2::{Connection, ConnectionResult, WINDOW, framed, unfinished};
 
-use super::{
-    Target,
-    connection::{Connection, ConnectionResult, WINDOW, framed, unfinished},
-    pause,
-};
+use super::{Target, pause};
 
 /// The responses of 18 streams once used up the memory budget of all callers.
 pub(super) async fn unread_pipelines(target: Target) -> ConnectionResult {

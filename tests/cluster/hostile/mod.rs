@@ -6,7 +6,6 @@
 //!
 //! `FENCEPOST_HOSTILE_SECS` sets the duration of the test. `FENCEPOST_HOSTILE` selects callers by a part of their name.
 
-mod connection;
 mod floods;
 mod limits;
 mod memory;
@@ -18,20 +17,19 @@ use std::{
     time::{Duration, Instant},
 };
 
-use connection::ConnectionResult;
 use fencepost::{Client, Options};
 use fencepost_core::{grant::Ttl, resource::ResourceName};
 use fencepost_proto::v1::{
     AcquireRequest, WatchRequest, issuer_client::IssuerClient, watch_request::What,
 };
-use futures_util::future::BoxFuture;
-use rustix::process::Pid;
-use tokio::task::JoinSet;
-
-use crate::{
+use fencepost_testing::{
+    http2::ConnectionResult,
     nodes::{Cluster, client::NodeClient, pages},
     waiting::{TIMEOUT, eventually},
 };
+use futures_util::future::BoxFuture;
+use rustix::process::Pid;
+use tokio::task::JoinSet;
 
 #[derive(Clone, Copy)]
 pub(crate) struct Target {

@@ -7,9 +7,8 @@ use fencepost_guards::{
     sql::{GuardedTable, SqlDatabase, SqlError, WriteOutcome},
     token::TokenValue,
 };
+use fencepost_testing::databases;
 use sqlx::{Connection as _, Executor as _, MySql, Pool, Postgres, Row as _, Sqlite};
-
-use crate::databases;
 
 /// The URL of a new database, and its directory if it is a file.
 pub(super) struct DatabaseLocation {

@@ -22,10 +22,9 @@ use fencepost_guards::{
     redis::RedisStore,
     resource::ResourceName,
 };
+use fencepost_testing::databases;
 use object_store::memory::InMemory;
 use redis::aio::MultiplexedConnection;
-
-use crate::databases;
 
 use super::builtin_guards::{EQUAL_TOKEN_RULES, ONE_STEP, assert_conforms, profile, rules};
 

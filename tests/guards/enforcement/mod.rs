@@ -16,12 +16,11 @@ mod unfit;
 use std::str::FromStr as _;
 
 use fencepost_guards::enforcement::{Dialect, Enforcement, Script, TriggerRefusal};
+use fencepost_testing::databases;
 use sqlx::{
     AssertSqlSafe, Column as _, Connection as _, Executor as _, MySqlConnection, PgConnection,
     Row as _, SqliteConnection, TypeInfo as _, sqlite::SqliteConnectOptions,
 };
-
-use crate::databases;
 
 /// A new database on one of the three servers.
 pub(crate) struct TestDatabase {

@@ -15,14 +15,13 @@ use fencepost_guards::{
     sequencer::Sequencer,
     sql,
 };
+use fencepost_testing::databases;
 use sqlx::{
     AssertSqlSafe, MySqlPool, PgPool, SqlitePool,
     mysql::MySqlPoolOptions,
     postgres::PgPoolOptions,
     sqlite::{SqliteConnectOptions, SqliteJournalMode, SqlitePoolOptions},
 };
-
-use crate::databases;
 
 const CONNECTIONS: u32 = 12;
 

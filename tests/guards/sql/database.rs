@@ -6,14 +6,13 @@ use fencepost_guards::{
     Rules,
     sql::{GuardTable, GuardedTable, SqlDatabase},
 };
+use fencepost_testing::databases;
 use sqlx::{
     AssertSqlSafe, Connection, Encode, Executor as _, MySql, MySqlConnection, PgConnection, Pool,
     Postgres, Row as _, Sqlite, SqliteConnection, Transaction, Type,
     pool::PoolOptions,
     sqlite::{SqliteConnectOptions, SqliteJournalMode, SqliteSynchronous},
 };
-
-use crate::databases;
 
 type Options<DB> = <<DB as sqlx::Database>::Connection as Connection>::Options;
 

@@ -1,9 +1,9 @@
 //! Rows that carry their own mark: the statements, and the reasons for "no rows".
 
 use fencepost_guards::sql::{GuardedTable, RowWrite, SqlError, WriteOutcome};
+use fencepost_testing::databases;
 use sqlx::{Connection as _, Encode, MySql, Type};
 
-use crate::databases;
 use crate::fixtures::{ACCOUNT, resource, rules, sequencer, token};
 use crate::sql::{
     database::{Database, TestDialect},

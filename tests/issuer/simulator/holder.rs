@@ -8,9 +8,9 @@ use fencepost_issuer::{
     Acquire, AcquireOutcome, Command, Event, Outcome, Release, Renew, Renewal, Withdraw,
     WithdrawOutcome, Withdrawal,
 };
+use fencepost_testing::rng::Rng;
 
 use crate::fixture::{STAMP_MS, acquire, cluster, ttl};
-use crate::rng::Rng;
 
 use super::Simulator;
 

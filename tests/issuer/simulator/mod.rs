@@ -15,11 +15,11 @@ use fencepost_issuer::{
     Bounds, Command, CommitTimes, Event, LogId, Machine, Outcome, Release, Replica, RequestKey,
     RequestStatus, Withdraw, WithdrawOutcome,
 };
+use fencepost_testing::rng::Rng;
 use holder::Holder;
 
 use crate::edited_snapshots::with_queues_reversed;
 use crate::fixture::{STAMP_MS, machine_within};
-use crate::rng::Rng;
 
 /// A planted bug, to show that the checks fire.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -3,9 +3,10 @@
 use std::time::Duration;
 
 use fencepost_proto::v1::{self, issuer_client::IssuerClient, pipeline_request::Operation};
+use fencepost_testing::waiting::{TIMEOUT, eventually};
 use tonic::Code;
 
-use crate::nodes::{Nodes, eventually};
+use crate::nodes::Nodes;
 
 use super::stream::{
     Stream, acquire, failure_info, granted_token, inspect, is_released, is_renewed, release, renew,
@@ -37,7 +38,7 @@ async fn a_thousand_waits_do_not_block_a_renewal_and_are_granted_in_order() {
     for id in 1..=1_000 {
         stream.send(id, wait("r", &format!("h{id}")));
     }
-    eventually("all of them wait", || async {
+    eventually("all of them wait", TIMEOUT, async || {
         (waiting_calls(&nodes).await == 1_000).then_some(())
     })
     .await;
@@ -56,7 +57,7 @@ async fn a_thousand_waits_do_not_block_a_renewal_and_are_granted_in_order() {
         assert!(is_released(&stream.ask(2_000, release).await));
     }
     drop(stream);
-    eventually("the others are gone with the stream", || async {
+    eventually("the others are gone with the stream", TIMEOUT, async || {
         (waiting_calls(&nodes).await == 0).then_some(())
     })
     .await;
@@ -68,7 +69,7 @@ async fn an_id_in_flight_is_refused_and_can_be_used_again_after_its_response() {
     let mut stream = Stream::open(nodes.issuer(0)).await;
     let token = granted_token(&stream.ask(1, acquire("r", "a", TTL)).await);
     stream.send(7, wait("r", "b"));
-    eventually("it waits", || async {
+    eventually("it waits", TIMEOUT, async || {
         (waiting_calls(&nodes).await == 1).then_some(())
     })
     .await;

@@ -9,6 +9,7 @@ use std::{
 };
 
 use fencepost::{Client, Options};
+use fencepost_testing::waiting::TIMEOUT;
 use rcgen::{
     BasicConstraints, CertificateParams, CertifiedIssuer, DnType, ExtendedKeyUsagePurpose, IsCa,
     KeyPair, date_time_ymd,
@@ -16,6 +17,10 @@ use rcgen::{
 use tempfile::TempDir;
 use time::OffsetDateTime;
 use tokio::{io::AsyncWriteExt, process::Command};
+use ureq::{
+    Agent,
+    tls::{Certificate, RootCerts, TlsConfig},
+};
 
 use crate::nodes::{Nodes, TLS_CHECK_INTERVAL};
 
@@ -175,9 +180,16 @@ impl Files {
 
     /// The value of a metric without labels.
     pub(crate) async fn metric(&self, nodes: &Nodes, n: usize, name: &str) -> Option<f64> {
-        let request = "GET /metrics HTTP/1.1\r\nHost: node\r\n\r\n";
-        let output = self.s_client(nodes.node(n).addresses().http, request, &[]);
-        let page = String::from_utf8(output.await.stdout).unwrap();
+        let ca = Certificate::from_pem(&fs::read(self.path("ca.pem")).unwrap()).unwrap();
+        let tls = TlsConfig::builder().root_certs(RootCerts::new_with_certs(&[ca]));
+        let config = Agent::config_builder()
+            .tls_config(tls.build())
+            .proxy(None)
+            .timeout_global(Some(TIMEOUT));
+        let agent = Agent::from(config.build());
+        let url = format!("https://{}/metrics", nodes.node(n).addresses().http);
+        let get = move || agent.get(url).call()?.body_mut().read_to_string();
+        let page = tokio::task::spawn_blocking(get).await.unwrap().ok()?;
         let line = page.lines().find_map(|line| line.strip_prefix(name));
         line?.trim().parse().ok()
     }

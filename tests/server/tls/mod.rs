@@ -9,8 +9,9 @@ use std::{
 };
 
 use fencepost::{Client, HoldError, Options, resource::ResourceName};
+use fencepost_testing::waiting::{TIMEOUT, eventually};
 
-use crate::nodes::{Nodes, eventually};
+use crate::nodes::Nodes;
 
 use files::{Authority, CLIENT, Files, client_addresses, text};
 
@@ -150,6 +151,7 @@ async fn the_peer_port_accepts_only_certificates_with_the_peer_name() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs openssl"]
 async fn sessions_are_never_resumed() {
     let files = Files::new(&Authority::new("ca"));
     let nodes = files.start_nodes(1).await;
@@ -186,7 +188,7 @@ async fn connections_without_a_handshake_do_not_fill_a_port() {
         .await
         .unwrap();
     // The node gives up on each of them, long before a client without TLS would time out.
-    eventually("the silent connections have ended", || async {
+    eventually("the silent connections have ended", TIMEOUT, async || {
         let status = client.status().await.ok()?;
         (status.connections <= 2).then_some(())
     })

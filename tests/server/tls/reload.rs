@@ -9,12 +9,13 @@ use std::{
 };
 
 use fencepost::{Client, grant::Ttl, resource::ResourceName};
+use fencepost_testing::waiting::{TIMEOUT, eventually};
 use futures_util::StreamExt;
 use rcgen::date_time_ymd;
 use time::OffsetDateTime;
 use tokio::io::AsyncWriteExt;
 
-use crate::nodes::{Nodes, eventually};
+use crate::nodes::Nodes;
 
 use super::{
     files::{Authority, CLIENT, Files, NODE, client_addresses, text},
@@ -24,10 +25,14 @@ use super::{
 /// Waits until every node accepts a new connection of a client with these files, or until none does.
 async fn wait_until_accepted(nodes: &Nodes, files: &Files, certificate: &str, accepted: bool) {
     for address in client_addresses(nodes) {
-        eventually("the nodes have noticed the new files", || async {
-            let client = Client::connect([&address], files.options(certificate)).unwrap();
-            (client.status().await.is_ok() == accepted).then_some(())
-        })
+        eventually(
+            "the nodes have noticed the new files",
+            TIMEOUT,
+            async || {
+                let client = Client::connect([&address], files.options(certificate)).unwrap();
+                (client.status().await.is_ok() == accepted).then_some(())
+            },
+        )
         .await;
     }
 }
@@ -65,7 +70,7 @@ impl Load {
 
     async fn wait_for_cycles(&self, more: u64) {
         let target = self.cycles.load(Ordering::Relaxed) + more;
-        eventually("the clients make progress", || async {
+        eventually("the clients make progress", TIMEOUT, async || {
             (self.cycles.load(Ordering::Relaxed) >= target).then_some(())
         })
         .await;
@@ -81,6 +86,7 @@ impl Load {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs openssl"]
 async fn a_ca_is_replaced_under_load_without_a_failed_call() {
     let (old, new) = (Authority::new("old"), Authority::new("new"));
     let files = Files::new(&old);
@@ -157,7 +163,7 @@ async fn an_idle_cluster_grants_at_once_after_its_certificates_were_replaced() {
         files.issue_until(&authority, "node", &NODE, year);
         let expiry = date_time_ymd(year, 1, 1).unix_timestamp();
         for n in 0..3 {
-            eventually("the node uses its new certificate", || async {
+            eventually("the node uses its new certificate", TIMEOUT, async || {
                 let name = "fencepost_tls_expires_at";
                 let value = files.metric(&nodes, n, name).await?;
 
@@ -204,7 +210,7 @@ async fn a_connection_ends_when_the_certificate_of_its_client_expires() {
     files.issue_for(&authority, "client", &CLIENT, validity);
     let client = files.client(&nodes, "client");
     client.status().await.unwrap();
-    let error = eventually("the connection ends", || async {
+    let error = eventually("the connection ends", TIMEOUT, async || {
         client.status().await.err()
     })
     .await;
@@ -222,10 +228,14 @@ async fn files_that_do_not_fit_together_are_not_used() {
     for (wrong_key, failed) in [(true, 1.0), (false, 0.0)] {
         let client_key = std::fs::read_to_string(files.path("client-key.pem")).unwrap();
         files.write("node-key.pem", if wrong_key { &client_key } else { &key });
-        eventually("the metric shows whether the files fit", || async {
-            let value = files.metric(&nodes, 0, "fencepost_tls_reload_failed").await;
-            (value == Some(failed)).then_some(())
-        })
+        eventually(
+            "the metric shows whether the files fit",
+            TIMEOUT,
+            async || {
+                let value = files.metric(&nodes, 0, "fencepost_tls_reload_failed").await;
+                (value == Some(failed)).then_some(())
+            },
+        )
         .await;
         use_lock(&files.client(&nodes, "client"), "a")
             .await
@@ -243,10 +253,14 @@ async fn a_huge_file_or_a_pipe_is_not_used_and_does_not_stop_reloads() {
     for (name, failed) in [("huge", 1.0), ("good", 0.0), ("pipe", 1.0), ("good", 0.0)] {
         files.write("good", &key);
         std::fs::rename(files.path(name), files.path("node-key.pem")).unwrap();
-        eventually("the metric shows whether the key is usable", || async {
-            let value = files.metric(&nodes, 0, "fencepost_tls_reload_failed").await;
-            (value == Some(failed)).then_some(())
-        })
+        eventually(
+            "the metric shows whether the key is usable",
+            TIMEOUT,
+            async || {
+                let value = files.metric(&nodes, 0, "fencepost_tls_reload_failed").await;
+                (value == Some(failed)).then_some(())
+            },
+        )
         .await;
         use_lock(&files.client(&nodes, "client"), "a")
             .await

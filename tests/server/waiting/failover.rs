@@ -1,6 +1,7 @@
 //! Queues survive their leader, in the same order.
 
 use fencepost_proto::v1;
+use fencepost_testing::waiting::{TIMEOUT, eventually};
 
 use crate::nodes::{Nodes, acquire, expect_granted, value};
 
@@ -98,40 +99,32 @@ async fn the_waiters_of_a_crashed_node_are_removed_while_renewals_continue() {
             calls.push(PendingAcquire(tokio::spawn(call)));
         }
     }
-    let waiters = |wanted: u64| {
-        let mut cluster = nodes.cluster(leader);
-        async move {
-            let end = std::time::Instant::now() + std::time::Duration::from_secs(60);
-            loop {
-                let status = cluster.status(v1::StatusRequest {}).await.unwrap();
-                let waiters = status.into_inner().waiters;
-                if waiters == wanted {
-                    return;
-                }
-                assert!(
-                    std::time::Instant::now() < end,
-                    "{waiters} wait, not {wanted}"
-                );
-                tokio::time::sleep(std::time::Duration::from_millis(20)).await;
-            }
-        }
+    let cluster = nodes.cluster(leader);
+    let waiters = async |wanted: u64| {
+        eventually(
+            &format!("{wanted} requests wait"),
+            2 * TIMEOUT,
+            async || {
+                let status = cluster.clone().status(v1::StatusRequest {}).await.unwrap();
+                (status.into_inner().waiters == wanted).then_some(())
+            },
+        )
+        .await;
     };
     let gone = u64::try_from(GONE).unwrap();
     waiters(gone + 1).await;
-    let all_removed = waiters(1);
     nodes.crash(dies).await;
     drop(calls);
-    let renewing = {
-        let mut issuer = nodes.issuer(leader);
-        tokio::spawn(async move {
-            loop {
-                assert_eq!(claim(&mut issuer, "r", "first", token).await, LONG_MS);
-            }
-        })
+    let mut issuer = nodes.issuer(leader);
+    let renewing = async {
+        loop {
+            assert_eq!(claim(&mut issuer, "r", "first", token).await, LONG_MS);
+        }
     };
-    all_removed.await;
-    assert!(!renewing.is_finished(), "every renewal was answered");
-    renewing.abort();
+    tokio::select! {
+        () = waiters(1) => {}
+        () = renewing => {}
+    }
     release_grant(&nodes, leader, "first", token).await;
     assert!(alive.granted().await.after_wait);
 }

@@ -4,9 +4,10 @@ use fencepost_core::limits::{
     GRANT_BYTES, GRANTS_BYTES_MAX, WAIT_MS_MAX, WAITERS_MAX, WAITERS_PER_RESOURCE_MAX,
 };
 use fencepost_proto::v1::{self, acquire_response::Outcome};
+use fencepost_testing::waiting::{TIMEOUT, eventually};
 use tonic::Code;
 
-use crate::nodes::{Nodes, error_info, eventually};
+use crate::nodes::{Nodes, error_info};
 
 use super::{
     PendingAcquire, acquire_and_hold, acquire_with_retries, enqueue, queue_position, retry, wait,
@@ -50,7 +51,7 @@ async fn a_waiter_beyond_the_limit_is_refused_and_no_client_takes_all_places() {
             PendingAcquire(tokio::spawn(call))
         };
         calls.extend((0..share).map(&call));
-        eventually("its share waits", || async {
+        eventually("its share waits", TIMEOUT, async || {
             let (_, queue) = queue_position(&nodes, 0, "nobody").await;
             (usize::try_from(queue).unwrap() == calls.len()).then_some(())
         })
@@ -61,7 +62,7 @@ async fn a_waiter_beyond_the_limit_is_refused_and_no_client_takes_all_places() {
         let expected = format!("{share} calls from 127.0.0.{}", client[3]);
         assert!(failed.message().contains(&expected), "{failed:?}");
     }
-    eventually("all of them wait", || async {
+    eventually("all of them wait", TIMEOUT, async || {
         let (_, queue) = queue_position(&nodes, 0, "nobody").await;
         (queue == WAITERS_PER_RESOURCE_MAX).then_some(())
     })

@@ -10,10 +10,11 @@ mod reconnecting;
 use std::time::{Duration, Instant};
 
 use fencepost_proto::v1::{self, acquire_response::Outcome, issuer_client::IssuerClient};
+use fencepost_testing::waiting::{TIMEOUT, eventually};
 use tokio::task::JoinHandle;
 use tonic::{Code, Status, transport::Channel};
 
-use crate::nodes::{Nodes, eventually, expect_granted, inspect, release, renew, value};
+use crate::nodes::{Nodes, expect_granted, inspect, release, renew, value};
 
 /// Longer than any test takes.
 const LONG_MS: u64 = 120_000;
@@ -138,9 +139,9 @@ async fn queue_position(nodes: &Nodes, n: usize, holder: &str) -> (u32, u32) {
         ..inspect("r")
     };
     let issuer = nodes.issuer(n);
-    let seen = eventually("a node responds", || {
+    let seen = eventually("a node responds", TIMEOUT, async || {
         let (mut issuer, request) = (issuer.clone(), request.clone());
-        async move { issuer.inspect(request).await.ok() }
+        issuer.inspect(request).await.ok()
     })
     .await;
     let seen = seen.into_inner();
@@ -150,7 +151,7 @@ async fn queue_position(nodes: &Nodes, n: usize, holder: &str) -> (u32, u32) {
 /// Waits until a holder has this position in the queue of `r`.
 async fn wait_for_position(nodes: &Nodes, n: usize, holder: &str, position: u32) {
     let what = format!("{holder} has the position {position}");
-    eventually(&what, || async {
+    eventually(&what, TIMEOUT, async || {
         (queue_position(nodes, n, holder).await.0 == position).then_some(())
     })
     .await;
@@ -207,9 +208,9 @@ async fn acquire_and_hold(nodes: &Nodes, n: usize, holder: &str) -> u64 {
 
 async fn release_grant(nodes: &Nodes, n: usize, holder: &str, token: u64) {
     let issuer = nodes.issuer(n);
-    let released = eventually("the release is answered", || {
+    let released = eventually("the release is answered", TIMEOUT, async || {
         let mut issuer = issuer.clone();
-        async move { issuer.release(release("r", holder, token)).await.ok() }
+        issuer.release(release("r", holder, token)).await.ok()
     })
     .await;
     let outcome = released.into_inner().outcome.unwrap();
@@ -228,9 +229,9 @@ async fn claim(
 ) -> u64 {
     let items = vec![renew(resource, holder, token)];
     let request = v1::RenewRequest { items };
-    let renewed = eventually("the renewal is answered", || {
+    let renewed = eventually("the renewal is answered", TIMEOUT, async || {
         let (mut issuer, request) = (issuer.clone(), request.clone());
-        async move { issuer.renew(request).await.ok() }
+        issuer.renew(request).await.ok()
     })
     .await;
     match renewed.into_inner().outcomes[0].outcome.unwrap() {

@@ -3,8 +3,9 @@
 use std::collections::BTreeSet;
 
 use fencepost_proto::v1::{self, acquire_response::Outcome};
+use fencepost_testing::waiting::{TIMEOUT, eventually};
 
-use crate::nodes::{Nodes, acquire, eventually, expect_granted, inspect, value};
+use crate::nodes::{Nodes, acquire, expect_granted, inspect, value};
 
 use super::{
     LONG_MS, PendingAcquire, acquire_and_hold, claim, enqueue, queue_position, release_grant, wait,
@@ -153,7 +154,7 @@ async fn resources_that_become_free_together_are_granted_with_a_token_each() {
     let calls: Vec<_> = (0..RESOURCES)
         .map(|n| PendingAcquire::start(&nodes, n % 3, wait_for(&format!("resource {n}"), "waiter")))
         .collect();
-    eventually("all of them wait", || async {
+    eventually("all of them wait", TIMEOUT, async || {
         let status = nodes.cluster(0).status(v1::StatusRequest {}).await;
         let waiters = status.unwrap().into_inner().waiters;
         (waiters == u64::try_from(RESOURCES).unwrap()).then_some(())

@@ -9,10 +9,11 @@ use fencepost_proto::v1::{
     self, LeftHow, acquire_response::Outcome as Acquired, pipeline_request::Operation,
     pipeline_response::Answer, withdraw_response::Outcome as Withdrawn,
 };
+use fencepost_testing::waiting::{TIMEOUT, eventually};
 use tonic::Code;
 
 use crate::{
-    nodes::{Nodes, eventually, renew},
+    nodes::{Nodes, renew},
     pipeline::stream::Stream,
 };
 
@@ -126,7 +127,7 @@ async fn a_dropped_stream_gives_up_all_places_and_no_lease() {
     let token = acquire_and_hold(&nodes, at, "first").await;
     let stream = fill_queue(&nodes, at).await;
     drop(stream);
-    eventually("all places are given up", || async {
+    eventually("all places are given up", TIMEOUT, async || {
         (queue_position(&nodes, at, "nobody").await.1 == 0).then_some(())
     })
     .await;

@@ -3,12 +3,13 @@
 use std::collections::BTreeSet;
 
 use fencepost_proto::v1::{self, acquire_response::Outcome};
+use fencepost_testing::{
+    proxy::Proxy,
+    waiting::{TIMEOUT, eventually},
+};
 use tonic::Code;
 
-use crate::{
-    nodes::{Nodes, acquire, error_info, eventually, expect_granted, value},
-    partition_proxy::PartitionProxy,
-};
+use crate::nodes::{Nodes, acquire, error_info, expect_granted, value};
 
 use super::{
     LONG_MS, PendingAcquire, acquire_and_hold, acquire_with_retries, assert_position_stays, claim,
@@ -51,7 +52,7 @@ async fn all_calls_for_one_place_get_the_same_grant() {
     }
     // A late copy of an earlier attempt changes nothing, and waits with the others.
     calls.push(PendingAcquire::start(&nodes, 1, wait("a")));
-    eventually("all of them wait", || async {
+    eventually("all of them wait", TIMEOUT, async || {
         let mut waiting = 0;
         for n in 0..3 {
             let status = nodes.cluster(n).status(v1::StatusRequest {}).await;
@@ -140,15 +141,15 @@ async fn a_stopping_node_sends_its_waiters_elsewhere_in_time() {
 }
 
 /// Three nodes, each with a proxy in front of its peer port.
-async fn nodes_behind_proxies() -> (Nodes, Vec<PartitionProxy>) {
+async fn nodes_behind_proxies() -> (Nodes, Vec<Proxy>) {
     let mut nodes = Nodes::prepare(3);
     let mut proxies = Vec::new();
     for n in 0..3 {
-        proxies.push(PartitionProxy::start(nodes.flag(n, "peer-listen").to_owned()).await);
+        proxies.push(Proxy::start(nodes.flag(n, "peer-listen")));
     }
     let list = proxies.iter().enumerate();
     let list: Vec<_> = list
-        .map(|(n, proxy)| format!("{}={}", n + 1, proxy.address))
+        .map(|(n, proxy)| format!("{}={}", n + 1, proxy.address()))
         .collect();
     for n in 0..3 {
         nodes.set(n, "peers", &list.join(","));

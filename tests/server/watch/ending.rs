@@ -3,9 +3,10 @@
 use std::time::Duration;
 
 use fencepost_proto::v1::{self, watch_request::What};
+use fencepost_testing::waiting::{TIMEOUT, eventually};
 use tonic::Code;
 
-use crate::nodes::{Nodes, error_info, eventually};
+use crate::nodes::{Nodes, error_info};
 
 use super::{Watch, acquire_and_release, nodes_behind_a_proxy, watch_after, watch_all};
 
@@ -38,7 +39,7 @@ async fn an_isolated_node_ends_its_watches_and_another_one_continues_without_a_g
     let (mut whole, _) = Watch::open(nodes.issuer(0), watch_after(start)).await;
     assert_eq!(events, whole.read_events(4).await);
     proxy.heal();
-    eventually("the node takes watches again", || async {
+    eventually("the node takes watches again", TIMEOUT, async || {
         nodes.issuer(2).watch(watch_all()).await.ok().map(drop)
     })
     .await;
@@ -86,7 +87,7 @@ async fn watches_are_limited_and_closing_one_allows_another() {
     let (_, text) = crate::probes::get(&nodes, 0, "/metrics").await;
     assert!(text.contains("fencepost_watchers 2"), "{text}");
     drop(one);
-    eventually("another watch is allowed", || async {
+    eventually("another watch is allowed", TIMEOUT, async || {
         nodes.issuer(0).watch(watch_all()).await.ok().map(drop)
     })
     .await;
@@ -119,7 +120,7 @@ async fn opened_and_cancelled_watches_leave_nothing_behind() {
         let opening = tokio::time::timeout(Duration::from_millis(2), issuer.watch(request));
         drop(opening.await);
     }
-    eventually("no watch is left", || async {
+    eventually("no watch is left", TIMEOUT, async || {
         let (_, text) = crate::probes::get(&nodes, 0, "/metrics").await;
         text.contains("fencepost_watchers 0").then_some(())
     })

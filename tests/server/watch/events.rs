@@ -3,9 +3,10 @@
 use std::{collections::BTreeMap, path::PathBuf};
 
 use fencepost_proto::v1::{self, WatchEventKind as Kind, watch_request::What};
+use fencepost_testing::waiting::{TIMEOUT, eventually};
 use serde_json::Value;
 
-use crate::nodes::{Nodes, acquire, eventually, expect_granted, value};
+use crate::nodes::{Nodes, acquire, expect_granted, value};
 
 use super::{
     EventSummary, TTL, Watch, acquire_and_release, release, summaries, watch_after, watch_all,
@@ -69,7 +70,7 @@ async fn cause_all_events(nodes: &Nodes) {
         reason: "an operator says so".to_owned(),
     };
     nodes.cluster(0).revoke(revoke).await.unwrap();
-    eventually("the short lease is over", || async {
+    eventually("the short lease is over", TIMEOUT, async || {
         let request = v1::InspectRequest {
             resource: "short".to_owned(),
             ..v1::InspectRequest::default()

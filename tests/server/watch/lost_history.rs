@@ -1,9 +1,10 @@
 //! When events are no longer available, the watch ends with an error. It never skips events silently.
 
 use fencepost_proto::v1::{self, issuer_client::IssuerClient};
+use fencepost_testing::waiting::{TIMEOUT, eventually};
 use tonic::{Code, Status, transport::Channel};
 
-use crate::nodes::{Nodes, error_info, eventually};
+use crate::nodes::{Nodes, error_info};
 
 use super::{Watch, acquire_and_release, applied, nodes_behind_a_proxy, watch_after, watch_all};
 
@@ -120,9 +121,11 @@ async fn a_snapshot_that_skips_events_ends_an_open_watch() {
             .purged
             .map_or(0, |at| at.index)
     };
-    eventually("the log that the node would need is gone", || async {
-        (purged() > applied(&nodes, 2)).then_some(())
-    })
+    eventually(
+        "the log that the node would need is gone",
+        TIMEOUT,
+        async || (purged() > applied(&nodes, 2)).then_some(()),
+    )
     .await;
     proxy.heal();
     let (events, _, status) = watch.end().await;

@@ -10,12 +10,10 @@ use std::time::Duration;
 use fencepost_proto::v1::{
     self, WatchEventKind as Kind, issuer_client::IssuerClient, watch_request::What,
 };
+use fencepost_testing::proxy::Proxy;
 use tonic::{Status, Streaming, transport::Channel};
 
-use crate::{
-    nodes::{Nodes, acquire, expect_granted, value},
-    partition_proxy::PartitionProxy,
-};
+use crate::nodes::{Nodes, acquire, expect_granted, value};
 
 pub(crate) const TTL: u64 = 60_000;
 
@@ -146,14 +144,16 @@ pub(crate) async fn acquire_and_release(issuer: &mut IssuerClient<Channel>, reso
     token
 }
 
-/// Three nodes. The third one receives messages of the others through a `PartitionProxy`. With `never_elects` it
+/// Three nodes. The third one receives messages of the others through a `Proxy`. With `never_elects` it
 /// does not become a candidate within a test.
-pub(crate) async fn nodes_behind_a_proxy(never_elects: bool) -> (Nodes, PartitionProxy) {
+pub(crate) async fn nodes_behind_a_proxy(never_elects: bool) -> (Nodes, Proxy) {
     let mut nodes = Nodes::prepare(3);
     let direct = nodes.flag(2, "peer-listen").to_owned();
-    let proxy = PartitionProxy::start(direct.clone()).await;
+    let proxy = Proxy::start(&direct);
     for n in 0..3 {
-        let peers = nodes.flag(n, "peers").replace(&direct, &proxy.address);
+        let peers = nodes
+            .flag(n, "peers")
+            .replace(&direct, &proxy.address().to_string());
         nodes.set(n, "peers", &peers);
         nodes.set(n, "snapshot-entries", "100");
     }

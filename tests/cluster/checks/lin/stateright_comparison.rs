@@ -6,13 +6,14 @@
 
 use std::time::Duration;
 
+use fencepost_testing::rng::Rng;
 use stateright::semantics::{ConsistencyTester, LinearizabilityTester, SequentialSpec};
 
 use super::{
     model::{Action, State},
     search::{SearchResult, TimedAction, search},
 };
-use crate::{checks::builder::ms, history::Timestamp, rng::Rng};
+use crate::{checks::builder::ms, history::Timestamp};
 
 const LEASE: Duration = Duration::from_millis(30);
 

@@ -1,0 +1,157 @@
+//! A private MariaDB server, which also tests MySQL's dialect.
+
+use std::{os::unix::net::UnixStream, path::PathBuf};
+
+use sqlx::{AssertSqlSafe, Connection as _, Executor as _, MySqlConnection};
+
+use super::{
+    CONNECTIONS_MAX, Durability, program,
+    server_process::{ServerDirectory, ServerProcess, with_arguments},
+    unique,
+};
+
+/// A running MariaDB, with `root` as its superuser and no password.
+#[derive(Debug)]
+pub struct Mariadb {
+    server: ServerProcess,
+    dump: Option<PathBuf>,
+    client: Option<PathBuf>,
+}
+
+impl Mariadb {
+    /// Starts a separate server; `None` if it is not installed. As root, it runs under the account `mysql`.
+    pub fn start(durability: Durability) -> Option<Self> {
+        Self::start_with(durability, &[])
+    }
+
+    /// Starts one that reports an old release, so that no feature of a later one is used.
+    pub fn start_as_old(durability: Durability) -> Option<Self> {
+        Self::start_with(durability, &["--version=10.6.12-MariaDB"])
+    }
+
+    fn start_with(durability: Durability, more: &[&str]) -> Option<Self> {
+        let directories = ["/usr/sbin", "/usr/libexec", "/usr/local/sbin"];
+        let mariadbd = program("mariadbd", &directories)?;
+        let install = program("mariadb-install-db", &["/usr/bin", "/usr/local/bin"])?;
+        let directory = ServerDirectory::new("mariadb", "mysql");
+        let data = format!("--datadir={}", directory.path().join("data").display());
+        // A starting server clears its tmpdir of apparent leftovers, so it must not be shared.
+        let tmpdir = format!("--tmpdir={}", directory.path().display());
+        let install = with_arguments(
+            directory.command(&install),
+            &[
+                "--no-defaults",
+                &data,
+                &tmpdir,
+                "--auth-root-authentication-method=normal",
+                "--skip-test-db",
+            ],
+        );
+        directory.prepare(&install);
+        let path = |name: &str| directory.path().join(name).display().to_string();
+        let mut options = vec![
+            "--no-defaults".to_owned(),
+            data,
+            format!("--socket={}", path("socket")),
+            format!("--pid-file={}", path("pid")),
+            tmpdir,
+            format!("--max-connections={CONNECTIONS_MAX}"),
+            "--skip-networking".to_owned(),
+            "--skip-name-resolve".to_owned(),
+            "--performance-schema=OFF".to_owned(),
+            "--innodb-buffer-pool-size=64M".to_owned(),
+        ];
+        options.extend(more.iter().map(|&option| option.to_owned()));
+        let flushed = match durability {
+            Durability::None => 0,
+            Durability::ServerCrash => 2,
+            Durability::PowerLoss => 1,
+        };
+        options.push(format!("--innodb-flush-log-at-trx-commit={flushed}"));
+        if durability != Durability::PowerLoss {
+            options.push("--innodb-flush-method=nosync".to_owned());
+        }
+        let command = with_arguments(directory.command(&mariadbd), &options);
+        let server = directory.serve(&command, "KILL", |directory| {
+            UnixStream::connect(directory.join("socket")).is_ok()
+        });
+        let client = |name| program(name, &["/usr/bin", "/usr/local/bin"]);
+        Some(Self {
+            server,
+            dump: client("mariadb-dump"),
+            client: client("mariadb"),
+        })
+    }
+
+    /// Kills the server, which loses what was only in its memory, and starts it again.
+    pub fn crash(&self) {
+        self.server.crash(|| ());
+    }
+
+    /// Dumps the database of this URL as statements, consistently, and replaces any earlier dump.
+    pub fn back_up(&self, url: &str) {
+        let arguments = [
+            "--no-defaults",
+            &self.socket(),
+            "--user=root",
+            "--single-transaction",
+            "--add-drop-database",
+            "--result-file=backup.sql",
+            "--databases",
+            database(url),
+        ];
+        let dump = self.dump.as_ref().expect("mariadb-dump is installed");
+        self.server.run(dump, &arguments);
+    }
+
+    /// Drops the dumped database and restores it.
+    pub fn restore(&self) {
+        let source = ["--execute", "source backup.sql"];
+        let arguments = ["--no-defaults", &self.socket(), "--user=root"];
+        let client = self
+            .client
+            .as_ref()
+            .expect("the client mariadb is installed");
+        self.server.run(client, &[&arguments[..], &source].concat());
+    }
+
+    fn socket(&self) -> String {
+        format!(
+            "--socket={}",
+            self.server.directory().join("socket").display()
+        )
+    }
+
+    /// Creates an empty database and returns its URL.
+    pub async fn fresh(&self, name: &str) -> String {
+        let name = unique(name);
+        let mut connection = MySqlConnection::connect(&self.url("mysql"))
+            .await
+            .expect("the private MariaDB accepts connections");
+        connection
+            .execute(AssertSqlSafe(format!(
+                "CREATE DATABASE `{name}` CHARACTER SET utf8mb4"
+            )))
+            .await
+            .expect("a database can be created");
+        self.url(&name)
+    }
+
+    pub fn server(&self) -> &ServerProcess {
+        &self.server
+    }
+
+    fn url(&self, database: &str) -> String {
+        let socket = self.server.directory().join("socket");
+        format!(
+            "mysql://root@localhost/{database}?socket={}",
+            socket.display()
+        )
+    }
+}
+
+/// The name of the database in a URL.
+fn database(url: &str) -> &str {
+    let path = url.split('?').next().unwrap_or(url);
+    path.rsplit('/').next().unwrap_or(path)
+}

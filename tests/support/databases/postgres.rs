@@ -1,0 +1,129 @@
+//! A private PostgreSQL server.
+
+use std::{
+    fs,
+    os::unix::net::UnixStream,
+    path::{Path, PathBuf},
+};
+
+use sqlx::{AssertSqlSafe, Connection as _, Executor as _, PgConnection};
+
+use super::{
+    CONNECTIONS_MAX, Durability, program,
+    server_process::{ServerDirectory, ServerProcess, with_arguments},
+    unique,
+};
+
+/// A running PostgreSQL, with `postgres` as its superuser and no password.
+#[derive(Debug)]
+pub struct Postgres {
+    server: ServerProcess,
+    /// In the same directory as the server's own program.
+    basebackup: PathBuf,
+}
+
+impl Postgres {
+    /// Starts a separate server; `None` if it is not installed. PostgreSQL refuses to run as root, and then
+    /// runs under the account `postgres`.
+    pub fn start(durability: Durability) -> Option<Self> {
+        let directories = ["/usr/lib/postgresql/*/bin", "/usr/pgsql-*/bin"];
+        let initdb = program("initdb", &directories)?;
+        let postgres = program("postgres", &directories)?;
+        let directory = ServerDirectory::new("postgres", "postgres");
+        let data = directory.path().join("data").display().to_string();
+        let initdb = with_arguments(
+            directory.command(&initdb),
+            &[
+                "--no-sync",
+                "--auth=trust",
+                "--username=postgres",
+                "--encoding=UTF8",
+                "--locale=C",
+                "-D",
+                &data,
+            ],
+        );
+        directory.prepare(&initdb);
+        let sockets = format!("unix_socket_directories={}", directory.path().display());
+        let connections = format!("max_connections={CONNECTIONS_MAX}");
+        let mut settings = vec![
+            sockets.as_str(),
+            connections.as_str(),
+            "listen_addresses=",
+            // In the data directory, so that nothing is left in /dev/shm.
+            "dynamic_shared_memory_type=mmap",
+        ];
+        if durability != Durability::PowerLoss {
+            settings.extend(["fsync=off", "full_page_writes=off"]);
+        }
+        if durability == Durability::None {
+            settings.push("synchronous_commit=off");
+        }
+        let mut command = with_arguments(directory.command(&postgres), &["-D", &data]);
+        for setting in settings {
+            command = with_arguments(command, &["-c", setting]);
+        }
+        // SIGQUIT is PostgreSQL's immediate shutdown: the postmaster ends its children before it exits.
+        // SIGKILL would leave them running for a moment.
+        let server = directory.serve(&command, "QUIT", ready);
+        let basebackup = postgres.with_file_name("pg_basebackup");
+        Some(Self { server, basebackup })
+    }
+
+    /// Kills the server and its children, and starts it again.
+    pub fn crash(&self) {
+        self.server.crash(|| ());
+    }
+
+    /// Copies the server's files while it runs, and replaces any earlier copy.
+    pub fn back_up(&self) {
+        let backup = self.server.directory().join("backup");
+        // It does not exist the first time.
+        let _ = fs::remove_dir_all(&backup);
+        let directory = self.server.directory().display().to_string();
+        let backup = backup.display().to_string();
+        let arguments = ["-h", &directory, "-U", "postgres", "-D", &backup];
+        let quick = ["--checkpoint=fast", "--no-sync", "--no-manifest"];
+        self.server
+            .run(&self.basebackup, &[&arguments[..], &quick].concat());
+    }
+
+    /// Replaces the server's files by the copy, which restores all databases.
+    pub fn restore(&self) {
+        let path = |name: &str| self.server.directory().join(name);
+        self.server.crash(|| {
+            fs::remove_dir_all(path("data")).expect("the files of a stopped server can be removed");
+            fs::rename(path("backup"), path("data")).expect("a backup was taken");
+        });
+    }
+
+    /// Creates an empty database and returns its URL, which libpq accepts, too.
+    pub async fn fresh(&self, name: &str) -> String {
+        let name = unique(name);
+        let mut connection = PgConnection::connect(&self.url("postgres"))
+            .await
+            .expect("the private PostgreSQL accepts connections");
+        connection
+            .execute(AssertSqlSafe(format!("CREATE DATABASE \"{name}\"")))
+            .await
+            .expect("a database can be created");
+        self.url(&name)
+    }
+
+    pub fn server(&self) -> &ServerProcess {
+        &self.server
+    }
+
+    fn url(&self, database: &str) -> String {
+        let directory = self.server.directory().display();
+        format!("postgres://postgres@localhost/{database}?host={directory}")
+    }
+}
+
+/// `pg_ctl` also waits for the last line of this file. After a crash, the old file may still say "ready", but
+/// then no server listens.
+fn ready(directory: &Path) -> bool {
+    let pid = fs::read_to_string(directory.join("data/postmaster.pid"));
+    pid.is_ok_and(|pid| pid.lines().last().is_some_and(|l| l.trim() == "ready"))
+        && UnixStream::connect(directory.join(".s.PGSQL.5432")).is_ok()
+}

@@ -1,0 +1,26 @@
+//! What the tests and benchmarks of all crates share.
+//!
+//! [`databases`], [`disk`], [`python`] and [`nodes::network`] need more than Rust and a C compiler, and panic if it is
+//! missing. A test that uses them has `#[ignore = "needs ..."]`, and `.ci/run` runs it.
+#![allow(
+    clippy::unwrap_used,
+    clippy::disallowed_methods,
+    reason = "tests read clocks for their timeouts, and fail by panicking"
+)]
+#![allow(missing_docs, reason = "only the tests of this workspace use it")]
+
+pub mod binary;
+pub mod databases;
+pub mod disk;
+pub mod fake;
+pub mod http2;
+pub mod nodes;
+pub mod ports;
+pub mod preload;
+pub mod process;
+pub mod proxy;
+pub mod python;
+pub mod rng;
+pub mod running;
+pub mod scratch;
+pub mod waiting;

@@ -1,0 +1,104 @@
+//! A child process, and the signals that tests send to it.
+
+use std::{
+    fs::File,
+    os::unix::process::ExitStatusExt,
+    path::Path,
+    process::{Child, Command, ExitStatus, Stdio},
+    time::Duration,
+};
+
+use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, kill_process, waitid};
+
+use crate::waiting::{block_until, eventually};
+
+/// A running process. Dropping it kills it, even if it is stopped.
+pub struct Process {
+    /// For its pipes.
+    pub child: Child,
+    command: String,
+}
+
+impl Process {
+    pub fn spawn(command: &mut Command) -> Self {
+        let child = command
+            .spawn()
+            .unwrap_or_else(|error| panic!("cannot start {command:?}: {error}"));
+        let command = format!("{command:?}");
+        Self { child, command }
+    }
+
+    /// Starts a process whose output is appended to `log`.
+    pub fn with_log(command: &mut Command, log: &Path) -> Self {
+        let log = File::options().create(true).append(true).open(log).unwrap();
+        command.stdout(log.try_clone().unwrap()).stderr(log);
+        Self::spawn(command.stdin(Stdio::null()))
+    }
+
+    pub fn pid(&self) -> Pid {
+        Pid::from_child(&self.child)
+    }
+
+    pub fn signal(&self, signal: Signal) {
+        kill_process(self.pid(), signal)
+            .unwrap_or_else(|error| panic!("{}: {error}", self.command));
+    }
+
+    /// Sends SIGKILL: the process flushes nothing and closes nothing.
+    pub fn kill(mut self) {
+        self.kill_and_wait();
+    }
+
+    /// Sends SIGSTOP. The process keeps its sockets and its memory.
+    pub fn pause(&self) {
+        self.signal(Signal::STOP);
+    }
+
+    /// Sends SIGSTOP and waits until all threads have stopped.
+    pub fn pause_and_wait(&self) {
+        self.pause();
+        let stopped = WaitIdOptions::STOPPED | WaitIdOptions::EXITED | WaitIdOptions::NOWAIT;
+        waitid(WaitId::Pid(self.pid()), stopped).unwrap();
+    }
+
+    pub fn resume(&self) {
+        self.signal(Signal::CONT);
+    }
+
+    /// Sends SIGTERM, without waiting for the exit.
+    pub fn terminate(&self) {
+        self.signal(Signal::TERM);
+    }
+
+    pub fn try_exit(&mut self) -> Option<ExitStatus> {
+        self.child.try_wait().unwrap()
+    }
+
+    /// Waits until the process exits by itself, and returns its exit code.
+    pub async fn wait_for_exit(&mut self, within: Duration) -> i32 {
+        let what = format!("{} exits", self.command);
+        let status = eventually(&what, within, async || self.try_exit()).await;
+        status
+            .code()
+            .unwrap_or_else(|| 128 + status.signal().unwrap_or(0))
+    }
+
+    /// Blocks the thread until the process exits by itself.
+    pub fn block_until_exit(&mut self) -> ExitStatus {
+        let what = format!("{} exits", self.command);
+        block_until(&what, || self.try_exit().is_some());
+        self.child.wait().unwrap()
+    }
+
+    fn kill_and_wait(&mut self) {
+        // Both fail only if the process has already exited.
+        let _ = self.child.kill();
+        let _ = self.child.wait();
+    }
+}
+
+impl Drop for Process {
+    fn drop(&mut self) {
+        self.kill_and_wait();
+    }
+}
