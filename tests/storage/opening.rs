@@ -3,12 +3,13 @@
 use fencepost_server::store::{
     ClusterBinding, ClusterId, DiskStore, Founder, InstanceId, OpenError, Options, Store,
 };
+use fencepost_testing::scratch;
 
 use crate::fixture::*;
 
 #[test]
 fn a_directory_in_use_is_refused_with_the_pid_of_the_process() {
-    let dir = tempfile::tempdir().unwrap();
+    let dir = scratch::in_memory();
     let (store, _) = open(dir.path()).unwrap();
     let refused = open(dir.path()).unwrap_err();
     assert!(matches!(refused, OpenError::Busy { pid: Some(pid), .. } if pid == std::process::id()));
@@ -22,8 +23,24 @@ fn a_directory_in_use_is_refused_with_the_pid_of_the_process() {
 }
 
 #[test]
+fn a_start_waits_for_a_lock_that_is_about_to_be_released() {
+    let dir = scratch::in_memory();
+    for name in ["LOCK", "log.sled/db"] {
+        drop(open(dir.path()).unwrap());
+        let file = std::fs::File::open(dir.path().join(name)).unwrap();
+        file.lock().unwrap();
+        let exiting = std::thread::spawn(move || {
+            std::thread::sleep(std::time::Duration::from_millis(300));
+            drop(file);
+        });
+        open(dir.path()).unwrap();
+        exiting.join().unwrap();
+    }
+}
+
+#[test]
 fn the_lock_of_a_dead_process_does_not_block_a_start() {
-    let dir = tempfile::tempdir().unwrap();
+    let dir = scratch::in_memory();
     drop(open(dir.path()).unwrap());
     std::fs::write(dir.path().join("LOCK"), "1\n").unwrap();
     open(dir.path()).unwrap();
@@ -31,7 +48,7 @@ fn the_lock_of_a_dead_process_does_not_block_a_start() {
 
 #[test]
 fn a_directory_of_another_node_is_refused_with_both_ids() {
-    let dir = tempfile::tempdir().unwrap();
+    let dir = scratch::in_memory();
     drop(open(dir.path()).unwrap());
     let other = Options {
         node_id: 4,
@@ -56,7 +73,7 @@ fn a_directory_of_another_node_is_refused_with_both_ids() {
 
 #[test]
 fn a_directory_of_another_cluster_is_refused_with_both_ids() {
-    let dir = tempfile::tempdir().unwrap();
+    let dir = scratch::in_memory();
     drop(open(dir.path()).unwrap());
     let other = Options {
         cluster: Some(ClusterId::new(0xbad)),
@@ -77,7 +94,7 @@ fn a_directory_of_another_cluster_is_refused_with_both_ids() {
 
 #[test]
 fn the_founding_nodes_are_saved_with_the_cluster_id() {
-    let dir = tempfile::tempdir().unwrap();
+    let dir = scratch::in_memory();
     let founders = (1..=3_u8).map(|n| Founder {
         node_id: n.into(),
         instance: InstanceId::from_bytes([n; 16]),
@@ -98,7 +115,7 @@ fn the_founding_nodes_are_saved_with_the_cluster_id() {
 
 #[test]
 fn every_start_is_counted() {
-    let dir = tempfile::tempdir().unwrap();
+    let dir = scratch::in_memory();
     for boots in 1..6 {
         let (store, recovered) = open(dir.path()).unwrap();
         assert_eq!((recovered.boots, store.boots()), (boots, boots));
@@ -107,7 +124,7 @@ fn every_start_is_counted() {
 
 #[test]
 fn an_error_names_the_directory_that_cannot_be_created() {
-    let dir = tempfile::tempdir().unwrap();
+    let dir = scratch::in_memory();
     let file = dir.path().join("file");
     std::fs::write(&file, b"").unwrap();
     let text = DiskStore::open(&file.join("data"), &options())

@@ -13,6 +13,7 @@ use std::fs::{self, DirBuilder, File, OpenOptions, TryLockError};
 use std::io::{self, Seek, Write};
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use fencepost_core::{input_file, limits::SMALL_FILE_BYTES_MAX};
 use rustix::fs::{Advice, fadvise};
@@ -25,6 +26,10 @@ pub(super) const DATABASE: &str = "log.sled";
 /// A snapshot of sled lists where its pages are, and is far smaller than the database. It is refused if it
 /// exceeds both this size and that of the database.
 const ENGINE_SNAPSHOT_BYTES_MAX: u64 = 64 << 20;
+
+/// A start waits two seconds for a locked file, in pauses of this length.
+const LOCK_PAUSE: Duration = Duration::from_millis(10);
+const LOCK_PAUSES_MAX: u32 = 200;
 
 /// Creates the directory durably with mode 0700. An existing directory keeps its mode.
 pub(super) fn create_dir(dir: &Path) -> Result<(), OpenError> {
@@ -54,7 +59,7 @@ pub(super) fn lock(dir: &Path) -> Result<File, OpenError> {
         .truncate(false)
         .open(&path)
         .map_err(|e| OpenError::io("open", &path, e))?;
-    match file.try_lock() {
+    match lock_patiently(&file) {
         Ok(()) => {}
         Err(TryLockError::WouldBlock) => {
             let text = input_file::read_text(&path, SMALL_FILE_BYTES_MAX);
@@ -72,6 +77,29 @@ pub(super) fn lock(dir: &Path) -> Result<File, OpenError> {
         .and_then(|()| writeln!(file, "{}", std::process::id()));
     written.map_err(|e| OpenError::io("write", path, e))?;
     Ok(file)
+}
+
+/// Waits until sled can lock its file, because sled tries only once. It reports all errors itself.
+pub(super) fn wait_for_database(database: &Path) {
+    if let Ok(file) = File::open(database_file(database))
+        && lock_patiently(&file).is_ok()
+    {
+        // Unlike closing, this also releases the copies of the descriptor.
+        drop(file.unlock());
+    }
+}
+
+/// A lock outlasts its user for a moment: a killed process takes time to exit, and a child process that another
+/// thread starts has copies of all descriptors until it calls `exec`.
+#[expect(clippy::disallowed_methods, reason = "flock has no timeout")]
+fn lock_patiently(file: &File) -> Result<(), TryLockError> {
+    for _ in 0..LOCK_PAUSES_MAX {
+        match file.try_lock() {
+            Err(TryLockError::WouldBlock) => std::thread::sleep(LOCK_PAUSE),
+            result => return result,
+        }
+    }
+    file.try_lock()
 }
 
 /// Returns whether a file exists. A pipe or a device in its place is an error: reading it might never end.

@@ -276,6 +276,7 @@ fn open_database(
     }
     files::drop_cached_pages(&dir.join(journal::NAME))?;
     check_database_files(dir, identity.node_id)?;
+    files::wait_for_database(&database);
     let config = sled::Config::new()
         .path(&database)
         .cache_capacity(options.cache_bytes)
