@@ -222,6 +222,9 @@ async fn an_idle_client_keeps_no_stream_open() {
     let node = FakeNode::start(|_, _| Action::Answer).await;
     let client = patient(&node);
     acquire_grant(&client).await;
+    tokio::time::pause();
+    tokio::time::advance(std::time::Duration::from_secs(9)).await;
+    tokio::time::resume();
     wait_until("the idle stream is closed", || node.streams() == (1, 0)).await;
     acquire_grant(&client).await;
     assert_eq!((client.resends(), node.streams()), (0, (2, 1)));

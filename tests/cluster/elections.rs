@@ -43,7 +43,7 @@ async fn acquire_lock(client: &mut TestClient, request: &mut LockRequest) -> u64
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn live_holders_outlast_three_seconds_without_a_leader() {
     let ttl = Duration::from_secs(5);
-    let mut cluster = Cluster::new_exclusive(3).await;
+    let mut cluster = Cluster::new(3).await;
     cluster.start_all();
     let leader = cluster.wait_until_ready().await;
     let recorder = Recorder::new();

@@ -20,7 +20,7 @@ const DEFAULT_SECS: u64 = 4;
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn no_lease_is_lost_without_faults() {
     let duration = Duration::from_secs(env_number("FENCEPOST_SOAK_SECS").unwrap_or(DEFAULT_SECS));
-    let mut cluster = Cluster::new_exclusive(3).await;
+    let mut cluster = Cluster::new(3).await;
     cluster.start_all();
     cluster.wait_until_ready().await;
     let recorder = Recorder::new();

@@ -51,7 +51,7 @@ async fn a_fast_and_a_slow_node_elect_a_leader() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn slow_followers_cause_no_election_and_can_take_over() {
-    let (cluster, [leader, one, other]) = start(Cluster::new_exclusive(3).await).await;
+    let (cluster, [leader, one, other]) = start(Cluster::new(3).await).await;
     cluster.delay_syncs(one, Duration::from_millis(250));
     cluster.delay_syncs(other, Duration::from_millis(250));
     let (client, term) = (
@@ -73,7 +73,7 @@ async fn slow_followers_cause_no_election_and_can_take_over() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn fast_nodes_wait_for_a_slow_one_that_is_to_take_over() {
-    let (cluster, [leader, slow, _]) = start(Cluster::new_exclusive(3).await).await;
+    let (cluster, [leader, slow, _]) = start(Cluster::new(3).await).await;
     cluster.delay_syncs(slow, Duration::from_millis(400));
     cluster.wait_for_grant(leader, "a").await;
     cluster.wait_for_warning(slow, "sync_ms=").await;

@@ -15,6 +15,7 @@ use fencepost_server::{
     },
     store::{ClusterBinding, DiskStore, InstanceId, MemoryStore, Options, SharedStore, Store},
 };
+use fencepost_testing::scratch;
 use futures_util::{Stream, StreamExt, stream};
 use openraft::{
     LogId, LogState, RaftLogReader, StorageError,
@@ -214,7 +215,7 @@ impl StoreBuilder<TypeConfig, OffsetLog, GapFillingStateMachine, tempfile::TempD
         &self,
     ) -> Result<(tempfile::TempDir, OffsetLog, GapFillingStateMachine), StorageError<TypeConfig>>
     {
-        let dir = tempfile::tempdir().unwrap();
+        let dir = scratch::in_memory();
         let instance = InstanceId::new(unique_bits());
         let (store, _) = DiskStore::open(dir.path(), &Options::new(1, instance)).unwrap();
         let (log, machine) = build_storage(store);

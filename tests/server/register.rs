@@ -176,8 +176,9 @@ async fn tokens_at_or_below_the_mark_cost_no_log_entry_even_when_sent_together()
     let (before, entries) = (end_of_log(&nodes).await, proposal_count(&nodes).await);
     assert_eq!(entries, 1);
     let mut calls = tokio::task::JoinSet::new();
+    let guards = [0, 1, 2].map(|n| guard(&nodes, n));
     for call in 0..300 {
-        let (mut guard, token) = (guard(&nodes, call % 3), tokens[call % 2]);
+        let (mut guard, token) = (guards[call % 3].clone(), tokens[call % 2]);
         calls.spawn(async move { (token, admit(&mut guard, presented("r", token)).await) });
     }
     for (token, outcome) in calls.join_all().await {

@@ -11,12 +11,13 @@ use fencepost_server::store::{
     BindingError, ClusterBinding, ClusterId, IdentityState, InstanceId, LogEntry, LogState,
     MemoryDisk, MemoryStore, NewSnapshot, Store, StoreErrorKind, completion,
 };
+use fencepost_testing::scratch;
 
 use crate::fixture::*;
 
 #[test]
 fn a_new_store_is_empty_and_forming() {
-    let dir = tempfile::tempdir().unwrap();
+    let dir = scratch::in_memory();
     let (disk, recovered) =
         fencepost_server::store::DiskStore::open(dir.path(), &options()).unwrap();
     let (memory, of_memory) =
@@ -37,7 +38,7 @@ fn a_new_store_is_empty_and_forming() {
 
 #[test]
 fn a_forming_node_accepts_no_writes() {
-    let dir = tempfile::tempdir().unwrap();
+    let dir = scratch::in_memory();
     let (disk, _) = fencepost_server::store::DiskStore::open(dir.path(), &options()).unwrap();
     let (memory, _) = MemoryStore::open(&MemoryDisk::new(NODE, InstanceId::from_bytes([5; 16])));
     for store in [&disk as &dyn Store, &memory] {
@@ -412,7 +413,7 @@ fn appends_go_on_while_a_large_snapshot_is_saved() {
 
 #[test]
 fn an_append_is_acknowledged_before_the_next_part_of_a_snapshot() {
-    let dir = tempfile::tempdir().unwrap();
+    let dir = scratch::in_memory();
     let (store, _) = open(dir.path()).unwrap();
     // The storage thread waits in this completion until the next writes are queued.
     let (queued, all_queued) = mpsc::channel();

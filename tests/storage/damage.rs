@@ -5,6 +5,7 @@ use std::fs;
 use std::path::Path;
 
 use fencepost_server::store::{DiskStore, OpenError, Store};
+use fencepost_testing::{rng::Rng, scratch};
 
 use crate::fixture::*;
 use crate::verify::{ExpectedState, OpenOutcome, check_directory};
@@ -44,7 +45,7 @@ pub(crate) fn create_history(dir: &Path) -> (DiskStore, ExpectedState) {
 
 /// Returns an image of such a directory, and its expected state.
 pub(crate) fn template() -> (tempfile::TempDir, ExpectedState) {
-    let dir = tempfile::tempdir().unwrap();
+    let dir = scratch::in_memory();
     let (store, expected) = create_history(dir.path());
     let image = image(dir.path());
     drop(store);
@@ -89,7 +90,7 @@ fn a_missing_database_is_not_a_new_node() {
 #[test]
 fn an_empty_database_in_place_of_the_real_one_is_refused() {
     let (dir, expected) = template();
-    let other = tempfile::tempdir().unwrap();
+    let other = scratch::in_memory();
     drop(open(other.path()).unwrap());
     fs::remove_dir_all(database(dir.path())).unwrap();
     copy(&database(other.path()), &database(dir.path()));
@@ -103,7 +104,7 @@ fn an_empty_database_in_place_of_the_real_one_is_refused() {
 #[test]
 fn the_database_of_another_node_is_refused() {
     let (dir, expected) = template();
-    let other = tempfile::tempdir().unwrap();
+    let other = scratch::in_memory();
     let options = fencepost_server::store::Options {
         new_instance: fencepost_server::store::InstanceId::from_bytes([6; 16]),
         ..options()
@@ -121,7 +122,7 @@ fn the_database_of_another_node_is_refused() {
 
 #[test]
 fn an_old_copy_of_the_database_is_refused() {
-    let dir = tempfile::tempdir().unwrap();
+    let dir = scratch::in_memory();
     let (store, _) = open(dir.path()).unwrap();
     store.save_vote_blocking(vote(1, true)).unwrap();
     store.append_blocking(entries(1, 0..50)).unwrap();
@@ -158,7 +159,7 @@ fn an_old_copy_of_the_database_is_refused() {
 #[test]
 fn an_old_copy_of_identity_or_watermark_is_refused() {
     let (dir, expected) = template();
-    let forming = tempfile::tempdir().unwrap();
+    let forming = scratch::in_memory();
     drop(DiskStore::open(forming.path(), &options()).unwrap());
     let copy = image(dir.path());
     fs::copy(
@@ -195,7 +196,7 @@ fn an_old_copy_of_identity_or_watermark_is_refused() {
 #[test]
 fn the_watermark_of_another_directory_is_refused() {
     let (dir, expected) = template();
-    let other = tempfile::tempdir().unwrap();
+    let other = scratch::in_memory();
     let options = fencepost_server::store::Options {
         new_instance: fencepost_server::store::InstanceId::from_bytes([6; 16]),
         ..options()
@@ -211,7 +212,7 @@ fn the_watermark_of_another_directory_is_refused() {
 fn a_truncated_database_is_refused_or_intact() {
     let (dir, expected) = template();
     let bytes = fs::metadata(database(dir.path()).join("db")).unwrap().len();
-    let mut random = Random(77);
+    let mut random = Rng::new(77);
     let mut cuts: Vec<u64> = (0..bytes).step_by(64 * 1024).collect();
     cuts.extend((0..40).map(|_| random.below(bytes)));
     let mut refused = 0;
@@ -234,7 +235,7 @@ fn flipped_bits_are_refused_or_harmless() {
     let (dir, expected) = template();
     let (mut refused, mut whole) = (0, 0);
     for seed in 0..150 {
-        let mut random = Random(seed);
+        let mut random = Rng::new(seed);
         let copy = image(dir.path());
         let names = [
             "log.sled/db",
@@ -268,7 +269,7 @@ fn flipped_bits_are_refused_or_harmless() {
 
 #[test]
 fn a_purge_without_its_snapshot_is_refused() {
-    let dir = tempfile::tempdir().unwrap();
+    let dir = scratch::in_memory();
     let (store, _) = open(dir.path()).unwrap();
     store.append_blocking(entries(1, 0..50)).unwrap();
     store
@@ -299,7 +300,7 @@ fn a_blob_file_is_refused() {
 
 #[test]
 fn the_largest_entries_and_snapshots_make_no_blob_file() {
-    let dir = tempfile::tempdir().unwrap();
+    let dir = scratch::in_memory();
     let (store, _) = open(dir.path()).unwrap();
     let large = |index| fencepost_server::store::LogEntry {
         index,
@@ -384,7 +385,7 @@ fn lost_engine_snapshots_are_refused_or_harmless() {
 
 #[test]
 fn a_forming_node_may_start_over_and_keeps_its_instance() {
-    let dir = tempfile::tempdir().unwrap();
+    let dir = scratch::in_memory();
     let (store, first) = DiskStore::open(dir.path(), &options()).unwrap();
     drop(store);
     let halves: [&dyn Fn(); 4] = [

@@ -9,6 +9,7 @@ use fencepost_server::store::{
     MemoryStore, NewSnapshot, OpenError, Options, RecoveredState, Store, StoreError, StoredVote,
     completion,
 };
+use fencepost_testing::{rng::Rng, scratch};
 
 /// Node id of all test stores.
 pub(crate) const NODE: u64 = 3;
@@ -52,7 +53,7 @@ pub(crate) enum TestDisk {
 impl TestDisk {
     pub(crate) fn both_kinds() -> [Self; 2] {
         [
-            Self::Sled(tempfile::tempdir().unwrap()),
+            Self::Sled(scratch::in_memory()),
             Self::Memory(MemoryDisk::new(NODE, InstanceId::from_bytes([5; 16]))),
         ]
     }
@@ -74,7 +75,7 @@ impl TestDisk {
 
 /// Creates an entry whose payload depends on its position, so that tests detect a misplaced one.
 pub(crate) fn entry(term: u64, index: u64) -> LogEntry {
-    let mut random = Random(term.wrapping_mul(0x9e37_79b9).wrapping_add(index));
+    let mut random = Rng::new(term.wrapping_mul(0x9e37_79b9).wrapping_add(index));
     // Some entries do not fit into one record.
     let bytes = match index % 97 {
         96 => 5_000 + random.below(50_000),
@@ -114,7 +115,7 @@ pub(crate) fn snapshot(last: LogId, bytes: usize) -> NewSnapshot {
 }
 
 pub(crate) fn snapshot_content(last: LogId, bytes: usize) -> Vec<u8> {
-    let mut random = Random(last.index);
+    let mut random = Rng::new(last.index);
     (0..bytes).map(|_| random.byte()).collect()
 }
 
@@ -159,7 +160,7 @@ impl<S: Store + ?Sized> BlockingStore for S {}
 
 /// Copies a data directory, which may be in use.
 pub(crate) fn image(of: &Path) -> tempfile::TempDir {
-    let to = tempfile::tempdir().unwrap();
+    let to = scratch::in_memory();
     copy(of, to.path());
     to
 }
@@ -194,25 +195,4 @@ pub(crate) fn edit_tree(
     db.flush().unwrap();
     // The threads of sled may keep the first copy locked for a while.
     image(copy.path())
-}
-
-/// A small seeded generator (SplitMix64).
-pub(crate) struct Random(pub(crate) u64);
-
-impl Random {
-    pub(crate) fn next(&mut self) -> u64 {
-        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mut z = self.0;
-        z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        z ^ (z >> 31)
-    }
-
-    pub(crate) fn below(&mut self, limit: u64) -> u64 {
-        self.next() % limit
-    }
-
-    pub(crate) fn byte(&mut self) -> u8 {
-        self.next().to_le_bytes()[0]
-    }
 }

@@ -7,6 +7,7 @@ use std::path::Path;
 
 use bytes::BufMut;
 use fencepost_server::store::LogEntry;
+use fencepost_testing::{rng::Rng, scratch};
 use tempfile::TempDir;
 
 use crate::fixture::*;
@@ -16,7 +17,7 @@ const BLOCK: usize = 4096;
 
 /// Returns a closed directory without entries, and the epoch of its journal.
 pub(crate) fn empty_directory() -> (TempDir, u64) {
-    let dir = tempfile::tempdir().unwrap();
+    let dir = scratch::in_memory();
     drop(open(dir.path()).unwrap());
     let mut epoch = 0;
     edit_tree(dir.path(), "meta", |meta| {
@@ -123,7 +124,7 @@ fn any_sectors_of_a_last_write_over_an_earlier_epoch_are_no_damage() {
     let (dir, epoch) = empty_directory();
     check(&with_journal(dir.path(), Vec::new()), 0).expect_intact();
     for seed in 0..12 {
-        let (mut random, acknowledged) = (Random(seed), seed % 3);
+        let (mut random, acknowledged) = (Rng::new(seed), seed % 3);
         let mut written = groups(epoch, acknowledged);
         let synced = written.len();
         push_group(&mut written, epoch, &records(acknowledged..90));

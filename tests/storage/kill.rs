@@ -4,6 +4,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use fencepost_server::store::Store;
+use fencepost_testing::{rng::Rng, scratch};
 
 use crate::fixture::*;
 use crate::worker::{self, TIMEOUT, Worker};
@@ -146,9 +147,9 @@ fn nothing_acknowledged_is_lost_by_kill_9_and_no_healthy_directory_is_refused() 
     }
     let kills = std::env::var("FENCEPOST_TEST_KILLS").map_or(KILLS, |text| text.parse().unwrap());
     let test = "kill::nothing_acknowledged_is_lost_by_kill_9_and_no_healthy_directory_is_refused";
-    let dir = tempfile::tempdir().unwrap();
+    let dir = scratch::in_memory();
     let mut history = AcknowledgedHistory::default();
-    let mut random = Random(4);
+    let mut random = Rng::new(4);
     for kill in 0.. {
         if !history.needs_more_rounds(kill, kills) {
             break;

@@ -5,6 +5,7 @@ use std::path::Path;
 use std::sync::{Arc, Barrier, Mutex};
 
 use fencepost_server::store::{DiskStore, GroupCommit, Options, Store, StoreObserver, completion};
+use fencepost_testing::{rng::Rng, scratch};
 
 use crate::damage::create_history;
 use crate::fixture::*;
@@ -21,7 +22,7 @@ fn a_torn_last_write_loses_nothing_that_was_acknowledged() {
 }
 
 fn tear_last_write(file: &str, write: impl Fn(&DiskStore)) {
-    let dir = tempfile::tempdir().unwrap();
+    let dir = scratch::in_memory();
     let (store, _) = create_history(dir.path());
     let before = image(dir.path());
     let expected = ExpectedState::of(image(before.path()).path());
@@ -60,7 +61,7 @@ fn tear_last_write(file: &str, write: impl Fn(&DiskStore)) {
 
 #[test]
 fn a_crash_around_a_truncation_is_not_damage() {
-    let dir = tempfile::tempdir().unwrap();
+    let dir = scratch::in_memory();
     let (store, before) = create_history(dir.path());
     let whole = image(dir.path());
     store.truncate_blocking(Some(log_id(2, 290))).unwrap();
@@ -91,7 +92,7 @@ fn a_crash_around_a_truncation_is_not_damage() {
 
 #[test]
 fn truncated_entries_never_return_after_a_power_cut() {
-    let dir = tempfile::tempdir().unwrap();
+    let dir = scratch::in_memory();
     let (store, _) = open(dir.path()).unwrap();
     store.append_blocking(entries(1, 0..3)).unwrap();
     // The truncation lowers the watermark to this state before it changes the database.
@@ -181,7 +182,7 @@ const WRITES: [WriteCase; 6] = [
 #[test]
 fn a_power_cut_in_the_middle_of_any_write_loses_nothing_that_was_acknowledged() {
     for (name, write, cut) in WRITES {
-        let dir = tempfile::tempdir().unwrap();
+        let dir = scratch::in_memory();
         let (store, mut expected) = create_history(dir.path());
         drop(store);
         expected
@@ -198,7 +199,8 @@ fn a_power_cut_in_the_middle_of_any_write_loses_nothing_that_was_acknowledged() 
         // watermark is that of the later image: already lowered, but not raised yet.
         for pair in states.windows(2) {
             for seed in 0..15 {
-                let crashed = simulate_power_cut(pair[0].path(), pair[1].path(), &mut Random(seed));
+                let crashed =
+                    simulate_power_cut(pair[0].path(), pair[1].path(), &mut Rng::new(seed));
                 if let OpenOutcome::Refused(what) = check_directory(crashed.path(), &expected) {
                     panic!("{name}, seed {seed}: a healthy directory was refused: {what}");
                 }
@@ -209,7 +211,7 @@ fn a_power_cut_in_the_middle_of_any_write_loses_nothing_that_was_acknowledged() 
 
 /// Simulates a power cut between two flushes: the drive has written some of the cached sectors, in
 /// any order.
-fn simulate_power_cut(before: &Path, after: &Path, random: &mut Random) -> tempfile::TempDir {
+fn simulate_power_cut(before: &Path, after: &Path, random: &mut Rng) -> tempfile::TempDir {
     let old = fs::read(database(before).join("db")).unwrap();
     let new = fs::read(database(after).join("db")).unwrap();
     let changed = |at: &usize| old.get(*at) != Some(&new[*at]);
@@ -269,7 +271,7 @@ fn record_images(dir: &Path, write: impl FnOnce(&DiskStore)) -> Vec<tempfile::Te
 
 #[test]
 fn the_watermark_is_lowered_before_a_truncation_and_raised_after_a_flush() {
-    let dir = tempfile::tempdir().unwrap();
+    let dir = scratch::in_memory();
     let (store, expected) = create_history(dir.path());
     drop(store);
     let before = image(dir.path());

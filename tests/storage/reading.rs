@@ -3,6 +3,7 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use fencepost_server::store::{DiskStore, InstanceId, MemoryDisk, MemoryStore, Options, Store};
+use fencepost_testing::{rng::Rng, scratch};
 
 use crate::fixture::*;
 
@@ -20,7 +21,7 @@ fn open_with_cache(dir: &std::path::Path, entry_cache_bytes: usize) -> DiskStore
 #[test]
 fn evicted_entries_are_read_from_the_database() {
     for entry_cache_bytes in [0, 10_000, 100_000] {
-        let dir = tempfile::tempdir().unwrap();
+        let dir = scratch::in_memory();
         let mut store = open_with_cache(dir.path(), entry_cache_bytes);
         for group in 0..20 {
             store
@@ -32,7 +33,7 @@ fn evicted_entries_are_read_from_the_database() {
             .unwrap();
         store.purge_blocking(log_id(1, 60)).unwrap();
         let all = entries(1, 0..500);
-        let mut random = Random(1);
+        let mut random = Rng::new(1);
         for round in 0..300 {
             if round == 150 {
                 drop(store);
@@ -63,7 +64,7 @@ fn evicted_entries_are_read_from_the_database() {
 /// Entries are evicted from memory while earlier ones are read from the database.
 #[test]
 fn a_read_is_complete_while_entries_are_appended() {
-    let dir = tempfile::tempdir().unwrap();
+    let dir = scratch::in_memory();
     let disk = open_with_cache(dir.path(), 20_000);
     let (memory, _) = MemoryStore::open(&MemoryDisk::new(NODE, InstanceId::from_bytes([5; 16])));
     memory.bind_to_cluster(ready()).unwrap();
@@ -99,7 +100,7 @@ fn a_read_is_complete_while_entries_are_appended() {
 
 #[test]
 fn readers_see_consecutive_entries_during_appends_truncations_and_purges() {
-    let dir = tempfile::tempdir().unwrap();
+    let dir = scratch::in_memory();
     let store = open_with_cache(dir.path(), 3_000);
     store.append_blocking(entries(1, 0..100)).unwrap();
     let ended = AtomicBool::new(false);
@@ -107,7 +108,7 @@ fn readers_see_consecutive_entries_during_appends_truncations_and_purges() {
         for reader in 0..2 {
             let (store, ended) = (&store, &ended);
             scope.spawn(move || {
-                let mut random = Random(reader);
+                let mut random = Rng::new(reader);
                 while !ended.load(Ordering::Relaxed) {
                     let state = store.log_state();
                     let start = state.first_index() + random.below(60);
@@ -124,7 +125,7 @@ fn readers_see_consecutive_entries_during_appends_truncations_and_purges() {
                 }
             });
         }
-        let mut random = Random(9);
+        let mut random = Rng::new(9);
         for term in 2..300 {
             let next = store.log_state().next_index();
             store
@@ -149,7 +150,7 @@ fn readers_see_consecutive_entries_during_appends_truncations_and_purges() {
 
 #[test]
 fn a_reader_of_a_replaced_snapshot_gets_an_error() {
-    let dir = tempfile::tempdir().unwrap();
+    let dir = scratch::in_memory();
     let (store, _) = open(dir.path()).unwrap();
     store
         .save_snapshot_blocking(snapshot(log_id(1, 1), 3 << 20))

@@ -4,6 +4,7 @@ use std::path::Path;
 use std::{fs, io};
 
 use fencepost_server::store::{DiskStore, OpenError};
+use fencepost_testing::scratch;
 
 use crate::damage::template;
 use crate::fixture::*;
@@ -92,7 +93,7 @@ fn records_of_another_version_are_named() {
 
 #[test]
 fn a_forming_node_does_not_delete_the_database_of_another_version() {
-    let dir = tempfile::tempdir().unwrap();
+    let dir = scratch::in_memory();
     drop(DiskStore::open(dir.path(), &options()).unwrap());
     expect_other_version(
         with_record_of_format_9(dir.path(), "meta").path(),

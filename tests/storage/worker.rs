@@ -5,11 +5,12 @@
 
 use std::io::{BufRead, BufReader, Write};
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 use std::sync::mpsc::{self, Receiver};
 use std::time::{Duration, Instant};
 
 use fencepost_server::store::{CompletionReceiver, LogId, Store, completion};
+use fencepost_testing::{process::Process, rng::Rng};
 
 use crate::fixture::*;
 
@@ -50,19 +51,15 @@ pub(crate) fn command(test: &str, dir: &Path, seed: u64) -> Command {
 
 /// A running child and its lines. Killed when dropped.
 pub(crate) struct Worker {
-    child: Child,
+    process: Process,
     lines: Receiver<String>,
 }
 
 impl Worker {
     pub(crate) fn spawn(mut command: Command) -> Self {
-        let mut child = command
-            .stdout(Stdio::piped())
-            .stderr(Stdio::null())
-            .stdin(Stdio::null())
-            .spawn()
-            .unwrap();
-        let out = BufReader::new(child.stdout.take().unwrap());
+        command.stdin(Stdio::null()).stderr(Stdio::null());
+        let mut process = Process::spawn(command.stdout(Stdio::piped()));
+        let out = BufReader::new(process.child.stdout.take().unwrap());
         let (sender, lines) = mpsc::channel();
         std::thread::spawn(move || {
             for line in out.split(b'\n') {
@@ -75,7 +72,7 @@ impl Worker {
                 }
             }
         });
-        Self { child, lines }
+        Self { process, lines }
     }
 
     /// Returns the next line, or `None` after `timeout` or when the child exits.
@@ -85,14 +82,14 @@ impl Worker {
 
     /// Kills the child with SIGKILL and returns its remaining lines.
     pub(crate) fn kill(mut self) -> Vec<String> {
-        self.child.kill().unwrap();
-        self.child.wait().unwrap();
+        self.process.child.kill().unwrap();
+        self.process.child.wait().unwrap();
         self.remaining_lines()
     }
 
     /// Waits until the child exits. Returns its status and remaining lines.
     pub(crate) fn wait(mut self) -> (std::process::ExitStatus, Vec<String>) {
-        let status = self.child.wait().unwrap();
+        let status = self.process.child.wait().unwrap();
         (status, self.remaining_lines())
     }
 
@@ -110,20 +107,12 @@ impl Worker {
     }
 }
 
-impl Drop for Worker {
-    fn drop(&mut self) {
-        // Fails if the child has already exited.
-        let _result = self.child.kill();
-        let _result = self.child.wait();
-    }
-}
-
 /// Writes until the process is killed: appends mixed with votes, truncations, purges and snapshots.
 pub(crate) fn work(dir: &Path, seed: u64) -> ! {
     report("opening");
     let (store, recovered) = open(dir).unwrap();
     report(&format!("open {}", recovered.boots));
-    let mut random = Random(seed);
+    let mut random = Rng::new(seed);
     // Each process starts with a higher term than the previous one.
     let mut term = recovered.boots * 1_000;
     loop {
@@ -152,7 +141,7 @@ pub(crate) fn work(dir: &Path, seed: u64) -> ! {
 }
 
 /// Starts several appends at once and reports them in order.
-fn append_burst(store: &dyn Store, term: u64, random: &mut Random) {
+fn append_burst(store: &dyn Store, term: u64, random: &mut Rng) {
     let mut waiting: Vec<(LogId, CompletionReceiver)> = Vec::new();
     for _ in 0..=random.below(12) {
         let first = store.log_state().next_index();
@@ -174,7 +163,7 @@ fn truncate(store: &dyn Store, keep: u64) {
     report(&format!("cut {}", kept.index));
 }
 
-fn snapshot_and_purge(store: &dyn Store, random: &mut Random) {
+fn snapshot_and_purge(store: &dyn Store, random: &mut Rng) {
     let state = store.log_state();
     let span = state.next_index() - state.first_index();
     let at = state.first_index() + random.below(span);

@@ -21,6 +21,7 @@ impl Rng {
     }
 
     #[expect(clippy::should_implement_trait, reason = "the numbers never end")]
+    #[inline]
     pub fn next(&mut self) -> u64 {
         self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
         let mut mixed = self.0;
@@ -32,6 +33,11 @@ impl Rng {
     /// Returns a number from 0 to `end - 1`.
     pub fn below(&mut self, end: u64) -> u64 {
         self.next() % end
+    }
+
+    #[inline]
+    pub fn byte(&mut self) -> u8 {
+        self.next().to_le_bytes()[0]
     }
 
     /// Returns true with a probability of 1 in `times`.

@@ -27,9 +27,10 @@ pub fn on_disk() -> TempDir {
     Builder::new().prefix(PREFIX).tempdir().unwrap()
 }
 
-/// A directory whose files stay until `cargo clean`.
+/// A directory whose files stay until `cargo clean`. `FENCEPOST_TEST_CACHE` names another one.
 pub(crate) fn cache_dir() -> PathBuf {
-    let dir = profile_dir().with_file_name("tmp");
+    let dir = env::var_os("FENCEPOST_TEST_CACHE")
+        .map_or_else(|| profile_dir().with_file_name("tmp"), PathBuf::from);
     fs::create_dir_all(&dir).unwrap();
     dir
 }

@@ -87,7 +87,8 @@ const CALLERS: &[(&str, HostileCaller)] = &[
     }),
 ];
 
-const DEFAULT_SECS: u64 = 25;
+/// Longer than the TTL. `.ci/run` runs the callers until they also reach the timeouts of a node.
+const DEFAULT_SECS: u64 = 10;
 
 /// The TTL of the holder that must keep its lease.
 const TTL: Duration = Duration::from_secs(8);

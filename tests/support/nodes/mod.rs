@@ -42,8 +42,8 @@ use self::{
     relays::Relays,
 };
 
-/// Two clusters run at the same time. An exclusive cluster takes both slots.
-const SLOTS: u32 = 6;
+/// The number of clusters that run at the same time. An exclusive cluster takes all slots.
+const SLOTS: u32 = 8;
 static FREE_SLOTS: Semaphore = Semaphore::const_new(SLOTS as usize);
 
 /// The library that delays the syncs of nodes and connects them to their relays.
