@@ -1,5 +1,5 @@
 //! The documents list the exit codes of the source: `docs/command-line.md` those of clients, and
-//! `docs/running-a-cluster.md` those of nodes.
+//! `docs/repairing-a-cluster.md` those of nodes.
 
 use std::collections::BTreeMap;
 
@@ -7,7 +7,7 @@ use crate::markdown;
 use crate::tree::{Tree, assert_none, assert_one};
 
 const CODE: &str = "src/cli/exit.rs";
-const PAGES: [&str; 2] = ["docs/command-line.md", "docs/running-a-cluster.md"];
+const PAGES: [&str; 2] = ["docs/command-line.md", "docs/repairing-a-cluster.md"];
 const UNIT: &str = "deploy/fencepost@.service";
 
 /// Maps names to numbers, from lines like `pub(crate) const USAGE: u8 = 2;`.

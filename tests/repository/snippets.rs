@@ -15,12 +15,12 @@ const GUIDES: [(&str, &str, &[&str]); 3] = [
         ],
     ),
     (
-        "docs/guarding-a-resource.md",
+        "docs/guards-http.md",
         "python",
         &["tests/probe/services/fenced_service.py"],
     ),
     (
-        "docs/guarding-a-resource.md",
+        "docs/unfenced-calls.md",
         "rust",
         &["examples/unfenced_payment.rs"],
     ),
