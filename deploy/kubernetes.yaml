@@ -76,7 +76,7 @@ spec:
           type: RuntimeDefault
       containers:
         - name: fencepost
-          image: example.org/fencepost:0.1.0
+          image: example.org/fencepost:0.1.1
           command: [fencepost, serve]
           env:
             - name: FENCEPOST_NODE_ID

@@ -5,6 +5,7 @@
 
 mod documents;
 mod exit_codes;
+mod failure_kinds;
 mod layout;
 mod markdown;
 mod metrics;
