@@ -3,7 +3,13 @@
 use std::{fs, path::Path};
 
 /// Pages with commands besides those in `docs/`, relative to the package.
-const PAGES: [&str; 3] = ["README.md", "CONTRIBUTING.md", "deploy/README.md"];
+const PAGES: [&str; 5] = [
+    "README.md",
+    "CHANGELOG.md",
+    "SECURITY.md",
+    "CONTRIBUTING.md",
+    "deploy/README.md",
+];
 
 /// Prefixes that start fencepost; its arguments follow.
 const PREFIXES: [&str; 4] = [
@@ -75,6 +81,7 @@ fn find_error(command: &str) -> Option<String> {
     let accepted = [
         ErrorKind::MissingRequiredArgument,
         ErrorKind::DisplayHelp,
+        ErrorKind::DisplayVersion,
         ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand,
     ];
     let is_accepted = accepted.contains(&error.kind()) || has_placeholder(&error);

@@ -73,13 +73,15 @@ fn unlinked_documents(tree: &Tree) -> Vec<String> {
 
 /// CI must run the tests with the command of the README.
 fn missing_commands(tree: &Tree) -> Vec<String> {
-    let pages = [(START, "cargo test\n"), (".ci/run", "cargo test --locked")];
-    let missing = pages
-        .iter()
-        .filter(|(page, command)| !tree.text(page).contains(command));
-    missing
-        .map(|(page, command)| format!("{page} does not name `{}`", command.trim()))
-        .collect()
+    let runs_tests = |line: &str| line.trim_start().starts_with("cargo test");
+    let mut problems = Vec::new();
+    if !tree.text(START).lines().any(runs_tests) {
+        problems.push(format!("{START} has no command `cargo test`"));
+    }
+    if !tree.text(".ci/run").contains("cargo test --locked") {
+        problems.push(".ci/run does not run `cargo test --locked`".to_owned());
+    }
+    problems
 }
 
 #[test]
