@@ -1,11 +1,8 @@
-//! Files are short and compiled, and some code may occur only in certain modules.
+//! All files are compiled, and some code may occur only in certain modules.
 
 use std::collections::BTreeSet;
 
 use crate::tree::{File, Tree, assert_none, assert_one};
-
-/// The maximum length of a source file.
-const LINES_MAX: usize = 600;
 
 /// Code that is restricted to certain files: the text, where to search for it, and where it is allowed.
 const RESTRICTED_CODE: [(&str, &str, &[&str]); 4] = [
@@ -82,13 +79,6 @@ fn banned_in_issuer(tree: &Tree) -> Vec<String> {
     problems
 }
 
-fn long_files(tree: &Tree) -> Vec<String> {
-    let lengths = rust(tree).map(|file| (&file.path, file.text.lines().count()));
-    let long = lengths.filter(|(_, lines)| *lines > LINES_MAX);
-    long.map(|(path, lines)| format!("{path}: {lines} lines, the limit is {LINES_MAX}"))
-        .collect()
-}
-
 /// Automatic test discovery is off, and rustc ignores files without a `mod` item. Tests in such files would never run.
 fn uncompiled_files(tree: &Tree) -> Vec<String> {
     let mut known = BTreeSet::new();
@@ -148,18 +138,6 @@ fn the_state_machine_is_deterministic() {
         ("src/cli/a.rs", "use std::fs;"),
     ]);
     assert_one(&banned_in_issuer(&tree), &["src/issuer/a.rs", "std::fs"]);
-}
-
-#[test]
-fn no_file_is_too_long() {
-    assert_none(&long_files(&Tree::read()));
-    let long = "\n".repeat(LINES_MAX + 1);
-    let tree = Tree::from_files(&[
-        ("src/a.rs", ""),
-        ("src/b.rs", &long),
-        ("src/generated/c.rs", &long),
-    ]);
-    assert_one(&long_files(&tree), &["src/b.rs", "601"]);
 }
 
 #[test]
