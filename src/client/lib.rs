@@ -72,6 +72,7 @@ mod error;
 mod feedback;
 mod hold;
 mod holder;
+mod legacy;
 mod method;
 mod options;
 mod outcome;
@@ -90,7 +91,10 @@ mod verify;
 mod watch;
 mod withdraw;
 
-pub use fencepost_core::{grant, guard, resource, sequencer, token};
+pub use fencepost_core::{grant, guard, id, limits, resource, sequencer, token};
+#[doc(hidden)]
+#[allow(deprecated, reason = "the paths of release 0fe82ac")]
+pub use legacy::{client, fence, wire};
 
 pub use address::{Address, AddressError};
 pub use blocking::BlockingClient;

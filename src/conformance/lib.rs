@@ -86,6 +86,7 @@ mod case;
 mod cases;
 mod context;
 mod guarded;
+mod legacy;
 mod profile;
 mod report;
 mod settings;

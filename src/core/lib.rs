@@ -21,6 +21,7 @@ pub mod guard;
 pub mod id;
 #[doc(hidden)]
 pub mod input_file;
+mod legacy;
 pub mod limits;
 pub mod resource;
 pub mod sequencer;

@@ -25,6 +25,7 @@ mod frame;
 pub mod http;
 #[cfg(feature = "sql")]
 pub mod issuer_table;
+mod legacy;
 #[cfg(feature = "mysql")]
 mod mysql;
 mod naming;
