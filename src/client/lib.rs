@@ -1,7 +1,7 @@
 //! Client library for the fencepost lock service: distributed locks with fencing tokens.
 //!
 //! ```toml
-//! fencepost = "0.1"
+//! fencepost = { path = "../fencepost/src/client" }
 //! tokio = { version = "1", features = ["macros", "rt-multi-thread"] }
 //! ```
 //!
@@ -44,7 +44,7 @@
 //! Every node accepts every call and forwards it to the leader. Responses name the leader, and the client then
 //! calls it directly. If a node cannot be reached or does not answer within a second, the client tries the next
 //! one, and avoids the failed node for a while, longer after each further failure. A client that was connected to
-//! an isolated member therefore succeeds within two attempts (etcd#8673).
+//! an isolated member therefore succeeds within two attempts.
 //!
 //! One endpoint is enough while its node answers: the client learns the addresses of all members from it. Name
 //! several, so that a new client also finds the cluster when one of them has failed.

@@ -2,7 +2,7 @@
 //!
 //! ```toml
 //! [dev-dependencies]
-//! fencepost-conformance = "0.1"
+//! fencepost-conformance = { path = "../fencepost/src/conformance" }
 //! tokio = { version = "1", features = ["macros", "rt-multi-thread"] }
 //! ```
 //!

@@ -78,7 +78,7 @@ impl fmt::Display for Ttl {
     }
 }
 
-/// A TTL outside its limits. Passing nanoseconds instead of milliseconds also ends here (etcd#9374).
+/// A TTL outside its limits. Passing nanoseconds instead of milliseconds also ends here.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error(
     "ttl of {ms} ms is out of range: it must lie between {TTL_MS_MIN} ms and {TTL_MS_MAX} ms (24 h)"

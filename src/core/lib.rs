@@ -1,11 +1,11 @@
 //! Core types of fencepost: names, leases, fencing tokens, and the rules by which a resource rejects old
 //! tokens.
 //!
-//! [`fencepost`](https://docs.rs/fencepost), the client, and [`fencepost-guards`](https://docs.rs/fencepost-guards)
-//! re-export this crate. Add it directly to write a library that takes or returns tokens, or your own guard:
+//! `fencepost`, the client, and `fencepost-guards` re-export this crate. Add it directly to write a library that
+//! takes or returns tokens, or your own guard:
 //!
 //! ```toml
-//! fencepost-core = "0.1"
+//! fencepost-core = { path = "../fencepost/src/core" }
 //! ```
 //!
 //! | module | contents |

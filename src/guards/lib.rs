@@ -4,7 +4,7 @@
 //! step as the write. The tokens may come from fencepost, etcd, ZooKeeper, Redis or a SQL table.
 //!
 //! ```toml
-//! fencepost-guards = { version = "0.1", features = ["postgres"] }
+//! fencepost-guards = { path = "../fencepost/src/guards", features = ["postgres"] }
 //! ```
 //!
 //! | feature | brings |

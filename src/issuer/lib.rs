@@ -3,7 +3,7 @@
 //! It is part of `fencepost-server`. Use it directly to replay a log or to simulate the locking rules:
 //!
 //! ```toml
-//! fencepost-issuer = "0.1"
+//! fencepost-issuer = { path = "../fencepost/src/issuer" }
 //! ```
 //!
 //! [`Machine::apply`] is synchronous, total and deterministic. It uses no clock, files, sockets, random numbers or

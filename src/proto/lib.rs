@@ -1,7 +1,7 @@
 //! The gRPC protocol of the fencepost lock service, for programs that call it without the client library.
 //!
 //! ```toml
-//! fencepost-proto = "0.1"
+//! fencepost-proto = { path = "../fencepost/src/proto" }
 //! tonic = "0.14"
 //! ```
 //!
