@@ -27,9 +27,7 @@ use crate::{
     waits::WaitHandle,
 };
 
-use super::{
-    Api, access::ControlledRequest, call_limit::Priority, deadline, propose::node_stopping,
-};
+use super::{Api, access::ControlledRequest, call_limit::Priority, deadline};
 
 #[derive(Clone, Debug)]
 pub(super) enum CallError {
@@ -395,6 +393,13 @@ pub(super) fn forward_status(status: &Status) -> ForwardStatus {
         message: status.message().to_owned(),
         details: Bytes::copy_from_slice(status.details()),
     }
+}
+
+pub(super) fn node_stopping() -> Failure {
+    Failure::new(
+        Reason::Stopping,
+        "this node is stopping and did not execute the call: use another node",
+    )
 }
 
 fn no_leader(hint: Option<LeaderHint>, why_no_part: Option<String>) -> Failure {

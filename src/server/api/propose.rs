@@ -11,7 +11,7 @@ use crate::{
     telemetry::{Counter, Metrics},
 };
 
-use super::method::CallError;
+use super::method::{CallError, node_stopping};
 
 #[derive(Clone)]
 pub(super) struct Proposer {
@@ -135,11 +135,4 @@ pub(super) fn outcome_mismatch(outcome: &Outcome) -> CallError {
             outcome.name()
         ),
     ))
-}
-
-pub(super) fn node_stopping() -> Failure {
-    Failure::new(
-        Reason::Stopping,
-        "this node is stopping and did not execute the call: use another node",
-    )
 }

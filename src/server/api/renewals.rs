@@ -75,7 +75,7 @@ impl RenewalBatcher {
 }
 
 fn stopping_error() -> CallError {
-    super::propose::node_stopping().into()
+    super::method::node_stopping().into()
 }
 
 fn encoded_bytes(renewal: &Renewal) -> usize {

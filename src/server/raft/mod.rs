@@ -16,8 +16,8 @@
 //!
 //! # Tokens
 //!
-//! Each new leader first raises the token floor to its wall clock (see `token_floor`). So tokens also increase if all
-//! disks were lost.
+//! Each new leader first raises the token floor to its wall clock (see `token_floor_task`). So tokens also increase if
+//! all disks were lost.
 //!
 //! # Input from other nodes
 //!
@@ -78,6 +78,7 @@ mod state_machine;
 mod status;
 mod timeouts;
 mod token_floor;
+mod token_floor_task;
 mod transfer;
 mod types;
 

@@ -22,7 +22,7 @@ use super::{
     round_trips, settings,
     shutdown::ShutdownReason,
     state_machine::Raft,
-    token_floor, transfer,
+    token_floor_task, transfer,
 };
 
 fn state_machine(
@@ -127,7 +127,7 @@ impl RaftNode {
         self.spawn(round_trips::run(self.clone()));
         self.spawn(monitor::pause_ticks(self.clone()));
         self.spawn(transfer::hand_over_on_disk_faults(self.clone()));
-        self.spawn(token_floor::run(self.clone()));
+        self.spawn(token_floor_task::run(self.clone()));
         self.spawn(bootstrap::run(self.clone()));
     }
 

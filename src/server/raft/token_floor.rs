@@ -1,43 +1,10 @@
-//! Starts the tokens of each leadership at the leader's wall clock.
+//! Whether this leader may issue tokens yet.
 //!
-//! Before its first grant, a new leader raises the token floor to its clock, in microseconds since 1970. Tokens increase
-//! by one for each log entry and by 65,536 for each term, which is slower than this clock. So new tokens are greater than
-//! all earlier ones of the same issuer, even if all disks were lost or replaced by old copies.
-//!
-//! Commands that can issue a token wait until the floor is in the log before them. They do not wait until it is
-//! committed, because they cannot be committed without it.
-//!
-//! The leader's clock must agree with those of a majority. Otherwise the first leader of a new cluster issues no tokens.
-//! Later leaders keep the present floor: it is correct unless the disks were lost or replaced.
+//! A new leader first raises the token floor (see `token_floor_task`). Commands that can issue a token wait until the
+//! floor is in the log before them. They do not wait until it is committed, because they cannot be committed without it.
 
-use std::time::Duration;
-
-use fencepost_core::limits::FLOOR_MAX;
-use fencepost_issuer::{Command, RaiseFloor};
-use openraft::{
-    async_runtime::watch::WatchReceiver,
-    errors::{ClientWriteError, ForwardReason},
-};
+use fencepost_issuer::Command;
 use tokio::sync::watch;
-
-use super::{
-    Leadership, ProposeError, Role,
-    node::{QUORUM_POLL_INTERVAL, RaftNode, encode_proposal},
-    peer_clocks::ClockComparison,
-    proposal_limits::ProposalClass,
-};
-
-/// How many heartbeats a new leader waits for the clocks of nodes that have not answered yet.
-const CLOCK_WAIT_HEARTBEATS: u32 = 4;
-
-/// How often a new leader compares the clocks during this time.
-const FIRST_CHECK_INTERVAL: Duration = Duration::from_millis(5);
-
-/// How often it compares them later.
-const CHECK_INTERVAL: Duration = Duration::from_secs(1);
-
-/// How long the leader waits for the commit of the floor before it compares the clocks again.
-const COMMIT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Whether the leader may issue tokens. Clones share it.
 #[derive(Clone, Default)]
@@ -70,6 +37,11 @@ impl TokenFloor {
         self.0.subscribe()
     }
 
+    /// The last term in which tokens may be issued.
+    pub(super) fn term(&self) -> u64 {
+        self.0.borrow().term
+    }
+
     pub(super) fn obstacle(&self) -> Option<String> {
         self.0.borrow().obstacle.clone()
     }
@@ -79,7 +51,7 @@ impl TokenFloor {
     }
 
     /// Records the result of a comparison. Returns whether the leader's clock was right before and is wrong now.
-    fn set_clock(&self, is_wrong: bool, obstacle: Option<String>) -> bool {
+    pub(super) fn set_clock(&self, is_wrong: bool, obstacle: Option<String>) -> bool {
         let mut is_news = false;
         self.0.send_if_modified(|state| {
             is_news = is_wrong && !state.is_clock_wrong;
@@ -103,141 +75,5 @@ pub(super) fn needs_floor(command: &Command) -> bool {
         | Command::RaiseFloor(_)
         | Command::Withdraw(_)
         | Command::Promote(_) => true,
-    }
-}
-
-pub(super) async fn run(node: RaftNode) {
-    let mut leadership = node.leadership();
-    while let Some(term) = Leadership::wait_until_leader(&mut leadership).await {
-        let ended = async {
-            let has_ended = leadership.wait_for(|now| now.role != Role::Leader || now.term != term);
-            drop(has_ended.await);
-        };
-        tokio::select! {
-            () = lead(&node, term) => {}
-            () = ended => {}
-        }
-        node.inner.token_floor.set_clock(false, None);
-    }
-}
-
-/// Raises the floor once the clocks agree, and compares them until the leadership ends.
-async fn lead(node: &RaftNode, term: u64) {
-    let (local, floor) = (&node.inner.local, &node.inner.token_floor);
-    let wait_until = local.now() + CLOCK_WAIT_HEARTBEATS * local.config.timing.heartbeat;
-    let mut is_raised = false;
-    loop {
-        let clocks = compare_clocks(node);
-        // Without replies from a majority, this leader could not commit a token anyway.
-        let has_waited = local.now() >= wait_until && (is_raised || clocks.has_majority_reported());
-        let is_first = is_new_cluster(node);
-        // A new cluster begins with correct clocks on all nodes: this is the best time to find a wrong one.
-        let agrees = clocks.has_majority()
-            && (!is_first || clocks.is_complete() || has_waited)
-            && !(is_first && clocks.has_differences());
-        if agrees {
-            floor.set_clock(false, None);
-            if !is_raised {
-                is_raised = raise(node, term, &clocks).await;
-            }
-        } else if has_waited {
-            report_disagreement(node, &clocks, is_first);
-            if !is_first {
-                floor.open(term);
-            }
-        }
-        let is_settled = has_waited && (is_raised || !agrees);
-        tokio::time::sleep(if is_settled {
-            CHECK_INTERVAL
-        } else {
-            FIRST_CHECK_INTERVAL
-        })
-        .await;
-    }
-}
-
-fn report_disagreement(node: &RaftNode, clocks: &ClockComparison, is_first: bool) {
-    let obstacle = is_first.then(|| {
-        format!(
-            "this new cluster issues no tokens until the clocks of its nodes agree: {clocks}. Synchronize the \
-             clocks of these nodes, which `fencepost cluster status` lists"
-        )
-    });
-    let is_wrong = clocks.has_differences();
-    if !node.inner.token_floor.set_clock(is_wrong, obstacle) {
-        return;
-    }
-    if is_first {
-        tracing::error!(%clocks, "the clocks differ, so this new cluster issues no tokens: synchronize them");
-    } else {
-        tracing::error!(
-            %clocks,
-            "this leader's clock differs from those of a majority, so its tokens continue at the present floor: \
-             synchronize the clocks"
-        );
-    }
-}
-
-/// Compares this leader's clock with what the other voters have reported recently.
-fn compare_clocks(node: &RaftNode) -> ClockComparison {
-    let local = &node.inner.local;
-    let metrics = node.inner.raft.metrics();
-    let metrics = metrics.borrow_watched();
-    let voters = metrics.membership_config.voter_ids();
-    let others = voters.filter(|id| *id != local.node_id);
-    let now = local.now().into_std();
-    let since = now.checked_sub(node.contact_timeout()).unwrap_or(now);
-    local.peer_clocks.compare(local.node_id, others, since)
-}
-
-/// Whether this cluster has neither issued a token nor raised its floor.
-fn is_new_cluster(node: &RaftNode) -> bool {
-    let has_tokens = node.inner.view.read(|replica| {
-        let machine = replica.machine();
-        machine.last_token().is_some() || machine.floor() > 0
-    });
-    !has_tokens.unwrap_or(false)
-}
-
-/// Raises the floor to this node's clock. Returns whether that is in the log.
-async fn raise(node: &RaftNode, term: u64, clocks: &ClockComparison) -> bool {
-    let (local, limits) = (&node.inner.local, &node.inner.proposal_limits);
-    // An earlier leader may have used a clock that is ahead of this one, within the difference that is allowed.
-    let above = (local.wall_clock_us() + clocks.most_ahead_us()).min(FLOOR_MAX);
-    let command = Command::RaiseFloor(RaiseFloor {
-        above,
-        stamped_at_us: above,
-    });
-    let permit = limits.try_acquire(ProposalClass::ExistingWork);
-    let (Ok(proposal), Some(permit)) = (encode_proposal(&command), permit) else {
-        return false;
-    };
-    loop {
-        let deadline = local.now() + COMMIT_TIMEOUT;
-        let submitted = node.submit(proposal.clone(), permit.clone(), term, deadline);
-        match submitted.await {
-            Ok(Err(ClientWriteError::ForwardToLeader(forward)))
-                if forward.reason == ForwardReason::LeaseExpired =>
-            {
-                tokio::time::sleep(QUORUM_POLL_INTERVAL).await;
-            }
-            Ok(Ok(_)) if clocks.is_alone() => {
-                tracing::info!(
-                    term,
-                    above,
-                    "new tokens start at this node's clock, which no other node confirms"
-                );
-                return true;
-            }
-            Ok(Ok(_)) => {
-                tracing::info!(term, above, "new tokens start at this leader's clock");
-                return true;
-            }
-            // It may be in the log, and is committed later.
-            Err(ProposeError::Unknown { .. }) => {
-                return node.inner.token_floor.0.borrow().term == term;
-            }
-            Ok(Err(_)) | Err(_) => return false,
-        }
     }
 }

@@ -319,3 +319,26 @@ impl Damage {
         }
     }
 }
+
+/// Why stored records cannot be read at a start.
+#[derive(Debug, PartialEq)]
+pub(super) enum ScanError {
+    /// Data is missing or was changed.
+    Damage(String),
+    /// Data is intact, but has a format that this version cannot read.
+    OtherVersion(String),
+    /// sled failed.
+    Sled(sled::Error),
+}
+
+impl From<sled::Error> for ScanError {
+    fn from(error: sled::Error) -> Self {
+        Self::Sled(error)
+    }
+}
+
+impl From<String> for ScanError {
+    fn from(what: String) -> Self {
+        Self::Damage(what)
+    }
+}

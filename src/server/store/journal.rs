@@ -40,10 +40,11 @@ use std::path::Path;
 
 use bytes::{Buf, BufMut};
 
+use super::error::ScanError;
 use super::files;
 use super::identity::InstanceId;
 use super::run::{self, Unpacker};
-use super::scan::{ScanError, read_record};
+use super::scan::read_record;
 use super::trees::{self, Trees};
 
 pub(super) const NAME: &str = "JOURNAL";

@@ -14,11 +14,11 @@ use fencepost_core::{input_file, limits::SMALL_FILE_BYTES_MAX};
 
 use super::contract::{NoopObserver, SnapshotManifest, StoreObserver};
 use super::entry::{LogId, LogState, StoredVote};
-use super::error::{Damage, OpenError};
+use super::error::{Damage, OpenError, ScanError};
 use super::identity::{self, ClusterId, Identity, IdentityState, InstanceId};
 use super::journal::{self, Journal};
 use super::run::RECORD_BYTES_MAX;
-use super::scan::{self, DatabaseContents, ScanError};
+use super::scan::{self, DatabaseContents};
 use super::shared::Database;
 use super::trees::{self, MetaRecord, Owner, Trees};
 use super::watermark::{self, DurableState, Watermark, WatermarkError};

@@ -10,6 +10,7 @@ use bytes::Bytes;
 
 use super::contract::SnapshotManifest;
 use super::entry::{LogId, LogState, StoredVote};
+use super::error::ScanError;
 use super::identity::{Identity, IdentityState};
 use super::run::{self, Run, Unpacker, check_consecutive};
 use super::state::StoreState;
@@ -30,28 +31,6 @@ pub(super) struct DatabaseContents {
     pub(super) orphans: BTreeSet<u64>,
     /// Term of the entry that the watermark records as the newest, if the log still contains it.
     tip_term: Option<u64>,
-}
-
-#[derive(Debug, PartialEq)]
-pub(super) enum ScanError {
-    /// Data is missing or was changed.
-    Damage(String),
-    /// Data is intact, but has a format that this version cannot read.
-    OtherVersion(String),
-    /// sled failed.
-    Sled(sled::Error),
-}
-
-impl From<sled::Error> for ScanError {
-    fn from(error: sled::Error) -> Self {
-        Self::Sled(error)
-    }
-}
-
-impl From<String> for ScanError {
-    fn from(what: String) -> Self {
-        Self::Damage(what)
-    }
 }
 
 /// Reads the whole database. `durable` is the state recorded in the watermark.

@@ -9,9 +9,9 @@ use bytes::{Buf, Bytes};
 use sled::{Db, Tree};
 
 use super::entry::{LogId, StoredVote};
+use super::error::ScanError;
 use super::identity::InstanceId;
 use super::run::RECORD_BYTES_MAX;
-use super::scan::ScanError;
 
 const FORMAT: u8 = 1;
 const CHUNK_HEAD: usize = 1 + 4;

@@ -19,8 +19,8 @@ use fencepost_proto::{
 use crate::{
     api::{
         Api,
-        method::{CallError, Method},
-        propose::{node_stopping, outcome_mismatch},
+        method::{CallError, Method, node_stopping},
+        propose::outcome_mismatch,
         validate,
     },
     clock,

@@ -30,7 +30,7 @@ use crate::{
     port::{ConnectionBudget, ConnectionInfo},
 };
 
-use super::{Api, propose::node_stopping};
+use super::{Api, method::node_stopping};
 
 pub(super) use responses::PipelineResponses;
 pub use usage::PipelineLimits;

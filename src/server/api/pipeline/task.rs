@@ -18,7 +18,7 @@ use tokio_util::sync::{CancellationToken, WaitForCancellationFutureOwned};
 use tonic::{Status, Streaming};
 
 use crate::api::{
-    Api, call_limit::RETRY_AFTER, malformed::malformed_request, propose::node_stopping,
+    Api, call_limit::RETRY_AFTER, malformed::malformed_request, method::node_stopping,
 };
 
 use super::{Batch, OperationCost, OutgoingResponse, PipelineUsage, operation};

@@ -31,8 +31,10 @@ use crate::{
 };
 
 use super::{
-    Api, access::ControlledRequest, deadline, failure_status, method::CallContext,
-    propose::node_stopping,
+    Api,
+    access::ControlledRequest,
+    deadline, failure_status,
+    method::{CallContext, node_stopping},
 };
 
 pub(super) use current_index::CurrentIndex;

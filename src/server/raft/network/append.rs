@@ -32,8 +32,7 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 use tonic::{Response, Status, Streaming, transport::Channel};
 
 use super::{
-    LocalNode, client::last_index, convert, flow_control::FlowControl, local_node::VoterLog,
-    peer_network::PeerNetwork,
+    LocalNode, convert, flow_control::FlowControl, local_node::VoterLog, peer_network::PeerNetwork,
 };
 use crate::{
     peer_v1 as wire,
@@ -208,7 +207,7 @@ impl SentIndexes {
     fn record(&self, request: &AppendEntriesRequest<TypeConfig>) {
         let committed = request.leader_commit.map_or(0, |id| id.index);
         self.committed.store(committed, Ordering::Relaxed);
-        let last = last_index(request).unwrap_or(0);
+        let last = convert::last_index(request).unwrap_or(0);
         self.last.fetch_max(last, Ordering::Relaxed);
     }
 }

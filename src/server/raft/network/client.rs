@@ -43,12 +43,6 @@ use crate::{
 /// the quorum immediately, and a refused connection costs little.
 const BACKOFF_MS: [u64; 4] = [50, 100, 200, 400];
 
-/// The index of the last entry that the receiver of a request has, if it accepts the request.
-pub(super) fn last_index(request: &AppendEntriesRequest<TypeConfig>) -> Option<u64> {
-    let last = request.entries.last().map(|entry| entry.log_id);
-    last.or(request.prev_log_id).map(|id| id.index)
-}
-
 impl RaftNetworkFactory<TypeConfig> for NetworkFactory {
     type Network = PeerNetwork;
 
@@ -95,7 +89,7 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
             .await?;
         local.record_clock(self.target, reply.clock_us, sent_us);
         let (disk, sync_ms) = (reply.disk(), reply.sync_ms);
-        let result = self.decode_append_reply(reply, last_index(&request))?;
+        let result = self.decode_append_reply(reply, convert::last_index(&request))?;
         if !matches!(result, Err(StreamAppendError::HigherVote(_))) {
             let term = request.vote.leader_id.term;
             local.heartbeat_replies.record(

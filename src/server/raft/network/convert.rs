@@ -31,6 +31,22 @@ pub(super) fn stopping_status() -> Status {
     Status::unavailable("this node is stopping")
 }
 
+/// Logs that a member sent invalid data, and returns the status for it. This node stores none of it.
+pub(super) fn refuse(peer: u64, error: &DecodeError) -> Status {
+    if error.is_other_version {
+        tracing::error!(peer, %error, "this node cannot work with the version of a member");
+    } else {
+        tracing::error!(peer, %error, "refused invalid data of another node");
+    }
+    Status::invalid_argument(error.to_string())
+}
+
+/// The index of the last entry that the receiver of a request has, if it accepts the request.
+pub(super) fn last_index(request: &AppendEntriesRequest<TypeConfig>) -> Option<u64> {
+    let last = request.entries.last().map(|entry| entry.log_id);
+    last.or(request.prev_log_id).map(|id| id.index)
+}
+
 pub(super) fn encode_vote(vote: &Vote) -> wire::Ballot {
     wire::Ballot {
         term: vote.leader_id.term,

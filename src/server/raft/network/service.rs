@@ -43,7 +43,7 @@ use crate::{
 
 use super::{
     LocalNode, PeerValidator,
-    convert::{self, bytes16, cluster_id, stopping_status},
+    convert::{self, bytes16, cluster_id, refuse, stopping_status},
     snapshot::{self, IncomingSnapshot},
     validator::CallKind,
 };
@@ -277,7 +277,8 @@ impl Peer for PeerService {
         let leader = decode_vote(&self.local, sender, head.leader, Sender::Leader)?;
         self.check_follows(&leader)?;
         tracing::info!(peer = sender, bytes = head.bytes, "receiving a snapshot");
-        let snapshot = IncomingSnapshot::new(self, sender, leader, head, parts)?;
+        let (raft, local) = (self.raft.clone(), Arc::clone(&self.local));
+        let snapshot = IncomingSnapshot::new(raft, local, sender, leader, head, parts)?;
         let replies = snapshot.receive();
         Ok(Response::new(replies))
     }
@@ -510,14 +511,4 @@ fn encode_append_result(
     result: Result<StreamAppendResult<TypeConfig>, Status>,
 ) -> Result<wire::AppendReply, Status> {
     result.map(convert::encode_append_reply)
-}
-
-/// Logs that a member sent invalid data, and returns the status for it. This node stores none of it.
-pub(super) fn refuse(peer: u64, error: &DecodeError) -> Status {
-    if error.is_other_version {
-        tracing::error!(peer, %error, "this node cannot work with the version of a member");
-    } else {
-        tracing::error!(peer, %error, "refused invalid data of another node");
-    }
-    Status::invalid_argument(error.to_string())
 }

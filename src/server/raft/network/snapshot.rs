@@ -39,11 +39,10 @@ use crate::{
 };
 
 use super::{
-    LocalNode, PeerService,
-    convert::{self, stopping_status},
+    LocalNode,
+    convert::{self, refuse, stopping_status},
     flow_control::FlowControl,
     peer_network::PeerNetwork,
-    service::refuse,
 };
 
 /// A transfer fails if it makes no progress for this long. Chunks are small, so this only needs to cover a
@@ -199,13 +198,13 @@ pub(super) struct IncomingSnapshot {
 
 impl IncomingSnapshot {
     pub(super) fn new(
-        service: &PeerService,
+        raft: Raft,
+        local: Arc<LocalNode>,
         sender: u64,
         vote: Vote,
         head: wire::SnapshotHead,
         parts: Streaming<wire::SnapshotRequest>,
     ) -> Result<Self, Status> {
-        let raft = service.raft.clone();
         let committed = raft.metrics().borrow_watched().local_committed;
         let meta = SnapshotHeader::decode(head.meta).and_then(|meta| {
             meta.check(vote.leader_id.term, committed.map(to_log_id))?;
@@ -220,7 +219,7 @@ impl IncomingSnapshot {
         }
         Ok(Self {
             raft,
-            local: Arc::clone(&service.local),
+            local,
             sender,
             vote,
             meta,
