@@ -60,7 +60,7 @@ struct QueueState {
 
 /// A queue with many producers and one consumer, which takes all jobs at once.
 #[derive(Default)]
-pub(super) struct WriteQueue {
+pub(super) struct JobQueue {
     state: Mutex<QueueState>,
     wake: Condvar,
 }
@@ -73,7 +73,7 @@ pub(super) enum QueueStatus {
     Closed,
 }
 
-impl WriteQueue {
+impl JobQueue {
     /// Adds a job, or returns it if the queue is closed.
     pub(super) fn push(&self, job: Job) -> Result<(), Job> {
         let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);

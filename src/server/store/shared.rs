@@ -10,7 +10,7 @@ use tokio::sync::watch;
 use super::error::StoreError;
 use super::identity::{Identity, IdentityState};
 use super::panics;
-use super::queue::WriteQueue;
+use super::queue::JobQueue;
 use super::state::StoreState;
 use super::sync_timer::SyncTimer;
 use super::trees::Trees;
@@ -58,7 +58,7 @@ pub(super) struct StoreShared {
     state: Mutex<StoreState>,
     identity: Mutex<Identity>,
     ready: AtomicBool,
-    pub(super) queue: WriteQueue,
+    pub(super) queue: JobQueue,
     pub(super) space_low: AtomicBool,
     pub(super) sync_timer: SyncTimer,
     failure: watch::Sender<Option<StoreError>>,
@@ -70,7 +70,7 @@ impl StoreShared {
             state: Mutex::new(state),
             ready: AtomicBool::new(matches!(identity.state, IdentityState::Ready(_))),
             identity: Mutex::new(identity),
-            queue: WriteQueue::default(),
+            queue: JobQueue::default(),
             space_low: AtomicBool::new(false),
             sync_timer: SyncTimer::default(),
             failure: watch::Sender::new(None),

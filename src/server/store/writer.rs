@@ -1,41 +1,62 @@
 //! The storage thread, which performs all writes.
 //!
-//! Each round drains the queue, writes everything, syncs it and calls the completions in order. While one sync runs, the
-//! writes for the next one accumulate in the queue. If there are only new entries, the journal is synced, before a purge
-//! or a snapshot continues, and sled receives the entries of several rounds together. Other writes flush sled.
+//! A caller queues a [`Job`] with a completion. The thread calls the completion when the write is durable.
 //!
-//! The thread stops at the first error, and passes it to all completions that it has not called yet.
+//! # Group commit
+//!
+//! A sync takes about as long for many small writes as for one. So the thread works in rounds: it takes all queued jobs,
+//! writes them, syncs once, updates the watermark and calls the completions in order. While one sync runs, the jobs for
+//! the next one accumulate in the queue. No timer delays a write: groups grow with the load, and on slow disks.
+//!
+//! # The journal, or sled
+//!
+//! Most groups only append log entries. For these, the thread syncs the journal, which costs much less than a flush of
+//! sled. sled receives the entries later, those of several rounds in one record. Until then, readers find them in memory,
+//! and a start after a crash finds them in the journal.
+//!
+//! A group with a vote, a truncation or a purge flushes sled instead, and so does a group that the journal cannot take.
+//! Before each flush, sled receives all entries that it lacks. Afterwards the journal begins again.
+//!
+//! # Long work
+//!
+//! Appends must not wait until a snapshot is saved or a purged log is removed. Each round therefore does only a small
+//! slice of such work, after it has acknowledged the entries in the journal. While work remains, the next round begins at
+//! once. So a snapshot can complete after jobs that were queued later.
+//!
+//! # Errors
+//!
+//! The thread stops at the first error or panic. It passes the error to all completions that it has not called yet,
+//! because it is unknown which writes reached the disk. It never retries: after a failed sync, Linux may discard the data
+//! and let the next sync succeed.
+//!
+//! # Files
+//!
+//! [`Writer::round`] decides what happens when. [`log`] appends, truncates and purges entries, [`commit`] makes a group
+//! durable, and [`periodic`] has the work that runs once a second. [`SnapshotWriter`] cuts snapshots into slices.
 
+mod commit;
 mod log;
+mod periodic;
 
 use std::collections::VecDeque;
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use super::acknowledged::AcknowledgedEntries;
 use super::commit_times::CommitTimesFile;
-use super::contract::{Completion, DiskSpace, GroupCommit};
+use super::contract::Completion;
 use super::entry::{LogId, LogState, StoredVote};
 use super::error::StoreError;
 use super::journal::Journal;
 use super::open::{OpenedDirectory, Options};
+use super::panics;
 use super::queue::{Append, Job, QueueStatus};
-use super::run::{self, Run};
+use super::run::Run;
 use super::shared::{Database, StoreShared};
 use super::snapshot_writer::{SliceOutcome, SnapshotWriter};
 use super::trees::{self, MetaRecord};
-use super::watermark::{DurableState, Watermark};
-use super::{files, panics, scan};
-
-/// The time between two checks of the free disk space, and usually between two periodic syncs.
-const TICK: Duration = Duration::from_secs(1);
-
-/// The periodic syncs of sled and the watermark are at least this many sync times apart, up to [`SYNC_INTERVAL_MAX`].
-/// Otherwise they would leave a slow disk no time for new entries.
-const SYNC_INTERVAL_SYNCS: u32 = 20;
-const SYNC_INTERVAL_MAX: Duration = Duration::from_secs(10);
+use super::watermark::Watermark;
 
 pub(super) struct Writer {
     database: Arc<Database>,
@@ -48,9 +69,11 @@ pub(super) struct Writer {
     commit_times: Option<CommitTimesFile>,
     /// Appended entries that are in the journal, but not in sled yet.
     journaled: Vec<Append>,
+    /// The runs of entries in sled, oldest first. Includes purged ones that are not removed yet.
     runs: VecDeque<Run>,
     log: LogState,
     vote: Option<StoredVote>,
+    /// The value last written to sled, like `acknowledged`. The current ones are in `shared`.
     committed: Option<LogId>,
     acknowledged: AcknowledgedEntries,
     snapshots: SnapshotWriter,
@@ -62,14 +85,16 @@ pub(super) struct Writer {
     group: Group,
 }
 
+/// The writes that the next sync makes durable.
 #[derive(Default)]
 struct Group {
     done: Vec<Completion>,
+    /// Entries that are neither synced in the journal nor written to sled.
     appends: Vec<Append>,
     entries: usize,
     bytes: usize,
     /// Whether sled must be flushed before the completions are called. Entries alone are in the journal.
-    dirty: bool,
+    needs_flush: bool,
     /// Whether the watermark must be synced before the completions are called.
     sync_watermark: bool,
 }
@@ -139,7 +164,7 @@ impl Writer {
             // The self-test flushed the recovered data, so the first round records it in the
             // watermark.
             group: Group {
-                dirty: true,
+                needs_flush: true,
                 sync_watermark: true,
                 ..Group::default()
             },
@@ -148,6 +173,7 @@ impl Writer {
         (writer, database)
     }
 
+    /// Runs rounds until the queue is closed or a write fails.
     pub(super) fn run(mut self) {
         let mut jobs = VecDeque::new();
         loop {
@@ -173,34 +199,33 @@ impl Writer {
         if self.snapshots.has_work() || self.purge_is_behind() {
             return Duration::ZERO;
         }
-        let due = self
-            .last_tick
-            .map(|last_tick| TICK.saturating_sub(elapsed_since(last_tick)));
-        due.unwrap_or(Duration::ZERO)
+        self.time_until_tick()
     }
 
+    /// Makes `jobs` durable, and does some background work. After an error, `jobs` has those that were not begun.
     fn round(&mut self, jobs: &mut VecDeque<Job>) -> Result<(), StoreError> {
         while let Some(job) = jobs.pop_front() {
             self.write(job)?;
         }
-        self.group.dirty |= !self.journal.has_room();
-        if self.group.entries > 0 && !self.group.dirty {
+        // Entries alone need only the journal. Their callers do not wait for the rest of the round.
+        self.group.needs_flush |= !self.journal.has_room();
+        if self.group.entries > 0 && !self.group.needs_flush {
             self.sync_journal()?;
         }
+        // One slice each of a purge and a snapshot.
         self.remove_purged()?;
-        self.group.dirty |= self.save_slice()?;
-        let ticks = self
-            .last_tick
-            .is_none_or(|last_tick| elapsed_since(last_tick) >= TICK);
+        self.group.needs_flush |= self.save_slice()?;
+        let ticks = self.time_until_tick().is_zero();
         let syncs = ticks && self.is_periodic_sync_due();
-        if self.group.dirty || syncs {
+        // A flush discards the journal, so sled must have all entries first.
+        if self.group.needs_flush || syncs {
             self.write_entries()?;
             self.write_committed()?;
         }
         if syncs {
             self.write_acknowledged()?;
         }
-        if self.group.dirty || (syncs && self.unflushed) {
+        if self.group.needs_flush || (syncs && self.unflushed) {
             self.flush()?;
         }
         self.complete_group();
@@ -210,20 +235,7 @@ impl Writer {
         Ok(())
     }
 
-    fn is_periodic_sync_due(&self) -> bool {
-        let sync = self.shared.sync_timer.times(now()).usual;
-        let interval = (sync * SYNC_INTERVAL_SYNCS).min(SYNC_INTERVAL_MAX);
-        self.last_periodic_sync
-            .is_none_or(|last| elapsed_since(last) >= interval)
-    }
-
-    /// Tells the callers of this group that their writes are durable, and begins the next group.
-    fn complete_group(&mut self) {
-        for done in std::mem::take(&mut self.group).done {
-            done(Ok(()));
-        }
-    }
-
+    /// Begins a job. Its completion joins the group, or stays with its snapshot until that is saved.
     fn write(&mut self, job: Job) -> Result<(), StoreError> {
         match job {
             Job::Append { append, done } => {
@@ -235,7 +247,7 @@ impl Writer {
                 self.group.done.push(done);
                 self.vote = Some(vote);
                 self.group.sync_watermark = true;
-                self.group.dirty = true;
+                self.group.needs_flush = true;
                 self.write_record(trees::VOTE, &vote)
             }
             Job::Truncate { last, done } => {
@@ -259,6 +271,7 @@ impl Writer {
             .map_err(|e| StoreError::sled("writing a record", &e))
     }
 
+    /// Continues to save a snapshot, or to delete an old one. Returns whether sled must be flushed.
     fn save_slice(&mut self) -> Result<bool, StoreError> {
         let saved = self.snapshots.run_slice(self.database.trees());
         let slice = saved.map_err(|e| StoreError::sled("saving a snapshot", &e))?;
@@ -267,158 +280,7 @@ impl Writer {
         Ok(slice == SliceOutcome::MustFlush)
     }
 
-    fn write_committed(&mut self) -> Result<(), StoreError> {
-        let committed = self.shared.state().committed;
-        // After a crash, a committed id beyond the written log would refer to missing entries.
-        if committed == self.committed || committed > self.log.last {
-            return Ok(());
-        }
-        self.committed = committed;
-        self.unflushed = true;
-        match committed {
-            Some(committed) => self.write_record(trees::COMMITTED, &committed),
-            None => Ok(()),
-        }
-    }
-
-    fn write_acknowledged(&mut self) -> Result<(), StoreError> {
-        let acknowledged = self.shared.state().acknowledged.clone();
-        if acknowledged == self.acknowledged {
-            return Ok(());
-        }
-        self.write_record(trees::ACKNOWLEDGED, &acknowledged)?;
-        self.acknowledged = acknowledged;
-        self.unflushed = true;
-        Ok(())
-    }
-
-    fn flush(&mut self) -> Result<(), StoreError> {
-        self.write_record(trees::JOURNAL, &self.journal.next_epoch())?;
-        let started = now();
-        let flushed = self.database.flush();
-        flushed.map_err(|e| StoreError::sled("flushing the database", &e))?;
-        let flush = elapsed_since(started);
-        self.journal.restart();
-        self.unflushed = false;
-        if let Some(saved) = self.snapshots.on_flush() {
-            self.shared.state().snapshot = Some(saved.manifest);
-            self.group.done.push(saved.done);
-        }
-        self.on_durable(flush)
-    }
-
-    /// Completes a group that only appends entries. sled receives them later.
-    fn sync_journal(&mut self) -> Result<(), StoreError> {
-        let started = now();
-        let synced = self.journal.commit();
-        synced.map_err(|e| StoreError::io("writing the journal", &e))?;
-        self.on_durable(elapsed_since(started))?;
-        let appends = std::mem::take(&mut self.group.appends);
-        self.complete_group();
-        let together = self.journaled.iter().chain(&appends);
-        let entries = together.flat_map(|append| &append.entries);
-        if !run::fit_one_record(entries, self.options.record_bytes_max) {
-            self.write_entries()?;
-        }
-        self.journaled.extend(appends);
-        Ok(())
-    }
-
-    /// Reports a group commit, and records it in the watermark.
-    fn on_durable(&mut self, flush: Duration) -> Result<(), StoreError> {
-        self.shared.sync_timer.on_synced(flush, now());
-        let tip = self.tip();
-        self.shared.state().last_durable = tip;
-        let Group { entries, bytes, .. } = self.group;
-        let writes = self.group.done.len();
-        self.options.observer.on_group_commit(&GroupCommit {
-            flush,
-            writes,
-            entries,
-            bytes,
-        });
-        let boots = self.watermark.durable().boots;
-        let durable = DurableState {
-            boots,
-            vote: self.vote,
-            tip,
-            purged: self.log.purged,
-        };
-        self.write_watermark(
-            durable,
-            self.group.sync_watermark || self.options.sync_watermark_always,
-        )
-    }
-
-    fn tip(&self) -> Option<LogId> {
-        scan::tip(
-            &self.log,
-            self.snapshots.current().and_then(|manifest| manifest.last),
-        )
-    }
-
-    /// Records in the watermark which data is already durable.
-    fn write_watermark(&mut self, durable: DurableState, sync: bool) -> Result<(), StoreError> {
-        let recorded = self.watermark.write(durable);
-        recorded.map_err(|e| StoreError::io("writing the watermark", &e))?;
-        if sync && self.watermark.is_unsynced() {
-            let started = now();
-            let synced = self.watermark.sync();
-            synced.map_err(|e| StoreError::io("syncing the watermark", &e))?;
-            let took = elapsed_since(started);
-            self.shared.sync_timer.on_synced(took, now());
-            self.options.observer.on_watermark_sync(took);
-        }
-        Ok(())
-    }
-
-    /// Records the current commit index and time. After a restart, the node uses them to compute how much of
-    /// each lease is left.
-    fn record_commit_time(&mut self) {
-        let Some(file) = &self.commit_times else {
-            return;
-        };
-        let mut state = self.shared.state();
-        let Some(committed) = state.committed else {
-            return;
-        };
-        let now = now();
-        if !state.commit_times.note(committed.index, now) {
-            return;
-        }
-        let times = state.commit_times.clone();
-        drop(state);
-        if let Err(error) = file.write(&times, now) {
-            warn_without_commit_times(error);
-            self.commit_times = None;
-        }
-    }
-
-    fn tick(&mut self, syncs: bool) -> Result<(), StoreError> {
-        self.last_tick = Some(now());
-        self.record_commit_time();
-        if syncs {
-            self.last_periodic_sync = self.last_tick;
-            let durable = *self.watermark.durable();
-            self.write_watermark(durable, true)?;
-        }
-        let database = files::database_file(&self.dir.join(files::DATABASE));
-        let used = std::fs::metadata(database).map(|file| file.len());
-        let space = used.and_then(|used_bytes| {
-            let free_bytes = files::free_bytes(&self.dir)?;
-            let low = free_bytes < self.options.space_floor_bytes;
-            Ok(DiskSpace {
-                used_bytes,
-                free_bytes,
-                low,
-            })
-        });
-        let space = space.map_err(|e| StoreError::io("checking the free disk space", &e))?;
-        self.shared.space_low.store(space.low, Ordering::Relaxed);
-        self.options.observer.on_disk_space(&space);
-        Ok(())
-    }
-
+    /// Flushes everything, and abandons unfinished snapshots.
     fn close(mut self) {
         self.record_commit_time();
         let closing = panics::catch(|| {
@@ -439,6 +301,7 @@ impl Writer {
         }
     }
 
+    /// Marks the store as failed, and passes `error` to all callers that still wait.
     fn fail_all(mut self, error: &StoreError, mut jobs: VecDeque<Job>) {
         self.shared.fail(error.clone());
         self.shared.queue.drain(&mut jobs, Duration::ZERO);

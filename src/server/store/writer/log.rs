@@ -110,7 +110,7 @@ impl Writer {
                 break;
             }
         }
-        self.group.dirty = true;
+        self.group.needs_flush = true;
         let applied = self.database.trees().log.apply_batch(batch);
         applied.map_err(|e| StoreError::sled("truncating the log", &e))
     }
@@ -148,7 +148,7 @@ impl Writer {
         if self.log.last.is_none_or(|last| last.index <= upto.index) {
             self.log.last = Some(upto);
         }
-        self.group.dirty = true;
+        self.group.needs_flush = true;
         self.write_record(trees::PURGED, &upto)
     }
 
