@@ -10,14 +10,7 @@ use std::{
 use fencepost_proto::failure::{Failure, Reason};
 use tonic::Status;
 
-use super::{
-    Api,
-    cluster::{AddNode, Promote, RaiseFloor, RemoveNode, Revoke, TransferLeader},
-    guard::{Admit, HighWater, Report},
-    issuer::{Acquire, Inspect, List, Release, Renew, Withdraw},
-    method::{Method, forward_status},
-    watch::CurrentIndex,
-};
+use super::{Api, method::forward_status, services::execute_forwarded};
 use crate::raft::{ForwardHandler, ForwardResult, ForwardedCall};
 
 /// Passes forwarded calls to the [`Api`]. Raft needs this handler when it starts, and the `Api` needs Raft.
@@ -63,34 +56,18 @@ impl ForwardHandler for ForwardedCalls {
     }
 }
 
-/// Defines the methods that a node forwards to the leader.
-macro_rules! methods {
-    ($($method:ident)*) => {
-        pub(super) const NAMES: &[&str] = &[$($method::NAME),*];
-
-        impl Api {
-            async fn dispatch(&self, call: ForwardedCall, remaining: Duration) -> ForwardResult {
-                let ForwardedCall { method, body, caller } = call;
-                if self.access.is_some() && caller.is_empty() {
-                    let why = "the node that forwarded this call has not checked its caller: give all nodes the same \
-                               access file";
-                    let refusal = Failure::new(Reason::PermissionDenied, why);
-                    return ForwardResult::Status(forward_status(&refusal.into_status()));
-                }
-                match &*method {
-                    $($method::PATH => self.handle_forwarded::<$method>(body, remaining).await,)*
-                    _ => {
-                        let status = Status::unimplemented(format!("this node has no method {method}"));
-                        ForwardResult::Status(forward_status(&status))
-                    }
-                }
-            }
+impl Api {
+    async fn dispatch(&self, call: ForwardedCall, remaining: Duration) -> ForwardResult {
+        if self.access.is_some() && call.caller.is_empty() {
+            let why = "the node that forwarded this call has not checked its caller: give all nodes the same \
+                       access file";
+            let refusal = Failure::new(Reason::PermissionDenied, why);
+            return ForwardResult::Status(forward_status(&refusal.into_status()));
         }
-    };
-}
-
-methods! {
-    Acquire Withdraw Renew Release Inspect List CurrentIndex
-    Admit HighWater Report
-    Revoke RaiseFloor AddNode Promote RemoveNode TransferLeader
+        let result = execute_forwarded(self, &call.method, call.body, remaining).await;
+        result.unwrap_or_else(|| {
+            let status = Status::unimplemented(format!("this node has no method {}", call.method));
+            ForwardResult::Status(forward_status(&status))
+        })
+    }
 }

@@ -51,11 +51,18 @@ pub(super) struct CallContext<'a> {
     pub(super) caller: &'a str,
 }
 
-/// A method of the API, which the leader executes.
-pub(super) trait Method: Send + Sync + 'static {
+/// The names of a [`Method`]. Only the table in `services.rs` implements this, so a method that is missing there does
+/// not compile.
+#[diagnostic::on_unimplemented(note = "add `{Self}` to the table in api/services.rs")]
+pub(super) trait Declared {
+    /// The name in the protocol, in metrics and in the audit log, such as `Acquire`.
+    const NAME: &'static str;
     /// The gRPC path, such as `/fencepost.v1.Issuer/Acquire`.
     const PATH: &'static str;
-    const NAME: &'static str = last_segment(Self::PATH);
+}
+
+/// A method of the API, which the leader executes.
+pub(super) trait Method: Declared + Send + Sync + 'static {
     /// How long a forwarded call may take before its outcome counts as unknown.
     const FORWARD_TIMEOUT: Duration = Duration::from_secs(5);
     const PRIORITY: Priority = Priority::Normal;
@@ -109,14 +116,6 @@ pub(super) trait Method: Send + Sync + 'static {
     }
 
     fn header(response: &mut Self::Response) -> &mut Option<ResponseHeader>;
-}
-
-const fn last_segment(path: &'static str) -> &'static str {
-    let mut start = path.len();
-    while start > 0 && path.as_bytes()[start - 1] != b'/' {
-        start -= 1;
-    }
-    path.split_at(start).1
 }
 
 /// How long a call waits until a leader is known. After that, the caller should try another node, which may

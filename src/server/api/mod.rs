@@ -1,7 +1,8 @@
 //! The gRPC services: convert requests to commands, and outcomes to responses.
 //!
 //! [`validate`] checks a request, and [`method`] finds the leader. What the leader does is in `issuer/` for
-//! lock holders, in `guard/` for guards and in `cluster/` for operators.
+//! lock holders, in `guard/` for guards and in `cluster/` for operators. [`services`] lists all methods, and says how
+//! to add one.
 
 mod access;
 mod call_limit;
@@ -197,9 +198,10 @@ impl ApiInner {
         self.raft.read_barrier(deadline).await.map_err(read_error)
     }
 
-    fn record_call(&self, method: &str, took: Duration) {
-        if let Some((_, call)) = self.counters.calls.iter().find(|(name, _)| *name == method) {
-            call.observe(took);
+    fn record_call(&self, method: &'static str, took: Duration) {
+        match self.counters.calls.iter().find(|(name, _)| *name == method) {
+            Some((_, call)) => call.observe(took),
+            None => self.metrics.call(method).observe(took),
         }
     }
 
@@ -270,9 +272,8 @@ impl ApiCounters {
             metrics.failures(reason.name());
         }
         ApiCounters {
-            calls: forwarded::NAMES
+            calls: services::MEASURED
                 .iter()
-                .chain(&["Status"])
                 .map(|name| (*name, metrics.call(name)))
                 .collect(),
             held_refusals: metrics.refusals("held"),

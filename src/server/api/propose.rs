@@ -17,26 +17,52 @@ use super::method::{CallError, node_stopping};
 pub(super) struct Proposer {
     raft: RaftNode,
     metrics: Arc<Metrics>,
-    commands: Arc<[(&'static str, Counter)]>,
+    counters: Arc<ProposalCounters>,
+}
+
+/// Created at 0, so that the first proposal shows as an increase.
+struct ProposalCounters {
+    acquire: Counter,
+    renew: Counter,
+    release: Counter,
+    expire: Counter,
+    revoke: Counter,
+    raise_floor: Counter,
+    withdraw: Counter,
+    admit: Counter,
 }
 
 impl Proposer {
     pub(super) fn new(raft: RaftNode, metrics: Arc<Metrics>) -> Self {
-        let names = [
-            "acquire",
-            "renew",
-            "release",
-            "expire",
-            "revoke",
-            "raise_floor",
-            "withdraw",
-            "admit",
-        ];
-        let commands = names.map(|name| (name, metrics.proposals(name)));
+        let counters = Arc::new(ProposalCounters {
+            acquire: metrics.proposals("acquire"),
+            renew: metrics.proposals("renew"),
+            release: metrics.proposals("release"),
+            expire: metrics.proposals("expire"),
+            revoke: metrics.proposals("revoke"),
+            raise_floor: metrics.proposals("raise_floor"),
+            withdraw: metrics.proposals("withdraw"),
+            admit: metrics.proposals("admit"),
+        });
         Proposer {
             raft,
             metrics,
-            commands: Arc::new(commands),
+            counters,
+        }
+    }
+
+    fn count(&self, command: &Command) {
+        match command {
+            Command::Acquire(_) => self.counters.acquire.inc(),
+            Command::Renew(_) => self.counters.renew.inc(),
+            Command::Release(_) => self.counters.release.inc(),
+            Command::Expire(_) => self.counters.expire.inc(),
+            Command::Revoke(_) => self.counters.revoke.inc(),
+            Command::RaiseFloor(_) => self.counters.raise_floor.inc(),
+            Command::Withdraw(_) => self.counters.withdraw.inc(),
+            Command::Admit(_) => self.counters.admit.inc(),
+            // Only `leader_tasks` proposes it, and its counter appears with the first one.
+            Command::Promote(_) => self.metrics.proposals(command.name()).inc(),
         }
     }
 
@@ -46,10 +72,7 @@ impl Proposer {
         command: &Command,
         deadline: Instant,
     ) -> Result<AppliedCommand, CallError> {
-        let name = command.name();
-        if let Some((_, counter)) = self.commands.iter().find(|(known, _)| *known == name) {
-            counter.inc();
-        }
+        self.count(command);
         let began = clock::now();
         let result = self.raft.propose(command, deadline).await;
         if result.is_ok() {

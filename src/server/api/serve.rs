@@ -61,6 +61,11 @@ const HTTP2: Http2Settings = Http2Settings {
     },
 };
 
+const _: () = assert!(port::lists_all_streaming_methods(
+    HTTP2.streaming_methods,
+    V1_DESCRIPTORS
+));
+
 const _: () = {
     const ITEM_BYTES_MAX: usize =
         (RESOURCE_NAME_CHARS_MAX + HOLDER_CHARS_MAX) * CHAR_BYTES_MAX + 128;

@@ -1,71 +1,153 @@
-//! Maps the methods of the three gRPC services to their implementations.
+//! The table of all methods of the three gRPC services.
+//!
+//! To add a method that the leader executes, implement [`Method`](super::method::Method) for a type, and add a row to
+//! `on_leader`. The row serves the method, forwards it and measures it. Without the row, neither the service nor the
+//! `Method` compiles. The type must have the method's name in the protocol, because other nodes and metrics see it.
+//!
+//! Streams, and methods that each node answers itself, are written `by_hand`. If such a method needs the leader for one
+//! step, that step is a row without a function.
 
+use std::time::Duration;
+
+use bytes::Bytes;
 use fencepost_proto::v1::{
     self, cluster_server::Cluster, guard_server::Guard, issuer_server::Issuer,
 };
-use tonic::{Request, Response, Status, async_trait};
+use tonic::{Request, Response, Status, Streaming, async_trait};
 
-use crate::{access::CallOrigin, clock};
+use crate::{access::CallOrigin, clock, raft::ForwardResult};
 
 use super::{
     Api,
     cluster::{AddNode, Promote, RaiseFloor, RemoveNode, Revoke, TransferLeader},
     guard::{Admit, HighWater, Report},
     issuer::{Acquire, Inspect, List, Release, Renew, Withdraw},
+    method::Declared,
     pipeline::PipelineResponses,
-    watch::WatchResponses,
+    watch::{CurrentIndex as Watch, WatchResponses},
 };
 
-#[async_trait]
-impl Issuer for Api {
-    async fn acquire(
-        &self,
-        request: Request<v1::AcquireRequest>,
-    ) -> Result<Response<v1::AcquireResponse>, Status> {
-        self.call::<Acquire>(request).await
+/// Implements the services of tonic, and everything else that needs a list of the methods.
+macro_rules! services {
+    ($(
+        $service:ident {
+            on_leader { $($method:ident $(=> $function:ident($request:ident) -> $response:ident)?,)* }
+            $(by_hand { $($by_hand:tt)* })?
+        }
+    )*) => {
+        $(
+            #[async_trait]
+            impl $service for Api {
+                $($(
+                    async fn $function(
+                        &self,
+                        request: Request<v1::$request>,
+                    ) -> Result<Response<v1::$response>, Status> {
+                        self.call::<$method>(request).await
+                    }
+                )?)*
+                $($($by_hand)*)?
+            }
+
+            $(impl Declared for $method {
+                const NAME: &'static str = stringify!($method);
+                const PATH: &'static str =
+                    concat!("/fencepost.v1.", stringify!($service), "/", stringify!($method));
+            })*
+        )*
+
+        /// The methods whose metrics exist before their first call.
+        pub(super) const MEASURED: &[&str] = &[$($($method::NAME,)*)* STATUS];
+
+        /// Executes a forwarded call. Returns `None` if there is no method with this path.
+        pub(super) async fn execute_forwarded(
+            api: &Api,
+            path: &str,
+            body: Bytes,
+            remaining: Duration,
+        ) -> Option<ForwardResult> {
+            match path {
+                $($($method::PATH => Some(api.handle_forwarded::<$method>(body, remaining).await),)*)*
+                _ => None,
+            }
+        }
+    };
+}
+
+services! {
+    Issuer {
+        on_leader {
+            Acquire => acquire(AcquireRequest) -> AcquireResponse,
+            Withdraw => withdraw(WithdrawRequest) -> WithdrawResponse,
+            Renew => renew(RenewRequest) -> RenewResponse,
+            Release => release(ReleaseRequest) -> ReleaseResponse,
+            Inspect => inspect(InspectRequest) -> InspectResponse,
+            List => list(ListRequest) -> ListResponse,
+            // The leader only says where a watch starts.
+            Watch,
+        }
+        by_hand {
+            type WatchStream = WatchResponses;
+            type PipelineStream = PipelineResponses;
+
+            async fn watch(
+                &self,
+                request: Request<v1::WatchRequest>,
+            ) -> Result<Response<Self::WatchStream>, Status> {
+                self.open_watch(request).await
+            }
+
+            async fn pipeline(
+                &self,
+                request: Request<Streaming<v1::PipelineRequest>>,
+            ) -> Result<Response<Self::PipelineStream>, Status> {
+                self.open_pipeline(request)
+            }
+        }
     }
 
-    async fn renew(
-        &self,
-        request: Request<v1::RenewRequest>,
-    ) -> Result<Response<v1::RenewResponse>, Status> {
-        self.call::<Renew>(request).await
+    Guard {
+        on_leader {
+            Admit => admit(AdmitRequest) -> AdmitResponse,
+            HighWater => high_water(HighWaterRequest) -> HighWaterResponse,
+            Report => report(ReportRequest) -> ReportResponse,
+        }
     }
 
-    async fn release(
-        &self,
-        request: Request<v1::ReleaseRequest>,
-    ) -> Result<Response<v1::ReleaseResponse>, Status> {
-        self.call::<Release>(request).await
+    Cluster {
+        on_leader {
+            Revoke => revoke(RevokeRequest) -> RevokeResponse,
+            RaiseFloor => raise_floor(RaiseFloorRequest) -> RaiseFloorResponse,
+            AddNode => add_node(AddNodeRequest) -> AddNodeResponse,
+            Promote => promote(PromoteRequest) -> PromoteResponse,
+            RemoveNode => remove_node(RemoveNodeRequest) -> RemoveNodeResponse,
+            TransferLeader => transfer_leader(TransferLeaderRequest) -> TransferLeaderResponse,
+        }
+        by_hand {
+            async fn status(
+                &self,
+                request: Request<v1::StatusRequest>,
+            ) -> Result<Response<v1::StatusResponse>, Status> {
+                self.answer_status(request)
+            }
+
+            async fn who_am_i(
+                &self,
+                request: Request<v1::WhoAmIRequest>,
+            ) -> Result<Response<v1::WhoAmIResponse>, Status> {
+                self.answer_who_am_i(request)
+            }
+        }
     }
+}
 
-    async fn inspect(
+const STATUS: &str = "Status";
+
+impl Api {
+    fn open_pipeline(
         &self,
-        request: Request<v1::InspectRequest>,
-    ) -> Result<Response<v1::InspectResponse>, Status> {
-        self.call::<Inspect>(request).await
-    }
-
-    async fn list(
-        &self,
-        request: Request<v1::ListRequest>,
-    ) -> Result<Response<v1::ListResponse>, Status> {
-        self.call::<List>(request).await
-    }
-
-    async fn withdraw(
-        &self,
-        request: Request<v1::WithdrawRequest>,
-    ) -> Result<Response<v1::WithdrawResponse>, Status> {
-        self.call::<Withdraw>(request).await
-    }
-
-    type PipelineStream = PipelineResponses;
-
-    async fn pipeline(
-        &self,
-        request: Request<tonic::Streaming<v1::PipelineRequest>>,
-    ) -> Result<Response<Self::PipelineStream>, Status> {
+        request: Request<Streaming<v1::PipelineRequest>>,
+    ) -> Result<Response<PipelineResponses>, Status> {
         if let Some(access) = &self.access {
             let known = access.authorize(&CallOrigin::of(&request), "Pipeline", &[]);
             known.map_err(|refusal| self.failure_status(refusal))?;
@@ -73,32 +155,20 @@ impl Issuer for Api {
         Ok(Response::new(self.serve_pipeline(request)))
     }
 
-    type WatchStream = WatchResponses;
-
-    async fn watch(
-        &self,
-        request: Request<v1::WatchRequest>,
-    ) -> Result<Response<Self::WatchStream>, Status> {
-        self.open_watch(request).await
-    }
-}
-
-#[async_trait]
-impl Cluster for Api {
-    async fn status(
+    fn answer_status(
         &self,
         request: Request<v1::StatusRequest>,
     ) -> Result<Response<v1::StatusResponse>, Status> {
         let began = clock::now();
         let origin = CallOrigin::of(&request);
-        self.authorize(&origin, "Status", &mut request.into_inner())
+        self.authorize(&origin, STATUS, &mut request.into_inner())
             .map_err(|refusal| self.failure_status(refusal))?;
         let status = self.status();
-        self.record_call("Status", clock::now().saturating_duration_since(began));
+        self.record_call(STATUS, clock::now().saturating_duration_since(began));
         Ok(Response::new(status))
     }
 
-    async fn who_am_i(
+    fn answer_who_am_i(
         &self,
         request: Request<v1::WhoAmIRequest>,
     ) -> Result<Response<v1::WhoAmIResponse>, Status> {
@@ -121,70 +191,17 @@ impl Cluster for Api {
             },
         }))
     }
-
-    async fn revoke(
-        &self,
-        request: Request<v1::RevokeRequest>,
-    ) -> Result<Response<v1::RevokeResponse>, Status> {
-        self.call::<Revoke>(request).await
-    }
-
-    async fn raise_floor(
-        &self,
-        request: Request<v1::RaiseFloorRequest>,
-    ) -> Result<Response<v1::RaiseFloorResponse>, Status> {
-        self.call::<RaiseFloor>(request).await
-    }
-
-    async fn add_node(
-        &self,
-        request: Request<v1::AddNodeRequest>,
-    ) -> Result<Response<v1::AddNodeResponse>, Status> {
-        self.call::<AddNode>(request).await
-    }
-
-    async fn promote(
-        &self,
-        request: Request<v1::PromoteRequest>,
-    ) -> Result<Response<v1::PromoteResponse>, Status> {
-        self.call::<Promote>(request).await
-    }
-
-    async fn remove_node(
-        &self,
-        request: Request<v1::RemoveNodeRequest>,
-    ) -> Result<Response<v1::RemoveNodeResponse>, Status> {
-        self.call::<RemoveNode>(request).await
-    }
-
-    async fn transfer_leader(
-        &self,
-        request: Request<v1::TransferLeaderRequest>,
-    ) -> Result<Response<v1::TransferLeaderResponse>, Status> {
-        self.call::<TransferLeader>(request).await
-    }
 }
 
-#[async_trait]
-impl Guard for Api {
-    async fn admit(
-        &self,
-        request: Request<v1::AdmitRequest>,
-    ) -> Result<Response<v1::AdmitResponse>, Status> {
-        self.call::<Admit>(request).await
-    }
+#[cfg(test)]
+mod tests {
+    use super::*;
 
-    async fn high_water(
-        &self,
-        request: Request<v1::HighWaterRequest>,
-    ) -> Result<Response<v1::HighWaterResponse>, Status> {
-        self.call::<HighWater>(request).await
-    }
-
-    async fn report(
-        &self,
-        request: Request<v1::ReportRequest>,
-    ) -> Result<Response<v1::ReportResponse>, Status> {
-        self.call::<Report>(request).await
+    /// Nodes of different versions forward calls to each other by these paths.
+    #[test]
+    fn paths_are_those_of_the_protocol() {
+        assert_eq!(Watch::PATH, "/fencepost.v1.Issuer/Watch");
+        assert_eq!(HighWater::PATH, "/fencepost.v1.Guard/HighWater");
+        assert_eq!(RaiseFloor::PATH, "/fencepost.v1.Cluster/RaiseFloor");
     }
 }

@@ -24,9 +24,11 @@ mod http1;
 mod http2;
 mod open_connections;
 mod stream;
+mod streaming_methods;
 
 pub use budget::{Budget, BudgetLimits, ConnectionBudget};
 pub use connection::{Connection, ConnectionInfo, ConnectionTimeouts, TlsClient};
 pub use connection_limit::{ConnectionCounts, ConnectionLimit};
 pub use http1::serve_once;
 pub use http2::{Http2Settings, protect_connection, serve};
+pub(crate) use streaming_methods::lists_all_streaming_methods;

@@ -5,7 +5,7 @@ use std::time::Duration;
 use fencepost_core::limits::PEERS_BYTES_MAX;
 use openraft::{Config, SnapshotPolicy};
 
-use crate::port::{BudgetLimits, ConnectionTimeouts, Http2Settings};
+use crate::port::{self, BudgetLimits, ConnectionTimeouts, Http2Settings};
 
 use super::{FatalError, FatalKind, RaftConfig, log::APPEND_BYTES_MAX};
 
@@ -50,6 +50,11 @@ pub(super) const PEER_HTTP2: Http2Settings = Http2Settings {
         stall_timeout_when_low: Duration::from_secs(5),
     },
 };
+
+const _: () = assert!(port::lists_all_streaming_methods(
+    PEER_HTTP2.streaming_methods,
+    include_bytes!("../generated/fencepost.peer.v1.binpb")
+));
 
 /// Flow control windows of incoming streams: the size of the largest message.
 const WINDOW_BYTES: u32 = 4 << 20;

@@ -26,7 +26,6 @@ use crate::{
 pub(in crate::api) struct Revoke;
 
 impl Method for Revoke {
-    const PATH: &'static str = "/fencepost.v1.Cluster/Revoke";
     const PRIORITY: Priority = Priority::High;
     type Request = v1::RevokeRequest;
     type Response = v1::RevokeResponse;
@@ -76,7 +75,6 @@ impl Method for Revoke {
 pub(in crate::api) struct RaiseFloor;
 
 impl Method for RaiseFloor {
-    const PATH: &'static str = "/fencepost.v1.Cluster/RaiseFloor";
     const PRIORITY: Priority = Priority::High;
     type Request = v1::RaiseFloorRequest;
     type Response = v1::RaiseFloorResponse;

@@ -27,7 +27,6 @@ const CHANGE_TIMEOUT: Duration = Duration::from_secs(60);
 pub(in crate::api) struct AddNode;
 
 impl Method for AddNode {
-    const PATH: &'static str = "/fencepost.v1.Cluster/AddNode";
     const FORWARD_TIMEOUT: Duration = CHANGE_TIMEOUT;
     const PRIORITY: Priority = Priority::High;
     type Request = v1::AddNodeRequest;
@@ -73,7 +72,6 @@ impl Method for AddNode {
 pub(in crate::api) struct Promote;
 
 impl Method for Promote {
-    const PATH: &'static str = "/fencepost.v1.Cluster/Promote";
     const FORWARD_TIMEOUT: Duration = CHANGE_TIMEOUT;
     const PRIORITY: Priority = Priority::High;
     type Request = v1::PromoteRequest;
@@ -103,7 +101,6 @@ impl Method for Promote {
 pub(in crate::api) struct RemoveNode;
 
 impl Method for RemoveNode {
-    const PATH: &'static str = "/fencepost.v1.Cluster/RemoveNode";
     const FORWARD_TIMEOUT: Duration = CHANGE_TIMEOUT;
     const PRIORITY: Priority = Priority::High;
     type Request = v1::RemoveNodeRequest;
@@ -131,7 +128,6 @@ impl Method for RemoveNode {
 pub(in crate::api) struct TransferLeader;
 
 impl Method for TransferLeader {
-    const PATH: &'static str = "/fencepost.v1.Cluster/TransferLeader";
     const FORWARD_TIMEOUT: Duration = CHANGE_TIMEOUT;
     const PRIORITY: Priority = Priority::High;
     type Request = v1::TransferLeaderRequest;

@@ -26,7 +26,6 @@ use super::{
 pub(in crate::api) struct Admit;
 
 impl Method for Admit {
-    const PATH: &'static str = "/fencepost.v1.Guard/Admit";
     type Request = v1::AdmitRequest;
     type Response = v1::AdmitResponse;
     type Validated = ValidatedAdmit;

@@ -19,7 +19,6 @@ use crate::api::{
 pub(in crate::api) struct HighWater;
 
 impl Method for HighWater {
-    const PATH: &'static str = "/fencepost.v1.Guard/HighWater";
     type Request = v1::HighWaterRequest;
     type Response = v1::HighWaterResponse;
     type Validated = ResourceName;

@@ -20,7 +20,6 @@ use super::{token_ahead::TokenSource, validate};
 pub(in crate::api) struct Report;
 
 impl Method for Report {
-    const PATH: &'static str = "/fencepost.v1.Guard/Report";
     type Request = v1::ReportRequest;
     type Response = v1::ReportResponse;
     type Validated = Sequencer;

@@ -35,7 +35,6 @@ const ENQUEUE_TIMEOUT: Duration = Duration::from_secs(10);
 pub(in crate::api) struct Acquire;
 
 impl Method for Acquire {
-    const PATH: &'static str = "/fencepost.v1.Issuer/Acquire";
     type Request = v1::AcquireRequest;
     type Response = v1::AcquireResponse;
     type Validated = fencepost_issuer::Acquire;

@@ -24,7 +24,6 @@ use super::remaining_ms;
 pub(in crate::api) struct Inspect;
 
 impl Method for Inspect {
-    const PATH: &'static str = "/fencepost.v1.Issuer/Inspect";
     type Request = v1::InspectRequest;
     type Response = v1::InspectResponse;
     type Validated = ValidatedInspect;
@@ -69,7 +68,6 @@ impl Method for Inspect {
 pub(in crate::api) struct List;
 
 impl Method for List {
-    const PATH: &'static str = "/fencepost.v1.Issuer/List";
     type Request = v1::ListRequest;
     type Response = v1::ListResponse;
     type Validated = ValidatedList;

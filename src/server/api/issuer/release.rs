@@ -26,7 +26,6 @@ use super::{ended_message, grant_state::GrantState};
 pub(in crate::api) struct Release;
 
 impl Method for Release {
-    const PATH: &'static str = "/fencepost.v1.Issuer/Release";
     const PRIORITY: Priority = Priority::High;
     type Request = v1::ReleaseRequest;
     type Response = v1::ReleaseResponse;

@@ -22,7 +22,6 @@ use super::{ended_message, grant_state::GrantState};
 pub(in crate::api) struct Renew;
 
 impl Method for Renew {
-    const PATH: &'static str = "/fencepost.v1.Issuer/Renew";
     const PRIORITY: Priority = Priority::High;
     type Request = v1::RenewRequest;
     type Response = v1::RenewResponse;

@@ -26,7 +26,6 @@ use super::outcome::forgotten_request;
 pub(in crate::api) struct Withdraw;
 
 impl Method for Withdraw {
-    const PATH: &'static str = "/fencepost.v1.Issuer/Withdraw";
     const PRIORITY: Priority = Priority::High;
     type Request = v1::WithdrawRequest;
     type Response = v1::WithdrawResponse;

@@ -47,7 +47,13 @@ pub(super) fn cost(operation: Option<&Operation>) -> OperationCost {
         Some(Operation::List(list)) => {
             OperationCost::Operations(1 + page_size(list) / ITEMS_PER_OPERATION)
         }
-        Some(_) | None => OperationCost::Operations(1),
+        Some(
+            Operation::Acquire(_)
+            | Operation::Release(_)
+            | Operation::Withdraw(_)
+            | Operation::Inspect(_),
+        )
+        | None => OperationCost::Operations(1),
     }
 }
 
@@ -79,9 +85,10 @@ pub(super) fn priority(operation: Option<&Operation>) -> Priority {
         Some(Operation::Renew(_)) => Renew::PRIORITY,
         Some(Operation::Release(_)) => Release::PRIORITY,
         Some(Operation::Withdraw(_)) => Withdraw::PRIORITY,
-        Some(Operation::Acquire(_) | Operation::Inspect(_) | Operation::List(_)) | None => {
-            Priority::Normal
-        }
+        Some(Operation::Acquire(_)) => Acquire::PRIORITY,
+        Some(Operation::Inspect(_)) => Inspect::PRIORITY,
+        Some(Operation::List(_)) => List::PRIORITY,
+        None => Priority::Normal,
     }
 }
 

@@ -19,7 +19,6 @@ use crate::api::{
 pub(in crate::api) struct CurrentIndex;
 
 impl Method for CurrentIndex {
-    const PATH: &'static str = "/fencepost.v1.Issuer/Watch";
     type Request = v1::WatchRequest;
     type Response = v1::WatchResponse;
     type Validated = ();

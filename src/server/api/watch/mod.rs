@@ -34,7 +34,7 @@ use super::{
     Api,
     access::ControlledRequest,
     deadline, failure_status,
-    method::{CallContext, node_stopping},
+    method::{CallContext, Declared, node_stopping},
 };
 
 pub(super) use current_index::CurrentIndex;
@@ -63,7 +63,7 @@ impl Api {
         let caller = CallOrigin::of(&request);
         let mut request = request.into_inner();
         let permissions = request.clone();
-        let opened = match self.authorize(&caller, "Watch", &mut request) {
+        let opened = match self.authorize(&caller, CurrentIndex::NAME, &mut request) {
             Ok(caller) => {
                 let caller = caller.as_deref().map_or("", |caller| &caller.name);
                 self.start_watch(request, caller, origin, received_at, deadline)
@@ -71,14 +71,19 @@ impl Api {
             }
             Err(refusal) => Err(self.failure_status(refusal)),
         };
-        self.record_call("Watch", clock::now().saturating_duration_since(received_at));
+        self.record_call(
+            CurrentIndex::NAME,
+            clock::now().saturating_duration_since(received_at),
+        );
         // Like a watcher, this holds nothing that the node must release to stop.
         let (access, metrics) = (self.access.clone(), Arc::clone(&self.metrics));
         let refusal = Box::pin(async move {
             match access {
                 Some(access) => {
                     let needed = permissions.permissions();
-                    access.wait_for_refusal(&caller, "Watch", &needed).await
+                    access
+                        .wait_for_refusal(&caller, CurrentIndex::NAME, &needed)
+                        .await
                 }
                 None => std::future::pending().await,
             }
