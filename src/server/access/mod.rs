@@ -18,7 +18,7 @@ use fencepost_core::input_file;
 use fencepost_proto::failure::{Failure, Reason};
 use rules::TokenHash;
 use tokio::sync::watch;
-use tonic::Request;
+use tonic::{Extensions, Request, metadata::MetadataMap};
 
 use crate::{
     audit::{self, AuditLog, CallRecord},
@@ -48,12 +48,17 @@ pub struct CallOrigin {
 impl CallOrigin {
     /// Reads the connection and the `authorization` header of a call.
     pub fn of<T>(request: &Request<T>) -> Self {
-        let connection = request.extensions().get::<ConnectionInfo>();
-        let header = request.metadata().get("authorization");
+        Self::from_parts(request.metadata(), request.extensions())
+    }
+
+    /// Not generic, so that it is compiled once and not for each method.
+    fn from_parts(metadata: &MetadataMap, extensions: &Extensions) -> Self {
+        let connection = extensions.get::<ConnectionInfo>();
+        let header = metadata.get("authorization");
         CallOrigin {
             client: connection.map(ConnectionInfo::client),
             tls: connection.and_then(ConnectionInfo::tls).cloned(),
-            memory: request.extensions().get().cloned(),
+            memory: extensions.get().cloned(),
             // A header of any other form is hashed as well, and then refused as an unknown token.
             token: header.map(|header| {
                 let header = header.to_str().unwrap_or_default();

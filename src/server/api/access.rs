@@ -157,7 +157,7 @@ impl Api {
         &self,
         origin: &CallOrigin,
         method: &'static str,
-        request: &mut impl ControlledRequest,
+        request: &mut dyn ControlledRequest,
     ) -> Result<Option<Arc<Caller>>, Failure> {
         let Some(access) = &self.access else {
             return Ok(None);

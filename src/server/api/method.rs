@@ -3,6 +3,8 @@
 //! A follower forwards the encoded request. If the receiver is not the leader, nothing has happened, and the
 //! follower looks for the leader again until the caller's deadline. A call that may have taken effect ends
 //! immediately with an unknown outcome: only the caller can repeat it, with the same request id.
+//!
+//! Generic functions are compiled once for each method. Steps that do not need its types are separate functions.
 
 use std::{
     future::Future,
@@ -16,7 +18,7 @@ use fencepost_proto::{
     v1::ResponseHeader,
 };
 use prost::Message;
-use tonic::{Request, Response, Status};
+use tonic::{Extensions, Request, Response, Status};
 
 use crate::{
     access::CallOrigin,
@@ -136,7 +138,8 @@ impl Api {
             origin: &origin,
             caller: "",
         };
-        let _permit = self.waiting_call_permit::<M>(&request)?;
+        let wait = M::max_wait(request.get_ref());
+        let _permit = self.waiting_call_permit(wait, request.extensions())?;
         let mut request = request.into_inner();
         let answer = self.handle::<M>(&mut request, context).await;
         answer.map(Response::new)
@@ -144,15 +147,16 @@ impl Api {
 
     /// Limits the waiting calls of a connection. Each occupies an HTTP/2 stream for a long time, and the other
     /// calls need some too.
-    fn waiting_call_permit<M: Method>(
+    fn waiting_call_permit(
         &self,
-        request: &Request<M::Request>,
+        wait: Duration,
+        extensions: &Extensions,
     ) -> Result<Option<Permit>, Status> {
-        if M::max_wait(request.get_ref()).is_zero() {
+        if wait.is_zero() {
             return Ok(None);
         }
         // Programs that embed the services without `port` set no such limit.
-        let Some(connection) = request.extensions().get::<ConnectionInfo>() else {
+        let Some(connection) = extensions.get::<ConnectionInfo>() else {
             return Ok(None);
         };
         let limit = connection.waiting_calls();
@@ -165,6 +169,15 @@ impl Api {
         };
         let call = limit.try_acquire().ok_or_else(limit_reached)?;
         Ok(Some(call))
+    }
+
+    fn call_permit(&self, wait: Duration, priority: Priority) -> Result<Option<Permit>, Status> {
+        let permit = match wait.is_zero() {
+            true => self.call_limit.start(priority).map(Some),
+            // `waits` limits these calls.
+            false => Ok(None),
+        };
+        permit.map_err(|failure| self.failure_status(failure))
     }
 
     /// Handles a unary call or an operation of a `Pipeline`.
@@ -180,12 +193,7 @@ impl Api {
         } = context;
         let wait = M::max_wait(request);
         let deadline = deadline::for_call(timeout, wait, received_at);
-        let permit = match wait.is_zero() {
-            true => self.call_limit.start(M::PRIORITY).map(Some),
-            // `waits` limits these calls.
-            false => Ok(None),
-        };
-        let _permit = permit.map_err(|failure| self.failure_status(failure))?;
+        let _permit = self.call_permit(wait, M::PRIORITY)?;
         let result = match self.authorize(context.origin, M::NAME, request) {
             Ok(caller) => {
                 let caller = caller.as_deref().map_or("", |caller| &caller.name);
@@ -222,7 +230,7 @@ impl Api {
             tokio::select! {
                 biased;
                 answer = answer => answer,
-                refusal = self.wait_for_refusal::<M>(request, context.origin) => Err(refusal),
+                refusal = self.wait_for_refusal(M::NAME, &*request, context.origin) => Err(refusal),
             }
         } else {
             answer.await
@@ -231,16 +239,17 @@ impl Api {
     }
 
     /// Completes if the caller of a waiting request loses its permission.
-    async fn wait_for_refusal<M: Method>(
+    async fn wait_for_refusal(
         &self,
-        request: &M::Request,
+        method: &'static str,
+        request: &(dyn ControlledRequest + Sync),
         origin: &CallOrigin,
     ) -> Failure {
         let Some(access) = &self.access else {
             return std::future::pending().await;
         };
         let needed = request.permissions();
-        let refusal = access.wait_for_refusal(origin, M::NAME, &needed).await;
+        let refusal = access.wait_for_refusal(origin, method, &needed).await;
         // The request stays in its queue for a moment, and may be granted in the meantime.
         let effect = Effect::Unknown;
         Failure { effect, ..refusal }
@@ -273,22 +282,32 @@ impl Api {
                     Err(ForwardedCallError::Status(status)) => return Err(status),
                 }
             };
-            let hint = match error {
-                CallError::Failed(failure) => return Err(self.failure_status(failure)),
-                CallError::NotLeader(hint) => hint,
-            };
-            let now = clock::now();
-            if now >= leader_deadline {
-                return Err(self.failure_status(no_leader(hint, self.raft.why_no_part())));
-            }
-            let next = (now + LEADER_CHECK_INTERVAL).min(leader_deadline);
-            let mut leadership = self.raft.leadership();
-            leadership.mark_unchanged();
-            let changed = tokio::time::timeout_at(next.into(), leadership.changed()).await;
-            if let Ok(Err(_)) = changed {
-                return Err(self.failure_status(node_stopping()));
-            }
+            self.wait_to_retry(error, leader_deadline).await?;
         }
+    }
+
+    /// Waits until there may be another leader. Fails if the call must end with `error` instead.
+    async fn wait_to_retry(
+        &self,
+        error: CallError,
+        leader_deadline: Instant,
+    ) -> Result<(), Status> {
+        let hint = match error {
+            CallError::Failed(failure) => return Err(self.failure_status(failure)),
+            CallError::NotLeader(hint) => hint,
+        };
+        let now = clock::now();
+        if now >= leader_deadline {
+            return Err(self.failure_status(no_leader(hint, self.raft.why_no_part())));
+        }
+        let next = (now + LEADER_CHECK_INTERVAL).min(leader_deadline);
+        let mut leadership = self.raft.leadership();
+        leadership.mark_unchanged();
+        let changed = tokio::time::timeout_at(next.into(), leadership.changed()).await;
+        if let Ok(Err(_)) = changed {
+            return Err(self.failure_status(node_stopping()));
+        }
+        Ok(())
     }
 
     async fn forward_to_leader<M: Method>(
