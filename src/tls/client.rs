@@ -9,7 +9,7 @@ use crate::{
     TLS_13_EXPECTED, connect,
     files::{Credentials, TlsError, TlsFiles},
     provider,
-    reload::Reloaded,
+    reloaded::Reloaded,
 };
 
 /// The CAs of a client, and its certificate if it has one. Clones share them.

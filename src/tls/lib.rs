@@ -17,7 +17,9 @@ mod files;
 mod node;
 mod peers;
 mod port;
-mod reload;
+#[doc(hidden)]
+pub mod reload;
+mod reloaded;
 
 use std::sync::Arc;
 

@@ -18,7 +18,7 @@ use crate::{
     peers::PeerVerifier,
     port::{Port, PortTls},
     provider,
-    reload::Reloaded,
+    reloaded::Reloaded,
 };
 
 /// The log warns this long before a certificate expires, once a day.

@@ -1,142 +1,141 @@
-//! A value that is made from files, and made again when they change.
+//! Applies changes of files at run time: certificates, and the access file of a node. For the crates of fencepost only.
+//!
+//! A thread reads the files at an interval and compares their contents, because notifications miss the files that
+//! Kubernetes mounts. A change may be only half written, so it counts once two reads in a row have the same result. If it
+//! cannot be used, the old contents stay in use. The thread then tries again after each read: a certificate, for example,
+//! may be valid later.
 
-use std::{
-    convert::Infallible,
-    sync::{
-        Arc,
-        atomic::{AtomicBool, Ordering},
-        mpsc,
-    },
-    thread,
-};
+use std::{convert::Infallible, io, sync::mpsc, thread, time::Duration};
 
-use tokio::sync::watch;
+/// Files, and what is made from them.
+pub trait Reload: Send + 'static {
+    /// What the files contain.
+    type Contents: Clone + PartialEq + Send;
+    /// Why they cannot be read or used.
+    type Error: PartialEq;
 
-use crate::files::{Contents, Credentials, TlsError, TlsFiles};
+    /// Reads the files. It must refuse pipes: waiting for one would stop all further reads.
+    fn read(&mut self) -> Result<Self::Contents, Self::Error>;
 
-pub(crate) struct Reloaded<T> {
-    current: watch::Receiver<Version<T>>,
-    has_failed: Arc<AtomicBool>,
-    /// Dropping it ends the thread.
+    /// Starts to use changed contents.
+    fn apply(&mut self, contents: &Self::Contents) -> Result<(), Self::Error>;
+
+    /// Says whether the files are in use, after each read that confirms the previous one. `is_new` is true for the first
+    /// report after a change.
+    fn report(&mut self, result: Result<(), Self::Error>, is_new: bool);
+
+    /// Called at the start, and then once per interval.
+    fn tick(&mut self) {}
+}
+
+/// The thread that reloads files. Dropping this ends it, without waiting for a read that hangs.
+#[must_use]
+pub struct Reloader {
     _stop: mpsc::Sender<Infallible>,
 }
 
-struct Version<T> {
-    number: u64,
-    value: Arc<T>,
-}
-
-impl<T: Send + Sync + 'static> Reloaded<T> {
-    /// Reads the files, and starts a thread that reads them again. `make` also gets the value in use, if there is one.
-    /// `inspect` sees the value in use after each comparison.
-    pub(crate) fn open(
-        files: TlsFiles,
-        make: impl Fn(Credentials, Option<&T>) -> Result<T, TlsError> + Send + 'static,
-        inspect: impl FnMut(&T) + Send + 'static,
-    ) -> Result<Self, TlsError> {
-        let contents = files.read()?;
-        let value = Arc::new(make(files.parse(&contents)?, None)?);
-        let (sender, current) = watch::channel(Version { number: 0, value });
-        let has_failed = Arc::new(AtomicBool::new(false));
+impl Reloader {
+    /// Starts a thread with this name. `used` has the contents that are in use now.
+    ///
+    /// # Errors
+    ///
+    /// The system cannot start a thread.
+    pub fn start<F: Reload>(
+        name: &str,
+        interval: Duration,
+        mut files: F,
+        used: F::Contents,
+    ) -> io::Result<Self> {
         let (stop, stopped) = mpsc::channel();
-        let watcher = Watcher {
-            files,
-            make,
-            inspect,
-            sender,
-            has_failed: Arc::clone(&has_failed),
-        };
-        let thread = thread::Builder::new().name("fencepost-tls".to_owned());
-        let started = thread.spawn(move || watcher.run(contents, &stopped));
-        started.map_err(|error| TlsError(format!("cannot start a thread: {error}")))?;
-        Ok(Self {
-            current,
-            has_failed,
-            _stop: stop,
-        })
-    }
-
-    pub(crate) fn get(&self) -> Arc<T> {
-        Arc::clone(&self.current.borrow().value)
-    }
-
-    /// Increases with each replacement.
-    pub(crate) fn version(&self) -> u64 {
-        self.current.borrow().number
-    }
-
-    /// Waits until there is another version than `known`, and returns it.
-    pub(crate) async fn replaced(&self, known: u64) -> u64 {
-        let mut current = self.current.clone();
-        let replaced = current.wait_for(|version| version.number != known).await;
-        match replaced.map(|version| version.number) {
-            Ok(version) => version,
-            // The thread has ended, so nothing will be replaced.
-            Err(_) => std::future::pending().await,
-        }
-    }
-
-    /// Whether the files have changed and cannot be used.
-    pub(crate) fn has_failed(&self) -> bool {
-        self.has_failed.load(Ordering::Relaxed)
+        let wait = move || stopped.recv_timeout(interval) == Err(mpsc::RecvTimeoutError::Timeout);
+        let thread = thread::Builder::new().name(name.to_owned());
+        thread.spawn(move || run(&mut files, used, wait))?;
+        Ok(Self { _stop: stop })
     }
 }
 
-struct Watcher<T, M, I> {
-    files: TlsFiles,
-    make: M,
-    inspect: I,
-    sender: watch::Sender<Version<T>>,
-    has_failed: Arc<AtomicBool>,
-}
-
-impl<T, M, I> Watcher<T, M, I>
-where
-    M: Fn(Credentials, Option<&T>) -> Result<T, TlsError>,
-    I: FnMut(&T),
-{
-    /// Compares the files until the sender of `stopped` is dropped.
-    fn run(mut self, mut used: Contents, stopped: &mpsc::Receiver<Infallible>) {
-        let mut last = Ok(used.clone());
-        let mut is_new = false;
-        loop {
-            (self.inspect)(&self.sender.borrow().value);
-            let waited = stopped.recv_timeout(self.files.check_interval);
-            if waited != Err(mpsc::RecvTimeoutError::Timeout) {
-                return;
-            }
-            let read = self.files.read_again();
-            if read != last {
-                last = read;
-                is_new = true;
-                continue;
-            }
-            // Files that could not be used may be valid later.
-            let was_new = std::mem::take(&mut is_new);
-            if was_new || self.has_failed.load(Ordering::Relaxed) {
-                let result = read.and_then(|contents| self.replace(&mut used, contents));
-                self.has_failed.store(result.is_err(), Ordering::Relaxed);
-                if let Err(error) = result
-                    && was_new
-                {
-                    tracing::error!(%error, "the TLS files have changed and cannot be used; the old ones stay in use");
-                }
-            }
+/// Reads the files after each `wait`, until that returns `false`.
+fn run<F: Reload>(files: &mut F, mut used: F::Contents, mut wait: impl FnMut() -> bool) {
+    let mut last = Ok(used.clone());
+    let mut is_new = false;
+    loop {
+        files.tick();
+        if !wait() {
+            return;
         }
-    }
-
-    fn replace(&self, used: &mut Contents, contents: Contents) -> Result<(), TlsError> {
-        if contents == *used {
-            return Ok(());
+        let read = files.read();
+        if read != last {
+            last = read;
+            is_new = true;
+            continue;
         }
-        let credentials = self.files.parse(&contents)?;
-        let value = (self.make)(credentials, Some(&self.sender.borrow().value))?;
-        self.sender.send_modify(|version| {
-            version.number += 1;
-            version.value = Arc::new(value);
+        let result = read.and_then(|contents| {
+            if contents != used {
+                files.apply(&contents)?;
+                used = contents;
+            }
+            Ok(())
         });
-        *used = contents;
-        tracing::info!("the TLS files have changed, and are now in use");
-        Ok(())
+        files.report(result, std::mem::take(&mut is_new));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Each character is one read. `?` cannot be read, and `!` cannot be used.
+    struct Script {
+        reads: std::str::Chars<'static>,
+        events: Vec<String>,
+    }
+
+    impl Reload for Script {
+        type Contents = char;
+        type Error = ();
+
+        fn read(&mut self) -> Result<char, ()> {
+            self.reads.next().filter(|read| *read != '?').ok_or(())
+        }
+
+        fn apply(&mut self, contents: &char) -> Result<(), ()> {
+            self.events.push(format!("apply {contents}"));
+            if *contents == '!' { Err(()) } else { Ok(()) }
+        }
+
+        fn report(&mut self, result: Result<(), ()>, is_new: bool) {
+            let age = if is_new { "now" } else { "still" };
+            let state = if result.is_ok() { "ok" } else { "failed" };
+            self.events.push(format!("{age} {state}"));
+        }
+    }
+
+    /// Returns what happens if `a` is in use at first.
+    fn events(reads: &'static str) -> String {
+        let mut script = Script {
+            reads: reads.chars(),
+            events: Vec::new(),
+        };
+        let mut waits = reads.chars();
+        run(&mut script, 'a', || waits.next().is_some());
+        script.events.join(", ")
+    }
+
+    #[test]
+    fn a_change_is_applied_once_after_two_equal_reads() {
+        assert_eq!(events("b?!b"), "");
+        assert_eq!(events("bccc"), "apply c, now ok, still ok");
+        assert_eq!(events("bbaa"), "apply b, now ok, apply a, now ok");
+    }
+
+    #[test]
+    fn unusable_contents_are_tried_again() {
+        assert_eq!(events("!!!"), "apply !, now failed, apply !, still failed");
+    }
+
+    #[test]
+    fn a_failure_ends_when_the_old_contents_return() {
+        assert_eq!(events("??aa"), "now failed, now ok");
+        assert_eq!(events("!!aa"), "apply !, now failed, now ok");
     }
 }

@@ -4,17 +4,15 @@
 //! must not decide differently about the same log entry (etcd#11651). The leader trusts the caller's name in a
 //! forwarded call.
 
+mod reload;
 mod rules;
 
 use std::{
-    convert::Infallible,
     net::IpAddr,
     path::{Path, PathBuf},
     sync::{Arc, Weak},
-    time::Duration,
 };
 
-use fencepost_core::input_file;
 use fencepost_proto::failure::{Failure, Reason};
 use rules::TokenHash;
 use tokio::sync::watch;
@@ -27,13 +25,6 @@ use crate::{
 };
 
 pub use rules::{AccessRules, Caller, Permission, Right, Scope};
-
-/// How often a node reads its access file. Contents are compared, because notifications miss the files that
-/// Kubernetes mounts.
-const RELOAD_INTERVAL: Duration = Duration::from_secs(2);
-
-/// How long reading the access file may take before this is reported.
-const READ_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Where a call comes from, and what proves who sent it.
 #[derive(Clone, Debug, Default)]
@@ -112,55 +103,6 @@ impl AccessControl {
             reload_failures: metrics.access_reload_failures.clone(),
             audit: audit.map(Arc::downgrade).unwrap_or_default(),
         })
-    }
-
-    /// Applies each change of the file, until the future is dropped. If the new contents have a mistake, the
-    /// old rules stay.
-    pub async fn reload(self) -> Infallible {
-        let mut last = Ok(self.current().hash);
-        loop {
-            tokio::time::sleep(RELOAD_INTERVAL).await;
-            let read = self.read().await;
-            let new = read.as_ref().map(|rules| rules.hash).map_err(Clone::clone);
-            if new.is_err() {
-                self.reload_failures.inc();
-            }
-            // The file may be only half written, so two reads must give the same result.
-            if new != last {
-                last = new;
-                continue;
-            }
-            match read {
-                Ok(rules) if rules.hash == self.current().hash => {}
-                Ok(rules) => {
-                    tracing::info!(path = %self.path.display(), "loaded the changed access file");
-                    self.hash.set(rules.hash);
-                    self.rules.send_replace(Arc::new(rules));
-                }
-                Err(error) => {
-                    tracing::error!(path = %self.path.display(), %error, "cannot use the changed access file: the old rules stay");
-                }
-            }
-        }
-    }
-
-    /// Reads the file. A read that hangs is counted as a failure, and the next one waits for it.
-    async fn read(&self) -> Result<AccessRules, String> {
-        let path = Arc::clone(&self.path);
-        let mut read = tokio::task::spawn_blocking(move || {
-            // Waiting for a pipe could stop all further reloads.
-            input_file::require_regular(&path).map_err(|error| error.to_string())?;
-            AccessRules::read(&path)
-        });
-        loop {
-            match tokio::time::timeout(READ_TIMEOUT, &mut read).await {
-                Ok(read) => return read.unwrap_or_else(|error| Err(error.to_string())),
-                Err(_) => {
-                    self.reload_failures.inc();
-                    tracing::error!(path = %self.path.display(), "reading the access file hangs: the old rules stay");
-                }
-            }
-        }
     }
 
     fn current(&self) -> Arc<AccessRules> {
