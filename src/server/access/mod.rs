@@ -91,7 +91,7 @@ impl AccessControl {
         metrics: &Metrics,
         audit: Option<&Arc<AuditLog>>,
     ) -> Result<Self, AccessFileError> {
-        let rules = AccessRules::read(path).map_err(|why| AccessFileError {
+        let rules = AccessRules::load(path).map_err(|why| AccessFileError {
             path: path.to_owned(),
             why,
         })?;

@@ -76,7 +76,7 @@ impl Reload for AccessFile {
         let path = &self.access.path;
         self.is_reading.send_replace(true);
         let regular = input_file::require_regular(path).map_err(|error| error.to_string());
-        let rules = regular.and_then(|()| AccessRules::read(path));
+        let rules = regular.and_then(|()| AccessRules::load(path));
         self.is_reading.send_replace(false);
         let rules = rules.inspect_err(|_| self.access.reload_failures.inc())?;
         Ok(ParsedFile(Arc::new(rules)))

@@ -179,8 +179,13 @@ impl AccessRules {
     ///
     /// # Errors
     ///
-    /// Why it cannot be read, or its first mistake.
+    /// The path, followed by why the file cannot be read or by its first mistake.
     pub fn read(path: &Path) -> Result<Self, String> {
+        Self::load(path).map_err(|why| format!("{}: {why}", path.display()))
+    }
+
+    /// Like [`Self::read`], for callers that report the path themselves.
+    pub(super) fn load(path: &Path) -> Result<Self, String> {
         let text = input_file::read_text(path, ACCESS_FILE_BYTES_MAX)
             .map_err(|error| error.to_string())?;
         Self::parse(&text)
@@ -356,6 +361,17 @@ mod tests {
         let error = AccessRules::parse(&format!("a{dots} = 1")).unwrap_err();
         assert_eq!(error, "it has more than 100000 tables and arrays");
         AccessRules::parse(&format!("[ops] # {dots}")).unwrap();
+    }
+
+    #[test]
+    fn an_error_names_the_file() {
+        let dir = tempfile::tempdir().unwrap();
+        std::fs::write(dir.path().join("invalid"), "[ops").unwrap();
+        for name in ["invalid", "missing"] {
+            let path = dir.path().join(name);
+            let error = AccessRules::read(&path).unwrap_err();
+            assert!(error.starts_with(path.to_str().unwrap()), "{error}");
+        }
     }
 
     const FILE: &str = r#"
