@@ -1,10 +1,10 @@
 //! A node of the fencepost lock service, for embedding in a program or a test.
 //!
-//! To run a node as a process, use the binary instead: `cargo install fencepost-cli`, then
+//! To run a node as a process, use the binary instead: `cargo install --path .` in the repository, then
 //! `fencepost serve --help`.
 //!
 //! ```toml
-//! fencepost-server = "0.1"
+//! fencepost-server = { path = "../fencepost/src/server" }
 //! ```
 //!
 //! [`node::run`] runs a node until it is asked to shut down.
