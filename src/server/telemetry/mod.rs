@@ -1,21 +1,26 @@
 //! Logs, metrics and health checks of a node.
 
+mod handles;
 mod http;
 pub(crate) mod log_queue;
 mod log_rate_limit;
 mod logging;
 mod metrics;
+mod process;
 mod samples;
 mod table;
 
 pub(crate) use log_rate_limit::{RateBucket, RateLimit};
+pub(crate) use table::sampled;
 
+pub use handles::{Counter, Gauge, Histogram, Metric, MetricKind};
 pub use http::{ProbeHandler, serve};
 pub use log_queue::flush_log;
 pub use logging::{LogFormat, check_level, start as start_logging, start_queued_logging};
-pub use metrics::{CallMetrics, Counter, Gauge, Histogram, Metrics};
-pub use samples::{Sample, SampleValue, process_samples};
-pub use table::{METRICS, Metric, MetricKind};
+pub use metrics::CallMetrics;
+pub use process::process_samples;
+pub use samples::{Sample, SampleValue};
+pub use table::{METRICS, Metrics};
 
 #[cfg(test)]
 mod tests {
@@ -73,6 +78,8 @@ mod tests {
             "fencepost_role{role=\"leader\"} 1",
             "fencepost_role{role=\"follower\"} 0",
             "fencepost_calls_total{method=\"Acquire\"} 1",
+            "fencepost_commit_seconds_bucket{le=\"0.0001\"} 0",
+            "fencepost_group_entries_bucket{le=\"512.0\"} 0",
         ] {
             assert!(text.lines().any(|found| found == line), "{line}\n{text}");
         }

@@ -10,14 +10,15 @@ use prometheus_client::{
     collector::Collector,
     encoding::{DescriptorEncoder, MetricEncoder, NoLabelSet},
     metrics::{MetricType, exemplar::Exemplar},
+    registry::Registry,
 };
 
-use super::table::{METRICS, MetricKind};
+use super::handles::{Metric, MetricKind};
 
 /// The value of a metric at the time of a scrape.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Sample {
-    /// Name of the metric in [`METRICS`].
+    /// Name of the metric in [`METRICS`](super::METRICS).
     pub metric: &'static str,
     /// Value of its label. Empty if it has none.
     pub label: &'static str,
@@ -47,23 +48,36 @@ impl From<Duration> for SampleValue {
 }
 
 /// The samples of the last scrape. Clones share them.
-#[derive(Clone, Debug, Default)]
-pub(super) struct Samples(Arc<Mutex<Vec<Sample>>>);
+#[derive(Clone, Debug)]
+pub(super) struct Samples {
+    table: &'static [Metric],
+    values: Arc<Mutex<Vec<Sample>>>,
+}
 
 impl Samples {
+    /// Adds the samples to the output, with the descriptions and in the order of `table`.
+    pub(super) fn register(registry: &mut Registry, table: &'static [Metric]) -> Self {
+        let samples = Self {
+            table,
+            values: Arc::default(),
+        };
+        registry.register_collector(Box::new(samples.clone()));
+        samples
+    }
+
     pub(super) fn set(&self, samples: Vec<Sample>) {
         *self.lock() = samples;
     }
 
     fn lock(&self) -> MutexGuard<'_, Vec<Sample>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.values.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 impl Collector for Samples {
     fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> fmt::Result {
         let samples = self.lock();
-        for row in METRICS {
+        for row in self.table {
             let mut values = samples
                 .iter()
                 .filter(|sample| sample.metric == row.name)
@@ -71,12 +85,11 @@ impl Collector for Samples {
             if values.peek().is_none() {
                 continue;
             }
-            let (name, kind) = match row.kind {
-                // The encoder adds the suffix again.
-                MetricKind::Counter => (row.name.trim_end_matches("_total"), MetricType::Counter),
-                _ => (row.name, MetricType::Gauge),
+            let kind = match row.kind {
+                MetricKind::Counter => MetricType::Counter,
+                _ => MetricType::Gauge,
             };
-            let mut metric = encoder.encode_descriptor(name, row.help, None, kind)?;
+            let mut metric = encoder.encode_descriptor(row.family_name(), row.help, None, kind)?;
             for sample in values {
                 match row.labels {
                     [label] => {
@@ -99,30 +112,4 @@ fn put(metric: &mut MetricEncoder<'_>, kind: MetricKind, value: SampleValue) -> 
         (_, SampleValue::Whole(value)) => metric.encode_gauge(&value),
         (_, SampleValue::Seconds(value)) => metric.encode_gauge(&value),
     }
-}
-
-/// Returns memory and CPU time of the process.
-pub fn process_samples() -> Vec<Sample> {
-    let used = rustix::time::clock_gettime(rustix::time::ClockId::ProcessCPUTime);
-    let used = Duration::try_from(used).unwrap_or_default();
-    vec![
-        Sample {
-            metric: "fencepost_process_resident_bytes",
-            label: "",
-            value: resident_bytes().unwrap_or(0).into(),
-        },
-        Sample {
-            metric: "fencepost_process_cpu_seconds_total",
-            label: "",
-            value: used.into(),
-        },
-    ]
-}
-
-/// Reads the resident memory from `/proc`, if available.
-fn resident_bytes() -> Option<u64> {
-    let text = std::fs::read_to_string("/proc/self/status").ok()?;
-    let line = text.lines().find_map(|line| line.strip_prefix("VmRSS:"))?;
-    let kibibytes: u64 = line.trim().strip_suffix(" kB")?.parse().ok()?;
-    Some(kibibytes * 1_024)
 }
