@@ -19,7 +19,7 @@ use crate::{
     port::ConnectionLimit,
     raft::{RaftNode, Role},
     store::SharedStore,
-    telemetry::{self, Metrics, ProbeHandler, Sample, SampleValue},
+    telemetry::{self, Metrics, ProbeHandler, Sample, SampleValue, sampled},
 };
 
 /// Interval between checks of the readiness.
@@ -104,38 +104,32 @@ impl HealthMonitor {
             });
         };
         for (metric, value) in [
-            ("fencepost_term", status.term),
-            ("fencepost_leader_id", leader),
-            ("fencepost_voters", number(voters)),
-            ("fencepost_learners", number(status.members.len() - voters)),
-            ("fencepost_last_log_index", status.last_log_index),
-            ("fencepost_committed_index", status.committed_index),
-            ("fencepost_applied_index", status.applied_index),
-            ("fencepost_snapshot_index", status.snapshot_index),
-            ("fencepost_purged_index", status.purged_index),
-            ("fencepost_elections_total", raft.elections),
-            ("fencepost_ready", u64::from(self.check_ready().is_ok())),
+            (sampled::TERM, status.term),
+            (sampled::LEADER_ID, leader),
+            (sampled::VOTERS, number(voters)),
+            (sampled::LEARNERS, number(status.members.len() - voters)),
+            (sampled::LAST_LOG_INDEX, status.last_log_index),
+            (sampled::COMMITTED_INDEX, status.committed_index),
+            (sampled::APPLIED_INDEX, status.applied_index),
+            (sampled::SNAPSHOT_INDEX, status.snapshot_index),
+            (sampled::PURGED_INDEX, status.purged_index),
+            (sampled::ELECTIONS, raft.elections),
+            (sampled::READY, u64::from(self.check_ready().is_ok())),
+            (sampled::CLOCK_WRONG, u64::from(self.raft.is_clock_wrong())),
+            (sampled::LIVE_LEASES, status.live_leases),
+            (sampled::LEASES_BYTES, status.leases_bytes),
+            (sampled::DUE_LEASES, number(due)),
+            (sampled::WAITERS, status.waiters),
+            (sampled::WAITING_CALLS, status.waiting_calls),
+            (sampled::REGISTER_MARKS, number(marks)),
+            (sampled::REGISTER_BYTES, marks_bytes),
+            (sampled::LAST_TOKEN, status.last_token),
+            (sampled::WATCHERS, status.watchers),
+            (sampled::HISTORY_BYTES, status.history_bytes),
+            (sampled::HISTORY_OLDEST_INDEX, status.history_oldest_index),
+            (sampled::CALLS_IN_FLIGHT, status.calls),
             (
-                "fencepost_clock_wrong",
-                u64::from(self.raft.is_clock_wrong()),
-            ),
-            ("fencepost_live_leases", status.live_leases),
-            ("fencepost_leases_bytes", status.leases_bytes),
-            ("fencepost_due_leases", number(due)),
-            ("fencepost_waiters", status.waiters),
-            ("fencepost_waiting_calls", status.waiting_calls),
-            ("fencepost_register_marks", number(marks)),
-            ("fencepost_register_bytes", marks_bytes),
-            ("fencepost_last_token", status.last_token),
-            ("fencepost_watchers", status.watchers),
-            ("fencepost_history_bytes", status.history_bytes),
-            (
-                "fencepost_history_oldest_index",
-                status.history_oldest_index,
-            ),
-            ("fencepost_calls_in_flight", status.calls),
-            (
-                "fencepost_proposals_in_flight",
+                sampled::PROPOSALS_IN_FLIGHT,
                 number(raft.proposals_in_flight),
             ),
         ] {
@@ -153,21 +147,21 @@ impl HealthMonitor {
         let uptime = now.saturating_duration_since(self.started);
         let tls = self.tls.as_ref();
         vec![
-            ("fencepost_process_uptime_seconds_total", uptime.into()),
+            (sampled::PROCESS_UPTIME_SECONDS, uptime.into()),
             (
-                "fencepost_log_lines_dropped_total",
+                sampled::LOG_LINES_DROPPED,
                 telemetry::log_queue::dropped_log_lines().into(),
             ),
             (
-                "fencepost_storage_sync_age_seconds",
+                sampled::STORAGE_SYNC_AGE_SECONDS,
                 self.raft.write_age().into(),
             ),
             (
-                "fencepost_tls_expires_at",
+                sampled::TLS_EXPIRES_AT,
                 tls.map_or(0, NodeTls::expires_at).into(),
             ),
             (
-                "fencepost_tls_reload_failed",
+                sampled::TLS_RELOAD_FAILED,
                 u64::from(tls.is_some_and(NodeTls::has_failed)).into(),
             ),
         ]
@@ -181,7 +175,7 @@ impl HealthMonitor {
     ) {
         for known in Role::ALL {
             read(
-                "fencepost_role",
+                sampled::ROLE,
                 known.as_str(),
                 u64::from(known == role).into(),
             );
@@ -191,19 +185,11 @@ impl HealthMonitor {
             ("peer", self.raft.peer_connections()),
             ("http", self.http_connections.counts()),
         ] {
-            read("fencepost_connections", port, counts.open.into());
+            read(sampled::CONNECTIONS, port, counts.open.into());
+            read(sampled::CONNECTIONS_REFUSED, port, counts.refused.into());
+            read(sampled::ACCEPT_FAILURES, port, counts.failures.into());
             read(
-                "fencepost_connections_refused_total",
-                port,
-                counts.refused.into(),
-            );
-            read(
-                "fencepost_accept_failures_total",
-                port,
-                counts.failures.into(),
-            );
-            read(
-                "fencepost_tls_handshake_failures_total",
+                sampled::TLS_HANDSHAKE_FAILURES,
                 port,
                 counts.handshake_failures.into(),
             );
