@@ -1,5 +1,5 @@
 //! The configuration of a node. It is validated completely before any port is bound or file is
-//! touched.
+//! written.
 //!
 //! Flags take precedence over `FENCEPOST_*` variables, then the TOML file, then the defaults. All
 //! configuration errors are reported together.
@@ -61,6 +61,7 @@ pub enum ClusterSetup {
     /// Form a new cluster with these founding nodes: node id to peer address, this node included.
     Form(BTreeMap<u64, String>),
     /// Wait until a running cluster adds this node. These are its members: node id to peer address.
+    /// The list may be empty if the data directory already belongs to the cluster.
     Join(BTreeMap<u64, String>),
 }
 

@@ -212,7 +212,7 @@ pub const SETTINGS: &[Setting] = &[
         group: CLUSTER,
         help: "Join a running cluster instead of forming a new one: the node waits until \
                `fencepost cluster add-node` adds it, and accepts only calls of the members in \
-               --peers.",
+               --peers. Once it has been added, it starts without --peers.",
     },
     value(
         "heartbeat",

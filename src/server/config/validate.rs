@@ -2,12 +2,13 @@
 
 use std::{
     collections::BTreeMap,
+    io,
     net::{IpAddr, SocketAddr},
-    path::PathBuf,
+    path::{Path, PathBuf},
     time::Duration,
 };
 
-use fencepost_core::resource::IssuerName;
+use fencepost_core::{input_file, limits::SMALL_FILE_BYTES_MAX, resource::IssuerName};
 use fencepost_tls::{NodeTls, TlsFiles};
 
 use crate::{
@@ -67,13 +68,21 @@ impl Validator {
         });
     }
 
-    fn cluster_setup(&mut self, node_id: Option<u64>) -> Option<ClusterSetup> {
+    fn cluster_setup(
+        &mut self,
+        node_id: Option<u64>,
+        data_dir: Option<&Path>,
+    ) -> Option<ClusterSetup> {
         let join = self.required("join", boolean)?;
         if join {
             if !self.raw_values.contains_key("peers") {
+                if !data_dir.is_none_or(is_blank) {
+                    return Some(ClusterSetup::Join(BTreeMap::new()));
+                }
                 self.add_error(
                     "peers",
-                    "is missing: with --join, list the members of the running cluster (--peers \
+                    "is missing: the data directory belongs to no cluster yet. With --join, list \
+                     the members of the running cluster (--peers \
                      1=host:7200,2=host:7200,3=host:7200). This node accepts no others",
                 );
                 return None;
@@ -274,6 +283,18 @@ impl Validator {
     }
 }
 
+/// Whether the directory belongs to no cluster yet. It is not opened, because `--check` runs beside the
+/// node that uses it. An unreadable or damaged directory is not blank: the store reports what is wrong.
+fn is_blank(data_dir: &Path) -> bool {
+    let path = data_dir.join("IDENTITY");
+    let identity = input_file::require_regular(&path)
+        .and_then(|()| input_file::read_text(&path, SMALL_FILE_BYTES_MAX));
+    match identity {
+        Ok(text) => text.lines().any(|line| line == "state forming"),
+        Err(error) => error.kind() == io::ErrorKind::NotFound,
+    }
+}
+
 /// Returns the IP address in `host:port`, or `None` for a host name.
 fn address_of(host_and_port: &str) -> Option<IpAddr> {
     let (host, _) = host_and_port.rsplit_once(':')?;
@@ -346,7 +367,7 @@ fn build_config(validator: &mut Validator) -> Option<Config> {
     let advertise = validator.advertised("advertise", "listen", listen, false);
     let peer_listen = validator.listen("peer-listen", insecure.unwrap_or(false));
     let access_file = validator.access_file();
-    let cluster_setup = validator.cluster_setup(node_id);
+    let cluster_setup = validator.cluster_setup(node_id, data_dir.as_deref());
     let peers = cluster_setup.as_ref().map(ClusterSetup::peers);
     let listed = peers.is_some_and(|list| node_id.is_some_and(|id| list.contains_key(&id)));
     if let Some(list) = peers {
