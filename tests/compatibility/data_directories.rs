@@ -1,0 +1,188 @@
+//! The data directories of every release open whole.
+
+use fencepost_issuer::Machine;
+use fencepost_server::{
+    config::{Config, Sources},
+    node::{Listeners, Node},
+};
+use fencepost_testing::waiting::{TIMEOUT, block_until, eventually};
+use serde_json::{Value, json};
+
+use crate::{
+    recorded,
+    recorded_cluster::{NODES, RecordedCluster},
+};
+
+/// With a correct clock, the tokens of a new leader would increase even if the stored floor were lost.
+#[tokio::test]
+async fn a_killed_cluster_continues_even_with_clocks_in_the_past() {
+    for archive in recorded("killed.tar.gz") {
+        assert_continues(&shift_clocks(RecordedCluster::unpack(&archive).await, -20));
+    }
+}
+
+#[tokio::test]
+async fn a_stopped_cluster_continues_after_twenty_years() {
+    for archive in recorded("stopped.tar.gz") {
+        assert_continues(&shift_clocks(RecordedCluster::unpack(&archive).await, 20));
+    }
+}
+
+fn shift_clocks(mut cluster: RecordedCluster, years: i32) -> RecordedCluster {
+    let seconds = (years * 365 * 24 * 3600).to_string();
+    let variable = ("FENCEPOST_TEST_CLOCK_SHIFT_SECONDS", seconds);
+    cluster.shell.variables.push(variable);
+    cluster
+}
+
+/// A leader removes the waiters after 2 s, because their clients are gone. So each node runs alone here, in this
+/// process. Then no other node can repair its state, either.
+#[tokio::test]
+async fn each_directory_has_all_waiters_in_order() {
+    for archive in [recorded("stopped.tar.gz"), recorded("killed.tar.gz")].concat() {
+        let cluster = RecordedCluster::unpack(&archive).await;
+        for id in NODES {
+            let directory = cluster.shell.path(&format!("node-{id}"));
+            let sources = Sources::from_flags([
+                ("node-id", id.to_string().as_str()),
+                ("data-dir", directory.to_str().unwrap()),
+                ("issuer", "orders"),
+                ("join", "true"),
+                ("listen", "127.0.0.1:0"),
+                ("peer-listen", "127.0.0.1:0"),
+                ("http-listen", "127.0.0.1:0"),
+            ]);
+            let config = Config::from_sources(&sources).unwrap();
+            let listeners = Listeners::bind(&config).await.unwrap();
+            let node = Node::start(&config, listeners).await.unwrap();
+            let waiters = eventually("the node has all waiters", TIMEOUT, async || {
+                let waiters = node.raft().state().read(|state| queue(state.machine()))?;
+                (waiters.len() >= cluster.reported("waiters").len()).then_some(waiters)
+            });
+            assert_kept(
+                &cluster.report["waiters"],
+                &waiters.await.into(),
+                &["event", "attempt"],
+            );
+            node.close().await;
+        }
+    }
+}
+
+fn queue(machine: &Machine) -> Vec<Value> {
+    let resource = "queue".parse().unwrap();
+    let waiters = machine.waiters(&resource).map(|waiter| {
+        json!({
+            "resource": waiter.resource.as_str(),
+            "holder": waiter.holder.as_str(),
+            "position": machine.position(&resource, &waiter.holder),
+            "request_id": waiter.request.to_string(),
+            "ttl_ms": waiter.ttl.as_ms(),
+            "wait_ms": waiter.wait_ms,
+        })
+    });
+    waiters.collect()
+}
+
+fn assert_continues(cluster: &RecordedCluster) {
+    let shell = &cluster.shell;
+    let number = |token: &Value| token.as_str().unwrap().parse::<u64>().unwrap();
+    let mut last_token = number(&cluster.report["status"]["last_token"]);
+    let mut grants = cluster.reported("grants").to_vec();
+    // The nodes are killed after each round. The names sort after those of the recorded grants.
+    for resource in ["today/1", "today/2"] {
+        let _nodes = cluster.start(&NODES);
+        assert_kept(
+            &json!(grants),
+            &shell.json("list")["grants"],
+            &["remaining_ms"],
+        );
+        for mark in cluster.reported("marks") {
+            let line = format!("guard high-water {}", mark["resource"]);
+            assert_kept(mark, &shell.json(&line), &[]);
+        }
+        let status = shell.json("status");
+        for field in ["cluster_id", "issuer", "members"] {
+            let old = &cluster.report["status"][field];
+            assert_kept(old, &status[field], &["matched_index", "last_contact_ms"]);
+        }
+        assert_same_history(cluster);
+
+        let token = number(&shell.json(&format!("acquire {resource} --ttl 1h"))["token"]);
+        assert!(token > last_token, "{token} after {last_token}");
+        last_token = token;
+        grants.push(json!({ "resource": resource, "token": token.to_string() }));
+        let Value::Object(old) = grants.remove(0) else {
+            panic!("a grant is an object")
+        };
+        shell.text(&format!(
+            "release {} {} --holder {}",
+            old["resource"], old["token"], old["holder"]
+        ));
+    }
+}
+
+/// Each node starts from its snapshot and applies its log again. It must write the audit lines that the release
+/// wrote, with the same outcomes, events and hashes.
+fn assert_same_history(cluster: &RecordedCluster) {
+    let index = |line: &Value| line["index"].as_u64().unwrap();
+    let old = cluster.shell.audit_lines("audit.jsonl");
+    let last = index(old.last().unwrap());
+    for id in NODES {
+        let mut new = Vec::new();
+        block_until("the node applies the recorded log", || {
+            new = cluster.shell.audit_lines(&format!("node-{id}.audit"));
+            new.last().is_some_and(|line| index(line) >= last)
+        });
+        let snapshot = index(&new[0]);
+        assert!(
+            (1..last).contains(&snapshot),
+            "node {id} starts at {snapshot}"
+        );
+        let replayed = old.iter().filter(|line| index(line) > snapshot);
+        for (old, new) in replayed.zip(&new[1..]) {
+            assert_kept(old, new, &["at"]);
+        }
+        // The next start writes a new file.
+        std::fs::remove_file(cluster.shell.path(&format!("node-{id}.audit"))).unwrap();
+    }
+}
+
+/// Objects may have new fields. Everything else must be equal, except the values of the fields in `varying`.
+fn assert_kept(old: &Value, new: &Value, varying: &[&str]) {
+    assert!(
+        is_kept(old, new, varying),
+        "recorded: {old:#}\ntoday: {new:#}"
+    );
+}
+
+fn is_kept(old: &Value, new: &Value, varying: &[&str]) -> bool {
+    match (old, new) {
+        (Value::Object(old), Value::Object(new)) => old.iter().all(|(name, old)| {
+            varying.contains(&name.as_str())
+                || new.get(name).is_some_and(|new| is_kept(old, new, varying))
+        }),
+        (Value::Array(old), Value::Array(new)) => {
+            old.len() == new.len()
+                && old
+                    .iter()
+                    .zip(new)
+                    .all(|(old, new)| is_kept(old, new, varying))
+        }
+        _ => old == new,
+    }
+}
+
+#[test]
+fn only_new_fields_and_varying_values_may_differ() {
+    let old = json!([{ "token": "1", "at": 1 }]);
+    assert_kept(&old, &json!([{ "token": "1", "at": 2, "new": 3 }]), &["at"]);
+    for new in [
+        json!([]),
+        json!([{}]),
+        json!([{ "token": 1 }]),
+        json!([{ "token": "2" }]),
+    ] {
+        assert!(!is_kept(&old, &new, &["at"]), "{new}");
+    }
+}

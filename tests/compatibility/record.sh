@@ -1,0 +1,33 @@
+#!/usr/bin/env bash
+# Records what a release offers and stores, in releases/COMMIT. BINARY is a build of that commit.
+# It needs git, jq, tar and gzip.
+set -euo pipefail
+if (($# != 2)); then
+    echo "usage: $0 COMMIT BINARY" >&2
+    exit 2
+fi
+binary=$(realpath "$2")
+cd "$(dirname "$0")"
+commit=$(git rev-parse --short=7 "$1^{commit}")
+if [[ -e releases/$commit ]]; then
+    echo "releases/$commit exists, and the record of a release never changes" >&2
+    exit 1
+fi
+work=$(mktemp -d)
+trap 'rm -rf "$work"' EXIT
+mkdir "$work/record"
+ln -s "$binary" "$work/fencepost"
+git -C ../.. archive "$commit" src | tar -xC "$work"
+
+network=127.63.$((16#${commit:0:2}))
+./record-cluster.sh "$binary" "$network.1" TERM "$work/record/stopped.tar.gz"
+./record-cluster.sh "$binary" "$network.2" KILL "$work/record/killed.tar.gz"
+# The same options as in guards.rs.
+"$binary" guard sql --dialect sqlite --table accounts --deletes keep-mark --guard-table marks --issuer-table grants |
+    sed -E '/^ *(--|$)/d' >"$work/record/sqlite.sql"
+
+tests=(interface::)
+# The first release has no access control, and its nodes do not talk to later ones.
+if [[ $commit == 0fe82ac ]]; then tests+=(--skip access_control --skip between_nodes); fi
+FENCEPOST_RECORD=$work cargo test --manifest-path ../../Cargo.toml --test compatibility -- "${tests[@]}"
+mv "$work/record" "releases/$commit"
