@@ -10,6 +10,9 @@ mod bench;
 mod caller;
 mod cert;
 mod cluster;
+// Part of the build script, whose tests Cargo does not run.
+#[cfg(test)]
+mod commit;
 mod completions;
 mod connection;
 mod console;
@@ -57,6 +60,9 @@ use std::process::ExitCode;
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
+/// The version of the package, and the commit if `build.rs` has found one.
+const VERSION: &str = concat!(env!("CARGO_PKG_VERSION"), env!("VERSION_SUFFIX"));
+
 const ABOUT: &str = "A distributed lock service with fencing tokens";
 
 const AFTER_HELP: &str = "\
@@ -76,7 +82,7 @@ unavailable, the request had no effect; 5 unknown outcome; 6 a watch missed even
 of `hold` are in their --help. docs/command-line.md has more.";
 
 #[derive(Debug, Parser)]
-#[command(name = "fencepost", version, about = ABOUT, after_long_help = AFTER_HELP, max_term_width = 100)]
+#[command(name = "fencepost", version = VERSION, about = ABOUT, after_long_help = AFTER_HELP, max_term_width = 100)]
 #[command(
     subcommand_required = true,
     arg_required_else_help = true,
