@@ -15,6 +15,10 @@ use crate::{
 
 /// With a correct clock, the tokens of a new leader would increase even if the stored floor were lost.
 #[tokio::test]
+#[cfg_attr(
+    not(debug_assertions),
+    ignore = "only debug builds can shift their clock"
+)]
 async fn a_killed_cluster_continues_even_with_clocks_in_the_past() {
     for archive in recorded("killed.tar.gz") {
         assert_continues(&shift_clocks(RecordedCluster::unpack(&archive).await, -20));
@@ -22,6 +26,10 @@ async fn a_killed_cluster_continues_even_with_clocks_in_the_past() {
 }
 
 #[tokio::test]
+#[cfg_attr(
+    not(debug_assertions),
+    ignore = "only debug builds can shift their clock"
+)]
 async fn a_stopped_cluster_continues_after_twenty_years() {
     for archive in recorded("stopped.tar.gz") {
         assert_continues(&shift_clocks(RecordedCluster::unpack(&archive).await, 20));
