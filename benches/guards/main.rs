@@ -4,6 +4,8 @@
 //!     cargo bench --bench guards                     # all of them, about five minutes
 //!     cargo bench --bench guards -- postgres memory  # some of them
 //!
+//! `postgres`, `mariadb` and `redis` fail if their server is not installed.
+//!
 //! Writes are as durable as in production: the databases sync each commit, and files are synced. In each
 //! round the unguarded and the guarded writes take turns, beginning with another one each time, so that other
 //! load on the machine affects all of them. A ratio compares the median latencies of one round; the output

@@ -39,12 +39,8 @@ writers!(
 );
 
 pub(crate) async fn measure(writers: u64) {
-    static SERVER: OnceLock<Option<Mariadb>> = OnceLock::new();
+    static SERVER: OnceLock<Mariadb> = OnceLock::new();
     let server = SERVER.get_or_init(|| Mariadb::start(Durability::PowerLoss));
-    let Some(server) = server else {
-        println!("mariadb: not installed on this machine");
-        return;
-    };
     let url = server.fresh("guards").await;
     // The guard table's statements want READ COMMITTED, or a transaction that begins with them.
     let connect = async || {

@@ -39,12 +39,8 @@ writers!(
 );
 
 pub(crate) async fn measure(writers: u64) {
-    static SERVER: OnceLock<Option<Postgres>> = OnceLock::new();
+    static SERVER: OnceLock<Postgres> = OnceLock::new();
     let server = SERVER.get_or_init(|| Postgres::start(Durability::PowerLoss));
-    let Some(server) = server else {
-        println!("postgres: not installed on this machine");
-        return;
-    };
     let url = server.fresh("guards").await;
     let connect = async || Connection::connect(&url).await.unwrap();
     let variants = variants(writers, SCHEMA, connect).await;

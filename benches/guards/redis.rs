@@ -14,11 +14,8 @@ use crate::{
 };
 
 pub(crate) async fn measure(writers: u64) {
-    static SERVER: OnceLock<Option<Redis>> = OnceLock::new();
-    let Some(server) = SERVER.get_or_init(|| Redis::start(Durability::PowerLoss)) else {
-        println!("redis: not installed on this machine");
-        return;
-    };
+    static SERVER: OnceLock<Redis> = OnceLock::new();
+    let server = SERVER.get_or_init(|| Redis::start(Durability::PowerLoss));
     let client = redis::Client::open(server.fresh("guards").await).unwrap();
     let (mut plain, mut fenced) = (Vec::new(), Vec::new());
     for writer in 0..writers {

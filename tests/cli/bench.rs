@@ -1,18 +1,28 @@
 //! `fencepost bench`: each scenario runs for a short time and reports its results.
 
+use fencepost_testing::nodes::Cluster;
 use serde_json::Value;
+use tokio::sync::{Semaphore, SemaphorePermit};
 
-use crate::cluster::Cluster;
-use crate::{Run, fencepost};
+use crate::{Run, fencepost, http_addresses, stable_cluster};
+
+/// Waits for a turn, and starts a cluster. Each scenario takes all the CPU time that it can get. If all ran at once, a
+/// single call could outlast a measurement.
+async fn cluster_for_load() -> (SemaphorePermit<'static>, Cluster) {
+    static TURNS: Semaphore = Semaphore::const_new(2);
+    (TURNS.acquire().await.unwrap(), stable_cluster().await)
+}
 
 /// Runs a scenario with JSON output.
 async fn run_bench(cluster: &Cluster, args: &[&str]) -> Run {
-    let (endpoints, metrics) = (cluster.endpoints(), cluster.metrics());
+    let (endpoints, metrics) = (cluster.endpoints(), http_addresses(cluster));
     let connection = [
         "--endpoints",
         &endpoints,
         "--metrics",
         &metrics,
+        "--timeout",
+        "50s",
         "-o",
         "json",
     ];
@@ -51,7 +61,7 @@ fn check_usage(spent: &Value) {
 
 #[tokio::test]
 async fn single_calls_are_measured() {
-    let cluster = Cluster::start().await;
+    let (_turn, cluster) = cluster_for_load().await;
     let size = [
         "--concurrency",
         "4",
@@ -60,7 +70,7 @@ async fn single_calls_are_measured() {
         "--resources",
         "6",
     ];
-    let duration = ["--duration", "500ms", "--warm-up", "100ms"];
+    let duration = ["--duration", "1s", "--warm-up", "100ms"];
     for operation in ["acquire-release", "acquire", "renew", "inspect"] {
         let report = report(&cluster, &[&[operation], &size[..], &duration].concat()).await;
         assert_eq!(report["operation"], operation);
@@ -80,7 +90,7 @@ async fn single_calls_are_measured() {
 
 #[tokio::test]
 async fn hand_overs_are_counted_and_in_order() {
-    let cluster = Cluster::start().await;
+    let (_turn, cluster) = cluster_for_load().await;
     let args = "handover --clients 8 --streams 3 --duration 1s --warm-up 100ms";
     let report = report(&cluster, &args.split(' ').collect::<Vec<_>>()).await;
     let handovers = report["handovers"].as_u64().unwrap();
@@ -101,9 +111,8 @@ async fn hand_overs_are_counted_and_in_order() {
 
 #[tokio::test]
 async fn renewals_are_counted_per_lease() {
-    let cluster = Cluster::start().await;
-    let args =
-        "keep-alive --streams 2 --in-flight 2 --per-message 50 --duration 500ms --warm-up 0s";
+    let (_turn, cluster) = cluster_for_load().await;
+    let args = "keep-alive --streams 2 --in-flight 2 --per-message 50 --duration 1s --warm-up 0s";
     let report = report(&cluster, &args.split(' ').collect::<Vec<_>>()).await;
     assert_eq!(
         (&report["leases"], &report["lost"]),
@@ -123,13 +132,13 @@ async fn renewals_are_counted_per_lease() {
 
 #[tokio::test]
 async fn held_leases_are_compared_with_other_calls() {
-    let cluster = Cluster::start().await;
+    let (_turn, cluster) = cluster_for_load().await;
     let args =
-        "hold --leases 100 --streams 4 --ttl 1s --duration 2500ms --beside 500ms --concurrency 2";
+        "hold --leases 100 --streams 4 --ttl 3s --duration 6500ms --beside 1s --concurrency 2";
     let report = report(&cluster, &args.split(' ').collect::<Vec<_>>()).await;
     assert_eq!(report["lost"], 0, "{report}");
     assert!(
-        report["held_ms"].as_u64().unwrap() >= 2_500,
+        report["held_ms"].as_u64().unwrap() >= 6_500,
         "the leases are held for more than twice the TTL"
     );
     assert!(
@@ -144,7 +153,7 @@ async fn held_leases_are_compared_with_other_calls() {
 
 #[tokio::test]
 async fn expired_leases_are_counted_and_none_is_early() {
-    let cluster = Cluster::start().await;
+    let (_turn, cluster) = cluster_for_load().await;
     let args = "expire --leases 300 --streams 3 --ttl 1s --renewers 2 --acquirers 2";
     let report = report(&cluster, &args.split(' ').collect::<Vec<_>>()).await;
     let counts = ["expired", "early", "ended_otherwise", "missing"].map(|name| &report[name]);
@@ -164,7 +173,7 @@ async fn expired_leases_are_counted_and_none_is_early() {
 
 #[tokio::test]
 async fn churn_reports_the_memory_of_the_nodes() {
-    let cluster = Cluster::start().await;
+    let (_turn, cluster) = cluster_for_load().await;
     let args = "churn --cycles 50 --watches 20 --waits 20 --rounds 2 --streams 2";
     let report = report(&cluster, &args.split(' ').collect::<Vec<_>>()).await;
     let rounds = report["rounds"].as_array().unwrap();
@@ -186,7 +195,7 @@ async fn churn_reports_the_memory_of_the_nodes() {
 
 #[tokio::test]
 async fn invalid_metrics_addresses_and_prefixes_are_explained() {
-    let cluster = Cluster::start().await;
+    let cluster = stable_cluster().await;
     let endpoints = cluster.endpoints();
     let wrong_metrics = ["--endpoints", &endpoints, "--metrics", &endpoints];
     let run = fencepost(&[&["bench"], &wrong_metrics[..]].concat()).await;

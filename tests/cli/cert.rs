@@ -2,6 +2,7 @@
 
 use std::{fs, os::unix::fs::PermissionsExt as _, path::Path};
 
+use fencepost_testing::scratch;
 use rcgen::{CertificateParams, ExtendedKeyUsagePurpose, Issuer, KeyPair};
 
 use crate::{Run, binary, finish};
@@ -42,7 +43,7 @@ async fn expect(directory: &Path, args: &[&str], code: i32, parts: &[&str]) {
 
 #[tokio::test]
 async fn new_certificates_are_accepted() {
-    let directory = tempfile::tempdir().unwrap();
+    let directory = scratch::in_memory();
     let path = directory.path();
     create(path, &["ca"]).await;
     create(
@@ -77,7 +78,7 @@ async fn new_certificates_are_accepted() {
 
 #[tokio::test]
 async fn files_are_replaced_only_with_force() {
-    let directory = tempfile::tempdir().unwrap();
+    let directory = scratch::in_memory();
     let path = directory.path();
     let missing = cert(path, &["client", "billing"]).await;
     assert_eq!(missing.code, Some(2), "{}", missing.stderr);
@@ -113,7 +114,7 @@ async fn files_are_replaced_only_with_force() {
 /// While a CA is replaced, `ca.pem` has both, and new certificates are signed by the one that has a key.
 #[tokio::test]
 async fn a_file_may_have_several_authorities() {
-    let directory = tempfile::tempdir().unwrap();
+    let directory = scratch::in_memory();
     let path = directory.path();
     for name in ["old", "new"] {
         create(path, &["ca", "--dir", name]).await;
@@ -143,7 +144,7 @@ async fn a_file_may_have_several_authorities() {
 
 #[tokio::test]
 async fn mistakes_are_named() {
-    let directory = tempfile::tempdir().unwrap();
+    let directory = scratch::in_memory();
     let path = directory.path();
     create(path, &["ca"]).await;
     create(path, &["node", "10.0.0.1", "--out", "node-1"]).await;

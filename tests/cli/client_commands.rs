@@ -1,29 +1,21 @@
 //! The client commands on a cluster of real processes.
 
-use crate::cluster::Cluster;
-use crate::{fencepost, finish};
+use fencepost_testing::{binary, nodes::Cluster};
+
+use crate::{fencepost, finish, stable_cluster};
 
 /// Runs `script` in a shell with the addresses of the cluster and `fencepost` on its path.
 async fn shell(shell: &str, cluster: &Cluster, script: &str) -> crate::Run {
-    let binary = std::path::Path::new(env!("CARGO_BIN_EXE_fencepost"));
-    let path = format!(
-        "{}:{}",
-        binary.parent().unwrap().display(),
-        std::env::var("PATH").unwrap()
-    );
-    let mut command = tokio::process::Command::new(shell);
+    let mut command = binary::shell(shell);
     command
-        .arg("-c")
-        .arg(script)
-        .env("PATH", path)
+        .args(["-c", script])
         .env("FENCEPOST_ENDPOINTS", cluster.endpoints());
-    command.env_remove("FENCEPOST_HOLDER");
-    finish(&mut command).await
+    finish(&mut command.into()).await
 }
 
 #[tokio::test]
 async fn commands_of_one_script_act_as_one_holder() {
-    let cluster = Cluster::start().await;
+    let cluster = stable_cluster().await;
     for name in ["sh", "bash"] {
         let script = "token=$(fencepost acquire jobs --quiet) && fencepost renew jobs $token && \
                       fencepost release jobs \"$token\"; exit $?";
@@ -52,7 +44,7 @@ async fn commands_of_one_script_act_as_one_holder() {
 
 #[tokio::test]
 async fn a_grant_is_shown_and_revoked() {
-    let cluster = Cluster::start().await;
+    let cluster = stable_cluster().await;
     let place = ["--endpoints", &cluster.endpoints(), "--output", "json"];
     let run = async |args: &[&str]| fencepost(&[args, &place[..]].concat()).await;
     let token = run(&["acquire", "jobs", "--holder", "me"]).await.json()["token"].clone();
@@ -95,7 +87,7 @@ async fn a_grant_is_shown_and_revoked() {
 
 #[tokio::test]
 async fn an_acquire_succeeds_when_the_leader_is_killed_or_paused() {
-    let mut cluster = Cluster::start().await;
+    let mut cluster = Cluster::start_three().await;
     let place = ["--endpoints", &cluster.endpoints(), "--timeout", "60s"];
     let run = async |resource: &str| {
         let args = ["acquire", resource, "--quiet", "--holder", "me"];
@@ -104,14 +96,15 @@ async fn an_acquire_succeeds_when_the_leader_is_killed_or_paused() {
         run.stdout.trim().parse::<u64>().unwrap()
     };
     let before = run("before").await;
-    let leader = cluster.leader().await;
-    cluster.kill(leader).await;
+    let leader = cluster.wait_until_ready().await;
+    cluster.kill(leader);
     let after = run("after").await;
     assert!(after > before, "{after} > {before}");
     // The first cluster has already lost a node, and cannot lose its leader, too. So this uses a new one.
-    let cluster = Cluster::start().await;
-    let leader = cluster.leader().await;
-    cluster.pause(leader).await;
+    drop(cluster);
+    let mut cluster = Cluster::start_three().await;
+    let leader = cluster.wait_until_ready().await;
+    cluster.process(leader).pause();
     let place = ["--endpoints", &cluster.endpoints(), "--timeout", "60s"];
     let args = ["acquire", "frozen", "--holder", "me"];
     let run = fencepost(&[&args, &place[..]].concat()).await;
@@ -120,9 +113,15 @@ async fn an_acquire_succeeds_when_the_leader_is_killed_or_paused() {
 
 #[tokio::test]
 async fn the_membership_changes_one_node_at_a_time() {
-    let mut cluster = Cluster::start().await;
-    let peer = cluster.join();
-    let place = ["--endpoints", &cluster.endpoints()];
+    let mut cluster = Cluster::start_three().await;
+    cluster.start_with(4, &cluster.joining_node_args(4));
+    let peer = cluster.layout.peer_address(4).to_string();
+    let endpoints = format!(
+        "{},{}",
+        cluster.endpoints(),
+        cluster.layout.client_address(4)
+    );
+    let place = ["--endpoints", &endpoints];
     let run = async |args: &[&str]| {
         let run = fencepost(&[args, &place[..]].concat()).await;
         assert_eq!(run.code, Some(0), "{args:?}: {}", run.stderr);

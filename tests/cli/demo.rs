@@ -4,7 +4,9 @@ use std::{fs, path::Path};
 
 use fencepost_testing::{
     binary::fencepost,
+    process::Process,
     running::{Running, processes_naming, wait_until_gone},
+    scratch,
 };
 use rustix::process::Signal;
 
@@ -19,7 +21,7 @@ fn is_empty(directory: &Path) -> bool {
 
 #[test]
 fn the_demo_succeeds_and_cleans_up() {
-    let directory = tempfile::tempdir().unwrap();
+    let directory = scratch::in_memory();
     let mut demo = demo(directory.path());
     let status = demo.end();
     let printed = demo.printed();
@@ -51,7 +53,7 @@ fn the_demo_succeeds_and_cleans_up() {
 #[test]
 fn an_interrupted_demo_cleans_up() {
     for (signal, code) in [(Signal::INT, 130), (Signal::TERM, 143), (Signal::HUP, 129)] {
-        let directory = tempfile::tempdir().unwrap();
+        let directory = scratch::in_memory();
         let mut demo = demo(directory.path());
         demo.wait_for("A is stopped");
         assert!(
@@ -67,22 +69,19 @@ fn an_interrupted_demo_cleans_up() {
 
 #[test]
 fn the_demo_cleans_up_when_its_output_is_closed() {
-    let directory = tempfile::tempdir().unwrap();
+    let directory = scratch::in_memory();
     let mut command = fencepost(&["demo"]);
     command.env("TMPDIR", directory.path());
-    let mut child = command
-        .stdout(std::process::Stdio::piped())
-        .spawn()
-        .unwrap();
-    drop(child.stdout.take());
-    assert_eq!(child.wait().unwrap().code(), Some(141));
+    let mut demo = Process::spawn(command.stdout(std::process::Stdio::piped()));
+    drop(demo.child.stdout.take());
+    assert_eq!(demo.block_until_exit().code(), Some(141));
     assert!(is_empty(directory.path()), "files remain");
     assert_eq!(processes_naming(directory.path()), [""; 0]);
 }
 
 #[test]
 fn no_process_outlives_a_killed_demo() {
-    let directory = tempfile::tempdir().unwrap();
+    let directory = scratch::in_memory();
     let mut demo = demo(directory.path());
     demo.wait_for("A is stopped");
     demo.signal(Signal::KILL);

@@ -5,8 +5,9 @@ use std::{net::TcpListener, path::Path, time::Duration};
 use fencepost::{AcquireOutcome, Client, Options};
 use fencepost_core::grant::Ttl;
 use fencepost_testing::{
-    binary::fencepost,
+    binary::{self, clean_command, fencepost},
     running::{PATIENCE, Running},
+    scratch,
 };
 use rustix::process::Signal;
 
@@ -51,7 +52,7 @@ async fn acquire(port: u16, holder: &str) -> AcquireOutcome {
 
 #[tokio::test]
 async fn a_restart_continues_with_the_data() {
-    let (directory, port) = (tempfile::tempdir().unwrap(), port(1));
+    let (directory, port) = (scratch::in_memory(), port(1));
     let text = port.to_string();
     let mut first = dev(directory.path(), &["--port", &text]);
     first.wait_for(READY);
@@ -77,7 +78,7 @@ async fn a_restart_continues_with_the_data() {
 
 #[test]
 fn the_printed_commands_work() {
-    let (directory, port) = (tempfile::tempdir().unwrap(), port(4));
+    let (directory, port) = (scratch::in_memory(), port(4));
     let mut dev = dev(directory.path(), &["--port", &port.to_string()]);
     dev.wait_for(READY);
     let printed = dev.printed();
@@ -88,14 +89,15 @@ fn the_printed_commands_work() {
         export.expect("the endpoints are printed, because the ports are not the default ones");
     // A terminal has 24 lines, of which the last one has the cursor.
     assert!(printed.lines().count() < 24, "{printed}");
-    let program = env!("CARGO_BIN_EXE_fencepost");
+    let program = binary::path();
     let tries = printed
         .lines()
         .filter(|line| line.trim_start().starts_with("./") || line.contains(program));
     let tries: Vec<_> = tries.filter(|line| line.starts_with("  ")).collect();
     assert_eq!(tries.len(), 5, "{printed}");
     for line in tries {
-        let output = std::process::Command::new("sh")
+        let output = clean_command("sh")
+            .env("FENCEPOST_TIMEOUT", "50s")
             .args(["-c", &format!("{export}\n{line}")])
             .output()
             .unwrap();
@@ -107,7 +109,7 @@ fn the_printed_commands_work() {
 
 #[test]
 fn a_secured_cluster_knows_its_callers() {
-    let (directory, port) = (tempfile::tempdir().unwrap(), port(5));
+    let (directory, port) = (scratch::in_memory(), port(5));
     let mut dev = dev(directory.path(), &["--tls", "--port", &port.to_string()]);
     dev.wait_for(READY);
     let printed = dev.printed();
@@ -119,7 +121,8 @@ fn a_secured_cluster_knows_its_callers() {
         })
         .collect();
     assert_eq!(commands.len(), 3, "{printed}");
-    let output = std::process::Command::new("sh")
+    let output = clean_command("sh")
+        .env("FENCEPOST_TIMEOUT", "50s")
         .args(["-ec", &commands.join("\n")])
         .output()
         .unwrap();
@@ -139,7 +142,7 @@ fn a_secured_cluster_knows_its_callers() {
 
 #[test]
 fn options_that_contradict_the_directory_are_refused_with_advice() {
-    let (directory, port) = (tempfile::tempdir().unwrap(), port(2));
+    let (directory, port) = (scratch::in_memory(), port(2));
     let text = port.to_string();
     let mut one = dev(directory.path(), &["--nodes", "1", "--port", &text]);
     one.wait_for(READY);
@@ -169,7 +172,7 @@ fn options_that_contradict_the_directory_are_refused_with_advice() {
 
 #[tokio::test]
 async fn an_ephemeral_cluster_deletes_its_files() {
-    let temporary = tempfile::tempdir().unwrap();
+    let temporary = scratch::in_memory();
     let text = port(3).to_string();
     let mut command = fencepost(&["dev", "--ephemeral", "--nodes", "1", "--port", &text]);
     let mut dev = Running::start(command.env("TMPDIR", temporary.path()));

@@ -7,10 +7,8 @@ use fencepost_core::grant::Ttl;
 use fencepost_core::guard::memory::MemoryGuard;
 use fencepost_core::guard::{Rules, Verdict};
 use fencepost_core::resource::{Holder, ResourceName};
-use fencepost_testing::running::PATIENCE;
+use fencepost_testing::{nodes::Cluster, running::PATIENCE, waiting::eventually};
 use tokio::time::timeout;
-
-use crate::cluster::Cluster;
 
 fn client(cluster: &Cluster) -> Client {
     let endpoints = cluster.endpoints();
@@ -49,7 +47,7 @@ async fn wait_for_leader(leaders: &mut Holders, wanted: Option<&str>) {
 
 #[tokio::test]
 async fn leadership_passes_to_the_next_candidate_and_late_writes_are_refused() {
-    let mut cluster = Cluster::start().await;
+    let mut cluster = Cluster::start_three().await;
     let mut leaders = client(&cluster).holders(&leadership());
     wait_for_leader(&mut leaders, None).await;
 
@@ -67,7 +65,7 @@ async fn leadership_passes_to_the_next_candidate_and_late_writes_are_refused() {
     wait_for_queue(&cluster, 1).await;
     let third = tokio::spawn(elected(client(&cluster), "third"));
     wait_for_queue(&cluster, 2).await;
-    cluster.kill(cluster.leader().await).await;
+    cluster.kill(cluster.wait_until_ready().await);
 
     let late = first.sequencer().clone();
     timeout(PATIENCE, first.release()).await.unwrap().unwrap();
@@ -90,12 +88,9 @@ async fn leadership_passes_to_the_next_candidate_and_late_writes_are_refused() {
 
 async fn wait_for_queue(cluster: &Cluster, wanted: u32) {
     let client = client(cluster);
-    let wait = async {
-        while client.inspect(&leadership()).await.unwrap().queue < wanted {
-            tokio::time::sleep(Duration::from_millis(20)).await;
-        }
-    };
-    timeout(PATIENCE, wait)
-        .await
-        .expect("the candidates join the queue");
+    eventually("the candidates join the queue", PATIENCE, async || {
+        let queue = client.inspect(&leadership()).await.unwrap().queue;
+        (queue >= wanted).then_some(())
+    })
+    .await;
 }

@@ -3,7 +3,7 @@
 use fencepost_proto::failure::{Failure, Reason};
 use fencepost_testing::fake::{Action, FakeNode, unused_address};
 
-use crate::{binary, fencepost, finish};
+use crate::{SHORT_TIMEOUT, binary, fencepost, finish, http_addresses, stable_cluster};
 
 #[tokio::test]
 async fn unreachable_nodes_give_code_4_and_advice() {
@@ -181,8 +181,8 @@ async fn a_port_that_is_not_for_clients_is_reported_immediately() {
 
 #[tokio::test]
 async fn the_http_port_is_reported_as_such() {
-    let cluster = crate::cluster::Cluster::start().await;
-    let run = fencepost(&["acquire", "jobs", "--endpoints", &cluster.metrics()]).await;
+    let cluster = stable_cluster().await;
+    let run = fencepost(&["acquire", "jobs", "--endpoints", &http_addresses(&cluster)]).await;
     assert_eq!(run.code, Some(2), "{}", run.stderr);
     assert!(run.stderr.contains("not a client port"), "{}", run.stderr);
 }
@@ -213,7 +213,13 @@ async fn status_reports_that_the_cluster_is_not_formed() {
     let why = "this node belongs to no cluster yet; it waits for node 2";
     node.configure(|node| node.why_no_part = why);
     for command in ["status", "list"] {
-        let args = [command, "--timeout", "300ms", "--endpoints", &node.address];
+        let args = [
+            command,
+            "--timeout",
+            SHORT_TIMEOUT,
+            "--endpoints",
+            &node.address,
+        ];
         let run = fencepost(&args).await;
         assert_eq!(run.code, Some(4), "{}", run.stderr);
         assert!(run.stderr.contains(why), "{}", run.stderr);
@@ -262,7 +268,7 @@ async fn without_a_majority_the_advice_is_to_check_the_cluster_status() {
         &["renew", "jobs", "7"],
         &["watch"],
     ] {
-        let place = ["--timeout", "300ms", "--endpoints", &node.address];
+        let place = ["--timeout", SHORT_TIMEOUT, "--endpoints", &node.address];
         let run = finish(binary().args(args).args(place)).await;
         assert_eq!(run.code, Some(4), "{args:?}: {}", run.stderr);
         for part in ["no majority did", "`fencepost cluster status`"] {

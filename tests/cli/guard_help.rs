@@ -1,9 +1,8 @@
 //! The commands in the help of `fencepost guard` work as printed, on a new cluster.
 
-use fencepost_testing::databases;
+use fencepost_testing::{databases, nodes::Cluster};
 
-use crate::cluster::Cluster;
-use crate::{Run, fencepost, finish};
+use crate::{Run, fencepost, finish, shell, stable_cluster};
 
 async fn page(words: &[&str]) -> String {
     let run = fencepost(&[words, &["--help"]].concat()).await;
@@ -13,7 +12,7 @@ async fn page(words: &[&str]) -> String {
 
 #[tokio::test]
 async fn the_examples_work() {
-    let cluster = Cluster::start().await;
+    let cluster = stable_cluster().await;
     for (words, examples) in [
         (&["guard"][..], 3),
         (&["guard", "admit"], 2),
@@ -26,7 +25,7 @@ async fn the_examples_work() {
         let script: Vec<_> = from.take(examples).collect();
         assert!(script[1..].iter().all(|line| line.contains("$TOKEN")));
         let script = format!("open-door() {{ echo open; }}\n{}", script.join("\n"));
-        let run = finish(&mut cluster.shell(&script)).await;
+        let run = finish(&mut shell(&cluster, &script)).await;
         assert_eq!((run.code, run.stderr.as_str()), (Some(0), ""), "{script}");
         let opens = script.contains("&& open-door");
         assert_eq!(run.stdout.contains("\nopen\n"), opens, "{}", run.stdout);
@@ -45,15 +44,14 @@ async fn run_documented_query(cluster: &Cluster, database: &str) -> Run {
     let script = &page[from..until];
     assert!(script.contains("psql -XAt bank "), "{script}");
     let script = script.replace("-XAt bank ", &format!("-XAt '{database}' "));
-    finish(&mut cluster.shell(&script)).await
+    finish(&mut shell(cluster, &script)).await
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn the_printed_query_escapes_names() {
-    let Some(postgres) = databases::postgres() else {
-        return;
-    };
-    let cluster = Cluster::start().await;
+    let postgres = databases::postgres();
+    let cluster = stable_cluster().await;
     let database = postgres.fresh("bank").await;
     let missing = run_documented_query(&cluster, &database).await;
     assert_ne!(
@@ -76,7 +74,7 @@ async fn the_printed_query_escapes_names() {
              ('door:7', 'fencepost', 1), ('100% sure', 'other:b', 2), ('%3A%', 'fencepost', $token + 50000)\"
          echo $token"
     );
-    let run = finish(&mut cluster.shell(&script)).await;
+    let run = finish(&mut shell(&cluster, &script)).await;
     assert_eq!(run.code, Some(0), "{}", run.stderr);
     let token: u64 = run.stdout.trim().parse().unwrap();
     let run = run_documented_query(&cluster, &database).await;

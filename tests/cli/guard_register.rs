@@ -2,10 +2,10 @@
 
 use std::process::Stdio;
 
+use fencepost_testing::nodes::Cluster;
 use tokio::io::AsyncWriteExt;
 
-use crate::cluster::Cluster;
-use crate::{Run, binary, fencepost, finish};
+use crate::{Run, binary, fencepost, finish, stable_cluster};
 
 struct Operator {
     cluster: Cluster,
@@ -13,7 +13,7 @@ struct Operator {
 
 impl Operator {
     async fn start() -> Self {
-        let cluster = Cluster::start().await;
+        let cluster = stable_cluster().await;
         Self { cluster }
     }
 

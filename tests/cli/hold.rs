@@ -7,11 +7,12 @@ use std::path::Path;
 use fencepost_proto::failure::{Failure, Reason};
 use fencepost_proto::v1::EndedHow;
 use fencepost_testing::{
-    binary::fencepost,
+    binary::{clean_command, fencepost},
     fake::{Action, FakeNode},
-    running::{Running, wait_until_gone},
+    running::{Running, processes_naming, wait_until_gone},
+    waiting::wait_until,
 };
-use rustix::process::Signal;
+use rustix::process::{Pid, Signal, kill_process};
 
 /// The output of a command that runs.
 const UP: &str = "the command is up";
@@ -33,6 +34,18 @@ async fn node() -> FakeNode {
 /// A node that grants every acquire, and handles each renewal with `act`.
 async fn renewing(act: impl Fn() -> Action + Send + Sync + 'static) -> FakeNode {
     FakeNode::start_with("renew", act).await
+}
+
+/// The child of `hold` that is its watchdog.
+fn watchdog_of(hold: &Running) -> Pid {
+    let parent = format!("\nPPid:\t{}\n", hold.pid());
+    let is_child = |pid: &String| {
+        let status = std::fs::read_to_string(format!("/proc/{pid}/status"));
+        status.is_ok_and(|status| status.contains(&parent))
+    };
+    let watchdogs = processes_naming(Path::new("hold-helper\0watchdog"));
+    let pid = watchdogs.into_iter().find(is_child).unwrap();
+    Pid::from_raw(pid.parse().unwrap()).unwrap()
 }
 
 /// Checks the exit code and returns the output.
@@ -144,15 +157,12 @@ async fn a_command_that_misses_its_turn_waits_again() {
 async fn a_second_signal_ends_the_release() {
     let files = tempfile::tempdir().unwrap();
     let node = FakeNode::start_with("release", || Action::NoAnswer).await;
-    let script = format!("trap 'exit 42' TERM; echo {UP}; while :; do sleep 0.01; done");
+    let script = format!("trap 'exit 42' TERM; echo {UP}; while :; do sleep 0.05; done");
     let mut running = hold(&node, &["--timeout", "50s"], &script, files.path());
     running.wait_for(UP);
     running.signal(Signal::TERM);
     let start = std::time::Instant::now();
-    while node.count("release") == 0 {
-        assert!(start.elapsed() < fencepost_testing::running::PATIENCE);
-        std::thread::sleep(std::time::Duration::from_millis(10));
-    }
+    wait_until("the release begins", || node.count("release") > 0).await;
     running.signal(Signal::TERM);
     let printed = expect_code(running, 42);
     assert!(start.elapsed().as_secs() < 20, "{:?}", start.elapsed());
@@ -161,6 +171,7 @@ async fn a_second_signal_ends_the_release() {
 
 /// The parent of such a process has become a daemon, and does not wait for it.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs setsid of util-linux"]
 async fn a_process_that_has_exited_does_not_count_as_running() {
     let (node, files) = (node().await, tempfile::tempdir().unwrap());
     let script = "sh -c 'true & exec setsid sleep 5' > /dev/null 2>&1 & sleep 0.5; exit 6";
@@ -179,7 +190,7 @@ async fn processes_that_left_the_group_end_with_the_command() {
         running.signal(signal);
         running.end();
         if signal == Signal::TERM {
-            let remaining = fencepost_testing::running::processes_naming(files.path());
+            let remaining = processes_naming(files.path());
             assert_eq!(remaining, Vec::<String>::new());
         }
         wait_until_gone(files.path());
@@ -189,38 +200,27 @@ async fn processes_that_left_the_group_end_with_the_command() {
 
 /// In a container, the leader of the process group may be outside, and the group then has no id.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs unshare of util-linux, and user namespaces"]
 async fn it_runs_in_a_process_group_from_outside_of_the_container() {
     let node = node().await;
     let hold = fencepost(&["hold", "jobs", "--endpoints", &node.address, "--", "true"]);
-    let in_container = || {
-        let mut command = std::process::Command::new("unshare");
-        command.args(["--user", "--map-root-user"]);
-        command.args(["--pid", "--fork", "--mount-proc"]);
-        command
-    };
-    let status = in_container().arg("true").status();
-    if !status.is_ok_and(|status| status.success()) {
-        println!("skipped: this user cannot create namespaces");
-        return;
-    }
-    let mut command = in_container();
+    let mut command = clean_command("unshare");
+    command.args(["--user", "--map-root-user"]);
+    command.args(["--pid", "--fork", "--mount-proc"]);
     command.arg(hold.get_program()).args(hold.get_args());
     expect_code(Running::start(&mut command), 0);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs setsid of util-linux"]
 async fn a_daemon_outlives_the_command() {
     let (node, files) = (node().await, tempfile::tempdir().unwrap());
     let file = files.path().join("done");
-    let script = "setsid sh -c 'touch $0.up; sleep 0.5; touch $0' $1 > /dev/null 2>&1 &
-                  until test -e $1.up; do sleep 0.01; done";
+    let script = "setsid timeout 60 sh -c 'touch $0.up; until test -e $0.go; do sleep 0.05; done; touch $0' $1 \
+                  > /dev/null 2>&1 & until test -e $1.up; do sleep 0.05; done";
     expect_code(hold(&node, &[], script, &file), 0);
-    assert!(!file.exists());
-    let end = std::time::Instant::now() + std::time::Duration::from_secs(30);
-    while !file.exists() {
-        assert!(std::time::Instant::now() < end, "the daemon was ended");
-        tokio::time::sleep(std::time::Duration::from_millis(20)).await;
-    }
+    std::fs::write(file.with_extension("go"), "").unwrap();
+    wait_until("the daemon continues", || file.exists()).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -235,7 +235,7 @@ async fn signals_are_forwarded() {
         (Signal::USR2, "USR2"),
     ];
     for (signal, name) in signals {
-        let script = format!("trap 'exit 42' {name}; echo {UP}; while :; do sleep 0.01; done");
+        let script = format!("trap 'exit 42' {name}; echo {UP}; while :; do sleep 0.05; done");
         let mut running = hold(&node, &[], &script, files.path());
         running.wait_for(UP);
         running.signal(signal);
@@ -253,10 +253,7 @@ async fn remaining_processes_are_ended_before_the_release() {
     let running = hold(&node, &["--grace", "200ms"], script, files.path());
     expect_code(running, 5);
     assert_eq!(node.count("release"), 1);
-    assert_eq!(
-        fencepost_testing::running::processes_naming(files.path()),
-        Vec::<String>::new()
-    );
+    assert_eq!(processes_naming(files.path()), Vec::<String>::new());
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -265,7 +262,7 @@ async fn a_command_whose_lease_cannot_be_renewed_gets_sigterm_and_sigkill() {
     let node = renewing(|| Action::NoAnswer).await;
     // The command and its child ignore SIGTERM.
     let script = "trap 'echo asked' TERM; sh -c 'trap \"\" TERM; while :; do sleep 1; done' child $1 & \
-                  while :; do sleep 0.01; done";
+                  while :; do sleep 0.05; done";
     let mut running = hold(
         &node,
         &["--ttl", "4s", "--grace", "1500ms", "--timeout", "1s"],
@@ -275,13 +272,10 @@ async fn a_command_whose_lease_cannot_be_renewed_gets_sigterm_and_sigkill() {
     running.wait_for("asked");
     let printed = expect_code(running, 124);
     assert!(printed.contains("jobs is not held any more"), "{printed}");
-    assert_eq!(
-        fencepost_testing::running::processes_naming(files.path()),
-        Vec::<String>::new()
-    );
+    assert_eq!(processes_naming(files.path()), Vec::<String>::new());
 
     // A command that ends on SIGTERM.
-    let script = "trap 'exit 0' TERM; while :; do sleep 0.01; done";
+    let script = "trap 'exit 0' TERM; while :; do sleep 0.05; done";
     let running = hold(
         &node,
         &["--ttl", "2s", "--timeout", "1s"],
@@ -304,7 +298,8 @@ async fn a_command_that_survives_sigterm_continues_if_the_lease_is_renewed_after
         }
     };
     let node = renewing(renew).await;
-    let script = "trap 'echo asked' TERM; while test ! -e $1/go; do sleep 0.01; done";
+    node.configure(|node| node.lease_ms = 4_000);
+    let script = "trap 'echo asked' TERM; while test ! -e $1/go; do sleep 0.05; done";
     let options = ["--ttl", "4s", "--grace", "1900ms"];
     let mut running = hold(&node, &options, script, files.path());
     for _ in 0..2 {
@@ -312,11 +307,7 @@ async fn a_command_that_survives_sigterm_continues_if_the_lease_is_renewed_after
         running.wait_for("asked");
         let renewed = node.count("renew");
         is_back.store(true, ordering);
-        let end = std::time::Instant::now() + fencepost_testing::running::PATIENCE;
-        while node.count("renew") < renewed + 2 {
-            assert!(std::time::Instant::now() < end, "the lease is not renewed");
-            std::thread::sleep(std::time::Duration::from_millis(10));
-        }
+        wait_until("two renewals", || node.count("renew") >= renewed + 2).await;
     }
     std::fs::write(files.path().join("go"), "").unwrap();
     expect_code(running, 0);
@@ -326,18 +317,13 @@ async fn a_command_that_survives_sigterm_continues_if_the_lease_is_renewed_after
 async fn a_paused_watchdog_reads_the_latest_deadline_first() {
     let (node, files) = (node().await, tempfile::tempdir().unwrap());
     node.configure(|node| node.lease_ms = 1_000);
-    let script = format!("echo {UP}; while test ! -e $1/go; do sleep 0.01; done");
+    let script = format!("echo {UP}; while test ! -e $1/go; do sleep 0.05; done");
     let mut running = hold(&node, &["--ttl", "1s"], &script, files.path());
     running.wait_for(UP);
-    let watchdog = |signal: &str| {
-        let parent = running.pid().to_string();
-        let mut pkill = std::process::Command::new("pkill");
-        let pkill = pkill.args([signal, "-P", &parent, "-f", "hold-helper watchdog"]);
-        assert!(pkill.status().unwrap().success());
-    };
-    watchdog("-STOP");
+    let watchdog = watchdog_of(&running);
+    kill_process(watchdog, Signal::STOP).unwrap();
     std::thread::sleep(std::time::Duration::from_millis(1_500));
-    watchdog("-CONT");
+    kill_process(watchdog, Signal::CONT).unwrap();
     std::thread::sleep(std::time::Duration::from_millis(200));
     std::fs::write(files.path().join("go"), "").unwrap();
     expect_code(running, 0);
@@ -347,7 +333,7 @@ async fn a_paused_watchdog_reads_the_latest_deadline_first() {
 async fn a_command_whose_lease_was_revoked_is_killed() {
     let files = tempfile::tempdir().unwrap();
     let node = renewing(|| Action::Ended(EndedHow::Revoked)).await;
-    let script = "trap 'echo asked' TERM; while :; do sleep 0.01; done";
+    let script = "trap 'echo asked' TERM; while :; do sleep 0.05; done";
     let printed = expect_code(hold(&node, &["--ttl", "3s"], script, files.path()), 124);
     assert!(printed.contains("the grant is revoked"), "{printed}");
     assert!(
@@ -360,23 +346,16 @@ async fn a_command_whose_lease_was_revoked_is_killed() {
 async fn the_watchdog_kills_the_command_of_a_stopped_fencepost() {
     let (node, files) = (node().await, tempfile::tempdir().unwrap());
     node.configure(|node| node.lease_ms = 3_000);
-    let script = format!("sleep 1000 & echo {UP}; while :; do sleep 0.01; done");
+    let script = format!("sleep 1000 & echo {UP}; while :; do sleep 0.05; done");
     let mut running = hold(&node, &["--ttl", "3s"], &script, files.path());
     running.wait_for(UP);
     running.signal(Signal::STOP);
     // The watchdog kills the command, because it gets no later deadline.
-    let own = |pid: &String| *pid != running.pid().to_string();
-    let deadline = std::time::Instant::now() + fencepost_testing::running::PATIENCE;
-    while fencepost_testing::running::processes_naming(files.path())
-        .iter()
-        .any(own)
-    {
-        assert!(
-            std::time::Instant::now() < deadline,
-            "the command still runs"
-        );
-        std::thread::sleep(std::time::Duration::from_millis(10));
-    }
+    let stopped = [running.pid().to_string()];
+    wait_until("the command ends", || {
+        processes_naming(files.path()) == stopped
+    })
+    .await;
     running.signal(Signal::CONT);
     expect_code(running, 124);
 }
@@ -400,17 +379,10 @@ async fn a_command_survives_failed_renewals_if_a_later_one_succeeds() {
         _ => Action::Answer,
     })
     .await;
-    let script = format!("echo {UP}; while test ! -e $1/go; do sleep 0.01; done; exit 8");
+    let script = format!("echo {UP}; while test ! -e $1/go; do sleep 0.05; done; exit 8");
     let mut running = hold(&node, &["--ttl", "6s"], &script, files.path());
     running.wait_for(UP);
-    let deadline = std::time::Instant::now() + fencepost_testing::running::PATIENCE;
-    while node.count("renew") < 4 {
-        assert!(
-            std::time::Instant::now() < deadline,
-            "the lease is not renewed"
-        );
-        std::thread::sleep(std::time::Duration::from_millis(10));
-    }
+    wait_until("a renewal succeeds", || node.count("renew") >= 4).await;
     std::fs::write(files.path().join("go"), "").unwrap();
     expect_code(running, 8);
 }

@@ -1,23 +1,24 @@
 //! `fencepost hold` on a cluster of real processes, some of which are stopped or killed.
 
 use std::path::Path;
-use std::time::{Duration, Instant};
 
-use fencepost::{Client, HeldLock, Options};
+use fencepost::{Client, HeldLock, Inspection, Options};
 use fencepost_testing::{
     binary::fencepost,
+    nodes::Cluster,
     running::{PATIENCE, Running, processes_naming, wait_until_gone},
+    waiting::eventually,
 };
 use rustix::process::Signal;
 
-use crate::cluster::Cluster;
+use crate::stable_cluster;
 
 /// The output of a command that runs.
 const UP: &str = "the command is up";
 /// A command that runs until the file `go` exists, with a child that never ends.
 const UNTIL_GO: &str = "sh -c 'while :; do sleep 1; done' child $1 & \
                         echo the command is up with $FENCEPOST_TOKEN; \
-                        while test ! -e $1/go; do sleep 0.01; done; exit 9";
+                        while test ! -e $1/go; do sleep 0.05; done; exit 9";
 
 fn hold(cluster: &Cluster, more: &[&str], files: &Path) -> Running {
     let endpoints = cluster.endpoints();
@@ -56,22 +57,18 @@ async fn inspect(cluster: &Cluster) -> serde_json::Value {
 }
 
 /// Waits until the state of the resource is as wanted.
-async fn wait_for_state(cluster: &Cluster, wanted: impl Fn(&serde_json::Value) -> bool) {
-    let deadline = Instant::now() + PATIENCE;
-    loop {
-        let found = inspect(cluster).await;
-        if wanted(&found) {
-            return;
-        }
-        assert!(Instant::now() < deadline, "the state is still {found}");
-        tokio::time::sleep(Duration::from_millis(20)).await;
-    }
+async fn wait_for_state(cluster: &Cluster, wanted: impl Fn(&Inspection) -> bool) {
+    let (client, resource) = (client(cluster), "jobs".parse().unwrap());
+    eventually("the resource has the wanted state", PATIENCE, async || {
+        wanted(&client.inspect(&resource).await.ok()?).then_some(())
+    })
+    .await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_command_of_a_stopped_fencepost_ends_before_the_next_grant() {
     // As in consul#9788, where a protected child ran at the same time as the new holder.
-    let (cluster, files) = (Cluster::start().await, tempfile::tempdir().unwrap());
+    let (cluster, files) = (stable_cluster().await, tempfile::tempdir().unwrap());
     let mut stopped = hold(&cluster, &["--ttl", "3s"], files.path());
     let first = token(&stopped.wait_for(UP));
     stopped.signal(Signal::STOP);
@@ -87,16 +84,16 @@ async fn the_command_of_a_stopped_fencepost_ends_before_the_next_grant() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn without_a_quorum_the_command_ends_before_the_next_grant() {
-    let (cluster, files) = (Cluster::start().await, tempfile::tempdir().unwrap());
+    let (mut cluster, files) = (Cluster::start_three().await, tempfile::tempdir().unwrap());
     let mut cut_off = hold(&cluster, &["--ttl", "3s"], files.path());
     let first = token(&cut_off.wait_for(UP));
-    for node in [0, 1] {
-        cluster.pause(node).await;
+    for node in [1, 2] {
+        cluster.process(node).pause();
     }
     assert_eq!(cut_off.end().code(), Some(124), "{}", cut_off.printed());
     assert_eq!(processes_naming(files.path()), Vec::<String>::new());
-    for node in [0, 1] {
-        cluster.resume(node).await;
+    for node in [1, 2] {
+        cluster.process(node).resume();
     }
     assert!(
         acquire_as_other_holder(&cluster)
@@ -110,12 +107,15 @@ async fn without_a_quorum_the_command_ends_before_the_next_grant() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_command_survives_the_loss_of_the_leader() {
-    let (mut cluster, files) = (Cluster::start().await, tempfile::tempdir().unwrap());
+    let (mut cluster, files) = (Cluster::start_three().await, tempfile::tempdir().unwrap());
     let mut running = hold(&cluster, &["--ttl", "8s"], files.path());
     running.wait_for(UP);
-    cluster.kill(cluster.leader().await).await;
+    cluster.kill(cluster.wait_until_ready().await);
     wait_for_state(&cluster, |found| {
-        found["grant"]["renewals"].as_u64() >= Some(2)
+        found
+            .grant
+            .as_ref()
+            .is_some_and(|grant| grant.renewals >= 2)
     })
     .await;
     go(files.path());
@@ -126,12 +126,12 @@ async fn a_command_survives_the_loss_of_the_leader() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn queued_commands_run_one_after_the_other() {
-    let cluster = Cluster::start().await;
+    let cluster = stable_cluster().await;
     let files = [(); 4].map(|()| tempfile::tempdir().unwrap());
     let mut first = hold(&cluster, &[], files[0].path());
     let before = token(&first.wait_for(UP));
     let mut second = hold(&cluster, &["--wait", "60s"], files[1].path());
-    wait_for_state(&cluster, |found| found["queue"] == 1).await;
+    wait_for_state(&cluster, |found| found.queue == 1).await;
 
     let mut impatient = hold(&cluster, &["--wait", "200ms"], files[2].path());
     assert_eq!(impatient.end().code(), Some(123), "{}", impatient.printed());
@@ -139,7 +139,7 @@ async fn queued_commands_run_one_after_the_other() {
     assert!(output.contains("did not become free in time"), "{output}");
 
     let mut interrupted = hold(&cluster, &["--wait", "60s"], files[3].path());
-    wait_for_state(&cluster, |found| found["queue"] == 2).await;
+    wait_for_state(&cluster, |found| found.queue == 2).await;
     interrupted.signal(Signal::INT);
     assert_eq!(interrupted.end().code(), Some(130));
     // The request has left the queue, and is not only silent.
@@ -156,7 +156,7 @@ async fn queued_commands_run_one_after_the_other() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_revocation_and_a_take_over_end_the_command_immediately() {
-    let (cluster, files) = (Cluster::start().await, tempfile::tempdir().unwrap());
+    let (cluster, files) = (stable_cluster().await, tempfile::tempdir().unwrap());
     // The next renewal is far away.
     let mut revoked = hold(&cluster, &["--ttl", "1h"], files.path());
     let token = token(&revoked.wait_for(UP)).to_string();
@@ -190,7 +190,7 @@ async fn a_revocation_and_a_take_over_end_the_command_immediately() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_resource_stays_locked_for_the_rest_of_the_least_time() {
-    let (cluster, files) = (Cluster::start().await, tempfile::tempdir().unwrap());
+    let (cluster, files) = (stable_cluster().await, tempfile::tempdir().unwrap());
     go(files.path());
     let mut short = hold(&cluster, &["--ttl", "1h", "--at-least", "1m"], files.path());
     assert_eq!(short.end().code(), Some(9), "{}", short.printed());

@@ -3,7 +3,7 @@
 use std::fs::{self, File};
 use std::path::Path;
 
-use fencepost_testing::running::Running;
+use fencepost_testing::{running::Running, scratch};
 use rustix::fs::{CWD, Mode, mkfifoat};
 
 use crate::{Run, binary, finish};
@@ -12,7 +12,7 @@ const SERVE: &str = "serve --issuer a --node-id 1 --data-dir data";
 
 /// Returns a directory with the files of a secured node.
 async fn directory() -> tempfile::TempDir {
-    let dir = tempfile::tempdir().unwrap();
+    let dir = scratch::in_memory();
     for command in ["cert ca", "cert node 127.0.0.1 --out node"] {
         assert_eq!(run(dir.path(), command).await.code, Some(0));
     }
@@ -73,7 +73,7 @@ async fn huge_files_and_endless_devices_are_refused() {
 
 #[tokio::test]
 async fn pipes_are_read_up_to_the_limit() {
-    let dir = tempfile::tempdir().unwrap();
+    let dir = scratch::in_memory();
     let path = dir.path().join("pipe");
     make_pipe(&path);
     for (bytes, says) in [(256 << 10, "no setting `zzz`"), ((256 << 10) + 1, "larger")] {
@@ -141,7 +141,7 @@ async fn a_node_keeps_its_rules_if_the_access_file_becomes_a_pipe() {
 
 #[tokio::test]
 async fn an_error_quotes_only_a_part_of_a_long_line() {
-    let dir = tempfile::tempdir().unwrap();
+    let dir = scratch::in_memory();
     fs::write(dir.path().join("long"), "é".repeat(100_000)).unwrap();
     for flag in ["--config", "--access-file"] {
         let run = run(dir.path(), &format!("{SERVE} {flag} long")).await;

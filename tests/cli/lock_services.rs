@@ -3,21 +3,21 @@
 use std::fs;
 
 use fencepost_testing::{
-    databases::{self, lock_services, or_skip},
+    databases::{self, lock_services},
+    nodes::Cluster,
     ports,
     running::Running,
 };
 use tempfile::TempDir;
 
-use crate::cluster::Cluster;
-use crate::{Run, finish};
+use crate::{Run, finish, shell, stable_cluster};
 
 const PAGE: &str = include_str!("../../docs/with-your-lock-service.md");
 
 /// The start of the job in these tests. If `GO` is set, the job waits for this file before it writes. It exits when the
 /// test has deleted the directory.
 const PAUSE: &str = r#"
-if [ "$GO" ]; then echo paused; while [ ! -e "$GO" ]; do [ -e job.sh ] || exit; sleep 0.01; done; fi
+if [ "$GO" ]; then echo paused; while [ ! -e "$GO" ]; do [ -e job.sh ] || exit; sleep 0.05; done; fi
 "#;
 
 /// The files of the page, a database with the guarded table, and a fencepost cluster.
@@ -29,13 +29,13 @@ struct Setup {
 }
 
 impl Setup {
-    /// Takes the page with the addresses of this test's servers. Returns `None` if PostgreSQL is not installed.
-    async fn new(page: String) -> Option<Self> {
-        let database = databases::postgres()?.fresh("bank").await;
+    /// Takes the page with the addresses of this test's servers.
+    async fn new(page: String) -> Self {
+        let database = databases::postgres().fresh("bank").await;
         let setup = Self {
             page,
             directory: tempfile::tempdir().unwrap(),
-            cluster: Cluster::start().await,
+            cluster: stable_cluster().await,
             environment: vec![("DB", database)],
         };
         for block in setup.page.split("\n```").skip(1).step_by(2) {
@@ -50,11 +50,11 @@ impl Setup {
                      INSERT INTO accounts VALUES (17, 0)";
         setup.succeed(&format!("psql \"$DB\" -c '{table}'")).await;
         setup.succeed("sh guard.sh").await;
-        Some(setup)
+        setup
     }
 
     fn command(&self, script: &str) -> tokio::process::Command {
-        let mut command = self.cluster.shell(script);
+        let mut command = shell(&self.cluster, script);
         let environment = self.environment.iter().map(|(name, value)| (name, value));
         command.current_dir(&self.directory).envs(environment);
         command
@@ -135,13 +135,10 @@ fn refusal() -> &'static str {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs etcd and PostgreSQL"]
 async fn etcd_locks_guard_a_table() {
-    let Some((_server, endpoint)) = or_skip("etcd", lock_services::etcd()) else {
-        return;
-    };
-    let Some(mut setup) = Setup::new(PAGE.to_owned()).await else {
-        return;
-    };
+    let (_server, endpoint) = lock_services::etcd();
+    let mut setup = Setup::new(PAGE.to_owned()).await;
     setup.environment.push(("ETCDCTL_ENDPOINTS", endpoint));
     let lose_locks = "etcdctl lease list | tail -n +2 | xargs -rn1 etcdctl lease revoke";
     setup.late_writes_fail("sh etcd.sh", lose_locks).await;
@@ -149,7 +146,7 @@ async fn etcd_locks_guard_a_table() {
     // etcdctl 3.4 starts the command of a waiter whose lease has ended. It must not reach the job.
     let mut holder = setup.start_paused("sh etcd.sh", "holder");
     let mut waiter = setup.start("sh etcd.sh", "");
-    let both = "until [ $(etcdctl get --prefix account-17/ --keys-only | grep -c .) = 2 ]; do sleep 0.01; done";
+    let both = "until [ $(etcdctl get --prefix account-17/ --keys-only | grep -c .) = 2 ]; do sleep 0.05; done";
     setup.succeed(both).await;
     // Each key ends with the id of its lease. The waiter must lose its own first, or it would get the lock.
     let newest_first =
@@ -164,16 +161,12 @@ async fn etcd_locks_guard_a_table() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs ZooKeeper, kazoo and PostgreSQL"]
 async fn zookeeper_locks_guard_a_table() {
     let port = ports::free();
-    let server = lock_services::zookeeper(port);
-    let Some(_server) = or_skip("ZooKeeper or python3-kazoo", server) else {
-        return;
-    };
+    let _server = lock_services::zookeeper(port);
     let address = format!("127.0.0.1:{port}");
-    let Some(setup) = Setup::new(PAGE.replace("127.0.0.1:2181", &address)).await else {
-        return;
-    };
+    let setup = Setup::new(PAGE.replace("127.0.0.1:2181", &address)).await;
     let delete_nodes = format!(
         r#"
 from kazoo.client import KazooClient
@@ -189,17 +182,14 @@ for node in zk.get_children("/locks/account-17"):
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs Redis and PostgreSQL"]
 async fn redis_locks_guard_a_table() {
-    let Some(redis) = databases::redis() else {
-        return;
-    };
+    let redis = databases::redis();
     let url = redis.fresh("locks").await;
     let database = url.trim_start_matches("redis+unix://");
     let (socket, number) = database.split_once("?db=").unwrap();
     let client = format!("redis-cli -s {socket} -n {number}");
-    let Some(setup) = Setup::new(PAGE.replace("redis-cli", &client)).await else {
-        return;
-    };
+    let setup = Setup::new(PAGE.replace("redis-cli", &client)).await;
     let lose_lock = format!("{client} DEL '{{account-17}}:lock'");
     setup.late_writes_fail("sh redis.sh", &lose_lock).await;
 
@@ -211,10 +201,9 @@ async fn redis_locks_guard_a_table() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs PostgreSQL"]
 async fn leases_in_a_table_guard_another_table() {
-    let Some(setup) = Setup::new(PAGE.to_owned()).await else {
-        return;
-    };
+    let setup = Setup::new(PAGE.to_owned()).await;
     let psql = |statements: &str| format!("psql \"$DB\" -c \"{statements}\"");
     let table = psql(
         "CREATE TABLE locks (name text PRIMARY KEY, holder text, expires_at timestamptz NOT NULL);

@@ -8,7 +8,6 @@
 mod bench;
 mod cert;
 mod client_commands;
-mod cluster;
 mod completions_and_man;
 mod demo;
 mod dev;
@@ -37,7 +36,11 @@ mod usage;
 mod watch;
 
 use std::process::Output;
-use std::time::Duration;
+
+use fencepost_testing::{nodes::Cluster, running::PATIENCE};
+
+/// A timeout that a test lets expire, but only after a node has answered, also on a busy machine.
+pub(crate) const SHORT_TIMEOUT: &str = "1s";
 
 /// The result of a run of the binary.
 pub(crate) struct Run {
@@ -61,12 +64,39 @@ impl Run {
 
 /// The binary, without the `FENCEPOST_` variables of this environment.
 pub(crate) fn binary() -> tokio::process::Command {
-    let mut command = tokio::process::Command::new(env!("CARGO_BIN_EXE_fencepost"));
-    for (name, _) in std::env::vars().filter(|(name, _)| name.starts_with("FENCEPOST_")) {
-        command.env_remove(name);
-    }
+    let mut command = tokio::process::Command::from(fencepost_testing::binary::fencepost(&[]));
     command.env("NO_COLOR", "1").kill_on_drop(true);
     command
+}
+
+/// Starts three nodes that keep their leader even if other tests take most of the CPU time. An election would interrupt
+/// calls, and raise the next token to the new leader's clock.
+pub(crate) async fn stable_cluster() -> Cluster {
+    let mut cluster = Cluster::new(3).await;
+    cluster.set_flag("heartbeat", "200ms");
+    cluster.set_flag("election-min", "4s");
+    cluster.set_flag("election-max", "5s");
+    cluster.start_all();
+    cluster.wait_until_ready().await;
+    cluster
+}
+
+/// A shell with this `fencepost` and this cluster, which stops at the first failure. The holder has a fixed name,
+/// because by default each shell is another holder.
+pub(crate) fn shell(cluster: &Cluster, script: &str) -> tokio::process::Command {
+    let mut command = tokio::process::Command::from(fencepost_testing::binary::shell("bash"));
+    command
+        .args(["-euo", "pipefail", "-c", script])
+        .env("FENCEPOST_ENDPOINTS", cluster.endpoints())
+        .env("FENCEPOST_HOLDER", "operator");
+    command
+}
+
+/// All HTTP addresses, as `bench --metrics` takes them.
+pub(crate) fn http_addresses(cluster: &Cluster) -> String {
+    let address = |node| cluster.layout.http_address(node).to_string();
+    let addresses: Vec<_> = cluster.initial_members().map(address).collect();
+    addresses.join(",")
 }
 
 /// Runs `fencepost` with these arguments and waits until it exits.
@@ -76,7 +106,7 @@ pub(crate) async fn fencepost(args: &[&str]) -> Run {
 
 /// Runs a command and waits until it exits, with a time limit.
 pub(crate) async fn finish(command: &mut tokio::process::Command) -> Run {
-    let output = tokio::time::timeout(Duration::from_secs(60), command.output());
+    let output = tokio::time::timeout(PATIENCE, command.kill_on_drop(true).output());
     let Output {
         status,
         stdout,
@@ -84,7 +114,7 @@ pub(crate) async fn finish(command: &mut tokio::process::Command) -> Run {
     } = output
         .await
         .expect("the command ends within a minute")
-        .unwrap();
+        .unwrap_or_else(|error| panic!("cannot start {:?}: {error}", command.as_std()));
     Run {
         code: status.code(),
         stdout: String::from_utf8(stdout).unwrap(),

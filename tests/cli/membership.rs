@@ -1,7 +1,10 @@
 //! `fencepost cluster`: changes and shows the members.
 
 use fencepost_proto::v1::Member;
-use fencepost_testing::fake::{Action, FakeNode, unused_address};
+use fencepost_testing::{
+    fake::{Action, FakeNode, unused_address},
+    waiting::wait_until,
+};
 
 use crate::fencepost;
 
@@ -38,9 +41,7 @@ async fn a_new_node_gets_a_vote_when_it_has_caught_up() {
     ];
     let (run, ()) = tokio::join!(fencepost(&args), async {
         // The first status call comes from the client library, two more show that the node is behind.
-        while node.count("status") < 4 {
-            tokio::task::yield_now().await;
-        }
+        wait_until("four status calls", || node.count("status") >= 4).await;
         assert_eq!(node.count("promote"), 0, "the node was still behind");
         node.configure(|node| node.members[1].matched_index = Some(1_000));
     });

@@ -4,7 +4,7 @@ use fencepost_proto::v1::Member;
 use fencepost_testing::fake::{Action, FakeNode, grant};
 use serde_json::json;
 
-use crate::{Run, fencepost};
+use crate::{Run, SHORT_TIMEOUT, fencepost};
 
 /// A node that holds two grants, one of them for "jobs" and "me".
 async fn node() -> FakeNode {
@@ -178,10 +178,13 @@ async fn status_is_one_object() {
 #[tokio::test]
 async fn tables_fit_80_columns() {
     let node = node().await;
+    // A node that never answers, with an address as wide as 192.168.100.101:7100.
+    let silent = std::net::TcpListener::bind("127.200.100.10:0").unwrap();
+    let address = silent.local_addr().unwrap();
     let member = |node_id| Member {
         node_id,
-        client_address: format!("192.168.100.10{node_id}:7100"),
-        peer_address: format!("192.168.100.10{node_id}:7200"),
+        client_address: address.to_string(),
+        peer_address: address.to_string(),
         voter: true,
         last_contact_ms: Some(0),
         ..Member::default()
@@ -194,7 +197,7 @@ async fn tables_fit_80_columns() {
     for command in [&["list"][..], &["status"], &["cluster", "status"]] {
         let args = [
             command,
-            &["--timeout", "300ms", "--endpoints", &node.address],
+            &["--timeout", SHORT_TIMEOUT, "--endpoints", &node.address],
         ]
         .concat();
         let printed = fencepost(&args).await.stdout;

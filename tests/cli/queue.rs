@@ -1,10 +1,15 @@
 //! `fencepost acquire --wait`: waiting in the queue.
 
+use std::io::read_to_string;
 use std::process::Stdio;
-use std::time::Duration;
 
 use fencepost_proto::v1::{EndedHow, LeftHow};
-use fencepost_testing::fake::{Action, FakeNode};
+use fencepost_testing::{
+    fake::{Action, FakeNode},
+    process::Process,
+    waiting::{TIMEOUT, wait_until},
+};
+use rustix::process::Signal;
 use serde_json::json;
 
 use crate::{binary, fencepost};
@@ -95,22 +100,14 @@ async fn an_interrupt_leaves_the_queue() {
         ])
         .stdout(Stdio::piped())
         .stderr(Stdio::piped());
-    let child = command.spawn().unwrap();
-    let pid = rustix::process::Pid::from_raw(child.id().unwrap().try_into().unwrap()).unwrap();
-    let queued = async {
-        while node.count("acquire") == 0 {
-            tokio::time::sleep(Duration::from_millis(5)).await;
-        }
-    };
-    tokio::time::timeout(Duration::from_secs(60), queued)
-        .await
-        .unwrap();
-    rustix::process::kill_process(pid, rustix::process::Signal::INT).unwrap();
-    let ended = tokio::time::timeout(Duration::from_secs(60), child.wait_with_output());
-    let output = ended.await.unwrap().unwrap();
-    assert_eq!(output.status.code(), Some(130));
-    assert!(output.stdout.is_empty());
-    let stderr = String::from_utf8(output.stderr).unwrap();
+    let mut process = Process::spawn(command.as_std_mut());
+    wait_until("the request arrives", || node.count("acquire") > 0).await;
+    process.signal(Signal::INT);
+    process.wait_for_exit(TIMEOUT).await;
+    assert_eq!(process.try_exit().unwrap().code(), Some(130));
+    let stdout = read_to_string(process.child.stdout.take().unwrap()).unwrap();
+    assert_eq!(stdout, "");
+    let stderr = read_to_string(process.child.stderr.take().unwrap()).unwrap();
     assert!(stderr.contains("left the queue for jobs"), "{stderr}");
     assert_eq!(
         node.withdraws()[0].request_id,
@@ -136,17 +133,12 @@ async fn an_interrupt_ends_the_command_even_if_no_node_answers() {
         if command[0] == "hold" {
             command.extend(["--", "true"]);
         }
-        let mut child = binary().args(&command).spawn().unwrap();
-        let ended = async {
-            while node.count("acquire") == number {
-                tokio::time::sleep(Duration::from_millis(5)).await;
-            }
-            let pid = rustix::process::Pid::from_raw(child.id().unwrap().try_into().unwrap());
-            rustix::process::kill_process(pid.unwrap(), rustix::process::Signal::INT).unwrap();
-            child.wait().await.unwrap()
-        };
-        let ended = tokio::time::timeout(Duration::from_secs(60), ended).await;
-        assert_eq!(ended.expect("the command ends").code(), Some(130));
+        let mut process =
+            Process::spawn(binary().args(&command).stderr(Stdio::null()).as_std_mut());
+        wait_until("the request arrives", || node.count("acquire") > number).await;
+        process.signal(Signal::INT);
+        process.wait_for_exit(TIMEOUT).await;
+        assert_eq!(process.try_exit().unwrap().code(), Some(130));
     }
 }
 

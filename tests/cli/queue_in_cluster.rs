@@ -5,13 +5,12 @@ use std::time::Duration;
 use fencepost::{AcquireOutcome, AcquiredGrant, Client, Inspection, Options};
 use fencepost_core::grant::Ttl;
 use fencepost_core::resource::{Holder, ResourceName};
+use fencepost_testing::{nodes::Cluster, running::PATIENCE, waiting::eventually};
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 use tokio::task::{JoinHandle, JoinSet};
 
-use crate::cluster::Cluster;
-
-const PATIENCE: Duration = Duration::from_secs(60);
+use crate::stable_cluster;
 
 fn client(cluster: &Cluster) -> Client {
     let endpoints = cluster.endpoints();
@@ -45,17 +44,15 @@ fn wait(cluster: &Cluster, holder: &str) -> JoinHandle<AcquiredGrant> {
 /// Waits until the state of "jobs" and the position of `holder` are as wanted.
 async fn wait_for_state(client: &Client, holder: &str, wanted: impl Fn(&Inspection) -> bool) {
     let holder: Holder = holder.parse().unwrap();
-    let looks = async {
-        while !wanted(&client.position(&jobs(), &holder).await.unwrap()) {
-            tokio::time::sleep(Duration::from_millis(10)).await;
-        }
-    };
-    tokio::time::timeout(PATIENCE, looks).await.unwrap();
+    eventually("the queue has the wanted state", PATIENCE, async || {
+        wanted(&client.position(&jobs(), &holder).await.unwrap()).then_some(())
+    })
+    .await;
 }
 
 /// Two clients wait in the queue. `disable_node` then disables the leader, which is the node where they wait.
-async fn positions_survive(disable_node: impl AsyncFnOnce(&mut Cluster, usize)) {
-    let mut cluster = Cluster::start().await;
+async fn positions_survive(disable_node: fn(&mut Cluster, u64)) {
+    let mut cluster = Cluster::start_three().await;
     let client = client(&cluster);
     let me: Holder = "me".parse().unwrap();
     let AcquireOutcome::Granted(mine) = client.acquire(&jobs(), &me, ttl()).await.unwrap() else {
@@ -66,8 +63,8 @@ async fn positions_survive(disable_node: impl AsyncFnOnce(&mut Cluster, usize)) 
     let second = wait(&cluster, "second");
     wait_for_state(&client, "second", |found| found.position == Some(2)).await;
 
-    let leader = cluster.leader().await;
-    disable_node(&mut cluster, leader).await;
+    let leader = cluster.wait_until_ready().await;
+    disable_node(&mut cluster, leader);
     wait_for_state(&client, "second", |found| found.position == Some(2)).await;
     assert!(!first.is_finished() && !second.is_finished());
     let token = mine.token.value();
@@ -82,19 +79,19 @@ async fn positions_survive(disable_node: impl AsyncFnOnce(&mut Cluster, usize)) 
 
 #[tokio::test]
 async fn positions_survive_a_killed_leader() {
-    positions_survive(async |cluster, leader| cluster.kill(leader).await).await;
+    positions_survive(Cluster::kill).await;
 }
 
 #[tokio::test]
 async fn positions_survive_a_paused_leader() {
     // The connections stay open, but the node no longer responds.
-    positions_survive(async |cluster, leader| cluster.pause(leader).await).await;
+    positions_survive(|cluster, leader| cluster.process(leader).pause()).await;
 }
 
 #[tokio::test]
 async fn dropped_acquires_leave_nothing_in_the_cluster() {
     // As in redisson#7272. If a grant remained until its TTL ends, this test would take an hour.
-    let cluster = Cluster::start().await;
+    let cluster = stable_cluster().await;
     let client = client(&cluster);
     let mut rng = StdRng::seed_from_u64(7_272);
     let mut calls = JoinSet::new();

@@ -1,12 +1,9 @@
 //! `fencepost hold` for jobs that several machines start at the same time, and the units in `deploy/`.
 
 use std::path::Path;
-use std::process::Command;
-use std::time::Duration;
 
 use fencepost_testing::{
-    binary::fencepost,
-    databases,
+    binary::{self, clean_command, fencepost},
     fake::{Action, FakeNode},
     running::{Running, processes_naming},
 };
@@ -112,17 +109,22 @@ const UNKILLABLE: &str =
     "setpriv --reuid 65534 --clear-groups sh -c 'while :; do sleep 1; done' job $1";
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs root, and setpriv of util-linux"]
 async fn processes_that_cannot_be_killed_are_reported() {
-    if !rustix::process::geteuid().is_root() {
-        assert!(std::env::var_os("CI").is_none(), "CI runs as root");
-        println!("skipped: only root can run a job as another user");
-        return;
-    }
+    assert!(
+        rustix::process::geteuid().is_root(),
+        "only root can run a job as another user"
+    );
     let lost = FakeNode::start_with("renew", || Action::NoAnswer).await;
-    expect_survivors(&lost, "1s", &format!("exec {UNKILLABLE}"));
+    // The lease must last until the job has changed its user.
+    expect_survivors(&lost, "4s", &format!("exec {UNKILLABLE}"));
     // The command ends, and leaves a process behind. The lock is not released while it runs.
     let held = FakeNode::start(|_, _| Action::Answer).await;
-    expect_survivors(&held, "30s", &format!("{UNKILLABLE} & sleep 0.5; exit 5"));
+    expect_survivors(
+        &held,
+        "30s",
+        &format!("{UNKILLABLE} & while kill -0 $!; do sleep 0.05; done; exit 5"),
+    );
     assert_eq!(held.count("release"), 0);
 }
 
@@ -130,10 +132,10 @@ async fn processes_that_cannot_be_killed_are_reported() {
 fn expect_survivors(node: &FakeNode, ttl: &str, job: &str) {
     let files = tempfile::tempdir().unwrap();
     let options = ["--ttl", ttl, "--timeout", "1s", "--grace", "100ms"];
-    let mut command = Command::new("setpriv");
+    let mut command = clean_command("setpriv");
     command
         .args(["--inh-caps", "-kill", "--bounding-set", "-kill"])
-        .arg(env!("CARGO_BIN_EXE_fencepost"))
+        .arg(binary::path())
         .args(["hold", "jobs", "--endpoints", &node.address])
         .args(options)
         .args(["--", "sh", "-c", job, "sh"])
@@ -151,9 +153,10 @@ fn expect_survivors(node: &FakeNode, ttl: &str, job: &str) {
 }
 
 #[tokio::test]
+#[ignore = "needs systemd-analyze"]
 async fn systemd_accepts_the_units() {
     let directory = tempfile::tempdir().unwrap();
-    let program = env!("CARGO_BIN_EXE_fencepost");
+    let program = binary::path();
     let deploy = Path::new(env!("CARGO_MANIFEST_DIR")).join("deploy");
     let mut units = Vec::new();
     for entry in std::fs::read_dir(deploy).unwrap() {
@@ -174,13 +177,9 @@ async fn systemd_accepts_the_units() {
     assert_eq!(units.len(), 3);
     let mut verify = tokio::process::Command::new("systemd-analyze");
     verify.args(["verify", "--man=no"]).args(&units);
-    let output = tokio::time::timeout(Duration::from_secs(60), verify.output());
-    let output = output.await.expect("the check ends within a minute").ok();
-    let Some(output) = databases::or_skip("systemd", output) else {
-        return;
-    };
-    let problems = String::from_utf8(output.stderr).unwrap();
-    assert!(output.status.success(), "{problems}");
+    let run = finish(&mut verify).await;
+    let problems = run.stderr;
+    assert_eq!(run.code, Some(0), "{problems}");
     // Problems in other units of this machine do not matter.
     let own = directory.path().to_str().unwrap();
     assert!(!problems.contains(own), "{problems}");

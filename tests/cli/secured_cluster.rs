@@ -1,8 +1,8 @@
 //! The first commands of `docs/securing-a-cluster.md`, with a cluster of real processes.
 
-use std::{fs, path::Path};
+use std::{fs, path::Path, process::Command};
 
-use tokio::process::{Child, Command};
+use fencepost_testing::{binary, running::Running, scratch};
 
 use crate::{Run, binary, finish};
 
@@ -17,24 +17,20 @@ fn block(name: &str, network: &str) -> String {
 
 /// A shell that finds the program, and stops at the first failure.
 fn shell(directory: &Path, script: &str) -> Command {
-    let ours = Path::new(env!("CARGO_BIN_EXE_fencepost")).parent().unwrap();
-    let path = format!("{}:{}", ours.display(), std::env::var("PATH").unwrap());
-    let mut command = Command::new("bash");
+    let mut command = binary::shell("bash");
     command
         .args(["-euc", script])
         .current_dir(directory)
-        .env("PATH", path)
-        .env("FENCEPOST_TIMEOUT", "50s")
-        .kill_on_drop(true);
+        .env("FENCEPOST_TIMEOUT", "50s");
     command
 }
 
 async fn run(directory: &Path, script: &str) -> Run {
-    finish(&mut shell(directory, script)).await
+    finish(&mut shell(directory, script).into()).await
 }
 
 /// Starts the node with the command of the page for node 1.
-fn start_node(directory: &Path, id: u8, network: &str) -> Child {
+fn start_node(directory: &Path, id: u8, network: &str) -> Running {
     let script = block("node-1.sh", network);
     let (first, own) = (
         format!("listen {network}.1"),
@@ -47,15 +43,15 @@ fn start_node(directory: &Path, id: u8, network: &str) -> Child {
         .replace(&first, &own);
     // A shell would leave its child behind when it is killed.
     let script = format!("exec {} --http-listen {network}.{id}:7300", script.trim());
-    shell(directory, &script).spawn().unwrap()
+    Running::start(&mut shell(directory, &script))
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_page_leads_to_a_secured_cluster() {
-    let directory = tempfile::tempdir().unwrap();
+    let directory = scratch::in_memory();
     let path = directory.path();
     let process = std::process::id();
-    let network = format!("127.{}.{}", 100 + process % 100, 1 + process / 100 % 250);
+    let network = format!("127.{}.{}", 128 + process % 72, 1 + process / 100 % 250);
     let created = run(path, &block("certificates.sh", &network)).await;
     assert_eq!(created.code, Some(0), "{}", created.stderr);
     fs::write(path.join("access.toml"), block("access.toml", &network)).unwrap();

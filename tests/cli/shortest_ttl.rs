@@ -1,10 +1,9 @@
 //! A delayed renewal with a short TTL misleads no command.
 
-use std::time::Duration;
-
 use fencepost_testing::{
     fake::{Action, FakeNode},
-    running::{PATIENCE, Running},
+    running::Running,
+    waiting::wait_until,
 };
 
 use crate::fencepost;
@@ -23,12 +22,7 @@ async fn hold_sets_a_ttl_only_after_its_command_has_ended() {
         fencepost_testing::binary::fencepost(&["hold", "jobs", "--endpoints", &node.address]);
     command.args(["--at-least", "10m", "--grace", "100ms", "--", "head", "-n1"]);
     let mut hold = Running::start_typed(&mut command);
-    let renewed = async {
-        while node.count("renew") < 2 {
-            tokio::time::sleep(Duration::from_millis(10)).await;
-        }
-    };
-    tokio::time::timeout(PATIENCE, renewed).await.unwrap();
+    wait_until("two renewals", || node.count("renew") >= 2).await;
     assert_eq!(sent_ttls(&node).into_iter().max(), Some(0));
     hold.type_in("\n");
     assert!(hold.end().success(), "{}", hold.printed());

@@ -1,20 +1,11 @@
 //! Nodes and holders warn if their clock is slewed. The clock of the machine does not change.
 
-use std::process::Command;
-
-use fencepost_testing::{binary::fencepost, ports, running::Running};
+use fencepost_testing::{binary::fencepost, ports, preload, running::Running, scratch};
 
 #[test]
 fn a_node_and_a_holder_warn_about_a_slewed_clock() {
-    let directory = tempfile::tempdir().unwrap();
-    let library = directory.path().join("slewed_clock.so");
-    let source = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/cli/slewed_clock.c");
-    let mut compiler = Command::new("cc");
-    compiler
-        .args(["-shared", "-fPIC", source, "-o"])
-        .arg(&library);
-    assert!(compiler.status().unwrap().success());
-
+    let directory = scratch::in_memory();
+    let library = preload::build("slewed_clock", include_str!("slewed_clock.c"));
     let [client, peer, http] = [(); 3].map(|()| format!("127.0.0.1:{}", ports::free()));
     let mut serve = fencepost(&["serve", "--node-id", "1", "--free-space-floor", "0"]);
     serve

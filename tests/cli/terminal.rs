@@ -1,17 +1,16 @@
 //! `fencepost hold` on a terminal: input, Ctrl-C and Ctrl-Z.
 //!
-//! The terminal comes from `script` of util-linux, which every Linux system has.
+//! The terminal comes from `script` of util-linux.
 
 use fencepost_testing::{
+    binary::{self, clean_command},
     fake::{Action, FakeNode},
     running::Running,
 };
 
-use std::process::Command;
-
 /// Runs a shell command on a new terminal with an input.
 fn on_a_terminal(line: &str) -> Running {
-    let mut command = Command::new("script");
+    let mut command = clean_command("script");
     command
         .args([
             "--quiet",
@@ -23,21 +22,17 @@ fn on_a_terminal(line: &str) -> Running {
         ])
         .env("SHELL", "/bin/sh")
         .env("TERM", "dumb");
-    for (name, _) in std::env::vars_os() {
-        if name.to_string_lossy().starts_with("FENCEPOST_") {
-            command.env_remove(name);
-        }
-    }
     Running::start_typed(&mut command)
 }
 
 /// The start of the command line `fencepost hold jobs ... --`.
 fn hold(node: &FakeNode) -> String {
-    let program = env!("CARGO_BIN_EXE_fencepost");
+    let program = binary::path();
     format!("{program} hold jobs --endpoints {} --", node.address)
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs script of util-linux"]
 async fn the_command_reads_from_the_terminal_and_the_shell_does_afterwards() {
     let node = FakeNode::start(|_, _| Action::Answer).await;
     let command = r#"sh -c 'read a; echo "the command got $a"'"#;
@@ -54,10 +49,11 @@ async fn the_command_reads_from_the_terminal_and_the_shell_does_afterwards() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs script of util-linux"]
 async fn an_interrupt_reaches_only_the_command() {
     let node = FakeNode::start(|_, _| Action::Answer).await;
     let command =
-        r#"sh -c 'trap "echo interrupted; exit 4" INT; echo up; while :; do sleep 0.01; done'"#;
+        r#"sh -c 'trap "echo interrupted; exit 4" INT; echo up; while :; do sleep 0.05; done'"#;
     let line = format!(r#"{} {command}; echo "its code is $?""#, hold(&node));
     let mut terminal = on_a_terminal(&line);
     terminal.wait_for("up");
@@ -69,6 +65,7 @@ async fn an_interrupt_reaches_only_the_command() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs script of util-linux"]
 async fn a_stopped_command_returns_to_the_shell_and_resumes_in_the_foreground() {
     let node = FakeNode::start(|_, _| Action::Answer).await;
     let mut terminal = on_a_terminal("bash --norc --noprofile -i");

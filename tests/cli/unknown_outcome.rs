@@ -4,9 +4,12 @@ use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use fencepost_proto::failure::{Failure, Reason};
-use fencepost_testing::fake::{Action, FakeNode};
+use fencepost_testing::{
+    binary,
+    fake::{Action, FakeNode},
+};
 
-use crate::{binary, fencepost, finish};
+use crate::{SHORT_TIMEOUT, binary, fencepost, finish};
 
 fn unknown_outcome() -> Action {
     Action::Fail(Failure::new(Reason::UnknownOutcome, "the leader went away"))
@@ -20,27 +23,24 @@ async fn node_with_unknown_outcomes() -> FakeNode {
 #[tokio::test]
 async fn the_printed_command_retries_with_the_same_id() {
     let node = node_with_unknown_outcomes().await;
-    let place = ["--endpoints", &node.address, "--timeout", "300ms"];
+    let place = ["--endpoints", &node.address, "--timeout", SHORT_TIMEOUT];
     let run = fencepost(&[&["acquire", "the job", "--ttl", "5s"], &place[..]].concat()).await;
     assert_eq!(run.code, Some(5), "{}", run.stderr);
     let line = run
         .stderr
         .lines()
         .find(|line| line.trim_start().starts_with("fencepost acquire"));
-    let command = line
-        .unwrap()
-        .trim()
-        .replacen("fencepost", env!("CARGO_BIN_EXE_fencepost"), 1);
+    let command = line.unwrap().trim();
     let sends = node.acquires();
 
     node.configure(|node| node.script = Box::new(|_, _| Action::Replay));
     // Runs the command in a shell, as a user would.
-    let mut shell = tokio::process::Command::new("sh");
+    let mut shell = binary::shell("sh");
     shell
         .arg("-c")
-        .arg(&command)
+        .arg(command)
         .env("FENCEPOST_ENDPOINTS", &node.address);
-    let again = finish(&mut shell).await;
+    let again = finish(&mut shell.into()).await;
     assert_eq!(again.code, Some(0), "{command}: {}", again.stderr);
 
     let last = node.acquires().pop().unwrap();
@@ -65,7 +65,7 @@ async fn the_json_says_that_the_call_may_have_had_an_effect() {
         "-o",
         "json",
         "--timeout",
-        "300ms",
+        SHORT_TIMEOUT,
         "--endpoints",
         &node.address,
     ];
@@ -86,7 +86,7 @@ async fn the_json_says_that_the_call_may_have_had_an_effect() {
 
 /// Runs `fencepost hold jobs` with a short timeout, for a job that may be skipped if another holder has the resource.
 async fn hold(node: &FakeNode, ttl: &str) -> crate::Run {
-    let place = ["--endpoints", &node.address, "--timeout", "300ms"];
+    let place = ["--endpoints", &node.address, "--timeout", SHORT_TIMEOUT];
     let options = ["--ttl", ttl, "--conflict-exit-code", "0"];
     let command = ["--", "echo", "the job ran"];
     fencepost(&[&["hold", "jobs"], &place[..], &options, &command].concat()).await

@@ -12,9 +12,7 @@ const PROJECT: &str = env!("CARGO_MANIFEST_DIR");
 async fn a_python_client_made_from_the_protos_alone_acquires_renews_and_is_refused() {
     let requirements = Path::new(PROJECT).join("tests/interop/python/requirements.txt");
     let environment = move || python::python("interop-python", &requirements);
-    let Some(python) = tokio::task::spawn_blocking(environment).await.unwrap() else {
-        return;
-    };
+    let python = tokio::task::spawn_blocking(environment).await.unwrap();
     let cluster = Cluster::start_three().await;
     let addresses: Vec<String> = cluster
         .initial_members()

@@ -2,16 +2,12 @@
 
 use std::{
     io::{BufRead as _, BufReader, Write as _},
-    process::{Child, ChildStdin, ChildStdout, Stdio},
+    process::{ChildStdout, Stdio},
     thread,
     time::Duration,
 };
 
-use fencepost_testing::{
-    binary::clean_command,
-    waiting::{TIMEOUT, eventually},
-};
-use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, kill_process, waitid};
+use fencepost_testing::{binary::rerun_test, process::Process};
 use tokio::sync::mpsc::UnboundedSender;
 
 use crate::{
@@ -22,8 +18,7 @@ use crate::{
 /// A running client process. Dropping it kills the process, even if it is stopped.
 pub(crate) struct ClientProcess {
     number: u64,
-    child: Child,
-    stdin: Option<ChildStdin>,
+    pub(crate) process: Process,
 }
 
 impl ClientProcess {
@@ -35,69 +30,36 @@ impl ClientProcess {
         config: &ClientConfig,
         messages: UnboundedSender<(u64, ClientMessage)>,
     ) -> Self {
-        let binary = std::env::current_exe().unwrap();
-        let mut child = clean_command(binary)
-            .args(["--exact", test, "--nocapture", "--test-threads=1"])
-            .env(CONFIG_VARIABLE, serde_json::to_string(config).unwrap())
-            .stdin(Stdio::piped())
-            .stdout(Stdio::piped())
-            .spawn()
-            .unwrap();
-        let (stdin, stdout) = (child.stdin.take(), child.stdout.take().unwrap());
+        let mut process = Process::spawn(
+            rerun_test(test)
+                .env(CONFIG_VARIABLE, serde_json::to_string(config).unwrap())
+                .stdin(Stdio::piped())
+                .stdout(Stdio::piped()),
+        );
+        let stdout = process.child.stdout.take().unwrap();
         let number = config.number;
         thread::spawn(move || read_messages(number, stdout, &messages));
-        Self {
-            number,
-            child,
-            stdin,
-        }
+        Self { number, process }
     }
 
     /// Sends a command. A stopped process reads it when it resumes.
     pub(crate) fn send(&mut self, command: ClientCommand) {
-        let stdin = self.stdin.as_mut().unwrap();
+        let stdin = self.process.child.stdin.as_mut().unwrap();
         let line = serde_json::to_string(&command).unwrap();
         writeln!(stdin, "{line}").unwrap_or_else(|error| panic!("client {}: {error}", self.number));
     }
 
-    /// Sends SIGSTOP and waits until the process has stopped.
-    pub(crate) async fn pause_and_wait(&self) {
-        let pid = self.signal(Signal::STOP);
-        let options = WaitIdOptions::STOPPED | WaitIdOptions::NOHANG | WaitIdOptions::NOWAIT;
-        let is_stopped = async || waitid(WaitId::Pid(pid), options).unwrap().map(|_| ());
-        eventually("the client has stopped", TIMEOUT, is_stopped).await;
-    }
-
-    pub(crate) fn resume(&self) {
-        self.signal(Signal::CONT);
-    }
-
-    fn signal(&self, signal: Signal) -> Pid {
-        let pid = Pid::from_child(&self.child);
-        kill_process(pid, signal).unwrap_or_else(|error| panic!("client {}: {error}", self.number));
-        pid
-    }
-
     /// Waits until the process exits successfully.
     pub(crate) async fn wait_for_exit(mut self, within: Duration) {
-        let what = format!("client {} exits", self.number);
-        let status = eventually(&what, within, async || self.child.try_wait().unwrap()).await;
-        assert!(status.success(), "client {}: {status}", self.number);
+        let code = self.process.wait_for_exit(within).await;
+        assert_eq!(code, 0, "client {}", self.number);
     }
 
     /// Panics if the process has exited.
     pub(crate) fn assert_alive(&mut self) {
-        if let Some(status) = self.child.try_wait().unwrap() {
+        if let Some(status) = self.process.try_exit() {
             panic!("client {} exited: {status}", self.number);
         }
-    }
-}
-
-impl Drop for ClientProcess {
-    fn drop(&mut self) {
-        // Both fail only if the process has already exited.
-        let _ = self.child.kill();
-        let _ = self.child.wait();
     }
 }
 

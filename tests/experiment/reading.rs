@@ -24,10 +24,10 @@ fn sequencer(token: u64) -> Sequencer {
     }
 }
 
-/// Returns empty registers, or `None` without PostgreSQL.
-async fn registers() -> Option<Registers> {
-    let database = databases::postgres()?.fresh("reading").await;
-    Some(Registers::create(&database).await)
+/// Returns empty registers.
+async fn registers() -> Registers {
+    let database = databases::postgres().fresh("reading").await;
+    Registers::create(&database).await
 }
 
 async fn read(registers: &Registers, sequencer: &Sequencer) -> NumberSet {
@@ -38,10 +38,9 @@ async fn read(registers: &Registers, sequencer: &Sequencer) -> NumberSet {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn with_tokens_on_writes_alone_an_acknowledged_update_can_be_lost() {
-    let Some(registers) = registers().await else {
-        return;
-    };
+    let registers = registers().await;
     let (older, newer) = (sequencer(5), sequencer(6));
     // These reads do not raise the mark.
     let (read_by_older, _) = registers.values().await;
@@ -61,10 +60,9 @@ async fn with_tokens_on_writes_alone_an_acknowledged_update_can_be_lost() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn a_read_that_raises_the_mark_prevents_a_lost_update() {
-    let Some(registers) = registers().await else {
-        return;
-    };
+    let registers = registers().await;
     let (older, newer) = (sequencer(5), sequencer(6));
     let read_by_older = read(&registers, &older).await;
     let read_by_newer = read(&registers, &newer).await;
@@ -77,10 +75,9 @@ async fn a_read_that_raises_the_mark_prevents_a_lost_update() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn a_register_without_a_guard_accepts_late_writes() {
-    let Some(registers) = registers().await else {
-        return;
-    };
+    let registers = registers().await;
     let late = registers.read_unfenced().await.unwrap();
     let newer = registers.read_unfenced().await.unwrap().with(2);
     assert_eq!(

@@ -24,13 +24,12 @@ const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// The test. Each client process runs the same function, with a configuration in its environment.
 #[test]
+#[ignore = "needs PostgreSQL and 45 seconds"]
 fn late_writes_of_a_stopped_holder_are_refused_and_no_update_is_lost() {
     if let Some(config) = client::config() {
         return client::run(&config);
     }
-    let Some(postgres) = databases::postgres() else {
-        return;
-    };
+    let postgres = databases::postgres();
     // A single thread, because the kernel kills the clients when the thread that started them exits.
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
@@ -141,7 +140,7 @@ impl Experiment {
             _ => None,
         };
         let token = self.wait_for("the client pauses", TIMEOUT, is_paused).await;
-        self.clients[index].pause_and_wait().await;
+        self.clients[index].process.pause_and_wait();
         let stopped = Instant::now();
         // The client reads this command when it resumes, and then writes.
         self.clients[index].send(ClientCommand::Continue);
@@ -152,7 +151,7 @@ impl Experiment {
         let timeout = TIMEOUT + self.settings.ttl;
         self.wait_for("other clients write", timeout, others_wrote)
             .await;
-        self.clients[index].resume();
+        self.clients[index].process.resume();
         self.paused_time += stopped.elapsed();
         let wrote = |_: &Tally, message: Option<&(u64, ClientMessage)>| match message {
             Some((sender, ClientMessage::Update(update))) if *sender == client => {

@@ -11,7 +11,7 @@ use sqlx::{MySql, Postgres};
 pub(crate) trait DedicatedServer: SqlDatabase {
     type Running: Send + Sync + 'static;
 
-    fn start() -> Option<Self::Running>;
+    fn start() -> Self::Running;
     fn fresh_on(running: &Self::Running) -> impl Future<Output = String> + Send;
     fn crash(running: &Self::Running);
     fn back_up_on(running: &Self::Running, url: &str);
@@ -21,11 +21,8 @@ pub(crate) trait DedicatedServer: SqlDatabase {
 impl DedicatedServer for Postgres {
     type Running = databases::Postgres;
 
-    fn start() -> Option<Self::Running> {
-        databases::or_skip(
-            "PostgreSQL",
-            databases::Postgres::start(Durability::ServerCrash),
-        )
+    fn start() -> Self::Running {
+        databases::Postgres::start(Durability::ServerCrash)
     }
 
     async fn fresh_on(running: &Self::Running) -> String {
@@ -48,8 +45,8 @@ impl DedicatedServer for Postgres {
 impl DedicatedServer for MySql {
     type Running = Mariadb;
 
-    fn start() -> Option<Mariadb> {
-        databases::or_skip("MariaDB", Mariadb::start(Durability::ServerCrash))
+    fn start() -> Mariadb {
+        Mariadb::start(Durability::ServerCrash)
     }
 
     async fn fresh_on(running: &Mariadb) -> String {

@@ -1,11 +1,6 @@
 //! A runtime that shuts down during a write: the lock outlasts the write.
 
-use std::{
-    fs,
-    path::Path,
-    thread,
-    time::{Duration, Instant},
-};
+use std::{fs, path::Path, thread};
 
 use fencepost_guards::{
     Verdict,
@@ -13,6 +8,7 @@ use fencepost_guards::{
     file::{FileStore, VALUE_BYTES_MAX},
     object::GuardedObjects,
 };
+use fencepost_testing::waiting::block_until;
 use tokio::runtime::Runtime;
 
 use crate::fixtures::{resource, rules, sequencer};
@@ -34,14 +30,6 @@ fn is_under_way(directory: &Path) -> bool {
     names.any(|name| name.contains('#') || name.ends_with(".new"))
 }
 
-fn wait_until(what: &str, mut is_so: impl FnMut() -> bool) {
-    let deadline = Instant::now() + Duration::from_secs(60);
-    while !is_so() {
-        assert!(Instant::now() < deadline, "waited in vain until {what}");
-        thread::sleep(Duration::from_millis(1));
-    }
-}
-
 /// Returns whether the runtime ended during the older write.
 fn round<S>(open: fn(&Path) -> S, directory: &Path, end: fn(Runtime), older: u64) -> bool
 where
@@ -55,7 +43,7 @@ where
         let older = sequencer(older);
         fenced.apply(&older.resource, &value, &older).await.is_ok()
     });
-    wait_until("the older value is being written", || {
+    block_until("the older value is being written", || {
         is_under_way(directory) || write.is_finished()
     });
     end(ended);
@@ -66,7 +54,7 @@ where
         let fenced = FencedResource::new(open(directory), rules());
         let applied = fenced.apply(&account, b"newer", &newer).await.unwrap();
         assert_eq!(applied, Verdict::Admitted);
-        wait_until("no write is under way", || !is_under_way(directory));
+        block_until("no write is under way", || !is_under_way(directory));
         let mark = fenced.mark(&account).await.unwrap().unwrap();
         assert_eq!(mark.token, newer.token, "the older value was written last");
     });

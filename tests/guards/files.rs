@@ -4,7 +4,7 @@ use std::{
     fs,
     io::{BufRead as _, BufReader},
     path::{Path, PathBuf},
-    process::{Child, ChildStdout, Command, Stdio},
+    process::{Command, Stdio},
     time::Duration,
 };
 
@@ -13,6 +13,7 @@ use fencepost_guards::{
     fenced::{ApplyError, FencedResource},
     file::{Damage, FileError, FileStore},
 };
+use fencepost_testing::{binary::rerun_test, process::Process, scratch};
 
 use crate::fixtures::{resource, rules, sequencer, sequencer_for};
 
@@ -33,7 +34,7 @@ async fn put(store: &FileStore, value: &[u8], token: u64) -> Verdict {
 
 #[tokio::test]
 async fn the_files_are_readable_text() {
-    let directory = tempfile::tempdir().unwrap();
+    let directory = scratch::in_memory();
     let store = FileStore::open(directory.path()).unwrap();
     assert_eq!(put(&store, b"hello\n", 7).await, Verdict::Admitted);
     let text = fs::read_to_string(account_file(directory.path())).unwrap();
@@ -45,7 +46,7 @@ async fn the_files_are_readable_text() {
 /// If something else is in the place of a value's file, its mark is unknown, and every write fails.
 #[tokio::test]
 async fn an_unreadable_file_never_counts_as_no_mark() {
-    let directory = tempfile::tempdir().unwrap();
+    let directory = scratch::in_memory();
     let store = FileStore::open(directory.path()).unwrap();
     let (file, moved) = (
         account_file(directory.path()),
@@ -80,7 +81,7 @@ async fn an_unreadable_file_never_counts_as_no_mark() {
 
 #[tokio::test]
 async fn a_damaged_file_refuses_every_write_and_is_not_changed() {
-    let directory = tempfile::tempdir().unwrap();
+    let directory = scratch::in_memory();
     let store = FileStore::open(directory.path()).unwrap();
     assert_eq!(put(&store, b"hello", 7).await, Verdict::Admitted);
     let file = account_file(directory.path());
@@ -139,7 +140,7 @@ async fn a_damaged_file_refuses_every_write_and_is_not_changed() {
 
 #[tokio::test]
 async fn the_file_of_another_resource_is_refused() {
-    let directory = tempfile::tempdir().unwrap();
+    let directory = scratch::in_memory();
     let store = FileStore::open(directory.path()).unwrap();
     assert_eq!(put(&store, b"hello", 7).await, Verdict::Admitted);
     let copy = directory.path().join("account%2F2.value");
@@ -159,7 +160,7 @@ async fn the_file_of_another_resource_is_refused() {
 
 #[tokio::test]
 async fn a_value_has_a_limit() {
-    let directory = tempfile::tempdir().unwrap();
+    let directory = scratch::in_memory();
     let store = FileStore::open(directory.path()).unwrap();
     let fenced = FencedResource::new(store, rules());
     let long = vec![b'x'; fencepost_guards::file::VALUE_BYTES_MAX + 1];
@@ -174,7 +175,7 @@ async fn a_value_has_a_limit() {
 
 #[tokio::test]
 async fn the_temporary_file_of_a_dead_writer_is_removed_and_that_of_a_live_one_is_not() {
-    let directory = tempfile::tempdir().unwrap();
+    let directory = scratch::in_memory();
     drop(FileStore::open(directory.path()).unwrap());
     let inner = directory.path().join(".fencepost");
     let left = [inner.join("03.new"), inner.join("60.new")];
@@ -186,14 +187,15 @@ async fn the_temporary_file_of_a_dead_writer_is_removed_and_that_of_a_live_one_i
     lock.lock().unwrap();
     drop(FileStore::open(directory.path()).unwrap());
     assert_eq!(left.each_ref().map(|path| path.exists()), [false, true]);
-    drop(lock);
+    // Closing is not enough: a process that another test is starting has a copy of the descriptor.
+    lock.unlock().unwrap();
     drop(FileStore::open(directory.path()).unwrap());
     assert!(!left[1].exists());
 }
 
 #[tokio::test]
 async fn a_process_stopped_under_the_lock_makes_others_fail_and_not_hang() {
-    let directory = tempfile::tempdir().unwrap();
+    let directory = scratch::in_memory();
     let store = FileStore::open(directory.path()).unwrap();
     let store = store.lock_timeout(Duration::from_millis(30));
     assert_eq!(put(&store, b"five", 5).await, Verdict::Admitted);
@@ -223,18 +225,16 @@ async fn a_process_stopped_under_the_lock_makes_others_fail_and_not_hang() {
     // Reading needs no lock.
     let (value, _) = store.read(&account).await.unwrap().unwrap();
     assert_eq!(value, b"five");
-    drop(locks);
+    for lock in locks {
+        lock.unlock().unwrap();
+    }
     assert_eq!(put(&store, b"six", 6).await, Verdict::Admitted);
 }
 
-/// Not a test itself, but the body of the processes that the tests below start. Without their variable it
-/// does nothing. It prints the accepted tokens.
-#[tokio::test]
-async fn writer_process() {
-    let Some(directory) = std::env::var_os(WRITER) else {
-        return;
-    };
-    let store = FileStore::open(PathBuf::from(directory)).unwrap();
+/// The body of a writing process. It prints the accepted tokens.
+#[tokio::main(flavor = "current_thread")]
+async fn write_all_tokens(directory: PathBuf) {
+    let store = FileStore::open(directory).unwrap();
     let once = rules().equal_tokens(EqualTokens::Once);
     let fenced = FencedResource::new(store, once);
     for token in 1..=TOKENS {
@@ -248,23 +248,21 @@ async fn writer_process() {
     }
 }
 
-fn start_writer(directory: &Path) -> (Child, impl Iterator<Item = u64> + use<>) {
-    let mut child = Command::new(std::env::current_exe().unwrap())
-        .args(["--exact", "files::writer_process"])
-        .arg("--nocapture")
-        .env(WRITER, directory)
-        .stdout(Stdio::piped())
-        .spawn()
-        .unwrap();
-    let stdout: ChildStdout = child.stdout.take().unwrap();
+fn start_writer(directory: &Path) -> (Process, impl Iterator<Item = u64> + use<>) {
+    let mut command = rerun_test("files::racing_processes_never_write_under_one_token");
+    let mut writer = Process::spawn(command.env(WRITER, directory).stdout(Stdio::piped()));
+    let stdout = writer.child.stdout.take().unwrap();
     let lines = BufReader::new(stdout).lines().map_while(Result::ok);
     let accepted = lines.filter_map(|line| line.strip_prefix("accepted ")?.parse().ok());
-    (child, accepted)
+    (writer, accepted)
 }
 
 #[test]
 fn racing_processes_never_write_under_one_token() {
-    let directory = tempfile::tempdir().unwrap();
+    if let Some(directory) = std::env::var_os(WRITER) {
+        return write_all_tokens(directory.into());
+    }
+    let directory = scratch::in_memory();
     let (children, outputs): (Vec<_>, Vec<_>) =
         (0..3).map(|_| start_writer(directory.path())).unzip();
     let readers: Vec<_> = outputs
@@ -278,7 +276,7 @@ fn racing_processes_never_write_under_one_token() {
         all.extend(accepted);
     }
     for mut child in children {
-        assert!(child.wait().unwrap().success());
+        assert!(child.block_until_exit().success());
     }
     all.sort_unstable();
     let count = all.len();
@@ -290,11 +288,10 @@ fn racing_processes_never_write_under_one_token() {
 #[tokio::test]
 async fn a_killed_writer_leaves_a_whole_value_and_all_that_was_accepted() {
     for lives in [1, 2, 5, 9, 14, 20] {
-        let directory = tempfile::tempdir().unwrap();
-        let (mut child, accepted) = start_writer(directory.path());
-        let reported: Vec<u64> = accepted.take(lives).collect();
-        child.kill().unwrap();
-        child.wait().unwrap();
+        let directory = scratch::in_memory();
+        let (child, mut accepted) = start_writer(directory.path());
+        let reported: Vec<u64> = accepted.by_ref().take(lives).collect();
+        child.kill();
         let store = FileStore::open(directory.path()).unwrap();
         let (value, mark) = store.read(&resource("account/1")).await.unwrap().unwrap();
         let token = mark.token.get();

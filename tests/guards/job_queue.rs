@@ -120,7 +120,7 @@ fn row(id: i64, state: &str, note: Option<&str>) -> Row {
 
 #[tokio::test]
 async fn a_job_runs_under_the_grant_of_its_producer() {
-    let database = Database::<sqlx::Sqlite>::new().await.unwrap();
+    let database = Database::<sqlx::Sqlite>::new().await;
     let queue = Queue::new(&database).await;
     context::scope(sequencer(7), queue.put(5)).await;
     assert!(queue.work().await);
@@ -134,7 +134,7 @@ async fn a_job_runs_under_the_grant_of_its_producer() {
 
 #[tokio::test]
 async fn a_job_that_became_stale_while_it_waited_is_refused_and_stays_visible_as_such() {
-    let database = Database::<sqlx::Sqlite>::new().await.unwrap();
+    let database = Database::<sqlx::Sqlite>::new().await;
     let queue = Queue::new(&database).await;
     // The old holder queued its job before it lost its lease, and the new one after. The new holder's job
     // runs first, as happens in queues with several workers.
@@ -151,7 +151,7 @@ async fn a_job_that_became_stale_while_it_waited_is_refused_and_stays_visible_as
 
 #[tokio::test]
 async fn many_workers_keep_each_job_under_its_own_grant() {
-    let database = Database::<sqlx::Sqlite>::new().await.unwrap();
+    let database = Database::<sqlx::Sqlite>::new().await;
     let queue = std::sync::Arc::new(Queue::new(&database).await);
     for n in 1..=40 {
         let grant = sequencer_for("bank", &format!("account/{n}"), 100 - n);
@@ -175,7 +175,7 @@ async fn many_workers_keep_each_job_under_its_own_grant() {
 
 #[tokio::test]
 async fn a_message_without_a_usable_envelope_changes_nothing() {
-    let database = Database::<sqlx::Sqlite>::new().await.unwrap();
+    let database = Database::<sqlx::Sqlite>::new().await;
     let queue = Queue::new(&database).await;
     for (payload, _) in MESSAGES {
         queue.put_text(payload).await;

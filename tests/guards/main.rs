@@ -24,7 +24,6 @@ mod private_servers;
 mod promise;
 mod redis;
 mod redis_page;
-mod redis_servers;
 mod sql;
 mod stores;
 mod unfenced;

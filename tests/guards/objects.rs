@@ -9,6 +9,7 @@ use fencepost_guards::{
     fenced::{ApplyError, FencedResource, SwapError},
     object::{GuardedObjects, ObjectError},
 };
+use fencepost_testing::scratch;
 use futures_util::stream::BoxStream;
 use object_store::{
     CopyOptions, GetOptions, GetResult, ListResult, MultipartUpload, ObjectMeta, ObjectStore,
@@ -109,7 +110,7 @@ async fn a_store_that_ignores_conditions_is_refused() {
 
 #[tokio::test]
 async fn a_store_without_conditions_is_refused_and_the_error_names_the_alternative() {
-    let directory = tempfile::tempdir().unwrap();
+    let directory = scratch::in_memory();
     let store = LocalFileSystem::new_with_prefix(directory.path()).unwrap();
     let refused = GuardedObjects::open(Arc::new(store), "").await.unwrap_err();
     assert!(
@@ -184,7 +185,7 @@ async fn the_same_bytes_under_a_higher_token_are_another_object() {
 
 #[tokio::test]
 async fn a_caller_that_gives_up_on_a_local_write_keeps_its_turn_to_the_end() {
-    let directory = tempfile::tempdir().unwrap();
+    let directory = scratch::in_memory();
     let objects = GuardedObjects::local(directory.path()).unwrap();
     let fenced = FencedResource::new(objects, rules());
     let account = resource("account/1");

@@ -5,12 +5,15 @@ use fencepost_guards::{
     fenced::{ApplyError, FencedResource},
     redis::{RedisError, RedisStore},
 };
-use fencepost_testing::databases;
+use fencepost_testing::{
+    databases::{self, Durability, Redis},
+    ports,
+    waiting::{TIMEOUT, eventually},
+};
 use redis::{AsyncCommands as _, aio::MultiplexedConnection};
 
 use crate::{
     fixtures::{resource, rules, sequencer, sequencer_for, token},
-    redis_servers::{RedisServer, free_port},
     stores::connect,
 };
 
@@ -37,18 +40,17 @@ fn stale(presented: u64, required: u64) -> Verdict {
     }
 }
 
-/// A guard and a plain connection to an empty database; `None` without Redis.
-async fn scene() -> Option<(Fenced, MultiplexedConnection)> {
-    let url = databases::redis()?.fresh("redis").await;
+/// A guard and a plain connection to an empty database.
+async fn scene() -> (Fenced, MultiplexedConnection) {
+    let url = databases::redis().fresh("redis").await;
     let fenced = fenced(connect(&url).await).await;
-    Some((fenced, connect(&url).await))
+    (fenced, connect(&url).await)
 }
 
 #[tokio::test]
+#[ignore = "needs Redis"]
 async fn the_values_time_to_live_stays_and_a_marks_is_taken_away() {
-    let Some((fenced, mut redis)) = scene().await else {
-        return;
-    };
+    let (fenced, mut redis) = scene().await;
     assert_eq!(put(&fenced, "five", 5).await, Verdict::Admitted);
     let () = redis.expire(VALUE, 1_000).await.unwrap();
     let () = redis.expire(MARK, 1_000).await.unwrap();
@@ -70,10 +72,9 @@ async fn the_values_time_to_live_stays_and_a_marks_is_taken_away() {
 }
 
 #[tokio::test]
+#[ignore = "needs Redis"]
 async fn keys_of_another_kind_are_errors_and_nothing_is_changed() {
-    let Some((fenced, mut redis)) = scene().await else {
-        return;
-    };
+    let (fenced, mut redis) = scene().await;
     let account = resource("account/1");
     let spoil = [
         ("LPUSH", vec![VALUE, "x"]),
@@ -129,13 +130,12 @@ async fn dump(redis: &mut MultiplexedConnection) -> Vec<(String, Vec<u8>)> {
 }
 
 #[tokio::test]
+#[ignore = "needs Redis"]
 async fn a_server_that_lost_the_script_is_sent_it_again() {
-    let Some(server) = RedisServer::start(&["--port", "0"]) else {
-        return;
-    };
-    let fenced = fenced(server.connect().await).await;
+    let server = Redis::start(Durability::None);
+    let fenced = fenced(connect(&server.url()).await).await;
     assert_eq!(put(&fenced, "five", 5).await, Verdict::Admitted);
-    let mut redis = server.connect().await;
+    let mut redis = connect(&server.url()).await;
     let () = redis::cmd("SCRIPT")
         .arg("FLUSH")
         .query_async(&mut redis)
@@ -145,27 +145,25 @@ async fn a_server_that_lost_the_script_is_sent_it_again() {
 }
 
 #[tokio::test]
+#[ignore = "needs Redis"]
 async fn a_server_that_evicts_marks_is_refused() {
-    let settings = ["--port", "0", "--maxmemory-policy", "allkeys-lru"];
-    let Some(server) = RedisServer::start(&settings) else {
-        return;
-    };
-    let refused = RedisStore::open(server.connect().await, "")
+    let settings = ["--maxmemory-policy", "allkeys-lru"];
+    let server = Redis::start_with(Durability::None, &settings);
+    let refused = RedisStore::open(connect(&server.url()).await, "")
         .await
         .unwrap_err();
     assert!(matches!(refused, RedisError::Unfit(_)), "{refused}");
     assert!(refused.to_string().contains("allkeys-lru"), "{refused}");
-    assert!(RedisStore::unchecked(server.connect().await, "").is_ok());
+    assert!(RedisStore::unchecked(connect(&server.url()).await, "").is_ok());
 }
 
 #[tokio::test]
+#[ignore = "needs Redis"]
 async fn a_server_without_memory_writes_both_or_neither() {
-    let Some(server) = RedisServer::start(&["--port", "0"]) else {
-        return;
-    };
-    let fenced = fenced(server.connect().await).await;
+    let server = Redis::start(Durability::None);
+    let fenced = fenced(connect(&server.url()).await).await;
     assert_eq!(put(&fenced, "five", 5).await, Verdict::Admitted);
-    let mut redis = server.connect().await;
+    let mut redis = connect(&server.url()).await;
     let set = redis::cmd("CONFIG").arg(&["SET", "maxmemory", "1"]).clone();
     let () = set.query_async(&mut redis).await.unwrap();
     let account = resource("account/1");
@@ -179,34 +177,33 @@ async fn a_server_without_memory_writes_both_or_neither() {
 }
 
 #[tokio::test]
+#[ignore = "needs Redis"]
 async fn both_keys_of_a_resource_are_in_one_slot_of_a_cluster() {
-    let port = free_port().to_string();
-    let settings = ["--port", &port, "--cluster-enabled", "yes"];
-    let Some(server) = RedisServer::start(&settings) else {
-        return;
-    };
-    let mut redis = server.connect().await;
+    let [port, bus] = [(); 2].map(|()| ports::free().to_string());
+    let settings = [
+        "--port",
+        &port,
+        "--cluster-port",
+        &bus,
+        "--cluster-enabled",
+        "yes",
+    ];
+    let server = Redis::start_with(Durability::None, &settings);
+    let mut redis = connect(&server.url()).await;
     let slots = redis::cmd("CLUSTER")
         .arg(&["ADDSLOTSRANGE", "0", "16383"])
         .clone();
     let () = slots.query_async(&mut redis).await.unwrap();
-    let ready = async {
-        loop {
-            let info: String = redis::cmd("CLUSTER")
-                .arg("INFO")
-                .query_async(&mut redis)
-                .await
-                .unwrap();
-            if info.contains("cluster_state:ok") {
-                break;
-            }
-            tokio::task::yield_now().await;
-        }
-    };
-    tokio::time::timeout(std::time::Duration::from_secs(60), ready)
-        .await
-        .unwrap();
-    let store = RedisStore::open(server.connect().await, "app:")
+    eventually("the cluster is ready", TIMEOUT, async || {
+        let info: String = redis::cmd("CLUSTER")
+            .arg("INFO")
+            .query_async(&mut redis)
+            .await
+            .unwrap();
+        info.contains("cluster_state:ok").then_some(())
+    })
+    .await;
+    let store = RedisStore::open(connect(&server.url()).await, "app:")
         .await
         .unwrap();
     let fenced = FencedResource::new(store, rules());
@@ -225,9 +222,9 @@ async fn both_keys_of_a_resource_are_in_one_slot_of_a_cluster() {
     }
 }
 
-/// Presents increasing tokens until the server is killed, and returns the accepted ones.
-async fn killed_while_writing(server: &mut RedisServer, after: usize) -> Vec<u64> {
-    let fenced = fenced(server.connect().await).await;
+/// Presents increasing tokens until the server is killed and started again. Returns the accepted ones.
+async fn killed_while_writing(server: &Redis, after: usize) -> Vec<u64> {
+    let fenced = fenced(connect(&server.url()).await).await;
     let (sender, mut accepted) = tokio::sync::mpsc::unbounded_channel();
     let writer = tokio::spawn(async move {
         let account = resource("account/1");
@@ -246,7 +243,7 @@ async fn killed_while_writing(server: &mut RedisServer, after: usize) -> Vec<u64
     while all.len() < after {
         all.push(accepted.recv().await.unwrap());
     }
-    server.kill();
+    server.crash();
     writer.await.unwrap();
     while let Some(value) = accepted.recv().await {
         all.push(value);
@@ -255,22 +252,12 @@ async fn killed_while_writing(server: &mut RedisServer, after: usize) -> Vec<u64
 }
 
 #[tokio::test]
+#[ignore = "needs Redis"]
 async fn with_every_write_synced_a_killed_server_keeps_all_that_was_accepted() {
-    let settings = [
-        "--port",
-        "0",
-        "--appendonly",
-        "yes",
-        "--appendfsync",
-        "always",
-    ];
     for after in [1, 10, 40] {
-        let Some(mut server) = RedisServer::start(&settings) else {
-            return;
-        };
-        let accepted = killed_while_writing(&mut server, after).await;
-        server.start_again();
-        let fenced = fenced(server.connect().await).await;
+        let server = Redis::start(Durability::PowerLoss);
+        let accepted = killed_while_writing(&server, after).await;
+        let fenced = fenced(connect(&server.url()).await).await;
         let read = fenced.store().read(&resource("account/1")).await.unwrap();
         let (value, mark) = read.unwrap();
         assert!(Some(&mark.token.get()) >= accepted.last(), "{mark:?}");
@@ -286,35 +273,24 @@ async fn with_every_write_synced_a_killed_server_keeps_all_that_was_accepted() {
 }
 
 #[tokio::test]
+#[ignore = "needs Redis"]
 async fn without_a_log_a_killed_server_loses_marks_and_admits_stale_tokens_as_the_page_says() {
-    let Some(mut server) = RedisServer::start(&["--port", "0", "--appendonly", "no"]) else {
-        return;
-    };
-    let accepted = killed_while_writing(&mut server, 20).await;
-    server.start_again();
-    let fenced = fenced(server.connect().await).await;
+    let server = Redis::start(Durability::None);
+    let accepted = killed_while_writing(&server, 20).await;
+    let fenced = fenced(connect(&server.url()).await).await;
     assert_eq!(fenced.mark(&resource("account/1")).await.unwrap(), None);
     let stale = accepted.last().unwrap() - 1;
     assert_eq!(put(&fenced, "late", stale).await, Verdict::Admitted);
 }
 
 #[tokio::test]
+#[ignore = "needs Redis"]
 async fn a_failover_loses_what_the_replica_had_not_received_as_the_page_says() {
-    let port = free_port().to_string();
-    let always = [
-        "--port",
-        &port,
-        "--appendonly",
-        "yes",
-        "--appendfsync",
-        "always",
-    ];
-    let Some(mut primary) = RedisServer::start(&always) else {
-        return;
-    };
-    let replicaof = format!("127.0.0.1 {port}");
-    let replica = RedisServer::start(&["--port", "0", "--replicaof", &replicaof]).unwrap();
-    let mut bare = primary.connect().await;
+    let port = ports::free().to_string();
+    let settings = ["--port", &port, "--repl-diskless-sync-delay", "0"];
+    let primary = Redis::start_with(Durability::PowerLoss, &settings);
+    let replica = Redis::start_with(Durability::None, &["--replicaof", "127.0.0.1", &port]);
+    let mut bare = connect(&primary.url()).await;
     let fenced = fenced(bare.clone()).await;
     assert_eq!(put(&fenced, "five", 5).await, Verdict::Admitted);
     // Up to here, both servers have it.
@@ -326,7 +302,7 @@ async fn a_failover_loses_what_the_replica_had_not_received_as_the_page_says() {
     assert_eq!(received, 1);
     // The two are cut off from each other, and the replica is promoted, as Sentinel would do. The old primary
     // does not know, and acknowledges writes.
-    let mut promoted = replica.connect().await;
+    let mut promoted = connect(&replica.url()).await;
     let () = redis::cmd("REPLICAOF")
         .arg(&["NO", "ONE"])
         .query_async(&mut promoted)
@@ -339,7 +315,7 @@ async fn a_failover_loses_what_the_replica_had_not_received_as_the_page_says() {
         .await
         .unwrap();
     assert_eq!(received, 0, "WAIT tells it, and undoes nothing");
-    primary.kill();
+    drop(primary);
     let fenced = self::fenced(promoted).await;
     let mark = fenced.mark(&resource("account/1")).await.unwrap().unwrap();
     assert_eq!(

@@ -8,11 +8,14 @@ use std::{
 };
 
 use fencepost_guards::{Verdict, fenced::FencedResource, redis::RedisStore};
-use fencepost_testing::python;
+use fencepost_testing::{
+    databases::{Durability, Redis},
+    python,
+};
 
 use crate::{
     fixtures::{issuer, resource, rules, sequencer_for, token},
-    redis_servers::RedisServer,
+    stores::connect,
 };
 
 const PROJECT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../..");
@@ -59,10 +62,9 @@ fn stdout(output: &Output) -> String {
 }
 
 #[tokio::test]
+#[ignore = "needs Redis"]
 async fn the_commands_of_the_page_print_what_it_says() {
-    let Some(server) = RedisServer::start(&["--port", "0"]) else {
-        return;
-    };
+    let server = Redis::start(Durability::None);
     let directory = tempfile::tempdir().unwrap();
     fs::write(directory.path().join("fenced.lua"), script()).unwrap();
     let [block] = blocks(&page(), "console").try_into().unwrap();
@@ -82,7 +84,7 @@ async fn the_commands_of_the_page_print_what_it_says() {
         assert_eq!(stdout, expected, "{words:?}");
     }
     // These are also the guard's keys, for the resource that the page names.
-    let store = RedisStore::open(server.connect().await, "shop:").await;
+    let store = RedisStore::open(connect(&server.url()).await, "shop:").await;
     let read = store.unwrap().read(&resource("orders/42")).await.unwrap();
     let (value, mark) = read.unwrap();
     assert_eq!(value.as_deref(), Some(&b"begun"[..]));
@@ -91,11 +93,10 @@ async fn the_commands_of_the_page_print_what_it_says() {
 
 /// The script compares tokens as digits, but refuses those above the highest possible token.
 #[tokio::test]
+#[ignore = "needs Redis"]
 async fn the_script_takes_no_token_above_the_highest() {
-    let Some(server) = RedisServer::start(&["--port", "0"]) else {
-        return;
-    };
-    let mut redis = server.connect().await;
+    let server = Redis::start(Durability::None);
+    let mut redis = connect(&server.url()).await;
     let script = redis::Script::new(&script());
     let mut admit = async |digits: &str| -> redis::RedisResult<Vec<String>> {
         let mut call = script.key("{a}:fencing");
@@ -126,9 +127,9 @@ async fn the_script_takes_no_token_above_the_highest() {
 }
 
 /// Runs the page's Python code, followed by this call, on the connection `client`.
-fn python(server: &RedisServer, call: &str, arguments: &[&str]) -> Option<Output> {
+fn python(server: &Redis, call: &str, arguments: &[&str]) -> Output {
     let requirements = Path::new(PROJECT).join("tests/guards/redis-py.txt");
-    let python = python::python("redis-python", &requirements)?;
+    let python = python::python("redis-python", &requirements);
     let directory = tempfile::tempdir().unwrap();
     let (lua, program) = (
         directory.path().join("fenced.lua"),
@@ -143,20 +144,17 @@ fn python(server: &RedisServer, call: &str, arguments: &[&str]) -> Option<Output
         .arg(format!("unix://{}", server.socket().display()))
         .arg(&lua)
         .args(arguments);
-    Some(command.output().unwrap())
+    command.output().unwrap()
 }
 
 #[test]
+#[ignore = "needs Redis, Python and pip"]
 fn the_pages_python_writes_and_is_refused_exactly() {
     // With either type of text that the client can return.
     for settings in ["", "?decode_responses=True"] {
-        let Some(server) = RedisServer::start(&["--port", "0"]) else {
-            return;
-        };
+        let server = Redis::start(Durability::None);
         let call = format!("main(sys.argv[1] + '{settings}', sys.argv[2])\n");
-        let Some(output) = python(&server, &call, &[]) else {
-            return;
-        };
+        let output = python(&server, &call, &[]);
         assert_eq!(
             stdout(&output),
             "token 9007199254740992 is stale: at least 9007199254740993 is required\nbegun\n"
@@ -178,6 +176,7 @@ for resource in sys.argv[5:]:
 "#;
 
 #[tokio::test]
+#[ignore = "needs Redis, Python and pip"]
 async fn the_pages_python_and_rust_fence_each_other() {
     const NAMES: [&str; 5] = [
         "orders/42",
@@ -186,20 +185,16 @@ async fn the_pages_python_and_rust_fence_each_other() {
         "n\u{e4}chtlich, 100 %",
         "\u{1f980}",
     ];
-    let Some(server) = RedisServer::start(&["--port", "0"]) else {
-        return;
-    };
+    let server = Redis::start(Durability::None);
     let write = |by: &str, token: &str| {
         let arguments = [&[by, token], &NAMES[..]].concat();
-        python(&server, WRITE, &arguments).map(|output| stdout(&output))
+        stdout(&python(&server, WRITE, &arguments))
     };
     let all = |word: &str| format!("{word}\n").repeat(NAMES.len());
-    let Some(first) = write("bank", "5") else {
-        return;
-    };
+    let first = write("bank", "5");
     assert_eq!(first, all("admitted"));
 
-    let store = RedisStore::open(server.connect().await, "shop:").await;
+    let store = RedisStore::open(connect(&server.url()).await, "shop:").await;
     let fenced = FencedResource::new(store.unwrap(), rules());
     for name in NAMES {
         let (resource, by) = (resource(name), |token| sequencer_for("bank", name, token));
@@ -215,9 +210,9 @@ async fn the_pages_python_and_rust_fence_each_other() {
         let newer = fenced.apply(&resource, b"rust", &by(6)).await.unwrap();
         assert_eq!(newer, Verdict::Admitted, "{name}");
     }
-    assert_eq!(write("bank", "5").unwrap(), all("Stale"));
-    assert_eq!(write("other", "7").unwrap(), all("PermissionError"));
-    assert_eq!(write("bank", "6").unwrap(), all("admitted"));
+    assert_eq!(write("bank", "5"), all("Stale"));
+    assert_eq!(write("other", "7"), all("PermissionError"));
+    assert_eq!(write("bank", "6"), all("admitted"));
 }
 
 /// The version on the page is the one with which this crate is built.

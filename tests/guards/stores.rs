@@ -12,7 +12,7 @@ use fencepost_guards::{
     resource::ResourceName,
     sequencer::Sequencer,
 };
-use fencepost_testing::databases;
+use fencepost_testing::{databases, scratch};
 use object_store::memory::InMemory;
 use rand::{RngExt as _, SeedableRng as _, rngs::StdRng};
 use redis::aio::MultiplexedConnection;
@@ -104,7 +104,7 @@ pub(crate) fn memory() -> Shared<MemoryStore<Vec<u8>>> {
 }
 
 pub(crate) fn files() -> Shared<FileStore> {
-    let directory = tempfile::tempdir().unwrap();
+    let directory = scratch::in_memory();
     let open = || Arc::new(FileStore::open(directory.path().join("values")).unwrap());
     Shared {
         stores: (0..SHARERS).map(|_| open()).collect(),
@@ -126,7 +126,7 @@ pub(crate) async fn objects() -> Shared<GuardedObjects> {
 }
 
 pub(crate) fn local_objects() -> Shared<GuardedObjects> {
-    let directory = tempfile::tempdir().unwrap();
+    let directory = scratch::in_memory();
     let open = || Arc::new(GuardedObjects::local(directory.path().join("values")).unwrap());
     Shared {
         stores: (0..SHARERS).map(|_| open()).collect(),
@@ -144,17 +144,17 @@ pub(crate) async fn connect(url: &str) -> MultiplexedConnection {
     connection.await.unwrap()
 }
 
-pub(crate) async fn in_redis() -> Option<Shared<RedisStore<MultiplexedConnection>>> {
-    let url = databases::redis()?.fresh("stores").await;
+pub(crate) async fn in_redis() -> Shared<RedisStore<MultiplexedConnection>> {
+    let url = databases::redis().fresh("stores").await;
     let mut stores = Vec::new();
     for _ in 0..SHARERS {
         let opened = RedisStore::open(connect(&url).await, "app:").await;
         stores.push(Arc::new(opened.unwrap()));
     }
-    Some(Shared {
+    Shared {
         stores,
         _kept: None,
-    })
+    }
 }
 
 /// Generates a test of each scenario for every store.
@@ -182,10 +182,9 @@ macro_rules! on_every_store {
             }
 
             #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+            #[ignore = "needs Redis"]
             async fn in_redis() {
-                if let Some(shared) = super::in_redis().await {
-                    super::$scenario(shared).await;
-                }
+                super::$scenario(super::in_redis().await).await;
             }
         }
     )+};

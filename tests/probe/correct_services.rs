@@ -18,6 +18,7 @@ fn assert_passes(service: &Service, options: &[&str], untried: &[&str]) {
 }
 
 #[test]
+#[ignore = "needs Python"]
 fn the_correct_service_passes_repeatedly() {
     let service = Service::start(&correct_service(), None);
     for _ in 0..3 {
@@ -30,12 +31,14 @@ fn the_correct_service_passes_repeatedly() {
 }
 
 #[test]
+#[ignore = "needs Python"]
 fn a_service_with_an_issuer_passes_all_checks() {
     let service = Service::start(&correct_service(), Some("prod"));
     assert_passes(&service, &["--issuer", "prod", "--rounds", "20"], &[]);
 }
 
 #[test]
+#[ignore = "needs Python"]
 fn a_service_that_accepts_a_missing_issuer_passes_with_the_option() {
     let accepting = modified_service(&[
         ("needed=ISSUER is not None", "needed=False"),
@@ -56,6 +59,7 @@ fn a_service_that_accepts_a_missing_issuer_passes_with_the_option() {
 }
 
 #[test]
+#[ignore = "needs Python"]
 fn a_service_that_admits_each_token_once_passes_with_the_option() {
     let once = modified_service(&[
         (
@@ -70,6 +74,7 @@ fn a_service_that_admits_each_token_once_passes_with_the_option() {
 }
 
 #[test]
+#[ignore = "needs Python"]
 fn named_resources_can_be_probed_repeatedly() {
     let service = Service::start(&correct_service(), None);
     let untried = [

@@ -28,15 +28,18 @@ fn assert_caught(changes: &[(&str, &str)], check: &str, options: &[&str]) -> Pro
 
 /// For mistakes that a single write shows.
 const FEW: [&str; 2] = ["--rounds", "5"];
-/// For races. The mistake shows in about one of five rounds, and the check ends with the first one.
+/// For races. The check ends with the first round that shows the mistake. The services pause between their two steps, as
+/// for a round trip to a database: on a busy machine, their threads hardly ever run in parallel.
 const MANY: [&str; 2] = ["--rounds", "2000"];
 
 #[test]
+#[ignore = "needs Python"]
 fn check_then_write() {
     let changes = [(
         "    if database.execute(WRITE, values).rowcount == 0:\n",
         "    row = database.execute(\"SELECT token FROM notes WHERE resource = :resource\", values).fetchone()\n    \
              if row is None or row[0] <= token:\n        \
+                 __import__(\"time\").sleep(0.001)\n        \
                  database.execute(WRITE.split(\"WHERE\")[0], values)\n    else:\n",
     )];
     let report = assert_caught(&changes, "concurrent-writers", &MANY);
@@ -45,6 +48,7 @@ fn check_then_write() {
 }
 
 #[test]
+#[ignore = "needs Python"]
 fn check_then_write_behind_a_short_backlog() {
     let changes = [
         (
@@ -56,6 +60,7 @@ fn check_then_write_behind_a_short_backlog() {
             "    if database.execute(WRITE, values).rowcount == 0:\n",
             "    row = database.execute(\"SELECT token FROM notes WHERE resource = :resource\", values).fetchone()\n    \
                  if row is None or row[0] <= token:\n        \
+                     __import__(\"time\").sleep(0.001)\n        \
                      database.execute(WRITE.split(\"WHERE\")[0], values)\n    else:\n",
         ),
     ];
@@ -63,6 +68,7 @@ fn check_then_write_behind_a_short_backlog() {
 }
 
 #[test]
+#[ignore = "needs Python"]
 fn only_the_mark_is_guarded() {
     let changes = [
         (
@@ -72,6 +78,7 @@ fn only_the_mark_is_guarded() {
         (
             "{\"X-Required-Token\": str(required)})\n",
             "{\"X-Required-Token\": str(required)})\n    \
+             __import__(\"time\").sleep(0.001)\n    \
              database.execute(\"UPDATE notes SET body = :body WHERE resource = :resource\", values)\n",
         ),
     ];
@@ -81,12 +88,14 @@ fn only_the_mark_is_guarded() {
 }
 
 #[test]
+#[ignore = "needs Python"]
 fn no_check_at_all() {
     let changes = [("\nWHERE notes.token <= excluded.token", "")];
     assert_caught(&changes, "stale-token", &FEW);
 }
 
 #[test]
+#[ignore = "needs Python"]
 fn a_comparison_that_refuses_equal_tokens() {
     let changes = [(
         "notes.token <= excluded.token",
@@ -96,6 +105,7 @@ fn a_comparison_that_refuses_equal_tokens() {
 }
 
 #[test]
+#[ignore = "needs Python"]
 fn one_mark_for_all_resources() {
     let changes = [
         (
@@ -112,6 +122,7 @@ fn one_mark_for_all_resources() {
 }
 
 #[test]
+#[ignore = "needs Python"]
 fn a_token_for_another_resource() {
     let changes = [("if resource != written:", "if not written:")];
     let report = assert_caught(&changes, "foreign-resource", &FEW);
@@ -121,6 +132,7 @@ fn a_token_for_another_resource() {
 }
 
 #[test]
+#[ignore = "needs Python"]
 fn a_foreign_token_that_leaves_a_mark() {
     let changes = [(
         "if resource != written:\n",
@@ -133,6 +145,7 @@ fn a_foreign_token_that_leaves_a_mark() {
 }
 
 #[test]
+#[ignore = "needs Python"]
 fn names_that_ignore_case() {
     let changes = [(
         "resource TEXT PRIMARY KEY",
@@ -147,6 +160,7 @@ fn names_that_ignore_case() {
 }
 
 #[test]
+#[ignore = "needs Python"]
 fn names_compared_without_decoding() {
     let changes = [
         ("    return name\n", "    return text\n"),
@@ -158,6 +172,7 @@ fn names_compared_without_decoding() {
 }
 
 #[test]
+#[ignore = "needs Python"]
 fn tokens_as_floats() {
     assert_caught(
         &[("return int(text)", "return int(float(text))")],
@@ -167,6 +182,7 @@ fn tokens_as_floats() {
 }
 
 #[test]
+#[ignore = "needs Python"]
 fn tokens_as_text() {
     let changes = [(
         "notes.token <= excluded.token",
@@ -176,6 +192,7 @@ fn tokens_as_text() {
 }
 
 #[test]
+#[ignore = "needs Python"]
 fn tokens_of_32_bits() {
     assert_caught(
         &[("TOKEN_MAX = 2**63 - 1", "TOKEN_MAX = 2**31 - 1")],
@@ -185,6 +202,7 @@ fn tokens_of_32_bits() {
 }
 
 #[test]
+#[ignore = "needs Python"]
 fn a_lenient_parser() {
     let changes = [("\"[0-9]{1,19}\", text)", "\"[+-]?[0-9_]{1,19}\", text)")];
     let report = assert_caught(&changes, "malformed-token", &FEW);
@@ -197,6 +215,7 @@ fn a_lenient_parser() {
 }
 
 #[test]
+#[ignore = "needs Python"]
 fn a_5xx_for_a_malformed_token() {
     let changes = [(
         "Refused(400, {\"error\": f\"X-Fencing-Token is no",
@@ -206,6 +225,7 @@ fn a_5xx_for_a_malformed_token() {
 }
 
 #[test]
+#[ignore = "needs Python"]
 fn a_default_for_a_missing_token() {
     let changes = [(
         "token_of(one(headers, \"X-Fencing-Token\"))",
@@ -215,6 +235,7 @@ fn a_default_for_a_missing_token() {
 }
 
 #[test]
+#[ignore = "needs Python"]
 fn a_default_for_a_missing_resource() {
     let changes = [(
         "name_of(one(headers, \"X-Resource-Id\"), ",
@@ -224,12 +245,14 @@ fn a_default_for_a_missing_resource() {
 }
 
 #[test]
+#[ignore = "needs Python"]
 fn names_without_validation() {
     let changes = [("    if not name or re.search(", "    if re.search(")];
     assert_caught(&changes, "malformed-resource", &FEW);
 }
 
 #[test]
+#[ignore = "needs Python"]
 fn the_first_of_two_headers() {
     assert_caught(
         &[("if len(values) > 1:", "if len(values) > 9:")],
@@ -239,6 +262,7 @@ fn the_first_of_two_headers() {
 }
 
 #[test]
+#[ignore = "needs Python"]
 fn header_names_compared_exactly() {
     let changes = [(
         "headers.get_all(name) or []",
@@ -248,12 +272,14 @@ fn header_names_compared_exactly() {
 }
 
 #[test]
+#[ignore = "needs Python"]
 fn a_conflict_without_its_header() {
     let changes = [("{\"X-Required-Token\": str(required)}", "{}")];
     assert_caught(&changes, "required-header", &FEW);
 }
 
 #[test]
+#[ignore = "needs Python"]
 fn a_required_token_off_by_one() {
     assert_caught(
         &[("SELECT token FROM", "SELECT token + 1 FROM")],
@@ -263,6 +289,7 @@ fn a_required_token_off_by_one() {
 }
 
 #[test]
+#[ignore = "needs Python"]
 fn a_body_that_differs_from_the_header() {
     let changes = [(
         "\"required\": in_json(required)",
@@ -272,6 +299,7 @@ fn a_body_that_differs_from_the_header() {
 }
 
 #[test]
+#[ignore = "needs Python"]
 fn a_body_with_numbers_that_parsers_round() {
     let changes = [(
         "return token if token <= 2**53 else str(token)",
@@ -282,6 +310,7 @@ fn a_body_with_numbers_that_parsers_round() {
 }
 
 #[test]
+#[ignore = "needs Python"]
 fn a_refused_write_that_takes_effect() {
     let changes = [(
         "        required = row[0]\n",
@@ -292,6 +321,7 @@ fn a_refused_write_that_takes_effect() {
 }
 
 #[test]
+#[ignore = "needs Python"]
 fn a_refusal_that_lowers_the_mark() {
     let changes = [(
         "        required = row[0]\n",
@@ -302,6 +332,7 @@ fn a_refusal_that_lowers_the_mark() {
 }
 
 #[test]
+#[ignore = "needs Python"]
 fn marks_that_a_restart_loses() {
     let changes = [(
         "first.execute(SCHEMA)",
@@ -311,6 +342,7 @@ fn marks_that_a_restart_loses() {
 }
 
 #[test]
+#[ignore = "needs Python"]
 fn marks_that_are_evicted() {
     let changes = [(
         "{\"X-Required-Token\": str(required)})\n",
@@ -332,6 +364,7 @@ fn marks_that_are_evicted() {
 }
 
 #[test]
+#[ignore = "needs Python"]
 fn marks_that_expire() {
     let changes = [
         (
@@ -357,6 +390,7 @@ fn marks_that_expire() {
 }
 
 #[test]
+#[ignore = "needs Python"]
 fn a_service_that_limits_its_resources_passes() {
     let write = "        write(database, resource, token, body)";
     let counted = "        count, known = database.execute(\"SELECT count(*), max(resource = ?) FROM notes\", [resource]).fetchone()\n            \
@@ -371,6 +405,7 @@ fn a_service_that_limits_its_resources_passes() {
 }
 
 #[test]
+#[ignore = "needs Python"]
 fn tokens_of_any_issuer() {
     let changes = [(
         "\"X-Fencing-Issuer\") != ISSUER:",

@@ -84,39 +84,39 @@ fn check(python: &Path, script: &str, arguments: &[&str]) {
 }
 
 #[test]
+#[ignore = "needs Python"]
 fn rows_carry_their_tokens() {
-    check(Path::new("python3"), "check_rows.py", &[]);
+    check(python::system(), "check_rows.py", &[]);
 }
 
 #[test]
+#[ignore = "needs Python"]
 fn callers_recognize_a_stale_token() {
     let service = Service::start(&correct_service(), None);
     let url = service.url();
     let url = url.strip_suffix("/{resource}").unwrap();
-    check(Path::new("python3"), "check_client.py", &[url]);
+    check(python::system(), "check_client.py", &[url]);
 }
 
-/// Returns a Python with psycopg and an empty database, or `None` if this machine lacks either.
-async fn psycopg(name: &str) -> Option<(PathBuf, String)> {
-    let postgres = databases::postgres()?;
+/// Returns a Python with psycopg and an empty database.
+async fn psycopg(name: &str) -> (PathBuf, String) {
+    let postgres = databases::postgres();
     let requirements = project("tests/probe/guide/requirements.txt");
-    let python = python::python("guide-python", &requirements)?;
-    Some((python, postgres.fresh(name).await))
+    let python = python::python("guide-python", &requirements);
+    (python, postgres.fresh(name).await)
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL, Python and pip"]
 async fn rows_carry_their_tokens_in_postgres_too() {
-    let Some((python, url)) = psycopg("guide_rows").await else {
-        return;
-    };
+    let (python, url) = psycopg("guide_rows").await;
     check(&python, "check_psycopg.py", &[&url]);
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL, Python and pip"]
 async fn python_and_rust_can_share_a_table_of_marks() {
-    let Some((python, url)) = psycopg("guide").await else {
-        return;
-    };
+    let (python, url) = psycopg("guide").await;
     let triggers = tempfile::NamedTempFile::new().unwrap();
     let script = Enforcement::of_table(Dialect::Postgres, "other").unwrap();
     fs::write(triggers.path(), script.apply().unwrap().to_string()).unwrap();

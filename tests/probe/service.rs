@@ -4,19 +4,17 @@ use std::{
     fs,
     net::{Ipv4Addr, TcpStream},
     path::Path,
-    process::{Child, Command, Stdio},
-    thread,
-    time::{Duration, Instant},
+    process::{Command, Stdio},
 };
 
-use fencepost_testing::{ports, running::PATIENCE};
+use fencepost_testing::{ports, process::Process, python, scratch, waiting::block_until};
 use tempfile::TempDir;
 
 const SERVICES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/probe/services");
 
 /// A running service. It stops when this is dropped.
 pub(crate) struct Service {
-    child: Child,
+    process: Process,
     directory: TempDir,
     port: u16,
 }
@@ -44,11 +42,11 @@ pub(crate) fn modified_service(changes: &[(&str, &str)]) -> String {
 impl Service {
     /// Starts a service with this source and the issuer that it expects, if any.
     pub(crate) fn start(text: &str, issuer: Option<&str>) -> Self {
-        let directory = tempfile::tempdir().unwrap();
+        let directory = scratch::in_memory();
         let script = directory.path().join("service.py");
         fs::write(&script, text).unwrap();
         let port = ports::free();
-        let mut command = Command::new("python3");
+        let mut command = Command::new(python::system());
         command
             .arg(Path::new(SERVICES).join("restartable.py"))
             .arg(directory.path().join("started"))
@@ -58,21 +56,14 @@ impl Service {
             .args(issuer)
             .env("PYTHONDONTWRITEBYTECODE", "1")
             .stdin(Stdio::null());
-        let child = command.spawn().expect("python3 must be installed");
-        let service = Self {
-            child,
+        let process = Process::spawn(&mut command);
+        block_until("the service listens", || {
+            TcpStream::connect((Ipv4Addr::LOCALHOST, port)).is_ok()
+        });
+        Self {
+            process,
             directory,
             port,
-        };
-        service.wait_until_listening();
-        service
-    }
-
-    fn wait_until_listening(&self) {
-        let deadline = Instant::now() + PATIENCE;
-        while TcpStream::connect((Ipv4Addr::LOCALHOST, self.port)).is_err() {
-            assert!(Instant::now() < deadline, "the service does not listen");
-            thread::sleep(Duration::from_millis(10));
         }
     }
 
@@ -85,16 +76,9 @@ impl Service {
     pub(crate) fn restart_command(&self) -> String {
         let started = self.directory.path().join("started");
         let started = started.display();
-        let process = self.child.id();
+        let process = self.process.child.id();
         format!(
             "rm {started} && kill -HUP {process} && until [ -e {started} ]; do sleep 0.01; done"
         )
-    }
-}
-
-impl Drop for Service {
-    fn drop(&mut self) {
-        let _ = self.child.kill();
-        let _ = self.child.wait();
     }
 }

@@ -81,6 +81,7 @@ fn assert_handshake_failed(report: &ProbeRun, parts: &[&str]) {
 }
 
 #[test]
+#[ignore = "needs Python"]
 fn a_private_authority_is_trusted_only_if_it_is_named() {
     let [ours, other, twin] = ["ours", "other", "ours"].map(Authority::new);
     let service = ours.service_for("127.0.0.1");
@@ -105,6 +106,7 @@ fn a_private_authority_is_trusted_only_if_it_is_named() {
 }
 
 #[test]
+#[ignore = "needs Python"]
 fn the_host_name_is_verified() {
     let authority = Authority::new("ours");
     let service = authority.service_for("elsewhere.test");
@@ -113,6 +115,7 @@ fn the_host_name_is_verified() {
 }
 
 #[test]
+#[ignore = "needs Python"]
 fn the_certificate_of_an_authority_is_refused_for_a_service() {
     let authority = Authority::new("ours");
     let own = authority.issuer.pem() + &authority.issuer.key().serialize_pem();

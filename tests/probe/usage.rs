@@ -4,6 +4,7 @@ use crate::probe_run::{probe, probe_url, run};
 use crate::service::{Service, correct_service, modified_service};
 
 #[test]
+#[ignore = "needs Python"]
 fn the_text_report_explains_a_mistake() {
     let text = modified_service(&[(
         "notes.token <= excluded.token",
@@ -33,6 +34,7 @@ fn the_text_report_explains_a_mistake() {
 }
 
 #[test]
+#[ignore = "needs Python"]
 fn the_warning_comes_before_the_first_write() {
     let service = Service::start(&correct_service(), None);
     let report = probe(&service, &["--only", "first-token"]);
@@ -50,6 +52,7 @@ fn the_warning_comes_before_the_first_write() {
 }
 
 #[test]
+#[ignore = "needs Python"]
 fn checks_that_did_not_run_are_listed_and_fail_a_strict_run() {
     // This service loses its marks in a restart, which only the restart check can find.
     let text = modified_service(&[(
@@ -105,6 +108,7 @@ fn checks_that_did_not_run_are_listed_and_fail_a_strict_run() {
 }
 
 #[test]
+#[ignore = "needs Python"]
 fn a_url_without_a_resource_skips_the_check_for_it() {
     let service = Service::start(&correct_service(), None);
     let url = service.url().replace("{resource}", "one");
@@ -121,6 +125,7 @@ fn a_url_without_a_resource_skips_the_check_for_it() {
 }
 
 #[test]
+#[ignore = "needs Python"]
 fn the_race_check_reports_what_it_observed() {
     let service = Service::start(&correct_service(), None);
     let options = ["--only", "concurrent-writers", "--rounds", "3"];
@@ -137,6 +142,7 @@ fn the_race_check_reports_what_it_observed() {
 }
 
 #[test]
+#[ignore = "needs Python"]
 fn a_missing_issuer_option_is_suggested() {
     let service = Service::start(&correct_service(), Some("prod"));
     let report = probe(&service, &["--rounds", "2"]);
@@ -149,8 +155,9 @@ fn a_missing_issuer_option_is_suggested() {
 }
 
 #[test]
+#[ignore = "needs Python"]
 fn a_full_backlog_reduces_the_number_of_writers() {
-    // The service accepts a connection every 20 ms, and its backlog has room for five.
+    // The service accepts a connection every 100 ms, and its backlog has room for five.
     let text = modified_service(&[
         (
             "protocol_version = \"HTTP/1.1\"",
@@ -160,7 +167,7 @@ fn a_full_backlog_reduces_the_number_of_writers() {
             "    request_queue_size = 128",
             "    def get_request(self):\n        \
                  import time\n        \
-                 time.sleep(0.02)\n        \
+                 time.sleep(0.1)\n        \
                  return super().get_request()\n\n    \
              request_queue_size = 4",
         ),

@@ -1,6 +1,6 @@
-//! The `fencepost` binary under test.
+//! The `fencepost` binary under test, and other commands that tests start.
 
-use std::{env, ffi::OsStr, process::Command, sync::LazyLock};
+use std::{env, ffi::OsStr, path::Path, process::Command, sync::LazyLock};
 
 use crate::scratch;
 
@@ -29,5 +29,21 @@ pub fn clean_command(program: impl AsRef<OsStr>) -> Command {
             command.env_remove(name);
         }
     }
+    command
+}
+
+/// A shell as a [`clean_command`], with the binary first on its search path.
+pub fn shell(program: &str) -> Command {
+    let ours = Path::new(path()).parent().unwrap().display();
+    let mut command = clean_command(program);
+    command.env("PATH", format!("{ours}:{}", env::var("PATH").unwrap()));
+    command
+}
+
+/// Runs one test of the current test binary in a new process. The caller sets a variable by which that test knows that
+/// it is the child.
+pub fn rerun_test(name: &str) -> Command {
+    let mut command = clean_command(env::current_exe().unwrap());
+    command.args(["--exact", name, "--include-ignored", "--nocapture"]);
     command
 }

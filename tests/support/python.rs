@@ -1,52 +1,55 @@
-//! Python virtual environments for tests. Each is created once for each version of its requirements.
+//! Python for tests. A virtual environment is created once for each version of its requirements.
 
 use std::{
     fs::File,
     path::{Path, PathBuf},
-    process::{Command, Output},
+    process::Command,
+    sync::OnceLock,
 };
 
 use crate::scratch;
 
+/// The program behind `python3`, which may be a slow wrapper script.
+pub fn system() -> &'static Path {
+    static PYTHON: OnceLock<PathBuf> = OnceLock::new();
+    PYTHON.get_or_init(|| {
+        let script = "import sys; print(sys.executable)";
+        run(Command::new("python3").args(["-c", script]))
+            .trim_end()
+            .into()
+    })
+}
+
 /// Returns the Python of the virtual environment `name` with the packages of `requirements`, a requirements file of pip.
-/// Returns `None` with a message if this machine cannot create it. In CI, this is an error.
 ///
 /// Tests may need the same environment at the same time. A lock makes them wait until the first one has created it.
-pub fn python(name: &str, requirements: &Path) -> Option<PathBuf> {
+pub fn python(name: &str, requirements: &Path) -> PathBuf {
     let wanted = std::fs::read(requirements).unwrap();
     let directory = scratch::cache_dir().join(name);
     let lock = File::create(directory.with_extension("lock")).unwrap();
     lock.lock().unwrap();
     let (python, complete) = (directory.join("bin/python"), directory.join("complete"));
     if std::fs::read(&complete).is_ok_and(|installed| installed == wanted) {
-        return Some(python);
+        return python;
     }
-    let mut create = Command::new("python3");
+    let mut create = Command::new(system());
     create.args(["-m", "venv", "--clear"]).arg(&directory);
     let mut install = Command::new(&python);
     install
         .args(["-m", "pip", "install", "--quiet", "-r"])
         .arg(requirements);
-    for mut step in [create, install] {
-        if let Err(error) = check_output(step.output()) {
-            println!("SKIPPED: no Python environment: {step:?}: {error}");
-            assert!(
-                std::env::var_os("CI").is_none(),
-                "CI must have python3 with venv and pip"
-            );
-            return None;
-        }
-    }
+    run(&mut create);
+    run(&mut install);
     std::fs::write(complete, wanted).unwrap();
-    Some(python)
+    python
 }
 
-fn check_output(result: std::io::Result<Output>) -> Result<(), String> {
-    let output = result.map_err(|error| error.to_string())?;
+fn run(command: &mut Command) -> String {
+    let advice = "install Python 3 with venv and pip (Debian: python3-venv)";
+    let output = command
+        .output()
+        .unwrap_or_else(|error| panic!("{command:?}: {error}; {advice}"));
     let stderr = String::from_utf8_lossy(&output.stderr);
-    if output.status.success() {
-        Ok(())
-    } else {
-        Err(format!("{}: {stderr}", output.status))
-    }
+    assert!(output.status.success(), "{command:?}: {stderr}\n{advice}");
+    String::from_utf8(output.stdout).unwrap()
 }

@@ -7,6 +7,7 @@ use fencepost_guards::{
     EqualTokens, Rules, fenced::FencedResource, file::FileStore, memory::MemoryGuard,
     resource::IssuerName,
 };
+use fencepost_testing::scratch;
 
 pub(super) fn issuer() -> IssuerName {
     "bank".parse().unwrap()
@@ -82,7 +83,7 @@ async fn a_guard_without_a_configured_issuer_conforms() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn marks_in_files_conform() {
     for equal in EQUAL_TOKEN_RULES {
-        let make = || async { Ok(Arc::new(tempfile::tempdir()?)) };
+        let make = || async { Ok(Arc::new(scratch::in_memory())) };
         let open = move |directory: Arc<tempfile::TempDir>| async move {
             let store = FileStore::open(directory.path())?;
             Ok(FencedResource::new(store, rules(equal)))

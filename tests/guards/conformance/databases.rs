@@ -79,9 +79,7 @@ impl<DB: ConformanceDatabase> Subject for DatabaseSubject<DB> {
     }
 
     async fn create_instance(&self) -> Result<DatabaseInstance<DB>, BoxError> {
-        let location = DB::create_database()
-            .await
-            .ok_or("no database server is available")?;
+        let location = DB::create_database().await;
         self.instance_in(location).await
     }
 }
@@ -233,9 +231,6 @@ async fn database_conforms<DB: ConformanceDatabase>(
     equal: EqualTokens,
     setup_sql: &'static str,
 ) {
-    if DB::create_database().await.is_none() {
-        return;
-    }
     let subject = DatabaseSubject::<DB> {
         mark_location,
         equal,
@@ -247,16 +242,7 @@ async fn database_conforms<DB: ConformanceDatabase>(
 
 /// Checks a table of marks without data, through connection pools.
 async fn guard_conforms<DB: ConformanceDatabase>(equal: EqualTokens) {
-    if DB::create_database().await.is_none() {
-        return;
-    }
-    let make = || async {
-        Ok(Arc::new(
-            DB::create_database()
-                .await
-                .ok_or("no database server is available")?,
-        ))
-    };
+    let make = || async { Ok(Arc::new(DB::create_database().await)) };
     let open = move |location: Arc<DatabaseLocation>| async move {
         let mut connection = DB::connect(&location).await?;
         let table = GuardTable::<DB>::create(&mut connection, "marks", rules(equal)).await?;
@@ -282,6 +268,7 @@ async fn rows_in_sqlite_conform() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs PostgreSQL"]
 async fn rows_in_postgres_conform() {
     for equal in EQUAL_TOKEN_RULES {
         database_conforms::<Postgres>(MarkLocation::InRows, equal, "").await;
@@ -289,6 +276,7 @@ async fn rows_in_postgres_conform() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs MariaDB"]
 async fn rows_in_mariadb_conform() {
     for equal in EQUAL_TOKEN_RULES {
         database_conforms::<MySql>(MarkLocation::InRows, equal, "").await;
@@ -304,6 +292,7 @@ async fn a_table_of_marks_in_sqlite_conforms() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs PostgreSQL"]
 async fn a_table_of_marks_in_postgres_conforms_at_every_isolation_level() {
     for setup_sql in [
         "SET SESSION CHARACTERISTICS AS TRANSACTION ISOLATION LEVEL READ COMMITTED",
@@ -318,6 +307,7 @@ async fn a_table_of_marks_in_postgres_conforms_at_every_isolation_level() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs MariaDB"]
 async fn a_table_of_marks_in_mariadb_conforms_at_every_isolation_level() {
     for setup_sql in [
         "SET SESSION TRANSACTION ISOLATION LEVEL READ UNCOMMITTED",

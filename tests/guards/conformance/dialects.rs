@@ -7,7 +7,7 @@ use fencepost_guards::{
     sql::{GuardedTable, SqlDatabase, SqlError, WriteOutcome},
     token::TokenValue,
 };
-use fencepost_testing::databases;
+use fencepost_testing::{databases, scratch};
 use sqlx::{Connection as _, Executor as _, MySql, Pool, Postgres, Row as _, Sqlite};
 
 /// The URL of a new database, and its directory if it is a file.
@@ -35,7 +35,7 @@ type SqlResult<T> = Result<T, SqlError>;
 pub(super) trait ConformanceDatabase: SqlDatabase<Connection: Sync> {
     const BACKED_UP: bool;
 
-    fn create_database() -> impl Future<Output = Option<DatabaseLocation>> + Send;
+    fn create_database() -> impl Future<Output = DatabaseLocation> + Send;
     fn connect(
         location: &DatabaseLocation,
     ) -> impl Future<Output = SqlResult<Self::Connection>> + Send;
@@ -83,7 +83,7 @@ macro_rules! server {
         impl ConformanceDatabase for $database {
             const BACKED_UP: bool = $backed_up;
 
-            async fn create_database() -> Option<DatabaseLocation> {
+            async fn create_database() -> DatabaseLocation {
                 $fresh.await
             }
 
@@ -172,7 +172,7 @@ server!(
 server!(
     Postgres,
     fresh: async {
-        Some(DatabaseLocation::at(databases::postgres()?.fresh("conformance").await))
+        DatabaseLocation::at(databases::postgres().fresh_schema("conformance").await)
     },
     backed_up: false,
     make: "CREATE TABLE documents (resource TEXT NOT NULL PRIMARY KEY, value BIGINT NOT NULL,
@@ -186,7 +186,7 @@ server!(
 server!(
     MySql,
     fresh: async {
-        Some(DatabaseLocation::at(databases::mariadb()?.fresh("conformance").await))
+        DatabaseLocation::at(databases::mariadb().fresh("conformance").await)
     },
     backed_up: false,
     make: "CREATE TABLE documents (
@@ -198,18 +198,18 @@ server!(
     back_up: no_backup, restore: no_restore
 );
 
-async fn create_file() -> Option<DatabaseLocation> {
-    let directory = tempfile::tempdir().unwrap();
+async fn create_file() -> DatabaseLocation {
+    let directory = scratch::in_memory();
     let url = url_of(&directory);
     let mut connection = sqlx::SqliteConnection::connect(&url).await.unwrap();
     connection
         .execute("PRAGMA journal_mode = WAL")
         .await
         .unwrap();
-    Some(DatabaseLocation {
+    DatabaseLocation {
         url,
         directory: Some(directory),
-    })
+    }
 }
 
 /// The method that SQLite recommends for a database in use.
@@ -232,7 +232,7 @@ async fn restore_file(location: &mut DatabaseLocation) -> Result<(), BoxError> {
         .directory
         .take()
         .ok_or("the database is not a file")?;
-    let new = tempfile::tempdir()?;
+    let new = scratch::in_memory();
     std::fs::copy(old.path().join("backup.db"), new.path().join("data.db"))?;
     *location = DatabaseLocation {
         url: url_of(&new),

@@ -1,20 +1,23 @@
 //! A correct store passes all cases, and each faulty one fails the case that describes its mistake.
 
+use std::time::Duration;
+
 use fencepost_conformance::{Case, Outcome, Report, Settings, check, check_cases};
 use fencepost_guards::EqualTokens;
 
 use super::test_store::{Flaw, TestStore};
-
-fn settings() -> Settings {
-    Settings::default().case_timeout(std::time::Duration::from_secs(20))
-}
 
 async fn check_flaw(flaw: Flaw, case: Case) -> Report {
     let test_store = TestStore {
         flaw,
         equal: EqualTokens::MayWriteAgain,
     };
-    let report = check_cases(&test_store, &settings(), &[case]).await;
+    let settings = match flaw {
+        // The case waits for a part of this time until it reports the lock.
+        Flaw::LockOutlivesProcess => Settings::default().case_timeout(Duration::from_secs(20)),
+        _ => Settings::default(),
+    };
+    let report = check_cases(&test_store, &settings, &[case]).await;
     println!("{report}");
     report
 }
@@ -84,7 +87,7 @@ async fn a_correct_store_passes_all_cases() {
             flaw: Flaw::None,
             equal,
         };
-        let report = check(&test_store, &settings()).await;
+        let report = check(&test_store, &Settings::default()).await;
         assert!(report.conforms(), "{report}");
         assert_eq!(report.not_tried(), [], "{report}");
         assert_eq!(report.cases.len(), Case::ALL.len());
@@ -97,6 +100,6 @@ async fn a_refusal_may_omit_the_required_token() {
         flaw: Flaw::RequiredNotReported,
         equal: EqualTokens::MayWriteAgain,
     };
-    let report = check(&test_store, &settings()).await;
+    let report = check(&test_store, &Settings::default()).await;
     assert!(report.conforms(), "{report}");
 }

@@ -167,9 +167,7 @@ fn subject<DB: ConformanceDatabase + DedicatedServer>(
 
 /// To save time, each kind of guard is tested with only one rule for equal tokens.
 async fn assert_survives_restarts<DB: ConformanceDatabase + DedicatedServer>() {
-    let Some(running) = DB::start().map(Arc::new) else {
-        return;
-    };
+    let running = Arc::new(DB::start());
     for (mark_location, equal, cases) in [
         // A row with its token is written in one step, so there is no crash between check and write.
         (
@@ -193,9 +191,7 @@ async fn assert_survives_restarts<DB: ConformanceDatabase + DedicatedServer>() {
 }
 
 async fn assert_mistakes_fail<DB: ConformanceDatabase + DedicatedServer>() {
-    let Some(running) = DB::start().map(Arc::new) else {
-        return;
-    };
+    let running = Arc::new(DB::start());
     for (mistake, case) in [
         (Mistake::MarksInTheService, Case::Restart),
         (Mistake::MarksInTheService, Case::RestoredBackup),
@@ -214,21 +210,25 @@ async fn assert_mistakes_fail<DB: ConformanceDatabase + DedicatedServer>() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs PostgreSQL"]
 async fn guards_in_postgres_survive_a_crash_and_a_restore() {
     assert_survives_restarts::<Postgres>().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs MariaDB"]
 async fn guards_in_mariadb_survive_a_crash_and_a_restore() {
     assert_survives_restarts::<MySql>().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs PostgreSQL"]
 async fn lost_marks_in_front_of_postgres_are_detected() {
     assert_mistakes_fail::<Postgres>().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs MariaDB"]
 async fn lost_marks_in_front_of_mariadb_are_detected() {
     assert_mistakes_fail::<MySql>().await;
 }

@@ -22,7 +22,7 @@ use fencepost_guards::{
     redis::RedisStore,
     resource::ResourceName,
 };
-use fencepost_testing::databases;
+use fencepost_testing::{databases, scratch};
 use object_store::memory::InMemory;
 use redis::aio::MultiplexedConnection;
 
@@ -231,7 +231,7 @@ fn in_directory<S: ValueStore>(
     open: fn(PathBuf) -> Result<S, BoxError>,
 ) -> StoreSubject<S> {
     let create = move || {
-        let directory = tempfile::tempdir()?;
+        let directory = scratch::in_memory();
         let data = data(&directory);
         std::fs::create_dir(&data)?;
         let open = move || -> OpenFuture<S> {
@@ -295,20 +295,19 @@ async fn objects_in_memory_conform() {
 
 /// Not tested as durable: even with persistence enabled, Redis can lose acknowledged writes.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs Redis"]
 async fn values_in_redis_conform() {
-    let Some(server) = databases::redis() else {
-        return;
-    };
+    let server = databases::redis();
     for equal in EQUAL_TOKEN_RULES {
         let url = server.fresh("conformance").await;
         let instances = AtomicU32::new(0);
         let create = move || {
             let prefix = format!("instance-{}:", instances.fetch_add(1, Ordering::Relaxed));
-            let client = redis::Client::open(url.as_str())?;
+            let url = url.clone();
             let open = move || -> OpenFuture<RedisStore<MultiplexedConnection>> {
-                let (client, prefix) = (client.clone(), prefix.clone());
+                let (url, prefix) = (url.clone(), prefix.clone());
                 Box::pin(async move {
-                    let connection = client.get_multiplexed_async_connection().await?;
+                    let connection = crate::stores::connect(&url).await;
                     Ok(RedisStore::open(connection, &prefix).await?)
                 })
             };

@@ -18,7 +18,7 @@ fn upsert(dialect: Dialect, id: u64, balance: u64, token: u64) -> String {
 
 on_each_database! {
     async fn a_holders_writes_pass(dialect) {
-        let Some((_database, mut session)) = TestDatabase::guarded(dialect, "right", |plan| plan).await else { return };
+        let (_database, mut session) = TestDatabase::guarded(dialect, "right", |plan| plan).await;
         let all = [
             // An equal token, higher ones, one for all rows, and a first token.
             "UPDATE accounts SET balance = 11, fencing_token = 7 WHERE id = 1",
@@ -40,7 +40,7 @@ on_each_database! {
     }
 
     async fn a_guarded_statement_that_is_stale_still_says_no_rows(dialect) {
-        let Some((_database, mut session)) = TestDatabase::guarded(dialect, "guarded", |plan| plan).await else { return };
+        let (_database, mut session) = TestDatabase::guarded(dialect, "guarded", |plan| plan).await;
         let before = session.rows(ALL).await;
         let guarded = "UPDATE accounts SET balance = 0, fencing_token = 5 WHERE id = 1 AND fencing_token <= 5";
         assert_eq!(session.run(guarded).await.unwrap(), 0);
@@ -48,14 +48,14 @@ on_each_database! {
     }
 
     async fn a_statement_without_a_token_passes_where_it_is_allowed(dialect) {
-        let Some((_database, mut session)) = TestDatabase::guarded(dialect, "unnamed", |plan| plan.unnamed_token(UnnamedToken::Allow).unwrap()).await else { return };
+        let (_database, mut session) = TestDatabase::guarded(dialect, "unnamed", |plan| plan.unnamed_token(UnnamedToken::Allow).unwrap()).await;
         session.all(&["UPDATE accounts SET balance = 99 WHERE id = 1"]).await;
         session.refused("UPDATE accounts SET balance = 0, fencing_token = 6 WHERE id = 1").await;
         assert_eq!(session.rows(ALL).await[0], "1,99,7");
     }
 
     async fn a_refusal_in_a_savepoint_leaves_the_rest_of_the_transaction(dialect) {
-        let Some((_database, mut session)) = TestDatabase::guarded(dialect, "savepoint", |plan| plan).await else { return };
+        let (_database, mut session) = TestDatabase::guarded(dialect, "savepoint", |plan| plan).await;
         session.all(&["BEGIN", "UPDATE accounts SET balance = 21, fencing_token = 4 WHERE id = 2", "SAVEPOINT s"]).await;
         session.refused("UPDATE accounts SET balance = 0, fencing_token = 4").await;
         session.all(&["ROLLBACK TO SAVEPOINT s", "UPDATE accounts SET balance = 31, fencing_token = 4 WHERE id = 3", "COMMIT"]).await;

@@ -110,14 +110,11 @@ async fn marks<DB: sql::SqlDatabase>(connection: &mut DB::Connection) {
 
 /// Runs all checks on one connection to one database.
 macro_rules! beside {
-    ($name:ident, $dialect:expr, $connection:ty, $database:ty) => {
+    ($name:ident, $dialect:expr, $connection:ty, $database:ty $(, $needs:literal)?) => {
         #[tokio::test]
+        $(#[ignore = $needs])?
         async fn $name() {
-            let Some((database, mut session)) =
-                TestDatabase::guarded($dialect, "beside", |plan| plan).await
-            else {
-                return;
-            };
+            let (database, mut session) = TestDatabase::guarded($dialect, "beside", |plan| plan).await;
             let mut connection = <$connection>::connect(&database.url).await.unwrap();
             rows::<$database>(&mut connection).await;
             let error = sqlx::query("DELETE FROM accounts")
@@ -160,13 +157,15 @@ beside!(
     guards_answer_in_postgres,
     Dialect::Postgres,
     PgConnection,
-    sqlx::Postgres
+    sqlx::Postgres,
+    "needs PostgreSQL"
 );
 beside!(
     guards_answer_in_mariadb,
     Dialect::MariaDb,
     MySqlConnection,
-    sqlx::MySql
+    sqlx::MySql,
+    "needs MariaDB"
 );
 beside!(
     guards_answer_in_sqlite,

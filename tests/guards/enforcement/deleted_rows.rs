@@ -16,7 +16,7 @@ fn stale(presented: u64, required: u64) -> TriggerRefusal {
 
 on_each_database! {
     async fn a_row_inserted_again_is_checked_against_its_old_mark(dialect) {
-        let Some((_database, mut session)) = TestDatabase::guarded(dialect, "again", |plan| plan.deletes(Deletes::KeepMark)).await else { return };
+        let (_database, mut session) = TestDatabase::guarded(dialect, "again", |plan| plan.deletes(Deletes::KeepMark)).await;
         session.all(&["DELETE FROM accounts WHERE id = 1"]).await;
         let before = session.rows(ALL).await;
         for (sql, presented) in [
@@ -37,17 +37,16 @@ on_each_database! {
 
     async fn with_each_token_once_the_mark_of_a_deleted_row_is_used_up(dialect) {
         let plan = |plan: fencepost_guards::enforcement::Enforcement| plan.deletes(Deletes::KeepMark).equal_tokens(EqualTokens::Once);
-        let Some((_database, mut session)) = TestDatabase::guarded(dialect, "used", plan).await else { return };
+        let (_database, mut session) = TestDatabase::guarded(dialect, "used", plan).await;
         session.all(&["DELETE FROM accounts"]).await;
         assert_eq!(session.refused("INSERT INTO accounts VALUES (1, 0, 7)").await, stale(7, 8));
         session.all(&["INSERT INTO accounts VALUES (1, 0, 8)", "INSERT INTO accounts (id, balance) VALUES (3, 1)", "DELETE FROM accounts WHERE id = 3", "INSERT INTO accounts (id, balance) VALUES (3, 1)"]).await;
     }
 
+    /// PostgreSQL has no REPLACE.
+    [mariadb, sqlite]
     async fn replacing_a_row_is_judged_by_its_mark(dialect) {
-        if dialect == Dialect::Postgres {
-            return; // There is no REPLACE.
-        }
-        let Some((_database, mut session)) = TestDatabase::guarded(dialect, "replace", |plan| plan.deletes(Deletes::KeepMark)).await else { return };
+        let (_database, mut session) = TestDatabase::guarded(dialect, "replace", |plan| plan.deletes(Deletes::KeepMark)).await;
         let before = session.rows(ALL).await;
         for sql in ["REPLACE INTO accounts VALUES (1, 0, 6)", "REPLACE INTO accounts VALUES (9, 9, 9), (1, 0, 6)"] {
             assert_eq!(session.refused(sql).await, stale(6, 7), "{sql}");
@@ -59,7 +58,7 @@ on_each_database! {
     }
 
     async fn the_marks_are_kept_in_a_delete_that_is_rolled_back(dialect) {
-        let Some((_database, mut session)) = TestDatabase::guarded(dialect, "rolled", |plan| plan.deletes(Deletes::KeepMark)).await else { return };
+        let (_database, mut session) = TestDatabase::guarded(dialect, "rolled", |plan| plan.deletes(Deletes::KeepMark)).await;
         let before = session.rows(ALL).await;
         session.all(&["BEGIN", "DELETE FROM accounts", "ROLLBACK"]).await;
         assert_eq!(session.rows(ALL).await, before);
@@ -70,7 +69,7 @@ on_each_database! {
 #[tokio::test]
 async fn sqlites_replace_removes_no_row_by_another_unique_key() {
     let dialect = Dialect::Sqlite;
-    let database = TestDatabase::fresh(dialect, "unique").await.unwrap();
+    let database = TestDatabase::fresh(dialect, "unique").await;
     let mut session = database.session().await;
     session
         .all(&[
@@ -104,13 +103,11 @@ async fn sqlites_replace_removes_no_row_by_another_unique_key() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn other_roles_cannot_use_the_rights_of_the_function_that_keeps_marks() {
     let dialect = Dialect::Postgres;
-    let Some((_database, mut session)) =
-        TestDatabase::guarded(dialect, "borrowed", |plan| plan.deletes(Deletes::KeepMark)).await
-    else {
-        return;
-    };
+    let (_database, mut session) =
+        TestDatabase::guarded(dialect, "borrowed", |plan| plan.deletes(Deletes::KeepMark)).await;
     let (owner, other) = (
         format!("fencepost_owner_{}", std::process::id()),
         format!("fencepost_mallory_{}", std::process::id()),

@@ -2,50 +2,45 @@
 
 use fencepost_guards::enforcement::{Dialect, Enforcement, TriggerRefusal};
 
-use super::{ALL, TestDatabase};
+use super::{ALL, TestDatabase, on_each_database};
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL and MariaDB"]
 async fn what_fires_no_trigger_is_what_the_page_says() {
-    if let Some((_database, mut session)) =
-        TestDatabase::guarded(Dialect::Postgres, "limits", |plan| plan).await
-    {
-        session
-            .all(&[
-                "SET session_replication_role = replica",
-                "UPDATE accounts SET balance = 0, fencing_token = 1 WHERE id = 1",
-                "SET session_replication_role = origin",
-                "ALTER TABLE accounts DISABLE TRIGGER USER",
-                "UPDATE accounts SET balance = 0, fencing_token = 1 WHERE id = 2",
-                "ALTER TABLE accounts ENABLE TRIGGER USER",
-                "CREATE TABLE heir () INHERITS (accounts)",
-                "INSERT INTO heir VALUES (9, 0, 9)",
-                "UPDATE accounts SET balance = 0, fencing_token = 1 WHERE id = 9",
-            ])
-            .await;
-    }
-    if let Some((_database, mut session)) =
-        TestDatabase::guarded(Dialect::MariaDb, "limits", |plan| plan).await
-    {
-        session
-            .all(&[
-                "CREATE TABLE owners (id BIGINT NOT NULL PRIMARY KEY)",
-                "INSERT INTO owners VALUES (1), (2), (3)",
-                "ALTER TABLE accounts ADD FOREIGN KEY (id) REFERENCES owners (id) ON DELETE CASCADE",
-                "DELETE FROM owners WHERE id = 1",
-            ])
-            .await;
-        assert_eq!(session.rows(ALL).await.len(), 2);
-        session.all(&["TRUNCATE TABLE accounts"]).await;
-        assert!(session.rows(ALL).await.is_empty());
-    }
+    let (_database, mut session) =
+        TestDatabase::guarded(Dialect::Postgres, "limits", |plan| plan).await;
+    session
+        .all(&[
+            "SET session_replication_role = replica",
+            "UPDATE accounts SET balance = 0, fencing_token = 1 WHERE id = 1",
+            "SET session_replication_role = origin",
+            "ALTER TABLE accounts DISABLE TRIGGER USER",
+            "UPDATE accounts SET balance = 0, fencing_token = 1 WHERE id = 2",
+            "ALTER TABLE accounts ENABLE TRIGGER USER",
+            "CREATE TABLE heir () INHERITS (accounts)",
+            "INSERT INTO heir VALUES (9, 0, 9)",
+            "UPDATE accounts SET balance = 0, fencing_token = 1 WHERE id = 9",
+        ])
+        .await;
+    let (_database, mut session) =
+        TestDatabase::guarded(Dialect::MariaDb, "limits", |plan| plan).await;
+    session
+        .all(&[
+            "CREATE TABLE owners (id BIGINT NOT NULL PRIMARY KEY)",
+            "INSERT INTO owners VALUES (1), (2), (3)",
+            "ALTER TABLE accounts ADD FOREIGN KEY (id) REFERENCES owners (id) ON DELETE CASCADE",
+            "DELETE FROM owners WHERE id = 1",
+        ])
+        .await;
+    assert_eq!(session.rows(ALL).await.len(), 2);
+    session.all(&["TRUNCATE TABLE accounts"]).await;
+    assert!(session.rows(ALL).await.is_empty());
 }
 
-#[tokio::test]
-async fn cascades_from_other_tables_are_refused_in_postgres_and_sqlite() {
-    for dialect in [Dialect::Postgres, Dialect::Sqlite] {
-        let Some(database) = TestDatabase::fresh(dialect, "cascade").await else {
-            continue;
-        };
+on_each_database! {
+    [postgres, sqlite]
+    async fn cascades_from_other_tables_are_refused_in_postgres_and_sqlite(dialect) {
+        let database = TestDatabase::fresh(dialect, "cascade").await;
         let mut session = database.session().await;
         session
             .all(&[
@@ -69,10 +64,9 @@ async fn cascades_from_other_tables_are_refused_in_postgres_and_sqlite() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn rows_of_partitions_are_judged_and_do_not_move() {
-    let Some(database) = TestDatabase::fresh(Dialect::Postgres, "partitions").await else {
-        return;
-    };
+    let database = TestDatabase::fresh(Dialect::Postgres, "partitions").await;
     let mut session = database.session().await;
     session
         .all(&[
@@ -115,12 +109,10 @@ async fn rows_of_partitions_are_judged_and_do_not_move() {
 
 /// Our triggers fire last, so that they see what the table's own triggers have made of the row.
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn a_tables_own_trigger_cannot_lower_a_token_behind_ours() {
-    let Some((_database, mut session)) =
-        TestDatabase::guarded(Dialect::Postgres, "own", |plan| plan).await
-    else {
-        return;
-    };
+    let (_database, mut session) =
+        TestDatabase::guarded(Dialect::Postgres, "own", |plan| plan).await;
     session
         .all(&[
             "CREATE FUNCTION lowers() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN NEW.fencing_token := 1; RETURN NEW; END $$",
@@ -138,9 +130,8 @@ async fn a_tables_own_trigger_cannot_lower_a_token_behind_ours() {
 /// A trigger that updates its own table again must state that it keeps the token.
 #[tokio::test]
 async fn a_tables_own_trigger_in_sqlite_may_update_it_again() {
-    let (_database, mut session) = TestDatabase::guarded(Dialect::Sqlite, "again", |plan| plan)
-        .await
-        .unwrap();
+    let (_database, mut session) =
+        TestDatabase::guarded(Dialect::Sqlite, "again", |plan| plan).await;
     session
         .all(&[
             "CREATE TRIGGER touch AFTER UPDATE ON accounts WHEN NEW.balance < 1000 BEGIN \

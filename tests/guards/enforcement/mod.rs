@@ -16,7 +16,7 @@ mod unfit;
 use std::str::FromStr as _;
 
 use fencepost_guards::enforcement::{Dialect, Enforcement, Script, TriggerRefusal};
-use fencepost_testing::databases;
+use fencepost_testing::{databases, scratch};
 use sqlx::{
     AssertSqlSafe, Column as _, Connection as _, Executor as _, MySqlConnection, PgConnection,
     Row as _, SqliteConnection, TypeInfo as _, sqlite::SqliteConnectOptions,
@@ -49,22 +49,21 @@ pub(crate) const ACCOUNTS: [&str; 4] = [
 pub(crate) const ALL: &str = "SELECT id, balance, fencing_token FROM accounts ORDER BY id";
 
 impl TestDatabase {
-    /// Creates a database; `None` if its server is not installed.
-    pub(crate) async fn fresh(dialect: Dialect, name: &str) -> Option<Self> {
+    pub(crate) async fn fresh(dialect: Dialect, name: &str) -> Self {
         let mut directory = None;
         let url = match dialect {
-            Dialect::Postgres => databases::postgres()?.fresh(name).await,
-            Dialect::MariaDb | Dialect::MySql => databases::mariadb()?.fresh(name).await,
+            Dialect::Postgres => databases::postgres().fresh(name).await,
+            Dialect::MariaDb | Dialect::MySql => databases::mariadb().fresh(name).await,
             Dialect::Sqlite => {
-                let database = directory.insert(tempfile::tempdir().unwrap());
+                let database = directory.insert(scratch::in_memory());
                 format!("sqlite://{}", database.path().join("test.db").display())
             }
         };
-        Some(Self {
+        Self {
             dialect,
             url,
             _directory: directory,
-        })
+        }
     }
 
     pub(crate) async fn session(&self) -> Session {
@@ -89,13 +88,13 @@ impl TestDatabase {
         dialect: Dialect,
         name: &str,
         plan: impl FnOnce(Enforcement) -> Enforcement,
-    ) -> Option<(Self, Session)> {
-        let database = Self::fresh(dialect, name).await?;
+    ) -> (Self, Session) {
+        let database = Self::fresh(dialect, name).await;
         let mut session = database.session().await;
         session.all(&ACCOUNTS).await;
         let plan = plan(Enforcement::of_table(dialect, "accounts").unwrap());
         session.apply(&plan.apply().unwrap()).await.unwrap();
-        Some((database, session))
+        (database, session)
     }
 }
 
@@ -183,30 +182,31 @@ impl Session {
     }
 }
 
-/// Generates a test for each database.
+/// Generates a test of each scenario for each database, or for those in brackets before it. `sqlite3` is SQLite with
+/// its command line tool.
 macro_rules! on_each_database {
-    ($($(#[$meta:meta])* async fn $name:ident($dialect:ident) $body:block)*) => {$(
+    ($($(#[$meta:meta])* $([$($only:ident),+])? async fn $name:ident($dialect:ident) $body:block)*) => {$(
         $(#[$meta])*
         mod $name {
             use super::*;
 
             async fn scenario($dialect: Dialect) $body
 
-            #[tokio::test(flavor = "multi_thread")]
-            async fn in_postgres() {
-                scenario(Dialect::Postgres).await;
-            }
-
-            #[tokio::test(flavor = "multi_thread")]
-            async fn in_mariadb() {
-                scenario(Dialect::MariaDb).await;
-            }
-
-            #[tokio::test(flavor = "multi_thread")]
-            async fn in_sqlite() {
-                scenario(Dialect::Sqlite).await;
-            }
+            on_each_database!(@each $($($only)+)?);
         }
     )*};
+    (@each) => { on_each_database!(@each postgres mariadb sqlite); };
+    (@each $($database:ident)+) => { $(on_each_database!(@$database);)+ };
+    (@postgres) => { on_each_database!(@test in_postgres, Postgres, "needs PostgreSQL"); };
+    (@mariadb) => { on_each_database!(@test in_mariadb, MariaDb, "needs MariaDB"); };
+    (@sqlite) => { on_each_database!(@test in_sqlite, Sqlite); };
+    (@sqlite3) => { on_each_database!(@test in_sqlite, Sqlite, "needs sqlite3"); };
+    (@test $name:ident, $dialect:ident $(, $needs:literal)?) => {
+        #[tokio::test(flavor = "multi_thread")]
+        $(#[ignore = $needs])?
+        async fn $name() {
+            scenario(Dialect::$dialect).await;
+        }
+    };
 }
 pub(crate) use on_each_database;

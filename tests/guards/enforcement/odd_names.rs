@@ -144,7 +144,7 @@ async fn run_scenario(
 
 on_each_database! {
     async fn odd_names_are_quoted_or_refused(dialect) {
-        let Some(database) = TestDatabase::fresh(dialect, "odd").await else { return };
+        let database = TestDatabase::fresh(dialect, "odd").await;
         let mut session = database.session().await;
         session.all(&["CREATE TABLE victims (id BIGINT)"]).await;
         for name in KNOWN {
@@ -178,7 +178,7 @@ on_each_database! {
     }
 
     async fn the_longest_names_have_separate_triggers(dialect) {
-        let Some(database) = TestDatabase::fresh(dialect, "long").await else { return };
+        let database = TestDatabase::fresh(dialect, "long").await;
         let mut session = database.session().await;
         let limit = match dialect { Dialect::Postgres => 63, Dialect::Sqlite => 255, _ => 64 };
         let (a, b) = ("x".repeat(limit - 1) + "a", "x".repeat(limit - 1) + "b");
@@ -193,21 +193,14 @@ on_each_database! {
             session.refused(&format!("UPDATE {name} SET fencing_token = 6")).await;
         }
     }
-}
 
-#[tokio::test]
-async fn a_schema_may_be_named() {
-    for (dialect, make) in [
-        (Dialect::Postgres, "CREATE SCHEMA \"odd \"\"schema\""),
-        (
-            Dialect::MariaDb,
-            "CREATE OR REPLACE DATABASE `odd \"schema`",
-        ),
-        (Dialect::Sqlite, "ATTACH ':memory:' AS \"odd \"\"schema\""),
-    ] {
-        let Some(database) = TestDatabase::fresh(dialect, "schema").await else {
-            continue;
+    async fn a_schema_may_be_named(dialect) {
+        let make = match dialect {
+            Dialect::Postgres => "CREATE SCHEMA \"odd \"\"schema\"",
+            Dialect::MariaDb | Dialect::MySql => "CREATE OR REPLACE DATABASE `odd \"schema`",
+            Dialect::Sqlite => "ATTACH ':memory:' AS \"odd \"\"schema\"",
         };
+        let database = TestDatabase::fresh(dialect, "schema").await;
         let mut session = database.session().await;
         let whole = match dialect {
             Dialect::MariaDb => "`odd \"schema`.accounts",

@@ -45,7 +45,7 @@ fn statements(dialect: Dialect) -> Vec<(String, Option<String>)> {
 
 on_each_database! {
     async fn the_statements_of_the_page_do_what_it_says(dialect) {
-        let Some((_database, mut session)) = TestDatabase::guarded(dialect, "page", |plan| plan).await else { return };
+        let (_database, mut session) = TestDatabase::guarded(dialect, "page", |plan| plan).await;
         let statements = statements(dialect);
         assert!(statements.len() > 9, "{statements:?}");
         for (sql, error) in statements {
@@ -66,11 +66,8 @@ on_each_database! {
 
 #[tokio::test]
 async fn the_text_around_sqlites_numbers_is_on_the_page() {
-    let Some((_database, mut session)) =
-        TestDatabase::guarded(Dialect::Sqlite, "words", |plan| plan).await
-    else {
-        return;
-    };
+    let (_database, mut session) =
+        TestDatabase::guarded(Dialect::Sqlite, "words", |plan| plan).await;
     let error = session
         .run("UPDATE accounts SET balance = 0, fencing_token = 6 WHERE id = 1")
         .await

@@ -117,7 +117,7 @@ async fn committed(session: &mut Session) -> Vec<i64> {
 
 on_each_database! {
     async fn naive_writers_never_lower_the_mark(dialect) {
-        let Some((database, mut session)) = TestDatabase::guarded(dialect, "race", |plan| plan).await else { return };
+        let (database, mut session) = TestDatabase::guarded(dialect, "race", |plan| plan).await;
         history_of(dialect, &mut session).await;
         let write = |token: u64| vec![
             format!("UPDATE accounts SET balance = balance + 1, fencing_token = {token} WHERE id = 3"),
@@ -141,7 +141,7 @@ on_each_database! {
     }
 
     async fn a_row_deleted_and_inserted_again_keeps_its_mark(dialect) {
-        let Some((database, mut session)) = TestDatabase::guarded(dialect, "comes", |plan| plan.deletes(Deletes::KeepMark)).await else { return };
+        let (database, mut session) = TestDatabase::guarded(dialect, "comes", |plan| plan.deletes(Deletes::KeepMark)).await;
         history_of(dialect, &mut session).await;
         let write = |token: u64| vec![
             "DELETE FROM accounts WHERE id = 3".to_owned(),

@@ -205,7 +205,7 @@ fn in_sqlite() -> Vec<(&'static str, TriggerRefusal)> {
 
 on_each_database! {
     async fn every_wrong_statement_is_refused_and_writes_nothing(dialect) {
-        let Some((_database, mut session)) = TestDatabase::guarded(dialect, "wrong", |plan| plan).await else { return };
+        let (_database, mut session) = TestDatabase::guarded(dialect, "wrong", |plan| plan).await;
         let before = session.rows(ALL).await;
         for (sql, expected) in refused_everywhere().into_iter().chain(refused_in(dialect)) {
             assert_eq!(session.refused(sql).await, expected, "{sql}");
@@ -214,7 +214,7 @@ on_each_database! {
     }
 
     async fn a_refused_statement_leaves_nothing_in_the_transaction_around_it(dialect) {
-        let Some((_database, mut session)) = TestDatabase::guarded(dialect, "around", |plan| plan).await else { return };
+        let (_database, mut session) = TestDatabase::guarded(dialect, "around", |plan| plan).await;
         let before = session.rows(ALL).await;
         for (sql, expected) in refused_everywhere().into_iter().chain(refused_in(dialect)) {
             session.run("BEGIN").await.unwrap();
@@ -227,7 +227,7 @@ on_each_database! {
     }
 
     async fn with_each_token_once_an_equal_one_is_stale(dialect) {
-        let Some((_database, mut session)) = TestDatabase::guarded(dialect, "once", |plan| plan.equal_tokens(EqualTokens::Once)).await else { return };
+        let (_database, mut session) = TestDatabase::guarded(dialect, "once", |plan| plan.equal_tokens(EqualTokens::Once)).await;
         let before = session.rows(ALL).await;
         let equal = "UPDATE accounts SET balance = 0, fencing_token = 7 WHERE id = 1";
         assert_eq!(session.refused(equal).await, stale(7, 8));
@@ -240,7 +240,7 @@ on_each_database! {
     }
 
     async fn the_highest_token_stays_the_highest(dialect) {
-        let Some((_database, mut session)) = TestDatabase::guarded(dialect, "highest", |plan| plan.equal_tokens(EqualTokens::Once)).await else { return };
+        let (_database, mut session) = TestDatabase::guarded(dialect, "highest", |plan| plan.equal_tokens(EqualTokens::Once)).await;
         let highest = u64::try_from(i64::MAX).unwrap();
         let write = format!("UPDATE accounts SET balance = 1, fencing_token = {highest} WHERE id = 1");
         assert_eq!(session.run(&write).await.unwrap(), 1);
@@ -252,11 +252,8 @@ on_each_database! {
 
 #[tokio::test]
 async fn a_note_left_by_an_ignored_update_admits_no_later_one() {
-    let Some((_database, mut session)) =
-        TestDatabase::guarded(Dialect::Sqlite, "notes", |plan| plan).await
-    else {
-        return;
-    };
+    let (_database, mut session) =
+        TestDatabase::guarded(Dialect::Sqlite, "notes", |plan| plan).await;
     session
         .all(&["UPDATE OR IGNORE accounts SET balance = NULL, fencing_token = fencing_token"])
         .await;

@@ -16,7 +16,7 @@ fn stale(presented: u64, required: u64) -> TriggerRefusal {
 
 on_each_database! {
     async fn a_mark_never_falls_disappears_or_changes_its_issuer(dialect) {
-        let Some(database) = TestDatabase::fresh(dialect, "marks").await else { return };
+        let database = TestDatabase::fresh(dialect, "marks").await;
         let mut session = database.session().await;
         let table = GuardTableScript::new(dialect, "fencing_marks").unwrap();
         session.apply(&table.apply()).await.unwrap();
@@ -48,7 +48,7 @@ on_each_database! {
     }
 
     async fn an_existing_table_gets_the_triggers_and_keeps_its_marks(dialect) {
-        let Some(database) = TestDatabase::fresh(dialect, "kept").await else { return };
+        let database = TestDatabase::fresh(dialect, "kept").await;
         let mut session = database.session().await;
         let marks = match dialect {
             Dialect::Postgres => GuardTable::<sqlx::Postgres>::create_sql("fencing_marks"),
@@ -85,7 +85,7 @@ on_each_database! {
     }
 
     async fn a_resources_last_token_never_falls_or_disappears(dialect) {
-        let Some(database) = TestDatabase::fresh(dialect, "grants").await else { return };
+        let database = TestDatabase::fresh(dialect, "grants").await;
         let mut session = database.session().await;
         let table = IssuerTableScript::new(dialect, "lock_grants").unwrap();
         session.apply(&table.apply()).await.unwrap();

@@ -12,7 +12,7 @@ use super::{ACCOUNTS, ALL, TestDatabase, on_each_database};
 /// A name with everything that the tools interpret: quotes, semicolons, comments, variables, delimiters.
 const NAME: &str = "a;b // -- c '\"` :d $x$ DELIMITER";
 
-fn tool(database: &TestDatabase) -> Option<Command> {
+fn tool(database: &TestDatabase) -> Command {
     let url = &database.url;
     let mut command = match database.dialect {
         Dialect::Postgres => {
@@ -55,37 +55,32 @@ fn tool(database: &TestDatabase) -> Option<Command> {
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())
         .stderr(Stdio::piped());
-    Some(command)
+    command
 }
 
-/// Runs the script in the tool, with only the options that its header names; `None` if the tool is not
-/// installed. The tool must print no warnings.
-fn run_script(database: &TestDatabase, script: &Script) -> Option<Result<(), String>> {
-    let mut command = tool(database)?;
-    let mut child = match command.spawn() {
-        Ok(child) => child,
-        Err(error) => {
-            assert!(std::env::var_os("CI").is_none(), "{error}");
-            println!("skipped: {error}");
-            return None;
-        }
-    };
+/// Runs the script in the tool, with only the options that its header names. The tool must print no warnings.
+fn run_script(database: &TestDatabase, script: &Script) -> Result<(), String> {
+    let mut command = tool(database);
+    let mut child = command
+        .spawn()
+        .unwrap_or_else(|error| panic!("install {:?}: {error}", command.get_program()));
     let mut stdin = child.stdin.take().unwrap();
     stdin.write_all(script.to_string().as_bytes()).unwrap();
     drop(stdin);
     let output = child.wait_with_output().unwrap();
     let stderr = String::from_utf8(output.stderr).unwrap();
-    Some(if output.status.success() {
+    if output.status.success() {
         assert_eq!(stderr, "", "{script}");
         Ok(())
     } else {
         Err(stderr)
-    })
+    }
 }
 
 on_each_database! {
+    [postgres, mariadb, sqlite3]
     async fn the_printed_script_is_one_that_the_databases_tool_applies(dialect) {
-        let Some(database) = TestDatabase::fresh(dialect, "tool").await else { return };
+        let database = TestDatabase::fresh(dialect, "tool").await;
         let mut session = database.session().await;
         let quote = if dialect == Dialect::MariaDb { '`' } else { '"' };
         let table = format!("{quote}{}{quote}", NAME.replace(quote, &quote.to_string().repeat(2)));
@@ -93,28 +88,30 @@ on_each_database! {
         for deletes in [Deletes::Refuse, Deletes::KeepMark] {
             let name = format!("\"{}\"", NAME.replace('"', "\"\""));
             let plan = Enforcement::of_table(dialect, &name).unwrap().deletes(deletes);
-            let Some(applied) = run_script(&database, &plan.apply().unwrap()) else { return };
+            let applied = run_script(&database, &plan.apply().unwrap());
             applied.unwrap();
             session.refused(&format!("UPDATE {table} SET balance = 0, fencing_token = 6")).await;
-            run_script(&database, &plan.undo().unwrap()).unwrap().unwrap();
+            run_script(&database, &plan.undo().unwrap()).unwrap();
             session.all(&[&format!("UPDATE {table} SET balance = 0, fencing_token = 7")]).await;
         }
     }
 
+    [postgres, mariadb, sqlite3]
     async fn the_tool_stops_at_a_table_that_does_not_fit(dialect) {
-        let Some(database) = TestDatabase::fresh(dialect, "stops").await else { return };
+        let database = TestDatabase::fresh(dialect, "stops").await;
         let mut session = database.session().await;
         session.all(&ACCOUNTS).await;
         let plan = Enforcement::of_table(dialect, "accounts").unwrap().key(&["id", "nothing"]).unwrap();
-        let Some(applied) = run_script(&database, &plan.apply().unwrap()) else { return };
+        let applied = run_script(&database, &plan.apply().unwrap());
         let error = applied.unwrap_err();
         assert!(!error.contains("pg_attribute"), "{error}");
         session.all(&["UPDATE accounts SET balance = 1, fencing_token = 1"]).await;
         assert_eq!(session.rows(ALL).await[0], "1,1,1");
     }
 
+    [postgres, mariadb, sqlite3]
     async fn the_tool_waits_for_a_transaction_that_writes(dialect) {
-        let Some(database) = TestDatabase::fresh(dialect, "busy").await else { return };
+        let database = TestDatabase::fresh(dialect, "busy").await;
         let mut session = database.session().await;
         session.all(&ACCOUNTS).await;
         let begin = if dialect == Dialect::Sqlite { "BEGIN IMMEDIATE" } else { "BEGIN" };
@@ -125,15 +122,15 @@ on_each_database! {
         let has_waited = !running.is_finished();
         session.all(&["COMMIT"]).await;
         let (applied, _database) = running.await.unwrap();
-        let Some(applied) = applied else { return };
         applied.unwrap();
         assert!(has_waited);
     }
 
+    [postgres, mariadb, sqlite3]
     async fn the_tool_names_a_missing_table_and_shows_no_inner_statement(dialect) {
-        let Some(database) = TestDatabase::fresh(dialect, "absent").await else { return };
+        let database = TestDatabase::fresh(dialect, "absent").await;
         let plan = Enforcement::of_table(dialect, "acounts").unwrap();
-        let Some(applied) = run_script(&database, &plan.apply().unwrap()) else { return };
+        let applied = run_script(&database, &plan.apply().unwrap());
         let error = applied.unwrap_err();
         assert!(error.contains("acounts"), "{error}");
         for inner in ["pg_attribute", "attrelid", "regclass", "information_schema"] {

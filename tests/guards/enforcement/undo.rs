@@ -53,7 +53,7 @@ fn plans(dialect: Dialect) -> Vec<Enforcement> {
 
 on_each_database! {
     async fn undoing_leaves_the_schema_as_it_was(dialect) {
-        let Some(database) = TestDatabase::fresh(dialect, "undo").await else { return };
+        let database = TestDatabase::fresh(dialect, "undo").await;
         let mut session = database.session().await;
         session.all(&[BARE, "INSERT INTO accounts VALUES (1, 10)"]).await;
         let before = schema(dialect, &mut session).await;
@@ -68,7 +68,7 @@ on_each_database! {
     }
 
     async fn undoing_loses_no_mark_and_the_triggers_can_come_back(dialect) {
-        let Some((_database, mut session)) = TestDatabase::guarded(dialect, "keeps", |plan| plan.deletes(Deletes::KeepMark)).await else { return };
+        let (_database, mut session) = TestDatabase::guarded(dialect, "keeps", |plan| plan.deletes(Deletes::KeepMark)).await;
         session.all(&["DELETE FROM accounts WHERE id = 1"]).await;
         let before = session.rows(ALL).await;
         // As after a script that failed because the column existed.
@@ -85,7 +85,7 @@ on_each_database! {
     }
 
     async fn applying_twice_is_harmless_or_a_clear_error(dialect) {
-        let Some((_database, mut session)) = TestDatabase::guarded(dialect, "twice", |plan| plan).await else { return };
+        let (_database, mut session) = TestDatabase::guarded(dialect, "twice", |plan| plan).await;
         let before = schema(dialect, &mut session).await;
         let plan = Enforcement::of_table(dialect, "accounts").unwrap();
         let again = session.apply(&plan.apply().unwrap()).await;

@@ -4,14 +4,14 @@ use fencepost_guards::enforcement::{
     Deletes, Dialect, Enforcement, GuardTableScript, IssuerTableScript,
 };
 
-use super::TestDatabase;
+use super::{TestDatabase, on_each_database};
 
 async fn apply_error(
     dialect: Dialect,
     table: &str,
     change: fn(Enforcement) -> Enforcement,
-) -> Option<String> {
-    let database = TestDatabase::fresh(dialect, "unfit").await?;
+) -> String {
+    let database = TestDatabase::fresh(dialect, "unfit").await;
     let mut session = database.session().await;
     session.all(&[table]).await;
     let plan = change(Enforcement::of_table(dialect, "t").unwrap());
@@ -24,31 +24,28 @@ async fn apply_error(
     session
         .all(&["INSERT INTO t (id) VALUES (1)", "DELETE FROM t"])
         .await;
-    Some(error)
+    error
 }
 
-#[tokio::test]
-async fn columns_that_are_not_there_or_of_another_kind_are_named() {
-    let cases = [
-        ("CREATE TABLE t (id INTEGER PRIMARY KEY)", "fencing_token"),
-        (
-            "CREATE TABLE t (id INTEGER PRIMARY KEY, fencing_token VARCHAR(20) NOT NULL DEFAULT '')",
-            "NOT NULL",
-        ),
-        (
-            "CREATE TABLE t (id INTEGER PRIMARY KEY, fencing_token DECIMAL(20) NOT NULL DEFAULT 0)",
-            "NOT NULL",
-        ),
-        (
-            "CREATE TABLE t (id INTEGER PRIMARY KEY, fencing_token BIGINT)",
-            "NOT NULL",
-        ),
-    ];
-    for dialect in [Dialect::Postgres, Dialect::MariaDb, Dialect::Sqlite] {
+on_each_database! {
+    async fn columns_that_are_not_there_or_of_another_kind_are_named(dialect) {
+        let cases = [
+            ("CREATE TABLE t (id INTEGER PRIMARY KEY)", "fencing_token"),
+            (
+                "CREATE TABLE t (id INTEGER PRIMARY KEY, fencing_token VARCHAR(20) NOT NULL DEFAULT '')",
+                "NOT NULL",
+            ),
+            (
+                "CREATE TABLE t (id INTEGER PRIMARY KEY, fencing_token DECIMAL(20) NOT NULL DEFAULT 0)",
+                "NOT NULL",
+            ),
+            (
+                "CREATE TABLE t (id INTEGER PRIMARY KEY, fencing_token BIGINT)",
+                "NOT NULL",
+            ),
+        ];
         for (table, part) in cases {
-            let Some(error) = apply_error(dialect, table, |plan| plan).await else {
-                continue;
-            };
+            let error = apply_error(dialect, table, |plan| plan).await;
             let missing = dialect == Dialect::MariaDb && part == "fencing_token";
             let part = if missing {
                 "token column must exist"
@@ -59,11 +56,7 @@ async fn columns_that_are_not_there_or_of_another_kind_are_named() {
         }
         let table =
             "CREATE TABLE t (id INTEGER PRIMARY KEY, fencing_token BIGINT NOT NULL DEFAULT 0)";
-        let Some(error) =
-            apply_error(dialect, table, |plan| plan.key(&["id", "tenant"]).unwrap()).await
-        else {
-            continue;
-        };
+        let error = apply_error(dialect, table, |plan| plan.key(&["id", "tenant"]).unwrap()).await;
         let part = if dialect == Dialect::MariaDb {
             "--key"
         } else {
@@ -74,15 +67,14 @@ async fn columns_that_are_not_there_or_of_another_kind_are_named() {
 }
 
 #[tokio::test]
+#[ignore = "needs MariaDB"]
 async fn an_engine_without_transactions_would_keep_half_of_a_statement() {
     for engine in ["MyISAM", "Aria", "MEMORY", "CSV"] {
         let key = if engine == "CSV" { "" } else { " PRIMARY KEY" };
         let table = format!(
             "CREATE TABLE t (id BIGINT NOT NULL{key}, fencing_token BIGINT NOT NULL DEFAULT 0) ENGINE = {engine}"
         );
-        let Some(error) = apply_error(Dialect::MariaDb, &table, |plan| plan).await else {
-            return;
-        };
+        let error = apply_error(Dialect::MariaDb, &table, |plan| plan).await;
         assert!(
             error.contains("half of a refused statement"),
             "{engine}: {error}"
@@ -90,12 +82,9 @@ async fn an_engine_without_transactions_would_keep_half_of_a_statement() {
     }
 }
 
-#[tokio::test]
-async fn a_table_that_is_not_there_is_an_error() {
-    for dialect in [Dialect::Postgres, Dialect::MariaDb, Dialect::Sqlite] {
-        let Some(database) = TestDatabase::fresh(dialect, "nowhere").await else {
-            continue;
-        };
+on_each_database! {
+    async fn a_table_that_is_not_there_is_an_error(dialect) {
+        let database = TestDatabase::fresh(dialect, "nowhere").await;
         let plan = Enforcement::of_table(dialect, "nowhere").unwrap();
         let error = database
             .session()
@@ -109,9 +98,7 @@ async fn a_table_that_is_not_there_is_an_error() {
 
 /// Checks the error for a table that has the token column, but is otherwise not suitable.
 async fn assert_unfit(dialect: Dialect, make: &[&str], part: &str) {
-    let Some(database) = TestDatabase::fresh(dialect, "unfit2").await else {
-        return;
-    };
+    let database = TestDatabase::fresh(dialect, "unfit2").await;
     let mut session = database.session().await;
     session.all(make).await;
     let plan = Enforcement::of_table(dialect, "t").unwrap();
@@ -121,6 +108,7 @@ async fn assert_unfit(dialect: Dialect, make: &[&str], part: &str) {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn a_key_that_does_not_hold_stops_postgres() {
     let token = "fencing_token BIGINT NOT NULL DEFAULT 0";
     for (columns, part) in [
@@ -140,6 +128,7 @@ async fn a_key_that_does_not_hold_stops_postgres() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn objects_of_another_role_stop_the_script_in_postgres() {
     let make = "CREATE TABLE t (id BIGINT PRIMARY KEY, fencing_token BIGINT NOT NULL DEFAULT 0)";
     // Roles belong to the server, so each case drops what its role owns.
@@ -156,9 +145,7 @@ async fn objects_of_another_role_stop_the_script_in_postgres() {
         ),
     ] {
         let alter = format!("{alter} {role}");
-        let Some(database) = TestDatabase::fresh(Dialect::Postgres, "taken").await else {
-            return;
-        };
+        let database = TestDatabase::fresh(Dialect::Postgres, "taken").await;
         let mut session = database.session().await;
         session.all(&[&make_role, make, taken, &alter]).await;
         let plan = Enforcement::of_table(Dialect::Postgres, "t")
@@ -179,6 +166,7 @@ async fn objects_of_another_role_stop_the_script_in_postgres() {
 /// Operators and functions that fit better than the built-in ones would run with the rights of the role that
 /// applies the script.
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn functions_planted_in_public_do_not_run_in_postgres() {
     let planted = [
         "CREATE TABLE t (id BIGINT PRIMARY KEY, fencing_token BIGINT NOT NULL DEFAULT 0)",
@@ -188,9 +176,7 @@ async fn functions_planted_in_public_do_not_run_in_postgres() {
         "CREATE FUNCTION public.quote_ident(name) RETURNS text LANGUAGE plpgsql AS \
          'BEGIN RAISE EXCEPTION ''a planted function ran''; END'",
     ];
-    let Some(database) = TestDatabase::fresh(Dialect::Postgres, "planted").await else {
-        return;
-    };
+    let database = TestDatabase::fresh(Dialect::Postgres, "planted").await;
     let mut session = database.session().await;
     session.all(&planted).await;
     // A lookup along the usual search path finds the planted objects.

@@ -44,8 +44,8 @@ pub(crate) fn ttl(ms: u64) -> Ttl {
 /// Connects a pool whose connections begin with a statement, and creates the table with its triggers.
 macro_rules! pool_on_a_server {
     ($name:ident, $pool:ty, $options:ty, $dialect:expr) => {
-        pub(crate) async fn $name(begin: &'static str) -> Option<$pool> {
-            let url = databases::$name()?.fresh("issuer").await;
+        pub(crate) async fn $name(begin: &'static str) -> $pool {
+            let url = databases::$name().fresh("issuer").await;
             let options = <$options>::new().max_connections(CONNECTIONS);
             let options = options.after_connect(move |connection, _| {
                 Box::pin(async move {
@@ -60,7 +60,7 @@ macro_rules! pool_on_a_server {
                 let sql = sqlx::raw_sql(AssertSqlSafe(sql));
                 sql.execute(&mut *connection).await.unwrap();
             }
-            Some(pool)
+            pool
         }
     };
 }
@@ -119,10 +119,9 @@ pub(crate) fn granted(acquired: AcquireOutcome) -> Sequencer {
 macro_rules! on_each_table {
     ($scenario:ident, $postgres:ident, $mariadb:ident, $sqlite:ident) => {
         #[tokio::test(flavor = "multi_thread")]
+        #[ignore = "needs PostgreSQL"]
         async fn $postgres() {
-            let Some(pool) = $crate::issuer_table::postgres("SELECT 1").await else {
-                return;
-            };
+            let pool = $crate::issuer_table::postgres("SELECT 1").await;
             let table = IssuerTable::open(pool, "lock_grants", bank())
                 .await
                 .unwrap();
@@ -130,10 +129,9 @@ macro_rules! on_each_table {
         }
 
         #[tokio::test(flavor = "multi_thread")]
+        #[ignore = "needs MariaDB"]
         async fn $mariadb() {
-            let Some(pool) = $crate::issuer_table::mariadb("SELECT 1").await else {
-                return;
-            };
+            let pool = $crate::issuer_table::mariadb("SELECT 1").await;
             let table = IssuerTable::open(pool, "lock_grants", bank())
                 .await
                 .unwrap();
@@ -142,7 +140,7 @@ macro_rules! on_each_table {
 
         #[tokio::test(flavor = "multi_thread")]
         async fn $sqlite() {
-            let directory = tempfile::tempdir().unwrap();
+            let directory = fencepost_testing::scratch::in_memory();
             let pool = $crate::issuer_table::sqlite(&directory).await;
             let table = IssuerTable::open(pool, "lock_grants", bank())
                 .await

@@ -10,6 +10,7 @@ use fencepost_guards::{
     sql::SqlDatabase,
     token::TokenValue,
 };
+use fencepost_testing::scratch;
 
 use super::{acquire, bank, holder, mariadb, postgres, resource, sqlite, ttl};
 
@@ -92,13 +93,12 @@ async fn race<DB: SqlDatabase>(table: IssuerTable<DB>) {
 
 /// Generates a test in which holders race on a server, once for each statement with which connections begin.
 macro_rules! race_at_every_level {
-    ($test:ident, $connect:ident, [$($begin:literal),+ $(,)?]) => {
+    ($test:ident, $connect:ident, $needs:literal, [$($begin:literal),+ $(,)?]) => {
         #[tokio::test(flavor = "multi_thread")]
+        #[ignore = $needs]
         async fn $test() {
             for begin in [$($begin),+] {
-                let Some(pool) = $connect(begin).await else {
-                    return;
-                };
+                let pool = $connect(begin).await;
                 let table = IssuerTable::open(pool, "lock_grants", bank()).await;
                 race(table.unwrap()).await;
             }
@@ -109,6 +109,7 @@ macro_rules! race_at_every_level {
 race_at_every_level!(
     exclusive_and_rising_at_every_level_of_postgres,
     postgres,
+    "needs PostgreSQL",
     [
         "SET default_transaction_isolation = 'read committed'",
         "SET default_transaction_isolation = 'repeatable read'",
@@ -119,6 +120,7 @@ race_at_every_level!(
 race_at_every_level!(
     exclusive_and_rising_at_every_level_of_mariadb,
     mariadb,
+    "needs MariaDB",
     [
         "SET SESSION TRANSACTION ISOLATION LEVEL READ UNCOMMITTED",
         "SET SESSION TRANSACTION ISOLATION LEVEL READ COMMITTED",
@@ -131,7 +133,7 @@ race_at_every_level!(
 
 #[tokio::test(flavor = "multi_thread")]
 async fn exclusive_and_rising_in_sqlite() {
-    let directory = tempfile::tempdir().unwrap();
+    let directory = scratch::in_memory();
     let pool = sqlite(&directory).await;
     let table = IssuerTable::open(pool, "lock_grants", bank()).await;
     race(table.unwrap()).await;

@@ -1,22 +1,18 @@
 //! A guard admits the tokens of the table in the order of their grants, however a grant ended: by its
 //! release, its expiry, the holder's next grant, a crash of the server, or a restored backup.
 
-use std::time::{Duration, Instant};
-
 use fencepost_guards::{
     Guard as _, Rules, Verdict,
     issuer_table::{AcquireOutcome, IssuerTable, LeaseOutcome},
     sequencer::Sequencer,
     sql::{GuardTable, SqlGuard},
 };
+use fencepost_testing::waiting::{TIMEOUT, eventually};
 use sqlx::{MySql, Pool, Postgres};
 
 use crate::dedicated_servers::DedicatedServer;
 
 use super::{acquire, bank, granted, holder, resource, ttl};
-
-/// How long a grant of 100 ms may take to expire, on a slow machine.
-const EXPIRY_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The issuer and the guard of a process that has just connected.
 struct Process<DB: DedicatedServer> {
@@ -81,18 +77,13 @@ impl<DB: DedicatedServer> Process<DB> {
 
     async fn acquire_after_expiry(&self) -> Sequencer {
         let (report, c) = (resource("report"), holder("c"));
-        let begun = Instant::now();
-        loop {
-            let acquired = acquire(&self.issuer, &report, &c, ttl(60_000)).await;
-            if let AcquireOutcome::Granted(sequencer) = acquired {
-                return sequencer;
+        eventually("the grant expires", TIMEOUT, async || {
+            match acquire(&self.issuer, &report, &c, ttl(60_000)).await {
+                AcquireOutcome::Granted(sequencer) => Some(sequencer),
+                AcquireOutcome::HeldByOther { .. } => None,
             }
-            assert!(
-                begun.elapsed() < EXPIRY_TIMEOUT,
-                "the grant does not run out"
-            );
-            tokio::time::sleep(Duration::from_millis(10)).await;
-        }
+        })
+        .await
     }
 
     /// The last grant is still held, and its writes are admitted.
@@ -107,9 +98,7 @@ impl<DB: DedicatedServer> Process<DB> {
 }
 
 async fn tokens_rise_across_a_crash_and_a_restore<DB: DedicatedServer>() {
-    let Some(running) = DB::start() else {
-        return;
-    };
+    let running = DB::start();
     let url = DB::fresh_on(&running).await;
     let mut earlier = Vec::new();
     Process::<DB>::start(&url).await.grants(&mut earlier).await;
@@ -129,11 +118,13 @@ async fn tokens_rise_across_a_crash_and_a_restore<DB: DedicatedServer>() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs PostgreSQL"]
 async fn tokens_rise_across_a_crash_and_a_restore_of_postgres() {
     tokens_rise_across_a_crash_and_a_restore::<Postgres>().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs MariaDB"]
 async fn tokens_rise_across_a_crash_and_a_restore_of_mariadb() {
     tokens_rise_across_a_crash_and_a_restore::<MySql>().await;
 }

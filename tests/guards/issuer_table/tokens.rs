@@ -5,7 +5,7 @@ use fencepost_guards::{
     sql::{SqlDatabase, SqlError},
     token::TokenValue,
 };
-use sqlx::{MySqlPool, PgPool, SqlitePool};
+use fencepost_testing::scratch;
 
 use super::{acquire, bank, granted, holder, on_each_table, resource, sqlite, ttl};
 
@@ -59,7 +59,7 @@ on_each_table!(
 
 #[tokio::test]
 async fn tokens_rise_across_reopening_a_file() {
-    let directory = tempfile::tempdir().unwrap();
+    let directory = scratch::in_memory();
     let (report, a) = (resource("report"), holder("a"));
     let mut last = None;
     for _ in 0..3 {
@@ -76,7 +76,7 @@ async fn tokens_rise_across_reopening_a_file() {
 
 #[tokio::test]
 async fn a_table_that_is_made_is_found_and_one_that_does_not_fit_is_named() {
-    let directory = tempfile::tempdir().unwrap();
+    let directory = scratch::in_memory();
     let pool = sqlite(&directory).await;
     for _ in 0..2 {
         IssuerTable::create(pool.clone(), "more_grants", bank())
@@ -103,20 +103,27 @@ async fn a_table_that_is_made_is_found_and_one_that_does_not_fit_is_named() {
         .unwrap();
 }
 
+async fn makes_its_table<DB: SqlDatabase>(pool: sqlx::Pool<DB>) {
+    let table = IssuerTable::create(pool, "own_grants", bank())
+        .await
+        .unwrap();
+    granted(acquire(&table, &resource("r"), &holder("a"), ttl(60_000)).await);
+}
+
 #[tokio::test]
-async fn every_database_makes_its_table() {
-    async fn made<DB: SqlDatabase>(pool: sqlx::Pool<DB>) {
-        let table = IssuerTable::create(pool, "own_grants", bank())
-            .await
-            .unwrap();
-        granted(acquire(&table, &resource("r"), &holder("a"), ttl(60_000)).await);
-    }
-    if let Some(pool) = super::postgres("SELECT 1").await {
-        made::<sqlx::Postgres>(pool as PgPool).await;
-    }
-    if let Some(pool) = super::mariadb("SELECT 1").await {
-        made::<sqlx::MySql>(pool as MySqlPool).await;
-    }
-    let directory = tempfile::tempdir().unwrap();
-    made::<sqlx::Sqlite>(sqlite(&directory).await as SqlitePool).await;
+#[ignore = "needs PostgreSQL"]
+async fn postgres_makes_its_table() {
+    makes_its_table(super::postgres("SELECT 1").await).await;
+}
+
+#[tokio::test]
+#[ignore = "needs MariaDB"]
+async fn mariadb_makes_its_table() {
+    makes_its_table(super::mariadb("SELECT 1").await).await;
+}
+
+#[tokio::test]
+async fn sqlite_makes_its_table() {
+    let directory = scratch::in_memory();
+    makes_its_table(sqlite(&directory).await).await;
 }

@@ -6,7 +6,7 @@ use fencepost_guards::{
     Rules,
     sql::{GuardTable, GuardedTable, SqlDatabase},
 };
-use fencepost_testing::databases;
+use fencepost_testing::{databases, scratch};
 use sqlx::{
     AssertSqlSafe, Connection, Encode, Executor as _, MySql, MySqlConnection, PgConnection, Pool,
     Postgres, Row as _, Sqlite, SqliteConnection, Transaction, Type,
@@ -50,8 +50,8 @@ pub(crate) trait TestDialect: SqlDatabase {
     /// of every write to an account in order.
     const BANK: &str;
 
-    /// Creates an empty database; `None` if the server is not installed.
-    fn fresh() -> impl Future<Output = Option<(Options<Self>, Option<tempfile::TempDir>)>>;
+    /// Creates an empty database.
+    fn fresh() -> impl Future<Output = (Options<Self>, Option<tempfile::TempDir>)>;
 
     /// Begins a transaction at one of [`TestDialect::LEVELS`].
     fn begin<'c>(
@@ -93,15 +93,15 @@ pub(crate) trait TestDialect: SqlDatabase {
 }
 
 impl<DB: TestDialect> Database<DB> {
-    /// Creates a database with the tables of [`TestDialect::BANK`]; `None` if the server is not installed.
-    pub(crate) async fn new() -> Option<Self> {
-        let (options, _directory) = DB::fresh().await?;
+    /// Creates a database with the tables of [`TestDialect::BANK`].
+    pub(crate) async fn new() -> Self {
+        let (options, _directory) = DB::fresh().await;
         let database = Self {
             options,
             _directory,
         };
         database.run(DB::BANK).await;
-        Some(database)
+        database
     }
 
     pub(crate) async fn connect(&self) -> DB::Connection {
@@ -181,14 +181,14 @@ macro_rules! plain_statements {
 
 impl Database<MySql> {
     /// As [`Database::new`], on a server that is not known to refuse old snapshots itself.
-    pub(crate) async fn old() -> Option<Self> {
-        let url = databases::old_mariadb()?.fresh("bank").await;
+    pub(crate) async fn old() -> Self {
+        let url = databases::old_mariadb().fresh("bank").await;
         let database = Self {
             options: url.parse().unwrap(),
             _directory: None,
         };
         database.run(MySql::BANK).await;
-        Some(database)
+        database
     }
 }
 
@@ -208,8 +208,8 @@ impl TestDialect for Sqlite {
             BEGIN INSERT INTO history (token) VALUES (new.fencing_token); END;
         INSERT INTO accounts (id, balance) VALUES (1, 0);";
 
-    async fn fresh() -> Option<(SqliteConnectOptions, Option<tempfile::TempDir>)> {
-        let directory = tempfile::tempdir().unwrap();
+    async fn fresh() -> (SqliteConnectOptions, Option<tempfile::TempDir>) {
+        let directory = scratch::in_memory();
         let url = format!("sqlite://{}/bank.db", directory.path().display());
         let options = SqliteConnectOptions::from_str(&url)
             .unwrap()
@@ -218,7 +218,7 @@ impl TestDialect for Sqlite {
             // No test here cuts the power, and an fsync for each write would be slow.
             .synchronous(SqliteSynchronous::Off)
             .busy_timeout(Duration::from_secs(60));
-        Some((options, Some(directory)))
+        (options, Some(directory))
     }
 
     async fn begin<'c>(
@@ -253,9 +253,9 @@ impl TestDialect for Postgres {
             FOR EACH ROW EXECUTE FUNCTION remember();
         INSERT INTO accounts (id, balance) VALUES (1, 0);";
 
-    async fn fresh() -> Option<(Options<Self>, Option<tempfile::TempDir>)> {
-        let url = databases::postgres()?.fresh("bank").await;
-        Some((url.parse().unwrap(), None))
+    async fn fresh() -> (Options<Self>, Option<tempfile::TempDir>) {
+        let url = databases::postgres().fresh("bank").await;
+        (url.parse().unwrap(), None)
     }
 
     async fn begin<'c>(
@@ -289,9 +289,9 @@ impl TestDialect for MySql {
             INSERT INTO history (token) VALUES (new.fencing_token);
         INSERT INTO accounts (id, balance) VALUES (1, 0);";
 
-    async fn fresh() -> Option<(Options<Self>, Option<tempfile::TempDir>)> {
-        let url = databases::mariadb()?.fresh("bank").await;
-        Some((url.parse().unwrap(), None))
+    async fn fresh() -> (Options<Self>, Option<tempfile::TempDir>) {
+        let url = databases::mariadb().fresh("bank").await;
+        (url.parse().unwrap(), None)
     }
 
     async fn begin<'c>(

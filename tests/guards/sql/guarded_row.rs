@@ -298,15 +298,14 @@ async fn a_busy_database_is_an_error_that_may_be_retried<DB: TestDialect>(databa
 /// MariaDB's own client counts changed rows, and reports 0 for a row that is written with the same values
 /// under the same token. That is neither stale nor lost.
 #[tokio::test]
+#[ignore = "needs MariaDB"]
 async fn no_rows_of_a_client_that_counts_changed_ones_are_not_taken_for_stale() {
-    let Some(database) = Database::<MySql>::new().await else {
-        return;
-    };
+    let database = Database::<MySql>::new().await;
     let (accounts, mut connection) = (database.accounts(rules()).await, database.connect().await);
     let name = MySql::texts(&mut connection, "SELECT DATABASE()")
         .await
         .unwrap();
-    let server = databases::mariadb().unwrap().server();
+    let server = databases::mariadb().server();
     let mut by_the_client = async |value: u64| {
         let update = format!(
             "UPDATE accounts SET balance = 1, fencing_token = {value}

@@ -1,12 +1,11 @@
 //! MySQL's REPEATABLE READ, at which a plain read may return data from before another holder was admitted: on
 //! a MariaDB that refuses such a snapshot itself, and on one where the guard must detect it.
 
-use std::time::{Duration, Instant};
-
 use fencepost_guards::{
     EqualTokens, Foreign, Verdict,
     sql::{GuardTable, SqlError},
 };
+use fencepost_testing::waiting::{TIMEOUT, eventually};
 use sqlx::{Connection as _, MySql, MySqlConnection};
 
 use crate::fixtures::{ACCOUNT, rules, sequencer, sequencer_for};
@@ -19,19 +18,11 @@ use super::{
 /// Generates two tests of each scenario, one per server.
 macro_rules! on_both_servers {
     ($($scenario:ident),+ $(,)?) => {
-        on_both_servers!(@ that_refuses, new, $($scenario),+);
-        on_both_servers!(@ that_does_not, old, $($scenario),+);
-    };
-    (@ $module:ident, $made:ident, $($scenario:ident),+) => {
-        mod $module {
-            $(
-                #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-                async fn $scenario() {
-                    if let Some(database) = super::Database::<sqlx::MySql>::$made().await {
-                        super::$scenario(database).await;
-                    }
-                }
-            )+
+        mod that_refuses {
+            $($crate::sql::on_database!($scenario, MySql, new, "needs MariaDB");)+
+        }
+        mod that_does_not {
+            $($crate::sql::on_database!($scenario, MySql, old, "needs MariaDB");)+
         }
     };
 }
@@ -189,13 +180,11 @@ async fn waits_for_the_mark(
          WHERE id = {id} AND info LIKE '%fencing_marks%' AND time_ms > 50"
     );
     let mut watcher = database.connect().await;
-    let started = Instant::now();
-    while !waiting.is_finished() && MySql::numbers(&mut watcher, &waits).await.unwrap() != [[1]] {
-        assert!(
-            started.elapsed() < Duration::from_secs(60),
-            "it never waits"
-        );
-    }
+    eventually("the transaction waits", TIMEOUT, async || {
+        let is_waiting = MySql::numbers(&mut watcher, &waits).await.unwrap() == [[1]];
+        (is_waiting || waiting.is_finished()).then_some(())
+    })
+    .await;
     held.commit().await.unwrap();
     waiting.await.unwrap()
 }
@@ -279,10 +268,9 @@ async fn a_client_that_raises_in_steps_detects_the_guards_admissions(database: D
 
 /// Only the steps set this variable, which shows how the mark was raised.
 #[tokio::test]
+#[ignore = "needs MariaDB"]
 async fn marks_are_raised_in_steps_only_if_the_server_has_no_snapshot_check() {
-    let (Some(new), Some(old)) = (Database::new().await, Database::<MySql>::old().await) else {
-        return;
-    };
+    let (new, old) = (Database::new().await, Database::<MySql>::old().await);
     for (database, in_steps) in [(new, 1), (old, 0)] {
         let guard = database.marks(rules()).await;
         let mut connection = database.connect().await;

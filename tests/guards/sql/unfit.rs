@@ -323,7 +323,7 @@ async fn a_table_of_marks_under_whose_collation_names_are_equal_is_refused<DB: U
 
 #[tokio::test]
 async fn sqlite_tables_are_named_without_a_schema() {
-    let database = Database::<Sqlite>::new().await.unwrap();
+    let database = Database::<Sqlite>::new().await;
     let error = open(&database, "main.accounts").await.unwrap_err();
     assert!(matches!(error, SqlError::Identifier { .. }), "{error}");
 }
@@ -331,10 +331,9 @@ async fn sqlite_tables_are_named_without_a_schema() {
 /// A name without a schema is resolved once: a connection with another search path does not write to another
 /// table of that name.
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn a_table_stays_the_one_that_was_opened_whatever_the_search_path() {
-    let Some(database) = Database::<Postgres>::new().await else {
-        return;
-    };
+    let database = Database::<Postgres>::new().await;
     database
         .run(
             "DROP TRIGGER remember ON accounts;
@@ -368,10 +367,9 @@ async fn a_table_stays_the_one_that_was_opened_whatever_the_search_path() {
 }
 
 #[tokio::test]
+#[ignore = "needs MariaDB"]
 async fn a_key_that_mysql_would_compare_as_a_float_is_refused() {
-    let Some(database) = Database::<MySql>::new().await else {
-        return;
-    };
+    let database = Database::<MySql>::new().await;
     database
         .run("CREATE TABLE names (id VARBINARY(9) PRIMARY KEY, v BIGINT, token BIGINT NOT NULL)")
         .await;
@@ -397,10 +395,9 @@ async fn a_key_that_mysql_would_compare_as_a_float_is_refused() {
 
 /// `ON DUPLICATE KEY UPDATE` would overwrite another person's row with the same e-mail address.
 #[tokio::test]
+#[ignore = "needs MariaDB"]
 async fn a_row_that_meets_anothers_unique_key_in_mysql_is_an_error_and_overwrites_nothing() {
-    let Some(database) = Database::<MySql>::new().await else {
-        return;
-    };
+    let database = Database::<MySql>::new().await;
     database
         .run(
             "CREATE TABLE people (id BIGINT PRIMARY KEY, email VARCHAR(99) UNIQUE,
@@ -421,7 +418,7 @@ async fn a_row_that_meets_anothers_unique_key_in_mysql_is_an_error_and_overwrite
 
 #[tokio::test]
 async fn a_mark_that_is_no_token_stops_the_write_and_is_shown() {
-    let database = Database::<Sqlite>::new().await.unwrap();
+    let database = Database::<Sqlite>::new().await;
     let (accounts, mut connection) = (database.accounts(rules()).await, database.connect().await);
     // INTEGER affinity keeps what it cannot convert.
     for (value, shown) in [("'soon'", "soon"), ("1e30", "1.0e+30"), ("x'00'", "X'00'")] {
@@ -438,7 +435,7 @@ async fn a_mark_that_is_no_token_stops_the_write_and_is_shown() {
 
 #[tokio::test]
 async fn a_trigger_that_swallows_the_write_is_not_reported_as_stale() {
-    let database = Database::<Sqlite>::new().await.unwrap();
+    let database = Database::<Sqlite>::new().await;
     let (accounts, mut connection) = (database.accounts(rules()).await, database.connect().await);
     let trigger = "CREATE TRIGGER swallow BEFORE UPDATE ON accounts WHEN new.balance < 0
                    BEGIN SELECT RAISE(IGNORE); END";

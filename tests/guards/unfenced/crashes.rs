@@ -1,16 +1,16 @@
 //! Holders that are killed or stopped at every step: each payment is made exactly once, and an older holder
 //! makes none after a newer one was admitted.
 
-use std::{
-    io::Write as _,
-    os::unix::process::ExitStatusExt as _,
-    process::{Child, Command, ExitStatus},
-    time::{Duration, Instant},
-};
+use std::io::Write as _;
 
 use fencepost_guards::{
     sql::GuardTable,
     unfenced::{Backlog, Calls},
+};
+use fencepost_testing::{
+    process::Process,
+    scratch,
+    waiting::{TIMEOUT, wait_until},
 };
 use sqlx::{Executor as _, Sqlite, SqlitePool};
 
@@ -23,6 +23,8 @@ use super::worker::{self, End};
 const INVOICES: i64 = 2;
 /// More steps than a worker takes.
 const STEPS_MAX: u32 = 100;
+/// The exit code after SIGKILL.
+const KILLED: i32 = 128 + 9;
 
 /// The invoices to pay, and the service that pays them.
 struct Bank {
@@ -34,7 +36,7 @@ struct Bank {
 
 impl Bank {
     async fn new() -> Self {
-        let directory = tempfile::tempdir().unwrap();
+        let directory = scratch::in_memory();
         let pool = worker::open(&directory.path().join("bank.db")).await;
         pool.execute(
             "CREATE TABLE invoices (id INTEGER PRIMARY KEY, call_key TEXT NOT NULL DEFAULT '', paid TEXT NOT NULL DEFAULT '')",
@@ -63,13 +65,7 @@ impl Bank {
 
     fn start(&self, token: u64, end: End, at: u32) -> Process {
         let database = self.directory.path().join("bank.db");
-        Process(worker::start(
-            &database,
-            &self.ledger.address,
-            token,
-            end,
-            at,
-        ))
+        worker::start(&database, &self.ledger.address, token, end, at)
     }
 
     /// Checks that every invoice was paid once, and that the program knows it.
@@ -91,83 +87,47 @@ impl Bank {
     }
 }
 
-/// A worker process, which does not outlive its test.
-struct Process(Child);
-
-impl Drop for Process {
-    fn drop(&mut self) {
-        let _ = self.0.kill();
-        let _ = self.0.wait();
+/// Stops a worker when it reaches its step; false if it ended without reaching it.
+async fn stop_at_step(worker: &mut Process, ledger: &Ledger, token: u64) -> bool {
+    let reports = [format!("free {token}"), format!("holding {token}")];
+    let is_there = || ledger.log().iter().any(|line| reports.contains(line));
+    wait_until("the worker reaches its step or ends", || {
+        is_there() || worker.try_exit().is_some()
+    })
+    .await;
+    let is_there = is_there();
+    if is_there {
+        worker.pause_and_wait();
     }
+    is_there
 }
 
-impl Process {
-    async fn end(&mut self) -> ExitStatus {
-        let start = Instant::now();
-        loop {
-            if let Some(status) = self.0.try_wait().unwrap() {
-                return status;
-            }
-            assert!(
-                start.elapsed() < Duration::from_secs(120),
-                "the worker does not end"
-            );
-            tokio::time::sleep(Duration::from_millis(2)).await;
-        }
-    }
-
-    /// Stops the process when it reaches its step; false if it ended without reaching it.
-    async fn is_stopped(&mut self, ledger: &Ledger, token: u64) -> bool {
-        let there =
-            |line: &String| *line == format!("free {token}") || *line == format!("holding {token}");
-        let start = Instant::now();
-        while !ledger.log().iter().any(there) {
-            if self.0.try_wait().unwrap().is_some() {
-                return false;
-            }
-            assert!(
-                start.elapsed() < Duration::from_secs(60),
-                "neither there nor ended"
-            );
-            tokio::time::sleep(Duration::from_millis(2)).await;
-        }
-        self.signal("STOP");
-        let stat = format!("/proc/{}/stat", self.0.id());
-        let is_stopped = || std::fs::read_to_string(&stat).unwrap().contains(") T ");
-        while !is_stopped() {
-            assert!(start.elapsed() < Duration::from_secs(60), "does not stop");
-            tokio::time::sleep(Duration::from_millis(2)).await;
-        }
-        true
-    }
-
-    fn go_on(&mut self) {
-        self.signal("CONT");
-        let stdin = self.0.stdin.as_mut().unwrap();
-        stdin.write_all(b"go on\n").unwrap();
-    }
-
-    fn signal(&self, name: &str) {
-        let signal = format!("kill -{name} {}", self.0.id());
-        let sent = Command::new("sh").args(["-c", &signal]).status();
-        assert!(sent.unwrap().success());
-    }
+fn resume(worker: &mut Process) {
+    worker.resume();
+    let stdin = worker.child.stdin.as_mut().unwrap();
+    stdin.write_all(b"go on\n").unwrap();
 }
 
 #[tokio::test]
 async fn a_holder_killed_at_any_step_leaves_each_payment_to_be_made_exactly_once() {
+    if worker::is_this_process() {
+        return worker::run().await;
+    }
     let mut crashes = 0;
     for step in 1..STEPS_MAX {
         let bank = Bank::new().await;
         // The first holder is killed, and so is its successor at the same step of its own work.
         let mut killed = 0;
         for token in [7, 8] {
-            let status = bank.start(token, End::Killed, step).end().await;
-            assert!(status.success() || status.signal() == Some(9), "{status}");
-            killed += u32::from(!status.success());
+            let code = bank
+                .start(token, End::Killed, step)
+                .wait_for_exit(TIMEOUT)
+                .await;
+            assert!(code == 0 || code == KILLED, "exit code {code}");
+            killed += u32::from(code == KILLED);
         }
-        let last = bank.start(9, End::Killed, 0).end().await;
-        assert!(last.success(), "step {step}: {last}");
+        let last = bank.start(9, End::Killed, 0).wait_for_exit(TIMEOUT).await;
+        assert_eq!(last, 0, "step {step}");
         bank.paid_exactly_once(&format!("killed at step {step}"))
             .await;
         crashes += killed;
@@ -186,7 +146,7 @@ async fn a_holder_stopped_at_any_step_makes_no_call_after_a_newer_one_was_admitt
     for step in 1..STEPS_MAX {
         let bank = Bank::new().await;
         let mut older = bank.start(7, End::Stopped, step);
-        if !older.is_stopped(&bank.ledger, 7).await {
+        if !stop_at_step(&mut older, &bank.ledger, 7).await {
             assert!(overtaken > 5 && waited_for > 5, "{overtaken} {waited_for}");
             return;
         }
@@ -200,8 +160,9 @@ async fn a_holder_stopped_at_any_step_makes_no_call_after_a_newer_one_was_admitt
             bank.ledger.wait_for(&["ended 8"]).await;
             overtaken += 1;
         }
-        older.go_on();
-        assert!(older.end().await.success() && newer.end().await.success());
+        resume(&mut older);
+        assert_eq!(older.wait_for_exit(TIMEOUT).await, 0);
+        assert_eq!(newer.wait_for_exit(TIMEOUT).await, 0);
         let log = bank.ledger.log();
         let admitted = log.iter().position(|line| line == "admitted 8").unwrap();
         let late = log[admitted..].iter().filter(|line| *line == "call by 7");

@@ -3,7 +3,6 @@
 use std::{
     collections::HashMap,
     sync::{Arc, Mutex},
-    time::{Duration, Instant},
 };
 
 use axum::{
@@ -12,6 +11,7 @@ use axum::{
     http::{HeaderMap, StatusCode},
     routing::post,
 };
+use fencepost_testing::waiting::wait_until;
 use tokio::{net::TcpListener, task::JoinHandle};
 
 /// The state of the service. `log` has everything that arrived, in order, including the notes of the workers.
@@ -64,15 +64,10 @@ impl Ledger {
 
     /// Waits until one of these lines has arrived.
     pub(crate) async fn wait_for(&self, these: &[&str]) {
-        let start = Instant::now();
-        while !self.log().iter().any(|line| these.contains(&line.as_str())) {
-            let log = self.log();
-            assert!(
-                start.elapsed() < Duration::from_secs(60),
-                "none of {these:?}: {log:?}"
-            );
-            tokio::time::sleep(Duration::from_millis(2)).await;
-        }
+        wait_until(&format!("one of {these:?} arrives"), || {
+            self.log().iter().any(|line| these.contains(&line.as_str()))
+        })
+        .await;
     }
 }
 

@@ -104,7 +104,7 @@ async fn a_stale_holder_sends_nothing<DB: TestDialect>(database: Database<DB>) {
 
 #[tokio::test]
 async fn a_holder_that_becomes_stale_before_sending_leaves_the_call_pending() {
-    let database = Database::<sqlx::Sqlite>::new().await.unwrap();
+    let database = Database::<sqlx::Sqlite>::new().await;
     let fixture = Fixture::new(database, day()).await;
     let call = fixture.recorded(&sequencer(7), "1").await;
     // A newer holder is admitted just when the send starts.

@@ -5,7 +5,7 @@
 
 use std::{
     path::Path,
-    process::{Child, Command, Stdio},
+    process::{Command, Stdio},
     str::FromStr as _,
     sync::atomic::{AtomicU32, Ordering::SeqCst},
     time::{Duration, SystemTime},
@@ -20,6 +20,7 @@ use fencepost_guards::{
         RecordOutcome,
     },
 };
+use fencepost_testing::{binary::rerun_test, process::Process};
 use sqlx::{
     Connection as _, Sqlite, SqliteConnection, SqlitePool,
     sqlite::{SqliteConnectOptions, SqliteJournalMode, SqliteSynchronous},
@@ -33,7 +34,9 @@ use crate::fixtures::{rules, sequencer_for};
 
 use super::fixture::day;
 
-const ENTRY: &str = "unfenced::worker::worker_process";
+/// The test that calls [`run`] in a worker process.
+const ENTRY: &str =
+    "unfenced::crashes::a_holder_killed_at_any_step_leaves_each_payment_to_be_made_exactly_once";
 
 /// What happens to a worker at the configured step.
 #[derive(Debug, Clone, Copy)]
@@ -46,27 +49,27 @@ pub(crate) enum End {
 }
 
 /// Starts a worker with its own token; step 0 means never.
-pub(crate) fn start(database: &Path, ledger: &str, token: u64, end: End, at: u32) -> Child {
-    Command::new(std::env::current_exe().unwrap())
-        .args(["--exact", ENTRY, "--nocapture", "--test-threads=1"])
+pub(crate) fn start(database: &Path, ledger: &str, token: u64, end: End, at: u32) -> Process {
+    let mut command = rerun_test(ENTRY);
+    command
         .env("WORKER_DATABASE", database)
         .env("WORKER_LEDGER", ledger)
         .env("WORKER_TOKEN", token.to_string())
         .env("WORKER_END", format!("{end:?}"))
         .env("WORKER_AT", at.to_string())
         .stdin(Stdio::piped())
-        .stdout(Stdio::null())
-        .spawn()
-        .unwrap()
+        .stdout(Stdio::null());
+    Process::spawn(&mut command)
 }
 
-/// Does nothing as a test; runs a worker if [`start`] started this process.
-#[tokio::test]
-async fn worker_process() {
+/// Whether [`start`] started this process.
+pub(crate) fn is_this_process() -> bool {
+    std::env::var_os("WORKER_LEDGER").is_some()
+}
+
+/// The body of a worker process.
+pub(crate) async fn run() {
     let variable = |name| std::env::var(name).unwrap();
-    if std::env::var("WORKER_LEDGER").is_err() {
-        return;
-    }
     let pool = open(Path::new(&variable("WORKER_DATABASE"))).await;
     let mut connection = pool.acquire().await.unwrap();
     let guard = GuardTable::open(&mut *connection, "fencing_marks", rules())

@@ -14,35 +14,45 @@ use super::{
 #[derive(Debug)]
 pub struct Mariadb {
     server: ServerProcess,
-    dump: Option<PathBuf>,
-    client: Option<PathBuf>,
+    dump: PathBuf,
+    client: PathBuf,
 }
 
 impl Mariadb {
-    /// Starts a separate server; `None` if it is not installed. As root, it runs under the account `mysql`.
-    pub fn start(durability: Durability) -> Option<Self> {
+    /// Starts a separate server. As root, it runs under the account `mysql`.
+    pub fn start(durability: Durability) -> Self {
         Self::start_with(durability, &[])
     }
 
     /// Starts one that reports an old release, so that no feature of a later one is used.
-    pub fn start_as_old(durability: Durability) -> Option<Self> {
+    pub fn start_as_old(durability: Durability) -> Self {
         Self::start_with(durability, &["--version=10.6.12-MariaDB"])
     }
 
-    fn start_with(durability: Durability, more: &[&str]) -> Option<Self> {
+    fn start_with(durability: Durability, more: &[&str]) -> Self {
         let directories = ["/usr/sbin", "/usr/libexec", "/usr/local/sbin"];
-        let mariadbd = program("mariadbd", &directories)?;
-        let install = program("mariadb-install-db", &["/usr/bin", "/usr/local/bin"])?;
-        let directory = ServerDirectory::new("mariadb", "mysql");
+        let mariadbd = program("mariadbd", "mariadb-server", &directories);
+        let install = program(
+            "mariadb-install-db",
+            "mariadb-server",
+            &["/usr/bin", "/usr/local/bin"],
+        );
+        let directory = ServerDirectory::new("mysql", durability);
         let data = format!("--datadir={}", directory.path().join("data").display());
         // A starting server clears its tmpdir of apparent leftovers, so it must not be shared.
         let tmpdir = format!("--tmpdir={}", directory.path().display());
+        // The server allocates the whole log. Benchmarks keep the default size.
+        let log_size = match durability {
+            Durability::PowerLoss => "--innodb-log-file-size=96M",
+            _ => "--innodb-log-file-size=16M",
+        };
         let install = with_arguments(
             directory.command(&install),
             &[
                 "--no-defaults",
                 &data,
                 &tmpdir,
+                log_size,
                 "--auth-root-authentication-method=normal",
                 "--skip-test-db",
             ],
@@ -55,6 +65,7 @@ impl Mariadb {
             format!("--socket={}", path("socket")),
             format!("--pid-file={}", path("pid")),
             tmpdir,
+            log_size.to_owned(),
             format!("--max-connections={CONNECTIONS_MAX}"),
             "--skip-networking".to_owned(),
             "--skip-name-resolve".to_owned(),
@@ -75,12 +86,12 @@ impl Mariadb {
         let server = directory.serve(&command, "KILL", |directory| {
             UnixStream::connect(directory.join("socket")).is_ok()
         });
-        let client = |name| program(name, &["/usr/bin", "/usr/local/bin"]);
-        Some(Self {
+        let client = |name| program(name, "mariadb-client", &["/usr/bin", "/usr/local/bin"]);
+        Self {
             server,
             dump: client("mariadb-dump"),
             client: client("mariadb"),
-        })
+        }
     }
 
     /// Kills the server, which loses what was only in its memory, and starts it again.
@@ -100,19 +111,15 @@ impl Mariadb {
             "--databases",
             database(url),
         ];
-        let dump = self.dump.as_ref().expect("mariadb-dump is installed");
-        self.server.run(dump, &arguments);
+        self.server.run(&self.dump, &arguments);
     }
 
     /// Drops the dumped database and restores it.
     pub fn restore(&self) {
         let source = ["--execute", "source backup.sql"];
         let arguments = ["--no-defaults", &self.socket(), "--user=root"];
-        let client = self
-            .client
-            .as_ref()
-            .expect("the client mariadb is installed");
-        self.server.run(client, &[&arguments[..], &source].concat());
+        self.server
+            .run(&self.client, &[&arguments[..], &source].concat());
     }
 
     fn socket(&self) -> String {

@@ -5,12 +5,11 @@
 //! `fresh("name").await` creates an empty database there and returns its URL. When the process ends for any
 //! reason, the server stops and its directory is removed ([`server_process`] explains how).
 //!
-//! If a server is not installed, these functions print `skipped: ...` and return `None`, and the test
-//! returns. If `CI` is set, they panic instead, because a skipped test is a failure there.
+//! If a server is not installed, these functions panic with the name of its package.
 //!
 //! These servers do not sync to disk ([`Durability::None`]), because no test here cuts the power. A test that
-//! needs another [`Durability`], or that crashes or restores a server, starts its own by `Postgres::start` or
-//! `Mariadb::start`.
+//! needs another [`Durability`], or that crashes or restores a server, starts its own by `Postgres::start`,
+//! `Mariadb::start` or `Redis::start`.
 
 pub mod lock_services;
 mod mariadb;
@@ -35,49 +34,35 @@ pub enum Durability {
     None,
     /// A crash of the server: the operating system has the commit.
     ServerCrash,
-    /// A power failure: the commit is on disk, as in production.
+    /// A power failure: the commit is on disk, as in production. All other servers keep their files in memory.
     PowerLoss,
 }
 
 /// The most connections of a server: all tests of a binary may run at the same time.
 const CONNECTIONS_MAX: u32 = 400;
 
-/// The test process's PostgreSQL; prints a message and returns `None` if it is not installed.
-pub fn postgres() -> Option<&'static Postgres> {
-    static SERVER: OnceLock<Option<Postgres>> = OnceLock::new();
-    let server = SERVER.get_or_init(|| Postgres::start(Durability::None));
-    or_skip("PostgreSQL", server.as_ref())
+/// The test process's PostgreSQL.
+pub fn postgres() -> &'static Postgres {
+    static SERVER: OnceLock<Postgres> = OnceLock::new();
+    SERVER.get_or_init(|| Postgres::start(Durability::None))
 }
 
-/// The test process's MariaDB; prints a message and returns `None` if it is not installed.
-pub fn mariadb() -> Option<&'static Mariadb> {
-    static SERVER: OnceLock<Option<Mariadb>> = OnceLock::new();
-    let server = SERVER.get_or_init(|| Mariadb::start(Durability::None));
-    or_skip("MariaDB", server.as_ref())
+/// The test process's MariaDB.
+pub fn mariadb() -> &'static Mariadb {
+    static SERVER: OnceLock<Mariadb> = OnceLock::new();
+    SERVER.get_or_init(|| Mariadb::start(Durability::None))
 }
 
-/// The test process's MariaDB that reports an old release; `None` likewise.
-pub fn old_mariadb() -> Option<&'static Mariadb> {
-    static SERVER: OnceLock<Option<Mariadb>> = OnceLock::new();
-    let server = SERVER.get_or_init(|| Mariadb::start_as_old(Durability::None));
-    or_skip("MariaDB", server.as_ref())
+/// The test process's MariaDB that reports an old release.
+pub fn old_mariadb() -> &'static Mariadb {
+    static SERVER: OnceLock<Mariadb> = OnceLock::new();
+    SERVER.get_or_init(|| Mariadb::start_as_old(Durability::None))
 }
 
-/// The test process's Redis; prints a message and returns `None` if it is not installed.
-pub fn redis() -> Option<&'static Redis> {
-    static SERVER: OnceLock<Option<Redis>> = OnceLock::new();
-    let server = SERVER.get_or_init(|| Redis::start(Durability::None));
-    or_skip("Redis", server.as_ref())
-}
-
-/// Reports that a test is skipped, or fails if no test may be skipped.
-pub fn or_skip<S>(what: &str, server: Option<S>) -> Option<S> {
-    if server.is_none() {
-        let skipped = format!("skipped: {what} is not installed on this machine");
-        assert!(std::env::var_os("CI").is_none(), "{skipped}");
-        println!("{skipped}");
-    }
-    server
+/// The test process's Redis.
+pub fn redis() -> &'static Redis {
+    static SERVER: OnceLock<Redis> = OnceLock::new();
+    SERVER.get_or_init(|| Redis::start(Durability::None))
 }
 
 /// A name that is unique in this process.
@@ -87,8 +72,8 @@ fn unique(name: &str) -> String {
 }
 
 /// Finds a program in the directories, which may contain one `*`, or on the search path. Prefers the newest
-/// version.
-fn program(name: &str, directories: &[&str]) -> Option<PathBuf> {
+/// version. Panics with the name of the Debian package if the program is missing.
+fn program(name: &str, package: &str, directories: &[&str]) -> PathBuf {
     let mut found = Vec::new();
     for directory in directories {
         match directory.split_once('*') {
@@ -105,5 +90,8 @@ fn program(name: &str, directories: &[&str]) -> Option<PathBuf> {
     }
     let search = std::env::var_os("PATH").unwrap_or_default();
     found.extend(std::env::split_paths(&search).map(|path| path.join(name)));
-    found.into_iter().find(|path| path.is_file())
+    found
+        .into_iter()
+        .find(|path| path.is_file())
+        .unwrap_or_else(|| panic!("{name} is missing; install it (Debian: {package})"))
 }

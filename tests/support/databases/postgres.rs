@@ -23,13 +23,13 @@ pub struct Postgres {
 }
 
 impl Postgres {
-    /// Starts a separate server; `None` if it is not installed. PostgreSQL refuses to run as root, and then
+    /// Starts a separate server. PostgreSQL refuses to run as root, and then
     /// runs under the account `postgres`.
-    pub fn start(durability: Durability) -> Option<Self> {
+    pub fn start(durability: Durability) -> Self {
         let directories = ["/usr/lib/postgresql/*/bin", "/usr/pgsql-*/bin"];
-        let initdb = program("initdb", &directories)?;
-        let postgres = program("postgres", &directories)?;
-        let directory = ServerDirectory::new("postgres", "postgres");
+        let initdb = program("initdb", "postgresql", &directories);
+        let postgres = program("postgres", "postgresql", &directories);
+        let directory = ServerDirectory::new("postgres", durability);
         let data = directory.path().join("data").display().to_string();
         let initdb = with_arguments(
             directory.command(&initdb),
@@ -50,11 +50,13 @@ impl Postgres {
             sockets.as_str(),
             connections.as_str(),
             "listen_addresses=",
-            // In the data directory, so that nothing is left in /dev/shm.
+            // In the data directory, so that it is removed with it.
             "dynamic_shared_memory_type=mmap",
         ];
         if durability != Durability::PowerLoss {
-            settings.extend(["fsync=off", "full_page_writes=off"]);
+            settings.extend(["fsync=off", "full_page_writes=off", "autovacuum=off"]);
+            // Small logs, because the files are in memory.
+            settings.extend(["min_wal_size=32MB", "max_wal_size=128MB"]);
         }
         if durability == Durability::None {
             settings.push("synchronous_commit=off");
@@ -67,7 +69,7 @@ impl Postgres {
         // SIGKILL would leave them running for a moment.
         let server = directory.serve(&command, "QUIT", ready);
         let basebackup = postgres.with_file_name("pg_basebackup");
-        Some(Self { server, basebackup })
+        Self { server, basebackup }
     }
 
     /// Kills the server and its children, and starts it again.
@@ -100,14 +102,23 @@ impl Postgres {
     /// Creates an empty database and returns its URL, which libpq accepts, too.
     pub async fn fresh(&self, name: &str) -> String {
         let name = unique(name);
+        self.execute(format!("CREATE DATABASE \"{name}\"")).await;
+        self.url(&name)
+    }
+
+    /// Creates an empty schema and returns a URL whose connections use it. Much cheaper than a database, which
+    /// copies 7 MB.
+    pub async fn fresh_schema(&self, name: &str) -> String {
+        let name = unique(name);
+        self.execute(format!("CREATE SCHEMA {name}")).await;
+        format!("{}&options=-csearch_path%3D{name}", self.url("postgres"))
+    }
+
+    async fn execute(&self, sql: String) {
         let mut connection = PgConnection::connect(&self.url("postgres"))
             .await
             .expect("the private PostgreSQL accepts connections");
-        connection
-            .execute(AssertSqlSafe(format!("CREATE DATABASE \"{name}\"")))
-            .await
-            .expect("a database can be created");
-        self.url(&name)
+        connection.execute(AssertSqlSafe(sql)).await.unwrap();
     }
 
     pub fn server(&self) -> &ServerProcess {

@@ -20,11 +20,10 @@ use std::{
     path::{Path, PathBuf},
     process::{Child, ChildStdout, Command, Stdio},
     sync::Mutex,
-    time::{Duration, Instant},
 };
 
-/// How long a server may take to start; generous, for slow machines.
-const START_TIMEOUT: Duration = Duration::from_secs(60);
+use super::Durability;
+use crate::{scratch, waiting::block_until};
 
 /// `$1` is the directory, `$2` the signal that ends the server immediately, and the rest is the server's command
 /// line. The script reads the commands `end` and `begin`, one per line, and confirms each when it is done.
@@ -60,12 +59,12 @@ struct Account(Option<String>);
 type ReadyCheck = fn(&Path) -> bool;
 
 impl ServerDirectory {
-    /// Creates `/tmp/fencepost-NAME-XXXX` with an empty `data` in it, owned by `account` if we are root.
-    pub(super) fn new(name: &str, account: &str) -> Self {
-        let directory = tempfile::Builder::new()
-            .prefix(&format!("fencepost-{name}-"))
-            .tempdir()
-            .expect("a temporary directory can be created");
+    /// Creates a temporary directory with an empty `data` in it, owned by `account` if we are root.
+    pub(super) fn new(account: &str, durability: Durability) -> Self {
+        let directory = match durability {
+            Durability::None | Durability::ServerCrash => scratch::in_memory(),
+            Durability::PowerLoss => scratch::on_disk(),
+        };
         let path = directory.path();
         let data = path.join("data");
         fs::create_dir(&data).expect("a directory can be created in it");
@@ -227,19 +226,16 @@ impl ServerProcess {
     }
 
     fn wait_until_ready(&self) {
-        let begun = Instant::now();
-        while !(self.ready)(&self.directory) {
-            if begun.elapsed() > START_TIMEOUT {
-                let log = fs::read_to_string(self.directory.join("log")).unwrap_or_default();
-                panic!("the server did not become ready:\n{log}");
-            }
-            std::thread::sleep(Duration::from_millis(10));
-        }
+        block_until("the server is ready", || (self.ready)(&self.directory));
     }
 }
 
 impl Drop for ServerProcess {
     fn drop(&mut self) {
+        if std::thread::panicking() {
+            let log = fs::read_to_string(self.directory.join("log")).unwrap_or_default();
+            println!("--- log of the server:\n{log}");
+        }
         // Poisoned if a command failed; the directory is removed anyway.
         let supervisor = self.supervisor.get_mut();
         let supervisor = supervisor.unwrap_or_else(std::sync::PoisonError::into_inner);
