@@ -22,7 +22,7 @@ const WITHDRAWAL_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// What to do if nodes do not return. Replacing one needs a majority.
 pub(crate) const LOST_MAJORITY: &str =
-    "If the disks of a majority are lost, see \"Lost disks\" in docs/running-a-cluster.md.";
+    "If the disks of a majority are lost, see \"Lost disks\" in docs/repairing-a-cluster.md.";
 
 pub(crate) struct NextStep {
     advice: String,

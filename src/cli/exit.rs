@@ -1,6 +1,6 @@
 //! Exit codes, and the failure that carries one.
 //!
-//! A test compares this list with `docs/command-line.md` and `docs/running-a-cluster.md`. Numbers are never reused.
+//! A test compares this list with `docs/command-line.md` and `docs/repairing-a-cluster.md`. Numbers are never reused.
 
 use super::console;
 use std::fmt;

@@ -54,7 +54,7 @@ mod watch;
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 use std::process::ExitCode;
 
-/// A node allocates on many threads for each call. `docs/benchmarks.md` has a comparison with the system
+/// A node allocates on many threads for each call. `docs/architecture.md` has a comparison with the system
 /// allocator.
 #[cfg(feature = "node")]
 #[global_allocator]

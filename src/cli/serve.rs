@@ -261,7 +261,7 @@ fn report_node_error(error: &NodeError, config: &Config) -> Failure {
     }
 }
 
-/// Maps the error of a node to an exit code. `docs/running-a-cluster.md` has the same table.
+/// Maps the error of a node to an exit code. `docs/repairing-a-cluster.md` has the same table.
 pub(crate) fn node_failure(error: &NodeError) -> Failure {
     let code = match error.kind() {
         NodeErrorKind::Configuration => exit::CONFIGURATION,

@@ -52,7 +52,7 @@ impl Client {
     ///
     /// With a [wait](AcquireRequest::wait), the request joins the queue, first come first served. After a lost
     /// connection or an election, the client continues at another node under the same request id. It keeps its
-    /// position in the queue if it returns within 2 s. Without a quorum it retries until the wait and the
+    /// position in the queue if it returns within 1.5 s. Without a quorum it retries until the wait and the
     /// [timeout](super::Options::timeout) are over.
     ///
     /// This method never rejoins the queue by itself, unlike [`hold`](Self::hold). If the cluster had no contact with

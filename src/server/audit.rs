@@ -10,7 +10,7 @@
 //! line. Calls wait only briefly and leave their lines in the queue, so that an operator can still move the leadership.
 //!
 //! At each start the node rebuilds its state from snapshot and log. The lines after a `start` line
-//! therefore repeat entries from before the restart. `docs/running-a-cluster.md` describes the format.
+//! therefore repeat entries from before the restart. `docs/audit-log.md` describes the format.
 
 mod file;
 mod lines;

@@ -221,6 +221,6 @@ fn the_page_names_the_version_of_the_crate_redis() {
     let manifest = fs::read_to_string(Path::new(PROJECT).join("src/guards/Cargo.toml")).unwrap();
     let version = manifest.split("\nredis = { version = \"").nth(1).unwrap();
     let version = version.split('"').next().unwrap();
-    let expected = format!("the crate `redis`, version {version}.");
+    let expected = format!("redis = {{ version = \"{version}\"");
     assert!(page().contains(&expected), "{expected}");
 }

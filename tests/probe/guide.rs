@@ -1,4 +1,4 @@
-//! Runs the snippets of `docs/guarding-a-resource.md`.
+//! Runs the Python snippets of the guides to guards.
 
 use std::{
     collections::BTreeMap,
@@ -19,7 +19,11 @@ use tempfile::TempDir;
 use crate::service::{Service, correct_service};
 
 const PROJECT: &str = env!("CARGO_MANIFEST_DIR");
-const PAGE: &str = "docs/guarding-a-resource.md";
+const PAGES: &str = concat!(
+    include_str!("../../docs/guarding-a-resource.md"),
+    include_str!("../../docs/guards-python.md"),
+    include_str!("../../docs/guards-http.md"),
+);
 /// The scripts that run the snippets.
 const CHECKS: [&str; 4] = [
     "check_rows.py",
@@ -58,7 +62,7 @@ fn blocks(page: &str) -> BTreeMap<String, String> {
 /// Writes the blocks of the guide to files in a new directory.
 fn write_blocks() -> TempDir {
     let directory = tempfile::tempdir().unwrap();
-    for (name, body) in blocks(&fs::read_to_string(project(PAGE)).unwrap()) {
+    for (name, body) in blocks(PAGES) {
         fs::write(directory.path().join(name), body).unwrap();
     }
     directory
@@ -141,9 +145,7 @@ async fn python_and_rust_can_share_a_table_of_marks() {
 fn every_snippet_is_checked() {
     let checks = CHECKS.map(|name| fs::read_to_string(project("tests/probe/guide").join(name)));
     let checks = checks.map(Result::unwrap);
-    let names: Vec<String> = blocks(&fs::read_to_string(project(PAGE)).unwrap())
-        .into_keys()
-        .collect();
+    let names: Vec<String> = blocks(PAGES).into_keys().collect();
     assert!(names.len() >= 6, "{names:?}");
     for name in names {
         let module = format!("import {}\n", name.trim_end_matches(".py"));

@@ -1,5 +1,5 @@
 //! Tests `fencepost guard probe` with services in Python. The correct service passes, and each faulty one fails only the
-//! check for its mistake. Also runs the snippets of `docs/guarding-a-resource.md`.
+//! check for its mistake. Also runs the Python snippets of the guides to guards.
 #![allow(
     clippy::unwrap_used,
     clippy::disallowed_methods,

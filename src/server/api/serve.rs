@@ -27,7 +27,7 @@ use super::{
 /// 1 MiB.
 const RESPONSE_BYTES_MAX: usize = 4 << 20;
 
-/// The limits of the client port. Their totals are in docs/running-a-cluster.md, "Memory".
+/// The limits of the client port. Their totals are in docs/limits.md, "Memory".
 const HTTP2: Http2Settings = Http2Settings {
     // The HTTP/2 preface and an empty SETTINGS frame must arrive in time. Afterwards, pings detect dead
     // clients.

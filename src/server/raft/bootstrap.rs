@@ -249,7 +249,7 @@ async fn wait_for_contact(node: &RaftNode, old_address: &str) {
     let local = &node.inner.local;
     let why = format!(
         "the members look for node {} at {old_address}, and refuse its calls from its new peer address {}: start it \
-         at the old address, or replace it by a new node (docs/running-a-cluster.md, \"Replacing a node\")",
+         at the old address, or replace it by a new node (docs/repairing-a-cluster.md, \"Replacing a node\")",
         local.node_id, local.config.peer_address
     );
     tracing::error!("{why}");

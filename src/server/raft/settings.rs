@@ -23,7 +23,7 @@ const PURGE_ENTRIES: u64 = 1_000;
 pub(super) const PEER_CONNECTIONS_MAX: usize = 128;
 
 /// How the peer port serves HTTP/2. A message is read before its sender is known, so these limits also bound
-/// the memory that a non-member can use: 288 MiB at most (docs/running-a-cluster.md, "Memory").
+/// the memory that a non-member can use: 288 MiB at most (docs/limits.md, "Memory").
 pub(super) const PEER_HTTP2: Http2Settings = Http2Settings {
     // A peer starts with the HTTP/2 preface and a SETTINGS frame.
     timeouts: ConnectionTimeouts::Handshake {

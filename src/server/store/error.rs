@@ -235,7 +235,7 @@ impl fmt::Display for ReplaceNodeHelp {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(
             f,
-            "If a majority of the nodes has lost its data, see \"Lost disks\" in docs/running-a-cluster.md. \
+            "If a majority of the nodes has lost its data, see \"Lost disks\" in docs/repairing-a-cluster.md. \
              Otherwise replace the node: on a machine that can reach the cluster, run `fencepost cluster \
              remove-node {}`; {AddNodeHelp}",
             self.0

@@ -93,7 +93,7 @@ const DEFAULT_SECS: u64 = 10;
 /// The TTL of the holder that must keep its lease.
 const TTL: Duration = Duration::from_secs(8);
 
-/// The limit for the peak memory of a node. It is less than docs/running-a-cluster.md allows for callers and peers, and
+/// The limit for the peak memory of a node. It is less than docs/limits.md allows for callers and peers, and
 /// less than half of what the systemd unit in `deploy/` allows for a node.
 const NODE_BYTES_MAX: u64 = 900 << 20;
 

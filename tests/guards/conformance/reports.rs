@@ -83,7 +83,7 @@ async fn the_same_seed_makes_the_same_choices() {
 fn the_documentation_lists_every_case() {
     let page = include_str!("../../../docs/testing-a-guard.md");
     for case in Case::ALL {
-        let row = format!("| `{case}` | {} |", case.promise());
+        let row = format!("| `{case}` |");
         assert!(page.contains(&row), "no {row}");
     }
 }

@@ -1,11 +1,14 @@
-//! Runs the statements of `docs/guards-sql.md` on triggers and on the issuer's table, and compares their
+//! Runs the statements of `docs/sql-triggers.md` and `docs/sql-issuer.md`, and compares their
 //! results with the page.
 
 use fencepost_guards::enforcement::{Dialect, TriggerRefusal};
 
 use super::{TestDatabase, on_each_database};
 
-const PAGE: &str = include_str!("../../../docs/guards-sql.md");
+const PAGE: &str = concat!(
+    include_str!("../../../docs/sql-triggers.md"),
+    include_str!("../../../docs/sql-issuer.md"),
+);
 
 /// The statements of the blocks `triggers` and `issuer` for this database, each with the error in the comment
 /// below it.
@@ -21,8 +24,12 @@ fn statements(dialect: Dialect) -> Vec<(String, Option<String>)> {
         let head: Vec<_> = head.split(' ').collect();
         let is_for_database = match head[..] {
             ["sql", "triggers" | "issuer"] => true,
-            ["sql", "triggers" | "issuer", name] => name == database,
-            _ => false,
+            [
+                "sql",
+                "triggers" | "issuer",
+                name @ ("postgresql" | "mysql" | "sqlite"),
+            ] => name == database,
+            _ => panic!("no test runs the block {head:?}"),
         };
         if !is_for_database {
             continue;

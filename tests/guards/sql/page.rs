@@ -47,16 +47,9 @@ fn the_page_names_the_version_of_sqlx() {
     let manifest = include_str!("../../../Cargo.toml");
     let version = manifest.split("\nsqlx = { version = \"").nth(1).unwrap();
     let version = version.split('"').next().unwrap();
-    for message in [
-        format!("version {version};"),
-        format!("sqlx = {{ version = \"{version}\""),
-    ] {
-        assert!(PAGE.contains(&message), "{message}");
-    }
+    let dependency = format!("sqlx = {{ version = \"{version}\"");
+    assert!(PAGE.contains(&dependency), "{dependency}");
 }
-
-/// Blocks of several statements, which `enforcement/page.rs` runs.
-const SCRIPTS: [&str; 2] = ["triggers", "issuer"];
 
 /// The blocks of the page: name, databases (all if there is none), statement.
 fn blocks() -> impl Iterator<Item = (&'static str, Vec<&'static str>, &'static str)> {
@@ -84,7 +77,6 @@ impl<DB: OnPage> Page<DB> {
 
     fn all() -> impl Iterator<Item = (&'static str, &'static str)> {
         blocks()
-            .filter(|(name, _, _)| !SCRIPTS.contains(name))
             .filter(|(_, databases, _)| databases.is_empty() || databases.contains(&DB::CALLED))
             .map(|(name, _, sql)| (name, sql))
     }
