@@ -91,7 +91,7 @@ async fn no_line_of_help_is_wider_than_a_hundred_columns() {
 async fn the_version_is_that_of_the_package() {
     let run = fencepost(&["--version"]).await;
     assert_eq!(
-        run.stdout.trim(),
+        run.stdout.trim().split(" (").next().unwrap(),
         concat!("fencepost ", env!("CARGO_PKG_VERSION"))
     );
 }
