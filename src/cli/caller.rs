@@ -135,6 +135,24 @@ impl Caller {
         }
         failure
     }
+
+    /// Reports a failure that the command has found in a response. `kind` is one of those in [`FailedJson::new`].
+    pub(crate) fn report_failure(&self, kind: &'static str, failure: Failure) -> Failure {
+        if self.output == OutputFormat::Human {
+            return failure;
+        }
+        let json = FailedJson {
+            outcome: "failed",
+            kind,
+            message: failure.message().to_owned(),
+            may_retry: failure.code() == exit::UNAVAILABLE,
+            can_have_had_effect: false,
+            attempts: 1,
+            leader: None,
+            next: "",
+        };
+        self.print("", &json).err().unwrap_or(failure)
+    }
 }
 
 pub(crate) fn run<F>(options: &Options, command: impl FnOnce(Caller) -> F) -> exit::CommandResult

@@ -87,6 +87,10 @@ impl Failure {
         self.code
     }
 
+    pub(crate) fn message(&self) -> &str {
+        &self.message
+    }
+
     pub(crate) fn is_silent(&self) -> bool {
         self.message.is_empty()
     }

@@ -85,6 +85,20 @@ async fn a_timeout_ends_with_advice() {
 }
 
 #[tokio::test]
+async fn a_failed_wait_for_a_node_prints_json() {
+    let node = catching_up().await;
+    for (id, code, kind) in [("9", 3, "no_such_node"), ("4", 4, "unavailable")] {
+        let line = format!(
+            "cluster promote {id} --wait 100ms -o json --endpoints {}",
+            node.address
+        );
+        let run = fencepost(&line.split(' ').collect::<Vec<_>>()).await;
+        assert_eq!(run.code, Some(code), "{}", run.stderr);
+        assert_eq!(run.json()["kind"], kind);
+    }
+}
+
+#[tokio::test]
 async fn the_status_shows_every_member_and_unreachable_nodes() {
     let node = catching_up().await;
     let address = node.address.clone();

@@ -23,9 +23,9 @@ pub(super) async fn wait(caller: &Caller, node_id: u64, timeout: Duration) -> Re
             .find(|member| member.node_id == node_id)
         else {
             let message = format!("the cluster has no node {node_id}");
-            return Err(
-                Failure::new(REFUSED, message).hint("`fencepost cluster status` lists the nodes.")
-            );
+            let failure =
+                Failure::new(REFUSED, message).hint("`fencepost cluster status` lists the nodes.");
+            return Err(caller.report_failure("no_such_node", failure));
         };
         // Only the leader knows the progress. Without a leader, keep polling.
         if let Some(matched) = member.matched_index {
@@ -43,11 +43,12 @@ pub(super) async fn wait(caller: &Caller, node_id: u64, timeout: Duration) -> Re
                 "node {node_id} has not caught up within {}",
                 duration::human(timeout)
             );
-            return Err(Failure::new(UNAVAILABLE, message)
+            let failure = Failure::new(UNAVAILABLE, message)
                 .hint("The node continues to catch up; `fencepost cluster status` shows the progress.")
                 .hint(format_args!(
                     "Then make it a voter: fencepost cluster promote {node_id}"
-                )));
+                ));
+            return Err(caller.report_failure("unavailable", failure));
         }
         tokio::time::sleep(POLL_INTERVAL).await;
     }
