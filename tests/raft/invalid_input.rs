@@ -10,7 +10,7 @@ use fencepost_server::{
     },
     raft::Status,
 };
-use fencepost_testing::waiting::wait_until;
+use fencepost_testing::waiting::{TIMEOUT, eventually, wait_until};
 use futures_util::{StreamExt, stream};
 use tonic::{Code, transport::Channel};
 
@@ -104,6 +104,37 @@ async fn a_term_far_above_the_own_one_is_refused() {
         assert_eq!(refused.code(), Code::InvalidArgument, "{refused}");
     }
     assert_works(&cluster, term).await;
+}
+
+#[tokio::test]
+async fn a_late_vote_request_is_not_reported_as_a_loss_of_entries() {
+    let cluster = Cluster::of(3).await;
+    let (leader, follower) = leader_and_follower(&cluster).await;
+    let peer = connect(leader).await;
+    let refusal = async |term| {
+        let vote = VoteRequest {
+            envelope: Some(envelope(follower, leader)),
+            candidate: Some(Ballot {
+                term,
+                node_id: follower.setup.id,
+                committed: false,
+            }),
+            pre_vote: true,
+            ..VoteRequest::default()
+        };
+        peer.clone().vote(vote).await.err()
+    };
+    let late = eventually(
+        "the leader knows what was acknowledged",
+        TIMEOUT,
+        async || refusal(0).await,
+    )
+    .await;
+    assert!(late.message().contains("is over"), "{late}");
+    let new = refusal(leader.status().leadership.term + 100)
+        .await
+        .unwrap();
+    assert!(new.message().contains("lacks entries"), "{new}");
 }
 
 /// One entry as it is sent: term, length and payload.

@@ -206,8 +206,9 @@ impl Peer for PeerService {
     ) -> Result<Response<wire::VoteReply>, Status> {
         let message = request.into_inner();
         let last = message.last.map(|last| LogId::new(last.term, last.index));
+        let term = message.candidate.map_or(0, |ballot| ballot.term);
         let candidate = self
-            .validate(message.envelope, CallKind::Vote(last))
+            .validate(message.envelope, CallKind::Vote { term, last })
             .await?;
         let vote = decode_vote(&self.local, candidate, message.candidate, Sender::Candidate)?;
         let mut request = VoteRequest::new(vote, message.last.map(convert::decode_log_id));

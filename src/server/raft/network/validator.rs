@@ -54,8 +54,11 @@ pub(in crate::raft) struct PeerValidator {
 pub(in crate::raft) enum CallKind {
     /// From a leader. One that was just removed may still finish its work.
     Leader,
-    /// A vote request, with the last entry in the candidate's log.
-    Vote(Option<LogId>),
+    /// A vote request, with its term and the last entry in the candidate's log.
+    Vote {
+        term: u64,
+        last: Option<LogId>,
+    },
     /// From a follower that watches whether this node's process lives.
     Attend,
     Forward,
@@ -116,6 +119,8 @@ pub(in crate::raft) enum Refusal {
         "node {node} asks for a vote, but lacks entries up to {acknowledged} that it had acknowledged"
     )]
     LostEntries { node: u64, acknowledged: LogId },
+    #[error("the election of term {term} is over")]
+    ElectionOver { term: u64 },
     #[error(
         "this node has just started, and does not vote before it knows that it lacks no entries"
     )]
@@ -139,6 +144,7 @@ impl Refusal {
             Self::Unconfirmed { .. } => "unconfirmed",
             Self::NotAMember { .. } => "not-a-member",
             Self::LostEntries { .. } => "behind",
+            Self::ElectionOver { .. } => "late",
             Self::Starting => "starting",
             Self::Retired(_) => "retired",
             Self::BindFailed(_) => "unbound",
@@ -152,7 +158,7 @@ impl Refusal {
 
     /// Whether this code means that the cause ends without any action.
     pub(super) fn is_temporary(code: &str) -> bool {
-        matches!(code, "starting" | "retired")
+        matches!(code, "starting" | "retired" | "late")
     }
 }
 
@@ -204,8 +210,8 @@ impl PeerValidator {
         self.check_sender_process(&envelope).await?;
         self.bind(&envelope).await?;
         self.merge_acknowledged(&envelope.acknowledged).await?;
-        if let CallKind::Vote(last) = call {
-            self.check_candidate(&envelope, last)?;
+        if let CallKind::Vote { term, last } = call {
+            self.check_candidate(&envelope, term, last)?;
         }
         Ok(node)
     }
@@ -217,6 +223,7 @@ impl PeerValidator {
     fn check_candidate(
         &self,
         envelope: &ValidEnvelope,
+        term: u64,
         last: Option<LogId>,
     ) -> Result<(), Refusal> {
         if !self.may_vote.load(Ordering::Relaxed) {
@@ -229,6 +236,10 @@ impl PeerValidator {
             .get(envelope.sender_instance)
         {
             Some(acknowledged) if last < Some(acknowledged) => {
+                // A healthy node may have sent this request before it received the entries.
+                if term <= acknowledged.term {
+                    return Err(Refusal::ElectionOver { term });
+                }
                 Err(Refusal::LostEntries { node, acknowledged })
             }
             _ => Ok(()),
