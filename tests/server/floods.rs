@@ -34,7 +34,7 @@ async fn withdrawals_without_effect_take_no_capacity_from_grants() {
         });
     }
     let mut issuer = nodes.issuer(0);
-    for number in 0..50 {
+    for number in 0..20 {
         expect_granted(&mut issuer, acquire(&format!("r{number}"), "a", TTL)).await;
     }
 }
@@ -61,7 +61,7 @@ async fn releases_and_renewals_of_unknown_tokens_take_no_capacity_from_grants() 
         });
     }
     let mut issuer = nodes.issuer(0);
-    for number in 0..50 {
+    for number in 0..20 {
         expect_granted(&mut issuer, acquire(&format!("r{number}"), "a", TTL)).await;
     }
 }

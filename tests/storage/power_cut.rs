@@ -32,9 +32,7 @@ fn tear_last_write(file: &str, write: impl Fn(&DiskStore)) {
     drop(store);
     let old = fs::read(before.path().join(file)).unwrap();
     let new = fs::read(after.path().join(file)).unwrap();
-    let changed = |at: &usize| old.get(*at) != Some(&new[*at]);
-    let first = (0..new.len()).find(changed).unwrap() / 512 * 512;
-    let last = (0..new.len()).rfind(changed).unwrap();
+    let (first, last) = changed_range(&old, &new).unwrap();
     let mut refused = 0;
     for cut in (first..=last).step_by(512) {
         // The write was torn before its flush returned, so it was not acknowledged.
@@ -209,14 +207,21 @@ fn a_power_cut_in_the_middle_of_any_write_loses_nothing_that_was_acknowledged() 
     }
 }
 
+/// Returns the first and the last byte of the sectors that differ.
+fn changed_range(old: &[u8], new: &[u8]) -> Option<(usize, usize)> {
+    let sector = |start: usize| start..new.len().min(start + 512);
+    let is_changed = |start: &usize| old.get(sector(*start)) != new.get(sector(*start));
+    let mut starts = (0..new.len()).step_by(512);
+    let first = starts.clone().find(is_changed)?;
+    Some((first, sector(starts.rfind(is_changed)?).end - 1))
+}
+
 /// Simulates a power cut between two flushes: the drive has written some of the cached sectors, in
 /// any order.
 fn simulate_power_cut(before: &Path, after: &Path, random: &mut Rng) -> tempfile::TempDir {
     let old = fs::read(database(before).join("db")).unwrap();
     let new = fs::read(database(after).join("db")).unwrap();
-    let changed = |at: &usize| old.get(*at) != Some(&new[*at]);
-    let first = (0..new.len()).find(changed).unwrap_or(0);
-    let last = (0..new.len()).rfind(changed).unwrap_or(0);
+    let (first, last) = changed_range(&old, &new).unwrap_or_default();
     let in_order = random.below(2) == 0;
     // Either keep the sectors up to some position, or keep each one with the same probability.
     let share = random.below(100);

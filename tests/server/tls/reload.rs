@@ -9,7 +9,7 @@ use std::{
 };
 
 use fencepost::{Client, grant::Ttl, resource::ResourceName};
-use fencepost_testing::waiting::{TIMEOUT, eventually};
+use fencepost_testing::waiting::{TIMEOUT, eventually, wait_until};
 use futures_util::StreamExt;
 use rcgen::date_time_ymd;
 use time::OffsetDateTime;
@@ -273,6 +273,7 @@ const HOLDERS: usize = 200;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn no_lease_is_lost_when_all_holders_reconnect_after_a_failover() {
+    crate::nodes::wait_until_alone().await;
     let files = Files::new(&Authority::new("ca"));
     let mut nodes = files.start_nodes(3).await;
     let ttl = Ttl::try_from(Duration::from_secs(10)).unwrap();
@@ -293,9 +294,12 @@ async fn no_lease_is_lost_when_all_holders_reconnect_after_a_failover() {
     let leader = nodes.leader().await;
     nodes.crash(leader).await;
     nodes.leader().await;
-    // Longer than a lease without renewals.
-    let lost = locks.iter().map(|lock| lock.lost());
-    let first_lost = futures_util::future::select_all(lost.map(Box::pin));
-    let first_lost = tokio::time::timeout(Duration::from_secs(12), first_lost).await;
-    assert!(first_lost.is_err(), "{}", first_lost.unwrap().0);
+    let deadlines: Vec<_> = locks.iter().map(|lock| lock.safe_until()).collect();
+    for (lock, before) in locks.iter().zip(deadlines) {
+        wait_until("the new leader renews the lease", || {
+            lock.check().unwrap();
+            lock.safe_until() > before
+        })
+        .await;
+    }
 }
