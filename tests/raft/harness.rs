@@ -28,7 +28,10 @@ use fencepost_server::{
     },
     store::{InstanceId, MemoryDisk, MemoryStore},
 };
-use fencepost_testing::waiting::{TIMEOUT, wait_until};
+use fencepost_testing::{
+    process::raise_open_files_limit,
+    waiting::{TIMEOUT, wait_until},
+};
 use tokio::{net::TcpListener, runtime::Runtime};
 
 static NEXT: AtomicU64 = AtomicU64::new(1);
@@ -181,6 +184,7 @@ impl NodeSetup {
     }
 
     pub(crate) async fn try_start(&self) -> Result<Node, FatalError> {
+        raise_open_files_limit();
         let runtime = tokio::runtime::Builder::new_multi_thread()
             .worker_threads(1)
             .enable_all()

@@ -13,7 +13,9 @@ use fencepost_server::{
     raft::Role,
 };
 use fencepost_testing::{
-    ports, scratch,
+    ports,
+    process::raise_open_files_limit,
+    scratch,
     waiting::{TIMEOUT, eventually, wait_until},
 };
 use tempfile::TempDir;
@@ -57,6 +59,7 @@ impl Nodes {
 
     /// Prepares `count` nodes without starting them.
     pub(crate) fn prepare(count: usize) -> Self {
+        raise_open_files_limit();
         let dir = scratch::in_memory();
         let peer_ports: Vec<u16> = (0..count).map(|_| ports::free()).collect();
         let peers = peer_ports

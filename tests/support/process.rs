@@ -8,7 +8,9 @@ use std::{
     time::Duration,
 };
 
-use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, kill_process, waitid};
+use rustix::process::{
+    Pid, Resource, Signal, WaitId, WaitIdOptions, getrlimit, kill_process, setrlimit, waitid,
+};
 
 use crate::waiting::{block_until, eventually};
 
@@ -101,4 +103,11 @@ impl Drop for Process {
     fn drop(&mut self) {
         self.kill_and_wait();
     }
+}
+
+/// The nodes, clients and proxies of concurrent tests need more than the usual soft limit of 1,024.
+pub fn raise_open_files_limit() {
+    let mut limit = getrlimit(Resource::Nofile);
+    limit.current = limit.maximum;
+    setrlimit(Resource::Nofile, limit).unwrap();
 }

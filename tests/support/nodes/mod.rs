@@ -23,7 +23,6 @@ use std::{
 };
 
 use fencepost_proto::v1::{Role, StatusResponse};
-use rustix::process::{Resource, getrlimit, setrlimit};
 use tempfile::TempDir;
 use tokio::sync::{Semaphore, SemaphorePermit};
 
@@ -31,7 +30,7 @@ use crate::{
     binary::{self, clean_command},
     disk::Disk,
     preload,
-    process::Process,
+    process::{Process, raise_open_files_limit},
     scratch,
     waiting::{TIMEOUT, eventually},
 };
@@ -430,13 +429,6 @@ impl Drop for Cluster {
 /// The program that nodes run: `FENCEPOST_TEST_BINARY`, or else this build.
 pub fn default_binary() -> String {
     std::env::var("FENCEPOST_TEST_BINARY").unwrap_or_else(|_| binary::path().to_owned())
-}
-
-/// The clients and relays of all clusters need more than the usual soft limit of 1,024.
-fn raise_open_files_limit() {
-    let mut limit = getrlimit(Resource::Nofile);
-    limit.current = limit.maximum;
-    setrlimit(Resource::Nofile, limit).unwrap();
 }
 
 fn copy_directory(from: &Path, to: &Path) {
