@@ -72,7 +72,7 @@ paused or cut off cannot overwrite newer data.
 
 Try it:
   fencepost demo                                  # why fencing tokens matter, in 20 seconds
-  fencepost dev                                   # starts a local cluster; then, in another terminal:
+  fencepost dev                                   # a local cluster; then, in another terminal:
   fencepost acquire nightly-report
   fencepost hold nightly-report -- ./run-report   # acquires, runs, renews, releases
   fencepost list
