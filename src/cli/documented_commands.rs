@@ -12,10 +12,11 @@ const PAGES: [&str; 5] = [
 ];
 
 /// Prefixes that start fencepost; its arguments follow.
-const PREFIXES: [&str; 4] = [
+const PREFIXES: [&str; 5] = [
     "fencepost ",
     "./target/release/fencepost ",
     "cargo run -- ",
+    "cargo run --profile quick -- ",
     "cargo run --release -- ",
 ];
 
