@@ -80,6 +80,7 @@ fn clock_us() -> u64 {
 const NOT_ISSUED: [Case; 3] = [Case::ExactTokens, Case::LargestToken, Case::LongerToken];
 
 async fn conforms(equal: EqualTokens) {
+    let _cpu = crate::cpu::reserve().await;
     let profile = Profile::new("the cluster's own register")
         .issued_by("fencepost".parse().unwrap())
         .equal_tokens(equal);

@@ -80,6 +80,7 @@ async fn a_new_leader_ends_the_leases_that_the_old_one_granted() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn thousands_of_leases_that_end_together_all_end() {
+    let _cpu = crate::cpu::reserve().await;
     let nodes = Nodes::start(1).await;
     let issuer = nodes.issuer(0);
     let asking = (0..2_000).map(|n| {

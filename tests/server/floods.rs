@@ -18,6 +18,7 @@ fn withdraw(resource: &str, holder: &str, request_id: Vec<u8>) -> v1::WithdrawRe
 
 #[tokio::test(flavor = "multi_thread")]
 async fn withdrawals_without_effect_take_no_capacity_from_grants() {
+    let _cpu = crate::cpu::reserve().await;
     let mut nodes = Nodes::prepare(1);
     nodes.set(0, "max-in-flight", "16");
     nodes.run(0).await.unwrap();
@@ -41,6 +42,7 @@ async fn withdrawals_without_effect_take_no_capacity_from_grants() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn releases_and_renewals_of_unknown_tokens_take_no_capacity_from_grants() {
+    let _cpu = crate::cpu::reserve().await;
     let mut nodes = Nodes::prepare(1);
     nodes.set(0, "max-in-flight", "16");
     nodes.set(0, "max-calls", "16");

@@ -135,6 +135,7 @@ async fn without_a_quorum_a_call_is_refused_without_effect_or_is_unknown() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn callers_that_cancel_at_a_follower_do_not_affect_other_callers() {
+    let _cpu = crate::cpu::reserve().await;
     let nodes = Nodes::start(3).await;
     let follower = nodes.follower().await;
     let mut patient = nodes.issuer(follower);

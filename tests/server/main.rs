@@ -8,6 +8,7 @@
 mod access;
 mod conformance;
 mod connections;
+mod cpu;
 mod expiry;
 mod floods;
 mod forwarding;

@@ -1,10 +1,6 @@
 //! Nodes that run in the test process, each with its own data directory and ports.
 
-use std::{
-    path::PathBuf,
-    sync::{Arc, LazyLock},
-    time::Duration,
-};
+use std::{path::PathBuf, sync::Arc, time::Duration};
 
 use fencepost_proto::v1::{self, cluster_client::ClusterClient, issuer_client::IssuerClient};
 use fencepost_server::{
@@ -12,26 +8,12 @@ use fencepost_server::{
     node::{Listeners, Node, NodeError},
     raft::Role,
 };
-use fencepost_testing::{
-    ports,
-    process::raise_open_files_limit,
-    scratch,
-    waiting::{TIMEOUT, eventually, wait_until},
-};
+use fencepost_testing::{ports, process::raise_open_files_limit, scratch, waiting::wait_until};
 use tempfile::TempDir;
 use tonic::{Code, Status, transport::Channel};
 
 /// How often nodes and clients look for new certificates.
 pub(crate) const TLS_CHECK_INTERVAL: Duration = Duration::from_millis(50);
-
-/// Each cluster of this process has a clone.
-static CLUSTERS: LazyLock<Arc<()>> = LazyLock::new(Arc::default);
-
-/// Waits until no other test has nodes, which is usually after the last one. For a test that needs the CPU.
-pub(crate) async fn wait_until_alone() {
-    let is_alone = async || (Arc::strong_count(&CLUSTERS) == 1).then_some(());
-    eventually("the other tests end", 30 * TIMEOUT, is_alone).await;
-}
 
 /// The settings of a node, and the node while it runs.
 pub(crate) struct NodeSlot {
@@ -88,7 +70,7 @@ impl Nodes {
         Nodes {
             dir,
             slots,
-            _counted: Arc::clone(&CLUSTERS),
+            _counted: Arc::clone(&crate::cpu::CLUSTERS),
         }
     }
 

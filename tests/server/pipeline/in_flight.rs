@@ -91,6 +91,7 @@ async fn an_id_in_flight_is_refused_and_can_be_used_again_after_its_response() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_caller_that_does_not_read_blocks_only_itself() {
     const SENT: u64 = 20_000;
+    let _cpu = crate::cpu::reserve().await;
     let mut nodes = Nodes::prepare(1);
     nodes.set(0, "max-pipelined", "64");
     nodes.run(0).await.unwrap();
@@ -143,6 +144,7 @@ async fn a_caller_that_pings_all_the_time_keeps_its_connection() {
 async fn no_operation_is_overtaken_by_many_others() {
     const SENT: u64 = 20_000;
     const IN_FLIGHT: u64 = 1_024;
+    let _cpu = crate::cpu::reserve().await;
     let mut nodes = Nodes::prepare(1);
     nodes.set(0, "max-pipelined", &IN_FLIGHT.to_string());
     nodes.run(0).await.unwrap();

@@ -273,7 +273,7 @@ const HOLDERS: usize = 200;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn no_lease_is_lost_when_all_holders_reconnect_after_a_failover() {
-    crate::nodes::wait_until_alone().await;
+    let _cpu = crate::cpu::reserve_all().await;
     let files = Files::new(&Authority::new("ca"));
     let mut nodes = files.start_nodes(3).await;
     let ttl = Ttl::try_from(Duration::from_secs(10)).unwrap();

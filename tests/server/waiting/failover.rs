@@ -85,6 +85,7 @@ async fn a_new_leader_serves_a_queue_whose_holder_has_expired() {
 #[tokio::test(flavor = "multi_thread")]
 async fn the_waiters_of_a_crashed_node_are_removed_while_renewals_continue() {
     const GONE: usize = 1_000;
+    let _cpu = crate::cpu::reserve().await;
     let mut nodes = Nodes::start(3).await;
     let leader = nodes.leader().await;
     let dies = nodes.follower().await;

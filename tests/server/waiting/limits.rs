@@ -33,8 +33,8 @@ async fn the_longest_wait_is_accepted_and_a_zero_wait_does_not_wait() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_waiter_beyond_the_limit_is_refused_and_no_client_takes_all_places() {
+    let _cpu = crate::cpu::reserve().await;
     let mut nodes = Nodes::prepare(1);
-    // All of them arrive at once.
     nodes.set(0, "max-in-flight", "10000");
     nodes.run(0).await.unwrap();
     nodes.leader().await;
@@ -50,12 +50,14 @@ async fn a_waiter_beyond_the_limit_is_refused_and_no_client_takes_all_places() {
                 acquire_with_retries(vec![issuer], wait(&format!("waiter {n} of {client:?}")));
             PendingAcquire(tokio::spawn(call))
         };
-        calls.extend((0..share).map(&call));
-        eventually("its share waits", TIMEOUT, async || {
-            let (_, queue) = queue_position(&nodes, 0, "nobody").await;
-            (usize::try_from(queue).unwrap() == calls.len()).then_some(())
-        })
-        .await;
+        for first in (0..share).step_by(256) {
+            calls.extend((first..share.min(first + 256)).map(&call));
+            eventually("its calls wait", TIMEOUT, async || {
+                let (_, queue) = queue_position(&nodes, 0, "nobody").await;
+                (usize::try_from(queue).unwrap() == calls.len()).then_some(())
+            })
+            .await;
+        }
         let failed = call(share).result().await.unwrap_err();
         let (code, reason, _) = error_info(&failed);
         assert_eq!((code, reason.as_str()), (Code::ResourceExhausted, "LIMIT"));

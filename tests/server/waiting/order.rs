@@ -142,6 +142,7 @@ async fn an_unclaimed_grant_goes_to_the_next_waiter() {
 #[tokio::test(flavor = "multi_thread")]
 async fn resources_that_become_free_together_are_granted_with_a_token_each() {
     const RESOURCES: usize = 50;
+    let _cpu = crate::cpu::reserve().await;
     let nodes = Nodes::start(3).await;
     let mut issuer = nodes.issuer(0);
     let mut tokens = BTreeSet::new();

@@ -79,6 +79,7 @@ async fn fill_queue(nodes: &Nodes, at: usize) -> Stream {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_thousand_waiters_on_one_stream_do_not_block_its_other_operations() {
+    let _cpu = crate::cpu::reserve().await;
     let nodes = Nodes::start(3).await;
     let at = nodes.follower().await;
     let token = acquire_and_hold(&nodes, at, "first").await;
@@ -122,6 +123,7 @@ async fn a_thousand_waiters_on_one_stream_do_not_block_its_other_operations() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_dropped_stream_gives_up_all_places_and_no_lease() {
+    let _cpu = crate::cpu::reserve().await;
     let nodes = Nodes::start(3).await;
     let at = nodes.follower().await;
     let token = acquire_and_hold(&nodes, at, "first").await;

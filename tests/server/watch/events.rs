@@ -230,6 +230,7 @@ async fn a_watch_selects_by_name_or_prefix_and_includes_renewals_only_on_request
 
 #[tokio::test(flavor = "multi_thread")]
 async fn marks_of_progress_are_never_ahead_of_an_event_under_load() {
+    let _cpu = crate::cpu::reserve().await;
     let nodes = Nodes::start(3).await;
     let busy = |name: &'static str| {
         let mut issuer = nodes.issuer(0);

@@ -48,6 +48,7 @@ fn client_with_small_windows(nodes: &Nodes) -> IssuerClient<Channel> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_slow_reader_gets_an_error_and_no_gap() {
+    let _cpu = crate::cpu::reserve().await;
     let mut nodes = Nodes::prepare(1);
     nodes.set(0, "history-size", "1MiB");
     nodes.run(0).await.unwrap();
