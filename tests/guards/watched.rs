@@ -247,6 +247,8 @@ async fn a_token_that_was_never_issued_is_logged_as_an_error_with_the_remedy() {
         .with_ansi(false)
         .with_writer(move || writer.clone())
         .finish();
+    // With a single subscriber, tracing disables a log statement that a thread without one reaches first.
+    let _second = tracing::Dispatch::new(tracing::subscriber::NoSubscriber::new());
     let logged = tracing::subscriber::set_default(subscriber);
     let guard = Monitored::new(MemoryGuard::new(rules()), watch(Mode::Observe));
     assert_eq!(guard.admit(&sequencer(9)).await, Ok(Verdict::Admitted));

@@ -111,6 +111,8 @@ impl Subscriber for Warnings {
 #[tokio::test]
 async fn until_held_logs_that_the_cluster_cannot_be_reached() {
     let count = Arc::new(AtomicUsize::new(0));
+    // With a single subscriber, tracing disables a log statement that a thread without one reaches first.
+    let _second = tracing::Dispatch::new(tracing::subscriber::NoSubscriber::new());
     let _logging = tracing::subscriber::set_default(Warnings(Arc::clone(&count)));
     let options = Options::default().timeout(Duration::from_millis(100));
     let client = Client::connect([unused_address().await], options).unwrap();
