@@ -3,7 +3,10 @@
 use std::time::{Duration, Instant};
 
 use fencepost_server::raft::{ClusterContact, SnapshotPolicy, Timing};
-use fencepost_testing::{proxy::Proxy, waiting::wait_until};
+use fencepost_testing::{
+    proxy::Proxy,
+    waiting::{TIMEOUT, eventually, wait_until},
+};
 
 use crate::{
     harness::{Cluster, Node, NodeSetup, acquire, addresses, holds_for, token},
@@ -166,11 +169,17 @@ async fn a_slow_follower_receives_a_snapshot_while_newer_ones_become_due() {
     let stopped = cluster.kill(3);
     let grants = 300;
     grant(&cluster.nodes[&leader], grants).await;
-    wait_until("the entries that it lacks are purged", || {
-        let purged = cluster.nodes[&leader].status().purged;
-        // The larger the state, the rarer the snapshots.
-        purged.is_some_and(|at| at.index >= 50)
-    })
+    eventually(
+        "the entries that it lacks are purged",
+        TIMEOUT,
+        async || {
+            let status = cluster.nodes[&leader].status();
+            // Only new entries make a node reconsider a snapshot that was not due.
+            cluster.propose(&acquire("filler", "a")).await;
+            // The larger the state, the rarer the snapshots.
+            status.purged.filter(|at| at.index >= 50)
+        },
+    )
     .await;
     let before = link.bytes_carried();
     let began = Instant::now();
