@@ -10,7 +10,7 @@ use std::{io, os::fd::AsFd as _, process::Stdio, time::Duration};
 use fencepost::{BootClock, BootInstant, Clock};
 use rustix::process::{Pid, Signal, kill_process_group};
 use tokio::{
-    io::{AsyncBufRead, AsyncBufReadExt as _, AsyncWriteExt as _, BufReader},
+    io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader},
     net::unix::pipe::Receiver,
     process::{Child, ChildStdin},
 };
@@ -46,7 +46,7 @@ pub(super) fn run(args: &Args) -> exit::CommandResult {
         // A SIGTERM to all fencepost processes must not end the watchdog first.
         let _ignored = StopSignals::listen()?;
         let stdin = Receiver::from_owned_fd(io::stdin().as_fd().try_clone_to_owned()?)?;
-        if !ended_in_time(args.until, BufReader::new(stdin)).await
+        if !ended_in_time(args.until, stdin).await
             && let Some(group) = Pid::from_raw(args.group)
         {
             kill(group, &Mark(args.mark.clone())).await;
@@ -68,15 +68,22 @@ async fn kill(group: Pid, mark: &Mark) {
 }
 
 /// Returns true if the command ended before the deadline.
-async fn ended_in_time(until: u64, input: impl AsyncBufRead + Unpin) -> bool {
-    let mut lines = input.lines();
+async fn ended_in_time(until: u64, input: Receiver) -> bool {
+    let mut lines = BufReader::new(input).lines();
     let mut deadline = BootInstant::from_boot(Duration::from_micros(until));
     loop {
         let line = tokio::select! {
             // After a pause of this process, read the deadlines that `hold` has sent in the meantime first.
             biased;
             line = lines.next_line() => line,
-            () = BootClock.sleep_until(deadline) => return false,
+            () = BootClock.sleep_until(deadline) => {
+                // The runtime may not have noticed them yet, so ask the kernel.
+                match rustix::io::ioctl_fionread(lines.get_ref().get_ref()) {
+                    // `hold` writes whole lines, so this does not wait.
+                    Ok(1..) => lines.next_line().await,
+                    _ => return false,
+                }
+            }
         };
         match line {
             Ok(Some(line)) if line == DONE => return true,
@@ -148,6 +155,25 @@ impl Watchdog {
         match tokio::time::timeout(WRITE_TIMEOUT, written).await {
             Ok(written) => written,
             Err(_) => Err(io::ErrorKind::TimedOut.into()),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io::Write as _;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_watchdog_that_starts_after_its_deadline_reads_its_input_first() {
+        let later = BootClock.now().plus(Duration::from_hours(1));
+        let renewed = format!("{}\n{DONE}\n", later.since_boot().as_micros());
+        for (input, in_time) in [(renewed.as_str(), true), ("1\n", false), ("", false)] {
+            let (reader, mut writer) = io::pipe().unwrap();
+            writer.write_all(input.as_bytes()).unwrap();
+            let reader = Receiver::from_owned_fd(reader.into()).unwrap();
+            assert_eq!(ended_in_time(0, reader).await, in_time, "{input:?}");
         }
     }
 }
