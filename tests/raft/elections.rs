@@ -41,16 +41,28 @@ async fn followers_notice_the_death_of_each_leader() {
         election_max: Duration::from_secs(6),
     };
     let mut cluster = Cluster::with(3, |setup| setup.timing = timing).await;
+    let mut split_votes = 0;
     for round in 0..12 {
-        let leader = cluster.leader().await.setup.id;
-        let setup = cluster.kill(leader);
+        let leader = cluster.leader().await;
+        let term = leader.status().leadership.term;
+        let setup = cluster.kill(leader.setup.id);
         let killed = Instant::now();
-        cluster.leader().await;
+        // A term starts only if both followers have noticed.
+        let has_new_term = |node: &Node| node.status().leadership.term > term;
+        wait_until("a term starts", || cluster.nodes.values().any(has_new_term)).await;
+        let noticed = killed.elapsed();
+        let terms = cluster.leader().await.status().leadership.term - term;
         let elapsed = killed.elapsed();
-        println!("round {round}: another leader after {elapsed:?}");
-        assert!(elapsed < election_min, "{elapsed:?}");
+        println!("round {round}: noticed after {noticed:?}, {terms} terms took {elapsed:?}");
+        assert!(noticed < election_min, "{noticed:?}");
+        // If the first follower is delayed until the turn of the second, they split the vote and wait for their timers.
+        if elapsed >= election_min {
+            assert!(terms > 1, "{elapsed:?}");
+            split_votes += 1;
+        }
         cluster.restart(&setup).await;
     }
+    assert!(split_votes <= 3, "{split_votes} split votes");
 }
 
 #[tokio::test]
