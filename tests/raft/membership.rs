@@ -470,3 +470,18 @@ async fn a_joining_node_accepts_only_the_members_in_its_list() {
     .await;
     wait_until("it takes part", || node.raft.why_no_part().is_none()).await;
 }
+
+#[tokio::test]
+async fn the_status_shows_a_change_as_soon_as_it_is_acknowledged() {
+    let cluster = Cluster::of(1).await;
+    let leader = &cluster.leader().await.raft;
+    for id in 2..10 {
+        let setup = NodeSetup::joining(id, &cluster.nodes);
+        let _node = setup.start().await;
+        let added = leader.add_node(id, &setup.address, deadline_in_10s());
+        added.await.unwrap();
+        assert_eq!(leader.status().members.len(), 2);
+        leader.remove_node(id, deadline_in_10s()).await.unwrap();
+        assert_eq!(leader.status().members.len(), 1);
+    }
+}

@@ -24,7 +24,7 @@ use super::{
     leader_view::{LeaderView, Members, refusal, unknown_outcome},
     network::{HelloError, PeerIntroduction, hello, is_valid_address},
     node::RaftNode,
-    types::{EntryPayload, RaftMembership},
+    types::{EntryPayload, RaftLogId, RaftMembership},
 };
 
 const _: () = {
@@ -237,6 +237,17 @@ impl RaftNode {
         }
     }
 
+    /// Raft answers before it updates its metrics. The status and the next change read the members there.
+    async fn wait_until_shown(&self, change: RaftLogId, deadline: Instant) {
+        let wait = self.inner.raft.wait(None);
+        let shown = wait.metrics(
+            |metrics| *metrics.membership_config.log_id() >= Some(change),
+            "the new members",
+        );
+        // The change is committed, however the wait ends.
+        drop(timeout_at(Deadline::from_std(deadline), shown).await);
+    }
+
     /// Proposes new members. Returns false if Raft cannot start the change yet; nothing is written then.
     async fn propose_members(
         &self,
@@ -256,7 +267,10 @@ impl RaftNode {
         let raft = &self.inner.raft;
         let write = raft.append_membership(next, EntryPayload::Blank, [unchanged]);
         let error = match timeout_at(Deadline::from_std(deadline), write).await {
-            Ok(Ok(_)) => return Ok(true),
+            Ok(Ok(written)) => {
+                self.wait_until_shown(written.log_id, deadline).await;
+                return Ok(true);
+            }
             Ok(Err(RaftError::APIError(error))) => error,
             Ok(Err(RaftError::Fatal(_))) => {
                 return Err(unknown_outcome("this node stopped in the meantime"));
