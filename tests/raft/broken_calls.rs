@@ -62,7 +62,7 @@ impl Follower {
 
 #[tokio::test]
 async fn a_call_that_breaks_after_its_last_reply_repeats_no_entries() {
-    let mut cluster = Cluster::of(3).await;
+    let mut cluster = Cluster::steady(3).await;
     cluster.converge().await;
     let old_leader = cluster.leader().await.setup.id;
     let followers = cluster.followers(old_leader);

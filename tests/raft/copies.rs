@@ -217,7 +217,7 @@ async fn envelope_of(from: &Node, to: &Node) -> Envelope {
 
 #[tokio::test]
 async fn a_non_member_cannot_call_as_a_member_or_as_itself() {
-    let cluster = Cluster::of(3).await;
+    let cluster = Cluster::steady(3).await;
     let leader = cluster.leader().await;
     let before = leader.status().leadership;
     let victim = &cluster.nodes[&cluster.followers(leader.setup.id)[0]];

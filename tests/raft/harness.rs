@@ -34,6 +34,13 @@ use fencepost_testing::{
 };
 use tokio::{net::TcpListener, runtime::Runtime};
 
+/// With this timing, a delay of two seconds causes no election.
+pub(crate) const STEADY: Timing = Timing {
+    heartbeat: Duration::from_millis(50),
+    election_min: Duration::from_secs(1),
+    election_max: Duration::from_millis(1_500),
+};
+
 static NEXT: AtomicU64 = AtomicU64::new(1);
 
 /// Returns a number that is unique in this process.
@@ -334,6 +341,11 @@ impl Cluster {
     /// Forms a cluster of `count` nodes, and waits until it has a leader.
     pub(crate) async fn of(count: u64) -> Self {
         Self::with(count, |_| {}).await
+    }
+
+    /// Like [`Self::of`], for a test that relies on the leader staying the same.
+    pub(crate) async fn steady(count: u64) -> Self {
+        Self::with(count, |setup| setup.timing = STEADY).await
     }
 
     pub(crate) async fn with(count: u64, adjust: impl Fn(&mut NodeSetup)) -> Self {

@@ -76,7 +76,7 @@ async fn a_joining_node_mistaken_for_a_member_keeps_waiting_and_reports_it() {
 /// The addresses of removed nodes may be reused.
 #[tokio::test]
 async fn the_last_member_works_after_another_cluster_took_the_addresses_of_the_others() {
-    let mut cluster = Cluster::of(3).await;
+    let mut cluster = Cluster::steady(3).await;
     let mut freed = Vec::new();
     for id in [3, 2] {
         let removed =
@@ -182,7 +182,7 @@ async fn a_member_keeps_running_when_a_listed_address_belongs_to_another_cluster
 
 #[tokio::test]
 async fn a_node_of_another_cluster_cannot_be_added() {
-    let cluster = Cluster::of(3).await;
+    let cluster = Cluster::steady(3).await;
     let foreign = Cluster::of(1).await;
     let leader = cluster.leader().await;
     let stranger = &foreign.nodes[&1].setup;
@@ -208,9 +208,8 @@ async fn a_removed_node_finds_out_and_shuts_down() {
     let mut cluster = Cluster::of(3).await;
     let leader = cluster.leader().await.setup.id;
     let removed = cluster.followers(leader)[0];
-    cluster.nodes[&leader]
-        .raft
-        .remove_node(removed, deadline_in_10s())
+    cluster
+        .change_members(async |raft| raft.remove_node(removed, deadline_in_10s()).await)
         .await
         .unwrap();
     // The node may not receive the entry that removes it, but the others refuse its vote requests with the
@@ -227,7 +226,7 @@ async fn a_removed_node_finds_out_and_shuts_down() {
 
 #[tokio::test]
 async fn the_persisted_membership_overrides_the_configuration() {
-    let mut cluster = Cluster::of(3).await;
+    let mut cluster = Cluster::steady(3).await;
     token(&cluster.propose(&acquire("a", "a")).await);
     let mut setup = cluster.kill(2);
     // With this list the node would form a cluster of one.

@@ -72,7 +72,7 @@ async fn assert_works(cluster: &Cluster, term: u64) {
 
 #[tokio::test]
 async fn a_term_far_above_the_own_one_is_refused() {
-    let cluster = Cluster::of(3).await;
+    let cluster = Cluster::steady(3).await;
     let (leader, follower) = leader_and_follower(&cluster).await;
     let term = leader.status().leadership.term;
     let mut peer = connect(follower).await;
@@ -108,7 +108,7 @@ async fn a_term_far_above_the_own_one_is_refused() {
 
 #[tokio::test]
 async fn a_late_vote_request_is_not_reported_as_a_loss_of_entries() {
-    let cluster = Cluster::of(3).await;
+    let cluster = Cluster::steady(3).await;
     let (leader, follower) = leader_and_follower(&cluster).await;
     let peer = connect(leader).await;
     let refusal = async |term| {
@@ -148,7 +148,7 @@ fn entry(term: u64, payload: &[u8]) -> Bytes {
 
 #[tokio::test]
 async fn entries_that_cannot_be_applied_are_refused() {
-    let cluster = Cluster::of(3).await;
+    let cluster = Cluster::steady(3).await;
     let (leader, follower) = leader_and_follower(&cluster).await;
     let status = leader.status();
     let (term, last) = (status.leadership.term, status.committed.unwrap());
@@ -199,7 +199,7 @@ async fn entries_that_cannot_be_applied_are_refused() {
 
 #[tokio::test]
 async fn a_snapshot_that_cannot_be_read_is_refused() {
-    let cluster = Cluster::of(3).await;
+    let cluster = Cluster::steady(3).await;
     let (leader, follower) = leader_and_follower(&cluster).await;
     let status = leader.status();
     let term = status.leadership.term;

@@ -70,7 +70,7 @@ async fn promote_when_caught_up(cluster: &Cluster, id: u64) {
 
 #[tokio::test]
 async fn a_node_is_added_catches_up_and_votes() {
-    let mut cluster = Cluster::of(3).await;
+    let mut cluster = Cluster::steady(3).await;
     for n in 0..100 {
         cluster.propose(&acquire(&format!("r{n}"), "a")).await;
     }
@@ -94,7 +94,7 @@ async fn a_node_is_added_catches_up_and_votes() {
 
 #[tokio::test]
 async fn a_dead_node_is_replaced_under_a_new_id() {
-    let mut cluster = Cluster::of(3).await;
+    let mut cluster = Cluster::steady(3).await;
     token(&cluster.propose(&acquire("a", "a")).await);
     let leader = cluster.leader().await.setup.id;
     let dead = cluster.followers(leader)[0];
@@ -116,7 +116,7 @@ async fn a_dead_node_is_replaced_under_a_new_id() {
 
 #[tokio::test]
 async fn a_leader_that_was_removed_leaves_further_changes_to_the_next_one() {
-    let cluster = Cluster::of(3).await;
+    let cluster = Cluster::steady(3).await;
     let leader = cluster.leader().await;
     let removed = leader.setup.id;
     let target = cluster.followers(removed)[0];
@@ -141,7 +141,7 @@ async fn a_leader_that_was_removed_leaves_further_changes_to_the_next_one() {
 /// them may be gone.
 #[tokio::test]
 async fn a_node_that_was_down_elects_a_leader_with_one_that_was_added_meanwhile() {
-    let mut cluster = Cluster::of(3).await;
+    let mut cluster = Cluster::steady(3).await;
     let leader = cluster.leader().await.setup.id;
     let down = cluster.followers(leader)[0];
     let setup = cluster.kill(down);
@@ -161,7 +161,7 @@ async fn a_node_that_was_down_elects_a_leader_with_one_that_was_added_meanwhile(
 
 #[tokio::test]
 async fn node_ids_are_never_reused() {
-    let mut cluster = Cluster::of(3).await;
+    let mut cluster = Cluster::steady(3).await;
     add_and_promote(&mut cluster, 4).await;
     let leader = cluster.leader().await;
     let removed_id = cluster.followers(leader.setup.id)[0];
@@ -190,7 +190,7 @@ async fn node_ids_are_never_reused() {
 
 #[tokio::test]
 async fn adding_a_node_fails_with_the_reason() {
-    let cluster = Cluster::of(3).await;
+    let cluster = Cluster::steady(3).await;
     let leader = cluster.leader().await;
     let no_answer = refusal(
         cluster
@@ -244,7 +244,7 @@ async fn adding_a_node_fails_with_the_reason() {
 
 #[tokio::test]
 async fn a_learner_is_not_promoted_before_it_has_caught_up() {
-    let cluster = Cluster::of(3).await;
+    let cluster = Cluster::steady(3).await;
     let setup = NodeSetup::joining(4, &cluster.nodes);
     let learner = setup.start().await;
     cluster
@@ -282,7 +282,7 @@ async fn a_learner_is_not_promoted_before_it_has_caught_up() {
 
 #[tokio::test]
 async fn a_change_that_would_lose_the_quorum_is_refused() {
-    let mut cluster = Cluster::of(3).await;
+    let mut cluster = Cluster::steady(3).await;
     let leader = cluster.leader().await.setup.id;
     let [dead, alive] = cluster.followers(leader)[..] else {
         panic!("three nodes")
@@ -335,7 +335,7 @@ async fn a_change_that_would_lose_the_quorum_is_refused() {
 /// could never be committed.
 #[tokio::test]
 async fn a_change_that_cannot_be_committed_is_refused_at_once() {
-    let mut cluster = Cluster::of(3).await;
+    let mut cluster = Cluster::steady(3).await;
     let leader = cluster.leader().await.setup.id;
     let [removed_id, dead] = cluster.followers(leader)[..] else {
         panic!("three nodes")
@@ -367,7 +367,7 @@ async fn the_last_voter_cannot_be_removed() {
 
 #[tokio::test]
 async fn a_leader_can_be_removed() {
-    let mut cluster = Cluster::of(3).await;
+    let mut cluster = Cluster::steady(3).await;
     let leader = cluster.leader().await.setup.id;
     let before = token(&cluster.propose(&acquire("before", "a")).await);
     cluster.nodes[&leader]
@@ -420,7 +420,7 @@ async fn a_removal_is_atomic_during_a_leadership_transfer() {
 
 #[tokio::test]
 async fn leadership_is_transferred_only_to_live_voters() {
-    let mut cluster = Cluster::of(3).await;
+    let mut cluster = Cluster::steady(3).await;
     let leader = cluster.leader().await.setup.id;
     let [dead, _] = cluster.followers(leader)[..] else {
         panic!("three nodes")
@@ -445,7 +445,7 @@ async fn leadership_is_transferred_only_to_live_voters() {
 
 #[tokio::test]
 async fn a_joining_node_accepts_only_the_members_in_its_list() {
-    let cluster = Cluster::of(3).await;
+    let cluster = Cluster::steady(3).await;
     let setup = NodeSetup::joining(4, &BTreeMap::new());
     let node = setup.start().await;
     cluster

@@ -31,7 +31,7 @@ fn deadline_in_10s() -> Instant {
 
 #[tokio::test]
 async fn all_open_calls_of_a_node_fit_into_one_message() {
-    let cluster = Cluster::of(3).await;
+    let cluster = Cluster::steady(3).await;
     let leader = cluster.leader().await;
     let follower = &cluster.nodes[&cluster.followers(leader.setup.id)[0]];
     for count in [0, 1, WAITING_CALLS_MAX] {
@@ -66,7 +66,7 @@ async fn a_leader_records_its_own_open_calls() {
 
 #[tokio::test]
 async fn open_calls_that_the_leader_did_not_record_are_an_error() {
-    let mut cluster = Cluster::of(3).await;
+    let mut cluster = Cluster::steady(3).await;
     let leader = cluster.leader().await.setup.id;
     let followers = cluster.followers(leader);
     let is_recording = &cluster.nodes[&leader].echo.is_recording;

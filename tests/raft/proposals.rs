@@ -13,7 +13,7 @@ use crate::harness::{Cluster, acquire, token};
 
 #[tokio::test]
 async fn a_follower_refuses_a_proposal_and_names_the_leader() {
-    let cluster = Cluster::of(3).await;
+    let cluster = Cluster::steady(3).await;
     let leader = cluster.leader().await;
     let follower = &cluster.nodes[&cluster.followers(leader.setup.id)[0]];
     // The log then contains the leader's token floor.
@@ -39,7 +39,7 @@ async fn a_follower_refuses_a_proposal_and_names_the_leader() {
 
 #[tokio::test]
 async fn a_read_sees_every_grant_that_was_acknowledged_before() {
-    let cluster = Cluster::of(3).await;
+    let cluster = Cluster::steady(3).await;
     let leader = cluster.leader().await;
     for n in 0..20 {
         let granted = token(
@@ -59,7 +59,7 @@ async fn a_read_sees_every_grant_that_was_acknowledged_before() {
 
 #[tokio::test]
 async fn concurrent_reads_share_heartbeat_rounds() {
-    let cluster = Cluster::of(3).await;
+    let cluster = Cluster::steady(3).await;
     let leader = cluster.leader().await.raft.clone();
     let reads = (0..500).map(|_| {
         let leader = leader.clone();
@@ -72,7 +72,7 @@ async fn concurrent_reads_share_heartbeat_rounds() {
 
 #[tokio::test]
 async fn a_call_is_forwarded_to_the_leader_in_one_hop() {
-    let cluster = Cluster::of(3).await;
+    let cluster = Cluster::steady(3).await;
     let leader = cluster.leader().await.setup.id;
     let follower = &cluster.nodes[&cluster.followers(leader)[0]];
     let call = ForwardedCall {
@@ -96,7 +96,7 @@ async fn a_call_is_forwarded_to_the_leader_in_one_hop() {
 
 #[tokio::test]
 async fn forwarding_to_a_dead_leader_has_no_effect() {
-    let mut cluster = Cluster::of(3).await;
+    let mut cluster = Cluster::steady(3).await;
     let leader = cluster.leader().await.setup.id;
     let followers = cluster.followers(leader);
     // Without the third node there is no new leader, so the hint stays.
@@ -121,7 +121,7 @@ async fn forwarding_to_a_dead_leader_has_no_effect() {
 
 #[tokio::test]
 async fn a_proposal_that_times_out_may_still_take_effect() {
-    let cluster = Cluster::of(3).await;
+    let cluster = Cluster::steady(3).await;
     let leader = cluster.leader().await;
     // The leader's token floor is then committed.
     token(&leader.propose(&acquire("b", "a")).await.unwrap());

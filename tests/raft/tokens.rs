@@ -9,7 +9,7 @@ use fencepost_issuer::{Acquire, Command, Outcome, Release};
 use fencepost_server::raft::ProposeError;
 use fencepost_testing::waiting::{TIMEOUT, wait_until};
 
-use crate::harness::{Cluster, Node, acquire, blank_disk, setups, token, wall_clock_us};
+use crate::harness::{Cluster, Node, STEADY, acquire, blank_disk, setups, token, wall_clock_us};
 
 /// Proposes a command at each running node until one of them commits it.
 async fn propose_at_any(cluster: &Cluster, command: &Command) -> Outcome {
@@ -87,7 +87,12 @@ async fn a_new_cluster_issues_no_tokens_until_all_clocks_agree() {
         let mut cluster = Cluster {
             nodes: std::collections::BTreeMap::new(),
         };
-        let setups = setups(3);
+        let mut setups = setups(3);
+        for setup in &mut setups {
+            setup.timing = STEADY;
+            // The leader waits only four heartbeats for the clock of the last node.
+            setup.timing.heartbeat = Duration::from_millis(300);
+        }
         let clock = &setups[wrong - 1].clock_ahead_s;
         clock.store(3_600, Ordering::Relaxed);
         for setup in &setups {

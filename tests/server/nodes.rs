@@ -60,6 +60,9 @@ impl Nodes {
                 ("http-listen", format!("127.0.0.1:{}", ports::free())),
                 // The disk of the test machine may have less free space than a node requires.
                 ("free-space-floor", "0".to_owned()),
+                // With the defaults, a delay of half a second causes an election, which fails calls and ends watches.
+                ("election-min", "1s".to_owned()),
+                ("election-max", "1500ms".to_owned()),
             ];
             NodeSlot {
                 flags: flags.map(|(name, value)| (name.to_owned(), value)).to_vec(),

@@ -50,7 +50,11 @@ fn start(mut command: Command) -> (Process, Value) {
 
 #[test]
 fn check_prints_the_effective_configuration_and_changes_nothing() {
-    let nodes = Nodes::prepare(3);
+    let mut nodes = Nodes::prepare(3);
+    // Flags would override the file and the environment.
+    nodes.slots[0]
+        .flags
+        .retain(|(name, _)| !name.starts_with("election-"));
     let file = nodes.dir.path().join("node.toml");
     std::fs::write(&file, "heartbeat = \"70ms\"\nelection_min = \"400ms\"\n").unwrap();
     let output = with_flags(&nodes, 0)
