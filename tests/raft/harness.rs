@@ -30,7 +30,7 @@ use fencepost_server::{
 };
 use fencepost_testing::{
     process::raise_open_files_limit,
-    waiting::{TIMEOUT, wait_until},
+    waiting::{TIMEOUT, eventually, wait_until},
 };
 use tokio::{net::TcpListener, runtime::Runtime};
 
@@ -361,13 +361,9 @@ impl Cluster {
 
     /// Waits until one node leads, and all other running nodes know it.
     pub(crate) async fn leader(&self) -> &Node {
-        wait_until("one node leads and all know it", || {
-            self.agreed_leader().is_some()
-        })
-        .await;
-        &self.nodes[&self
-            .agreed_leader()
-            .unwrap_or_else(|| *self.nodes.keys().next().unwrap())]
+        let agreed = async || self.agreed_leader();
+        let id = eventually("one node leads and all know it", TIMEOUT, agreed).await;
+        &self.nodes[&id]
     }
 
     fn agreed_leader(&self) -> Option<u64> {

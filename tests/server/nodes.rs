@@ -141,7 +141,7 @@ impl Nodes {
     }
 
     fn agreed_leader(&self) -> Option<usize> {
-        let mut leader = None;
+        let (mut leader, mut agreed) = (None, None);
         for (n, node) in self.running() {
             node.check_ready().ok()?;
             let leadership = node.raft().leadership().borrow().clone();
@@ -149,7 +149,7 @@ impl Nodes {
             if leadership.role == Role::Leader {
                 leader = Some((n, known));
             }
-            if leader.is_some_and(|(_, id)| id != known) {
+            if *agreed.get_or_insert(known) != known {
                 return None;
             }
         }
