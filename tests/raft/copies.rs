@@ -9,7 +9,9 @@ use fencepost_server::{
         peer_client::PeerClient,
     },
     raft::{FatalKind, Role},
+    store::{MemoryStore, Store},
 };
+use fencepost_testing::waiting::wait_until;
 use tonic::Code;
 
 use crate::harness::{Cluster, Node, NodeSetup, acquire, free_address, holds_for, token};
@@ -141,10 +143,16 @@ async fn members_remember_across_restarts_what_each_acknowledged() {
     let leader = cluster.leader().await.setup.id;
     let (restored, witness) = (cluster.followers(leader)[0], cluster.followers(leader)[1]);
     let older = restored_copy(&cluster.nodes[&restored].setup);
-    token(&cluster.propose(&acquire("a", "a")).await);
+    let granted = token(&cluster.propose(&acquire("a", "a")).await);
     cluster.converge().await;
     // The leader's heartbeats say what the others have acknowledged, and the witness stores it.
-    tokio::time::sleep(Duration::from_millis(300)).await;
+    let instance = cluster.nodes[&restored].status().instance;
+    wait_until("the witness has stored the acknowledgement", || {
+        let (stored, _) = MemoryStore::open(&cluster.nodes[&witness].setup.disk.copy());
+        let acknowledged = stored.acknowledged().get(instance);
+        acknowledged.is_some_and(|at| at.index >= granted.index())
+    })
+    .await;
     cluster.kill(restored);
     let old_leader = cluster.kill(leader);
     let setup = cluster.kill(witness);

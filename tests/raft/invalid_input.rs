@@ -265,6 +265,10 @@ async fn invalid_replies_are_refused() {
     let (leader, _) = leader_and_follower(&cluster).await;
     let leader = leader.setup.id;
     let address = cluster.kill(cluster.followers(leader)[0]).address;
+    wait_until("the follower's port is closed", || {
+        std::net::TcpStream::connect(&address).is_err()
+    })
+    .await;
     let server = ScriptedPeer::start(&address, |requests| {
         let (term, index) = (1, u64::MAX);
         let replies = requests.map(move |_| Ok(stored(Some(LogId { term, index }))));

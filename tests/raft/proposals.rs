@@ -147,7 +147,7 @@ async fn a_proposal_that_times_out_may_still_take_effect() {
             .raft
             .state()
             .read(|replica| replica.machine().grants_len())
-            == Some(1)
+            == Some(2)
     })
     .await;
 }

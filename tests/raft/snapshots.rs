@@ -6,7 +6,7 @@ use fencepost_server::{
     raft::SnapshotPolicy,
     store::{MemoryStore, Store},
 };
-use fencepost_testing::waiting::wait_until;
+use fencepost_testing::waiting::{TIMEOUT, eventually, wait_until};
 
 use crate::harness::{Cluster, Node, NodeSetup, acquire, token};
 
@@ -21,6 +21,16 @@ fn deadline_in_10s() -> Instant {
 
 fn snapshot_index(node: &Node) -> u64 {
     node.status().snapshot.map_or(0, |at| at.index)
+}
+
+/// Only new entries make a node reconsider a snapshot, and a slow snapshot postpones the next one.
+async fn write_until_purged(cluster: &Cluster, id: u64, index: u64) {
+    eventually("the log is purged", TIMEOUT, async || {
+        cluster.propose(&acquire("filler", "a")).await;
+        let purged = cluster.nodes[&id].status().purged;
+        purged.filter(|at| at.index >= index)
+    })
+    .await;
 }
 
 #[tokio::test]
@@ -63,11 +73,7 @@ async fn a_node_that_was_down_for_long_receives_a_snapshot() {
     for n in 0..450 {
         cluster.propose(&acquire(&format!("r{n}"), "a")).await;
     }
-    let leader = &cluster.nodes[&leader];
-    wait_until("the entries that it lacks are purged", || {
-        leader.status().purged.is_some_and(|at| at.index >= 200)
-    })
-    .await;
+    write_until_purged(&cluster, leader, 200).await;
     cluster.restart(&away).await;
     cluster.converge().await;
     assert!(
@@ -91,11 +97,7 @@ async fn the_log_is_purged_while_two_nodes_are_down() {
     for n in 0..400 {
         cluster.propose(&acquire(&format!("r{n}"), "a")).await;
     }
-    let leader = &cluster.nodes[&leader];
-    wait_until("the entries that they lack are purged", || {
-        leader.status().purged.is_some_and(|at| at.index >= 200)
-    })
-    .await;
+    write_until_purged(&cluster, leader, 200).await;
 }
 
 #[tokio::test]

@@ -7,7 +7,7 @@ use fencepost_proto::v1::{
     self, cluster_client::ClusterClient, guard_client::GuardClient, issuer_client::IssuerClient,
     pipeline_request::Operation, pipeline_response::Answer,
 };
-use fencepost_testing::waiting::{TIMEOUT, eventually};
+use fencepost_testing::waiting::{TIMEOUT, eventually, wait_until};
 use fencepost_tls::{ClientTls, TlsFiles};
 use sha2::{Digest, Sha256};
 use tonic::{Code, Status, transport::Channel};
@@ -469,6 +469,12 @@ async fn refusals_and_the_calls_of_operators_are_in_the_audit_log() {
     );
     let mut ops = ClusterClient::new(channel(&files, &nodes, 0, Some("ops")));
     ops.raise_floor(request()).await.unwrap();
+    // A call waits only briefly for its line.
+    wait_until("the call of the operator is logged", || {
+        let text = fs::read_to_string(&log).unwrap();
+        text.contains("operator_call") && text.ends_with('\n')
+    })
+    .await;
     let before = fs::metadata(&log).unwrap().len();
     let mut stranger = IssuerClient::new(channel(&files, &nodes, 0, None));
     let invalid = stranger.inspect(inspect(&"x".repeat(10_000))).await;

@@ -33,11 +33,8 @@ async fn a_lease_that_is_not_renewed_ends_and_not_early() {
     let next = acquire_when_free(&nodes, 0, "r", "b").await;
     assert!(began.elapsed() >= ttl, "{:?}", began.elapsed());
     assert!(value(next.token.as_ref()) > value(first.token.as_ref()));
-    let text = crate::probes::get(&nodes, 0, "/metrics").await.1;
-    assert!(
-        text.contains("fencepost_expiries_total{outcome=\"expired\"} 1"),
-        "{text}"
-    );
+    let counted = "fencepost_expiries_total{outcome=\"expired\"} 1";
+    crate::probes::wait_for_metric(&nodes, 0, counted).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

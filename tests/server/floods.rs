@@ -1,6 +1,7 @@
 //! Floods of calls without effect take no capacity from new grants.
 
 use fencepost_proto::v1::{self, withdraw_response::Outcome as Withdrawn};
+use fencepost_testing::waiting::wait_until;
 
 use crate::nodes::{Nodes, acquire, expect_granted, release, renew};
 
@@ -79,7 +80,8 @@ async fn a_withdrawal_that_changes_nothing_costs_no_entry_of_the_log() {
     };
     let token = expect_granted(&mut issuer, asked).await.token;
     let last = || nodes.node(0).raft().status().last_log_index;
-    let before = last();
+    let before = token.map(|token| token.index);
+    wait_until("the status shows the grant", || last() == before).await;
     for _ in 0..10 {
         let response = issuer.withdraw(withdraw("r", "a", id.clone())).await;
         let Some(Withdrawn::Granted(granted)) = response.unwrap().into_inner().outcome else {
@@ -95,6 +97,7 @@ async fn a_withdrawal_that_changes_nothing_costs_no_entry_of_the_log() {
         let outcome = response.unwrap().into_inner().outcome;
         assert!(matches!(outcome, Some(Withdrawn::Left(_))), "{outcome:?}");
     }
+    wait_until("the status shows the withdrawal", || last() > before).await;
     assert_eq!(last(), before.map(|index| index + 1));
     let late = v1::AcquireRequest {
         request_id: early.into(),

@@ -4,7 +4,6 @@ use fencepost_proto::v1::{
     self, acquire_response::Outcome as Acquired, release_response::Outcome as Released,
     renew_outcome::Outcome as Renewed, revoke_response::Outcome as Revoked,
 };
-use fencepost_testing::waiting::{TIMEOUT, eventually};
 use tonic::Code;
 
 use crate::nodes::{Nodes, acquire, error_info, expect_granted, inspect, release, renew, value};
@@ -316,10 +315,6 @@ async fn status_reports_the_view_of_the_node() {
     assert_eq!(header.cluster_id.len(), 32);
     assert_eq!(header.leader.unwrap().address, nodes.flag(0, "listen"));
     // Every call is counted.
-    eventually("the call is counted", TIMEOUT, async || {
-        let text = crate::probes::get(&nodes, 0, "/metrics").await.1;
-        text.contains("fencepost_calls_total{method=\"Status\"} 1")
-            .then_some(())
-    })
-    .await;
+    let counted = "fencepost_calls_total{method=\"Status\"} 1";
+    crate::probes::wait_for_metric(&nodes, 0, counted).await;
 }

@@ -33,6 +33,15 @@ pub(crate) async fn get(nodes: &Nodes, n: usize, path: &str) -> (u16, String) {
     )
 }
 
+/// Waits until the metrics of a node have this line.
+pub(crate) async fn wait_for_metric(nodes: &Nodes, n: usize, line: &str) {
+    eventually(line, TIMEOUT, async || {
+        let text = get(nodes, n, "/metrics").await.1;
+        text.lines().any(|found| found == line).then_some(())
+    })
+    .await;
+}
+
 async fn serving(nodes: &Nodes, n: usize, service: &str) -> ServingStatus {
     let request = HealthCheckRequest {
         service: service.to_owned(),

@@ -22,12 +22,12 @@ async fn a_stopping_leader_transfers_leadership_and_continues_after_a_restart() 
     let mut tokens = vec![];
     let first = expect_granted(&mut nodes.issuer(leader), acquire("r", "a", TTL)).await;
     tokens.push(value(first.token.as_ref()));
-    let elections = nodes.node(nodes.follower().await).raft().status().elections;
+    let term = nodes.node(leader).raft().status().leadership.term;
     nodes.stop(leader).await;
     let next = nodes.leader().await;
     assert_ne!(next, leader);
-    let after = nodes.node(next).raft().status().elections;
-    assert_eq!(after, elections + 1, "one election, by hand-over");
+    let after = nodes.node(next).raft().status().leadership.term;
+    assert_eq!(after, term + 1, "one election, by hand-over");
     let second = expect_granted(&mut nodes.issuer(next), acquire("s", "a", TTL)).await;
     tokens.push(value(second.token.as_ref()));
 

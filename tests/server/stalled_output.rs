@@ -56,11 +56,13 @@ impl Pipe {
         String::from_utf8_lossy(&bytes).into_owned()
     }
 
+    /// Reads at least to the end of the line that contains `expected`.
     pub(crate) async fn read_until(&self, expected: &str) -> String {
         let mut text = String::new();
         wait_until(expected, || {
             text.push_str(&self.read());
-            text.contains(expected)
+            text.find(expected)
+                .is_some_and(|at| text[at..].contains('\n'))
         })
         .await;
         text

@@ -29,7 +29,11 @@ async fn nodes_with_audit_logs() -> (Nodes, Vec<PathBuf>) {
 fn audited_events(path: &PathBuf) -> Vec<EventSummary> {
     let text = std::fs::read_to_string(path).unwrap();
     let mut events = Vec::new();
-    for line in text.lines() {
+    // The node may be writing the last line.
+    for line in text
+        .split_inclusive('\n')
+        .filter(|line| line.ends_with('\n'))
+    {
         let line: Value = serde_json::from_str(line).unwrap();
         for event in line["events"].as_array().into_iter().flatten() {
             let Some(kind) = kind(event["event"].as_str().unwrap()) else {
@@ -54,7 +58,7 @@ fn kind(name: &str) -> Option<Kind> {
     })
 }
 
-/// Causes every kind of event that a grant can have.
+/// Causes every kind of event that a grant can have. The expiry may come after this returns.
 async fn cause_all_events(nodes: &Nodes) {
     let mut issuer = nodes.issuer(0);
     for n in 0..20 {
@@ -70,15 +74,6 @@ async fn cause_all_events(nodes: &Nodes) {
         reason: "an operator says so".to_owned(),
     };
     nodes.cluster(0).revoke(revoke).await.unwrap();
-    eventually("the short lease is over", TIMEOUT, async || {
-        let request = v1::InspectRequest {
-            resource: "short".to_owned(),
-            ..v1::InspectRequest::default()
-        };
-        let answer = nodes.issuer(0).inspect(request).await.unwrap();
-        answer.into_inner().grant.is_none().then_some(())
-    })
-    .await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -86,19 +81,19 @@ async fn every_node_reports_the_applied_log_from_every_cursor() {
     let (nodes, audits) = nodes_with_audit_logs().await;
     cause_all_events(&nodes).await;
     let leader = nodes.leader().await;
-    let reported = audited_events(&audits[leader]);
-    for kind in [
+    let kinds = [
         Kind::Granted,
         Kind::Released,
         Kind::Expired,
         Kind::Revoked,
         Kind::Superseded,
-    ] {
-        assert!(
-            reported.iter().any(|(_, found, ..)| *found == kind),
-            "{kind:?}"
-        );
-    }
+    ];
+    let reported = eventually("the audit log has every kind", TIMEOUT, async || {
+        let events = audited_events(&audits[leader]);
+        let is_logged = |kind: &Kind| events.iter().any(|event| event.1 == *kind);
+        kinds.iter().all(is_logged).then_some(events)
+    })
+    .await;
     let last = reported.last().unwrap().0;
     let (_, now) = Watch::open(nodes.issuer(0), watch_all()).await;
     assert!(now.index >= last);
