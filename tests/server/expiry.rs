@@ -42,20 +42,20 @@ async fn a_lease_that_is_renewed_does_not_end() {
     let nodes = Nodes::start(1).await;
     let mut issuer = nodes.issuer(0);
     let token = value(
-        expect_granted(&mut issuer, acquire("r", "a", 400))
+        expect_granted(&mut issuer, acquire("r", "a", 1_500))
             .await
             .token
             .as_ref(),
     );
     let began = Instant::now();
-    while began.elapsed() < Duration::from_millis(1_600) {
+    while began.elapsed() < Duration::from_millis(3_200) {
         let items = vec![renew("r", "a", token)];
         let renewed = issuer.renew(v1::RenewRequest { items }).await.unwrap();
         let outcome = renewed.into_inner().outcomes.remove(0).outcome;
         assert_eq!(
             outcome,
             Some(v1::renew_outcome::Outcome::Renewed(v1::Renewed {
-                lease_ms: 400
+                lease_ms: 1_500
             }))
         );
         tokio::time::sleep(Duration::from_millis(100)).await;

@@ -240,7 +240,8 @@ async fn a_probe_is_answered_despite_many_new_connections() {
                 .unwrap();
             others.push(socket.connect(address).await.unwrap());
         }
-        let answer = tokio::time::timeout(Duration::from_secs(2), get(&nodes, 0, path)).await;
+        // The other connections time out after five seconds.
+        let answer = tokio::time::timeout(Duration::from_secs(4), get(&nodes, 0, path)).await;
         assert_eq!(answer.expect("a probe is answered at once").0, 200);
     }
 }

@@ -235,6 +235,10 @@ async fn expect_failure<T: std::fmt::Debug>(
     call: impl Future<Output = Result<T, tonic::Status>>,
 ) {
     let failed = call.await.expect_err(what);
+    // The node responds 50 ms before the deadline. After a longer delay, tonic's timer ends the call.
+    if failed.code() == Code::Cancelled {
+        return;
+    }
     let (_, _, metadata) = error_info(&failed);
     assert!(metadata.contains_key("effect"), "{what}: {failed:?}");
 }

@@ -26,7 +26,7 @@ async fn node_renewing_with(action: impl Fn() -> Action + Send + Sync + 'static)
 async fn a_lock_is_lost_when_no_node_answers_and_all_waiting_tasks_notice() {
     let node = node_renewing_with(|| Action::NoAnswer).await;
     let client = client(&node);
-    let lock = hold(&client, "jobs", 600).await;
+    let lock = hold(&client, "jobs", 1_500).await;
     let waiters = [0; 3].map(|_| tokio::spawn(lock.lost()));
     let lost = wait_lost(&lock).await;
     assert_eq!(lost.reason(), LossReason::NotRenewed);

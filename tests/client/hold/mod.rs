@@ -18,7 +18,7 @@ use fencepost::{
 use fencepost_testing::fake::FakeNode;
 use tokio::sync::watch;
 
-use crate::LONG_TIMEOUT;
+use crate::{LONG_TIMEOUT, SHORT_TIMEOUT};
 
 /// A clock that only the test advances.
 pub(super) struct ManualClock(watch::Sender<BootInstant>);
@@ -55,8 +55,9 @@ pub(super) fn client_on(clock: Arc<dyn Clock>, node: &FakeNode) -> Client {
         seed: Some(7),
         ..Environment::default()
     };
+    // Tests count calls, so a delay of the machine must not cause a second attempt.
     let options = Options::default()
-        .attempt_timeout(Duration::from_millis(200))
+        .attempt_timeout(SHORT_TIMEOUT)
         .timeout(LONG_TIMEOUT);
     Client::connect_with(environment, [&node.address], options).unwrap()
 }

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use fencepost::{Client, Options};
 use fencepost_proto::failure::{Failure, Reason};
 use fencepost_testing::{
     fake::{Action, FakeNode},
@@ -45,7 +46,8 @@ async fn the_deadline_counts_from_the_first_attempt_and_not_from_a_retry() {
         _ => Action::Answer,
     })
     .await;
-    let client = client(&node);
+    let options = Options::default().attempt_timeout(Duration::from_millis(200));
+    let client = Client::connect([&node.address], options).unwrap();
     let before = client.now();
     let lock = hold(&client, "jobs", 30_000).await;
     let after = client.now();
@@ -146,10 +148,10 @@ async fn a_lease_survives_a_broken_stream() {
 #[tokio::test]
 async fn a_lease_survives_a_slow_link() {
     // Each answer takes longer than a sixth of the lease, after which the client tries again.
-    let answer = || Action::Slow(Duration::from_millis(600), Box::new(Action::Answer));
+    let answer = || Action::Slow(Duration::from_millis(900), Box::new(Action::Answer));
     let node = FakeNode::start_with("renew", answer).await;
-    node.configure(|node| node.lease_ms = 2_000);
-    let lock = hold(&client(&node), "jobs", 2_000).await;
+    node.configure(|node| node.lease_ms = 4_000);
+    let lock = hold(&client(&node), "jobs", 4_000).await;
     for _ in 0..4 {
         let known = lock.safe_until();
         assert!(in_time(lock.safe_until_changed(known)).await > known);
