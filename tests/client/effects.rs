@@ -1,12 +1,14 @@
 //! What an error says about the effect of a call, and which calls are retried.
 
+use std::sync::Arc;
 use std::time::Duration;
 
-use fencepost::{Cause, ErrorKind};
+use fencepost::{Cause, Client, ErrorKind};
 use fencepost_proto::failure::{Failure, Reason};
 use fencepost_testing::fake::{Action, FakeNode, client};
 use tonic::Status;
 
+use crate::hold::{ManualClock, client_on};
 use crate::{LONG_TIMEOUT, SHORT_TIMEOUT, acquire, acquire_grant};
 
 /// A node that always responds to `call` with this action.
@@ -22,6 +24,20 @@ async fn failing_node(
         }
     })
     .await
+}
+
+/// A node that fails every acquire, and a client for which each failure takes 5 s. On the machine's clock, the last
+/// attempt may have only 100 ms, and a short delay would make its outcome unknown.
+pub(super) async fn refusing_node_and_client(failure: fn() -> Failure) -> (FakeNode, Client) {
+    let clock = ManualClock::new();
+    let advanced = Arc::clone(&clock);
+    let node = failing_node("acquire", move || {
+        advanced.advance(Duration::from_secs(5));
+        Action::Fail(failure())
+    })
+    .await;
+    let client = client_on(clock, &node);
+    (node, client)
 }
 
 #[tokio::test]
@@ -126,13 +142,9 @@ async fn the_client_backs_off_from_an_overloaded_cluster() {
     .await;
     acquire_grant(&client(&[&node.address], LONG_TIMEOUT)).await;
 
-    let never = failing_node("acquire", || {
-        Action::Fail(Failure::new(Reason::Overloaded, "too much"))
-    })
-    .await;
-    let error = acquire(&client(&[&never.address], SHORT_TIMEOUT))
-        .await
-        .unwrap_err();
+    let (_node, client) =
+        refusing_node_and_client(|| Failure::new(Reason::Overloaded, "too much")).await;
+    let error = acquire(&client).await.unwrap_err();
     assert_eq!(error.kind(), &ErrorKind::Exhausted);
     assert!(error.may_retry() && !error.can_have_had_effect());
 }
@@ -152,14 +164,12 @@ async fn after_backing_off_the_client_tries_another_node_than_the_overloaded_one
 #[tokio::test]
 async fn an_error_keeps_the_last_cause_and_the_leader_hint() {
     // As in tsoracle#417: a client that gave up during an election reported an unrelated error.
-    let node = failing_node("acquire", || {
+    let (_node, client) = refusing_node_and_client(|| {
         let failure = Failure::new(Reason::NoLeader, "no leader is known");
-        Action::Fail(failure.leader(Some("127.0.0.1:9".to_owned())))
+        failure.leader(Some("127.0.0.1:9".to_owned()))
     })
     .await;
-    let error = acquire(&client(&[&node.address], SHORT_TIMEOUT))
-        .await
-        .unwrap_err();
+    let error = acquire(&client).await.unwrap_err();
     assert_eq!(error.kind(), &ErrorKind::Unavailable);
     assert!(!error.can_have_had_effect());
     assert!(error.attempts() > 1);

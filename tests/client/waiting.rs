@@ -14,7 +14,8 @@ use fencepost_testing::{
 };
 use tokio::sync::Notify;
 
-use crate::{LONG_TIMEOUT, SHORT_TIMEOUT, waiting_request};
+use crate::effects::refusing_node_and_client;
+use crate::{LONG_TIMEOUT, waiting_request};
 
 const HOUR: Duration = Duration::from_secs(3_600);
 
@@ -240,17 +241,18 @@ async fn a_forgotten_id_is_replaced_for_the_rest_of_the_wait() {
 #[tokio::test]
 async fn a_wait_without_a_quorum_ends_with_the_last_cause() {
     // As in tsoracle#417.
-    let node = node(|_| {
+    let (_node, client) = refusing_node_and_client(|| {
         let failure = Failure::new(Reason::NoLeader, "no leader is known");
-        Some(Action::Fail(failure.leader(Some("127.0.0.1:9".to_owned()))))
+        failure.leader(Some("127.0.0.1:9".to_owned()))
     })
     .await;
-    let client = client(&[&node.address], Duration::from_secs(1));
-    let mut request = waiting_request(&client, SHORT_TIMEOUT);
+    // Longer than the timeout of the client, and its last attempt has 4 s.
+    let wait = Duration::from_secs(44);
+    let mut request = waiting_request(&client, wait);
     let start = client.now();
     let error = client.acquire_with(&mut request).await.unwrap_err();
     assert!(
-        client.now().since(start) >= SHORT_TIMEOUT,
+        client.now().since(start) >= wait,
         "the client retries until the wait ends"
     );
     assert_eq!(error.kind(), &ErrorKind::Unavailable);

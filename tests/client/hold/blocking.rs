@@ -7,25 +7,27 @@ use fencepost::grant::Ttl;
 use fencepost::{AcquireOutcome, BlockingClient};
 use fencepost_testing::{
     fake::{Action, FakeNode},
-    waiting::wait_until,
+    waiting::block_until,
 };
 use tokio::runtime::Runtime;
 
-use super::client;
+use super::{ManualClock, client, client_on};
 
 #[test]
 fn a_blocking_client_renews_its_locks_and_releases_them_when_it_is_dropped() {
     let server = Runtime::new().unwrap();
     let node = server.block_on(FakeNode::start(|_, _| Action::Answer));
-    node.configure(|node| node.lease_ms = 1_000);
-    let client = BlockingClient::new(client(&node)).unwrap();
+    let clock = ManualClock::new();
+    let client = BlockingClient::new(client_on(clock.clone(), &node)).unwrap();
     let hold = client.hold(&"jobs".parse().unwrap());
-    let hold = hold.ttl(Ttl::try_from(Duration::from_secs(1)).unwrap());
+    let hold = hold.ttl(Ttl::try_from(Duration::from_secs(30)).unwrap());
     let lock = client.block_on(hold).unwrap();
     // Nothing calls the client in the meantime.
-    server.block_on(wait_until("the lease is renewed", || {
-        node.count("renew") > 4
-    }));
+    for _ in 0..5 {
+        let known = lock.safe_until();
+        clock.advance(Duration::from_secs(10));
+        block_until("the lease is renewed", || lock.safe_until() > known);
+    }
     lock.check().unwrap();
     drop(lock);
     drop(client);

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use fencepost::LossReason;
 use fencepost::grant::EndedHow;
+use fencepost::{Clock, LossReason};
 use fencepost_proto::failure::{Failure, Reason};
 use fencepost_proto::v1;
 use fencepost_testing::{
@@ -53,10 +53,15 @@ async fn the_client_clock_decides_when_a_lock_is_lost() {
             .await;
     let clock = ManualClock::new();
     let lock = hold(&client_on(clock.clone(), &node), "jobs", 30_000).await;
-    clock.advance(30 * SECOND - Duration::from_millis(201));
-    wait_until("the lease is renewed", || node.count("renew") > 0).await;
-    clock.advance(Duration::from_millis(100));
-    wait_until("the lease is renewed", || node.count("renew") > 1).await;
+    let last_moment = clock.now().plus(Duration::from_millis(29_899));
+    clock.advance(28 * SECOND);
+    // The delay of a retry counts from when the client sees the failure, which the test cannot observe.
+    wait_until("the renewal is retried", || {
+        clock.advance(Duration::from_millis(1));
+        node.count("renew") > 1
+    })
+    .await;
+    clock.advance(last_moment.since(clock.now()));
     assert!(lock.check().is_ok());
     clock.advance(Duration::from_millis(1));
     assert_eq!(lock.check().unwrap_err().reason(), LossReason::NotRenewed);

@@ -117,17 +117,19 @@ async fn many_dropped_locks_leave_no_task() {
 #[tokio::test]
 async fn a_cancelled_hold_leaves_no_renewed_lease() {
     let node = FakeNode::start(|_, _| Action::Answer).await;
-    let client = client(&node);
+    let clock = ManualClock::new();
+    let client = client_on(clock.clone(), &node);
     let resource = "jobs".parse().unwrap();
     let lock = in_time(client.hold(&resource)).await.unwrap();
     drop(lock);
     for micros in (0..2_000_u64).step_by(20) {
-        let ttl = fencepost::grant::Ttl::from_ms(200).unwrap();
+        let ttl = fencepost::grant::Ttl::from_ms(30_000).unwrap();
         let hold = client.hold(&resource).ttl(ttl);
         // The hold is cancelled at an arbitrary point. If it completes, its lock is dropped immediately.
         let _ = tokio::time::timeout(Duration::from_micros(micros), hold).await;
     }
     // Grants whose answer arrived are released. The others expire.
+    clock.advance(10 * SECOND);
     tokio::time::timeout(Duration::from_millis(500), std::future::pending::<()>())
         .await
         .unwrap_err();
