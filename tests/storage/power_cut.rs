@@ -2,9 +2,11 @@
 
 use std::fs;
 use std::path::Path;
-use std::sync::{Arc, Barrier, Mutex};
+use std::sync::{Arc, Barrier, Mutex, mpsc};
 
-use fencepost_server::store::{DiskStore, GroupCommit, Options, Store, StoreObserver, completion};
+use fencepost_server::store::{
+    Completion, DiskStore, GroupCommit, Options, Store, StoreObserver, completion,
+};
 use fencepost_testing::{rng::Rng, scratch};
 
 use crate::damage::create_history;
@@ -13,21 +15,27 @@ use crate::verify::{ExpectedState, OpenOutcome, check_directory};
 
 #[test]
 fn a_torn_last_write_loses_nothing_that_was_acknowledged() {
-    tear_last_write("JOURNAL", |store| {
-        store.append_blocking(entries(2, 320..350)).unwrap();
+    tear_last_write("JOURNAL", |store, done| {
+        store.append(entries(2, 320..350), done);
     });
-    tear_last_write("log.sled/db", |store| {
-        store.save_vote_blocking(vote(3, true)).unwrap();
+    tear_last_write("log.sled/db", |store, done| {
+        store.save_vote(vote(3, true), done);
     });
 }
 
-fn tear_last_write(file: &str, write: impl Fn(&DiskStore)) {
+fn tear_last_write(file: &str, write: impl Fn(&DiskStore, Completion)) {
     let dir = scratch::in_memory();
     let (store, _) = create_history(dir.path());
     let before = image(dir.path());
     let expected = ExpectedState::of(image(before.path()).path());
-    write(&store);
-    let after = image(dir.path());
+    // The storage thread takes this image, before a periodic sync can copy the journal to the database.
+    let (sender, images) = mpsc::channel();
+    let path = dir.path().to_owned();
+    let done: Completion =
+        Box::new(move |result| sender.send(result.map(|()| image(&path))).unwrap());
+    write(&store, done);
+    let after = images.recv().unwrap().unwrap();
+    let watermark = fs::read(before.path().join("WATERMARK")).unwrap();
     let acknowledged = ExpectedState::of(image(after.path()).path());
     drop(store);
     let old = fs::read(before.path().join(file)).unwrap();
@@ -39,7 +47,9 @@ fn tear_last_write(file: &str, write: impl Fn(&DiskStore)) {
         let mut torn = old.clone();
         torn.resize(new.len(), 0);
         torn[first..cut].copy_from_slice(&new[first..cut]);
-        let copy = image(before.path());
+        // A periodic sync may have preceded the write, so the other files are from the later image.
+        let copy = image(after.path());
+        fs::write(copy.path().join("WATERMARK"), &watermark).unwrap();
         fs::write(copy.path().join(file), &torn).unwrap();
         check_directory(copy.path(), &expected).expect_intact();
         // The same damage after the write was acknowledged, as with a disk that lies or loses data
