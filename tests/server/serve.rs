@@ -6,20 +6,18 @@ use std::{
     process::{Command, Output, Stdio},
 };
 
-use fencepost_testing::{process::Process, waiting::block_until};
+use fencepost_testing::{
+    binary::{clean_command, fencepost},
+    process::Process,
+    waiting::block_until,
+};
 use rustix::process::Signal;
 use serde_json::Value;
 
 use crate::nodes::Nodes;
 
-fn fencepost() -> Command {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_fencepost"));
-    command.arg("serve").env_clear();
-    command
-}
-
 pub(crate) fn with_flags(nodes: &Nodes, n: usize) -> Command {
-    let mut command = fencepost();
+    let mut command = fencepost(&["serve"]);
     for (name, value) in &nodes.slots[n].flags {
         command.arg(format!("--{name}")).arg(value);
     }
@@ -83,18 +81,18 @@ fn check_prints_the_effective_configuration_and_changes_nothing() {
 
 #[test]
 fn all_configuration_errors_are_listed_and_the_exit_code_is_10() {
-    let output = fencepost()
-        .args([
-            "--node-id",
-            "0",
-            "--listen",
-            "0.0.0.0:7100",
-            "--cache-size",
-            "-1",
-            "--check",
-        ])
-        .output()
-        .unwrap();
+    let output = fencepost(&[
+        "serve",
+        "--node-id",
+        "0",
+        "--listen",
+        "0.0.0.0:7100",
+        "--cache-size",
+        "-1",
+        "--check",
+    ])
+    .output()
+    .unwrap();
     ends_with(
         &output,
         10,
@@ -107,8 +105,7 @@ fn all_configuration_errors_are_listed_and_the_exit_code_is_10() {
         ],
     );
     assert!(output.stdout.is_empty());
-    let output = fencepost()
-        .args(["--config", "no/such/file"])
+    let output = fencepost(&["serve", "--config", "no/such/file"])
         .output()
         .unwrap();
     ends_with(&output, 10, &["no/such/file"]);
@@ -145,7 +142,7 @@ fn a_closed_terminal_stops_a_node_cleanly_unless_it_runs_under_nohup() {
     let nodes = Nodes::prepare(1);
     let under = |words: &[&str]| {
         let own = with_flags(&nodes, 0);
-        let mut command = Command::new(words[0]);
+        let mut command = clean_command(words[0]);
         command
             .args(&words[1..])
             .arg(own.get_program())
@@ -237,11 +234,10 @@ fn the_files_of_a_node_are_readable_only_by_its_user() {
     nodes.set(0, "audit-log", &audit);
     let serve = with_flags(&nodes, 0);
     let words = [serve.get_program()].into_iter().chain(serve.get_args());
-    let mut shell = Command::new("sh");
+    let mut shell = clean_command("sh");
     shell
         .args(["-c", "umask 000; exec \"$@\"", "sh"])
-        .args(words)
-        .env_clear();
+        .args(words);
     let (mut process, _) = start(shell);
     process.signal(Signal::TERM);
     assert_eq!(process.block_until_exit().code(), Some(0));

@@ -9,7 +9,10 @@ use std::{
 };
 
 use fencepost::{Client, HoldError, Options, resource::ResourceName};
-use fencepost_testing::waiting::{TIMEOUT, eventually};
+use fencepost_testing::{
+    binary,
+    waiting::{TIMEOUT, eventually},
+};
 
 use crate::nodes::Nodes;
 
@@ -108,11 +111,9 @@ async fn commands_connect_with_tls() {
         (&all[2..], 2, "needs the CA file"),
         (&["--ca", "nowhere.pem"], 2, "cannot read nowhere.pem"),
     ] {
-        let mut command = tokio::process::Command::new(env!("CARGO_BIN_EXE_fencepost"));
-        command
-            .args(["status", "--endpoints", &endpoint])
-            .args(options);
-        let output = command.output().await.unwrap();
+        let status = binary::fencepost(&["status", "--endpoints", &endpoint]);
+        let mut command = tokio::process::Command::from(status);
+        let output = command.args(options).output().await.unwrap();
         let printed = [output.stdout, output.stderr].concat();
         let printed = String::from_utf8(printed).unwrap();
         assert_eq!(output.status.code(), Some(code), "{options:?}: {printed}");
