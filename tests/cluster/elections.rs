@@ -20,6 +20,22 @@ use crate::{
 
 const RESOURCE: &str = "ledger";
 
+/// A cluster in which a busy machine causes no election.
+pub(crate) async fn patient_cluster() -> Cluster {
+    let mut cluster = Cluster::new(3).await;
+    cluster.set_flag("election-min", "1s");
+    cluster.set_flag("election-max", "1500ms");
+    cluster
+}
+
+/// Starts a [`patient_cluster`] and waits until it is ready.
+pub(crate) async fn start_patient_cluster() -> Cluster {
+    let mut cluster = patient_cluster().await;
+    cluster.start_all();
+    cluster.wait_until_ready().await;
+    cluster
+}
+
 fn test_client(cluster: &Cluster, recorder: &Recorder, id: u32) -> TestClient {
     let connect = |node| {
         NodeClient::new(
@@ -226,7 +242,7 @@ async fn renew_all(holder: &mut TestClient, held: &[(LockRequest, u64)]) {
 /// must return the same grant.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_retry_returns_the_grant_of_a_leader_that_died_before_its_response() {
-    let mut cluster = Cluster::start_three().await;
+    let mut cluster = start_patient_cluster().await;
     let recorder = Recorder::new();
     let leader = cluster.wait_until_ready().await;
     let proxy = Proxy::start(cluster.layout.client_address(leader));

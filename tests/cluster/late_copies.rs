@@ -23,6 +23,7 @@ use tokio::task::JoinHandle;
 use tokio_stream::wrappers::ReceiverStream;
 
 use crate::{
+    elections::start_patient_cluster,
     history::{GrantResponse, Outcome, recorder::Recorder},
     test_client::{LockRequest, SendResult, TestClient},
     verify::{SAFETY_CHECKS, verify_history},
@@ -67,7 +68,7 @@ impl LateCopyTest {
     }
 
     async fn start_three() -> Self {
-        Self::new(Cluster::start_three().await).await
+        Self::new(start_patient_cluster().await).await
     }
 
     fn second_client(&self) -> TestClient {

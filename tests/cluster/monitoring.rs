@@ -8,6 +8,8 @@ use fencepost_testing::{
     waiting::{TIMEOUT, eventually},
 };
 
+use crate::elections::start_patient_cluster;
+
 /// The page that documents the metrics. Those of nodes come first, then those of programs that use guards.
 const MONITORING: &str = include_str!("../../docs/monitoring.md");
 const GUARDS_HEADING: &str = "\n## Guards\n";
@@ -88,7 +90,7 @@ async fn a_node_without_a_leader_is_healthy_and_not_ready() {
 /// etcd#595, influxdata/influxdb#1896: one dead peer flooded the logs of the others.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn one_dead_peer_does_not_flood_the_logs() {
-    let mut cluster = Cluster::start_three().await;
+    let mut cluster = start_patient_cluster().await;
     let leader = cluster.wait_until_ready().await;
     let dead = cluster
         .initial_members()
@@ -190,7 +192,7 @@ async fn check_warnings(cluster: &Cluster, node: u64, expected: &[&str]) {
 /// docs/monitoring.md describes this: with one endpoint, `status` returns the hash of that node.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn status_returns_the_state_hash_of_each_node() {
-    let cluster = Cluster::start_three().await;
+    let cluster = start_patient_cluster().await;
     let output = cluster
         .run_command(&["acquire", "r", "--holder", "h"])
         .await;

@@ -19,6 +19,7 @@ use fencepost_testing::{
 use tokio::task::JoinHandle;
 
 use crate::{
+    elections::start_patient_cluster,
     history::{Outcome, recorder::Recorder},
     test_client::{LockRequest, SendResult, TestClient},
     verify::{SAFETY_CHECKS, verify_history},
@@ -74,7 +75,7 @@ async fn send_through(
 /// it.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_disconnected_waiter_keeps_its_place_when_it_retries_at_another_node() {
-    let mut cluster = Cluster::start_three().await;
+    let mut cluster = start_patient_cluster().await;
     let recorder = Recorder::new();
     let mut holder = test_client(&cluster, &recorder, 1);
     let mut held = holder.request(RESOURCE, "A", FOREVER);
@@ -128,7 +129,7 @@ async fn a_disconnected_waiter_keeps_its_place_when_it_retries_at_another_node()
 
 /// redisson#4595, #1353: a waiter that died at the head of the queue blocked all others.
 async fn check_dead_head(release_at_once: bool) {
-    let mut cluster = Cluster::start_three().await;
+    let mut cluster = start_patient_cluster().await;
     let recorder = Recorder::new();
     let mut holder = test_client(&cluster, &recorder, 1);
     let mut held = holder.request(RESOURCE, "A", FOREVER);
@@ -177,7 +178,7 @@ async fn a_grant_to_a_dead_waiter_expires() {
 async fn fifty_clients_in_a_loop_take_turns() {
     const CLIENTS: u32 = 50;
     const TURNS: u64 = 12;
-    let mut cluster = Cluster::start_three().await;
+    let mut cluster = start_patient_cluster().await;
     let recorder = Recorder::new();
     let stop = Arc::new(AtomicBool::new(false));
     let clients: Vec<_> = (1..=CLIENTS)
@@ -217,7 +218,7 @@ async fn fifty_leases_that_expire_at_once_are_granted_to_their_waiters() {
     const RESOURCES: u32 = 50;
     // Long enough to fill all queues.
     let ttl = Duration::from_secs(6);
-    let mut cluster = Cluster::start_three().await;
+    let mut cluster = start_patient_cluster().await;
     let recorder = Recorder::new();
     let mut holder = test_client(&cluster, &recorder, 99);
     let mut items = Vec::new();

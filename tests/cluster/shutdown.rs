@@ -10,13 +10,14 @@ use fencepost_testing::{
 
 use crate::{
     chaos::client::{self, RunState},
+    elections::start_patient_cluster,
     history::{Invocation, Outcome, recorder::Recorder},
     test_client::TestClient,
 };
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn sigterm_transfers_the_leadership_and_exits_with_0() {
-    let mut cluster = Cluster::start_three().await;
+    let mut cluster = start_patient_cluster().await;
     let leader = cluster.wait_until_ready().await;
     let term = cluster.status(leader).await.unwrap().term;
     assert_eq!(cluster.terminate(leader).await, 0);

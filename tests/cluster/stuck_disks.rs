@@ -7,15 +7,7 @@ use fencepost_testing::{
     waiting::{TIMEOUT, eventually},
 };
 
-use crate::slow_syncs::start;
-
-/// A cluster in which a busy machine causes no election.
-async fn patient_cluster() -> Cluster {
-    let mut cluster = Cluster::new(3).await;
-    cluster.set_flag("election-min", "1s");
-    cluster.set_flag("election-max", "1500ms");
-    cluster
-}
+use crate::{elections::patient_cluster, slow_syncs::start};
 
 /// Starts a node with another value for one of the usual flags.
 fn start_with_flag(cluster: &mut Cluster, node: u64, flag: &str, value: &str) {

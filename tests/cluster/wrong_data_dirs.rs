@@ -8,7 +8,10 @@ use fencepost_testing::{
     waiting::{TIMEOUT, eventually},
 };
 
-use crate::startup_errors::{IDENTITY, run_until_exit, with_flag};
+use crate::{
+    elections::start_patient_cluster,
+    startup_errors::{IDENTITY, run_until_exit, with_flag},
+};
 
 /// etcd#3710, etcd#11562: with the directory of another cluster, a node logged errors forever, or even answered for
 /// both clusters.
@@ -52,7 +55,7 @@ async fn cluster_id(cluster: &Cluster, node: u64) -> String {
 /// An older copy of a directory lacks entries that the node has acknowledged since.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_older_copy_of_a_directory_is_refused() {
-    let mut cluster = Cluster::start_three().await;
+    let mut cluster = start_patient_cluster().await;
     let leader = cluster.wait_until_ready().await;
     let node = cluster
         .initial_members()
