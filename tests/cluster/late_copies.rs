@@ -63,7 +63,7 @@ impl LateCopyTest {
             node,
         };
         // Later requests contain the applied index from this response.
-        test.client.inspect(RESOURCE).await;
+        test.inspect().await;
         test
     }
 
@@ -113,7 +113,7 @@ impl LateCopyTest {
         let deadline = Instant::now() + TIMEOUT;
         loop {
             let seen = self.client.inspect(RESOURCE).await;
-            if !matches!(seen, Outcome::Unknown(_)) || Instant::now() >= deadline {
+            if matches!(seen, Outcome::Inspected(_)) || Instant::now() >= deadline {
                 return seen;
             }
         }

@@ -7,11 +7,11 @@ use std::{
 };
 
 use fencepost::{Client, LossReason, Options};
-use fencepost_proto::v1::{AcquireRequest, acquire_response::Outcome};
 use fencepost_testing::{
     nodes::{Cluster, pages},
     waiting::{TIMEOUT, eventually},
 };
+use futures_util::future::join_all;
 
 use crate::startup_errors::{IDENTITY, run_until_exit};
 
@@ -21,31 +21,16 @@ const HOUR_S: i64 = 3_600;
 async fn make_grants(cluster: &Cluster, prefix: &str, count: usize) -> u64 {
     const CALLS: usize = 50;
     let leader = cluster.client(cluster.wait_until_ready().await);
-    let calls = (0..CALLS).map(|call| {
-        let (leader, prefix) = (leader.clone(), prefix.to_owned());
-        tokio::spawn(async move {
-            let mut highest = 0;
-            for n in (call..count).step_by(CALLS) {
-                let request = AcquireRequest {
-                    resource: format!("{prefix}/{n}"),
-                    holder: "h".into(),
-                    ttl_ms: 60_000,
-                    ..AcquireRequest::default()
-                };
-                let response = leader.acquire(request).await.unwrap();
-                let Some(Outcome::Granted(granted)) = response.outcome else {
-                    panic!("{response:?}")
-                };
-                highest = highest.max(granted.token.unwrap().value);
-            }
-            highest
-        })
+    let calls = (0..CALLS).map(async |call| {
+        let mut highest = 0;
+        for n in (call..count).step_by(CALLS) {
+            let resource = format!("{prefix}/{n}");
+            let grant = async || leader.try_grant(&resource, 60_000).await;
+            highest = highest.max(eventually("a grant", TIMEOUT, grant).await);
+        }
+        highest
     });
-    let mut highest = 0;
-    for call in calls.collect::<Vec<_>>() {
-        highest = highest.max(call.await.unwrap());
-    }
-    highest
+    join_all(calls).await.into_iter().max().unwrap()
 }
 
 fn delete_data(cluster: &Cluster, node: u64) {

@@ -55,7 +55,7 @@ async fn acquire_after_expiry(
         let mut request = client.request(RESOURCE, holder, ttl);
         match client.acquire(&mut request, TIMEOUT).await {
             Outcome::Granted(granted) => return (granted.token, refusals),
-            Outcome::HeldByOther(_) => refusals += 1,
+            Outcome::HeldByOther(_) | Outcome::Refused(_) => refusals += 1,
             other => panic!("{holder} got no definite response: {other:?}"),
         }
         tokio::time::sleep(Duration::from_millis(20)).await;
@@ -143,7 +143,11 @@ async fn check_lease_survives(cause_fault: impl AsyncFnOnce(&mut Cluster)) {
     let mut b = test_client(&cluster, 2);
     let mut second_request = b.request(RESOURCE, "B", SHORT_TTL);
     let refusal = b.acquire(&mut second_request, TIMEOUT).await;
-    assert_eq!(refusal, Outcome::HeldByOther(first), "A's lease is live");
+    // If an attempt fails, the next one may get a replayed refusal, which has no token.
+    assert!(
+        refusal == Outcome::HeldByOther(first) || matches!(refusal, Outcome::Refused(_)),
+        "A's lease is live: {refusal:?}"
+    );
 
     // A renews for the last time, with a short TTL.
     let (remaining, renewed) = (Duration::from_millis(1_500), Instant::now());

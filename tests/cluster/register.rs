@@ -30,7 +30,7 @@ async fn acquire_token(cluster: &Cluster) -> u64 {
 }
 
 /// Presents a token to a node, until the node responds.
-async fn admit(cluster: &Cluster, node: u64, resource: &str, token: u64) -> Outcome {
+pub(crate) async fn admit(cluster: &Cluster, node: u64, resource: &str, token: u64) -> Outcome {
     let client = cluster.client(node).with_deadline(Duration::from_secs(5));
     eventually("the node responds", TIMEOUT, async || {
         let request = AdmitRequest {

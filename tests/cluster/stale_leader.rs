@@ -13,6 +13,7 @@ use tokio::time::sleep;
 
 use crate::{
     history::{Outcome, recorder::Recorder},
+    register::admit,
     test_client::TestClient,
 };
 
@@ -20,6 +21,12 @@ const RESOURCE: &str = "ledger";
 
 fn token(response: &InspectResponse) -> Option<u64> {
     Some(response.grant.as_ref()?.token.as_ref()?.value)
+}
+
+/// Asks a node for the token of the current grant, until the node responds.
+async fn current_token(node: &NodeClient) -> Option<u64> {
+    let inspect = async || node.inspect(RESOURCE).await.ok();
+    token(&eventually("the node responds", TIMEOUT, inspect).await)
 }
 
 /// deventlab/d-engine#381, hashicorp/consul#54: a leader without a quorum answered a read from memory.
@@ -38,10 +45,7 @@ async fn a_resumed_leader_never_serves_a_stale_inspect() {
         };
         // An open connection, so that the leader reads these calls as soon as it resumes.
         let at_leader = cluster.client(leader);
-        assert_eq!(
-            token(&at_leader.inspect(RESOURCE).await.unwrap()),
-            Some(first_grant.token)
-        );
+        assert_eq!(current_token(&at_leader).await, Some(first_grant.token));
 
         cluster.process(leader).pause();
         // A releases the resource at the new leader, and B acquires it.
@@ -76,10 +80,7 @@ async fn a_resumed_leader_never_serves_a_stale_inspect() {
         }
         println!("round {round}: {fresh} of 32 early calls got a response, all of them current");
         cluster.wait_until_ready().await;
-        assert_eq!(
-            token(&at_leader.inspect(RESOURCE).await.unwrap()),
-            Some(second_grant.token)
-        );
+        assert_eq!(current_token(&at_leader).await, Some(second_grant.token));
     }
 }
 
@@ -108,7 +109,10 @@ async fn a_resumed_leader_never_admits_a_stale_token() {
             tokens.push(response["token"].as_str().unwrap().parse::<u64>().unwrap());
         }
         let at_leader = cluster.client(leader);
-        let first = at_leader.admit(admit_request(tokens[0])).await.unwrap();
+        let first = eventually("the leader responds", TIMEOUT, async || {
+            at_leader.admit(admit_request(tokens[0])).await.ok()
+        })
+        .await;
         assert!(matches!(first.outcome, Some(Admitted::Admitted(_))));
 
         cluster.process(leader).pause();
@@ -157,7 +161,10 @@ async fn late_replies_do_not_confirm_a_deposed_leader() {
         let [old, one, other] = cluster.start_and_grant().await;
         let (relays, at_old) = (cluster.relays(), cluster.client(old));
         let first = cluster.wait_for_grant(old, RESOURCE).await;
-        at_old.admit(admit_request(first)).await.unwrap();
+        eventually("the leader responds", TIMEOUT, async || {
+            at_old.admit(admit_request(first)).await.ok()
+        })
+        .await;
         cluster.wait_until_caught_up().await;
 
         relays.hold(one, old);
@@ -173,11 +180,7 @@ async fn late_replies_do_not_confirm_a_deposed_leader() {
         relays.hold(old, other);
         let new = cluster.wait_for_successor(one, old).await;
         let second = cluster.wait_for_grant(new, RESOURCE).await;
-        cluster
-            .client(new)
-            .admit(admit_request(second))
-            .await
-            .unwrap();
+        admit(&cluster, new, RESOURCE, second).await;
 
         let (admitted, inspected, ()) = tokio::join!(
             at_old.admit(admit_request(first)),
