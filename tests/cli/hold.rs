@@ -305,8 +305,8 @@ async fn a_command_that_survives_sigterm_continues_if_the_lease_is_renewed_after
     for _ in 0..2 {
         is_back.store(false, ordering);
         running.wait_for("asked");
-        let renewed = node.count("renew");
         is_back.store(true, ordering);
+        let renewed = node.count("renew");
         wait_until("two renewals", || node.count("renew") >= renewed + 2).await;
     }
     std::fs::write(files.path().join("go"), "").unwrap();

@@ -266,7 +266,7 @@ async fn a_late_copy_after_snapshots_restarts_and_a_failover_grants_nothing() {
     if leader != test.node {
         // Another node must know the request id from its own snapshot.
         test.cluster.kill(leader);
-        assert_ne!(test.cluster.wait_for_leader().await, leader);
+        assert_ne!(test.cluster.wait_until_ready().await, leader);
     }
     assert_reports(token, test.deliver(late).await);
     test.finish(None).await;

@@ -159,6 +159,8 @@ async fn each_lost_connection_logs_one_warning() {
 
     cluster.start(second);
     let leader = cluster.wait_until_ready().await;
+    // The leader can only lose a quorum that has answered it.
+    cluster.wait_for_grant(leader, "r").await;
     cluster.kill(second + third - leader);
     eventually("the leader has lost its quorum", TIMEOUT, async || {
         let log = cluster.read_log(leader);

@@ -180,6 +180,10 @@ async fn fifty_clients_in_a_loop_take_turns() {
     const TURNS: u64 = 12;
     let mut cluster = start_patient_cluster().await;
     let recorder = Recorder::new();
+    // Nobody gets a turn until all wait. Otherwise the clients of a delayed node would miss the first rounds.
+    let mut starter = test_client(&cluster, &recorder, 99);
+    let mut held = starter.request(RESOURCE, "starter", FOREVER);
+    let first = acquire_lock(&mut starter, &mut held).await;
     let stop = Arc::new(AtomicBool::new(false));
     let clients: Vec<_> = (1..=CLIENTS)
         .map(|id| {
@@ -200,6 +204,12 @@ async fn fifty_clients_in_a_loop_take_turns() {
             })
         })
         .collect();
+    eventually("all clients wait", TIMEOUT, async || {
+        let (_, waiters) = wait_for_position(&cluster, "client-1").await;
+        (waiters == CLIENTS).then_some(())
+    })
+    .await;
+    starter.release(&held, first, TIMEOUT).await;
     let mut turns = Vec::new();
     for client in clients {
         turns.push(client.await.unwrap());

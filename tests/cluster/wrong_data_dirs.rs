@@ -95,6 +95,8 @@ async fn an_older_copy_of_a_directory_is_refused() {
 async fn running_copies_of_all_nodes_stop_no_original() {
     let mut cluster = Cluster::start_three().await;
     run_command(&cluster, &["acquire", "r", "--holder", "h"]).await;
+    // A copy finds its original only if it contains the membership.
+    cluster.wait_until_caught_up().await;
     let mut copies = Vec::new();
     for node in cluster.initial_members() {
         let elsewhere = node + 10;
@@ -124,13 +126,12 @@ async fn running_copies_of_all_nodes_stop_no_original() {
             log.contains("this data directory is a copy").then_some(())
         })
         .await;
-        let (code, reason) = pages::get(cluster.layout.http_address(*copy), "/readyz")
-            .await
-            .unwrap();
-        assert!(
-            code == 503 && reason.contains("is a copy"),
-            "{code}: {reason}"
-        );
+        eventually("the page gives the reason", TIMEOUT, async || {
+            let page = pages::get(cluster.layout.http_address(*copy), "/readyz").await;
+            let (code, reason) = page.ok()?;
+            (code == 503 && reason.contains("is a copy")).then_some(())
+        })
+        .await;
         let address = cluster.layout.client_address(*copy).to_string();
         let output = cluster
             .run_command(&["status", "--endpoints", &address])
