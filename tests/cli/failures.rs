@@ -63,10 +63,10 @@ async fn a_failure_is_one_json_object() {
 
 #[tokio::test]
 async fn nodes_of_different_clusters_are_a_usage_error() {
-    let (first, second) = (
-        FakeNode::start(|_, _| Action::Answer).await,
-        FakeNode::start(|_, _| Action::Answer).await,
-    );
+    // The client waits only briefly for the second status. No grant may end the command before it arrives.
+    let no_leader = || Action::Fail(Failure::new(Reason::NoLeader, "no leader is known"));
+    let first = FakeNode::start_with("acquire", no_leader).await;
+    let second = FakeNode::start_with("acquire", no_leader).await;
     second.configure(|node| node.cluster = 2);
     let endpoints = format!("{},{}", first.address, second.address);
     let run = fencepost(&["acquire", "jobs", "--endpoints", &endpoints]).await;

@@ -53,7 +53,9 @@ async fn the_printed_command_retries_with_the_same_id() {
         (&last.resource, &last.holder, last.ttl_ms),
         (&first.resource, &first.holder, 5_000)
     );
-    assert_eq!(usize::try_from(last.attempt).unwrap(), sends.len() + 1);
+    // The last attempt of the first command may have timed out before the node recorded it.
+    let next = sends.last().unwrap().attempt + 1;
+    assert!([next, next + 1].contains(&last.attempt), "{last:?}");
 }
 
 #[tokio::test]

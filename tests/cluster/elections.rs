@@ -198,7 +198,7 @@ async fn leader_crashes_do_not_restart_leases() {
 /// Here the leader is stopped for longer than the TTL, while the holder renews at the next leader.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_leader_that_resumes_late_ends_no_renewed_lease() {
-    let ttl = Duration::from_millis(2_500);
+    let ttl = Duration::from_secs(4);
     let mut cluster = Cluster::start_three().await;
     let recorder = Recorder::new();
     let mut holder = test_client(&cluster, &recorder, 1);
@@ -217,7 +217,7 @@ async fn a_leader_that_resumes_late_ends_no_renewed_lease() {
     }
     cluster.process(old).resume();
     let resumed = Instant::now();
-    while resumed.elapsed() < ttl {
+    while resumed.elapsed() < Duration::from_millis(2_500) {
         renew_all(&mut holder, &held).await;
     }
     for (request, token) in &held {

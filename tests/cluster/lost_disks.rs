@@ -13,7 +13,10 @@ use fencepost_testing::{
 };
 use futures_util::future::join_all;
 
-use crate::startup_errors::{IDENTITY, run_until_exit};
+use crate::{
+    elections::patient_cluster,
+    startup_errors::{IDENTITY, run_until_exit},
+};
 
 const HOUR_S: i64 = 3_600;
 
@@ -83,10 +86,19 @@ async fn tokens_increase_after_all_data_is_replaced_by_old_copies() {
     ignore = "only debug builds can shift their clock"
 )]
 async fn a_new_cluster_with_a_wrong_clock_issues_no_tokens_and_names_the_node() {
-    let mut cluster = Cluster::new(3).await;
+    let mut cluster = patient_cluster().await;
+    // The leader waits four heartbeats for the clock of node 2, and then begins without it.
+    cluster.set_flag("heartbeat", "300ms");
     cluster.shift_clock(2, HOUR_S);
     cluster.start_all();
     let leader = cluster.wait_until_ready().await;
+    eventually("the leader has compared the clocks", TIMEOUT, async || {
+        cluster
+            .read_log(leader)
+            .contains("clock of node")
+            .then_some(())
+    })
+    .await;
     let acquire = ["acquire", "r", "--holder", "h", "--timeout", "3s"];
     let refused = cluster.run_command(&acquire).await;
     assert_eq!(refused.status.code(), Some(4));

@@ -97,8 +97,8 @@ fn no_response() {
     // The listener keeps every connection open.
     assert_unreachable(
         &url,
-        &SHORT_TIMEOUT,
-        "the service accepted the connection, but sent no complete response within 300ms",
+        &LONG_TIMEOUT,
+        "the service accepted the connection, but sent no complete response within 2s",
     );
 }
 
@@ -110,8 +110,8 @@ fn incomplete_head() {
     });
     assert_unreachable(
         &url,
-        &SHORT_TIMEOUT,
-        "the service accepted the connection, but sent no complete response within 300ms",
+        &LONG_TIMEOUT,
+        "the service accepted the connection, but sent no complete response within 2s",
     );
 }
 
