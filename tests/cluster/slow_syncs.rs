@@ -2,7 +2,10 @@
 
 use std::time::{Duration, Instant};
 
-use fencepost_testing::{nodes::Cluster, waiting::TIMEOUT};
+use fencepost_testing::{
+    nodes::Cluster,
+    waiting::{TIMEOUT, eventually},
+};
 use futures_util::future::join_all;
 
 /// Returns the cluster, its leader and its followers.
@@ -10,6 +13,19 @@ pub(crate) async fn start(mut cluster: Cluster) -> (Cluster, [u64; 3]) {
     cluster.attach_sync_delays();
     let roles = cluster.start_and_grant().await;
     (cluster, roles)
+}
+
+/// Returns a node's warning about its slow disk. A node only samples its syncs, and makes none while it is idle.
+async fn grant_until_warning(cluster: &Cluster, node: u64) -> String {
+    eventually("a warning about the slow disk", TIMEOUT, async || {
+        let warning = cluster.wait_for_warning(node, "sync_ms=");
+        let warning = tokio::time::timeout(Duration::from_secs(2), warning).await;
+        if warning.is_err() {
+            cluster.wait_for_grant(node, "a").await;
+        }
+        warning.ok()
+    })
+    .await
 }
 
 async fn restart_the_leader(sync: Duration) {
@@ -23,7 +39,7 @@ async fn restart_the_leader(sync: Duration) {
     cluster.start(leader);
     assert!(cluster.wait_for_grant(follower, "a").await > before);
     println!("syncs of {sync:?}: a grant after {:?}", killed.elapsed());
-    let warning = cluster.wait_for_warning(follower, "sync_ms=").await;
+    let warning = grant_until_warning(&cluster, follower).await;
     assert!(
         warning.contains(cluster.layout.data_dir(follower).to_str().unwrap()),
         "{warning}"
@@ -76,7 +92,7 @@ async fn fast_nodes_wait_for_a_slow_one_that_is_to_take_over() {
     let (cluster, [leader, slow, _]) = start(Cluster::new(3).await).await;
     cluster.delay_syncs(slow, Duration::from_millis(400));
     cluster.wait_for_grant(leader, "a").await;
-    cluster.wait_for_warning(slow, "sync_ms=").await;
+    grant_until_warning(&cluster, slow).await;
     let client = cluster.client(leader).with_deadline(TIMEOUT);
     client.transfer_leader(slow).await.unwrap();
     cluster.wait_for_grant(leader, "a").await;
