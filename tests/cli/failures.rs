@@ -7,7 +7,7 @@ use crate::{SHORT_TIMEOUT, binary, fencepost, finish, http_addresses, stable_clu
 
 #[tokio::test]
 async fn unreachable_nodes_give_code_4_and_advice() {
-    let unreachable = unused_address().await;
+    let unreachable = unused_address();
     for args in [
         &["acquire", "jobs"][..],
         &["release", "jobs", "7"],
@@ -40,7 +40,7 @@ async fn unreachable_nodes_give_code_4_and_advice() {
 
 #[tokio::test]
 async fn a_failure_is_one_json_object() {
-    let unreachable = unused_address().await;
+    let unreachable = unused_address();
     let run = fencepost(&[
         "acquire",
         "jobs",

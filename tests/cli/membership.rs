@@ -185,7 +185,7 @@ fn three_voters(address: &str, third: &str) -> Vec<Member> {
 #[tokio::test]
 async fn a_change_reports_how_many_nodes_the_cluster_can_lose() {
     let node = FakeNode::start(|_, _| Action::Answer).await;
-    let (address, unreachable) = (node.address.clone(), unused_address().await);
+    let (address, unreachable) = (node.address.clone(), unused_address());
     for (third, expected) in [
         (&address, "3 voting nodes: the cluster can lose 1 more."),
         (
@@ -204,7 +204,7 @@ async fn a_change_reports_how_many_nodes_the_cluster_can_lose() {
 #[tokio::test]
 async fn the_status_names_unresponsive_voters() {
     let node = FakeNode::start(|_, _| Action::Answer).await;
-    let (address, unreachable) = (node.address.clone(), unused_address().await);
+    let (address, unreachable) = (node.address.clone(), unused_address());
     let line = "3 voting nodes (no contact with 3): the cluster cannot lose another node.";
     for (third, is_shown) in [(&address, false), (&unreachable, true)] {
         node.configure(|node| node.members = three_voters(&address, third));
@@ -228,7 +228,7 @@ async fn the_status_names_a_voter_that_responds_but_has_no_leader() {
 #[tokio::test]
 async fn the_status_fails_if_too_few_voters_respond_to_the_leader() {
     let node = FakeNode::start(|_, _| Action::Answer).await;
-    let (address, unreachable) = (node.address.clone(), unused_address().await);
+    let (address, unreachable) = (node.address.clone(), unused_address());
     let mut members = three_voters(&address, &unreachable);
     members[1].client_address.clone_from(&unreachable);
     node.configure(|node| node.members = members);

@@ -60,7 +60,7 @@ async fn an_expected_conflict_has_the_chosen_code_and_no_message() {
         let result = hold(&node, &["--conflict-exit-code", &option], "echo ran");
         assert_eq!(result, (Some(code), String::new()));
     }
-    let unreachable = fencepost_testing::fake::unused_address().await;
+    let unreachable = fencepost_testing::fake::unused_address();
     let args = [
         "hold",
         "jobs",

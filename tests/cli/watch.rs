@@ -143,7 +143,7 @@ async fn an_interrupted_watch_succeeds_and_prints_its_cursor() {
 
 #[tokio::test]
 async fn an_unreachable_cluster_gives_code_4() {
-    let unused_address = fencepost_testing::fake::unused_address().await;
+    let unused_address = fencepost_testing::fake::unused_address();
     for args in [&["watch"][..], &["wait", "jobs"]] {
         let flags = ["--endpoints", &unused_address, "--timeout", "300ms"];
         let run = fencepost(&[args, &flags[..]].concat()).await;

@@ -45,7 +45,7 @@ async fn the_client_follows_a_leader_hint_in_an_error() {
 #[tokio::test]
 async fn a_hint_to_an_unreachable_node_costs_only_one_attempt() {
     let node = FakeNode::start(|_, _| Action::Answer).await;
-    let unreachable = unused_address().await;
+    let unreachable = unused_address();
     node.configure(|node| node.leader = unreachable);
     let client = client(&[&node.address], LONG_TIMEOUT);
     for _ in 0..5 {
@@ -111,7 +111,7 @@ async fn the_client_leaves_a_member_that_never_answers() {
 #[tokio::test]
 async fn unreachable_endpoints_do_not_delay_a_call() {
     let node = FakeNode::start(|_, _| Action::Answer).await;
-    let (first, last) = (unused_address().await, unused_address().await);
+    let (first, last) = (unused_address(), unused_address());
     let client = client(&[&first, &node.address, &last], LONG_TIMEOUT);
     acquire_grant(&client).await;
     assert_eq!(client.resends(), 0, "the status response named the leader");

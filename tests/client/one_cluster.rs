@@ -42,7 +42,7 @@ async fn endpoints_of_two_clusters_are_rejected_before_the_first_call() {
 async fn a_client_with_a_cluster_option_rejects_every_other_cluster() {
     let theirs = FakeNode::start(|_, _| Action::Answer).await;
     theirs.configure(|node| node.cluster = 2);
-    let endpoints = [unused_address().await, theirs.address.clone()];
+    let endpoints = [unused_address(), theirs.address.clone()];
     let options = Options::default().cluster(ClusterId::new(1));
     let client = Client::connect(&endpoints, options).unwrap();
     let error = acquire(&client).await.unwrap_err();
@@ -207,7 +207,7 @@ async fn a_call_waits_for_a_cluster_that_is_forming() {
 
 #[tokio::test]
 async fn a_call_to_unreachable_endpoints_had_no_effect() {
-    let (first, second) = (unused_address().await, unused_address().await);
+    let (first, second) = (unused_address(), unused_address());
     let client = client(&[&first, &second], SHORT_TIMEOUT);
     let error = acquire(&client).await.unwrap_err();
     assert_eq!(error.kind(), &ErrorKind::Unavailable);

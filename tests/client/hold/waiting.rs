@@ -115,7 +115,7 @@ async fn until_held_logs_that_the_cluster_cannot_be_reached() {
     let _second = tracing::Dispatch::new(tracing::subscriber::NoSubscriber::new());
     let _logging = tracing::subscriber::set_default(Warnings(Arc::clone(&count)));
     let options = Options::default().timeout(Duration::from_millis(100));
-    let client = Client::connect([unused_address().await], options).unwrap();
+    let client = Client::connect([unused_address()], options).unwrap();
     let hold = client.hold(&"jobs".parse().unwrap());
     tokio::select! {
         result = hold.until_held() => panic!("expected no result, got {result:?}"),

@@ -124,7 +124,13 @@ async fn acquire_with_retries(
     loop {
         for issuer in &mut issuers {
             match issuer.acquire(request.clone()).await {
-                Err(status) if status.code() == Code::Unavailable => request = retry(&request),
+                // Only errors of the transport have a source.
+                Err(status)
+                    if status.code() == Code::Unavailable
+                        || std::error::Error::source(&status).is_some() =>
+                {
+                    request = retry(&request)
+                }
                 answer => return Ok(answer?.into_inner()),
             }
         }

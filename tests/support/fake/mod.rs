@@ -243,10 +243,9 @@ pub fn grant(resource: &str, holder: &str, value: u64) -> Grant {
     }
 }
 
-/// An address on which nothing listens: its port was free a moment ago.
-pub async fn unused_address() -> String {
-    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    listener.local_addr().unwrap().to_string()
+/// An address on which nothing listens: the kernel gives its port to no other test.
+pub fn unused_address() -> String {
+    format!("127.0.0.1:{}", crate::ports::free())
 }
 
 impl NodeService {
