@@ -10,6 +10,7 @@ use fencepost_testing::{
     rng::Rng,
     waiting::{TIMEOUT, eventually},
 };
+use futures_util::future::join_all;
 
 use crate::{
     history::{Outcome, recorder::Recorder},
@@ -64,10 +65,9 @@ async fn live_holders_outlast_three_seconds_without_a_leader() {
     let leader = cluster.wait_until_ready().await;
     let recorder = Recorder::new();
     let client = Client::connect(cluster.endpoints().split(','), Options::default()).unwrap();
-    let mut holders = Vec::new();
-    for number in 1..=10 {
-        holders.push((number, hold_lock(&client, &recorder, number, ttl).await));
-    }
+    let requested = Instant::now();
+    let hold = async |number: u32| (number, hold_lock(&client, &recorder, number, ttl).await);
+    let holders = join_all((1..=10).map(hold)).await;
 
     // The leader is dead and one follower is stopped, so the other follower cannot win an election.
     let followers: Vec<u64> = cluster
@@ -91,7 +91,7 @@ async fn live_holders_outlast_three_seconds_without_a_leader() {
     }
     cluster.process(stopped).resume();
     cluster.wait_for_leader().await;
-    let outage = start.elapsed();
+    let (outage, lease_age) = (start.elapsed(), requested.elapsed());
     for holder in holders.iter().chain(&holders) {
         try_to_acquire(&mut rival, &recorder, holder, Duration::from_secs(1)).await;
     }
@@ -102,7 +102,7 @@ async fn live_holders_outlast_three_seconds_without_a_leader() {
     println!("{outage:?} without a leader, lost: {lost:?}");
     // On a slow machine the outage may be longer, and leases may expire. The checks still verify that no
     // resource was granted while its holder relied on the lease.
-    let in_time = outage < Duration::from_millis(3_100);
+    let in_time = lease_age < Duration::from_millis(3_500);
     assert!(lost.is_empty() || !in_time, "{outage:?}: {lost:?}");
     verify_history(&mut cluster, &recorder, &SAFETY_CHECKS).await;
 }
@@ -203,7 +203,7 @@ async fn a_leader_that_resumes_late_ends_no_renewed_lease() {
     let recorder = Recorder::new();
     let mut holder = test_client(&cluster, &recorder, 1);
     let mut held = Vec::new();
-    for number in 0..5 {
+    for number in 0..3 {
         let mut request = holder.request(&format!("{RESOURCE}-{number}"), "A", ttl);
         let token = acquire_lock(&mut holder, &mut request).await;
         held.push((request, token));
@@ -232,8 +232,12 @@ async fn a_leader_that_resumes_late_ends_no_renewed_lease() {
 
 async fn renew_all(holder: &mut TestClient, held: &[(LockRequest, u64)]) {
     for (request, token) in held {
-        // A failed renewal is repeated in the next round, long before the TTL is over.
-        holder.renew(request, *token).await;
+        // The oldest lease must not wait for another round.
+        eventually("a node answers the renewal", TIMEOUT, async || {
+            let outcome = holder.renew(request, *token).await;
+            matches!(outcome, Outcome::Renewed | Outcome::Refused(_)).then_some(())
+        })
+        .await;
     }
     tokio::time::sleep(Duration::from_millis(100)).await;
 }

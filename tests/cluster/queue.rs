@@ -16,6 +16,7 @@ use fencepost_testing::{
     rng::Rng,
     waiting::{TIMEOUT, eventually},
 };
+use futures_util::future::join_all;
 use tokio::task::JoinHandle;
 
 use crate::{
@@ -230,19 +231,19 @@ async fn fifty_leases_that_expire_at_once_are_granted_to_their_waiters() {
     let ttl = Duration::from_secs(6);
     let mut cluster = start_patient_cluster().await;
     let recorder = Recorder::new();
-    let mut holder = test_client(&cluster, &recorder, 99);
-    let mut items = Vec::new();
-    for number in 1..=RESOURCES {
+    let grants = (1..=RESOURCES).map(async |number| {
+        let mut holder = test_client(&cluster, &recorder, RESOURCES + number);
         let name = format!("{RESOURCE}-{number}");
         let mut request = holder.request(&name, "dead", ttl);
         let token = acquire_lock(&mut holder, &mut request).await;
-        items.push(RenewItem {
+        RenewItem {
             resource: name,
             holder: "dead".into(),
             token,
             ttl_ms: 0,
-        });
-    }
+        }
+    });
+    let items = join_all(grants).await;
     let highest = items.iter().map(|item| item.token).max().unwrap();
     let waiters: Vec<_> = (1..=RESOURCES)
         .map(|number| {
