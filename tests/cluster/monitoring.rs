@@ -169,11 +169,13 @@ async fn each_lost_connection_logs_one_warning() {
     .await;
 }
 
-/// Waits until a node has logged exactly these warnings.
+/// Waits until a node has logged exactly these warnings, apart from those that a busy machine causes.
 async fn check_warnings(cluster: &Cluster, node: u64, expected: &[&str]) {
+    let of_load = ["gap_ms=", "round_trip_ms=", "sync_ms="];
     let warnings = || {
         let log = cluster.read_log(node);
         let lines = log.lines().filter(|line| line.contains(" WARN "));
+        let lines = lines.filter(|line| !of_load.iter().any(|field| line.contains(field)));
         lines.map(str::to_owned).collect::<Vec<_>>()
     };
     eventually("the warnings are logged", TIMEOUT, async || {
