@@ -310,7 +310,7 @@ impl Cluster {
             let own_role = if leader == *node {
                 role == Role::Leader
             } else {
-                role != Role::Leader
+                !matches!(role, Role::Leader | Role::Forming)
             };
             if !own_role || *agreed.get_or_insert(leader) != leader {
                 return None;
