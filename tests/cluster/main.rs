@@ -9,6 +9,7 @@
 mod bootstrap;
 mod chaos;
 mod checks;
+mod clients;
 mod distant_nodes;
 mod durability;
 mod elections;

@@ -1,0 +1,102 @@
+//! The commands that most steps send to a driver. The id of a hold is the name of its resource.
+
+use std::{
+    sync::atomic::{AtomicU32, Ordering},
+    time::Duration,
+};
+
+use fencepost_testing::waiting::wait_until;
+use serde_json::{Value, json};
+
+use super::driver::Driver;
+
+/// A TTL or a wait that does not end during a test. Such a lease is not even due for a renewal.
+pub(super) const LONG: Duration = Duration::from_secs(1_800);
+pub(super) const NO_WAIT: Duration = Duration::ZERO;
+
+/// Returns a new resource name or id.
+pub(super) fn unique(name: &str) -> String {
+    static NEXT: AtomicU32 = AtomicU32::new(0);
+    format!("{name}/{}", NEXT.fetch_add(1, Ordering::Relaxed))
+}
+
+/// The token in an event.
+pub(super) fn token(event: &Value) -> u64 {
+    let token = event["token"].as_str().and_then(|text| text.parse().ok());
+    token.unwrap_or_else(|| panic!("the token is not a decimal string: {event}"))
+}
+
+impl Driver {
+    pub(super) fn request(&self, resource: &str, ttl: Duration, wait: Duration) {
+        self.request_as(resource, resource, ttl, wait);
+    }
+
+    pub(super) fn request_as(&self, id: &str, resource: &str, ttl: Duration, wait: Duration) {
+        let fields =
+            json!({"resource": resource, "ttl_ms": ttl.as_millis(), "wait_ms": wait.as_millis()});
+        self.send_with("hold", id, fields);
+    }
+
+    pub(super) fn elect_as(&self, id: &str, resource: &str) {
+        self.send_with(
+            "elect",
+            id,
+            json!({"resource": resource, "ttl_ms": LONG.as_millis()}),
+        );
+    }
+
+    /// Holds a free resource and returns the `held` event. The wait lets a client start again if a short lease expires
+    /// before it reads the grant.
+    pub(super) async fn hold(&self, resource: &str, ttl: Duration) -> Value {
+        self.request(resource, ttl, LONG);
+        self.expect(resource, "held").await
+    }
+
+    /// Requires that the library still considers the lock held, and releases it.
+    pub(super) async fn release_held(&self, id: &str) {
+        assert!(self.check(id).await, "{id} fails its check");
+        assert_eq!(self.losses(id), 0, "{id} was reported as lost");
+        assert_eq!(self.release(id).await["lost"], false, "{id}");
+    }
+
+    /// Waits for the notification of a loss, and requires that the check and the release report it too.
+    pub(super) async fn release_lost(&self, id: &str) {
+        self.wait_for_loss(id).await;
+        assert_eq!(self.release(id).await["lost"], true, "{id}");
+        assert_eq!(self.losses(id), 1, "notifications for {id}");
+    }
+
+    pub(super) async fn wait_for_loss(&self, id: &str) {
+        wait_until(&format!("{id} is reported as lost"), || self.losses(id) > 0).await;
+        assert!(
+            !self.check(id).await,
+            "{id} passes its check after the loss"
+        );
+    }
+
+    pub(super) async fn release(&self, id: &str) -> Value {
+        self.send("release", id);
+        self.expect(id, "released").await
+    }
+
+    /// Waits for the end of a cancelled hold, which may have been granted first.
+    pub(super) async fn expect_cancelled(&self, id: &str) {
+        let mut event = self.next(id).await;
+        if event["event"] == "held" {
+            event = self.next(id).await;
+        }
+        assert_eq!(event["event"], "cancelled", "{event}");
+    }
+
+    pub(super) async fn expect_error(&self, id: &str, kind: &str) -> Value {
+        let error = self.expect(id, "error").await;
+        assert_eq!(error["kind"], kind, "{error}");
+        error
+    }
+
+    pub(super) async fn inspect(&self, resource: &str) -> Value {
+        let id = unique("inspect");
+        self.send_with("inspect", &id, json!({"resource": resource}));
+        self.expect(&id, "inspected").await
+    }
+}

@@ -1,0 +1,180 @@
+//! Talks to a driver: a program that exposes one client of a library as JSON lines. `benches/clients` uses it too.
+//!
+//! The `FENCEPOST_*` variables configure the client. The driver prints `{"event":"ready"}` without contacting the
+//! cluster. It then runs commands concurrently, such as `{"op":"check","id":"a"}`, and its events repeat their `id`.
+//! Tokens are decimal strings. At the end of its input, it closes the client and exits with code 0.
+//!
+//! | `op` and fields | `event` and fields |
+//! |---|---|
+//! | `hold` {resource, ttl_ms, wait_ms} | `held` {token, holder, headers} or `not_acquired`; later `lost`, when the library reports it |
+//! | `elect` {resource, ttl_ms} | the same, through leader election |
+//! | `hold_many` {prefix, count, ttl_ms} | `held_many`; later `lost` for each lease |
+//! | `check`, with the id of a hold | `checked` {ok} |
+//! | `release`, with the id of a hold | `released` {lost} |
+//! | `cancel`, with the id of a hold | `cancelled`, after the release if it was granted first |
+//! | `fork`, with the id of a hold (Python) | `forked` {ok}: the check of a child that then released, closed and exited |
+//! | `inspect` {resource} | `inspected` {token, holder, waiters}, with nulls if it is free |
+//! | `cycle` {prefix, holders, duration_ms} | `cycled` {count, elapsed_ms}: each holder acquired and released in a loop |
+//! | `close` | `closed`, when everything is withdrawn and released |
+//!
+//! A command that fails prints `error` {kind, message}. The kind is `invalid` (with `field`), `closed`, or `failed` (with
+//! `code`, if there is a gRPC status).
+
+use std::{
+    env, fs,
+    io::{BufRead as _, BufReader, Read, Write as _},
+    path::{Path, PathBuf},
+    process::{Command, Stdio},
+    sync::{Arc, Mutex},
+    thread,
+    time::{Duration, Instant},
+};
+
+use fencepost_testing::{
+    binary::clean_command, process::Process, running::PATIENCE, waiting::eventually,
+};
+use serde_json::{Value, json};
+
+/// A program that `.ci/clients/LANGUAGE build` has made. `FENCEPOST_TEST_CLIENTS` replaces `target/clients`.
+pub(super) fn program(language: &str, name: &str) -> Command {
+    let default = || Path::new(env!("CARGO_MANIFEST_DIR")).join("target/clients");
+    let dir = env::var_os("FENCEPOST_TEST_CLIENTS").map_or_else(default, PathBuf::from);
+    let path = dir.join(language).join(name);
+    assert!(
+        path.is_file(),
+        "{} is missing: run `.ci/clients/{language} build`, or set FENCEPOST_TEST_CLIENTS",
+        path.display()
+    );
+    clean_command(path)
+}
+
+/// A running driver. If the test fails, its last commands and events are printed.
+pub(super) struct Driver {
+    pub(super) process: Process,
+    output: Arc<Mutex<Output>>,
+}
+
+#[derive(Default)]
+struct Output {
+    unread: Vec<Value>,
+    has_ended: bool,
+    transcript: Vec<(Instant, String)>,
+}
+
+impl Output {
+    fn record(&mut self, marker: char, line: &str) {
+        self.transcript
+            .push((Instant::now(), format!("{marker} {line}")));
+    }
+}
+
+impl Driver {
+    pub(super) async fn start(command: &mut Command) -> Self {
+        command.stdin(Stdio::piped()).stdout(Stdio::piped());
+        let mut process = Process::spawn(command.stderr(Stdio::piped()));
+        let output = Arc::new(Mutex::new(Output::default()));
+        let (stdout, shared) = (process.child.stdout.take().unwrap(), Arc::clone(&output));
+        thread::spawn(move || {
+            for line in lines(stdout) {
+                let mut output = shared.lock().unwrap();
+                output.record('<', &line);
+                // The test harness around the Rust driver prints other lines.
+                output.unread.extend(line.parse::<Value>());
+            }
+            shared.lock().unwrap().has_ended = true;
+        });
+        let (stderr, shared) = (process.child.stderr.take().unwrap(), Arc::clone(&output));
+        thread::spawn(move || {
+            lines(stderr).for_each(|line| shared.lock().unwrap().record('!', &line))
+        });
+        let driver = Self { process, output };
+        driver
+            .take("the driver is ready", |event| event["event"] == "ready")
+            .await;
+        driver
+    }
+
+    pub(super) fn send(&self, op: &str, id: &str) {
+        self.send_with(op, id, json!({}));
+    }
+
+    pub(super) fn send_with(&self, op: &str, id: &str, mut fields: Value) {
+        fields["op"] = op.into();
+        fields["id"] = id.into();
+        self.output.lock().unwrap().record('>', &fields.to_string());
+        let mut stdin = self.process.child.stdin.as_ref().unwrap();
+        let written = stdin.write_all(format!("{fields}\n").as_bytes());
+        written.expect("the driver reads its input");
+    }
+
+    /// Waits for the next event of `id`. Leaves out `lost`, which may come at any time: see [`Self::losses`].
+    pub(super) async fn next(&self, id: &str) -> Value {
+        let what = format!("the driver prints an event for {id}");
+        self.take(&what, |event| event["id"] == id && event["event"] != "lost")
+            .await
+    }
+
+    /// Like [`Self::next`], and requires that the event has this name.
+    pub(super) async fn expect(&self, id: &str, name: &str) -> Value {
+        let event = self.next(id).await;
+        assert!(event["event"] == name, "expected `{name}`, got {event}");
+        event
+    }
+
+    async fn take(&self, what: &str, matches: impl Fn(&Value) -> bool) -> Value {
+        let event = eventually(what, PATIENCE, async || {
+            let mut output = self.output.lock().unwrap();
+            let event = output.unread.extract_if(.., |event| matches(event)).next();
+            (event.is_some() || output.has_ended).then_some(event)
+        });
+        event.await.expect("the driver is still running")
+    }
+
+    /// The number of `lost` events of `id` so far.
+    pub(super) fn losses(&self, id: &str) -> usize {
+        let is_loss = |event: &&Value| event["id"] == id && event["event"] == "lost";
+        self.output
+            .lock()
+            .unwrap()
+            .unread
+            .iter()
+            .filter(is_loss)
+            .count()
+    }
+
+    pub(super) async fn check(&self, id: &str) -> bool {
+        self.send("check", id);
+        self.expect(id, "checked").await["ok"].as_bool().unwrap()
+    }
+
+    /// Holds resources whose names begin with `id`.
+    pub(super) async fn hold_many(&self, id: &str, count: u64, ttl: Duration) {
+        let fields = json!({"prefix": id, "count": count, "ttl_ms": ttl.as_millis()});
+        self.send_with("hold_many", id, fields);
+        self.expect(id, "held_many").await;
+    }
+
+    /// A number in `/proc/PID/status`, such as `Threads`.
+    pub(super) fn process_status(&self, name: &str) -> u64 {
+        let status =
+            fs::read_to_string(format!("/proc/{}/status", self.process.child.id())).unwrap();
+        let line = status.lines().find(|line| line.starts_with(name)).unwrap();
+        line.split_whitespace().nth(1).unwrap().parse().unwrap()
+    }
+}
+
+impl Drop for Driver {
+    fn drop(&mut self) {
+        if thread::panicking() {
+            println!("--- driver {}, last lines:", self.process.child.id());
+            let transcript = &self.output.lock().unwrap().transcript;
+            for (at, line) in &transcript[transcript.len().saturating_sub(60)..] {
+                println!("{:8.3} s {line}", -at.elapsed().as_secs_f64());
+            }
+        }
+    }
+}
+
+fn lines(stream: impl Read) -> impl Iterator<Item = String> {
+    BufReader::new(stream).lines().map_while(Result::ok)
+}

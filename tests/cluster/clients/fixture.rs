@@ -1,0 +1,237 @@
+//! A cluster with a driver, and the calls by which a test observes the cluster and competes with the driver.
+
+use std::{collections::BTreeSet, path::PathBuf, sync::LazyLock, time::Duration};
+
+use fencepost_proto::v1::{
+    AcquireRequest, Grant, InspectResponse, ReleaseRequest, acquire_response::Outcome,
+};
+use fencepost_testing::{
+    nodes::{Cluster, client::NodeClient, default_binary, observe::HOLDER, pages},
+    preload,
+    proxy::Proxy,
+    waiting::{TIMEOUT, eventually},
+};
+use tokio::time::sleep;
+
+use super::{
+    commands::{LONG, token, unique},
+    driver::Driver,
+    language::Language,
+    trials::Trial,
+};
+use crate::history::{
+    applied::AppliedLog,
+    audit::{AuditEvent, NodeAudit},
+};
+
+/// Unoptimized nodes need milliseconds for a call, so faster polling would load the machine.
+pub(super) const POLL_PAUSE: Duration = Duration::from_millis(50);
+
+pub(super) struct Fixture {
+    pub(super) driver: Driver,
+    pub(super) cluster: Cluster,
+    /// The nodes that the test has frozen, killed or isolated. Its own calls avoid them.
+    pub(super) failed: BTreeSet<u64>,
+}
+
+impl Fixture {
+    /// Starts the nodes that are not running yet, and a driver with these endpoints.
+    pub(super) async fn new(language: Language, endpoints: &str, mut cluster: Cluster) -> Self {
+        cluster.start_all();
+        cluster.wait_until_ready().await;
+        Self {
+            driver: language.start(endpoints).await,
+            cluster,
+            failed: BTreeSet::new(),
+        }
+    }
+
+    pub(super) async fn with_nodes(language: Language, count: u64) -> Self {
+        let cluster = Cluster::new(count).await;
+        Self::new(language, &cluster.endpoints(), cluster).await
+    }
+
+    /// One node, whose tokens are above 2^53.
+    pub(super) async fn with_large_tokens(language: Language) -> Self {
+        static LIBRARY: LazyLock<PathBuf> =
+            LazyLock::new(|| preload::build("far_future", include_str!("far_future.c")));
+        let mut cluster = Cluster::new(1).await;
+        let mut arguments = vec![
+            format!("LD_PRELOAD={}", LIBRARY.display()),
+            default_binary(),
+        ];
+        arguments.extend(cluster.initial_member_args(1));
+        cluster.use_binary(1, "env");
+        cluster.start_with(1, &arguments);
+        Self::new(language, &cluster.endpoints(), cluster).await
+    }
+
+    /// One node, which the driver reaches only through the proxy.
+    pub(super) async fn with_proxy(language: Language) -> (Self, Proxy) {
+        let mut cluster = Cluster::new(1).await;
+        let proxy = Proxy::start(cluster.layout.client_address(1));
+        let address = proxy.address().to_string();
+        cluster.set_flag("advertise", &address);
+        (Self::new(language, &address, cluster).await, proxy)
+    }
+
+    pub(super) fn healthy_nodes(&self) -> Vec<u64> {
+        let nodes = self.cluster.initial_members();
+        nodes.filter(|node| !self.failed.contains(node)).collect()
+    }
+
+    /// Repeats a call at a healthy node until it returns a value.
+    pub(super) async fn call<T>(
+        &self,
+        what: &str,
+        call: impl AsyncFn(&NodeClient) -> Option<T>,
+    ) -> T {
+        let node = self.cluster.client(self.healthy_nodes()[0]);
+        eventually(what, TIMEOUT, async || {
+            let value = call(&node).await;
+            if value.is_none() {
+                sleep(POLL_PAUSE).await;
+            }
+            value
+        })
+        .await
+    }
+
+    pub(super) async fn inspect(&self, resource: &str) -> InspectResponse {
+        self.wait_for(resource, "is inspected", Some).await
+    }
+
+    async fn wait_for<T>(
+        &self,
+        resource: &str,
+        what: &str,
+        select: impl Fn(InspectResponse) -> Option<T>,
+    ) -> T {
+        let what = format!("{resource} {what}");
+        self.call(&what, async |node| {
+            select(node.inspect(resource).await.ok()?)
+        })
+        .await
+    }
+
+    pub(super) async fn wait_for_grant(&self, resource: &str) -> Grant {
+        self.wait_for(resource, "is granted", |state| state.grant)
+            .await
+    }
+
+    pub(super) async fn wait_for_token(&self, resource: &str) -> u64 {
+        self.wait_for_grant(resource).await.token.unwrap().value
+    }
+
+    pub(super) async fn wait_until_free(&self, resource: &str) {
+        self.wait_for(resource, "is free", |state| {
+            state.grant.is_none().then_some(())
+        })
+        .await;
+    }
+
+    pub(super) async fn wait_for_waiters(&self, resource: &str, count: u32) {
+        let what = format!("has {count} waiters");
+        self.wait_for(resource, &what, |state| {
+            (state.queue == count).then_some(())
+        })
+        .await;
+    }
+
+    /// Waits until the grant has more than `count` renewals.
+    pub(super) async fn wait_for_renewal(&self, resource: &str, count: u64) {
+        let renewed = |state: InspectResponse| {
+            let grant = state.grant.expect("the lease is renewed before it expires");
+            (grant.renewals > count).then_some(())
+        };
+        self.wait_for(resource, "is renewed", renewed).await;
+    }
+
+    /// Acquires a resource for the test itself, until [`Self::vacate`].
+    pub(super) async fn occupy(&self, resource: &str) -> u64 {
+        self.cluster
+            .wait_for_grant(self.healthy_nodes()[0], resource)
+            .await
+    }
+
+    pub(super) async fn vacate(&self, resource: &str) {
+        let request = ReleaseRequest {
+            resource: resource.into(),
+            holder: HOLDER.into(),
+            token: self.wait_for_token(resource).await,
+        };
+        self.call("a release", async |node| {
+            node.release(request.clone()).await.ok()
+        })
+        .await;
+    }
+
+    /// Waits in the queue, and returns as soon as the test itself is granted the resource.
+    pub(super) async fn take_over(&self, resource: &str) {
+        let request = AcquireRequest {
+            resource: resource.into(),
+            holder: HOLDER.into(),
+            ttl_ms: 60_000,
+            wait_ms: 60_000,
+            ..AcquireRequest::default()
+        };
+        self.call("the lease expires", async |node| {
+            let response = node.with_deadline(TIMEOUT).acquire(request.clone()).await;
+            matches!(response.ok()?.outcome?, Outcome::Granted(_)).then_some(())
+        })
+        .await;
+    }
+
+    /// Returns a new resource that the test occupies and the driver waits for.
+    pub(super) async fn enqueue(&self, name: &str) -> String {
+        let resource = unique(name);
+        self.occupy(&resource).await;
+        self.driver.request(&resource, LONG, LONG);
+        self.wait_for_waiters(&resource, 1).await;
+        resource
+    }
+
+    /// Requires that the driver gets the live grant and has renewed it first if it came from the queue. Then releases
+    /// it.
+    pub(super) async fn expect_claimed(&self, resource: &str) {
+        let held = self.driver.expect(resource, "held").await;
+        assert_eq!(token(&held), self.wait_for_token(resource).await);
+        // A waiter that has missed its turn starts again, and may find the resource free.
+        let is_unclaimed = self.events(resource).pop().unwrap().after_wait;
+        assert!(!is_unclaimed, "{resource} is held without a renewal");
+        self.driver.release_held(resource).await;
+    }
+
+    /// The events of a resource in the audit logs.
+    pub(super) fn events(&self, resource: &str) -> Vec<AuditEvent> {
+        let read = |node| NodeAudit::read(node, &self.cluster.layout.audit_log(node)).unwrap();
+        let audits: Vec<_> = self.cluster.initial_members().map(read).collect();
+        let events = AppliedLog::merge(&audits).events.into_iter();
+        events
+            .map(|(_, event)| event)
+            .filter(|event| event.resource == resource)
+            .collect()
+    }
+
+    /// Fails if a waiter has left the queue, or has not claimed its grant in time.
+    pub(super) fn kept_position(&self, resource: &str) -> Trial {
+        self.events(resource)
+            .iter()
+            .try_for_each(|event| match event.event.as_str() {
+                "left" => Err(format!("the waiter lost its position ({})", event.how)),
+                "expired" => Err("the waiter did not claim its grant".into()),
+                _ => Ok(()),
+            })
+    }
+
+    /// The value of a metric without labels.
+    pub(super) async fn metric(&self, node: u64, name: &str) -> u64 {
+        let address = self.cluster.layout.http_address(node);
+        eventually(name, TIMEOUT, async || {
+            let (_, page) = pages::get(address, "/metrics").await.ok()?;
+            page.lines()
+                .find_map(|line| line.strip_prefix(name)?.trim().parse().ok())
+        })
+        .await
+    }
+}

@@ -1,0 +1,86 @@
+//! The clients under test, and how their drivers start.
+
+use std::{env, process::Command};
+
+use fencepost_testing::{
+    binary::{clean_command, rerun_test},
+    running::PATIENCE,
+    waiting::eventually,
+};
+use tokio::sync::{Semaphore, SemaphorePermit};
+
+use super::{
+    commands::{LONG, NO_WAIT, unique},
+    driver::{Driver, program},
+};
+
+pub(super) const RUST: Language = Language::new("rust");
+pub(super) const GO: Language = Language::new("go");
+pub(super) const JAVA: Language = Language::new("java");
+pub(super) const PYTHON: Language = Language::new("python");
+pub(super) const PYTHON_ASYNC: Language = PYTHON.with_argument("--async");
+pub(super) const TYPESCRIPT: Language = Language::new("typescript");
+
+/// The variable that turns the test binary into the Rust driver.
+pub(super) const BE_DRIVER: &str = "FENCEPOST_TEST_BE_DRIVER";
+
+#[derive(Clone, Copy)]
+pub(super) struct Language {
+    pub(super) name: &'static str,
+    argument: Option<&'static str>,
+}
+
+impl Language {
+    const fn new(name: &'static str) -> Self {
+        Self {
+            name,
+            argument: None,
+        }
+    }
+
+    pub(super) const fn with_argument(mut self, argument: &'static str) -> Self {
+        self.argument = Some(argument);
+        self
+    }
+
+    /// The command that starts the driver.
+    pub(super) fn command(self, endpoints: &str) -> Command {
+        let mut command = if self.name != RUST.name {
+            program(self.name, "driver")
+        } else if let Some(path) = env::var_os("FENCEPOST_TEST_DRIVER") {
+            clean_command(path)
+        } else {
+            let mut command = rerun_test("clients::rust::basics");
+            command.arg("--quiet").env(BE_DRIVER, "1");
+            command
+        };
+        command
+            .args(self.argument)
+            .env("FENCEPOST_ENDPOINTS", endpoints);
+        command
+    }
+
+    pub(super) async fn start(self, endpoints: &str) -> Driver {
+        start_warm(&mut self.command(endpoints)).await
+    }
+}
+
+/// Starts a driver and lets it take one lock, so that it has loaded its code and connected before a step begins.
+pub(super) async fn start_warm(command: &mut Command) -> Driver {
+    let _core = reserve_core().await;
+    let driver = Driver::start(command).await;
+    let held = eventually("the driver acquires a lock", PATIENCE, async || {
+        let resource = unique("warm-up");
+        driver.request(&resource, LONG, NO_WAIT);
+        (driver.next(&resource).await["event"] == "held").then_some(resource)
+    });
+    driver.release(&held.await).await;
+    driver
+}
+
+/// Limits work that keeps a core busy, such as the start of a JVM, so that it does not starve the other cases. Create
+/// the cluster first: it also waits for a permit.
+pub(super) async fn reserve_core() -> SemaphorePermit<'static> {
+    static CORES: Semaphore = Semaphore::const_new(2);
+    CORES.acquire().await.unwrap()
+}

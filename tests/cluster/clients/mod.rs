@@ -1,0 +1,103 @@
+//! The conformance suite for client libraries: the same cases for each language, against real nodes.
+//!
+//! The suite controls a library through its [`driver`], a small program that reads commands and prints events.
+//!
+//! ```sh
+//! .ci/clients/go build
+//! cargo test --test cluster clients::go:: -- --include-ignored
+//! ```
+//!
+//! To test a new client, write a driver and run it in the place of the Rust one:
+//!
+//! ```sh
+//! FENCEPOST_TEST_DRIVER=/path/to/driver cargo test --test cluster clients::rust:: -- --include-ignored
+//! ```
+//!
+//! A JVM is expensive to start, so each case runs several steps with one driver and one cluster. Steps judge by the
+//! order of events. Those whose subject is a deadline of the protocol run as [`trials`].
+
+mod basics;
+mod commands;
+mod contention;
+mod driver;
+mod endpoints;
+mod failover;
+mod fixture;
+mod language;
+mod loss;
+mod network;
+mod outage;
+mod programs;
+mod rust_driver;
+mod security;
+mod trials;
+mod wrong;
+
+/// Declares a test for each case, named after its function.
+macro_rules! cases {
+    ($language:ident, #[$attribute:meta], $($file:ident::$case:ident),+) => {$(
+        #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+        #[$attribute]
+        async fn $case() {
+            super::$file::$case(super::language::$language).await;
+        }
+    )+};
+}
+
+/// The cases for every client, except for `basics`.
+macro_rules! long_cases {
+    ($language:ident, #[$attribute:meta]) => {
+        cases! {
+            $language, #[$attribute],
+            endpoints::one_endpoint, endpoints::two_clusters,
+            failover::failed_nodes, failover::many_leases_on_five_nodes,
+            loss::lost_locks, network::bad_network, outage::all_nodes_down, security::tls_and_access
+        }
+    };
+}
+
+/// All cases for a package in `clients/`, and the given ones.
+macro_rules! package_cases {
+    ($language:ident, #[$attribute:meta] $(, $file:ident::$case:ident)*) => {
+        long_cases! { $language, #[$attribute] }
+        cases! { $language, #[$attribute], basics::basics, programs::example, programs::service $(, $file::$case)* }
+    };
+}
+
+mod rust {
+    use super::language::{BE_DRIVER, RUST};
+
+    /// Also the entry point of the Rust driver: the test binary starts itself.
+    #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+    async fn basics() {
+        match std::env::var_os(BE_DRIVER) {
+            Some(_) => super::rust_driver::run().await,
+            None => super::basics::basics(RUST).await,
+        }
+    }
+
+    long_cases! { RUST, #[ignore = "needs up to half a minute"] }
+}
+
+mod go {
+    package_cases! { GO, #[ignore = "needs .ci/clients/go build"] }
+}
+
+mod java {
+    package_cases! { JAVA, #[ignore = "needs .ci/clients/java build"], programs::shedlock }
+}
+
+mod python {
+    package_cases! { PYTHON, #[ignore = "needs .ci/clients/python build"], basics::fork }
+}
+
+mod python_async {
+    cases! {
+        PYTHON_ASYNC, #[ignore = "needs .ci/clients/python build"],
+        basics::basics, loss::lost_locks, network::bad_network
+    }
+}
+
+mod typescript {
+    package_cases! { TYPESCRIPT, #[ignore = "needs .ci/clients/typescript build"] }
+}

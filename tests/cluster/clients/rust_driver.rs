@@ -1,0 +1,221 @@
+//! The driver of the Rust client. `driver.rs` has the protocol. `benches/clients` builds this file as a program.
+//!
+//! The library has no `close`: a program drops its locks and futures, and awaits `Client::finish`. So does this driver,
+//! and the errors of kind `closed` are its own.
+
+use std::{
+    collections::{BTreeMap, HashMap},
+    env,
+    fmt::Display,
+    io, thread,
+    time::{Duration, Instant},
+};
+
+use fencepost::{
+    Client, Error, ErrorKind, HeldLock, HoldError, Options, grant::Ttl, resource::ResourceName,
+};
+use futures_util::{
+    StreamExt as _, TryStreamExt as _,
+    future::try_join_all,
+    stream::{self, FuturesUnordered},
+};
+use serde::Deserialize;
+use serde_json::{Value, json};
+use tokio::{
+    sync::mpsc::{self, UnboundedReceiver},
+    task::JoinSet,
+};
+
+/// The gRPC status code.
+const PERMISSION_DENIED: u8 = 7;
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct Command {
+    op: String,
+    id: String,
+    resource: String,
+    prefix: String,
+    ttl_ms: u64,
+    wait_ms: u64,
+    duration_ms: u64,
+    count: u32,
+    holders: u32,
+}
+
+/// The error is the event that reports it.
+type Outcome<T = Value> = Result<T, Value>;
+
+pub(super) async fn run() {
+    let endpoints = env::var("FENCEPOST_ENDPOINTS").unwrap();
+    let client = Client::connect(endpoints.split(','), Options::from_env()).unwrap();
+    let (sender, mut lines) = mpsc::unbounded_channel();
+    thread::spawn(move || {
+        io::stdin()
+            .lines()
+            .try_for_each(|line| sender.send(line.unwrap()))
+    });
+    println!("{}", json!({"event": "ready"}));
+
+    // Each command is a task. It receives the later commands with its id, and a hold ends when their sender is dropped.
+    let (mut tasks, mut senders) = (JoinSet::new(), HashMap::new());
+    let mut is_closed = false;
+    while let Some(line) = lines.recv().await {
+        let command: Command = serde_json::from_str(&line).unwrap();
+        let id = command.id.clone();
+        match command.op.as_str() {
+            "check" if is_closed => print(&id, json!({"event": "checked", "ok": false})),
+            _ if is_closed => print(&id, closed()),
+            "hold" | "elect" | "hold_many" | "inspect" | "cycle" => {
+                let (sender, ops) = mpsc::unbounded_channel();
+                senders.insert(id, sender);
+                tasks.spawn(execute(client.clone(), command, ops));
+            }
+            "close" => {
+                is_closed = true;
+                senders.clear();
+                std::mem::take(&mut tasks).join_all().await;
+                client.finish().await;
+                print(&id, json!({"event": "closed"}));
+            }
+            _ => senders[&id].send(command.op).expect("the hold is open"),
+        }
+    }
+    drop(senders);
+    tasks.join_all().await;
+    client.finish().await;
+}
+
+async fn execute(client: Client, command: Command, ops: UnboundedReceiver<String>) {
+    let (Ok(event) | Err(event)) = match command.op.as_str() {
+        "inspect" => inspect(&client, &command).await,
+        "cycle" => cycle(&client, &command).await,
+        _ => hold(&client, &command, ops).await,
+    };
+    print(&command.id, event);
+}
+
+/// Returns the last event of the hold.
+async fn hold(client: &Client, command: &Command, mut ops: UnboundedReceiver<String>) -> Outcome {
+    let (cancelled, lost) = (json!({"event": "cancelled"}), json!({"event": "lost"}));
+    let locks = tokio::select! {
+        locks = acquire(client, command) => locks?,
+        op = ops.recv() => return op.map(|_| cancelled).ok_or_else(closed),
+    };
+    let mut losses: FuturesUnordered<_> = locks.iter().map(HeldLock::lost).collect();
+    loop {
+        let op = tokio::select! {
+            op = ops.recv() => op,
+            Some(_) = losses.next() => {
+                print(&command.id, lost.clone());
+                continue;
+            }
+        };
+        let ok = locks.iter().all(|lock| lock.check().is_ok());
+        match op.as_deref() {
+            Some("check") => print(&command.id, json!({"event": "checked", "ok": ok})),
+            Some("release") => {
+                // After a failed release, the lease expires.
+                let _ = try_join_all(locks.into_iter().map(HeldLock::release)).await;
+                return Ok(json!({"event": "released", "lost": !ok}));
+            }
+            Some("cancel") => return Ok(cancelled),
+            Some(op) => panic!("unknown op {op}"),
+            None => {
+                drop(locks);
+                losses.next().await;
+                return Ok(lost);
+            }
+        }
+    }
+}
+
+async fn acquire(client: &Client, command: &Command) -> Outcome<Vec<HeldLock>> {
+    let ttl = Ttl::from_ms(command.ttl_ms).map_err(|error| invalid("ttl", error))?;
+    if command.op == "hold_many" {
+        let holds = stream::iter(0..command.count).map(|number| async move {
+            let resource = parse(&format!("{}{number}", command.prefix))?;
+            client.hold(&resource).ttl(ttl).await.map_err(not_held)
+        });
+        let locks = holds.buffer_unordered(64).try_collect().await?;
+        print(&command.id, json!({"event": "held_many"}));
+        return Ok(locks);
+    }
+    let hold = client.hold(&parse(&command.resource)?).ttl(ttl);
+    let wait = Duration::from_millis(command.wait_ms);
+    let lock = match command.op.as_str() {
+        "elect" => hold.until_held().await.map_err(failed)?,
+        _ => hold.wait(wait).await.map_err(not_held)?,
+    };
+    let held = json!({
+        "event": "held",
+        "token": lock.token().value().to_string(),
+        "holder": lock.holder().as_str(),
+        "headers": BTreeMap::from(lock.sequencer().to_headers()),
+    });
+    print(&command.id, held);
+    Ok(vec![lock])
+}
+
+async fn inspect(client: &Client, command: &Command) -> Outcome {
+    let state = client
+        .inspect(&parse(&command.resource)?)
+        .await
+        .map_err(failed)?;
+    let grant = state.grant.as_ref();
+    Ok(json!({
+        "event": "inspected",
+        "token": grant.map(|grant| grant.token.value().to_string()),
+        "holder": grant.map(|grant| grant.holder.as_str()),
+        "waiters": state.queue,
+    }))
+}
+
+async fn cycle(client: &Client, command: &Command) -> Outcome {
+    let started = Instant::now();
+    let holders = (0..command.holders).map(|number| async move {
+        let resource = parse(&format!("{}{number}", command.prefix))?;
+        let mut count = 0;
+        while started.elapsed() < Duration::from_millis(command.duration_ms) {
+            let lock = client.hold(&resource).await.map_err(not_held)?;
+            let _outcome = lock.release().await.map_err(failed)?;
+            count += 1;
+        }
+        Outcome::<u64>::Ok(count)
+    });
+    let count: u64 = try_join_all(holders).await?.iter().sum();
+    Ok(json!({"event": "cycled", "count": count, "elapsed_ms": started.elapsed().as_millis()}))
+}
+
+fn print(id: &str, mut event: Value) {
+    event["id"] = id.into();
+    println!("{event}");
+}
+
+fn parse(resource: &str) -> Outcome<ResourceName> {
+    ResourceName::new(resource).map_err(|error| invalid("resource", error))
+}
+
+fn not_held(error: HoldError) -> Value {
+    match error {
+        HoldError::Failed(error) => failed(error),
+        _ => json!({"event": "not_acquired"}),
+    }
+}
+
+fn failed(error: Error) -> Value {
+    let code = match error.kind() {
+        ErrorKind::Invalid { field, .. } => return invalid(field, &error),
+        ErrorKind::Denied => Some(PERMISSION_DENIED),
+        _ => None,
+    };
+    json!({"event": "error", "kind": "failed", "code": code, "message": error.to_string()})
+}
+
+fn invalid(field: &str, error: impl Display) -> Value {
+    json!({"event": "error", "kind": "invalid", "field": field, "message": error.to_string()})
+}
+
+fn closed() -> Value {
+    json!({"event": "error", "kind": "closed", "message": "the client is closed"})
+}

@@ -1,0 +1,105 @@
+//! TLS, client certificates and access tokens.
+
+use std::{fs, path::Path};
+
+use fencepost_testing::{
+    binary::fencepost,
+    nodes::Cluster,
+    waiting::{TIMEOUT, eventually},
+};
+use tonic::Code;
+
+use super::{
+    commands::{LONG, NO_WAIT},
+    driver::Driver,
+    language::{Language, reserve_core, start_warm},
+};
+
+pub(super) async fn tls_and_access(language: Language) {
+    let cluster = start_secured_node().await;
+    let command = |files: &[(&str, &str)]| {
+        let mut command = language.command(&cluster.endpoints());
+        for (variable, file) in files {
+            command.env(variable, cluster.layout.dir().join(file));
+        }
+        command
+    };
+    let ca = ("FENCEPOST_CA", "ca.pem");
+    let token = ("FENCEPOST_ACCESS_TOKEN_FILE", "nightly.token");
+    let certificate = [
+        ca,
+        ("FENCEPOST_CERT", "billing.pem"),
+        ("FENCEPOST_KEY", "billing-key.pem"),
+    ];
+    acts_as(&start_warm(&mut command(&certificate)).await, "billing").await;
+
+    // This client must not trust the node. It may retry until its timeout, so the next one runs in the meantime.
+    let mut other_ca = command(&[("FENCEPOST_CA", "other/ca.pem"), token]);
+    let core = reserve_core().await;
+    let distrustful = Driver::start(other_ca.env("FENCEPOST_TIMEOUT", "3s")).await;
+    drop(core);
+    distrustful.request("nightly/untrusted", LONG, NO_WAIT);
+    acts_as(&start_warm(&mut command(&[ca, token])).await, "nightly").await;
+    let error = distrustful
+        .expect_error("nightly/untrusted", "failed")
+        .await;
+    let secret = fs::read_to_string(cluster.layout.dir().join(token.1)).unwrap();
+    assert!(!error.to_string().contains(secret.trim()), "{error}");
+}
+
+/// The node prefixes holder names with the caller. Renewals and releases must work nevertheless.
+async fn acts_as(driver: &Driver, caller: &str) {
+    let resource = format!("{caller}/1");
+    driver.hold(&resource, LONG).await;
+    driver.request_as("second", &resource, LONG, LONG);
+    let state = eventually("the second hold waits", TIMEOUT, async || {
+        Some(driver.inspect(&resource).await).filter(|state| state["waiters"] == 1)
+    })
+    .await;
+    let holder = state["holder"].as_str().unwrap();
+    assert!(holder.starts_with(&format!("{caller}/")), "{state}");
+    driver.release_held(&resource).await;
+    driver.expect("second", "held").await;
+    driver.release_held("second").await;
+
+    // No retry can help, so even an election ends.
+    driver.request("forbidden", LONG, NO_WAIT);
+    driver.elect_as("candidate", "forbidden");
+    for id in ["forbidden", "candidate"] {
+        let error = driver.expect_error(id, "failed").await;
+        assert_eq!(error["code"], Code::PermissionDenied as i32, "{error}");
+    }
+}
+
+async fn start_secured_node() -> Cluster {
+    let mut cluster = Cluster::new(1).await;
+    let dir = cluster.layout.dir().to_owned();
+    let ip = cluster.layout.client_address(1).ip();
+    run(&dir, "cert ca");
+    run(&dir, "cert ca --dir other");
+    run(&dir, &format!("cert node {ip} --out node"));
+    run(&dir, "cert client billing.internal --out billing");
+    let hash = run(&dir, "token --file nightly.token");
+    let access = format!(
+        "billing = {{ certificates = ['billing.internal'], hold = ['billing/', 'warm-up/'] }}\n\
+         nightly = {{ tokens = ['{hash}'], hold = ['nightly/', 'warm-up/'] }}\n"
+    );
+    fs::write(dir.join("access.toml"), access).unwrap();
+    for (flag, file) in [
+        ("tls-ca", "ca.pem"),
+        ("tls-cert", "node.pem"),
+        ("tls-key", "node-key.pem"),
+        ("access-file", "access.toml"),
+    ] {
+        cluster.set_flag(flag, dir.join(file).to_str().unwrap());
+    }
+    cluster.start_all();
+    cluster
+}
+
+fn run(dir: &Path, arguments: &str) -> String {
+    let arguments: Vec<_> = arguments.split(' ').collect();
+    let output = fencepost(&arguments).current_dir(dir).output().unwrap();
+    assert!(output.status.success(), "{output:?}");
+    String::from_utf8(output.stdout).unwrap().trim().to_owned()
+}
