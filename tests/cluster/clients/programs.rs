@@ -7,16 +7,17 @@ use tempfile::TempDir;
 use tokio::{
     io::copy_bidirectional,
     net::{TcpListener, UnixStream},
+    sync::Mutex,
 };
 
-use super::{
-    driver::program,
-    language::{Language, reserve_core},
-};
+use super::{driver::program, language::Language};
+
+/// These programs keep a core busy for seconds, so they take turns.
+static TURN: Mutex<()> = Mutex::const_new(());
 
 pub(super) async fn example(language: Language) {
     let mut example = program(language.name, "example");
-    let _core = reserve_core().await;
+    let _turn = TURN.lock().await;
     let dev = DevCluster::start();
     example.env("FENCEPOST_ENDPOINTS", &dev.endpoint);
     let printed = run(example.env("DATABASE_URL", database_url().await));
@@ -25,7 +26,7 @@ pub(super) async fn example(language: Language) {
 
 pub(super) async fn service(language: Language) {
     let mut service = program(language.name, "service");
-    let _core = reserve_core().await;
+    let _turn = TURN.lock().await;
     service.env("DATABASE_URL", database_url().await);
     let mut service = Running::start(service.env("PORT", "0"));
     let line = service.wait_for("listening on 127.0.0.1:");
@@ -38,7 +39,7 @@ pub(super) async fn service(language: Language) {
 
 pub(super) async fn shedlock(language: Language) {
     let mut shedlock = program(language.name, "shedlock");
-    let _core = reserve_core().await;
+    let _turn = TURN.lock().await;
     let dev = DevCluster::start();
     run(shedlock.env("FENCEPOST_ENDPOINTS", &dev.endpoint));
 }
