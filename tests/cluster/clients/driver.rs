@@ -127,7 +127,9 @@ impl Driver {
             let event = output.unread.extract_if(.., |event| matches(event)).next();
             (event.is_some() || output.has_ended).then_some(event)
         });
-        event.await.expect("the driver is still running")
+        event
+            .await
+            .unwrap_or_else(|| panic!("the driver has exited"))
     }
 
     /// The number of `lost` events of `id` so far.

@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use fencepost_proto::v1::RevokeRequest;
 use fencepost_testing::proxy::{Direction, Proxy};
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
 use super::{
     commands::{NO_WAIT, token, unique},
@@ -98,7 +98,14 @@ pub(super) async fn delayed_responses_extend_no_lease(
         // Until shortly before the renewal: a client may give up a connection that is silent for long.
         sleep(ttl / 4).await;
         proxy.hold(Direction::Responses);
-        fixture.wait_for_renewal(&renewed, 0).await;
+        if timeout(ttl / 3, fixture.wait_for_renewal(&renewed, 0))
+            .await
+            .is_err()
+        {
+            proxy.resume();
+            driver.release(&renewed).await;
+            return Err("no renewal came after a third of the TTL".into());
+        }
         driver.request(&granted, ttl, NO_WAIT);
         sleep(Duration::from_millis(600)).await;
         proxy.resume();

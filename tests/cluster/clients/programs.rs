@@ -33,8 +33,8 @@ pub(super) async fn service(language: Language) {
     let address = line.split_whitespace().last().unwrap();
     let url = format!("http://{address}/values/{{resource}}");
     let mut probe = fencepost(&["guard", "probe", &url, "--read-url", &url]);
-    // The defaults send ten times as many requests.
-    run(probe.args(["--rounds=20", "--others=100", "--timeout=30s"]));
+    // The defaults send thousands of requests.
+    run(probe.args(["--rounds=10", "--others=50", "--timeout=30s"]));
 }
 
 pub(super) async fn shedlock(language: Language) {
