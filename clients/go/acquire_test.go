@@ -1,0 +1,167 @@
+package fencepost
+
+import (
+	"bytes"
+	"context"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
+
+	pb "fencepost.invalid/fencepost/fencepostv1"
+)
+
+func TestUncontendedHoldIsTwoCallsWithoutDelay(t *testing.T) {
+	simulate(t, nil, func(f *fake) {
+		var kept *Lease
+		f.wantError(f.run(func(_ context.Context, lease *Lease) error {
+			kept = lease
+			return lease.Check()
+		}), nil)
+		f.wantCalls("Acquire1 Release1")
+		equal(f, f.elapsed(), 0)
+		equal(f, kept.Header().Get("X-Fencing-Token"), "9007199254740993")
+		equal(f, kept.Header().Get("X-Fencing-Issuer"), "test")
+		f.wantError(kept.Check(), ErrLost)
+	})
+}
+
+func TestEachHoldHasItsOwnShortName(t *testing.T) {
+	setup{config: Config{Holder: strings.Repeat("é", 80)}}.simulate(t, nil, func(f *fake) {
+		f.wantError(f.run(noWork), nil)
+		f.wantError(f.run(noWork), nil)
+		calls := f.calls("Acquire")
+		equal(f, len([]rune(calls[0].acquire().Holder)), 55)
+		equal(f, calls[0].acquire().Holder == calls[1].acquire().Holder, false)
+	})
+}
+
+func TestRefusalIsNotAcquired(t *testing.T) {
+	held := &pb.AcquireResponse{Outcome: &pb.AcquireResponse_Held{Held: &pb.Held{Holder: "other"}}}
+	for _, refusal := range []proto.Message{held, leftQueue(pb.LeftHow_LEFT_HOW_WAITED_OUT)} {
+		simulate(t, on("Acquire", func(e *exchange) { e.response = refusal }), func(f *fake) {
+			f.wantError(f.run(f.mustNotRun), ErrNotAcquired)
+			f.wantCalls("Acquire1")
+		})
+	}
+}
+
+func TestGrantOfUnknownAgeIsRenewedFirst(t *testing.T) {
+	for _, script := range []func(*exchange){
+		func(e *exchange) { e.granted().AfterWait = true },
+		func(e *exchange) { e.granted().Replayed = true },
+		func(e *exchange) { e.delay(testTTL / 3) },
+	} {
+		simulate(t, on("Acquire", script), func(f *fake) {
+			f.wantError(f.run(func(context.Context, *Lease) error {
+				f.wantCalls("Acquire1 Renew1")
+				return nil
+			}, WithWait(time.Minute)), nil)
+		})
+	}
+}
+
+func TestEndedRequestStartsAgainWithTheRestOfTheWait(t *testing.T) {
+	for calls, end := range map[string]func(*exchange){
+		"Acquire1 Acquire1 Release1":          func(e *exchange) { e.response = leftQueue(pb.LeftHow_LEFT_HOW_DETACHED) },
+		"Acquire1 Inspect1 Acquire1 Release1": func(e *exchange) { e.fail(codes.Aborted, nil) },
+		"Acquire1 Renew1 Acquire1 Release1":   func(e *exchange) { e.granted().AfterWait = true },
+	} {
+		simulate(t, func(e *exchange) {
+			if e.is("Acquire", 1) {
+				e.delay(4 * time.Second)
+				end(e)
+			} else if e.method == "Renew" {
+				e.response = renewalEnded(pb.EndedHow_ENDED_HOW_EXPIRED)
+			}
+		}, func(f *fake) {
+			f.wantError(f.run(noWork, WithWait(10*time.Second)), nil)
+			f.wantCalls(calls)
+			first, second := f.calls("Acquire")[0].acquire(), f.calls("Acquire")[1].acquire()
+			equal(f, second.Holder, first.Holder)
+			equal(f, bytes.Equal(second.RequestId, first.RequestId), false)
+			equal(f, second.AskedAt.AppliedIndex > first.AskedAt.AppliedIndex, true)
+			equal(f, fromMillis(second.WaitMs), 6*time.Second-minPause)
+		})
+	}
+}
+
+func TestStartingAgainEndsAtTheTimeout(t *testing.T) {
+	simulate(t, on("Acquire", func(e *exchange) { e.fail(codes.Aborted, nil) }), func(f *fake) {
+		equal(f, status.Code(f.run(f.mustNotRun)), codes.DeadlineExceeded)
+		between(f, f.elapsed(), 9*time.Second, 10*time.Second)
+	})
+}
+
+func TestWaiterLeavesAFrozenNodeWithTheSameRequest(t *testing.T) {
+	simulate(t, func(e *exchange) {
+		if e.node == 1 && (e.method == "Acquire" || e.at > 0) {
+			e.hang()
+		}
+	}, func(f *fake) {
+		f.wantError(f.run(noWork, WithWait(time.Minute)), nil)
+		f.wantCalls("Acquire1 Acquire2 Renew2 Release2")
+		calls := f.calls("Acquire")
+		between(f, calls[1].at, time.Second, time.Second+minPause)
+		want := proto.CloneOf(calls[0].acquire())
+		want.Attempt = 2
+		equal(f, proto.Equal(calls[1].acquire(), want), true)
+	})
+}
+
+func TestWaitersShareAProbeThatEndsWithThem(t *testing.T) {
+	simulate(t, on("Acquire", func(e *exchange) { e.delay(5200 * ms) }), func(f *fake) {
+		var group sync.WaitGroup
+		for range 20 {
+			group.Go(func() { f.wantError(f.run(noWork, WithWait(time.Minute)), nil) })
+		}
+		group.Wait()
+		time.Sleep(time.Minute)
+		equal(f, len(f.calls("Acquire")), 20)
+		equal(f, len(f.calls("Status")), 3+10)
+	})
+}
+
+func TestCancellationWithdrawsAndReleases(t *testing.T) {
+	simulate(t, func(e *exchange) {
+		switch e.method {
+		case "Acquire":
+			e.hang()
+		case "Withdraw":
+			e.response = &pb.WithdrawResponse{Outcome: &pb.WithdrawResponse_Granted{Granted: &pb.Granted{Token: &pb.Token{Value: 7}}}}
+		}
+	}, func(f *fake) {
+		ctx, cancel := context.WithTimeout(f.Context(), 1500*ms)
+		defer cancel()
+		f.wantError(f.Hold(ctx, "r", f.mustNotRun), context.DeadlineExceeded)
+		f.wantCalls("Acquire1 Acquire2 Withdraw2 Release2")
+		equal(f, f.calls("Withdraw")[0].request.(*pb.WithdrawRequest).Attempt, 2)
+		equal(f, f.calls("Release")[0].request.(*pb.ReleaseRequest).Token, 7)
+	})
+}
+
+func TestLeadOutlastsOutagesAndItsWait(t *testing.T) {
+	simulate(t, func(e *exchange) {
+		switch {
+		case e.at < 25*time.Second:
+			e.fail(codes.Unavailable, nil)
+		case e.is("Acquire", 1):
+			e.response = leftQueue(pb.LeftHow_LEFT_HOW_WAITED_OUT)
+		case e.is("Acquire", 2):
+			e.fail(codes.ResourceExhausted, nil)
+		}
+	}, func(f *fake) {
+		f.wantError(f.Lead(f.Context(), "r", noWork), nil)
+		f.wantCalls("Acquire1 Acquire1 Withdraw1 Acquire1 Release1")
+	})
+}
+
+func TestLeadEndsWithoutPermission(t *testing.T) {
+	simulate(t, on("Acquire", func(e *exchange) { e.fail(codes.PermissionDenied, nil) }), func(f *fake) {
+		equal(f, status.Code(f.Lead(f.Context(), "r", f.mustNotRun)), codes.PermissionDenied)
+	})
+}

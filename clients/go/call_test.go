@@ -1,0 +1,151 @@
+package fencepost
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/metadata"
+	"google.golang.org/grpc/status"
+
+	pb "fencepost.invalid/fencepost/fencepostv1"
+)
+
+func (f *fake) inspectCode() codes.Code {
+	_, err := f.Inspect(f.Context(), "r")
+	return status.Code(err)
+}
+
+func TestInspectReturnsTheGrantAndSendsNoForeignMetadata(t *testing.T) {
+	simulate(t, on("Inspect", func(e *exchange) {
+		e.response = &pb.InspectResponse{Queue: 2, Grant: &pb.Grant{Holder: "h", Token: &pb.Token{Value: testToken}, RemainingMs: 5}}
+	}), func(f *fake) {
+		state, err := f.Inspect(metadata.AppendToOutgoingContext(f.Context(), "authorization", "secret"), "r")
+		f.wantError(err, nil)
+		equal(f, state, LockState{Token: testToken, Holder: "h", Remaining: 5 * ms, Waiters: 2})
+		equal(f, len(metadata.ValueFromIncomingContext(f.calls("Inspect")[0].ctx, "authorization")), 0)
+	})
+}
+
+func TestPauseDoublesEachRoundUntilTheTimeout(t *testing.T) {
+	simulate(t, on("Inspect", func(e *exchange) { e.fail(codes.Unavailable, nil) }), func(f *fake) {
+		equal(f, f.inspectCode(), codes.Unavailable)
+		equal(f, f.elapsed(), 10*time.Second)
+		calls := f.calls("Inspect")
+		for i := range len(calls) - 1 {
+			pause := min(30*ms<<(i/3), 500*ms)
+			between(f, calls[i+1].at-calls[i].at, pause*3/4, pause)
+			equal(f, calls[i].node, i%3+1)
+		}
+	})
+}
+
+func TestSlowNodesGetLongerAttempts(t *testing.T) {
+	simulate(t, func(e *exchange) { e.delay(1500 * ms) }, func(f *fake) {
+		equal(f, f.inspectCode(), codes.OK)
+		equal(f, f.inspectCode(), codes.OK)
+	})
+}
+
+func TestSlowNodesGetLongerProbes(t *testing.T) {
+	simulate(t, func(e *exchange) {
+		if e.delay(700 * ms); e.method == "Acquire" {
+			e.delay(20 * time.Second)
+		}
+	}, func(f *fake) {
+		f.wantError(f.run(noWork, WithWait(time.Minute)), nil)
+		equal(f, len(f.calls("Acquire")), 4)
+	})
+}
+
+func TestOverloadIsRetriedOnlyWithRetryAfter(t *testing.T) {
+	simulate(t, func(e *exchange) {
+		if e.is("Inspect", 1) {
+			e.fail(codes.ResourceExhausted, map[string]string{"retry_after_ms": "700"})
+		} else if e.is("Inspect", 2) {
+			e.fail(codes.ResourceExhausted, nil)
+		}
+	}, func(f *fake) {
+		equal(f, f.inspectCode(), codes.ResourceExhausted)
+		equal(f, f.elapsed(), 700*ms)
+	})
+}
+
+func TestLeaderIsPreferredIfListedAndNotJustFailed(t *testing.T) {
+	simulate(t, on("Inspect", func(e *exchange) {
+		e.header.Leader.Address = "node:3"
+		if e.number == 1 {
+			e.header.Leader.Address = "node:9"
+		} else if e.node == 3 {
+			e.err = status.Error(codes.Internal, "stream reset")
+		}
+	}), func(f *fake) {
+		for range 4 {
+			equal(f, f.inspectCode(), codes.OK)
+		}
+		f.wantCalls("Inspect1 Inspect1 Inspect3 Inspect1 Inspect1")
+	})
+}
+
+func TestFormingAndFrozenNodesAreSkipped(t *testing.T) {
+	simulate(t, func(e *exchange) {
+		switch e.node {
+		case 2:
+			e.header.ClusterId = ""
+		case 3:
+			e.hang()
+		}
+	}, func(f *fake) {
+		equal(f, f.inspectCode(), codes.OK)
+		equal(f, f.elapsed(), 200*ms)
+	})
+}
+
+func TestTwoClustersFail(t *testing.T) {
+	for delay, first := range map[time.Duration]codes.Code{150 * ms: codes.FailedPrecondition, 600 * ms: codes.OK} {
+		simulate(t, func(e *exchange) {
+			if e.node == 3 {
+				e.header.ClusterId = "other"
+				e.delay(delay)
+			}
+		}, func(f *fake) {
+			equal(f, f.inspectCode(), first)
+			time.Sleep(time.Second)
+			equal(f, f.inspectCode(), codes.FailedPrecondition)
+		})
+	}
+}
+
+func TestNewClusterIsFollowedOnlyIfItContinuesTheTokens(t *testing.T) {
+	oldID := strings.Repeat("a", 32)
+	for name, c := range map[string]struct {
+		floor          uint64
+		issuer, pinned string
+		oldNode        int
+		want           codes.Code
+	}{
+		"higher tokens":    {floor: testToken + 1, issuer: "test", want: codes.OK},
+		"lower tokens":     {floor: 5, issuer: "test", want: codes.FailedPrecondition},
+		"no tokens yet":    {issuer: "test", want: codes.Unavailable},
+		"another issuer":   {floor: testToken + 1, issuer: "other", want: codes.FailedPrecondition},
+		"pinned":           {floor: testToken + 1, issuer: "test", pinned: oldID, want: codes.FailedPrecondition},
+		"old node is slow": {floor: testToken + 1, issuer: "test", oldNode: 3, want: codes.FailedPrecondition},
+	} {
+		t.Run(name, func(t *testing.T) {
+			setup{config: Config{ClusterID: c.pinned}}.simulate(t, func(e *exchange) {
+				if e.header.ClusterId = oldID; e.node == c.oldNode {
+					e.delay(600 * ms)
+				} else if e.at >= time.Second {
+					e.header.ClusterId, e.header.Issuer = "new", c.issuer
+					if state, ok := e.response.(*pb.StatusResponse); ok {
+						state.Floor = c.floor
+					}
+				}
+			}, func(f *fake) {
+				f.wantError(f.run(workFor(time.Minute)), ErrLost)
+				equal(f, f.inspectCode(), c.want)
+			})
+		})
+	}
+}

@@ -1,0 +1,111 @@
+package fencepost
+
+import (
+	"cmp"
+	"encoding/hex"
+	"fmt"
+	"os"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"fencepost.invalid/fencepost/internal/name"
+)
+
+// Config has the settings of a [Client]. The zero value connects to "fencepost dev".
+type Config struct {
+	// Endpoints are the nodes of one cluster, as host:port. The client calls no others, so list all.
+	Endpoints []string
+	// Timeout limits a call with all its retries, not counting a wait in the queue. The default is 10 s.
+	Timeout time.Duration
+	// ClusterID is the only cluster to accept. By default, the client accepts the first that answers,
+	// and one that replaces it after a loss of all disks.
+	ClusterID string
+	// Holder is the start of holder names; each hold adds a random end. The default is user@host:pid.
+	Holder string
+	// CAFile turns on TLS. Nodes must have a certificate from a CA in this PEM file.
+	CAFile string
+	// CertFile and KeyFile identify the client by a certificate. Each new connection reads them again.
+	CertFile, KeyFile string
+	// AccessTokenFile identifies the client by the access token in this file.
+	AccessTokenFile string
+}
+
+// ConfigFromEnv reads FENCEPOST_ENDPOINTS, FENCEPOST_TIMEOUT, FENCEPOST_CLUSTER_ID, FENCEPOST_HOLDER,
+// FENCEPOST_CA, FENCEPOST_CERT, FENCEPOST_KEY and FENCEPOST_ACCESS_TOKEN_FILE, as the commands do.
+func ConfigFromEnv() (Config, error) {
+	get := func(suffix string) string { return strings.TrimSpace(os.Getenv("FENCEPOST_" + suffix)) }
+	config := Config{
+		ClusterID:       get("CLUSTER_ID"),
+		Holder:          get("HOLDER"),
+		CAFile:          get("CA"),
+		CertFile:        get("CERT"),
+		KeyFile:         get("KEY"),
+		AccessTokenFile: get("ACCESS_TOKEN_FILE"),
+	}
+	if text := get("ENDPOINTS"); text != "" {
+		config.Endpoints = strings.Split(strings.TrimSuffix(text, ","), ",")
+	}
+	if text := get("TIMEOUT"); text != "" {
+		timeout, err := time.ParseDuration(strings.ReplaceAll(text, " ", ""))
+		if err != nil || timeout <= 0 {
+			return Config{}, invalid("FENCEPOST_TIMEOUT", "must be a positive duration such as 500ms, 30s or 1m, not %q", text)
+		}
+		config.Timeout = timeout
+	}
+	return config, nil
+}
+
+// normalize validates the settings other than files, and fills in the defaults.
+func (c *Config) normalize() (err error) {
+	if c.Timeout < 0 {
+		return invalid("Timeout", "must not be negative")
+	}
+	c.Timeout = cmp.Or(c.Timeout, 10*time.Second)
+
+	c.ClusterID = strings.ToLower(c.ClusterID)
+	if id, err := hex.DecodeString(c.ClusterID); c.ClusterID != "" && (err != nil || len(id) != 16) {
+		return invalid("ClusterID", "must be 32 hexadecimal digits, as \"fencepost status\" prints them")
+	}
+
+	c.Holder = cmp.Or(c.Holder, processName())
+	if err := name.Check(c.Holder, name.MaxHolder); err != nil {
+		return invalid("Holder", "%v", err)
+	}
+	c.Endpoints, err = parseEndpoints(c.Endpoints)
+	return err
+}
+
+func processName() string {
+	host, _ := os.Hostname() // The name is only informative.
+	user := cmp.Or(os.Getenv("USER"), os.Getenv("LOGNAME"), fmt.Sprint("uid-", os.Getuid()))
+	text := fmt.Sprintf("%.16s@%.16s:%d", user, host, os.Getpid())
+	if name.Check(text, name.MaxHolder) != nil {
+		return strconv.Itoa(os.Getpid())
+	}
+	return text
+}
+
+var endpointPattern = regexp.MustCompile(`^(?:http://)?((?:[\w.-]+|\[[[:xdigit:]:.]+\]):(\d+))/?$`)
+
+func parseEndpoints(texts []string) ([]string, error) {
+	if len(texts) == 0 {
+		return []string{"127.0.0.1:7100", "127.0.0.1:7101", "127.0.0.1:7102"}, nil
+	}
+	var addresses []string
+	for _, text := range texts {
+		match := endpointPattern.FindStringSubmatch(strings.TrimSpace(text))
+		if match == nil {
+			return nil, invalid("Endpoints", "%.300q must be host:port (for TLS, set a CA file)", text)
+		}
+		if port, err := strconv.ParseUint(match[2], 10, 16); err != nil || port == 0 {
+			return nil, invalid("Endpoints", "the port of %.300q must be 1 to 65535", text)
+		}
+		if !slices.Contains(addresses, match[1]) {
+			addresses = append(addresses, match[1])
+		}
+	}
+	return addresses, nil
+}

@@ -1,0 +1,130 @@
+package fencepost
+
+import (
+	"crypto/ed25519"
+	"crypto/rand"
+	"crypto/tls"
+	"crypto/x509"
+	"encoding/pem"
+	"errors"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/credentials"
+	"google.golang.org/grpc/metadata"
+)
+
+func wantInvalid(t testing.TB, err error, field string) {
+	t.Helper()
+	if bad, ok := errors.AsType[*InvalidError](err); !ok || bad.Field != field || strings.Contains(err.Error(), "secret") {
+		t.Errorf("got %v, want an invalid %s and no secret", err, field)
+	}
+}
+
+func writeFile(t *testing.T, text string) string {
+	path := filepath.Join(t.TempDir(), "file")
+	equal(t, os.WriteFile(path, []byte(text), 0o600), nil)
+	return path
+}
+
+// selfSigned returns a file with a certificate and its key, which also serves as the CA.
+func selfSigned(t *testing.T) string {
+	public, private, err := ed25519.GenerateKey(nil)
+	equal(t, err, nil)
+	template := &x509.Certificate{DNSNames: []string{"node"}, NotAfter: time.Now().Add(time.Hour)}
+	cert, err := x509.CreateCertificate(rand.Reader, template, template, public, private)
+	equal(t, err, nil)
+	key, err := x509.MarshalPKCS8PrivateKey(private)
+	equal(t, err, nil)
+	return writeFile(t, string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: cert}))+
+		string(pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: key})))
+}
+
+func TestBadArgumentsNameTheFieldAndSendNothing(t *testing.T) {
+	simulate(t, nil, func(f *fake) {
+		for _, resource := range []string{"", " r", "r\u00a0", "a\nb", "\xff", strings.Repeat("é", 161)} {
+			wantInvalid(f, f.Hold(f.Context(), resource, noWork), "resource")
+		}
+		wantInvalid(f, f.run(nil), "work")
+		wantInvalid(f, f.run(noWork, WithTTL(99*ms)), "ttl")
+		wantInvalid(f, f.run(noWork, WithTTL(25*time.Hour)), "ttl")
+		wantInvalid(f, f.run(noWork, WithWait(-1)), "wait")
+		wantInvalid(f, f.run(noWork, WithWait(25*time.Hour)), "wait")
+		wantInvalid(f, f.Lead(f.Context(), "r", noWork, WithWait(time.Second)), "wait")
+		f.wantCalls("")
+		f.wantError(f.Hold(f.Context(), strings.Repeat("é", 160), noWork), nil)
+	})
+}
+
+func TestBadSettingsNameTheField(t *testing.T) {
+	ca := selfSigned(t)
+	for field, configs := range map[string][]Config{
+		"Endpoints": {{Endpoints: []string{"node"}}, {Endpoints: []string{"node:65536"}}, {Endpoints: []string{"https://node:1"}}},
+		"Timeout":   {{Timeout: -1}},
+		"ClusterID": {{ClusterID: "ab"}},
+		"Holder":    {{Holder: "a\tb"}},
+		"CAFile":    {{AccessTokenFile: ca}, {CertFile: ca}, {CAFile: writeFile(t, "secret")}, {CAFile: t.TempDir()}},
+		"KeyFile":   {{CAFile: ca, CertFile: ca}},
+		"AccessTokenFile": {
+			{CAFile: ca, AccessTokenFile: "secret"},
+			{CAFile: ca, AccessTokenFile: writeFile(t, "secret\nsecret")},
+			{CAFile: ca, AccessTokenFile: writeFile(t, strings.Repeat("x", maxTokenBytes+1))},
+		},
+	} {
+		for _, config := range configs {
+			_, err := New(config)
+			wantInvalid(t, err, field)
+		}
+	}
+}
+
+func TestEnvironmentIsReadAsPeopleTypeIt(t *testing.T) {
+	t.Setenv("FENCEPOST_ENDPOINTS", " a:1, http://b:2/ ,[::1]:3,a:1,\n")
+	t.Setenv("FENCEPOST_TIMEOUT", "1m 30s")
+	config, err := ConfigFromEnv()
+	equal(t, err, nil)
+	equal(t, config.normalize(), nil)
+	equal(t, strings.Join(config.Endpoints, " "), "a:1 b:2 [::1]:3")
+	equal(t, config.Timeout, 90*time.Second)
+
+	t.Setenv("FENCEPOST_TIMEOUT", "30")
+	_, err = FromEnv()
+	wantInvalid(t, err, "FENCEPOST_TIMEOUT")
+}
+
+func TestTLSIdentifiesBothSides(t *testing.T) {
+	file := selfSigned(t)
+	pair, err := tls.LoadX509KeyPair(file, file)
+	equal(t, err, nil)
+	server := &tls.Config{Certificates: []tls.Certificate{pair}, ClientAuth: tls.RequireAnyClientCert}
+	secure := setup{
+		config: Config{CAFile: file, CertFile: file, KeyFile: file, AccessTokenFile: writeFile(t, "\uFEFFsecret\r\n")},
+		server: []grpc.ServerOption{grpc.Creds(credentials.NewTLS(server))},
+	}
+	secure.simulate(t, nil, func(f *fake) {
+		equal(f, f.inspectCode(), codes.OK)
+		equal(f, metadata.ValueFromIncomingContext(f.calls("Inspect")[0].ctx, "authorization")[0], "Bearer secret")
+	})
+	secure.config.CAFile = selfSigned(t)
+	secure.simulate(t, nil, func(f *fake) {
+		equal(f, f.inspectCode(), codes.Unauthenticated)
+		equal(f, f.elapsed(), 0)
+	})
+}
+
+func TestReplacedCertificateIsUsedIfValid(t *testing.T) {
+	file := selfSigned(t)
+	pair := &keyPair{certFile: file, keyFile: file}
+	first, _ := pair.get(nil)
+	equal(t, os.Rename(selfSigned(t), file), nil)
+	second, _ := pair.get(nil)
+	equal(t, second.Leaf.Equal(first.Leaf), false)
+	equal(t, os.Truncate(file, 10), nil)
+	third, _ := pair.get(nil)
+	equal(t, third, second)
+}

@@ -1,0 +1,228 @@
+// The driver lets the conformance suite and the benchmarks control the client. It reads commands
+// and writes events, one JSON object a line.
+package main
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"io"
+	"log"
+	"os"
+	"strconv"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"fencepost.invalid/fencepost"
+)
+
+type command struct {
+	Op, ID, Resource, Prefix string
+	Count, Holders           int
+	TTL                      *millis `json:"ttl_ms"`
+	Wait                     millis  `json:"wait_ms"`
+	Duration                 millis  `json:"duration_ms"`
+}
+
+type millis int64
+
+func (m millis) duration() time.Duration { return time.Duration(m) * time.Millisecond }
+
+func (c command) options() []fencepost.Option {
+	options := []fencepost.Option{fencepost.WithWait(c.Wait.duration())}
+	if c.TTL != nil {
+		options = append(options, fencepost.WithTTL(c.TTL.duration()))
+	}
+	return options
+}
+
+type fields map[string]any
+
+var output = log.New(os.Stdout, "", 0)
+
+func (c command) emit(event string, f fields) {
+	f["event"], f["id"] = event, c.ID
+	line, err := json.Marshal(f)
+	if err != nil {
+		log.Fatal(err)
+	}
+	output.Print(string(line))
+}
+
+func (c command) fail(err error) {
+	f := fields{"kind": "failed", "message": err.Error()}
+	if invalid, ok := errors.AsType[*fencepost.InvalidError](err); ok {
+		f["kind"], f["field"] = "invalid", invalid.Field
+	} else if call, ok := errors.AsType[*fencepost.CallError](err); ok {
+		f["code"] = int(call.GRPCStatus().Code())
+	} else if errors.Is(err, fencepost.ErrClosed) {
+		f["kind"] = "closed"
+	}
+	c.emit("error", f)
+}
+
+// A job is a hold, elect or hold_many in progress.
+type job struct {
+	command
+	cancelled, released context.Context
+	cancel, release     context.CancelFunc
+
+	mu     sync.Mutex
+	leases []*fencepost.Lease
+}
+
+func newJob(c command) *job {
+	j := &job{command: c}
+	j.cancelled, j.cancel = context.WithCancel(context.Background())
+	j.released, j.release = context.WithCancel(j.cancelled)
+	return j
+}
+
+func (j *job) run(client *fencepost.Client) {
+	var err error
+	switch j.Op {
+	case "hold":
+		err = client.Hold(j.cancelled, j.Resource, j.work, j.options()...)
+	case "elect":
+		err = client.Lead(j.cancelled, j.Resource, j.work, j.options()...)
+	case "hold_many":
+		err = forEach(j.Prefix, j.Count, func(resource string) error {
+			defer j.release()
+			return client.Hold(j.cancelled, resource, j.work, j.options()...)
+		})
+	}
+	switch {
+	case errors.Is(err, context.Canceled):
+		j.emit("cancelled", fields{})
+	case len(j.leases) == max(j.Count, 1):
+		j.emit("released", fields{"lost": errors.Is(err, fencepost.ErrLost)})
+	case errors.Is(err, fencepost.ErrNotAcquired) && j.Op != "hold_many":
+		j.emit("not_acquired", fields{})
+	default:
+		j.fail(err)
+	}
+}
+
+func (j *job) work(ctx context.Context, lease *fencepost.Lease) error {
+	j.announce(lease)
+	select {
+	case <-ctx.Done():
+	case <-j.released.Done():
+	}
+	if errors.Is(context.Cause(ctx), fencepost.ErrLost) {
+		j.emit("lost", fields{})
+	}
+	<-j.released.Done()
+	return j.cancelled.Err()
+}
+
+func (j *job) announce(lease *fencepost.Lease) {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	j.leases = append(j.leases, lease)
+	if j.Op != "hold_many" {
+		headers := fields{}
+		for name, values := range lease.Header() {
+			headers[name] = values[0]
+		}
+		j.emit("held", fields{"token": strconv.FormatInt(lease.Token(), 10), "holder": lease.Holder(), "headers": headers})
+	} else if len(j.leases) == j.Count {
+		j.emit("held_many", fields{})
+	}
+}
+
+func (j *job) check() {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	ok := len(j.leases) > 0
+	for _, lease := range j.leases {
+		ok = ok && lease.Check() == nil
+	}
+	j.emit("checked", fields{"ok": ok})
+}
+
+// forEach runs f for all resources concurrently, and returns one of the errors.
+func forEach(prefix string, count int, f func(resource string) error) error {
+	var group sync.WaitGroup
+	errs := make([]error, count)
+	for i := range count {
+		group.Go(func() { errs[i] = f(prefix + strconv.Itoa(i)) })
+	}
+	group.Wait()
+	return cmp.Or(errs...)
+}
+
+func (c command) inspect(client *fencepost.Client) {
+	state, err := client.Inspect(context.Background(), c.Resource)
+	if err != nil {
+		c.fail(err)
+		return
+	}
+	f := fields{"token": nil, "holder": nil, "waiters": state.Waiters}
+	if state.Token != 0 {
+		f["token"], f["holder"] = strconv.FormatInt(state.Token, 10), state.Holder
+	}
+	c.emit("inspected", f)
+}
+
+func (c command) cycle(client *fencepost.Client) {
+	var count atomic.Int64
+	start := time.Now()
+	err := forEach(c.Prefix, c.Holders, func(resource string) (err error) {
+		for err == nil && time.Since(start) < c.Duration.duration() {
+			err = client.Hold(context.Background(), resource, func(context.Context, *fencepost.Lease) error {
+				count.Add(1)
+				return nil
+			})
+		}
+		return err
+	})
+	if err != nil {
+		c.fail(err)
+		return
+	}
+	c.emit("cycled", fields{"count": count.Load(), "elapsed_ms": time.Since(start).Milliseconds()})
+}
+
+func main() {
+	client, err := fencepost.FromEnv()
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer client.Close()
+	output.Print(`{"event":"ready"}`)
+
+	jobs := map[string]*job{}
+	for input := json.NewDecoder(os.Stdin); ; {
+		var c command
+		if err := input.Decode(&c); err == io.EOF {
+			return
+		} else if err != nil {
+			log.Fatal(err)
+		}
+		switch c.Op {
+		case "hold", "elect", "hold_many":
+			jobs[c.ID] = newJob(c)
+			go jobs[c.ID].run(client)
+		case "check":
+			jobs[c.ID].check()
+		case "release":
+			jobs[c.ID].release()
+		case "cancel":
+			jobs[c.ID].cancel()
+		case "inspect":
+			go c.inspect(client)
+		case "cycle":
+			go c.cycle(client)
+		case "close":
+			go func() {
+				client.Close()
+				c.emit("closed", fields{})
+			}()
+		default:
+			log.Fatalf("unknown op %q", c.Op)
+		}
+	}
+}

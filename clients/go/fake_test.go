@@ -1,0 +1,236 @@
+package fencepost
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"google.golang.org/genproto/googleapis/rpc/errdetails"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+	"google.golang.org/grpc/test/bufconn"
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/reflect/protoreflect"
+
+	pb "fencepost.invalid/fencepost/fencepostv1"
+)
+
+const (
+	ms        = time.Millisecond
+	testTTL   = 3 * time.Second
+	testToken = 1<<53 + 1
+)
+
+// An exchange is one call at a fake node. A script may change its result, which is a success.
+type exchange struct {
+	ctx     context.Context
+	node    int
+	method  string
+	number  int // among the calls of this method, from 1
+	at      time.Duration
+	request any
+
+	header   *pb.ResponseHeader
+	response proto.Message
+	err      error
+}
+
+func (e *exchange) is(method string, number int) bool {
+	return e.method == method && e.number == number
+}
+func (e *exchange) acquire() *pb.AcquireRequest { return e.request.(*pb.AcquireRequest) }
+func (e *exchange) granted() *pb.Granted        { return e.response.(*pb.AcquireResponse).GetGranted() }
+
+func (e *exchange) delay(duration time.Duration) {
+	sleep(e.ctx, duration)
+	e.err = status.FromContextError(e.ctx.Err()).Err()
+}
+
+func (e *exchange) hang() { e.delay(100 * time.Hour) }
+
+func (e *exchange) fail(code codes.Code, metadata map[string]string) {
+	s, _ := status.New(code, "scripted").WithDetails(&errdetails.ErrorInfo{Domain: "fencepost", Metadata: metadata})
+	e.err = s.Err()
+}
+
+// fake is a client with three scripted nodes. Time is simulated, so tests can assert exact times.
+type fake struct {
+	*testing.T
+	*Client
+	start     time.Time
+	suspended atomic.Int64
+	script    func(*exchange)
+
+	logMu sync.Mutex
+	log   []*exchange
+}
+
+type setup struct {
+	config Config
+	server []grpc.ServerOption
+}
+
+func simulate(t *testing.T, script func(*exchange), test func(*fake)) {
+	setup{}.simulate(t, script, test)
+}
+
+func (s setup) simulate(t *testing.T, script func(*exchange), test func(*fake)) {
+	synctest.Test(t, func(t *testing.T) {
+		f := &fake{T: t, start: time.Now(), script: script}
+		listeners := map[string]*bufconn.Listener{}
+		for i := range 3 {
+			address := fmt.Sprint("node:", i+1)
+			s.config.Endpoints = append(s.config.Endpoints, address)
+			listeners[address] = bufconn.Listen(1 << 18)
+			server := grpc.NewServer(append(s.server, grpc.UnaryInterceptor(f.serve(i+1)))...)
+			pb.RegisterIssuerServer(server, pb.UnimplementedIssuerServer{})
+			pb.RegisterClusterServer(server, pb.UnimplementedClusterServer{})
+			go server.Serve(listeners[address])
+			defer server.Stop()
+		}
+		now := func() time.Duration { return f.elapsed() + time.Duration(f.suspended.Load()) }
+		var err error
+		f.Client, err = newClient(s.config, now, grpc.WithContextDialer(func(ctx context.Context, address string) (net.Conn, error) {
+			return listeners[address].DialContext(ctx)
+		}))
+		f.wantError(err, nil)
+		defer time.Sleep(time.Minute) // Lets gRPC's goroutines end.
+		defer f.Close()
+		test(f)
+	})
+}
+
+func (f *fake) serve(node int) grpc.UnaryServerInterceptor {
+	return func(ctx context.Context, request any, info *grpc.UnaryServerInfo, _ grpc.UnaryHandler) (any, error) {
+		method := info.FullMethod[strings.LastIndex(info.FullMethod, "/")+1:]
+		e := &exchange{ctx: ctx, node: node, method: method, number: 1, at: f.elapsed(), request: request, response: success(request)}
+		f.logMu.Lock()
+		for _, earlier := range f.log {
+			if earlier.method == method {
+				e.number++
+			}
+		}
+		f.log = append(f.log, e)
+		e.header = &pb.ResponseHeader{ClusterId: "old", Issuer: "test", AppliedIndex: uint64(len(f.log)), Leader: &pb.Leader{Address: "node:1"}}
+		f.logMu.Unlock()
+		if f.script != nil {
+			f.script(e)
+		}
+		message := e.response.ProtoReflect()
+		message.Set(message.Descriptor().Fields().ByName("header"), protoreflect.ValueOfMessage(e.header.ProtoReflect()))
+		return e.response, e.err
+	}
+}
+
+func success(request any) proto.Message {
+	switch request := request.(type) {
+	case *pb.AcquireRequest:
+		granted := &pb.Granted{Token: &pb.Token{Value: testToken}, LeaseMs: request.TtlMs}
+		return &pb.AcquireResponse{Outcome: &pb.AcquireResponse_Granted{Granted: granted}}
+	case *pb.RenewRequest:
+		result := &pb.RenewResponse{}
+		for range request.Items {
+			renewed := &pb.Renewed{LeaseMs: toMillis(testTTL)}
+			result.Outcomes = append(result.Outcomes, &pb.RenewOutcome{Outcome: &pb.RenewOutcome_Renewed{Renewed: renewed}})
+		}
+		return result
+	case *pb.ReleaseRequest:
+		return &pb.ReleaseResponse{}
+	case *pb.WithdrawRequest:
+		return &pb.WithdrawResponse{}
+	case *pb.InspectRequest:
+		return &pb.InspectResponse{}
+	}
+	return &pb.StatusResponse{InTouch: true}
+}
+
+func leftQueue(how pb.LeftHow) proto.Message {
+	return &pb.AcquireResponse{Outcome: &pb.AcquireResponse_Left{Left: &pb.Left{How: how}}}
+}
+
+func renewalEnded(how pb.EndedHow) proto.Message {
+	return &pb.RenewResponse{Outcomes: []*pb.RenewOutcome{{Outcome: &pb.RenewOutcome_Ended{Ended: &pb.Ended{How: how}}}}}
+}
+
+// on limits a script to one method.
+func on(method string, script func(*exchange)) func(*exchange) {
+	return func(e *exchange) {
+		if e.method == method {
+			script(e)
+		}
+	}
+}
+
+func (f *fake) elapsed() time.Duration { return time.Since(f.start) }
+
+func (f *fake) run(work func(context.Context, *Lease) error, options ...Option) error {
+	return f.Hold(f.Context(), "r", work, append([]Option{WithTTL(testTTL)}, options...)...)
+}
+
+func noWork(context.Context, *Lease) error { return nil }
+
+func workFor(duration time.Duration) func(context.Context, *Lease) error {
+	return func(ctx context.Context, _ *Lease) error {
+		sleep(ctx, duration)
+		return nil
+	}
+}
+
+func (f *fake) mustNotRun(context.Context, *Lease) error {
+	f.Error("the work ran")
+	return nil
+}
+
+func (f *fake) calls(method string) (calls []*exchange) {
+	f.logMu.Lock()
+	defer f.logMu.Unlock()
+	for _, e := range f.log {
+		if e.method == method {
+			calls = append(calls, e)
+		}
+	}
+	return calls
+}
+
+// wantCalls compares the methods other than Status, each followed by the number of its node.
+func (f *fake) wantCalls(want string) {
+	f.Helper()
+	f.logMu.Lock()
+	defer f.logMu.Unlock()
+	var calls []string
+	for _, e := range f.log {
+		if e.method != "Status" {
+			calls = append(calls, fmt.Sprint(e.method, e.node))
+		}
+	}
+	equal(f, strings.Join(calls, " "), want)
+}
+
+func (f *fake) wantError(err, want error) {
+	f.Helper()
+	if !errors.Is(err, want) {
+		f.Errorf("got the error %v, want %v", err, want)
+	}
+}
+
+func equal[T comparable](t testing.TB, got, want T) {
+	t.Helper()
+	if got != want {
+		t.Errorf("got %v, want %v", got, want)
+	}
+}
+
+func between[T int | time.Duration](t testing.TB, got, low, high T) {
+	t.Helper()
+	if got < low || got > high {
+		t.Errorf("got %v, want %v to %v", got, low, high)
+	}
+}

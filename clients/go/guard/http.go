@@ -1,0 +1,105 @@
+package guard
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"log/slog"
+	"net/http"
+	"strconv"
+)
+
+// Middleware reads the fencing headers of requests. It does not compare tokens, because a newer
+// holder could write between that check and the write: the handler must use [Table.Update] or
+// another atomic guard.
+type Middleware struct {
+	// Issuer is the only lock service whose tokens are accepted. If it is empty, any or none may be named.
+	Issuer string
+	// Resource returns the resource that a request addresses, which the token must be for. If it is nil,
+	// the handler must choose what it writes by [Sequencer.Resource].
+	Resource func(*http.Request) string
+}
+
+type sequencerKey struct{}
+
+// FromContext returns what [Middleware] has read. Without a token, it returns the zero value, which
+// [Table.Update] refuses.
+func FromContext(ctx context.Context) (s Sequencer, ok bool) {
+	s, ok = ctx.Value(sequencerKey{}).(Sequencer)
+	return s, ok
+}
+
+// Wrap responds with 400 to missing, repeated or malformed headers, and with 403 to a token of
+// another issuer or resource. GET, HEAD, OPTIONS and TRACE need no token.
+func (m Middleware) Wrap(next http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if isSafe(r.Method) && len(r.Header.Values(tokenHeader)) == 0 {
+			next.ServeHTTP(w, r)
+			return
+		}
+		switch s, err := parseSequencer(r.Header, m.Issuer != ""); {
+		case err != nil:
+			respond(w, http.StatusBadRequest, errorBody{Error: err.Error()})
+		case m.Issuer != "" && s.Issuer != m.Issuer:
+			respond(w, http.StatusForbidden, foreign("issuer", s.Issuer, m.Issuer))
+		case m.Resource != nil && s.Resource != m.Resource(r):
+			respond(w, http.StatusForbidden, foreign("resource", s.Resource, m.Resource(r)))
+		default:
+			next.ServeHTTP(w, r.WithContext(context.WithValue(r.Context(), sequencerKey{}, s)))
+		}
+	})
+}
+
+func isSafe(method string) bool {
+	return method == http.MethodGet || method == http.MethodHead || method == http.MethodOptions || method == http.MethodTrace
+}
+
+// A HandlerFunc is an [http.Handler] that either responds, or returns an error for [WriteError].
+type HandlerFunc func(http.ResponseWriter, *http.Request) error
+
+func (f HandlerFunc) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	if err := f(w, r); err != nil {
+		WriteError(w, r, err)
+	}
+}
+
+// WriteError responds with 409 and X-Required-Token to a [*StaleError], and with 404 to
+// [ErrNotFound]. It logs any other error with [slog], and responds with 500 and no details.
+func WriteError(w http.ResponseWriter, r *http.Request, err error) {
+	var stale *StaleError
+	switch {
+	case errors.As(err, &stale):
+		w.Header().Set(requiredHeader, strconv.FormatInt(stale.Required, 10))
+		respond(w, http.StatusConflict, errorBody{"stale fencing token", jsonToken(stale.Presented), jsonToken(stale.Required)})
+	case errors.Is(err, ErrNotFound):
+		respond(w, http.StatusNotFound, errorBody{Error: "not found"})
+	default:
+		slog.ErrorContext(r.Context(), "the request failed", "method", r.Method, "path", r.URL.Path, "error", err)
+		respond(w, http.StatusInternalServerError, errorBody{Error: "internal error"})
+	}
+}
+
+type errorBody struct {
+	Error     string `json:"error"`
+	Presented any    `json:"presented,omitempty"`
+	Required  any    `json:"required,omitempty"`
+}
+
+func foreign(what, presented, expected string) errorBody {
+	return errorBody{Error: fmt.Sprintf("foreign fencing token: its %s is %q, not %.200q", what, presented, expected)}
+}
+
+// jsonToken returns a string above 2^53, because many JSON parsers have only floats.
+func jsonToken(token int64) any {
+	if token > 1<<53 {
+		return strconv.FormatInt(token, 10)
+	}
+	return token
+}
+
+func respond(w http.ResponseWriter, status int, body errorBody) {
+	w.Header().Set("Content-Type", "application/json")
+	w.WriteHeader(status)
+	_ = json.NewEncoder(w).Encode(body) // Fails only if the caller has gone.
+}

@@ -1,0 +1,79 @@
+package guard
+
+import (
+	"errors"
+	"fmt"
+	"math"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"testing"
+)
+
+// serve returns the response, and what the handler saw if it ran.
+func serve(m Middleware, method string, header http.Header, result error) (w *httptest.ResponseRecorder, seen *Sequencer) {
+	w, r := httptest.NewRecorder(), httptest.NewRequest(method, "/", nil)
+	r.Header = header
+	m.Wrap(HandlerFunc(func(_ http.ResponseWriter, r *http.Request) error {
+		s, _ := FromContext(r.Context())
+		seen = &s
+		return result
+	})).ServeHTTP(w, r)
+	return w, seen
+}
+
+func TestSequencerSurvivesItsHeaders(t *testing.T) {
+	sent := Sequencer{Issuer: "eu 1", Resource: `a/é +%,;"\`, Token: math.MaxInt64}
+	if got := sent.Header().Get(resourceHeader); got != "a/%C3%A9%20+%25%2C%3B%22%5C" {
+		t.Errorf("encoded as %s", got)
+	}
+	if _, seen := serve(Middleware{}, "PUT", sent.Header(), nil); seen == nil || *seen != sent {
+		t.Errorf("got %v, want %v", seen, sent)
+	}
+}
+
+func TestBadHeadersDoNotReachTheHandler(t *testing.T) {
+	m := Middleware{Issuer: "prod", Resource: func(*http.Request) string { return "r" }}
+	for _, c := range []struct {
+		status int
+		name   string
+		values [][]string
+	}{
+		{200, tokenHeader, [][]string{{"1"}, {" 007\t"}}},
+		{400, tokenHeader, [][]string{nil, {""}, {"0"}, {"+5"}, {"-5"}, {"1_0"}, {"1.0"}, {"5, 5"}, {"5", "5"}, {"9223372036854775808"}}},
+		{400, resourceHeader, [][]string{nil, {""}, {"%"}, {"%FF"}, {"a%0Ab"}, {"%20r"}, {"é"}, {"r", "r"}, {strings.Repeat("r", 161)}}},
+		{400, issuerHeader, [][]string{nil, {"prod", "prod"}}},
+		{403, resourceHeader, [][]string{{"R"}}},
+		{403, issuerHeader, [][]string{{"staging"}}},
+	} {
+		for _, values := range c.values {
+			header := Sequencer{"prod", "r", 5}.Header()
+			header[c.name] = values
+			if w, seen := serve(m, "PUT", header, nil); w.Code != c.status || (seen != nil) != (c.status == 200) {
+				t.Errorf("%s %q: got %d %s, want %d", c.name, values, w.Code, w.Body, c.status)
+			}
+		}
+	}
+}
+
+func TestOnlySafeMethodsNeedNoToken(t *testing.T) {
+	for method, want := range map[string]int{"GET": 200, "HEAD": 200, "OPTIONS": 200, "POST": 400, "DELETE": 400} {
+		if w, _ := serve(Middleware{}, method, nil, nil); w.Code != want {
+			t.Errorf("%s: got %d, want %d", method, w.Code, want)
+		}
+	}
+}
+
+func TestErrorsBecomeResponses(t *testing.T) {
+	stale := fmt.Errorf("saving: %w", &StaleError{Presented: 1 << 53, Required: 1<<53 + 1})
+	for err, want := range map[error]string{
+		stale:                 `409 [9007199254740993] {"error":"stale fencing token","presented":9007199254740992,"required":"9007199254740993"}`,
+		ErrNotFound:           `404 [] {"error":"not found"}`,
+		errors.New("details"): `500 [] {"error":"internal error"}`,
+	} {
+		w, _ := serve(Middleware{}, "PUT", Sequencer{Resource: "r", Token: 1}.Header(), err)
+		if got := fmt.Sprint(w.Code, w.Header()[requiredHeader], w.Body); got != want+"\n" {
+			t.Errorf("got %s, want %s", got, want)
+		}
+	}
+}

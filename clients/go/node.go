@@ -1,0 +1,126 @@
+package fencepost
+
+import (
+	"context"
+	"maps"
+	"sync"
+	"time"
+
+	"google.golang.org/grpc"
+	grpcbackoff "google.golang.org/grpc/backoff"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/keepalive"
+	"google.golang.org/grpc/status"
+
+	pb "fencepost.invalid/fencepost/fencepostv1"
+)
+
+const probeInterval = 500 * time.Millisecond
+
+// A node is the channel to one endpoint.
+type node struct {
+	pb.IssuerClient
+	pb.ClusterClient
+	address string
+	conn    *grpc.ClientConn
+
+	mu      sync.Mutex
+	waiters map[*waiter]struct{} // nil while no probe is scheduled or running
+}
+
+// A waiter is an open call that waits in a queue.
+type waiter struct {
+	probeTimeout time.Duration
+	cancel       context.CancelCauseFunc
+}
+
+func newNode(address string, options []grpc.DialOption) (*node, error) {
+	// "passthrough" resolves the name for each connection. gRPC's resolver would keep it for 30 s.
+	conn, err := grpc.NewClient("passthrough:///"+address, append([]grpc.DialOption{
+		grpc.WithDisableRetry(),
+		grpc.WithNoProxy(),
+		grpc.WithUserAgent("fencepost-go/" + Version),
+		grpc.WithConnectParams(grpc.ConnectParams{
+			Backoff:           grpcbackoff.Config{BaseDelay: 50 * time.Millisecond, Multiplier: 2, Jitter: 0.2, MaxDelay: 800 * time.Millisecond},
+			MinConnectTimeout: 10 * time.Second,
+		}),
+		// Too slow for a failover, but it replaces a connection that a firewall has dropped.
+		grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: 10 * time.Second, Timeout: 10 * time.Second}),
+		// With dynamic windows, gRPC sends a ping after nearly every response.
+		grpc.WithStaticStreamWindowSize(1 << 20),
+		grpc.WithStaticConnWindowSize(1 << 20),
+	}, options...)...)
+	if err != nil {
+		return nil, err
+	}
+	return &node{IssuerClient: pb.NewIssuerClient(conn), ClusterClient: pb.NewClusterClient(conn), address: address, conn: conn}, nil
+}
+
+func (n *node) status(timeout time.Duration) (*pb.StatusResponse, error) {
+	// Several calls share the result, so none may cancel it. Closing the channel does.
+	ctx, cancel := context.WithTimeout(context.Background(), timeout)
+	defer cancel()
+	return n.Status(ctx, &pb.StatusRequest{})
+}
+
+// sendProbed sends a call that stays open, and fails it if the node stops answering. Otherwise a
+// frozen node would cost the waiter its position.
+func (n *node) sendProbed(ctx context.Context, probeTimeout time.Duration, send sendFunc) (response, error) {
+	probed, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	w := &waiter{probeTimeout, cancel}
+	n.mu.Lock()
+	if n.waiters == nil {
+		n.waiters = map[*waiter]struct{}{}
+		time.AfterFunc(probeInterval, n.probe)
+	}
+	n.waiters[w] = struct{}{}
+	n.mu.Unlock()
+
+	result, err := send(probed, n)
+
+	n.mu.Lock()
+	delete(n.waiters, w)
+	n.mu.Unlock()
+	if err != nil && probed.Err() != nil && ctx.Err() == nil {
+		err = context.Cause(probed)
+	}
+	return result, err
+}
+
+// probe checks the node once for all its waiters, and repeats as long as there are any.
+func (n *node) probe() {
+	n.mu.Lock()
+	waiters := maps.Clone(n.waiters)
+	if len(waiters) == 0 {
+		n.waiters = nil
+		n.mu.Unlock()
+		return
+	}
+	n.mu.Unlock()
+	defer time.AfterFunc(probeInterval, n.probe)
+
+	var timeout time.Duration
+	for w := range waiters {
+		timeout = max(timeout, w.probeTimeout)
+	}
+	state, err := n.status(timeout)
+	switch {
+	case err == nil && state.InTouch:
+		return
+	case err == nil:
+		err = status.Error(codes.Unavailable, "the node has no contact with its cluster")
+	case status.Code(err) != codes.DeadlineExceeded:
+		err = status.Error(codes.Unavailable, status.Convert(err).Message())
+	}
+	for w := range waiters {
+		w.cancel(err)
+	}
+}
+
+// annotate adds the address to the message of a status, and keeps its code and details.
+func (n *node) annotate(err error) error {
+	failure := status.Convert(err).Proto()
+	failure.Message = n.address + ": " + failure.Message
+	return status.ErrorProto(failure)
+}

@@ -1,0 +1,182 @@
+package fencepost
+
+import (
+	"context"
+	"maps"
+	"math"
+	"slices"
+	"sync"
+	"time"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	pb "fencepost.invalid/fencepost/fencepostv1"
+)
+
+const (
+	maxRenewItems = 400 // the limit of the protocol
+	// clockInterval limits how late a suspend is noticed: Go's timers stop during one.
+	clockInterval = 100 * time.Millisecond
+	never         = time.Duration(math.MaxInt64)
+)
+
+// A renewer watches all leases of a client with one timer, and renews them in batches. Calls run in
+// separate goroutines, so that none delays the notice of a loss.
+type renewer struct {
+	client *Client
+	wake   chan struct{}
+
+	mu     sync.Mutex
+	leases map[*Lease]bool // all that are not released; true during a renewal
+	wakeAt time.Duration
+}
+
+func (r *renewer) add(lease *Lease) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.leases[lease] = false
+	if lease.renewAt < r.wakeAt {
+		r.signal()
+	}
+}
+
+func (r *renewer) remove(lease *Lease) bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	_, found := r.leases[lease]
+	delete(r.leases, lease)
+	return found
+}
+
+func (r *renewer) loseAll(reason error) []*Lease {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for lease := range r.leases {
+		lease.lose(reason)
+	}
+	return slices.Collect(maps.Keys(r.leases))
+}
+
+func (r *renewer) signal() {
+	select {
+	case r.wake <- struct{}{}:
+	default:
+	}
+}
+
+func (r *renewer) run() {
+	var timer <-chan time.Time
+	for {
+		select {
+		case <-r.client.open.Done():
+			return
+		case <-r.wake:
+			// Keep ticking even if the lease is gone already, or each short hold would wake this goroutine.
+			timer = r.scan(r.client.now() + clockInterval)
+		case <-timer:
+			timer = r.scan(never)
+		}
+	}
+}
+
+// scan ends the leases that are past their deadline, and starts the renewals that are due. It
+// returns the timer for the next scan, which is at the latest at wakeAt.
+func (r *renewer) scan(wakeAt time.Duration) <-chan time.Time {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	now := r.client.now()
+	// Leases with the same attempt timeout share a call, and those that are nearly due join it.
+	batches, due := map[time.Duration][]*Lease{}, map[time.Duration]bool{}
+	for lease, renewing := range r.leases {
+		renewAt, deadline, live := lease.schedule(now)
+		if !live {
+			continue
+		}
+		wakeAt = min(wakeAt, deadline, now+clockInterval)
+		if renewing {
+			continue
+		}
+		timeout := min(attemptTimeout, lease.ttl/6)
+		if renewAt <= now+lease.ttl/20 {
+			batches[timeout] = append(batches[timeout], lease)
+		}
+		if renewAt <= now {
+			due[timeout] = true
+		} else {
+			wakeAt = min(wakeAt, renewAt)
+		}
+	}
+	for timeout := range due {
+		for batch := range slices.Chunk(batches[timeout], maxRenewItems) {
+			for _, lease := range batch {
+				r.leases[lease] = true
+			}
+			go r.renew(batch, timeout)
+		}
+	}
+	if r.wakeAt = wakeAt; wakeAt == never {
+		return nil
+	}
+	return time.After(wakeAt - r.client.now())
+}
+
+// renew makes one call for a batch. If that fails, the next scan starts another for the leases that
+// are still live.
+func (r *renewer) renew(batch []*Lease, timeout time.Duration) {
+	c := r.client
+	options := callOptions{
+		deadline: time.Now().Add(min(batch[0].ttl, 2*maxAttemptTimeout)),
+		timeout:  timeout,
+		retry: func(err error) bool {
+			for _, lease := range batch {
+				lease.recordFailure(err)
+			}
+			return !isDeniedInPart(err, batch) && slices.ContainsFunc(batch, func(l *Lease) bool { return l.Check() == nil })
+		},
+	}
+	outcomes, sent, err := c.renew(c.open, options, batch)
+	if isDeniedInPart(err, batch) {
+		go r.renew(batch[:len(batch)/2], timeout)
+		go r.renew(batch[len(batch)/2:], timeout)
+		return
+	}
+	for i, outcome := range outcomes {
+		batch[i].applyRenewal(sent, outcome)
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for _, lease := range batch {
+		if r.leases[lease] {
+			r.leases[lease] = false
+		}
+	}
+	r.signal()
+}
+
+// isDeniedInPart reports whether a withdrawn permission for one resource may have failed the others.
+func isDeniedInPart(err error, batch []*Lease) bool {
+	return len(batch) > 1 && status.Code(err) == codes.PermissionDenied
+}
+
+// renew returns one outcome for each lease, and when the acknowledged attempt was sent.
+func (c *Client) renew(ctx context.Context, options callOptions, leases []*Lease) (_ []*pb.RenewOutcome, sent time.Duration, _ error) {
+	request := &pb.RenewRequest{}
+	for _, lease := range leases {
+		// No TTL: a delayed copy of a renewal must not change the lease.
+		request.Items = append(request.Items, &pb.RenewItem{Resource: lease.resource, Holder: lease.holder, Token: lease.token})
+	}
+	options.method = "Renew"
+	result, err := c.call(ctx, options, func(ctx context.Context, n *node) (response, error) {
+		sent = c.now()
+		result, err := n.Renew(ctx, request)
+		if err == nil && len(result.Outcomes) != len(leases) {
+			err = status.Errorf(codes.Internal, "the response has %d outcomes for %d leases", len(result.Outcomes), len(leases))
+		}
+		return result, err
+	})
+	if err != nil {
+		return nil, 0, err
+	}
+	return result.(*pb.RenewResponse).Outcomes, sent, nil
+}
