@@ -1,0 +1,250 @@
+"""Runs commands of the conformance suite: one JSON object a line on stdin and stdout."""
+
+import argparse
+import asyncio
+import json
+import os
+import sys
+import threading
+import time
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import AsyncExitStack, asynccontextmanager, suppress
+from dataclasses import dataclass, field
+
+from wrong import FAULTS
+
+import fencepost
+
+# How many locks of `hold_many` are acquired at a time.
+LANES = 8
+
+output_lock = threading.Lock()
+
+
+def emit(event, **fields):
+    with output_lock:
+        print(json.dumps({"event": event, **fields}), flush=True)
+
+
+def is_valid(lease):
+    try:
+        lease.check()
+    except fencepost.LeaseLostError:
+        return False
+    return True
+
+
+@dataclass
+class Block:
+    """The state of a command that holds locks."""
+
+    task: asyncio.Task
+    holds: list = field(default_factory=list)
+    leases: list = field(default_factory=list)
+    end: asyncio.Event = field(default_factory=asyncio.Event)
+    cancelled: bool = False
+
+
+class Threads:
+    """Uses the client as a program with threads does."""
+
+    def __init__(self, client):
+        self.client = client
+
+    @asynccontextmanager
+    async def enter(self, hold):
+        # The two halves of `with`, so that an open block needs no thread.
+        lease = await asyncio.to_thread(hold.__enter__)
+        try:
+            yield lease
+        finally:
+            await asyncio.to_thread(hold.__exit__, None, None, None)
+
+    def cancel(self, block):
+        for hold in block.holds:
+            hold.cancel()
+        block.end.set()
+
+    async def inspect(self, resource):
+        return await asyncio.to_thread(self.client.inspect, resource)
+
+    async def close(self):
+        await asyncio.to_thread(self.client.close)
+
+    async def cycle(self, resource, until):
+        def run():
+            count = 0
+            while time.monotonic() < until:
+                with self.client.hold(resource):
+                    count += 1
+            return count
+
+        return await asyncio.to_thread(run)
+
+    async def leave_in_child(self, hold):
+        with self.client:
+            hold.__exit__(None, None, None)
+
+
+class Tasks:
+    """Uses the client as a program with asyncio does."""
+
+    def __init__(self, client):
+        self.client = client
+        self.inspect = client.ainspect
+        self.close = client.aclose
+
+    def enter(self, hold):
+        return hold
+
+    def cancel(self, block):
+        block.task.cancel()
+
+    async def cycle(self, resource, until):
+        count = 0
+        while time.monotonic() < until:
+            async with self.client.hold(resource):
+                count += 1
+        return count
+
+    async def leave_in_child(self, hold):
+        async with self.client:
+            await hold.__aexit__(None, None, None)
+
+
+class Driver:
+    """Has one method for each command."""
+
+    def __init__(self, style):
+        self.style = style
+        self.client = style.client
+        self.blocks = {}
+
+    async def run(self, op, id, **arguments):
+        try:
+            await getattr(self, op)(id, **arguments)
+        except fencepost.NotAcquiredError:
+            emit("not_acquired", id=id)
+        except (fencepost.HoldCancelledError, asyncio.CancelledError):
+            emit("cancelled", id=id)
+        except fencepost.LeaseLostError:
+            emit("released", id=id, lost=True)
+        except fencepost.InvalidArgumentError as error:
+            emit("error", id=id, kind="invalid", field=error.field, message=str(error))
+        except fencepost.ClientClosedError as error:
+            emit("error", id=id, kind="closed", message=str(error))
+        except fencepost.CallFailedError as error:
+            code = {} if error.code is None else {"code": error.code}
+            emit("error", id=id, kind="failed", message=str(error), **code)
+
+    async def hold(self, id, resource, ttl_ms, wait_ms):
+        await self._hold(id, self.client.hold(resource, ttl=ttl_ms / 1000, wait=wait_ms / 1000))
+
+    async def elect(self, id, resource, ttl_ms):
+        await self._hold(id, self.client.elect(resource, ttl=ttl_ms / 1000))
+
+    async def _hold(self, id, hold):
+        block = self.blocks[id] = Block(asyncio.current_task(), [hold])
+        async with self.style.enter(hold) as lease:
+            emit(
+                "held", id=id, token=str(lease.token), holder=lease.holder, headers=lease.headers()
+            )
+            self._watch(id, lease)
+            await block.end.wait()
+        if block.cancelled:
+            emit("cancelled", id=id)
+        else:
+            emit("released", id=id, lost=False)
+
+    def _watch(self, id, lease):
+        self.blocks[id].leases.append(lease)
+        lease.on_lost(lambda _: emit("lost", id=id))
+
+    async def hold_many(self, id, prefix, count, ttl_ms):
+        holds = [self.client.hold(f"{prefix}{n}", ttl=ttl_ms / 1000) for n in range(count)]
+        block = self.blocks[id] = Block(asyncio.current_task(), holds)
+
+        async def lane(holds):
+            async with AsyncExitStack() as stack:
+                for hold in holds:
+                    self._watch(id, await stack.enter_async_context(self.style.enter(hold)))
+                    if len(block.leases) == count:
+                        emit("held_many", id=id)
+                await block.end.wait()
+
+        lanes = [asyncio.create_task(lane(holds[n::LANES])) for n in range(LANES)]
+        try:
+            await asyncio.gather(*lanes)
+        finally:
+            block.end.set()
+            await asyncio.wait(lanes)
+        emit("released", id=id, lost=False)
+
+    async def check(self, id):
+        emit("checked", id=id, ok=all(map(is_valid, self.blocks[id].leases)))
+
+    async def release(self, id):
+        self.blocks[id].end.set()
+
+    async def cancel(self, id):
+        self.blocks[id].cancelled = True
+        self.style.cancel(self.blocks[id])
+
+    async def inspect(self, id, resource):
+        state = await self.style.inspect(resource)
+        token = state.token and str(state.token)
+        emit("inspected", id=id, token=token, holder=state.holder, waiters=state.waiters)
+
+    async def close(self, id):
+        await self.style.close()
+        emit("closed", id=id)
+
+    async def cycle(self, id, prefix, holders, duration_ms):
+        start = time.monotonic()
+        until = start + duration_ms / 1000
+        cycles = (self.style.cycle(f"{prefix}{n}", until) for n in range(holders))
+        count = sum(await asyncio.gather(*cycles))
+        emit("cycled", id=id, count=count, elapsed_ms=round((time.monotonic() - start) * 1000))
+
+    async def fork(self, id):
+        block = self.blocks[id]
+        valid, invalid = 10, 11  # exit codes of the child
+        if (child := os.fork()) == 0:
+            code = valid if is_valid(block.leases[0]) else invalid
+            with suppress(fencepost.LeaseLostError):
+                await self.style.leave_in_child(block.holds[0])
+            os._exit(code)
+        _, status = await asyncio.to_thread(os.waitpid, child, 0)
+        if (code := os.waitstatus_to_exitcode(status)) in (valid, invalid):
+            emit("forked", id=id, ok=code == valid)
+        else:
+            emit("error", id=id, kind="failed", message=f"the child exited with {code}")
+
+
+async def serve(driver):
+    # Each waiting `with` needs a thread. The pool starts them on demand.
+    asyncio.get_running_loop().set_default_executor(ThreadPoolExecutor(4096))
+    tasks = set()
+    emit("ready")
+    while line := await asyncio.to_thread(sys.stdin.buffer.readline):
+        task = asyncio.create_task(driver.run(**json.loads(line)))
+        tasks.add(task)
+        task.add_done_callback(tasks.discard)
+    await driver.style.close()
+    for block in driver.blocks.values():
+        block.end.set()
+    await asyncio.gather(*tasks)
+
+
+def main():
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("--async", dest="style", action="store_const", const=Tasks, default=Threads)
+    parser.add_argument("--wrong", choices=FAULTS)
+    arguments = parser.parse_args()
+    if arguments.wrong:
+        FAULTS[arguments.wrong]()
+    asyncio.run(serve(Driver(arguments.style(fencepost.Client()))))
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,46 @@
+"""Distributed locks with fencing tokens.
+
+Start with `Client`. The package `fencepost.guard` refuses writes with stale tokens.
+"""
+
+from typing import TYPE_CHECKING
+
+from ._errors import (
+    CallFailedError,
+    ClientClosedError,
+    FencepostError,
+    HoldCancelledError,
+    InvalidArgumentError,
+    LeaseLostError,
+    NotAcquiredError,
+)
+from ._lease import Lease
+
+__all__ = [
+    "CallFailedError",
+    "Client",
+    "ClientClosedError",
+    "FencepostError",
+    "Hold",
+    "HoldCancelledError",
+    "Inspection",
+    "InvalidArgumentError",
+    "Lease",
+    "LeaseLostError",
+    "NotAcquiredError",
+]
+
+if TYPE_CHECKING:
+    from ._client import Client, Hold, Inspection
+else:
+
+    def __getattr__(name):
+        # Programs that use only the guards do not load gRPC.
+        if name not in __all__:
+            raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
+        from . import _client
+
+        return getattr(_client, name)
+
+    def __dir__():
+        return [*{*globals(), *__all__}]

@@ -1,0 +1,40 @@
+"""The pauses and timeouts of one call. A round is one attempt at each node."""
+
+import random
+from collections.abc import Iterable
+
+from ._node import AttemptError
+
+_PAUSE_FIRST = 0.03
+_PAUSE_MAX = 0.5
+# After a long outage, a frozen node must not keep an attempt for minutes.
+_SCALE_MAX = 16
+
+# Leaves the sequence of the application's `random` unchanged.
+_random = random.SystemRandom()
+
+
+class Backoff:
+    def __init__(self, nodes: int) -> None:
+        self._nodes = nodes
+        self.reset()
+
+    def reset(self) -> None:
+        self.tried: set[str] = set()
+        self.timeout_scale = 1
+        self._pause = _PAUSE_FIRST
+        self._timed_out = False
+
+    def record(self, addresses: Iterable[str], error: AttemptError) -> float:
+        """Records a failure at these nodes, and returns the pause before the next attempt."""
+        pause = self._pause * _random.uniform(0.75, 1)
+        self.tried.update(addresses)
+        self._timed_out |= error.timed_out
+        if len(self.tried) == self._nodes:
+            self._pause = min(2 * self._pause, _PAUSE_MAX)
+            # One timeout is enough: the other nodes may be down while this one is only slow.
+            if self._timed_out:
+                self.timeout_scale = min(2 * self.timeout_scale, _SCALE_MAX)
+            self.tried.clear()
+            self._timed_out = False
+        return max(pause, error.retry_after)

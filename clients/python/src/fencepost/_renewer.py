@@ -1,0 +1,126 @@
+"""Renews all leases of a client in batches, and watches their deadlines with one timer."""
+
+import asyncio
+import math
+from collections import defaultdict
+
+from . import _clock
+from ._cluster import ATTEMPT_SECONDS, Cluster, log
+from ._errors import CallFailedError
+from ._lease import Grant
+from .v1 import issuer_pb2 as pb
+
+# The limit of a RenewRequest.
+_BATCH_MAX = 400
+# Timers stand still during a suspend, so they must read the clock this often.
+_TICK_MAX = 0.1
+
+_END_REASONS = {
+    pb.ENDED_HOW_RELEASED: "another program released it",
+    pb.ENDED_HOW_EXPIRED: "it expired",
+    pb.ENDED_HOW_REVOKED: "an operator revoked it",
+    pb.ENDED_HOW_SUPERSEDED: "the same holder acquired the resource again",
+}
+
+
+def end_reason(ended: pb.Ended) -> str:
+    return _END_REASONS.get(ended.how, "the cluster does not know it")
+
+
+def renew_request(grants: list[Grant]) -> pb.RenewRequest:
+    # The items have no TTL, because a delayed copy could then shorten the lease.
+    return pb.RenewRequest(
+        items=[
+            pb.RenewItem(
+                resource=grant.fence.resource, holder=grant.holder, token=grant.fence.token
+            )
+            for grant in grants
+        ]
+    )
+
+
+class Renewer:
+    def __init__(self, cluster: Cluster) -> None:
+        self._cluster = cluster
+        # Each grant, with its renewal if one is in progress.
+        self._grants: dict[Grant, asyncio.Task[None] | None] = {}
+        self._timer: asyncio.TimerHandle | None = None
+
+    def add(self, grant: Grant) -> None:
+        self._grants[grant] = None
+        self._tick_within(_until_renewal(grant, _clock.now()))
+
+    def remove(self, grant: Grant) -> None:
+        self._grants.pop(grant, None)
+
+    def lose_all(self, reason: str) -> None:
+        while self._grants:
+            grant, _ = self._grants.popitem()
+            grant.end(reason)
+
+    def _tick_within(self, delay: float) -> None:
+        loop = asyncio.get_running_loop()
+        when = loop.time() + min(delay, _TICK_MAX)
+        if self._timer is None or when < self._timer.when():
+            if self._timer:
+                self._timer.cancel()
+            self._timer = loop.call_at(when, self._tick)
+
+    def _tick(self) -> None:
+        self._timer = None
+        if not self._grants:
+            return
+        self._tick_within(_TICK_MAX)
+        now, delay = _clock.now(), math.inf
+        due_by_ttl = defaultdict(list)
+        for grant, renewal in list(self._grants.items()):
+            remaining = grant.remaining(now)
+            if remaining <= 0 and grant.loss():
+                self.remove(grant)
+                continue
+            delay = min(delay, remaining)
+            if renewal is None:
+                until_renewal = _until_renewal(grant, now)
+                # Renewing a little early gathers leases of about the same age into one call.
+                if until_renewal <= min(grant.ttl / 30, _TICK_MAX):
+                    due_by_ttl[grant.ttl].append(grant)
+                else:
+                    delay = min(delay, until_renewal)
+        self._tick_within(delay - _clock.now().since(now))
+        for due in due_by_ttl.values():
+            for start in range(0, len(due), _BATCH_MAX):
+                batch = due[start : start + _BATCH_MAX]
+                self._grants |= dict.fromkeys(batch, asyncio.create_task(self._renew(batch)))
+
+    async def _renew(self, batch: list[Grant]) -> None:
+        """Retries until the cluster answers, or all leases of the batch have ended."""
+
+        def request() -> pb.RenewRequest:
+            batch[:] = (grant for grant in batch if not grant.loss())
+            if not batch:
+                raise asyncio.CancelledError
+            return renew_request(batch)
+
+        try:
+            response, sent = await self._cluster.call(
+                request,
+                deadline=math.inf,
+                attempt_timeout=min(ATTEMPT_SECONDS, batch[0].ttl / 6),
+                retry_all=True,
+            )
+        except CallFailedError as error:
+            log.warning("%d leases cannot be renewed: %s", len(batch), error)
+            return
+        for grant, outcome in zip(batch, response.outcomes, strict=False):
+            if outcome.HasField("renewed"):
+                grant.extend(sent, outcome.renewed.lease_ms)
+            else:
+                grant.end(end_reason(outcome.ended))
+            if grant.loss():
+                self.remove(grant)
+            else:
+                self.add(grant)
+
+
+def _until_renewal(grant: Grant, now: _clock.Instant) -> float:
+    return grant.ttl / 3 - now.since(grant.sent)

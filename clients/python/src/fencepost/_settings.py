@@ -1,0 +1,132 @@
+"""Reads and validates the settings of a client: arguments first, then FENCEPOST_* variables."""
+
+import getpass
+import os
+import re
+import secrets
+import socket
+from collections.abc import Iterable
+from dataclasses import dataclass
+from datetime import timedelta
+
+from . import _validate
+from ._errors import InvalidArgumentError
+
+File = str | os.PathLike[str]
+
+_DEV_ENDPOINTS = "127.0.0.1:7100,127.0.0.1:7101,127.0.0.1:7102"
+_ENDPOINT = re.compile(r"(?:http://)?([\w.-]{1,253}|\[[\da-fA-F:.]+\]):(\d{1,5})/?", re.ASCII)
+_UNITS = {"ms": 0.001, "sec": 1, "s": 1, "min": 60, "m": 60, "h": 3600}
+_DURATION_PART = rf"(\d+(?:\.\d+)?) *({'|'.join(_UNITS)}) *"
+# Enough for a bundle of all public CAs.
+_FILE_BYTES_MAX = 1 << 20
+
+
+@dataclass(frozen=True, repr=False)
+class Credentials:
+    ca: bytes
+    cert: bytes | None
+    key: bytes | None
+    access_token: str | None
+
+
+@dataclass(frozen=True)
+class Settings:
+    endpoints: list[str]
+    timeout: float
+    cluster_id: str | None
+    credentials: Credentials | None
+
+
+def _variable(field: str) -> str | None:
+    return os.environ.get(f"FENCEPOST_{field.upper()}", "").strip() or None
+
+
+def endpoints(given: str | Iterable[str] | None) -> list[str]:
+    if given is None:
+        given = _variable("endpoints") or _DEV_ENDPOINTS
+    if not isinstance(given, Iterable):
+        raise InvalidArgumentError("endpoints", f"must be host:port,host:port, not {given!r}")
+    parts = given.split(",") if isinstance(given, str) else given
+    addresses = []
+    for text in filter(None, (str(part).strip() for part in parts)):
+        match = _ENDPOINT.fullmatch(text)
+        if not match or not 1 <= int(match[2]) <= 65535:
+            reason = f"{text!r} is not host:port, with a port from 1 to 65535"
+            hint = "; for TLS, set a CA file" if text.startswith("https://") else ""
+            raise InvalidArgumentError("endpoints", reason + hint)
+        addresses.append(f"{match[1]}:{match[2]}")
+    if not addresses:
+        raise InvalidArgumentError("endpoints", "must have at least one host:port")
+    return list(dict.fromkeys(addresses))
+
+
+def timeout(given: float | timedelta | None) -> float:
+    if given is None:
+        text = _variable("timeout") or "10s"
+        if not re.fullmatch(f"(?:{_DURATION_PART})+", text):
+            reason = f"FENCEPOST_TIMEOUT must be a duration such as 500ms or 10s, not {text!r}"
+            raise InvalidArgumentError("timeout", reason)
+        given = sum(float(n) * _UNITS[unit] for n, unit in re.findall(_DURATION_PART, text))
+    return _validate.seconds("timeout", given, 0.001)
+
+
+def cluster_id(given: str | None) -> str | None:
+    text = _variable("cluster_id") if given is None else str(given)
+    if text is not None and not re.fullmatch("[0-9a-fA-F]{32}", text):
+        raise InvalidArgumentError("cluster_id", "must be 32 hexadecimal digits")
+    return text and text.lower()
+
+
+def holder(given: str | None) -> str | None:
+    text = _variable("holder") if given is None else given
+    return None if text is None else _validate.name("holder", text, _validate.NAME_CHARS_MAX)
+
+
+def unique_holder(start: str | None) -> str:
+    """Returns a new name of at most 55 characters. Access control needs the other 25."""
+    if start is None:
+        try:
+            user = getpass.getuser()
+        except (KeyError, OSError):  # The user of a container may have no name.
+            user = "unknown"
+        start = re.sub(r"[^\w@:.-]", "", f"{user:.16}@{socket.gethostname():.16}:{os.getpid()}")
+    return f"{start:.44}:{secrets.token_hex(5)}"
+
+
+def credentials(
+    ca: File | None, cert: File | None, key: File | None, access_token_file: File | None
+) -> Credentials | None:
+    certificate = rb".*-----BEGIN CERTIFICATE-----.*"
+    private_key = rb".*-----BEGIN (RSA |EC )?PRIVATE KEY-----.*"
+    ca_pem = _read("ca", ca, certificate, "a PEM certificate")
+    cert_pem = _read("cert", cert, certificate, "a PEM certificate")
+    key_pem = _read("key", key, private_key, "an unencrypted PEM private key")
+    token = _read("access_token_file", access_token_file, rb"\s*[!-~]+\s*", "only one token")
+    if bool(cert_pem) != bool(key_pem):
+        raise InvalidArgumentError("key" if cert_pem else "cert", "set both cert and key")
+    if ca_pem:
+        return Credentials(ca_pem, cert_pem, key_pem, token.strip().decode() if token else None)
+    if cert_pem or token:
+        raise InvalidArgumentError("ca", "must be set to use a certificate or an access token")
+    return None
+
+
+def _read(field: str, given: File | None, pattern: bytes, expected: str) -> bytes | None:
+    """Returns the contents of a file. Errors omit the path, which may be a misplaced secret."""
+    path = _variable(field) if given is None else given
+    if path is None:
+        return None
+    try:
+        with open(os.path.expanduser(path), "rb") as file:
+            data = file.read(_FILE_BYTES_MAX + 1)
+    except OSError as error:
+        raise InvalidArgumentError(field, f"cannot read the file: {error.strerror}") from None
+    except (TypeError, ValueError):
+        raise InvalidArgumentError(field, "must be the path of a file") from None
+    if len(data) > _FILE_BYTES_MAX:
+        raise InvalidArgumentError(field, f"the file has more than {_FILE_BYTES_MAX} bytes")
+    data = data.removeprefix(b"\xef\xbb\xbf")
+    if not re.fullmatch(pattern, data, re.DOTALL):
+        raise InvalidArgumentError(field, f"the file must contain {expected}")
+    return data

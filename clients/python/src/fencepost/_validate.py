@@ -1,0 +1,43 @@
+"""The limits of names, tokens and durations. They are the same as in the server."""
+
+import re
+from datetime import timedelta
+
+from ._errors import InvalidArgumentError
+
+RESOURCE_CHARS_MAX = 160
+NAME_CHARS_MAX = 80
+TOKEN_MAX = 2**63 - 1
+SECONDS_MAX = 24 * 60 * 60
+
+_FORBIDDEN = re.compile(r"[\x00-\x1f\x7f-\x9f\ud800-\udfff]")
+
+
+def name(field: str, value: object, chars_max: int = RESOURCE_CHARS_MAX) -> str:
+    if not isinstance(value, str):
+        raise InvalidArgumentError(field, f"must be a str, not {type(value).__name__}")
+    if not 1 <= len(value) <= chars_max:
+        raise InvalidArgumentError(
+            field, f"must have 1 to {chars_max} characters, not {len(value)}"
+        )
+    if _FORBIDDEN.search(value):
+        raise InvalidArgumentError(field, "must be valid Unicode without control characters")
+    if value != value.strip():
+        raise InvalidArgumentError(field, "must not begin or end with whitespace")
+    return value
+
+
+def token(field: str, value: object) -> int:
+    if isinstance(value, bool) or not isinstance(value, int) or not 1 <= value <= TOKEN_MAX:
+        raise InvalidArgumentError(field, f"must be an integer from 1 to {TOKEN_MAX}")
+    return value
+
+
+def seconds(field: str, value: object, least: float) -> float:
+    if isinstance(value, timedelta):
+        value = value.total_seconds()
+    if isinstance(value, bool) or not isinstance(value, int | float):
+        raise InvalidArgumentError(field, f"must be seconds or a timedelta, not {value!r}")
+    if not least <= value <= SECONDS_MAX:
+        raise InvalidArgumentError(field, f"must be {least} to {SECONDS_MAX} seconds, not {value}")
+    return value

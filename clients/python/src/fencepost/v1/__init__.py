@@ -1,0 +1,1 @@
+"""Generated gRPC messages and stubs, for watches and administration."""
