@@ -1,4 +1,4 @@
-"""Single attempts at one node. This is the only written module that uses gRPC.
+"""Single attempts at one node. This is the only written module that imports gRPC.
 
 It uses the futures of gRPC's threaded API. `grpc.aio` has one poller for the whole process, which
 the client's event loop would have to share with that of the application.
@@ -16,9 +16,11 @@ from google.protobuf.message import DecodeError, Message
 from google.rpc import error_details_pb2, status_pb2
 
 from ._errors import CallFailedError
+from ._fork import gate
 from ._settings import Credentials
 from .v1.cluster_pb2 import StatusRequest
 from .v1.cluster_pb2_grpc import ClusterStub
+from .v1.issuer_pb2 import AcquireRequest
 from .v1.issuer_pb2_grpc import IssuerStub
 
 Code = grpc.StatusCode
@@ -80,20 +82,22 @@ class Node:
 
     async def send(self, request: Message, timeout: float) -> Any:
         """Calls the method that takes `request`, and returns the response of a cluster member."""
-        loop = asyncio.get_running_loop()
-        done = asyncio.Event()
-
-        def wake(_: object) -> None:
-            with suppress(RuntimeError):  # A cancelled call can outlast the loop.
-                loop.call_soon_threadsafe(done.set)
-
         method = self._methods[request.DESCRIPTOR.name.removesuffix("Request")]
-        call = method.future(request, timeout, self._metadata, wait_for_ready=False)
-        call.add_done_callback(wake)
-        try:
-            await done.wait()
-        finally:
-            call.cancel()
+        deadline = time.monotonic() + timeout
+
+        def start() -> Any:
+            remaining = deadline - time.monotonic()
+            return method.future(request, remaining, self._metadata, wait_for_ready=False)
+
+        stays_open = isinstance(request, AcquireRequest) and request.wait_ms > 0
+        while True:
+            call = await gate.start(start, stays_open=stays_open)
+            await _completion(call)
+            if not call.cancelled():
+                break
+            # A fork has cancelled the call. That says nothing about the node.
+            if isinstance(request, AcquireRequest):
+                request.attempt += 1
         if (code := call.code()) is not Code.OK:
             message = f"{self.address}: {code.name}: {call.details()}"
             raise AttemptError(message, code, _error_info(call))
@@ -103,7 +107,7 @@ class Node:
         return response
 
     def probe(self, timeout: float) -> asyncio.Task[float | AttemptError]:
-        """Returns the next probe, which waiters share. It yields the round trip time or an error."""
+        """Returns the next probe, which waiters share. It yields its duration or an error."""
         if timeout not in self._probes or self._probes[timeout].done():
             self._probes[timeout] = asyncio.create_task(self._probe(timeout))
         return self._probes[timeout]
@@ -117,6 +121,22 @@ class Node:
             if error.unavailable:
                 return error
         return time.monotonic() - start
+
+
+async def _completion(call: Any) -> None:
+    """Waits for a gRPC future, and passes a cancellation on to it."""
+    loop = asyncio.get_running_loop()
+    done = asyncio.Event()
+
+    def wake(_: object) -> None:
+        with suppress(RuntimeError):  # A cancelled call can outlast the loop.
+            loop.call_soon_threadsafe(done.set)
+
+    call.add_done_callback(wake)
+    try:
+        await done.wait()
+    finally:
+        call.cancel()
 
 
 def _error_info(call: Any) -> Mapping[str, str] | None:

@@ -28,7 +28,7 @@ class _RejectedError(FencepostError):
 
 
 def fence_of(request: Mapping[str, Any]) -> Fence:
-    """Returns the fence of an ASGI scope or a Starlette `Request`. Without one, the answer is 400."""
+    """Returns the fence of an ASGI scope or a Starlette `Request`. No token leads to 400."""
     if _SCOPE_KEY not in request:
         raise RuntimeError("FencingMiddleware is not installed, or ignores this request")
     fence: Fence | None = request[_SCOPE_KEY]
