@@ -32,7 +32,7 @@ def connect(directory):
 def worker_a(directory):
     with fencepost.Client() as client, connect(directory) as db:
         try:
-            with client.hold(RESOURCE, ttl=3, wait=10) as lease:
+            with client.hold(RESOURCE, ttl=4, wait=10) as lease:
                 lease.check()
                 print(
                     f"A has checked its lease with token {lease.token}, and is paused", flush=True

@@ -1,0 +1,60 @@
+import os
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+from fake_cluster import PATIENCE, FakeCluster
+
+from fencepost import Client, _clock, _identity, _node
+
+
+class Clock:
+    """The clock of leases. It moves only by suspends of the machine."""
+
+    seconds = 0.0
+
+    def advance(self, seconds):
+        self.seconds += seconds
+
+
+@pytest.fixture(autouse=True)
+def _no_variables(monkeypatch):
+    for name in list(os.environ):
+        if name.startswith("FENCEPOST_"):
+            monkeypatch.delenv(name)
+
+
+@pytest.fixture
+def clock(monkeypatch):
+    clock = Clock()
+    monkeypatch.setattr(_clock, "now", lambda: _clock.Instant(0, clock.seconds))
+    return clock
+
+
+@pytest.fixture
+def cluster(monkeypatch, clock):
+    cluster = FakeCluster()
+    send = _node.Node.send
+
+    def send_patiently(node, request, timeout):
+        # Only frozen nodes time out, so that a stall of this process causes no extra attempts.
+        frozen = any(fake.frozen and fake.address == node.address for fake in cluster.nodes)
+        return send(node, request, timeout if frozen else 2 * PATIENCE)
+
+    monkeypatch.setattr(_node.Node, "send", send_patiently)
+    monkeypatch.setattr(_identity, "_GRACE", PATIENCE)
+    yield cluster
+    for node in cluster.nodes:
+        node.server.stop(None)
+
+
+@pytest.fixture
+def client(cluster):
+    with Client(cluster.endpoints, timeout=PATIENCE) as client:
+        yield client
+
+
+@pytest.fixture
+def background():
+    pool = ThreadPoolExecutor()
+    yield pool.submit
+    pool.shutdown(wait=False)

@@ -1,0 +1,123 @@
+"""Three gRPC nodes in this process. They grant and renew everything, unless a test scripts them."""
+
+import threading
+import time
+from collections import defaultdict, deque
+from concurrent.futures import ThreadPoolExecutor
+from typing import Any, NamedTuple
+
+import grpc
+from google.rpc import error_details_pb2, status_pb2
+
+from fencepost.v1 import cluster_pb2, cluster_pb2_grpc, issuer_pb2_grpc
+from fencepost.v1 import issuer_pb2 as pb
+
+# The bound of every wait, in seconds.
+PATIENCE = 60
+# No float has this value.
+TOKEN = 2**53 + 1
+
+
+def eventually(condition):
+    deadline = time.monotonic() + PATIENCE
+    while not condition():
+        assert time.monotonic() < deadline, "the condition did not become true"
+        time.sleep(0.005)
+
+
+def granted(**fields):
+    return {"granted": {"token": {"value": TOKEN}, "lease_ms": 30_000, **fields}}
+
+
+def fail(code, **metadata):
+    def step(context):
+        status = status_pb2.Status()
+        info = error_details_pb2.ErrorInfo(domain="fencepost", metadata=metadata)
+        status.details.add().Pack(info)
+        context.set_trailing_metadata([("grpc-status-details-bin", status.SerializeToString())])
+        context.abort(grpc.StatusCode[code], "scripted failure")
+
+    return step
+
+
+def hang(context):
+    ended = threading.Event()
+    if context.add_callback(ended.set):
+        ended.wait()
+
+
+class Call(NamedTuple):
+    node: "FakeNode"
+    request: Any
+    time: float
+
+
+class FakeCluster:
+    def __init__(self):
+        self.calls = defaultdict(list)
+        self.steps = defaultdict(deque)
+        self.leader = ""
+        self.issuer = "test"
+        self.applied_index = 7
+        self.floor = 1
+        self.nodes = [FakeNode(self) for _ in range(3)]
+        self.endpoints = [node.address for node in self.nodes]
+
+    def script(self, method, *steps):
+        """Sets the next responses: their fields, or functions that return them or None."""
+        self.steps[method].extend(steps)
+
+    def requests(self, method):
+        return [call.request for call in self.calls[method]]
+
+    def await_calls(self, method, count=1):
+        eventually(lambda: len(self.calls[method]) >= count)
+
+
+class FakeNode(issuer_pb2_grpc.IssuerServicer, cluster_pb2_grpc.ClusterServicer):
+    def __init__(self, cluster):
+        self.cluster = cluster
+        self.cluster_id = "a" * 32
+        self.frozen = False
+        self.server = grpc.server(ThreadPoolExecutor(16), options=[("grpc.so_reuseport", 0)])
+        issuer_pb2_grpc.add_IssuerServicer_to_server(self, self.server)
+        cluster_pb2_grpc.add_ClusterServicer_to_server(self, self.server)
+        self.address = f"127.0.0.1:{self.server.add_insecure_port('127.0.0.1:0')}"
+        self.server.start()
+
+    def _answer(self, request, context, response_type, **default):
+        cluster, method = self.cluster, response_type.__name__.removesuffix("Response")
+        try:
+            step = hang if self.frozen else cluster.steps[method].popleft()
+        except IndexError:
+            step = None
+        cluster.calls[method].append(Call(self, request, time.monotonic()))
+        fields = step(context) if callable(step) else step
+        header = pb.ResponseHeader(
+            cluster_id=self.cluster_id,
+            issuer=cluster.issuer,
+            applied_index=cluster.applied_index,
+            leader={"address": cluster.leader},
+        )
+        return response_type(header=header, **(fields or default))
+
+    def Status(self, request, context):
+        return self._answer(request, context, cluster_pb2.StatusResponse, floor=self.cluster.floor)
+
+    def Acquire(self, request, context):
+        return self._answer(
+            request, context, pb.AcquireResponse, **granted(lease_ms=request.ttl_ms)
+        )
+
+    def Renew(self, request, context):
+        outcomes = [{"renewed": {"lease_ms": 30_000}}] * len(request.items)
+        return self._answer(request, context, pb.RenewResponse, outcomes=outcomes)
+
+    def Release(self, request, context):
+        return self._answer(request, context, pb.ReleaseResponse, released={})
+
+    def Withdraw(self, request, context):
+        return self._answer(request, context, pb.WithdrawResponse, left={})
+
+    def Inspect(self, request, context):
+        return self._answer(request, context, pb.InspectResponse)

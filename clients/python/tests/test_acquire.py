@@ -1,0 +1,111 @@
+import pytest
+from fake_cluster import PATIENCE, TOKEN, fail, granted, hang
+
+from fencepost import CallFailedError, Client, Inspection, NotAcquiredError
+from fencepost.v1 import issuer_pb2 as pb
+
+WAITED_OUT = {"left": {"how": pb.LEFT_HOW_WAITED_OUT}}
+EXPIRED = {"ended": {"how": pb.ENDED_HOW_EXPIRED}}
+
+
+def test_uncontended_hold_costs_one_acquire_and_one_release(cluster, client):
+    with client.hold("a b") as lease:
+        assert lease.token == TOKEN
+        assert lease.headers() == {
+            "x-fencing-token": str(TOKEN),
+            "x-resource-id": "a%20b",
+            "x-fencing-issuer": "test",
+        }
+    counts = {method: len(calls) for method, calls in cluster.calls.items()}
+    assert counts == {"Status": 3, "Acquire": 1, "Release": 1}
+    assert cluster.requests("Acquire")[0].wait_ms == 0
+    assert cluster.requests("Release")[0].token == TOKEN
+
+
+def test_each_hold_has_a_new_holder_name(cluster):
+    client = Client(cluster.endpoints, holder="w" * 80)
+    with client, client.hold("r") as first, client.hold("r") as second:
+        assert first.holder != second.holder
+        assert len(first.holder) == 55
+
+
+@pytest.mark.parametrize(
+    ("outcome", "holder"), [({"held": {"holder": "b"}}, "b"), (WAITED_OUT, None)]
+)
+def test_refusal_raises(cluster, client, outcome, holder):
+    cluster.script("Acquire", outcome)
+    with pytest.raises(NotAcquiredError) as raised, client.hold("r", wait=1):
+        pass
+    assert raised.value.holder == holder
+
+
+def test_retries_change_only_the_attempt(cluster, client):
+    cluster.script("Acquire", fail("UNAVAILABLE"), fail("DEADLINE_EXCEEDED"))
+    with client.hold("r", wait=600):
+        requests = cluster.requests("Acquire")
+    assert len({call.node for call in cluster.calls["Acquire"]}) == 3
+    assert [request.attempt for request in requests] == [1, 2, 3]
+    requests[2].attempt = 1
+    assert requests[2] == requests[0]
+
+
+@pytest.mark.parametrize("why", ["after_wait", "replayed", "slow"])
+def test_grant_of_uncertain_age_is_renewed_first(cluster, client, clock, why):
+    step = (lambda _: clock.advance(10)) if why == "slow" else granted(**{why: True})
+    cluster.script("Acquire", step)
+    cluster.script("Renew", {"outcomes": [{"ended": {"how": pb.ENDED_HOW_REVOKED}}]})
+    with pytest.raises(CallFailedError, match="revoked"), client.hold("r"):
+        pass
+
+
+@pytest.mark.parametrize(
+    "step", [{"left": {"how": pb.LEFT_HOW_DETACHED}}, EXPIRED, granted(after_wait=True)]
+)
+def test_lost_turn_starts_again_with_the_rest_of_the_wait(cluster, client, step):
+    cluster.script("Acquire", fail("UNAVAILABLE"), step)
+    cluster.script("Renew", {"outcomes": [EXPIRED]})
+    with client.hold("r", wait=600):
+        first, _, again = cluster.requests("Acquire")
+    assert (again.holder, again.attempt) == (first.holder, 1)
+    assert again.request_id != first.request_id
+    assert 0 < again.wait_ms < first.wait_ms
+
+
+def test_too_old_starts_again_from_a_new_log_position(cluster, client):
+    client.inspect("r")
+    cluster.applied_index = 99
+    cluster.script("Acquire", fail("ABORTED"))
+    with client.hold("r"):
+        first, again = cluster.requests("Acquire")
+    assert (first.asked_at.applied_index, again.asked_at.applied_index) == (7, 99)
+    assert again.request_id != first.request_id
+
+
+def test_waiter_leaves_a_frozen_node(cluster, client, background):
+    cluster.script("Acquire", hang)
+    entered = background(client.hold("r", wait=600).__enter__)
+    cluster.await_calls("Acquire")
+    cluster.calls["Acquire"][0].node.frozen = True
+    entered.result(PATIENCE)
+    first, second = cluster.requests("Acquire")
+    assert (second.request_id, second.attempt) == (first.request_id, 2)
+
+
+def test_election_outlasts_the_timeout_and_the_longest_wait(cluster):
+    cluster.script("Acquire", *[fail("UNAVAILABLE")] * 4, WAITED_OUT)
+    with Client(cluster.endpoints, timeout=0.01) as client, client.elect("r"):
+        assert [request.wait_ms for request in cluster.requests("Acquire")] == [86_400_000] * 6
+
+
+def test_failed_acquire_is_withdrawn(cluster, client):
+    cluster.script("Acquire", fail("UNAVAILABLE"), fail("PERMISSION_DENIED"))
+    with pytest.raises(CallFailedError), client.elect("r"):
+        pass
+    client.close()
+    assert [request.attempt for request in cluster.requests("Withdraw")] == [2]
+
+
+def test_inspect(cluster, client):
+    cluster.script("Inspect", {"grant": {"holder": "b", "token": {"value": TOKEN}}, "queue": 2})
+    assert client.inspect("r") == Inspection(token=TOKEN, holder="b", waiters=2)
+    assert client.inspect("r") == Inspection(token=None, holder=None, waiters=0)

@@ -1,0 +1,67 @@
+import math
+import os
+from datetime import timedelta
+
+import pytest
+
+from fencepost import Client, InvalidArgumentError, _settings
+
+
+@pytest.mark.parametrize(
+    ("field", "value"),
+    [
+        *[("resource", name) for name in ["", "x" * 161, " x", "a\nb", "\ud800", b"x", None]],
+        *[("ttl", ttl) for ttl in [0.099, 86_401, math.nan, "30", timedelta(days=2)]],
+        *[("wait", wait) for wait in [-1, math.inf, True, None]],
+    ],
+)
+def test_invalid_hold_names_the_field(field, value):
+    with pytest.raises(InvalidArgumentError) as raised:
+        Client().hold(**{"resource": "r", field: value})
+    assert raised.value.field == field
+
+
+def test_limits_are_inclusive(cluster, client):
+    with client.hold("🔒" * 160, ttl=0.1, wait=timedelta(days=1)):
+        (request,) = cluster.requests("Acquire")
+    assert (request.ttl_ms, request.wait_ms) == (100, 86_400_000)
+
+
+@pytest.mark.parametrize(
+    ("field", "value"),
+    [
+        *[("endpoints", text) for text in ["", [], 7100, "a", "a:0", "a:65536", "https://a:1"]],
+        ("timeout", 0),
+        ("cluster_id", "abc"),
+        ("holder", "x" * 81),
+        ("ca", os.devnull),
+        ("key", 3),
+        ("access_token_file", "s3cret"),
+    ],
+)
+def test_invalid_setting_names_the_field(field, value):
+    with pytest.raises(InvalidArgumentError) as raised:
+        Client(**{field: value})
+    assert raised.value.field == field
+    assert "s3cret" not in str(raised.value)
+
+
+def test_variables_are_read_as_people_type_them(monkeypatch):
+    monkeypatch.setenv("FENCEPOST_ENDPOINTS", "a:1, http://b:2/ ,[::1]:3,a:1,\n")
+    monkeypatch.setenv("FENCEPOST_TIMEOUT", "1m 500ms")
+    assert _settings.endpoints(None) == ["a:1", "b:2", "[::1]:3"]
+    assert _settings.timeout(None) == 60.5
+    assert _settings.timeout(2) == 2
+
+
+def test_access_token_needs_tls_and_stays_secret(tmp_path):
+    ca, token = tmp_path / "ca.pem", tmp_path / "token"
+    ca.write_text("-----BEGIN CERTIFICATE-----\n")
+    token.write_bytes(b"\xef\xbb\xbfs3cret\r\n")
+    credentials = _settings.credentials(ca, None, None, token)
+    assert credentials.access_token == "s3cret"
+    assert "s3cret" not in repr(credentials)
+    with pytest.raises(InvalidArgumentError, match="invalid ca"):
+        Client(access_token_file=token)
+    with pytest.raises(InvalidArgumentError, match="invalid key"):
+        Client(ca=ca, cert=ca)

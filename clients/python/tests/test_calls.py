@@ -1,0 +1,94 @@
+import pytest
+from fake_cluster import PATIENCE, TOKEN, fail
+
+from fencepost import CallFailedError, Client, LeaseLostError, _cluster
+from fencepost._backoff import Backoff
+from fencepost._node import AttemptError, Code
+
+
+def test_exhaustion_is_retried_only_after_the_time_that_the_node_names(cluster, client):
+    code = "RESOURCE_EXHAUSTED"
+    cluster.script("Inspect", fail(code, retry_after_ms="200"), fail(code))
+    with pytest.raises(CallFailedError) as raised:
+        client.inspect("r")
+    first, second = cluster.calls["Inspect"]
+    assert second.time - first.time >= 0.2
+    assert raised.value.code == 8
+
+
+def test_internal_error_is_retried_only_if_it_comes_from_the_transport(cluster, client):
+    cluster.script("Inspect", lambda call: call.abort(Code.INTERNAL, "reset"), fail("INTERNAL"))
+    with pytest.raises(CallFailedError, match="scripted"):
+        client.inspect("r")
+
+
+@pytest.mark.parametrize(("code", "scale"), [(Code.UNAVAILABLE, 1), (Code.DEADLINE_EXCEEDED, 16)])
+def test_pauses_and_timeouts_double_after_each_round(code, scale):
+    backoff = Backoff(2)
+    for limit in [0.03, 0.06, 0.12, 0.24, 0.48, 0.5, 0.5]:
+        for node in "ab":
+            assert 0.75 * limit <= backoff.record([node], AttemptError("", code)) <= limit
+    assert backoff.timeout_scale == scale
+
+
+def test_call_ends_at_its_timeout(cluster):
+    for node in cluster.nodes:
+        node.frozen = True
+    with Client(cluster.endpoints, timeout=0.1) as client, pytest.raises(CallFailedError):
+        client.inspect("r")
+
+
+def test_leader_is_preferred_unless_it_has_just_failed(cluster, client, monkeypatch):
+    monkeypatch.setattr(_cluster, "_AVOID_SECONDS", PATIENCE)
+    cluster.leader = cluster.endpoints[2]
+    cluster.script("Inspect", None, fail("UNAVAILABLE"))
+    for _ in range(3):
+        client.inspect("r")
+    assert [cluster.nodes.index(call.node) for call in cluster.calls["Inspect"]] == [2, 2, 0, 0]
+
+
+def test_nodes_without_a_cluster_are_skipped(cluster, client):
+    cluster.nodes[0].cluster_id = cluster.nodes[1].cluster_id = ""
+    client.inspect("r")
+    assert [call.node for call in cluster.calls["Inspect"]] == [cluster.nodes[2]]
+
+
+def test_endpoints_of_two_clusters_are_refused(cluster, client):
+    cluster.nodes[1].cluster_id = "b" * 32
+    with pytest.raises(CallFailedError, match="different clusters"), client.elect("r"):
+        pass
+    assert not cluster.calls["Acquire"]
+
+
+def test_only_the_required_cluster_is_accepted(cluster):
+    with Client(cluster.endpoints, cluster_id="A" * 32) as client:
+        client.inspect("r")
+    client = Client(cluster.endpoints, cluster_id="b" * 32)
+    with client, pytest.raises(CallFailedError, match="only cluster"):
+        client.inspect("r")
+
+
+def form_anew(cluster, floor, issuer="test"):
+    cluster.floor, cluster.issuer, cluster.applied_index = floor, issuer, 2
+    for node in cluster.nodes:
+        node.cluster_id = "b" * 32
+
+
+def test_new_cluster_with_higher_tokens_is_followed(cluster, client):
+    old = client.hold("old").__enter__()
+    form_anew(cluster, TOKEN + 1)
+    cluster.script("Acquire", fail("ABORTED"))
+    with client.hold("new"):
+        asked_at = cluster.requests("Acquire")[-1].asked_at
+    assert (asked_at.cluster_id, asked_at.applied_index) == ("b" * 32, 2)
+    with pytest.raises(LeaseLostError, match="replaced"):
+        old.check()
+
+
+@pytest.mark.parametrize(("floor", "issuer"), [(TOKEN - 1, "test"), (TOKEN + 1, "other")])
+def test_new_cluster_with_incomparable_tokens_is_refused(cluster, client, floor, issuer):
+    with client.hold("old"):
+        pass
+    form_anew(cluster, floor, issuer)
+    with pytest.raises(CallFailedError, match="another issuer, or lower tokens"):
+        client.inspect("r")

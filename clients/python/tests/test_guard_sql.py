@@ -1,0 +1,108 @@
+import asyncio
+import os
+import sqlite3
+import subprocess
+import sys
+from contextlib import closing
+from unittest.mock import Mock, call
+
+import pytest
+
+from fencepost import FencepostError, InvalidArgumentError
+from fencepost.guard import GuardedTable, RowNotFoundError, StaleTokenError
+
+# The table and its column are keywords of SQL.
+orders = GuardedTable("order", dialect="sqlite")
+
+
+class AsyncCursor:
+    def __init__(self, cursor):
+        self._cursor = cursor
+
+    async def execute(self, *arguments):
+        self.rowcount = self._cursor.execute(*arguments).rowcount
+
+    async def fetchall(self):
+        return self._cursor.fetchall()
+
+
+@pytest.fixture
+def db():
+    with closing(sqlite3.connect(":memory:")) as db:
+        db.execute('CREATE TABLE "order" (id INT PRIMARY KEY, "group" TEXT, fencing_token BIGINT)')
+        db.execute('INSERT INTO "order" (id) VALUES (1), (2)')
+        yield db
+
+
+@pytest.fixture(params=["update", "aupdate"])
+def update(request, db):
+    def update(token, values, key=1):
+        arguments = {"key": key, "token": token, "values": values}
+        if request.param == "update":
+            orders.update(db.cursor(), **arguments)
+        else:
+            asyncio.run(orders.aupdate(AsyncCursor(db.cursor()), **arguments))
+
+    return update
+
+
+def test_null_and_equal_tokens_pass_and_a_lower_one_does_not(db, update):
+    token, text = 2**63 - 1, "it's 100%s?"
+    update(token, {})
+    update(token, {"group": text})
+    with pytest.raises(StaleTokenError) as raised:
+        update(token - 1, {"group": "late"})
+    assert (raised.value.presented, raised.value.required) == (token - 1, token)
+    assert db.execute('SELECT * FROM "order"').fetchall() == [(1, text, token), (2, None, None)]
+
+
+def test_missing_row_is_not_stale(update):
+    with pytest.raises(RowNotFoundError):
+        update(1, {}, key=3)
+
+
+def test_suppressed_update_is_an_error(db, update):
+    update(5, {})
+    db.execute('CREATE TRIGGER t BEFORE UPDATE ON "order" BEGIN SELECT RAISE(IGNORE); END')
+    with pytest.raises(FencepostError, match="triggers"):
+        update(5, {"group": "x"})
+
+
+def test_misspelled_key_column_is_not_a_missing_row(db):
+    table = GuardedTable("order", dialect="sqlite", key_column="idd")
+    with pytest.raises(sqlite3.OperationalError):
+        table.update(db.cursor(), key=1, token=1, values={})
+
+
+@pytest.mark.parametrize("token", [0, 2**63, 5.0, "5", True, None])
+def test_invalid_token(update, token):
+    with pytest.raises(InvalidArgumentError, match="invalid token"):
+        update(token, {})
+
+
+@pytest.mark.parametrize("column", ["", "a`b", "a\n", "%s", "x" * 64, "ID", "Fencing_Token"])
+def test_invalid_column(update, column):
+    with pytest.raises(InvalidArgumentError, match="invalid values"):
+        update(1, {column: 1})
+
+
+def test_statement_for_postgresql():
+    cursor = Mock(rowcount=1)
+    table = GuardedTable("s.T", dialect="postgresql", token_column="f")
+    table.update(cursor, key="k", token=5, values={"v": "x"})
+    cursor.execute.assert_called_once_with(
+        'UPDATE "s"."T" SET "v" = %s, "f" = %s WHERE "id" = %s AND ("f" IS NULL OR "f" <= %s)',
+        ("x", 5, "k", 5),
+    )
+
+
+def test_unchanged_row_in_mysql_is_no_refusal():
+    cursor = Mock(rowcount=0, fetchall=lambda: [{"f": 5}])
+    GuardedTable("t", dialect="mysql", token_column="f").update(cursor, key=1, token=5, values={})
+    assert cursor.execute.call_args == call("SELECT `f` FROM `t` WHERE `id` = %s FOR UPDATE", (1,))
+
+
+def test_guards_load_no_grpc():
+    code = "import sys, fencepost.guard; assert not {'grpc', 'google.protobuf'} & {*sys.modules}"
+    variables = os.environ | {"PYTHONPATH": os.pathsep.join(sys.path)}
+    subprocess.run([sys.executable, "-c", code], env=variables, check=True)

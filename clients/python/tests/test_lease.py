@@ -1,0 +1,134 @@
+import asyncio
+import pickle
+import threading
+import time
+from queue import Queue
+
+import pytest
+from fake_cluster import PATIENCE, eventually, fail, hang
+
+from fencepost import LeaseLostError, _clock
+from fencepost._lease import Grant
+from fencepost.guard import Fence
+
+
+def losses_of(lease):
+    losses = Queue()
+    lease.on_lost(losses.put)
+    return losses
+
+
+def assert_deadline(lease, clock, seconds):
+    clock.seconds = seconds - 0.01
+    lease.check()
+    clock.seconds = seconds + 0.01
+    with pytest.raises(LeaseLostError):
+        lease.check()
+
+
+def test_lease_counts_from_the_first_attempt(cluster, client, clock):
+    cluster.script("Acquire", lambda call: clock.advance(5) or fail("UNAVAILABLE")(call))
+    cluster.script("Renew", hang)
+    assert_deadline(client.hold("r").__enter__(), clock, 29.9)
+
+
+def test_renewal_retries_every_error_and_counts_from_its_request(cluster, client, clock):
+    cluster.script("Renew", fail("PERMISSION_DENIED"), lambda _: clock.advance(10), hang)
+    lease = client.hold("r").__enter__()
+    clock.advance(10)
+    cluster.await_calls("Renew", 3)
+    assert_deadline(lease, clock, 39.9)
+    assert {request.items[0].ttl_ms for request in cluster.requests("Renew")} == {0}
+
+
+def test_suspend_is_noticed_while_a_renewal_hangs(cluster, client, clock):
+    cluster.script("Renew", hang)
+    losses = losses_of(client.hold("r", ttl=3000).__enter__())
+    clock.advance(1000)
+    cluster.await_calls("Renew")
+    clock.advance(2000)
+    assert "in time" in losses.get(timeout=PATIENCE).reason
+
+
+def test_late_renewal_does_not_revive_a_lease(clock):
+    grant = Grant(Fence(token=1, resource="r"), "me", _clock.now(), 30_000)
+    clock.advance(29)
+    sent = _clock.now()
+    clock.advance(2)
+    grant.extend(sent, 30_000)
+    assert grant.loss()
+
+
+@pytest.mark.parametrize(("step", "least"), [(3600, 3600), (-3600, 0)])
+def test_without_boottime_the_faster_clock_counts(monkeypatch, step, least):
+    monkeypatch.setattr(_clock, "_BOOTTIME", None)
+    monkeypatch.setattr(time, "time", lambda: 10_000)
+    start = _clock.now()
+    monkeypatch.setattr(time, "time", lambda: 10_000 + step)
+    assert _clock.now().since(start) >= least
+
+
+@pytest.mark.parametrize("outcome", ["ended", "unknown"])
+def test_loss_is_reported_and_the_lock_is_still_released(cluster, client, clock, outcome):
+    cluster.script("Renew", {"outcomes": [{outcome: {}}]})
+    hold = client.hold("r")
+    lease = hold.__enter__()
+    losses = losses_of(lease)
+    clock.advance(10)
+    loss = losses.get(timeout=PATIENCE)
+    assert str(pickle.loads(pickle.dumps(loss))) == str(loss)
+    assert losses_of(lease).get(timeout=PATIENCE).reason == loss.reason
+    with pytest.raises(LeaseLostError):
+        hold.__exit__(None, None, None)
+    assert cluster.calls["Release"]
+
+
+def test_loss_does_not_hide_an_error_of_the_block(client, clock):
+    def work():
+        clock.advance(60)
+        raise KeyError
+
+    with pytest.raises(KeyError), client.hold("r"):
+        work()
+
+
+def test_failed_release_is_no_error_and_ends_the_lease(cluster, client):
+    cluster.script("Release", fail("PERMISSION_DENIED"))
+    with client.hold("r") as lease:
+        pass
+    with pytest.raises(LeaseLostError, match="released"):
+        lease.check()
+
+
+def test_blocked_callback_delays_neither_renewals_nor_other_callbacks(cluster, client, clock):
+    unblock = threading.Event()
+    short = client.hold("short", ttl=1).__enter__()
+    short.on_lost(lambda _: unblock.wait())
+    losses = losses_of(short)
+    with client.hold("long"):
+        clock.advance(10)
+        losses.get(timeout=PATIENCE)
+        cluster.await_calls("Renew")
+    unblock.set()
+
+
+def test_many_leases_are_renewed_in_batches(cluster, client, clock):
+    for n in range(401):
+        client.hold(f"r{n}").__enter__()
+    clock.advance(10)
+    eventually(lambda: sorted(len(r.items) for r in cluster.requests("Renew")) == [1, 400])
+    assert threading.active_count() < 200
+
+
+def test_async_block_learns_of_a_loss_in_its_loop(client, clock):
+    async def work():
+        lost = asyncio.Future()
+        async with client.hold("released") as lease:
+            lease.on_lost(lost.set_result)
+        async with client.hold("r") as lease:
+            lease.on_lost(lambda _: lost.set_result(threading.current_thread()))
+            clock.advance(60)
+            assert await asyncio.wait_for(lost, PATIENCE) is threading.current_thread()
+
+    with pytest.raises(LeaseLostError):
+        asyncio.run(work())

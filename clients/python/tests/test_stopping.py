@@ -1,0 +1,170 @@
+"""Cancellation, Ctrl-C, shutdown and fork."""
+
+import asyncio
+import gc
+import os
+import signal
+import subprocess
+import sys
+import textwrap
+import threading
+
+import pytest
+from fake_cluster import PATIENCE, TOKEN, eventually, granted, hang
+
+from fencepost import Client, ClientClosedError, HoldCancelledError, LeaseLostError
+
+
+@pytest.fixture
+def program(cluster):
+    """Starts a process in which `client` is a client of the fake cluster."""
+    started = []
+
+    def start(code):
+        prelude = "import os, signal, sys, threading, fencepost\nclient = fencepost.Client()\n"
+        variables = {
+            "FENCEPOST_ENDPOINTS": ",".join(cluster.endpoints),
+            "FENCEPOST_TIMEOUT": f"{PATIENCE}s",
+            "PYTHONPATH": os.pathsep.join(sys.path),
+        }
+        command = [sys.executable, "-c", prelude + textwrap.dedent(code)]
+        started.append(subprocess.Popen(command, env=os.environ | variables, stdin=subprocess.PIPE))
+        return started[-1]
+
+    yield start
+    for process in started:
+        with process:
+            process.kill()
+
+
+def test_cancel_withdraws_and_releases_a_grant_that_came_first(cluster, client, background):
+    cluster.script("Acquire", hang)
+    cluster.script("Withdraw", granted())
+    hold = client.elect("r")
+    entered = background(hold.__enter__)
+    cluster.await_calls("Acquire")
+    hold.cancel()
+    assert isinstance(entered.exception(PATIENCE), HoldCancelledError)
+    assert cluster.requests("Withdraw")[0].request_id == cluster.requests("Acquire")[0].request_id
+    assert cluster.requests("Release")[0].token == TOKEN
+
+
+def test_cancel_before_the_block_sends_nothing(cluster, client):
+    hold = client.hold("r")
+    hold.cancel()
+    with pytest.raises(HoldCancelledError), hold:
+        pass
+    assert not cluster.calls
+
+
+def test_open_block_survives_cancel_and_a_second_entry(client):
+    hold = client.hold("r")
+    with hold as lease:
+        hold.cancel()
+        with pytest.raises(RuntimeError, match="only once"), hold:
+            pass
+        client.inspect("r")  # The client's thread has now seen the cancellation.
+        lease.check()
+
+
+@pytest.mark.parametrize(("during", "cleanup"), [("Acquire", "Withdraw"), ("Renew", "Release")])
+@pytest.mark.parametrize("repeatedly", [False, True])
+def test_task_cancellation_cleans_up(cluster, client, during, cleanup, repeatedly):
+    cluster.script(during, hang)
+    cluster.script("Acquire", granted(after_wait=True))
+
+    async def cancel():
+        task = asyncio.create_task(client.elect("r").__aenter__())
+        await asyncio.to_thread(cluster.await_calls, during)
+        task.cancel()
+        if repeatedly:
+            await asyncio.sleep(0)
+            task.cancel()
+        await task
+
+    with pytest.raises(asyncio.CancelledError):
+        asyncio.run(cancel())
+    if repeatedly:
+        cluster.await_calls(cleanup)
+    assert len(cluster.calls[cleanup]) == 1
+
+
+def test_keyboard_interrupt_withdraws(cluster, program):
+    cluster.script("Acquire", *[hang] * 100)
+    process = program("""
+        signal.signal(signal.SIGINT, signal.default_int_handler)
+        with client.elect("r"):
+            pass
+    """)
+    cluster.await_calls("Acquire")
+    process.send_signal(signal.SIGINT)
+    assert process.wait(PATIENCE) == -signal.SIGINT
+    assert cluster.calls["Withdraw"]
+
+
+def test_close_withdraws_and_releases_everything(cluster, client, background):
+    cluster.script("Acquire", None, hang)
+    hold = client.hold("held")
+    hold.__enter__()
+    waiting = background(client.elect("wanted").__enter__)
+    cluster.await_calls("Acquire", 2)
+    client.close()
+    assert [request.resource for request in cluster.requests("Release")] == ["held"]
+    assert [request.resource for request in cluster.requests("Withdraw")] == ["wanted"]
+    assert isinstance(waiting.exception(PATIENCE), ClientClosedError)
+    with pytest.raises(LeaseLostError, match="closed"):
+        hold.__exit__(None, None, None)
+    with pytest.raises(ClientClosedError), client.hold("later"):
+        pass
+
+
+def test_unreachable_client_ends_its_thread_after_its_blocks(cluster):
+    with Client(cluster.endpoints).hold("r") as lease:
+        gc.collect()
+        lease.check()
+    gc.collect()
+    eventually(lambda: all(thread.name != "fencepost" for thread in threading.enumerate()))
+
+
+def test_forked_child_leaves_the_lease_of_its_parent_alone(cluster, program):
+    process = program("""
+        with client, client.hold("r", ttl=600) as lease:
+            if os.fork() == 0:
+                try:
+                    lease.check()
+                except fencepost.LeaseLostError:
+                    sys.exit(0)
+                sys.exit("the check has passed")
+            assert os.wait()[1] == 0
+            lease.check()
+            client.inspect("r")
+            os._exit(0)
+    """)
+    assert process.wait(PATIENCE) == 0
+    assert not cluster.calls["Release"]
+
+
+def test_fork_interrupts_a_waiting_call_and_the_child_can_use_a_fresh_client(cluster, program):
+    cluster.script("Acquire", *[hang] * 100)
+    process = program("""
+        threading.Thread(target=client.elect("r").__enter__, daemon=True).start()
+        unused = fencepost.Client()
+        input()
+        if os.fork() == 0:
+            try:
+                client.inspect("r")
+            except fencepost.ClientClosedError:
+                os._exit(unused.inspect("r").waiters)
+            os._exit(1)
+        assert os.wait()[1] == 0
+        input()
+        client.close()
+    """)
+    cluster.await_calls("Acquire")
+    os.write(process.stdin.fileno(), b"\n")
+    cluster.await_calls("Acquire", 2)
+    os.write(process.stdin.fileno(), b"\n")
+    assert process.wait(PATIENCE) == 0
+    first, second, *_ = cluster.requests("Acquire")
+    assert second.request_id == first.request_id
+    assert second.attempt != first.attempt
