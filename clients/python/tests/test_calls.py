@@ -34,7 +34,8 @@ def test_pauses_and_timeouts_double_after_each_round(code, scale):
 def test_call_ends_at_its_timeout(cluster):
     for node in cluster.nodes:
         node.frozen = True
-    with Client(cluster.endpoints, timeout=0.1) as client, pytest.raises(CallFailedError):
+    client = Client(cluster.endpoints, timeout=0.1)
+    with client, pytest.raises(CallFailedError, match=r"no response from .* TLS"):
         client.inspect("r")
 
 

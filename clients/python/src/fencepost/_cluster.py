@@ -36,6 +36,7 @@ class Cluster:
         self._preferred = self._nodes[0]
         self._verification: asyncio.Task[Exception | None] | None = None
         self._warn_at = 0.0
+        self._has_tls = settings.credentials is not None
 
     def close(self) -> None:
         for node in self._nodes:
@@ -101,10 +102,13 @@ class Cluster:
         if self._verification is None or self._verification.done():
             self._verification = asyncio.create_task(verify())
         done, _ = await asyncio.wait([self._verification], timeout=deadline - time.monotonic())
-        if not done:
+        error = done.pop().result() if done else AttemptError("", Code.DEADLINE_EXCEEDED)
+        if isinstance(error, AttemptError) and error.timed_out:
+            # gRPC reconnects until the timeout if a node refuses a connection without TLS.
+            hint = "" if self._has_tls else "; if the cluster requires TLS, set its CA file"
             addresses = ", ".join(node.address for node in self._nodes)
-            raise AttemptError(f"no response from {addresses}", Code.DEADLINE_EXCEEDED)
-        if error := done.pop().result():
+            raise AttemptError(f"no response from {addresses}{hint}", error.code)
+        if error:
             raise error
 
     def _choose(self, tried: set[str]) -> Node:
