@@ -1,0 +1,85 @@
+package fencepost.client;
+
+import com.google.protobuf.Any;
+import com.google.protobuf.InvalidProtocolBufferException;
+import com.google.rpc.ErrorInfo;
+import io.grpc.Status;
+import io.grpc.protobuf.StatusProto;
+import java.util.List;
+import java.util.Map;
+
+/** The cluster refused a call, or did not answer within the timeout. */
+public final class CallFailedException extends FencepostException {
+  private static final long serialVersionUID = 1;
+  private final Status.Code code;
+  private final boolean retryable;
+  private final boolean fromNode;
+  private final long retryAfterMs;
+
+  /** A failure that the client has detected. */
+  CallFailedException(Status status, String message) {
+    this(message, status.getCode(), null, Map.of());
+  }
+
+  private CallFailedException(
+      String message, Status.Code code, Throwable cause, Map<String, String> details) {
+    super(message, cause);
+    this.code = code;
+    fromNode = !details.isEmpty();
+    String retryAfter = details.getOrDefault("retry_after_ms", "");
+    retryAfterMs = retryAfter.matches("[0-9]{1,12}") ? Long.parseLong(retryAfter) : -1;
+    retryable =
+        switch (code) {
+          case UNAVAILABLE, DEADLINE_EXCEEDED -> true;
+          case RESOURCE_EXHAUSTED -> retryAfterMs >= 0;
+          // Nodes always send details. Without them, these codes report a broken connection.
+          case CANCELLED, INTERNAL, UNKNOWN -> !fromNode;
+          default -> false;
+        };
+  }
+
+  /** Converts the error of an attempt at a node. */
+  static CallFailedException of(Node node, Throwable error) {
+    Status status = Status.fromThrowable(error);
+    String cause = status.getCause() == null ? "" : " (" + status.getCause() + ")";
+    return new CallFailedException(
+        node.address() + ": " + error.getMessage() + cause,
+        status.getCode(),
+        error,
+        details(error));
+  }
+
+  /**
+   * Returns the gRPC status of the last attempt. It is FAILED_PRECONDITION if the client refused a
+   * response, such as one from another cluster.
+   */
+  public Status.Code code() {
+    return code;
+  }
+
+  boolean isRetryable() {
+    return retryable;
+  }
+
+  boolean isFromNode() {
+    return fromNode;
+  }
+
+  long retryAfterMs() {
+    return retryAfterMs;
+  }
+
+  private static Map<String, String> details(Throwable error) {
+    try {
+      var status = StatusProto.fromThrowable(error);
+      for (Any detail : status == null ? List.<Any>of() : status.getDetailsList()) {
+        if (detail.is(ErrorInfo.class)) {
+          return ErrorInfo.parseFrom(detail.getValue()).getMetadataMap();
+        }
+      }
+      return Map.of();
+    } catch (InvalidProtocolBufferException | IllegalArgumentException malformed) {
+      return Map.of();
+    }
+  }
+}

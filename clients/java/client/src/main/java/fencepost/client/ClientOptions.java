@@ -1,0 +1,170 @@
+package fencepost.client;
+
+import fencepost.guard.InvalidArgumentException;
+import java.nio.file.Path;
+import java.time.Duration;
+import java.time.InstantSource;
+import java.util.List;
+import java.util.Locale;
+import java.util.Map;
+import java.util.Objects;
+import java.util.Optional;
+import java.util.function.Function;
+import java.util.regex.Matcher;
+import java.util.regex.Pattern;
+import java.util.stream.Stream;
+
+/** The settings of a client. Each method changes this object; a client reads it once. */
+public final class ClientOptions {
+  private static final Pattern ENDPOINT =
+      Pattern.compile("(?:http://)?((?:[\\w.-]{1,253}|\\[[\\p{XDigit}:.]+]):(\\d{1,5}))/?");
+  private static final Pattern DURATION_PART =
+      Pattern.compile("(\\d{1,9}(?:\\.\\d+)?) *([a-z]+) *");
+
+  List<String> endpoints = List.of("127.0.0.1:7100", "127.0.0.1:7101", "127.0.0.1:7102");
+  long timeoutMs = 10_000;
+  InstantSource wallClock = InstantSource.system();
+
+  // These are null unless they are set.
+  String clusterId;
+  String holder;
+  Path ca;
+  Path certificate;
+  Path key;
+  Path accessTokenFile;
+
+  private ClientOptions() {}
+
+  /** Returns the settings for {@code fencepost dev}, and ignores the environment. */
+  public static ClientOptions defaults() {
+    return new ClientOptions();
+  }
+
+  /** Returns the settings in the FENCEPOST_* variables, which the commands also read. */
+  public static ClientOptions fromEnv() {
+    return fromEnv(System.getenv());
+  }
+
+  static ClientOptions fromEnv(Map<String, String> environment) {
+    var options = new ClientOptions();
+    Function<String, Optional<String>> variable =
+        name ->
+            Optional.ofNullable(environment.get("FENCEPOST_" + name))
+                .map(String::strip)
+                .filter(value -> !value.isEmpty());
+    variable.apply("ENDPOINTS").ifPresent(options::endpoints);
+    variable.apply("TIMEOUT").map(ClientOptions::parseTimeout).ifPresent(options::timeout);
+    variable.apply("CLUSTER_ID").ifPresent(options::clusterId);
+    variable.apply("HOLDER").ifPresent(options::holder);
+    variable.apply("CA").map(Path::of).ifPresent(options::ca);
+    variable.apply("ACCESS_TOKEN_FILE").map(Path::of).ifPresent(options::accessTokenFile);
+    return options.certificate(
+        variable.apply("CERT").map(Path::of).orElse(null),
+        variable.apply("KEY").map(Path::of).orElse(null));
+  }
+
+  /**
+   * Sets the nodes, each as {@code host:port} or as a list with commas. The client uses no others.
+   */
+  public ClientOptions endpoints(String... addresses) {
+    List<String> parsed =
+        Stream.of(String.join(",", addresses).split(","))
+            .map(String::strip)
+            .filter(address -> !address.isEmpty())
+            .map(ClientOptions::parseEndpoint)
+            .distinct()
+            .toList();
+    if (parsed.isEmpty()) {
+      throw new InvalidArgumentException("endpoints", "must contain at least one host:port");
+    }
+    endpoints = parsed;
+    return this;
+  }
+
+  /** Sets how long a call may take, with retries but without its wait. The default is 10 s. */
+  public ClientOptions timeout(Duration timeout) {
+    timeoutMs = Limits.check("timeout", timeout, 1, Limits.DAY_MS);
+    return this;
+  }
+
+  /** Accepts only the cluster with this id, which {@code fencepost status} prints. */
+  public ClientOptions clusterId(String id) {
+    if (id == null || !id.matches("\\p{XDigit}{32}")) {
+      throw new InvalidArgumentException("clusterId", "must have 32 hexadecimal digits");
+    }
+    clusterId = id.toLowerCase(Locale.ROOT);
+    return this;
+  }
+
+  /**
+   * Sets the start of holder names, instead of {@code user@host:pid}. Each hold adds a random end.
+   */
+  public ClientOptions holder(String name) {
+    if (name == null || !name.matches("(?!\\p{Z})[^\\p{Cc}\\p{Cs}]{1,80}(?<!\\p{Z})")) {
+      throw new InvalidArgumentException(
+          "holder",
+          "must have 1 to 80 characters, no control characters, and no whitespace at either end");
+    }
+    holder = name;
+    return this;
+  }
+
+  /** Connects with TLS, and only to nodes whose certificates come from a CA in this PEM file. */
+  public ClientOptions ca(Path file) {
+    ca = Objects.requireNonNull(file, "ca");
+    return this;
+  }
+
+  /**
+   * Identifies the client by a certificate and its PKCS #8 key, in PEM files. Needs {@link #ca}.
+   */
+  public ClientOptions certificate(Path certificateFile, Path keyFile) {
+    if ((certificateFile == null) != (keyFile == null)) {
+      throw new InvalidArgumentException("certificate", "and key must be set together");
+    }
+    certificate = certificateFile;
+    key = keyFile;
+    return this;
+  }
+
+  /** Identifies the client by the access token in this file. Needs {@link #ca}. */
+  public ClientOptions accessTokenFile(Path file) {
+    accessTokenFile = Objects.requireNonNull(file, "accessTokenFile");
+    return this;
+  }
+
+  private static String parseEndpoint(String address) {
+    Matcher parts = ENDPOINT.matcher(address);
+    int port = parts.matches() ? Integer.parseInt(parts.group(2)) : 0;
+    if (port < 1 || port > 65_535) {
+      throw new InvalidArgumentException(
+          "endpoints", "must be host:port, with a port from 1 to 65535; for TLS, set a CA file");
+    }
+    return parts.group(1);
+  }
+
+  private static Duration parseTimeout(String text) {
+    double ms =
+        DURATION_PART
+            .matcher(text)
+            .results()
+            .mapToDouble(part -> Double.parseDouble(part.group(1)) * unitMs(part.group(2)))
+            .sum();
+    if (Double.isNaN(ms) || !DURATION_PART.matcher(text).replaceAll("").isEmpty()) {
+      throw new InvalidArgumentException(
+          "timeout", "must be a number with a unit, such as 500ms, 30s or 1m");
+    }
+    return Duration.ofMillis(Math.round(ms));
+  }
+
+  private static double unitMs(String unit) {
+    return switch (unit) {
+      case "ms", "msec" -> 1;
+      case "s", "sec", "secs", "second", "seconds" -> 1_000;
+      case "m", "min", "mins", "minute", "minutes" -> 60_000;
+      case "h", "hr", "hour", "hours" -> 3_600_000;
+      case "d", "day" -> Limits.DAY_MS;
+      default -> Double.NaN;
+    };
+  }
+}

@@ -1,0 +1,60 @@
+package fencepost.client;
+
+import com.google.protobuf.ByteString;
+import java.io.IOException;
+import java.nio.file.Files;
+import java.nio.file.Path;
+import java.security.SecureRandom;
+import java.util.HexFormat;
+
+/**
+ * Makes holder names and request ids. Two holds with one name would take over each other's lock.
+ */
+final class Identities {
+  /** With the random end, a name has 55 characters. A node may put the caller's name before it. */
+  private static final int START_CHARS_MAX = 44;
+
+  private static final SecureRandom RANDOM = new SecureRandom();
+
+  private Identities() {}
+
+  static String holder(String start) {
+    return cut(start, START_CHARS_MAX) + ":" + HexFormat.of().formatHex(random(5));
+  }
+
+  static ByteString requestId() {
+    return ByteString.copyFrom(random(16));
+  }
+
+  /** Returns {@code user@host:pid}. */
+  static String process() {
+    String name =
+        cut(System.getProperty("user.name", ""), 16)
+            + "@"
+            + cut(host(), 16)
+            + ":"
+            + ProcessHandle.current().pid();
+    return name.replaceAll("[\\p{C}\\p{Z}]", "");
+  }
+
+  /** Avoids InetAddress.getLocalHost, which can wait for DNS. */
+  private static String host() {
+    try {
+      return Files.readAllLines(Path.of("/proc/sys/kernel/hostname")).get(0);
+    } catch (IOException e) {
+      return System.getenv().getOrDefault("HOSTNAME", "localhost");
+    }
+  }
+
+  private static String cut(String text, int chars) {
+    return text.codePointCount(0, text.length()) <= chars
+        ? text
+        : text.substring(0, text.offsetByCodePoints(0, chars));
+  }
+
+  private static byte[] random(int length) {
+    var bytes = new byte[length];
+    RANDOM.nextBytes(bytes);
+    return bytes;
+  }
+}

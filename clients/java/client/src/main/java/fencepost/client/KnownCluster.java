@@ -1,0 +1,105 @@
+package fencepost.client;
+
+import fencepost.v1.ClusterOuterClass.StatusResponse;
+import fencepost.v1.IssuerOuterClass.AskedAt;
+import fencepost.v1.IssuerOuterClass.ResponseHeader;
+import io.grpc.Status;
+import java.util.Collection;
+import java.util.Map;
+
+/**
+ * The cluster that a client belongs to. Tokens of two clusters must never be mixed.
+ *
+ * <p>Another cluster id means that the endpoints are wrong, or that the cluster lost its disks and
+ * was formed anew. The client follows a new cluster only if the old one no longer answers, the
+ * issuer is the same, and the new tokens are higher.
+ */
+final class KnownCluster {
+  private static final int TOKEN_TERM_SHIFT = 16;
+
+  private final String requiredId;
+  private volatile ResponseHeader newest = ResponseHeader.getDefaultInstance();
+  private volatile boolean verified;
+  private long lastToken;
+
+  KnownCluster(String requiredId) {
+    this.requiredId = requiredId;
+  }
+
+  /** Returns the id, which is empty before the first contact. */
+  String id() {
+    return newest.getClusterId();
+  }
+
+  boolean isVerified() {
+    return verified;
+  }
+
+  synchronized AskedAt askedAt() {
+    return AskedAt.newBuilder()
+        .setClusterId(id())
+        .setAppliedIndex(newest.getAppliedIndex())
+        .build();
+  }
+
+  synchronized void sawToken(long token) {
+    lastToken = Math.max(lastToken, token);
+  }
+
+  /** Returns whether a response is from this cluster. One from another makes it unverified. */
+  synchronized boolean accept(ResponseHeader header) {
+    if (!header.getClusterId().equals(id())) {
+      verified &= header.getClusterId().isEmpty();
+      return false;
+    }
+    if (header.getAppliedIndex() > newest.getAppliedIndex()) {
+      newest = header;
+    }
+    return true;
+  }
+
+  /** Decides on a cluster, given the status of each member that answers (at least one). */
+  synchronized void verify(Map<Node, StatusResponse> statuses) {
+    ResponseHeader first = statuses.values().iterator().next().getHeader();
+    String expected = requiredId == null ? first.getClusterId() : requiredId;
+    statuses.forEach(
+        (node, status) -> {
+          String id = status.getHeader().getClusterId();
+          if (!id.equals(expected)) {
+            throw new CallFailedException(
+                Status.FAILED_PRECONDITION,
+                "different clusters: %s belongs to cluster %s, not to %s"
+                    .formatted(node.address(), id, expected));
+          }
+        });
+    if (!expected.equals(id())) {
+      if (!id().isEmpty()) {
+        checkSuccessor(first, statuses.values());
+      }
+      newest = first;
+    }
+    for (StatusResponse status : statuses.values()) {
+      accept(status.getHeader());
+      sawToken(status.getLastToken());
+    }
+    verified = true;
+  }
+
+  private void checkSuccessor(ResponseHeader header, Collection<StatusResponse> statuses) {
+    long tokensAbove =
+        statuses.stream()
+            .filter(status -> status.getFloor() != 0 || status.getLastToken() != 0)
+            .mapToLong(status -> status.getFloor() + (status.getTerm() << TOKEN_TERM_SHIFT))
+            .max()
+            .orElseThrow(
+                () ->
+                    new CallFailedException(
+                        Status.UNAVAILABLE, "the new cluster issues no tokens yet"));
+    if (!header.getIssuer().equals(newest.getIssuer()) || tokensAbove <= lastToken) {
+      throw new CallFailedException(
+          Status.FAILED_PRECONDITION,
+          "cluster %s cannot replace cluster %s: it has another issuer or lower tokens"
+              .formatted(header.getClusterId(), id()));
+    }
+  }
+}

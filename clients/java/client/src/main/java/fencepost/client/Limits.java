@@ -1,0 +1,34 @@
+package fencepost.client;
+
+import fencepost.guard.InvalidArgumentException;
+import java.time.Duration;
+
+/** The limits of durations, in milliseconds. */
+final class Limits {
+  static final long TTL_MIN_MS = 100;
+
+  /** The longest TTL, wait or timeout. */
+  static final long DAY_MS = 86_400_000;
+
+  /** Stands for no limit. Sums of it do not overflow. */
+  static final long FOREVER_MS = Long.MAX_VALUE / 4;
+
+  private Limits() {}
+
+  /** Returns a duration in milliseconds, if it is within the limits. */
+  static long check(String field, Duration value, long minMs, long maxMs) {
+    if (value == null
+        || value.compareTo(Duration.ofMillis(minMs)) < 0
+        || value.compareTo(Duration.ofMillis(maxMs)) > 0) {
+      throw new InvalidArgumentException(
+          field,
+          "must be from "
+              + minMs
+              + " ms to "
+              + Duration.ofMillis(maxMs).toHours()
+              + " h, but is "
+              + value);
+    }
+    return value.toMillis();
+  }
+}

@@ -1,0 +1,72 @@
+package fencepost.client;
+
+import com.google.protobuf.Any;
+import com.google.protobuf.Message;
+import com.google.rpc.ErrorInfo;
+import fencepost.v1.ClusterGrpc;
+import fencepost.v1.ClusterOuterClass.StatusRequest;
+import fencepost.v1.ClusterOuterClass.StatusResponse;
+import fencepost.v1.IssuerGrpc;
+import fencepost.v1.IssuerOuterClass.AcquireRequest;
+import fencepost.v1.IssuerOuterClass.AcquireResponse;
+import fencepost.v1.IssuerOuterClass.Granted;
+import fencepost.v1.IssuerOuterClass.InspectRequest;
+import fencepost.v1.IssuerOuterClass.InspectResponse;
+import fencepost.v1.IssuerOuterClass.ReleaseRequest;
+import fencepost.v1.IssuerOuterClass.ReleaseResponse;
+import fencepost.v1.IssuerOuterClass.RenewItem;
+import fencepost.v1.IssuerOuterClass.RenewOutcome;
+import fencepost.v1.IssuerOuterClass.RenewRequest;
+import fencepost.v1.IssuerOuterClass.RenewResponse;
+import fencepost.v1.IssuerOuterClass.Renewed;
+import fencepost.v1.IssuerOuterClass.ResponseHeader;
+import fencepost.v1.IssuerOuterClass.Token;
+import fencepost.v1.IssuerOuterClass.WithdrawRequest;
+import fencepost.v1.IssuerOuterClass.WithdrawResponse;
+import io.grpc.MethodDescriptor;
+import io.grpc.protobuf.StatusProto;
+import java.util.function.Function;
+
+/** A method of the protocol, with the way to the header of its response. */
+record Rpc<Q, R>(MethodDescriptor<Q, R> method, Function<R, ResponseHeader> header) {
+  static final Rpc<StatusRequest, StatusResponse> STATUS =
+      new Rpc<>(ClusterGrpc.getStatusMethod(), StatusResponse::getHeader);
+  static final Rpc<AcquireRequest, AcquireResponse> ACQUIRE =
+      new Rpc<>(IssuerGrpc.getAcquireMethod(), AcquireResponse::getHeader);
+  static final Rpc<WithdrawRequest, WithdrawResponse> WITHDRAW =
+      new Rpc<>(IssuerGrpc.getWithdrawMethod(), WithdrawResponse::getHeader);
+  static final Rpc<RenewRequest, RenewResponse> RENEW =
+      new Rpc<>(IssuerGrpc.getRenewMethod(), RenewResponse::getHeader);
+  static final Rpc<ReleaseRequest, ReleaseResponse> RELEASE =
+      new Rpc<>(IssuerGrpc.getReleaseMethod(), ReleaseResponse::getHeader);
+  static final Rpc<InspectRequest, InspectResponse> INSPECT =
+      new Rpc<>(IssuerGrpc.getInspectMethod(), InspectResponse::getHeader);
+
+  /**
+   * Loads the classes for renewals and errors now. Later, this would take its time from a lease.
+   */
+  static void warmUp() {
+    roundTrip(
+        RENEW.method.getRequestMarshaller(),
+        RenewRequest.newBuilder().addItems(RenewItem.newBuilder().setResource("r")).build());
+    roundTrip(
+        RENEW.method.getResponseMarshaller(),
+        RenewResponse.newBuilder()
+            .addOutcomes(RenewOutcome.newBuilder().setRenewed(Renewed.newBuilder()))
+            .build());
+    roundTrip(
+        ACQUIRE.method.getResponseMarshaller(),
+        AcquireResponse.newBuilder()
+            .setGranted(Granted.newBuilder().setToken(Token.newBuilder()))
+            .build());
+    var details = Any.pack(ErrorInfo.newBuilder().putMetadata("effect", "none").build());
+    StatusProto.fromThrowable(
+        StatusProto.toStatusRuntimeException(
+            com.google.rpc.Status.newBuilder().addDetails(details).build()));
+  }
+
+  private static <M extends Message> void roundTrip(
+      MethodDescriptor.Marshaller<M> marshaller, M message) {
+    marshaller.parse(message.toByteString().newInput());
+  }
+}

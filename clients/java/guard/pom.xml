@@ -1,0 +1,18 @@
+<project xmlns="http://maven.apache.org/POM/4.0.0">
+  <modelVersion>4.0.0</modelVersion>
+  <parent>
+    <groupId>fencepost</groupId>
+    <artifactId>fencepost-parent</artifactId>
+    <version>0.1.1</version>
+  </parent>
+  <artifactId>fencepost-guard</artifactId>
+  <description>Refuses stale fencing tokens in JDBC and Jakarta Servlet applications</description>
+  <dependencies>
+    <dependency>
+      <groupId>jakarta.servlet</groupId>
+      <artifactId>jakarta.servlet-api</artifactId>
+      <version>6.0.0</version>
+      <scope>provided</scope>
+    </dependency>
+  </dependencies>
+</project>

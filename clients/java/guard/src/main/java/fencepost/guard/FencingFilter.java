@@ -1,0 +1,199 @@
+package fencepost.guard;
+
+import static java.nio.charset.StandardCharsets.UTF_8;
+
+import jakarta.servlet.Filter;
+import jakarta.servlet.FilterChain;
+import jakarta.servlet.ServletException;
+import jakarta.servlet.ServletRequest;
+import jakarta.servlet.ServletResponse;
+import jakarta.servlet.http.HttpServletRequest;
+import jakarta.servlet.http.HttpServletResponse;
+import java.io.IOException;
+import java.util.Collections;
+import java.util.LinkedHashMap;
+import java.util.List;
+import java.util.Objects;
+import java.util.Optional;
+import java.util.Set;
+import java.util.function.Function;
+import java.util.stream.Stream;
+
+/**
+ * Reads the fencing headers of requests. It responds with 400 to missing or invalid ones, with 403
+ * to a token of another resource or issuer, and with 409 if the handler throws {@link
+ * StaleTokenException}. GET, HEAD, OPTIONS and TRACE need no token.
+ *
+ * <p>The filter does not compare tokens, because a newer holder could write between that check and
+ * the handler's write. The handler must pass {@link #sequencer} to a guarded write.
+ */
+public final class FencingFilter implements Filter {
+  private static final String ATTRIBUTE = Sequencer.class.getName();
+  private static final Set<String> SAFE_METHODS = Set.of("GET", "HEAD", "OPTIONS", "TRACE");
+  private static final long JSON_NUMBER_MAX = 1L << 53;
+
+  /** A chain of causes can be a cycle. */
+  private static final int CAUSES_MAX = 32;
+
+  private final Function<HttpServletRequest, String> resourceOf;
+  private final Optional<String> issuer;
+
+  /**
+   * Creates a filter that accepts any issuer.
+   *
+   * @param resourceOf returns the resource whose lock protects the target of a request, or null if
+   *     there is none
+   */
+  public FencingFilter(Function<HttpServletRequest, String> resourceOf) {
+    this(resourceOf, Optional.empty());
+  }
+
+  private FencingFilter(Function<HttpServletRequest, String> resourceOf, Optional<String> issuer) {
+    this.resourceOf = Objects.requireNonNull(resourceOf, "resourceOf");
+    this.issuer = issuer;
+  }
+
+  /** Returns a filter that also requires this name in X-Fencing-Issuer. */
+  public FencingFilter withIssuer(String name) {
+    return new FencingFilter(
+        resourceOf, Optional.of(Names.check("issuer", name, Names.ISSUER_CHARS_MAX)));
+  }
+
+  /**
+   * Returns what the request presented. It is empty if no token was needed or the filter did not
+   * run.
+   */
+  public static Optional<Sequencer> sequencer(ServletRequest request) {
+    return Optional.ofNullable((Sequencer) request.getAttribute(ATTRIBUTE));
+  }
+
+  @Override
+  public void doFilter(ServletRequest request, ServletResponse servletResponse, FilterChain chain)
+      throws IOException, ServletException {
+    var response = (HttpServletResponse) servletResponse;
+    if (!admit((HttpServletRequest) request, response)) {
+      return;
+    }
+    // A refusal discards what the handler has set, but keeps the headers of earlier filters.
+    var earlier = new LinkedHashMap<String, List<String>>();
+    response
+        .getHeaderNames()
+        .forEach(name -> earlier.put(name, List.copyOf(response.getHeaders(name))));
+    try {
+      chain.doFilter(request, response);
+    } catch (IOException | ServletException | RuntimeException e) {
+      Optional<StaleTokenException> stale = staleCause(e);
+      if (stale.isEmpty() || response.isCommitted()) {
+        throw e;
+      }
+      response.reset();
+      earlier.keySet().removeIf(response::containsHeader);
+      earlier.forEach((name, values) -> values.forEach(value -> response.addHeader(name, value)));
+      refuse(response, stale.get());
+    }
+  }
+
+  /** Sends the 409 for a stale token. Use it where the exception does not reach the filter. */
+  public static void refuse(HttpServletResponse response, StaleTokenException stale)
+      throws IOException {
+    response.setHeader("X-Required-Token", Long.toString(stale.required()));
+    send(
+        response,
+        HttpServletResponse.SC_CONFLICT,
+        "{\"error\":\"stale fencing token\",\"presented\":%s,\"required\":%s}"
+            .formatted(json(stale.presented()), json(stale.required())));
+  }
+
+  /** Returns whether the request may continue. If not, it has sent the response. */
+  private boolean admit(HttpServletRequest request, HttpServletResponse response)
+      throws IOException {
+    if (SAFE_METHODS.contains(request.getMethod())
+        && request.getHeader(Sequencer.TOKEN_HEADER) == null) {
+      return true;
+    }
+    Sequencer presented;
+    try {
+      presented = parse(request);
+    } catch (InvalidArgumentException e) {
+      return reject(response, HttpServletResponse.SC_BAD_REQUEST, e.getMessage());
+    }
+    if (!presented.resource().equals(resourceOf.apply(request))) {
+      return reject(
+          response,
+          HttpServletResponse.SC_FORBIDDEN,
+          "foreign fencing token: it is for another resource");
+    }
+    if (issuer.isPresent() && !issuer.equals(presented.issuer())) {
+      return reject(
+          response,
+          HttpServletResponse.SC_FORBIDDEN,
+          "foreign fencing token: it is from another issuer");
+    }
+    request.setAttribute(ATTRIBUTE, presented);
+    return true;
+  }
+
+  private Sequencer parse(HttpServletRequest request) {
+    boolean readIssuer = issuer.isPresent() || request.getHeader(Sequencer.ISSUER_HEADER) != null;
+    return new Sequencer(
+        token(header(request, Sequencer.TOKEN_HEADER)),
+        name(request, Sequencer.RESOURCE_HEADER, Names.RESOURCE_CHARS_MAX),
+        readIssuer
+            ? Optional.of(name(request, Sequencer.ISSUER_HEADER, Names.ISSUER_CHARS_MAX))
+            : Optional.empty());
+  }
+
+  private static long token(String text) {
+    long token;
+    try {
+      token = text.chars().allMatch(c -> c >= '0' && c <= '9') ? Long.parseLong(text) : 0;
+    } catch (NumberFormatException e) {
+      token = 0;
+    }
+    if (token < 1) {
+      throw Sequencer.invalidToken(Sequencer.TOKEN_HEADER);
+    }
+    return token;
+  }
+
+  private static String name(HttpServletRequest request, String header, int limit) {
+    return Names.decode(header, header(request, header), limit);
+  }
+
+  private static String header(HttpServletRequest request, String name) {
+    List<String> values = Collections.list(request.getHeaders(name));
+    if (values.size() != 1) {
+      throw new InvalidArgumentException(name, values.isEmpty() ? "is missing" : "is repeated");
+    }
+    return values.get(0).trim();
+  }
+
+  private static Optional<StaleTokenException> staleCause(Throwable error) {
+    return Stream.iterate(error, Objects::nonNull, Throwable::getCause)
+        .limit(CAUSES_MAX)
+        .filter(StaleTokenException.class::isInstance)
+        .map(StaleTokenException.class::cast)
+        .findFirst();
+  }
+
+  private static String json(long token) {
+    return token <= JSON_NUMBER_MAX ? Long.toString(token) : "\"" + token + "\"";
+  }
+
+  /**
+   * Sends an error and returns false. No message contains text of the request, so none needs
+   * escaping.
+   */
+  private static boolean reject(HttpServletResponse response, int status, String message)
+      throws IOException {
+    send(response, status, "{\"error\":\"" + message + "\"}");
+    return false;
+  }
+
+  private static void send(HttpServletResponse response, int status, String json)
+      throws IOException {
+    response.setStatus(status);
+    response.setContentType("application/json");
+    response.getOutputStream().write(json.getBytes(UTF_8));
+  }
+}

@@ -1,0 +1,18 @@
+package fencepost.guard;
+
+/** An argument, a setting or a header is invalid. Nothing was sent or written. */
+public final class InvalidArgumentException extends IllegalArgumentException {
+  private static final long serialVersionUID = 1;
+  private final String field;
+
+  /** Creates the exception. The problem continues a sentence that begins with the field. */
+  public InvalidArgumentException(String field, String problem) {
+    super(field + " " + problem);
+    this.field = field;
+  }
+
+  /** Returns the name of what is invalid, such as {@code resource} or {@code ttl}. */
+  public String field() {
+    return field;
+  }
+}

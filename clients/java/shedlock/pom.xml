@@ -1,0 +1,22 @@
+<project xmlns="http://maven.apache.org/POM/4.0.0">
+  <modelVersion>4.0.0</modelVersion>
+  <parent>
+    <groupId>fencepost</groupId>
+    <artifactId>fencepost-parent</artifactId>
+    <version>0.1.1</version>
+  </parent>
+  <artifactId>fencepost-shedlock</artifactId>
+  <description>A ShedLock provider with fencing tokens</description>
+  <dependencies>
+    <dependency>
+      <groupId>fencepost</groupId>
+      <artifactId>fencepost-client</artifactId>
+      <version>${project.version}</version>
+    </dependency>
+    <dependency>
+      <groupId>net.javacrumbs.shedlock</groupId>
+      <artifactId>shedlock-core</artifactId>
+      <version>7.2.1</version>
+    </dependency>
+  </dependencies>
+</project>

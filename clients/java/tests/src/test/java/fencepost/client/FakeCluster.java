@@ -1,0 +1,270 @@
+package fencepost.client;
+
+import static org.junit.jupiter.api.Assertions.assertFalse;
+
+import com.google.protobuf.Any;
+import com.google.protobuf.ByteString;
+import com.google.protobuf.Message;
+import com.google.rpc.ErrorInfo;
+import fencepost.v1.ClusterGrpc;
+import fencepost.v1.ClusterOuterClass.StatusResponse;
+import fencepost.v1.IssuerGrpc;
+import fencepost.v1.IssuerOuterClass.AcquireRequest;
+import fencepost.v1.IssuerOuterClass.AcquireResponse;
+import fencepost.v1.IssuerOuterClass.EndedHow;
+import fencepost.v1.IssuerOuterClass.InspectRequest;
+import fencepost.v1.IssuerOuterClass.InspectResponse;
+import fencepost.v1.IssuerOuterClass.Leader;
+import fencepost.v1.IssuerOuterClass.ReleaseRequest;
+import fencepost.v1.IssuerOuterClass.ReleaseResponse;
+import fencepost.v1.IssuerOuterClass.RenewItem;
+import fencepost.v1.IssuerOuterClass.RenewRequest;
+import fencepost.v1.IssuerOuterClass.RenewResponse;
+import fencepost.v1.IssuerOuterClass.ResponseHeader;
+import fencepost.v1.IssuerOuterClass.WithdrawRequest;
+import fencepost.v1.IssuerOuterClass.WithdrawResponse;
+import io.grpc.Server;
+import io.grpc.ServerServiceDefinition;
+import io.grpc.Status;
+import io.grpc.StatusRuntimeException;
+import io.grpc.netty.shaded.io.grpc.netty.NettyServerBuilder;
+import io.grpc.protobuf.StatusProto;
+import io.grpc.stub.ServerCalls;
+import java.io.IOException;
+import java.net.InetSocketAddress;
+import java.time.Duration;
+import java.time.Instant;
+import java.time.InstantSource;
+import java.util.ArrayList;
+import java.util.HashMap;
+import java.util.HashSet;
+import java.util.List;
+import java.util.Map;
+import java.util.Objects;
+import java.util.Set;
+import java.util.concurrent.CopyOnWriteArrayList;
+import java.util.concurrent.atomic.AtomicLong;
+import java.util.function.BooleanSupplier;
+import java.util.function.Function;
+import java.util.function.UnaryOperator;
+
+/**
+ * Two gRPC nodes with one table of locks and no queue. Leases expire by a wall clock that only the
+ * test moves, and that the clients read too.
+ */
+public final class FakeCluster implements AutoCloseable {
+  static final long FLOOR = 1L << 53;
+
+  /** As the result of a script: the node never responds. */
+  static final Object SILENCE = new Object();
+
+  record Call(int node, Object request) {}
+
+  private record Entry(AcquireRequest request, long token, long ttlMs, long sinceMs) {}
+
+  final List<Call> calls = new CopyOnWriteArrayList<>();
+  final List<String> ids = new CopyOnWriteArrayList<>(List.of("a".repeat(32), "a".repeat(32)));
+  final AtomicLong lastToken = new AtomicLong(FLOOR);
+
+  /** Returns a response builder, an exception, SILENCE, or null for the usual response. */
+  volatile Function<Call, Object> script = call -> null;
+
+  volatile String leader = "";
+
+  private final AtomicLong nowMs = new AtomicLong();
+  private final List<Server> servers = List.of(start(0), start(1));
+  private final List<FencepostClient> clients = new ArrayList<>();
+  private final Map<String, Entry> locks = new HashMap<>();
+  private final Set<ByteString> requestIds = new HashSet<>();
+
+  /** Waits for a condition. */
+  public static void eventually(BooleanSupplier condition) throws InterruptedException {
+    Deadline deadline = Deadline.after(60_000);
+    while (!condition.getAsBoolean()) {
+      assertFalse(deadline.hasPassed(), "the condition did not become true");
+      Thread.sleep(5);
+    }
+  }
+
+  /** Returns a new client, which is closed with the cluster. */
+  public FencepostClient client() {
+    return client(options -> options);
+  }
+
+  FencepostClient client(UnaryOperator<ClientOptions> change) {
+    var options =
+        ClientOptions.defaults().endpoints(address(0), address(1)).timeout(Duration.ofMinutes(1));
+    options.wallClock = clock();
+    var client = FencepostClient.create(change.apply(options));
+    clients.add(client);
+    return client;
+  }
+
+  /** Returns the wall clock. */
+  public InstantSource clock() {
+    return () -> Instant.ofEpochMilli(nowMs.get());
+  }
+
+  /** Moves the wall clock, as a suspend does. */
+  public void advanceMinutes(long minutes) {
+    nowMs.addAndGet(minutes * 60_000);
+  }
+
+  /** Returns whether the resource has a live grant. */
+  public synchronized boolean isLocked(String resource) {
+    Entry entry = locks.get(resource);
+    return entry != null && nowMs.get() < entry.sinceMs + entry.ttlMs;
+  }
+
+  /** Returns the requests of a type that the nodes have received. */
+  public <T> List<T> requests(Class<T> type) {
+    return calls.stream().map(Call::request).filter(type::isInstance).map(type::cast).toList();
+  }
+
+  synchronized void forgetLocks() {
+    locks.clear();
+  }
+
+  String address(int node) {
+    return "127.0.0.1:" + servers.get(node).getPort();
+  }
+
+  /** Replaces the script by one for a single type of request. */
+  <T> void on(Class<T> type, Function<T, Object> respond) {
+    script = call -> type.isInstance(call.request) ? respond.apply(type.cast(call.request)) : null;
+  }
+
+  ResponseHeader header(int node) {
+    return ResponseHeader.newBuilder()
+        .setClusterId(ids.get(node))
+        .setIssuer("test")
+        .setAppliedIndex(calls.size())
+        .setLeader(Leader.newBuilder().setAddress(leader))
+        .build();
+  }
+
+  static StatusRuntimeException error(Status status, Map<String, String> details) {
+    var info = ErrorInfo.newBuilder().putMetadata("effect", "none").putAllMetadata(details).build();
+    return StatusProto.toStatusRuntimeException(
+        com.google.rpc.Status.newBuilder()
+            .setCode(status.getCode().value())
+            .addDetails(Any.pack(info))
+            .build());
+  }
+
+  synchronized AcquireResponse.Builder acquire(AcquireRequest request) {
+    String resource = request.getResource();
+    if (requestIds.add(request.getRequestId()) && !isLocked(resource)) {
+      locks.put(
+          resource,
+          new Entry(request, lastToken.incrementAndGet(), request.getTtlMs(), nowMs.get()));
+    }
+    Entry entry = locks.get(resource);
+    var response = AcquireResponse.newBuilder();
+    if (entry == null) {
+      response.getEndedBuilder().setHow(EndedHow.ENDED_HOW_EXPIRED);
+    } else if (entry.request.getHolder().equals(request.getHolder())) {
+      response.getGrantedBuilder().setLeaseMs(entry.ttlMs).getTokenBuilder().setValue(entry.token);
+    } else {
+      response.getHeldBuilder().setHolder(entry.request.getHolder());
+    }
+    return response;
+  }
+
+  synchronized RenewResponse.Builder renew(RenewRequest request) {
+    var response = RenewResponse.newBuilder();
+    for (RenewItem item : request.getItemsList()) {
+      Entry entry = locks.get(item.getResource());
+      if (isLocked(item.getResource()) && entry.token == item.getToken()) {
+        long ttlMs = item.getTtlMs() == 0 ? entry.ttlMs : item.getTtlMs();
+        locks.put(item.getResource(), new Entry(entry.request, entry.token, ttlMs, nowMs.get()));
+        response.addOutcomesBuilder().getRenewedBuilder().setLeaseMs(ttlMs);
+      } else {
+        response.addOutcomesBuilder().getEndedBuilder().setHow(EndedHow.ENDED_HOW_EXPIRED);
+      }
+    }
+    return response;
+  }
+
+  private synchronized ReleaseResponse.Builder release(ReleaseRequest request) {
+    locks.computeIfPresent(
+        request.getResource(), (name, entry) -> entry.token == request.getToken() ? null : entry);
+    return ReleaseResponse.newBuilder();
+  }
+
+  private synchronized WithdrawResponse.Builder withdraw(WithdrawRequest request) {
+    var response = WithdrawResponse.newBuilder();
+    Entry entry = locks.get(request.getResource());
+    if (entry != null && entry.request.getRequestId().equals(request.getRequestId())) {
+      response.getGrantedBuilder().getTokenBuilder().setValue(entry.token);
+    }
+    return response;
+  }
+
+  private synchronized InspectResponse.Builder inspect(InspectRequest request) {
+    var response = InspectResponse.newBuilder();
+    if (isLocked(request.getResource())) {
+      Entry entry = locks.get(request.getResource());
+      response
+          .getGrantBuilder()
+          .setHolder(entry.request.getHolder())
+          .getTokenBuilder()
+          .setValue(entry.token);
+    }
+    return response;
+  }
+
+  private Server start(int node) {
+    var issuer = ServerServiceDefinition.builder(IssuerGrpc.SERVICE_NAME);
+    var cluster = ServerServiceDefinition.builder(ClusterGrpc.SERVICE_NAME);
+    serve(issuer, node, Rpc.ACQUIRE, this::acquire);
+    serve(issuer, node, Rpc.RENEW, this::renew);
+    serve(issuer, node, Rpc.RELEASE, this::release);
+    serve(issuer, node, Rpc.WITHDRAW, this::withdraw);
+    serve(issuer, node, Rpc.INSPECT, this::inspect);
+    serve(
+        cluster,
+        node,
+        Rpc.STATUS,
+        request -> StatusResponse.newBuilder().setFloor(lastToken.get()));
+    try {
+      return NettyServerBuilder.forAddress(new InetSocketAddress("127.0.0.1", 0))
+          .directExecutor()
+          .addService(issuer.build())
+          .addService(cluster.build())
+          .build()
+          .start();
+    } catch (IOException e) {
+      throw new IllegalStateException(e);
+    }
+  }
+
+  private <Q, R> void serve(
+      ServerServiceDefinition.Builder service, int node, Rpc<Q, R> rpc, Function<Q, Object> usual) {
+    service.addMethod(
+        rpc.method(),
+        ServerCalls.asyncUnaryCall(
+            (request, observer) -> {
+              var call = new Call(node, request);
+              calls.add(call);
+              Object result =
+                  Objects.requireNonNullElseGet(script.apply(call), () -> usual.apply(request));
+              if (result instanceof Throwable error) {
+                observer.onError(error);
+              } else if (result instanceof Message.Builder response) {
+                response.setField(
+                    response.getDescriptorForType().findFieldByName("header"), header(node));
+                observer.onNext(
+                    rpc.method().parseResponse(response.build().toByteString().newInput()));
+                observer.onCompleted();
+              }
+            }));
+  }
+
+  @Override
+  public void close() {
+    script = call -> null;
+    clients.forEach(FencepostClient::close);
+    servers.forEach(Server::shutdownNow);
+  }
+}

@@ -1,0 +1,90 @@
+package fencepost.client;
+
+import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertFalse;
+import static org.junit.jupiter.api.Assertions.assertNull;
+import static org.junit.jupiter.api.Assertions.assertThrows;
+
+import fencepost.guard.InvalidArgumentException;
+import io.grpc.Metadata;
+import java.nio.file.Files;
+import java.nio.file.Path;
+import java.time.Duration;
+import java.util.Arrays;
+import java.util.List;
+import java.util.Map;
+import org.junit.jupiter.api.Test;
+import org.junit.jupiter.api.function.Executable;
+import org.junit.jupiter.api.io.TempDir;
+
+class OptionsTest {
+  private static void assertInvalid(String field, Executable call) {
+    assertEquals(field, assertThrows(InvalidArgumentException.class, call).field());
+  }
+
+  @Test
+  void readsVariablesAsPeopleWriteThem() {
+    var options =
+        ClientOptions.fromEnv(
+            Map.of(
+                "FENCEPOST_ENDPOINTS",
+                " localhost:1, http://[::1]:2/,\n",
+                "FENCEPOST_TIMEOUT",
+                "1m 1.5s",
+                "FENCEPOST_CA",
+                ""));
+    assertEquals(List.of("localhost:1", "[::1]:2"), options.endpoints);
+    assertEquals(61_500, options.timeoutMs);
+    assertNull(options.ca);
+    FencepostClient.create(options).close();
+  }
+
+  @Test
+  void badSettingsNameTheirField() {
+    for (String bad : List.of(",", "host", "host:0", "host:65536", "https://host:1")) {
+      assertInvalid("endpoints", () -> ClientOptions.defaults().endpoints(bad));
+    }
+    for (String bad : List.of("10", "-1s", "1x", "0s", "25h")) {
+      assertInvalid("timeout", () -> ClientOptions.fromEnv(Map.of("FENCEPOST_TIMEOUT", bad)));
+    }
+    assertInvalid("certificate", () -> ClientOptions.fromEnv(Map.of("FENCEPOST_KEY", "key")));
+    assertInvalid("clusterId", () -> ClientOptions.defaults().clusterId("x"));
+    assertInvalid("holder", () -> ClientOptions.defaults().holder(" x"));
+    assertInvalid("ttl", () -> HoldOptions.defaults().withTtl(Duration.ofMillis(99)));
+    assertInvalid("ttl", () -> HoldOptions.defaults().withTtl(Duration.ofSeconds(Long.MAX_VALUE)));
+    assertInvalid("wait", () -> HoldOptions.defaults().withWait(Duration.ofNanos(-1)));
+  }
+
+  @Test
+  void namesAreLimitedInCodePoints() throws Exception {
+    try (var cluster = new FakeCluster()) {
+      var client = cluster.client(options -> options.holder("🔒".repeat(80)));
+      for (String bad :
+          Arrays.asList(null, "", " a", "a\u00a0", "a\nb", "\ud800", "x".repeat(161))) {
+        assertInvalid("resource", () -> client.hold(bad));
+      }
+      assertEquals(List.of(), cluster.calls);
+      assertEquals(55, client.hold("🔒".repeat(160)).holder().codePoints().count());
+    }
+  }
+
+  @Test
+  void accessTokenNeedsTlsAndStaysSecret(@TempDir Path directory) throws Exception {
+    Path token = Files.writeString(directory.resolve("token"), "\uFEFFsecret\r\n");
+    var options = ClientOptions.defaults().accessTokenFile(token);
+    assertInvalid("ca", () -> new Credentials(options));
+    assertInvalid("ca", () -> new Credentials(options.ca(token)));
+    options.ca(Files.writeString(directory.resolve("ca"), "-----BEGIN CERTIFICATE-----"));
+    assertEquals(
+        "Bearer secret",
+        new Credentials(options)
+            .headers()
+            .get(Metadata.Key.of("authorization", Metadata.ASCII_STRING_MARSHALLER)));
+    assertInvalid("ca", () -> FencepostClient.create(options));
+    Files.writeString(token, "secret\nsecret");
+    assertFalse(
+        assertThrows(InvalidArgumentException.class, () -> new Credentials(options))
+            .getMessage()
+            .contains("secret"));
+  }
+}

@@ -1,0 +1,111 @@
+package fencepost.client;
+
+import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertFalse;
+import static org.junit.jupiter.api.Assertions.assertThrows;
+import static org.junit.jupiter.api.Assertions.assertTrue;
+
+import fencepost.v1.IssuerOuterClass.AcquireRequest;
+import fencepost.v1.IssuerOuterClass.InspectRequest;
+import io.grpc.Status;
+import java.time.Duration;
+import java.util.List;
+import java.util.Map;
+import java.util.concurrent.atomic.AtomicBoolean;
+import org.junit.jupiter.api.AfterEach;
+import org.junit.jupiter.api.Test;
+import org.junit.jupiter.api.Timeout;
+import org.junit.jupiter.api.function.Executable;
+
+@Timeout(120)
+class TransportTest {
+  private static final String OTHER = "b".repeat(32);
+  private final FakeCluster cluster = new FakeCluster();
+  private final FencepostClient client = cluster.client();
+
+  @AfterEach
+  void stop() {
+    cluster.close();
+  }
+
+  private static Status.Code failure(Executable call) {
+    return assertThrows(CallFailedException.class, call).code();
+  }
+
+  @Test
+  void retriesOverloadOnlyAfterTheGivenTime() throws Exception {
+    cluster.on(
+        InspectRequest.class, request -> FakeCluster.error(Status.RESOURCE_EXHAUSTED, Map.of()));
+    assertEquals(Status.Code.RESOURCE_EXHAUSTED, failure(() -> client.inspect("r")));
+    var first = new AtomicBoolean(true);
+    cluster.on(
+        InspectRequest.class,
+        request ->
+            request.getResource().equals("s") && first.getAndSet(false)
+                ? FakeCluster.error(Status.RESOURCE_EXHAUSTED, Map.of("retry_after_ms", "300"))
+                : null);
+    Deadline earliest = Deadline.after(300);
+    client.inspect("s");
+    assertTrue(earliest.hasPassed());
+  }
+
+  @Test
+  void endsAtTheTimeout() {
+    cluster.script = call -> FakeCluster.SILENCE;
+    var impatient = cluster.client(options -> options.timeout(Duration.ofMillis(50)));
+    assertEquals(Status.Code.DEADLINE_EXCEEDED, failure(() -> impatient.hold("r")));
+  }
+
+  @Test
+  void backoffGrowsByRounds() {
+    var backoff = new Backoff(2, 500);
+    var down = new CallFailedException(Status.UNAVAILABLE, "");
+    for (long longest : new long[] {30, 30, 60, 60, 120, 120, 240, 240, 480, 480, 500, 500}) {
+      long pause = backoff.pauseAfter(down, 1);
+      assertTrue(pause > longest / 2 && pause <= longest);
+    }
+    backoff.pauseAfter(new CallFailedException(Status.DEADLINE_EXCEEDED, ""), 1);
+    assertEquals(500, backoff.attemptMs());
+    backoff.pauseAfter(down, 1);
+    assertEquals(1_000, backoff.attemptMs());
+  }
+
+  @Test
+  void followsLeaderHints() throws Exception {
+    for (int node : new int[] {1, 0}) {
+      cluster.leader = cluster.address(node);
+      var expected =
+          new FakeCluster.Call(node, InspectRequest.newBuilder().setResource("r" + node).build());
+      Deadline deadline = Deadline.after(60_000);
+      while (!cluster.calls.contains(expected)) {
+        assertFalse(deadline.hasPassed());
+        client.inspect("r" + node);
+      }
+    }
+  }
+
+  @Test
+  void skipsNodeWithoutCluster() throws Exception {
+    cluster.ids.set(0, "");
+    assertEquals(FakeCluster.FLOOR + 1, client.hold("r").token());
+  }
+
+  @Test
+  void refusesAnotherClusterThanTheRequiredOne() {
+    var pinned = cluster.client(options -> options.clusterId(OTHER));
+    assertEquals(Status.Code.FAILED_PRECONDITION, failure(() -> pinned.hold("r")));
+    assertEquals(List.of(), cluster.requests(AcquireRequest.class));
+  }
+
+  @Test
+  void followsNewClusterOnlyIfItsTokensAreHigher() throws Exception {
+    Lease old = client.hold("r");
+    cluster.forgetLocks();
+    cluster.lastToken.set(5);
+    cluster.ids.replaceAll(id -> OTHER);
+    assertEquals(Status.Code.FAILED_PRECONDITION, failure(() -> client.inspect("r")));
+    cluster.lastToken.set(2 * FakeCluster.FLOOR);
+    assertTrue(client.hold("r").token() > old.token());
+    assertThrows(LeaseLostException.class, old::check);
+  }
+}

@@ -1,0 +1,142 @@
+package fencepost.guard;
+
+import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertThrows;
+
+import java.lang.reflect.Proxy;
+import java.sql.Connection;
+import java.sql.DatabaseMetaData;
+import java.sql.DriverManager;
+import java.sql.PreparedStatement;
+import java.sql.ResultSet;
+import java.sql.SQLException;
+import java.util.ArrayList;
+import java.util.Collections;
+import java.util.List;
+import java.util.Map;
+import org.junit.jupiter.api.AfterEach;
+import org.junit.jupiter.api.BeforeEach;
+import org.junit.jupiter.api.Test;
+import org.junit.jupiter.api.function.Executable;
+
+class GuardedTableTest {
+  private static final GuardedTable TABLE = new GuardedTable("public.order");
+  private static final Map<String, ?> KEY = Map.of("shop", "a", "id", 1);
+  private Connection connection;
+
+  @BeforeEach
+  void createTable() throws SQLException {
+    connection = DriverManager.getConnection("jdbc:h2:mem:");
+    connection
+        .createStatement()
+        .execute(
+            "CREATE TABLE \"ORDER\" (shop VARCHAR, id INT, \"Note\" VARCHAR, fencing_token"
+                + " BIGINT)");
+    connection
+        .createStatement()
+        .execute("INSERT INTO \"ORDER\" VALUES ('a', 1, 'old', NULL), ('a', 2, 'other', 0)");
+  }
+
+  @AfterEach
+  void close() throws SQLException {
+    connection.close();
+  }
+
+  private String notes() throws SQLException {
+    ResultSet row =
+        connection
+            .createStatement()
+            .executeQuery(
+                "SELECT LISTAGG(\"Note\", '|') WITHIN GROUP (ORDER BY id) FROM \"ORDER\"");
+    row.next();
+    return row.getString(1);
+  }
+
+  @Test
+  void admitsNullMarkAndEqualTokenAndBindsValues() throws SQLException {
+    TABLE.update(connection, 7, KEY, Collections.singletonMap("Note", null));
+    assertEquals("other", notes());
+    TABLE.update(connection, 7, KEY, Map.of("Note", "it's ?; --"));
+    assertEquals("it's ?; --|other", notes());
+  }
+
+  @Test
+  void tellsStaleFromNotFound() throws SQLException {
+    TABLE.update(connection, Long.MAX_VALUE, KEY, Map.of());
+    var stale =
+        assertThrows(
+            StaleTokenException.class,
+            () -> TABLE.update(connection, Long.MAX_VALUE - 1, KEY, Map.of("Note", "late")));
+    assertEquals(Long.MAX_VALUE - 1, stale.presented());
+    assertEquals(Long.MAX_VALUE, stale.required());
+    assertEquals("old|other", notes());
+    assertThrows(
+        RowNotFoundException.class, () -> TABLE.update(connection, 1, Map.of("id", 3), Map.of()));
+  }
+
+  @Test
+  void reportsAmbiguousKeyAndLeavesTheTransactionOpen() throws SQLException {
+    connection.setAutoCommit(false);
+    assertThrows(
+        SQLException.class,
+        () -> TABLE.update(connection, 1, Map.of("shop", "a"), Map.of("Note", "new")));
+    connection.rollback();
+    assertEquals("old|other", notes());
+  }
+
+  @Test
+  void badArgumentsNameTheirField() {
+    Map.<String, Executable>of(
+            "table", () -> new GuardedTable("a\"b"),
+            "tokenColumn", () -> new GuardedTable("a", "x".repeat(64)),
+            "token", () -> TABLE.update(connection, 0, KEY, Map.of()),
+            "key", () -> TABLE.update(connection, 1, Map.of(), Map.of()),
+            "values", () -> TABLE.update(connection, 1, KEY, Map.of("Fencing_Token", 0)))
+        .forEach(
+            (field, call) ->
+                assertEquals(field, assertThrows(InvalidArgumentException.class, call).field()));
+  }
+
+  @Test
+  void unchangedRowIsSuccessOnlyInMySql() throws SQLException {
+    var statements = new ArrayList<Object>();
+    TABLE.update(unchanging("MySQL", statements), 7, Map.of("id", 1), Map.of());
+    assertEquals(
+        "SELECT `fencing_token` FROM `public`.`order` WHERE `id` = ? FOR UPDATE",
+        statements.get(1));
+    assertThrows(
+        SQLException.class, () -> TABLE.update(unchanging("MySQL", statements), 8, KEY, Map.of()));
+    assertThrows(
+        SQLException.class,
+        () -> TABLE.update(unchanging("PostgreSQL", statements), 7, KEY, Map.of()));
+  }
+
+  /** A database in which updates change no row, and the mark is 7. */
+  private Connection unchanging(String product, List<Object> statements) {
+    Class<?>[] types = {Connection.class, DatabaseMetaData.class};
+    Object row = answering(ResultSet.class, Map.of("next", true, "getLong", 7L));
+    return (Connection)
+        Proxy.newProxyInstance(
+            getClass().getClassLoader(),
+            types,
+            (self, method, arguments) ->
+                switch (method.getName()) {
+                  case "getDatabaseProductName" -> product;
+                  case "getIdentifierQuoteString" -> "`";
+                  case "storesUpperCaseIdentifiers" -> false;
+                  case "prepareStatement" -> {
+                    statements.add(arguments[0]);
+                    yield answering(
+                        PreparedStatement.class, Map.of("executeUpdate", 0, "executeQuery", row));
+                  }
+                  default -> self;
+                });
+  }
+
+  private Object answering(Class<?> type, Map<String, ?> results) {
+    return Proxy.newProxyInstance(
+        getClass().getClassLoader(),
+        new Class<?>[] {type},
+        (self, method, arguments) -> results.get(method.getName()));
+  }
+}
