@@ -1,0 +1,254 @@
+package fencepost.conformance;
+
+import static java.nio.charset.StandardCharsets.UTF_8;
+import static java.util.concurrent.TimeUnit.NANOSECONDS;
+
+import com.google.gson.Gson;
+import com.google.gson.GsonBuilder;
+import com.google.gson.JsonObject;
+import com.google.gson.JsonParser;
+import fencepost.client.CallFailedException;
+import fencepost.client.ClientClosedException;
+import fencepost.client.FencepostClient;
+import fencepost.client.HoldOptions;
+import fencepost.client.Lease;
+import fencepost.client.LeaseLostException;
+import fencepost.client.LockState;
+import fencepost.client.NotAcquiredException;
+import fencepost.guard.InvalidArgumentException;
+import java.io.BufferedReader;
+import java.io.InputStreamReader;
+import java.io.PrintStream;
+import java.time.Duration;
+import java.util.ArrayList;
+import java.util.HashMap;
+import java.util.LinkedHashMap;
+import java.util.List;
+import java.util.Map;
+import java.util.concurrent.Callable;
+import java.util.concurrent.ConcurrentHashMap;
+import java.util.concurrent.CopyOnWriteArrayList;
+import java.util.concurrent.CountDownLatch;
+import java.util.concurrent.ExecutionException;
+import java.util.concurrent.ExecutorService;
+import java.util.concurrent.Executors;
+import java.util.concurrent.Future;
+import java.util.concurrent.atomic.AtomicLong;
+
+/** Lets the conformance suite use the client: one JSON command or event a line. */
+public final class Driver {
+  private static final Gson JSON = new GsonBuilder().serializeNulls().create();
+  private static final PrintStream OUT = new PrintStream(System.out, true, UTF_8);
+  private static final int PARALLEL_CALLS = 8;
+
+  private final Map<String, Command> running = new ConcurrentHashMap<>();
+  private final FencepostClient client;
+
+  private Driver(FencepostClient client) {
+    this.client = client;
+  }
+
+  /** Runs commands until the input ends. */
+  public static void main(String[] arguments) {
+    try (var client = FencepostClient.fromEnv()) {
+      var driver = new Driver(client);
+      OUT.println(JSON.toJson(new HashMap<>(Map.of("event", "ready"))));
+      new BufferedReader(new InputStreamReader(System.in, UTF_8))
+          .lines()
+          .filter(line -> !line.isBlank())
+          .forEach(line -> driver.dispatch(JsonParser.parseString(line).getAsJsonObject()));
+    }
+    System.exit(0);
+  }
+
+  private void dispatch(JsonObject fields) {
+    var command = new Command(fields);
+    Command hold = running.getOrDefault(command.id, command);
+    switch (command.text("op")) {
+      case "check" -> command.emit("checked", "ok", hold.isHeld());
+      case "release" -> hold.released.countDown();
+      case "cancel" -> hold.thread.interrupt();
+      default -> {
+        running.putIfAbsent(command.id, command);
+        command.thread.start();
+      }
+    }
+  }
+
+  private interface Step {
+    void run(int index) throws Exception;
+  }
+
+  /** Runs the steps 0 to count - 1, and then throws the first failure. */
+  private static void inParallel(int threads, int count, Step step) throws Exception {
+    List<Callable<Void>> steps = new ArrayList<>();
+    for (int i = 0; i < count; i++) {
+      int index = i;
+      steps.add(
+          () -> {
+            step.run(index);
+            return null;
+          });
+    }
+    ExecutorService pool = Executors.newFixedThreadPool(threads);
+    try {
+      for (Future<Void> result : pool.invokeAll(steps)) {
+        result.get();
+      }
+    } catch (ExecutionException e) {
+      throw e.getCause() instanceof Exception cause ? cause : e;
+    } finally {
+      pool.shutdownNow();
+    }
+  }
+
+  private final class Command {
+    private final JsonObject fields;
+    private final String id;
+    private final Thread thread = new Thread(this::run);
+    private final CountDownLatch released = new CountDownLatch(1);
+    private final List<Lease> leases = new CopyOnWriteArrayList<>();
+
+    Command(JsonObject fields) {
+      this.fields = fields;
+      id = text("id");
+    }
+
+    private void run() {
+      try {
+        switch (text("op")) {
+          case "hold" -> keep(client.hold(text("resource"), options()));
+          case "elect" -> keep(client.elect(text("resource"), options()));
+          case "hold_many" -> holdMany();
+          case "cycle" -> cycle();
+          case "inspect" -> inspect();
+          case "close" -> {
+            client.close();
+            finish("closed");
+          }
+          default -> throw new InvalidArgumentException("op", "is unknown");
+        }
+      } catch (NotAcquiredException e) {
+        finish("not_acquired");
+      } catch (InterruptedException e) {
+        finish("cancelled");
+      } catch (LeaseLostException e) {
+        finish("released", "lost", true);
+      } catch (InvalidArgumentException e) {
+        finish("error", "kind", "invalid", "field", e.field(), "message", e.getMessage());
+      } catch (ClientClosedException e) {
+        finish("error", "kind", "closed", "message", e.getMessage());
+      } catch (CallFailedException e) {
+        finish("error", "kind", "failed", "code", e.code().value(), "message", e.getMessage());
+      } catch (Exception e) {
+        finish("error", "kind", "failed", "message", e.toString());
+      }
+    }
+
+    private void keep(Lease lease) throws InterruptedException {
+      try (lease) {
+        leases.add(lease);
+        emit(
+            "held",
+            "token",
+            Long.toString(lease.token()),
+            "holder",
+            lease.holder(),
+            "headers",
+            lease.headers());
+        lease.onLost(loss -> emit("lost"));
+        released.await();
+      }
+      finish("released", "lost", false);
+    }
+
+    private void holdMany() throws Exception {
+      try {
+        inParallel(
+            PARALLEL_CALLS,
+            fields.get("count").getAsInt(),
+            n -> {
+              Lease lease = client.hold(text("prefix") + n, options());
+              leases.add(lease);
+              lease.onLost(loss -> emit("lost"));
+            });
+        emit("held_many");
+        released.await();
+      } finally {
+        inParallel(PARALLEL_CALLS, leases.size(), n -> leases.get(n).close());
+      }
+      finish("released", "lost", false);
+    }
+
+    private void cycle() throws Exception {
+      int holders = fields.get("holders").getAsInt();
+      long nanos = duration("duration_ms").toNanos();
+      var count = new AtomicLong();
+      long start = System.nanoTime();
+      inParallel(
+          holders,
+          holders,
+          n -> {
+            String resource = text("prefix") + n;
+            while (System.nanoTime() - start < nanos) {
+              client.hold(resource).close();
+              count.incrementAndGet();
+            }
+          });
+      finish(
+          "cycled",
+          "count",
+          count.get(),
+          "elapsed_ms",
+          NANOSECONDS.toMillis(System.nanoTime() - start));
+    }
+
+    private void inspect() throws InterruptedException {
+      LockState state = client.inspect(text("resource"));
+      finish(
+          "inspected",
+          "token",
+          state.token().map(String::valueOf).orElse(null),
+          "holder",
+          state.holder().orElse(null),
+          "waiters",
+          state.waiters());
+    }
+
+    private boolean isHeld() {
+      try {
+        leases.forEach(Lease::check);
+        return !leases.isEmpty();
+      } catch (LeaseLostException e) {
+        return false;
+      }
+    }
+
+    private HoldOptions options() {
+      HoldOptions options = HoldOptions.defaults().withTtl(duration("ttl_ms"));
+      return fields.has("wait_ms") ? options.withWait(duration("wait_ms")) : options;
+    }
+
+    private Duration duration(String name) {
+      return Duration.ofMillis(fields.get(name).getAsLong());
+    }
+
+    private String text(String name) {
+      return fields.get(name).getAsString();
+    }
+
+    /** Emits the last event, after which the suite may use the id again. */
+    private void finish(String event, Object... namesAndValues) {
+      running.remove(id, this);
+      emit(event, namesAndValues);
+    }
+
+    private void emit(String event, Object... namesAndValues) {
+      var object = new LinkedHashMap<Object, Object>(Map.of("event", event, "id", id));
+      for (int i = 0; i < namesAndValues.length; i += 2) {
+        object.put(namesAndValues[i], namesAndValues[i + 1]);
+      }
+      OUT.println(JSON.toJson(object));
+    }
+  }
+}
