@@ -1,0 +1,155 @@
+// Lets the conformance suite drive the client: commands on stdin, events on stdout, one JSON object a line.
+
+import { createInterface } from "node:readline";
+
+import {
+  CallFailedError,
+  Client,
+  ClientClosedError,
+  InvalidArgumentError,
+  LeaseLostError,
+  NotAcquiredError,
+} from "fencepost";
+import type { Lease } from "fencepost";
+
+/** Each operation has only some of these fields. */
+interface Command {
+  op: string;
+  id: string;
+  resource: string;
+  prefix: string;
+  ttl_ms?: number;
+  wait_ms?: number;
+  count: number;
+  holders: number;
+  duration_ms: number;
+}
+
+const client = new Client();
+const blocks = new Map<string, Block>();
+
+function emit(event: string, id?: string, fields: object = {}): void {
+  console.log(JSON.stringify({ event, id, ...fields }));
+}
+
+/** Keeps the leases of one command until `release` or `cancel`. */
+class Block {
+  readonly leases: Lease[] = [];
+  readonly cancellation = new AbortController();
+  end = () => {};
+  readonly #ended = new Promise<void>((resolve) => (this.end = resolve));
+
+  constructor(readonly id: string) {
+    blocks.set(id, this);
+  }
+
+  async keep(lease: Lease): Promise<void> {
+    const onLost = () => emit("lost", this.id);
+    this.leases.push(lease);
+    lease.signal.addEventListener("abort", onLost);
+    await this.#ended;
+    lease.signal.removeEventListener("abort", onLost);
+  }
+
+  check(): boolean {
+    try {
+      for (const lease of this.leases) lease.check();
+      return this.leases.length > 0;
+    } catch (error) {
+      if (error instanceof LeaseLostError) return false;
+      throw error;
+    }
+  }
+
+  /** Reports the result when the library has returned from all `holds`. */
+  async finish(holds: Promise<void>[]): Promise<void> {
+    const { signal } = this.cancellation;
+    let lost = false;
+    const onError = (error: unknown) => {
+      if (error instanceof LeaseLostError) lost = true;
+      else if (error !== signal.reason) throw error;
+    };
+    await Promise.all(holds.map((hold) => hold.catch(onError))).finally(this.end);
+    if (signal.aborted) emit("cancelled", this.id);
+    else emit("released", this.id, { lost });
+  }
+}
+
+function hold({ op, id, resource, ttl_ms: ttlMs, wait_ms: waitMs }: Command): Promise<void> {
+  const block = new Block(id);
+  const { signal } = block.cancellation;
+  const work = (lease: Lease) => {
+    emit("held", id, { token: String(lease.token), holder: lease.holder, headers: lease.headers() });
+    return block.keep(lease);
+  };
+  if (op === "elect") return block.finish([client.elect(resource, { ttlMs, signal }, work)]);
+  return block.finish([client.hold(resource, { ttlMs, waitMs, signal }, work)]);
+}
+
+function holdMany({ id, prefix, count, ttl_ms: ttlMs }: Command): Promise<void> {
+  const block = new Block(id);
+  const work = (lease: Lease) => {
+    if (block.leases.length + 1 === count) emit("held_many", id);
+    return block.keep(lease);
+  };
+  return block.finish(Array.from({ length: count }, (_, n) => client.hold(`${prefix}${n}`, { ttlMs }, work)));
+}
+
+async function cycle({ id, prefix, holders, duration_ms: durationMs }: Command): Promise<void> {
+  const started = performance.now();
+  let count = 0;
+  const loop = async (resource: string) => {
+    while (performance.now() - started < durationMs) await client.hold(resource, () => count++);
+  };
+  await Promise.all(Array.from({ length: holders }, (_, n) => loop(`${prefix}${n}`)));
+  emit("cycled", id, { count, elapsed_ms: Math.round(performance.now() - started) });
+}
+
+async function inspect({ id, resource }: Command): Promise<void> {
+  const { grant, waiters } = await client.inspect(resource);
+  emit("inspected", id, { token: grant?.token.toString() ?? null, holder: grant?.holder ?? null, waiters });
+}
+
+async function run(command: Command): Promise<void> {
+  const { op, id } = command;
+  const block = blocks.get(id);
+  switch (op) {
+    case "hold":
+    case "elect":
+      return hold(command);
+    case "hold_many":
+      return holdMany(command);
+    case "cycle":
+      return cycle(command);
+    case "inspect":
+      return inspect(command);
+    case "check":
+      return emit("checked", id, { ok: block?.check() ?? false });
+    case "release":
+      return block?.end();
+    case "cancel":
+      block?.cancellation.abort();
+      return block?.end();
+    case "close":
+      await client.close();
+      return emit("closed", id);
+    default:
+      throw new Error(`unknown operation ${op}`);
+  }
+}
+
+function report({ op, id }: Command, error: Error): void {
+  const { message } = error;
+  if (error instanceof NotAcquiredError && op === "hold") emit("not_acquired", id);
+  else if (error instanceof InvalidArgumentError) emit("error", id, { kind: "invalid", message, field: error.field });
+  else if (error instanceof ClientClosedError) emit("error", id, { kind: "closed", message });
+  else emit("error", id, { kind: "failed", message, code: error instanceof CallFailedError ? error.code : undefined });
+}
+
+createInterface({ input: process.stdin })
+  .on("line", (line) => {
+    const command = JSON.parse(line) as Command;
+    run(command).catch((error: Error) => report(command, error));
+  })
+  .on("close", () => void client.close());
+emit("ready");

@@ -1,0 +1,30 @@
+const PAUSE_MS = 30;
+const PAUSE_MS_MAX = 500;
+/** Keeps a call that has outlasted a long outage able to notice a frozen node. */
+const TIMEOUT_FACTOR_MAX = 16;
+
+/** The pauses and timeouts of one call. They grow with each round, in which the call tries every node once. */
+export class Backoff<Node> {
+  /** The nodes that have failed in this round. */
+  readonly tried = new Set<Node>();
+  timeoutFactor = 1;
+  #pauseMs = PAUSE_MS;
+  #timeouts = 0;
+
+  constructor(private readonly nodes: number) {}
+
+  /** Records a failure of `failed`, and returns the pause before the next attempt. */
+  next(failed: Node[], timedOut: boolean): number {
+    for (const node of failed) this.tried.add(node);
+    if (timedOut) this.#timeouts += failed.length;
+    const jitter = 1 - Math.random() / 4;
+    if (this.tried.size < this.nodes) return PAUSE_MS * jitter;
+
+    // One timeout suggests a frozen node. Many suggest a slow network, even if another node is down.
+    if (2 * this.#timeouts >= this.nodes) this.timeoutFactor = Math.min(2 * this.timeoutFactor, TIMEOUT_FACTOR_MAX);
+    this.tried.clear();
+    this.#timeouts = 0;
+    this.#pauseMs = Math.min(2 * this.#pauseMs, PAUSE_MS_MAX);
+    return this.#pauseMs * jitter;
+  }
+}

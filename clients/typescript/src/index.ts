@@ -1,0 +1,14 @@
+// Distributed locks with fencing tokens. The guards that check the tokens are in "fencepost/guard".
+
+export { Client } from "./client.js";
+export type { CallOptions, ElectOptions, HoldOptions, LockState } from "./client.js";
+export {
+  CallFailedError,
+  ClientClosedError,
+  FencepostError,
+  InvalidArgumentError,
+  LeaseLostError,
+  NotAcquiredError,
+} from "./errors.js";
+export type { Lease } from "./lease.js";
+export type { ClientOptions } from "./settings.js";

@@ -1,0 +1,119 @@
+import { CallFailedError } from "./errors.js";
+import { EndedHow, Issuer } from "./gen/fencepost/v1/issuer_pb.js";
+import type { Grant } from "./lease.js";
+import { ATTEMPT_MS, type Router } from "./router.js";
+import { Instant, sleep } from "./time.js";
+
+/** The protocol's limit for one Renew. */
+const BATCH_MAX = 400;
+/** Timers stop during a suspend, so the renewer reads the clock at least this often. */
+const TICK_MS = 100;
+
+/** The grants of one Renew in progress. */
+interface Batch {
+  grants: Set<Grant>;
+  stop: AbortController;
+}
+
+/** Renews all leases of a client, and ends them at their deadlines. Its one timer runs only while there are leases. */
+export class Renewer {
+  readonly #grants = new Set<Grant>();
+  readonly #renewing = new Map<Grant, Batch>();
+  #timer?: NodeJS.Timeout;
+  #nextTick = Infinity;
+
+  constructor(private readonly router: Router) {}
+
+  /** Renews `grant` until it ends. */
+  add(grant: Grant): void {
+    this.#grants.add(grant);
+    grant.signal.addEventListener("abort", () => this.#remove(grant));
+    this.#tickWithin(grant.untilRenewalMs());
+  }
+
+  endAll(why: string): void {
+    for (const grant of this.#grants) grant.end(why);
+  }
+
+  #remove(grant: Grant): void {
+    this.#grants.delete(grant);
+    this.#leaveBatch(grant);
+    if (this.#grants.size > 0) return;
+    clearTimeout(this.#timer);
+    this.#nextTick = Infinity;
+  }
+
+  #leaveBatch(grant: Grant): void {
+    const batch = this.#renewing.get(grant);
+    this.#renewing.delete(grant);
+    batch?.grants.delete(grant);
+    if (batch?.grants.size === 0) batch.stop.abort();
+  }
+
+  #tickWithin(ms: number): void {
+    const delayMs = Math.max(0, Math.min(ms, TICK_MS));
+    if (this.#grants.size === 0 || performance.now() + delayMs >= this.#nextTick) return;
+    clearTimeout(this.#timer);
+    this.#nextTick = performance.now() + delayMs;
+    this.#timer = setTimeout(() => this.#tick(), delayMs);
+  }
+
+  #tick(): void {
+    const due: Grant[] = [];
+    let nextMs = TICK_MS;
+    for (const grant of this.#grants) {
+      if (!grant.isLive()) continue;
+      nextMs = Math.min(nextMs, grant.remainingMs());
+      if (this.#renewing.has(grant)) continue;
+      // Leases that are almost due share the call.
+      if (grant.untilRenewalMs() <= Math.min(grant.ttlMs / 30, TICK_MS)) due.push(grant);
+      else nextMs = Math.min(nextMs, grant.untilRenewalMs());
+    }
+    // The shortest TTL of a batch sets its timeout, so similar ones go together.
+    due.sort((a, b) => a.ttlMs - b.ttlMs);
+    while (due.length > 0) void this.#renew(due.splice(0, BATCH_MAX).filter((grant) => grant.isLive()));
+    this.#nextTick = Infinity;
+    this.#tickWithin(nextMs);
+  }
+
+  /** Retries every error, until each grant is renewed or has ended. */
+  async #renew(grants: Grant[]): Promise<void> {
+    const batch = { grants: new Set(grants), stop: new AbortController() };
+    for (const grant of grants) this.#renewing.set(grant, batch);
+    while (batch.grants.size > 0) {
+      const attemptMs = Math.min(ATTEMPT_MS, ...[...batch.grants].map((grant) => grant.ttlMs / 6));
+      try {
+        await this.#call(batch, attemptMs);
+      } catch (error) {
+        for (const grant of batch.grants) grant.renewalError = error;
+        await sleep(attemptMs / 4, batch.stop.signal).catch(() => {});
+      }
+    }
+  }
+
+  async #call(batch: Batch, attemptMs: number): Promise<void> {
+    let grants = [...batch.grants];
+    let sent = new Instant();
+    const request = () => {
+      grants = [...batch.grants];
+      sent = new Instant();
+      return { items: grants.map((grant) => grant.key) };
+    };
+    const timeoutMs = Math.max(...grants.map((grant) => grant.remainingMs()));
+    const limits = { attemptMs, timeoutMs, signal: batch.stop.signal };
+    const { outcomes } = await this.router.call(Issuer.method.renew, request, limits);
+    for (const [index, grant] of grants.entries()) {
+      const outcome = outcomes[index]?.outcome;
+      if (outcome?.case === "renewed") {
+        grant.renewed({ sent, leaseMs: Number(outcome.value.leaseMs) });
+        this.#leaveBatch(grant);
+        this.#tickWithin(grant.untilRenewalMs());
+      } else if (outcome?.case === "ended") {
+        grant.end(`the cluster reports it as ${EndedHow[outcome.value.how]?.toLowerCase() ?? "ended"}`);
+      } else if (outcome?.case === "unknown") {
+        grant.end("the cluster does not know its token");
+      }
+    }
+    if (batch.grants.size > 0) throw new CallFailedError("the response to Renew lacks an outcome");
+  }
+}

@@ -1,0 +1,152 @@
+import type { DescMessage, DescMethodUnary, MessageInitShape, MessageShape } from "@bufbuild/protobuf";
+import { status } from "@grpc/grpc-js";
+
+import { Backoff } from "./backoff.js";
+import { KnownCluster } from "./cluster.js";
+import { Endpoint } from "./endpoint.js";
+import { Issuer, type ResponseHeader } from "./gen/fencepost/v1/issuer_pb.js";
+import { Semaphore } from "./semaphore.js";
+import type { Settings } from "./settings.js";
+import { isRetryable, StatusError } from "./status.js";
+import { abortable, sleep } from "./time.js";
+
+export const ATTEMPT_MS = 1000;
+const PROBE_MS = 500;
+/** A larger burst could occupy the event loop until all its attempts have timed out, and so could their retries. */
+const CONCURRENT_ATTEMPTS_MAX = 64;
+/** How long a node that has failed is not preferred, although others still name it as the leader. */
+const AVOID_MS = 5000;
+/** A waiting attempt that stayed open for so long was healthy, so its failure begins a new outage. */
+const HEALTHY_MS = 10_000;
+const WARNING_INTERVAL_MS = 60_000;
+
+export interface CallLimits {
+  signal?: AbortSignal;
+  /** The time for all attempts; by default that of the client. */
+  timeoutMs?: number;
+  /** The time for each attempt of the first round. */
+  attemptMs?: number;
+  /** The time that the call may also spend in a queue. */
+  waitMs?: number;
+}
+
+/** Chooses a node for each call, and retries at the others. */
+export class Router {
+  readonly cluster: KnownCluster;
+  readonly timeoutMs: number;
+  readonly #endpoints: Endpoint[];
+  readonly #attempts = new Semaphore(CONCURRENT_ATTEMPTS_MAX);
+  /** The index of the endpoint that calls try first. */
+  #preferred = 0;
+  #verifying?: Promise<void>;
+  #warnedAt = -Infinity;
+
+  constructor(settings: Settings, onClusterReplaced: () => void) {
+    this.timeoutMs = settings.timeoutMs;
+    this.#endpoints = settings.endpoints.map((address) => new Endpoint(address, settings));
+    this.cluster = new KnownCluster(this.#endpoints, settings.clusterId, onClusterReplaced);
+  }
+
+  /** Returns the first response of the known cluster. `request` runs just before each attempt is sent. */
+  async call<I extends DescMessage, O extends DescMessage>(
+    method: DescMethodUnary<I, O>,
+    request: () => MessageInitShape<I>,
+    { signal, timeoutMs = this.timeoutMs, attemptMs = ATTEMPT_MS, waitMs = 0 }: CallLimits = {},
+  ): Promise<MessageShape<O>> {
+    let failingSince = performance.now();
+    // The cluster allows for slow clocks, so its waits are slightly longer.
+    const waitEnd = failingSince + waitMs + waitMs / 256;
+    const remainingMs = () => waitEnd + timeoutMs - performance.now();
+    let backoff = new Backoff<Endpoint>(this.#endpoints.length);
+    // Waiters would keep their permits for hours, and renewals must not be delayed.
+    const needsPermit = waitMs === 0 && method.name !== Issuer.method.renew.name;
+
+    for (;;) {
+      signal?.throwIfAborted();
+      let started = performance.now();
+      const factor = backoff.timeoutFactor;
+      const limitMs = attemptMs * factor + Math.max(0, waitEnd - started);
+      let endpoint: Endpoint | undefined;
+      const attempt = async () => {
+        started = performance.now();
+        if (!this.cluster.verified) {
+          await abortable(this.#verify(Math.min(ATTEMPT_MS * factor, remainingMs())), signal);
+        }
+        endpoint = this.#choose(backoff.tried);
+        const response = await endpoint.attempt(method, request(), {
+          timeoutMs: Math.min(limitMs, remainingMs()),
+          probeMs: waitMs > 0 ? PROBE_MS * factor : undefined,
+          signal,
+        });
+        const { header } = response as { header?: ResponseHeader };
+        this.cluster.observe(endpoint, header);
+        this.#prefer(endpoint, header);
+        return response;
+      };
+      try {
+        return await (needsPermit ? this.#attempts.run(attempt, signal) : attempt());
+      } catch (error) {
+        if (endpoint && error instanceof StatusError) this.#avoid(endpoint);
+        if (!isRetryable(error)) throw error;
+        const now = performance.now();
+        if (endpoint && waitMs > 0 && now - started > HEALTHY_MS) {
+          backoff = new Backoff(this.#endpoints.length);
+          failingSince = now;
+        }
+        if (now < waitEnd && now - failingSince > timeoutMs) this.#warn(error);
+
+        // A node that runs out of time reports this just before the deadline, possibly as UNAVAILABLE.
+        const timedOut = error.code === status.DEADLINE_EXCEEDED || now - started > limitMs / 2;
+        const backoffMs = backoff.next(endpoint ? [endpoint] : this.#endpoints, timedOut);
+        const pauseMs = Math.max(backoffMs, Number(error.info?.retry_after_ms) || 0);
+        const isLast = pauseMs >= remainingMs();
+        await sleep(Math.min(pauseMs, remainingMs()), signal);
+        if (isLast || remainingMs() <= 0) {
+          const message = `${method.name} did not succeed within ${Math.round(waitMs + timeoutMs)} ms: ${error.message}`;
+          throw new StatusError(message, error.code, error.info);
+        }
+      }
+    }
+  }
+
+  close(): void {
+    this.cluster.close();
+    for (const endpoint of this.#endpoints) endpoint.close();
+  }
+
+  /** Concurrent calls share one verification. */
+  #verify(timeoutMs: number): Promise<void> {
+    this.#verifying ??= this.cluster
+      .verify(timeoutMs)
+      .then(({ endpoint, header }) => this.#prefer(endpoint, header))
+      .finally(() => (this.#verifying = undefined));
+    return this.#verifying;
+  }
+
+  #choose(tried: Set<Endpoint>): Endpoint {
+    const inOrder = [...this.#endpoints.slice(this.#preferred), ...this.#endpoints];
+    // A round ends before `tried` contains all endpoints.
+    return inOrder.find((endpoint) => !tried.has(endpoint))!;
+  }
+
+  #prefer(answering: Endpoint, header: ResponseHeader | undefined): void {
+    const leader = this.#endpoints.find(({ address }) => address === header?.leader?.address);
+    const isUsable = leader && performance.now() - leader.failedAt > AVOID_MS;
+    this.#preferred = this.#endpoints.indexOf(isUsable ? leader : answering);
+  }
+
+  #avoid(failed: Endpoint): void {
+    failed.failedAt = performance.now();
+    if (this.#endpoints[this.#preferred] === failed) this.#preferred = (this.#preferred + 1) % this.#endpoints.length;
+  }
+
+  /** Without a warning, a wrong address would look like a long queue. */
+  #warn(error: Error): void {
+    if (performance.now() - this.#warnedAt < WARNING_INTERVAL_MS) return;
+    this.#warnedAt = performance.now();
+    process.emitWarning(
+      `still waiting for a lock, but the cluster is unavailable: ${error.message}`,
+      "FencepostWarning",
+    );
+  }
+}

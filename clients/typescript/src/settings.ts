@@ -1,0 +1,149 @@
+// The options of a client, completed from the environment and checked.
+
+import { readFileSync, statSync } from "node:fs";
+import { isIPv6 } from "node:net";
+import { hostname } from "node:os";
+
+import { InvalidArgumentError } from "./errors.js";
+import { checkOptions, validDuration, validName } from "./validate.js";
+
+/** An option that is not set comes from the variable in its comment. */
+export interface ClientOptions {
+  /** All nodes, as `host:port`. `FENCEPOST_ENDPOINTS`; by default those of `fencepost dev`. */
+  endpoints?: string | readonly string[] | undefined;
+  /** How long a call tries to reach the cluster, in addition to its wait. `FENCEPOST_TIMEOUT`; by default 10 s. */
+  timeoutMs?: number | undefined;
+  /** The only cluster to accept. `FENCEPOST_CLUSTER_ID`. */
+  clusterId?: string | undefined;
+  /** The start of holder names; each hold adds a random end. `FENCEPOST_HOLDER`; by default `user@host:pid`. */
+  holder?: string | undefined;
+  /** Turns on TLS, and trusts only the CAs in this PEM file. `FENCEPOST_CA`. */
+  caFile?: string | undefined;
+  /** A PEM file with the client certificate. `FENCEPOST_CERT`. */
+  certFile?: string | undefined;
+  /** A PEM file with the key of the certificate. `FENCEPOST_KEY`. */
+  keyFile?: string | undefined;
+  /** A file with an access token. `FENCEPOST_ACCESS_TOKEN_FILE`. */
+  accessTokenFile?: string | undefined;
+}
+
+export interface TlsFiles {
+  caFile: string;
+  certFile?: string;
+  keyFile?: string;
+}
+
+export interface Settings {
+  endpoints: string[];
+  timeoutMs: number;
+  holder: string;
+  clusterId?: string;
+  tls?: TlsFiles;
+  accessToken?: string;
+}
+
+const DEV_ENDPOINTS = "127.0.0.1:7100,127.0.0.1:7101,127.0.0.1:7102";
+/** Enough for a bundle of all public CAs. */
+const FILE_BYTES_MAX = 1 << 20;
+const UNITS_MS: [RegExp, number][] = [
+  [/^(ms|msec|millis)$/, 1],
+  [/^(s|secs?|seconds?)$/, 1000],
+  [/^(m|mins?|minutes?)$/, 60_000],
+  [/^(h|hrs?|hours?)$/, 3_600_000],
+  [/^(d|days?)$/, 86_400_000],
+];
+
+export function resolveSettings(options: ClientOptions, env: Record<string, string | undefined>): Settings {
+  checkOptions(options, [
+    "endpoints",
+    "timeoutMs",
+    "clusterId",
+    "holder",
+    "caFile",
+    "certFile",
+    "keyFile",
+    "accessTokenFile",
+  ]);
+  const variable = (name: string) => env[name]?.trim() || undefined;
+  const {
+    endpoints = variable("FENCEPOST_ENDPOINTS") ?? DEV_ENDPOINTS,
+    timeoutMs = parseTimeout(variable("FENCEPOST_TIMEOUT") ?? "10s"),
+    clusterId = variable("FENCEPOST_CLUSTER_ID"),
+    holder = variable("FENCEPOST_HOLDER") ?? processName(variable("USER") ?? variable("LOGNAME") ?? "node"),
+    caFile = variable("FENCEPOST_CA"),
+    certFile = variable("FENCEPOST_CERT"),
+    keyFile = variable("FENCEPOST_KEY"),
+    accessTokenFile = variable("FENCEPOST_ACCESS_TOKEN_FILE"),
+  } = options;
+
+  if (clusterId !== undefined && !/^[\da-f]{32}$/i.test(clusterId)) {
+    throw new InvalidArgumentError("clusterId", "must be 32 hexadecimal digits");
+  }
+  if (certFile && !keyFile) throw new InvalidArgumentError("keyFile", "is required with a certificate");
+  if (keyFile && !certFile) throw new InvalidArgumentError("certFile", "is required with a key");
+  if ((certFile || accessTokenFile) && !caFile) {
+    throw new InvalidArgumentError("caFile", "is required with a certificate or an access token");
+  }
+  return {
+    endpoints: parseEndpoints(endpoints),
+    timeoutMs: validDuration("timeoutMs", timeoutMs, 1),
+    holder: validName("holder", holder),
+    clusterId: clusterId?.toLowerCase(),
+    tls: caFile === undefined ? undefined : { caFile, certFile, keyFile },
+    accessToken: accessTokenFile ? readAccessToken(accessTokenFile) : undefined,
+  };
+}
+
+/** Returns the text of a file, without a byte order mark and whitespace at its ends. */
+export function readSmallFile(field: string, path: string): string {
+  try {
+    const file = statSync(path);
+    if (file.isFile() && file.size <= FILE_BYTES_MAX) return readFileSync(path, "utf8").trim();
+  } catch (error) {
+    // The message omits the path, because users may pass the secret itself by mistake.
+    throw new InvalidArgumentError(field, `must name a readable file (${(error as NodeJS.ErrnoException).code})`);
+  }
+  throw new InvalidArgumentError(field, "must name a regular file of at most 1 MiB");
+}
+
+function readAccessToken(path: string): string {
+  const token = readSmallFile("accessTokenFile", path);
+  if (!/^[!-~]+$/.test(token))
+    throw new InvalidArgumentError("accessTokenFile", "must contain one token and nothing else");
+  return token;
+}
+
+function parseEndpoints(list: string | readonly string[]): string[] {
+  const texts = [list]
+    .flat()
+    .join(",")
+    .split(",")
+    .map((text) => text.trim());
+  const endpoints = new Set(texts.filter(Boolean).map(parseEndpoint));
+  if (endpoints.size === 0) throw new InvalidArgumentError("endpoints", "must name at least one node");
+  return [...endpoints];
+}
+
+function parseEndpoint(text: string): string {
+  const [, host, ipv6, digits] = /^(?:http:\/\/)?([\w.-]{1,253}|\[(.+)\]):(\d+)\/?$/.exec(text) ?? [];
+  const port = Number(digits);
+  if (port >= 1 && port <= 65_535 && (!ipv6 || isIPv6(ipv6))) return `${host}:${port}`;
+  const advice = text.startsWith("https:") ? "and set a CA file for TLS" : "with a port from 1 to 65535";
+  throw new InvalidArgumentError("endpoints", `contains "${text.slice(0, 300)}": write host:port, ${advice}`);
+}
+
+function parseTimeout(text: string): number {
+  let ms = 0;
+  const rest = text.replace(/([\d.]+)\s*([a-z]+)\s*/g, (_, count: string, unit: string) => {
+    ms += Number(count) * (UNITS_MS.find(([names]) => names.test(unit))?.[1] ?? NaN);
+    return "";
+  });
+  if (rest || Number.isNaN(ms))
+    throw new InvalidArgumentError("FENCEPOST_TIMEOUT", "must be a duration with a unit, such as 500ms or 30s");
+  return validDuration("FENCEPOST_TIMEOUT", ms, 1);
+}
+
+function processName(user: string): string {
+  const clean = (text: string) => text.replace(/[^!-~]/g, "").slice(0, 16);
+  return `${clean(user)}@${clean(hostname())}:${process.pid}`;
+}

@@ -1,0 +1,58 @@
+// What a gRPC status means for the next attempt.
+
+import { BinaryReader, WireType } from "@bufbuild/protobuf/wire";
+import { status, type ServiceError } from "@grpc/grpc-js";
+
+import { CallFailedError } from "./errors.js";
+
+/** grpc-js reports streams that were reset, and errors of proxies, with these codes. */
+const TRANSPORT_CODES = [status.CANCELLED, status.UNKNOWN, status.INTERNAL];
+
+export class StatusError extends CallFailedError {
+  /** `info` is the metadata of the node's ErrorInfo. It is absent if the status comes from the network. */
+  constructor(
+    message: string,
+    override readonly code: status,
+    readonly info?: Record<string, string>,
+  ) {
+    super(message, code);
+  }
+
+  static from(address: string, error: ServiceError): StatusError {
+    return new StatusError(`${address}: ${status[error.code]}: ${error.details}`, error.code, errorInfo(error));
+  }
+}
+
+export function isRetryable(error: unknown): error is StatusError {
+  if (!(error instanceof StatusError)) return false;
+  if (error.code === status.UNAVAILABLE || error.code === status.DEADLINE_EXCEEDED) return true;
+  if (error.code === status.RESOURCE_EXHAUSTED) return error.info?.retry_after_ms !== undefined;
+  return !error.info && TRANSPORT_CODES.includes(error.code);
+}
+
+/** Reads google.rpc.Status.details (3), Any.value (2) and ErrorInfo.metadata (3), which saves a dependency. */
+function errorInfo(error: ServiceError): Record<string, string> | undefined {
+  const text = (message: Uint8Array, number: number) => Buffer.concat(fields(message, number)).toString();
+  try {
+    const info = error.metadata
+      .get("grpc-status-details-bin")
+      .flatMap((trailer) => fields(Buffer.from(trailer), 3))
+      .filter((any) => text(any, 1).endsWith("/google.rpc.ErrorInfo"))
+      .flatMap((any) => fields(any, 2))
+      .find((info) => text(info, 2) === "fencepost");
+    return info && Object.fromEntries(fields(info, 3).map((entry) => [text(entry, 1), text(entry, 2)]));
+  } catch {
+    return undefined; // Malformed details count as none.
+  }
+}
+
+function fields(message: Uint8Array, wanted: number): Uint8Array[] {
+  const reader = new BinaryReader(message);
+  const values = [];
+  while (reader.pos < reader.len) {
+    const [number, type] = reader.tag();
+    if (number === wanted && type === WireType.LengthDelimited) values.push(reader.bytes());
+    else reader.skip(type);
+  }
+  return values;
+}

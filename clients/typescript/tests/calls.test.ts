@@ -1,0 +1,125 @@
+import assert from "node:assert/strict";
+import { once } from "node:events";
+import { createServer, type AddressInfo } from "node:net";
+import { test } from "node:test";
+import { rootCertificates } from "node:tls";
+
+import { status } from "@grpc/grpc-js";
+
+import { Backoff } from "../src/backoff.js";
+import { failure, fakeCluster, TOKEN } from "./fake-cluster.js";
+import { runScript, temporaryFile, until } from "./support.js";
+
+const OTHER_CLUSTER = "b".repeat(32);
+
+test("inspect returns the grant and the length of the queue", async (t) => {
+  const { client, inspect } = await fakeCluster(t);
+  inspect.next.push(() => ({ grant: { holder: "h", token: { value: TOKEN }, remainingMs: 5n }, queue: 2 }));
+  assert.deepEqual(await client.inspect("a"), { grant: { holder: "h", token: TOKEN, remainingMs: 5 }, waiters: 2 });
+  assert.deepEqual(await client.inspect("a"), { grant: undefined, waiters: 0 });
+});
+
+test("RESOURCE_EXHAUSTED is retried only with retry_after_ms, and not earlier", async (t) => {
+  const { client, inspect } = await fakeCluster(t);
+  inspect.next.push(failure(status.RESOURCE_EXHAUSTED), failure(status.RESOURCE_EXHAUSTED, { retry_after_ms: "400" }));
+  await assert.rejects(client.inspect("a"), { code: status.RESOURCE_EXHAUSTED });
+  const started = performance.now();
+  await client.inspect("a");
+  assert.ok(performance.now() - started > 350);
+});
+
+test("a call ends at its timeout, with the last cause", async (t) => {
+  const { client, node } = await fakeCluster(t, 1, { timeoutMs: 100 });
+  node.header.clusterId = "";
+  await assert.rejects(client.inspect("a"), { code: status.UNAVAILABLE, message: /100 ms.*not part of a cluster/ });
+});
+
+test("pauses double with each round, and timeouts after a round of timeouts", (t) => {
+  t.mock.method(Math, "random", () => 0);
+  const backoff = new Backoff<number>(3);
+  const round = (timeouts: number) => [0, 1, 2].map((node) => backoff.next([node], node < timeouts));
+  assert.deepEqual([round(0), backoff.timeoutFactor], [[30, 30, 60], 1]);
+  assert.deepEqual([round(1), backoff.timeoutFactor], [[30, 30, 120], 1]);
+  assert.deepEqual([round(2), backoff.timeoutFactor], [[30, 30, 240], 2]);
+  assert.deepEqual([round(3), backoff.timeoutFactor], [[30, 30, 480], 4]);
+  assert.deepEqual(round(0), [30, 30, 500]);
+});
+
+test("calls go to the leader, unless it has just failed", async (t) => {
+  const { client, nodes, inspect } = await fakeCluster(t, 3);
+  const answering = () => client.inspect("a").then(() => inspect.nodes.at(-1));
+  for (const leader of nodes) {
+    for (const node of nodes) node.header.leader.address = leader.address;
+    await until(async () => (await answering()) === leader);
+  }
+  const now = performance.now();
+  t.mock.method(performance, "now", () => now);
+  inspect.next.push(failure(status.UNAVAILABLE));
+  assert.equal(await answering(), nodes[0]);
+  assert.equal(await answering(), nodes[0]);
+});
+
+test("endpoints of two clusters fail this call and all later ones", async (t) => {
+  const { client, nodes, inspect } = await fakeCluster(t, 2);
+  await client.inspect("a");
+  inspect.nodes[0]!.header.clusterId = OTHER_CLUSTER;
+  await assert.rejects(client.inspect("a"), /different clusters/);
+  for (const node of nodes) node.header.clusterId = OTHER_CLUSTER;
+  await assert.rejects(client.inspect("a"), /different clusters/);
+});
+
+test("clusterId refuses any other cluster", async (t) => {
+  const { client } = await fakeCluster(t, 1, { clusterId: OTHER_CLUSTER });
+  await assert.rejects(client.inspect("a"), /only cluster b+ may answer/);
+});
+
+test("the client follows a cluster that was formed anew with higher tokens, and loses its leases", async (t) => {
+  const { client, node, nodeStatus, acquire } = await fakeCluster(t);
+  node.header.appliedIndex = 900n;
+  const hold = client.hold("a", async () => {
+    Object.assign(node.header, { clusterId: OTHER_CLUSTER, appliedIndex: 3n });
+    nodeStatus.next.push(
+      () => ({ floor: 0n }),
+      () => ({ floor: TOKEN, term: 1n }),
+    );
+    await client.inspect("a");
+  });
+  await assert.rejects(hold, /LeaseLostError.*formed anew/);
+  await client.hold("a", () => {});
+  const askedAt = acquire.requests[1]?.askedAt;
+  assert.deepEqual([askedAt?.clusterId, askedAt?.appliedIndex], [OTHER_CLUSTER, 3n]);
+});
+
+for (const [problem, floor, issuer] of [
+  ["lower tokens", 5n, "test"],
+  ["another issuer", 2n * TOKEN, "other"],
+] as const) {
+  test(`the client refuses a new cluster with ${problem}`, async (t) => {
+    const { client, node, nodeStatus } = await fakeCluster(t);
+    await client.hold("a", () => {});
+    Object.assign(node.header, { clusterId: OTHER_CLUSTER, issuer });
+    nodeStatus.usually = () => ({ floor });
+    await assert.rejects(client.inspect("a"), new RegExp(problem));
+  });
+}
+
+test("a hold keeps the process alive, and an idle client does not", async (t) => {
+  const { node } = await fakeCluster(t);
+  const output = await runScript(`
+    const { Client } = require("../src");
+    const work = () => require("timers/promises").setTimeout(200, "done", { ref: false });
+    new Client({ endpoints: "${node.address}" }).hold("a", { waitMs: 60000 }, work).then(console.log);`);
+  assert.equal(output, "done");
+});
+
+test("a TLS handshake with a frozen node does not keep the process alive", async (t) => {
+  const silent = createServer((socket) => socket.resume()).listen(0, "127.0.0.1");
+  t.after(() => silent.close());
+  await once(silent, "listening");
+  const endpoints = `127.0.0.1:${(silent.address() as AddressInfo).port}`;
+  const options = { endpoints, timeoutMs: 300, caFile: temporaryFile(t, rootCertificates[0]!) };
+  const output = await runScript(`
+    const { Client } = require("../src");
+    new Client(${JSON.stringify(options)}).inspect("a").catch((error) => console.log(error.name));`);
+  assert.equal(output, "CallFailedError");
+});

@@ -1,0 +1,115 @@
+// gRPC nodes whose responses a test chooses.
+
+import type { TestContext } from "node:test";
+import { promisify } from "node:util";
+
+import { create, fromBinary, toBinary } from "@bufbuild/protobuf";
+import type { DescMessage, DescMethodUnary, MessageInitShape, MessageShape } from "@bufbuild/protobuf";
+import { BinaryWriter, WireType } from "@bufbuild/protobuf/wire";
+import { Metadata, Server, ServerCredentials, type handleUnaryCall, type status } from "@grpc/grpc-js";
+
+import { Endpoint } from "../src/endpoint.js";
+import { Cluster } from "../src/gen/fencepost/v1/cluster_pb.js";
+import { Issuer } from "../src/gen/fencepost/v1/issuer_pb.js";
+import { Client, type ClientOptions } from "../src/index.js";
+import "./support.js";
+
+/** A `number` cannot represent this token. */
+export const TOKEN = 2n ** 60n + 1n;
+/** So long that only a step of the clock ends a lease. */
+export const TTL_MS = 3_000_000;
+
+export const outcome = <const C, const V>(kind: C, value: V) => ({ outcome: { case: kind, value } });
+export const granted = (more = {}) => outcome("granted", { token: { value: TOKEN }, leaseMs: BigInt(TTL_MS), ...more });
+export const renewed = outcome("renewed", { leaseMs: BigInt(TTL_MS) });
+export const noResponse = () => new Promise<never>(() => {});
+
+/** Returns a handler that fails with a status and an ErrorInfo, as a node does. */
+export function failure(code: status, info: Record<string, string> = {}): () => never {
+  const field = (number: number, ...parts: (string | Uint8Array)[]) =>
+    new BinaryWriter()
+      .tag(number, WireType.LengthDelimited)
+      .bytes(Buffer.concat(parts.map((part) => Buffer.from(part))))
+      .finish();
+  const entries = Object.entries(info).map(([key, value]) => field(3, field(1, key), field(2, value)));
+  const details = field(
+    3,
+    field(1, "type.googleapis.com/google.rpc.ErrorInfo"),
+    field(2, field(2, "fencepost"), ...entries),
+  );
+  const metadata = new Metadata();
+  metadata.set("grpc-status-details-bin", Buffer.from(details));
+  return () => {
+    throw Object.assign(new Error("refused by the test"), { code, metadata });
+  };
+}
+
+class FakeNode {
+  readonly server = new Server();
+  readonly header = { clusterId: "a".repeat(32), issuer: "test", appliedIndex: 1n, leader: { address: "" } };
+  address = "";
+  frozen = false;
+}
+
+type Handler<I extends DescMessage, O extends DescMessage> = (
+  request: MessageShape<I>,
+) => MessageInitShape<O> | Promise<MessageInitShape<O>>;
+
+/** Serves a method at all nodes. Each handler in `next` answers one request, and `usually` answers the others. */
+function serve<I extends DescMessage, O extends DescMessage>(
+  nodes: FakeNode[],
+  method: DescMethodUnary<I, O>,
+  usually: Handler<I, O>,
+) {
+  const fake = { usually, next: [] as Handler<I, O>[], requests: [] as MessageShape<I>[], nodes: [] as FakeNode[] };
+  for (const node of nodes) {
+    const respond = async (bytes: Buffer) => {
+      const request = fromBinary<I>(method.input, bytes);
+      fake.requests.push(request);
+      fake.nodes.push(node);
+      const response = await (fake.next.shift() ?? fake.usually)(request);
+      return Buffer.from(toBinary<O>(method.output, create<O>(method.output, { ...response, header: node.header })));
+    };
+    const handler: handleUnaryCall<Buffer, Buffer> = (call, done) => {
+      if (!node.frozen) respond(call.request).then((response) => done(null, response), done);
+    };
+    const unchanged = (bytes: Buffer) => bytes;
+    node.server.register(`/${method.parent.typeName}/${method.name}`, handler, unchanged, unchanged, "unary");
+  }
+  return fake;
+}
+
+/** Attempts time out only at frozen nodes, so that a stalled machine causes no retries that a test would count. */
+function extendTimeouts(t: TestContext, nodes: FakeNode[]): void {
+  // eslint-disable-next-line @typescript-eslint/unbound-method -- called with its `this` below
+  const { attempt } = Endpoint.prototype;
+  t.after(() => (Endpoint.prototype.attempt = attempt));
+  Endpoint.prototype.attempt = function (method, request, options) {
+    const isFrozen = nodes.some((node) => node.frozen && node.address === this.address);
+    return attempt.bind(this)(method, request, isFrozen ? options : { ...options, timeoutMs: 2 * TTL_MS });
+  };
+}
+
+/** Starts nodes that grant every request, and a client. */
+export async function fakeCluster(t: TestContext, size = 1, options: ClientOptions = {}) {
+  const nodes = Array.from({ length: size }, () => new FakeNode());
+  const methods = {
+    nodeStatus: serve(nodes, Cluster.method.status, () => ({})),
+    acquire: serve(nodes, Issuer.method.acquire, () => granted()),
+    renew: serve(nodes, Issuer.method.renew, ({ items }) => ({ outcomes: items.map(() => renewed) })),
+    release: serve(nodes, Issuer.method.release, () => outcome("released", {})),
+    withdraw: serve(nodes, Issuer.method.withdraw, () => outcome("left", {})),
+    inspect: serve(nodes, Issuer.method.inspect, () => ({})),
+  };
+  for (const node of nodes) {
+    const bind = promisify(node.server.bindAsync.bind(node.server));
+    node.address = `127.0.0.1:${await bind("127.0.0.1:0", ServerCredentials.createInsecure())}`;
+  }
+  extendTimeouts(t, nodes);
+  const client = new Client({ endpoints: nodes.map((node) => node.address), timeoutMs: 60_000, ...options });
+  t.after(async () => {
+    await client.close();
+    for (const node of nodes) node.server.forceShutdown();
+  });
+  return { client, nodes, node: nodes[0]!, ...methods };
+}

@@ -1,0 +1,132 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { setTimeout } from "node:timers/promises";
+
+import { status } from "@grpc/grpc-js";
+
+import { EndedHow } from "../src/gen/fencepost/v1/issuer_pb.js";
+import { LeaseLostError, type Client, type Lease } from "../src/index.js";
+import { Grant } from "../src/lease.js";
+import { Instant } from "../src/time.js";
+import { failure, fakeCluster, noResponse, outcome, renewed, TTL_MS } from "./fake-cluster.js";
+import { steppable, until } from "./support.js";
+
+/** Returns a lease whose work never ends. */
+function keep(client: Client, resource = "a"): Promise<Lease> {
+  return new Promise((resolve, reject) => {
+    client
+      .hold(resource, { ttlMs: TTL_MS }, (lease) => {
+        resolve(lease);
+        return noResponse();
+      })
+      .catch(reject);
+  });
+}
+
+test("a lease counts from the first attempt, and check notices a suspend at once", async (t) => {
+  const { client, acquire } = await fakeCluster(t);
+  const step = steppable(t, Date);
+  acquire.next.push(() => {
+    step(TTL_MS * 0.2);
+    return failure(status.UNAVAILABLE)();
+  });
+  const lease = await keep(client);
+  lease.check();
+  step(TTL_MS * 0.8 - 100);
+  assert.throws(() => lease.check(), LeaseLostError);
+});
+
+test("a wall clock that steps back does not extend a lease", async (t) => {
+  const lease = await keep((await fakeCluster(t)).client);
+  steppable(t, Date)(-TTL_MS);
+  steppable(t, performance)(TTL_MS);
+  assert.throws(() => lease.check(), LeaseLostError);
+});
+
+test("a renewal outlasts any error, and counts from when it was sent", async (t) => {
+  const { client, renew } = await fakeCluster(t);
+  const step = steppable(t, Date);
+  const lease = await keep(client);
+  renew.next.push(
+    failure(status.PERMISSION_DENIED),
+    () => {
+      step(TTL_MS * 0.4);
+      return { outcomes: [renewed] };
+    },
+    noResponse,
+  );
+  step(TTL_MS * 0.4);
+  await until(() => renew.requests.length === 3);
+  step(TTL_MS * 0.5);
+  lease.check();
+  step(TTL_MS * 0.1);
+  await until(() => lease.signal.aborted);
+});
+
+test("an acknowledgement after the deadline does not revive a lease", (t) => {
+  const acknowledgement = () => ({ sent: new Instant(), leaseMs: TTL_MS });
+  const grant = new Grant({ resource: "a", holder: "h", token: 1n }, "test", TTL_MS, acknowledgement());
+  steppable(t, Date)(TTL_MS);
+  grant.renewed(acknowledgement());
+  assert.equal(grant.isLive(), false);
+});
+
+test("leases share renewals of up to 400 items without a TTL, and each has its own outcome", async (t) => {
+  const { client, renew } = await fakeCluster(t);
+  const leases = await Promise.all(Array.from({ length: 401 }, (_, n) => keep(client, String(n))));
+  const losses = [outcome("unknown", {}), outcome("ended", { how: EndedHow.REVOKED })];
+  renew.usually = ({ items }) => ({ outcomes: items.map((item) => losses[Number(item.resource)] ?? renewed) });
+  steppable(t, Date)(TTL_MS / 2);
+  const lost = () => leases.filter((lease) => lease.signal.aborted);
+  await until(() => lost().length >= 2 && renew.requests.length >= 2);
+  assert.deepEqual(lost(), leases.slice(0, 2));
+  assert.throws(() => leases[1]?.check(), /revoked/);
+  assert.deepEqual(renew.requests.map(({ items }) => items.length).sort(), [1, 400]);
+  assert.ok(renew.requests.every(({ items }) => items.every((item) => item.ttlMs === 0n)));
+});
+
+test("a loss rejects the hold and releases, but does not hide an error of the work", async (t) => {
+  const { client, release } = await fakeCluster(t);
+  const step = steppable(t, Date);
+  const afterLoss = (work: (lease: Lease) => unknown) =>
+    client.hold("a", (lease) => {
+      step(TTL_MS);
+      return work(lease);
+    });
+  await assert.rejects(
+    afterLoss(() => "done"),
+    LeaseLostError,
+  );
+  await assert.rejects(
+    afterLoss(({ signal }) => setTimeout(60_000, null, { signal })),
+    LeaseLostError,
+  );
+  await assert.rejects(
+    afterLoss(() => Promise.reject(new RangeError())),
+    RangeError,
+  );
+  assert.equal(release.requests.length, 3);
+});
+
+test("a failed Release does not fail finished work", async (t) => {
+  const { client, release } = await fakeCluster(t);
+  release.usually = failure(status.PERMISSION_DENIED);
+  assert.equal(await client.hold("a", () => "done"), "done");
+});
+
+test("a burst of calls is sent 64 at a time, and does not delay renewals", async (t) => {
+  const { client, inspect, renew } = await fakeCluster(t);
+  await keep(client);
+  inspect.usually = noResponse;
+  const calls = Array.from({ length: 70 }, () => new AbortController());
+  const results = Promise.allSettled(calls.map(({ signal }) => client.inspect("a", { signal })));
+  await until(() => inspect.requests.length >= 64);
+  calls[64]?.abort(); // Has no permit yet.
+  calls[0]?.abort();
+  await until(() => inspect.requests.length >= 65);
+  steppable(t, Date)(TTL_MS / 2);
+  await until(() => renew.requests.length);
+  assert.equal(inspect.requests.length, 65);
+  for (const call of calls) call.abort();
+  await results;
+});

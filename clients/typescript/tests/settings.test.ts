@@ -1,0 +1,52 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { rootCertificates } from "node:tls";
+import { inspect } from "node:util";
+
+import { Client, type ClientOptions } from "../src/index.js";
+import { resolveSettings } from "../src/settings.js";
+import { invalid, temporaryFile } from "./support.js";
+
+test("variables work as people write them, and options take precedence", (t) => {
+  const env = {
+    FENCEPOST_ENDPOINTS: "a:1, http://b:2/ ,[::1]:3,a:1,\n",
+    FENCEPOST_TIMEOUT: "1m 1.5s",
+    FENCEPOST_CLUSTER_ID: "",
+    FENCEPOST_CA: "ca.pem",
+    FENCEPOST_ACCESS_TOKEN_FILE: temporaryFile(t, "\ufeffsecret\r\n"),
+  };
+  const { endpoints, timeoutMs, clusterId, accessToken } = resolveSettings({}, env);
+  assert.deepEqual(endpoints, ["a:1", "b:2", "[::1]:3"]);
+  assert.deepEqual([timeoutMs, clusterId, accessToken], [61_500, undefined, "secret"]);
+  assert.deepEqual(resolveSettings({ endpoints: ["c:4"] }, env).endpoints, ["c:4"]);
+});
+
+test("bad endpoints and timeouts name their field", () => {
+  for (const endpoints of ["", "a", "a:0", "a:65536", "a b:1", "::1:1", "[a]:1", "https://a:1"]) {
+    assert.throws(() => resolveSettings({ endpoints }, {}), invalid("endpoints"));
+  }
+  for (const timeout of ["10", "0s", "-1s", "1 parsec", "2d"]) {
+    assert.throws(() => resolveSettings({}, { FENCEPOST_TIMEOUT: timeout }), invalid("FENCEPOST_TIMEOUT"));
+  }
+});
+
+test("bad TLS settings fail at once, and show no secret", (t) => {
+  const caFile = temporaryFile(t, rootCertificates[0]!);
+  const garbage = temporaryFile(t, "two s3cr3t words");
+  const cases: [string, ClientOptions][] = [
+    ["ca", { ca: caFile } as ClientOptions],
+    ["caFile", { caFile: garbage }],
+    ["caFile", { accessTokenFile: garbage }],
+    ["keyFile", { caFile, certFile: caFile }],
+    ["keyFile", { caFile, certFile: caFile, keyFile: garbage }],
+    ["accessTokenFile", { caFile, accessTokenFile: garbage }],
+    ["accessTokenFile", { caFile, accessTokenFile: "s3cr3t" }],
+  ];
+  for (const [field, options] of cases) {
+    assert.throws(() => new Client(options), invalid(field));
+    assert.throws(
+      () => new Client(options),
+      (error) => !inspect(error).includes("s3cr3t"),
+    );
+  }
+});
