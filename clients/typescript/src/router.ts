@@ -12,8 +12,8 @@ import { abortable, sleep } from "./time.js";
 
 export const ATTEMPT_MS = 1000;
 const PROBE_MS = 500;
-/** A larger burst could occupy the event loop until all its attempts have timed out, and so could their retries. */
-const CONCURRENT_ATTEMPTS_MAX = 64;
+/** In a larger burst, all attempts could time out while they wait for each other, and so could their retries. */
+const CONCURRENT_CALLS_MAX = 64;
 /** How long a node that has failed is not preferred, although others still name it as the leader. */
 const AVOID_MS = 5000;
 /** A waiting attempt that stayed open for so long was healthy, so its failure begins a new outage. */
@@ -24,7 +24,7 @@ export interface CallLimits {
   signal?: AbortSignal;
   /** The time for all attempts; by default that of the client. */
   timeoutMs?: number;
-  /** The time for each attempt of the first round. */
+  /** The time for the first attempt. */
   attemptMs?: number;
   /** The time that the call may also spend in a queue. */
   waitMs?: number;
@@ -35,7 +35,7 @@ export class Router {
   readonly cluster: KnownCluster;
   readonly timeoutMs: number;
   readonly #endpoints: Endpoint[];
-  readonly #attempts = new Semaphore(CONCURRENT_ATTEMPTS_MAX);
+  readonly #ordinaryCalls = new Semaphore(CONCURRENT_CALLS_MAX);
   /** The index of the endpoint that calls try first. */
   #preferred = 0;
   #verifying?: Promise<void>;
@@ -48,27 +48,37 @@ export class Router {
   }
 
   /** Returns the first response of the known cluster. `request` runs just before each attempt is sent. */
-  async call<I extends DescMessage, O extends DescMessage>(
+  call<I extends DescMessage, O extends DescMessage>(
     method: DescMethodUnary<I, O>,
     request: () => MessageInitShape<I>,
-    { signal, timeoutMs = this.timeoutMs, attemptMs = ATTEMPT_MS, waitMs = 0 }: CallLimits = {},
+    limits: CallLimits = {},
   ): Promise<MessageShape<O>> {
-    let failingSince = performance.now();
+    const begun = performance.now();
+    // A waiter has 1.5 s to reach another node, and a renewal has the rest of its lease.
+    const isUrgent = Boolean(limits.waitMs) || method.name === Issuer.method.renew.name;
+    const retry = () => this.#retry(method, request, { ...limits, begun, isUrgent });
+    return isUrgent ? retry() : this.#ordinaryCalls.run(retry, limits.signal);
+  }
+
+  async #retry<I extends DescMessage, O extends DescMessage>(
+    method: DescMethodUnary<I, O>,
+    request: () => MessageInitShape<I>,
+    limits: CallLimits & { begun: number; isUrgent: boolean },
+  ): Promise<MessageShape<O>> {
+    const { begun, isUrgent, signal, timeoutMs = this.timeoutMs, attemptMs = ATTEMPT_MS, waitMs = 0 } = limits;
+    let failingSince = begun;
     // The cluster allows for slow clocks, so its waits are slightly longer.
-    const waitEnd = failingSince + waitMs + waitMs / 256;
+    const waitEnd = begun + waitMs + waitMs / 256;
     const remainingMs = () => waitEnd + timeoutMs - performance.now();
-    let backoff = new Backoff<Endpoint>(this.#endpoints.length);
-    // Waiters would keep their permits for hours, and renewals must not be delayed.
-    const needsPermit = waitMs === 0 && method.name !== Issuer.method.renew.name;
+    let backoff = new Backoff<Endpoint>(this.#endpoints.length, isUrgent);
 
     for (;;) {
       signal?.throwIfAborted();
-      let started = performance.now();
+      const started = performance.now();
       const factor = backoff.timeoutFactor;
       const limitMs = attemptMs * factor + Math.max(0, waitEnd - started);
       let endpoint: Endpoint | undefined;
-      const attempt = async () => {
-        started = performance.now();
+      try {
         if (!this.cluster.verified) {
           await abortable(this.#verify(Math.min(ATTEMPT_MS * factor, remainingMs())), signal);
         }
@@ -82,15 +92,12 @@ export class Router {
         this.cluster.observe(endpoint, header);
         this.#prefer(endpoint, header);
         return response;
-      };
-      try {
-        return await (needsPermit ? this.#attempts.run(attempt, signal) : attempt());
       } catch (error) {
         if (endpoint && error instanceof StatusError) this.#avoid(endpoint);
         if (!isRetryable(error)) throw error;
         const now = performance.now();
         if (endpoint && waitMs > 0 && now - started > HEALTHY_MS) {
-          backoff = new Backoff(this.#endpoints.length);
+          backoff = new Backoff(this.#endpoints.length, isUrgent);
           failingSince = now;
         }
         if (now < waitEnd && now - failingSince > timeoutMs) this.#warn(error);

@@ -34,15 +34,21 @@ test("a call ends at its timeout, with the last cause", async (t) => {
   await assert.rejects(client.inspect("a"), { code: status.UNAVAILABLE, message: /100 ms.*not part of a cluster/ });
 });
 
-test("pauses double with each round, and timeouts after a round of timeouts", (t) => {
+test("pauses double with each round, and urgent timeouts after a round of timeouts", (t) => {
   t.mock.method(Math, "random", () => 0);
-  const backoff = new Backoff<number>(3);
+  const backoff = new Backoff<number>(3, true);
   const round = (timeouts: number) => [0, 1, 2].map((node) => backoff.next([node], node < timeouts));
   assert.deepEqual([round(0), backoff.timeoutFactor], [[30, 30, 60], 1]);
   assert.deepEqual([round(1), backoff.timeoutFactor], [[30, 30, 120], 1]);
   assert.deepEqual([round(2), backoff.timeoutFactor], [[30, 30, 240], 2]);
   assert.deepEqual([round(3), backoff.timeoutFactor], [[30, 30, 480], 4]);
   assert.deepEqual(round(0), [30, 30, 500]);
+});
+
+test("a call that is not urgent doubles its timeout after each timeout", () => {
+  const backoff = new Backoff<number>(5, false);
+  [true, false, true].forEach((timedOut, node) => backoff.next([node], timedOut));
+  assert.equal(backoff.timeoutFactor, 4);
 });
 
 test("calls go to the leader, unless it has just failed", async (t) => {
