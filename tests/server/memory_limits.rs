@@ -166,7 +166,8 @@ async fn a_caller_that_holds_much_is_refused_and_one_that_holds_little_is_served
     let mut calls = JoinSet::new();
     for _ in 0..20 {
         let mut call = greedy.call(CHECK).await.unwrap();
-        call.request.send_data(unfinished(12 << 10), false).unwrap();
+        // The node may have refused the call already.
+        let _ = call.request.send_data(unfinished(12 << 10), false);
         calls.spawn(async move {
             let _unfinished = call.request;
             call.response.await.unwrap()
