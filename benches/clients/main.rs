@@ -9,7 +9,7 @@
     reason = "a benchmark reads clocks to measure, and a panic is its failure"
 )]
 
-#[path = "../../tests/cluster/clients/driver.rs"]
+#[path = "../../tests/cluster/languages/driver.rs"]
 mod driver;
 mod leases;
 mod servers;

@@ -9,7 +9,6 @@
 mod bootstrap;
 mod chaos;
 mod checks;
-mod clients;
 mod distant_nodes;
 mod durability;
 mod elections;
@@ -18,6 +17,7 @@ mod history;
 mod hostile;
 mod interop;
 mod isolated_member;
+mod languages;
 mod late_copies;
 mod library_locks;
 mod lost_disks;

@@ -5,7 +5,7 @@
     reason = "a benchmark reads clocks to measure"
 )]
 
-#[path = "../../../tests/cluster/clients/rust_driver.rs"]
+#[path = "../../../tests/cluster/languages/rust_driver.rs"]
 mod rust_driver;
 
 #[tokio::main]

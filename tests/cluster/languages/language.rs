@@ -50,7 +50,7 @@ impl Language {
         } else if let Some(path) = env::var_os("FENCEPOST_TEST_DRIVER") {
             clean_command(path)
         } else {
-            let mut command = rerun_test("clients::rust::basics");
+            let mut command = rerun_test("languages::rust::basics");
             command.arg("--quiet").env(BE_DRIVER, "1");
             command
         };

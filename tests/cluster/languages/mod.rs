@@ -4,13 +4,13 @@
 //!
 //! ```sh
 //! .ci/clients/go build
-//! cargo test --test cluster clients::go:: -- --include-ignored
+//! cargo test --test cluster languages::go:: -- --include-ignored
 //! ```
 //!
 //! To test a new client, write a driver and run it in the place of the Rust one:
 //!
 //! ```sh
-//! FENCEPOST_TEST_DRIVER=/path/to/driver cargo test --test cluster clients::rust:: -- --include-ignored
+//! FENCEPOST_TEST_DRIVER=/path/to/driver cargo test --test cluster languages::rust:: -- --include-ignored
 //! ```
 //!
 //! A JVM is expensive to start, so each case runs several steps with one driver and one cluster. Steps judge by the
