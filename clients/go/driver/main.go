@@ -88,21 +88,37 @@ func (j *job) run(client *fencepost.Client) {
 	case "elect":
 		err = client.Lead(j.cancelled, j.Resource, j.work, j.options()...)
 	case "hold_many":
-		err = forEach(j.Prefix, j.Count, func(resource string) error {
-			defer j.release()
-			return client.Hold(j.cancelled, resource, j.work, j.options()...)
-		})
+		err = j.holdMany(client)
 	}
 	switch {
 	case errors.Is(err, context.Canceled):
 		j.emit("cancelled", fields{})
-	case len(j.leases) == max(j.Count, 1):
+	case err == nil || len(j.leases) == max(j.Count, 1):
 		j.emit("released", fields{"lost": errors.Is(err, fencepost.ErrLost)})
 	case errors.Is(err, fencepost.ErrNotAcquired) && j.Op != "hold_many":
 		j.emit("not_acquired", fields{})
 	default:
 		j.fail(err)
 	}
+}
+
+// holdMany acquires a few locks at a time. All at once would time out at the suite's unoptimized
+// nodes on a busy machine.
+func (j *job) holdMany(client *fencepost.Client) error {
+	acquiring := make(chan struct{}, 32)
+	return forEach(j.Prefix, j.Count, func(resource string) error {
+		acquiring <- struct{}{}
+		acquired := sync.OnceFunc(func() { <-acquiring })
+		defer acquired()
+		defer j.release()
+		if j.released.Err() != nil {
+			return j.cancelled.Err()
+		}
+		return client.Hold(j.cancelled, resource, func(ctx context.Context, lease *fencepost.Lease) error {
+			acquired()
+			return j.work(ctx, lease)
+		}, j.options()...)
+	})
 }
 
 func (j *job) work(ctx context.Context, lease *fencepost.Lease) error {
