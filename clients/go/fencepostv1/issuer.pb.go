@@ -1,7 +1,6 @@
 // The lock service: acquire, renew and release locks.
 //
-// This file and cluster.proto are the complete protocol. Their comments are enough to write a client in any
-// language.
+// This file and cluster.proto are the complete protocol. docs/writing-a-client.md has the algorithm of a client.
 //
 // Ground rules
 //   * Send a call to any node. It forwards the call to the leader if necessary (one hop). The response header names the
@@ -27,11 +26,13 @@
 //   * Send a deadline with each call (grpc-timeout), except Watch and Pipeline, which are long-lived (each operation of
 //     a Pipeline has its own timeout_ms). The default is 10 s; for a call that waits in a queue, its wait plus 10 s.
 //   * A frozen node keeps its connections open and never answers. Give each attempt of a call a short deadline, such as
-//     1 s, and send the next attempt to another node. For calls that stay open (a wait in the queue, Watch, Pipeline), turn
-//     on the keep-alive of HTTP/2, which closes a connection that does not answer a ping. Nodes accept a ping every 500 ms.
+//     1 s, and send the next attempt to another node. While an Acquire waits, probe its node with Cluster.Status. For
+//     Watch and Pipeline, turn on the keep-alive of HTTP/2, which closes a connection that does not answer a ping. Nodes
+//     accept a ping every 500 ms.
 //       Go       keepalive.ClientParameters{Time: 10 * time.Second, Timeout: time.Second}    (10 s is the minimum)
 //       Java     keepAliveTime(10, SECONDS).keepAliveTimeout(1, SECONDS)                     (10 s is the minimum)
-//       Python   grpc.keepalive_time_ms = 1000, grpc.keepalive_timeout_ms = 1000, grpc.http2.max_pings_without_data = 0
+//       Python   grpc.keepalive_time_ms = 1000, grpc.keepalive_timeout_ms = 1000, grpc.http2.max_pings_without_data = 0,
+//                grpc.http2.ping_timeout_ms = 1000
 //       Node.js  grpc.keepalive_time_ms = 1000, grpc.keepalive_timeout_ms = 1000
 //   * Tokens are uint64 and can exceed 2^53, up to which JavaScript numbers are exact. Read them as strings: set
 //     `longs: String` in @grpc/proto-loader, or `forceLong=string` in ts-proto. Protobuf-ES returns a BigInt. JSON always
