@@ -3,6 +3,18 @@
 use std::fs;
 use std::path::Path;
 
+/// The directories in which the tools of the clients keep dependencies and results.
+const NOT_SOURCE: [&str; 8] = [
+    ".mypy_cache",
+    ".pytest_cache",
+    ".venv",
+    "build",
+    "dist",
+    "node_modules",
+    "target",
+    "venv",
+];
+
 /// A file with its path from the root, separated by `/`.
 pub(crate) struct File {
     pub(crate) path: String,
@@ -21,7 +33,7 @@ impl Tree {
         let root = Path::new(env!("CARGO_MANIFEST_DIR"));
         let mut tree = Self::default();
         for name in [
-            "src", "tests", "benches", "examples", "docs", "deploy", "proto", ".ci",
+            "src", "tests", "benches", "examples", "docs", "deploy", "proto", "clients", ".ci",
         ] {
             tree.read_directory(root, &root.join(name));
         }
@@ -86,6 +98,9 @@ impl Tree {
         };
         for entry in entries {
             let path = entry.expect("directory entries must be readable").path();
+            if NOT_SOURCE.iter().any(|name| path.ends_with(name)) {
+                continue;
+            }
             if path.is_dir() {
                 self.read_directory(root, &path);
             } else {
