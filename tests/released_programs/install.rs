@@ -12,6 +12,7 @@ fn search(directory: &Path) -> BTreeSet<String> {
     for entry in fs::read_dir(directory).unwrap().map(Result::unwrap) {
         let (name, path) = (entry.file_name(), entry.path());
         let is_skipped = name == "target"
+            || name == "node_modules"
             || name.to_string_lossy().starts_with('.')
             || path.join("CACHEDIR.TAG").exists()
             || path.join(".git").exists();
