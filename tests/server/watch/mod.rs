@@ -169,6 +169,12 @@ pub(crate) async fn nodes_behind_a_proxy(never_elects: bool) -> (Nodes, Proxy) {
         2,
         "the founding node leads, or its neighbour"
     );
+    // The leader confirms a new caller by calling it back, which fails once the proxy is cut.
+    nodes
+        .issuer(2)
+        .inspect(crate::nodes::inspect("r"))
+        .await
+        .unwrap();
     (nodes, proxy)
 }
 
