@@ -99,7 +99,8 @@ export class Renewer {
       sent = new Instant();
       return { items: grants.map((grant) => grant.key) };
     };
-    const timeoutMs = Math.max(...grants.map((grant) => grant.remainingMs()));
+    // The call ends with the first lease, so that longer ones do not inherit its short attempts.
+    const timeoutMs = Math.min(...grants.map((grant) => grant.remainingMs()));
     const limits = { attemptMs, timeoutMs, signal: batch.stop.signal };
     const { outcomes } = await this.router.call(Issuer.method.renew, request, limits);
     for (const [index, grant] of grants.entries()) {

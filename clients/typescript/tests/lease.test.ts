@@ -4,18 +4,20 @@ import { setTimeout } from "node:timers/promises";
 
 import { status } from "@grpc/grpc-js";
 
+import { Endpoint } from "../src/endpoint.js";
 import { EndedHow } from "../src/gen/fencepost/v1/issuer_pb.js";
 import { LeaseLostError, type Client, type Lease } from "../src/index.js";
 import { Grant } from "../src/lease.js";
+import { StatusError } from "../src/status.js";
 import { Instant } from "../src/time.js";
-import { failure, fakeCluster, noResponse, outcome, renewed, TTL_MS } from "./fake-cluster.js";
+import { failure, fakeCluster, granted, noResponse, outcome, renewed, TTL_MS } from "./fake-cluster.js";
 import { steppable, until } from "./support.js";
 
 /** Returns a lease whose work never ends. */
-function keep(client: Client, resource = "a"): Promise<Lease> {
+function keep(client: Client, resource = "a", ttlMs = TTL_MS): Promise<Lease> {
   return new Promise((resolve, reject) => {
     client
-      .hold(resource, { ttlMs: TTL_MS }, (lease) => {
+      .hold(resource, { ttlMs }, (lease) => {
         resolve(lease);
         return noResponse();
       })
@@ -83,6 +85,29 @@ test("leases share renewals of up to 400 items without a TTL, and each has its o
   assert.throws(() => leases[1]?.check(), /revoked/);
   assert.deepEqual(renew.requests.map(({ items }) => items.length).sort(), [1, 400]);
   assert.ok(renew.requests.every(({ items }) => items.every((item) => item.ttlMs === 0n)));
+});
+
+test("a lease outlives one in its batch whose TTL is too short for the network", async (t) => {
+  const { client, acquire, renew } = await fakeCluster(t);
+  const clocks = [steppable(t, Date), steppable(t, performance)];
+  acquire.next.push(() => granted({ replayed: true }));
+  renew.next.push(() => ({ outcomes: [outcome("renewed", { leaseMs: BigInt(TTL_MS / 2) })] }));
+  const short = await keep(client, "short", 100);
+  const long = await keep(client, "long");
+
+  let timeouts = 0;
+  // eslint-disable-next-line @typescript-eslint/unbound-method -- called with its `this` below
+  const { attempt } = Endpoint.prototype;
+  Endpoint.prototype.attempt = function (method, request, options) {
+    if (options.timeoutMs > 500) return attempt.bind(this)(method, request, options);
+    timeouts += 1;
+    return Promise.reject(new StatusError("the network is slow", status.DEADLINE_EXCEEDED));
+  };
+  for (const step of clocks) step(TTL_MS * 0.4);
+  await until(() => timeouts);
+  for (const step of clocks) step(TTL_MS * 0.2);
+  await until(() => renew.requests.at(-1)?.items[0]?.resource === "long");
+  assert.deepEqual([short.signal.aborted, long.signal.aborted], [true, false]);
 });
 
 test("a loss rejects the hold and releases, but does not hide an error of the work", async (t) => {
