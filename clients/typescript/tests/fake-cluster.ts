@@ -71,7 +71,9 @@ function serve<I extends DescMessage, O extends DescMessage>(
       return Buffer.from(toBinary<O>(method.output, create<O>(method.output, { ...response, header: node.header })));
     };
     const handler: handleUnaryCall<Buffer, Buffer> = (call, done) => {
-      if (!node.frozen) respond(call.request).then((response) => done(null, response), done);
+      // A call that was sent just before the freeze has an extended timeout, and would never end without a response.
+      const isExtended = Number(call.getDeadline()) - Date.now() > 1.5 * TTL_MS;
+      if (!node.frozen || isExtended) respond(call.request).then((response) => done(null, response), done);
     };
     const unchanged = (bytes: Buffer) => bytes;
     node.server.register(`/${method.parent.typeName}/${method.name}`, handler, unchanged, unchanged, "unary");
