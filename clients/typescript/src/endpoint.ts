@@ -1,12 +1,12 @@
 import { create, fromBinary, toBinary } from "@bufbuild/protobuf";
 import type { DescMessage, DescMethodUnary, MessageInitShape, MessageShape } from "@bufbuild/protobuf";
-import { Client, credentials, Metadata, status, type ChannelOptions } from "@grpc/grpc-js";
+import { Client, Metadata, status, type ChannelOptions } from "@grpc/grpc-js";
 
 import { Cluster } from "./gen/fencepost/v1/cluster_pb.js";
 import type { Settings } from "./settings.js";
 import { isRetryable, StatusError } from "./status.js";
 import { sleep } from "./time.js";
-import { TlsCredentials } from "./tls.js";
+import { channelSecurity } from "./tls.js";
 
 const PROBE_PAUSE_MS = 500;
 const CHANNEL_OPTIONS: ChannelOptions = {
@@ -49,8 +49,8 @@ export class Endpoint {
     readonly address: string,
     { tls, accessToken }: Settings,
   ) {
-    const security = tls ? new TlsCredentials(address, tls) : credentials.createInsecure();
-    this.#channel = new Client(`dns:${address}`, security, CHANNEL_OPTIONS);
+    const [credentials, options] = channelSecurity(address, tls);
+    this.#channel = new Client(`dns:${address}`, credentials, { ...CHANNEL_OPTIONS, ...options });
     if (accessToken) this.#metadata.set("authorization", `Bearer ${accessToken}`);
   }
 

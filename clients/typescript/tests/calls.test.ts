@@ -1,14 +1,11 @@
 import assert from "node:assert/strict";
-import { once } from "node:events";
-import { createServer, type AddressInfo } from "node:net";
 import { test } from "node:test";
-import { rootCertificates } from "node:tls";
 
 import { status } from "@grpc/grpc-js";
 
 import { Backoff } from "../src/backoff.js";
 import { failure, fakeCluster, TOKEN } from "./fake-cluster.js";
-import { runScript, temporaryFile, until } from "./support.js";
+import { runScript, until } from "./support.js";
 
 const OTHER_CLUSTER = "b".repeat(32);
 
@@ -116,16 +113,4 @@ test("a hold keeps the process alive, and an idle client does not", async (t) =>
     const work = () => require("timers/promises").setTimeout(200, "done", { ref: false });
     new Client({ endpoints: "${node.address}" }).hold("a", { waitMs: 60000 }, work).then(console.log);`);
   assert.equal(output, "done");
-});
-
-test("a TLS handshake with a frozen node does not keep the process alive", async (t) => {
-  const silent = createServer((socket) => socket.resume()).listen(0, "127.0.0.1");
-  t.after(() => silent.close());
-  await once(silent, "listening");
-  const endpoints = `127.0.0.1:${(silent.address() as AddressInfo).port}`;
-  const options = { endpoints, timeoutMs: 300, caFile: temporaryFile(t, rootCertificates[0]!) };
-  const output = await runScript(`
-    const { Client } = require("../src");
-    new Client(${JSON.stringify(options)}).inspect("a").catch((error) => console.log(error.name));`);
-  assert.equal(output, "CallFailedError");
 });

@@ -1,0 +1,61 @@
+import assert from "node:assert/strict";
+import { generateKeyPairSync, sign, X509Certificate } from "node:crypto";
+import { test, type TestContext } from "node:test";
+import { promisify } from "node:util";
+
+import { ServerCredentials } from "@grpc/grpc-js";
+
+import { Endpoint } from "../src/endpoint.js";
+import { Cluster } from "../src/gen/fencepost/v1/cluster_pb.js";
+import { resolveSettings } from "../src/settings.js";
+import { fakeCluster } from "./fake-cluster.js";
+import { temporaryFile } from "./support.js";
+
+/** Encodes an ASN.1 value of up to 255 bytes. */
+function der(tag: number, ...parts: (Buffer | string | number[])[]): Buffer {
+  const body = Buffer.concat(parts.map((part) => Buffer.from(part)));
+  return Buffer.from([tag, ...(body.length < 128 ? [] : [0x81]), body.length, ...body]);
+}
+const sequence = (...parts: Buffer[]) => der(0x30, ...parts);
+const ipAddress = (...bytes: number[]) => der(0x87, bytes);
+const dnsName = (name: string) => der(0x82, name);
+
+/** Node can read certificates, but has no function that makes one. */
+function selfSigned(altName: Buffer): { cert: string; key: string } {
+  const { publicKey, privateKey } = generateKeyPairSync("ed25519");
+  const [version, serial, ed25519] = [der(0xa0, der(2, [2])), der(2, [1]), sequence(der(6, [43, 101, 112]))];
+  const name = sequence(der(0x31, sequence(der(6, [85, 4, 3]), der(0x0c, "test"))));
+  const validity = sequence(der(0x17, "200101000000Z"), der(0x18, "99991231235959Z"));
+  const extensions = der(0xa3, sequence(sequence(der(6, [85, 29, 17]), der(4, sequence(altName)))));
+  const subjectKey = publicKey.export({ type: "spki", format: "der" });
+  const body = sequence(version, serial, ed25519, name, validity, name, subjectKey, extensions);
+  return {
+    cert: new X509Certificate(sequence(body, ed25519, der(3, [0], sign(null, body, privateKey)))).toString(),
+    key: privateKey.export({ type: "pkcs8", format: "pem" }).toString(),
+  };
+}
+
+/** Calls a node at 127.0.0.1 whose certificate has `altName`. By default, the client trusts this certificate. */
+async function call(t: TestContext, altName: Buffer, ca?: string) {
+  const { cert, key } = selfSigned(altName);
+  const { server } = (await fakeCluster(t)).node;
+  const tls = ServerCredentials.createSsl(null, [{ cert_chain: Buffer.from(cert), private_key: Buffer.from(key) }]);
+  const port = await promisify(server.bindAsync.bind(server))("127.0.0.1:0", tls);
+  const endpoint = new Endpoint(`127.0.0.1:${port}`, resolveSettings({ caFile: temporaryFile(t, ca ?? cert) }, {}));
+  return endpoint.attempt(Cluster.method.status, {}, { timeoutMs: 60_000 }).finally(() => endpoint.close());
+}
+
+test("TLS works with an IP address, without a warning", async (t) => {
+  const warnings = t.mock.method(process, "emitWarning");
+  assert.equal((await call(t, ipAddress(127, 0, 0, 1))).header?.issuer, "test");
+  assert.equal(warnings.mock.callCount(), 0);
+});
+
+test("the certificate must name the address, not the server name that the client sends", async (t) => {
+  await assert.rejects(call(t, dnsName("fencepost.invalid")), /does not match/);
+});
+
+test("the certificate must come from the CA", async (t) => {
+  const address = ipAddress(127, 0, 0, 1);
+  await assert.rejects(call(t, address, selfSigned(address).cert), /self.signed|signature/);
+});
