@@ -32,6 +32,12 @@ public final class Lease implements AutoCloseable {
   /** Whether the keeper has a renewal in progress. */
   volatile boolean renewing;
 
+  /** Whether the keeper has begun the release at the time limit. */
+  volatile boolean releasing;
+
+  /** How long the resource stays locked, whichever thread makes the last call. */
+  private volatile Deadline keepUntil = Deadline.after(0);
+
   private final Transport transport;
   private final LeaseKeeper keeper;
   private final String clusterId;
@@ -170,7 +176,7 @@ public final class Lease implements AutoCloseable {
    * this process exits. For less than 100 ms, this method sleeps.
    */
   public void closeAfter(Duration rest) {
-    Deadline keepUntil = Deadline.after(Limits.check("rest", rest, 0, Limits.DAY_MS));
+    Deadline end = Deadline.after(Limits.check("rest", rest, 0, Limits.DAY_MS));
     String reason;
     synchronized (state) {
       if (closed) {
@@ -178,15 +184,16 @@ public final class Lease implements AutoCloseable {
       }
       reason = isHeld() ? null : lossReason;
       closed = true;
+      keepUntil = end;
     }
-    giveUp(keepUntil, Deadline.after(transport.timeoutMs));
+    giveUp(Deadline.after(transport.timeoutMs));
     if (reason != null) {
       throw new LeaseLostException(resource(), reason);
     }
   }
 
   /** Makes the last call for a lease that has ended, unless another thread has made it. */
-  void giveUp(Deadline keepUntil, Deadline deadline) {
+  void giveUp(Deadline deadline) {
     lastCall.lock();
     try {
       if (givenUp) {
@@ -194,7 +201,7 @@ public final class Lease implements AutoCloseable {
       }
       givenUp = true;
       if (keepUntil.remainingMs() >= Limits.TTL_MIN_MS) {
-        transport.cleanUp(Rpc.RENEW, () -> lastRenewal(keepUntil), deadline);
+        transport.cleanUp(Rpc.RENEW, this::lastRenewal, deadline);
       } else {
         Threads.uninterruptibly(() -> MILLISECONDS.sleep(keepUntil.remainingMs()));
         transport.release(grant, deadline);
@@ -205,7 +212,7 @@ public final class Lease implements AutoCloseable {
     }
   }
 
-  private RenewRequest lastRenewal(Deadline keepUntil) {
+  private RenewRequest lastRenewal() {
     long restMs = Math.max(keepUntil.remainingMs(), Limits.TTL_MIN_MS);
     return RenewRequest.newBuilder().addItems(grant.toBuilder().setTtlMs(restMs)).build();
   }
@@ -226,7 +233,7 @@ public final class Lease implements AutoCloseable {
 
   long untilLimitMs() {
     synchronized (state) {
-      return closed ? Limits.FOREVER_MS : limit.remainingMs();
+      return closed || releasing ? Limits.FOREVER_MS : limit.remainingMs();
     }
   }
 

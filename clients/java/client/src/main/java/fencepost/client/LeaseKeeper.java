@@ -84,7 +84,7 @@ final class LeaseKeeper {
         () ->
             Stream.generate(queue::poll)
                 .takeWhile(Objects::nonNull)
-                .forEach(lease -> lease.giveUp(Deadline.after(0), deadline));
+                .forEach(lease -> lease.giveUp(deadline));
     Stream.generate(() -> CompletableFuture.runAsync(drain, Threads.POOL))
         .limit(Math.min(PARALLEL_RELEASES, queue.size()))
         .toList()
@@ -99,9 +99,8 @@ final class LeaseKeeper {
       long sleepMs = TICK_MS;
       for (Lease lease : leases) {
         if (lease.untilLimitMs() <= 0 && !lease.isHeld()) {
-          leases.remove(lease);
-          Threads.POOL.execute(
-              () -> lease.giveUp(Deadline.after(0), Deadline.after(transport.timeoutMs)));
+          lease.releasing = true;
+          Threads.POOL.execute(() -> lease.giveUp(Deadline.after(transport.timeoutMs)));
         } else {
           sleepMs = Math.min(sleepMs, untilEventMs(lease));
         }

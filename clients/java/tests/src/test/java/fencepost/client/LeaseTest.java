@@ -129,6 +129,18 @@ class LeaseTest {
   }
 
   @Test
+  void closingWaitsForTheReleaseAtTheTimeLimit() throws Exception {
+    client.hold("r", HOUR.withAtMost(Duration.ofMinutes(5)));
+    var first = new AtomicBoolean(true);
+    cluster.on(
+        ReleaseRequest.class, request -> first.getAndSet(false) ? FakeCluster.SILENCE : null);
+    cluster.advanceMinutes(10);
+    eventually(() -> !first.get());
+    client.close();
+    assertFalse(cluster.isLocked("r"));
+  }
+
+  @Test
   void failedReleaseIsNoError() throws Exception {
     Lease lease = client.hold("r", HOUR);
     cluster.on(
