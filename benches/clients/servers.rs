@@ -1,6 +1,6 @@
 //! Three nodes of fencepost and of etcd. Both sync their data to the disk of `TMPDIR`.
 
-use std::{net::SocketAddr, process::Command};
+use std::process::Command;
 
 use fencepost_testing::{
     nodes::{Cluster, layout::Layout, pages},
@@ -66,7 +66,7 @@ impl Etcd {
             .join(",")
     }
 
-    pub(crate) async fn wait_for_leader(&self) -> SocketAddr {
+    pub(crate) async fn wait_for_leader(&self) {
         eventually("etcd has a leader", TIMEOUT, async || {
             for address in NODES.map(|node| self.layout.client_address(node)) {
                 let (_, metrics) = pages::get(address, "/metrics").await.ok()?;
@@ -74,11 +74,11 @@ impl Etcd {
                     .lines()
                     .any(|line| line == "etcd_server_is_leader 1")
                 {
-                    return Some(address);
+                    return Some(());
                 }
             }
             None
         })
-        .await
+        .await;
     }
 }

@@ -22,19 +22,11 @@ pub(crate) async fn measure(settings: &Settings, cluster: &Cluster) {
             drivers.push((client.as_str(), start_driver(client, cluster).await));
             continue;
         }
-        // Our clients find the leader. That of etcd uses its endpoints in turn, so it also runs with the leader alone.
         let etcd = etcd.get_or_insert_with(Etcd::start);
-        let leader = etcd.wait_for_leader().await.to_string();
-        for (name, endpoints) in [
-            ("etcd, all members", etcd.endpoints()),
-            ("etcd, leader only", leader),
-        ] {
-            let mut command = program(ETCD, "driver");
-            drivers.push((
-                name,
-                Driver::start(command.env("ETCD_ENDPOINTS", endpoints)).await,
-            ));
-        }
+        etcd.wait_for_leader().await;
+        let mut command = program(ETCD, "driver");
+        command.env("ETCD_ENDPOINTS", etcd.endpoints());
+        drivers.push((ETCD, Driver::start(&mut command).await));
     }
     for (name, driver) in &drivers {
         let factor = if *name == "java" { 5 } else { 1 };
