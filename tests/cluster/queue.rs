@@ -181,7 +181,7 @@ async fn fifty_clients_in_a_loop_take_turns() {
     const TURNS: u64 = 12;
     let mut cluster = start_patient_cluster().await;
     let recorder = Recorder::new();
-    // Nobody gets a turn until all wait. Otherwise the clients of a delayed node would miss the first rounds.
+    // The turns begin when all clients wait. Otherwise the clients of a delayed node would miss the first rounds.
     let mut starter = test_client(&cluster, &recorder, 99);
     let mut held = starter.request(RESOURCE, "starter", FOREVER);
     let first = acquire_lock(&mut starter, &mut held).await;
