@@ -17,7 +17,7 @@ pub(crate) async fn measure(settings: &Settings, cluster: &mut Cluster) {
     );
     for language in settings.clients.iter().filter(|client| *client != ETCD) {
         let driver = start_driver(language, cluster).await;
-        let resident_mib = || driver.process_status("VmRSS").div_ceil(1_024);
+        let resident_mib = || driver.process.status("VmRSS").div_ceil(1_024);
         let (id, before) = (format!("{language}/"), resident_mib());
         // The leader dies just before the first renewals, unless acquiring takes longer.
         tokio::join!(driver.hold_many(&id, COUNT, TTL), sleep(TTL * 32 / 100));
@@ -26,7 +26,7 @@ pub(crate) async fn measure(settings: &Settings, cluster: &mut Cluster) {
         sleep(TTL).await;
         let (all_held, lost) = (driver.check(&id).await, driver.losses(&id));
         assert!(all_held || lost > 0, "{language} did not report a loss");
-        let (threads, after) = (driver.process_status("Threads"), resident_mib());
+        let (threads, after) = (driver.process.status("Threads"), resident_mib());
         println!("| {language} | {lost} | {threads} | {after} MiB | {before} MiB |");
         start_node(cluster, leader);
         driver.send("release", &id);

@@ -1,7 +1,5 @@
 //! Measures the memory of each node with 100,000 live leases, and during a million acquire/release pairs.
 
-use std::fs;
-
 use fencepost_proto::v1::ReleaseRequest;
 use fencepost_testing::nodes::{Cluster, client::NodeClient, observe::HOLDER};
 use tokio::task::JoinSet;
@@ -55,19 +53,7 @@ async fn cluster_without_audit_logs() -> Cluster {
 }
 
 fn resident_memory(cluster: &mut Cluster) -> String {
-    let of = |node| {
-        let pid = cluster.process(node).pid().as_raw_nonzero();
-        let status = fs::read_to_string(format!("/proc/{pid}/status")).unwrap();
-        let line = status.lines().find(|line| line.starts_with("VmRSS:"));
-        let kib: u64 = line
-            .unwrap()
-            .split_whitespace()
-            .nth(1)
-            .unwrap()
-            .parse()
-            .unwrap();
-        format!("{:4}", kib / 1024)
-    };
+    let of = |node| format!("{:4}", cluster.process(node).status("VmRSS") / 1024);
     [1, 2, 3].map(of).join(" ")
 }
 

@@ -1,7 +1,7 @@
 //! A child process, and the signals that tests send to it.
 
 use std::{
-    fs::File,
+    fs::{self, File},
     os::unix::process::ExitStatusExt,
     path::Path,
     process::{Child, Command, ExitStatus, Stdio},
@@ -39,6 +39,16 @@ impl Process {
 
     pub fn pid(&self) -> Pid {
         Pid::from_child(&self.child)
+    }
+
+    /// A number in `/proc/PID/status`, such as `Threads`. Sizes, such as `VmRSS`, are in KiB.
+    pub fn status(&self, name: &str) -> u64 {
+        let status = fs::read_to_string(format!("/proc/{}/status", self.child.id())).unwrap();
+        let value = status
+            .lines()
+            .find_map(|line| line.strip_prefix(name)?.strip_prefix(':'));
+        let number = value.and_then(|value| value.split_whitespace().next()?.parse().ok());
+        number.unwrap_or_else(|| panic!("{} has no number for {name}", self.command))
     }
 
     pub fn signal(&self, signal: Signal) {

@@ -12,7 +12,7 @@ mod memory;
 
 use std::{
     collections::BTreeMap,
-    env, fs,
+    env,
     net::SocketAddr,
     time::{Duration, Instant},
 };
@@ -28,7 +28,6 @@ use fencepost_testing::{
     waiting::{TIMEOUT, eventually},
 };
 use futures_util::future::BoxFuture;
-use rustix::process::Pid;
 use tokio::task::JoinSet;
 
 #[derive(Clone, Copy)]
@@ -153,7 +152,7 @@ async fn hostile_callers_do_not_affect_other_clients() {
     held.check().expect("the holder keeps its lease");
     let memory: BTreeMap<u64, u64> = cluster
         .initial_members()
-        .map(|node| (node, peak_memory(cluster.process(node).pid())))
+        .map(|node| (node, cluster.process(node).status("VmHWM") << 10))
         .collect();
     println!("{grants} grants to other clients; peak memory by node: {memory:?}");
     for (node, bytes) in memory {
@@ -240,12 +239,4 @@ async fn grant_long_names(calls: &NodeClient) {
     while let Some(done) = granted.join_next().await {
         done.unwrap();
     }
-}
-
-fn peak_memory(process: Pid) -> u64 {
-    let path = format!("/proc/{}/status", process.as_raw_nonzero());
-    let status = fs::read_to_string(path).unwrap();
-    let line = status.lines().find_map(|line| line.strip_prefix("VmHWM:"));
-    let kibibytes = line.unwrap().trim().trim_end_matches(" kB");
-    kibibytes.parse::<u64>().unwrap() << 10
 }

@@ -21,7 +21,7 @@
 //! `code`, if there is a gRPC status).
 
 use std::{
-    env, fs,
+    env,
     io::{BufRead as _, BufReader, Read, Write as _},
     path::{Path, PathBuf},
     process::{Command, Stdio},
@@ -154,14 +154,6 @@ impl Driver {
         let fields = json!({"prefix": id, "count": count, "ttl_ms": ttl.as_millis()});
         self.send_with("hold_many", id, fields);
         self.expect(id, "held_many").await;
-    }
-
-    /// A number in `/proc/PID/status`, such as `Threads`.
-    pub(super) fn process_status(&self, name: &str) -> u64 {
-        let status =
-            fs::read_to_string(format!("/proc/{}/status", self.process.child.id())).unwrap();
-        let line = status.lines().find(|line| line.starts_with(name)).unwrap();
-        line.split_whitespace().nth(1).unwrap().parse().unwrap()
     }
 }
 

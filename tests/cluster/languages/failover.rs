@@ -133,7 +133,7 @@ pub(super) async fn many_leases_on_five_nodes(language: Language) {
         .metric(fixture.healthy_nodes()[0], "fencepost_live_leases")
         .await;
     assert!(live >= count, "only {live} leases are live");
-    let threads = driver.process_status("Threads");
+    let threads = driver.process.status("Threads");
     assert!(threads < count, "{threads} threads for {count} leases");
 }
 
@@ -163,7 +163,7 @@ async fn node_of_waiter(fixture: &Fixture) -> Option<u64> {
     None
 }
 
-async fn make_leader(cluster: &Cluster, node: u64) {
+pub(super) async fn make_leader(cluster: &Cluster, node: u64) {
     eventually("the leadership moves", TIMEOUT, async || {
         let leader = cluster.agreed_leader().await?;
         if leader != node {
@@ -194,7 +194,7 @@ pub(super) fn inject(
     }
 }
 
-async fn repair(
+pub(super) async fn repair(
     Fixture {
         cluster, failed, ..
     }: &mut Fixture,
