@@ -1,7 +1,7 @@
 //! What the tests and benchmarks of all crates share.
 //!
-//! [`databases`], [`disk`], [`python`] and [`nodes::network`] need more than Rust and a C compiler, and panic if it is
-//! missing. A test that uses them has `#[ignore = "needs ..."]`, and `.ci/run` runs it.
+//! [`databases`], [`disk`], [`names`], [`python`] and [`nodes::network`] need more than Rust and a C compiler, and panic
+//! if it is missing. A test that uses them has `#[ignore = "needs ..."]`, and `.ci/run` runs it.
 #![allow(
     clippy::unwrap_used,
     clippy::disallowed_methods,
@@ -14,6 +14,7 @@ pub mod databases;
 pub mod disk;
 pub mod fake;
 pub mod http2;
+pub mod names;
 pub mod nodes;
 pub mod ports;
 pub mod preload;

@@ -25,6 +25,7 @@ mod failover;
 mod fixture;
 mod language;
 mod loss;
+mod names;
 mod network;
 mod outage;
 mod programs;
@@ -52,6 +53,10 @@ macro_rules! long_cases {
             endpoints::one_endpoint, endpoints::two_clusters,
             failover::failed_nodes, failover::many_leases_on_five_nodes,
             loss::lost_locks, network::bad_network, outage::all_nodes_down, security::tls_and_access
+        }
+        cases! {
+            $language, #[ignore = "needs root for a name server, and the driver"],
+            names::one_name_for_all_nodes, names::one_name_with_tls, names::unreliable_lookups
         }
     };
 }

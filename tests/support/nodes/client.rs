@@ -9,6 +9,7 @@ use fencepost_proto::v1::{
     WatchResponse, WithdrawRequest, WithdrawResponse, cluster_client::ClusterClient,
     guard_client::GuardClient, issuer_client::IssuerClient,
 };
+use fencepost_tls::ClientTls;
 use tonic::{
     Request, Status, Streaming,
     transport::{Channel, Endpoint},
@@ -26,6 +27,12 @@ impl NodeClient {
     pub fn new(address: SocketAddr, deadline: Duration) -> Self {
         let endpoint = Endpoint::from_shared(format!("http://{address}")).unwrap();
         let channel = endpoint.connect_timeout(deadline).connect_lazy();
+        Self { channel, deadline }
+    }
+
+    pub fn with_tls(address: SocketAddr, deadline: Duration, tls: &ClientTls) -> Self {
+        let endpoint = Endpoint::from_shared(format!("http://{address}")).unwrap();
+        let channel = tls.connect_lazy(endpoint, deadline);
         Self { channel, deadline }
     }
 

@@ -6,24 +6,26 @@
 
 pub mod client;
 pub mod layout;
+pub mod machines;
 pub mod network;
 pub mod observe;
 pub mod pages;
 mod power;
 pub mod relays;
 mod sync_delays;
+mod tls;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
     fs,
     path::{Path, PathBuf},
-    process::Output,
+    process::{Command, Output},
     sync::LazyLock,
     time::Duration,
 };
 
 use fencepost_proto::v1::{Role, StatusResponse};
-use tempfile::TempDir;
+use fencepost_tls::ClientTls;
 use tokio::sync::{Semaphore, SemaphorePermit};
 
 use crate::{
@@ -66,6 +68,8 @@ pub struct Cluster {
     disks: BTreeMap<u64, Disk>,
     relays: Option<Relays>,
     has_sync_delays: bool,
+    /// For the calls of the harness.
+    tls: Option<ClientTls>,
     /// The programs of nodes that do not run the default one.
     binaries: BTreeMap<u64, String>,
     _permit: SemaphorePermit<'static>,
@@ -74,18 +78,19 @@ pub struct Cluster {
 impl Cluster {
     /// Creates a cluster of nodes 1 to `size`, without starting them.
     pub async fn new(size: u64) -> Self {
-        Self::create(size, 1, None, scratch::in_memory()).await
+        Self::create(size, 1, Layout::new(None, scratch::in_memory())).await
     }
 
     /// Like [`Self::new`], but no other cluster runs at the same time.
     pub async fn new_exclusive(size: u64) -> Self {
-        Self::create(size, SLOTS, None, scratch::in_memory()).await
+        Self::create(size, SLOTS, Layout::new(None, scratch::in_memory())).await
     }
 
     /// Like [`Self::new_exclusive`], with a [`Network`] whose links can be cut and slowed down.
     pub async fn with_network(size: u64) -> Self {
         let network = Network::for_nodes(size);
-        let mut cluster = Self::create(size, SLOTS, Some(network), scratch::in_memory()).await;
+        let layout = Layout::new(Some(network), scratch::in_memory());
+        let mut cluster = Self::create(size, SLOTS, layout).await;
         // A node refuses addresses other than loopback without this.
         cluster.settings.push("--insecure".into());
         cluster
@@ -93,14 +98,14 @@ impl Cluster {
 
     /// Like [`Self::new_exclusive`], with the data on a real disk: for benchmarks.
     pub async fn on_disk(size: u64) -> Self {
-        Self::create(size, SLOTS, None, scratch::on_disk()).await
+        Self::create(size, SLOTS, Layout::new(None, scratch::on_disk())).await
     }
 
-    async fn create(size: u64, slots: u32, network: Option<Network>, dir: TempDir) -> Self {
+    async fn create(size: u64, slots: u32, layout: Layout) -> Self {
         raise_open_files_limit();
         let permit = FREE_SLOTS.acquire_many(slots).await.unwrap();
         Self {
-            layout: Layout::new(network, dir),
+            layout,
             initial_members: (1..=size).collect(),
             settings: Vec::new(),
             processes: BTreeMap::new(),
@@ -108,6 +113,7 @@ impl Cluster {
             disks: BTreeMap::new(),
             relays: None,
             has_sync_delays: false,
+            tls: None,
             binaries: BTreeMap::new(),
             _permit: permit,
         }
@@ -191,6 +197,7 @@ impl Cluster {
         if let Some(seconds) = self.clock_shifts.get(&node) {
             command.env("FENCEPOST_TEST_CLOCK_SHIFT_SECONDS", seconds.to_string());
         }
+        let mut command = self.with_name_server(command);
         let process = Process::with_log(&mut command, &self.layout.log_file(node));
         assert!(
             self.processes.insert(node, process).is_none(),
@@ -285,7 +292,24 @@ impl Cluster {
     }
 
     pub fn client(&self, node: u64) -> NodeClient {
-        NodeClient::new(self.layout.client_address(node), CALL_DEADLINE)
+        let address = self.layout.client_address(node);
+        match &self.tls {
+            Some(tls) => NodeClient::with_tls(address, CALL_DEADLINE, tls),
+            None => NodeClient::new(address, CALL_DEADLINE),
+        }
+    }
+
+    /// Gives a command the cluster's name server and the files for TLS, if it has them.
+    pub fn as_client(&self, mut command: Command) -> Command {
+        command.envs(self.tls_variables());
+        self.with_name_server(command)
+    }
+
+    fn with_name_server(&self, command: Command) -> Command {
+        match self.layout.names() {
+            Some(names) => names.wrap(&command),
+            None => command,
+        }
     }
 
     pub async fn status(&self, node: u64) -> Option<StatusResponse> {
@@ -360,7 +384,7 @@ impl Cluster {
 
     /// Runs a `fencepost` command with all endpoints in its environment.
     pub async fn run_command(&self, arguments: &[&str]) -> Output {
-        let mut command = binary::fencepost(arguments);
+        let mut command = self.as_client(binary::fencepost(arguments));
         command.env("FENCEPOST_ENDPOINTS", self.endpoints());
         let ran = tokio::task::spawn_blocking(move || command.output());
         tokio::time::timeout(TIMEOUT, ran)
