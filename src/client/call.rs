@@ -92,8 +92,8 @@ impl Shared {
             Ok(answer) => answer,
             Err(_) => {
                 let now = self.clock.now();
-                let silence = self.timed_out(&address, patience, now);
                 self.connections.abort_silent_streams(&address, now);
+                let silence = self.timed_out(&address, patience, sent, now);
                 attempts.record_failure(address.clone(), silence);
                 on_silence(self.timeout_error(attempts));
                 answer.await
@@ -135,19 +135,21 @@ impl Shared {
         let now = self.clock.now();
         let (mut error, sent) = match answer {
             Ok(response) => {
-                self.check_header(M::header(&response), address, now)?;
+                self.check_header(M::header(&response), address, sent_at, now)?;
                 return Ok(response);
             }
             // tonic and the node have their own timers, which may fire before this one.
             Err(OperationError::Failed { status, sent })
                 if response::is_timeout(&status) && now.since(sent_at) + TIMER_SLACK >= timeout =>
             {
-                (self.timed_out(address, timeout, now), sent)
+                (self.timed_out(address, timeout, sent_at, now), sent)
             }
             Err(OperationError::Failed { status, sent }) => {
-                (self.status_error(&status, address, now), sent)
+                (self.status_error(&status, address, sent_at, now), sent)
             }
-            Err(OperationError::TimedOut { sent }) => (self.timed_out(address, timeout, now), sent),
+            Err(OperationError::TimedOut { sent }) => {
+                (self.timed_out(address, timeout, sent_at, now), sent)
+            }
         };
         // A request that was never sent had no effect.
         error.outcome_unknown &= sent;

@@ -1,4 +1,7 @@
 //! The connections to the nodes. tonic creates each on its first call, and reconnects after a failure.
+//!
+//! Each address of a DNS name may be another node. The client uses one of them at a time, and
+//! [leaves](Connections::leave) it where it would otherwise try the next endpoint.
 
 use super::access_token::{AccessToken, AuthorizedChannel};
 use super::address::Address;
@@ -8,9 +11,10 @@ use super::pipeline::Connection;
 use super::tls::ClientTls;
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, LazyLock, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use fencepost_dial::Dialer;
 use tokio::runtime::{self, Handle};
 use tonic::transport::{Channel, Endpoint};
 
@@ -23,13 +27,17 @@ const PING_INTERVAL: Duration = Duration::from_millis(500);
 /// complain.
 const PING_TIMEOUT: Duration = Duration::from_secs(1);
 
+/// The client stays at an address of a name for at least this long. During an election, all nodes fail at once.
+const STAY_MIN: Duration = Duration::from_millis(100);
+
 /// Creates the channel to a node. A simulation provides its own network here.
 pub type Connector = Arc<dyn Fn(Endpoint) -> Channel + Send + Sync>;
 
 /// The connections, in one pool for each address and runtime. A connection is driven by the runtime that created it,
 /// and ends with it.
 pub(crate) struct Connections {
-    connector: Connector,
+    /// `None` for the real network.
+    connector: Option<Connector>,
     clock: Arc<dyn Clock>,
     connect_timeout: Duration,
     connections_per_node: usize,
@@ -53,6 +61,16 @@ const POOLS_MAX: usize = 64;
 struct Pool {
     connections: Vec<Arc<Connection>>,
     next: AtomicUsize,
+    /// `None` with the connector of a simulation.
+    dialer: Option<Dialer>,
+    /// When it replaced a pool at another address of the same name. Earlier attempts say nothing about this one.
+    moved_at: Option<BootInstant>,
+}
+
+impl Pool {
+    fn has_carried(&self, sent: BootInstant) -> bool {
+        self.moved_at.is_none_or(|moved_at| moved_at <= sent)
+    }
 }
 
 impl Connections {
@@ -63,8 +81,9 @@ impl Connections {
         tls: Option<ClientTls>,
         access_token: AccessToken,
     ) -> Self {
+        let is_default = Arc::ptr_eq(&connector, &TCP_CONNECTOR);
         Self {
-            connector,
+            connector: (!is_default && tls.is_none()).then_some(connector),
             clock,
             connect_timeout: options.connect_timeout,
             connections_per_node: options.connections,
@@ -93,30 +112,60 @@ impl Connections {
         }
     }
 
+    /// An attempt that was `sent` to `address` has failed. If that is a name with another IP address, further calls go
+    /// there. Calls in progress keep their connection.
+    pub(crate) fn leave(&self, address: &Address, sent: BootInstant, now: BootInstant) {
+        let mut pools = self.pools();
+        let Some(pool) = pools.by_node.get_mut(&key(address)) else {
+            return;
+        };
+        let has_just_moved = pool.moved_at.is_some_and(|at| now.since(at) < STAY_MIN);
+        if pool.has_carried(sent)
+            && !has_just_moved
+            && pool.dialer.as_ref().is_some_and(Dialer::avoid_address)
+        {
+            *pool = self.connect(address, Some(now));
+        }
+    }
+
+    /// Returns whether an attempt that was `sent` to a name may have gone to an IP address that the name no longer has.
+    pub(crate) fn may_be_misdirected(&self, address: &Address, sent: BootInstant) -> bool {
+        self.pools().by_node.get(&key(address)).is_some_and(|pool| {
+            let is_unconfirmed = |dialer: &Dialer| !dialer.is_confirmed();
+            !pool.has_carried(sent) || pool.dialer.as_ref().is_some_and(is_unconfirmed)
+        })
+    }
+
+    /// Says why DNS has given no IP address for `address` so far; `None` if there is one.
+    pub(crate) fn missing_address(&self, address: &Address) -> Option<String> {
+        let problem = fencepost_dial::dns_problem(address.as_str())?;
+        let known = fencepost_dial::known_addresses(address.as_str());
+        known.is_empty().then_some(problem)
+    }
+
+    /// Starts the DNS lookups of nodes that the client may need in a failover.
+    pub(crate) fn look_up(&self, addresses: &[Address]) {
+        for address in addresses.iter().filter(|_| self.connector.is_none()) {
+            fencepost_dial::known_addresses(address.as_str());
+        }
+    }
+
+    fn pools(&self) -> MutexGuard<'_, Pools> {
+        self.pools.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
     fn pool(&self, address: &Address) -> Arc<Pool> {
-        let key = (Handle::current().id(), address.clone());
-        let mut pools = self.pools.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut pools = self.pools();
         let tls_version = self.tls.as_ref().map_or(0, ClientTls::version);
         if pools.tls_version != tls_version || pools.by_node.len() >= POOLS_MAX {
             pools.by_node.clear();
             pools.tls_version = tls_version;
         }
-        if let Some(pool) = pools.by_node.get(&key) {
-            return Arc::clone(pool);
-        }
-        let connection = |_| {
-            let channel = self.access_token.authorize(self.connect(address));
-            Arc::new(Connection::new(channel, Arc::clone(&self.clock)))
-        };
-        let pool = Arc::new(Pool {
-            connections: (0..self.connections_per_node).map(connection).collect(),
-            next: AtomicUsize::new(0),
-        });
-        pools.by_node.insert(key, Arc::clone(&pool));
-        pool
+        let pool = pools.by_node.entry(key(address));
+        Arc::clone(pool.or_insert_with(|| self.connect(address, None)))
     }
 
-    fn connect(&self, address: &Address) -> Channel {
+    fn connect(&self, address: &Address, moved_at: Option<BootInstant>) -> Arc<Pool> {
         let endpoint = Endpoint::from_shared(format!("http://{address}"))
             .expect("an Address is the authority of a URI, checked when it was parsed")
             .tcp_nodelay(true)
@@ -125,14 +174,32 @@ impl Connections {
             .keep_alive_while_idle(false)
             // Responses to cancelled calls must not close the connection for the others.
             .http2_max_local_error_reset_streams(None);
-        match &self.tls {
-            Some(tls) => tls.connect_lazy(endpoint, self.connect_timeout),
-            None => (self.connector)(endpoint.connect_timeout(self.connect_timeout)),
-        }
+        let dialer = Dialer::new(&endpoint, self.connect_timeout);
+        let connection = |_| {
+            let channel = match (&self.tls, &self.connector) {
+                (Some(tls), _) => tls.connect_lazy_with(endpoint.clone(), &dialer),
+                (None, Some(custom)) => {
+                    custom(endpoint.clone().connect_timeout(self.connect_timeout))
+                }
+                (None, None) => dialer.connect_lazy(&endpoint),
+            };
+            let channel = self.access_token.authorize(channel);
+            Arc::new(Connection::new(channel, Arc::clone(&self.clock)))
+        };
+        Arc::new(Pool {
+            connections: (0..self.connections_per_node).map(connection).collect(),
+            next: AtomicUsize::new(0),
+            dialer: self.connector.is_none().then_some(dialer),
+            moved_at,
+        })
     }
 }
 
-/// Connects over TCP on the first call.
-pub(crate) fn tcp_connector() -> Connector {
-    Arc::new(|endpoint| endpoint.connect_lazy())
+fn key(address: &Address) -> (runtime::Id, Address) {
+    (Handle::current().id(), address.clone())
 }
+
+/// The default connector. A client that is given this very one uses a [`Dialer`] instead, because a [`Channel`] does
+/// not say which address it uses.
+pub(crate) static TCP_CONNECTOR: LazyLock<Connector> =
+    LazyLock::new(|| Arc::new(|endpoint: Endpoint| endpoint.connect_lazy()));

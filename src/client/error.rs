@@ -72,7 +72,7 @@ pub enum Cause {
     Unreachable {
         /// The node.
         address: Address,
-        /// The error of the operating system.
+        /// The error of the operating system, or what is wrong with the DNS lookup.
         detail: String,
     },
     /// The request was sent, and no response arrived in time.

@@ -49,6 +49,9 @@
 //! One endpoint is enough while its node answers: the client learns the addresses of all members from it. Name
 //! several, so that a new client also finds the cluster when one of them has failed.
 //!
+//! An endpoint may be a DNS name with the addresses of several nodes: the client uses one that answers, and moves to
+//! the next after a failure. While a lookup is slow or fails, it uses the last known addresses.
+//!
 //! # TLS
 //!
 //! [`Options::ca`] turns on TLS, and [`Options::certificate`] identifies the client. The client notices when these files
@@ -138,7 +141,8 @@ pub struct Environment {
     pub clock: Arc<dyn Clock>,
     /// The seed for request ids and jitter; `None` uses the random numbers of the operating system.
     pub seed: Option<u64>,
-    /// Creates the connections to nodes, unless the options turn on TLS.
+    /// Creates the connections to nodes, unless the options turn on TLS. Another connector than the default is also
+    /// responsible for DNS names.
     pub connector: Connector,
 }
 
@@ -148,7 +152,7 @@ impl Default for Environment {
         Self {
             clock: Arc::new(BootClock),
             seed: None,
-            connector: connections::tcp_connector(),
+            connector: Arc::clone(&connections::TCP_CONNECTOR),
         }
     }
 }

@@ -20,11 +20,12 @@ use super::tls::tls_failure;
 const HTTP1_AS_FRAME: &str = "frame with invalid size";
 
 impl Shared {
-    /// Checks the header of a response and learns the leader from it.
+    /// Checks the header of a response and learns the leader from it. Here and below, `sent` is when the attempt began.
     pub(crate) fn check_header(
         &self,
         header: Option<&ResponseHeader>,
         address: &Address,
+        sent: BootInstant,
         now: BootInstant,
     ) -> Result<(), AttemptError> {
         let mut view = self.view();
@@ -44,7 +45,19 @@ impl Shared {
             }
             Err(error) => error,
         };
+        let is_misdirected = self.connections.may_be_misdirected(address, sent);
+        if is_misdirected || matches!(error, HeaderError::Forming(_)) {
+            self.connections.leave(address, sent, now);
+        }
         let address = address.clone();
+        let other_cluster = |next| AttemptError {
+            cause: Cause::ConnectionBroken {
+                address: address.clone(),
+                detail: "the node belongs to another cluster".to_owned(),
+            },
+            outcome_unknown: true,
+            next,
+        };
         Err(match error {
             HeaderError::Forming(why) => {
                 router.skip(&address);
@@ -54,35 +67,24 @@ impl Shared {
                     next: NextStep::TryNextNode,
                 }
             }
+            // Another cluster may have taken over an old IP address of the name. That is no fault of the endpoints.
+            HeaderError::OtherCluster(_) if is_misdirected => {
+                router.skip(&address);
+                other_cluster(NextStep::TryNextNode)
+            }
             HeaderError::OtherCluster(_) if router.distrust(&address) => {
-                let detail = "the node belongs to another cluster".to_owned();
-                AttemptError {
-                    cause: Cause::ConnectionBroken { address, detail },
-                    outcome_unknown: true,
-                    next: NextStep::TryNextNode,
-                }
+                other_cluster(NextStep::TryNextNode)
             }
             HeaderError::OtherCluster(other) if self.options.cluster.is_none() => {
                 // The next step of the call finds out whether it has replaced the known cluster.
                 if conflict.is_none() {
                     *conflict = Some(ClusterConflict::Suspected(other));
                 }
-                let detail = "the node belongs to another cluster".to_owned();
-                AttemptError {
-                    cause: Cause::ConnectionBroken { address, detail },
-                    outcome_unknown: true,
-                    next: NextStep::TryNextNode,
-                }
+                other_cluster(NextStep::TryNextNode)
             }
             HeaderError::OtherCluster(other) => {
                 *conflict = Some(ClusterConflict::Certain(other.clone()));
-                let detail = "the node belongs to another cluster".to_owned();
-                let next = NextStep::Fail(ErrorKind::ClusterMismatch(other));
-                AttemptError {
-                    cause: Cause::ConnectionBroken { address, detail },
-                    outcome_unknown: true,
-                    next,
-                }
+                other_cluster(NextStep::Fail(ErrorKind::ClusterMismatch(other)))
             }
             HeaderError::Malformed(detail) => {
                 let detail = detail.to_owned();
@@ -100,14 +102,23 @@ impl Shared {
         &self,
         address: &Address,
         waited: Duration,
+        sent: BootInstant,
         now: BootInstant,
     ) -> AttemptError {
         self.view().router.mark_unreachable(address, now);
-        AttemptError {
-            cause: Cause::NoAnswer {
+        let cause = match self.connections.missing_address(address) {
+            Some(detail) => Cause::Unreachable {
+                address: address.clone(),
+                detail,
+            },
+            None => Cause::NoAnswer {
                 address: address.clone(),
                 waited,
             },
+        };
+        self.connections.leave(address, sent, now);
+        AttemptError {
+            cause,
             outcome_unknown: true,
             next: NextStep::TryNextNode,
         }
@@ -118,6 +129,7 @@ impl Shared {
         &self,
         status: &Status,
         address: &Address,
+        sent: BootInstant,
         now: BootInstant,
     ) -> AttemptError {
         let mut view = self.view();
@@ -125,6 +137,7 @@ impl Shared {
             view.router.mark_reachable(address);
             if matches!(next_step(&failure), NextStep::TryNextNode) {
                 view.router.skip(address);
+                self.connections.leave(address, sent, now);
             }
             if let Some(leader) = &failure.leader {
                 view.router.learn_leader(leader, None, now);
@@ -132,6 +145,7 @@ impl Shared {
             return node_error(&failure, address);
         }
         view.router.mark_unreachable(address, now);
+        self.connections.leave(address, sent, now);
         let address = address.clone();
         if let Some(why) = tls_failure(status) {
             return AttemptError {

@@ -60,6 +60,10 @@ impl Router {
         &self.configured
     }
 
+    pub(crate) fn members(&self) -> &[Address] {
+        &self.members
+    }
+
     pub(crate) fn leader(&self) -> Option<&Address> {
         self.leader.as_ref()
     }

@@ -114,8 +114,8 @@ mod enabled {
 #[cfg(not(feature = "tls"))]
 mod enabled {
     use std::error::Error;
-    use std::time::Duration;
 
+    use fencepost_dial::Dialer;
     use tonic::transport::{Channel, Endpoint};
 
     use crate::{Options, SettingsError, access_token::AccessToken};
@@ -124,7 +124,7 @@ mod enabled {
     pub(crate) enum ClientTls {}
 
     impl ClientTls {
-        pub(crate) fn connect_lazy(&self, _: Endpoint, _: Duration) -> Channel {
+        pub(crate) fn connect_lazy_with(&self, _: Endpoint, _: &Dialer) -> Channel {
             match *self {}
         }
 

@@ -199,7 +199,11 @@ impl Shared {
         let status = self.send_once::<ShowStatus>(address, request, timeout);
         let status = status.await?;
         let members = status.members.iter().map(|member| &*member.client_address);
-        self.view().router.learn_members(members);
+        let mut view = self.view();
+        view.router.learn_members(members);
+        let members = view.router.members().to_vec();
+        drop(view);
+        self.connections.look_up(&members);
         self.record_token(status.last_token);
         Ok(status)
     }

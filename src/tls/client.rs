@@ -2,6 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
+use fencepost_dial::Dialer;
 use tokio_rustls::rustls::{ClientConfig, client::Resumption, version::TLS13};
 use tonic::transport::{Channel, Endpoint};
 
@@ -29,11 +30,19 @@ impl ClientTls {
     }
 
     /// Creates a channel to the node at `endpoint`, an `http://` address without a connect timeout. It connects on the
-    /// first call. `timeout` includes the handshake.
+    /// first call. `timeout` includes the handshake, but not the DNS lookup.
     #[must_use]
     pub fn connect_lazy(&self, endpoint: Endpoint, timeout: Duration) -> Channel {
+        let dialer = Dialer::new(&endpoint, timeout);
+        self.connect_lazy_with(endpoint, &dialer)
+    }
+
+    /// Like [`Self::connect_lazy`], for the client library, which keeps the dialer.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn connect_lazy_with(&self, endpoint: Endpoint, dialer: &Dialer) -> Channel {
         let reloaded = Arc::clone(&self.0);
-        connect::connect_lazy(endpoint, timeout, None, move || reloaded.get())
+        connect::connect_lazy(endpoint, dialer, None, move || reloaded.get())
     }
 
     /// Increases when the files are replaced. Connections from before still use the old ones.

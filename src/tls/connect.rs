@@ -2,11 +2,11 @@
 
 use std::{io, sync::Arc, time::Duration};
 
-use hyper_util::{client::legacy::connect::HttpConnector, rt::TokioIo};
+use fencepost_dial::{BoxError, Dialer, Handshake};
 use tokio::{
     io::{AsyncBufReadExt, BufReader},
     net::TcpStream,
-    time::{sleep, timeout, timeout_at},
+    time::{Instant, timeout, timeout_at},
 };
 use tokio_rustls::{
     TlsConnector,
@@ -20,10 +20,6 @@ use tonic::{
     codegen::http::{Uri, uri::Scheme},
     transport::{Channel, Endpoint},
 };
-use tower::{ServiceExt, service_fn};
-
-type BoxError = Box<dyn std::error::Error + Send + Sync>;
-type ClientStream = TokioIo<BufReader<TlsStream<TcpStream>>>;
 
 /// No TLS connection is possible because of a certificate or a setting. A retry does not help.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -37,62 +33,60 @@ pub struct HandshakeError {
 /// or else for its address.
 pub(crate) fn connect_lazy(
     endpoint: Endpoint,
-    limit: Duration,
+    dialer: &Dialer,
     name: Option<ServerName<'static>>,
-    config: impl Fn() -> Arc<ClientConfig> + Send + 'static,
+    config: impl Fn() -> Arc<ClientConfig> + Send + Sync + 'static,
 ) -> Channel {
+    let host = endpoint.uri().host().unwrap_or_default();
+    let handshake = TlsHandshake {
+        host: host.trim_matches(['[', ']']).to_owned(),
+        name,
+        config,
+        limit: dialer.timeout(),
+    };
     // tonic refuses https addresses if another crate of the program turns its own TLS on. The scheme of the calls is
     // that of the origin.
     let mut origin = endpoint.uri().clone().into_parts();
     origin.scheme = Some(Scheme::HTTPS);
     let origin = Uri::from_parts(origin).expect("only the scheme has changed");
-    // The timeout is not tonic's, whose error would not say that nothing was sent.
-    let connector = service_fn(move |uri: Uri| {
-        let connecting = connect(uri, name.clone(), config(), limit);
-        async move {
-            match timeout(limit, connecting).await {
-                Ok(connected) => connected,
-                Err(_) => Err(io::Error::from(io::ErrorKind::TimedOut).into()),
-            }
-        }
-    });
-    endpoint
-        .origin(origin)
-        .connect_with_connector_lazy(connector)
+    dialer.connect_lazy_with(&endpoint.origin(origin), handshake)
 }
 
-async fn connect(
-    uri: Uri,
+struct TlsHandshake<F> {
+    host: String,
     name: Option<ServerName<'static>>,
-    config: Arc<ClientConfig>,
+    config: F,
+    /// The time for a whole connection.
     limit: Duration,
-) -> Result<ClientStream, BoxError> {
-    let name = match name {
-        Some(name) => name,
-        None => {
-            let host = uri.host().unwrap_or_default();
-            ServerName::try_from(host.trim_matches(['[', ']']).to_owned())?
+}
+
+impl<F: Fn() -> Arc<ClientConfig> + Send + Sync + 'static> Handshake for TlsHandshake<F> {
+    type Stream = BufReader<TlsStream<TcpStream>>;
+
+    const NEEDS_ANSWER: bool = true;
+
+    async fn run(&self, stream: TcpStream, deadline: Instant) -> Result<Self::Stream, BoxError> {
+        let name = match &self.name {
+            Some(name) => name.clone(),
+            None => ServerName::try_from(self.host.clone())?,
+        };
+        let config = (self.config)();
+        let has_certificate = config.client_auth_cert_resolver.has_certs();
+        let stream = TlsConnector::from(config).connect(name, stream).await;
+        let mut stream = BufReader::with_capacity(32, stream.map_err(explain)?);
+        if has_certificate {
+            // The server verifies this certificate after the client's part of the handshake. Then it sends either an
+            // alert or its HTTP/2 settings. Some proxies send nothing before the client does.
+            let first_bytes = timeout(self.limit / 2, stream.fill_buf());
+            // With a distant server, this optional wait must not use up the time of a connection that works.
+            if let Ok(Ok(received)) = timeout_at(deadline - self.limit / 8, first_bytes).await
+                && received.map_err(explain)?.is_empty()
+            {
+                return Err(io::Error::from(io::ErrorKind::UnexpectedEof).into());
+            }
         }
-    };
-    // With a distant server, the optional wait below must not use up the time of a connection that works.
-    let stop_waiting_at = sleep(limit * 7 / 8).deadline();
-    let has_certificate = config.client_auth_cert_resolver.has_certs();
-    let mut tcp = HttpConnector::new();
-    tcp.set_nodelay(true);
-    let stream = tcp.oneshot(uri).await?.into_inner();
-    let stream = TlsConnector::from(config).connect(name, stream).await;
-    let mut stream = BufReader::with_capacity(32, stream.map_err(explain)?);
-    if has_certificate {
-        // The server verifies this certificate after the client's part of the handshake. Then it sends either an alert
-        // or its HTTP/2 settings. Some proxies send nothing before the client does.
-        let first_bytes = timeout(limit / 2, stream.fill_buf());
-        if let Ok(Ok(received)) = timeout_at(stop_waiting_at, first_bytes).await
-            && received.map_err(explain)?.is_empty()
-        {
-            return Err(io::Error::from(io::ErrorKind::UnexpectedEof).into());
-        }
+        Ok(stream)
     }
-    Ok(TokioIo::new(stream))
 }
 
 /// Returns the error unchanged unless it is one of TLS.

@@ -2,6 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
+use fencepost_dial::Dialer;
 use tokio_rustls::rustls::{
     CertificateError, ClientConfig, Error, ServerConfig,
     pki_types::{CertificateDer, DnsName, ServerName, UnixTime},
@@ -100,12 +101,13 @@ impl NodeTls {
     }
 
     /// Creates a channel to the peer port at `endpoint`, an `http://` address without a connect timeout. It connects on
-    /// the first call. `timeout` includes the handshake.
+    /// the first call. `timeout` includes the handshake, but not the DNS lookup.
     #[must_use]
     pub fn connect_lazy(&self, endpoint: Endpoint, timeout: Duration) -> Channel {
         let reloaded = Arc::clone(&self.reloaded);
         let config = move || Arc::clone(&reloaded.get().to_peers);
-        connect::connect_lazy(endpoint, timeout, Some(self.peer_name.clone()), config)
+        let dialer = Dialer::new(&endpoint, timeout);
+        connect::connect_lazy(endpoint, &dialer, Some(self.peer_name.clone()), config)
     }
 
     /// Increases when the files are replaced. Connections from before still use the old ones.

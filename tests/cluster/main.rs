@@ -10,6 +10,7 @@ mod bootstrap;
 mod chaos;
 mod checks;
 mod distant_nodes;
+mod dns_lookups;
 mod durability;
 mod elections;
 mod harness_faults;

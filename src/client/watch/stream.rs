@@ -97,7 +97,10 @@ impl Watcher {
         let error = match message {
             Ok(Ok(Some(message))) => {
                 let header = message.header.as_ref();
-                match self.shared.check_header(header, &open.address, now) {
+                match self
+                    .shared
+                    .check_header(header, &open.address, open.since, now)
+                {
                     Ok(()) => {
                         let batch = self.accept(message)?;
                         self.open = Some(open);
@@ -107,8 +110,10 @@ impl Watcher {
                 }
             }
             Ok(Ok(None)) => stream_ended(&open.address),
-            Ok(Err(status)) => self.shared.status_error(&status, &open.address, now),
-            Err(_) => self.shared.timed_out(&open.address, limit, now),
+            Ok(Err(status)) => self
+                .shared
+                .status_error(&status, &open.address, open.since, now),
+            Err(_) => self.shared.timed_out(&open.address, limit, open.since, now),
         };
         self.delay_after_short_stream(open.since, now).await;
         self.record_failure(open.address, error)?;
@@ -204,12 +209,13 @@ impl Watcher {
     ) -> Result<Streaming<WatchResponse>, AttemptError> {
         let channel = self.shared.connections.channel(address);
         let mut client = IssuerClient::new(channel);
+        let sent = self.shared.clock.now();
         let answer = timeout(limit, client.watch(self.request())).await;
         let now = self.shared.clock.now();
         match answer {
             Ok(Ok(response)) => Ok(response.into_inner()),
-            Ok(Err(status)) => Err(self.shared.status_error(&status, address, now)),
-            Err(_) => Err(self.shared.timed_out(address, limit, now)),
+            Ok(Err(status)) => Err(self.shared.status_error(&status, address, sent, now)),
+            Err(_) => Err(self.shared.timed_out(address, limit, sent, now)),
         }
     }
 

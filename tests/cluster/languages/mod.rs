@@ -82,6 +82,7 @@ mod rust {
     }
 
     long_cases! { RUST, #[ignore = "needs up to half a minute"] }
+    cases! { RUST, #[ignore = "needs root for a name server"], names::another_cluster_at_an_old_address }
 }
 
 mod go {

@@ -9,7 +9,7 @@ use fencepost_testing::{
         Cluster,
         machines::{ALL_NODES, node_name},
     },
-    waiting::eventually,
+    waiting::{eventually, wait_until},
 };
 
 use super::{
@@ -69,6 +69,39 @@ pub(super) async fn unreliable_lookups(language: Language) {
 
     cluster.names().set("missing.test", [2]);
     eventually_acquires("the client finds a new name", &misled).await;
+}
+
+/// An address that DNS cannot confirm is no reason to give up on the endpoint.
+pub(super) async fn another_cluster_at_an_old_address(language: Language) {
+    let mut nodes = named_cluster(2).await;
+    nodes.layout.name_peers();
+    nodes.names().set(ALL_NODES, [1]);
+    let start_alone = async |nodes: &mut Cluster, node, machine| {
+        nodes.layout.move_node(node, machine);
+        nodes.names().set(&node_name(node), [machine]);
+        let mut arguments = nodes.initial_member_args(node);
+        // The value of `--peers`.
+        *arguments.last_mut().unwrap() = nodes.layout.peer_list([node]);
+        nodes.start_with(node, &arguments);
+        nodes.wait_for_grant(node, "formed").await;
+    };
+    start_alone(&mut nodes, 1, 1).await;
+    let driver = start_cold(language, &nodes, ALL_NODES).await;
+    driver.hold("before", LONG).await;
+
+    nodes.kill(1);
+    start_alone(&mut nodes, 1, 3).await;
+    start_alone(&mut nodes, 2, 1).await;
+    nodes.names().set(ALL_NODES, []);
+    // An answer from just before the connection would still count.
+    tokio::time::sleep(Duration::from_secs(1)).await;
+    let before = nodes.names().lookups(ALL_NODES);
+    driver.request("after", LONG, LONG);
+    let has_retried = || nodes.names().lookups(ALL_NODES) >= before + 3;
+    wait_until("the client asks DNS again", has_retried).await;
+    nodes.names().set(ALL_NODES, [3]);
+    driver.expect("after", "held").await;
+    driver.release_held("before").await;
 }
 
 async fn a_holder_keeps_its_lease(fixture: &mut Fixture, fault: Fault, node: u64) {

@@ -6,6 +6,7 @@ use std::{
     time::Duration,
 };
 
+use fencepost_dial::Dialer;
 use fencepost_tls::NodeTls;
 use tonic::transport::{Channel, Endpoint};
 
@@ -94,9 +95,7 @@ impl PeerConnections {
                 let endpoint = endpoint(address, traffic)?;
                 let channel = match &self.tls {
                     Some(tls) => tls.connect_lazy(endpoint, self.connect_timeout),
-                    None => endpoint
-                        .connect_timeout(self.connect_timeout)
-                        .connect_lazy(),
+                    None => Dialer::new(&endpoint, self.connect_timeout).connect_lazy(&endpoint),
                 };
                 channels.open.insert(key, channel.clone());
                 channel
