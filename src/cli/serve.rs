@@ -31,7 +31,7 @@ TOML file (peer_listen). Flags override variables, variables override the file, 
 defaults.
 
 Examples:
-  fencepost serve --node-id 1 --data-dir data --peers 1=127.0.0.1:7200     # a single node, to try it out
+  fencepost serve --data-dir data --peers 1=127.0.0.1:7200                # a single node, to try it out
   fencepost serve --config node-1.toml --check                            # prints the settings
   fencepost serve --node-id 4 --data-dir data-4 --join --peers 1=host:7200 # then: fencepost cluster add-node
 

@@ -2,18 +2,28 @@
 
 use fencepost_core::resource::{ResourceName, RevokeReason};
 use fencepost_core::token::TokenValue;
-use fencepost_proto::v1::{self, revoke_response};
+use fencepost_proto::v1::{self, replace_node_response, revoke_response};
 
 use super::Client;
 use super::address::Address;
 use super::convert;
 use super::error::{Error, ErrorKind};
 use super::method::{
-    AddNode, Promote, RaiseFloor, RemoveNode, Revoke, ShowStatus, TransferLeader, TransferLeaderTo,
-    WhoAmI,
+    AddNode, Promote, RaiseFloor, RemoveNode, ReplaceNode, Revoke, ShowStatus, TransferLeader,
+    TransferLeaderTo, UpdateNode, WhoAmI,
 };
 use super::outcome::RevokeOutcome;
 use super::status::{CallerIdentity, Leader, Member, NodeStatus};
+
+/// How far [`Client::replace_node`] has got.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum ReplaceOutcome {
+    /// The new node is a member, with this id. The cluster removes the old one and promotes the new one by itself.
+    Started(u64),
+    /// Nothing was done yet: repeat the call. The text says what the leader waits for.
+    WaitingFor(String),
+}
 
 impl Client {
     /// Returns the status of one node: the leader if it is known, or else the first node that answers.
@@ -147,6 +157,37 @@ impl Client {
     pub async fn remove_node(&self, node_id: u64) -> Result<(), Error> {
         let request = v1::RemoveNodeRequest { node_id };
         self.call::<RemoveNode, _>(request, |_| Ok(())).await
+    }
+
+    /// Records that a member runs at another peer address now. It must be silent at the old one, and all other voters
+    /// must answer.
+    ///
+    /// # Errors
+    ///
+    /// The call is safe to repeat.
+    pub async fn update_node(&self, node_id: u64, peer_address: &str) -> Result<(), Error> {
+        let request = v1::UpdateNodeRequest {
+            node_id,
+            peer_address: peer_address.to_owned(),
+        };
+        self.call::<UpdateNode, _>(request, |_| Ok(())).await
+    }
+
+    /// Starts to replace a member that lost its data by the empty node at its peer address.
+    ///
+    /// # Errors
+    ///
+    /// The call is safe to repeat.
+    pub async fn replace_node(&self, node_id: u64) -> Result<ReplaceOutcome, Error> {
+        use replace_node_response::Outcome;
+        let decode = |response: v1::ReplaceNodeResponse| {
+            Ok(match convert::required(response.outcome, "outcome")? {
+                Outcome::NewNodeId(id) => ReplaceOutcome::Started(id),
+                Outcome::WaitingFor(what) => ReplaceOutcome::WaitingFor(what),
+            })
+        };
+        let request = v1::ReplaceNodeRequest { node_id };
+        self.call::<ReplaceNode, _>(request, decode).await
     }
 
     /// Transfers leadership to the voter `node_id`, or to the most up-to-date voter. Returns the new leader.

@@ -100,6 +100,7 @@ pub use fencepost_core::{grant, guard, id, limits, resource, sequencer, token};
 pub use legacy::{client, fence, wire};
 
 pub use address::{Address, AddressError};
+pub use admin::ReplaceOutcome;
 pub use blocking::BlockingClient;
 pub use clock::{BootClock, BootInstant, Clock, Sleep};
 pub use cluster::ClusterMismatch;

@@ -4,7 +4,10 @@ use std::time::Duration;
 
 use fencepost_proto::v1::pipeline_request::Operation;
 use fencepost_proto::v1::pipeline_response::Answer;
-use fencepost_proto::v1::{self, cluster_client::ClusterClient, guard_client::GuardClient};
+use fencepost_proto::v1::{
+    self, cluster_client::ClusterClient, guard_client::GuardClient,
+    membership_client::MembershipClient,
+};
 use tokio::time::timeout;
 use tonic::{Request, Status};
 
@@ -130,6 +133,13 @@ calls! {
     // If no node is named, a second attempt would transfer leadership again.
     TransferLeader = transfer_leader(TransferLeaderRequest) -> TransferLeaderResponse, Never;
     TransferLeaderTo = transfer_leader(TransferLeaderRequest) -> TransferLeaderResponse, Idempotent;
+}
+
+// Both are safe to repeat, but the leader may first wait for a silent node, for longer than an attempt takes.
+calls! {
+    MembershipClient:
+    UpdateNode = update_node(UpdateNodeRequest) -> UpdateNodeResponse, Never;
+    ReplaceNode = replace_node(ReplaceNodeRequest) -> ReplaceNodeResponse, Never;
 }
 
 calls! {

@@ -5,8 +5,8 @@ use crate::fencepost;
 #[tokio::test]
 async fn the_samples_are_valid() {
     for (name, last) in [
-        ("three-nodes", "3=10.0.0.3:7200"),
-        ("five-nodes", "5=10.0.0.5:7200"),
+        ("three-nodes", "3=node-3.example.org:7200"),
+        ("five-nodes", "5=node-5.example.org:7200"),
     ] {
         let path = format!("{}/deploy/{name}.toml", env!("CARGO_MANIFEST_DIR"));
         let run = fencepost(&["serve", "--config", &path, "--check"]).await;

@@ -220,6 +220,7 @@ async fn envelope_of(from: &Node, to: &Node) -> Envelope {
         held: Vec::new(),
         cluster_key: vec![0; 16].into(),
         sender_address: from.setup.address.clone(),
+        ..Envelope::default()
     }
 }
 

@@ -33,6 +33,7 @@ pub(crate) fn envelope(from: &Node, to: &Node) -> Envelope {
         held: Vec::new(),
         cluster_key: vec![0; 16].into(),
         sender_address: from.setup.address.clone(),
+        ..Envelope::default()
     }
 }
 

@@ -113,6 +113,7 @@ async fn open_calls_from_a_non_member_are_refused() {
         held: Vec::new(),
         cluster_key: vec![7; 16].into(),
         sender_address: leader.setup.address.clone(),
+        ..Envelope::default()
     };
     let foreign = Envelope {
         cluster_id: vec![9; 16].into(),

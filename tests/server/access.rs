@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, fs, time::Duration};
 use fencepost::{Client, HoldError, Options, WatchOptions, resource::ResourceName};
 use fencepost_proto::v1::{
     self, cluster_client::ClusterClient, guard_client::GuardClient, issuer_client::IssuerClient,
-    pipeline_request::Operation, pipeline_response::Answer,
+    membership_client::MembershipClient, pipeline_request::Operation, pipeline_response::Answer,
 };
 use fencepost_testing::waiting::{TIMEOUT, eventually, wait_until};
 use fencepost_tls::{ClientTls, TlsFiles};
@@ -79,7 +79,24 @@ async fn refused_methods(channel: &Channel, resource: &str) -> Refusals {
     call_issuer(&mut refusals, IssuerClient::new(channel.clone()), resource).await;
     call_cluster(&mut refusals, ClusterClient::new(channel.clone()), resource).await;
     call_guard(&mut refusals, GuardClient::new(channel.clone()), resource).await;
+    call_membership(&mut refusals, MembershipClient::new(channel.clone())).await;
     refusals
+}
+
+async fn call_membership(all: &mut Refusals, mut membership: MembershipClient<Channel>) {
+    call!(
+        all,
+        membership.update_node(
+            "UpdateNode",
+            UpdateNodeRequest {
+                ..Default::default()
+            }
+        )
+    );
+    call!(
+        all,
+        membership.replace_node("ReplaceNode", ReplaceNodeRequest { node_id: 99 })
+    );
 }
 
 async fn call_issuer(all: &mut Refusals, mut issuer: IssuerClient<Channel>, resource: &str) {
@@ -296,9 +313,11 @@ async fn each_method_needs_its_permission() {
                 "Promote",
                 "RaiseFloor",
                 "RemoveNode",
+                "ReplaceNode",
                 "Revoke",
                 "Status",
                 "TransferLeader",
+                "UpdateNode",
                 "Watch",
                 "WhoAmI"
             ]

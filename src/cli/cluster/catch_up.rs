@@ -22,10 +22,7 @@ pub(super) async fn wait(caller: &Caller, node_id: u64, timeout: Duration) -> Re
             .iter()
             .find(|member| member.node_id == node_id)
         else {
-            let message = format!("the cluster has no node {node_id}");
-            let failure =
-                Failure::new(REFUSED, message).hint("`fencepost cluster status` lists the nodes.");
-            return Err(caller.report_failure("no_such_node", failure));
+            return Err(no_such_node(caller, node_id));
         };
         // Only the leader knows the progress. Without a leader, keep polling.
         if let Some(matched) = member.matched_index {
@@ -52,6 +49,13 @@ pub(super) async fn wait(caller: &Caller, node_id: u64, timeout: Duration) -> Re
         }
         tokio::time::sleep(POLL_INTERVAL).await;
     }
+}
+
+pub(super) fn no_such_node(caller: &Caller, node_id: u64) -> Failure {
+    let message = format!("the cluster has no node {node_id}");
+    let failure =
+        Failure::new(REFUSED, message).hint("`fencepost cluster status` lists the nodes.");
+    caller.report_failure("no_such_node", failure)
 }
 
 /// Updates a single line on a terminal. Otherwise prints a line for each change.

@@ -1,4 +1,4 @@
-//! `fencepost cluster add-node`, `promote`, `remove-node` and `transfer-leader`.
+//! `fencepost cluster add-node`, `promote`, `remove-node`, `update-node` and `transfer-leader`.
 
 use super::super::caller::{Caller, NextStep};
 use super::super::connection::OutputFormat;
@@ -68,6 +68,23 @@ pub(super) struct RemoveArgs {
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
+First stop the node, and start it at the new address with its data directory. The cluster refuses the change while the \
+node still answers at its old address, or while another voter does not answer. So move one node at a time.
+
+A new client address needs no command. Neither does a new IP address behind a DNS name.
+
+Example:
+  fencepost cluster update-node 2 node-2.example.org:7200")]
+pub(super) struct UpdateArgs {
+    /// Id of the node that has moved
+    #[arg(value_parser = clap::value_parser!(u64).range(1..))]
+    node_id: u64,
+    /// Its new peer address, as host:port
+    peer_address: String,
+}
+
+#[derive(Debug, clap::Args)]
+#[command(after_help = "\
 Use this before maintenance of the leader. No lease ends, no token is lost, and new grants continue within \
 moments.
 
@@ -128,6 +145,16 @@ pub(super) async fn remove(args: RemoveArgs, caller: Caller) -> exit::CommandRes
     caller.print(&human, &ChangeJson::new("removed", id))
 }
 
+pub(super) async fn update(args: UpdateArgs, caller: Caller) -> exit::CommandResult {
+    let (id, address) = (args.node_id, args.peer_address);
+    let updated = caller.client.update_node(id, &address).await;
+    updated
+        .map_err(|error| caller.report_error(&error, &NextStep::repeat("Repeat the command:")))?;
+    let human =
+        format!("Node {id} has the peer address {address} now. Update `peers` on all nodes.");
+    caller.print(&human, &ChangeJson::new("updated", id))
+}
+
 /// Whether the node is a member. If the cluster does not answer, assume that it is.
 async fn is_member(caller: &Caller, id: u64) -> bool {
     let status = caller.client.status().await;
@@ -137,7 +164,7 @@ async fn is_member(caller: &Caller, id: u64) -> bool {
 }
 
 /// Appends how many more nodes the cluster can lose. Errors are ignored, because the change has been made.
-async fn append_fault_tolerance(caller: &Caller, human: String) -> String {
+pub(super) async fn append_fault_tolerance(caller: &Caller, human: String) -> String {
     match caller.output {
         OutputFormat::Human => match caller.client.status().await {
             Ok(status) => format!("{human}\n{}", Voters::check(caller, &status).await),

@@ -2,6 +2,7 @@
 
 mod catch_up;
 mod members;
+mod replace;
 mod status;
 
 use super::caller::Caller;
@@ -12,7 +13,10 @@ use clap::Subcommand;
 #[command(
     arg_required_else_help = true,
     after_help = "\
-To replace a lost node, here node 2, by a new one with a new id:
+To replace a lost node, here node 2, by an empty one at the same address:
+  fencepost cluster replace-node 2
+
+By one at another address:
   fencepost cluster remove-node 2                      # first, so that the dead node no longer counts
   fencepost serve --node-id 4 --join --peers ...       # on the new machine, with an empty directory
   fencepost cluster add-node 4 new-host:7200 --promote
@@ -34,6 +38,10 @@ enum ClusterCommand {
     Promote(members::PromoteArgs),
     /// Remove a node, running or dead
     RemoveNode(members::RemoveArgs),
+    /// Replace a node that lost its data by the empty node at its address
+    ReplaceNode(replace::Args),
+    /// Change the peer address of a node that has moved with its data
+    UpdateNode(members::UpdateArgs),
     /// Transfer leadership to another node
     TransferLeader(members::TransferArgs),
 }
@@ -44,6 +52,8 @@ pub(crate) async fn run(args: Args, caller: Caller) -> exit::CommandResult {
         ClusterCommand::AddNode(args) => members::add(args, caller).await,
         ClusterCommand::Promote(args) => members::promote(args, caller).await,
         ClusterCommand::RemoveNode(args) => members::remove(args, caller).await,
+        ClusterCommand::ReplaceNode(args) => replace::run(args, caller).await,
+        ClusterCommand::UpdateNode(args) => members::update(args, caller).await,
         ClusterCommand::TransferLeader(args) => members::transfer(args, caller).await,
     }
 }

@@ -148,6 +148,7 @@ macro_rules! requests {
 requests! { |this| vec![on(Right::Admit, &this.resource)], AdmitRequest HighWaterRequest ReportRequest }
 requests! { |this| vec![on(Right::Operate, &this.resource)], RevokeRequest }
 requests! { |_this| operate(), RaiseFloorRequest AddNodeRequest PromoteRequest RemoveNodeRequest TransferLeaderRequest }
+requests! { |_this| operate(), UpdateNodeRequest ReplaceNodeRequest }
 requests! { |_this| Vec::new(), StatusRequest WhoAmIRequest }
 
 impl Api {

@@ -8,7 +8,10 @@ use fencepost_core::limits::{
 };
 use fencepost_proto::{
     V1_DESCRIPTORS,
-    v1::{cluster_server::ClusterServer, guard_server::GuardServer, issuer_server::IssuerServer},
+    v1::{
+        cluster_server::ClusterServer, guard_server::GuardServer, issuer_server::IssuerServer,
+        membership_server::MembershipServer,
+    },
 };
 use fencepost_tls::PortTls;
 use tokio::net::TcpListener;
@@ -115,6 +118,11 @@ fn routes(api: Api, health: HealthService) -> Routes {
         ))
         .add_service(RejectMalformed(
             ClusterServer::new(api.clone())
+                .max_decoding_message_size(REQUEST_BYTES_MAX)
+                .max_encoding_message_size(RESPONSE_BYTES_MAX),
+        ))
+        .add_service(RejectMalformed(
+            MembershipServer::new(api.clone())
                 .max_decoding_message_size(REQUEST_BYTES_MAX)
                 .max_encoding_message_size(RESPONSE_BYTES_MAX),
         ))

@@ -1,4 +1,4 @@
-//! The table of all methods of the three gRPC services.
+//! The table of all methods of the gRPC services.
 //!
 //! To add a method that the leader executes, implement [`Method`](super::method::Method) for a type, and add a row to
 //! `on_leader`. The row serves the method, forwards it and measures it. Without the row, neither the service nor the
@@ -12,6 +12,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use fencepost_proto::v1::{
     self, cluster_server::Cluster, guard_server::Guard, issuer_server::Issuer,
+    membership_server::Membership,
 };
 use tonic::{Request, Response, Status, Streaming, async_trait};
 
@@ -19,7 +20,9 @@ use crate::{access::CallOrigin, clock, raft::ForwardResult};
 
 use super::{
     Api,
-    cluster::{AddNode, Promote, RaiseFloor, RemoveNode, Revoke, TransferLeader},
+    cluster::{
+        AddNode, Promote, RaiseFloor, RemoveNode, ReplaceNode, Revoke, TransferLeader, UpdateNode,
+    },
     guard::{Admit, HighWater, Report},
     issuer::{Acquire, Inspect, List, Release, Renew, Withdraw},
     method::Declared,
@@ -137,6 +140,13 @@ services! {
             ) -> Result<Response<v1::WhoAmIResponse>, Status> {
                 self.answer_who_am_i(request)
             }
+        }
+    }
+
+    Membership {
+        on_leader {
+            UpdateNode => update_node(UpdateNodeRequest) -> UpdateNodeResponse,
+            ReplaceNode => replace_node(ReplaceNodeRequest) -> ReplaceNodeResponse,
         }
     }
 }

@@ -4,6 +4,7 @@
 //! Flags take precedence over `FENCEPOST_*` variables, then the TOML file, then the defaults. All
 //! configuration errors are reported together.
 
+mod identity;
 mod report;
 pub mod settings;
 mod sources;
@@ -78,7 +79,7 @@ impl ClusterSetup {
 /// A validated configuration.
 #[derive(Clone, Debug)]
 pub struct Config {
-    /// Node id, from 1.
+    /// Node id, from 1. If the setting is missing, that of the data directory, or else of the node's entry in `peers`.
     pub node_id: u64,
     /// The data directory.
     pub data_dir: PathBuf,

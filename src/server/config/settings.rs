@@ -84,8 +84,9 @@ pub const SETTINGS: &[Setting] = &[
         "ID",
         None,
         IDENTITY,
-        "The id of this node, a number from 1. Required. A cluster never reuses an id: a node \
-         that lost its data needs a new one.",
+        "The id of this node, a number from 1. Without it, the node finds its id by its own \
+         address in --peers, and later in its data directory. A cluster never reuses an id: a node \
+         that lost its data needs a new one, which it can take only without this setting.",
     ),
     value(
         "data-dir",
@@ -201,8 +202,9 @@ pub const SETTINGS: &[Setting] = &[
         group: CLUSTER,
         help: "The peer addresses of the nodes that form the cluster, this node included. List 1, \
                3 or 5 nodes, and use the same list on all of them. With --join: those of the \
-               present members. The list is needed only until the node belongs to a cluster; \
-               after that, the stored membership applies.",
+               present members. Use DNS names, so that IP addresses can change. The list is \
+               needed only while the node belongs to no cluster; after that, the stored membership \
+               applies.",
     },
     Setting {
         name: "join",
@@ -213,6 +215,16 @@ pub const SETTINGS: &[Setting] = &[
         help: "Join a running cluster instead of forming a new one: the node waits until \
                `fencepost cluster add-node` adds it, and accepts only calls of the members in \
                --peers. Once it has been added, it starts without --peers.",
+    },
+    Setting {
+        name: "auto-replace",
+        placeholder: "",
+        default: Some("false"),
+        kind: SettingKind::Switch,
+        group: CLUSTER,
+        help: "If the data directory is empty and a member has this node's peer address, replace \
+               that member under a new id, once it has been silent for 30 s. Without this flag, the \
+               node waits for `fencepost cluster replace-node`. Not with --node-id or --join.",
     },
     value(
         "heartbeat",

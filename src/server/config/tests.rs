@@ -308,3 +308,73 @@ fn an_invalid_level_is_not_taken_for_a_module() {
         );
     }
 }
+
+const THREE: &str = "1=a.example:7200,2=b.example:7200,3=127.0.0.1:7200";
+
+fn without_id(flags: &[(&str, &str)]) -> Sources {
+    let base = [("data-dir", "data"), ("peers", THREE)];
+    Sources::from_flags(base.iter().chain(flags).copied())
+}
+
+#[test]
+fn a_node_without_an_id_finds_it_by_its_address() {
+    let id = |flags| Config::from_sources(&without_id(flags)).unwrap().node_id;
+    assert_eq!(id(&[]), 3);
+    assert_eq!(id(&[("peer-listen", "localhost:7200")]), 3);
+    assert_eq!(id(&[("peer-advertise", "b.example:7200")]), 2);
+    assert_eq!(id(&[("auto-replace", "true")]), 3);
+}
+
+#[test]
+fn a_node_that_cannot_find_its_id_says_what_to_set() {
+    let cases: [(&[(&str, &str)], &str); 3] = [
+        (
+            &[("peer-listen", "127.0.0.1:7201")],
+            "127.0.0.1:7201, by which it finds its id",
+        ),
+        (&[("join", "true")], "node-id is missing"),
+        (
+            &[("auto-replace", "true"), ("node-id", "3")],
+            "remove --node-id",
+        ),
+    ];
+    for (flags, expected) in cases {
+        let error = error(&without_id(flags));
+        assert!(error.contains(expected), "{error}");
+    }
+}
+
+#[test]
+fn the_directory_decides_the_id_once_it_belongs_to_a_cluster() {
+    use crate::store::{self, ClusterBinding, DiskStore, InstanceId, Options, Store};
+    let dir = tempfile::tempdir().unwrap();
+    let config = |extra: &[(&str, &str)]| {
+        let flags = [&[("data-dir", dir.path().to_str().unwrap())], extra].concat();
+        Config::from_sources(&without_id(&flags)).unwrap()
+    };
+    let open = |id| DiskStore::open(dir.path(), &Options::new(id, InstanceId::new(1)));
+    drop(open(6).unwrap());
+    assert_eq!(config(&[]).node_id, 3);
+    assert_eq!(store::renumber(dir.path(), 7).unwrap(), 7);
+    let (opened, _) = open(7).unwrap();
+    let binding = ClusterBinding {
+        cluster: store::ClusterId::new(1),
+        issuer: "fencepost".parse().unwrap(),
+        key: store::ClusterKey::new(1),
+        founders: Vec::new(),
+    };
+    opened.bind_to_cluster(binding).unwrap();
+    drop(opened);
+    assert_eq!(store::renumber(dir.path(), 8).unwrap(), 7);
+    assert_eq!(
+        config(&[]).peer_advertise.as_deref(),
+        Some("127.0.0.1:7200")
+    );
+    for extra in [
+        &[][..],
+        &[("join", "true")],
+        &[("peer-advertise", "moved:1")],
+    ] {
+        assert_eq!(config(extra).node_id, 7);
+    }
+}

@@ -1,14 +1,8 @@
 //! Validates a configuration: first each value alone, then the relations between them.
 
-use std::{
-    collections::BTreeMap,
-    io,
-    net::{IpAddr, SocketAddr},
-    path::{Path, PathBuf},
-    time::Duration,
-};
+use std::{collections::BTreeMap, net::SocketAddr, path::PathBuf, time::Duration};
 
-use fencepost_core::{input_file, limits::SMALL_FILE_BYTES_MAX, resource::IssuerName};
+use fencepost_core::resource::IssuerName;
 use fencepost_tls::{NodeTls, TlsFiles};
 
 use crate::{
@@ -17,11 +11,9 @@ use crate::{
 };
 
 use super::{
-    ClusterSetup, Config, ConfigError, RawValue, Sources,
+    Config, ConfigError, RawValue, Sources,
     settings::find_setting,
-    values::{
-        advertised_address, boolean, duration, founding_nodes, listen_address, number, peers, size,
-    },
+    values::{advertised_address, boolean, duration, listen_address, number, size},
 };
 
 const MIB: u64 = 1 << 20;
@@ -29,13 +21,17 @@ const GIB: u64 = 1 << 30;
 const TIB: u64 = 1 << 40;
 
 /// Parses the values one by one and collects all errors.
-struct Validator {
-    raw_values: BTreeMap<&'static str, RawValue>,
+pub(super) struct Validator {
+    pub(super) raw_values: BTreeMap<&'static str, RawValue>,
     errors: Vec<ConfigError>,
 }
 
 impl Validator {
-    fn optional<T>(&mut self, name: &str, read: impl Fn(&str) -> Result<T, String>) -> Option<T> {
+    pub(super) fn optional<T>(
+        &mut self,
+        name: &str,
+        read: impl Fn(&str) -> Result<T, String>,
+    ) -> Option<T> {
         let raw = self.raw_values.get(name)?;
         match read(&raw.text) {
             Ok(value) => Some(value),
@@ -46,7 +42,11 @@ impl Validator {
         }
     }
 
-    fn required<T>(&mut self, name: &str, read: impl Fn(&str) -> Result<T, String>) -> Option<T> {
+    pub(super) fn required<T>(
+        &mut self,
+        name: &str,
+        read: impl Fn(&str) -> Result<T, String>,
+    ) -> Option<T> {
         if !self.raw_values.contains_key(name) {
             let setting = find_setting(name).expect("every validated setting is in the table");
             let (env, key) = (setting.env(), setting.key());
@@ -59,59 +59,13 @@ impl Validator {
         self.optional(name, read)
     }
 
-    fn add_error(&mut self, name: &str, message: impl Into<String>) {
+    pub(super) fn add_error(&mut self, name: &str, message: impl Into<String>) {
         let setting = find_setting(name).expect("every validated setting is in the table");
         let source = self.raw_values.get(name).map(|raw| raw.source.clone());
         self.errors.push(ConfigError {
             setting: Some((setting.name, source)),
             message: message.into(),
         });
-    }
-
-    fn cluster_setup(
-        &mut self,
-        node_id: Option<u64>,
-        data_dir: Option<&Path>,
-    ) -> Option<ClusterSetup> {
-        let join = self.required("join", boolean)?;
-        if join {
-            if !self.raw_values.contains_key("peers") {
-                if !data_dir.is_none_or(is_blank) {
-                    return Some(ClusterSetup::Join(BTreeMap::new()));
-                }
-                self.add_error(
-                    "peers",
-                    "is missing: the data directory belongs to no cluster yet. With --join, list \
-                     the members of the running cluster (--peers \
-                     1=host:7200,2=host:7200,3=host:7200). This node accepts no others",
-                );
-                return None;
-            }
-            return self.optional("peers", peers).map(ClusterSetup::Join);
-        }
-        if !self.raw_values.contains_key("peers") {
-            let id = node_id.unwrap_or(1);
-            self.add_error(
-                "peers",
-                format!(
-                    "is missing: list the founding nodes (--peers \
-                     1=host:7200,2=host:7200,3=host:7200), or only this node for an experiment \
-                     (--peers {id}=127.0.0.1:7200), or use --join to join a running cluster"
-                ),
-            );
-            return None;
-        }
-        let list = self.optional("peers", founding_nodes)?;
-        if let Some(id) = node_id.filter(|id| !list.contains_key(id)) {
-            self.add_error(
-                "peers",
-                format!(
-                    "does not name this node, {id}: list all founding nodes, this one \
-                         included"
-                ),
-            );
-        }
-        Some(ClusterSetup::Form(list))
     }
 
     /// Returns the files for TLS if there are any, and checks that they can be used.
@@ -175,7 +129,7 @@ impl Validator {
         Some(address)
     }
 
-    fn advertised(
+    pub(super) fn advertised(
         &mut self,
         name: &str,
         listen_name: &str,
@@ -200,39 +154,6 @@ impl Validator {
             );
         }
         advertised
-    }
-
-    /// Rejects a `peer-listen` that does not match this node's own entry in `peers`, as when it was
-    /// copied from another node's configuration. `peer-advertise` allows address translation.
-    fn check_own_peer_address(
-        &mut self,
-        node_id: Option<u64>,
-        listen: Option<SocketAddr>,
-        list: &BTreeMap<u64, String>,
-    ) {
-        let Some((id, listen)) = node_id.zip(listen) else {
-            return;
-        };
-        let Some(own) = list.get(&id) else {
-            return;
-        };
-        let is_other_machine = address_of(own).is_some_and(|ip| ip != listen.ip());
-        let is_other_node =
-            *own != listen.to_string() && list.values().any(|entry| *entry == listen.to_string());
-        if listen.ip().is_unspecified()
-            || self.raw_values.contains_key("peer-advertise")
-            || !(is_other_machine || is_other_node)
-        {
-            return;
-        }
-        self.add_error(
-            "peer-listen",
-            format!(
-                "is {listen}, but `peers` has the address {own} for this node, {id}: correct one \
-                 of the two, or set --peer-advertise {own} if connections to that address reach \
-                 this node"
-            ),
-        );
     }
 
     /// Checks that no two listeners use the same port. Port 0 is a free port each time.
@@ -281,24 +202,6 @@ impl Validator {
         }
         Some((heartbeat, shortest, longest))
     }
-}
-
-/// Whether the directory belongs to no cluster yet. It is not opened, because `--check` runs beside the
-/// node that uses it. An unreadable or damaged directory is not blank: the store reports what is wrong.
-fn is_blank(data_dir: &Path) -> bool {
-    let path = data_dir.join("IDENTITY");
-    let identity = input_file::require_regular(&path)
-        .and_then(|()| input_file::read_text(&path, SMALL_FILE_BYTES_MAX));
-    match identity {
-        Ok(text) => text.lines().any(|line| line == "state forming"),
-        Err(error) => error.kind() == io::ErrorKind::NotFound,
-    }
-}
-
-/// Returns the IP address in `host:port`, or `None` for a host name.
-fn address_of(host_and_port: &str) -> Option<IpAddr> {
-    let (host, _) = host_and_port.rsplit_once(':')?;
-    host.trim_matches(['[', ']']).parse().ok()
 }
 
 fn ports_conflict(one: SocketAddr, other: SocketAddr) -> bool {
@@ -357,7 +260,7 @@ pub(super) fn validate(sources: &Sources) -> Result<Config, Vec<ConfigError>> {
 
 /// Returns `None` only if it added an error.
 fn build_config(validator: &mut Validator) -> Option<Config> {
-    let node_id = validator.required("node-id", |text| number(text, 1, u64::MAX));
+    let fixed_id = validator.optional("node-id", |text| number(text, 1, u64::MAX));
     let data_dir = validator.required("data-dir", path);
     let issuer = validator.required("issuer", issuer);
     let insecure = validator.required("insecure", boolean);
@@ -367,13 +270,7 @@ fn build_config(validator: &mut Validator) -> Option<Config> {
     let advertise = validator.advertised("advertise", "listen", listen, false);
     let peer_listen = validator.listen("peer-listen", insecure.unwrap_or(false));
     let access_file = validator.access_file();
-    let cluster_setup = validator.cluster_setup(node_id, data_dir.as_deref());
-    let peers = cluster_setup.as_ref().map(ClusterSetup::peers);
-    let listed = peers.is_some_and(|list| node_id.is_some_and(|id| list.contains_key(&id)));
-    if let Some(list) = peers {
-        validator.check_own_peer_address(node_id, peer_listen, list);
-    }
-    let peer_advertise = validator.advertised("peer-advertise", "peer-listen", peer_listen, listed);
+    let identity = validator.identity(fixed_id, data_dir.as_deref(), peer_listen);
     let http_listen = validator.listen("http-listen", insecure.unwrap_or(false));
     validator.check_ports([
         ("listen", listen),
@@ -395,8 +292,9 @@ fn build_config(validator: &mut Validator) -> Option<Config> {
     let log_format = validator.required("log-format", log_format);
     let log_level = validator.required("log-level", log_level);
     let (heartbeat, election_min, election_max) = timing?;
+    let (node_id, cluster_setup, peer_advertise) = identity?;
     Some(Config {
-        node_id: node_id?,
+        node_id,
         data_dir: data_dir?,
         issuer: issuer?,
         listen: listen?,
@@ -408,7 +306,7 @@ fn build_config(validator: &mut Validator) -> Option<Config> {
         tls,
         tls_peer_name: tls_peer_name?,
         access_file,
-        cluster_setup: cluster_setup?,
+        cluster_setup,
         heartbeat,
         election_min,
         election_max,

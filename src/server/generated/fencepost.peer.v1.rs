@@ -30,6 +30,12 @@ pub struct Envelope {
     /// The sender's address. Used only if the receiver's membership does not contain the sender.
     #[prost(string, tag = "12")]
     pub sender_address: ::prost::alloc::string::String,
+    /// The entry of the last membership that the sender knows to be committed, and the sender's address there. A receiver
+    /// with an older membership looks for the sender at this address. Absent if that membership lacks the sender.
+    #[prost(message, optional, tag = "13")]
+    pub membership: ::core::option::Option<LogId>,
+    #[prost(string, tag = "14")]
+    pub member_address: ::prost::alloc::string::String,
 }
 /// The newest committed entry that a data directory is known to have acknowledged.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -73,6 +79,12 @@ pub struct Introduction {
     /// impersonate it.
     #[prost(bytes = "bytes", tag = "12")]
     pub secret_hash: ::prost::bytes::Bytes,
+    /// Whether the leader may make this node a voter in the place of the member that had its address.
+    #[prost(enumeration = "ReplaceMode", tag = "13")]
+    pub replace_mode: i32,
+    /// Whether the node follows the rules for a member whose peer address changes. Older versions do not.
+    #[prost(bool, tag = "14")]
+    pub follows_address_changes: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct HelloRequest {
@@ -91,6 +103,21 @@ pub struct HelloReply {
     /// The address of the caller's node id in the membership. Empty if no member has this id.
     #[prost(string, tag = "5")]
     pub member_address: ::prost::alloc::string::String,
+    /// Only for a blank caller that may replace a member, and only if the answering node knows its members.
+    #[prost(message, optional, tag = "6")]
+    pub member_list: ::core::option::Option<MemberList>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct MemberList {
+    /// Voters and learners.
+    #[prost(message, repeated, tag = "1")]
+    pub members: ::prost::alloc::vec::Vec<PeerAddress>,
+    /// The highest id of a present or former member.
+    #[prost(uint64, tag = "2")]
+    pub highest_node_id: u64,
+    /// The id of the member with the caller's instance; 0 if there is none.
+    #[prost(uint64, tag = "3")]
+    pub caller_node_id: u64,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct LogId {
@@ -358,6 +385,36 @@ impl Protocol {
         match value {
             "PROTOCOL_UNSPECIFIED" => Some(Self::Unspecified),
             "PROTOCOL_2" => Some(Self::Protocol2),
+            _ => None,
+        }
+    }
+}
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum ReplaceMode {
+    /// Never: the node has a fixed id, or was started with --join.
+    Unspecified = 0,
+    OnRequest = 1,
+    Automatic = 2,
+}
+impl ReplaceMode {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "REPLACE_MODE_UNSPECIFIED",
+            Self::OnRequest => "REPLACE_MODE_ON_REQUEST",
+            Self::Automatic => "REPLACE_MODE_AUTOMATIC",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "REPLACE_MODE_UNSPECIFIED" => Some(Self::Unspecified),
+            "REPLACE_MODE_ON_REQUEST" => Some(Self::OnRequest),
+            "REPLACE_MODE_AUTOMATIC" => Some(Self::Automatic),
             _ => None,
         }
     }

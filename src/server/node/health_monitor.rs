@@ -259,6 +259,10 @@ impl ProbeHandler for HealthMonitor {
         }
         self.raft.contact(clock::now()).check()?;
         let caught_up = self.raft.check_caught_up(clock::now());
-        caught_up.map_err(|behind| behind.to_string())
+        caught_up.map_err(|behind| behind.to_string())?;
+        if self.raft.awaits_promotion() {
+            return Err("this node has no vote yet".to_owned());
+        }
+        Ok(())
     }
 }

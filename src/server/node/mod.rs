@@ -10,9 +10,9 @@ mod error;
 mod health_monitor;
 mod listeners;
 mod observer;
+mod run;
 
 use std::{
-    future::Future,
     sync::{Arc, atomic::AtomicBool},
     time::{Duration, Instant},
 };
@@ -38,15 +38,17 @@ use super::{
     port::ConnectionLimit,
     raft::{
         AppliedSink, Bootstrap, FatalError, FatalKind, ForwardHandler, Handlers, InitialMembers,
-        OpenCallsHandler, RaftConfig, RaftNode, STUCK_AFTER, SnapshotPolicy, Timing,
+        OpenCallsHandler, RaftConfig, RaftNode, ReplaceSettings, STUCK_AFTER, SnapshotPolicy,
+        Timing,
     },
-    store::{ClusterId, ClusterKey, DiskStore, Identity, InstanceId, Options, SharedStore},
+    store::{self, ClusterId, ClusterKey, DiskStore, Identity, InstanceId, Options, SharedStore},
     telemetry::{self, Metrics},
     waits::{self, Waits},
 };
 
 pub use error::{NodeError, NodeErrorKind};
 pub use listeners::{Addresses, Listeners};
+pub use run::run;
 
 /// How long a stopping leader tries to transfer leadership, in addition to the syncs of the election.
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(2);
@@ -62,37 +64,6 @@ const STORE_RELEASE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Maximum number of connections to the HTTP port. Only monitoring uses it.
 const HTTP_CONNECTIONS_MAX: usize = 64;
-
-/// Runs a node until `shutdown` completes or the node fails. Calls `started` with the bound
-/// addresses once all ports accept connections.
-///
-/// # Errors
-///
-/// Why the node did not start or failed. It acknowledges nothing after that.
-pub async fn run(
-    config: &Config,
-    listeners: Listeners,
-    shutdown: impl Future<Output = ()>,
-    started: impl FnOnce(&Addresses),
-) -> Result<(), NodeError> {
-    descriptors::raise_limit();
-    let mut node = Node::start(config, listeners).await?;
-    started(&node.addresses());
-    let ended = tokio::select! {
-        () = shutdown => None,
-        error = node.wait_for_error() => Some(error),
-    };
-    match ended {
-        None => {
-            node.stop().await;
-            Ok(())
-        }
-        Some(error) => {
-            node.close().await;
-            Err(error)
-        }
-    }
-}
 
 /// A running node. To the other nodes, dropping it without [`Node::stop`] looks like a crash.
 pub struct Node {
@@ -115,13 +86,31 @@ pub struct Node {
 /// it again, here with all of Raft.
 impl Node {
     /// Starts a node. It forms, joins or rejoins its cluster in the background. Until a leader is
-    /// known, calls fail with `NO_LEADER`.
+    /// known, calls fail with `NO_LEADER`. Only [`run`] lets a node replace a member.
     ///
     /// # Errors
     ///
     /// Why the node did not start.
     pub fn start(config: &Config, listeners: Listeners) -> BoxFuture<'_, Result<Self, NodeError>> {
-        Box::pin(Self::start_all(config, listeners))
+        Self::start_with(config, listeners, None)
+    }
+
+    fn start_with(
+        config: &Config,
+        listeners: Listeners,
+        replace: Option<ReplaceSettings>,
+    ) -> BoxFuture<'_, Result<Self, NodeError>> {
+        Box::pin(async move {
+            let node_id = match replace {
+                Some(_) => renumber(config).await?,
+                None => config.node_id,
+            };
+            let config = Config {
+                node_id,
+                ..config.clone()
+            };
+            Self::start_all(&config, listeners, replace).await
+        })
     }
 
     /// Waits until the node fails, and returns the reason.
@@ -142,7 +131,11 @@ impl Node {
 }
 
 impl Node {
-    async fn start_all(config: &Config, listeners: Listeners) -> Result<Self, NodeError> {
+    async fn start_all(
+        config: &Config,
+        listeners: Listeners,
+        replace: Option<ReplaceSettings>,
+    ) -> Result<Self, NodeError> {
         let started_at = clock::now();
         let open_tls = |files: &TlsFiles| NodeTls::open(files.clone(), &config.tls_peer_name);
         let tls = config.tls.as_ref().map(open_tls).transpose()?;
@@ -162,7 +155,7 @@ impl Node {
             open_calls: Arc::clone(&waits) as Arc<dyn OpenCallsHandler>,
         };
         let raft = raft_config(config, &addresses, tls.clone())?;
-        let raft = RaftNode::start(raft, Arc::clone(&store), sinks, handlers).await?;
+        let raft = RaftNode::start_with(raft, replace, Arc::clone(&store), sinks, handlers).await?;
         let drain = CancellationToken::new();
         let connections_max = descriptors::connections_max(config);
         let client_connections = ConnectionLimit::new("client", connections_max);
@@ -413,6 +406,15 @@ fn pipeline_limits(config: &Config) -> PipelineLimits {
     PipelineLimits {
         operations: config.pipelined_max,
         waits: usize::try_from(WAITERS_PER_RESOURCE_MAX).unwrap_or(usize::MAX),
+    }
+}
+
+/// Gives a blank directory the id in `config`. Returns the id of the directory, because any other keeps its own.
+async fn renumber(config: &Config) -> Result<u64, NodeError> {
+    let (dir, node_id) = (config.data_dir.clone(), config.node_id);
+    match tokio::task::spawn_blocking(move || store::renumber(&dir, node_id)).await {
+        Ok(settled) => Ok(settled?),
+        Err(panic) => std::panic::resume_unwind(panic.into_panic()),
     }
 }
 

@@ -7,7 +7,8 @@
 //! over, and a founder that crashed repeats the remaining steps.
 //!
 //! No node creates a cluster if another initial member is not blank. The blank node may be a wiped member,
-//! and there must never be two quorums of the same cluster.
+//! and there must never be two quorums of the same cluster. If it has no fixed id, it offers to replace that
+//! member (see `replacement`).
 //!
 //! A node does not exit because of a wrong setting. It cannot know which node has the wrong one, and the
 //! others continue once it is corrected.
@@ -16,7 +17,10 @@
 //! acknowledged, and whether another process runs as this node. It neither votes nor campaigns until each
 //! member has answered, refused the connection, or been silent until the timeout.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
 
 use futures_util::future::join_all;
 use openraft::errors::{InitializeError, RaftError};
@@ -27,6 +31,7 @@ use super::{
     membership::NodeRecords,
     network::{HelloError, LocalNode, PeerIntroduction, hello},
     node::RaftNode,
+    replacement::{ReplaceSettings, follow_cluster},
 };
 use crate::{
     peer_v1::Standing,
@@ -78,7 +83,9 @@ pub(super) async fn run(node: RaftNode) {
 }
 
 async fn wait_to_join(node: &RaftNode) -> Result<(), String> {
-    if node.inner.local.cluster().is_none() {
+    if let Some(settings) = &node.inner.local.replace {
+        wait_to_replace(node, settings).await;
+    } else if node.inner.local.cluster().is_none() {
         report_waiting_for(
             &node.inner.local,
             "a running cluster to add it, with `fencepost cluster add-node`",
@@ -88,13 +95,35 @@ async fn wait_to_join(node: &RaftNode) -> Result<(), String> {
     initialize_raft(node).await
 }
 
+/// Follows what the nodes at the addresses of the initial members know, until their leader calls this node.
+async fn wait_to_replace(node: &RaftNode, settings: &ReplaceSettings) {
+    let local = &node.inner.local;
+    let mut peers = settings.peers.clone();
+    peers.retain(|_, address| *address != local.config.peer_address);
+    let mut last_logged = String::new();
+    while local.cluster().is_none() {
+        let replies = hello_all(node, &peers).await;
+        let what = follow_cluster(node, settings, &replies).await;
+        if let Some(what) = what.as_ref().filter(|what| **what != last_logged) {
+            tracing::warn!(waiting_for = %what, "the data directory is empty, but the cluster exists");
+            last_logged.clone_from(what);
+        }
+        let what = what.or_else(|| describe_missing(&replies));
+        report_waiting_for(local, what.as_deref().unwrap_or("a call from the leader"));
+        tokio::time::sleep(ROUND_INTERVAL).await;
+    }
+}
+
 /// Creates the cluster with the other initial members, or waits until the founder has created it.
 async fn form_or_join(node: &RaftNode, list: &InitialMembers) -> Result<(), String> {
     let local = &node.inner.local;
     let mut last_logged = String::new();
     while local.cluster().is_none() {
         let replies = hello_all(node, list.nodes()).await;
-        check_not_wiped(local, &replies)?;
+        match &local.replace {
+            Some(settings) => drop(follow_cluster(node, settings, &replies).await),
+            None => check_not_wiped(local, &replies)?,
+        }
         // Retry after a wrong setting as after a missing node. It may be another node's, and the nodes with
         // the right settings must not need a restart when it is corrected.
         let obstacle = match find_misconfiguration(node, list, &replies) {
@@ -140,15 +169,19 @@ fn report_waiting_for(local: &LocalNode, what: &str) {
     )));
 }
 
-type PeerReplies = BTreeMap<u64, Result<PeerIntroduction, HelloError>>;
+pub(super) type PeerReplies = BTreeMap<u64, Result<PeerIntroduction, HelloError>>;
 
 async fn hello_all(node: &RaftNode, nodes: &BTreeMap<u64, String>) -> PeerReplies {
     let local = &node.inner.local;
     let others = nodes.iter().filter(|(id, _)| **id != local.node_id);
     let requests = others.map(async |(id, address)| {
         let answer = hello(local, &node.inner.connections, address).await;
-        if let Err(error) = &answer {
-            tracing::debug!(peer = id, %error, "a node did not answer");
+        match &answer {
+            Ok(peer) if peer.node_id != *id && peer.peer_address != *address => {
+                node.inner.connections.reconnect(address);
+            }
+            Ok(_) => {}
+            Err(error) => tracing::debug!(peer = id, %error, "a node did not answer"),
         }
         (*id, answer)
     });
@@ -170,6 +203,8 @@ async fn check_with_members(node: &RaftNode) -> Result<(), String> {
     for (id, address) in listed {
         nodes.entry(*id).or_insert_with(|| address.clone());
     }
+    // A node that has replaced another one is listed under that one's id.
+    nodes.retain(|_, address| *address != local.config.peer_address);
     let replies = hello_all(node, &nodes).await;
     let mut is_known = false;
     let mut misplaced = None;
@@ -248,9 +283,12 @@ fn find_old_address(node: &RaftNode, address: String) -> Option<String> {
 async fn wait_for_contact(node: &RaftNode, old_address: &str) {
     let local = &node.inner.local;
     let why = format!(
-        "the members look for node {} at {old_address}, and refuse its calls from its new peer address {}: start it \
-         at the old address, or replace it by a new node (docs/repairing-a-cluster.md, \"Replacing a node\")",
-        local.node_id, local.config.peer_address
+        "the members look for node {id} at {old_address}, and refuse its calls from its new peer address {address}. \
+         If all other voters run at their addresses, run `fencepost cluster update-node {id} {address}`. If several \
+         nodes have moved, start them at their old addresses and move one at a time, or form a new cluster \
+         (docs/repairing-a-cluster.md, \"Changing addresses\")",
+        id = local.node_id,
+        address = local.config.peer_address
     );
     tracing::error!("{why}");
     local.set_why_no_part(Some(why));
@@ -356,7 +394,8 @@ fn check_not_wiped(local: &LocalNode, replies: &PeerReplies) -> Result<(), Strin
         {
             return Err(format!(
                 "node {id} belongs to cluster {cluster}, which knows node {} at this address with another data \
-                 directory than this one, which is new. {}",
+                 directory than this one, which is new. {} Started without node_id, this node can take the place of \
+                 the lost one (docs/repairing-a-cluster.md, \"Replacing a node\").",
                 local.node_id,
                 NewestDirectoryHelp(local.node_id)
             ));
@@ -472,7 +511,10 @@ fn node_record(founder: &Founder) -> NodeRecord {
 
 fn warn_if_members_differ(node: &RaftNode, list: &InitialMembers) {
     let members = member_addresses(node);
-    if !members.is_empty() && members != *list.nodes() {
+    // Replacements have other ids.
+    let addresses =
+        |nodes: &BTreeMap<u64, String>| nodes.values().cloned().collect::<BTreeSet<_>>();
+    if !members.is_empty() && addresses(&members) != addresses(list.nodes()) {
         tracing::warn!(
             configured = %list,
             members = ?members,

@@ -39,7 +39,10 @@ pub(super) async fn send(
     };
     let reply = match tokio::time::timeout_at(deadline, client.forward(request)).await {
         Ok(Ok(reply)) => reply.into_inner(),
-        Ok(Err(status)) => return Err(forward_error(&status)),
+        Ok(Err(status)) => {
+            connections.check_receiver(address, &status);
+            return Err(forward_error(&status));
+        }
         Err(_) => return Err(ForwardError::Unknown("the deadline passed".into())),
     };
     match reply.outcome {

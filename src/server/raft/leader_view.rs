@@ -56,6 +56,11 @@ impl RaftNode {
         self.view(Duration::ZERO).map(drop)
     }
 
+    /// The leader's view without a wait. Members that answered a moment ago count as alive.
+    pub(super) fn recent_view(&self) -> Result<LeaderView, ChangeError> {
+        self.view(self.contact_timeout())
+    }
+
     /// The leader's current view of the cluster; an error on every other node.
     fn view(&self, alive_timeout: Duration) -> Result<LeaderView, ChangeError> {
         let inner = &self.inner;

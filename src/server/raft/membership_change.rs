@@ -11,7 +11,9 @@
 use std::time::{Duration, Instant};
 
 use fencepost_core::limits::{MEMBERS_MAX, NODE_ADDRESS_BYTES_MAX};
+use futures_util::FutureExt;
 use openraft::{
+    ChangeMembers,
     errors::{ChangeMembershipError, ClientWriteError, ForwardReason, RaftError},
     raft::Precondition,
 };
@@ -39,7 +41,7 @@ const _: () = {
 /// Pause before a change is retried that the leader could not start yet.
 const CHANGE_RETRY_INTERVAL: Duration = Duration::from_millis(50);
 
-/// How long `add_node` waits for a node that was only just started.
+/// How long the leader waits for a node that was only just started.
 const START_TIMEOUT: Duration = Duration::from_secs(5);
 
 impl RaftNode {
@@ -53,19 +55,7 @@ impl RaftNode {
     ) -> Result<NodeRecord, ChangeError> {
         self.check_is_leader()?;
         self.check_can_add(node_id, peer_address)?;
-        let inner = &self.inner;
-        // Leaves time to report that there is no answer.
-        let now = inner.local.now();
-        let remaining = Deadline::from_std(deadline).saturating_duration_since(now);
-        let answer_by = now + START_TIMEOUT.min(remaining / 2);
-        let reply = loop {
-            match hello(&inner.local, &inner.connections, peer_address).await {
-                Err(HelloError::NoAnswer { .. }) if inner.local.now() < answer_by => {
-                    tokio::time::sleep(CHANGE_RETRY_INTERVAL).await;
-                }
-                reply => break reply,
-            }
-        };
+        let reply = self.hello_when_started(peer_address, deadline).await;
         let peer = reply.map_err(|error| match error {
             HelloError::WrongPort { .. } => refusal(format!("{error}: give its peer address")),
             _ => refusal(format!("{error}: start the node with --join, then add it")),
@@ -91,7 +81,34 @@ impl RaftNode {
         Ok(record)
     }
 
-    fn check_can_add(&self, node_id: u64, peer_address: &str) -> Result<(), ChangeError> {
+    /// Sends Hello calls until a node that was only just started answers.
+    pub(super) async fn hello_when_started(
+        &self,
+        address: &str,
+        deadline: Instant,
+    ) -> Result<PeerIntroduction, HelloError> {
+        let inner = &self.inner;
+        // An open connection may lead to an earlier machine of that name.
+        inner.connections.reconnect(address);
+        // Leaves time to report that there is no answer.
+        let now = inner.local.now();
+        let remaining = Deadline::from_std(deadline).saturating_duration_since(now);
+        let answer_by = now + START_TIMEOUT.min(remaining / 2);
+        loop {
+            match hello(&inner.local, &inner.connections, address).await {
+                Err(HelloError::NoAnswer { .. }) if inner.local.now() < answer_by => {
+                    tokio::time::sleep(CHANGE_RETRY_INTERVAL).await;
+                }
+                reply => return reply,
+            }
+        }
+    }
+
+    pub(super) fn check_can_add(
+        &self,
+        node_id: u64,
+        peer_address: &str,
+    ) -> Result<(), ChangeError> {
         let membership = self.membership();
         if let Some(member) = membership.members.get(&node_id) {
             let next = if member.is_voter {
@@ -119,12 +136,7 @@ impl RaftNode {
                 "the cluster has {MEMBERS_MAX} members, and cannot have more"
             )));
         }
-        if !is_valid_address(peer_address) {
-            return Err(refusal(format!(
-                "the peer address is longer than {NODE_ADDRESS_BYTES_MAX} bytes, or contains spaces or control \
-                 characters"
-            )));
-        }
+        check_address(peer_address)?;
         let has_room = self
             .inner
             .view
@@ -211,7 +223,7 @@ impl RaftNode {
     ///
     /// It calls `plan` again whenever Raft cannot start the change yet: because another change is in
     /// progress, such as the initial membership, or because this leader has only just been elected.
-    async fn change_members(
+    pub(super) async fn change_members(
         &self,
         plan: impl Fn(&LeaderView) -> Result<Option<Members>, ChangeError>,
         deadline: Instant,
@@ -259,13 +271,23 @@ impl RaftNode {
         // The old voters keep the leader in office, and the new ones commit the change.
         view.check_quorum(&view.members.voters)?;
         view.check_quorum(&next.voters)?;
-        let next = RaftMembership::new(vec![next.voters], next.nodes);
-        let next = next.map_err(|error| refusal(error.to_string()))?;
         let unchanged = Precondition::LastMembershipLogId {
             last_membership_log_id: view.membership_log_id,
         };
         let raft = &self.inner.raft;
-        let write = raft.append_membership(next, EntryPayload::Blank, [unchanged]);
+        // openraft changes the addresses of members only with `SetNodes`. It writes one entry, too.
+        let write = if next.voters == view.members.voters
+            && next.nodes.keys().eq(view.members.nodes.keys())
+        {
+            let nodes = ChangeMembers::SetNodes(next.nodes);
+            raft.change_membership_if(nodes, false, [unchanged])
+                .left_future()
+        } else {
+            let next = RaftMembership::new(vec![next.voters], next.nodes);
+            let next = next.map_err(|error| refusal(error.to_string()))?;
+            raft.append_membership(next, EntryPayload::Blank, [unchanged])
+                .right_future()
+        };
         let error = match timeout_at(Deadline::from_std(deadline), write).await {
             Ok(Ok(written)) => {
                 self.wait_until_shown(written.log_id, deadline).await;
@@ -296,4 +318,13 @@ impl RaftNode {
             ClientWriteError::ChangeMembershipError(error) => Err(refusal(error.to_string())),
         }
     }
+}
+
+pub(super) fn check_address(peer_address: &str) -> Result<(), ChangeError> {
+    if is_valid_address(peer_address) {
+        return Ok(());
+    }
+    Err(refusal(format!(
+        "the peer address is longer than {NODE_ADDRESS_BYTES_MAX} bytes, or contains spaces or control characters"
+    )))
 }

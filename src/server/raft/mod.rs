@@ -12,7 +12,8 @@
 //! The membership stores each node's id and the random instance id of its data directory. Every call between
 //! nodes names the cluster, the sender and the receiver, and `network` validates them before openraft sees
 //! the call. One node creates the cluster, once, after all initial members have answered that they are blank
-//! (see `bootstrap`). Node ids are never reused.
+//! (see `bootstrap`). Node ids are never reused: a node that lost its directory returns under a new one (see
+//! `replacement`). A member that keeps its directory can move to another address (see `address_change`).
 //!
 //! # Tokens
 //!
@@ -38,13 +39,12 @@
 //!
 //! # Not supported
 //!
-//! Witnesses. Changing a member's address: remove the node and
-//! add it under a new id. `docs/failure-modes.md` describes which lost entries and copied directories no node
-//! can detect.
+//! Witnesses. `docs/failure-modes.md` describes which lost entries and copied directories no node can detect.
 //!
 //! [`Store`]: crate::store::Store
 //! [`Replica`]: fencepost_issuer::Replica
 
+mod address_change;
 mod bootstrap;
 mod config;
 mod contact;
@@ -57,6 +57,7 @@ mod handlers;
 mod leader_view;
 mod leader_watch;
 mod log;
+mod member_checks;
 mod membership;
 mod membership_change;
 mod monitor;
@@ -67,10 +68,12 @@ mod peer_clocks;
 mod proposal_limits;
 mod reachability;
 mod read_index;
+mod replacement;
 mod round_trips;
 mod runtime;
 mod settings;
 mod shutdown;
+mod silence;
 mod sink;
 mod snapshot;
 mod start;
@@ -97,6 +100,7 @@ pub use handlers::{
 pub use membership::{AppliedMembership, Member, MembershipCheck, NodeRecord};
 pub use node::{AppliedCommand, RaftNode};
 pub use open_calls::ReportOpenCallsError;
+pub(crate) use replacement::{ReplaceSettings, Replacement, Restart};
 pub use sink::{AppliedRecord, AppliedRecordKind, AppliedSink};
 pub use state_machine::StateView;
 pub use status::{LeaderHint, Leadership, MemberStatus, Role, Status};

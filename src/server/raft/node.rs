@@ -2,7 +2,7 @@
 
 use std::{
     sync::{
-        Arc,
+        Arc, Mutex,
         atomic::{AtomicU64, Ordering},
     },
     time::{Duration, Instant},
@@ -17,7 +17,11 @@ use openraft::{
     async_runtime::watch::WatchReceiver,
     errors::{ClientWriteError, ForwardReason, ForwardToLeader},
 };
-use tokio::{net::TcpListener, sync::watch::Receiver, time::timeout_at};
+use tokio::{
+    net::TcpListener,
+    sync::watch::{Receiver, Sender},
+    time::timeout_at,
+};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 use tonic::service::Routes;
 
@@ -28,7 +32,7 @@ use crate::{
 
 use super::{
     AppliedMembership, FatalError, ForwardError, ForwardedCall, LeaderHint, Leadership,
-    ProposeError, ReadError, StateView,
+    ProposeError, ReadError, Restart, StateView,
     contact::{CONTACT_TIMEOUT, ClusterContact, NotCaughtUp},
     disk::STUCK_AFTER,
     encoding::command_prefix,
@@ -38,6 +42,7 @@ use super::{
     read_index::ReadBarrier,
     settings,
     shutdown::ShutdownReason,
+    silence::FirstSeen,
     state_machine::Raft,
     token_floor::{TokenFloor, needs_floor},
     types::{Proposal, ProposalResponder, TypeConfig, to_log_id},
@@ -68,6 +73,9 @@ pub(super) struct Inner {
     pub(super) read_barrier: ReadBarrier,
     pub(super) leadership: Receiver<Leadership>,
     pub(super) token_floor: TokenFloor,
+    /// Lock this before reading Raft's metrics, never after.
+    pub(super) first_seen: Mutex<FirstSeen>,
+    pub(super) restart: Sender<Option<Restart>>,
     pub(super) service: PeerService,
     pub(super) peer_connection_limit: ConnectionLimit,
     pub(super) tasks: TaskTracker,

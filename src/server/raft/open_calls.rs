@@ -67,9 +67,12 @@ impl RaftNode {
         });
         match timeout_at(deadline.into(), call).await {
             Ok(Ok(reply)) => into_result(reply.into_inner().noted),
-            Ok(Err(status)) => Err(ReportOpenCallsError::Unreachable(
-                status.message().to_owned(),
-            )),
+            Ok(Err(status)) => {
+                inner.connections.check_receiver(&address, &status);
+                Err(ReportOpenCallsError::Unreachable(
+                    status.message().to_owned(),
+                ))
+            }
             Err(_) => Err(ReportOpenCallsError::Unreachable(
                 "the deadline passed".to_owned(),
             )),

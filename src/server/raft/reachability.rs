@@ -3,16 +3,10 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    time::{Duration, Instant},
+    time::Duration,
 };
 
-use openraft::async_runtime::watch::WatchReceiver;
-
-use super::{
-    contact::ClusterContact,
-    monitor::{collect_status, last_contact},
-    node::RaftNode,
-};
+use super::{contact::ClusterContact, monitor::collect_status, node::RaftNode};
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 
@@ -102,46 +96,8 @@ impl ReportedState {
     }
 }
 
-/// Detects members that do not answer this leader. A new member, or a new leader, has the whole timeout at
-/// first.
-#[derive(Default)]
-struct MemberTimeouts {
-    led_term: Option<u64>,
-    members: BTreeMap<u64, Instant>,
-}
-
-impl MemberTimeouts {
-    /// Returns for each other member whether it does not answer; empty on a node that is not the leader.
-    fn check(&mut self, node: &RaftNode, now: Instant) -> BTreeMap<u64, bool> {
-        let within = node.contact_timeout();
-        let metrics = node.inner.raft.metrics();
-        let metrics = metrics.borrow_watched();
-        let led_term = metrics.heartbeat.as_ref().map(|_| metrics.current_term);
-        if led_term != self.led_term {
-            self.members.clear();
-        }
-        self.led_term = led_term;
-        if led_term.is_none() {
-            return BTreeMap::new();
-        }
-        let members = metrics.membership_config.membership();
-        let others = members.nodes().filter(|(id, _)| **id != metrics.id);
-        others
-            .map(|(id, _)| {
-                let first_seen = *self.members.entry(*id).or_insert(now);
-                let waited = || now.saturating_duration_since(first_seen);
-                let silence = last_contact(&metrics, *id).unwrap_or_else(waited);
-                (*id, silence > within)
-            })
-            .collect()
-    }
-}
-
 pub(super) async fn run(node: RaftNode) {
-    let (mut reported, mut timeouts) = (
-        ReportedState::new(node.contact_timeout()),
-        MemberTimeouts::default(),
-    );
+    let mut reported = ReportedState::new(node.contact_timeout());
     loop {
         tokio::time::sleep(CHECK_INTERVAL).await;
         // A node without a cluster reports what it waits for. One that waits for a disk must not blame its peers.
@@ -154,8 +110,11 @@ pub(super) async fn run(node: RaftNode) {
             continue;
         }
         let now = node.inner.local.now().into_std();
-        let mut changes = reported.update_members(&timeouts.check(&node, now));
-        changes.extend(reported.update_contact(node.contact(now), timeouts.led_term));
+        let silences = node.silences();
+        let members = silences.members.iter();
+        let silent = members.map(|(id, silence)| (*id, *silence > node.contact_timeout()));
+        let mut changes = reported.update_members(&silent.collect());
+        changes.extend(reported.update_contact(node.contact(now), silences.led_term));
         for change in changes {
             log_change(&node, &change);
         }

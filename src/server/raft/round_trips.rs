@@ -71,7 +71,10 @@ async fn round_trip(node: &RaftNode, peer: u64, address: &str) -> Option<Duratio
         if let Err(error @ HelloError::NotANode { .. }) = &reply {
             tracing::error!(peer, %error, "this node cannot work with the version of a member");
         }
-        reply.ok()?;
+        if reply.ok()?.node_id != peer {
+            node.inner.connections.reconnect(address);
+            return None;
+        }
         shortest = shortest.min(local.now().duration_since(sent));
     }
     Some(shortest)

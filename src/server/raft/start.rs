@@ -1,19 +1,19 @@
 //! Starts a node: openraft, its storage, state machine and network, and the background tasks.
 
-use std::sync::{Arc, atomic::AtomicU64};
+use std::sync::{Arc, Mutex, atomic::AtomicU64};
 
-use tokio::sync::watch::channel;
+use tokio::sync::watch::{Sender, channel};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 use crate::{port::ConnectionLimit, store::SharedStore};
 
 use super::{
-    AppliedSink, FatalError, FatalKind, Handlers, RaftConfig, RaftNode, StateMachine,
-    StateMachineParts, bootstrap,
+    AppliedSink, FatalError, FatalKind, Handlers, RaftConfig, RaftNode, ReplaceSettings,
+    StateMachine, StateMachineParts, bootstrap,
     contact::LastContact,
     leader_watch,
     log::LogStore,
-    monitor,
+    member_checks, monitor,
     network::{LocalNode, NetworkFactory, PeerConnections, PeerService, retired_remedy},
     node::Inner,
     proposal_limits::ProposalLimits,
@@ -50,12 +50,23 @@ impl RaftNode {
         sinks: Vec<Arc<dyn AppliedSink>>,
         handlers: Handlers,
     ) -> Result<Self, FatalError> {
+        Self::start_with(config, None, store, sinks, handlers).await
+    }
+
+    /// With `replace`, the caller must follow [`RaftNode::restart_needed`].
+    pub(crate) async fn start_with(
+        config: RaftConfig,
+        replace: Option<ReplaceSettings>,
+        store: SharedStore,
+        sinks: Vec<Arc<dyn AppliedSink>>,
+        handlers: Handlers,
+    ) -> Result<Self, FatalError> {
         check_not_retired(&store)?;
         let shutdown_reason = ShutdownReason::new();
         let machine = state_machine(&config, &store, sinks.clone(), &shutdown_reason);
         let (view, membership) = (machine.view(), machine.applied_membership());
         let snapshot_due = machine.snapshot_due();
-        let local = Arc::new(LocalNode::new(config, Arc::clone(&store), sinks));
+        let local = Arc::new(LocalNode::new(config, replace, Arc::clone(&store), sinks));
         let connections = Arc::new(PeerConnections::new(&local.config));
         let factory = NetworkFactory {
             local: Arc::clone(&local),
@@ -71,7 +82,7 @@ impl RaftNode {
             raft.map_err(|fatal| monitor::shutdown_cause(&fatal, &shutdown_reason, &store))?;
 
         local.set_metrics(raft.metrics());
-        let validator = Arc::new(factory.validator(raft.clone(), membership.clone()));
+        let validator = Arc::new(factory.validator(membership.clone()));
         let (read_barrier, read_requests) = ReadBarrier::new();
         let (leadership_tx, leadership) = channel(monitor::leadership(&raft, &local));
         bootstrap::set_initial_status(&local);
@@ -99,6 +110,8 @@ impl RaftNode {
                 read_barrier,
                 leadership,
                 token_floor,
+                first_seen: Mutex::default(),
+                restart: Sender::default(),
                 service,
                 peer_connection_limit: ConnectionLimit::new("peer", settings::PEER_CONNECTIONS_MAX),
                 tasks: TaskTracker::new(),
@@ -124,6 +137,7 @@ impl RaftNode {
             inner.applied_membership.clone(),
         ));
         self.spawn(reachability::run(self.clone()));
+        self.spawn(member_checks::run(self.clone()));
         self.spawn(round_trips::run(self.clone()));
         self.spawn(monitor::pause_ticks(self.clone()));
         self.spawn(transfer::hand_over_on_disk_faults(self.clone()));

@@ -40,6 +40,7 @@ mod open;
 mod panics;
 mod queue;
 mod reader;
+mod renumber;
 mod run;
 mod scan;
 mod shared;
@@ -68,6 +69,7 @@ pub use identity::{
 };
 pub use memory::{MemoryDisk, MemoryStore};
 pub use open::{Options, RecoveredState};
+pub(crate) use renumber::{peek_identity, renumber};
 
 /// Largest payload of one log entry, in bytes. Commands are limited to far less; only membership
 /// entries can come close.

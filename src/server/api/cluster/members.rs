@@ -14,6 +14,7 @@ use crate::api::{
     propose::change_error,
     validate,
 };
+use crate::raft::Replacement;
 
 use super::status::member;
 
@@ -22,6 +23,19 @@ const ADDRESS_CHARS_MAX: usize = 253 + 6;
 
 /// A membership change may wait for nodes that are slow or far behind.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(60);
+
+fn validate_node(node_id: u64, address: &str) -> Result<(u64, String), Failure> {
+    let id = validate::node_id(node_id)?;
+    let port = address
+        .rsplit_once(':')
+        .map(|(_, port)| port.parse::<u16>());
+    let plain = address.chars().all(|c| c.is_ascii_graphic());
+    if !matches!(port, Some(Ok(1..))) || !plain || address.len() > ADDRESS_CHARS_MAX {
+        let limit = format!("host:port, at most {ADDRESS_CHARS_MAX} characters");
+        return Err(Failure::invalid("peer_address", limit));
+    }
+    Ok((id, address.to_owned()))
+}
 
 #[derive(Debug)]
 pub(in crate::api) struct AddNode;
@@ -34,17 +48,7 @@ impl Method for AddNode {
     type Validated = (u64, String);
 
     fn validate(request: &Self::Request) -> Result<Self::Validated, Failure> {
-        let id = validate::node_id(request.node_id)?;
-        let address = &request.peer_address;
-        let port = address
-            .rsplit_once(':')
-            .map(|(_, port)| port.parse::<u16>());
-        let plain = address.chars().all(|c| c.is_ascii_graphic());
-        if !matches!(port, Some(Ok(1..))) || !plain || address.len() > ADDRESS_CHARS_MAX {
-            let limit = format!("host:port, at most {ADDRESS_CHARS_MAX} characters");
-            return Err(Failure::invalid("peer_address", limit));
-        }
-        Ok((id, address.clone()))
+        validate_node(request.node_id, &request.peer_address)
     }
 
     async fn execute(
@@ -116,6 +120,69 @@ impl Method for RemoveNode {
         removed.map_err(change_error)?;
         Ok(v1::RemoveNodeResponse {
             header: Some(api.current_header()),
+        })
+    }
+
+    fn header(response: &mut Self::Response) -> &mut Option<ResponseHeader> {
+        &mut response.header
+    }
+}
+
+#[derive(Debug)]
+pub(in crate::api) struct UpdateNode;
+
+impl Method for UpdateNode {
+    const FORWARD_TIMEOUT: Duration = CHANGE_TIMEOUT;
+    const PRIORITY: Priority = Priority::High;
+    type Request = v1::UpdateNodeRequest;
+    type Response = v1::UpdateNodeResponse;
+    type Validated = (u64, String);
+
+    fn validate(request: &Self::Request) -> Result<Self::Validated, Failure> {
+        validate_node(request.node_id, &request.peer_address)
+    }
+
+    async fn execute(
+        api: &Api,
+        (id, address): &Self::Validated,
+        deadline: Instant,
+    ) -> Result<Self::Response, CallError> {
+        let updated = api.raft.update_node(*id, address, deadline).await;
+        updated.map_err(change_error)?;
+        Ok(v1::UpdateNodeResponse {
+            header: Some(api.current_header()),
+        })
+    }
+
+    fn header(response: &mut Self::Response) -> &mut Option<ResponseHeader> {
+        &mut response.header
+    }
+}
+
+#[derive(Debug)]
+pub(in crate::api) struct ReplaceNode;
+
+impl Method for ReplaceNode {
+    const FORWARD_TIMEOUT: Duration = CHANGE_TIMEOUT;
+    const PRIORITY: Priority = Priority::High;
+    type Request = v1::ReplaceNodeRequest;
+    type Response = v1::ReplaceNodeResponse;
+    type Validated = u64;
+
+    fn validate(request: &Self::Request) -> Result<u64, Failure> {
+        validate::node_id(request.node_id)
+    }
+
+    async fn execute(api: &Api, id: &u64, deadline: Instant) -> Result<Self::Response, CallError> {
+        use v1::replace_node_response::Outcome;
+        let replacement = api.raft.replace_node(*id, deadline).await;
+        let outcome = match replacement.map_err(change_error)? {
+            Replacement::Started(id) => Outcome::NewNodeId(id),
+            Replacement::WaitingFor(what) => Outcome::WaitingFor(what),
+        };
+        Ok(v1::ReplaceNodeResponse {
+            header: Some(api.current_header()),
+            outcome: Some(outcome),
         })
     }
 

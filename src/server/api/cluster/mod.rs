@@ -5,4 +5,4 @@ mod members;
 mod status;
 
 pub(super) use grants::{RaiseFloor, Revoke, floor_limit};
-pub(super) use members::{AddNode, Promote, RemoveNode, TransferLeader};
+pub(super) use members::{AddNode, Promote, RemoveNode, ReplaceNode, TransferLeader, UpdateNode};

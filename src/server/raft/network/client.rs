@@ -2,7 +2,10 @@
 
 use std::{
     future::{Future, ready},
-    sync::Arc,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
     time::Duration,
 };
 
@@ -20,6 +23,7 @@ use openraft::{
         VoteRequest, VoteResponse,
     },
 };
+use tonic::transport::Channel;
 
 use super::{
     append,
@@ -27,11 +31,12 @@ use super::{
     convert,
     flow_control::MESSAGE_BYTES_MIN,
     heartbeat_replies::HeartbeatReply,
-    peer_network::{NetworkFactory, NetworkPurpose, PeerNetwork},
+    peer_network::{NetworkFactory, NetworkPurpose, PeerNetwork, address_changes},
     snapshot,
 };
 use crate::{
     peer_v1 as wire,
+    peer_v1::peer_client::PeerClient,
     raft::{
         NodeRecord, log,
         state_machine::SnapshotContent,
@@ -60,6 +65,35 @@ impl RaftNetworkFactory<TypeConfig> for NetworkFactory {
 
     async fn new_snapshot_client(&mut self, target: u64, node: &NodeRecord) -> PeerNetwork {
         self.peer_network(target, node, NetworkPurpose::Snapshot)
+    }
+}
+
+impl PeerNetwork {
+    /// Opens an append call to `address`, which fails instead of sending the entry that changes this address.
+    fn append_session(
+        &self,
+        address: String,
+        client: PeerClient<Channel>,
+        envelope: wire::Envelope,
+        input: impl Stream<Item = AppendEntriesRequest<TypeConfig>> + Send + Unpin + 'static,
+    ) -> BoxStream<'_, Result<StreamAppendResult<TypeConfig>, RPCError<TypeConfig>>> {
+        let (local, target) = (Arc::clone(&self.network_factory.local), self.target);
+        let has_moved = Arc::new(AtomicBool::new(false));
+        let (checker, detected) = (Arc::clone(&local), Arc::clone(&has_moved));
+        let input = input.take_while(move |request| {
+            let may_send = checker.may_send(request, target, &address);
+            detected.store(!may_send, Ordering::Relaxed);
+            ready(may_send)
+        });
+        let failure = stream::once(ready(())).filter_map(move |()| {
+            ready(
+                has_moved
+                    .load(Ordering::Relaxed)
+                    .then(|| Err(address_changes())),
+            )
+        });
+        let replies = append::session(self, client, envelope, input, local);
+        replies.chain(failure).boxed()
     }
 }
 
@@ -124,10 +158,11 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
         }
         Box::pin(async move {
             let envelope = self.envelope()?;
-            let client = self.client(Traffic::Append)?;
+            let address = self.address()?;
+            let client = self.client_at(&address, Traffic::Append)?;
             let local = Arc::clone(&self.network_factory.local);
             let Some(voter_log) = &mut self.voter_log else {
-                return Ok(append::session(self, client, envelope, input, local));
+                return Ok(self.append_session(address, client, envelope, input));
             };
             let Some(request) = log::with_bytes_max(MESSAGE_BYTES_MIN, input.next()).await else {
                 return Ok(stream::empty().boxed());
@@ -137,7 +172,7 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
             }
             self.voter_log = None;
             let input = stream::once(ready(request)).chain(input);
-            Ok(append::session(self, client, envelope, input, local))
+            Ok(self.append_session(address, client, envelope, input))
         })
     }
 

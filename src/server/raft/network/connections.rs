@@ -3,20 +3,29 @@
 use std::{
     collections::BTreeMap,
     sync::{Arc, Mutex, MutexGuard, PoisonError},
-    time::Duration,
+    time::{Duration, Instant},
 };
 
 use fencepost_dial::Dialer;
 use fencepost_tls::NodeTls;
-use tonic::transport::{Channel, Endpoint};
+use tonic::{
+    Code, Status,
+    transport::{Channel, Endpoint},
+};
 
-use super::MESSAGE_BYTES_MAX;
-use crate::{peer_v1::peer_client::PeerClient, raft::RaftConfig};
+use super::{MESSAGE_BYTES_MAX, REFUSAL_KEY, Refusal};
+use crate::{
+    peer_v1::peer_client::PeerClient,
+    raft::{Clock, RaftConfig},
+};
 
 /// HTTP/2 pings detect a connection that a partition has broken, so that it is replaced as soon as the
 /// partition heals. TCP's own timeouts grow to minutes.
 const PING_INTERVAL: Duration = Duration::from_secs(1);
 const PING_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// How often a node connects anew to an address at which the wrong node answers.
+const RECONNECT_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Flow control windows for large messages: several of the largest.
 const LARGE_WINDOW_BYTES: u32 = 8 << 20;
@@ -37,12 +46,15 @@ pub(in crate::raft) enum Traffic {
 pub(in crate::raft) struct PeerConnections {
     tls: Option<NodeTls>,
     connect_timeout: Duration,
+    clock: Clock,
     channels: Mutex<Channels>,
 }
 
 #[derive(Default)]
 struct Channels {
     open: BTreeMap<(String, Traffic), Channel>,
+    /// When the channels to an address were dropped, if that was recently.
+    dropped: BTreeMap<String, Instant>,
     /// The version of the certificates that they use.
     tls_version: u64,
 }
@@ -56,6 +68,7 @@ impl PeerConnections {
         Self {
             tls: config.tls.clone(),
             connect_timeout: config.timing.connect_timeout(),
+            clock: Arc::clone(&config.clock),
             channels: Mutex::default(),
         }
     }
@@ -71,6 +84,29 @@ impl PeerConnections {
         };
         let in_use = self.lock().tls_version;
         tls.replaced(in_use).await;
+    }
+
+    /// Makes the next calls to `address` use new connections, and so a new lookup of its name. A connection to the wrong
+    /// node is healthy, and would otherwise stay open for ever.
+    pub(in crate::raft) fn reconnect(&self, address: &str) {
+        let now = (self.clock)();
+        let mut channels = self.lock();
+        channels
+            .dropped
+            .retain(|_, at| now < *at + RECONNECT_INTERVAL);
+        if !channels.dropped.contains_key(address) {
+            channels.dropped.insert(address.to_owned(), now);
+            channels.open.retain(|(to, _), _| to != address);
+        }
+    }
+
+    /// Reconnects if the status of a call says that another node or server has answered it.
+    pub(in crate::raft) fn check_receiver(&self, address: &str, status: &Status) {
+        let code = status.metadata().get(REFUSAL_KEY);
+        let code = code.and_then(|code| code.to_str().ok());
+        if code.is_some_and(Refusal::is_wrong_receiver) || status.code() == Code::Unimplemented {
+            self.reconnect(address);
+        }
     }
 
     /// Returns a client for one peer. It connects when it is first used.

@@ -10,7 +10,12 @@ use fencepost_issuer::LogId;
 use thiserror::Error;
 use tonic::Code;
 
-use crate::{peer_v1 as wire, peer_v1::Standing, store::InstanceId};
+use crate::{
+    peer_v1 as wire,
+    peer_v1::{ReplaceMode, Standing},
+    raft::NodeRecord,
+    store::InstanceId,
+};
 
 use super::{
     LocalNode,
@@ -28,15 +33,39 @@ pub(in crate::raft) struct PeerIntroduction {
     /// `None` if the node is blank.
     pub(in crate::raft) cluster: Option<ClusterId>,
     pub(in crate::raft) issuer: String,
+    /// The addresses that it advertises.
+    pub(in crate::raft) peer_address: String,
     pub(in crate::raft) client_address: String,
     /// Its initial members. Empty if it waits to be added.
     pub(in crate::raft) founders: BTreeMap<u64, String>,
+    pub(in crate::raft) replace_mode: ReplaceMode,
+    pub(in crate::raft) follows_address_changes: bool,
     /// What its membership says about this node.
     pub(in crate::raft) standing: Standing,
     /// The last committed entry that this node is known to have acknowledged.
     pub(in crate::raft) last_acknowledged: Option<LogId>,
     /// The address that its membership has for this node's id. Empty if no member has this id.
     pub(in crate::raft) member_address: String,
+    /// Only if this node is blank and may replace a member.
+    pub(in crate::raft) member_list: Option<MemberList>,
+}
+
+impl PeerIntroduction {
+    /// Whether it has the data directory of this member.
+    pub(in crate::raft) fn is_member(&self, id: u64, record: &NodeRecord) -> bool {
+        (self.node_id, self.instance) == (id, record.instance)
+    }
+}
+
+/// The members of a cluster, as one of them knows them.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(in crate::raft) struct MemberList {
+    /// Their peer addresses, by id.
+    pub(in crate::raft) members: BTreeMap<u64, String>,
+    /// Former members count, too.
+    pub(in crate::raft) highest_node_id: u64,
+    /// The id under which this node's data directory is a member.
+    pub(in crate::raft) caller_node_id: Option<u64>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
@@ -69,6 +98,7 @@ pub(in crate::raft) async fn hello(
     let limit = local.config.timing.hello_timeout();
     let reply = tokio::time::timeout(limit, client.hello(request)).await;
     let reply = reply.map_err(|_| no_answer("no answer in time".to_owned()))?;
+    let reply = reply.inspect_err(|status| connections.check_receiver(address, status));
     let reply = reply.map_err(|status| match status.code() {
         // Another gRPC server listens there, such as another port of a node.
         Code::Unimplemented => HelloError::WrongPort {
@@ -100,9 +130,15 @@ fn validate_reply(reply: wire::HelloReply) -> Result<PeerIntroduction, &'static 
     if peer.issuer.chars().count() > ISSUER_NAME_CHARS_MAX {
         return Err("its issuer name is too long");
     }
-    let founders = peer.founders.iter().map(|founder| &founder.peer_address);
-    let addresses = [&peer.client_address, &reply.member_address];
-    if !founders.chain(addresses).all(|one| is_valid_address(one)) {
+    let members = reply.member_list.iter().flat_map(|list| &list.members);
+    let listed = peer.founders.iter().chain(members);
+    let listed = listed.map(|node| &node.peer_address);
+    let addresses = [
+        &peer.peer_address,
+        &peer.client_address,
+        &reply.member_address,
+    ];
+    if !listed.chain(addresses).all(|one| is_valid_address(one)) {
         return Err("one of its addresses is too long, or contains spaces or control characters");
     }
     Ok(PeerIntroduction {
@@ -114,17 +150,28 @@ fn validate_reply(reply: wire::HelloReply) -> Result<PeerIntroduction, &'static 
             .try_into()
             .map_err(|_| "its secret hash does not have 32 bytes")?,
         cluster,
+        replace_mode: peer.replace_mode(),
+        follows_address_changes: peer.follows_address_changes,
         issuer: peer.issuer,
+        peer_address: peer.peer_address,
         client_address: peer.client_address,
-        founders: peer
-            .founders
-            .into_iter()
-            .map(|founder| (founder.node_id, founder.peer_address))
-            .collect(),
+        founders: by_id(peer.founders),
         standing,
         last_acknowledged: reply.held.map(|held| LogId::new(held.term, held.index)),
         member_address: reply.member_address,
+        member_list: reply.member_list.map(|list| MemberList {
+            members: by_id(list.members),
+            highest_node_id: list.highest_node_id,
+            caller_node_id: Some(list.caller_node_id).filter(|id| *id != 0),
+        }),
     })
+}
+
+fn by_id(nodes: Vec<wire::PeerAddress>) -> BTreeMap<u64, String> {
+    let nodes = nodes.into_iter();
+    nodes
+        .map(|node| (node.node_id, node.peer_address))
+        .collect()
 }
 
 /// Whether a text can be stored as a node's address. It is empty for a node without one.

@@ -18,7 +18,7 @@ use tokio::sync::watch;
 use crate::{
     peer_v1 as wire,
     raft::{
-        AppliedSink, Bootstrap, RaftConfig,
+        AppliedSink, Bootstrap, RaftConfig, ReplaceSettings,
         disk::Disk,
         encoding::DecodeError,
         peer_clocks::{CallTimes, PeerClocks},
@@ -40,6 +40,8 @@ pub(in crate::raft) struct LocalNode {
     pub(in crate::raft) instance: InstanceId,
     pub(in crate::raft) boot: u64,
     pub(in crate::raft) config: RaftConfig,
+    /// Set if this node may replace the member at its address.
+    pub(in crate::raft) replace: Option<ReplaceSettings>,
     store: SharedStore,
     pub(in crate::raft) disk: Arc<Disk>,
     /// The newest leader whose heartbeat Raft did not answer in time. Raft may not know it yet.
@@ -86,6 +88,7 @@ pub(in crate::raft) struct MissingEntries {
 impl LocalNode {
     pub(in crate::raft) fn new(
         config: RaftConfig,
+        replace: Option<ReplaceSettings>,
         store: SharedStore,
         sinks: Vec<Arc<dyn AppliedSink>>,
     ) -> Self {
@@ -103,6 +106,7 @@ impl LocalNode {
             instance,
             boot,
             config,
+            replace,
             store,
             disk: Arc::new(disk),
             announced_leader: watch::Sender::default(),
@@ -248,6 +252,14 @@ impl LocalNode {
     /// Sets where to read the members' replication progress.
     pub(in crate::raft) fn set_metrics(&self, metrics: MetricsReceiver) {
         self.metrics.get_or_init(|| metrics);
+    }
+
+    /// Reads Raft's metrics; `None` before Raft has started. `read` must not lock anything.
+    pub(super) fn read_metrics<T>(
+        &self,
+        read: impl FnOnce(&openraft::RaftMetrics<TypeConfig>) -> T,
+    ) -> Option<T> {
+        Some(read(&self.metrics.get()?.borrow_watched()))
     }
 
     /// On the leader: whether new entries are committed without a follower that has got those up to `last_sent`.
@@ -416,6 +428,7 @@ impl LocalNode {
         instance: InstanceId,
     ) -> Option<wire::Envelope> {
         let (cluster, key) = self.cluster.get()?;
+        let committed = self.own_committed_address();
         Some(wire::Envelope {
             cluster_id: Bytes::copy_from_slice(&cluster.get().to_be_bytes()),
             sender_id: self.node_id,
@@ -430,6 +443,8 @@ impl LocalNode {
                 .collect(),
             cluster_key: Bytes::copy_from_slice(&key.to_bytes()),
             sender_address: self.config.peer_address.clone(),
+            membership: committed.as_ref().map(|own| encode_log_id(own.membership)),
+            member_address: committed.map(|own| own.address).unwrap_or_default(),
         })
     }
 
@@ -446,7 +461,10 @@ impl LocalNode {
                 })
                 .collect(),
         };
+        let replace_mode = self.replace.as_ref().map(ReplaceSettings::mode);
         wire::Introduction {
+            replace_mode: replace_mode.unwrap_or_default().into(),
+            follows_address_changes: true,
             protocol: wire::Protocol::Protocol2.into(),
             node_id: self.node_id,
             instance: Bytes::copy_from_slice(&self.instance.to_bytes()),
@@ -510,7 +528,12 @@ mod tests {
             wall_clock: Arc::new(|| 0),
         };
         let disk = MemoryDisk::new(1, InstanceId::from_bytes([1; 16]));
-        LocalNode::new(config, Arc::new(MemoryStore::open(&disk).0), Vec::new())
+        LocalNode::new(
+            config,
+            None,
+            Arc::new(MemoryStore::open(&disk).0),
+            Vec::new(),
+        )
     }
 
     /// One thread updates the metrics, as Raft does. Two others ask for the acknowledged entries and merge some.

@@ -16,6 +16,7 @@ mod flow_control;
 mod heartbeat_replies;
 mod hello;
 mod local_node;
+mod member_addresses;
 mod peer_network;
 mod process_identity;
 mod service;
@@ -24,7 +25,7 @@ mod spare_followers;
 mod validator;
 
 pub(super) use connections::{PeerConnections, Traffic};
-pub(super) use hello::{HelloError, PeerIntroduction, hello, is_valid_address};
+pub(super) use hello::{HelloError, MemberList, PeerIntroduction, hello, is_valid_address};
 pub(super) use local_node::{LocalNode, retired_remedy};
 pub(super) use peer_network::NetworkFactory;
 pub(super) use service::PeerService;

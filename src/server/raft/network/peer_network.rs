@@ -24,7 +24,6 @@ use crate::{
         AppliedMembership, NodeRecord, Timing,
         encoding::DecodeError,
         shutdown::ShutdownReason,
-        state_machine::Raft,
         types::{TypeConfig, Vote, to_log_id},
     },
 };
@@ -58,14 +57,12 @@ pub(super) enum NetworkPurpose {
 impl NetworkFactory {
     pub(in crate::raft) fn validator(
         &self,
-        raft: Raft,
         applied_membership: watch::Receiver<Arc<AppliedMembership>>,
     ) -> PeerValidator {
         let (local, connections) = (Arc::clone(&self.local), Arc::clone(&self.connections));
         PeerValidator::new(
             local,
             connections,
-            raft,
             applied_membership,
             self.shutdown_reason.clone(),
         )
@@ -99,12 +96,13 @@ impl NetworkFactory {
         let envelope = self.local.envelope(leader, record.instance);
         let attended = client.attend(wire::AttendRequest { envelope }).await;
         Ok(attended
-            .inspect_err(|status| self.handle_refusal(leader, status))?
+            .inspect_err(|status| self.handle_refusal(leader, &record.peer_address, status))?
             .into_inner())
     }
 
     /// Logs a refusal and shuts this node down if it no longer belongs to its cluster.
-    fn handle_refusal(&self, target: u64, status: &Status) {
+    fn handle_refusal(&self, target: u64, address: &str, status: &Status) {
+        self.connections.check_receiver(address, status);
         let Some(code) = status
             .metadata()
             .get(REFUSAL_KEY)
@@ -130,19 +128,35 @@ impl NetworkFactory {
     }
 }
 
+pub(super) fn address_changes() -> RPCError<TypeConfig> {
+    RPCError::Unreachable(Unreachable::from_string("the address of the node changes"))
+}
+
 impl PeerNetwork {
     pub(super) fn timing(&self) -> Timing {
         self.network_factory.local.config.timing
+    }
+
+    /// The present address of the peer. openraft keeps a client when the address changes.
+    pub(super) fn address(&self) -> Result<String, RPCError<TypeConfig>> {
+        let local = &self.network_factory.local;
+        let address = local.address_to_call(self.target, &self.record.peer_address);
+        address.ok_or_else(address_changes)
     }
 
     pub(super) fn client(
         &self,
         traffic: Traffic,
     ) -> Result<PeerClient<Channel>, RPCError<TypeConfig>> {
-        let client = self
-            .network_factory
-            .connections
-            .client(&self.record.peer_address, traffic);
+        self.client_at(&self.address()?, traffic)
+    }
+
+    pub(super) fn client_at(
+        &self,
+        address: &str,
+        traffic: Traffic,
+    ) -> Result<PeerClient<Channel>, RPCError<TypeConfig>> {
+        let client = self.network_factory.connections.client(address, traffic);
         client.map_err(|bad| RPCError::Unreachable(Unreachable::new(&bad)))
     }
 
@@ -179,7 +193,9 @@ impl PeerNetwork {
         limit: Duration,
         status: &Status,
     ) -> RPCError<TypeConfig> {
-        self.network_factory.handle_refusal(self.target, status);
+        let address = self.address().unwrap_or_default();
+        self.network_factory
+            .handle_refusal(self.target, &address, status);
         match status.code() {
             Code::DeadlineExceeded => self.timeout_error(action, limit),
             Code::Unavailable | Code::FailedPrecondition | Code::Unimplemented => {

@@ -23,22 +23,23 @@ pub(in crate::raft) fn hash(secret: &[u8]) -> SecretHash {
     *blake3::hash(secret).as_bytes()
 }
 
-/// The process that answered at each member's address, by node id.
+/// The process that answered at each member's address, by node id. It no longer counts when the member has moved.
 #[derive(Default)]
 pub(super) struct KnownProcesses {
-    hashes: Mutex<BTreeMap<u64, SecretHash>>,
+    hashes: Mutex<BTreeMap<u64, (String, SecretHash)>>,
     query_locks: Mutex<BTreeMap<u64, Arc<AsyncMutex<Option<Instant>>>>>,
 }
 
 impl KnownProcesses {
-    pub(super) fn matches(&self, node: u64, hash: &SecretHash) -> bool {
+    pub(super) fn matches(&self, node: u64, address: &str, hash: &SecretHash) -> bool {
         let hashes = self.hashes.lock().unwrap_or_else(PoisonError::into_inner);
-        hashes.get(&node) == Some(hash)
+        let known = hashes.get(&node);
+        known.is_some_and(|(at, known)| at == address && known == hash)
     }
 
-    pub(super) fn record(&self, node: u64, hash: SecretHash) {
+    pub(super) fn record(&self, node: u64, address: &str, hash: SecretHash) {
         let mut hashes = self.hashes.lock().unwrap_or_else(PoisonError::into_inner);
-        hashes.insert(node, hash);
+        hashes.insert(node, (address.to_owned(), hash));
     }
 
     /// The lock for queries about a node, with the time of the last query. One call at a time queries the node's

@@ -109,11 +109,16 @@ impl Peer for PeerService {
             .map(InstanceId::from_bytes)
             .ok_or_else(|| Status::invalid_argument("instance is not 16 bytes"))?;
         let acknowledged = self.local.acknowledged_entries().get(instance);
+        let may_replace = caller.replace_mode() != wire::ReplaceMode::Unspecified;
+        let wants_members = may_replace && caller.cluster_id.is_empty();
         Ok(Response::new(wire::HelloReply {
             introduction: Some(self.local.introduction()),
             standing: self.membership_standing(&caller, instance).into(),
             held: acknowledged.map(convert::encode_log_id),
             member_address: self.validator.member_address(caller.node_id),
+            member_list: wants_members
+                .then(|| self.validator.member_list(instance))
+                .flatten(),
         }))
     }
 

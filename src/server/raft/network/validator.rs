@@ -15,7 +15,6 @@ use std::sync::{
 
 use fencepost_core::grant::ClusterId;
 use fencepost_issuer::LogId;
-use openraft::async_runtime::watch::WatchReceiver;
 use thiserror::Error;
 use tokio::sync::watch;
 use tonic::{Code, Status};
@@ -24,7 +23,7 @@ use crate::{
     peer_v1 as wire,
     raft::{
         AppliedMembership, Bootstrap, MembershipCheck, config::format_peers,
-        shutdown::ShutdownReason, state_machine::Raft,
+        shutdown::ShutdownReason,
     },
     store::{
         AcknowledgedEntries, AddNodeHelp, BindingError, ClusterKey, InstanceId, NewestDirectoryHelp,
@@ -36,13 +35,13 @@ use super::{
     connections::SharedConnections,
     convert::{bytes16, cluster_id},
     hello::{hello, is_valid_address},
+    member_addresses::CommittedAddress,
     process_identity::{KnownProcesses, QUERY_INTERVAL, SecretHash, hash},
 };
 
 pub(in crate::raft) struct PeerValidator {
     local: Arc<LocalNode>,
     connections: SharedConnections,
-    raft: Raft,
     applied_membership: watch::Receiver<Arc<AppliedMembership>>,
     shutdown_reason: ShutdownReason,
     processes: KnownProcesses,
@@ -72,14 +71,18 @@ pub(in crate::raft) enum Refusal {
     #[error("the call's envelope is missing or malformed")]
     NoEnvelope,
     #[error(
-        "this is node {node} with data directory {instance}, but the call is for node {expected_node} with \
+        "this is node {node}, but the call is for node {expected_node}, whose address leads here. If that is a \
+         name, DNS may be out of date: the caller looks it up again"
+    )]
+    OtherNode { node: u64, expected_node: u64 },
+    #[error(
+        "this is node {node} with data directory {instance}, but the call is for node {node} with \
          {expected_instance}: either an address is wrong, or the data directory is another one. {}",
-        NewestDirectoryHelp(*.expected_node)
+        NewestDirectoryHelp(*.node)
     )]
     WrongReceiver {
         node: u64,
         instance: InstanceId,
-        expected_node: u64,
         expected_instance: InstanceId,
     },
     #[error(
@@ -136,7 +139,7 @@ impl Refusal {
     fn code(&self) -> &'static str {
         match self {
             Self::NoEnvelope => "no-envelope",
-            Self::WrongReceiver { .. } => "not-me",
+            Self::OtherNode { .. } | Self::WrongReceiver { .. } => "not-me",
             Self::ForeignCluster { .. } => "foreign-cluster",
             Self::Replaced { .. } => "replaced",
             Self::Removed { .. } => "removed",
@@ -154,6 +157,11 @@ impl Refusal {
     /// Whether this code means that the sender no longer belongs to its own cluster, and must shut down.
     pub(super) fn is_fatal_for_sender(code: &str) -> bool {
         matches!(code, "replaced" | "removed")
+    }
+
+    /// Whether this code means that the call reached another node than the one that was meant.
+    pub(super) fn is_wrong_receiver(code: &str) -> bool {
+        matches!(code, "not-me" | "foreign-cluster")
     }
 
     /// Whether this code means that the cause ends without any action.
@@ -175,14 +183,12 @@ impl PeerValidator {
     pub(in crate::raft) fn new(
         local: Arc<LocalNode>,
         connections: SharedConnections,
-        raft: Raft,
         applied_membership: watch::Receiver<Arc<AppliedMembership>>,
         shutdown_reason: ShutdownReason,
     ) -> Self {
         Self {
             local,
             connections,
-            raft,
             applied_membership,
             shutdown_reason,
             processes: KnownProcesses::default(),
@@ -251,13 +257,18 @@ impl PeerValidator {
         if (envelope.receiver_id, envelope.receiver_instance) == (local.node_id, local.instance) {
             return Ok(());
         }
+        if envelope.receiver_id != local.node_id {
+            return Err(Refusal::OtherNode {
+                node: local.node_id,
+                expected_node: envelope.receiver_id,
+            });
+        }
         let refusal = Refusal::WrongReceiver {
             node: local.node_id,
             instance: local.instance,
-            expected_node: envelope.receiver_id,
             expected_instance: envelope.receiver_instance,
         };
-        if envelope.receiver_id == local.node_id && local.cluster().is_none() {
+        if local.cluster().is_none() && local.replace.is_none() {
             // This may be the member whose data directory was lost, or a new node at the address of another
             // cluster's dead one. The sender cannot tell which, so this node keeps waiting.
             tracing::error!(cluster = %envelope.cluster, %refusal, "another cluster takes this node for one of its members");
@@ -308,13 +319,13 @@ impl PeerValidator {
     /// Compares the sender with the process that answers at its address, unless that has been done before.
     async fn check_sender_process(&self, envelope: &ValidEnvelope) -> Result<(), Refusal> {
         let (node, caller) = (envelope.sender_id, &envelope.secret_hash);
-        if self.processes.matches(node, caller) {
+        let address = self.expected_address(envelope)?;
+        if self.processes.matches(node, &address, caller) {
             return Ok(());
         }
-        let address = self.expected_address(envelope)?;
         let query_lock = self.processes.query_lock(node);
         let mut last_query = query_lock.lock().await;
-        if self.processes.matches(node, caller) {
+        if self.processes.matches(node, &address, caller) {
             return Ok(());
         }
         let unconfirmed = |why: String| Refusal::Unconfirmed { node, why };
@@ -328,15 +339,18 @@ impl PeerValidator {
         *last_query = Some(self.local.now());
         let peer = answer.map_err(|error| unconfirmed(error.to_string()))?;
         if (peer.node_id, peer.instance) != (node, envelope.sender_instance) {
+            self.connections.reconnect(&address);
             let (other, instance) = (peer.node_id, peer.instance);
             return Err(unconfirmed(format!(
                 "node {other} with data directory {instance} answers at {address}"
             )));
         }
-        self.processes.record(node, peer.secret_hash);
+        self.processes.record(node, &address, peer.secret_hash);
         if peer.secret_hash == *caller {
             return Ok(());
         }
+        // The connection may lead to an earlier machine of that name.
+        self.connections.reconnect(&address);
         Err(unconfirmed(format!(
             "another process answers at {address}. A copy of a data directory cannot run beside its original; \
              if this is the original, its peer address in the membership is wrong"
@@ -345,31 +359,26 @@ impl PeerValidator {
 
     /// The sender's address in the membership or, before there is one, among the initial members.
     ///
-    /// This node's own membership may be outdated: it may have been down while the sender was added, and the
-    /// members that it knows may be gone. The sender then names its address itself, and proves with the
+    /// This node's own membership may be outdated: it may have been down while the sender was added or moved,
+    /// and the members that it knows may be gone. The sender then names its address itself, and proves with the
     /// cluster key that a member accepted it. Otherwise two such nodes could not elect a leader, although
     /// they are a majority.
     fn expected_address(&self, envelope: &ValidEnvelope) -> Result<String, Refusal> {
         let node = envelope.sender_id;
         let bootstrap = &self.local.config.bootstrap;
-        let expected = {
-            let metrics = self.raft.metrics();
-            let metrics = metrics.borrow_watched();
-            let members = metrics.membership_config.membership();
-            match bootstrap {
-                _ if members.nodes().next().is_some() => {
-                    let record = members.get_node(&node);
-                    record.map(|record| record.peer_address.clone())
-                }
-                Bootstrap::Form(list) => list.nodes().get(&node).cloned(),
-                Bootstrap::Join(members) => members.get(&node).cloned(),
+        let has_key = self.local.cluster_key() == Some(envelope.cluster_key);
+        let known = self.local.caller_address(node);
+        let expected = match (&envelope.member_address, bootstrap) {
+            (Some(newer), _) if has_key && Some(newer.membership) > known.committed => {
+                Some(newer.address.clone())
             }
+            _ if known.has_members => known.address,
+            (_, Bootstrap::Form(list)) => list.nodes().get(&node).cloned(),
+            (_, Bootstrap::Join(members)) => members.get(&node).cloned(),
         };
         match (expected, bootstrap) {
             (Some(address), _) => Ok(address),
-            (None, _) if self.local.cluster_key() == Some(envelope.cluster_key) => {
-                Ok(envelope.sender_address.clone())
-            }
+            (None, _) if has_key => Ok(envelope.sender_address.clone()),
             (None, Bootstrap::Join(members)) if self.local.cluster().is_none() => {
                 let refusal = Refusal::NotListed {
                     node,
@@ -392,6 +401,22 @@ impl PeerValidator {
         let applied_membership = self.applied_membership.borrow();
         let member = applied_membership.members.get(&id);
         member.map_or_else(String::new, |member| member.record.peer_address.clone())
+    }
+
+    /// The members for a blank node with this instance; `None` if this node knows none yet.
+    pub(super) fn member_list(&self, caller: InstanceId) -> Option<wire::MemberList> {
+        let membership = Arc::clone(&self.applied_membership.borrow());
+        let members = || membership.members.iter();
+        let own = members().find(|(_, member)| member.record.instance == caller);
+        let addresses = members().map(|(id, member)| wire::PeerAddress {
+            node_id: *id,
+            peer_address: member.record.peer_address.clone(),
+        });
+        Some(wire::MemberList {
+            members: addresses.collect(),
+            highest_node_id: *membership.used_ids.last()?,
+            caller_node_id: own.map_or(0, |(id, _)| *id),
+        })
     }
 
     pub(super) fn has_members(&self) -> bool {
@@ -422,6 +447,7 @@ struct ValidEnvelope {
     acknowledged: AcknowledgedEntries,
     cluster_key: ClusterKey,
     sender_address: String,
+    member_address: Option<CommittedAddress>,
 }
 
 impl ValidEnvelope {
@@ -433,7 +459,9 @@ impl ValidEnvelope {
             let instance = InstanceId::from_bytes(bytes16(&row.instance)?);
             acknowledged.record(instance, LogId::new(last.term, last.index));
         }
-        if !is_valid_address(&envelope.sender_address) {
+        if !is_valid_address(&envelope.sender_address)
+            || !is_valid_address(&envelope.member_address)
+        {
             return None;
         }
         Some(Self {
@@ -446,6 +474,10 @@ impl ValidEnvelope {
             acknowledged,
             cluster_key: bytes16(&envelope.cluster_key).map(ClusterKey::from_bytes)?,
             sender_address: envelope.sender_address,
+            member_address: envelope.membership.map(|entry| CommittedAddress {
+                membership: LogId::new(entry.term, entry.index),
+                address: envelope.member_address,
+            }),
         })
     }
 }

@@ -1,0 +1,131 @@
+//! `fencepost cluster replace-node`.
+
+use std::io::Write;
+use std::time::Duration;
+
+use fencepost::{Error, NodeStatus, ReplaceOutcome};
+use serde::Serialize;
+
+use super::super::caller::{Caller, NextStep};
+use super::super::exit::{self, Failure, UNAVAILABLE};
+use super::super::{console, duration};
+use super::catch_up::no_such_node;
+use super::members::append_fault_tolerance;
+
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
+
+#[derive(Debug, clap::Args)]
+#[command(after_help = "\
+First start a node at the peer address of the lost one: with its settings, but without node_id and join, and with an \
+empty data directory. Once the lost node has been silent for 30 s, the cluster adds the new one under a new id, waits \
+until it has caught up, removes the lost one, and gives the new one its vote.
+
+If this command is interrupted after the new node was added, the cluster continues by itself. Nodes with --auto-replace \
+need no command.
+
+Example:
+  fencepost cluster replace-node 2")]
+pub(super) struct Args {
+    /// Id of the node that lost its data directory
+    #[arg(value_parser = clap::value_parser!(u64).range(1..))]
+    node_id: u64,
+    /// How long to wait for the end of the replacement
+    #[arg(long, value_name = "DURATION", value_parser = duration::parse, default_value = "5m")]
+    wait: Duration,
+}
+
+#[derive(Serialize)]
+struct ReplacedJson {
+    outcome: &'static str,
+    node_id: u64,
+    new_node_id: u64,
+}
+
+pub(super) async fn run(args: Args, caller: Caller) -> exit::CommandResult {
+    let old = args.node_id;
+    let deadline = caller.client.now().plus(args.wait);
+    let again = NextStep::repeat("Repeat the command:");
+    let status = caller.client.status().await;
+    let status = status.map_err(|error| caller.report_error(&error, &NextStep::none()))?;
+    let member = status.members.iter().find(|member| member.node_id == old);
+    let address = &member
+        .ok_or_else(|| no_such_node(&caller, old))?
+        .peer_address;
+    let mut last_shown = String::new();
+    loop {
+        let waiting_for = match advance(&caller, old, address).await {
+            Ok(Stage::Done(new)) => return report(&caller, old, new).await,
+            Ok(Stage::WaitingFor(what)) => what,
+            Err(error) if error.may_retry() || error.can_have_had_effect() => {
+                format!("the cluster ({error})")
+            }
+            Err(error) => return Err(caller.report_error(&error, &again)),
+        };
+        if caller.client.now() >= deadline {
+            let wait = duration::human(args.wait);
+            let message = format!(
+                "node {old} was not replaced within {wait}: still waiting for {waiting_for}"
+            );
+            let failure = Failure::new(UNAVAILABLE, message)
+                .hint("If `fencepost cluster status` shows the new node, the cluster continues by itself.");
+            return Err(caller.report_failure("unavailable", failure));
+        }
+        if waiting_for != last_shown {
+            // The command also works without progress messages.
+            let _ = writeln!(console::stderr(), "waiting for {waiting_for}");
+            last_shown = waiting_for;
+        }
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+}
+
+enum Stage {
+    /// With the id of the new node.
+    Done(u64),
+    WaitingFor(String),
+}
+
+/// Repeats the request for as long as the old node is a member, because a new node may be lost as well.
+async fn advance(caller: &Caller, old: u64, address: &str) -> Result<Stage, Error> {
+    let status = caller.client.status().await?;
+    if let Some(stage) = stage_after_removal(&status, old, address) {
+        return Ok(stage);
+    }
+    Ok(match caller.client.replace_node(old).await {
+        Ok(ReplaceOutcome::Started(new)) => catching_up(new),
+        Ok(ReplaceOutcome::WaitingFor(what)) => Stage::WaitingFor(what),
+        Ok(_) => Stage::WaitingFor("the leader".to_owned()),
+        // The leader may have removed the old node since the status.
+        Err(error) => {
+            let status = caller.client.status().await?;
+            stage_after_removal(&status, old, address).ok_or(error)?
+        }
+    })
+}
+
+fn stage_after_removal(status: &NodeStatus, old: u64, address: &str) -> Option<Stage> {
+    let members = || status.members.iter();
+    if members().any(|member| member.node_id == old) {
+        return None;
+    }
+    let new = members().find(|member| member.peer_address == address)?;
+    Some(match new.voter {
+        true => Stage::Done(new.node_id),
+        false => catching_up(new.node_id),
+    })
+}
+
+fn catching_up(new: u64) -> Stage {
+    Stage::WaitingFor(format!("node {new} to catch up and get its vote"))
+}
+
+async fn report(caller: &Caller, old: u64, new: u64) -> exit::CommandResult {
+    let human =
+        append_fault_tolerance(caller, format!("Node {new} has replaced node {old}.")).await;
+    let json = ReplacedJson {
+        outcome: "replaced",
+        node_id: old,
+        new_node_id: new,
+    };
+    caller.print(&human, &json)
+}

@@ -1,0 +1,97 @@
+//! At which address a member counts while its address changes.
+//!
+//! A member that has moved may be a copy, and its original may only be cut off. The two must never both count as this
+//! member. So the entry that changes the address is committed without either of them:
+//!
+//! - A node calls a member only while its latest and its committed membership have the same address for it. The original
+//!   therefore never receives the entry, and the copy receives nothing before the commit.
+//! - A node accepts a caller only from its address in the newest committed membership that one of the two knows.
+//!
+//! After the commit, each quorum has another node with the entry. That node refuses its vote to the original, and to all
+//! others that lack the entry and would still call the original.
+
+use fencepost_issuer::LogId;
+use openraft::raft::AppendEntriesRequest;
+
+use super::LocalNode;
+use crate::raft::types::{EntryPayload, RaftMembership, TypeConfig, to_log_id};
+
+/// The address of a node in a committed membership.
+pub(super) struct CommittedAddress {
+    /// The entry of that membership.
+    pub(super) membership: LogId,
+    pub(super) address: String,
+}
+
+/// Where this node's memberships have a caller.
+#[derive(Default)]
+pub(super) struct CallerAddress {
+    /// The entry of the committed membership.
+    pub(super) committed: Option<LogId>,
+    pub(super) has_members: bool,
+    pub(super) address: Option<String>,
+}
+
+fn address_in(membership: &RaftMembership, node: u64) -> Option<&str> {
+    Some(&membership.get_node(&node)?.peer_address)
+}
+
+impl LocalNode {
+    /// Returns where to call a member; `None` while a change of its address is not committed. `fallback` serves for a
+    /// node that Raft's metrics do not show.
+    pub(super) fn address_to_call(&self, node: u64, fallback: &str) -> Option<String> {
+        let address = self.read_metrics(|metrics| {
+            let committed = address_in(metrics.committed_membership_config.membership(), node);
+            let latest = address_in(metrics.membership_config.membership(), node);
+            let is_moving = committed.zip(latest).is_some_and(|(old, new)| old != new);
+            (!is_moving).then(|| latest.or(committed).unwrap_or(fallback).to_owned())
+        });
+        address.unwrap_or_else(|| Some(fallback.to_owned()))
+    }
+
+    /// Whether an open call to `address` may carry this request. It must end before the entry that moves its receiver.
+    pub(super) fn may_send(
+        &self,
+        request: &AppendEntriesRequest<TypeConfig>,
+        node: u64,
+        address: &str,
+    ) -> bool {
+        let newest = request.entries.iter().rev().find_map(|entry| {
+            let EntryPayload::Membership(membership) = &entry.payload else {
+                return None;
+            };
+            Some((entry.log_id, address_in(membership, node)?))
+        });
+        let Some((entry, address_there)) = newest else {
+            return true;
+        };
+        // The metrics show a new entry a moment after Raft has started to send it.
+        let shown = self.read_metrics(|metrics| *metrics.membership_config.log_id());
+        (address_there == address || shown.flatten() >= Some(entry))
+            && self.address_to_call(node, address).as_deref() == Some(address)
+    }
+
+    pub(super) fn caller_address(&self, node: u64) -> CallerAddress {
+        let found = self.read_metrics(|metrics| {
+            let committed = &metrics.committed_membership_config;
+            let latest = metrics.membership_config.membership();
+            let address = address_in(committed.membership(), node).or(address_in(latest, node));
+            CallerAddress {
+                committed: committed.log_id().map(to_log_id),
+                has_members: latest.nodes().next().is_some(),
+                address: address.map(str::to_owned),
+            }
+        });
+        found.unwrap_or_default()
+    }
+
+    pub(super) fn own_committed_address(&self) -> Option<CommittedAddress> {
+        self.read_metrics(|metrics| {
+            let committed = &metrics.committed_membership_config;
+            Some(CommittedAddress {
+                membership: to_log_id((*committed.log_id())?),
+                address: address_in(committed.membership(), self.node_id)?.to_owned(),
+            })
+        })?
+    }
+}

@@ -1,0 +1,194 @@
+//! Replaces a member that lost its data directory by the blank node at its address.
+//!
+//! 1. The blank node starts with its id in the list of initial members. It learns from the others that their cluster
+//!    exists, and starts again with an id that was never used (`blank_node`).
+//! 2. The leader finds it at the member's address. Once the member has been silent for long enough, the leader adds the
+//!    new node as a learner, waits until it has caught up, removes the member, and promotes the learner (`plan`).
+//!
+//! Each step is an ordinary membership change, and needs a live quorum. The leader derives the next step from the
+//! membership and from who answers at each address. Nothing else is stored, so any leader continues, and the replacement
+//! ends by itself if the member returns in time. The blank node only offers itself: it makes no call that changes
+//! anything.
+
+mod blank_node;
+mod plan;
+
+use std::{
+    collections::BTreeMap,
+    time::{Duration, Instant},
+};
+
+use super::{
+    ChangeError, Role,
+    leader_view::{LeaderView, refusal},
+    member_checks::Answers,
+    network::hello,
+    node::RaftNode,
+};
+use crate::peer_v1::ReplaceMode;
+
+pub(super) use blank_node::follow_cluster;
+use plan::{Facts, Step};
+
+/// Longer than a restart or a short partition, so that a member with its data gets the chance to return.
+const SILENCE_MIN: Duration = Duration::from_secs(30);
+
+/// The settings of a node that may replace the member at its address: one without a fixed id, and without `--join`.
+#[derive(Debug, Clone)]
+pub(crate) struct ReplaceSettings {
+    /// Otherwise an operator must ask for it.
+    pub(crate) is_automatic: bool,
+    /// The initial members. One of them has this node's address.
+    pub(crate) peers: BTreeMap<u64, String>,
+}
+
+impl ReplaceSettings {
+    pub(super) fn mode(&self) -> ReplaceMode {
+        match self.is_automatic {
+            true => ReplaceMode::Automatic,
+            false => ReplaceMode::OnRequest,
+        }
+    }
+}
+
+/// How a blank node must start again.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct Restart {
+    pub(crate) node_id: u64,
+    /// The members of the cluster to join; `None` to form one.
+    pub(crate) join: Option<BTreeMap<u64, String>>,
+}
+
+pub(super) enum Progress {
+    Idle,
+    Changed,
+    Waiting(String),
+}
+
+/// How far a requested replacement is.
+pub(crate) enum Replacement {
+    /// The new node is a member, with this id.
+    Started(u64),
+    WaitingFor(String),
+}
+
+impl RaftNode {
+    /// Waits until this blank node must start again under another id, or for other members.
+    pub(crate) async fn restart_needed(&self) -> Restart {
+        let mut restart = self.inner.restart.subscribe();
+        let needed = restart.wait_for(Option::is_some).await;
+        let needed = needed.ok().and_then(|restart| restart.clone());
+        needed.expect("the sender lives as long as this node")
+    }
+
+    /// Whether this node has joined as a replacement, and has no vote yet. Another node must not be stopped meanwhile.
+    pub(crate) fn awaits_promotion(&self) -> bool {
+        let inner = &self.inner;
+        inner.local.replace.is_some() && inner.leadership.borrow().role == Role::Learner
+    }
+
+    /// Starts to replace a member by the blank node at its address, as soon as this is allowed.
+    pub(crate) async fn replace_node(
+        &self,
+        node_id: u64,
+        deadline: Instant,
+    ) -> Result<Replacement, ChangeError> {
+        let view = self.recent_view()?;
+        let record = view.members.nodes.get(&node_id);
+        let record = record.ok_or(ChangeError::NoSuchNode(node_id))?;
+        let address = &record.peer_address;
+        let (mut answers, answer) = tokio::join!(
+            self.ask_members(&view),
+            hello(&self.inner.local, &self.inner.connections, address)
+        );
+        let peer = match answer {
+            Ok(peer) => peer,
+            Err(error) => {
+                return Ok(Replacement::WaitingFor(format!(
+                    "a node with an empty data directory and without node_id ({error})"
+                )));
+            }
+        };
+        if peer.is_member(node_id, record) {
+            return Err(refusal(format!(
+                "node {node_id} runs at {address} with its data directory, and needs no replacement"
+            )));
+        }
+        if peer.replace_mode == ReplaceMode::Unspecified {
+            return Err(refusal(format!(
+                "the node at {address} cannot replace a member: start it with an empty data directory, and \
+                 without node_id and join"
+            )));
+        }
+        answers.insert(address.clone(), peer.clone());
+        let progress = self.continue_replacement(&answers, Some(node_id), deadline);
+        let progress = progress.await?;
+        let members = self.recent_view()?.members.nodes;
+        let new = members.get(&peer.node_id);
+        if new.is_some_and(|new| peer.is_member(peer.node_id, new) && new.peer_address == *address)
+        {
+            return Ok(Replacement::Started(peer.node_id));
+        }
+        Ok(Replacement::WaitingFor(match progress {
+            Progress::Waiting(what) => what,
+            Progress::Changed => "another change of the members".to_owned(),
+            Progress::Idle => format!(
+                "a node with an empty data directory and this cluster's issuer that advertises {address}"
+            ),
+        }))
+    }
+
+    /// Makes the next membership change of a replacement, if one is due. An operator asks to replace `requested`.
+    pub(super) async fn continue_replacement(
+        &self,
+        answers: &Answers,
+        requested: Option<u64>,
+        deadline: Instant,
+    ) -> Result<Progress, ChangeError> {
+        let next_step = |view: &LeaderView| {
+            let ids = view.members.nodes.keys().copied();
+            let facts = Facts {
+                members: &view.members,
+                can_vote: ids.filter(|id| view.check_can_vote(*id).is_ok()).collect(),
+                silences: self.silences().members,
+                silence_min: silence_min(),
+                used_ids: &self.membership().used_ids,
+                issuer: self.inner.local.config.issuer.as_str(),
+                answers,
+                requested,
+            };
+            facts.next_step()
+        };
+        let step = match next_step(&self.recent_view()?) {
+            None => return Ok(Progress::Idle),
+            Some(Err(what)) => return Ok(Progress::Waiting(what)),
+            Some(Ok(step)) => step,
+        };
+        let with_step = |view: &LeaderView| {
+            if next_step(view) != Some(Ok(step.clone())) {
+                return Ok(None);
+            }
+            if let Step::AddLearner { id, record } = &step {
+                self.check_can_add(*id, &record.peer_address)?;
+            }
+            Ok(Some(step.apply(view.members.clone())))
+        };
+        if !self.change_members(with_step, deadline).await? {
+            return Ok(Progress::Waiting("the members to answer".to_owned()));
+        }
+        tracing::warn!(%step, "replacing a node that lost its data directory");
+        Ok(Progress::Changed)
+    }
+}
+
+#[cfg(debug_assertions)]
+fn silence_min() -> Duration {
+    let millis = std::env::var("FENCEPOST_TEST_REPLACE_AFTER_MS").ok();
+    let millis = millis.and_then(|text| text.parse().ok());
+    millis.map_or(SILENCE_MIN, Duration::from_millis)
+}
+
+#[cfg(not(debug_assertions))]
+fn silence_min() -> Duration {
+    SILENCE_MIN
+}
