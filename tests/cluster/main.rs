@@ -7,6 +7,7 @@
 )]
 
 mod bootstrap;
+mod changed_addresses;
 mod chaos;
 mod checks;
 mod distant_nodes;
@@ -22,6 +23,7 @@ mod languages;
 mod late_copies;
 mod library_locks;
 mod lost_disks;
+mod lost_volumes;
 mod monitoring;
 mod no_faults;
 mod node_replacement;

@@ -412,7 +412,12 @@ impl TestClient {
     fn record_header(&mut self, header: Option<ResponseHeader>) {
         let header = header.expect("a response has a header");
         if let Some(leader) = header.leader {
-            self.prefer(leader.node_id);
+            // A node that has replaced another one has that one's address, but a new id.
+            let address = leader.address.parse().ok();
+            let found = (1..)
+                .zip(&self.nodes)
+                .find(|(_, node)| Some(node.address) == address);
+            self.prefer(found.map_or(leader.node_id, |(number, _)| number));
         }
         self.last_seen = Some(AskedAt {
             cluster_id: header.cluster_id,

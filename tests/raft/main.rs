@@ -19,6 +19,7 @@ mod harness;
 mod identity;
 mod invalid_input;
 mod membership;
+mod moves;
 mod open_calls;
 mod proposals;
 mod scripted_peer;

@@ -74,6 +74,10 @@ impl Nemesis<'_> {
             | FaultKind::PowerCut
             | FaultKind::KillFollowers
             | FaultKind::OutdateFollower => self.cluster.start_all(),
+            FaultKind::LostVolume => {
+                self.cluster.start_all();
+                self.cluster.wait_until_all_vote().await;
+            }
         }
         let healed_at = self.recorder.now();
         self.wait_until_recovered(fault).await;
@@ -118,6 +122,10 @@ impl Nemesis<'_> {
                 self.cluster.start(leader);
             }
             FaultKind::HangingSyncs => self.cluster.hang_syncs(leader),
+            FaultKind::LostVolume => {
+                let nodes = self.nodes();
+                self.cluster.lose_volume(*self.rng.pick(&nodes));
+            }
             // These faults happen in `sustain`.
             FaultKind::Flapping
             | FaultKind::HeldLinks

@@ -42,6 +42,8 @@ pub(crate) enum FaultKind {
     SlowElection,
     /// The leader's syncs hang for long enough that it reports a stuck disk.
     HangingSyncs,
+    /// A random node returns with an empty volume, and replaces itself.
+    LostVolume,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -88,6 +90,7 @@ pub(crate) const SHORT_FAULTS: &FaultCounts = &[
     (FaultKind::Flapping, 1),
     (FaultKind::SlowLink, 1),
     (FaultKind::HostileCallers, 1),
+    (FaultKind::LostVolume, 1),
 ];
 
 /// What the soak test adds to [`SHORT_FAULTS`].
@@ -100,12 +103,13 @@ pub(crate) const RELAY_FAULTS: &FaultCounts = &[
     (FaultKind::Latency, 2),
 ];
 
-/// Faults of every round of the soak test. They need simulated disks and sync delays.
+/// Faults of every round of the soak test. They need simulated disks, sync delays and `--auto-replace`.
 pub(crate) const DISK_FAULTS: &FaultCounts = &[
     (FaultKind::PowerCut, 2),
     (FaultKind::SlowSyncs, 3),
     (FaultKind::SlowElection, 1),
     (FaultKind::HangingSyncs, 1),
+    (FaultKind::LostVolume, 2),
 ];
 
 /// Returns all faults in random order, with random durations.
@@ -163,6 +167,7 @@ impl fmt::Display for FaultKind {
             Self::SlowSyncs => "slow syncs on random nodes",
             Self::SlowElection => "kill -9 of the leader while all syncs are slow",
             Self::HangingSyncs => "hanging syncs on the leader",
+            Self::LostVolume => "a lost volume",
         })
     }
 }

@@ -67,6 +67,7 @@ fn run_round(seed: u64, soak: bool) -> RunSummary {
 
 async fn run_with_relays(size: u64, rng: &Rng) -> RunSummary {
     let mut cluster = Cluster::new_exclusive(size).await;
+    replace_lost_volumes(&mut cluster);
     cluster.attach_relays();
     cluster.attach_disks();
     cluster.attach_sync_delays();
@@ -81,6 +82,7 @@ async fn run_with_relays(size: u64, rng: &Rng) -> RunSummary {
 
 async fn run_with_network(size: u64, rng: &Rng, soak: bool) -> RunSummary {
     let mut cluster = Cluster::with_network(size).await;
+    replace_lost_volumes(&mut cluster);
     let mut faults = schedule::SHORT_FAULTS.to_vec();
     if soak {
         cluster.attach_disks();
@@ -96,6 +98,12 @@ async fn run_with_network(size: u64, rng: &Rng, soak: bool) -> RunSummary {
     tokio::time::sleep(first.millis(0, 2_000)).await;
     cluster.network().cut_links([]);
     run(cluster, &faults, rng).await
+}
+
+/// The silence is shorter than many other faults, none of which may cause a replacement.
+fn replace_lost_volumes(cluster: &mut Cluster) {
+    cluster.use_auto_replace();
+    cluster.replace_after(Duration::from_secs(1));
 }
 
 fn panic_message(panic: &dyn Any) -> String {

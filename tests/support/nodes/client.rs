@@ -18,6 +18,7 @@ use tonic::{
 /// A lazy connection to one node. Cloning is cheap.
 #[derive(Clone)]
 pub struct NodeClient {
+    pub address: SocketAddr,
     channel: Channel,
     /// The deadline of each call.
     deadline: Duration,
@@ -27,13 +28,21 @@ impl NodeClient {
     pub fn new(address: SocketAddr, deadline: Duration) -> Self {
         let endpoint = Endpoint::from_shared(format!("http://{address}")).unwrap();
         let channel = endpoint.connect_timeout(deadline).connect_lazy();
-        Self { channel, deadline }
+        Self {
+            address,
+            channel,
+            deadline,
+        }
     }
 
     pub fn with_tls(address: SocketAddr, deadline: Duration, tls: &ClientTls) -> Self {
         let endpoint = Endpoint::from_shared(format!("http://{address}")).unwrap();
         let channel = tls.connect_lazy(endpoint, deadline);
-        Self { channel, deadline }
+        Self {
+            address,
+            channel,
+            deadline,
+        }
     }
 
     /// Sends the deadline to the node and also enforces it here, because a stopped node does not respond.
@@ -66,6 +75,7 @@ impl NodeClient {
     /// The same connection with another deadline.
     pub fn with_deadline(&self, deadline: Duration) -> Self {
         Self {
+            address: self.address,
             channel: self.channel.clone(),
             deadline,
         }

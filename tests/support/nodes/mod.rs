@@ -14,6 +14,7 @@ mod power;
 pub mod relays;
 mod sync_delays;
 mod tls;
+mod volumes;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -68,6 +69,8 @@ pub struct Cluster {
     disks: BTreeMap<u64, Disk>,
     relays: Option<Relays>,
     has_sync_delays: bool,
+    has_node_ids: bool,
+    replace_after: Option<Duration>,
     /// For the calls of the harness.
     tls: Option<ClientTls>,
     /// The programs of nodes that do not run the default one.
@@ -113,6 +116,8 @@ impl Cluster {
             disks: BTreeMap::new(),
             relays: None,
             has_sync_delays: false,
+            has_node_ids: true,
+            replace_after: None,
             tls: None,
             binaries: BTreeMap::new(),
             _permit: permit,
@@ -167,7 +172,9 @@ impl Cluster {
         let layout = &self.layout;
         let mut arguments = vec!["serve".to_owned()];
         let mut set = |name: &str, value: String| arguments.extend([format!("--{name}"), value]);
-        set("node-id", node.to_string());
+        if self.has_node_ids {
+            set("node-id", node.to_string());
+        }
         set("data-dir", layout.data_dir(node).display().to_string());
         set("listen", layout.client_address(node).to_string());
         set("peer-listen", layout.peer_address(node).to_string());
@@ -196,6 +203,12 @@ impl Cluster {
         command.args(arguments);
         if let Some(seconds) = self.clock_shifts.get(&node) {
             command.env("FENCEPOST_TEST_CLOCK_SHIFT_SECONDS", seconds.to_string());
+        }
+        if let Some(silence) = self.replace_after {
+            command.env(
+                "FENCEPOST_TEST_REPLACE_AFTER_MS",
+                silence.as_millis().to_string(),
+            );
         }
         let mut command = self.with_name_server(command);
         let process = Process::with_log(&mut command, &self.layout.log_file(node));
@@ -263,7 +276,9 @@ impl Cluster {
             "node {node} is running"
         );
         let data = self.layout.data_dir(node);
-        fs::remove_dir_all(&data).unwrap();
+        if data.exists() {
+            fs::remove_dir_all(&data).unwrap();
+        }
         copy_directory(copy, &data);
     }
 
@@ -326,12 +341,14 @@ impl Cluster {
 
     /// The leader, if all running nodes name the same one and that node considers itself the leader.
     pub async fn agreed_leader(&self) -> Option<u64> {
-        let mut agreed = None;
+        let (mut agreed, mut leading) = (None, None);
         for node in self.processes.keys() {
             let status = self.status(*node).await?;
-            let leader = status.header.as_ref()?.leader.as_ref()?.node_id;
+            let header = status.header.as_ref()?;
+            let leader = header.leader.as_ref()?.node_id;
             let role = status.role();
-            let own_role = if leader == *node {
+            let own_role = if leader == header.node_id {
+                leading = Some(*node);
                 role == Role::Leader
             } else {
                 !matches!(role, Role::Leader | Role::Forming)
@@ -340,8 +357,8 @@ impl Cluster {
                 return None;
             }
         }
-        // Followers name a dead leader until they notice its death.
-        agreed.filter(|leader| self.processes.contains_key(leader))
+        // `None` while the followers still name a dead leader.
+        leading
     }
 
     /// Waits until a running node considers itself the leader, and returns its id.

@@ -1,0 +1,267 @@
+//! A node that lost its volume comes back under a new id, by itself or on request.
+
+use std::time::{Duration, Instant};
+
+use fencepost::{Client, HeldLock, Options};
+use fencepost_core::{grant::Ttl, resource::ResourceName};
+use fencepost_testing::{
+    binary::fencepost,
+    nodes::{Cluster, pages},
+    process::Process,
+    waiting::{TIMEOUT, eventually},
+};
+
+use crate::startup_errors::{IDENTITY, with_flag};
+
+const SHORT_SILENCE: Duration = Duration::from_secs(1);
+
+/// Returns the cluster with its leader and followers.
+async fn start(configure: impl FnOnce(&mut Cluster)) -> (Cluster, [u64; 3]) {
+    let mut cluster = Cluster::new(3).await;
+    configure(&mut cluster);
+    let nodes = cluster.start_and_grant().await;
+    (cluster, nodes)
+}
+
+fn automatic(cluster: &mut Cluster) {
+    cluster.use_auto_replace();
+    cluster.replace_after(SHORT_SILENCE);
+}
+
+async fn hold(cluster: &Cluster) -> HeldLock {
+    let client = Client::connect(cluster.endpoints().split(','), Options::default()).unwrap();
+    let resource = ResourceName::new("held").unwrap();
+    let ttl = Ttl::from_ms(15_000).unwrap();
+    client.hold(&resource).ttl(ttl).await.unwrap()
+}
+
+/// Waits until `/readyz` of a node gives this reason, and returns the whole text.
+pub(crate) async fn wait_until_not_ready(cluster: &Cluster, node: u64, reason: &str) -> String {
+    eventually(reason, TIMEOUT, async || {
+        let page = pages::get(cluster.layout.http_address(node), "/readyz");
+        let (code, text) = page.await.ok()?;
+        (code == 503 && text.contains(reason)).then_some(text)
+    })
+    .await
+}
+
+/// Waits until the leader has logged a step of the replacement. The next one takes long enough to be interrupted.
+async fn wait_for_step(cluster: &Cluster, step: &str) -> u64 {
+    eventually(step, 2 * TIMEOUT, async || {
+        let mut nodes = cluster.initial_members();
+        nodes.find(|node| cluster.read_log(*node).contains(step))
+    })
+    .await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_blank_node_replaces_its_member_after_30_seconds_and_no_lease_is_lost() {
+    let (mut cluster, [leader, lost, _]) = start(Cluster::use_auto_replace).await;
+    let held = hold(&cluster).await;
+    let before = cluster.wait_for_grant(leader, "r").await;
+    let lost_at = Instant::now();
+    cluster.lose_volume(lost);
+    cluster.start(lost);
+    wait_until_not_ready(
+        &cluster,
+        lost,
+        &format!("replace node {lost} by it, as node 4"),
+    )
+    .await;
+
+    let ids = cluster.wait_until_all_vote().await;
+    let took = lost_at.elapsed();
+    println!("three voters after {took:?}");
+    assert!(ids.contains(&4) && !ids.contains(&lost), "{ids:?}");
+    assert!(took > Duration::from_secs(29), "{took:?}");
+    assert!(
+        held.remaining() > Duration::ZERO,
+        "the lease was renewed all the time"
+    );
+    assert!(!cluster.read_log(lost).contains("ERROR"));
+
+    // The new node counts for the quorum, and keeps its id.
+    cluster.kill(lost);
+    cluster.start(lost);
+    cluster.kill(leader);
+    assert!(cluster.wait_for_grant(lost, "r").await > before);
+    assert_eq!(cluster.node_id(lost).await, Some(4));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn all_founders_are_replaced_in_turn_with_unchanged_settings() {
+    let (mut cluster, _) = start(automatic).await;
+    let held = hold(&cluster).await;
+    let mut token = 0;
+    for node in [1, 2, 3, 1] {
+        cluster.lose_volume(node);
+        cluster.start(node);
+        cluster.wait_until_all_vote().await;
+        let next = cluster.wait_for_grant(node, "r").await;
+        assert!(next > token);
+        token = next;
+    }
+    assert!(held.remaining() > Duration::ZERO);
+    cluster.kill_all();
+    cluster.start_all();
+    assert_eq!(cluster.wait_until_all_vote().await, [7, 5, 6]);
+    cluster.wait_until_caught_up().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn two_blank_nodes_of_five_get_different_ids() {
+    let mut cluster = Cluster::new(5).await;
+    automatic(&mut cluster);
+    cluster.start_all();
+    cluster.wait_until_all_vote().await;
+    cluster.lose_volume(1);
+    cluster.lose_volume(2);
+    cluster.start_all();
+    let mut ids = cluster.wait_until_all_vote().await;
+    ids.sort_unstable();
+    assert_eq!(ids, [3, 4, 5, 6, 7]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_replacement_continues_if_the_leader_or_the_new_node_dies_at_any_step() {
+    let (mut cluster, [leader, lost, _]) = start(automatic).await;
+    cluster.lose_volume(lost);
+    cluster.start(lost);
+    wait_until_not_ready(&cluster, lost, "as node 4").await;
+    let mut leader = leader;
+    for step in [
+        "added node 4",
+        &format!("removed node {lost}"),
+        "promoted node 4",
+    ] {
+        for node in [leader, lost] {
+            cluster.kill(node);
+            cluster.start(node);
+        }
+        leader = wait_for_step(&cluster, step).await;
+    }
+    cluster.kill(leader);
+    cluster.start(leader);
+    assert!(cluster.wait_until_all_vote().await.contains(&4));
+    cluster.wait_until_caught_up().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_old_disk_is_the_member_again_until_it_is_removed() {
+    let (mut cluster, [leader, lost, _]) = start(automatic).await;
+    let old_disk = cluster.lose_volume(lost);
+    cluster.start(lost);
+    // The leader needs a second for the next step, because it waits for an answer of the old node.
+    wait_for_step(&cluster, "added node 4").await;
+    cluster.kill(lost);
+    let (voters, _) = cluster.members(leader).await.unwrap();
+    assert!(voters.contains(&lost), "the test was too slow");
+    cluster.restore_data(lost, &old_disk);
+    cluster.start(lost);
+    assert_eq!(cluster.wait_until_all_vote().await, [1, 2, 3]);
+
+    let old_disk = cluster.lose_volume(lost);
+    cluster.start(lost);
+    assert!(cluster.wait_until_all_vote().await.contains(&5));
+    let new_disk = cluster.lose_volume(lost);
+    cluster.restore_data(lost, &old_disk);
+    cluster.start(lost);
+    assert_eq!(cluster.wait_for_exit(lost).await, IDENTITY);
+    assert!(cluster.read_log(lost).contains("was removed"));
+    let identity = |dir: &std::path::Path| std::fs::read(dir.join("IDENTITY")).unwrap();
+    assert_eq!(
+        identity(&cluster.layout.data_dir(lost)),
+        identity(&old_disk),
+        "it keeps its directory"
+    );
+
+    cluster.restore_data(lost, &new_disk);
+    cluster.start(lost);
+    assert!(cluster.wait_until_all_vote().await.contains(&5));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn two_blank_nodes_beside_one_survivor_change_nothing() {
+    let (mut cluster, [survivor, first, second]) = start(automatic).await;
+    let before = cluster.wait_for_grant(survivor, "r").await;
+    cluster.lose_volume(first);
+    cluster.lose_volume(second);
+    cluster.start_all();
+    for node in [first, second] {
+        wait_until_not_ready(&cluster, node, "needs a majority").await;
+    }
+    let end = Instant::now() + 4 * SHORT_SILENCE;
+    while Instant::now() < end {
+        assert_eq!(
+            cluster.members(survivor).await,
+            Some((vec![1, 2, 3], vec![]))
+        );
+        assert_eq!(cluster.client(first).try_grant("r", 1_000).await, None);
+    }
+    for node in [first, second] {
+        assert_eq!(cluster.members(node).await, Some((vec![], vec![])));
+    }
+
+    // "Lost disks": once the survivor is blank as well, the others are founders again without a restart.
+    cluster.lose_volume(survivor);
+    cluster.start(survivor);
+    assert_eq!(cluster.wait_until_all_vote().await, [1, 2, 3]);
+    assert!(cluster.wait_for_grant(first, "r").await > before);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn without_the_setting_a_blank_node_waits_for_the_command_that_it_names() {
+    let (mut cluster, [leader, lost, other]) = start(|cluster| {
+        cluster.omit_node_ids();
+        cluster.replace_after(SHORT_SILENCE);
+    })
+    .await;
+    let refused = cluster
+        .run_command(&["cluster", "replace-node", &other.to_string()])
+        .await;
+    assert_eq!(refused.status.code(), Some(3), "{refused:?}");
+    assert!(String::from_utf8_lossy(&refused.stderr).contains("needs no replacement"));
+
+    cluster.lose_volume(lost);
+    cluster.start(lost);
+    let text = wait_until_not_ready(&cluster, lost, "replace-node").await;
+    tokio::time::sleep(3 * SHORT_SILENCE).await;
+    assert_eq!(cluster.members(leader).await, Some((vec![1, 2, 3], vec![])));
+    let command = text.split('`').nth(1).unwrap();
+    let mut arguments: Vec<_> = command.split(' ').skip(1).collect();
+    arguments.extend(["--output", "json"]);
+    let replaced = cluster.run_command(&arguments).await;
+    let json: serde_json::Value = serde_json::from_slice(&replaced.stdout).unwrap();
+    let expected = serde_json::json!({"outcome": "replaced", "node_id": lost, "new_node_id": 4});
+    assert_eq!(json, expected);
+    cluster.wait_until_all_vote().await;
+
+    // The cluster finishes what an interrupted command has started.
+    cluster.lose_volume(lost);
+    cluster.start(lost);
+    let endpoints = cluster.endpoints();
+    let mut command = fencepost(&["cluster", "replace-node", "4", "--endpoints", &endpoints]);
+    let command = Process::spawn(&mut command);
+    wait_for_step(&cluster, "added node 5").await;
+    command.kill();
+    assert!(cluster.wait_until_all_vote().await.contains(&5));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_blank_node_at_a_new_address_is_added_with_the_command_that_it_names() {
+    let (mut cluster, [leader, ..]) = start(automatic).await;
+    let peers = cluster.layout.peer_list(1..=5);
+    cluster.start_with(
+        4,
+        &with_flag(cluster.initial_member_args(4), "peers", peers),
+    );
+    let text = wait_until_not_ready(&cluster, 4, "add-node 6").await;
+    let command = text.split('`').nth(3).unwrap();
+    let arguments: Vec<_> = command.split(' ').skip(1).collect();
+    let added = cluster.run_command(&arguments).await;
+    assert!(added.status.success(), "{added:?}");
+    eventually("the node votes", TIMEOUT, async || {
+        (cluster.members(leader).await?.0 == [1, 2, 3, 6]).then_some(())
+    })
+    .await;
+}
