@@ -44,6 +44,13 @@ pub fn known_addresses(address: &str) -> Vec<SocketAddr> {
     name.addresses()
 }
 
+/// Reports that the wrong server has answered at `address`. New connections try its other IP addresses first.
+pub fn avoid_first_address(address: &str) {
+    if let Some((name, first)) = Name::of(address).zip(known_addresses(address).first()) {
+        name.try_last(*first);
+    }
+}
+
 #[expect(
     clippy::disallowed_methods,
     reason = "it decides only when and where to connect"

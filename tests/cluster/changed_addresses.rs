@@ -57,6 +57,17 @@ async fn nodes_on_each_others_addresses_meet_when_dns_follows_with_tls() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs root"]
+async fn a_peer_is_found_if_the_first_address_of_its_name_leads_to_another_node() {
+    let mut cluster = Cluster::with_names(3).await;
+    cluster.layout.name_peers();
+    for node in 1..=3 {
+        cluster.names().set(&node_name(node), [node % 3 + 1, node]);
+    }
+    cluster.start_and_grant().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_cluster_learns_a_new_client_address() {
     let mut cluster = Cluster::new(3).await;
     let [leader, moved, _] = cluster.start_and_grant().await;

@@ -115,7 +115,9 @@ async fn has_exited(address: &str, round_trip: Duration) -> bool {
     for delay in PROBE_DELAYS_MS {
         tokio::time::sleep(Duration::from_millis(delay)).await;
         let limit = PROBE_TIMEOUT + round_trip;
-        let probe = tokio::time::timeout(limit, TcpStream::connect(address)).await;
+        // A lookup could take longer than the lease.
+        let addresses = fencepost_dial::known_addresses(address);
+        let probe = tokio::time::timeout(limit, TcpStream::connect(&addresses[..])).await;
         match probe {
             Ok(Err(error)) if error.kind() == io::ErrorKind::ConnectionRefused => return true,
             // The leader listens, is unreachable or does not answer. Its lease then decides.

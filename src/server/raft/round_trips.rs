@@ -71,6 +71,17 @@ async fn round_trip(node: &RaftNode, peer: u64, address: &str) -> Option<Duratio
         if let Err(error @ HelloError::NotANode { .. }) = &reply {
             tracing::error!(peer, %error, "this node cannot work with the version of a member");
         }
+        if let Some(problem) = reply
+            .as_ref()
+            .err()
+            .and(fencepost_dial::dns_problem(address))
+        {
+            tracing::warn!(
+                peer,
+                problem,
+                "cannot reach a node, and DNS does not work for its name"
+            );
+        }
         if reply.ok()?.node_id != peer {
             node.inner.connections.reconnect(address);
             return None;

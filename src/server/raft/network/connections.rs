@@ -97,6 +97,7 @@ impl PeerConnections {
         if !channels.dropped.contains_key(address) {
             channels.dropped.insert(address.to_owned(), now);
             channels.open.retain(|(to, _), _| to != address);
+            fencepost_dial::avoid_first_address(address);
         }
     }
 

@@ -97,7 +97,10 @@ pub(in crate::raft) async fn hello(
     };
     let limit = local.config.timing.hello_timeout();
     let reply = tokio::time::timeout(limit, client.hello(request)).await;
-    let reply = reply.map_err(|_| no_answer("no answer in time".to_owned()))?;
+    let reply = reply.map_err(|_| {
+        let dns = fencepost_dial::dns_problem(address);
+        no_answer(dns.unwrap_or_else(|| "no answer in time".to_owned()))
+    })?;
     let reply = reply.inspect_err(|status| connections.check_receiver(address, status));
     let reply = reply.map_err(|status| match status.code() {
         // Another gRPC server listens there, such as another port of a node.
