@@ -6,7 +6,6 @@ import (
 	"encoding/hex"
 	"errors"
 	"fmt"
-	"log/slog"
 	"time"
 
 	"google.golang.org/grpc/codes"
@@ -40,7 +39,6 @@ func (c *Client) newHolder() string {
 
 // campaign is acquire without a time limit.
 func (c *Client) campaign(ctx context.Context, lease *Lease) error {
-	var warnAt time.Time
 	for {
 		err := c.acquire(ctx, lease, maxWait)
 		switch code := status.Code(err); {
@@ -49,9 +47,8 @@ func (c *Client) campaign(ctx context.Context, lease *Lease) error {
 		case errors.Is(err, ErrNotAcquired):
 		case !isRetryable(err) && code != codes.Aborted && code != codes.ResourceExhausted:
 			return err
-		case time.Now().After(warnAt):
-			slog.Warn("fencepost: cannot acquire the resource; retrying", "resource", lease.resource, "error", err)
-			warnAt = time.Now().Add(warningInterval)
+		default:
+			c.warn(err)
 		}
 		sleep(ctx, maxPause)
 	}

@@ -14,7 +14,9 @@ import (
 const (
 	attemptTimeout = time.Second
 	// urgentTimeout is for probes and first renewals: the cluster drops a silent waiter after 2 s.
-	urgentTimeout   = 500 * time.Millisecond
+	urgentTimeout = 500 * time.Millisecond
+	// warnAfter is longer than a failover.
+	warnAfter       = 3 * time.Second
 	warningInterval = 30 * time.Second
 )
 
@@ -37,37 +39,40 @@ func (c *Client) call(ctx context.Context, options callOptions, send sendFunc) (
 		options.retry = isRetryable
 	}
 	initial := backoff{pause: minPause, timeout: cmp.Or(options.timeout, attemptTimeout)}
-	retry, warnAt := initial, time.Now().Add(warningInterval)
+	retry, failingSince := initial, time.Now()
 	var n *node
 	for ctx.Err() == nil {
 		started, roundLength := time.Now(), 1
 		err := c.cluster.verify(ctx, options.deadline, max(retry.timeout, attemptTimeout))
 		if err == nil {
-			n, roundLength = cmp.Or(n, c.router.preferred()), len(c.router.nodes)
+			n = cmp.Or(n, c.router.current.Load())
 			var result response
 			if result, err = c.attempt(ctx, n, options, retry.timeout, send); err == nil {
 				c.router.answered(n, result.GetHeader().Leader.GetAddress())
 				return result, nil
 			}
-			err = n.annotate(err)
+			err = annotate(n.String()+": ", err, "")
 		}
 		if ctx.Err() != nil {
 			break
+		}
+		if isRetryable(err) && errorInfo(err) == nil {
+			err = annotate("", err, c.router.advice())
 		}
 		failure := &CallError{options.method, status.Convert(err)}
 		if !options.retry(err) {
 			return nil, failure
 		}
 		if n != nil {
-			n = c.router.failed(n)
+			n, roundLength = c.router.failed(n)
 		}
+		c.router.search()
 		if options.waits && time.Since(started) > 4*(probeInterval+retry.timeout) {
 			// Probes have succeeded since the last failure, so this is a new outage.
-			retry, warnAt = initial, time.Now().Add(warningInterval)
+			retry, failingSince = initial, time.Now()
 		}
-		if time.Now().After(warnAt) {
-			slog.Warn("fencepost: the cluster is unavailable; retrying", "error", failure)
-			warnAt = time.Now().Add(warningInterval)
+		if time.Since(failingSince) >= warnAfter {
+			c.warn(failure)
 		}
 		sleep(ctx, min(retry.failed(err, roundLength), time.Until(options.deadline)))
 		if time.Until(options.deadline) <= 0 {
@@ -75,6 +80,14 @@ func (c *Client) call(ctx context.Context, options callOptions, send sendFunc) (
 		}
 	}
 	return nil, ctx.Err()
+}
+
+// warn logs one failure in each warningInterval, however many calls fail.
+func (c *Client) warn(err error) {
+	last := c.warnedAt.Load()
+	if (last == nil || time.Since(*last) >= warningInterval) && c.warnedAt.CompareAndSwap(last, new(time.Now())) {
+		slog.Warn("fencepost: a call keeps failing; retrying", "error", err)
+	}
 }
 
 func (c *Client) attempt(ctx context.Context, n *node, options callOptions, timeout time.Duration, send sendFunc) (result response, err error) {
@@ -92,5 +105,5 @@ func (c *Client) attempt(ctx context.Context, n *node, options callOptions, time
 	if err != nil {
 		return nil, err
 	}
-	return result, c.cluster.observe(n, result.GetHeader())
+	return result, c.cluster.observe(result.GetHeader())
 }

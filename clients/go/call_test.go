@@ -1,6 +1,9 @@
 package fencepost
 
 import (
+	"context"
+	"log"
+	"os"
 	"strings"
 	"testing"
 	"time"
@@ -122,21 +125,17 @@ func TestNewClusterIsFollowedOnlyIfItContinuesTheTokens(t *testing.T) {
 	for name, c := range map[string]struct {
 		floor          uint64
 		issuer, pinned string
-		oldNode        int
 		want           codes.Code
 	}{
-		"higher tokens":    {floor: testToken + 1, issuer: "test", want: codes.OK},
-		"lower tokens":     {floor: 5, issuer: "test", want: codes.FailedPrecondition},
-		"no tokens yet":    {issuer: "test", want: codes.Unavailable},
-		"another issuer":   {floor: testToken + 1, issuer: "other", want: codes.FailedPrecondition},
-		"pinned":           {floor: testToken + 1, issuer: "test", pinned: oldID, want: codes.FailedPrecondition},
-		"old node is slow": {floor: testToken + 1, issuer: "test", oldNode: 3, want: codes.FailedPrecondition},
+		"higher tokens":  {floor: testToken + 1, issuer: "test", want: codes.OK},
+		"lower tokens":   {floor: 5, issuer: "test", want: codes.FailedPrecondition},
+		"no tokens yet":  {issuer: "test", want: codes.Unavailable},
+		"another issuer": {floor: testToken + 1, issuer: "other", want: codes.FailedPrecondition},
+		"pinned":         {floor: testToken + 1, issuer: "test", pinned: oldID, want: codes.FailedPrecondition},
 	} {
 		t.Run(name, func(t *testing.T) {
 			setup{config: Config{ClusterID: c.pinned}}.simulate(t, func(e *exchange) {
-				if e.header.ClusterId = oldID; e.node == c.oldNode {
-					e.delay(600 * ms)
-				} else if e.at >= time.Second {
+				if e.header.ClusterId = oldID; e.at >= time.Second {
 					e.header.ClusterId, e.header.Issuer = "new", c.issuer
 					if state, ok := e.response.(*pb.StatusResponse); ok {
 						state.Floor = c.floor
@@ -148,4 +147,58 @@ func TestNewClusterIsFollowedOnlyIfItContinuesTheTokens(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestAnotherClusterIsSkippedWhileTheKnownOneAnswers(t *testing.T) {
+	simulate(t, func(e *exchange) {
+		if e.node == 3 && e.method == "Status" {
+			e.delay(300 * ms)
+		} else if e.node != 3 && e.at >= time.Second {
+			e.header.ClusterId = "new"
+			if state, ok := e.response.(*pb.StatusResponse); ok {
+				state.Floor = testToken + 1
+			}
+		}
+	}, func(f *fake) {
+		f.wantError(f.run(func(ctx context.Context, _ *Lease) error {
+			sleep(ctx, time.Minute)
+			equal(f, f.inspectCode(), codes.OK)
+			return nil
+		}), nil)
+		equal(f, f.cluster.askedAt().ClusterId, "old")
+	})
+}
+
+func TestAnotherServiceAtAnAddressIsSkipped(t *testing.T) {
+	simulate(t, on("Inspect", func(e *exchange) {
+		if e.node == 1 {
+			e.err = status.Error(codes.Unimplemented, "unknown service")
+		}
+	}), func(f *fake) { equal(f, f.inspectCode(), codes.OK) })
+}
+
+// logLines receives what the default logger writes.
+type logLines chan string
+
+func (l logLines) Write(line []byte) (int, error) {
+	l <- string(line)
+	return len(line), nil
+}
+
+func TestStoppedClusterIsReportedEarlyAndOnce(t *testing.T) {
+	setup{config: Config{Endpoints: []string{"node:4"}}}.simulate(t, nil, func(f *fake) {
+		lines := make(logLines, 1000)
+		log.SetOutput(lines)
+		defer log.SetOutput(os.Stderr)
+		failures := make(chan error)
+		for range 5 {
+			go func() { failures <- f.run(f.mustNotRun, WithWait(15*time.Second)) }()
+		}
+		equal(f, strings.Contains(<-lines, "FENCEPOST_ENDPOINTS"), true)
+		between(f, f.elapsed(), 3*time.Second, 4*time.Second)
+		for range 5 {
+			f.wantText(<-failures, "check that the cluster runs at node:4, or set FENCEPOST_ENDPOINTS")
+		}
+		equal(f, len(lines), 0)
+	})
 }

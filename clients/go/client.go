@@ -10,6 +10,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net"
 	"sync"
 	"time"
 
@@ -30,6 +31,7 @@ type Client struct {
 	router       *router
 	cluster      *cluster
 	renewer      *renewer
+	warnedAt     recent
 
 	mu      sync.Mutex      // orders the start of an operation and Close
 	open    context.Context // ends with Close
@@ -39,7 +41,7 @@ type Client struct {
 
 // New returns a client, which connects at its first call. It fails with an [InvalidError].
 func New(config Config) (*Client, error) {
-	return newClient(config, systemClock())
+	return newClient(config, systemClock(), net.DefaultResolver.LookupHost)
 }
 
 // FromEnv returns a client with the settings of [ConfigFromEnv].
@@ -51,7 +53,7 @@ func FromEnv() (*Client, error) {
 	return New(config)
 }
 
-func newClient(config Config, now clock, options ...grpc.DialOption) (*Client, error) {
+func newClient(config Config, now clock, lookup lookupFunc, options ...grpc.DialOption) (*Client, error) {
 	if err := config.normalize(); err != nil {
 		return nil, err
 	}
@@ -63,26 +65,21 @@ func newClient(config Config, now clock, options ...grpc.DialOption) (*Client, e
 		timeout:      config.Timeout,
 		holderPrefix: fmt.Sprintf("%.*s:", maxHolderPrefix, config.Holder),
 		now:          now,
-		router:       &router{failedAt: map[*node]time.Time{}},
+		router:       &router{},
 	}
 	c.open, c.close = context.WithCancel(context.Background())
 	c.renewer = &renewer{client: c, leases: map[*Lease]bool{}, wakeAt: never, wake: make(chan struct{}, 1)}
 	c.cluster = &cluster{
 		router:     c.router,
-		id:         config.ClusterID,
-		pinned:     config.ClusterID != "",
+		pinned:     config.ClusterID,
 		onReplaced: func() { c.renewer.loseAll(errors.New("the cluster was replaced by a new one")) },
 		verifying:  make(chan struct{}, 1),
 	}
+	c.router.open, c.router.disconnect = context.WithCancel(context.Background())
 	for _, address := range config.Endpoints {
-		n, err := newNode(address, append(credentials, options...))
-		if err != nil {
-			c.Close()
-			return nil, invalid("Endpoints", "%v", err)
-		}
-		c.router.nodes = append(c.router.nodes, n)
+		e := &endpoint{address: address, lookup: lookup, options: append(credentials, options...), router: c.router}
+		c.router.endpoints = append(c.router.endpoints, e)
 	}
-	c.router.current = c.router.nodes[0]
 	go c.renewer.run()
 	return c, nil
 }
@@ -100,9 +97,7 @@ func (c *Client) Close() error {
 		go lease.release()
 	}
 	c.pending.Wait()
-	for _, n := range c.router.nodes {
-		_ = n.conn.Close() // Fails only if it is closed already.
-	}
+	c.router.close()
 	return nil
 }
 

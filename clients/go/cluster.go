@@ -24,15 +24,15 @@ const (
 // from different ones.
 type cluster struct {
 	router     *router
-	pinned     bool // the id comes from the configuration
+	pinned     string // the id in the configuration, if any
 	onReplaced func()
 	verifying  chan struct{} // a mutex whose wait can be cancelled
 
 	mu                      sync.Mutex
-	id, issuer              string
+	id, issuer              string // empty until the first verification
 	appliedIndex, lastToken uint64
-	verified                bool  // false again when another cluster answers
-	mismatch                error // another cluster has answered; final once verified
+	verified                bool // false again when another cluster answers
+	disputed                bool // another cluster has answered the first survey, after the grace
 }
 
 func (c *cluster) askedAt() *pb.AskedAt {
@@ -48,35 +48,38 @@ func (c *cluster) observeToken(token uint64) {
 }
 
 // observe records the header of a response. It fails unless the node belongs to the cluster.
-func (c *cluster) observe(n *node, header *pb.ResponseHeader) error {
-	if header.GetClusterId() == "" {
-		return status.Error(codes.Unavailable, cmp.Or(header.GetWhyNoPart(), "the node is not part of a cluster yet"))
+func (c *cluster) observe(header *pb.ResponseHeader) error {
+	if err := checkMember(header); err != nil {
+		return err
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.id = cmp.Or(c.id, header.ClusterId); c.id != header.ClusterId {
-		if c.mismatch == nil {
-			c.verified = false
-			c.mismatch = status.Errorf(codes.FailedPrecondition,
-				"different clusters: %s belongs to cluster %s, and this client to %s", n.address, header.ClusterId, c.id)
-		}
+	if c.id != header.ClusterId {
+		c.verified = false
 		return status.Error(codes.Unavailable, "the node belongs to another cluster")
 	}
-	c.issuer, c.appliedIndex = header.Issuer, max(c.appliedIndex, header.AppliedIndex)
+	c.appliedIndex = max(c.appliedIndex, header.AppliedIndex)
 	return nil
 }
 
-func (c *cluster) verdict() (verified bool, mismatch error) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	return c.verified, c.mismatch
+func checkMember(header *pb.ResponseHeader) error {
+	if header.GetClusterId() == "" {
+		return status.Error(codes.Unavailable, cmp.Or(header.GetWhyNoPart(), "the node is not part of a cluster yet"))
+	}
+	return nil
 }
 
-// verify succeeds if the endpoints belong to one cluster. It asks them before the first call, and
-// after another cluster has answered.
+func (c *cluster) state() (id string, verified, disputed bool) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.id, c.verified, c.disputed
+}
+
+// verify succeeds if the client knows which cluster to use. It asks the endpoints before the first
+// call, and after another cluster has answered.
 func (c *cluster) verify(ctx context.Context, deadline time.Time, timeout time.Duration) error {
-	if verified, mismatch := c.verdict(); verified {
-		return mismatch
+	if _, verified, _ := c.state(); verified {
+		return nil
 	}
 	ctx, cancel := context.WithDeadline(ctx, deadline)
 	defer cancel()
@@ -86,66 +89,89 @@ func (c *cluster) verify(ctx context.Context, deadline time.Time, timeout time.D
 	case <-ctx.Done():
 		return errNoAnswer
 	}
-	if verified, mismatch := c.verdict(); verified {
-		return mismatch
+	known, verified, disputed := c.state()
+	if verified {
+		return nil
 	}
-	states, err := c.survey(ctx, timeout)
-	if err != nil {
-		return err
+	answers := c.survey(timeout)
+	defer func() { go c.drain(answers, known == "") }()
+
+	var members []answer
+	var failures []error
+	var grace <-chan time.Time
+	for {
+		select {
+		case a, more := <-answers:
+			switch {
+			case !more && len(members) == 0:
+				return surveyError(failures)
+			case !more:
+				return c.decide(members)
+			case a.err != nil:
+				failures = append(failures, a.err)
+			case a.Header.ClusterId == known && !disputed:
+				return c.decide([]answer{a}) // The other cluster has taken over an address of this one.
+			default:
+				// A known cluster gets the whole timeout: if it is slow, it must not seem replaced.
+				if members = append(members, a); known == "" && grace == nil {
+					grace = time.After(surveyGrace)
+				}
+			}
+		case <-grace:
+			return c.decide(members)
+		case <-ctx.Done():
+			return errNoAnswer
+		}
 	}
-	return c.decide(states)
 }
 
 var errNoAnswer = status.Error(codes.DeadlineExceeded, "the endpoints did not answer in time")
 
-// survey returns the status of the endpoints that belong to any cluster: at least one.
-func (c *cluster) survey(ctx context.Context, timeout time.Duration) ([]*pb.StatusResponse, error) {
-	type answer struct {
-		node  *node
-		state *pb.StatusResponse
-		err   error
-	}
-	answers := make(chan answer, len(c.router.nodes))
-	for _, n := range c.router.nodes {
-		go func() {
-			state, err := n.status(timeout)
-			if err == nil {
-				err = c.observe(n, state.Header) // Also notices another cluster after the grace.
-			}
-			if err == nil {
-				c.observeToken(state.LastToken)
-			} else {
-				err = n.annotate(err)
-			}
-			answers <- answer{n, state, err}
-		}()
-	}
-	var states []*pb.StatusResponse
-	var failures []error
-	var grace <-chan time.Time
-	for range c.router.nodes {
-		select {
-		case a := <-answers:
-			if a.state.GetHeader().GetClusterId() != "" {
-				states = append(states, a.state)
-			} else {
-				failures = append(failures, a.err)
-			}
-			// Only the known cluster starts the grace: if it is slow, it must not seem replaced.
-			if a.err == nil && grace == nil {
-				grace = time.After(surveyGrace)
-				c.router.answered(a.node, a.state.Header.Leader.GetAddress())
-			}
-		case <-grace:
-			return states, nil
-		case <-ctx.Done():
-			return nil, errNoAnswer
+// An answer is the status of a member of any cluster, or an error.
+type answer struct {
+	*pb.StatusResponse
+	node *node
+	err  error
+}
+
+// survey asks all nodes, and closes the channel after the last answer.
+func (c *cluster) survey(timeout time.Duration) <-chan answer {
+	answers := make(chan answer)
+	var group sync.WaitGroup
+	ask := func(n *node) {
+		state, err := n.status(timeout)
+		if err = cmp.Or(err, checkMember(state.GetHeader())); err != nil {
+			err = annotate(n.String()+": ", err, "")
 		}
+		answers <- answer{state, n, err}
 	}
-	if len(states) == 0 {
-		return nil, surveyError(failures)
+	for _, e := range c.router.endpoints {
+		group.Go(func() {
+			nodes := e.resolve(timeout)
+			if len(nodes) == 0 {
+				answers <- answer{err: status.Errorf(codes.Unavailable, "%s has no address", e.address)}
+			}
+			for _, n := range nodes {
+				group.Go(func() { ask(n) })
+			}
+		})
 	}
-	return states, nil
+	go func() {
+		group.Wait()
+		close(answers)
+	}()
+	return answers
+}
+
+// drain reads the answers that came too late. In the first survey, they still reveal a second cluster.
+func (c *cluster) drain(answers <-chan answer, first bool) {
+	for a := range answers {
+		c.mu.Lock()
+		if first && a.err == nil && c.id != "" && a.Header.ClusterId != c.id {
+			c.verified, c.disputed = false, true
+		}
+		c.mu.Unlock()
+	}
 }
 
 // surveyError chooses the failure that decides whether to retry. One misconfigured endpoint does
@@ -169,25 +195,34 @@ func surveyError(failures []error) error {
 
 // decide completes the verification. It follows another cluster only if the known one no longer
 // answers, the issuer is the same, and the new tokens are higher.
-func (c *cluster) decide(states []*pb.StatusResponse) error {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	successor := states[0].Header
-	replaced := !c.pinned && successor.ClusterId != c.id
+func (c *cluster) decide(members []answer) error {
+	first := members[0].Header
+	id := cmp.Or(c.pinned, first.ClusterId)
 	var tokensAbove uint64
-	for _, state := range states {
-		replaced = replaced && state.Header.ClusterId == successor.ClusterId && state.Header.Issuer == c.issuer
-		if state.Floor != 0 || state.LastToken != 0 {
-			tokensAbove = max(tokensAbove, state.Floor+state.Term*tokensPerTerm)
+	for _, m := range members {
+		if m.Header.ClusterId != id {
+			return status.Errorf(codes.FailedPrecondition, "different clusters: %v belongs to cluster %s, not to %s", m.node, m.Header.ClusterId, id)
+		}
+		if m.Floor != 0 || m.LastToken != 0 {
+			tokensAbove = max(tokensAbove, m.Floor+m.Term*tokensPerTerm)
 		}
 	}
-	if replaced && tokensAbove == 0 {
-		return status.Error(codes.Unavailable, "the cluster is new, and issues no tokens yet")
-	}
-	if replaced && tokensAbove > c.lastToken {
-		c.id, c.appliedIndex, c.lastToken, c.mismatch = successor.ClusterId, successor.AppliedIndex, tokensAbove, nil
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.id != "" && c.id != id {
+		if tokensAbove == 0 {
+			return status.Error(codes.Unavailable, "the cluster is new, and issues no tokens yet")
+		}
+		if first.Issuer != c.issuer || tokensAbove <= c.lastToken {
+			return status.Errorf(codes.FailedPrecondition, "cluster %s cannot replace cluster %s: it has another issuer or lower tokens", id, c.id)
+		}
+		c.appliedIndex, c.lastToken = 0, tokensAbove
 		c.onReplaced()
 	}
-	c.verified = true
-	return c.mismatch
+	for _, m := range members {
+		c.appliedIndex, c.lastToken = max(c.appliedIndex, m.Header.AppliedIndex), max(c.lastToken, m.LastToken)
+	}
+	c.router.answered(members[0].node, first.Leader.GetAddress())
+	c.id, c.issuer, c.verified, c.disputed = id, first.Issuer, true, false
+	return nil
 }

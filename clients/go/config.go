@@ -16,7 +16,8 @@ import (
 
 // Config has the settings of a [Client]. The zero value connects to "fencepost dev".
 type Config struct {
-	// Endpoints are the nodes of one cluster, as host:port. The client calls no others, so list all.
+	// Endpoints are the nodes of one cluster, as host:port. The client calls no others, so list all,
+	// or a name that has the addresses of all.
 	Endpoints []string
 	// Timeout limits a call with all its retries, not counting a wait in the queue. The default is 10 s.
 	Timeout time.Duration

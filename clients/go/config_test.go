@@ -51,6 +51,7 @@ func TestBadArgumentsNameTheFieldAndSendNothing(t *testing.T) {
 			wantInvalid(f, f.Hold(f.Context(), resource, noWork), "resource")
 		}
 		wantInvalid(f, f.run(nil), "work")
+		wantInvalid(f, f.run(noWork, nil), "options")
 		wantInvalid(f, f.run(noWork, WithTTL(99*ms)), "ttl")
 		wantInvalid(f, f.run(noWork, WithTTL(25*time.Hour)), "ttl")
 		wantInvalid(f, f.run(noWork, WithWait(-1)), "wait")
@@ -109,6 +110,14 @@ func TestTLSIdentifiesBothSides(t *testing.T) {
 	secure.simulate(t, nil, func(f *fake) {
 		equal(f, f.inspectCode(), codes.OK)
 		equal(f, metadata.ValueFromIncomingContext(f.calls("Inspect")[0].ctx, "authorization")[0], "Bearer secret")
+	})
+	// Until DNS catches up, another node may have the address.
+	misnamed := secure
+	misnamed.config.Endpoints = []string{"other:1"}
+	misnamed.simulate(t, nil, func(f *fake) {
+		_, err := f.Inspect(f.Context(), "r")
+		f.wantText(err, "certificate is valid for node, not other")
+		equal(f, f.elapsed(), 10*time.Second)
 	})
 	secure.config.CAFile = selfSigned(t)
 	secure.simulate(t, nil, func(f *fake) {

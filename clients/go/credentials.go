@@ -131,8 +131,9 @@ func readFile(field, path string, limit int) ([]byte, error) {
 	return bytes.TrimPrefix(data, []byte("\uFEFF")), nil
 }
 
-// isTLSFailure reports whether the settings for TLS do not fit a node. gRPC keeps only the text of
-// a connection error.
+// isTLSFailure reports whether the settings for TLS do not fit a node. A certificate for another
+// name does not count, because DNS may be out of date. gRPC keeps only the text of a connection error.
 func isTLSFailure(err error) bool {
-	return strings.Contains(err.Error(), " tls: ") || strings.Contains(err.Error(), "requires TLS")
+	text := err.Error()
+	return (strings.Contains(text, " tls: ") || strings.Contains(text, "requires TLS")) && !strings.Contains(text, "certificate is valid for")
 }

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"net/netip"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -76,6 +77,16 @@ type fake struct {
 type setup struct {
 	config Config
 	server []grpc.ServerOption
+	lookup lookupFunc // nil gives every name the address of node 1
+	isOff  func(node int) bool
+}
+
+// addressesOf returns the IP addresses at which nodes have port 1. Above 3, connections are refused.
+func addressesOf(nodes ...int) (ips []string) {
+	for _, node := range nodes {
+		ips = append(ips, fmt.Sprint("192.0.2.", node))
+	}
+	return ips
 }
 
 func simulate(t *testing.T, script func(*exchange), test func(*fake)) {
@@ -85,21 +96,34 @@ func simulate(t *testing.T, script func(*exchange), test func(*fake)) {
 func (s setup) simulate(t *testing.T, script func(*exchange), test func(*fake)) {
 	synctest.Test(t, func(t *testing.T) {
 		f := &fake{T: t, start: time.Now(), script: script}
-		listeners := map[string]*bufconn.Listener{}
-		for i := range 3 {
-			address := fmt.Sprint("node:", i+1)
-			s.config.Endpoints = append(s.config.Endpoints, address)
-			listeners[address] = bufconn.Listen(1 << 18)
+		if s.config.Endpoints == nil {
+			s.config.Endpoints = []string{"node:1", "node:2", "node:3"}
+		}
+		if s.lookup == nil {
+			s.lookup = func(context.Context, string) ([]string, error) { return addressesOf(1), nil }
+		}
+		var listeners [3]*bufconn.Listener
+		for i := range listeners {
+			listeners[i] = bufconn.Listen(1 << 18)
 			server := grpc.NewServer(append(s.server, grpc.UnaryInterceptor(f.serve(i+1)))...)
 			pb.RegisterIssuerServer(server, pb.UnimplementedIssuerServer{})
 			pb.RegisterClusterServer(server, pb.UnimplementedClusterServer{})
-			go server.Serve(listeners[address])
+			go server.Serve(listeners[i])
 			defer server.Stop()
 		}
 		now := func() time.Duration { return f.elapsed() + time.Duration(f.suspended.Load()) }
 		var err error
-		f.Client, err = newClient(s.config, now, grpc.WithContextDialer(func(ctx context.Context, address string) (net.Conn, error) {
-			return listeners[address].DialContext(ctx)
+		f.Client, err = newClient(s.config, now, s.lookup, grpc.WithContextDialer(func(ctx context.Context, address string) (net.Conn, error) {
+			target := netip.MustParseAddrPort(address)
+			node := int(target.Addr().As4()[3]) * int(target.Port())
+			switch {
+			case node > len(listeners):
+				return nil, errors.New("connection refused")
+			case s.isOff != nil && s.isOff(node):
+				<-ctx.Done()
+				return nil, ctx.Err()
+			}
+			return listeners[node-1].DialContext(ctx)
 		}))
 		f.wantError(err, nil)
 		defer time.Sleep(time.Minute) // Lets gRPC's goroutines end.
@@ -218,6 +242,13 @@ func (f *fake) wantError(err, want error) {
 	f.Helper()
 	if !errors.Is(err, want) {
 		f.Errorf("got the error %v, want %v", err, want)
+	}
+}
+
+func (f *fake) wantText(err error, want string) {
+	f.Helper()
+	if !strings.Contains(fmt.Sprint(err), want) {
+		f.Errorf("got the error %v, want one with %q", err, want)
 	}
 }
 

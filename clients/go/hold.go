@@ -32,6 +32,9 @@ func WithWait(wait time.Duration) Option { return func(o *holdOptions) { o.wait 
 
 func (o *holdOptions) apply(options []Option) error {
 	for _, option := range options {
+		if option == nil {
+			return invalid("options", "must not contain nil")
+		}
 		option(o)
 	}
 	switch {

@@ -3,12 +3,14 @@ package fencepost
 import (
 	"context"
 	"maps"
+	"net/url"
 	"sync"
 	"time"
 
 	"google.golang.org/grpc"
 	grpcbackoff "google.golang.org/grpc/backoff"
 	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/connectivity"
 	"google.golang.org/grpc/keepalive"
 	"google.golang.org/grpc/status"
 
@@ -17,12 +19,13 @@ import (
 
 const probeInterval = 500 * time.Millisecond
 
-// A node is the channel to one endpoint.
+// A node is the channel to one address of an endpoint.
 type node struct {
 	pb.IssuerClient
 	pb.ClusterClient
-	address string
-	conn    *grpc.ClientConn
+	endpoint, address string
+	conn              *grpc.ClientConn
+	failedAt          recent
 
 	mu      sync.Mutex
 	waiters map[*waiter]struct{} // nil while no probe is scheduled or running
@@ -34,9 +37,9 @@ type waiter struct {
 	cancel       context.CancelCauseFunc
 }
 
-func newNode(address string, options []grpc.DialOption) (*node, error) {
-	// "passthrough" resolves the name for each connection. gRPC's resolver would keep it for 30 s.
-	conn, err := grpc.NewClient("passthrough:///"+address, append([]grpc.DialOption{
+func newNode(endpoint, address string, options []grpc.DialOption) (*node, error) {
+	conn, err := grpc.NewClient("passthrough:///"+url.PathEscape(address), append([]grpc.DialOption{
+		grpc.WithAuthority(endpoint), // the name that TLS verifies
 		grpc.WithDisableRetry(),
 		grpc.WithNoProxy(),
 		grpc.WithUserAgent("fencepost-go/" + Version),
@@ -53,7 +56,26 @@ func newNode(address string, options []grpc.DialOption) (*node, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &node{IssuerClient: pb.NewIssuerClient(conn), ClusterClient: pb.NewClusterClient(conn), address: address, conn: conn}, nil
+	return &node{IssuerClient: pb.NewIssuerClient(conn), ClusterClient: pb.NewClusterClient(conn), endpoint: endpoint, address: address, conn: conn}, nil
+}
+
+func (n *node) close() {
+	_ = n.conn.Close() // Fails only if it is closed already.
+}
+
+func (n *node) String() string {
+	if n.address == n.endpoint {
+		return n.address
+	}
+	return n.endpoint + " (" + n.address + ")"
+}
+
+func (n *node) isAt(address string) bool { return address == n.endpoint || address == n.address }
+
+// isUsable reports whether the node is connected or has not been tried. gRPC keeps connecting to the others.
+func (n *node) isUsable() bool {
+	state := n.conn.GetState()
+	return state == connectivity.Ready || state == connectivity.Idle
 }
 
 func (n *node) status(timeout time.Duration) (*pb.StatusResponse, error) {
@@ -118,9 +140,9 @@ func (n *node) probe() {
 	}
 }
 
-// annotate adds the address to the message of a status, and keeps its code and details.
-func (n *node) annotate(err error) error {
+// annotate adds text around the message of a status, and keeps its code and details.
+func annotate(before string, err error, after string) error {
 	failure := status.Convert(err).Proto()
-	failure.Message = n.address + ": " + failure.Message
+	failure.Message = before + failure.Message + after
 	return status.ErrorProto(failure)
 }

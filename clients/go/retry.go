@@ -38,14 +38,15 @@ func isRetryable(err error) bool {
 	case codes.ResourceExhausted:
 		_, ok := retryAfter(err)
 		return ok
-	case codes.Canceled, codes.Internal, codes.Unknown: // How gRPC reports a broken stream.
+	case codes.Canceled, codes.Internal, codes.Unknown, codes.Unimplemented:
+		// Without details, the stream broke, or another service has the address now.
 		return errorInfo(err) == nil
 	}
 	return false
 }
 
 // backoff has the pause and the timeout for the attempts of one call. A round is one attempt at
-// each endpoint.
+// each node.
 type backoff struct {
 	pause, timeout time.Duration
 

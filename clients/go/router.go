@@ -1,8 +1,10 @@
 package fencepost
 
 import (
+	"context"
 	"slices"
-	"sync"
+	"strings"
+	"sync/atomic"
 	"time"
 )
 
@@ -10,41 +12,109 @@ import (
 // leader until the election, and a live one even if this client cannot reach it.
 const avoidFor = 5 * time.Second
 
-// A router chooses the node for each attempt.
-type router struct {
-	nodes []*node
+// recent is the time of an event, if there was one.
+type recent struct{ atomic.Pointer[time.Time] }
 
-	mu       sync.Mutex
-	current  *node
-	failedAt map[*node]time.Time
+func (r *recent) mark() { r.Store(new(time.Now())) }
+
+func (r *recent) within(duration time.Duration) bool {
+	at := r.Load()
+	return at != nil && time.Since(*at) < duration
 }
 
-func (r *router) preferred() *node {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	return r.current
+// A router chooses the node for each attempt.
+type router struct {
+	endpoints []*endpoint
+	current   atomic.Pointer[node] // nil until a node has answered
+	failedAt  recent               // the last failure, unless a node has answered since
+	searching atomic.Bool
+
+	// open ends after the last release, which may still need a lookup.
+	open       context.Context
+	disconnect context.CancelFunc
+}
+
+// nodes lists IPv6 addresses last, so that the two addresses of a machine are not tried in a row.
+func (r *router) nodes() []*node {
+	var v4, v6 []*node
+	for _, e := range r.endpoints {
+		for _, n := range e.known() {
+			if strings.HasPrefix(n.address, "[") {
+				v6 = append(v6, n)
+			} else {
+				v4 = append(v4, n)
+			}
+		}
+	}
+	return append(v4, v6...)
 }
 
 // answered stays at n, or moves to the leader that it named.
 func (r *router) answered(n *node, leader string) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	r.current = n
-	for _, other := range r.nodes {
-		if other != n && other.address == leader && time.Since(r.failedAt[other]) > avoidFor {
-			r.current = other
+	if !n.isAt(leader) {
+		for _, other := range r.nodes() {
+			if other.isAt(leader) && other.isUsable() && !other.failedAt.within(avoidFor) {
+				n = other
+				break
+			}
 		}
+	}
+	r.current.Store(n)
+	r.failedAt.Store(nil)
+	r.refresh(lookupAgeAfterSuccess)
+}
+
+// failed returns the node to try after n, and the number of nodes that take turns.
+func (r *router) failed(n *node) (next *node, roundLength int) {
+	n.failedAt.mark()
+	nodes := r.nodes()
+	if len(nodes) == 0 {
+		return n, 1
+	}
+	after := slices.Index(nodes, n) + 1
+	nodes = slices.Concat(nodes[after:], nodes[:after])
+	if usable := slices.DeleteFunc(slices.Clone(nodes), func(n *node) bool { return !n.isUsable() }); len(usable) > 0 {
+		nodes = usable
+	}
+	r.current.CompareAndSwap(n, nodes[0])
+	return nodes[0], len(nodes)
+}
+
+// search repeats the lookups until a node answers, also during a long attempt at an old address.
+func (r *router) search() {
+	if r.failedAt.mark(); r.searching.Swap(true) {
+		return
+	}
+	go func() {
+		defer r.searching.Store(false)
+		for ; r.isFailing() && r.open.Err() == nil; sleep(r.open, lookupAgeAfterFailure/4) {
+			r.refresh(lookupAgeAfterFailure)
+		}
+	}()
+}
+
+func (r *router) isFailing() bool { return r.failedAt.within(maxAttemptTimeout) }
+
+func (r *router) refresh(maxAge time.Duration) {
+	for _, e := range r.endpoints {
+		e.refresh(maxAge)
 	}
 }
 
-// failed returns the node to try after n.
-func (r *router) failed(n *node) *node {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	r.failedAt[n] = time.Now()
-	next := r.nodes[(slices.Index(r.nodes, n)+1)%len(r.nodes)]
-	if r.current == n {
-		r.current = next
+func (r *router) close() {
+	r.disconnect()
+	for _, n := range r.nodes() {
+		n.close()
 	}
-	return next
+}
+
+// advice continues the message of an error that no node has explained.
+func (r *router) advice() string {
+	var problems string
+	var addresses []string
+	for _, e := range r.endpoints {
+		problems += e.problem()
+		addresses = append(addresses, e.address)
+	}
+	return problems + "; check that the cluster runs at " + strings.Join(addresses, ",") + ", or set FENCEPOST_ENDPOINTS or Config.Endpoints"
 }

@@ -30,7 +30,7 @@ type DB interface {
 	QueryRowContext(ctx context.Context, query string, args ...any) *sql.Row
 }
 
-// Columns maps names of columns to values. Values are always bound as parameters.
+// Columns maps names of columns to values. Values are always bound as parameters; nil is NULL.
 type Columns map[string]any
 
 // A Table stores the highest admitted token in each row:
@@ -55,7 +55,7 @@ type Table struct {
 // so that an earlier holder cannot write in between.
 func (t Table) Update(ctx context.Context, db DB, token int64, key, values Columns) error {
 	t.TokenColumn = cmp.Or(t.TokenColumn, "fencing_token")
-	if err := t.validate(token, key, values); err != nil {
+	if err := t.validate(db, token, key, values); err != nil {
 		return err
 	}
 	update, read := t.updateStatement(token, key, values), t.readStatement(key)
@@ -67,8 +67,11 @@ func (t Table) Update(ctx context.Context, db DB, token int64, key, values Colum
 		if err != nil {
 			return fmt.Errorf("guard: update %s: %w", t.Name, err)
 		}
-		if count, err := result.RowsAffected(); err != nil || count > 0 {
+		switch count, err := result.RowsAffected(); {
+		case err != nil || count == 1:
 			return err
+		case count > 1:
+			return fmt.Errorf("guard: the key is not unique: %d rows of %s were updated", count, t.Name)
 		}
 		switch err := db.QueryRowContext(ctx, read.text, read.args...).Scan(&mark); {
 		case errors.Is(err, sql.ErrNoRows):
@@ -96,10 +99,12 @@ func checkIdentifiers(field string, names ...string) error {
 	return nil
 }
 
-func (t Table) validate(token int64, key, values Columns) error {
+func (t Table) validate(db DB, token int64, key, values Columns) error {
 	switch {
 	case t.Dialect < PostgreSQL || t.Dialect > SQLite:
 		return &InvalidError{"Dialect", "must be PostgreSQL, MySQL or SQLite"}
+	case db == nil || db == (*sql.DB)(nil) || db == (*sql.Conn)(nil) || db == (*sql.Tx)(nil):
+		return &InvalidError{"db", "must not be nil"}
 	case token < 1:
 		return &InvalidError{"token", tokenRule}
 	case len(key) == 0:

@@ -88,6 +88,7 @@ func TestUpdateExplainsAnUnchangedRow(t *testing.T) {
 		want    string
 	}{
 		"written":             {PostgreSQL, []int64{1}, nil, "<nil>"},
+		"ambiguous key":       {PostgreSQL, []int64{2}, nil, "not unique"},
 		"stale":               {PostgreSQL, []int64{0}, []driver.Value{token + 1}, "presented 9007199254740992, required at least 9007199254740993"},
 		"inserted meanwhile":  {PostgreSQL, []int64{0, 1}, []driver.Value{nil}, "<nil>"},
 		"suppressed":          {PostgreSQL, []int64{0, 0}, []driver.Value{token, token}, "trigger"},
@@ -107,6 +108,7 @@ func TestBadArgumentsRunNoStatement(t *testing.T) {
 	var db scripted
 	table, key := Table{Dialect: SQLite, Name: "t"}, Columns{"id": 1}
 	for field, errs := range map[string][]error{
+		"db":          {table.Update(t.Context(), nil, 1, key, nil), table.Update(t.Context(), (*sql.DB)(nil), 1, key, nil)},
 		"Dialect":     {db.update(Table{Name: "t"}, 1, key, nil)},
 		"Name":        {db.update(Table{SQLite, "a`b", ""}, 1, key, nil), db.update(Table{SQLite, "a.b.c", ""}, 1, key, nil)},
 		"TokenColumn": {db.update(Table{SQLite, "t", strings.Repeat("x", 64)}, 1, key, nil)},
