@@ -71,14 +71,7 @@ final class Acquisition {
     AcquireResponse response;
     try {
       response =
-          transport
-              .call(
-                  Transport.Purpose.REQUEST,
-                  Rpc.ACQUIRE,
-                  this::nextAttempt,
-                  Transport.ATTEMPT_MS,
-                  deadline)
-              .response();
+          transport.call(Rpc.ACQUIRE, this::nextAttempt, Transport.ATTEMPT_MS, deadline).response();
     } catch (CallFailedException e) {
       if (e.code() != Status.Code.ABORTED) {
         throw e;
@@ -138,7 +131,6 @@ final class Acquisition {
     do {
       var reply =
           transport.call(
-              Transport.Purpose.REQUEST,
               Rpc.RENEW,
               RenewRequest.newBuilder().addItems(grant)::build,
               CLAIM_ATTEMPT_MS,

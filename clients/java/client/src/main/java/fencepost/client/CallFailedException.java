@@ -32,8 +32,9 @@ public final class CallFailedException extends FencepostException {
         switch (code) {
           case UNAVAILABLE, DEADLINE_EXCEEDED -> true;
           case RESOURCE_EXHAUSTED -> retryAfterMs >= 0;
-          // Nodes always send details. Without them, these codes report a broken connection.
-          case CANCELLED, INTERNAL, UNKNOWN -> !fromNode;
+          // Nodes always send details. Without them, these codes report a broken connection, or
+          // another service that has the address now.
+          case CANCELLED, INTERNAL, UNKNOWN, UNIMPLEMENTED -> !fromNode;
           default -> false;
         };
   }
@@ -43,10 +44,7 @@ public final class CallFailedException extends FencepostException {
     Status status = Status.fromThrowable(error);
     String cause = status.getCause() == null ? "" : " (" + status.getCause() + ")";
     return new CallFailedException(
-        node.address() + ": " + error.getMessage() + cause,
-        status.getCode(),
-        error,
-        details(error));
+        node + ": " + error.getMessage() + cause, status.getCode(), error, details(error));
   }
 
   /**
@@ -55,6 +53,11 @@ public final class CallFailedException extends FencepostException {
    */
   public Status.Code code() {
     return code;
+  }
+
+  /** Returns this failure with a longer message. It must not be from a node. */
+  CallFailedException withAdvice(String advice) {
+    return new CallFailedException(getMessage() + advice, code, getCause(), Map.of());
   }
 
   boolean isRetryable() {

@@ -1,13 +1,15 @@
 package fencepost.client;
 
+import static fencepost.guard.InvalidArgumentException.required;
+
 import fencepost.guard.InvalidArgumentException;
+import java.net.InetAddress;
 import java.nio.file.Path;
 import java.time.Duration;
 import java.time.InstantSource;
 import java.util.List;
 import java.util.Locale;
 import java.util.Map;
-import java.util.Objects;
 import java.util.Optional;
 import java.util.function.Function;
 import java.util.regex.Matcher;
@@ -24,6 +26,7 @@ public final class ClientOptions {
   List<String> endpoints = List.of("127.0.0.1:7100", "127.0.0.1:7101", "127.0.0.1:7102");
   long timeoutMs = 10_000;
   InstantSource wallClock = InstantSource.system();
+  Endpoint.Resolver resolver = InetAddress::getAllByName;
 
   // These are null unless they are set.
   String clusterId;
@@ -65,10 +68,11 @@ public final class ClientOptions {
 
   /**
    * Sets the nodes, each as {@code host:port} or as a list with commas. The client uses no others.
+   * A name stands for all its addresses.
    */
   public ClientOptions endpoints(String... addresses) {
     List<String> parsed =
-        Stream.of(String.join(",", addresses).split(","))
+        Stream.of(String.join(",", required("endpoints", addresses)).split(","))
             .map(String::strip)
             .filter(address -> !address.isEmpty())
             .map(ClientOptions::parseEndpoint)
@@ -111,7 +115,7 @@ public final class ClientOptions {
 
   /** Connects with TLS, and only to nodes whose certificates come from a CA in this PEM file. */
   public ClientOptions ca(Path file) {
-    ca = Objects.requireNonNull(file, "ca");
+    ca = required("ca", file);
     return this;
   }
 
@@ -129,7 +133,7 @@ public final class ClientOptions {
 
   /** Identifies the client by the access token in this file. Needs {@link #ca}. */
   public ClientOptions accessTokenFile(Path file) {
-    accessTokenFile = Objects.requireNonNull(file, "accessTokenFile");
+    accessTokenFile = required("accessTokenFile", file);
     return this;
   }
 

@@ -12,8 +12,13 @@ import io.grpc.TlsChannelCredentials;
 import java.io.ByteArrayInputStream;
 import java.io.IOException;
 import java.io.InputStream;
+import java.nio.file.FileSystemException;
 import java.nio.file.Files;
 import java.nio.file.Path;
+import java.util.Objects;
+import java.util.regex.Pattern;
+import java.util.stream.Collectors;
+import java.util.stream.Stream;
 
 /** The contents of the files for TLS and access control. */
 final class Credentials {
@@ -21,8 +26,11 @@ final class Credentials {
   private static final Metadata.Key<String> AUTHORIZATION =
       Metadata.Key.of("authorization", Metadata.ASCII_STRING_MARSHALLER);
 
-  private final ChannelCredentials channel;
+  private final Path ca;
+  private final Path certificate;
+  private final Path key;
   private final String accessToken;
+  private volatile ChannelCredentials channel;
 
   Credentials(ClientOptions options) {
     if (options.ca == null && (options.certificate != null || options.accessTokenFile != null)) {
@@ -35,20 +43,29 @@ final class Credentials {
       throw new InvalidArgumentException(
           "accessTokenFile", "must contain one token and nothing else");
     }
-    channel = options.ca == null ? InsecureChannelCredentials.create() : tls(options);
+    ca = options.ca;
+    certificate = options.certificate;
+    key = options.key;
+    channel = ca == null ? InsecureChannelCredentials.create() : tls();
   }
 
+  /** The address is an IP address and a port. */
   ManagedChannelBuilder<?> channelTo(String address) {
-    try {
-      return Grpc.newChannelBuilder(
-          "dns:///" + address.replace("[", "%5B").replace("]", "%5D"), channel);
-    } catch (RuntimeException e) {
-      // gRPC parses the PEM files here, and does not say which one it refuses.
-      if (channel instanceof TlsChannelCredentials) {
-        throw new InvalidArgumentException(
-            "ca", "or the certificate or key is damaged: " + e.getMessage());
+    return Grpc.newChannelBuilder(
+        "dns:///" + address.replace("%", "%25").replace("[", "%5B").replace("]", "%5D"), channel);
+  }
+
+  /** Reads the PEM files again, unless one is a pipe, which can be read only once. */
+  void reload() {
+    if (ca != null
+        && Stream.of(ca, certificate, key)
+            .filter(Objects::nonNull)
+            .allMatch(Files::isRegularFile)) {
+      try {
+        channel = tls();
+      } catch (InvalidArgumentException e) {
+        // While the files are being replaced, the previous ones stay in use.
       }
-      throw e;
     }
   }
 
@@ -61,24 +78,40 @@ final class Credentials {
     return headers;
   }
 
-  private static ChannelCredentials tls(ClientOptions options) {
+  private ChannelCredentials tls() {
+    var builder = TlsChannelCredentials.newBuilder();
     try {
-      var tls =
-          TlsChannelCredentials.newBuilder().trustManager(pem("ca", options.ca, "CERTIFICATE"));
-      if (options.certificate != null) {
-        tls.keyManager(
-            pem("certificate", options.certificate, "CERTIFICATE"),
-            pem("key", options.key, "PRIVATE KEY"));
+      builder.trustManager(pem("ca", ca, "CERTIFICATE"));
+      if (certificate != null) {
+        builder.keyManager(
+            pem("certificate", certificate, "CERTIFICATE"), pem("key", key, "PRIVATE KEY"));
       }
-      return tls.build();
     } catch (IOException e) {
       throw new IllegalStateException("cannot read from memory", e);
     }
+    ChannelCredentials tls = builder.build();
+    try {
+      // gRPC parses the PEM files here, without a connection, and does not say which it refuses.
+      Grpc.newChannelBuilder("dns:///localhost", tls);
+    } catch (RuntimeException e) {
+      throw new InvalidArgumentException(
+          "ca", "or the certificate or key is damaged: " + e.getMessage());
+    }
+    return tls;
   }
 
-  private static InputStream pem(String field, Path file, String label) {
-    String text = read(field, file);
-    if (!text.contains("-----BEGIN " + label + "-----")) {
+  /**
+   * Returns only the blocks with a label. gRPC refuses a certificate file that also has the key.
+   */
+  static InputStream pem(String field, Path file, String label) {
+    String text =
+        Pattern.compile(
+                "-----BEGIN %1$s-----.*?-----END %1$s-----".formatted(label), Pattern.DOTALL)
+            .matcher(read(field, file))
+            .results()
+            .map(block -> block.group() + "\n")
+            .collect(Collectors.joining());
+    if (text.isEmpty()) {
       throw new InvalidArgumentException(
           field, "must be a PEM file with BEGIN " + label + ": " + file);
     }
@@ -93,7 +126,10 @@ final class Credentials {
       }
       return new String(bytes, UTF_8).replaceFirst("^\uFEFF", "").strip();
     } catch (IOException e) {
-      throw new InvalidArgumentException(field, "cannot be read: " + e);
+      // Without the path, because people put the secret itself there by mistake.
+      String reason = e instanceof FileSystemException named ? named.getReason() : e.getMessage();
+      throw new InvalidArgumentException(
+          field, "cannot be read: " + Objects.toString(reason, e.getClass().getSimpleName()));
     }
   }
 }

@@ -8,8 +8,12 @@ record Deadline(long startNanos, long lengthMs) {
     return new Deadline(System.nanoTime(), ms);
   }
 
+  long elapsedMs() {
+    return NANOSECONDS.toMillis(System.nanoTime() - startNanos);
+  }
+
   long remainingMs() {
-    return Math.max(0, lengthMs - NANOSECONDS.toMillis(System.nanoTime() - startNanos));
+    return Math.max(0, lengthMs - elapsedMs());
   }
 
   boolean hasPassed() {

@@ -1,5 +1,7 @@
 package fencepost.client;
 
+import static fencepost.guard.InvalidArgumentException.required;
+
 import fencepost.guard.InvalidArgumentException;
 import fencepost.guard.Sequencer;
 import java.time.Duration;
@@ -36,7 +38,7 @@ public final class FencepostClient implements AutoCloseable {
 
   /** Creates a client, which contacts the cluster at its first call. */
   public static FencepostClient create(ClientOptions options) {
-    return new FencepostClient(options);
+    return new FencepostClient(required("options", options));
   }
 
   /**
@@ -66,6 +68,7 @@ public final class FencepostClient implements AutoCloseable {
   public Lease hold(String resource, HoldOptions options)
       throws NotAcquiredException, InterruptedException {
     Sequencer.checkResource(resource);
+    required("options", options);
     var done = new CompletableFuture<Void>();
     acquiring.add(done);
     try {
@@ -87,6 +90,7 @@ public final class FencepostClient implements AutoCloseable {
 
   /** Like {@link #elect(String)}, with options. It ignores their wait. */
   public Lease elect(String resource, HoldOptions options) throws InterruptedException {
+    required("options", options);
     while (true) {
       try {
         return hold(resource, options.withWait(Duration.ofMillis(Limits.DAY_MS)));

@@ -69,7 +69,7 @@ final class KnownCluster {
             throw new CallFailedException(
                 Status.FAILED_PRECONDITION,
                 "different clusters: %s belongs to cluster %s, not to %s"
-                    .formatted(node.address(), id, expected));
+                    .formatted(node, id, expected));
           }
         });
     if (!expected.equals(id())) {

@@ -1,9 +1,12 @@
 package fencepost.client;
 
+import static fencepost.guard.InvalidArgumentException.required;
 import static java.util.concurrent.TimeUnit.MILLISECONDS;
 
 import fencepost.guard.Sequencer;
 import fencepost.v1.IssuerOuterClass.Ended;
+import fencepost.v1.IssuerOuterClass.EndedHow;
+import fencepost.v1.IssuerOuterClass.ReleaseResponse;
 import fencepost.v1.IssuerOuterClass.RenewItem;
 import fencepost.v1.IssuerOuterClass.RenewOutcome;
 import fencepost.v1.IssuerOuterClass.RenewRequest;
@@ -12,7 +15,6 @@ import java.time.Duration;
 import java.util.ArrayList;
 import java.util.List;
 import java.util.Map;
-import java.util.Objects;
 import java.util.Optional;
 import java.util.concurrent.locks.Lock;
 import java.util.concurrent.locks.ReentrantLock;
@@ -31,6 +33,9 @@ public final class Lease implements AutoCloseable {
 
   /** Whether the keeper has a renewal in progress. */
   volatile boolean renewing;
+
+  /** Why renewals have failed since the last success, or null. */
+  volatile CallFailedException renewalFailure;
 
   /** Whether the keeper has begun the release at the time limit. */
   volatile boolean releasing;
@@ -121,7 +126,7 @@ public final class Lease implements AutoCloseable {
    * Closing the lease is not a loss.
    */
   public void onLost(Consumer<? super LeaseLostException> callback) {
-    Objects.requireNonNull(callback, "callback");
+    required("callback", callback);
     synchronized (state) {
       if (isHeld()) {
         callbacks.add(callback);
@@ -147,11 +152,7 @@ public final class Lease implements AutoCloseable {
         };
     var reply =
         transport.call(
-            Transport.Purpose.REQUEST,
-            Rpc.RENEW,
-            request,
-            LeaseKeeper.attemptMs(ttlMs),
-            Deadline.after(transport.timeoutMs));
+            Rpc.RENEW, request, LeaseKeeper.attemptMs(ttlMs), Deadline.after(transport.timeoutMs));
     synchronized (state) {
       renewed(LeaseKeeper.outcome(reply.response(), 0), reply.sent());
       check();
@@ -164,7 +165,7 @@ public final class Lease implements AutoCloseable {
    * Releases the lock, also on an interrupted thread. If no node answers, the lease expires
    * instead. Further calls do nothing.
    *
-   * @throws LeaseLostException if the lease was lost before this call
+   * @throws LeaseLostException if the lease was lost or revoked before this call
    */
   @Override
   public void close() {
@@ -186,26 +187,39 @@ public final class Lease implements AutoCloseable {
       closed = true;
       keepUntil = end;
     }
-    giveUp(Deadline.after(transport.timeoutMs));
+    Optional<Ended> ended = giveUp(Deadline.after(transport.timeoutMs));
+    // An expiry came after the check above. A revocation may have come at any time since the last
+    // renewal.
+    if (reason == null) {
+      reason =
+          ended
+              .filter(it -> it.getHow() == EndedHow.ENDED_HOW_REVOKED)
+              .map(Lease::describe)
+              .orElse(null);
+    }
     if (reason != null) {
       throw new LeaseLostException(resource(), reason);
     }
   }
 
-  /** Makes the last call for a lease that has ended, unless another thread has made it. */
-  void giveUp(Deadline deadline) {
+  /**
+   * Makes the last call for a lease that has ended, unless another thread has made it. Returns what
+   * the cluster says about an earlier end.
+   */
+  Optional<Ended> giveUp(Deadline deadline) {
     lastCall.lock();
     try {
       if (givenUp) {
-        return;
+        return Optional.empty();
       }
       givenUp = true;
       if (keepUntil.remainingMs() >= Limits.TTL_MIN_MS) {
-        transport.cleanUp(Rpc.RENEW, this::lastRenewal, deadline);
-      } else {
-        Threads.uninterruptibly(() -> MILLISECONDS.sleep(keepUntil.remainingMs()));
-        transport.release(grant, deadline);
+        return transport
+            .cleanUp(Rpc.RENEW, this::lastRenewal, deadline)
+            .map(response -> LeaseKeeper.outcome(response, 0).getEnded());
       }
+      Threads.uninterruptibly(() -> MILLISECONDS.sleep(keepUntil.remainingMs()));
+      return transport.release(grant, deadline).map(ReleaseResponse::getEnded);
     } finally {
       keeper.remove(this);
       lastCall.unlock();
@@ -223,7 +237,8 @@ public final class Lease implements AutoCloseable {
       if (limit.remainingMs() <= 0) {
         lose("its time limit has passed");
       } else if (validity.safeMs() <= 0) {
-        lose("it was not renewed in time");
+        CallFailedException failure = renewalFailure;
+        lose("it was not renewed in time" + (failure == null ? "" : ": " + failure.getMessage()));
       } else if (!clusterId.equals(transport.cluster.id())) {
         lose("the cluster was formed anew");
       }
@@ -258,6 +273,7 @@ public final class Lease implements AutoCloseable {
         lose(describe(outcome.getEnded()));
       } else if (isHeld() && sent.nanos() - validity.start().nanos() > 0) {
         validity = next;
+        renewalFailure = null;
       }
     }
   }

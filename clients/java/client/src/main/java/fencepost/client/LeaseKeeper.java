@@ -5,6 +5,7 @@ import static java.util.concurrent.TimeUnit.MILLISECONDS;
 import fencepost.v1.IssuerOuterClass.RenewOutcome;
 import fencepost.v1.IssuerOuterClass.RenewRequest;
 import fencepost.v1.IssuerOuterClass.RenewResponse;
+import io.grpc.Status;
 import java.util.ArrayList;
 import java.util.List;
 import java.util.Objects;
@@ -119,9 +120,13 @@ final class LeaseKeeper {
         leases.stream().filter(lease -> lease.untilRenewalMs() <= lease.ttlMs / 12).toList();
     due.forEach(lease -> lease.renewing = true);
     for (int from = 0; from < due.size(); from += RENEW_ITEMS_MAX) {
-      var batch = new ArrayList<>(due.subList(from, Math.min(from + RENEW_ITEMS_MAX, due.size())));
-      Threads.POOL.execute(() -> renew(batch));
+      start(due.subList(from, Math.min(from + RENEW_ITEMS_MAX, due.size())));
     }
+  }
+
+  private void start(List<Lease> batch) {
+    var own = new ArrayList<>(batch);
+    Threads.POOL.execute(() -> renew(own));
   }
 
   /** Tries until a node answers or all leases of the batch have ended. */
@@ -130,20 +135,33 @@ final class LeaseKeeper {
     try {
       var reply =
           transport.call(
-              Transport.Purpose.RENEWAL,
               Rpc.RENEW,
               () -> request(batch),
               attemptMs(shortestTtlMs),
-              Deadline.after(batch.stream().mapToLong(lease -> lease.ttlMs).max().orElseThrow()));
+              Deadline.after(batch.stream().mapToLong(lease -> lease.ttlMs).max().orElseThrow()),
+              failure -> {
+                batch.forEach(lease -> lease.renewalFailure = failure);
+                return !isDeniedInPart(failure, batch);
+              });
       for (int i = 0; i < batch.size(); i++) {
         batch.get(i).renewed(outcome(reply.response(), i), reply.sent());
       }
-    } catch (CancellationException | FencepostException | InterruptedException e) {
+    } catch (RuntimeException | InterruptedException e) {
+      if (e instanceof CallFailedException failure && isDeniedInPart(failure, batch)) {
+        int half = batch.size() / 2;
+        start(batch.subList(0, half));
+        start(batch.subList(half, batch.size()));
+        return;
+      }
       // The timer reports each lease that has ended, and renews any other again.
-    } finally {
-      batch.forEach(lease -> lease.renewing = false);
-      wake();
     }
+    batch.forEach(lease -> lease.renewing = false);
+    wake();
+  }
+
+  /** Returns whether a withdrawn permission for one resource may have failed the others. */
+  private static boolean isDeniedInPart(CallFailedException failure, List<Lease> batch) {
+    return failure.code() == Status.Code.PERMISSION_DENIED && batch.size() > 1;
   }
 
   /** Removes ended leases from the batch: a renewal would keep their resources locked. */

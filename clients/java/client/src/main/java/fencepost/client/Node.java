@@ -19,55 +19,88 @@ import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.Executor;
 
-/** The channel to one endpoint, and the probe that its waiting calls share. */
+/** The channel to one address of an endpoint, and the probe that its waiting calls share. */
 final class Node {
   private static final long RECONNECT_MS = 500;
   private static final Executor AFTER_PROBE_PAUSE =
       CompletableFuture.delayedExecutor(500, MILLISECONDS, Threads.POOL);
 
-  private final String address;
+  final String address;
+
+  /** Until when the router ignores hints to this node. */
+  volatile Deadline avoided = Deadline.after(0);
+
+  private final String endpoint;
   private final Credentials credentials;
-  private final ManagedChannel channel;
 
   /** The waiting calls, each with the time that it allows a probe. */
   private final Map<CompletableFuture<?>, Long> waiting = new ConcurrentHashMap<>();
 
   private boolean probing;
-  private volatile Deadline reconnect = Deadline.after(0);
+  private ManagedChannel channel;
+  private Deadline reconnect = Deadline.after(0);
 
-  Node(String address, Credentials credentials) {
+  Node(String endpoint, String address, Credentials credentials) {
+    this.endpoint = endpoint;
     this.address = address;
     this.credentials = credentials;
-    // The keep-alive is too slow for a failover. It only replaces connections that are dead.
-    channel =
-        credentials
-            .channelTo(address)
-            .disableRetry()
-            .disableServiceConfigLookUp()
-            .keepAliveTime(10, SECONDS)
-            .directExecutor()
-            .build();
+    channel = newChannel();
   }
 
-  String address() {
-    return address;
+  private ManagedChannel newChannel() {
+    return credentials
+        .channelTo(address)
+        .overrideAuthority(endpoint) // the name that TLS verifies
+        .proxyDetector(target -> null)
+        .disableRetry()
+        .disableServiceConfigLookUp()
+        .keepAliveTime(10, SECONDS) // too slow for a failover, but it replaces dead connections
+        .directExecutor()
+        .build();
+  }
+
+  /**
+   * Replaces a channel that cannot connect. It would back off for up to two minutes, and keep a
+   * certificate that has expired.
+   */
+  private synchronized ManagedChannel channel() {
+    if (channel.getState(false) == ConnectivityState.TRANSIENT_FAILURE
+        && !channel.isShutdown()
+        && reconnect.hasPassed()) {
+      reconnect = Deadline.after(RECONNECT_MS);
+      credentials.reload();
+      channel.shutdown();
+      channel = newChannel();
+      channel.getState(true);
+    }
+    return channel;
+  }
+
+  boolean isAt(String hostAndPort) {
+    return endpoint.equals(hostAndPort) || address.equals(hostAndPort);
+  }
+
+  /** Returns whether the node is connected or has not been tried. If not, it keeps connecting. */
+  boolean isUsable() {
+    ConnectivityState state = channel().getState(false);
+    return state == ConnectivityState.READY || state == ConnectivityState.IDLE;
+  }
+
+  @Override
+  public String toString() {
+    return address.equals(endpoint) ? address : endpoint + " (" + address + ")";
   }
 
   /** Starts one attempt. Cancelling the context or the future cancels it. */
   <Q, R> CompletableFuture<R> send(Context context, Rpc<Q, R> rpc, Q request, long timeoutMs) {
-    // grpc-java backs off for up to two minutes and has no setting for it. An idle channel
-    // connects at the next call.
-    if (channel.getState(false) == ConnectivityState.TRANSIENT_FAILURE && reconnect.hasPassed()) {
-      reconnect = Deadline.after(RECONNECT_MS);
-      channel.enterIdle();
-    }
     var response = new CompletableFuture<R>();
     // The thread's own context may belong to a cancelled request of the application.
     context.run(
         () -> {
           ClientCall<Q, R> call =
-              channel.newCall(
-                  rpc.method(), CallOptions.DEFAULT.withDeadlineAfter(timeoutMs, MILLISECONDS));
+              channel()
+                  .newCall(
+                      rpc.method(), CallOptions.DEFAULT.withDeadlineAfter(timeoutMs, MILLISECONDS));
           call.start(new ResponseListener<>(response), credentials.headers());
           call.request(1);
           call.sendMessage(request);
@@ -118,7 +151,7 @@ final class Node {
             });
   }
 
-  void close() {
+  synchronized void close() {
     channel.shutdownNow();
   }
 

@@ -1,45 +1,118 @@
 package fencepost.client;
 
+import static java.util.concurrent.TimeUnit.MILLISECONDS;
+import static java.util.stream.Collectors.joining;
+
 import fencepost.v1.IssuerOuterClass.ResponseHeader;
-import java.util.Collection;
-import java.util.HashMap;
+import java.util.ArrayList;
+import java.util.Collections;
+import java.util.Comparator;
 import java.util.List;
-import java.util.Map;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.atomic.AtomicBoolean;
+import java.util.concurrent.atomic.AtomicReference;
 
 /** Chooses the node for the next attempt. */
 final class Router {
+  /** How old the last lookup of a name may be while calls fail. */
+  static final long LOOKUP_AGE_FAILING_MS = 1_000;
+
+  private static final long LOOKUP_AGE_MS = 10_000;
+
   /** How long to ignore hints to a node that has failed. Others may not have noticed it yet. */
   private static final long AVOID_MS = 3_000;
 
-  private final List<Node> nodes;
-  private final Map<Node, Deadline> avoided = new HashMap<>();
-  private Node current;
+  private static final Deadline PASSED = Deadline.after(0);
 
-  Router(List<Node> nodes) {
-    this.nodes = nodes;
-    current = nodes.get(0);
+  final List<Endpoint> endpoints;
+
+  /** Null until a node has answered. */
+  private final AtomicReference<Node> current = new AtomicReference<>();
+
+  private final AtomicBoolean searching = new AtomicBoolean();
+  private volatile Deadline failing = PASSED;
+
+  Router(ClientOptions options) {
+    var credentials = new Credentials(options);
+    endpoints =
+        options.endpoints.stream()
+            .map(address -> new Endpoint(address, credentials, options.resolver, this::isInUse))
+            .toList();
   }
 
-  synchronized Node current() {
-    return current;
+  Node current() {
+    return current.get();
   }
 
-  /** Stays at the node that has answered, unless it names one of the candidates as the leader. */
-  synchronized void answered(Node node, ResponseHeader header, Collection<Node> candidates) {
-    current = node;
-    for (Node leader : candidates) {
-      if (leader.address().equals(header.getLeader().getAddress())
-          && (!avoided.containsKey(leader) || avoided.get(leader).hasPassed())) {
-        current = leader;
-      }
+  /** Lists IPv6 addresses last, so that the two addresses of a machine are not tried in a row. */
+  List<Node> nodes() {
+    return endpoints.stream()
+        .flatMap(endpoint -> endpoint.nodes().stream())
+        .sorted(Comparator.comparing(node -> node.address.startsWith("[")))
+        .toList();
+  }
+
+  /** Stays at the node that has answered, unless it names another as the leader. */
+  void answered(Node node, ResponseHeader header) {
+    String leader = header.getLeader().getAddress();
+    current.set(
+        node.isAt(leader)
+            ? node
+            : nodes().stream()
+                .filter(
+                    other -> other.isAt(leader) && other.avoided.hasPassed() && other.isUsable())
+                .findFirst()
+                .orElse(node));
+    failing = PASSED;
+    endpoints.forEach(endpoint -> endpoint.refresh(LOOKUP_AGE_MS));
+  }
+
+  /**
+   * Moves to the next node, and returns how many take turns. Calls that fail together move only
+   * once.
+   */
+  int failed(Node node) {
+    node.avoided = Deadline.after(AVOID_MS);
+    var ring = new ArrayList<>(nodes());
+    Collections.rotate(ring, -1 - ring.indexOf(node));
+    List<Node> usable = ring.stream().filter(Node::isUsable).toList();
+    List<Node> turns = usable.isEmpty() ? ring : usable;
+    current.compareAndSet(node, turns.get(0));
+    return turns.size();
+  }
+
+  /** Repeats the lookups until a node answers, also during a long attempt at an old address. */
+  void search() {
+    failing = Deadline.after(Backoff.ATTEMPT_MAX_MS);
+    if (!searching.getAndSet(true)) {
+      searchAgain();
     }
   }
 
-  /** Moves to the next node. Calls that fail together move only once. */
-  synchronized void failed(Node node) {
-    avoided.put(node, Deadline.after(AVOID_MS));
-    if (current == node) {
-      current = nodes.get((nodes.indexOf(node) + 1) % nodes.size());
+  private void searchAgain() {
+    if (failing.hasPassed()) {
+      searching.set(false);
+      return;
     }
+    endpoints.forEach(endpoint -> endpoint.refresh(LOOKUP_AGE_FAILING_MS));
+    CompletableFuture.delayedExecutor(LOOKUP_AGE_FAILING_MS / 4, MILLISECONDS, Threads.POOL)
+        .execute(this::searchAgain);
+  }
+
+  /** Continues the message of an error that no node has explained. */
+  String advice() {
+    return endpoints.stream().map(Endpoint::problem).collect(joining())
+        + "; check that the cluster runs at "
+        + endpoints.stream().map(endpoint -> endpoint.address).collect(joining(","))
+        + ", or set FENCEPOST_ENDPOINTS or ClientOptions.endpoints";
+  }
+
+  void close() {
+    failing = PASSED;
+    endpoints.forEach(Endpoint::close);
+  }
+
+  private boolean isInUse(Node node) {
+    return current.get() == node && failing.hasPassed();
   }
 }

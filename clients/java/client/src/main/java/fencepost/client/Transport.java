@@ -6,18 +6,19 @@ import fencepost.v1.IssuerOuterClass.AcquireRequest;
 import fencepost.v1.IssuerOuterClass.InspectRequest;
 import fencepost.v1.IssuerOuterClass.InspectResponse;
 import fencepost.v1.IssuerOuterClass.ReleaseRequest;
+import fencepost.v1.IssuerOuterClass.ReleaseResponse;
 import fencepost.v1.IssuerOuterClass.RenewItem;
 import fencepost.v1.IssuerOuterClass.ResponseHeader;
 import io.grpc.Context;
 import io.grpc.Status;
 import java.lang.System.Logger.Level;
 import java.time.InstantSource;
-import java.util.List;
 import java.util.Optional;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CountDownLatch;
 import java.util.concurrent.ExecutionException;
 import java.util.concurrent.atomic.AtomicReference;
+import java.util.function.Predicate;
 import java.util.function.Supplier;
 
 /** Makes calls to the cluster, with retries and failover. Each call blocks its thread. */
@@ -25,15 +26,10 @@ final class Transport {
   static final long ATTEMPT_MS = 1_000;
   private static final System.Logger LOG = System.getLogger("fencepost.client");
 
-  /** Which errors a call retries, and whether closing the client ends it. */
-  enum Purpose {
-    /** Retries transient errors. */
-    REQUEST,
-    /** Retries every error. */
-    RENEWAL,
-    /** Retries transient errors, and continues while the client closes. */
-    CLEANUP
-  }
+  /** Longer than a failover. */
+  private static final long WARN_AFTER_MS = 3_000;
+
+  private static final long WARNING_INTERVAL_MS = 30_000;
 
   /** A response, and when the attempt that received it was sent. */
   record Reply<R>(R response, Moment sent) {}
@@ -41,20 +37,18 @@ final class Transport {
   final KnownCluster cluster;
   final long timeoutMs;
   private final InstantSource wallClock;
-  private final List<Node> nodes;
   private final Router router;
   private final Discovery discovery;
   private final Context.CancellableContext untilClosing = Context.ROOT.withCancellation();
   private final CountDownLatch closing = new CountDownLatch(1);
+  private Deadline nextWarning = Deadline.after(0);
 
   Transport(ClientOptions options) {
-    var credentials = new Credentials(options);
     timeoutMs = options.timeoutMs;
     wallClock = options.wallClock;
     cluster = new KnownCluster(options.clusterId);
-    nodes = options.endpoints.stream().map(address -> new Node(address, credentials)).toList();
-    router = new Router(nodes);
-    discovery = new Discovery(nodes, cluster, router);
+    router = new Router(options);
+    discovery = new Discovery(cluster, router);
     Rpc.warmUp();
   }
 
@@ -63,12 +57,31 @@ final class Transport {
   }
 
   /** Makes a call. It asks for the request just before each attempt, when the cluster is known. */
-  <Q, R> Reply<R> call(
-      Purpose purpose, Rpc<Q, R> rpc, Supplier<Q> request, long attemptMs, Deadline deadline)
+  <Q, R> Reply<R> call(Rpc<Q, R> rpc, Supplier<Q> request, long attemptMs, Deadline deadline)
       throws InterruptedException {
-    Context context = purpose == Purpose.CLEANUP ? Context.ROOT : untilClosing;
-    var backoff = new Backoff(nodes.size(), attemptMs);
-    Deadline warning = Deadline.after(timeoutMs);
+    return call(rpc, request, attemptMs, deadline, CallFailedException::isRetryable);
+  }
+
+  <Q, R> Reply<R> call(
+      Rpc<Q, R> rpc,
+      Supplier<Q> request,
+      long attemptMs,
+      Deadline deadline,
+      Predicate<CallFailedException> retry)
+      throws InterruptedException {
+    return call(untilClosing, rpc, request, attemptMs, deadline, retry);
+  }
+
+  private <Q, R> Reply<R> call(
+      Context context,
+      Rpc<Q, R> rpc,
+      Supplier<Q> request,
+      long attemptMs,
+      Deadline deadline,
+      Predicate<CallFailedException> retry)
+      throws InterruptedException {
+    var backoff = new Backoff(attemptMs);
+    Deadline warning = Deadline.after(WARN_AFTER_MS);
     while (true) {
       if (Thread.interrupted()) {
         throw new InterruptedException();
@@ -81,34 +94,41 @@ final class Transport {
           discovery.verify(
               context, Math.min(Math.max(backoff.attemptMs(), ATTEMPT_MS), deadline.remainingMs()));
           // A slow start of the JVM must not slow down the probes of a long wait.
-          backoff = new Backoff(nodes.size(), attemptMs);
+          backoff = new Backoff(attemptMs);
         }
         node = router.current();
         return attempt(context, node, rpc, request.get(), backoff.attemptMs(), deadline);
-      } catch (CallFailedException failure) {
+      } catch (CallFailedException e) {
         checkOpen(context);
-        if (!failure.isRetryable() && purpose != Purpose.RENEWAL) {
+        var failure = e.isRetryable() && !e.isFromNode() ? e.withAdvice(router.advice()) : e;
+        if (!retry.test(failure)) {
           throw failure;
         }
-        if (node != null) {
-          router.failed(node);
-          if (settled.hasPassed()) {
-            // The attempt has waited at a healthy node, so this is a new outage.
-            backoff = new Backoff(nodes.size(), attemptMs);
-            warning = Deadline.after(timeoutMs);
-          }
+        int roundLength = node == null ? 1 : router.failed(node);
+        router.search();
+        if (node != null && settled.hasPassed()) {
+          // The attempt has waited at a healthy node, so this is a new outage.
+          backoff = new Backoff(attemptMs);
+          warning = Deadline.after(WARN_AFTER_MS);
         }
-        long pauseMs = backoff.pauseAfter(failure, node == null ? nodes.size() : 1);
-        pause(purpose, Math.min(pauseMs, deadline.remainingMs()));
+        pause(context, Math.min(backoff.pauseAfter(failure, roundLength), deadline.remainingMs()));
         if (deadline.hasPassed()) {
           throw failure;
         }
-        if (warning.hasPassed()) {
-          LOG.log(Level.WARNING, "still trying to reach the cluster: {0}", failure.getMessage());
-          warning = Deadline.after(60_000);
+        if (warning.hasPassed() && mayWarn()) {
+          LOG.log(Level.WARNING, "a call keeps failing; retrying: {0}", failure.getMessage());
         }
       }
     }
+  }
+
+  /** Allows one warning in each interval, however many calls fail. */
+  private synchronized boolean mayWarn() {
+    boolean due = nextWarning.hasPassed();
+    if (due) {
+      nextWarning = Deadline.after(WARNING_INTERVAL_MS);
+    }
+    return due;
   }
 
   private <Q, R> Reply<R> attempt(
@@ -126,9 +146,9 @@ final class Transport {
       ResponseHeader header = rpc.header().apply(response);
       if (!cluster.accept(header)) {
         throw new CallFailedException(
-            Status.UNAVAILABLE, node.address() + " is not part of cluster " + cluster.id());
+            Status.UNAVAILABLE, node + " is not part of cluster " + cluster.id());
       }
-      router.answered(node, header, nodes);
+      router.answered(node, header);
       return new Reply<>(response, sent);
     } catch (ExecutionException e) {
       throw CallFailedException.of(node, e.getCause());
@@ -139,7 +159,6 @@ final class Transport {
 
   InspectResponse inspect(String resource, Deadline deadline) throws InterruptedException {
     return call(
-            Purpose.REQUEST,
             Rpc.INSPECT,
             InspectRequest.newBuilder().setResource(resource)::build,
             ATTEMPT_MS,
@@ -148,27 +167,36 @@ final class Transport {
   }
 
   /**
-   * Makes a call that gives something up. It ignores interrupts, and only logs a failure, because
-   * leases and waiters expire.
+   * Makes a call that gives something up. It ignores interrupts and the closing of the client, and
+   * only logs a failure, because leases and waiters expire.
    */
   <Q, R> Optional<R> cleanUp(Rpc<Q, R> rpc, Supplier<Q> request, Deadline deadline) {
     var response = new AtomicReference<R>();
     try {
       Threads.uninterruptibly(
-          () -> response.set(call(Purpose.CLEANUP, rpc, request, ATTEMPT_MS, deadline).response()));
+          () ->
+              response.set(
+                  call(
+                          Context.ROOT,
+                          rpc,
+                          request,
+                          ATTEMPT_MS,
+                          deadline,
+                          CallFailedException::isRetryable)
+                      .response()));
     } catch (CallFailedException e) {
       LOG.log(Level.DEBUG, "{0} failed: {1}", rpc.method().getBareMethodName(), e.getMessage());
     }
     return Optional.ofNullable(response.get());
   }
 
-  void release(RenewItem grant, Deadline deadline) {
+  Optional<ReleaseResponse> release(RenewItem grant, Deadline deadline) {
     var request =
         ReleaseRequest.newBuilder()
             .setResource(grant.getResource())
             .setHolder(grant.getHolder())
             .setToken(grant.getToken());
-    cleanUp(Rpc.RELEASE, request::build, deadline);
+    return cleanUp(Rpc.RELEASE, request::build, deadline);
   }
 
   /** Ends all present and future calls, except those that clean up. */
@@ -178,11 +206,11 @@ final class Transport {
   }
 
   void close() {
-    nodes.forEach(Node::close);
+    router.close();
   }
 
-  private void pause(Purpose purpose, long ms) throws InterruptedException {
-    if (purpose == Purpose.CLEANUP) {
+  private void pause(Context context, long ms) throws InterruptedException {
+    if (context != untilClosing) {
       Thread.sleep(ms);
     } else if (closing.await(ms, MILLISECONDS)) {
       throw new ClientClosedException();

@@ -1,5 +1,6 @@
 package fencepost.guard;
 
+import static fencepost.guard.InvalidArgumentException.required;
 import static java.nio.charset.StandardCharsets.UTF_8;
 
 import jakarta.servlet.Filter;
@@ -49,7 +50,7 @@ public final class FencingFilter implements Filter {
   }
 
   private FencingFilter(Function<HttpServletRequest, String> resourceOf, Optional<String> issuer) {
-    this.resourceOf = Objects.requireNonNull(resourceOf, "resourceOf");
+    this.resourceOf = required("resourceOf", resourceOf);
     this.issuer = issuer;
   }
 
@@ -64,7 +65,7 @@ public final class FencingFilter implements Filter {
    * run.
    */
   public static Optional<Sequencer> sequencer(ServletRequest request) {
-    return Optional.ofNullable((Sequencer) request.getAttribute(ATTRIBUTE));
+    return Optional.ofNullable((Sequencer) required("request", request).getAttribute(ATTRIBUTE));
   }
 
   @Override
@@ -96,7 +97,8 @@ public final class FencingFilter implements Filter {
   /** Sends the 409 for a stale token. Use it where the exception does not reach the filter. */
   public static void refuse(HttpServletResponse response, StaleTokenException stale)
       throws IOException {
-    response.setHeader("X-Required-Token", Long.toString(stale.required()));
+    required("stale", stale);
+    required("response", response).setHeader("X-Required-Token", Long.toString(stale.required()));
     send(
         response,
         HttpServletResponse.SC_CONFLICT,

@@ -1,5 +1,7 @@
 package fencepost.guard;
 
+import static fencepost.guard.InvalidArgumentException.required;
+
 import java.sql.Connection;
 import java.sql.PreparedStatement;
 import java.sql.ResultSet;
@@ -10,6 +12,7 @@ import java.util.LinkedHashMap;
 import java.util.List;
 import java.util.Map;
 import java.util.Objects;
+import java.util.Optional;
 import java.util.regex.Pattern;
 import java.util.stream.Collectors;
 
@@ -45,14 +48,15 @@ public final class GuardedTable {
    * row whose token is NULL admits any. This method neither commits nor rolls back.
    *
    * @param key the values of a unique key, by column
-   * @param values the new values, by column; if empty, only the token is stored
+   * @param values the new values, by column; if empty, only the token is stored. Null and an empty
+   *     {@link Optional}, which {@code Map.of} accepts, are SQL NULL.
    * @throws StaleTokenException if a higher token has written the row
    * @throws RowNotFoundException if the row does not exist
    */
   public void update(Connection connection, long token, Map<String, ?> key, Map<String, ?> values)
       throws SQLException {
     checkArguments(token, key, values);
-    Dialect dialect = Dialect.of(connection);
+    Dialect dialect = Dialect.of(required("connection", connection));
     var assignments = new LinkedHashMap<String, Object>(values);
     assignments.put(tokenColumn, token);
     String sql =
@@ -124,8 +128,14 @@ public final class GuardedTable {
     if (token < 1) {
       throw Sequencer.invalidToken("token");
     }
-    if (key.isEmpty() || key.values().stream().anyMatch(Objects::isNull)) {
+    if (key == null
+        || key.isEmpty()
+        || key.values().stream().map(GuardedTable::unwrap).anyMatch(Objects::isNull)) {
       throw new InvalidArgumentException("key", "must have at least one column, and no null");
+    }
+    if (values == null) {
+      throw new InvalidArgumentException(
+          "values", "must not be null: pass Map.of() to store only the token");
     }
     key.keySet().forEach(column -> checkColumn("key", column));
     values.keySet().forEach(column -> checkColumn("values", column));
@@ -155,7 +165,11 @@ public final class GuardedTable {
   private static void bind(PreparedStatement statement, Collection<?> values) throws SQLException {
     int index = 1;
     for (Object value : values) {
-      statement.setObject(index++, value);
+      statement.setObject(index++, unwrap(value));
     }
+  }
+
+  private static Object unwrap(Object value) {
+    return value instanceof Optional<?> optional ? optional.orElse(null) : value;
   }
 }

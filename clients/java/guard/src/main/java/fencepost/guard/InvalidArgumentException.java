@@ -11,6 +11,14 @@ public final class InvalidArgumentException extends IllegalArgumentException {
     this.field = field;
   }
 
+  /** Returns the value of a field, and throws if it is null. */
+  public static <T> T required(String field, T value) {
+    if (value == null) {
+      throw new InvalidArgumentException(field, "must not be null");
+    }
+    return value;
+  }
+
   /** Returns the name of what is invalid, such as {@code resource} or {@code ttl}. */
   public String field() {
     return field;

@@ -1,5 +1,7 @@
 package fencepost.guard;
 
+import static fencepost.guard.InvalidArgumentException.required;
+
 import java.util.Collections;
 import java.util.LinkedHashMap;
 import java.util.Map;
@@ -23,7 +25,8 @@ public record Sequencer(long token, String resource, Optional<String> issuer) {
       throw invalidToken("token");
     }
     checkResource(resource);
-    issuer.ifPresent(name -> Names.check("issuer", name, Names.ISSUER_CHARS_MAX));
+    required("issuer", issuer)
+        .ifPresent(name -> Names.check("issuer", name, Names.ISSUER_CHARS_MAX));
   }
 
   /**

@@ -1,5 +1,7 @@
 package fencepost.shedlock;
 
+import static fencepost.guard.InvalidArgumentException.required;
+
 import fencepost.client.FencepostClient;
 import fencepost.client.FencepostException;
 import fencepost.client.HoldOptions;
@@ -14,7 +16,6 @@ import java.time.Instant;
 import java.util.Collections;
 import java.util.Deque;
 import java.util.List;
-import java.util.Objects;
 import java.util.Optional;
 import java.util.concurrent.ConcurrentLinkedDeque;
 import net.javacrumbs.shedlock.core.AbstractSimpleLock;
@@ -42,7 +43,7 @@ public final class FencepostLockProvider implements ExtensibleLockProvider {
 
   /** Creates a provider. Close the client only after all tasks have ended. */
   public FencepostLockProvider(FencepostClient client) {
-    this.client = Objects.requireNonNull(client, "client");
+    this.client = required("client", client);
   }
 
   /**
@@ -62,7 +63,7 @@ public final class FencepostLockProvider implements ExtensibleLockProvider {
 
   @Override
   public Optional<SimpleLock> lock(LockConfiguration configuration) {
-    checkAtLeast(configuration);
+    checkAtLeast(required("configuration", configuration));
     Duration ttl =
         Collections.min(
             List.of(TTL_MAX, Collections.max(List.of(TTL_MIN, configuration.getLockAtMostFor()))));

@@ -23,7 +23,9 @@ import fencepost.v1.IssuerOuterClass.RenewResponse;
 import fencepost.v1.IssuerOuterClass.ResponseHeader;
 import fencepost.v1.IssuerOuterClass.WithdrawRequest;
 import fencepost.v1.IssuerOuterClass.WithdrawResponse;
+import io.grpc.InsecureServerCredentials;
 import io.grpc.Server;
+import io.grpc.ServerCredentials;
 import io.grpc.ServerServiceDefinition;
 import io.grpc.Status;
 import io.grpc.StatusRuntimeException;
@@ -72,10 +74,23 @@ public final class FakeCluster implements AutoCloseable {
   volatile String leader = "";
 
   private final AtomicLong nowMs = new AtomicLong();
-  private final List<Server> servers = List.of(start(0), start(1));
+  private final boolean onePort;
+  private final List<Server> servers;
   private final List<FencepostClient> clients = new ArrayList<>();
   private final Map<String, Entry> locks = new HashMap<>();
   private final Set<ByteString> requestIds = new HashSet<>();
+
+  /** Starts the nodes on two ports of one address. */
+  public FakeCluster() {
+    this(false, InsecureServerCredentials.create());
+  }
+
+  /** Nodes on one port need the address 127.0.0.2, which only Linux has by default. */
+  FakeCluster(boolean onePort, ServerCredentials credentials) {
+    this.onePort = onePort;
+    Server first = start(0, 0, credentials);
+    servers = List.of(first, start(1, onePort ? first.getPort() : 0, credentials));
+  }
 
   /** Waits for a condition. */
   public static void eventually(BooleanSupplier condition) throws InterruptedException {
@@ -121,12 +136,25 @@ public final class FakeCluster implements AutoCloseable {
     return calls.stream().map(Call::request).filter(type::isInstance).map(type::cast).toList();
   }
 
+  /** Returns the node that has received the last request of a type. */
+  int lastNode(Class<?> type) {
+    return calls.stream()
+        .filter(call -> type.isInstance(call.request))
+        .reduce((a, b) -> b)
+        .orElseThrow()
+        .node;
+  }
+
   synchronized void forgetLocks() {
     locks.clear();
   }
 
   String address(int node) {
-    return "127.0.0.1:" + servers.get(node).getPort();
+    return ip(node) + ":" + servers.get(node).getPort();
+  }
+
+  String ip(int node) {
+    return onePort ? "127.0.0." + (node + 1) : "127.0.0.1";
   }
 
   /** Replaces the script by one for a single type of request. */
@@ -214,7 +242,7 @@ public final class FakeCluster implements AutoCloseable {
     return response;
   }
 
-  private Server start(int node) {
+  private Server start(int node, int port, ServerCredentials credentials) {
     var issuer = ServerServiceDefinition.builder(IssuerGrpc.SERVICE_NAME);
     var cluster = ServerServiceDefinition.builder(ClusterGrpc.SERVICE_NAME);
     serve(issuer, node, Rpc.ACQUIRE, this::acquire);
@@ -228,7 +256,7 @@ public final class FakeCluster implements AutoCloseable {
         Rpc.STATUS,
         request -> StatusResponse.newBuilder().setFloor(lastToken.get()));
     try {
-      return NettyServerBuilder.forAddress(new InetSocketAddress("127.0.0.1", 0))
+      return NettyServerBuilder.forAddress(new InetSocketAddress(ip(node), port), credentials)
           .directExecutor()
           .addService(issuer.build())
           .addService(cluster.build())

@@ -8,8 +8,13 @@ import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import fencepost.v1.IssuerOuterClass.AcquireRequest;
+import fencepost.v1.IssuerOuterClass.Ended;
+import fencepost.v1.IssuerOuterClass.EndedHow;
 import fencepost.v1.IssuerOuterClass.ReleaseRequest;
+import fencepost.v1.IssuerOuterClass.ReleaseResponse;
+import fencepost.v1.IssuerOuterClass.RenewOutcome;
 import fencepost.v1.IssuerOuterClass.RenewRequest;
+import fencepost.v1.IssuerOuterClass.RenewResponse;
 import io.grpc.Context;
 import io.grpc.Status;
 import java.io.IOException;
@@ -44,7 +49,9 @@ class LeaseTest {
     cluster.on(
         RenewRequest.class,
         request ->
-            first.getAndSet(false) ? FakeCluster.error(Status.PERMISSION_DENIED, Map.of()) : null);
+            first.getAndSet(false)
+                ? FakeCluster.error(Status.FAILED_PRECONDITION, Map.of())
+                : null);
     cluster.advanceMinutes(30);
     eventually(() -> leases.stream().allMatch(lease -> lease.untilExpiryMs() > 40 * 60_000));
     List<RenewRequest> renewals = cluster.requests(RenewRequest.class);
@@ -55,6 +62,38 @@ class LeaseTest {
             .allMatch(item -> item.getTtlMs() == 0));
     cluster.advanceMinutes(40);
     leases.forEach(Lease::check);
+  }
+
+  @Test
+  void deniedRenewalLosesOnlyItsLeaseAndSaysWhy() throws Exception {
+    Lease denied = client.hold("denied", HOUR);
+    var others = List.of(client.hold("a", HOUR), client.hold("b", HOUR), client.hold("c", HOUR));
+    cluster.on(
+        RenewRequest.class,
+        request ->
+            request.getItemsList().contains(denied.grant)
+                ? FakeCluster.error(Status.PERMISSION_DENIED, Map.of())
+                : null);
+    cluster.advanceMinutes(30);
+    eventually(() -> others.stream().allMatch(lease -> lease.untilExpiryMs() > 40 * 60_000));
+    eventually(() -> denied.renewalFailure != null);
+    cluster.advanceMinutes(40);
+    others.forEach(Lease::check);
+    String loss = assertThrows(LeaseLostException.class, denied::check).getMessage();
+    assertTrue(loss.contains("PERMISSION_DENIED"), loss);
+  }
+
+  @Test
+  void lastCallReportsRevocation() throws Exception {
+    var revoked = Ended.newBuilder().setHow(EndedHow.ENDED_HOW_REVOKED);
+    cluster.on(ReleaseRequest.class, request -> ReleaseResponse.newBuilder().setEnded(revoked));
+    assertThrows(LeaseLostException.class, client.hold("r", HOUR)::close);
+    Lease lease = client.hold("s", HOUR);
+    cluster.on(
+        RenewRequest.class,
+        request ->
+            RenewResponse.newBuilder().addOutcomes(RenewOutcome.newBuilder().setEnded(revoked)));
+    assertThrows(LeaseLostException.class, () -> lease.closeAfter(Duration.ofMinutes(1)));
   }
 
   @Test

@@ -6,6 +6,7 @@ import static org.junit.jupiter.api.Assertions.assertNull;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 
 import fencepost.guard.InvalidArgumentException;
+import fencepost.shedlock.FencepostLockProvider;
 import io.grpc.Metadata;
 import java.nio.file.Files;
 import java.nio.file.Path;
@@ -74,17 +75,39 @@ class OptionsTest {
     var options = ClientOptions.defaults().accessTokenFile(token);
     assertInvalid("ca", () -> new Credentials(options));
     assertInvalid("ca", () -> new Credentials(options.ca(token)));
-    options.ca(Files.writeString(directory.resolve("ca"), "-----BEGIN CERTIFICATE-----"));
+    String damaged = "-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----";
+    options.ca(Files.writeString(directory.resolve("ca"), damaged));
+    assertInvalid("ca", () -> FencepostClient.create(options));
+    options.ca(SelfSigned.write(directory.resolve("valid"), "ca.test"));
     assertEquals(
         "Bearer secret",
         new Credentials(options)
             .headers()
             .get(Metadata.Key.of("authorization", Metadata.ASCII_STRING_MARSHALLER)));
-    assertInvalid("ca", () -> FencepostClient.create(options));
     Files.writeString(token, "secret\nsecret");
-    assertFalse(
-        assertThrows(InvalidArgumentException.class, () -> new Credentials(options))
-            .getMessage()
-            .contains("secret"));
+    for (Path bad : List.of(token, directory.resolve("secret"))) {
+      assertFalse(
+          assertThrows(
+                  InvalidArgumentException.class,
+                  () -> new Credentials(options.accessTokenFile(bad)))
+              .getMessage()
+              .contains("secret"));
+    }
+  }
+
+  @Test
+  void nullArgumentsNameTheirField() throws Exception {
+    assertInvalid("endpoints", () -> ClientOptions.defaults().endpoints((String[]) null));
+    assertInvalid("ca", () -> ClientOptions.defaults().ca(null));
+    assertInvalid("accessTokenFile", () -> ClientOptions.defaults().accessTokenFile(null));
+    assertInvalid("options", () -> FencepostClient.create(null));
+    assertInvalid("client", () -> new FencepostLockProvider(null));
+    try (var cluster = new FakeCluster()) {
+      var client = cluster.client();
+      assertInvalid("options", () -> client.hold("r", (HoldOptions) null));
+      assertInvalid("options", () -> client.elect("r", null));
+      assertInvalid("callback", () -> client.hold("r").onLost(null));
+      assertInvalid("configuration", () -> new FencepostLockProvider(client).lock(null));
+    }
   }
 }

@@ -58,15 +58,15 @@ class TransportTest {
 
   @Test
   void backoffGrowsByRounds() {
-    var backoff = new Backoff(2, 500);
+    var backoff = new Backoff(500);
     var down = new CallFailedException(Status.UNAVAILABLE, "");
     for (long longest : new long[] {30, 30, 60, 60, 120, 120, 240, 240, 480, 480, 500, 500}) {
-      long pause = backoff.pauseAfter(down, 1);
+      long pause = backoff.pauseAfter(down, 2);
       assertTrue(pause > longest / 2 && pause <= longest);
     }
-    backoff.pauseAfter(new CallFailedException(Status.DEADLINE_EXCEEDED, ""), 1);
+    backoff.pauseAfter(new CallFailedException(Status.DEADLINE_EXCEEDED, ""), 2);
     assertEquals(500, backoff.attemptMs());
-    backoff.pauseAfter(down, 1);
+    backoff.pauseAfter(down, 2);
     assertEquals(1_000, backoff.attemptMs());
   }
 
@@ -95,6 +95,23 @@ class TransportTest {
     var pinned = cluster.client(options -> options.clusterId(OTHER));
     assertEquals(Status.Code.FAILED_PRECONDITION, failure(() -> pinned.hold("r")));
     assertEquals(List.of(), cluster.requests(AcquireRequest.class));
+  }
+
+  @Test
+  void skipsAnotherClusterWhileTheKnownOneAnswers() throws Exception {
+    Lease lease = client.hold("r", HoldOptions.defaults().withTtl(Duration.ofHours(1)));
+    cluster.ids.set(cluster.lastNode(AcquireRequest.class), OTHER);
+    assertEquals(lease.token(), client.inspect("r").token().orElseThrow());
+    lease.check();
+  }
+
+  @Test
+  void skipsAnotherService() throws Exception {
+    client.inspect("r");
+    int taken = cluster.lastNode(InspectRequest.class);
+    cluster.script = call -> call.node() == taken ? Status.UNIMPLEMENTED.asException() : null;
+    client.inspect("r");
+    assertEquals(1 - taken, cluster.lastNode(InspectRequest.class));
   }
 
   @Test

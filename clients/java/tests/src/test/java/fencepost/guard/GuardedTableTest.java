@@ -14,6 +14,7 @@ import java.util.ArrayList;
 import java.util.Collections;
 import java.util.List;
 import java.util.Map;
+import java.util.Optional;
 import org.junit.jupiter.api.AfterEach;
 import org.junit.jupiter.api.BeforeEach;
 import org.junit.jupiter.api.Test;
@@ -58,6 +59,8 @@ class GuardedTableTest {
     assertEquals("other", notes());
     TABLE.update(connection, 7, KEY, Map.of("Note", "it's ?; --"));
     assertEquals("it's ?; --|other", notes());
+    TABLE.update(connection, 7, KEY, Map.of("Note", Optional.empty()));
+    assertEquals("other", notes());
   }
 
   @Test
@@ -92,6 +95,22 @@ class GuardedTableTest {
             "token", () -> TABLE.update(connection, 0, KEY, Map.of()),
             "key", () -> TABLE.update(connection, 1, Map.of(), Map.of()),
             "values", () -> TABLE.update(connection, 1, KEY, Map.of("Fencing_Token", 0)))
+        .forEach(
+            (field, call) ->
+                assertEquals(field, assertThrows(InvalidArgumentException.class, call).field()));
+  }
+
+  @Test
+  void nullArgumentsNameTheirField() {
+    Map.<String, Executable>of(
+            "connection", () -> TABLE.update(null, 1, KEY, Map.of()),
+            "key", () -> TABLE.update(connection, 1, null, Map.of()),
+            "values", () -> TABLE.update(connection, 1, KEY, null),
+            "issuer", () -> new Sequencer(1, "r", null),
+            "resourceOf", () -> new FencingFilter(null),
+            "request", () -> FencingFilter.sequencer(null),
+            "response", () -> FencingFilter.refuse(null, new StaleTokenException(1, 2)),
+            "stale", () -> FencingFilter.refuse(null, null))
         .forEach(
             (field, call) ->
                 assertEquals(field, assertThrows(InvalidArgumentException.class, call).field()));
