@@ -54,6 +54,7 @@ class Call(NamedTuple):
 
 class FakeCluster:
     def __init__(self):
+        self.denied = set()  # resources that no Renew may name
         self.calls = defaultdict(list)
         self.steps = defaultdict(deque)
         self.leader = ""
@@ -75,14 +76,15 @@ class FakeCluster:
 
 
 class FakeNode(issuer_pb2_grpc.IssuerServicer, cluster_pb2_grpc.ClusterServicer):
-    def __init__(self, cluster):
+    def __init__(self, cluster, host="127.0.0.1", port=0):
         self.cluster = cluster
         self.cluster_id = "a" * 32
         self.frozen = False
         self.server = grpc.server(ThreadPoolExecutor(16), options=[("grpc.so_reuseport", 0)])
         issuer_pb2_grpc.add_IssuerServicer_to_server(self, self.server)
         cluster_pb2_grpc.add_ClusterServicer_to_server(self, self.server)
-        self.address = f"127.0.0.1:{self.server.add_insecure_port('127.0.0.1:0')}"
+        self.host, self.port = host, self.server.add_insecure_port(f"{host}:{port}")
+        self.address = f"{host}:{self.port}"
         self.server.start()
 
     def _answer(self, request, context, response_type, **default):
@@ -110,6 +112,8 @@ class FakeNode(issuer_pb2_grpc.IssuerServicer, cluster_pb2_grpc.ClusterServicer)
         )
 
     def Renew(self, request, context):
+        if self.cluster.denied & {item.resource for item in request.items}:
+            fail("PERMISSION_DENIED")(context)
         outcomes = [{"renewed": {"lease_ms": 30_000}}] * len(request.items)
         return self._answer(request, context, pb.RenewResponse, outcomes=outcomes)
 

@@ -1,7 +1,7 @@
 import pytest
 from fake_cluster import PATIENCE, TOKEN, fail, granted, hang
 
-from fencepost import CallFailedError, Client, Inspection, NotAcquiredError
+from fencepost import CallFailedError, Client, Inspection, NotAcquiredError, _node
 from fencepost.v1 import issuer_pb2 as pb
 
 WAITED_OUT = {"left": {"how": pb.LEFT_HOW_WAITED_OUT}}
@@ -95,6 +95,13 @@ def test_election_outlasts_the_timeout_and_the_longest_wait(cluster):
     cluster.script("Acquire", *[fail("UNAVAILABLE")] * 4, WAITED_OUT)
     with Client(cluster.endpoints, timeout=0.01) as client, client.elect("r"):
         assert [request.wait_ms for request in cluster.requests("Acquire")] == [86_400_000] * 6
+
+
+def test_call_outlasts_a_wait_that_the_cluster_has_extended(cluster, monkeypatch):
+    timeouts, send = [], _node.Node.send
+    monkeypatch.setattr(_node.Node, "send", lambda *call: timeouts.append(call[2]) or send(*call))
+    with Client(cluster.endpoints) as client, client.hold("r", wait=86_400):
+        assert max(timeouts) > 86_400 + 86_400 / 256 - PATIENCE
 
 
 def test_failed_acquire_is_withdrawn(cluster, client):

@@ -1,7 +1,7 @@
 import pytest
-from fake_cluster import PATIENCE, TOKEN, fail
+from fake_cluster import PATIENCE, TOKEN, eventually, fail
 
-from fencepost import CallFailedError, Client, LeaseLostError, _cluster
+from fencepost import CallFailedError, Client, LeaseLostError, _cluster, _nodes
 from fencepost._backoff import Backoff
 from fencepost._node import AttemptError, Code
 
@@ -24,10 +24,10 @@ def test_internal_error_is_retried_only_if_it_comes_from_the_transport(cluster, 
 
 @pytest.mark.parametrize(("code", "scale"), [(Code.UNAVAILABLE, 1), (Code.DEADLINE_EXCEEDED, 16)])
 def test_pauses_and_timeouts_double_after_each_round(code, scale):
-    backoff = Backoff(2)
+    backoff = Backoff()
     for limit in [0.03, 0.06, 0.12, 0.24, 0.48, 0.5, 0.5]:
         for node in "ab":
-            assert 0.75 * limit <= backoff.record([node], AttemptError("", code)) <= limit
+            assert 0.75 * limit <= backoff.record([node], AttemptError("", code), "ab") <= limit
     assert backoff.timeout_scale == scale
 
 
@@ -35,12 +35,27 @@ def test_call_ends_at_its_timeout(cluster):
     for node in cluster.nodes:
         node.frozen = True
     client = Client(cluster.endpoints, timeout=0.1)
-    with client, pytest.raises(CallFailedError, match=r"no response from .* TLS"):
+    with client, pytest.raises(CallFailedError, match=r"FENCEPOST_ENDPOINTS.* TLS"):
         client.inspect("r")
 
 
+def test_long_wait_warns_that_the_cluster_is_down(cluster, client, background, caplog, monkeypatch):
+    monkeypatch.setattr(_cluster, "_WARNING_DELAY", 0.1)
+    for node in cluster.nodes:
+        node.server.stop(None).wait()
+    entered = background(client.hold("r", wait=3600).__enter__)
+    eventually(lambda: "FENCEPOST_ENDPOINTS" in caplog.text)
+    assert not entered.done()
+
+
+def test_other_server_at_an_address_is_skipped(cluster, client):
+    cluster.script("Inspect", lambda call: call.abort(Code.UNIMPLEMENTED, "no such service"))
+    client.inspect("r")
+    assert len({call.node for call in cluster.calls["Inspect"]}) == 2
+
+
 def test_leader_is_preferred_unless_it_has_just_failed(cluster, client, monkeypatch):
-    monkeypatch.setattr(_cluster, "_AVOID_SECONDS", PATIENCE)
+    monkeypatch.setattr(_nodes, "_AVOID_SECONDS", PATIENCE)
     cluster.leader = cluster.endpoints[2]
     cluster.script("Inspect", None, fail("UNAVAILABLE"))
     for _ in range(3):

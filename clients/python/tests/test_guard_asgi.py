@@ -6,6 +6,7 @@ import pytest
 from fastapi import FastAPI, Request, Response
 from fastapi.responses import StreamingResponse
 
+from fencepost import InvalidArgumentError
 from fencepost.guard import Fence, FencingMiddleware, StaleTokenError, fence_of
 
 OPTIONS = {
@@ -133,3 +134,16 @@ def test_invalid_or_foreign_headers(header, values, status):
     response = send(FencingMiddleware(application(), **OPTIONS), "r", headers)
     assert response.status_code == status
     assert (header if status == 400 else "foreign fencing token") in response.json()["error"]
+
+
+@pytest.mark.parametrize(
+    ("field", "value"), [("app", None), ("resource_of", "accounts"), ("ignore", stale_write)]
+)
+def test_invalid_argument_names_the_field(field, value):
+    with pytest.raises(InvalidArgumentError, match=f"invalid {field}"):
+        FencingMiddleware(**{"app": application(), field: value})
+
+
+def test_fence_of_needs_a_request():
+    with pytest.raises(InvalidArgumentError, match="invalid request"):
+        fence_of(None)

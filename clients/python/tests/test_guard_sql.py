@@ -86,6 +86,15 @@ def test_invalid_column(update, column):
         update(1, {column: 1})
 
 
+def test_invalid_key_dialect_and_cursor(db, update):
+    with pytest.raises(InvalidArgumentError, match="invalid key"):
+        update(1, {}, key=None)
+    with pytest.raises(InvalidArgumentError, match="invalid dialect"):
+        GuardedTable("t", dialect=[])
+    with pytest.raises(InvalidArgumentError, match="invalid cursor"):
+        asyncio.run(orders.aupdate(db.cursor(), key=1, token=1, values={}))
+
+
 def test_statement_for_postgresql():
     cursor = Mock(rowcount=1)
     table = GuardedTable("s.T", dialect="postgresql", token_column="f")

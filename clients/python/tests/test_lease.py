@@ -10,6 +10,7 @@ from fake_cluster import PATIENCE, eventually, fail, hang
 from fencepost import LeaseLostError, _clock
 from fencepost._lease import Grant
 from fencepost.guard import Fence
+from fencepost.v1 import issuer_pb2 as pb
 
 
 def losses_of(lease):
@@ -81,6 +82,40 @@ def test_loss_is_reported_and_the_lock_is_still_released(cluster, client, clock,
     with pytest.raises(LeaseLostError):
         hold.__exit__(None, None, None)
     assert cluster.calls["Release"]
+
+
+def test_denied_resource_does_not_cost_the_other_leases(cluster, client, clock):
+    denied, *others = [client.hold(name).__enter__() for name in "abc"]
+    cluster.denied.add("a")
+    clock.advance(10)
+    eventually(lambda: all(lease._grant.sent == _clock.now() for lease in others))
+    clock.advance(20)
+    for lease in others:
+        lease.check()
+    with pytest.raises(LeaseLostError, match="PERMISSION_DENIED"):
+        denied.check()
+
+
+def test_release_reports_a_revocation_but_no_later_expiry(cluster, client):
+    ends = [pb.ENDED_HOW_EXPIRED, pb.ENDED_HOW_REVOKED]
+    cluster.script("Release", *({"ended": {"how": how}} for how in ends))
+    with client.hold("r"):
+        pass
+    with pytest.raises(LeaseLostError, match="revoked"), client.hold("r"):
+        pass
+
+
+def test_signal_handler_can_close_the_client_during_a_check(client, monkeypatch):
+    lease, now = client.hold("r").__enter__(), _clock.now
+
+    def interrupted():
+        if threading.current_thread() is threading.main_thread():
+            client._runtime.close().result(PATIENCE)
+        return now()
+
+    monkeypatch.setattr(_clock, "now", interrupted)
+    with pytest.raises(LeaseLostError, match="closed"):
+        lease.check()
 
 
 def test_loss_does_not_hide_an_error_of_the_block(client, clock):

@@ -6,7 +6,7 @@ import secrets
 import time
 
 from . import _clock
-from ._cluster import Cluster, log
+from ._cluster import Cluster, log, longest_wait
 from ._errors import CallFailedError, NotAcquiredError
 from ._lease import Grant
 from ._node import Code
@@ -29,13 +29,15 @@ class Acquisition(Operation[Grant]):
         self._holder = holder
         self._ttl = ttl
         self._wait = wait
+        # Whether the release has found that an operator had revoked the grant.
+        self.revoked = False
         # What the cleanup must withdraw and release.
         self._unanswered: pb.AcquireRequest | None = None
         self._token = 0
 
     async def work(self, cluster: Cluster, renewer: Renewer) -> None:
         wait_end = time.monotonic() + self._wait
-        deadline = wait_end + cluster.timeout
+        deadline = time.monotonic() + longest_wait(self._wait) + cluster.timeout
         wait = self._wait
         while not (grant := await self._acquire(cluster, min(wait, SECONDS_MAX), deadline)):
             if time.monotonic() >= deadline:
@@ -146,6 +148,7 @@ class Acquisition(Operation[Grant]):
                 release = pb.ReleaseRequest(
                     resource=self._resource, holder=self._holder, token=self._token
                 )
-                await cluster.call(lambda: release)
+                response, _ = await cluster.call(lambda: release)
+                self.revoked = response.ended.how == pb.ENDED_HOW_REVOKED
         except CallFailedError as error:
             log.info("%s may stay locked until its lease expires: %s", self._resource, error)

@@ -1,9 +1,11 @@
 """The pauses and timeouts of one call. A round is one attempt at each node."""
 
+import math
 import random
+import time
 from collections.abc import Iterable
 
-from ._node import AttemptError
+from ._node import AttemptError, Node
 
 _PAUSE_FIRST = 0.03
 _PAUSE_MAX = 0.5
@@ -15,22 +17,23 @@ _random = random.SystemRandom()
 
 
 class Backoff:
-    def __init__(self, nodes: int) -> None:
-        self._nodes = nodes
+    def __init__(self) -> None:
         self.reset()
 
     def reset(self) -> None:
-        self.tried: set[str] = set()
+        self.tried: set[Node] = set()
         self.timeout_scale = 1
+        self.failing_since = math.inf
         self._pause = _PAUSE_FIRST
         self._timed_out = False
 
-    def record(self, addresses: Iterable[str], error: AttemptError) -> float:
-        """Records a failure at these nodes, and returns the pause before the next attempt."""
+    def record(self, failed: Iterable[Node], error: AttemptError, nodes: Iterable[Node]) -> float:
+        """Records a failure at some of the nodes, and returns the pause before the next attempt."""
         pause = self._pause * _random.uniform(0.75, 1)
-        self.tried.update(addresses)
+        self.failing_since = min(self.failing_since, time.monotonic())
+        self.tried.update(failed)
         self._timed_out |= error.timed_out
-        if len(self.tried) == self._nodes:
+        if self.tried.issuperset(nodes):
             self._pause = min(2 * self._pause, _PAUSE_MAX)
             # One timeout is enough: the other nodes may be down while this one is only slow.
             if self._timed_out:

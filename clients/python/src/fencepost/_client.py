@@ -13,7 +13,7 @@ from ._acquire import Acquisition
 from ._cluster import Cluster
 from ._errors import FencepostError, HoldCancelledError, LeaseLostError
 from ._lease import Grant, Lease
-from ._renewer import Renewer
+from ._renewer import REVOKED, Renewer
 from ._runtime import Operation, Runtime
 from .v1.issuer_pb2 import InspectRequest
 
@@ -171,14 +171,20 @@ class Hold:
     def __exit__(self, error_type: type[BaseException] | None, *_: object) -> None:
         loss, released = self._release()
         released.result()
-        if loss and error_type is None:
-            raise loss
+        if error_type is None:
+            self._raise_loss(loss)
 
     async def __aexit__(self, error_type: type[BaseException] | None, *_: object) -> None:
         loss, released = self._release()
         await _finish(released)
-        if loss and error_type is None:
+        if error_type is None:
+            self._raise_loss(loss)
+
+    def _raise_loss(self, loss: LeaseLostError | None) -> None:
+        if loss:
             raise loss
+        if self._acquisition and self._acquisition.revoked:
+            raise LeaseLostError(self._resource, REVOKED)
 
     def _prepare(self) -> Acquisition:
         if self._acquisition:

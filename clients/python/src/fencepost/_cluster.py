@@ -10,16 +10,17 @@ from google.protobuf.message import Message
 
 from . import _clock
 from ._backoff import Backoff
+from ._errors import CallFailedError
 from ._identity import Identity
 from ._node import PROBE_SECONDS, AttemptError, Code, Node
+from ._nodes import Nodes
 from ._settings import Settings
-from .v1.issuer_pb2 import ResponseHeader
 
 log = logging.getLogger("fencepost")
 
 ATTEMPT_SECONDS = 1.0
-# Followers name a failed leader until they have elected another one.
-_AVOID_SECONDS = 5.0
+# Longer than an election. Without a warning, a wrong address would look like a long queue.
+_WARNING_DELAY = 3.0
 _WARNING_INTERVAL = 60.0
 
 
@@ -32,15 +33,12 @@ class Cluster:
     def __init__(self, settings: Settings, on_replaced: Callable[[], None]) -> None:
         self.timeout = settings.timeout
         self.identity = Identity(settings.cluster_id, on_replaced)
-        self._nodes = [Node(address, settings.credentials) for address in settings.endpoints]
-        self._preferred = self._nodes[0]
+        self._nodes = Nodes(settings)
         self._verification: asyncio.Task[Exception | None] | None = None
         self._warn_at = 0.0
-        self._has_tls = settings.credentials is not None
 
     def close(self) -> None:
-        for node in self._nodes:
-            node.close()
+        self._nodes.close()
 
     async def call(
         self,
@@ -49,52 +47,53 @@ class Cluster:
         deadline: float | None = None,
         attempt_timeout: float = ATTEMPT_SECONDS,
         wait: float = 0,
-        retry_all: bool = False,
+        retry: Callable[[AttemptError], bool] = lambda error: error.retryable,
     ) -> Reply:
         """Sends `request()` until a node answers, or `time.monotonic()` reaches the deadline.
 
         With a `wait`, an attempt stays open for that long if its node answers probes.
         """
-        start = time.monotonic()
-        deadline = start + self.timeout if deadline is None else deadline
-        backoff = Backoff(len(self._nodes))
+        deadline = time.monotonic() + self.timeout if deadline is None else deadline
+        backoff = Backoff()
         while True:
             node = None
             try:
                 if not self.identity.verified:
                     await self._verify(ATTEMPT_SECONDS * backoff.timeout_scale, deadline)
-                node = self._choose(backoff.tried)
-                timeout = wait + self.timeout if wait else attempt_timeout * backoff.timeout_scale
+                node = self._nodes.choose(backoff.tried)
+                timeout = attempt_timeout * backoff.timeout_scale
+                if wait:
+                    timeout = longest_wait(wait) + self.timeout
                 sent = _clock.now()
                 attempt = node.send(request(), min(timeout, deadline - time.monotonic()))
                 response = await (
                     _while_alive(node, asyncio.create_task(attempt), backoff) if wait else attempt
                 )
                 if not self.identity.accepts(node, response.header):
-                    raise AttemptError(f"{node.address} belongs to another cluster")
-                self._prefer(node, response.header)
+                    raise AttemptError(f"{node} belongs to another cluster")
+                self._nodes.prefer(node, response.header)
                 return Reply(response, sent)
             except AttemptError as error:
-                if not (error.retryable or retry_all):
-                    raise error.final() from None
                 if node:
-                    self._avoid(node)
-                failed = [node] if node else self._nodes
-                pause = backoff.record((each.address for each in failed), error)
+                    self._nodes.avoid(node)
+                pause = backoff.record([node] if node else self._nodes.all, error, self._nodes.all)
                 now = time.monotonic()
-                if now + pause >= deadline:
-                    raise error.final() from None
-                if not backoff.tried and now > max(start + self.timeout, self._warn_at):
+                if not retry(error) or now + pause >= deadline:
+                    raise CallFailedError(self.explain(error), int(error.code.value[0])) from None
+                if now > max(backoff.failing_since + _WARNING_DELAY, self._warn_at):
                     self._warn_at = now + _WARNING_INTERVAL
-                    log.warning("the cluster is unavailable, and the client retries: %s", error)
+                    log.warning("the cluster is unavailable; retrying: %s", self.explain(error))
             await asyncio.sleep(pause)
+
+    def explain(self, error: AttemptError) -> str:
+        return self._nodes.explain(error)
 
     async def _verify(self, timeout: float, deadline: float) -> None:
         """Verifies the cluster, in a task that concurrent calls share."""
 
         async def verify() -> Exception | None:
             try:
-                self._prefer(*await self.identity.verify(self._nodes, timeout))
+                self._nodes.prefer(*await self.identity.verify(self._nodes, timeout))
             except Exception as error:
                 return error
             return None
@@ -102,30 +101,15 @@ class Cluster:
         if self._verification is None or self._verification.done():
             self._verification = asyncio.create_task(verify())
         done, _ = await asyncio.wait([self._verification], timeout=deadline - time.monotonic())
-        error = done.pop().result() if done else AttemptError("", Code.DEADLINE_EXCEEDED)
-        if isinstance(error, AttemptError) and error.timed_out:
-            # gRPC reconnects until the timeout if a node refuses a connection without TLS.
-            hint = "" if self._has_tls else "; if the cluster requires TLS, set its CA file"
-            addresses = ", ".join(node.address for node in self._nodes)
-            raise AttemptError(f"no response from {addresses}{hint}", error.code)
-        if error:
+        if not done:
+            raise AttemptError("no response", Code.DEADLINE_EXCEEDED)
+        if error := done.pop().result():
             raise error
 
-    def _choose(self, tried: set[str]) -> Node:
-        first = self._nodes.index(self._preferred)
-        in_turn = self._nodes[first:] + self._nodes[:first]
-        return next((node for node in in_turn if node.address not in tried), self._preferred)
 
-    def _avoid(self, failed: Node) -> None:
-        failed.failed_at = time.monotonic()
-        self._preferred = self._choose({failed.address})
-
-    def _prefer(self, answered: Node, header: ResponseHeader) -> None:
-        self._preferred = answered
-        recently = time.monotonic() - _AVOID_SECONDS
-        for node in self._nodes:
-            if node.address == header.leader.address and node.failed_at < recently:
-                self._preferred = node
+def longest_wait(wait: float) -> float:
+    """Returns how long the cluster may take for a wait, because it allows for slow clocks."""
+    return wait + wait / 256
 
 
 async def _while_alive(node: Node, attempt: asyncio.Task[Any], backoff: Backoff) -> Any:

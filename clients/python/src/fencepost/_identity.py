@@ -9,6 +9,7 @@ from collections.abc import Callable
 
 from ._errors import CallFailedError
 from ._node import AttemptError, Node
+from ._nodes import Nodes
 from .v1.cluster_pb2 import StatusRequest, StatusResponse
 from .v1.issuer_pb2 import ResponseHeader
 
@@ -19,77 +20,112 @@ _TOKENS_PER_TERM = 1 << 16
 
 class Identity:
     def __init__(self, required_id: str | None, on_replaced: Callable[[], None]) -> None:
-        self.cluster_id = ""
+        self.cluster_id = required_id or ""
         self.issuer = ""
         self.applied_index = 0
         self.last_token = 0
         self.verified = False
         self._required_id = required_id
         self._on_replaced = on_replaced
-        self._addresses: dict[str, str] = {}  # a node of each cluster that has answered
+        self._strangers: dict[Node, str] = {}  # nodes that have answered with another cluster id
         self._conflict = ""
-        self._requests: set[asyncio.Task[None]] = set()
+        self._survey: asyncio.Task[None] | None = None
 
     def accepts(self, node: Node, header: ResponseHeader) -> bool:
         """Returns whether a response is from the known cluster. If not, `verify` must decide."""
-        self._addresses[header.cluster_id] = node.address
         if header.cluster_id != self.cluster_id:
+            self._strangers[node] = header.cluster_id
             self.verified = False
             return False
         self.applied_index = max(self.applied_index, header.applied_index)
         return True
 
-    async def verify(self, nodes: list[Node], timeout: float) -> tuple[Node, ResponseHeader]:
-        """Returns a node of the cluster, and its header. A conflict between clusters is final."""
+    async def verify(self, nodes: Nodes, timeout: float) -> tuple[Node, ResponseHeader]:
+        """Returns a node of the cluster, and its header.
+
+        A conflict between clusters lasts until one of their addresses is no longer in DNS.
+        """
+        nodes.refresh()
+        if any(node.closed for node in self._strangers):
+            self._strangers, self._conflict = {}, ""
         if self._conflict:
             raise CallFailedError(self._conflict)
         statuses = await self._read_statuses(nodes, timeout)
-        node, status = max(statuses.items(), key=lambda item: _token_floor(item[1]))
-        header = status.header
-        ids = {each.header.cluster_id for each in statuses.values()}
-        if self._required_id and set(self._addresses) != {self._required_id}:
-            raise self._fail(f"only cluster {self._required_id} may answer")
-        if len(ids) > 1 or self.cluster_id in ids:
-            raise self._fail("the endpoints belong to different clusters")
-        if self.cluster_id:
+        own = {n: s for n, s in statuses.items() if s.header.cluster_id == self.cluster_id}
+        node, status = max((own or statuses).items(), key=lambda item: _token_floor(item[1]))
+        if problem := self._problem(status):
+            members = self._strangers | {node: status.header.cluster_id}
+            problem += ": " + ", ".join(f"{each} is in {id_}" for each, id_ in members.items())
+            # DNS may be out of date, and the addresses may now belong to another cluster.
+            if not self.cluster_id or any(n.address == n.endpoint for n in self._strangers):
+                self._conflict = problem
+                raise CallFailedError(problem)
+            if not own:
+                self._strangers = {}
+                raise AttemptError(f"{problem}; DNS may be out of date")
+        if not own:
+            if self.cluster_id:
+                if not any(map(nodes.is_confirmed, statuses)):
+                    self._strangers = {}
+                    raise AttemptError(f"{node} is in another cluster, but DNS does not confirm it")
+                self._on_replaced()
+            self.cluster_id, self.applied_index, own = status.header.cluster_id, 0, statuses
+        self.issuer = status.header.issuer
+        self.applied_index = max(
+            self.applied_index, *(s.header.applied_index for s in own.values())
+        )
+        self.last_token = max(self.last_token, *(s.last_token for s in own.values()))
+        for each in nodes.all:
+            if each not in own:
+                each.failed_at = time.monotonic()
+        self._strangers, self.verified = {}, True
+        return node, status.header
+
+    def _problem(self, status: StatusResponse) -> str | None:
+        """Returns why the client cannot simply continue with the cluster of `status`."""
+        ids = set(self._strangers.values())
+        if self._required_id and ids:
+            return f"only cluster {self._required_id} may answer"
+        if ids - {status.header.cluster_id}:
+            return "the endpoints belong to different clusters"
+        if self.cluster_id and ids:
             if not _token_floor(status):
-                raise AttemptError(f"the new cluster at {node.address} issues no tokens yet")
-            if header.issuer != self.issuer or _token_floor(status) <= self.last_token:
-                raise self._fail("the new cluster has another issuer, or lower tokens")
-            self._on_replaced()
-        self.cluster_id, self.issuer = header.cluster_id, header.issuer
-        self.applied_index = max(each.header.applied_index for each in statuses.values())
-        self.last_token = max(each.last_token for each in statuses.values())
-        self.verified = True
-        return node, header
+                self._strangers = {}
+                raise AttemptError("the new cluster issues no tokens yet")
+            if status.header.issuer != self.issuer or _token_floor(status) <= self.last_token:
+                return "the new cluster has another issuer, or lower tokens"
+        return None
 
-    def _fail(self, reason: str) -> CallFailedError:
-        nodes = (f"{address} is in {cluster}" for cluster, address in self._addresses.items())
-        self._conflict = f"{reason}: {', '.join(nodes)}"
-        return CallFailedError(self._conflict)
-
-    async def _read_statuses(self, nodes: list[Node], timeout: float) -> dict[Node, StatusResponse]:
+    async def _read_statuses(self, nodes: Nodes, timeout: float) -> dict[Node, StatusResponse]:
         statuses: dict[Node, StatusResponse] = {}
         errors: list[AttemptError] = []
+        enough: asyncio.Future[None] = asyncio.Future()
 
         async def read(node: Node) -> None:
             try:
                 statuses[node] = await node.send(StatusRequest(), timeout)
-                self.accepts(node, statuses[node].header)
             except AttemptError as error:
+                nodes.avoid(node)
                 errors.append(error)
+            else:
+                # A known cluster counts as replaced only if none of its nodes answers.
+                if self.accepts(node, statuses[node].header) or not self.cluster_id:
+                    asyncio.get_running_loop().call_later(_GRACE, enough.cancel)
 
-        pending = self._requests = {asyncio.create_task(read(node)) for node in nodes}
-        while pending and not statuses:
-            _, pending = await asyncio.wait(pending, return_when=asyncio.FIRST_COMPLETED)
-        if pending:
-            # A known cluster counts as replaced only if none of its nodes answers.
-            await asyncio.wait(pending, timeout=None if self.cluster_id else _GRACE)
+        async def read_added(lookup: asyncio.Task[list[Node]]) -> None:
+            await asyncio.wait([lookup], timeout=timeout)
+            if lookup.done():
+                await asyncio.gather(*map(read, lookup.result()))
+
+        async def survey() -> None:
+            await asyncio.gather(*map(read, known), *map(read_added, lookups))
+
+        known, lookups = nodes.all, list(nodes.lookups.values())
+        self._survey = asyncio.create_task(survey())
+        await asyncio.wait([self._survey, enough], return_when=asyncio.FIRST_COMPLETED)
         if not statuses:
+            errors.append(AttemptError("no endpoint has an address"))
             raise max(errors, key=lambda error: (not error.retryable, error.timed_out))
-        for node in nodes:
-            if node not in statuses:
-                node.failed_at = time.monotonic()
         return statuses
 
 

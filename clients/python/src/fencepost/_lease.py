@@ -22,6 +22,7 @@ class Grant:
         self.holder = holder
         self.sent = sent  # of the last acknowledged request
         self.ttl = lease_ms / 1000
+        self.failure = ""  # of the last attempt to renew
         self._pid = os.getpid()
         self._lock = threading.RLock()
         self._end_reason: str | None = None
@@ -36,16 +37,19 @@ class Grant:
         # This comes first, because a forked child may have inherited the lock in a locked state.
         if os.getpid() != self._pid:
             return LeaseLostError(self.fence.resource, "it belongs to the parent process")
-        with self._lock:
-            if self.remaining(_clock.now()) <= 0:
-                self.end("no renewal was acknowledged in time")
-            reason = self._end_reason
+        # A live lease needs no lock: a signal handler that interrupts `check` may wait for `close`.
+        if not self._end_reason and self.remaining(_clock.now()) <= 0:
+            with self._lock:
+                if self.remaining(_clock.now()) <= 0:
+                    cause = self.failure and f": {self.failure}"
+                    self.end(f"no renewal was acknowledged in time{cause}")
+        reason = self._end_reason
         return LeaseLostError(self.fence.resource, reason) if reason else None
 
     def extend(self, sent: _clock.Instant, lease_ms: int) -> None:
         with self._lock:
             if not self.loss():
-                self.sent, self.ttl = sent, lease_ms / 1000
+                self.sent, self.ttl, self.failure = sent, lease_ms / 1000, ""
 
     def end(self, reason: str = _RELEASED) -> None:
         """Ends the lease. The first reason is final."""

@@ -15,7 +15,6 @@ import grpc
 from google.protobuf.message import DecodeError, Message
 from google.rpc import error_details_pb2, status_pb2
 
-from ._errors import CallFailedError
 from ._fork import gate
 from ._settings import Credentials
 from .v1.cluster_pb2 import StatusRequest
@@ -28,13 +27,15 @@ Code = grpc.StatusCode
 # The pause before a probe, and its first timeout. A waiter has 1.5 s to reach another node.
 PROBE_SECONDS = 0.5
 
+# Streams that were reset, proxies, and other servers at an outdated address give these codes.
+_TRANSPORT_CODES = (Code.CANCELLED, Code.INTERNAL, Code.UNKNOWN, Code.UNIMPLEMENTED)
+
 _CHANNEL_OPTIONS = (
     ("grpc.enable_retries", 0),
     ("grpc.enable_http_proxy", 0),
     ("grpc.use_local_subchannel_pool", 1),
     ("grpc.initial_reconnect_backoff_ms", 100),
     ("grpc.max_reconnect_backoff_ms", 1000),
-    ("grpc.dns_min_time_between_resolutions_ms", 1000),
     # Replaces a connection that the network has dropped silently. Failover does not wait for this.
     ("grpc.keepalive_time_ms", 10_000),
     ("grpc.http2.ping_timeout_ms", 20_000),
@@ -49,7 +50,8 @@ class AttemptError(Exception):
     ) -> None:
         super().__init__(message)
         self.code = code
-        transport = info is None and code in (Code.CANCELLED, Code.INTERNAL, Code.UNKNOWN)
+        self.is_from_node = info is not None
+        transport = info is None and code in _TRANSPORT_CODES
         self.unavailable = transport or code in (Code.UNAVAILABLE, Code.DEADLINE_EXCEEDED)
         # A node may notice the deadline first, and cancel the call.
         self.timed_out = code in (Code.DEADLINE_EXCEEDED, Code.CANCELLED)
@@ -57,27 +59,37 @@ class AttemptError(Exception):
         self.retry_after = int(delay) / 1000 if delay.isdecimal() else 0.0
         self.retryable = self.unavailable or (code is Code.RESOURCE_EXHAUSTED and delay.isdecimal())
 
-    def final(self) -> CallFailedError:
-        return CallFailedError(str(self), int(self.code.value[0]))
-
 
 class Node:
-    def __init__(self, address: str, credentials: Credentials | None) -> None:
+    """The channel to one IP address of an endpoint."""
+
+    def __init__(self, endpoint: str, address: str, credentials: Credentials | None) -> None:
+        self.endpoint = endpoint
         self.address = address
+        self.credentials = credentials
+        self.closed = False
         self.failed_at = -math.inf
         self._metadata = []
         target = f"dns:///{address}"
+        # TLS checks the certificate against the authority.
+        options = [*_CHANNEL_OPTIONS, ("grpc.default_authority", endpoint)]
         if credentials is None:
-            self._channel = grpc.insecure_channel(target, _CHANNEL_OPTIONS)
+            self._channel = grpc.insecure_channel(target, options)
         else:
             tls = grpc.ssl_channel_credentials(credentials.ca, credentials.key, credentials.cert)
-            self._channel = grpc.secure_channel(target, tls, _CHANNEL_OPTIONS)
+            self._channel = grpc.secure_channel(target, tls, options)
             if credentials.access_token:
                 self._metadata.append(("authorization", f"Bearer {credentials.access_token}"))
         self._methods = vars(IssuerStub(self._channel)) | vars(ClusterStub(self._channel))
         self._probes: dict[float, asyncio.Task[float | AttemptError]] = {}
 
+    def __str__(self) -> str:
+        is_named = self.address != self.endpoint
+        return f"{self.endpoint} at {self.address}" if is_named else self.address
+
     def close(self) -> None:
+        """Closes the channel, which fails its open calls."""
+        self.closed = True
         self._channel.close()
 
     async def send(self, request: Message, timeout: float) -> Any:
@@ -86,6 +98,8 @@ class Node:
         deadline = time.monotonic() + timeout
 
         def start() -> Any:
+            if self.closed:
+                raise AttemptError(f"{self}: the address or the credentials have changed")
             remaining = deadline - time.monotonic()
             return method.future(request, remaining, self._metadata, wait_for_ready=False)
 
@@ -99,11 +113,11 @@ class Node:
             if isinstance(request, AcquireRequest):
                 request.attempt += 1
         if (code := call.code()) is not Code.OK:
-            message = f"{self.address}: {code.name}: {call.details()}"
+            message = f"{self}: {code.name}: {call.details()}"
             raise AttemptError(message, code, _error_info(call))
         response = call.result()
         if not response.header.cluster_id:
-            raise AttemptError(f"{self.address} is in no cluster: {response.header.why_no_part}")
+            raise AttemptError(f"{self} is in no cluster: {response.header.why_no_part}")
         return response
 
     def probe(self, timeout: float) -> asyncio.Task[float | AttemptError]:

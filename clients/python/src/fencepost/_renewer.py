@@ -8,6 +8,7 @@ from . import _clock
 from ._cluster import ATTEMPT_SECONDS, Cluster, log
 from ._errors import CallFailedError
 from ._lease import Grant
+from ._node import AttemptError, Code
 from .v1 import issuer_pb2 as pb
 
 # The limit of a RenewRequest.
@@ -15,10 +16,11 @@ _BATCH_MAX = 400
 # Timers stand still during a suspend, so they must read the clock this often.
 _TICK_MAX = 0.1
 
+REVOKED = "an operator revoked it"
 _END_REASONS = {
     pb.ENDED_HOW_RELEASED: "another program released it",
     pb.ENDED_HOW_EXPIRED: "it expired",
-    pb.ENDED_HOW_REVOKED: "an operator revoked it",
+    pb.ENDED_HOW_REVOKED: REVOKED,
     pb.ENDED_HOW_SUPERSEDED: "the same holder acquired the resource again",
 }
 
@@ -89,8 +91,10 @@ class Renewer:
         self._tick_within(delay - _clock.now().since(now))
         for due in due_by_ttl.values():
             for start in range(0, len(due), _BATCH_MAX):
-                batch = due[start : start + _BATCH_MAX]
-                self._grants |= dict.fromkeys(batch, asyncio.create_task(self._renew(batch)))
+                self._start(due[start : start + _BATCH_MAX])
+
+    def _start(self, batch: list[Grant]) -> None:
+        self._grants |= dict.fromkeys(batch, asyncio.create_task(self._renew(batch)))
 
     async def _renew(self, batch: list[Grant]) -> None:
         """Retries until the cluster answers, or all leases of the batch have ended."""
@@ -101,15 +105,26 @@ class Renewer:
                 raise asyncio.CancelledError
             return renew_request(batch)
 
+        def retry(error: AttemptError) -> bool:
+            failure = self._cluster.explain(error)
+            for grant in batch:
+                grant.failure = failure
+            return len(batch) == 1 or error.code is not Code.PERMISSION_DENIED
+
         try:
             response, sent = await self._cluster.call(
                 request,
                 deadline=math.inf,
                 attempt_timeout=min(ATTEMPT_SECONDS, batch[0].ttl / 6),
-                retry_all=True,
+                retry=retry,
             )
         except CallFailedError as error:
-            log.warning("%d leases cannot be renewed: %s", len(batch), error)
+            if error.code is None:
+                log.warning("%d leases cannot be renewed: %s", len(batch), error)
+            else:
+                # A permission that was withdrawn for one resource fails the whole call.
+                for half in filter(None, (batch[::2], batch[1::2])):
+                    self._start(half)
             return
         for grant, outcome in zip(batch, response.outcomes, strict=False):
             if outcome.HasField("renewed"):

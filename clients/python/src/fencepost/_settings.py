@@ -6,6 +6,7 @@ import re
 import secrets
 import socket
 from collections.abc import Iterable
+from contextlib import suppress
 from dataclasses import dataclass
 from datetime import timedelta
 
@@ -28,6 +29,14 @@ class Credentials:
     cert: bytes | None
     key: bytes | None
     access_token: str | None
+    files: tuple[File | None, ...]
+
+    def reread(self) -> "Credentials":
+        """Returns what the files contain now, or `self` if they are invalid or are pipes."""
+        if all(os.path.isfile(os.path.expanduser(file)) for file in self.files if file):
+            with suppress(InvalidArgumentError):
+                return _read_credentials(*self.files) or self
+        return self
 
 
 @dataclass(frozen=True)
@@ -97,6 +106,12 @@ def unique_holder(start: str | None) -> str:
 def credentials(
     ca: File | None, cert: File | None, key: File | None, access_token_file: File | None
 ) -> Credentials | None:
+    given = {"ca": ca, "cert": cert, "key": key, "access_token_file": access_token_file}
+    return _read_credentials(*(_variable(f) if path is None else path for f, path in given.items()))
+
+
+def _read_credentials(*files: File | None) -> Credentials | None:
+    ca, cert, key, access_token_file = files
     certificate = rb".*-----BEGIN CERTIFICATE-----.*"
     private_key = rb".*-----BEGIN (RSA |EC )?PRIVATE KEY-----.*"
     ca_pem = _read("ca", ca, certificate, "a PEM certificate")
@@ -106,15 +121,15 @@ def credentials(
     if bool(cert_pem) != bool(key_pem):
         raise InvalidArgumentError("key" if cert_pem else "cert", "set both cert and key")
     if ca_pem:
-        return Credentials(ca_pem, cert_pem, key_pem, token.strip().decode() if token else None)
+        access_token = token.strip().decode() if token else None
+        return Credentials(ca_pem, cert_pem, key_pem, access_token, files)
     if cert_pem or token:
         raise InvalidArgumentError("ca", "must be set to use a certificate or an access token")
     return None
 
 
-def _read(field: str, given: File | None, pattern: bytes, expected: str) -> bytes | None:
+def _read(field: str, path: File | None, pattern: bytes, expected: str) -> bytes | None:
     """Returns the contents of a file. Errors omit the path, which may be a misplaced secret."""
-    path = _variable(field) if given is None else given
     if path is None:
         return None
     try:

@@ -1,5 +1,6 @@
 """ASGI middleware that reads the fencing headers, and answers a stale write with 409."""
 
+import inspect
 import json
 from collections.abc import Awaitable, Callable, Mapping, MutableMapping
 from typing import Any
@@ -29,6 +30,8 @@ class _RejectedError(FencepostError):
 
 def fence_of(request: Mapping[str, Any]) -> Fence:
     """Returns the fence of an ASGI scope or a Starlette `Request`. No token leads to 400."""
+    if not isinstance(request, Mapping):
+        raise InvalidArgumentError("request", "must be an ASGI scope or a Starlette Request")
     if _SCOPE_KEY not in request:
         raise RuntimeError("FencingMiddleware is not installed, or ignores this request")
     fence: Fence | None = request[_SCOPE_KEY]
@@ -59,6 +62,12 @@ class FencingMiddleware:
         issuer: str | None = None,
         ignore: Callable[[Scope], bool] | None = None,
     ) -> None:
+        for field, function in {"app": app, "resource_of": resource_of, "ignore": ignore}.items():
+            if not callable(function) and (function is not None or field == "app"):
+                raise InvalidArgumentError(field, "must be callable")
+            # A coroutine is always true, so an async `ignore` would exempt all requests.
+            if field != "app" and inspect.iscoroutinefunction(function):
+                raise InvalidArgumentError(field, "must not be async")
         if issuer is not None:
             _validate.name("issuer", issuer, _validate.NAME_CHARS_MAX)
         self._app = app

@@ -52,7 +52,7 @@ class GuardedTable:
         key_column: str = "id",
         token_column: str = "fencing_token",
     ) -> None:
-        if dialect not in _DIALECTS:
+        if not isinstance(dialect, str) or dialect not in _DIALECTS:
             raise InvalidArgumentError("dialect", f"must be one of {', '.join(_DIALECTS)}")
         self._dialect = _DIALECTS[dialect]
         self._is_mysql = dialect == "mysql"
@@ -93,7 +93,11 @@ class GuardedTable:
         """`update` for a cursor whose methods are async, such as psycopg's `AsyncCursor`."""
         update = self._update(cursor, key, token, values)
         for is_last in (False, True):
-            await cursor.execute(*update)
+            if not inspect.isawaitable(executing := cursor.execute(*update)):
+                raise InvalidArgumentError(
+                    "cursor", "is not asynchronous; roll back, and use update"
+                )
+            await executing
             if cursor.rowcount > 0:
                 return
             await cursor.execute(self._select, (key,))
@@ -104,6 +108,8 @@ class GuardedTable:
     ) -> tuple[str, tuple[object, ...]]:
         if not hasattr(cursor, "fetchall"):
             raise InvalidArgumentError("cursor", "must be a cursor, such as connection.cursor()")
+        if key is None:
+            raise InvalidArgumentError("key", "must not be None")
         _validate.token("token", token)
         if not isinstance(values, Mapping):
             raise InvalidArgumentError("values", "must map names of columns to values")

@@ -1,0 +1,170 @@
+"""Finds the nodes behind the endpoints, and chooses one for each attempt.
+
+Each address of a name is a node with its own channel. gRPC's resolver would stay at a frozen
+address, and make calls wait for DNS. Here, calls use the known addresses during a lookup.
+"""
+
+import asyncio
+import math
+import socket
+import threading
+import time
+from collections.abc import Collection
+from contextlib import suppress
+from ipaddress import ip_address
+
+from ._node import AttemptError, Node
+from ._settings import Settings
+from .v1.issuer_pb2 import ResponseHeader
+
+# Followers name a failed leader until they have elected another one.
+_AVOID_SECONDS = 5.0
+_REFRESH_INTERVAL = 1.0
+# How long refreshes continue after a failure. This covers the longest attempt that can follow.
+_REFRESH_SECONDS = 20.0
+# Errors mention a lookup that has taken so long.
+_SLOW_SECONDS = 0.25
+
+
+class Nodes:
+    def __init__(self, settings: Settings) -> None:
+        self.all: list[Node] = []
+        # The lookups in progress. Each returns the nodes that it has added.
+        self.lookups: dict[str, asyncio.Task[list[Node]]] = {}
+        self._credentials = settings.credentials
+        self._names = [endpoint for endpoint in settings.endpoints if not _is_ip(endpoint)]
+        self._addresses = {
+            endpoint: [] if endpoint in self._names else [endpoint]
+            for endpoint in settings.endpoints
+        }
+        self._dns_errors: dict[str, str] = {}
+        self._preferred: Node | None = None
+        self._answering: Node | None = None
+        self._refresh_until = -math.inf
+        self._timer: asyncio.TimerHandle | None = None
+        self._update()
+
+    def close(self) -> None:
+        for node in self.all:
+            node.close()
+
+    def choose(self, tried: Collection[Node]) -> Node:
+        untried = [node for node in self.all if node not in tried] or self.all
+        if self._preferred in untried:
+            return self._preferred
+        return min(untried, key=lambda node: node.failed_at)
+
+    def prefer(self, answered: Node, header: ResponseHeader) -> None:
+        self._preferred = self._answering = answered
+        self._refresh_until = -math.inf
+        leaders = [n for n in self.all if header.leader.address in (n.endpoint, n.address)]
+        if leaders and answered not in leaders:
+            leader = min(leaders, key=lambda node: node.failed_at)
+            if leader.failed_at < time.monotonic() - _AVOID_SECONDS:
+                self._preferred = leader
+
+    def avoid(self, failed: Node) -> None:
+        failed.failed_at = time.monotonic()
+        if self._preferred is failed:
+            self._preferred = None
+        if self._answering is failed:
+            self._answering = None
+        self.refresh()
+
+    def is_confirmed(self, node: Node) -> bool:
+        """Returns whether the address of a node is configured, or in a current answer of DNS."""
+        is_listed = node.address in self._addresses[node.endpoint]
+        return is_listed and node.endpoint not in self._dns_errors
+
+    def explain(self, error: AttemptError) -> str:
+        """Returns the message of an error, and its possible causes if no node has sent it."""
+        if not error.unavailable or error.is_from_node:
+            return str(error)
+        parts = [str(error)]
+        parts += (f"DNS lookup of {name}: {problem}" for name, problem in self._dns_errors.items())
+        parts.append(
+            "check that the cluster runs at the endpoints (FENCEPOST_ENDPOINTS): "
+            + ",".join(self._addresses)
+        )
+        if not self._credentials:
+            parts.append("if it requires TLS, set ca (FENCEPOST_CA)")
+        return "; ".join(parts)
+
+    def refresh(self) -> None:
+        """Looks up the names and reads the credentials, repeatedly until a node answers."""
+        self._refresh_until = time.monotonic() + _REFRESH_SECONDS
+        if self._timer is None:
+            self._tick()
+
+    def _tick(self) -> None:
+        self._timer = None
+        if time.monotonic() < self._refresh_until:
+            self._timer = asyncio.get_running_loop().call_later(_REFRESH_INTERVAL, self._tick)
+            self._credentials = self._credentials and self._credentials.reread()
+            self._update()
+            for name in self._names:
+                if name not in self.lookups:
+                    self.lookups[name] = asyncio.create_task(self._look_up(name))
+
+    async def _look_up(self, name: str) -> list[Node]:
+        loop = asyncio.get_running_loop()
+        slow = loop.call_later(_SLOW_SECONDS, self._dns_errors.setdefault, name, "no answer yet")
+        result = await _resolve(name)
+        slow.cancel()
+        del self.lookups[name]
+        if isinstance(result, OSError):
+            self._dns_errors[name] = result.strerror or str(result)
+            return []
+        self._dns_errors.pop(name, None)
+        self._addresses[name] = result
+        return self._update()
+
+    def _update(self) -> list[Node]:
+        """Replaces outdated nodes, except one that still answers. Returns the new ones."""
+        for node in self.all:
+            is_listed = node.address in self._addresses[node.endpoint]
+            is_current = is_listed and node.credentials == self._credentials
+            if not is_current and node is not self._answering:
+                node.close()
+        kept = {(node.endpoint, node.address): node for node in self.all if not node.closed}
+        added = [
+            Node(endpoint, address, self._credentials)
+            for endpoint, addresses in self._addresses.items()
+            for address in addresses
+            if (endpoint, address) not in kept
+        ]
+        self.all = [*kept.values(), *added]
+        return added
+
+
+def _is_ip(endpoint: str) -> bool:
+    try:
+        ip_address(endpoint.rpartition(":")[0].strip("[]"))
+    except ValueError:
+        return False
+    return True
+
+
+async def _resolve(name: str) -> list[str] | OSError:
+    """Returns the addresses of host:port. The threads of `loop.getaddrinfo` would delay an exit."""
+    loop = asyncio.get_running_loop()
+    results: asyncio.Queue[list[str] | OSError] = asyncio.Queue()
+    host, _, port = name.rpartition(":")
+
+    def resolve() -> None:
+        result: list[str] | OSError
+        try:
+            # Bytes bypass the IDNA codec, which has errors of another type.
+            found = socket.getaddrinfo(host.encode(), None, type=socket.SOCK_STREAM)
+            ips = dict.fromkeys(str(entry[4][0]) for entry in found)
+            result = [f"[{ip}]:{port}" if ":" in ip else f"{ip}:{port}" for ip in ips]
+        except OSError as error:
+            result = error
+        with suppress(RuntimeError):  # A lookup can outlast the loop.
+            loop.call_soon_threadsafe(results.put_nowait, result)
+
+    try:
+        threading.Thread(target=resolve, name="fencepost-dns", daemon=True).start()
+    except RuntimeError as error:
+        return OSError(str(error))
+    return await results.get()
