@@ -34,6 +34,8 @@ interface RequestKey {
 
 /** Acquires one lock, and remembers what it must withdraw or release afterwards. */
 export class Acquisition {
+  /** Whether the release has found that an operator had revoked the grant. */
+  revoked = false;
   readonly #names: { resource: string; holder: string };
   readonly #ttlMs: number;
   readonly #waitEnd: number;
@@ -81,7 +83,9 @@ export class Acquisition {
       if (outcome.case === "granted") this.#record(outcome.value);
     }
     const key = this.#granted;
-    if (key) await this.router.call(Issuer.method.release, () => key, { timeoutMs });
+    if (!key) return;
+    const { outcome } = await this.router.call(Issuer.method.release, () => key, { timeoutMs });
+    this.revoked = outcome.case === "ended" && outcome.value.how === EndedHow.REVOKED;
   }
 
   /** Uses one request id. Returns nothing if the acquisition must start again. */

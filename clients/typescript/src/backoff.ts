@@ -15,21 +15,18 @@ export class Backoff<Node> {
    * An urgent call tries all nodes before it allows more time. Other calls allow more after each timeout, because
    * short attempts at one node after another only add to the work of a busy leader.
    */
-  constructor(
-    private readonly nodes: number,
-    private readonly isUrgent: boolean,
-  ) {}
+  constructor(private readonly isUrgent: boolean) {}
 
-  /** Records a failure of `failed`, and returns the pause before the next attempt. */
-  next(failed: Node[], timedOut: boolean): number {
+  /** Records a failure at some of the `nodes`, and returns the pause before the next attempt. */
+  next(failed: Node[], timedOut: boolean, nodes: Node[]): number {
     for (const node of failed) this.tried.add(node);
     if (timedOut) this.#timeouts += failed.length;
     if (timedOut && !this.isUrgent) this.#doubleTimeouts();
     const jitter = 1 - Math.random() / 4;
-    if (this.tried.size < this.nodes) return PAUSE_MS * jitter;
+    if (nodes.some((node) => !this.tried.has(node))) return PAUSE_MS * jitter;
 
     // One timeout suggests a frozen node. Many suggest a slow network, even if another node is down.
-    if (this.isUrgent && 2 * this.#timeouts >= this.nodes) this.#doubleTimeouts();
+    if (this.isUrgent && 2 * this.#timeouts >= nodes.length) this.#doubleTimeouts();
     this.tried.clear();
     this.#timeouts = 0;
     this.#pauseMs = Math.min(2 * this.#pauseMs, PAUSE_MS_MAX);

@@ -1,5 +1,5 @@
 import { Acquisition } from "./acquisition.js";
-import { CallFailedError, ClientClosedError, InvalidArgumentError } from "./errors.js";
+import { CallFailedError, ClientClosedError, InvalidArgumentError, LeaseLostError } from "./errors.js";
 import { Issuer } from "./gen/fencepost/v1/issuer_pb.js";
 import type { Grant, Lease } from "./lease.js";
 import { Renewer } from "./renewer.js";
@@ -123,13 +123,16 @@ export class Client {
     }
 
     this.#renewer.add(grant);
+    let result: T;
     try {
-      return await runWork(work, grant.toLease());
+      result = await runWork(work, grant.toLease());
     } finally {
       const timeoutMs = grant.isLive() || this.#closing ? undefined : LOST_RELEASE_MS;
       grant.end("it was released");
       await cleanUp(timeoutMs);
     }
+    if (acquisition.revoked) throw new LeaseLostError(resource, "the cluster reports it as revoked");
+    return result;
   }
 
   /** Runs `call` with a signal that aborts when the caller cancels or the client closes. */

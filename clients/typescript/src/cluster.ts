@@ -2,11 +2,13 @@ import { setMaxListeners } from "node:events";
 
 import { status } from "@grpc/grpc-js";
 
+import type { Directory } from "./directory.js";
 import type { Endpoint } from "./endpoint.js";
 import { CallFailedError, ClientClosedError } from "./errors.js";
 import { Cluster, type StatusResponse } from "./gen/fencepost/v1/cluster_pb.js";
 import type { ResponseHeader } from "./gen/fencepost/v1/issuer_pb.js";
 import { isRetryable, StatusError } from "./status.js";
+import { sleep } from "./time.js";
 
 /** How long the other endpoints may take after the first has answered. */
 const GRACE_MS = 200;
@@ -18,8 +20,9 @@ export type NodeStatus = StatusResponse & { header: ResponseHeader; endpoint: En
 /**
  * The cluster that a client belongs to.
  *
- * A second cluster id means that the endpoints are misconfigured, or that the cluster lost its disks and was formed
- * anew. The client follows a new cluster only if no old node answers, the issuer is the same, and the tokens are higher.
+ * A second cluster id means that the endpoints are misconfigured, that DNS is out of date, or that the cluster lost its
+ * disks and was formed anew. The client follows a new cluster only if no old node answers, the issuer is the same, and
+ * the tokens are higher.
  */
 export class KnownCluster {
   id = "";
@@ -28,12 +31,12 @@ export class KnownCluster {
   /** While this is false, calls must `verify` first. */
   verified = false;
   #lastToken = 0n;
-  /** Final: no later call succeeds. */
-  #conflict?: CallFailedError;
+  /** No call succeeds until the address of one of these nodes is no longer in DNS. */
+  #conflict?: { error: CallFailedError; nodes: NodeStatus[] };
   #survey?: AbortController;
 
   constructor(
-    private readonly endpoints: Endpoint[],
+    private readonly directory: Directory,
     private readonly requiredId: string | undefined,
     private readonly onReplaced: () => void,
   ) {}
@@ -43,7 +46,7 @@ export class KnownCluster {
     assertMember(endpoint, header);
     if (header.clusterId !== this.id) {
       this.verified = false;
-      throw new StatusError(`${endpoint.address} belongs to cluster ${header.clusterId}`, status.UNAVAILABLE);
+      throw new StatusError(`${endpoint.label} belongs to cluster ${header.clusterId}`, status.UNAVAILABLE);
     }
     if (header.appliedIndex > this.appliedIndex) this.appliedIndex = header.appliedIndex;
   }
@@ -54,13 +57,22 @@ export class KnownCluster {
 
   /** Asks all endpoints for their cluster, and returns the first response. */
   async verify(timeoutMs: number): Promise<NodeStatus> {
-    if (this.#conflict) throw this.#conflict;
-    const nodes = await this.#askAll(timeoutMs);
-    const { clusterId, issuer } = nodes[0].header;
+    this.directory.refresh();
+    if (this.#conflict?.nodes.every(({ endpoint }) => !endpoint.closed)) throw this.#conflict.error;
+    const expected = this.id || this.requiredId;
+    const all = await this.#askAll(timeoutMs, expected);
+    const own = all.filter(({ header }) => header.clusterId === expected);
+    // An address from DNS may be out of date, and may now belong to another cluster.
+    const mayPass = expected && all.every((node) => own.includes(node) || node.endpoint.address !== node.endpoint.name);
+    const nodes = mayPass && own.length > 0 ? own : all;
+    const first = nodes[0]!;
+    const { clusterId, issuer } = first.header;
     const conflict = (problem: string) => {
-      const members = nodes.map((node) => `${node.endpoint.address} belongs to cluster ${node.header.clusterId}`);
-      this.#conflict = new CallFailedError(`${problem}: ${members.join(", ")}`);
-      return this.#conflict;
+      const members = nodes.map((node) => `${node.endpoint.label} belongs to cluster ${node.header.clusterId}`);
+      const message = `${problem}: ${members.join(", ")}`;
+      if (mayPass) return new StatusError(`${message}; DNS may be out of date`, status.UNAVAILABLE);
+      this.#conflict = { error: new CallFailedError(message), nodes };
+      return this.#conflict.error;
     };
     if (nodes.some((node) => node.header.clusterId !== clusterId))
       throw conflict("the endpoints belong to different clusters");
@@ -72,6 +84,8 @@ export class KnownCluster {
       if (issuing.every((node) => node.floor + (node.term << TOKEN_TERM_SHIFT) <= this.#lastToken)) {
         throw conflict(`the cluster after ${this.id} issues lower tokens`);
       }
+      if (!nodes.some(({ endpoint }) => this.directory.isConfirmed(endpoint)))
+        throw conflict("DNS does not confirm the address of a new cluster");
       this.appliedIndex = 0n;
       this.onReplaced();
     }
@@ -82,16 +96,18 @@ export class KnownCluster {
       this.observe(node.endpoint, node.header);
       this.observeToken(node.lastToken);
     }
-    return nodes[0];
+    for (const node of all) if (!nodes.includes(node)) this.directory.avoid(node.endpoint);
+    return first;
   }
 
   close(): void {
     this.#survey?.abort(new ClientClosedError());
   }
 
-  async #askAll(timeoutMs: number): Promise<[NodeStatus, ...NodeStatus[]]> {
+  /** Returns at least one response. */
+  async #askAll(timeoutMs: number, expected: string | undefined): Promise<NodeStatus[]> {
     const survey = (this.#survey = new AbortController());
-    setMaxListeners(this.endpoints.length, survey.signal);
+    setMaxListeners(0, survey.signal);
     const nodes: NodeStatus[] = [];
     const errors: unknown[] = [];
     let grace: NodeJS.Timeout | undefined;
@@ -101,21 +117,26 @@ export class KnownCluster {
         assertMember(endpoint, response.header);
         nodes.push({ ...response, header: response.header, endpoint });
         // Before the client leaves a cluster, its nodes get the full timeout.
-        if (!this.id) grace ??= setTimeout(() => survey.abort(), GRACE_MS);
+        if (!expected || response.header.clusterId === expected) grace ??= setTimeout(() => survey.abort(), GRACE_MS);
       } catch (error) {
-        endpoint.failedAt = performance.now();
+        this.directory.avoid(endpoint);
         errors.push(error);
       }
     };
-    await Promise.all(this.endpoints.map(ask));
+    const askAdded = async (lookup: Promise<Endpoint[]>) => {
+      const timeout = sleep(timeoutMs, survey.signal).catch(() => {});
+      await Promise.all(((await Promise.race([lookup, timeout])) ?? []).map(ask));
+    };
+    await Promise.all([...this.directory.endpoints.map(ask), ...[...this.directory.lookups.values()].map(askAdded)]);
     clearTimeout(grace);
-    const [first, ...others] = nodes;
-    if (!first) throw errors.find((error) => !isRetryable(error)) ?? errors.at(-1);
-    return [first, ...others];
+    survey.abort();
+    if (nodes.length > 0) return nodes;
+    errors.unshift(new StatusError("no endpoint has an address", status.UNAVAILABLE));
+    throw errors.find((error) => !isRetryable(error)) ?? errors.at(-1);
   }
 }
 
-function assertMember({ address }: Endpoint, header: ResponseHeader | undefined): asserts header is ResponseHeader {
+function assertMember({ label }: Endpoint, header: ResponseHeader | undefined): asserts header is ResponseHeader {
   if (header?.clusterId) return;
-  throw new StatusError(`${address}: ${header?.whyNoPart || "the node is not part of a cluster"}`, status.UNAVAILABLE);
+  throw new StatusError(`${label}: ${header?.whyNoPart || "the node is not part of a cluster"}`, status.UNAVAILABLE);
 }

@@ -1,31 +1,35 @@
 import { X509Certificate } from "node:crypto";
-import { isIP } from "node:net";
-import { checkServerIdentity, createSecureContext, type SecureContext } from "node:tls";
-
-import { credentials, type ChannelCredentials, type ChannelOptions } from "@grpc/grpc-js";
+import { readFileSync, statSync } from "node:fs";
+import { createSecureContext, type SecureContext } from "node:tls";
 
 import { InvalidArgumentError } from "./errors.js";
-import { readSmallFile, type TlsFiles } from "./settings.js";
+import type { Settings } from "./settings.js";
 
-/** Returns the credentials of the channel to `address`, and the options that they need. */
-export function channelSecurity(address: string, files: TlsFiles | undefined): [ChannelCredentials, ChannelOptions] {
-  if (!files) return [credentials.createInsecure(), {}];
-  const host = address.replace(/^\[|\]?:\d+$/g, "");
-  const tls = credentials.createFromSecureContext(load(files), {
-    checkServerIdentity: (_, certificate) => checkServerIdentity(host, certificate),
-  });
-  // grpc-js always sends a server name, and Node objects to an IP address there (DEP0123). Nodes ignore the name, and
-  // their certificate is still checked against the address.
-  return [tls, isIP(host) ? { "grpc.ssl_target_name_override": "fencepost.invalid" } : {}];
+/** Enough for a bundle of all public CAs. */
+const FILE_BYTES_MAX = 1 << 20;
+
+export interface Credentials {
+  tls?: SecureContext;
+  accessToken?: string;
+  /** The contents of all files. */
+  text?: string;
 }
 
-function load({ caFile, certFile, keyFile }: TlsFiles): SecureContext {
+/** Reads the files for TLS and the access token. Returns `previous` if they have not changed. */
+export function readCredentials({ tls }: Settings, previous: Credentials = {}): Credentials {
+  if (!tls) return previous;
+  const { caFile, certFile, keyFile, accessTokenFile } = tls;
   const ca = readCertificates("caFile", caFile);
   const cert = certFile && readCertificates("certFile", certFile);
   const key = keyFile && readSmallFile("keyFile", keyFile);
   if (keyFile && !key) throw new InvalidArgumentError("keyFile", "is empty");
+  const accessToken = accessTokenFile && readSmallFile("accessTokenFile", accessTokenFile);
+  if (accessTokenFile && !/^[!-~]+$/.test(accessToken ?? ""))
+    throw new InvalidArgumentError("accessTokenFile", "must contain one token and nothing else");
+  const text = [ca, cert, key, accessToken].join("\0");
+  if (text === previous.text) return previous;
   try {
-    return createSecureContext({ ca, cert, key });
+    return { tls: createSecureContext({ ca, cert, key }), accessToken, text };
   } catch (error) {
     throw new InvalidArgumentError("keyFile", `must contain the key of the certificate (${(error as Error).message})`);
   }
@@ -39,4 +43,16 @@ function readCertificates(field: string, path: string): string {
     throw new InvalidArgumentError(field, "must contain a certificate in PEM format");
   }
   return pem;
+}
+
+/** Returns the text of a file, without a byte order mark and whitespace at its ends. */
+function readSmallFile(field: string, path: string): string {
+  try {
+    const file = statSync(path);
+    if (file.isFile() && file.size <= FILE_BYTES_MAX) return readFileSync(path, "utf8").trim();
+  } catch (error) {
+    // The message omits the path, because users may pass the secret itself by mistake.
+    throw new InvalidArgumentError(field, `must name a readable file (${(error as NodeJS.ErrnoException).code})`);
+  }
+  throw new InvalidArgumentError(field, "must name a regular file of at most 1 MiB");
 }

@@ -1,12 +1,14 @@
+import { isIP } from "node:net";
+import { checkServerIdentity } from "node:tls";
+
 import { create, fromBinary, toBinary } from "@bufbuild/protobuf";
 import type { DescMessage, DescMethodUnary, MessageInitShape, MessageShape } from "@bufbuild/protobuf";
-import { Client, Metadata, status, type ChannelOptions } from "@grpc/grpc-js";
+import { ChannelCredentials, Client, Metadata, status, type ChannelOptions } from "@grpc/grpc-js";
 
+import type { Credentials } from "./credentials.js";
 import { Cluster } from "./gen/fencepost/v1/cluster_pb.js";
-import type { Settings } from "./settings.js";
 import { isRetryable, StatusError } from "./status.js";
 import { sleep } from "./time.js";
-import { channelSecurity } from "./tls.js";
 
 const PROBE_PAUSE_MS = 500;
 const CHANNEL_OPTIONS: ChannelOptions = {
@@ -17,7 +19,6 @@ const CHANNEL_OPTIONS: ChannelOptions = {
   "grpc.use_local_subchannel_pool": 1,
   "grpc.initial_reconnect_backoff_ms": 100,
   "grpc.max_reconnect_backoff_ms": 1000,
-  "grpc.dns_min_time_between_resolutions_ms": 1000,
   "grpc.client_idle_timeout_ms": 60_000,
   // Replaces connections that a firewall has dropped. Failover does not depend on it.
   "grpc.keepalive_time_ms": 10_000,
@@ -37,20 +38,40 @@ interface Probe {
   stop: AbortController;
 }
 
-/** The channel to one node. */
+/** Returns the host of `host:port`, without the brackets of IPv6. */
+export const hostOf = (name: string) => name.replace(/^\[|\]?:\d+$/g, "");
+
+/** The channel to one node: one IP `address` of a configured `name`. Both have a port. */
 export class Endpoint {
   /** When an attempt last failed here, by `performance.now()`. */
   failedAt = -Infinity;
+  closed = false;
+  /** For messages. */
+  readonly label: string;
   readonly #channel: Client;
+  /** The function that fails each open call. */
+  readonly #calls = new Set<(error: Error) => void>();
   readonly #metadata = new Metadata();
   readonly #probes = new Map<number, Probe>();
 
   constructor(
+    readonly name: string,
     readonly address: string,
-    { tls, accessToken }: Settings,
+    readonly credentials: Credentials,
   ) {
-    const [credentials, options] = channelSecurity(address, tls);
-    this.#channel = new Client(`dns:${address}`, credentials, { ...CHANNEL_OPTIONS, ...options });
+    this.label = name === address ? name : `${name} at ${address}`;
+    const { tls, accessToken } = credentials;
+    const host = hostOf(name);
+    const options = { ...CHANNEL_OPTIONS, "grpc.default_authority": name };
+    // grpc-js always sends a server name, and Node objects to an IP address there (DEP0123). Nodes ignore the name, and
+    // their certificate is still checked against the configured host.
+    if (tls) options["grpc.ssl_target_name_override"] = isIP(host) ? "fencepost.invalid" : host;
+    const security = tls
+      ? ChannelCredentials.createFromSecureContext(tls, {
+          checkServerIdentity: (_, certificate) => checkServerIdentity(host, certificate),
+        })
+      : ChannelCredentials.createInsecure();
+    this.#channel = new Client(`dns:${address}`, security, options);
     if (accessToken) this.#metadata.set("authorization", `Bearer ${accessToken}`);
   }
 
@@ -62,6 +83,7 @@ export class Endpoint {
   ): Promise<MessageShape<O>> {
     return new Promise((resolve, reject) => {
       signal?.throwIfAborted();
+      if (this.closed) throw this.#closedError();
       const call = this.#channel.makeUnaryRequest(
         `/${method.parent.typeName}/${method.name}`,
         (bytes) => Buffer.from(bytes),
@@ -72,7 +94,8 @@ export class Endpoint {
         (error, response) => {
           signal?.removeEventListener("abort", abort);
           stopProbing?.();
-          if (error) reject(StatusError.from(this.address, error));
+          this.#calls.delete(fail);
+          if (error) reject(StatusError.from(this.label, error));
           else resolve(response!);
         },
       );
@@ -83,11 +106,19 @@ export class Endpoint {
       const abort = () => fail(signal?.reason as Error);
       const stopProbing = probeMs ? this.#joinProbe(probeMs, fail) : undefined;
       signal?.addEventListener("abort", abort);
+      this.#calls.add(fail);
     });
   }
 
+  /** Also fails the open calls, which grpc-js would leave running. */
   close(): void {
+    this.closed = true;
+    for (const fail of this.#calls) fail(this.#closedError());
     this.#channel.close();
+  }
+
+  #closedError(): StatusError {
+    return new StatusError(`${this.label}: the address or the credentials have changed`, status.UNAVAILABLE);
   }
 
   /** Calls `fail` if the node stops answering. Returns the function that ends this. */

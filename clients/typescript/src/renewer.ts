@@ -1,3 +1,5 @@
+import { status } from "@grpc/grpc-js";
+
 import { CallFailedError } from "./errors.js";
 import { EndedHow, Issuer } from "./gen/fencepost/v1/issuer_pb.js";
 import type { Grant } from "./lease.js";
@@ -86,6 +88,12 @@ export class Renewer {
         await this.#call(batch, attemptMs);
       } catch (error) {
         for (const grant of batch.grants) grant.renewalError = error;
+        if (error instanceof CallFailedError && error.code === status.PERMISSION_DENIED && batch.grants.size > 1) {
+          // A permission that was withdrawn for one resource fails the whole call.
+          const rest = [...batch.grants];
+          await Promise.all([this.#renew(rest.splice(0, rest.length / 2)), this.#renew(rest)]);
+          return;
+        }
         await sleep(attemptMs / 4, batch.stop.signal).catch(() => {});
       }
     }
@@ -101,7 +109,8 @@ export class Renewer {
     };
     // The call ends with the first lease, so that longer ones do not inherit its short attempts.
     const timeoutMs = Math.min(...grants.map((grant) => grant.remainingMs()));
-    const limits = { attemptMs, timeoutMs, signal: batch.stop.signal };
+    const onFailure = (error: Error) => grants.forEach((grant) => (grant.renewalError = error));
+    const limits = { attemptMs, timeoutMs, onFailure, signal: batch.stop.signal };
     const { outcomes } = await this.router.call(Issuer.method.renew, request, limits);
     for (const [index, grant] of grants.entries()) {
       const outcome = outcomes[index]?.outcome;

@@ -3,7 +3,8 @@ import { status } from "@grpc/grpc-js";
 
 import { Backoff } from "./backoff.js";
 import { KnownCluster } from "./cluster.js";
-import { Endpoint } from "./endpoint.js";
+import { Directory } from "./directory.js";
+import type { Endpoint } from "./endpoint.js";
 import { Issuer, type ResponseHeader } from "./gen/fencepost/v1/issuer_pb.js";
 import { Semaphore } from "./semaphore.js";
 import type { Settings } from "./settings.js";
@@ -14,10 +15,10 @@ export const ATTEMPT_MS = 1000;
 const PROBE_MS = 500;
 /** In a larger burst, all attempts could time out while they wait for each other, and so could their retries. */
 const CONCURRENT_CALLS_MAX = 64;
-/** How long a node that has failed is not preferred, although others still name it as the leader. */
-const AVOID_MS = 5000;
 /** A waiting attempt that stayed open for so long was healthy, so its failure begins a new outage. */
 const HEALTHY_MS = 10_000;
+/** Longer than an election. */
+const WARNING_DELAY_MS = 3000;
 const WARNING_INTERVAL_MS = 60_000;
 
 export interface CallLimits {
@@ -28,23 +29,23 @@ export interface CallLimits {
   attemptMs?: number;
   /** The time that the call may also spend in a queue. */
   waitMs?: number;
+  /** Learns of each attempt that has failed and may be retried. */
+  onFailure?: (error: StatusError) => void;
 }
 
 /** Chooses a node for each call, and retries at the others. */
 export class Router {
   readonly cluster: KnownCluster;
   readonly timeoutMs: number;
-  readonly #endpoints: Endpoint[];
+  readonly #directory: Directory;
   readonly #ordinaryCalls = new Semaphore(CONCURRENT_CALLS_MAX);
-  /** The index of the endpoint that calls try first. */
-  #preferred = 0;
   #verifying?: Promise<void>;
   #warnedAt = -Infinity;
 
   constructor(settings: Settings, onClusterReplaced: () => void) {
     this.timeoutMs = settings.timeoutMs;
-    this.#endpoints = settings.endpoints.map((address) => new Endpoint(address, settings));
-    this.cluster = new KnownCluster(this.#endpoints, settings.clusterId, onClusterReplaced);
+    this.#directory = new Directory(settings);
+    this.cluster = new KnownCluster(this.#directory, settings.clusterId, onClusterReplaced);
   }
 
   /** Returns the first response of the known cluster. `request` runs just before each attempt is sent. */
@@ -65,12 +66,20 @@ export class Router {
     request: () => MessageInitShape<I>,
     limits: CallLimits & { begun: number; isUrgent: boolean },
   ): Promise<MessageShape<O>> {
-    const { begun, isUrgent, signal, timeoutMs = this.timeoutMs, attemptMs = ATTEMPT_MS, waitMs = 0 } = limits;
+    const {
+      begun,
+      isUrgent,
+      signal,
+      timeoutMs = this.timeoutMs,
+      attemptMs = ATTEMPT_MS,
+      waitMs = 0,
+      onFailure,
+    } = limits;
     let failingSince = begun;
     // The cluster allows for slow clocks, so its waits are slightly longer.
     const waitEnd = begun + waitMs + waitMs / 256;
     const remainingMs = () => waitEnd + timeoutMs - performance.now();
-    let backoff = new Backoff<Endpoint>(this.#endpoints.length, isUrgent);
+    let backoff = new Backoff<Endpoint>(isUrgent);
 
     for (;;) {
       signal?.throwIfAborted();
@@ -82,7 +91,7 @@ export class Router {
         if (!this.cluster.verified) {
           await abortable(this.#verify(Math.min(ATTEMPT_MS * factor, remainingMs())), signal);
         }
-        endpoint = this.#choose(backoff.tried);
+        endpoint = this.#directory.choose(backoff.tried);
         const response = await endpoint.attempt(method, request(), {
           timeoutMs: Math.min(limitMs, remainingMs()),
           probeMs: waitMs > 0 ? PROBE_MS * factor : undefined,
@@ -90,27 +99,29 @@ export class Router {
         });
         const { header } = response as { header?: ResponseHeader };
         this.cluster.observe(endpoint, header);
-        this.#prefer(endpoint, header);
+        this.#directory.prefer(endpoint, header);
         return response;
       } catch (error) {
-        if (endpoint && error instanceof StatusError) this.#avoid(endpoint);
+        if (endpoint && error instanceof StatusError) this.#directory.avoid(endpoint);
         if (!isRetryable(error)) throw error;
+        onFailure?.(new StatusError(this.#directory.explain(error), error.code, error.info));
         const now = performance.now();
         if (endpoint && waitMs > 0 && now - started > HEALTHY_MS) {
-          backoff = new Backoff(this.#endpoints.length, isUrgent);
+          backoff = new Backoff(isUrgent);
           failingSince = now;
         }
-        if (now < waitEnd && now - failingSince > timeoutMs) this.#warn(error);
+        if (now < waitEnd && now - failingSince > Math.min(timeoutMs, WARNING_DELAY_MS)) this.#warn(error);
 
         // A node that runs out of time reports this just before the deadline, possibly as UNAVAILABLE.
         const timedOut = error.code === status.DEADLINE_EXCEEDED || now - started > limitMs / 2;
-        const backoffMs = backoff.next(endpoint ? [endpoint] : this.#endpoints, timedOut);
+        const { endpoints } = this.#directory;
+        const backoffMs = backoff.next(endpoint ? [endpoint] : endpoints, timedOut, endpoints);
         const pauseMs = Math.max(backoffMs, Number(error.info?.retry_after_ms) || 0);
         const isLast = pauseMs >= remainingMs();
         await sleep(Math.min(pauseMs, remainingMs()), signal);
         if (isLast || remainingMs() <= 0) {
-          const message = `${method.name} did not succeed within ${Math.round(waitMs + timeoutMs)} ms: ${error.message}`;
-          throw new StatusError(message, error.code, error.info);
+          const failure = `${method.name} did not succeed within ${Math.round(waitMs + timeoutMs)} ms`;
+          throw new StatusError(`${failure}: ${this.#directory.explain(error)}`, error.code, error.info);
         }
       }
     }
@@ -118,41 +129,24 @@ export class Router {
 
   close(): void {
     this.cluster.close();
-    for (const endpoint of this.#endpoints) endpoint.close();
+    this.#directory.close();
   }
 
   /** Concurrent calls share one verification. */
   #verify(timeoutMs: number): Promise<void> {
     this.#verifying ??= this.cluster
       .verify(timeoutMs)
-      .then(({ endpoint, header }) => this.#prefer(endpoint, header))
+      .then(({ endpoint, header }) => this.#directory.prefer(endpoint, header))
       .finally(() => (this.#verifying = undefined));
     return this.#verifying;
   }
 
-  #choose(tried: Set<Endpoint>): Endpoint {
-    const inOrder = [...this.#endpoints.slice(this.#preferred), ...this.#endpoints];
-    // A round ends before `tried` contains all endpoints.
-    return inOrder.find((endpoint) => !tried.has(endpoint))!;
-  }
-
-  #prefer(answering: Endpoint, header: ResponseHeader | undefined): void {
-    const leader = this.#endpoints.find(({ address }) => address === header?.leader?.address);
-    const isUsable = leader && performance.now() - leader.failedAt > AVOID_MS;
-    this.#preferred = this.#endpoints.indexOf(isUsable ? leader : answering);
-  }
-
-  #avoid(failed: Endpoint): void {
-    failed.failedAt = performance.now();
-    if (this.#endpoints[this.#preferred] === failed) this.#preferred = (this.#preferred + 1) % this.#endpoints.length;
-  }
-
   /** Without a warning, a wrong address would look like a long queue. */
-  #warn(error: Error): void {
+  #warn(error: StatusError): void {
     if (performance.now() - this.#warnedAt < WARNING_INTERVAL_MS) return;
     this.#warnedAt = performance.now();
     process.emitWarning(
-      `still waiting for a lock, but the cluster is unavailable: ${error.message}`,
+      `still waiting for a lock, but the cluster is unavailable: ${this.#directory.explain(error)}`,
       "FencepostWarning",
     );
   }

@@ -1,6 +1,5 @@
 // The options of a client, completed from the environment and checked.
 
-import { readFileSync, statSync } from "node:fs";
 import { isIPv6 } from "node:net";
 import { hostname } from "node:os";
 
@@ -27,10 +26,11 @@ export interface ClientOptions {
   accessTokenFile?: string | undefined;
 }
 
-export interface TlsFiles {
+interface TlsFiles {
   caFile: string;
   certFile?: string;
   keyFile?: string;
+  accessTokenFile?: string;
 }
 
 export interface Settings {
@@ -39,12 +39,9 @@ export interface Settings {
   holder: string;
   clusterId?: string;
   tls?: TlsFiles;
-  accessToken?: string;
 }
 
 const DEV_ENDPOINTS = "127.0.0.1:7100,127.0.0.1:7101,127.0.0.1:7102";
-/** Enough for a bundle of all public CAs. */
-const FILE_BYTES_MAX = 1 << 20;
 const UNITS_MS: [RegExp, number][] = [
   [/^(ms|msec|millis)$/, 1],
   [/^(s|secs?|seconds?)$/, 1000],
@@ -89,28 +86,8 @@ export function resolveSettings(options: ClientOptions, env: Record<string, stri
     timeoutMs: validDuration("timeoutMs", timeoutMs, 1),
     holder: validName("holder", holder),
     clusterId: clusterId?.toLowerCase(),
-    tls: caFile === undefined ? undefined : { caFile, certFile, keyFile },
-    accessToken: accessTokenFile ? readAccessToken(accessTokenFile) : undefined,
+    tls: caFile === undefined ? undefined : { caFile, certFile, keyFile, accessTokenFile },
   };
-}
-
-/** Returns the text of a file, without a byte order mark and whitespace at its ends. */
-export function readSmallFile(field: string, path: string): string {
-  try {
-    const file = statSync(path);
-    if (file.isFile() && file.size <= FILE_BYTES_MAX) return readFileSync(path, "utf8").trim();
-  } catch (error) {
-    // The message omits the path, because users may pass the secret itself by mistake.
-    throw new InvalidArgumentError(field, `must name a readable file (${(error as NodeJS.ErrnoException).code})`);
-  }
-  throw new InvalidArgumentError(field, "must name a regular file of at most 1 MiB");
-}
-
-function readAccessToken(path: string): string {
-  const token = readSmallFile("accessTokenFile", path);
-  if (!/^[!-~]+$/.test(token))
-    throw new InvalidArgumentError("accessTokenFile", "must contain one token and nothing else");
-  return token;
 }
 
 function parseEndpoints(list: string | readonly string[]): string[] {

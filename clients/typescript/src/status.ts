@@ -5,8 +5,8 @@ import { status, type ServiceError } from "@grpc/grpc-js";
 
 import { CallFailedError } from "./errors.js";
 
-/** grpc-js reports streams that were reset, and errors of proxies, with these codes. */
-const TRANSPORT_CODES = [status.CANCELLED, status.UNKNOWN, status.INTERNAL];
+/** Streams that were reset, proxies, and other servers at an outdated address give these codes. */
+const TRANSPORT_CODES = [status.CANCELLED, status.UNKNOWN, status.INTERNAL, status.UNIMPLEMENTED];
 
 export class StatusError extends CallFailedError {
   /** `info` is the metadata of the node's ErrorInfo. It is absent if the status comes from the network. */

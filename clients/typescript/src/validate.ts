@@ -37,8 +37,8 @@ export function validToken(token: unknown, field = "token"): bigint {
 }
 
 /** Refuses misspelled options, which could otherwise turn off a wait or TLS in silence. */
-export function checkOptions<T>(options: T, known: (keyof T & string)[]): void {
-  if (typeof options !== "object" || options === null) throw new InvalidArgumentError("options", "must be an object");
+export function checkOptions<T>(options: T, known: (keyof T & string)[], field = "options"): void {
+  if (typeof options !== "object" || options === null) throw new InvalidArgumentError(field, "must be an object");
   const unknown = Object.keys(options).find((key) => !known.some((name) => name === key));
   if (unknown) throw new InvalidArgumentError(unknown, `is not an option; the options are ${known.join(", ")}`);
 }

@@ -31,10 +31,26 @@ test("a call ends at its timeout, with the last cause", async (t) => {
   await assert.rejects(client.inspect("a"), { code: status.UNAVAILABLE, message: /100 ms.*not part of a cluster/ });
 });
 
+test("a stopped cluster is reported with the setting, and early in a long wait", async (t) => {
+  const { client, node } = await fakeCluster(t, 1, { timeoutMs: 100 });
+  node.server.forceShutdown();
+  await assert.rejects(client.inspect("a"), /FENCEPOST_ENDPOINTS/);
+  const warnings = t.mock.method(process, "emitWarning", () => {});
+  client.hold("a", { waitMs: 3_600_000 }, () => {}).catch(() => {});
+  await until(() => warnings.mock.calls.some((call) => String(call.arguments[0]).includes("FENCEPOST_ENDPOINTS")));
+});
+
+test("another server at an address is skipped", async (t) => {
+  const { client, inspect } = await fakeCluster(t, 2);
+  inspect.next.push(() => Promise.reject(Object.assign(new Error("no such service"), { code: status.UNIMPLEMENTED })));
+  await client.inspect("a");
+  assert.equal(new Set(inspect.nodes).size, 2);
+});
+
 test("pauses double with each round, and urgent timeouts after a round of timeouts", (t) => {
   t.mock.method(Math, "random", () => 0);
-  const backoff = new Backoff<number>(3, true);
-  const round = (timeouts: number) => [0, 1, 2].map((node) => backoff.next([node], node < timeouts));
+  const backoff = new Backoff<number>(true);
+  const round = (timeouts: number) => [0, 1, 2].map((node) => backoff.next([node], node < timeouts, [0, 1, 2]));
   assert.deepEqual([round(0), backoff.timeoutFactor], [[30, 30, 60], 1]);
   assert.deepEqual([round(1), backoff.timeoutFactor], [[30, 30, 120], 1]);
   assert.deepEqual([round(2), backoff.timeoutFactor], [[30, 30, 240], 2]);
@@ -43,8 +59,8 @@ test("pauses double with each round, and urgent timeouts after a round of timeou
 });
 
 test("a call that is not urgent doubles its timeout after each timeout", () => {
-  const backoff = new Backoff<number>(5, false);
-  [true, false, true].forEach((timedOut, node) => backoff.next([node], timedOut));
+  const backoff = new Backoff<number>(false);
+  [true, false, true].forEach((timedOut, node) => backoff.next([node], timedOut, [0, 1, 2, 3, 4]));
   assert.equal(backoff.timeoutFactor, 4);
 });
 

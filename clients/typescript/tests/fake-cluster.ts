@@ -47,6 +47,7 @@ export function failure(code: status, info: Record<string, string> = {}): () => 
 class FakeNode {
   readonly server = new Server();
   readonly header = { clusterId: "a".repeat(32), issuer: "test", appliedIndex: 1n, leader: { address: "" } };
+  host = "127.0.0.1";
   address = "";
   frozen = false;
 }
@@ -92,8 +93,8 @@ function extendTimeouts(t: TestContext, nodes: FakeNode[]): void {
   };
 }
 
-/** Starts nodes that grant every request, and a client. */
-export async function fakeCluster(t: TestContext, size = 1, options: ClientOptions = {}) {
+/** Starts nodes that grant every request, and a client. With a `name` for all nodes, they share a port. */
+export async function fakeCluster(t: TestContext, size = 1, options: ClientOptions = {}, name?: string) {
   const nodes = Array.from({ length: size }, () => new FakeNode());
   const methods = {
     nodeStatus: serve(nodes, Cluster.method.status, () => ({})),
@@ -103,12 +104,16 @@ export async function fakeCluster(t: TestContext, size = 1, options: ClientOptio
     withdraw: serve(nodes, Issuer.method.withdraw, () => outcome("left", {})),
     inspect: serve(nodes, Issuer.method.inspect, () => ({})),
   };
-  for (const node of nodes) {
+  let port = 0;
+  for (const [index, node] of nodes.entries()) {
     const bind = promisify(node.server.bindAsync.bind(node.server));
-    node.address = `127.0.0.1:${await bind("127.0.0.1:0", ServerCredentials.createInsecure())}`;
+    if (name) node.host = `127.0.0.${index + 1}`;
+    port = await bind(`${node.host}:${name ? port : 0}`, ServerCredentials.createInsecure());
+    node.address = `${node.host}:${port}`;
   }
+  const endpoints = name ? `${name}:${port}` : nodes.map((node) => node.address);
   extendTimeouts(t, nodes);
-  const client = new Client({ endpoints: nodes.map((node) => node.address), timeoutMs: 60_000, ...options });
+  const client = new Client({ endpoints, timeoutMs: 60_000, ...options });
   t.after(async () => {
     await client.close();
     for (const node of nodes) node.server.forceShutdown();

@@ -155,3 +155,29 @@ test("a burst of calls is sent 64 at a time, and does not delay renewals", async
   for (const call of calls) call.abort();
   await results;
 });
+
+test("a denied resource does not cost the other leases of its batch", async (t) => {
+  const { client, renew } = await fakeCluster(t);
+  const step = steppable(t, Date);
+  const [denied, ...others] = await Promise.all(["a", "b", "c"].map((resource) => keep(client, resource)));
+  const renewals = t.mock.method(Grant.prototype, "renewed");
+  renew.usually = ({ items }) =>
+    items.some(({ resource }) => resource === "a")
+      ? failure(status.PERMISSION_DENIED)()
+      : { outcomes: items.map(() => renewed) };
+  step(TTL_MS * 0.4);
+  await until(() => renewals.mock.callCount() === 2);
+  step(TTL_MS * 0.6);
+  for (const lease of others) lease.check();
+  assert.throws(() => denied?.check(), LeaseLostError);
+});
+
+test("the release reports a revocation, but no later expiry", async (t) => {
+  const { client, release } = await fakeCluster(t);
+  for (const how of [EndedHow.EXPIRED, EndedHow.REVOKED]) release.next.push(() => outcome("ended", { how }));
+  await client.hold("a", () => {});
+  await assert.rejects(
+    client.hold("a", () => {}),
+    /LeaseLostError.*revoked/,
+  );
+});

@@ -3,6 +3,7 @@ import { test } from "node:test";
 import { rootCertificates } from "node:tls";
 import { inspect } from "node:util";
 
+import { readCredentials } from "../src/credentials.js";
 import { Client, type ClientOptions } from "../src/index.js";
 import { resolveSettings } from "../src/settings.js";
 import { invalid, temporaryFile } from "./support.js";
@@ -12,10 +13,12 @@ test("variables work as people write them, and options take precedence", (t) => 
     FENCEPOST_ENDPOINTS: "a:1, http://b:2/ ,[::1]:3,a:1,\n",
     FENCEPOST_TIMEOUT: "1m 1.5s",
     FENCEPOST_CLUSTER_ID: "",
-    FENCEPOST_CA: "ca.pem",
+    FENCEPOST_CA: temporaryFile(t, rootCertificates[0]!),
     FENCEPOST_ACCESS_TOKEN_FILE: temporaryFile(t, "\ufeffsecret\r\n"),
   };
-  const { endpoints, timeoutMs, clusterId, accessToken } = resolveSettings({}, env);
+  const settings = resolveSettings({}, env);
+  const { endpoints, timeoutMs, clusterId } = settings;
+  const { accessToken } = readCredentials(settings);
   assert.deepEqual(endpoints, ["a:1", "b:2", "[::1]:3"]);
   assert.deepEqual([timeoutMs, clusterId, accessToken], [61_500, undefined, "secret"]);
   assert.deepEqual(resolveSettings({ endpoints: ["c:4"] }, env).endpoints, ["c:4"]);

@@ -5,7 +5,7 @@ import { test } from "node:test";
 
 import initSqlJs, { type SqlValue } from "sql.js";
 
-import { GuardedTable, RowNotFoundError, type RowWrite } from "../src/guard/index.js";
+import { fencingHeaders, GuardedTable, RowNotFoundError, type RowWrite } from "../src/guard/index.js";
 import { invalid } from "./support.js";
 
 const accounts = new GuardedTable("accounts");
@@ -86,4 +86,11 @@ test("bad arguments name their field, and write nothing", async () => {
   }
   for (const name of ["", "a.", "a.b.c", "a\0", "é".repeat(32)])
     assert.throws(() => new GuardedTable(name), invalid("table"));
+});
+
+test("missing arguments name their field", async () => {
+  const [table, missing] = [new GuardedTable("t"), undefined as never];
+  await assert.rejects(table.update(missing, { token: 1n, key: { id: 1 } }), invalid("database"));
+  await assert.rejects(table.update({ query: () => assert.fail() }, missing), invalid("write"));
+  assert.throws(() => fencingHeaders(missing), invalid("fence"));
 });

@@ -1,12 +1,15 @@
 import assert from "node:assert/strict";
 import { generateKeyPairSync, sign, X509Certificate } from "node:crypto";
+import { writeFileSync } from "node:fs";
 import { test, type TestContext } from "node:test";
 import { promisify } from "node:util";
 
 import { ServerCredentials } from "@grpc/grpc-js";
 
+import { readCredentials } from "../src/credentials.js";
 import { Endpoint } from "../src/endpoint.js";
 import { Cluster } from "../src/gen/fencepost/v1/cluster_pb.js";
+import { Client } from "../src/index.js";
 import { resolveSettings } from "../src/settings.js";
 import { fakeCluster } from "./fake-cluster.js";
 import { temporaryFile } from "./support.js";
@@ -35,15 +38,35 @@ function selfSigned(altName: Buffer): { cert: string; key: string } {
   };
 }
 
-/** Calls a node at 127.0.0.1 whose certificate has `altName`. By default, the client trusts this certificate. */
-async function call(t: TestContext, altName: Buffer, ca?: string) {
+/** Starts a node at 127.0.0.1 whose certificate has `altName`. By default, the client trusts this certificate. */
+async function serve(t: TestContext, altName: Buffer, ca?: string) {
   const { cert, key } = selfSigned(altName);
   const { server } = (await fakeCluster(t)).node;
   const tls = ServerCredentials.createSsl(null, [{ cert_chain: Buffer.from(cert), private_key: Buffer.from(key) }]);
   const port = await promisify(server.bindAsync.bind(server))("127.0.0.1:0", tls);
-  const endpoint = new Endpoint(`127.0.0.1:${port}`, resolveSettings({ caFile: temporaryFile(t, ca ?? cert) }, {}));
+  return { port, cert, caFile: temporaryFile(t, ca ?? cert) };
+}
+
+async function call(t: TestContext, altName: Buffer, ca?: string, host = "127.0.0.1") {
+  const { port, caFile } = await serve(t, altName, ca);
+  const credentials = readCredentials(resolveSettings({ caFile }, {}));
+  const endpoint = new Endpoint(`${host}:${port}`, `127.0.0.1:${port}`, credentials);
   return endpoint.attempt(Cluster.method.status, {}, { timeoutMs: 60_000 }).finally(() => endpoint.close());
 }
+
+test("the certificate must have the configured name, not the address that DNS has returned", async (t) => {
+  assert.equal((await call(t, dnsName("all.test"), undefined, "all.test")).header?.issuer, "test");
+  await assert.rejects(call(t, ipAddress(127, 0, 0, 1), undefined, "all.test"), /does not match/);
+});
+
+test("a failure reloads the files", async (t) => {
+  const address = ipAddress(127, 0, 0, 1);
+  const { port, cert, caFile } = await serve(t, address, selfSigned(address).cert);
+  const client = new Client({ endpoints: `127.0.0.1:${port}`, caFile, timeoutMs: 60_000 });
+  const inspected = client.inspect("a").finally(() => client.close());
+  writeFileSync(caFile, cert);
+  assert.equal((await inspected).waiters, 0);
+});
 
 test("TLS works with an IP address, without a warning", async (t) => {
   const warnings = t.mock.method(process, "emitWarning");

@@ -15,7 +15,9 @@ export interface Fence {
 }
 
 /** Returns the headers that carry a token to a guarded service. */
-export function fencingHeaders({ token, resource, issuer }: Fence): Record<string, string> {
+export function fencingHeaders(fence: Fence): Record<string, string> {
+  if (!fence) throw new InvalidArgumentError("fence", "must be an object with a token and a resource");
+  const { token, resource, issuer } = fence;
   const headers = { [TOKEN]: String(validToken(token)), [RESOURCE]: encodeName("resource", resource) };
   return issuer === undefined ? headers : { ...headers, [ISSUER]: encodeName("issuer", issuer) };
 }

@@ -67,7 +67,9 @@ export class GuardedTable {
     write: RowWrite,
     statement: (set: string[], key: string[]) => string,
   ): Promise<void> {
-    checkOptions(write, ["token", "key", "set"]);
+    if (typeof database?.query !== "function")
+      throw new InvalidArgumentError("database", "must be a pool or a client of pg");
+    checkOptions(write, ["token", "key", "set"], "write");
     const token = validToken(write.token);
     const key = this.#columns("key", write.key);
     const set = this.#columns("set", write.set ?? {});

@@ -1,0 +1,149 @@
+import { promises as dns } from "node:dns";
+import { isIP, isIPv6 } from "node:net";
+
+import { readCredentials, type Credentials } from "./credentials.js";
+import { Endpoint, hostOf } from "./endpoint.js";
+import type { ResponseHeader } from "./gen/fencepost/v1/issuer_pb.js";
+import type { Settings } from "./settings.js";
+import type { StatusError } from "./status.js";
+
+/** How long a node that has failed is not preferred, although others still name it as the leader. */
+const AVOID_MS = 5000;
+const REFRESH_INTERVAL_MS = 1000;
+/** How long refreshes continue after a failure. This covers the longest attempt that can follow. */
+const REFRESH_MS = 20_000;
+/** Errors mention a lookup that has taken so long. */
+const SLOW_LOOKUP_MS = 250;
+
+/**
+ * Finds the addresses of the configured names, and chooses one for each attempt.
+ *
+ * Each address has its own channel. The resolver of gRPC would stay at a frozen address, and make calls wait for DNS.
+ * Here, calls use the known addresses during a lookup.
+ */
+export class Directory {
+  endpoints: Endpoint[] = [];
+  /** The lookups in progress. Each returns the endpoints that it has added. */
+  readonly lookups = new Map<string, Promise<Endpoint[]>>();
+  readonly #addresses = new Map<string, string[]>();
+  readonly #dnsErrors = new Map<string, string>();
+  #credentials: Credentials;
+  #preferred?: Endpoint;
+  #answering?: Endpoint;
+  #refreshUntil = -Infinity;
+  #timer?: NodeJS.Timeout;
+  #closed = false;
+
+  constructor(private readonly settings: Settings) {
+    this.#credentials = readCredentials(settings);
+    for (const name of settings.endpoints) this.#addresses.set(name, isIP(hostOf(name)) ? [name] : []);
+    this.#update();
+  }
+
+  choose(tried: Set<Endpoint>): Endpoint {
+    const untried = this.endpoints.filter((endpoint) => !tried.has(endpoint));
+    // Calls choose only after a node has answered, and a name never loses all its addresses.
+    return untried.find((each) => each === this.#preferred) ?? healthiest(untried) ?? healthiest(this.endpoints)!;
+  }
+
+  prefer(answering: Endpoint, header: ResponseHeader | undefined): void {
+    this.#preferred = this.#answering = answering;
+    this.#refreshUntil = -Infinity;
+    const hint = header?.leader?.address;
+    const leaders = this.endpoints.filter(({ name, address }) => name === hint || address === hint);
+    const leader = leaders.includes(answering) ? undefined : healthiest(leaders);
+    if (leader && performance.now() - leader.failedAt > AVOID_MS) this.#preferred = leader;
+  }
+
+  avoid(failed: Endpoint): void {
+    failed.failedAt = performance.now();
+    if (this.#preferred === failed) this.#preferred = undefined;
+    if (this.#answering === failed) this.#answering = undefined;
+    this.refresh();
+  }
+
+  /** Returns whether the address is configured, or in a current answer of DNS. */
+  isConfirmed({ name, address }: Endpoint): boolean {
+    return !this.#dnsErrors.has(name) && this.#addresses.get(name)!.includes(address);
+  }
+
+  /** Returns the message of an error, and its possible causes if no node has sent it. */
+  explain(error: StatusError): string {
+    if (error.info) return error.message;
+    return [
+      error.message,
+      ...[...this.#dnsErrors].map(([name, problem]) => `DNS lookup of ${name}: ${problem}`),
+      `check that the cluster runs at the endpoints (FENCEPOST_ENDPOINTS): ${this.settings.endpoints.join(",")}`,
+      ...(this.settings.tls ? [] : ["if it requires TLS, set caFile (FENCEPOST_CA)"]),
+    ].join("; ");
+  }
+
+  /** Looks up the names and reads the credentials, repeatedly until a node answers. */
+  refresh(): void {
+    this.#refreshUntil = performance.now() + REFRESH_MS;
+    if (!this.#timer) this.#tick();
+  }
+
+  close(): void {
+    this.#closed = true;
+    for (const endpoint of this.endpoints) endpoint.close();
+  }
+
+  #tick(): void {
+    this.#timer = undefined;
+    if (this.#closed || performance.now() >= this.#refreshUntil) return;
+    this.#timer = setTimeout(() => this.#tick(), REFRESH_INTERVAL_MS).unref();
+    try {
+      this.#credentials = readCredentials(this.settings, this.#credentials);
+    } catch {
+      // The files may be half replaced. The old credentials stay until the next refresh.
+    }
+    this.#update();
+    for (const name of this.settings.endpoints) {
+      if (!isIP(hostOf(name)) && !this.lookups.has(name)) {
+        const lookup = this.#lookUp(name).finally(() => this.lookups.delete(name));
+        this.lookups.set(name, lookup);
+      }
+    }
+  }
+
+  async #lookUp(name: string): Promise<Endpoint[]> {
+    const slow = setTimeout(() => this.#dnsErrors.set(name, "no answer yet"), SLOW_LOOKUP_MS).unref();
+    try {
+      const found = await dns.lookup(hostOf(name), { all: true });
+      const port = name.slice(name.lastIndexOf(":"));
+      const addresses = found.map(({ address }) => (isIPv6(address) ? `[${address}]` : address) + port);
+      this.#addresses.set(name, [...new Set(addresses)]);
+      this.#dnsErrors.delete(name);
+      return this.#closed ? [] : this.#update();
+    } catch (error) {
+      this.#dnsErrors.set(name, (error as Error).message);
+      return [];
+    } finally {
+      clearTimeout(slow);
+    }
+  }
+
+  /** Replaces outdated endpoints, except one that still answers. Returns the new ones. */
+  #update(): Endpoint[] {
+    for (const endpoint of this.endpoints) {
+      const isListed = this.#addresses.get(endpoint.name)?.includes(endpoint.address);
+      const isCurrent = isListed && endpoint.credentials === this.#credentials;
+      if (!isCurrent && endpoint !== this.#answering) endpoint.close();
+    }
+    const kept = this.endpoints.filter((endpoint) => !endpoint.closed);
+    const added = [...this.#addresses].flatMap(([name, addresses]) =>
+      addresses
+        .filter((address) => !kept.some((endpoint) => endpoint.name === name && endpoint.address === address))
+        .map((address) => new Endpoint(name, address, this.#credentials)),
+    );
+    this.endpoints = [...kept, ...added];
+    return added;
+  }
+}
+
+/** Returns the first of the endpoints whose last failure is the oldest. */
+function healthiest(endpoints: Endpoint[]): Endpoint | undefined {
+  const oldest = Math.min(...endpoints.map(({ failedAt }) => failedAt));
+  return endpoints.find(({ failedAt }) => failedAt === oldest);
+}
