@@ -1326,6 +1326,239 @@ func (x *TransferLeaderResponse) GetLeader() *Leader {
 	return nil
 }
 
+type UpdateNodeRequest struct {
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	NodeId uint64                 `protobuf:"varint,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
+	// host:port of its peer listener from now on.
+	PeerAddress   string `protobuf:"bytes,2,opt,name=peer_address,json=peerAddress,proto3" json:"peer_address,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *UpdateNodeRequest) Reset() {
+	*x = UpdateNodeRequest{}
+	mi := &file_fencepost_v1_cluster_proto_msgTypes[18]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *UpdateNodeRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*UpdateNodeRequest) ProtoMessage() {}
+
+func (x *UpdateNodeRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_fencepost_v1_cluster_proto_msgTypes[18]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use UpdateNodeRequest.ProtoReflect.Descriptor instead.
+func (*UpdateNodeRequest) Descriptor() ([]byte, []int) {
+	return file_fencepost_v1_cluster_proto_rawDescGZIP(), []int{18}
+}
+
+func (x *UpdateNodeRequest) GetNodeId() uint64 {
+	if x != nil {
+		return x.NodeId
+	}
+	return 0
+}
+
+func (x *UpdateNodeRequest) GetPeerAddress() string {
+	if x != nil {
+		return x.PeerAddress
+	}
+	return ""
+}
+
+type UpdateNodeResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Header        *ResponseHeader        `protobuf:"bytes,1,opt,name=header,proto3" json:"header,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *UpdateNodeResponse) Reset() {
+	*x = UpdateNodeResponse{}
+	mi := &file_fencepost_v1_cluster_proto_msgTypes[19]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *UpdateNodeResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*UpdateNodeResponse) ProtoMessage() {}
+
+func (x *UpdateNodeResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_fencepost_v1_cluster_proto_msgTypes[19]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use UpdateNodeResponse.ProtoReflect.Descriptor instead.
+func (*UpdateNodeResponse) Descriptor() ([]byte, []int) {
+	return file_fencepost_v1_cluster_proto_rawDescGZIP(), []int{19}
+}
+
+func (x *UpdateNodeResponse) GetHeader() *ResponseHeader {
+	if x != nil {
+		return x.Header
+	}
+	return nil
+}
+
+type ReplaceNodeRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	NodeId        uint64                 `protobuf:"varint,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReplaceNodeRequest) Reset() {
+	*x = ReplaceNodeRequest{}
+	mi := &file_fencepost_v1_cluster_proto_msgTypes[20]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReplaceNodeRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReplaceNodeRequest) ProtoMessage() {}
+
+func (x *ReplaceNodeRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_fencepost_v1_cluster_proto_msgTypes[20]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReplaceNodeRequest.ProtoReflect.Descriptor instead.
+func (*ReplaceNodeRequest) Descriptor() ([]byte, []int) {
+	return file_fencepost_v1_cluster_proto_rawDescGZIP(), []int{20}
+}
+
+func (x *ReplaceNodeRequest) GetNodeId() uint64 {
+	if x != nil {
+		return x.NodeId
+	}
+	return 0
+}
+
+type ReplaceNodeResponse struct {
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Header *ResponseHeader        `protobuf:"bytes,1,opt,name=header,proto3" json:"header,omitempty"`
+	// Types that are valid to be assigned to Outcome:
+	//
+	//	*ReplaceNodeResponse_NewNodeId
+	//	*ReplaceNodeResponse_WaitingFor
+	Outcome       isReplaceNodeResponse_Outcome `protobuf_oneof:"outcome"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReplaceNodeResponse) Reset() {
+	*x = ReplaceNodeResponse{}
+	mi := &file_fencepost_v1_cluster_proto_msgTypes[21]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReplaceNodeResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReplaceNodeResponse) ProtoMessage() {}
+
+func (x *ReplaceNodeResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_fencepost_v1_cluster_proto_msgTypes[21]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReplaceNodeResponse.ProtoReflect.Descriptor instead.
+func (*ReplaceNodeResponse) Descriptor() ([]byte, []int) {
+	return file_fencepost_v1_cluster_proto_rawDescGZIP(), []int{21}
+}
+
+func (x *ReplaceNodeResponse) GetHeader() *ResponseHeader {
+	if x != nil {
+		return x.Header
+	}
+	return nil
+}
+
+func (x *ReplaceNodeResponse) GetOutcome() isReplaceNodeResponse_Outcome {
+	if x != nil {
+		return x.Outcome
+	}
+	return nil
+}
+
+func (x *ReplaceNodeResponse) GetNewNodeId() uint64 {
+	if x != nil {
+		if x, ok := x.Outcome.(*ReplaceNodeResponse_NewNodeId); ok {
+			return x.NewNodeId
+		}
+	}
+	return 0
+}
+
+func (x *ReplaceNodeResponse) GetWaitingFor() string {
+	if x != nil {
+		if x, ok := x.Outcome.(*ReplaceNodeResponse_WaitingFor); ok {
+			return x.WaitingFor
+		}
+	}
+	return ""
+}
+
+type isReplaceNodeResponse_Outcome interface {
+	isReplaceNodeResponse_Outcome()
+}
+
+type ReplaceNodeResponse_NewNodeId struct {
+	// The id of the new node, which is a member now.
+	NewNodeId uint64 `protobuf:"varint,2,opt,name=new_node_id,json=newNodeId,proto3,oneof"`
+}
+
+type ReplaceNodeResponse_WaitingFor struct {
+	// Nothing was done yet. The text says what the leader waits for.
+	WaitingFor string `protobuf:"bytes,3,opt,name=waiting_for,json=waitingFor,proto3,oneof"`
+}
+
+func (*ReplaceNodeResponse_NewNodeId) isReplaceNodeResponse_Outcome() {}
+
+func (*ReplaceNodeResponse_WaitingFor) isReplaceNodeResponse_Outcome() {}
+
 var File_fencepost_v1_cluster_proto protoreflect.FileDescriptor
 
 const file_fencepost_v1_cluster_proto_rawDesc = "" +
@@ -1421,7 +1654,20 @@ const file_fencepost_v1_cluster_proto_rawDesc = "" +
 	"\anode_id\x18\x01 \x01(\x04R\x06nodeId\"|\n" +
 	"\x16TransferLeaderResponse\x124\n" +
 	"\x06header\x18\x01 \x01(\v2\x1c.fencepost.v1.ResponseHeaderR\x06header\x12,\n" +
-	"\x06leader\x18\x02 \x01(\v2\x14.fencepost.v1.LeaderR\x06leader*x\n" +
+	"\x06leader\x18\x02 \x01(\v2\x14.fencepost.v1.LeaderR\x06leader\"O\n" +
+	"\x11UpdateNodeRequest\x12\x17\n" +
+	"\anode_id\x18\x01 \x01(\x04R\x06nodeId\x12!\n" +
+	"\fpeer_address\x18\x02 \x01(\tR\vpeerAddress\"J\n" +
+	"\x12UpdateNodeResponse\x124\n" +
+	"\x06header\x18\x01 \x01(\v2\x1c.fencepost.v1.ResponseHeaderR\x06header\"-\n" +
+	"\x12ReplaceNodeRequest\x12\x17\n" +
+	"\anode_id\x18\x01 \x01(\x04R\x06nodeId\"\x9b\x01\n" +
+	"\x13ReplaceNodeResponse\x124\n" +
+	"\x06header\x18\x01 \x01(\v2\x1c.fencepost.v1.ResponseHeaderR\x06header\x12 \n" +
+	"\vnew_node_id\x18\x02 \x01(\x04H\x00R\tnewNodeId\x12!\n" +
+	"\vwaiting_for\x18\x03 \x01(\tH\x00R\n" +
+	"waitingForB\t\n" +
+	"\aoutcome*x\n" +
 	"\x04Role\x12\x14\n" +
 	"\x10ROLE_UNSPECIFIED\x10\x00\x12\x0f\n" +
 	"\vROLE_LEADER\x10\x01\x12\x11\n" +
@@ -1439,7 +1685,12 @@ const file_fencepost_v1_cluster_proto_rawDesc = "" +
 	"\aPromote\x12\x1c.fencepost.v1.PromoteRequest\x1a\x1d.fencepost.v1.PromoteResponse\x12O\n" +
 	"\n" +
 	"RemoveNode\x12\x1f.fencepost.v1.RemoveNodeRequest\x1a .fencepost.v1.RemoveNodeResponse\x12[\n" +
-	"\x0eTransferLeader\x12#.fencepost.v1.TransferLeaderRequest\x1a$.fencepost.v1.TransferLeaderResponseB\x1aZ\x18fencepost/v1;fencepostv1b\x06proto3"
+	"\x0eTransferLeader\x12#.fencepost.v1.TransferLeaderRequest\x1a$.fencepost.v1.TransferLeaderResponse2\xb1\x01\n" +
+	"\n" +
+	"Membership\x12O\n" +
+	"\n" +
+	"UpdateNode\x12\x1f.fencepost.v1.UpdateNodeRequest\x1a .fencepost.v1.UpdateNodeResponse\x12R\n" +
+	"\vReplaceNode\x12 .fencepost.v1.ReplaceNodeRequest\x1a!.fencepost.v1.ReplaceNodeResponseB\x1aZ\x18fencepost/v1;fencepostv1b\x06proto3"
 
 var (
 	file_fencepost_v1_cluster_proto_rawDescOnce sync.Once
@@ -1454,7 +1705,7 @@ func file_fencepost_v1_cluster_proto_rawDescGZIP() []byte {
 }
 
 var file_fencepost_v1_cluster_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_fencepost_v1_cluster_proto_msgTypes = make([]protoimpl.MessageInfo, 18)
+var file_fencepost_v1_cluster_proto_msgTypes = make([]protoimpl.MessageInfo, 22)
 var file_fencepost_v1_cluster_proto_goTypes = []any{
 	(Role)(0),                      // 0: fencepost.v1.Role
 	(*StatusRequest)(nil),          // 1: fencepost.v1.StatusRequest
@@ -1475,48 +1726,58 @@ var file_fencepost_v1_cluster_proto_goTypes = []any{
 	(*RemoveNodeResponse)(nil),     // 16: fencepost.v1.RemoveNodeResponse
 	(*TransferLeaderRequest)(nil),  // 17: fencepost.v1.TransferLeaderRequest
 	(*TransferLeaderResponse)(nil), // 18: fencepost.v1.TransferLeaderResponse
-	(*ResponseHeader)(nil),         // 19: fencepost.v1.ResponseHeader
-	(*Ended)(nil),                  // 20: fencepost.v1.Ended
-	(*Unknown)(nil),                // 21: fencepost.v1.Unknown
-	(*Leader)(nil),                 // 22: fencepost.v1.Leader
+	(*UpdateNodeRequest)(nil),      // 19: fencepost.v1.UpdateNodeRequest
+	(*UpdateNodeResponse)(nil),     // 20: fencepost.v1.UpdateNodeResponse
+	(*ReplaceNodeRequest)(nil),     // 21: fencepost.v1.ReplaceNodeRequest
+	(*ReplaceNodeResponse)(nil),    // 22: fencepost.v1.ReplaceNodeResponse
+	(*ResponseHeader)(nil),         // 23: fencepost.v1.ResponseHeader
+	(*Ended)(nil),                  // 24: fencepost.v1.Ended
+	(*Unknown)(nil),                // 25: fencepost.v1.Unknown
+	(*Leader)(nil),                 // 26: fencepost.v1.Leader
 }
 var file_fencepost_v1_cluster_proto_depIdxs = []int32{
-	19, // 0: fencepost.v1.StatusResponse.header:type_name -> fencepost.v1.ResponseHeader
+	23, // 0: fencepost.v1.StatusResponse.header:type_name -> fencepost.v1.ResponseHeader
 	0,  // 1: fencepost.v1.StatusResponse.role:type_name -> fencepost.v1.Role
 	3,  // 2: fencepost.v1.StatusResponse.members:type_name -> fencepost.v1.Member
-	19, // 3: fencepost.v1.WhoAmIResponse.header:type_name -> fencepost.v1.ResponseHeader
-	19, // 4: fencepost.v1.RevokeResponse.header:type_name -> fencepost.v1.ResponseHeader
+	23, // 3: fencepost.v1.WhoAmIResponse.header:type_name -> fencepost.v1.ResponseHeader
+	23, // 4: fencepost.v1.RevokeResponse.header:type_name -> fencepost.v1.ResponseHeader
 	8,  // 5: fencepost.v1.RevokeResponse.revoked:type_name -> fencepost.v1.Revoked
-	20, // 6: fencepost.v1.RevokeResponse.ended:type_name -> fencepost.v1.Ended
-	21, // 7: fencepost.v1.RevokeResponse.unknown:type_name -> fencepost.v1.Unknown
-	19, // 8: fencepost.v1.RaiseFloorResponse.header:type_name -> fencepost.v1.ResponseHeader
-	19, // 9: fencepost.v1.AddNodeResponse.header:type_name -> fencepost.v1.ResponseHeader
+	24, // 6: fencepost.v1.RevokeResponse.ended:type_name -> fencepost.v1.Ended
+	25, // 7: fencepost.v1.RevokeResponse.unknown:type_name -> fencepost.v1.Unknown
+	23, // 8: fencepost.v1.RaiseFloorResponse.header:type_name -> fencepost.v1.ResponseHeader
+	23, // 9: fencepost.v1.AddNodeResponse.header:type_name -> fencepost.v1.ResponseHeader
 	3,  // 10: fencepost.v1.AddNodeResponse.member:type_name -> fencepost.v1.Member
-	19, // 11: fencepost.v1.PromoteResponse.header:type_name -> fencepost.v1.ResponseHeader
-	19, // 12: fencepost.v1.RemoveNodeResponse.header:type_name -> fencepost.v1.ResponseHeader
-	19, // 13: fencepost.v1.TransferLeaderResponse.header:type_name -> fencepost.v1.ResponseHeader
-	22, // 14: fencepost.v1.TransferLeaderResponse.leader:type_name -> fencepost.v1.Leader
-	1,  // 15: fencepost.v1.Cluster.Status:input_type -> fencepost.v1.StatusRequest
-	4,  // 16: fencepost.v1.Cluster.WhoAmI:input_type -> fencepost.v1.WhoAmIRequest
-	6,  // 17: fencepost.v1.Cluster.Revoke:input_type -> fencepost.v1.RevokeRequest
-	9,  // 18: fencepost.v1.Cluster.RaiseFloor:input_type -> fencepost.v1.RaiseFloorRequest
-	11, // 19: fencepost.v1.Cluster.AddNode:input_type -> fencepost.v1.AddNodeRequest
-	13, // 20: fencepost.v1.Cluster.Promote:input_type -> fencepost.v1.PromoteRequest
-	15, // 21: fencepost.v1.Cluster.RemoveNode:input_type -> fencepost.v1.RemoveNodeRequest
-	17, // 22: fencepost.v1.Cluster.TransferLeader:input_type -> fencepost.v1.TransferLeaderRequest
-	2,  // 23: fencepost.v1.Cluster.Status:output_type -> fencepost.v1.StatusResponse
-	5,  // 24: fencepost.v1.Cluster.WhoAmI:output_type -> fencepost.v1.WhoAmIResponse
-	7,  // 25: fencepost.v1.Cluster.Revoke:output_type -> fencepost.v1.RevokeResponse
-	10, // 26: fencepost.v1.Cluster.RaiseFloor:output_type -> fencepost.v1.RaiseFloorResponse
-	12, // 27: fencepost.v1.Cluster.AddNode:output_type -> fencepost.v1.AddNodeResponse
-	14, // 28: fencepost.v1.Cluster.Promote:output_type -> fencepost.v1.PromoteResponse
-	16, // 29: fencepost.v1.Cluster.RemoveNode:output_type -> fencepost.v1.RemoveNodeResponse
-	18, // 30: fencepost.v1.Cluster.TransferLeader:output_type -> fencepost.v1.TransferLeaderResponse
-	23, // [23:31] is the sub-list for method output_type
-	15, // [15:23] is the sub-list for method input_type
-	15, // [15:15] is the sub-list for extension type_name
-	15, // [15:15] is the sub-list for extension extendee
-	0,  // [0:15] is the sub-list for field type_name
+	23, // 11: fencepost.v1.PromoteResponse.header:type_name -> fencepost.v1.ResponseHeader
+	23, // 12: fencepost.v1.RemoveNodeResponse.header:type_name -> fencepost.v1.ResponseHeader
+	23, // 13: fencepost.v1.TransferLeaderResponse.header:type_name -> fencepost.v1.ResponseHeader
+	26, // 14: fencepost.v1.TransferLeaderResponse.leader:type_name -> fencepost.v1.Leader
+	23, // 15: fencepost.v1.UpdateNodeResponse.header:type_name -> fencepost.v1.ResponseHeader
+	23, // 16: fencepost.v1.ReplaceNodeResponse.header:type_name -> fencepost.v1.ResponseHeader
+	1,  // 17: fencepost.v1.Cluster.Status:input_type -> fencepost.v1.StatusRequest
+	4,  // 18: fencepost.v1.Cluster.WhoAmI:input_type -> fencepost.v1.WhoAmIRequest
+	6,  // 19: fencepost.v1.Cluster.Revoke:input_type -> fencepost.v1.RevokeRequest
+	9,  // 20: fencepost.v1.Cluster.RaiseFloor:input_type -> fencepost.v1.RaiseFloorRequest
+	11, // 21: fencepost.v1.Cluster.AddNode:input_type -> fencepost.v1.AddNodeRequest
+	13, // 22: fencepost.v1.Cluster.Promote:input_type -> fencepost.v1.PromoteRequest
+	15, // 23: fencepost.v1.Cluster.RemoveNode:input_type -> fencepost.v1.RemoveNodeRequest
+	17, // 24: fencepost.v1.Cluster.TransferLeader:input_type -> fencepost.v1.TransferLeaderRequest
+	19, // 25: fencepost.v1.Membership.UpdateNode:input_type -> fencepost.v1.UpdateNodeRequest
+	21, // 26: fencepost.v1.Membership.ReplaceNode:input_type -> fencepost.v1.ReplaceNodeRequest
+	2,  // 27: fencepost.v1.Cluster.Status:output_type -> fencepost.v1.StatusResponse
+	5,  // 28: fencepost.v1.Cluster.WhoAmI:output_type -> fencepost.v1.WhoAmIResponse
+	7,  // 29: fencepost.v1.Cluster.Revoke:output_type -> fencepost.v1.RevokeResponse
+	10, // 30: fencepost.v1.Cluster.RaiseFloor:output_type -> fencepost.v1.RaiseFloorResponse
+	12, // 31: fencepost.v1.Cluster.AddNode:output_type -> fencepost.v1.AddNodeResponse
+	14, // 32: fencepost.v1.Cluster.Promote:output_type -> fencepost.v1.PromoteResponse
+	16, // 33: fencepost.v1.Cluster.RemoveNode:output_type -> fencepost.v1.RemoveNodeResponse
+	18, // 34: fencepost.v1.Cluster.TransferLeader:output_type -> fencepost.v1.TransferLeaderResponse
+	20, // 35: fencepost.v1.Membership.UpdateNode:output_type -> fencepost.v1.UpdateNodeResponse
+	22, // 36: fencepost.v1.Membership.ReplaceNode:output_type -> fencepost.v1.ReplaceNodeResponse
+	27, // [27:37] is the sub-list for method output_type
+	17, // [17:27] is the sub-list for method input_type
+	17, // [17:17] is the sub-list for extension type_name
+	17, // [17:17] is the sub-list for extension extendee
+	0,  // [0:17] is the sub-list for field type_name
 }
 
 func init() { file_fencepost_v1_cluster_proto_init() }
@@ -1531,15 +1792,19 @@ func file_fencepost_v1_cluster_proto_init() {
 		(*RevokeResponse_Ended)(nil),
 		(*RevokeResponse_Unknown)(nil),
 	}
+	file_fencepost_v1_cluster_proto_msgTypes[21].OneofWrappers = []any{
+		(*ReplaceNodeResponse_NewNodeId)(nil),
+		(*ReplaceNodeResponse_WaitingFor)(nil),
+	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_fencepost_v1_cluster_proto_rawDesc), len(file_fencepost_v1_cluster_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   18,
+			NumMessages:   22,
 			NumExtensions: 0,
-			NumServices:   1,
+			NumServices:   2,
 		},
 		GoTypes:           file_fencepost_v1_cluster_proto_goTypes,
 		DependencyIndexes: file_fencepost_v1_cluster_proto_depIdxs,

@@ -221,3 +221,33 @@ class TransferLeaderResponse(_message.Message):
     header: _issuer_pb2.ResponseHeader
     leader: _issuer_pb2.Leader
     def __init__(self, header: _Optional[_Union[_issuer_pb2.ResponseHeader, _Mapping]] = ..., leader: _Optional[_Union[_issuer_pb2.Leader, _Mapping]] = ...) -> None: ...
+
+class UpdateNodeRequest(_message.Message):
+    __slots__ = ("node_id", "peer_address")
+    NODE_ID_FIELD_NUMBER: _ClassVar[int]
+    PEER_ADDRESS_FIELD_NUMBER: _ClassVar[int]
+    node_id: int
+    peer_address: str
+    def __init__(self, node_id: _Optional[int] = ..., peer_address: _Optional[str] = ...) -> None: ...
+
+class UpdateNodeResponse(_message.Message):
+    __slots__ = ("header",)
+    HEADER_FIELD_NUMBER: _ClassVar[int]
+    header: _issuer_pb2.ResponseHeader
+    def __init__(self, header: _Optional[_Union[_issuer_pb2.ResponseHeader, _Mapping]] = ...) -> None: ...
+
+class ReplaceNodeRequest(_message.Message):
+    __slots__ = ("node_id",)
+    NODE_ID_FIELD_NUMBER: _ClassVar[int]
+    node_id: int
+    def __init__(self, node_id: _Optional[int] = ...) -> None: ...
+
+class ReplaceNodeResponse(_message.Message):
+    __slots__ = ("header", "new_node_id", "waiting_for")
+    HEADER_FIELD_NUMBER: _ClassVar[int]
+    NEW_NODE_ID_FIELD_NUMBER: _ClassVar[int]
+    WAITING_FOR_FIELD_NUMBER: _ClassVar[int]
+    header: _issuer_pb2.ResponseHeader
+    new_node_id: int
+    waiting_for: str
+    def __init__(self, header: _Optional[_Union[_issuer_pb2.ResponseHeader, _Mapping]] = ..., new_node_id: _Optional[int] = ..., waiting_for: _Optional[str] = ...) -> None: ...

@@ -305,3 +305,104 @@ class Cluster(object):
             fencepost_dot_v1_dot_cluster__pb2.TransferLeaderResponse.FromString,
             options, channel_credentials,
             insecure, call_credentials, compression, wait_for_ready, timeout, metadata)
+
+
+class MembershipStub(object):
+    """Repairs of members. Nodes before 0.1.1 answer with UNIMPLEMENTED.
+    """
+
+    def __init__(self, channel):
+        """Constructor.
+
+        Args:
+            channel: A grpc.Channel.
+        """
+        self.UpdateNode = channel.unary_unary(
+                '/fencepost.v1.Membership/UpdateNode',
+                request_serializer=fencepost_dot_v1_dot_cluster__pb2.UpdateNodeRequest.SerializeToString,
+                response_deserializer=fencepost_dot_v1_dot_cluster__pb2.UpdateNodeResponse.FromString,
+                )
+        self.ReplaceNode = channel.unary_unary(
+                '/fencepost.v1.Membership/ReplaceNode',
+                request_serializer=fencepost_dot_v1_dot_cluster__pb2.ReplaceNodeRequest.SerializeToString,
+                response_deserializer=fencepost_dot_v1_dot_cluster__pb2.ReplaceNodeResponse.FromString,
+                )
+
+
+class MembershipServicer(object):
+    """Repairs of members. Nodes before 0.1.1 answer with UNIMPLEMENTED.
+    """
+
+    def UpdateNode(self, request, context):
+        """Changes the peer address of a member. Refused unless the member no longer answers at its old address, its data
+        directory answers at the new one, and all other voters answer.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def ReplaceNode(self, request, context):
+        """Starts to replace a member by the blank node that runs at its peer address. Repeat the call until the response
+        has `new_node_id`. The cluster then removes the member and promotes the new node by itself.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+
+def add_MembershipServicer_to_server(servicer, server):
+    rpc_method_handlers = {
+            'UpdateNode': grpc.unary_unary_rpc_method_handler(
+                    servicer.UpdateNode,
+                    request_deserializer=fencepost_dot_v1_dot_cluster__pb2.UpdateNodeRequest.FromString,
+                    response_serializer=fencepost_dot_v1_dot_cluster__pb2.UpdateNodeResponse.SerializeToString,
+            ),
+            'ReplaceNode': grpc.unary_unary_rpc_method_handler(
+                    servicer.ReplaceNode,
+                    request_deserializer=fencepost_dot_v1_dot_cluster__pb2.ReplaceNodeRequest.FromString,
+                    response_serializer=fencepost_dot_v1_dot_cluster__pb2.ReplaceNodeResponse.SerializeToString,
+            ),
+    }
+    generic_handler = grpc.method_handlers_generic_handler(
+            'fencepost.v1.Membership', rpc_method_handlers)
+    server.add_generic_rpc_handlers((generic_handler,))
+
+
+ # This class is part of an EXPERIMENTAL API.
+class Membership(object):
+    """Repairs of members. Nodes before 0.1.1 answer with UNIMPLEMENTED.
+    """
+
+    @staticmethod
+    def UpdateNode(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(request, target, '/fencepost.v1.Membership/UpdateNode',
+            fencepost_dot_v1_dot_cluster__pb2.UpdateNodeRequest.SerializeToString,
+            fencepost_dot_v1_dot_cluster__pb2.UpdateNodeResponse.FromString,
+            options, channel_credentials,
+            insecure, call_credentials, compression, wait_for_ready, timeout, metadata)
+
+    @staticmethod
+    def ReplaceNode(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(request, target, '/fencepost.v1.Membership/ReplaceNode',
+            fencepost_dot_v1_dot_cluster__pb2.ReplaceNodeRequest.SerializeToString,
+            fencepost_dot_v1_dot_cluster__pb2.ReplaceNodeResponse.FromString,
+            options, channel_credentials,
+            insecure, call_credentials, compression, wait_for_ready, timeout, metadata)

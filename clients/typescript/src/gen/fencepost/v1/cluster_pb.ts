@@ -15,7 +15,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file fencepost/v1/cluster.proto.
  */
 export const file_fencepost_v1_cluster: GenFile = /*@__PURE__*/
-  fileDesc("ChpmZW5jZXBvc3QvdjEvY2x1c3Rlci5wcm90bxIMZmVuY2Vwb3N0LnYxIg8KDVN0YXR1c1JlcXVlc3QiwAUKDlN0YXR1c1Jlc3BvbnNlEiwKBmhlYWRlchgBIAEoCzIcLmZlbmNlcG9zdC52MS5SZXNwb25zZUhlYWRlchIgCgRyb2xlGAIgASgOMhIuZmVuY2Vwb3N0LnYxLlJvbGUSDAoEdGVybRgDIAEoBBIWCg5sYXN0X2xvZ19pbmRleBgEIAEoBBIXCg9jb21taXR0ZWRfaW5kZXgYBSABKAQSFQoNYXBwbGllZF9pbmRleBgGIAEoBBIWCg5zbmFwc2hvdF9pbmRleBgHIAEoBBIUCgxwdXJnZWRfaW5kZXgYCCABKAQSEwoLbGl2ZV9sZWFzZXMYCSABKAQSDQoFZmxvb3IYCiABKAQSEgoKbGFzdF90b2tlbhgLIAEoBBISCgpzdGF0ZV9oYXNoGAwgASgJEiUKB21lbWJlcnMYDSADKAsyFC5mZW5jZXBvc3QudjEuTWVtYmVyEg8KB3ZlcnNpb24YDiABKAkSEQoJdXB0aW1lX21zGA8gASgEEhAKCGluX3RvdWNoGBAgASgIEg8KB3dhaXRlcnMYESABKAQSEwoLd2FpdGVyc19tYXgYEiABKAQSFQoNd2FpdGluZ19jYWxscxgTIAEoBBIXCg9saXZlX2xlYXNlc19tYXgYFCABKAQSEAoId2F0Y2hlcnMYFSABKAQSFAoMd2F0Y2hlcnNfbWF4GBYgASgEEhwKFGhpc3Rvcnlfb2xkZXN0X2luZGV4GBcgASgEEhUKDWhpc3RvcnlfYnl0ZXMYGCABKAQSEwoLY29ubmVjdGlvbnMYGSABKAQSFwoPY29ubmVjdGlvbnNfbWF4GBogASgEEg0KBWNhbGxzGBsgASgEEhEKCWNhbGxzX21heBgcIAEoBBIUCgxsZWFzZXNfYnl0ZXMYHSABKAQSGAoQbGVhc2VzX2J5dGVzX21heBgeIAEoBCLLAQoGTWVtYmVyEg8KB25vZGVfaWQYASABKAQSEwoLaW5zdGFuY2VfaWQYAiABKAkSFAoMcGVlcl9hZGRyZXNzGAMgASgJEhYKDmNsaWVudF9hZGRyZXNzGAQgASgJEg0KBXZvdGVyGAUgASgIEhoKDW1hdGNoZWRfaW5kZXgYBiABKARIAIgBARIcCg9sYXN0X2NvbnRhY3RfbXMYByABKARIAYgBAUIQCg5fbWF0Y2hlZF9pbmRleEISChBfbGFzdF9jb250YWN0X21zIg8KDVdob0FtSVJlcXVlc3QiigEKDldob0FtSVJlc3BvbnNlEiwKBmhlYWRlchgBIAEoCzIcLmZlbmNlcG9zdC52MS5SZXNwb25zZUhlYWRlchIOCgZjYWxsZXIYAiABKAkSDAoEcmVhZBgDIAMoCRIMCgRob2xkGAQgAygJEg0KBWFkbWl0GAUgAygJEg8KB29wZXJhdGUYBiABKAgiQAoNUmV2b2tlUmVxdWVzdBIQCghyZXNvdXJjZRgBIAEoCRINCgV0b2tlbhgCIAEoBBIOCgZyZWFzb24YAyABKAkiwwEKDlJldm9rZVJlc3BvbnNlEiwKBmhlYWRlchgBIAEoCzIcLmZlbmNlcG9zdC52MS5SZXNwb25zZUhlYWRlchIoCgdyZXZva2VkGAIgASgLMhUuZmVuY2Vwb3N0LnYxLlJldm9rZWRIABIkCgVlbmRlZBgDIAEoCzITLmZlbmNlcG9zdC52MS5FbmRlZEgAEigKB3Vua25vd24YBCABKAsyFS5mZW5jZXBvc3QudjEuVW5rbm93bkgAQgkKB291dGNvbWUiCQoHUmV2b2tlZCIiChFSYWlzZUZsb29yUmVxdWVzdBINCgVhYm92ZRgBIAEoBCJRChJSYWlzZUZsb29yUmVzcG9uc2USLAoGaGVhZGVyGAEgASgLMhwuZmVuY2Vwb3N0LnYxLlJlc3BvbnNlSGVhZGVyEg0KBWZsb29yGAIgASgEIjcKDkFkZE5vZGVSZXF1ZXN0Eg8KB25vZGVfaWQYASABKAQSFAoMcGVlcl9hZGRyZXNzGAIgASgJImUKD0FkZE5vZGVSZXNwb25zZRIsCgZoZWFkZXIYASABKAsyHC5mZW5jZXBvc3QudjEuUmVzcG9uc2VIZWFkZXISJAoGbWVtYmVyGAIgASgLMhQuZmVuY2Vwb3N0LnYxLk1lbWJlciIhCg5Qcm9tb3RlUmVxdWVzdBIPCgdub2RlX2lkGAEgASgEIj8KD1Byb21vdGVSZXNwb25zZRIsCgZoZWFkZXIYASABKAsyHC5mZW5jZXBvc3QudjEuUmVzcG9uc2VIZWFkZXIiJAoRUmVtb3ZlTm9kZVJlcXVlc3QSDwoHbm9kZV9pZBgBIAEoBCJCChJSZW1vdmVOb2RlUmVzcG9uc2USLAoGaGVhZGVyGAEgASgLMhwuZmVuY2Vwb3N0LnYxLlJlc3BvbnNlSGVhZGVyIigKFVRyYW5zZmVyTGVhZGVyUmVxdWVzdBIPCgdub2RlX2lkGAEgASgEImwKFlRyYW5zZmVyTGVhZGVyUmVzcG9uc2USLAoGaGVhZGVyGAEgASgLMhwuZmVuY2Vwb3N0LnYxLlJlc3BvbnNlSGVhZGVyEiQKBmxlYWRlchgCIAEoCzIULmZlbmNlcG9zdC52MS5MZWFkZXIqeAoEUm9sZRIUChBST0xFX1VOU1BFQ0lGSUVEEAASDwoLUk9MRV9MRUFERVIQARIRCg1ST0xFX0ZPTExPV0VSEAISEgoOUk9MRV9DQU5ESURBVEUQAxIQCgxST0xFX0xFQVJORVIQBBIQCgxST0xFX0ZPUk1JTkcQBTLnBAoHQ2x1c3RlchJDCgZTdGF0dXMSGy5mZW5jZXBvc3QudjEuU3RhdHVzUmVxdWVzdBocLmZlbmNlcG9zdC52MS5TdGF0dXNSZXNwb25zZRJDCgZXaG9BbUkSGy5mZW5jZXBvc3QudjEuV2hvQW1JUmVxdWVzdBocLmZlbmNlcG9zdC52MS5XaG9BbUlSZXNwb25zZRJDCgZSZXZva2USGy5mZW5jZXBvc3QudjEuUmV2b2tlUmVxdWVzdBocLmZlbmNlcG9zdC52MS5SZXZva2VSZXNwb25zZRJPCgpSYWlzZUZsb29yEh8uZmVuY2Vwb3N0LnYxLlJhaXNlRmxvb3JSZXF1ZXN0GiAuZmVuY2Vwb3N0LnYxLlJhaXNlRmxvb3JSZXNwb25zZRJGCgdBZGROb2RlEhwuZmVuY2Vwb3N0LnYxLkFkZE5vZGVSZXF1ZXN0Gh0uZmVuY2Vwb3N0LnYxLkFkZE5vZGVSZXNwb25zZRJGCgdQcm9tb3RlEhwuZmVuY2Vwb3N0LnYxLlByb21vdGVSZXF1ZXN0Gh0uZmVuY2Vwb3N0LnYxLlByb21vdGVSZXNwb25zZRJPCgpSZW1vdmVOb2RlEh8uZmVuY2Vwb3N0LnYxLlJlbW92ZU5vZGVSZXF1ZXN0GiAuZmVuY2Vwb3N0LnYxLlJlbW92ZU5vZGVSZXNwb25zZRJbCg5UcmFuc2ZlckxlYWRlchIjLmZlbmNlcG9zdC52MS5UcmFuc2ZlckxlYWRlclJlcXVlc3QaJC5mZW5jZXBvc3QudjEuVHJhbnNmZXJMZWFkZXJSZXNwb25zZUIaWhhmZW5jZXBvc3QvdjE7ZmVuY2Vwb3N0djFiBnByb3RvMw", [file_fencepost_v1_issuer]);
+  fileDesc("ChpmZW5jZXBvc3QvdjEvY2x1c3Rlci5wcm90bxIMZmVuY2Vwb3N0LnYxIg8KDVN0YXR1c1JlcXVlc3QiwAUKDlN0YXR1c1Jlc3BvbnNlEiwKBmhlYWRlchgBIAEoCzIcLmZlbmNlcG9zdC52MS5SZXNwb25zZUhlYWRlchIgCgRyb2xlGAIgASgOMhIuZmVuY2Vwb3N0LnYxLlJvbGUSDAoEdGVybRgDIAEoBBIWCg5sYXN0X2xvZ19pbmRleBgEIAEoBBIXCg9jb21taXR0ZWRfaW5kZXgYBSABKAQSFQoNYXBwbGllZF9pbmRleBgGIAEoBBIWCg5zbmFwc2hvdF9pbmRleBgHIAEoBBIUCgxwdXJnZWRfaW5kZXgYCCABKAQSEwoLbGl2ZV9sZWFzZXMYCSABKAQSDQoFZmxvb3IYCiABKAQSEgoKbGFzdF90b2tlbhgLIAEoBBISCgpzdGF0ZV9oYXNoGAwgASgJEiUKB21lbWJlcnMYDSADKAsyFC5mZW5jZXBvc3QudjEuTWVtYmVyEg8KB3ZlcnNpb24YDiABKAkSEQoJdXB0aW1lX21zGA8gASgEEhAKCGluX3RvdWNoGBAgASgIEg8KB3dhaXRlcnMYESABKAQSEwoLd2FpdGVyc19tYXgYEiABKAQSFQoNd2FpdGluZ19jYWxscxgTIAEoBBIXCg9saXZlX2xlYXNlc19tYXgYFCABKAQSEAoId2F0Y2hlcnMYFSABKAQSFAoMd2F0Y2hlcnNfbWF4GBYgASgEEhwKFGhpc3Rvcnlfb2xkZXN0X2luZGV4GBcgASgEEhUKDWhpc3RvcnlfYnl0ZXMYGCABKAQSEwoLY29ubmVjdGlvbnMYGSABKAQSFwoPY29ubmVjdGlvbnNfbWF4GBogASgEEg0KBWNhbGxzGBsgASgEEhEKCWNhbGxzX21heBgcIAEoBBIUCgxsZWFzZXNfYnl0ZXMYHSABKAQSGAoQbGVhc2VzX2J5dGVzX21heBgeIAEoBCLLAQoGTWVtYmVyEg8KB25vZGVfaWQYASABKAQSEwoLaW5zdGFuY2VfaWQYAiABKAkSFAoMcGVlcl9hZGRyZXNzGAMgASgJEhYKDmNsaWVudF9hZGRyZXNzGAQgASgJEg0KBXZvdGVyGAUgASgIEhoKDW1hdGNoZWRfaW5kZXgYBiABKARIAIgBARIcCg9sYXN0X2NvbnRhY3RfbXMYByABKARIAYgBAUIQCg5fbWF0Y2hlZF9pbmRleEISChBfbGFzdF9jb250YWN0X21zIg8KDVdob0FtSVJlcXVlc3QiigEKDldob0FtSVJlc3BvbnNlEiwKBmhlYWRlchgBIAEoCzIcLmZlbmNlcG9zdC52MS5SZXNwb25zZUhlYWRlchIOCgZjYWxsZXIYAiABKAkSDAoEcmVhZBgDIAMoCRIMCgRob2xkGAQgAygJEg0KBWFkbWl0GAUgAygJEg8KB29wZXJhdGUYBiABKAgiQAoNUmV2b2tlUmVxdWVzdBIQCghyZXNvdXJjZRgBIAEoCRINCgV0b2tlbhgCIAEoBBIOCgZyZWFzb24YAyABKAkiwwEKDlJldm9rZVJlc3BvbnNlEiwKBmhlYWRlchgBIAEoCzIcLmZlbmNlcG9zdC52MS5SZXNwb25zZUhlYWRlchIoCgdyZXZva2VkGAIgASgLMhUuZmVuY2Vwb3N0LnYxLlJldm9rZWRIABIkCgVlbmRlZBgDIAEoCzITLmZlbmNlcG9zdC52MS5FbmRlZEgAEigKB3Vua25vd24YBCABKAsyFS5mZW5jZXBvc3QudjEuVW5rbm93bkgAQgkKB291dGNvbWUiCQoHUmV2b2tlZCIiChFSYWlzZUZsb29yUmVxdWVzdBINCgVhYm92ZRgBIAEoBCJRChJSYWlzZUZsb29yUmVzcG9uc2USLAoGaGVhZGVyGAEgASgLMhwuZmVuY2Vwb3N0LnYxLlJlc3BvbnNlSGVhZGVyEg0KBWZsb29yGAIgASgEIjcKDkFkZE5vZGVSZXF1ZXN0Eg8KB25vZGVfaWQYASABKAQSFAoMcGVlcl9hZGRyZXNzGAIgASgJImUKD0FkZE5vZGVSZXNwb25zZRIsCgZoZWFkZXIYASABKAsyHC5mZW5jZXBvc3QudjEuUmVzcG9uc2VIZWFkZXISJAoGbWVtYmVyGAIgASgLMhQuZmVuY2Vwb3N0LnYxLk1lbWJlciIhCg5Qcm9tb3RlUmVxdWVzdBIPCgdub2RlX2lkGAEgASgEIj8KD1Byb21vdGVSZXNwb25zZRIsCgZoZWFkZXIYASABKAsyHC5mZW5jZXBvc3QudjEuUmVzcG9uc2VIZWFkZXIiJAoRUmVtb3ZlTm9kZVJlcXVlc3QSDwoHbm9kZV9pZBgBIAEoBCJCChJSZW1vdmVOb2RlUmVzcG9uc2USLAoGaGVhZGVyGAEgASgLMhwuZmVuY2Vwb3N0LnYxLlJlc3BvbnNlSGVhZGVyIigKFVRyYW5zZmVyTGVhZGVyUmVxdWVzdBIPCgdub2RlX2lkGAEgASgEImwKFlRyYW5zZmVyTGVhZGVyUmVzcG9uc2USLAoGaGVhZGVyGAEgASgLMhwuZmVuY2Vwb3N0LnYxLlJlc3BvbnNlSGVhZGVyEiQKBmxlYWRlchgCIAEoCzIULmZlbmNlcG9zdC52MS5MZWFkZXIiOgoRVXBkYXRlTm9kZVJlcXVlc3QSDwoHbm9kZV9pZBgBIAEoBBIUCgxwZWVyX2FkZHJlc3MYAiABKAkiQgoSVXBkYXRlTm9kZVJlc3BvbnNlEiwKBmhlYWRlchgBIAEoCzIcLmZlbmNlcG9zdC52MS5SZXNwb25zZUhlYWRlciIlChJSZXBsYWNlTm9kZVJlcXVlc3QSDwoHbm9kZV9pZBgBIAEoBCJ8ChNSZXBsYWNlTm9kZVJlc3BvbnNlEiwKBmhlYWRlchgBIAEoCzIcLmZlbmNlcG9zdC52MS5SZXNwb25zZUhlYWRlchIVCgtuZXdfbm9kZV9pZBgCIAEoBEgAEhUKC3dhaXRpbmdfZm9yGAMgASgJSABCCQoHb3V0Y29tZSp4CgRSb2xlEhQKEFJPTEVfVU5TUEVDSUZJRUQQABIPCgtST0xFX0xFQURFUhABEhEKDVJPTEVfRk9MTE9XRVIQAhISCg5ST0xFX0NBTkRJREFURRADEhAKDFJPTEVfTEVBUk5FUhAEEhAKDFJPTEVfRk9STUlORxAFMucECgdDbHVzdGVyEkMKBlN0YXR1cxIbLmZlbmNlcG9zdC52MS5TdGF0dXNSZXF1ZXN0GhwuZmVuY2Vwb3N0LnYxLlN0YXR1c1Jlc3BvbnNlEkMKBldob0FtSRIbLmZlbmNlcG9zdC52MS5XaG9BbUlSZXF1ZXN0GhwuZmVuY2Vwb3N0LnYxLldob0FtSVJlc3BvbnNlEkMKBlJldm9rZRIbLmZlbmNlcG9zdC52MS5SZXZva2VSZXF1ZXN0GhwuZmVuY2Vwb3N0LnYxLlJldm9rZVJlc3BvbnNlEk8KClJhaXNlRmxvb3ISHy5mZW5jZXBvc3QudjEuUmFpc2VGbG9vclJlcXVlc3QaIC5mZW5jZXBvc3QudjEuUmFpc2VGbG9vclJlc3BvbnNlEkYKB0FkZE5vZGUSHC5mZW5jZXBvc3QudjEuQWRkTm9kZVJlcXVlc3QaHS5mZW5jZXBvc3QudjEuQWRkTm9kZVJlc3BvbnNlEkYKB1Byb21vdGUSHC5mZW5jZXBvc3QudjEuUHJvbW90ZVJlcXVlc3QaHS5mZW5jZXBvc3QudjEuUHJvbW90ZVJlc3BvbnNlEk8KClJlbW92ZU5vZGUSHy5mZW5jZXBvc3QudjEuUmVtb3ZlTm9kZVJlcXVlc3QaIC5mZW5jZXBvc3QudjEuUmVtb3ZlTm9kZVJlc3BvbnNlElsKDlRyYW5zZmVyTGVhZGVyEiMuZmVuY2Vwb3N0LnYxLlRyYW5zZmVyTGVhZGVyUmVxdWVzdBokLmZlbmNlcG9zdC52MS5UcmFuc2ZlckxlYWRlclJlc3BvbnNlMrEBCgpNZW1iZXJzaGlwEk8KClVwZGF0ZU5vZGUSHy5mZW5jZXBvc3QudjEuVXBkYXRlTm9kZVJlcXVlc3QaIC5mZW5jZXBvc3QudjEuVXBkYXRlTm9kZVJlc3BvbnNlElIKC1JlcGxhY2VOb2RlEiAuZmVuY2Vwb3N0LnYxLlJlcGxhY2VOb2RlUmVxdWVzdBohLmZlbmNlcG9zdC52MS5SZXBsYWNlTm9kZVJlc3BvbnNlQhpaGGZlbmNlcG9zdC92MTtmZW5jZXBvc3R2MWIGcHJvdG8z", [file_fencepost_v1_issuer]);
 
 /**
  * @generated from message fencepost.v1.StatusRequest
@@ -643,6 +643,102 @@ export const TransferLeaderResponseSchema: GenMessage<TransferLeaderResponse> = 
   messageDesc(file_fencepost_v1_cluster, 17);
 
 /**
+ * @generated from message fencepost.v1.UpdateNodeRequest
+ */
+export type UpdateNodeRequest = Message<"fencepost.v1.UpdateNodeRequest"> & {
+  /**
+   * @generated from field: uint64 node_id = 1;
+   */
+  nodeId: bigint;
+
+  /**
+   * host:port of its peer listener from now on.
+   *
+   * @generated from field: string peer_address = 2;
+   */
+  peerAddress: string;
+};
+
+/**
+ * Describes the message fencepost.v1.UpdateNodeRequest.
+ * Use `create(UpdateNodeRequestSchema)` to create a new message.
+ */
+export const UpdateNodeRequestSchema: GenMessage<UpdateNodeRequest> = /*@__PURE__*/
+  messageDesc(file_fencepost_v1_cluster, 18);
+
+/**
+ * @generated from message fencepost.v1.UpdateNodeResponse
+ */
+export type UpdateNodeResponse = Message<"fencepost.v1.UpdateNodeResponse"> & {
+  /**
+   * @generated from field: fencepost.v1.ResponseHeader header = 1;
+   */
+  header?: ResponseHeader;
+};
+
+/**
+ * Describes the message fencepost.v1.UpdateNodeResponse.
+ * Use `create(UpdateNodeResponseSchema)` to create a new message.
+ */
+export const UpdateNodeResponseSchema: GenMessage<UpdateNodeResponse> = /*@__PURE__*/
+  messageDesc(file_fencepost_v1_cluster, 19);
+
+/**
+ * @generated from message fencepost.v1.ReplaceNodeRequest
+ */
+export type ReplaceNodeRequest = Message<"fencepost.v1.ReplaceNodeRequest"> & {
+  /**
+   * @generated from field: uint64 node_id = 1;
+   */
+  nodeId: bigint;
+};
+
+/**
+ * Describes the message fencepost.v1.ReplaceNodeRequest.
+ * Use `create(ReplaceNodeRequestSchema)` to create a new message.
+ */
+export const ReplaceNodeRequestSchema: GenMessage<ReplaceNodeRequest> = /*@__PURE__*/
+  messageDesc(file_fencepost_v1_cluster, 20);
+
+/**
+ * @generated from message fencepost.v1.ReplaceNodeResponse
+ */
+export type ReplaceNodeResponse = Message<"fencepost.v1.ReplaceNodeResponse"> & {
+  /**
+   * @generated from field: fencepost.v1.ResponseHeader header = 1;
+   */
+  header?: ResponseHeader;
+
+  /**
+   * @generated from oneof fencepost.v1.ReplaceNodeResponse.outcome
+   */
+  outcome: {
+    /**
+     * The id of the new node, which is a member now.
+     *
+     * @generated from field: uint64 new_node_id = 2;
+     */
+    value: bigint;
+    case: "newNodeId";
+  } | {
+    /**
+     * Nothing was done yet. The text says what the leader waits for.
+     *
+     * @generated from field: string waiting_for = 3;
+     */
+    value: string;
+    case: "waitingFor";
+  } | { case: undefined; value?: undefined };
+};
+
+/**
+ * Describes the message fencepost.v1.ReplaceNodeResponse.
+ * Use `create(ReplaceNodeResponseSchema)` to create a new message.
+ */
+export const ReplaceNodeResponseSchema: GenMessage<ReplaceNodeResponse> = /*@__PURE__*/
+  messageDesc(file_fencepost_v1_cluster, 21);
+
+/**
  * @generated from enum fencepost.v1.Role
  */
 export enum Role {
@@ -775,4 +871,35 @@ export const Cluster: GenService<{
   },
 }> = /*@__PURE__*/
   serviceDesc(file_fencepost_v1_cluster, 0);
+
+/**
+ * Repairs of members. Nodes before 0.1.1 answer with UNIMPLEMENTED.
+ *
+ * @generated from service fencepost.v1.Membership
+ */
+export const Membership: GenService<{
+  /**
+   * Changes the peer address of a member. Refused unless the member no longer answers at its old address, its data
+   * directory answers at the new one, and all other voters answer.
+   *
+   * @generated from rpc fencepost.v1.Membership.UpdateNode
+   */
+  updateNode: {
+    methodKind: "unary";
+    input: typeof UpdateNodeRequestSchema;
+    output: typeof UpdateNodeResponseSchema;
+  },
+  /**
+   * Starts to replace a member by the blank node that runs at its peer address. Repeat the call until the response
+   * has `new_node_id`. The cluster then removes the member and promotes the new node by itself.
+   *
+   * @generated from rpc fencepost.v1.Membership.ReplaceNode
+   */
+  replaceNode: {
+    methodKind: "unary";
+    input: typeof ReplaceNodeRequestSchema;
+    output: typeof ReplaceNodeResponseSchema;
+  },
+}> = /*@__PURE__*/
+  serviceDesc(file_fencepost_v1_cluster, 1);
 

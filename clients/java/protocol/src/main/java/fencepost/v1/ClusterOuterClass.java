@@ -16628,6 +16628,2818 @@ public final class ClusterOuterClass {
 
   }
 
+  public interface UpdateNodeRequestOrBuilder extends
+      // @@protoc_insertion_point(interface_extends:fencepost.v1.UpdateNodeRequest)
+      com.google.protobuf.MessageOrBuilder {
+
+    /**
+     * <code>uint64 node_id = 1;</code>
+     * @return The nodeId.
+     */
+    long getNodeId();
+
+    /**
+     * <pre>
+     * host:port of its peer listener from now on.
+     * </pre>
+     *
+     * <code>string peer_address = 2;</code>
+     * @return The peerAddress.
+     */
+    java.lang.String getPeerAddress();
+    /**
+     * <pre>
+     * host:port of its peer listener from now on.
+     * </pre>
+     *
+     * <code>string peer_address = 2;</code>
+     * @return The bytes for peerAddress.
+     */
+    com.google.protobuf.ByteString
+        getPeerAddressBytes();
+  }
+  /**
+   * Protobuf type {@code fencepost.v1.UpdateNodeRequest}
+   */
+  public static final class UpdateNodeRequest extends
+      com.google.protobuf.GeneratedMessageV3 implements
+      // @@protoc_insertion_point(message_implements:fencepost.v1.UpdateNodeRequest)
+      UpdateNodeRequestOrBuilder {
+  private static final long serialVersionUID = 0L;
+    // Use UpdateNodeRequest.newBuilder() to construct.
+    private UpdateNodeRequest(com.google.protobuf.GeneratedMessageV3.Builder<?> builder) {
+      super(builder);
+    }
+    private UpdateNodeRequest() {
+      peerAddress_ = "";
+    }
+
+    @java.lang.Override
+    @SuppressWarnings({"unused"})
+    protected java.lang.Object newInstance(
+        UnusedPrivateParameter unused) {
+      return new UpdateNodeRequest();
+    }
+
+    public static final com.google.protobuf.Descriptors.Descriptor
+        getDescriptor() {
+      return fencepost.v1.ClusterOuterClass.internal_static_fencepost_v1_UpdateNodeRequest_descriptor;
+    }
+
+    @java.lang.Override
+    protected com.google.protobuf.GeneratedMessageV3.FieldAccessorTable
+        internalGetFieldAccessorTable() {
+      return fencepost.v1.ClusterOuterClass.internal_static_fencepost_v1_UpdateNodeRequest_fieldAccessorTable
+          .ensureFieldAccessorsInitialized(
+              fencepost.v1.ClusterOuterClass.UpdateNodeRequest.class, fencepost.v1.ClusterOuterClass.UpdateNodeRequest.Builder.class);
+    }
+
+    public static final int NODE_ID_FIELD_NUMBER = 1;
+    private long nodeId_ = 0L;
+    /**
+     * <code>uint64 node_id = 1;</code>
+     * @return The nodeId.
+     */
+    @java.lang.Override
+    public long getNodeId() {
+      return nodeId_;
+    }
+
+    public static final int PEER_ADDRESS_FIELD_NUMBER = 2;
+    @SuppressWarnings("serial")
+    private volatile java.lang.Object peerAddress_ = "";
+    /**
+     * <pre>
+     * host:port of its peer listener from now on.
+     * </pre>
+     *
+     * <code>string peer_address = 2;</code>
+     * @return The peerAddress.
+     */
+    @java.lang.Override
+    public java.lang.String getPeerAddress() {
+      java.lang.Object ref = peerAddress_;
+      if (ref instanceof java.lang.String) {
+        return (java.lang.String) ref;
+      } else {
+        com.google.protobuf.ByteString bs = 
+            (com.google.protobuf.ByteString) ref;
+        java.lang.String s = bs.toStringUtf8();
+        peerAddress_ = s;
+        return s;
+      }
+    }
+    /**
+     * <pre>
+     * host:port of its peer listener from now on.
+     * </pre>
+     *
+     * <code>string peer_address = 2;</code>
+     * @return The bytes for peerAddress.
+     */
+    @java.lang.Override
+    public com.google.protobuf.ByteString
+        getPeerAddressBytes() {
+      java.lang.Object ref = peerAddress_;
+      if (ref instanceof java.lang.String) {
+        com.google.protobuf.ByteString b = 
+            com.google.protobuf.ByteString.copyFromUtf8(
+                (java.lang.String) ref);
+        peerAddress_ = b;
+        return b;
+      } else {
+        return (com.google.protobuf.ByteString) ref;
+      }
+    }
+
+    private byte memoizedIsInitialized = -1;
+    @java.lang.Override
+    public final boolean isInitialized() {
+      byte isInitialized = memoizedIsInitialized;
+      if (isInitialized == 1) return true;
+      if (isInitialized == 0) return false;
+
+      memoizedIsInitialized = 1;
+      return true;
+    }
+
+    @java.lang.Override
+    public void writeTo(com.google.protobuf.CodedOutputStream output)
+                        throws java.io.IOException {
+      if (nodeId_ != 0L) {
+        output.writeUInt64(1, nodeId_);
+      }
+      if (!com.google.protobuf.GeneratedMessageV3.isStringEmpty(peerAddress_)) {
+        com.google.protobuf.GeneratedMessageV3.writeString(output, 2, peerAddress_);
+      }
+      getUnknownFields().writeTo(output);
+    }
+
+    @java.lang.Override
+    public int getSerializedSize() {
+      int size = memoizedSize;
+      if (size != -1) return size;
+
+      size = 0;
+      if (nodeId_ != 0L) {
+        size += com.google.protobuf.CodedOutputStream
+          .computeUInt64Size(1, nodeId_);
+      }
+      if (!com.google.protobuf.GeneratedMessageV3.isStringEmpty(peerAddress_)) {
+        size += com.google.protobuf.GeneratedMessageV3.computeStringSize(2, peerAddress_);
+      }
+      size += getUnknownFields().getSerializedSize();
+      memoizedSize = size;
+      return size;
+    }
+
+    @java.lang.Override
+    public boolean equals(final java.lang.Object obj) {
+      if (obj == this) {
+       return true;
+      }
+      if (!(obj instanceof fencepost.v1.ClusterOuterClass.UpdateNodeRequest)) {
+        return super.equals(obj);
+      }
+      fencepost.v1.ClusterOuterClass.UpdateNodeRequest other = (fencepost.v1.ClusterOuterClass.UpdateNodeRequest) obj;
+
+      if (getNodeId()
+          != other.getNodeId()) return false;
+      if (!getPeerAddress()
+          .equals(other.getPeerAddress())) return false;
+      if (!getUnknownFields().equals(other.getUnknownFields())) return false;
+      return true;
+    }
+
+    @java.lang.Override
+    public int hashCode() {
+      if (memoizedHashCode != 0) {
+        return memoizedHashCode;
+      }
+      int hash = 41;
+      hash = (19 * hash) + getDescriptor().hashCode();
+      hash = (37 * hash) + NODE_ID_FIELD_NUMBER;
+      hash = (53 * hash) + com.google.protobuf.Internal.hashLong(
+          getNodeId());
+      hash = (37 * hash) + PEER_ADDRESS_FIELD_NUMBER;
+      hash = (53 * hash) + getPeerAddress().hashCode();
+      hash = (29 * hash) + getUnknownFields().hashCode();
+      memoizedHashCode = hash;
+      return hash;
+    }
+
+    public static fencepost.v1.ClusterOuterClass.UpdateNodeRequest parseFrom(
+        java.nio.ByteBuffer data)
+        throws com.google.protobuf.InvalidProtocolBufferException {
+      return PARSER.parseFrom(data);
+    }
+    public static fencepost.v1.ClusterOuterClass.UpdateNodeRequest parseFrom(
+        java.nio.ByteBuffer data,
+        com.google.protobuf.ExtensionRegistryLite extensionRegistry)
+        throws com.google.protobuf.InvalidProtocolBufferException {
+      return PARSER.parseFrom(data, extensionRegistry);
+    }
+    public static fencepost.v1.ClusterOuterClass.UpdateNodeRequest parseFrom(
+        com.google.protobuf.ByteString data)
+        throws com.google.protobuf.InvalidProtocolBufferException {
+      return PARSER.parseFrom(data);
+    }
+    public static fencepost.v1.ClusterOuterClass.UpdateNodeRequest parseFrom(
+        com.google.protobuf.ByteString data,
+        com.google.protobuf.ExtensionRegistryLite extensionRegistry)
+        throws com.google.protobuf.InvalidProtocolBufferException {
+      return PARSER.parseFrom(data, extensionRegistry);
+    }
+    public static fencepost.v1.ClusterOuterClass.UpdateNodeRequest parseFrom(byte[] data)
+        throws com.google.protobuf.InvalidProtocolBufferException {
+      return PARSER.parseFrom(data);
+    }
+    public static fencepost.v1.ClusterOuterClass.UpdateNodeRequest parseFrom(
+        byte[] data,
+        com.google.protobuf.ExtensionRegistryLite extensionRegistry)
+        throws com.google.protobuf.InvalidProtocolBufferException {
+      return PARSER.parseFrom(data, extensionRegistry);
+    }
+    public static fencepost.v1.ClusterOuterClass.UpdateNodeRequest parseFrom(java.io.InputStream input)
+        throws java.io.IOException {
+      return com.google.protobuf.GeneratedMessageV3
+          .parseWithIOException(PARSER, input);
+    }
+    public static fencepost.v1.ClusterOuterClass.UpdateNodeRequest parseFrom(
+        java.io.InputStream input,
+        com.google.protobuf.ExtensionRegistryLite extensionRegistry)
+        throws java.io.IOException {
+      return com.google.protobuf.GeneratedMessageV3
+          .parseWithIOException(PARSER, input, extensionRegistry);
+    }
+
+    public static fencepost.v1.ClusterOuterClass.UpdateNodeRequest parseDelimitedFrom(java.io.InputStream input)
+        throws java.io.IOException {
+      return com.google.protobuf.GeneratedMessageV3
+          .parseDelimitedWithIOException(PARSER, input);
+    }
+
+    public static fencepost.v1.ClusterOuterClass.UpdateNodeRequest parseDelimitedFrom(
+        java.io.InputStream input,
+        com.google.protobuf.ExtensionRegistryLite extensionRegistry)
+        throws java.io.IOException {
+      return com.google.protobuf.GeneratedMessageV3
+          .parseDelimitedWithIOException(PARSER, input, extensionRegistry);
+    }
+    public static fencepost.v1.ClusterOuterClass.UpdateNodeRequest parseFrom(
+        com.google.protobuf.CodedInputStream input)
+        throws java.io.IOException {
+      return com.google.protobuf.GeneratedMessageV3
+          .parseWithIOException(PARSER, input);
+    }
+    public static fencepost.v1.ClusterOuterClass.UpdateNodeRequest parseFrom(
+        com.google.protobuf.CodedInputStream input,
+        com.google.protobuf.ExtensionRegistryLite extensionRegistry)
+        throws java.io.IOException {
+      return com.google.protobuf.GeneratedMessageV3
+          .parseWithIOException(PARSER, input, extensionRegistry);
+    }
+
+    @java.lang.Override
+    public Builder newBuilderForType() { return newBuilder(); }
+    public static Builder newBuilder() {
+      return DEFAULT_INSTANCE.toBuilder();
+    }
+    public static Builder newBuilder(fencepost.v1.ClusterOuterClass.UpdateNodeRequest prototype) {
+      return DEFAULT_INSTANCE.toBuilder().mergeFrom(prototype);
+    }
+    @java.lang.Override
+    public Builder toBuilder() {
+      return this == DEFAULT_INSTANCE
+          ? new Builder() : new Builder().mergeFrom(this);
+    }
+
+    @java.lang.Override
+    protected Builder newBuilderForType(
+        com.google.protobuf.GeneratedMessageV3.BuilderParent parent) {
+      Builder builder = new Builder(parent);
+      return builder;
+    }
+    /**
+     * Protobuf type {@code fencepost.v1.UpdateNodeRequest}
+     */
+    public static final class Builder extends
+        com.google.protobuf.GeneratedMessageV3.Builder<Builder> implements
+        // @@protoc_insertion_point(builder_implements:fencepost.v1.UpdateNodeRequest)
+        fencepost.v1.ClusterOuterClass.UpdateNodeRequestOrBuilder {
+      public static final com.google.protobuf.Descriptors.Descriptor
+          getDescriptor() {
+        return fencepost.v1.ClusterOuterClass.internal_static_fencepost_v1_UpdateNodeRequest_descriptor;
+      }
+
+      @java.lang.Override
+      protected com.google.protobuf.GeneratedMessageV3.FieldAccessorTable
+          internalGetFieldAccessorTable() {
+        return fencepost.v1.ClusterOuterClass.internal_static_fencepost_v1_UpdateNodeRequest_fieldAccessorTable
+            .ensureFieldAccessorsInitialized(
+                fencepost.v1.ClusterOuterClass.UpdateNodeRequest.class, fencepost.v1.ClusterOuterClass.UpdateNodeRequest.Builder.class);
+      }
+
+      // Construct using fencepost.v1.ClusterOuterClass.UpdateNodeRequest.newBuilder()
+      private Builder() {
+
+      }
+
+      private Builder(
+          com.google.protobuf.GeneratedMessageV3.BuilderParent parent) {
+        super(parent);
+
+      }
+      @java.lang.Override
+      public Builder clear() {
+        super.clear();
+        bitField0_ = 0;
+        nodeId_ = 0L;
+        peerAddress_ = "";
+        return this;
+      }
+
+      @java.lang.Override
+      public com.google.protobuf.Descriptors.Descriptor
+          getDescriptorForType() {
+        return fencepost.v1.ClusterOuterClass.internal_static_fencepost_v1_UpdateNodeRequest_descriptor;
+      }
+
+      @java.lang.Override
+      public fencepost.v1.ClusterOuterClass.UpdateNodeRequest getDefaultInstanceForType() {
+        return fencepost.v1.ClusterOuterClass.UpdateNodeRequest.getDefaultInstance();
+      }
+
+      @java.lang.Override
+      public fencepost.v1.ClusterOuterClass.UpdateNodeRequest build() {
+        fencepost.v1.ClusterOuterClass.UpdateNodeRequest result = buildPartial();
+        if (!result.isInitialized()) {
+          throw newUninitializedMessageException(result);
+        }
+        return result;
+      }
+
+      @java.lang.Override
+      public fencepost.v1.ClusterOuterClass.UpdateNodeRequest buildPartial() {
+        fencepost.v1.ClusterOuterClass.UpdateNodeRequest result = new fencepost.v1.ClusterOuterClass.UpdateNodeRequest(this);
+        if (bitField0_ != 0) { buildPartial0(result); }
+        onBuilt();
+        return result;
+      }
+
+      private void buildPartial0(fencepost.v1.ClusterOuterClass.UpdateNodeRequest result) {
+        int from_bitField0_ = bitField0_;
+        if (((from_bitField0_ & 0x00000001) != 0)) {
+          result.nodeId_ = nodeId_;
+        }
+        if (((from_bitField0_ & 0x00000002) != 0)) {
+          result.peerAddress_ = peerAddress_;
+        }
+      }
+
+      @java.lang.Override
+      public Builder clone() {
+        return super.clone();
+      }
+      @java.lang.Override
+      public Builder setField(
+          com.google.protobuf.Descriptors.FieldDescriptor field,
+          java.lang.Object value) {
+        return super.setField(field, value);
+      }
+      @java.lang.Override
+      public Builder clearField(
+          com.google.protobuf.Descriptors.FieldDescriptor field) {
+        return super.clearField(field);
+      }
+      @java.lang.Override
+      public Builder clearOneof(
+          com.google.protobuf.Descriptors.OneofDescriptor oneof) {
+        return super.clearOneof(oneof);
+      }
+      @java.lang.Override
+      public Builder setRepeatedField(
+          com.google.protobuf.Descriptors.FieldDescriptor field,
+          int index, java.lang.Object value) {
+        return super.setRepeatedField(field, index, value);
+      }
+      @java.lang.Override
+      public Builder addRepeatedField(
+          com.google.protobuf.Descriptors.FieldDescriptor field,
+          java.lang.Object value) {
+        return super.addRepeatedField(field, value);
+      }
+      @java.lang.Override
+      public Builder mergeFrom(com.google.protobuf.Message other) {
+        if (other instanceof fencepost.v1.ClusterOuterClass.UpdateNodeRequest) {
+          return mergeFrom((fencepost.v1.ClusterOuterClass.UpdateNodeRequest)other);
+        } else {
+          super.mergeFrom(other);
+          return this;
+        }
+      }
+
+      public Builder mergeFrom(fencepost.v1.ClusterOuterClass.UpdateNodeRequest other) {
+        if (other == fencepost.v1.ClusterOuterClass.UpdateNodeRequest.getDefaultInstance()) return this;
+        if (other.getNodeId() != 0L) {
+          setNodeId(other.getNodeId());
+        }
+        if (!other.getPeerAddress().isEmpty()) {
+          peerAddress_ = other.peerAddress_;
+          bitField0_ |= 0x00000002;
+          onChanged();
+        }
+        this.mergeUnknownFields(other.getUnknownFields());
+        onChanged();
+        return this;
+      }
+
+      @java.lang.Override
+      public final boolean isInitialized() {
+        return true;
+      }
+
+      @java.lang.Override
+      public Builder mergeFrom(
+          com.google.protobuf.CodedInputStream input,
+          com.google.protobuf.ExtensionRegistryLite extensionRegistry)
+          throws java.io.IOException {
+        if (extensionRegistry == null) {
+          throw new java.lang.NullPointerException();
+        }
+        try {
+          boolean done = false;
+          while (!done) {
+            int tag = input.readTag();
+            switch (tag) {
+              case 0:
+                done = true;
+                break;
+              case 8: {
+                nodeId_ = input.readUInt64();
+                bitField0_ |= 0x00000001;
+                break;
+              } // case 8
+              case 18: {
+                peerAddress_ = input.readStringRequireUtf8();
+                bitField0_ |= 0x00000002;
+                break;
+              } // case 18
+              default: {
+                if (!super.parseUnknownField(input, extensionRegistry, tag)) {
+                  done = true; // was an endgroup tag
+                }
+                break;
+              } // default:
+            } // switch (tag)
+          } // while (!done)
+        } catch (com.google.protobuf.InvalidProtocolBufferException e) {
+          throw e.unwrapIOException();
+        } finally {
+          onChanged();
+        } // finally
+        return this;
+      }
+      private int bitField0_;
+
+      private long nodeId_ ;
+      /**
+       * <code>uint64 node_id = 1;</code>
+       * @return The nodeId.
+       */
+      @java.lang.Override
+      public long getNodeId() {
+        return nodeId_;
+      }
+      /**
+       * <code>uint64 node_id = 1;</code>
+       * @param value The nodeId to set.
+       * @return This builder for chaining.
+       */
+      public Builder setNodeId(long value) {
+
+        nodeId_ = value;
+        bitField0_ |= 0x00000001;
+        onChanged();
+        return this;
+      }
+      /**
+       * <code>uint64 node_id = 1;</code>
+       * @return This builder for chaining.
+       */
+      public Builder clearNodeId() {
+        bitField0_ = (bitField0_ & ~0x00000001);
+        nodeId_ = 0L;
+        onChanged();
+        return this;
+      }
+
+      private java.lang.Object peerAddress_ = "";
+      /**
+       * <pre>
+       * host:port of its peer listener from now on.
+       * </pre>
+       *
+       * <code>string peer_address = 2;</code>
+       * @return The peerAddress.
+       */
+      public java.lang.String getPeerAddress() {
+        java.lang.Object ref = peerAddress_;
+        if (!(ref instanceof java.lang.String)) {
+          com.google.protobuf.ByteString bs =
+              (com.google.protobuf.ByteString) ref;
+          java.lang.String s = bs.toStringUtf8();
+          peerAddress_ = s;
+          return s;
+        } else {
+          return (java.lang.String) ref;
+        }
+      }
+      /**
+       * <pre>
+       * host:port of its peer listener from now on.
+       * </pre>
+       *
+       * <code>string peer_address = 2;</code>
+       * @return The bytes for peerAddress.
+       */
+      public com.google.protobuf.ByteString
+          getPeerAddressBytes() {
+        java.lang.Object ref = peerAddress_;
+        if (ref instanceof String) {
+          com.google.protobuf.ByteString b = 
+              com.google.protobuf.ByteString.copyFromUtf8(
+                  (java.lang.String) ref);
+          peerAddress_ = b;
+          return b;
+        } else {
+          return (com.google.protobuf.ByteString) ref;
+        }
+      }
+      /**
+       * <pre>
+       * host:port of its peer listener from now on.
+       * </pre>
+       *
+       * <code>string peer_address = 2;</code>
+       * @param value The peerAddress to set.
+       * @return This builder for chaining.
+       */
+      public Builder setPeerAddress(
+          java.lang.String value) {
+        if (value == null) { throw new NullPointerException(); }
+        peerAddress_ = value;
+        bitField0_ |= 0x00000002;
+        onChanged();
+        return this;
+      }
+      /**
+       * <pre>
+       * host:port of its peer listener from now on.
+       * </pre>
+       *
+       * <code>string peer_address = 2;</code>
+       * @return This builder for chaining.
+       */
+      public Builder clearPeerAddress() {
+        peerAddress_ = getDefaultInstance().getPeerAddress();
+        bitField0_ = (bitField0_ & ~0x00000002);
+        onChanged();
+        return this;
+      }
+      /**
+       * <pre>
+       * host:port of its peer listener from now on.
+       * </pre>
+       *
+       * <code>string peer_address = 2;</code>
+       * @param value The bytes for peerAddress to set.
+       * @return This builder for chaining.
+       */
+      public Builder setPeerAddressBytes(
+          com.google.protobuf.ByteString value) {
+        if (value == null) { throw new NullPointerException(); }
+        checkByteStringIsUtf8(value);
+        peerAddress_ = value;
+        bitField0_ |= 0x00000002;
+        onChanged();
+        return this;
+      }
+      @java.lang.Override
+      public final Builder setUnknownFields(
+          final com.google.protobuf.UnknownFieldSet unknownFields) {
+        return super.setUnknownFields(unknownFields);
+      }
+
+      @java.lang.Override
+      public final Builder mergeUnknownFields(
+          final com.google.protobuf.UnknownFieldSet unknownFields) {
+        return super.mergeUnknownFields(unknownFields);
+      }
+
+
+      // @@protoc_insertion_point(builder_scope:fencepost.v1.UpdateNodeRequest)
+    }
+
+    // @@protoc_insertion_point(class_scope:fencepost.v1.UpdateNodeRequest)
+    private static final fencepost.v1.ClusterOuterClass.UpdateNodeRequest DEFAULT_INSTANCE;
+    static {
+      DEFAULT_INSTANCE = new fencepost.v1.ClusterOuterClass.UpdateNodeRequest();
+    }
+
+    public static fencepost.v1.ClusterOuterClass.UpdateNodeRequest getDefaultInstance() {
+      return DEFAULT_INSTANCE;
+    }
+
+    private static final com.google.protobuf.Parser<UpdateNodeRequest>
+        PARSER = new com.google.protobuf.AbstractParser<UpdateNodeRequest>() {
+      @java.lang.Override
+      public UpdateNodeRequest parsePartialFrom(
+          com.google.protobuf.CodedInputStream input,
+          com.google.protobuf.ExtensionRegistryLite extensionRegistry)
+          throws com.google.protobuf.InvalidProtocolBufferException {
+        Builder builder = newBuilder();
+        try {
+          builder.mergeFrom(input, extensionRegistry);
+        } catch (com.google.protobuf.InvalidProtocolBufferException e) {
+          throw e.setUnfinishedMessage(builder.buildPartial());
+        } catch (com.google.protobuf.UninitializedMessageException e) {
+          throw e.asInvalidProtocolBufferException().setUnfinishedMessage(builder.buildPartial());
+        } catch (java.io.IOException e) {
+          throw new com.google.protobuf.InvalidProtocolBufferException(e)
+              .setUnfinishedMessage(builder.buildPartial());
+        }
+        return builder.buildPartial();
+      }
+    };
+
+    public static com.google.protobuf.Parser<UpdateNodeRequest> parser() {
+      return PARSER;
+    }
+
+    @java.lang.Override
+    public com.google.protobuf.Parser<UpdateNodeRequest> getParserForType() {
+      return PARSER;
+    }
+
+    @java.lang.Override
+    public fencepost.v1.ClusterOuterClass.UpdateNodeRequest getDefaultInstanceForType() {
+      return DEFAULT_INSTANCE;
+    }
+
+  }
+
+  public interface UpdateNodeResponseOrBuilder extends
+      // @@protoc_insertion_point(interface_extends:fencepost.v1.UpdateNodeResponse)
+      com.google.protobuf.MessageOrBuilder {
+
+    /**
+     * <code>.fencepost.v1.ResponseHeader header = 1;</code>
+     * @return Whether the header field is set.
+     */
+    boolean hasHeader();
+    /**
+     * <code>.fencepost.v1.ResponseHeader header = 1;</code>
+     * @return The header.
+     */
+    fencepost.v1.IssuerOuterClass.ResponseHeader getHeader();
+    /**
+     * <code>.fencepost.v1.ResponseHeader header = 1;</code>
+     */
+    fencepost.v1.IssuerOuterClass.ResponseHeaderOrBuilder getHeaderOrBuilder();
+  }
+  /**
+   * Protobuf type {@code fencepost.v1.UpdateNodeResponse}
+   */
+  public static final class UpdateNodeResponse extends
+      com.google.protobuf.GeneratedMessageV3 implements
+      // @@protoc_insertion_point(message_implements:fencepost.v1.UpdateNodeResponse)
+      UpdateNodeResponseOrBuilder {
+  private static final long serialVersionUID = 0L;
+    // Use UpdateNodeResponse.newBuilder() to construct.
+    private UpdateNodeResponse(com.google.protobuf.GeneratedMessageV3.Builder<?> builder) {
+      super(builder);
+    }
+    private UpdateNodeResponse() {
+    }
+
+    @java.lang.Override
+    @SuppressWarnings({"unused"})
+    protected java.lang.Object newInstance(
+        UnusedPrivateParameter unused) {
+      return new UpdateNodeResponse();
+    }
+
+    public static final com.google.protobuf.Descriptors.Descriptor
+        getDescriptor() {
+      return fencepost.v1.ClusterOuterClass.internal_static_fencepost_v1_UpdateNodeResponse_descriptor;
+    }
+
+    @java.lang.Override
+    protected com.google.protobuf.GeneratedMessageV3.FieldAccessorTable
+        internalGetFieldAccessorTable() {
+      return fencepost.v1.ClusterOuterClass.internal_static_fencepost_v1_UpdateNodeResponse_fieldAccessorTable
+          .ensureFieldAccessorsInitialized(
+              fencepost.v1.ClusterOuterClass.UpdateNodeResponse.class, fencepost.v1.ClusterOuterClass.UpdateNodeResponse.Builder.class);
+    }
+
+    private int bitField0_;
+    public static final int HEADER_FIELD_NUMBER = 1;
+    private fencepost.v1.IssuerOuterClass.ResponseHeader header_;
+    /**
+     * <code>.fencepost.v1.ResponseHeader header = 1;</code>
+     * @return Whether the header field is set.
+     */
+    @java.lang.Override
+    public boolean hasHeader() {
+      return ((bitField0_ & 0x00000001) != 0);
+    }
+    /**
+     * <code>.fencepost.v1.ResponseHeader header = 1;</code>
+     * @return The header.
+     */
+    @java.lang.Override
+    public fencepost.v1.IssuerOuterClass.ResponseHeader getHeader() {
+      return header_ == null ? fencepost.v1.IssuerOuterClass.ResponseHeader.getDefaultInstance() : header_;
+    }
+    /**
+     * <code>.fencepost.v1.ResponseHeader header = 1;</code>
+     */
+    @java.lang.Override
+    public fencepost.v1.IssuerOuterClass.ResponseHeaderOrBuilder getHeaderOrBuilder() {
+      return header_ == null ? fencepost.v1.IssuerOuterClass.ResponseHeader.getDefaultInstance() : header_;
+    }
+
+    private byte memoizedIsInitialized = -1;
+    @java.lang.Override
+    public final boolean isInitialized() {
+      byte isInitialized = memoizedIsInitialized;
+      if (isInitialized == 1) return true;
+      if (isInitialized == 0) return false;
+
+      memoizedIsInitialized = 1;
+      return true;
+    }
+
+    @java.lang.Override
+    public void writeTo(com.google.protobuf.CodedOutputStream output)
+                        throws java.io.IOException {
+      if (((bitField0_ & 0x00000001) != 0)) {
+        output.writeMessage(1, getHeader());
+      }
+      getUnknownFields().writeTo(output);
+    }
+
+    @java.lang.Override
+    public int getSerializedSize() {
+      int size = memoizedSize;
+      if (size != -1) return size;
+
+      size = 0;
+      if (((bitField0_ & 0x00000001) != 0)) {
+        size += com.google.protobuf.CodedOutputStream
+          .computeMessageSize(1, getHeader());
+      }
+      size += getUnknownFields().getSerializedSize();
+      memoizedSize = size;
+      return size;
+    }
+
+    @java.lang.Override
+    public boolean equals(final java.lang.Object obj) {
+      if (obj == this) {
+       return true;
+      }
+      if (!(obj instanceof fencepost.v1.ClusterOuterClass.UpdateNodeResponse)) {
+        return super.equals(obj);
+      }
+      fencepost.v1.ClusterOuterClass.UpdateNodeResponse other = (fencepost.v1.ClusterOuterClass.UpdateNodeResponse) obj;
+
+      if (hasHeader() != other.hasHeader()) return false;
+      if (hasHeader()) {
+        if (!getHeader()
+            .equals(other.getHeader())) return false;
+      }
+      if (!getUnknownFields().equals(other.getUnknownFields())) return false;
+      return true;
+    }
+
+    @java.lang.Override
+    public int hashCode() {
+      if (memoizedHashCode != 0) {
+        return memoizedHashCode;
+      }
+      int hash = 41;
+      hash = (19 * hash) + getDescriptor().hashCode();
+      if (hasHeader()) {
+        hash = (37 * hash) + HEADER_FIELD_NUMBER;
+        hash = (53 * hash) + getHeader().hashCode();
+      }
+      hash = (29 * hash) + getUnknownFields().hashCode();
+      memoizedHashCode = hash;
+      return hash;
+    }
+
+    public static fencepost.v1.ClusterOuterClass.UpdateNodeResponse parseFrom(
+        java.nio.ByteBuffer data)
+        throws com.google.protobuf.InvalidProtocolBufferException {
+      return PARSER.parseFrom(data);
+    }
+    public static fencepost.v1.ClusterOuterClass.UpdateNodeResponse parseFrom(
+        java.nio.ByteBuffer data,
+        com.google.protobuf.ExtensionRegistryLite extensionRegistry)
+        throws com.google.protobuf.InvalidProtocolBufferException {
+      return PARSER.parseFrom(data, extensionRegistry);
+    }
+    public static fencepost.v1.ClusterOuterClass.UpdateNodeResponse parseFrom(
+        com.google.protobuf.ByteString data)
+        throws com.google.protobuf.InvalidProtocolBufferException {
+      return PARSER.parseFrom(data);
+    }
+    public static fencepost.v1.ClusterOuterClass.UpdateNodeResponse parseFrom(
+        com.google.protobuf.ByteString data,
+        com.google.protobuf.ExtensionRegistryLite extensionRegistry)
+        throws com.google.protobuf.InvalidProtocolBufferException {
+      return PARSER.parseFrom(data, extensionRegistry);
+    }
+    public static fencepost.v1.ClusterOuterClass.UpdateNodeResponse parseFrom(byte[] data)
+        throws com.google.protobuf.InvalidProtocolBufferException {
+      return PARSER.parseFrom(data);
+    }
+    public static fencepost.v1.ClusterOuterClass.UpdateNodeResponse parseFrom(
+        byte[] data,
+        com.google.protobuf.ExtensionRegistryLite extensionRegistry)
+        throws com.google.protobuf.InvalidProtocolBufferException {
+      return PARSER.parseFrom(data, extensionRegistry);
+    }
+    public static fencepost.v1.ClusterOuterClass.UpdateNodeResponse parseFrom(java.io.InputStream input)
+        throws java.io.IOException {
+      return com.google.protobuf.GeneratedMessageV3
+          .parseWithIOException(PARSER, input);
+    }
+    public static fencepost.v1.ClusterOuterClass.UpdateNodeResponse parseFrom(
+        java.io.InputStream input,
+        com.google.protobuf.ExtensionRegistryLite extensionRegistry)
+        throws java.io.IOException {
+      return com.google.protobuf.GeneratedMessageV3
+          .parseWithIOException(PARSER, input, extensionRegistry);
+    }
+
+    public static fencepost.v1.ClusterOuterClass.UpdateNodeResponse parseDelimitedFrom(java.io.InputStream input)
+        throws java.io.IOException {
+      return com.google.protobuf.GeneratedMessageV3
+          .parseDelimitedWithIOException(PARSER, input);
+    }
+
+    public static fencepost.v1.ClusterOuterClass.UpdateNodeResponse parseDelimitedFrom(
+        java.io.InputStream input,
+        com.google.protobuf.ExtensionRegistryLite extensionRegistry)
+        throws java.io.IOException {
+      return com.google.protobuf.GeneratedMessageV3
+          .parseDelimitedWithIOException(PARSER, input, extensionRegistry);
+    }
+    public static fencepost.v1.ClusterOuterClass.UpdateNodeResponse parseFrom(
+        com.google.protobuf.CodedInputStream input)
+        throws java.io.IOException {
+      return com.google.protobuf.GeneratedMessageV3
+          .parseWithIOException(PARSER, input);
+    }
+    public static fencepost.v1.ClusterOuterClass.UpdateNodeResponse parseFrom(
+        com.google.protobuf.CodedInputStream input,
+        com.google.protobuf.ExtensionRegistryLite extensionRegistry)
+        throws java.io.IOException {
+      return com.google.protobuf.GeneratedMessageV3
+          .parseWithIOException(PARSER, input, extensionRegistry);
+    }
+
+    @java.lang.Override
+    public Builder newBuilderForType() { return newBuilder(); }
+    public static Builder newBuilder() {
+      return DEFAULT_INSTANCE.toBuilder();
+    }
+    public static Builder newBuilder(fencepost.v1.ClusterOuterClass.UpdateNodeResponse prototype) {
+      return DEFAULT_INSTANCE.toBuilder().mergeFrom(prototype);
+    }
+    @java.lang.Override
+    public Builder toBuilder() {
+      return this == DEFAULT_INSTANCE
+          ? new Builder() : new Builder().mergeFrom(this);
+    }
+
+    @java.lang.Override
+    protected Builder newBuilderForType(
+        com.google.protobuf.GeneratedMessageV3.BuilderParent parent) {
+      Builder builder = new Builder(parent);
+      return builder;
+    }
+    /**
+     * Protobuf type {@code fencepost.v1.UpdateNodeResponse}
+     */
+    public static final class Builder extends
+        com.google.protobuf.GeneratedMessageV3.Builder<Builder> implements
+        // @@protoc_insertion_point(builder_implements:fencepost.v1.UpdateNodeResponse)
+        fencepost.v1.ClusterOuterClass.UpdateNodeResponseOrBuilder {
+      public static final com.google.protobuf.Descriptors.Descriptor
+          getDescriptor() {
+        return fencepost.v1.ClusterOuterClass.internal_static_fencepost_v1_UpdateNodeResponse_descriptor;
+      }
+
+      @java.lang.Override
+      protected com.google.protobuf.GeneratedMessageV3.FieldAccessorTable
+          internalGetFieldAccessorTable() {
+        return fencepost.v1.ClusterOuterClass.internal_static_fencepost_v1_UpdateNodeResponse_fieldAccessorTable
+            .ensureFieldAccessorsInitialized(
+                fencepost.v1.ClusterOuterClass.UpdateNodeResponse.class, fencepost.v1.ClusterOuterClass.UpdateNodeResponse.Builder.class);
+      }
+
+      // Construct using fencepost.v1.ClusterOuterClass.UpdateNodeResponse.newBuilder()
+      private Builder() {
+        maybeForceBuilderInitialization();
+      }
+
+      private Builder(
+          com.google.protobuf.GeneratedMessageV3.BuilderParent parent) {
+        super(parent);
+        maybeForceBuilderInitialization();
+      }
+      private void maybeForceBuilderInitialization() {
+        if (com.google.protobuf.GeneratedMessageV3
+                .alwaysUseFieldBuilders) {
+          getHeaderFieldBuilder();
+        }
+      }
+      @java.lang.Override
+      public Builder clear() {
+        super.clear();
+        bitField0_ = 0;
+        header_ = null;
+        if (headerBuilder_ != null) {
+          headerBuilder_.dispose();
+          headerBuilder_ = null;
+        }
+        return this;
+      }
+
+      @java.lang.Override
+      public com.google.protobuf.Descriptors.Descriptor
+          getDescriptorForType() {
+        return fencepost.v1.ClusterOuterClass.internal_static_fencepost_v1_UpdateNodeResponse_descriptor;
+      }
+
+      @java.lang.Override
+      public fencepost.v1.ClusterOuterClass.UpdateNodeResponse getDefaultInstanceForType() {
+        return fencepost.v1.ClusterOuterClass.UpdateNodeResponse.getDefaultInstance();
+      }
+
+      @java.lang.Override
+      public fencepost.v1.ClusterOuterClass.UpdateNodeResponse build() {
+        fencepost.v1.ClusterOuterClass.UpdateNodeResponse result = buildPartial();
+        if (!result.isInitialized()) {
+          throw newUninitializedMessageException(result);
+        }
+        return result;
+      }
+
+      @java.lang.Override
+      public fencepost.v1.ClusterOuterClass.UpdateNodeResponse buildPartial() {
+        fencepost.v1.ClusterOuterClass.UpdateNodeResponse result = new fencepost.v1.ClusterOuterClass.UpdateNodeResponse(this);
+        if (bitField0_ != 0) { buildPartial0(result); }
+        onBuilt();
+        return result;
+      }
+
+      private void buildPartial0(fencepost.v1.ClusterOuterClass.UpdateNodeResponse result) {
+        int from_bitField0_ = bitField0_;
+        int to_bitField0_ = 0;
+        if (((from_bitField0_ & 0x00000001) != 0)) {
+          result.header_ = headerBuilder_ == null
+              ? header_
+              : headerBuilder_.build();
+          to_bitField0_ |= 0x00000001;
+        }
+        result.bitField0_ |= to_bitField0_;
+      }
+
+      @java.lang.Override
+      public Builder clone() {
+        return super.clone();
+      }
+      @java.lang.Override
+      public Builder setField(
+          com.google.protobuf.Descriptors.FieldDescriptor field,
+          java.lang.Object value) {
+        return super.setField(field, value);
+      }
+      @java.lang.Override
+      public Builder clearField(
+          com.google.protobuf.Descriptors.FieldDescriptor field) {
+        return super.clearField(field);
+      }
+      @java.lang.Override
+      public Builder clearOneof(
+          com.google.protobuf.Descriptors.OneofDescriptor oneof) {
+        return super.clearOneof(oneof);
+      }
+      @java.lang.Override
+      public Builder setRepeatedField(
+          com.google.protobuf.Descriptors.FieldDescriptor field,
+          int index, java.lang.Object value) {
+        return super.setRepeatedField(field, index, value);
+      }
+      @java.lang.Override
+      public Builder addRepeatedField(
+          com.google.protobuf.Descriptors.FieldDescriptor field,
+          java.lang.Object value) {
+        return super.addRepeatedField(field, value);
+      }
+      @java.lang.Override
+      public Builder mergeFrom(com.google.protobuf.Message other) {
+        if (other instanceof fencepost.v1.ClusterOuterClass.UpdateNodeResponse) {
+          return mergeFrom((fencepost.v1.ClusterOuterClass.UpdateNodeResponse)other);
+        } else {
+          super.mergeFrom(other);
+          return this;
+        }
+      }
+
+      public Builder mergeFrom(fencepost.v1.ClusterOuterClass.UpdateNodeResponse other) {
+        if (other == fencepost.v1.ClusterOuterClass.UpdateNodeResponse.getDefaultInstance()) return this;
+        if (other.hasHeader()) {
+          mergeHeader(other.getHeader());
+        }
+        this.mergeUnknownFields(other.getUnknownFields());
+        onChanged();
+        return this;
+      }
+
+      @java.lang.Override
+      public final boolean isInitialized() {
+        return true;
+      }
+
+      @java.lang.Override
+      public Builder mergeFrom(
+          com.google.protobuf.CodedInputStream input,
+          com.google.protobuf.ExtensionRegistryLite extensionRegistry)
+          throws java.io.IOException {
+        if (extensionRegistry == null) {
+          throw new java.lang.NullPointerException();
+        }
+        try {
+          boolean done = false;
+          while (!done) {
+            int tag = input.readTag();
+            switch (tag) {
+              case 0:
+                done = true;
+                break;
+              case 10: {
+                input.readMessage(
+                    getHeaderFieldBuilder().getBuilder(),
+                    extensionRegistry);
+                bitField0_ |= 0x00000001;
+                break;
+              } // case 10
+              default: {
+                if (!super.parseUnknownField(input, extensionRegistry, tag)) {
+                  done = true; // was an endgroup tag
+                }
+                break;
+              } // default:
+            } // switch (tag)
+          } // while (!done)
+        } catch (com.google.protobuf.InvalidProtocolBufferException e) {
+          throw e.unwrapIOException();
+        } finally {
+          onChanged();
+        } // finally
+        return this;
+      }
+      private int bitField0_;
+
+      private fencepost.v1.IssuerOuterClass.ResponseHeader header_;
+      private com.google.protobuf.SingleFieldBuilderV3<
+          fencepost.v1.IssuerOuterClass.ResponseHeader, fencepost.v1.IssuerOuterClass.ResponseHeader.Builder, fencepost.v1.IssuerOuterClass.ResponseHeaderOrBuilder> headerBuilder_;
+      /**
+       * <code>.fencepost.v1.ResponseHeader header = 1;</code>
+       * @return Whether the header field is set.
+       */
+      public boolean hasHeader() {
+        return ((bitField0_ & 0x00000001) != 0);
+      }
+      /**
+       * <code>.fencepost.v1.ResponseHeader header = 1;</code>
+       * @return The header.
+       */
+      public fencepost.v1.IssuerOuterClass.ResponseHeader getHeader() {
+        if (headerBuilder_ == null) {
+          return header_ == null ? fencepost.v1.IssuerOuterClass.ResponseHeader.getDefaultInstance() : header_;
+        } else {
+          return headerBuilder_.getMessage();
+        }
+      }
+      /**
+       * <code>.fencepost.v1.ResponseHeader header = 1;</code>
+       */
+      public Builder setHeader(fencepost.v1.IssuerOuterClass.ResponseHeader value) {
+        if (headerBuilder_ == null) {
+          if (value == null) {
+            throw new NullPointerException();
+          }
+          header_ = value;
+        } else {
+          headerBuilder_.setMessage(value);
+        }
+        bitField0_ |= 0x00000001;
+        onChanged();
+        return this;
+      }
+      /**
+       * <code>.fencepost.v1.ResponseHeader header = 1;</code>
+       */
+      public Builder setHeader(
+          fencepost.v1.IssuerOuterClass.ResponseHeader.Builder builderForValue) {
+        if (headerBuilder_ == null) {
+          header_ = builderForValue.build();
+        } else {
+          headerBuilder_.setMessage(builderForValue.build());
+        }
+        bitField0_ |= 0x00000001;
+        onChanged();
+        return this;
+      }
+      /**
+       * <code>.fencepost.v1.ResponseHeader header = 1;</code>
+       */
+      public Builder mergeHeader(fencepost.v1.IssuerOuterClass.ResponseHeader value) {
+        if (headerBuilder_ == null) {
+          if (((bitField0_ & 0x00000001) != 0) &&
+            header_ != null &&
+            header_ != fencepost.v1.IssuerOuterClass.ResponseHeader.getDefaultInstance()) {
+            getHeaderBuilder().mergeFrom(value);
+          } else {
+            header_ = value;
+          }
+        } else {
+          headerBuilder_.mergeFrom(value);
+        }
+        if (header_ != null) {
+          bitField0_ |= 0x00000001;
+          onChanged();
+        }
+        return this;
+      }
+      /**
+       * <code>.fencepost.v1.ResponseHeader header = 1;</code>
+       */
+      public Builder clearHeader() {
+        bitField0_ = (bitField0_ & ~0x00000001);
+        header_ = null;
+        if (headerBuilder_ != null) {
+          headerBuilder_.dispose();
+          headerBuilder_ = null;
+        }
+        onChanged();
+        return this;
+      }
+      /**
+       * <code>.fencepost.v1.ResponseHeader header = 1;</code>
+       */
+      public fencepost.v1.IssuerOuterClass.ResponseHeader.Builder getHeaderBuilder() {
+        bitField0_ |= 0x00000001;
+        onChanged();
+        return getHeaderFieldBuilder().getBuilder();
+      }
+      /**
+       * <code>.fencepost.v1.ResponseHeader header = 1;</code>
+       */
+      public fencepost.v1.IssuerOuterClass.ResponseHeaderOrBuilder getHeaderOrBuilder() {
+        if (headerBuilder_ != null) {
+          return headerBuilder_.getMessageOrBuilder();
+        } else {
+          return header_ == null ?
+              fencepost.v1.IssuerOuterClass.ResponseHeader.getDefaultInstance() : header_;
+        }
+      }
+      /**
+       * <code>.fencepost.v1.ResponseHeader header = 1;</code>
+       */
+      private com.google.protobuf.SingleFieldBuilderV3<
+          fencepost.v1.IssuerOuterClass.ResponseHeader, fencepost.v1.IssuerOuterClass.ResponseHeader.Builder, fencepost.v1.IssuerOuterClass.ResponseHeaderOrBuilder> 
+          getHeaderFieldBuilder() {
+        if (headerBuilder_ == null) {
+          headerBuilder_ = new com.google.protobuf.SingleFieldBuilderV3<
+              fencepost.v1.IssuerOuterClass.ResponseHeader, fencepost.v1.IssuerOuterClass.ResponseHeader.Builder, fencepost.v1.IssuerOuterClass.ResponseHeaderOrBuilder>(
+                  getHeader(),
+                  getParentForChildren(),
+                  isClean());
+          header_ = null;
+        }
+        return headerBuilder_;
+      }
+      @java.lang.Override
+      public final Builder setUnknownFields(
+          final com.google.protobuf.UnknownFieldSet unknownFields) {
+        return super.setUnknownFields(unknownFields);
+      }
+
+      @java.lang.Override
+      public final Builder mergeUnknownFields(
+          final com.google.protobuf.UnknownFieldSet unknownFields) {
+        return super.mergeUnknownFields(unknownFields);
+      }
+
+
+      // @@protoc_insertion_point(builder_scope:fencepost.v1.UpdateNodeResponse)
+    }
+
+    // @@protoc_insertion_point(class_scope:fencepost.v1.UpdateNodeResponse)
+    private static final fencepost.v1.ClusterOuterClass.UpdateNodeResponse DEFAULT_INSTANCE;
+    static {
+      DEFAULT_INSTANCE = new fencepost.v1.ClusterOuterClass.UpdateNodeResponse();
+    }
+
+    public static fencepost.v1.ClusterOuterClass.UpdateNodeResponse getDefaultInstance() {
+      return DEFAULT_INSTANCE;
+    }
+
+    private static final com.google.protobuf.Parser<UpdateNodeResponse>
+        PARSER = new com.google.protobuf.AbstractParser<UpdateNodeResponse>() {
+      @java.lang.Override
+      public UpdateNodeResponse parsePartialFrom(
+          com.google.protobuf.CodedInputStream input,
+          com.google.protobuf.ExtensionRegistryLite extensionRegistry)
+          throws com.google.protobuf.InvalidProtocolBufferException {
+        Builder builder = newBuilder();
+        try {
+          builder.mergeFrom(input, extensionRegistry);
+        } catch (com.google.protobuf.InvalidProtocolBufferException e) {
+          throw e.setUnfinishedMessage(builder.buildPartial());
+        } catch (com.google.protobuf.UninitializedMessageException e) {
+          throw e.asInvalidProtocolBufferException().setUnfinishedMessage(builder.buildPartial());
+        } catch (java.io.IOException e) {
+          throw new com.google.protobuf.InvalidProtocolBufferException(e)
+              .setUnfinishedMessage(builder.buildPartial());
+        }
+        return builder.buildPartial();
+      }
+    };
+
+    public static com.google.protobuf.Parser<UpdateNodeResponse> parser() {
+      return PARSER;
+    }
+
+    @java.lang.Override
+    public com.google.protobuf.Parser<UpdateNodeResponse> getParserForType() {
+      return PARSER;
+    }
+
+    @java.lang.Override
+    public fencepost.v1.ClusterOuterClass.UpdateNodeResponse getDefaultInstanceForType() {
+      return DEFAULT_INSTANCE;
+    }
+
+  }
+
+  public interface ReplaceNodeRequestOrBuilder extends
+      // @@protoc_insertion_point(interface_extends:fencepost.v1.ReplaceNodeRequest)
+      com.google.protobuf.MessageOrBuilder {
+
+    /**
+     * <code>uint64 node_id = 1;</code>
+     * @return The nodeId.
+     */
+    long getNodeId();
+  }
+  /**
+   * Protobuf type {@code fencepost.v1.ReplaceNodeRequest}
+   */
+  public static final class ReplaceNodeRequest extends
+      com.google.protobuf.GeneratedMessageV3 implements
+      // @@protoc_insertion_point(message_implements:fencepost.v1.ReplaceNodeRequest)
+      ReplaceNodeRequestOrBuilder {
+  private static final long serialVersionUID = 0L;
+    // Use ReplaceNodeRequest.newBuilder() to construct.
+    private ReplaceNodeRequest(com.google.protobuf.GeneratedMessageV3.Builder<?> builder) {
+      super(builder);
+    }
+    private ReplaceNodeRequest() {
+    }
+
+    @java.lang.Override
+    @SuppressWarnings({"unused"})
+    protected java.lang.Object newInstance(
+        UnusedPrivateParameter unused) {
+      return new ReplaceNodeRequest();
+    }
+
+    public static final com.google.protobuf.Descriptors.Descriptor
+        getDescriptor() {
+      return fencepost.v1.ClusterOuterClass.internal_static_fencepost_v1_ReplaceNodeRequest_descriptor;
+    }
+
+    @java.lang.Override
+    protected com.google.protobuf.GeneratedMessageV3.FieldAccessorTable
+        internalGetFieldAccessorTable() {
+      return fencepost.v1.ClusterOuterClass.internal_static_fencepost_v1_ReplaceNodeRequest_fieldAccessorTable
+          .ensureFieldAccessorsInitialized(
+              fencepost.v1.ClusterOuterClass.ReplaceNodeRequest.class, fencepost.v1.ClusterOuterClass.ReplaceNodeRequest.Builder.class);
+    }
+
+    public static final int NODE_ID_FIELD_NUMBER = 1;
+    private long nodeId_ = 0L;
+    /**
+     * <code>uint64 node_id = 1;</code>
+     * @return The nodeId.
+     */
+    @java.lang.Override
+    public long getNodeId() {
+      return nodeId_;
+    }
+
+    private byte memoizedIsInitialized = -1;
+    @java.lang.Override
+    public final boolean isInitialized() {
+      byte isInitialized = memoizedIsInitialized;
+      if (isInitialized == 1) return true;
+      if (isInitialized == 0) return false;
+
+      memoizedIsInitialized = 1;
+      return true;
+    }
+
+    @java.lang.Override
+    public void writeTo(com.google.protobuf.CodedOutputStream output)
+                        throws java.io.IOException {
+      if (nodeId_ != 0L) {
+        output.writeUInt64(1, nodeId_);
+      }
+      getUnknownFields().writeTo(output);
+    }
+
+    @java.lang.Override
+    public int getSerializedSize() {
+      int size = memoizedSize;
+      if (size != -1) return size;
+
+      size = 0;
+      if (nodeId_ != 0L) {
+        size += com.google.protobuf.CodedOutputStream
+          .computeUInt64Size(1, nodeId_);
+      }
+      size += getUnknownFields().getSerializedSize();
+      memoizedSize = size;
+      return size;
+    }
+
+    @java.lang.Override
+    public boolean equals(final java.lang.Object obj) {
+      if (obj == this) {
+       return true;
+      }
+      if (!(obj instanceof fencepost.v1.ClusterOuterClass.ReplaceNodeRequest)) {
+        return super.equals(obj);
+      }
+      fencepost.v1.ClusterOuterClass.ReplaceNodeRequest other = (fencepost.v1.ClusterOuterClass.ReplaceNodeRequest) obj;
+
+      if (getNodeId()
+          != other.getNodeId()) return false;
+      if (!getUnknownFields().equals(other.getUnknownFields())) return false;
+      return true;
+    }
+
+    @java.lang.Override
+    public int hashCode() {
+      if (memoizedHashCode != 0) {
+        return memoizedHashCode;
+      }
+      int hash = 41;
+      hash = (19 * hash) + getDescriptor().hashCode();
+      hash = (37 * hash) + NODE_ID_FIELD_NUMBER;
+      hash = (53 * hash) + com.google.protobuf.Internal.hashLong(
+          getNodeId());
+      hash = (29 * hash) + getUnknownFields().hashCode();
+      memoizedHashCode = hash;
+      return hash;
+    }
+
+    public static fencepost.v1.ClusterOuterClass.ReplaceNodeRequest parseFrom(
+        java.nio.ByteBuffer data)
+        throws com.google.protobuf.InvalidProtocolBufferException {
+      return PARSER.parseFrom(data);
+    }
+    public static fencepost.v1.ClusterOuterClass.ReplaceNodeRequest parseFrom(
+        java.nio.ByteBuffer data,
+        com.google.protobuf.ExtensionRegistryLite extensionRegistry)
+        throws com.google.protobuf.InvalidProtocolBufferException {
+      return PARSER.parseFrom(data, extensionRegistry);
+    }
+    public static fencepost.v1.ClusterOuterClass.ReplaceNodeRequest parseFrom(
+        com.google.protobuf.ByteString data)
+        throws com.google.protobuf.InvalidProtocolBufferException {
+      return PARSER.parseFrom(data);
+    }
+    public static fencepost.v1.ClusterOuterClass.ReplaceNodeRequest parseFrom(
+        com.google.protobuf.ByteString data,
+        com.google.protobuf.ExtensionRegistryLite extensionRegistry)
+        throws com.google.protobuf.InvalidProtocolBufferException {
+      return PARSER.parseFrom(data, extensionRegistry);
+    }
+    public static fencepost.v1.ClusterOuterClass.ReplaceNodeRequest parseFrom(byte[] data)
+        throws com.google.protobuf.InvalidProtocolBufferException {
+      return PARSER.parseFrom(data);
+    }
+    public static fencepost.v1.ClusterOuterClass.ReplaceNodeRequest parseFrom(
+        byte[] data,
+        com.google.protobuf.ExtensionRegistryLite extensionRegistry)
+        throws com.google.protobuf.InvalidProtocolBufferException {
+      return PARSER.parseFrom(data, extensionRegistry);
+    }
+    public static fencepost.v1.ClusterOuterClass.ReplaceNodeRequest parseFrom(java.io.InputStream input)
+        throws java.io.IOException {
+      return com.google.protobuf.GeneratedMessageV3
+          .parseWithIOException(PARSER, input);
+    }
+    public static fencepost.v1.ClusterOuterClass.ReplaceNodeRequest parseFrom(
+        java.io.InputStream input,
+        com.google.protobuf.ExtensionRegistryLite extensionRegistry)
+        throws java.io.IOException {
+      return com.google.protobuf.GeneratedMessageV3
+          .parseWithIOException(PARSER, input, extensionRegistry);
+    }
+
+    public static fencepost.v1.ClusterOuterClass.ReplaceNodeRequest parseDelimitedFrom(java.io.InputStream input)
+        throws java.io.IOException {
+      return com.google.protobuf.GeneratedMessageV3
+          .parseDelimitedWithIOException(PARSER, input);
+    }
+
+    public static fencepost.v1.ClusterOuterClass.ReplaceNodeRequest parseDelimitedFrom(
+        java.io.InputStream input,
+        com.google.protobuf.ExtensionRegistryLite extensionRegistry)
+        throws java.io.IOException {
+      return com.google.protobuf.GeneratedMessageV3
+          .parseDelimitedWithIOException(PARSER, input, extensionRegistry);
+    }
+    public static fencepost.v1.ClusterOuterClass.ReplaceNodeRequest parseFrom(
+        com.google.protobuf.CodedInputStream input)
+        throws java.io.IOException {
+      return com.google.protobuf.GeneratedMessageV3
+          .parseWithIOException(PARSER, input);
+    }
+    public static fencepost.v1.ClusterOuterClass.ReplaceNodeRequest parseFrom(
+        com.google.protobuf.CodedInputStream input,
+        com.google.protobuf.ExtensionRegistryLite extensionRegistry)
+        throws java.io.IOException {
+      return com.google.protobuf.GeneratedMessageV3
+          .parseWithIOException(PARSER, input, extensionRegistry);
+    }
+
+    @java.lang.Override
+    public Builder newBuilderForType() { return newBuilder(); }
+    public static Builder newBuilder() {
+      return DEFAULT_INSTANCE.toBuilder();
+    }
+    public static Builder newBuilder(fencepost.v1.ClusterOuterClass.ReplaceNodeRequest prototype) {
+      return DEFAULT_INSTANCE.toBuilder().mergeFrom(prototype);
+    }
+    @java.lang.Override
+    public Builder toBuilder() {
+      return this == DEFAULT_INSTANCE
+          ? new Builder() : new Builder().mergeFrom(this);
+    }
+
+    @java.lang.Override
+    protected Builder newBuilderForType(
+        com.google.protobuf.GeneratedMessageV3.BuilderParent parent) {
+      Builder builder = new Builder(parent);
+      return builder;
+    }
+    /**
+     * Protobuf type {@code fencepost.v1.ReplaceNodeRequest}
+     */
+    public static final class Builder extends
+        com.google.protobuf.GeneratedMessageV3.Builder<Builder> implements
+        // @@protoc_insertion_point(builder_implements:fencepost.v1.ReplaceNodeRequest)
+        fencepost.v1.ClusterOuterClass.ReplaceNodeRequestOrBuilder {
+      public static final com.google.protobuf.Descriptors.Descriptor
+          getDescriptor() {
+        return fencepost.v1.ClusterOuterClass.internal_static_fencepost_v1_ReplaceNodeRequest_descriptor;
+      }
+
+      @java.lang.Override
+      protected com.google.protobuf.GeneratedMessageV3.FieldAccessorTable
+          internalGetFieldAccessorTable() {
+        return fencepost.v1.ClusterOuterClass.internal_static_fencepost_v1_ReplaceNodeRequest_fieldAccessorTable
+            .ensureFieldAccessorsInitialized(
+                fencepost.v1.ClusterOuterClass.ReplaceNodeRequest.class, fencepost.v1.ClusterOuterClass.ReplaceNodeRequest.Builder.class);
+      }
+
+      // Construct using fencepost.v1.ClusterOuterClass.ReplaceNodeRequest.newBuilder()
+      private Builder() {
+
+      }
+
+      private Builder(
+          com.google.protobuf.GeneratedMessageV3.BuilderParent parent) {
+        super(parent);
+
+      }
+      @java.lang.Override
+      public Builder clear() {
+        super.clear();
+        bitField0_ = 0;
+        nodeId_ = 0L;
+        return this;
+      }
+
+      @java.lang.Override
+      public com.google.protobuf.Descriptors.Descriptor
+          getDescriptorForType() {
+        return fencepost.v1.ClusterOuterClass.internal_static_fencepost_v1_ReplaceNodeRequest_descriptor;
+      }
+
+      @java.lang.Override
+      public fencepost.v1.ClusterOuterClass.ReplaceNodeRequest getDefaultInstanceForType() {
+        return fencepost.v1.ClusterOuterClass.ReplaceNodeRequest.getDefaultInstance();
+      }
+
+      @java.lang.Override
+      public fencepost.v1.ClusterOuterClass.ReplaceNodeRequest build() {
+        fencepost.v1.ClusterOuterClass.ReplaceNodeRequest result = buildPartial();
+        if (!result.isInitialized()) {
+          throw newUninitializedMessageException(result);
+        }
+        return result;
+      }
+
+      @java.lang.Override
+      public fencepost.v1.ClusterOuterClass.ReplaceNodeRequest buildPartial() {
+        fencepost.v1.ClusterOuterClass.ReplaceNodeRequest result = new fencepost.v1.ClusterOuterClass.ReplaceNodeRequest(this);
+        if (bitField0_ != 0) { buildPartial0(result); }
+        onBuilt();
+        return result;
+      }
+
+      private void buildPartial0(fencepost.v1.ClusterOuterClass.ReplaceNodeRequest result) {
+        int from_bitField0_ = bitField0_;
+        if (((from_bitField0_ & 0x00000001) != 0)) {
+          result.nodeId_ = nodeId_;
+        }
+      }
+
+      @java.lang.Override
+      public Builder clone() {
+        return super.clone();
+      }
+      @java.lang.Override
+      public Builder setField(
+          com.google.protobuf.Descriptors.FieldDescriptor field,
+          java.lang.Object value) {
+        return super.setField(field, value);
+      }
+      @java.lang.Override
+      public Builder clearField(
+          com.google.protobuf.Descriptors.FieldDescriptor field) {
+        return super.clearField(field);
+      }
+      @java.lang.Override
+      public Builder clearOneof(
+          com.google.protobuf.Descriptors.OneofDescriptor oneof) {
+        return super.clearOneof(oneof);
+      }
+      @java.lang.Override
+      public Builder setRepeatedField(
+          com.google.protobuf.Descriptors.FieldDescriptor field,
+          int index, java.lang.Object value) {
+        return super.setRepeatedField(field, index, value);
+      }
+      @java.lang.Override
+      public Builder addRepeatedField(
+          com.google.protobuf.Descriptors.FieldDescriptor field,
+          java.lang.Object value) {
+        return super.addRepeatedField(field, value);
+      }
+      @java.lang.Override
+      public Builder mergeFrom(com.google.protobuf.Message other) {
+        if (other instanceof fencepost.v1.ClusterOuterClass.ReplaceNodeRequest) {
+          return mergeFrom((fencepost.v1.ClusterOuterClass.ReplaceNodeRequest)other);
+        } else {
+          super.mergeFrom(other);
+          return this;
+        }
+      }
+
+      public Builder mergeFrom(fencepost.v1.ClusterOuterClass.ReplaceNodeRequest other) {
+        if (other == fencepost.v1.ClusterOuterClass.ReplaceNodeRequest.getDefaultInstance()) return this;
+        if (other.getNodeId() != 0L) {
+          setNodeId(other.getNodeId());
+        }
+        this.mergeUnknownFields(other.getUnknownFields());
+        onChanged();
+        return this;
+      }
+
+      @java.lang.Override
+      public final boolean isInitialized() {
+        return true;
+      }
+
+      @java.lang.Override
+      public Builder mergeFrom(
+          com.google.protobuf.CodedInputStream input,
+          com.google.protobuf.ExtensionRegistryLite extensionRegistry)
+          throws java.io.IOException {
+        if (extensionRegistry == null) {
+          throw new java.lang.NullPointerException();
+        }
+        try {
+          boolean done = false;
+          while (!done) {
+            int tag = input.readTag();
+            switch (tag) {
+              case 0:
+                done = true;
+                break;
+              case 8: {
+                nodeId_ = input.readUInt64();
+                bitField0_ |= 0x00000001;
+                break;
+              } // case 8
+              default: {
+                if (!super.parseUnknownField(input, extensionRegistry, tag)) {
+                  done = true; // was an endgroup tag
+                }
+                break;
+              } // default:
+            } // switch (tag)
+          } // while (!done)
+        } catch (com.google.protobuf.InvalidProtocolBufferException e) {
+          throw e.unwrapIOException();
+        } finally {
+          onChanged();
+        } // finally
+        return this;
+      }
+      private int bitField0_;
+
+      private long nodeId_ ;
+      /**
+       * <code>uint64 node_id = 1;</code>
+       * @return The nodeId.
+       */
+      @java.lang.Override
+      public long getNodeId() {
+        return nodeId_;
+      }
+      /**
+       * <code>uint64 node_id = 1;</code>
+       * @param value The nodeId to set.
+       * @return This builder for chaining.
+       */
+      public Builder setNodeId(long value) {
+
+        nodeId_ = value;
+        bitField0_ |= 0x00000001;
+        onChanged();
+        return this;
+      }
+      /**
+       * <code>uint64 node_id = 1;</code>
+       * @return This builder for chaining.
+       */
+      public Builder clearNodeId() {
+        bitField0_ = (bitField0_ & ~0x00000001);
+        nodeId_ = 0L;
+        onChanged();
+        return this;
+      }
+      @java.lang.Override
+      public final Builder setUnknownFields(
+          final com.google.protobuf.UnknownFieldSet unknownFields) {
+        return super.setUnknownFields(unknownFields);
+      }
+
+      @java.lang.Override
+      public final Builder mergeUnknownFields(
+          final com.google.protobuf.UnknownFieldSet unknownFields) {
+        return super.mergeUnknownFields(unknownFields);
+      }
+
+
+      // @@protoc_insertion_point(builder_scope:fencepost.v1.ReplaceNodeRequest)
+    }
+
+    // @@protoc_insertion_point(class_scope:fencepost.v1.ReplaceNodeRequest)
+    private static final fencepost.v1.ClusterOuterClass.ReplaceNodeRequest DEFAULT_INSTANCE;
+    static {
+      DEFAULT_INSTANCE = new fencepost.v1.ClusterOuterClass.ReplaceNodeRequest();
+    }
+
+    public static fencepost.v1.ClusterOuterClass.ReplaceNodeRequest getDefaultInstance() {
+      return DEFAULT_INSTANCE;
+    }
+
+    private static final com.google.protobuf.Parser<ReplaceNodeRequest>
+        PARSER = new com.google.protobuf.AbstractParser<ReplaceNodeRequest>() {
+      @java.lang.Override
+      public ReplaceNodeRequest parsePartialFrom(
+          com.google.protobuf.CodedInputStream input,
+          com.google.protobuf.ExtensionRegistryLite extensionRegistry)
+          throws com.google.protobuf.InvalidProtocolBufferException {
+        Builder builder = newBuilder();
+        try {
+          builder.mergeFrom(input, extensionRegistry);
+        } catch (com.google.protobuf.InvalidProtocolBufferException e) {
+          throw e.setUnfinishedMessage(builder.buildPartial());
+        } catch (com.google.protobuf.UninitializedMessageException e) {
+          throw e.asInvalidProtocolBufferException().setUnfinishedMessage(builder.buildPartial());
+        } catch (java.io.IOException e) {
+          throw new com.google.protobuf.InvalidProtocolBufferException(e)
+              .setUnfinishedMessage(builder.buildPartial());
+        }
+        return builder.buildPartial();
+      }
+    };
+
+    public static com.google.protobuf.Parser<ReplaceNodeRequest> parser() {
+      return PARSER;
+    }
+
+    @java.lang.Override
+    public com.google.protobuf.Parser<ReplaceNodeRequest> getParserForType() {
+      return PARSER;
+    }
+
+    @java.lang.Override
+    public fencepost.v1.ClusterOuterClass.ReplaceNodeRequest getDefaultInstanceForType() {
+      return DEFAULT_INSTANCE;
+    }
+
+  }
+
+  public interface ReplaceNodeResponseOrBuilder extends
+      // @@protoc_insertion_point(interface_extends:fencepost.v1.ReplaceNodeResponse)
+      com.google.protobuf.MessageOrBuilder {
+
+    /**
+     * <code>.fencepost.v1.ResponseHeader header = 1;</code>
+     * @return Whether the header field is set.
+     */
+    boolean hasHeader();
+    /**
+     * <code>.fencepost.v1.ResponseHeader header = 1;</code>
+     * @return The header.
+     */
+    fencepost.v1.IssuerOuterClass.ResponseHeader getHeader();
+    /**
+     * <code>.fencepost.v1.ResponseHeader header = 1;</code>
+     */
+    fencepost.v1.IssuerOuterClass.ResponseHeaderOrBuilder getHeaderOrBuilder();
+
+    /**
+     * <pre>
+     * The id of the new node, which is a member now.
+     * </pre>
+     *
+     * <code>uint64 new_node_id = 2;</code>
+     * @return Whether the newNodeId field is set.
+     */
+    boolean hasNewNodeId();
+    /**
+     * <pre>
+     * The id of the new node, which is a member now.
+     * </pre>
+     *
+     * <code>uint64 new_node_id = 2;</code>
+     * @return The newNodeId.
+     */
+    long getNewNodeId();
+
+    /**
+     * <pre>
+     * Nothing was done yet. The text says what the leader waits for.
+     * </pre>
+     *
+     * <code>string waiting_for = 3;</code>
+     * @return Whether the waitingFor field is set.
+     */
+    boolean hasWaitingFor();
+    /**
+     * <pre>
+     * Nothing was done yet. The text says what the leader waits for.
+     * </pre>
+     *
+     * <code>string waiting_for = 3;</code>
+     * @return The waitingFor.
+     */
+    java.lang.String getWaitingFor();
+    /**
+     * <pre>
+     * Nothing was done yet. The text says what the leader waits for.
+     * </pre>
+     *
+     * <code>string waiting_for = 3;</code>
+     * @return The bytes for waitingFor.
+     */
+    com.google.protobuf.ByteString
+        getWaitingForBytes();
+
+    fencepost.v1.ClusterOuterClass.ReplaceNodeResponse.OutcomeCase getOutcomeCase();
+  }
+  /**
+   * Protobuf type {@code fencepost.v1.ReplaceNodeResponse}
+   */
+  public static final class ReplaceNodeResponse extends
+      com.google.protobuf.GeneratedMessageV3 implements
+      // @@protoc_insertion_point(message_implements:fencepost.v1.ReplaceNodeResponse)
+      ReplaceNodeResponseOrBuilder {
+  private static final long serialVersionUID = 0L;
+    // Use ReplaceNodeResponse.newBuilder() to construct.
+    private ReplaceNodeResponse(com.google.protobuf.GeneratedMessageV3.Builder<?> builder) {
+      super(builder);
+    }
+    private ReplaceNodeResponse() {
+    }
+
+    @java.lang.Override
+    @SuppressWarnings({"unused"})
+    protected java.lang.Object newInstance(
+        UnusedPrivateParameter unused) {
+      return new ReplaceNodeResponse();
+    }
+
+    public static final com.google.protobuf.Descriptors.Descriptor
+        getDescriptor() {
+      return fencepost.v1.ClusterOuterClass.internal_static_fencepost_v1_ReplaceNodeResponse_descriptor;
+    }
+
+    @java.lang.Override
+    protected com.google.protobuf.GeneratedMessageV3.FieldAccessorTable
+        internalGetFieldAccessorTable() {
+      return fencepost.v1.ClusterOuterClass.internal_static_fencepost_v1_ReplaceNodeResponse_fieldAccessorTable
+          .ensureFieldAccessorsInitialized(
+              fencepost.v1.ClusterOuterClass.ReplaceNodeResponse.class, fencepost.v1.ClusterOuterClass.ReplaceNodeResponse.Builder.class);
+    }
+
+    private int bitField0_;
+    private int outcomeCase_ = 0;
+    @SuppressWarnings("serial")
+    private java.lang.Object outcome_;
+    public enum OutcomeCase
+        implements com.google.protobuf.Internal.EnumLite,
+            com.google.protobuf.AbstractMessage.InternalOneOfEnum {
+      NEW_NODE_ID(2),
+      WAITING_FOR(3),
+      OUTCOME_NOT_SET(0);
+      private final int value;
+      private OutcomeCase(int value) {
+        this.value = value;
+      }
+      /**
+       * @param value The number of the enum to look for.
+       * @return The enum associated with the given number.
+       * @deprecated Use {@link #forNumber(int)} instead.
+       */
+      @java.lang.Deprecated
+      public static OutcomeCase valueOf(int value) {
+        return forNumber(value);
+      }
+
+      public static OutcomeCase forNumber(int value) {
+        switch (value) {
+          case 2: return NEW_NODE_ID;
+          case 3: return WAITING_FOR;
+          case 0: return OUTCOME_NOT_SET;
+          default: return null;
+        }
+      }
+      public int getNumber() {
+        return this.value;
+      }
+    };
+
+    public OutcomeCase
+    getOutcomeCase() {
+      return OutcomeCase.forNumber(
+          outcomeCase_);
+    }
+
+    public static final int HEADER_FIELD_NUMBER = 1;
+    private fencepost.v1.IssuerOuterClass.ResponseHeader header_;
+    /**
+     * <code>.fencepost.v1.ResponseHeader header = 1;</code>
+     * @return Whether the header field is set.
+     */
+    @java.lang.Override
+    public boolean hasHeader() {
+      return ((bitField0_ & 0x00000001) != 0);
+    }
+    /**
+     * <code>.fencepost.v1.ResponseHeader header = 1;</code>
+     * @return The header.
+     */
+    @java.lang.Override
+    public fencepost.v1.IssuerOuterClass.ResponseHeader getHeader() {
+      return header_ == null ? fencepost.v1.IssuerOuterClass.ResponseHeader.getDefaultInstance() : header_;
+    }
+    /**
+     * <code>.fencepost.v1.ResponseHeader header = 1;</code>
+     */
+    @java.lang.Override
+    public fencepost.v1.IssuerOuterClass.ResponseHeaderOrBuilder getHeaderOrBuilder() {
+      return header_ == null ? fencepost.v1.IssuerOuterClass.ResponseHeader.getDefaultInstance() : header_;
+    }
+
+    public static final int NEW_NODE_ID_FIELD_NUMBER = 2;
+    /**
+     * <pre>
+     * The id of the new node, which is a member now.
+     * </pre>
+     *
+     * <code>uint64 new_node_id = 2;</code>
+     * @return Whether the newNodeId field is set.
+     */
+    @java.lang.Override
+    public boolean hasNewNodeId() {
+      return outcomeCase_ == 2;
+    }
+    /**
+     * <pre>
+     * The id of the new node, which is a member now.
+     * </pre>
+     *
+     * <code>uint64 new_node_id = 2;</code>
+     * @return The newNodeId.
+     */
+    @java.lang.Override
+    public long getNewNodeId() {
+      if (outcomeCase_ == 2) {
+        return (java.lang.Long) outcome_;
+      }
+      return 0L;
+    }
+
+    public static final int WAITING_FOR_FIELD_NUMBER = 3;
+    /**
+     * <pre>
+     * Nothing was done yet. The text says what the leader waits for.
+     * </pre>
+     *
+     * <code>string waiting_for = 3;</code>
+     * @return Whether the waitingFor field is set.
+     */
+    public boolean hasWaitingFor() {
+      return outcomeCase_ == 3;
+    }
+    /**
+     * <pre>
+     * Nothing was done yet. The text says what the leader waits for.
+     * </pre>
+     *
+     * <code>string waiting_for = 3;</code>
+     * @return The waitingFor.
+     */
+    public java.lang.String getWaitingFor() {
+      java.lang.Object ref = "";
+      if (outcomeCase_ == 3) {
+        ref = outcome_;
+      }
+      if (ref instanceof java.lang.String) {
+        return (java.lang.String) ref;
+      } else {
+        com.google.protobuf.ByteString bs = 
+            (com.google.protobuf.ByteString) ref;
+        java.lang.String s = bs.toStringUtf8();
+        if (outcomeCase_ == 3) {
+          outcome_ = s;
+        }
+        return s;
+      }
+    }
+    /**
+     * <pre>
+     * Nothing was done yet. The text says what the leader waits for.
+     * </pre>
+     *
+     * <code>string waiting_for = 3;</code>
+     * @return The bytes for waitingFor.
+     */
+    public com.google.protobuf.ByteString
+        getWaitingForBytes() {
+      java.lang.Object ref = "";
+      if (outcomeCase_ == 3) {
+        ref = outcome_;
+      }
+      if (ref instanceof java.lang.String) {
+        com.google.protobuf.ByteString b = 
+            com.google.protobuf.ByteString.copyFromUtf8(
+                (java.lang.String) ref);
+        if (outcomeCase_ == 3) {
+          outcome_ = b;
+        }
+        return b;
+      } else {
+        return (com.google.protobuf.ByteString) ref;
+      }
+    }
+
+    private byte memoizedIsInitialized = -1;
+    @java.lang.Override
+    public final boolean isInitialized() {
+      byte isInitialized = memoizedIsInitialized;
+      if (isInitialized == 1) return true;
+      if (isInitialized == 0) return false;
+
+      memoizedIsInitialized = 1;
+      return true;
+    }
+
+    @java.lang.Override
+    public void writeTo(com.google.protobuf.CodedOutputStream output)
+                        throws java.io.IOException {
+      if (((bitField0_ & 0x00000001) != 0)) {
+        output.writeMessage(1, getHeader());
+      }
+      if (outcomeCase_ == 2) {
+        output.writeUInt64(
+            2, (long)((java.lang.Long) outcome_));
+      }
+      if (outcomeCase_ == 3) {
+        com.google.protobuf.GeneratedMessageV3.writeString(output, 3, outcome_);
+      }
+      getUnknownFields().writeTo(output);
+    }
+
+    @java.lang.Override
+    public int getSerializedSize() {
+      int size = memoizedSize;
+      if (size != -1) return size;
+
+      size = 0;
+      if (((bitField0_ & 0x00000001) != 0)) {
+        size += com.google.protobuf.CodedOutputStream
+          .computeMessageSize(1, getHeader());
+      }
+      if (outcomeCase_ == 2) {
+        size += com.google.protobuf.CodedOutputStream
+          .computeUInt64Size(
+              2, (long)((java.lang.Long) outcome_));
+      }
+      if (outcomeCase_ == 3) {
+        size += com.google.protobuf.GeneratedMessageV3.computeStringSize(3, outcome_);
+      }
+      size += getUnknownFields().getSerializedSize();
+      memoizedSize = size;
+      return size;
+    }
+
+    @java.lang.Override
+    public boolean equals(final java.lang.Object obj) {
+      if (obj == this) {
+       return true;
+      }
+      if (!(obj instanceof fencepost.v1.ClusterOuterClass.ReplaceNodeResponse)) {
+        return super.equals(obj);
+      }
+      fencepost.v1.ClusterOuterClass.ReplaceNodeResponse other = (fencepost.v1.ClusterOuterClass.ReplaceNodeResponse) obj;
+
+      if (hasHeader() != other.hasHeader()) return false;
+      if (hasHeader()) {
+        if (!getHeader()
+            .equals(other.getHeader())) return false;
+      }
+      if (!getOutcomeCase().equals(other.getOutcomeCase())) return false;
+      switch (outcomeCase_) {
+        case 2:
+          if (getNewNodeId()
+              != other.getNewNodeId()) return false;
+          break;
+        case 3:
+          if (!getWaitingFor()
+              .equals(other.getWaitingFor())) return false;
+          break;
+        case 0:
+        default:
+      }
+      if (!getUnknownFields().equals(other.getUnknownFields())) return false;
+      return true;
+    }
+
+    @java.lang.Override
+    public int hashCode() {
+      if (memoizedHashCode != 0) {
+        return memoizedHashCode;
+      }
+      int hash = 41;
+      hash = (19 * hash) + getDescriptor().hashCode();
+      if (hasHeader()) {
+        hash = (37 * hash) + HEADER_FIELD_NUMBER;
+        hash = (53 * hash) + getHeader().hashCode();
+      }
+      switch (outcomeCase_) {
+        case 2:
+          hash = (37 * hash) + NEW_NODE_ID_FIELD_NUMBER;
+          hash = (53 * hash) + com.google.protobuf.Internal.hashLong(
+              getNewNodeId());
+          break;
+        case 3:
+          hash = (37 * hash) + WAITING_FOR_FIELD_NUMBER;
+          hash = (53 * hash) + getWaitingFor().hashCode();
+          break;
+        case 0:
+        default:
+      }
+      hash = (29 * hash) + getUnknownFields().hashCode();
+      memoizedHashCode = hash;
+      return hash;
+    }
+
+    public static fencepost.v1.ClusterOuterClass.ReplaceNodeResponse parseFrom(
+        java.nio.ByteBuffer data)
+        throws com.google.protobuf.InvalidProtocolBufferException {
+      return PARSER.parseFrom(data);
+    }
+    public static fencepost.v1.ClusterOuterClass.ReplaceNodeResponse parseFrom(
+        java.nio.ByteBuffer data,
+        com.google.protobuf.ExtensionRegistryLite extensionRegistry)
+        throws com.google.protobuf.InvalidProtocolBufferException {
+      return PARSER.parseFrom(data, extensionRegistry);
+    }
+    public static fencepost.v1.ClusterOuterClass.ReplaceNodeResponse parseFrom(
+        com.google.protobuf.ByteString data)
+        throws com.google.protobuf.InvalidProtocolBufferException {
+      return PARSER.parseFrom(data);
+    }
+    public static fencepost.v1.ClusterOuterClass.ReplaceNodeResponse parseFrom(
+        com.google.protobuf.ByteString data,
+        com.google.protobuf.ExtensionRegistryLite extensionRegistry)
+        throws com.google.protobuf.InvalidProtocolBufferException {
+      return PARSER.parseFrom(data, extensionRegistry);
+    }
+    public static fencepost.v1.ClusterOuterClass.ReplaceNodeResponse parseFrom(byte[] data)
+        throws com.google.protobuf.InvalidProtocolBufferException {
+      return PARSER.parseFrom(data);
+    }
+    public static fencepost.v1.ClusterOuterClass.ReplaceNodeResponse parseFrom(
+        byte[] data,
+        com.google.protobuf.ExtensionRegistryLite extensionRegistry)
+        throws com.google.protobuf.InvalidProtocolBufferException {
+      return PARSER.parseFrom(data, extensionRegistry);
+    }
+    public static fencepost.v1.ClusterOuterClass.ReplaceNodeResponse parseFrom(java.io.InputStream input)
+        throws java.io.IOException {
+      return com.google.protobuf.GeneratedMessageV3
+          .parseWithIOException(PARSER, input);
+    }
+    public static fencepost.v1.ClusterOuterClass.ReplaceNodeResponse parseFrom(
+        java.io.InputStream input,
+        com.google.protobuf.ExtensionRegistryLite extensionRegistry)
+        throws java.io.IOException {
+      return com.google.protobuf.GeneratedMessageV3
+          .parseWithIOException(PARSER, input, extensionRegistry);
+    }
+
+    public static fencepost.v1.ClusterOuterClass.ReplaceNodeResponse parseDelimitedFrom(java.io.InputStream input)
+        throws java.io.IOException {
+      return com.google.protobuf.GeneratedMessageV3
+          .parseDelimitedWithIOException(PARSER, input);
+    }
+
+    public static fencepost.v1.ClusterOuterClass.ReplaceNodeResponse parseDelimitedFrom(
+        java.io.InputStream input,
+        com.google.protobuf.ExtensionRegistryLite extensionRegistry)
+        throws java.io.IOException {
+      return com.google.protobuf.GeneratedMessageV3
+          .parseDelimitedWithIOException(PARSER, input, extensionRegistry);
+    }
+    public static fencepost.v1.ClusterOuterClass.ReplaceNodeResponse parseFrom(
+        com.google.protobuf.CodedInputStream input)
+        throws java.io.IOException {
+      return com.google.protobuf.GeneratedMessageV3
+          .parseWithIOException(PARSER, input);
+    }
+    public static fencepost.v1.ClusterOuterClass.ReplaceNodeResponse parseFrom(
+        com.google.protobuf.CodedInputStream input,
+        com.google.protobuf.ExtensionRegistryLite extensionRegistry)
+        throws java.io.IOException {
+      return com.google.protobuf.GeneratedMessageV3
+          .parseWithIOException(PARSER, input, extensionRegistry);
+    }
+
+    @java.lang.Override
+    public Builder newBuilderForType() { return newBuilder(); }
+    public static Builder newBuilder() {
+      return DEFAULT_INSTANCE.toBuilder();
+    }
+    public static Builder newBuilder(fencepost.v1.ClusterOuterClass.ReplaceNodeResponse prototype) {
+      return DEFAULT_INSTANCE.toBuilder().mergeFrom(prototype);
+    }
+    @java.lang.Override
+    public Builder toBuilder() {
+      return this == DEFAULT_INSTANCE
+          ? new Builder() : new Builder().mergeFrom(this);
+    }
+
+    @java.lang.Override
+    protected Builder newBuilderForType(
+        com.google.protobuf.GeneratedMessageV3.BuilderParent parent) {
+      Builder builder = new Builder(parent);
+      return builder;
+    }
+    /**
+     * Protobuf type {@code fencepost.v1.ReplaceNodeResponse}
+     */
+    public static final class Builder extends
+        com.google.protobuf.GeneratedMessageV3.Builder<Builder> implements
+        // @@protoc_insertion_point(builder_implements:fencepost.v1.ReplaceNodeResponse)
+        fencepost.v1.ClusterOuterClass.ReplaceNodeResponseOrBuilder {
+      public static final com.google.protobuf.Descriptors.Descriptor
+          getDescriptor() {
+        return fencepost.v1.ClusterOuterClass.internal_static_fencepost_v1_ReplaceNodeResponse_descriptor;
+      }
+
+      @java.lang.Override
+      protected com.google.protobuf.GeneratedMessageV3.FieldAccessorTable
+          internalGetFieldAccessorTable() {
+        return fencepost.v1.ClusterOuterClass.internal_static_fencepost_v1_ReplaceNodeResponse_fieldAccessorTable
+            .ensureFieldAccessorsInitialized(
+                fencepost.v1.ClusterOuterClass.ReplaceNodeResponse.class, fencepost.v1.ClusterOuterClass.ReplaceNodeResponse.Builder.class);
+      }
+
+      // Construct using fencepost.v1.ClusterOuterClass.ReplaceNodeResponse.newBuilder()
+      private Builder() {
+        maybeForceBuilderInitialization();
+      }
+
+      private Builder(
+          com.google.protobuf.GeneratedMessageV3.BuilderParent parent) {
+        super(parent);
+        maybeForceBuilderInitialization();
+      }
+      private void maybeForceBuilderInitialization() {
+        if (com.google.protobuf.GeneratedMessageV3
+                .alwaysUseFieldBuilders) {
+          getHeaderFieldBuilder();
+        }
+      }
+      @java.lang.Override
+      public Builder clear() {
+        super.clear();
+        bitField0_ = 0;
+        header_ = null;
+        if (headerBuilder_ != null) {
+          headerBuilder_.dispose();
+          headerBuilder_ = null;
+        }
+        outcomeCase_ = 0;
+        outcome_ = null;
+        return this;
+      }
+
+      @java.lang.Override
+      public com.google.protobuf.Descriptors.Descriptor
+          getDescriptorForType() {
+        return fencepost.v1.ClusterOuterClass.internal_static_fencepost_v1_ReplaceNodeResponse_descriptor;
+      }
+
+      @java.lang.Override
+      public fencepost.v1.ClusterOuterClass.ReplaceNodeResponse getDefaultInstanceForType() {
+        return fencepost.v1.ClusterOuterClass.ReplaceNodeResponse.getDefaultInstance();
+      }
+
+      @java.lang.Override
+      public fencepost.v1.ClusterOuterClass.ReplaceNodeResponse build() {
+        fencepost.v1.ClusterOuterClass.ReplaceNodeResponse result = buildPartial();
+        if (!result.isInitialized()) {
+          throw newUninitializedMessageException(result);
+        }
+        return result;
+      }
+
+      @java.lang.Override
+      public fencepost.v1.ClusterOuterClass.ReplaceNodeResponse buildPartial() {
+        fencepost.v1.ClusterOuterClass.ReplaceNodeResponse result = new fencepost.v1.ClusterOuterClass.ReplaceNodeResponse(this);
+        if (bitField0_ != 0) { buildPartial0(result); }
+        buildPartialOneofs(result);
+        onBuilt();
+        return result;
+      }
+
+      private void buildPartial0(fencepost.v1.ClusterOuterClass.ReplaceNodeResponse result) {
+        int from_bitField0_ = bitField0_;
+        int to_bitField0_ = 0;
+        if (((from_bitField0_ & 0x00000001) != 0)) {
+          result.header_ = headerBuilder_ == null
+              ? header_
+              : headerBuilder_.build();
+          to_bitField0_ |= 0x00000001;
+        }
+        result.bitField0_ |= to_bitField0_;
+      }
+
+      private void buildPartialOneofs(fencepost.v1.ClusterOuterClass.ReplaceNodeResponse result) {
+        result.outcomeCase_ = outcomeCase_;
+        result.outcome_ = this.outcome_;
+      }
+
+      @java.lang.Override
+      public Builder clone() {
+        return super.clone();
+      }
+      @java.lang.Override
+      public Builder setField(
+          com.google.protobuf.Descriptors.FieldDescriptor field,
+          java.lang.Object value) {
+        return super.setField(field, value);
+      }
+      @java.lang.Override
+      public Builder clearField(
+          com.google.protobuf.Descriptors.FieldDescriptor field) {
+        return super.clearField(field);
+      }
+      @java.lang.Override
+      public Builder clearOneof(
+          com.google.protobuf.Descriptors.OneofDescriptor oneof) {
+        return super.clearOneof(oneof);
+      }
+      @java.lang.Override
+      public Builder setRepeatedField(
+          com.google.protobuf.Descriptors.FieldDescriptor field,
+          int index, java.lang.Object value) {
+        return super.setRepeatedField(field, index, value);
+      }
+      @java.lang.Override
+      public Builder addRepeatedField(
+          com.google.protobuf.Descriptors.FieldDescriptor field,
+          java.lang.Object value) {
+        return super.addRepeatedField(field, value);
+      }
+      @java.lang.Override
+      public Builder mergeFrom(com.google.protobuf.Message other) {
+        if (other instanceof fencepost.v1.ClusterOuterClass.ReplaceNodeResponse) {
+          return mergeFrom((fencepost.v1.ClusterOuterClass.ReplaceNodeResponse)other);
+        } else {
+          super.mergeFrom(other);
+          return this;
+        }
+      }
+
+      public Builder mergeFrom(fencepost.v1.ClusterOuterClass.ReplaceNodeResponse other) {
+        if (other == fencepost.v1.ClusterOuterClass.ReplaceNodeResponse.getDefaultInstance()) return this;
+        if (other.hasHeader()) {
+          mergeHeader(other.getHeader());
+        }
+        switch (other.getOutcomeCase()) {
+          case NEW_NODE_ID: {
+            setNewNodeId(other.getNewNodeId());
+            break;
+          }
+          case WAITING_FOR: {
+            outcomeCase_ = 3;
+            outcome_ = other.outcome_;
+            onChanged();
+            break;
+          }
+          case OUTCOME_NOT_SET: {
+            break;
+          }
+        }
+        this.mergeUnknownFields(other.getUnknownFields());
+        onChanged();
+        return this;
+      }
+
+      @java.lang.Override
+      public final boolean isInitialized() {
+        return true;
+      }
+
+      @java.lang.Override
+      public Builder mergeFrom(
+          com.google.protobuf.CodedInputStream input,
+          com.google.protobuf.ExtensionRegistryLite extensionRegistry)
+          throws java.io.IOException {
+        if (extensionRegistry == null) {
+          throw new java.lang.NullPointerException();
+        }
+        try {
+          boolean done = false;
+          while (!done) {
+            int tag = input.readTag();
+            switch (tag) {
+              case 0:
+                done = true;
+                break;
+              case 10: {
+                input.readMessage(
+                    getHeaderFieldBuilder().getBuilder(),
+                    extensionRegistry);
+                bitField0_ |= 0x00000001;
+                break;
+              } // case 10
+              case 16: {
+                outcome_ = input.readUInt64();
+                outcomeCase_ = 2;
+                break;
+              } // case 16
+              case 26: {
+                java.lang.String s = input.readStringRequireUtf8();
+                outcomeCase_ = 3;
+                outcome_ = s;
+                break;
+              } // case 26
+              default: {
+                if (!super.parseUnknownField(input, extensionRegistry, tag)) {
+                  done = true; // was an endgroup tag
+                }
+                break;
+              } // default:
+            } // switch (tag)
+          } // while (!done)
+        } catch (com.google.protobuf.InvalidProtocolBufferException e) {
+          throw e.unwrapIOException();
+        } finally {
+          onChanged();
+        } // finally
+        return this;
+      }
+      private int outcomeCase_ = 0;
+      private java.lang.Object outcome_;
+      public OutcomeCase
+          getOutcomeCase() {
+        return OutcomeCase.forNumber(
+            outcomeCase_);
+      }
+
+      public Builder clearOutcome() {
+        outcomeCase_ = 0;
+        outcome_ = null;
+        onChanged();
+        return this;
+      }
+
+      private int bitField0_;
+
+      private fencepost.v1.IssuerOuterClass.ResponseHeader header_;
+      private com.google.protobuf.SingleFieldBuilderV3<
+          fencepost.v1.IssuerOuterClass.ResponseHeader, fencepost.v1.IssuerOuterClass.ResponseHeader.Builder, fencepost.v1.IssuerOuterClass.ResponseHeaderOrBuilder> headerBuilder_;
+      /**
+       * <code>.fencepost.v1.ResponseHeader header = 1;</code>
+       * @return Whether the header field is set.
+       */
+      public boolean hasHeader() {
+        return ((bitField0_ & 0x00000001) != 0);
+      }
+      /**
+       * <code>.fencepost.v1.ResponseHeader header = 1;</code>
+       * @return The header.
+       */
+      public fencepost.v1.IssuerOuterClass.ResponseHeader getHeader() {
+        if (headerBuilder_ == null) {
+          return header_ == null ? fencepost.v1.IssuerOuterClass.ResponseHeader.getDefaultInstance() : header_;
+        } else {
+          return headerBuilder_.getMessage();
+        }
+      }
+      /**
+       * <code>.fencepost.v1.ResponseHeader header = 1;</code>
+       */
+      public Builder setHeader(fencepost.v1.IssuerOuterClass.ResponseHeader value) {
+        if (headerBuilder_ == null) {
+          if (value == null) {
+            throw new NullPointerException();
+          }
+          header_ = value;
+        } else {
+          headerBuilder_.setMessage(value);
+        }
+        bitField0_ |= 0x00000001;
+        onChanged();
+        return this;
+      }
+      /**
+       * <code>.fencepost.v1.ResponseHeader header = 1;</code>
+       */
+      public Builder setHeader(
+          fencepost.v1.IssuerOuterClass.ResponseHeader.Builder builderForValue) {
+        if (headerBuilder_ == null) {
+          header_ = builderForValue.build();
+        } else {
+          headerBuilder_.setMessage(builderForValue.build());
+        }
+        bitField0_ |= 0x00000001;
+        onChanged();
+        return this;
+      }
+      /**
+       * <code>.fencepost.v1.ResponseHeader header = 1;</code>
+       */
+      public Builder mergeHeader(fencepost.v1.IssuerOuterClass.ResponseHeader value) {
+        if (headerBuilder_ == null) {
+          if (((bitField0_ & 0x00000001) != 0) &&
+            header_ != null &&
+            header_ != fencepost.v1.IssuerOuterClass.ResponseHeader.getDefaultInstance()) {
+            getHeaderBuilder().mergeFrom(value);
+          } else {
+            header_ = value;
+          }
+        } else {
+          headerBuilder_.mergeFrom(value);
+        }
+        if (header_ != null) {
+          bitField0_ |= 0x00000001;
+          onChanged();
+        }
+        return this;
+      }
+      /**
+       * <code>.fencepost.v1.ResponseHeader header = 1;</code>
+       */
+      public Builder clearHeader() {
+        bitField0_ = (bitField0_ & ~0x00000001);
+        header_ = null;
+        if (headerBuilder_ != null) {
+          headerBuilder_.dispose();
+          headerBuilder_ = null;
+        }
+        onChanged();
+        return this;
+      }
+      /**
+       * <code>.fencepost.v1.ResponseHeader header = 1;</code>
+       */
+      public fencepost.v1.IssuerOuterClass.ResponseHeader.Builder getHeaderBuilder() {
+        bitField0_ |= 0x00000001;
+        onChanged();
+        return getHeaderFieldBuilder().getBuilder();
+      }
+      /**
+       * <code>.fencepost.v1.ResponseHeader header = 1;</code>
+       */
+      public fencepost.v1.IssuerOuterClass.ResponseHeaderOrBuilder getHeaderOrBuilder() {
+        if (headerBuilder_ != null) {
+          return headerBuilder_.getMessageOrBuilder();
+        } else {
+          return header_ == null ?
+              fencepost.v1.IssuerOuterClass.ResponseHeader.getDefaultInstance() : header_;
+        }
+      }
+      /**
+       * <code>.fencepost.v1.ResponseHeader header = 1;</code>
+       */
+      private com.google.protobuf.SingleFieldBuilderV3<
+          fencepost.v1.IssuerOuterClass.ResponseHeader, fencepost.v1.IssuerOuterClass.ResponseHeader.Builder, fencepost.v1.IssuerOuterClass.ResponseHeaderOrBuilder> 
+          getHeaderFieldBuilder() {
+        if (headerBuilder_ == null) {
+          headerBuilder_ = new com.google.protobuf.SingleFieldBuilderV3<
+              fencepost.v1.IssuerOuterClass.ResponseHeader, fencepost.v1.IssuerOuterClass.ResponseHeader.Builder, fencepost.v1.IssuerOuterClass.ResponseHeaderOrBuilder>(
+                  getHeader(),
+                  getParentForChildren(),
+                  isClean());
+          header_ = null;
+        }
+        return headerBuilder_;
+      }
+
+      /**
+       * <pre>
+       * The id of the new node, which is a member now.
+       * </pre>
+       *
+       * <code>uint64 new_node_id = 2;</code>
+       * @return Whether the newNodeId field is set.
+       */
+      public boolean hasNewNodeId() {
+        return outcomeCase_ == 2;
+      }
+      /**
+       * <pre>
+       * The id of the new node, which is a member now.
+       * </pre>
+       *
+       * <code>uint64 new_node_id = 2;</code>
+       * @return The newNodeId.
+       */
+      public long getNewNodeId() {
+        if (outcomeCase_ == 2) {
+          return (java.lang.Long) outcome_;
+        }
+        return 0L;
+      }
+      /**
+       * <pre>
+       * The id of the new node, which is a member now.
+       * </pre>
+       *
+       * <code>uint64 new_node_id = 2;</code>
+       * @param value The newNodeId to set.
+       * @return This builder for chaining.
+       */
+      public Builder setNewNodeId(long value) {
+
+        outcomeCase_ = 2;
+        outcome_ = value;
+        onChanged();
+        return this;
+      }
+      /**
+       * <pre>
+       * The id of the new node, which is a member now.
+       * </pre>
+       *
+       * <code>uint64 new_node_id = 2;</code>
+       * @return This builder for chaining.
+       */
+      public Builder clearNewNodeId() {
+        if (outcomeCase_ == 2) {
+          outcomeCase_ = 0;
+          outcome_ = null;
+          onChanged();
+        }
+        return this;
+      }
+
+      /**
+       * <pre>
+       * Nothing was done yet. The text says what the leader waits for.
+       * </pre>
+       *
+       * <code>string waiting_for = 3;</code>
+       * @return Whether the waitingFor field is set.
+       */
+      @java.lang.Override
+      public boolean hasWaitingFor() {
+        return outcomeCase_ == 3;
+      }
+      /**
+       * <pre>
+       * Nothing was done yet. The text says what the leader waits for.
+       * </pre>
+       *
+       * <code>string waiting_for = 3;</code>
+       * @return The waitingFor.
+       */
+      @java.lang.Override
+      public java.lang.String getWaitingFor() {
+        java.lang.Object ref = "";
+        if (outcomeCase_ == 3) {
+          ref = outcome_;
+        }
+        if (!(ref instanceof java.lang.String)) {
+          com.google.protobuf.ByteString bs =
+              (com.google.protobuf.ByteString) ref;
+          java.lang.String s = bs.toStringUtf8();
+          if (outcomeCase_ == 3) {
+            outcome_ = s;
+          }
+          return s;
+        } else {
+          return (java.lang.String) ref;
+        }
+      }
+      /**
+       * <pre>
+       * Nothing was done yet. The text says what the leader waits for.
+       * </pre>
+       *
+       * <code>string waiting_for = 3;</code>
+       * @return The bytes for waitingFor.
+       */
+      @java.lang.Override
+      public com.google.protobuf.ByteString
+          getWaitingForBytes() {
+        java.lang.Object ref = "";
+        if (outcomeCase_ == 3) {
+          ref = outcome_;
+        }
+        if (ref instanceof String) {
+          com.google.protobuf.ByteString b = 
+              com.google.protobuf.ByteString.copyFromUtf8(
+                  (java.lang.String) ref);
+          if (outcomeCase_ == 3) {
+            outcome_ = b;
+          }
+          return b;
+        } else {
+          return (com.google.protobuf.ByteString) ref;
+        }
+      }
+      /**
+       * <pre>
+       * Nothing was done yet. The text says what the leader waits for.
+       * </pre>
+       *
+       * <code>string waiting_for = 3;</code>
+       * @param value The waitingFor to set.
+       * @return This builder for chaining.
+       */
+      public Builder setWaitingFor(
+          java.lang.String value) {
+        if (value == null) { throw new NullPointerException(); }
+        outcomeCase_ = 3;
+        outcome_ = value;
+        onChanged();
+        return this;
+      }
+      /**
+       * <pre>
+       * Nothing was done yet. The text says what the leader waits for.
+       * </pre>
+       *
+       * <code>string waiting_for = 3;</code>
+       * @return This builder for chaining.
+       */
+      public Builder clearWaitingFor() {
+        if (outcomeCase_ == 3) {
+          outcomeCase_ = 0;
+          outcome_ = null;
+          onChanged();
+        }
+        return this;
+      }
+      /**
+       * <pre>
+       * Nothing was done yet. The text says what the leader waits for.
+       * </pre>
+       *
+       * <code>string waiting_for = 3;</code>
+       * @param value The bytes for waitingFor to set.
+       * @return This builder for chaining.
+       */
+      public Builder setWaitingForBytes(
+          com.google.protobuf.ByteString value) {
+        if (value == null) { throw new NullPointerException(); }
+        checkByteStringIsUtf8(value);
+        outcomeCase_ = 3;
+        outcome_ = value;
+        onChanged();
+        return this;
+      }
+      @java.lang.Override
+      public final Builder setUnknownFields(
+          final com.google.protobuf.UnknownFieldSet unknownFields) {
+        return super.setUnknownFields(unknownFields);
+      }
+
+      @java.lang.Override
+      public final Builder mergeUnknownFields(
+          final com.google.protobuf.UnknownFieldSet unknownFields) {
+        return super.mergeUnknownFields(unknownFields);
+      }
+
+
+      // @@protoc_insertion_point(builder_scope:fencepost.v1.ReplaceNodeResponse)
+    }
+
+    // @@protoc_insertion_point(class_scope:fencepost.v1.ReplaceNodeResponse)
+    private static final fencepost.v1.ClusterOuterClass.ReplaceNodeResponse DEFAULT_INSTANCE;
+    static {
+      DEFAULT_INSTANCE = new fencepost.v1.ClusterOuterClass.ReplaceNodeResponse();
+    }
+
+    public static fencepost.v1.ClusterOuterClass.ReplaceNodeResponse getDefaultInstance() {
+      return DEFAULT_INSTANCE;
+    }
+
+    private static final com.google.protobuf.Parser<ReplaceNodeResponse>
+        PARSER = new com.google.protobuf.AbstractParser<ReplaceNodeResponse>() {
+      @java.lang.Override
+      public ReplaceNodeResponse parsePartialFrom(
+          com.google.protobuf.CodedInputStream input,
+          com.google.protobuf.ExtensionRegistryLite extensionRegistry)
+          throws com.google.protobuf.InvalidProtocolBufferException {
+        Builder builder = newBuilder();
+        try {
+          builder.mergeFrom(input, extensionRegistry);
+        } catch (com.google.protobuf.InvalidProtocolBufferException e) {
+          throw e.setUnfinishedMessage(builder.buildPartial());
+        } catch (com.google.protobuf.UninitializedMessageException e) {
+          throw e.asInvalidProtocolBufferException().setUnfinishedMessage(builder.buildPartial());
+        } catch (java.io.IOException e) {
+          throw new com.google.protobuf.InvalidProtocolBufferException(e)
+              .setUnfinishedMessage(builder.buildPartial());
+        }
+        return builder.buildPartial();
+      }
+    };
+
+    public static com.google.protobuf.Parser<ReplaceNodeResponse> parser() {
+      return PARSER;
+    }
+
+    @java.lang.Override
+    public com.google.protobuf.Parser<ReplaceNodeResponse> getParserForType() {
+      return PARSER;
+    }
+
+    @java.lang.Override
+    public fencepost.v1.ClusterOuterClass.ReplaceNodeResponse getDefaultInstanceForType() {
+      return DEFAULT_INSTANCE;
+    }
+
+  }
+
   private static final com.google.protobuf.Descriptors.Descriptor
     internal_static_fencepost_v1_StatusRequest_descriptor;
   private static final 
@@ -16718,6 +19530,26 @@ public final class ClusterOuterClass {
   private static final 
     com.google.protobuf.GeneratedMessageV3.FieldAccessorTable
       internal_static_fencepost_v1_TransferLeaderResponse_fieldAccessorTable;
+  private static final com.google.protobuf.Descriptors.Descriptor
+    internal_static_fencepost_v1_UpdateNodeRequest_descriptor;
+  private static final 
+    com.google.protobuf.GeneratedMessageV3.FieldAccessorTable
+      internal_static_fencepost_v1_UpdateNodeRequest_fieldAccessorTable;
+  private static final com.google.protobuf.Descriptors.Descriptor
+    internal_static_fencepost_v1_UpdateNodeResponse_descriptor;
+  private static final 
+    com.google.protobuf.GeneratedMessageV3.FieldAccessorTable
+      internal_static_fencepost_v1_UpdateNodeResponse_fieldAccessorTable;
+  private static final com.google.protobuf.Descriptors.Descriptor
+    internal_static_fencepost_v1_ReplaceNodeRequest_descriptor;
+  private static final 
+    com.google.protobuf.GeneratedMessageV3.FieldAccessorTable
+      internal_static_fencepost_v1_ReplaceNodeRequest_fieldAccessorTable;
+  private static final com.google.protobuf.Descriptors.Descriptor
+    internal_static_fencepost_v1_ReplaceNodeResponse_descriptor;
+  private static final 
+    com.google.protobuf.GeneratedMessageV3.FieldAccessorTable
+      internal_static_fencepost_v1_ReplaceNodeResponse_fieldAccessorTable;
 
   public static com.google.protobuf.Descriptors.FileDescriptor
       getDescriptor() {
@@ -16778,27 +19610,38 @@ public final class ClusterOuterClass {
       "\025TransferLeaderRequest\022\017\n\007node_id\030\001 \001(\004\"" +
       "l\n\026TransferLeaderResponse\022,\n\006header\030\001 \001(" +
       "\0132\034.fencepost.v1.ResponseHeader\022$\n\006leade" +
-      "r\030\002 \001(\0132\024.fencepost.v1.Leader*x\n\004Role\022\024\n" +
-      "\020ROLE_UNSPECIFIED\020\000\022\017\n\013ROLE_LEADER\020\001\022\021\n\r" +
-      "ROLE_FOLLOWER\020\002\022\022\n\016ROLE_CANDIDATE\020\003\022\020\n\014R" +
-      "OLE_LEARNER\020\004\022\020\n\014ROLE_FORMING\020\0052\347\004\n\007Clus" +
-      "ter\022C\n\006Status\022\033.fencepost.v1.StatusReque" +
-      "st\032\034.fencepost.v1.StatusResponse\022C\n\006WhoA" +
-      "mI\022\033.fencepost.v1.WhoAmIRequest\032\034.fencep" +
-      "ost.v1.WhoAmIResponse\022C\n\006Revoke\022\033.fencep" +
-      "ost.v1.RevokeRequest\032\034.fencepost.v1.Revo" +
-      "keResponse\022O\n\nRaiseFloor\022\037.fencepost.v1." +
-      "RaiseFloorRequest\032 .fencepost.v1.RaiseFl" +
-      "oorResponse\022F\n\007AddNode\022\034.fencepost.v1.Ad" +
-      "dNodeRequest\032\035.fencepost.v1.AddNodeRespo" +
-      "nse\022F\n\007Promote\022\034.fencepost.v1.PromoteReq" +
-      "uest\032\035.fencepost.v1.PromoteResponse\022O\n\nR" +
-      "emoveNode\022\037.fencepost.v1.RemoveNodeReque" +
-      "st\032 .fencepost.v1.RemoveNodeResponse\022[\n\016" +
-      "TransferLeader\022#.fencepost.v1.TransferLe" +
-      "aderRequest\032$.fencepost.v1.TransferLeade" +
-      "rResponseB\032Z\030fencepost/v1;fencepostv1b\006p" +
-      "roto3"
+      "r\030\002 \001(\0132\024.fencepost.v1.Leader\":\n\021UpdateN" +
+      "odeRequest\022\017\n\007node_id\030\001 \001(\004\022\024\n\014peer_addr" +
+      "ess\030\002 \001(\t\"B\n\022UpdateNodeResponse\022,\n\006heade" +
+      "r\030\001 \001(\0132\034.fencepost.v1.ResponseHeader\"%\n" +
+      "\022ReplaceNodeRequest\022\017\n\007node_id\030\001 \001(\004\"|\n\023" +
+      "ReplaceNodeResponse\022,\n\006header\030\001 \001(\0132\034.fe" +
+      "ncepost.v1.ResponseHeader\022\025\n\013new_node_id" +
+      "\030\002 \001(\004H\000\022\025\n\013waiting_for\030\003 \001(\tH\000B\t\n\007outco" +
+      "me*x\n\004Role\022\024\n\020ROLE_UNSPECIFIED\020\000\022\017\n\013ROLE" +
+      "_LEADER\020\001\022\021\n\rROLE_FOLLOWER\020\002\022\022\n\016ROLE_CAN" +
+      "DIDATE\020\003\022\020\n\014ROLE_LEARNER\020\004\022\020\n\014ROLE_FORMI" +
+      "NG\020\0052\347\004\n\007Cluster\022C\n\006Status\022\033.fencepost.v" +
+      "1.StatusRequest\032\034.fencepost.v1.StatusRes" +
+      "ponse\022C\n\006WhoAmI\022\033.fencepost.v1.WhoAmIReq" +
+      "uest\032\034.fencepost.v1.WhoAmIResponse\022C\n\006Re" +
+      "voke\022\033.fencepost.v1.RevokeRequest\032\034.fenc" +
+      "epost.v1.RevokeResponse\022O\n\nRaiseFloor\022\037." +
+      "fencepost.v1.RaiseFloorRequest\032 .fencepo" +
+      "st.v1.RaiseFloorResponse\022F\n\007AddNode\022\034.fe" +
+      "ncepost.v1.AddNodeRequest\032\035.fencepost.v1" +
+      ".AddNodeResponse\022F\n\007Promote\022\034.fencepost." +
+      "v1.PromoteRequest\032\035.fencepost.v1.Promote" +
+      "Response\022O\n\nRemoveNode\022\037.fencepost.v1.Re" +
+      "moveNodeRequest\032 .fencepost.v1.RemoveNod" +
+      "eResponse\022[\n\016TransferLeader\022#.fencepost." +
+      "v1.TransferLeaderRequest\032$.fencepost.v1." +
+      "TransferLeaderResponse2\261\001\n\nMembership\022O\n" +
+      "\nUpdateNode\022\037.fencepost.v1.UpdateNodeReq" +
+      "uest\032 .fencepost.v1.UpdateNodeResponse\022R" +
+      "\n\013ReplaceNode\022 .fencepost.v1.ReplaceNode" +
+      "Request\032!.fencepost.v1.ReplaceNodeRespon" +
+      "seB\032Z\030fencepost/v1;fencepostv1b\006proto3"
     };
     descriptor = com.google.protobuf.Descriptors.FileDescriptor
       .internalBuildGeneratedFileFrom(descriptorData,
@@ -16913,6 +19756,30 @@ public final class ClusterOuterClass {
       com.google.protobuf.GeneratedMessageV3.FieldAccessorTable(
         internal_static_fencepost_v1_TransferLeaderResponse_descriptor,
         new java.lang.String[] { "Header", "Leader", });
+    internal_static_fencepost_v1_UpdateNodeRequest_descriptor =
+      getDescriptor().getMessageTypes().get(18);
+    internal_static_fencepost_v1_UpdateNodeRequest_fieldAccessorTable = new
+      com.google.protobuf.GeneratedMessageV3.FieldAccessorTable(
+        internal_static_fencepost_v1_UpdateNodeRequest_descriptor,
+        new java.lang.String[] { "NodeId", "PeerAddress", });
+    internal_static_fencepost_v1_UpdateNodeResponse_descriptor =
+      getDescriptor().getMessageTypes().get(19);
+    internal_static_fencepost_v1_UpdateNodeResponse_fieldAccessorTable = new
+      com.google.protobuf.GeneratedMessageV3.FieldAccessorTable(
+        internal_static_fencepost_v1_UpdateNodeResponse_descriptor,
+        new java.lang.String[] { "Header", });
+    internal_static_fencepost_v1_ReplaceNodeRequest_descriptor =
+      getDescriptor().getMessageTypes().get(20);
+    internal_static_fencepost_v1_ReplaceNodeRequest_fieldAccessorTable = new
+      com.google.protobuf.GeneratedMessageV3.FieldAccessorTable(
+        internal_static_fencepost_v1_ReplaceNodeRequest_descriptor,
+        new java.lang.String[] { "NodeId", });
+    internal_static_fencepost_v1_ReplaceNodeResponse_descriptor =
+      getDescriptor().getMessageTypes().get(21);
+    internal_static_fencepost_v1_ReplaceNodeResponse_fieldAccessorTable = new
+      com.google.protobuf.GeneratedMessageV3.FieldAccessorTable(
+        internal_static_fencepost_v1_ReplaceNodeResponse_descriptor,
+        new java.lang.String[] { "Header", "NewNodeId", "WaitingFor", "Outcome", });
     fencepost.v1.IssuerOuterClass.getDescriptor();
   }
 
