@@ -175,12 +175,20 @@ impl Shared {
                 next: NextStep::Fail(ErrorKind::BadAnswer),
             };
         }
+        if status.code() == Code::Unimplemented {
+            let why = Some(status.message()).filter(|message| !message.is_empty());
+            let why = why.unwrap_or("its version is older than this client's");
+            let detail = format!("{address} does not have this call: {why}");
+            return AttemptError {
+                cause: Cause::BadAnswer { detail },
+                outcome_unknown: false,
+                next: NextStep::Fail(ErrorKind::BadAnswer),
+            };
+        }
         let detail = format!("{:?}: {}", status.code(), status.message());
         let next = match status.code() {
             // Every other node would answer the same.
-            Code::Unimplemented | Code::InvalidArgument | Code::OutOfRange => {
-                NextStep::Fail(ErrorKind::BadAnswer)
-            }
+            Code::InvalidArgument | Code::OutOfRange => NextStep::Fail(ErrorKind::BadAnswer),
             _ => NextStep::TryNextNode,
         };
         AttemptError {

@@ -252,3 +252,28 @@ async fn a_second_removal_says_that_nothing_changed() {
         assert!(run.stdout.starts_with(expected), "{}", run.stdout);
     }
 }
+
+/// The fake node lacks the service, as earlier versions do.
+#[tokio::test]
+async fn a_node_that_cannot_change_addresses_is_named_as_too_old() {
+    let node = FakeNode::start(|_, _| Action::Answer).await;
+    let command = [
+        "cluster",
+        "update-node",
+        "2",
+        "b.example:7200",
+        "--output",
+        "json",
+    ];
+    let run = fencepost(&[&command[..], &["--endpoints", &node.address]].concat()).await;
+    assert!(
+        run.stdout.contains("its version is older"),
+        "{}",
+        run.stdout
+    );
+    assert!(
+        run.stdout.contains(r#""can_have_had_effect":false"#),
+        "{}",
+        run.stdout
+    );
+}

@@ -66,7 +66,10 @@ impl Api {
         }
         let result = execute_forwarded(self, &call.method, call.body, remaining).await;
         result.unwrap_or_else(|| {
-            let status = Status::unimplemented(format!("this node has no method {}", call.method));
+            let status = Status::unimplemented(format!(
+                "the leader has no method {}: upgrade it",
+                call.method
+            ));
             ForwardResult::Status(forward_status(&status))
         })
     }
