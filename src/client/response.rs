@@ -35,6 +35,20 @@ impl Shared {
             conflict,
             ..
         } = &mut *view;
+        // The process may remember an address from the time when the name stood for another cluster.
+        let chooses_cluster = cluster.is_none() && self.options.cluster.is_none();
+        if chooses_cluster && self.connections.may_be_misdirected(address, sent) {
+            self.connections.leave(address, sent, now);
+            let dns = fencepost_dial::dns_problem(address.as_str());
+            let detail =
+                dns.unwrap_or_else(|| "DNS has not confirmed its IP address yet".to_owned());
+            let address = address.clone();
+            return Err(AttemptError {
+                cause: Cause::Unreachable { address, detail },
+                outcome_unknown: false,
+                next: NextStep::TryNextNode,
+            });
+        }
         let error = match cluster::check_header(cluster, self.options.cluster, header, address) {
             Ok(()) => {
                 router.mark_reachable(address);

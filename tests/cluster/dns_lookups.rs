@@ -2,12 +2,15 @@
 
 use std::time::{Duration, Instant};
 
+use fencepost::{Client, Options};
 use fencepost_testing::{
-    binary::fencepost,
+    binary::{fencepost, rerun_test},
     nodes::{Cluster, machines::ALL_NODES},
     running::Running,
     waiting::{TIMEOUT, eventually},
 };
+
+use crate::startup_errors::with_flag;
 
 /// No resolver waits this long. That of glibc gives up after [`RESOLVER_TIMEOUT`].
 const NEVER: Duration = Duration::from_secs(60);
@@ -102,6 +105,43 @@ async fn commands_use_the_other_addresses_of_a_name() {
     assert!(start(&cluster, &["acquire", "off"]).end().success());
     hold.type_in("done\n");
     assert!(hold.end().success());
+}
+
+/// The test's own binary is the program, because it must create two clients with the cluster's name server.
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+#[ignore = "needs root for a name server"]
+async fn a_new_client_does_not_choose_its_cluster_by_a_remembered_address() {
+    const ENDPOINT: &str = "FENCEPOST_TEST_ENDPOINT";
+    if let Ok(endpoint) = std::env::var(ENDPOINT) {
+        for client in ["first", "second"] {
+            let connected = Client::connect([&endpoint], Options::default()).unwrap();
+            let status = connected.status().await.unwrap();
+            println!("the {client} client reached node {}", status.node_id);
+            std::io::stdin().read_line(&mut String::new()).unwrap();
+        }
+        return;
+    }
+    let mut cluster = Cluster::with_names(1).await;
+    cluster.start(1);
+    let alone = cluster.layout.peer_list([2]);
+    cluster.start_with(
+        2,
+        &with_flag(cluster.initial_member_args(2), "peers", alone),
+    );
+    for node in [1, 2] {
+        cluster.wait_for_grant(node, "r").await;
+    }
+    let name = "dns_lookups::a_new_client_does_not_choose_its_cluster_by_a_remembered_address";
+    let mut program = cluster.as_client(rerun_test(name));
+    let mut program = Running::start_typed(program.env(ENDPOINT, cluster.endpoint(ALL_NODES)));
+    program.wait_for("the first client reached node 1");
+
+    cluster.names().set(ALL_NODES, [2]);
+    cluster.names().set_delay(Duration::from_millis(300));
+    // An answer counts as current for half a second.
+    tokio::time::sleep(Duration::from_secs(1)).await;
+    program.type_in("\n");
+    program.wait_for("the second client reached node 2");
 }
 
 fn start(cluster: &Cluster, arguments: &[&str]) -> Running {
