@@ -24,6 +24,7 @@ async fn start(configure: impl FnOnce(&mut Cluster)) -> (Cluster, [u64; 3]) {
 }
 
 fn automatic(cluster: &mut Cluster) {
+    cluster.attach_sync_delays();
     cluster.use_auto_replace();
     cluster.replace_after(SHORT_SILENCE);
 }
@@ -45,12 +46,20 @@ pub(crate) async fn wait_until_not_ready(cluster: &Cluster, node: u64, reason: &
     .await
 }
 
-/// Waits until the leader has logged a step of the replacement. The next one takes long enough to be interrupted.
-async fn wait_for_step(cluster: &Cluster, step: &str) -> u64 {
-    eventually(step, 2 * TIMEOUT, async || {
-        let mut nodes = cluster.initial_members();
-        nodes.find(|node| cluster.read_log(*node).contains(step))
-    })
+/// A condition for the voters and the learners.
+type Members<'a> = dyn Fn(&[u64], &[u64]) -> bool + 'a;
+
+/// Waits until the voters and learners in the log of the leader are as `expected`, and returns the leader.
+async fn wait_for_members(cluster: &Cluster, expected: &Members<'_>) -> u64 {
+    eventually(
+        "the next step of the replacement",
+        2 * TIMEOUT,
+        async || {
+            let leader = cluster.wait_for_leader().await;
+            let (voters, learners) = cluster.members(leader).await?;
+            expected(&voters, &learners).then_some(leader)
+        },
+    )
     .await
 }
 
@@ -73,7 +82,7 @@ async fn a_blank_node_replaces_its_member_after_30_seconds_and_no_lease_is_lost(
     let took = lost_at.elapsed();
     println!("three voters after {took:?}");
     assert!(ids.contains(&4) && !ids.contains(&lost), "{ids:?}");
-    assert!(took > Duration::from_secs(29), "{took:?}");
+    assert!((29..60).contains(&took.as_secs()), "{took:?}");
     assert!(
         held.remaining() > Duration::ZERO,
         "the lease was renewed all the time"
@@ -123,39 +132,47 @@ async fn two_blank_nodes_of_five_get_different_ids() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_replacement_continues_if_the_leader_or_the_new_node_dies_at_any_step() {
-    let (mut cluster, [leader, lost, _]) = start(automatic).await;
+async fn the_replacement_continues_if_the_leader_and_the_new_node_die_at_each_step() {
+    let (mut cluster, [_, lost, _]) = start(automatic).await;
     cluster.lose_volume(lost);
     cluster.start(lost);
     wait_until_not_ready(&cluster, lost, "as node 4").await;
-    let mut leader = leader;
-    for step in [
-        "added node 4",
-        &format!("removed node {lost}"),
-        "promoted node 4",
-    ] {
-        for node in [leader, lost] {
-            cluster.kill(node);
-            cluster.start(node);
-        }
-        leader = wait_for_step(&cluster, step).await;
+    // Each step is in the leader's log for a while before its commit.
+    for node in 1..=3 {
+        cluster.delay_syncs(node, Duration::from_millis(100));
     }
-    cluster.kill(leader);
-    cluster.start(leader);
+    let steps: [&Members; 4] = [
+        &|_, _| true,
+        &|voters, learners| [voters, learners].concat().contains(&4),
+        &|voters, _| !voters.contains(&lost),
+        &|voters, _| voters.contains(&4),
+    ];
+    for step in steps {
+        let leader = wait_for_members(&cluster, step).await;
+        cluster.kill(leader);
+        if leader != lost {
+            cluster.kill(lost);
+        }
+        cluster.start_all();
+    }
     assert!(cluster.wait_until_all_vote().await.contains(&4));
     cluster.wait_until_caught_up().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_old_disk_is_the_member_again_until_it_is_removed() {
-    let (mut cluster, [leader, lost, _]) = start(automatic).await;
+    let (mut cluster, [leader, lost, other]) = start(automatic).await;
     let old_disk = cluster.lose_volume(lost);
+    // Without a quorum, the replacement waits until the new node can no longer store anything.
+    cluster.process(other).pause_and_wait();
     cluster.start(lost);
-    // The leader needs a second for the next step, because it waits for an answer of the old node.
-    wait_for_step(&cluster, "added node 4").await;
+    wait_until_not_ready(&cluster, lost, "as node 4").await;
+    cluster.hang_syncs(lost);
+    cluster.process(other).resume();
+    wait_for_members(&cluster, &|_, learners| learners == [4]).await;
+    cluster.wait_for_grant(leader, "commits the learner").await;
     cluster.kill(lost);
-    let (voters, _) = cluster.members(leader).await.unwrap();
-    assert!(voters.contains(&lost), "the test was too slow");
+    cluster.delay_syncs(lost, Duration::ZERO);
     cluster.restore_data(lost, &old_disk);
     cluster.start(lost);
     assert_eq!(cluster.wait_until_all_vote().await, [1, 2, 3]);
@@ -242,7 +259,10 @@ async fn without_the_setting_a_blank_node_waits_for_the_command_that_it_names() 
     let endpoints = cluster.endpoints();
     let mut command = fencepost(&["cluster", "replace-node", "4", "--endpoints", &endpoints]);
     let command = Process::spawn(&mut command);
-    wait_for_step(&cluster, "added node 5").await;
+    wait_for_members(&cluster, &|voters, learners| {
+        [voters, learners].concat().contains(&5)
+    })
+    .await;
     command.kill();
     assert!(cluster.wait_until_all_vote().await.contains(&5));
 }

@@ -9,14 +9,14 @@ use fencepost_issuer::{Command, Expire};
 use fencepost_server::{
     peer_v1::{SnapshotHead, SnapshotRequest, snapshot_request::Part},
     raft::{ProposeError, SnapshotPolicy, Timing, adapter::LogStore},
-    store::{MemoryStore, Store},
+    store::{MemoryDisk, MemoryStore, Store},
 };
-use fencepost_testing::waiting::wait_until;
+use fencepost_testing::waiting::{TIMEOUT, wait_until};
 use futures_util::{TryStreamExt, future::join_all, stream};
 use openraft::RaftLogReader;
 
 use crate::{
-    harness::{Cluster, acquire, holds_for, token},
+    harness::{Cluster, NodeSetup, acquire, holds_for, token},
     invalid_input::{connect, envelope, leader_and_follower, leader_ballot},
     snapshots::wide_name,
 };
@@ -168,4 +168,32 @@ async fn a_node_recovers_after_its_vote_waited_for_more_ticks_than_raft_can_queu
     .await;
     disk.resume_writes();
     token(&cluster.propose(&acquire("after", "a")).await);
+}
+
+/// If the entry were discarded, the directory would belong to a cluster that does not have it.
+#[tokio::test]
+async fn a_new_node_stays_blank_until_its_addition_is_committed() {
+    let cluster = Cluster::with(3, |setup| setup.timing = TIMING).await;
+    token(&cluster.propose(&acquire("a", "a")).await);
+    let leader = cluster.leader().await;
+    let new = NodeSetup::joining(4, &cluster.nodes).start().await;
+    let disks = || cluster.nodes.values().map(|node| &node.setup.disk);
+    disks().for_each(MemoryDisk::pause_writes);
+    let adding = leader
+        .raft
+        .add_node(4, &new.setup.address, Instant::now() + TIMEOUT);
+    let watching = async {
+        wait_until("the leader has the entry", || {
+            leader.status().members.len() == 4
+        })
+        .await;
+        holds_for("the node is blank", Duration::from_secs(1), || {
+            new.status().cluster.is_none()
+        })
+        .await;
+        disks().for_each(MemoryDisk::resume_writes);
+    };
+    let (added, ()) = tokio::join!(adding, watching);
+    added.unwrap();
+    wait_until("the node has joined", || new.status().cluster.is_some()).await;
 }

@@ -72,7 +72,7 @@ impl Validator {
         peer_listen: Option<SocketAddr>,
     ) -> Option<(u64, ClusterSetup, Option<String>)> {
         let mut cluster_setup = self.cluster_setup(node_id, data_dir);
-        self.check_auto_replace();
+        self.check_auto_replace(cluster_setup.as_ref());
         let mut listed_address = None;
         if !self.raw_values.contains_key("node-id")
             && let (Some(setup), Some(dir), Some(listen)) =
@@ -116,8 +116,7 @@ impl Validator {
             return Some((stored?, None));
         };
         let (listed_id, address) = own_entry(peers, &own_addresses).unzip();
-        let replaces = text("auto-replace").is_some_and(|text| text == "true");
-        if listed_id.is_none() && (stored.is_none() || replaces) {
+        if listed_id.is_none() && stored.is_none() {
             self.add_error(
                 "peers",
                 format!(
@@ -135,7 +134,7 @@ impl Validator {
         Some((id, address))
     }
 
-    fn check_auto_replace(&mut self) {
+    fn check_auto_replace(&mut self, cluster_setup: Option<&ClusterSetup>) {
         if self.required("auto-replace", boolean) != Some(true) {
             return;
         }
@@ -148,6 +147,12 @@ impl Validator {
                 "auto-replace",
                 "needs a node that chooses its id itself: remove --node-id and --join, and list \
                  this node's peer address in --peers",
+            );
+        } else if cluster_setup.is_some_and(|setup| setup.peers().len() == 1) {
+            self.add_error(
+                "auto-replace",
+                "needs the other members in --peers: without them, a node with an empty data \
+                 directory would form a second cluster",
             );
         }
     }

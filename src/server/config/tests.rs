@@ -327,7 +327,11 @@ fn a_node_without_an_id_finds_it_by_its_address() {
 
 #[test]
 fn a_node_that_cannot_find_its_id_says_what_to_set() {
-    let cases: [(&[(&str, &str)], &str); 3] = [
+    let cases: [(&[(&str, &str)], &str); 4] = [
+        (
+            &[("auto-replace", "true"), ("peers", "1=127.0.0.1:7200")],
+            "a second cluster",
+        ),
         (
             &[("peer-listen", "127.0.0.1:7201")],
             "127.0.0.1:7201, by which it finds its id",
@@ -373,7 +377,7 @@ fn the_directory_decides_the_id_once_it_belongs_to_a_cluster() {
     for extra in [
         &[][..],
         &[("join", "true")],
-        &[("peer-advertise", "moved:1")],
+        &[("peer-advertise", "moved:1"), ("auto-replace", "true")],
     ] {
         assert_eq!(config(extra).node_id, 7);
     }

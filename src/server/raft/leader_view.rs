@@ -12,7 +12,7 @@ use tokio::time::Instant as Deadline;
 use crate::peer_v1::DiskState;
 
 use super::{
-    ChangeError,
+    ChangeError, NodeRecord,
     membership::{NodeRecords, is_majority},
     monitor::{last_contact, matched},
     node::RaftNode,
@@ -36,12 +36,7 @@ impl RaftNode {
         let local = &self.inner.local;
         let heartbeat = local.config.timing.heartbeat;
         let started_at = local.now();
-        let alive_timeout = local
-            .config
-            .timing
-            .round_timeout()
-            .max(heartbeat * ALIVE_TIMEOUT_HEARTBEATS);
-        let give_up_at = (started_at + alive_timeout).min(Deadline::from_std(deadline));
+        let give_up_at = (started_at + self.alive_timeout()).min(Deadline::from_std(deadline));
         loop {
             let now = local.now();
             let view = self.view(now.duration_since(started_at))?;
@@ -50,6 +45,14 @@ impl RaftNode {
             }
             tokio::time::sleep(heartbeat).await;
         }
+    }
+
+    /// How long [`Self::wait_for_view`] waits for a dead member.
+    pub(super) fn alive_timeout(&self) -> Duration {
+        let timing = self.inner.local.config.timing;
+        timing
+            .round_timeout()
+            .max(timing.heartbeat * ALIVE_TIMEOUT_HEARTBEATS)
     }
 
     pub(super) fn check_is_leader(&self) -> Result<(), ChangeError> {
@@ -98,6 +101,15 @@ pub(super) fn unknown_outcome(why: &'static str) -> ChangeError {
 pub(super) struct Members {
     pub(super) voters: BTreeSet<u64>,
     pub(super) nodes: NodeRecords,
+}
+
+impl Members {
+    /// Whether the two differ at most in addresses.
+    pub(super) fn has_same_nodes(&self, other: &Self) -> bool {
+        let instance = |(id, record): (&u64, &NodeRecord)| (*id, record.instance);
+        let (ours, theirs) = (self.nodes.iter(), other.nodes.iter());
+        self.voters == other.voters && ours.map(instance).eq(theirs.map(instance))
+    }
 }
 
 pub(super) struct LeaderView {

@@ -48,7 +48,8 @@ async fn check(node: &RaftNode) -> Result<Progress, ChangeError> {
     let view = node.recent_view()?;
     let answers = node.ask_members(&view).await;
     let local = &node.inner.local;
-    let deadline = || (local.now() + local.config.timing.disk_reply_timeout()).into_std();
+    let timeout = node.alive_timeout() + local.config.timing.disk_reply_timeout();
+    let deadline = || (local.now() + timeout).into_std();
     record_client_addresses(node, &answers, deadline()).await?;
     node.continue_replacement(&answers, None, deadline()).await
 }

@@ -276,9 +276,7 @@ impl RaftNode {
         };
         let raft = &self.inner.raft;
         // openraft changes the addresses of members only with `SetNodes`. It writes one entry, too.
-        let write = if next.voters == view.members.voters
-            && next.nodes.keys().eq(view.members.nodes.keys())
-        {
+        let write = if next.has_same_nodes(&view.members) {
             let nodes = ChangeMembers::SetNodes(next.nodes);
             raft.change_membership_if(nodes, false, [unchanged])
                 .left_future()

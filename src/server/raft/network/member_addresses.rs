@@ -37,14 +37,22 @@ fn address_in(membership: &RaftMembership, node: u64) -> Option<&str> {
 }
 
 impl LocalNode {
-    /// Returns where to call a member; `None` while a change of its address is not committed. `fallback` serves for a
-    /// node that Raft's metrics do not show.
+    /// Returns where to call a member; `None` while a change of its address is not committed. `fallback` serves until
+    /// Raft's metrics show the initial members.
+    ///
+    /// A new learner is not called before the commit either. The first call binds its directory to the cluster for ever,
+    /// and the entry that adds it may still be discarded.
     pub(super) fn address_to_call(&self, node: u64, fallback: &str) -> Option<String> {
         let address = self.read_metrics(|metrics| {
             let committed = address_in(metrics.committed_membership_config.membership(), node);
-            let latest = address_in(metrics.membership_config.membership(), node);
-            let is_moving = committed.zip(latest).is_some_and(|(old, new)| old != new);
-            (!is_moving).then(|| latest.or(committed).unwrap_or(fallback).to_owned())
+            let members = metrics.membership_config.membership();
+            let address = match (committed, address_in(members, node)) {
+                (Some(old), Some(new)) => (old == new).then_some(new),
+                (Some(removed), None) => Some(removed),
+                (None, Some(new)) => members.voter_ids().any(|id| id == node).then_some(new),
+                (None, None) => members.nodes().next().is_none().then_some(fallback),
+            };
+            address.map(str::to_owned)
         });
         address.unwrap_or_else(|| Some(fallback.to_owned()))
     }

@@ -129,7 +129,9 @@ impl NetworkFactory {
 }
 
 pub(super) fn address_changes() -> RPCError<TypeConfig> {
-    RPCError::Unreachable(Unreachable::from_string("the address of the node changes"))
+    RPCError::Unreachable(Unreachable::from_string(
+        "the address of the node is not committed",
+    ))
 }
 
 impl PeerNetwork {

@@ -149,6 +149,7 @@ impl RaftNode {
             let ids = view.members.nodes.keys().copied();
             let facts = Facts {
                 members: &view.members,
+                alive: &view.alive,
                 can_vote: ids.filter(|id| view.check_can_vote(*id).is_ok()).collect(),
                 silences: self.silences().members,
                 silence_min: silence_min(),

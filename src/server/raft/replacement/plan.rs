@@ -14,7 +14,8 @@ use crate::{
 /// What the leader knows.
 pub(super) struct Facts<'a> {
     pub(super) members: &'a Members,
-    /// The members that answer and have caught up.
+    /// The members that answer the leader, and those of them that have caught up.
+    pub(super) alive: &'a BTreeSet<u64>,
     pub(super) can_vote: BTreeSet<u64>,
     /// Of all members but the leader.
     pub(super) silences: BTreeMap<u64, Duration>,
@@ -107,6 +108,16 @@ impl Facts<'_> {
         learners.find(|id| self.is_silent(*id) && self.member_id(address, peer) != Some(*id))
     }
 
+    /// The learner of a replacement that has started, even if it does not answer at the moment.
+    fn unfinished(&self) -> Option<u64> {
+        let mut members = self.members.nodes.iter();
+        let found = members.find(|(id, record)| {
+            let is_shared = self.members_at(&record.peer_address).count() > 1;
+            is_shared && !self.is_voter(**id) && !self.is_silent(**id)
+        });
+        found.map(|(id, _)| *id)
+    }
+
     fn finish(&self, address: &str, peer: &PeerIntroduction) -> Option<Decision> {
         let new = self.member_id(address, peer)?;
         if self.is_voter(new) || peer.replace_mode == ReplaceMode::Unspecified {
@@ -117,7 +128,7 @@ impl Facts<'_> {
         }
         Some(match self.members_at(address).find(|id| *id != new) {
             // One name may lead to both.
-            Some(old) if self.can_vote.contains(&old) => Err(format!(
+            Some(old) if self.alive.contains(&old) => Err(format!(
                 "node {old} or node {new} to stop, because both answer at {address}"
             )),
             Some(old) => Ok(Step::Remove(old)),
@@ -143,6 +154,9 @@ impl Facts<'_> {
             return Some(Err(format!(
                 "{seconds} s without an answer of node {recent}"
             )));
+        }
+        if let Some(learner) = self.unfinished() {
+            return Some(Err(format!("the replacement by node {learner} to end")));
         }
         if !peer.founders.is_empty() || self.used_ids.contains(&peer.node_id) {
             return Some(Err(format!(
@@ -172,6 +186,7 @@ mod tests {
     struct Scene {
         members: Members,
         silences: BTreeMap<u64, Duration>,
+        lagging: BTreeSet<u64>,
         answers: Answers,
         requested: Option<u64>,
     }
@@ -192,6 +207,7 @@ mod tests {
                     nodes: (1..=5).map(|id| (id, record(id, id))).collect(),
                 },
                 silences: BTreeMap::new(),
+                lagging: BTreeSet::new(),
                 answers: Answers::new(),
                 requested: None,
             }
@@ -221,12 +237,12 @@ mod tests {
 
         fn decide(&self) -> Option<Decision> {
             let ids = self.members.nodes.keys().copied();
+            let alive = ids.clone().filter(|id| !self.silences.contains_key(id));
+            let alive: BTreeSet<_> = alive.collect();
             let facts = Facts {
                 members: &self.members,
-                can_vote: ids
-                    .clone()
-                    .filter(|id| !self.silences.contains_key(id))
-                    .collect(),
+                alive: &alive,
+                can_vote: &alive - &self.lagging,
                 silences: self.silences.clone(),
                 silence_min: LONG,
                 used_ids: &ids.chain(1..=5).collect(),
@@ -328,6 +344,26 @@ mod tests {
             scene.answer(answering, 2);
             assert_eq!(scene.all_steps(), expected);
         }
+    }
+
+    #[test]
+    fn a_member_that_answers_again_stays_even_if_it_lags() {
+        let mut scene = Scene::new();
+        scene.members.nodes.insert(6, record(6, 2));
+        scene.lagging.insert(2);
+        scene.answer(6, 2);
+        assert_eq!(scene.step(), None);
+    }
+
+    #[test]
+    fn a_replacement_waits_while_the_learner_of_another_one_restarts() {
+        let mut scene = Scene::new();
+        scene.members.nodes.insert(6, record(6, 2));
+        scene.silences = [(2, LONG), (3, LONG), (6, LONG / 2)].into();
+        scene.answer(7, 3);
+        assert_eq!(scene.step(), None);
+        scene.silences.insert(6, LONG);
+        assert_eq!(scene.step().unwrap(), "added node 7 at 3 as a learner");
     }
 
     #[test]
