@@ -1,11 +1,13 @@
-# A job that runs each night, in one pod at a time. The file was checked against the schema of Kubernetes, but not tested
-# in a cluster. docs/using-locks.md explains the options of `fencepost hold`.
+# A job that runs each night, in one pod at a time. An API server of Kubernetes accepts the file, but the job never
+# ran in a pod. docs/using-locks.md explains the options of `fencepost hold`.
 apiVersion: batch/v1
 kind: CronJob
 metadata:
   name: nightly-report
 spec:
   schedule: "0 3 * * *"
+  # In local time, this hour may not exist when summer time begins.
+  timeZone: Etc/UTC
   # Kubernetes does not start a second job while the first one runs, but it may start a second pod for one job.
   concurrencyPolicy: Forbid
   jobTemplate:

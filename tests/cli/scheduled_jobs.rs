@@ -184,3 +184,31 @@ async fn systemd_accepts_the_units() {
     let own = directory.path().to_str().unwrap();
     assert!(!problems.contains(own), "{problems}");
 }
+
+/// Returns the times, in UTC, at which the sample timer elapses in one year on a machine in this time zone.
+async fn nightly_runs(zone: &str) -> Vec<String> {
+    let timer = include_str!("../../deploy/nightly-report.timer");
+    let mut lines = timer.lines();
+    let calendar = lines.find_map(|line| line.strip_prefix("OnCalendar="));
+    let mut analyze = tokio::process::Command::new("systemd-analyze");
+    analyze.env("TZ", zone).args([
+        "calendar",
+        "--base-time=2027-01-01 00:00:00 UTC",
+        "--iterations=365",
+        calendar.unwrap(),
+    ]);
+    let run = finish(&mut analyze).await;
+    assert_eq!(run.code, Some(0), "{}", run.stderr);
+    let times = run.stdout.lines();
+    let times = times.filter_map(|line| line.trim().strip_prefix("(in UTC): "));
+    times.map(str::to_owned).collect()
+}
+
+#[tokio::test]
+#[ignore = "needs systemd-analyze and tzdata"]
+async fn the_timer_elapses_each_night_at_the_same_time_in_all_time_zones() {
+    let runs = nightly_runs("Europe/Berlin").await;
+    assert_eq!(runs.len(), 365);
+    assert!(runs[364].contains("2027-12-31"), "{}", runs[364]);
+    assert_eq!(nightly_runs("America/New_York").await, runs);
+}
