@@ -42,6 +42,8 @@ mod ports;
 mod queue;
 mod raise_floor;
 #[cfg(feature = "node")]
+mod ready;
+#[cfg(feature = "node")]
 mod serve;
 mod shell;
 mod status;
@@ -100,6 +102,9 @@ enum Command {
     #[cfg(feature = "node")]
     /// Run one node of a cluster
     Serve(serve::Args),
+    #[cfg(feature = "node")]
+    /// Check whether the node on this machine can serve calls
+    Ready(ready::Args),
     /// Acquire a resource and print its fencing token
     Acquire(acquire::Args),
     /// Run a command while holding a resource
@@ -151,8 +156,9 @@ enum Command {
 }
 
 /// Commands that need no cluster and therefore hide the connection options.
-const OFFLINE: [&str; 7] = [
+const OFFLINE: [&str; 8] = [
     "serve",
+    "ready",
     "dev",
     "demo",
     "token",
@@ -190,6 +196,8 @@ fn run(cli: Cli) -> exit::CommandResult {
     match cli.command {
         #[cfg(feature = "node")]
         Command::Serve(args) => node_output::finish(serve::run(args)),
+        #[cfg(feature = "node")]
+        Command::Ready(args) => ready::run(args),
         Command::Acquire(args) => caller::run(connection, |caller| acquire::run(args, caller)),
         Command::Hold(args) => hold::run(args, connection),
         Command::HoldHelper(args) => hold::run_helper(args),

@@ -25,6 +25,7 @@ mod membership;
 mod output;
 mod queue;
 mod queue_in_cluster;
+mod ready;
 mod sample_configs;
 mod scheduled_jobs;
 mod secured_cluster;
