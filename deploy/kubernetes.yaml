@@ -1,112 +1,144 @@
-# A cluster of three nodes in Kubernetes 1.31 or newer, with TLS and access control. The file was checked against the
-# schema of Kubernetes, but not tested in a cluster.
+# A cluster of three nodes in the namespace `locks`, with TLS and access control. Set the image and FENCEPOST_ISSUER.
+# docs/kubernetes.md has the commands that create the secret and the access file.
 #
-# deploy/README.md has the commands that create the image, the secret and the access file.
-apiVersion: v1
-kind: Namespace
-metadata:
-  name: locks
+# .ci/deploy/render generates this file from the chart in deploy/helm.
 ---
-# Gives each node a DNS name: fencepost-1.fencepost.locks.svc
+apiVersion: networking.k8s.io/v1
+kind: NetworkPolicy
+metadata:
+  name: "fencepost"
+  namespace: "locks"
+spec:
+  podSelector:
+    matchLabels:
+      app: "fencepost"
+  policyTypes: [Ingress]
+  ingress:
+    - ports:
+        - port: 7200
+      from:
+        - podSelector:
+            matchLabels:
+              app: "fencepost"
+    - ports:
+        - port: 7100
+    - ports:
+        - port: 7300
+---
+apiVersion: policy/v1
+kind: PodDisruptionBudget
+metadata:
+  name: "fencepost"
+  namespace: "locks"
+spec:
+  maxUnavailable: 1
+  selector:
+    matchLabels:
+      app: "fencepost"
+---
+# Gives each pod a DNS name.
 apiVersion: v1
 kind: Service
 metadata:
-  name: fencepost
-  namespace: locks
+  name: "fencepost"
+  namespace: "locks"
+  labels:
+    app: "fencepost"
 spec:
   clusterIP: None
   # Nodes must find each other before they are ready.
   publishNotReadyAddresses: true
   selector:
-    app: fencepost
+    app: "fencepost"
   ports:
     - name: clients
       port: 7100
     - name: peers
       port: 7200
----
-apiVersion: policy/v1
-kind: PodDisruptionBudget
-metadata:
-  name: fencepost
-  namespace: locks
-spec:
-  maxUnavailable: 1
-  selector:
-    matchLabels:
-      app: fencepost
+    - name: http
+      port: 7300
 ---
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
-  name: fencepost
-  namespace: locks
+  name: "fencepost"
+  namespace: "locks"
+  annotations:
+    fencepost/nodes: "3"
 spec:
-  serviceName: fencepost
+  serviceName: "fencepost"
   replicas: 3
-  # The number of a pod is the id of its node, and node ids start at 1.
   ordinals:
     start: 1
   # The nodes form the cluster when all of them run.
   podManagementPolicy: Parallel
+  # The next pod restarts when the previous one is ready.
+  updateStrategy:
+    type: RollingUpdate
   selector:
     matchLabels:
-      app: fencepost
+      app: "fencepost"
   template:
     metadata:
       labels:
-        app: fencepost
+        app: "fencepost"
     spec:
-      # Otherwise Kubernetes sets variables such as FENCEPOST_PORT, because of the name of the service.
+      automountServiceAccountToken: false
+      # Otherwise Kubernetes sets variables such as FENCEPOST_PORT, because of the name of a service.
       enableServiceLinks: false
       terminationGracePeriodSeconds: 30
       affinity:
         podAntiAffinity:
           requiredDuringSchedulingIgnoredDuringExecution:
-            - topologyKey: kubernetes.io/hostname
+            - topologyKey: "kubernetes.io/hostname"
               labelSelector:
                 matchLabels:
-                  app: fencepost
+                  app: "fencepost"
       securityContext:
         runAsNonRoot: true
         runAsUser: 10001
         runAsGroup: 10001
         fsGroup: 10001
+        fsGroupChangePolicy: OnRootMismatch
         seccompProfile:
           type: RuntimeDefault
       containers:
         - name: fencepost
-          image: example.org/fencepost:0.1.1
+          image: "example.org/fencepost:0.1.1"
           command: [fencepost, serve]
           env:
-            - name: FENCEPOST_NODE_ID
+            - name: POD_NAME
               valueFrom:
                 fieldRef:
-                  fieldPath: metadata.labels['apps.kubernetes.io/pod-index']
-            - name: FENCEPOST_DATA_DIR
-              value: /data/node
+                  fieldPath: metadata.name
             - name: FENCEPOST_ISSUER
-              value: orders
-            - name: FENCEPOST_LISTEN
-              value: 0.0.0.0:7100
-            - name: FENCEPOST_ADVERTISE
-              value: fencepost-$(FENCEPOST_NODE_ID).fencepost.locks.svc:7100
-            - name: FENCEPOST_PEER_LISTEN
-              value: 0.0.0.0:7200
-            - name: FENCEPOST_PEER_ADVERTISE
-              value: fencepost-$(FENCEPOST_NODE_ID).fencepost.locks.svc:7200
-            - name: FENCEPOST_PEERS
-              value: 1=fencepost-1.fencepost.locks.svc:7200,2=fencepost-2.fencepost.locks.svc:7200,3=fencepost-3.fencepost.locks.svc:7200
-            - name: FENCEPOST_HTTP_LISTEN
-              value: 0.0.0.0:7300
-            - name: FENCEPOST_TLS_CERT
-              value: /tls/tls.crt
-            - name: FENCEPOST_TLS_KEY
-              value: /tls/tls.key
-            - name: FENCEPOST_TLS_CA
-              value: /tls/ca.crt
+              value: "orders"
             - name: FENCEPOST_ACCESS_FILE
-              value: /access/access.toml
+              value: "/access/access.toml"
+            - name: FENCEPOST_ADVERTISE
+              value: "$(POD_NAME).fencepost.locks.svc:7100"
+            - name: FENCEPOST_AUTO_REPLACE
+              value: "true"
+            - name: FENCEPOST_DATA_DIR
+              value: "/data/node"
+            - name: FENCEPOST_HTTP_LISTEN
+              value: "0.0.0.0:7300"
+            - name: FENCEPOST_LISTEN
+              value: "0.0.0.0:7100"
+            - name: FENCEPOST_PEER_ADVERTISE
+              value: "$(POD_NAME).fencepost.locks.svc:7200"
+            - name: FENCEPOST_PEER_LISTEN
+              value: "0.0.0.0:7200"
+            - name: FENCEPOST_PEERS
+              value: "1=fencepost-1.fencepost.locks.svc:7200,2=fencepost-2.fencepost.locks.svc:7200,3=fencepost-3.fencepost.locks.svc:7200"
+            - name: FENCEPOST_TLS_CA
+              value: "/tls/ca.crt"
+            - name: FENCEPOST_TLS_CERT
+              value: "/tls/tls.crt"
+            - name: FENCEPOST_TLS_KEY
+              value: "/tls/tls.key"
+            - name: FENCEPOST_TLS_PEER_NAME
+              value: "node.fencepost.internal"
           ports:
             - name: clients
               containerPort: 7100
@@ -114,7 +146,7 @@ spec:
               containerPort: 7200
             - name: http
               containerPort: 7300
-          # A node that cannot continue exits, so it needs no liveness probe. The next pod restarts when this one is ready.
+          # A node that cannot continue exits, so it needs no liveness probe.
           readinessProbe:
             httpGet:
               path: /readyz
@@ -123,12 +155,11 @@ spec:
             periodSeconds: 2
             timeoutSeconds: 2
           resources:
+            limits:
+              memory: 4Gi
             requests:
               cpu: 250m
               memory: 256Mi
-            # For a snapshot of the largest possible state.
-            limits:
-              memory: 4Gi
           securityContext:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true
@@ -146,12 +177,11 @@ spec:
       volumes:
         - name: tls
           secret:
-            secretName: fencepost-node
-            defaultMode: 0440
+            secretName: "fencepost-node"
+            defaultMode: 288 # 0440
         - name: access
           configMap:
             name: fencepost-access
-  # A local disk is fastest. A network file system does not work.
   volumeClaimTemplates:
     - metadata:
         name: data
@@ -159,4 +189,4 @@ spec:
         accessModes: [ReadWriteOncePod]
         resources:
           requests:
-            storage: 10Gi
+            storage: "10Gi"

@@ -1,0 +1,70 @@
+{{/* The DNS name of the service. That of a pod is POD.DOMAIN. */}}
+{{- define "fencepost.domain" -}}
+{{ .Release.Name }}.{{ .Release.Namespace }}.svc
+{{- end }}
+
+{{/* The DNS names of all pods, separated by spaces. */}}
+{{- define "fencepost.hosts" -}}
+{{- range $index := until (int .Values.nodes) }}
+{{- if $index }} {{ end }}{{ $.Release.Name }}-{{ add1 $index }}.{{ include "fencepost.domain" $ }}
+{{- end }}
+{{- end }}
+
+{{- define "fencepost.secretName" -}}
+{{ .Values.tls.secretName | default (printf "%s-node" .Release.Name) | quote }}
+{{- end }}
+
+{{- define "fencepost.metadata" -}}
+name: {{ .Release.Name | quote }}
+namespace: {{ .Release.Namespace | quote }}
+{{- end }}
+
+{{- define "fencepost.labels" -}}
+app: {{ .Release.Name | quote }}
+{{- end }}
+
+{{/* A value of the user for a variable. Kubernetes would expand $(NAME), and Helm would print a million as 1e+06. */}}
+{{- define "fencepost.literal" -}}
+{{ kindIs "string" . | ternary . (toJson .) | replace "$" "$$" | toJson }}
+{{- end }}
+
+{{/* The variables with the settings of a node. */}}
+{{- define "fencepost.env" -}}
+{{- $host := printf "$(POD_NAME).%s" (include "fencepost.domain" .) }}
+{{- $peers := list }}
+{{- range $index, $name := include "fencepost.hosts" . | splitList " " }}
+{{- $peers = append $peers (printf "%d=%s:7200" (add1 $index) $name) }}
+{{- end }}
+{{- $fixed := dict
+  "data_dir" "/data/node"
+  "listen" "0.0.0.0:7100"
+  "advertise" (printf "%s:7100" $host)
+  "peer_listen" "0.0.0.0:7200"
+  "peer_advertise" (printf "%s:7200" $host)
+  "http_listen" "0.0.0.0:7300"
+  "peers" (join "," $peers)
+  "auto_replace" "true"
+  "tls_cert" "/tls/tls.crt"
+  "tls_key" "/tls/tls.key"
+  "tls_ca" "/tls/ca.crt"
+  "tls_peer_name" .Values.tls.peerName
+  "access_file" "/access/access.toml"
+-}}
+- name: POD_NAME
+  valueFrom:
+    fieldRef:
+      fieldPath: metadata.name
+- name: FENCEPOST_ISSUER
+  value: {{ include "fencepost.literal" .Values.issuer }}
+{{- range $key, $value := $fixed }}
+- name: FENCEPOST_{{ upper $key }}
+  value: {{ quote $value }}
+{{- end }}
+{{- range $key, $value := .Values.settings }}
+{{- if or (hasKey $fixed $key) (has $key (list "issuer" "node_id" "join")) }}
+{{- fail (printf "settings.%s cannot be set, because the chart decides it" $key) }}
+{{- end }}
+- name: FENCEPOST_{{ upper $key }}
+  value: {{ include "fencepost.literal" $value }}
+{{- end }}
+{{- end }}

@@ -1,0 +1,20 @@
+# Gives each pod a DNS name.
+apiVersion: v1
+kind: Service
+metadata:
+  {{- include "fencepost.metadata" . | nindent 2 }}
+  labels:
+    {{- include "fencepost.labels" . | nindent 4 }}
+spec:
+  clusterIP: None
+  # Nodes must find each other before they are ready.
+  publishNotReadyAddresses: true
+  selector:
+    {{- include "fencepost.labels" . | nindent 4 }}
+  ports:
+    - name: clients
+      port: 7100
+    - name: peers
+      port: 7200
+    - name: http
+      port: 7300

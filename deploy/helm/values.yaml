@@ -1,0 +1,61 @@
+# docs/kubernetes.md shows how to install this chart.
+
+# Required: the image, with its tag. Build it from deploy/Dockerfile, and push it to your registry.
+image: ""
+# The names of secrets for this registry.
+imagePullSecrets: []
+
+# Required: the name of the cluster as an issuer of tokens. It can never change.
+issuer: ""
+
+# The number of nodes, 3 or 5. It can never change.
+nodes: 3
+
+# The text of the access file: --set-file access=access.toml. Without it, create the ConfigMap RELEASE-access yourself,
+# with the key access.toml.
+access: ""
+
+tls:
+  # The secret with tls.crt, tls.key and ca.crt. The default is RELEASE-node.
+  secretName: ""
+  # The DNS name by which the nodes recognize each other. Clusters with a common CA need different names.
+  peerName: node.fencepost.internal
+  certManager:
+    # Lets cert-manager create and renew the secret, as in {name: fencepost-ca, kind: Issuer}. The issuer must also
+    # write ca.crt, as those of the types CA and Vault do.
+    issuerRef: {}
+
+# Further settings of the nodes, by their keys in the configuration file, as in {log_format: json}.
+settings: {}
+
+# These values can never change. A local disk is fastest. A network file system does not work.
+storage:
+  size: 10Gi
+  # Empty for the default class.
+  className: ""
+  # Use ReadWriteOnce if the class does not support this mode.
+  accessMode: ReadWriteOncePod
+
+resources:
+  requests:
+    cpu: 250m
+    memory: 256Mi
+  # For a snapshot of the largest possible state.
+  limits:
+    memory: 4Gi
+
+# No two pods run on machines with the same value of this label. Use topology.kubernetes.io/zone to tolerate the loss
+# of a zone.
+topologyKey: kubernetes.io/hostname
+nodeSelector: {}
+tolerations: []
+priorityClassName: ""
+podAnnotations: {}
+
+# Only the nodes may connect to port 7200. The lists are the `from` of a NetworkPolicy, so an empty one admits everyone.
+networkPolicy:
+  enabled: true
+  # Who may connect to port 7100.
+  clients: []
+  # Who may connect to port 7300, for metrics.
+  monitoring: []
