@@ -31,8 +31,9 @@ type cluster struct {
 	mu                      sync.Mutex
 	id, issuer              string // empty until the first verification
 	appliedIndex, lastToken uint64
-	verified                bool // false again when another cluster answers
-	disputed                bool // another cluster has answered the first survey, after the grace
+	verified                bool      // false again when another cluster answers
+	disputed                bool      // another cluster has answered the first survey, after the grace
+	doubtedAt               time.Time // when another cluster ended the verification
 }
 
 func (c *cluster) askedAt() *pb.AskedAt {
@@ -55,7 +56,9 @@ func (c *cluster) observe(header *pb.ResponseHeader) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.id != header.ClusterId {
-		c.verified = false
+		if c.verified {
+			c.verified, c.doubtedAt = false, time.Now()
+		}
 		return status.Error(codes.Unavailable, "the node belongs to another cluster")
 	}
 	c.appliedIndex = max(c.appliedIndex, header.AppliedIndex)
@@ -111,6 +114,8 @@ func (c *cluster) verify(ctx context.Context, deadline time.Time, timeout time.D
 				failures = append(failures, a.err)
 			case a.Header.ClusterId == known && !disputed:
 				return c.decide([]answer{a}) // The other cluster has taken over an address of this one.
+			case a.Header.ClusterId != known && !c.isConfirmed(a.node):
+				failures = append(failures, status.Errorf(codes.Unavailable, "%v belongs to another cluster, and DNS has not confirmed the address", a.node))
 			default:
 				// A known cluster gets the whole timeout: if it is slow, it must not seem replaced.
 				if members = append(members, a); known == "" && grace == nil {
@@ -123,6 +128,13 @@ func (c *cluster) verify(ctx context.Context, deadline time.Time, timeout time.D
 			return errNoAnswer
 		}
 	}
+}
+
+// isConfirmed reports whether a node of another cluster counts. At an outdated address, it does not.
+func (c *cluster) isConfirmed(n *node) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return n.isListedSince(c.doubtedAt)
 }
 
 var errNoAnswer = status.Error(codes.DeadlineExceeded, "the endpoints did not answer in time")

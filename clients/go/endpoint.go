@@ -70,14 +70,16 @@ func (e *endpoint) update() {
 		}
 	}
 	for _, address := range addresses {
-		if slices.ContainsFunc(nodes, func(n *node) bool { return n.address == address }) {
-			continue
+		i := slices.IndexFunc(nodes, func(n *node) bool { return n.address == address })
+		if i < 0 {
+			n, err := newNode(e.address, address, e.options)
+			if err != nil {
+				e.failure = err
+				continue
+			}
+			i, nodes = len(nodes), append(nodes, n)
 		}
-		if n, err := newNode(e.address, address, e.options); err != nil {
-			e.failure = err
-		} else {
-			nodes = append(nodes, n)
-		}
+		nodes[i].listedAt.Store(new(e.started))
 	}
 	e.nodes = nodes
 }

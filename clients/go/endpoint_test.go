@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"google.golang.org/grpc/codes"
+
+	pb "fencepost.invalid/fencepost/fencepostv1"
 )
 
 var errNoSuchHost = errors.New("no such host")
@@ -104,6 +106,25 @@ func TestWrongAnswerDoesNotEndTheUseOfANode(t *testing.T) {
 		}
 		return addressesOf(9), nil
 	}).simulate(t, nil, func(f *fake) { f.wantError(f.run(workFor(time.Minute)), nil) })
+}
+
+func TestAnotherClusterAtAnOutdatedAddressIsNotFollowed(t *testing.T) {
+	oneName(func(_ context.Context, at time.Duration) ([]string, error) {
+		switch {
+		case at == 0:
+			return addressesOf(1), nil
+		case at < 15*time.Second:
+			return nil, errNoSuchHost
+		}
+		return addressesOf(2), nil
+	}).simulate(t, func(e *exchange) {
+		if e.node == 1 && e.at > 0 {
+			e.header.ClusterId = "new"
+			if state, ok := e.response.(*pb.StatusResponse); ok {
+				state.Floor = testToken + 1
+			}
+		}
+	}, func(f *fake) { f.wantError(f.run(workFor(17*time.Second), WithTTL(30*time.Second)), nil) })
 }
 
 func TestSlowLookupOutlastsAnAttempt(t *testing.T) {

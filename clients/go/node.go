@@ -5,6 +5,7 @@ import (
 	"maps"
 	"net/url"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"google.golang.org/grpc"
@@ -25,6 +26,7 @@ type node struct {
 	pb.ClusterClient
 	endpoint, address string
 	conn              *grpc.ClientConn
+	listedAt          atomic.Pointer[time.Time] // the start of the last lookup that returned the address
 	failedAt          recent
 
 	mu      sync.Mutex
@@ -71,6 +73,11 @@ func (n *node) String() string {
 }
 
 func (n *node) isAt(address string) bool { return address == n.endpoint || address == n.address }
+
+// isListedSince reports whether the address is known to belong to the endpoint at that time or later.
+func (n *node) isListedSince(at time.Time) bool {
+	return n.address == n.endpoint || !n.listedAt.Load().Before(at)
+}
 
 // isUsable reports whether the node is connected or has not been tried. gRPC keeps connecting to the others.
 func (n *node) isUsable() bool {

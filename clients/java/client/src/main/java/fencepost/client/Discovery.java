@@ -75,6 +75,9 @@ final class Discovery {
       } else if (reply.status.getHeader().getClusterId().equals(cluster.id())) {
         // The other cluster has only taken over an address of this one.
         return Map.of(reply.node, reply.status);
+      } else if (!cluster.isConfirmed(reply.node)) {
+        String why = " belongs to another cluster, and DNS has not confirmed the address";
+        failures.add(new CallFailedException(Status.UNAVAILABLE, reply.node + why));
       } else {
         // Before a known cluster counts as gone, its nodes get the whole timeout.
         if (members.isEmpty() && cluster.id().isEmpty()) {

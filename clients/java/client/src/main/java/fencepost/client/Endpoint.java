@@ -56,7 +56,7 @@ final class Endpoint {
   /** Starts a lookup unless the last one is recent or still runs. Returns the newest lookup. */
   synchronized CompletableFuture<Void> refresh(long maxAgeMs) {
     if (!isIpAddress && lookup.isDone() && (started == null || started.elapsedMs() >= maxAgeMs)) {
-      int number = lookups++;
+      int number = ++lookups;
       started = Deadline.after(SLOW_LOOKUP_MS);
       lookup = CompletableFuture.runAsync(() -> lookUp(number), Threads.POOL);
     }
@@ -78,6 +78,7 @@ final class Endpoint {
   }
 
   private void lookUp(int number) {
+    long startNanos = System.nanoTime();
     int colon = address.lastIndexOf(':');
     try {
       var addresses = new LinkedHashSet<String>();
@@ -86,7 +87,7 @@ final class Endpoint {
         addresses.add(
             (ip instanceof Inet6Address ? "[" + host + "]" : host) + address.substring(colon));
       }
-      update(addresses);
+      update(addresses, startNanos);
       failure = null;
     } catch (UnknownHostException | RuntimeException e) {
       failure = e;
@@ -119,14 +120,18 @@ final class Endpoint {
     }
   }
 
-  private void update(Set<String> addresses) {
+  private void update(Set<String> addresses, long startNanos) {
     var next = new ArrayList<Node>();
     var gone = new ArrayList<Node>();
+    var added = new LinkedHashSet<>(addresses);
     for (Node node : nodes) {
       // The answer may be out of date, so it does not end the use of a node that works.
-      (addresses.remove(node.address) || inUse.test(node) ? next : gone).add(node);
+      (added.remove(node.address) || inUse.test(node) ? next : gone).add(node);
     }
-    addresses.forEach(added -> next.add(new Node(address, added, credentials)));
+    added.forEach(each -> next.add(new Node(address, each, credentials)));
+    next.stream()
+        .filter(node -> addresses.contains(node.address))
+        .forEach(node -> node.listedNanos = startNanos);
     synchronized (this) {
       nodes = List.copyOf(next);
       if (closed) {

@@ -22,6 +22,9 @@ final class KnownCluster {
   private volatile boolean verified;
   private long lastToken;
 
+  /** The {@link System#nanoTime} at which another cluster ended the verification. */
+  private long doubtedNanos;
+
   KnownCluster(String requiredId) {
     this.requiredId = requiredId;
   }
@@ -49,13 +52,21 @@ final class KnownCluster {
   /** Returns whether a response is from this cluster. One from another makes it unverified. */
   synchronized boolean accept(ResponseHeader header) {
     if (!header.getClusterId().equals(id())) {
-      verified &= header.getClusterId().isEmpty();
+      if (verified && !header.getClusterId().isEmpty()) {
+        verified = false;
+        doubtedNanos = System.nanoTime();
+      }
       return false;
     }
     if (header.getAppliedIndex() > newest.getAppliedIndex()) {
       newest = header;
     }
     return true;
+  }
+
+  /** Returns whether a node of another cluster counts. At an outdated address, it does not. */
+  synchronized boolean isConfirmed(Node node) {
+    return id().isEmpty() || node.isListedSince(doubtedNanos);
   }
 
   /** Decides on a cluster, given the status of each member that answers (at least one). */

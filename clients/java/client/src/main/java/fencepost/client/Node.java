@@ -30,6 +30,9 @@ final class Node {
   /** Until when the router ignores hints to this node. */
   volatile Deadline avoided = Deadline.after(0);
 
+  /** The {@link System#nanoTime} at the start of the last lookup that returned the address. */
+  volatile long listedNanos;
+
   private final String endpoint;
   private final Credentials credentials;
 
@@ -78,6 +81,11 @@ final class Node {
 
   boolean isAt(String hostAndPort) {
     return endpoint.equals(hostAndPort) || address.equals(hostAndPort);
+  }
+
+  /** Returns whether the address is known to belong to the endpoint at that time or later. */
+  boolean isListedSince(long nanos) {
+    return address.equals(endpoint) || listedNanos - nanos >= 0;
   }
 
   /** Returns whether the node is connected or has not been tried. If not, it keeps connecting. */

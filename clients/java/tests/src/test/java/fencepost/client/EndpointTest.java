@@ -121,6 +121,21 @@ class EndpointTest {
   }
 
   @Test
+  void anotherClusterAtOutdatedAddressIsNotFollowed() throws Exception {
+    zone = List.of(0);
+    var client = client(options -> options.timeout(Duration.ofMillis(700)));
+    Lease lease = client.elect("r");
+    zone = List.of();
+    cluster.ids.set(0, "b".repeat(32));
+    cluster.lastToken.set(2 * FakeCluster.FLOOR);
+    eventually(() -> failure(client).contains("DNS has not confirmed"));
+    eventually(() -> failure(client).contains("failed: no such host"));
+    zone = List.of(1);
+    client.elect("s").check();
+    lease.check();
+  }
+
+  @Test
   void resolverMayCompareTheCase() throws Exception {
     comparesCase = true;
     var credentials = new Credentials(ClientOptions.defaults());
