@@ -283,9 +283,9 @@ fn find_old_address(node: &RaftNode, address: String) -> Option<String> {
 async fn wait_for_contact(node: &RaftNode, old_address: &str) {
     let local = &node.inner.local;
     let why = format!(
-        "the members look for node {id} at {old_address}, and refuse its calls from its new peer address {address}. \
-         If all other voters run at their addresses, run `fencepost cluster update-node {id} {address}`. If several \
-         nodes have moved, start them at their old addresses and move one at a time, or form a new cluster \
+        "the members look for node {id} at {old_address}, and refuse its calls from its new peer address {address}: \
+         start it at the old address, or run `fencepost cluster update-node {id} {address}`. If several nodes have \
+         moved, start them at their old addresses and move one at a time, or form a new cluster \
          (docs/repairing-a-cluster.md, \"Changing addresses\")",
         id = local.node_id,
         address = local.config.peer_address
