@@ -46,16 +46,41 @@ fn start_node(directory: &Path, id: u8, network: &str) -> Running {
     Running::start(&mut shell(directory, &script))
 }
 
+/// Returns the first three numbers of addresses that only this process uses, for each of two tests.
+fn network(test: u32) -> String {
+    let process = std::process::id();
+    let third = 1 + (process / 100 + test) % 250;
+    format!("127.{}.{third}", 128 + process % 72)
+}
+
+async fn start_cluster(path: &Path, network: &str) -> [Running; 3] {
+    let created = run(path, &block("certificates.sh", network)).await;
+    assert_eq!(created.code, Some(0), "{}", created.stderr);
+    fs::write(path.join("access.toml"), block("access.toml", network)).unwrap();
+    [1, 2, 3].map(|id| start_node(path, id, network))
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs curl"]
+async fn curl_accepts_the_certificates_of_the_page() {
+    let (directory, network) = (scratch::in_memory(), network(1));
+    let _nodes = start_cluster(directory.path(), &network).await;
+    // The loopback address of node 1 is its address in this test.
+    let script = format!(
+        "curl() {{ command curl --silent --show-error --fail --noproxy '*' --retry 40 --retry-delay 1 \
+         --retry-connrefused --connect-to localhost:7300:{network}.1:7300 \"$@\"; }}\n{}",
+        block("ready.sh", &network).replace("127.0.0.1", &format!("{network}.1"))
+    );
+    let asked = run(directory.path(), &script).await;
+    assert_eq!(asked.code, Some(0), "{}{}", asked.stdout, asked.stderr);
+    assert_eq!(asked.stdout, "ok\nok\n");
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_page_leads_to_a_secured_cluster() {
-    let directory = scratch::in_memory();
+    let (directory, network) = (scratch::in_memory(), network(0));
     let path = directory.path();
-    let process = std::process::id();
-    let network = format!("127.{}.{}", 128 + process % 72, 1 + process / 100 % 250);
-    let created = run(path, &block("certificates.sh", &network)).await;
-    assert_eq!(created.code, Some(0), "{}", created.stderr);
-    fs::write(path.join("access.toml"), block("access.toml", &network)).unwrap();
-    let _nodes = [1, 2, 3].map(|id| start_node(path, id, &network));
+    let _nodes = start_cluster(path, &network).await;
 
     let callers = block("callers.sh", &network);
     let called = run(path, &callers).await;

@@ -55,10 +55,10 @@ pub(super) struct CaArgs {
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Clients refuse a node if its certificate lacks the address under which they reach it: the one in their \
---endpoints, and the one that the node advertises.
+--endpoints, and the one that the node advertises. Add localhost for health checks on the node itself.
 
 Examples:
-  fencepost cert node 10.0.0.1 --out node-1
+  fencepost cert node 10.0.0.1 localhost --out node-1
   fencepost cert node 10.0.0.1 lock-1.example.org localhost --out node-1 --force")]
 pub(super) struct NodeArgs {
     /// DNS names and IP addresses under which clients reach the node

@@ -29,7 +29,7 @@ certificate and the key of this certificate. Keep ca-key.pem off the nodes: it c
 
 Examples:
   fencepost cert ca                                               # ca.pem, ca-key.pem
-  fencepost cert node 10.0.0.1 lock-1.example.org --out node-1    # node-1.pem, node-1-key.pem
+  fencepost cert node 10.0.0.1 localhost --out node-1             # node-1.pem, node-1-key.pem
   fencepost cert client billing.internal --out billing            # billing.pem, billing-key.pem
   fencepost cert show node-1.pem
   fencepost cert show 10.0.0.1:7100 --ca ca.pem                   # what a running node presents
