@@ -10,6 +10,7 @@ mod contract;
 mod damage;
 mod failing;
 mod fixture;
+mod inaccessible;
 mod journal;
 mod kill;
 mod lossy_disk;

@@ -34,7 +34,7 @@ pub enum NodeError {
     #[error(transparent)]
     Open(#[from] OpenError),
     /// The disk failed or is full.
-    #[error("{0}; a restart recovers all acknowledged data")]
+    #[error("{0}; {remedy}", remedy = storage_remedy(.0))]
     Storage(StoreError),
     /// Raft cannot start, or stopped.
     #[error(transparent)]
@@ -76,6 +76,19 @@ fn remedy(source: &io::Error, setting: &str) -> String {
             format!("this user may not listen on this port: set --{setting} to a port above 1023")
         }
         _ => format!("set --{setting} to another address"),
+    }
+}
+
+/// A running node cannot tell whether data is lost. Its next start can.
+fn storage_remedy(error: &StoreError) -> &'static str {
+    match error.kind {
+        StoreErrorKind::DiskFull => {
+            "free some space and start the node again; no acknowledged data is lost"
+        }
+        _ => {
+            "fix the cause and start the node again with the same directory: it checks its data, and says \
+             if any is lost"
+        }
     }
 }
 
@@ -148,6 +161,13 @@ impl NodeError {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_failure_of_a_running_store_leads_to_a_restart_and_promises_nothing() {
+        let text = NodeError::Storage(StoreError::damaged("a gap")).to_string();
+        assert!(text.contains("a gap; fix the cause and start"), "{text}");
+        assert!(text.contains("says if any is lost"), "{text}");
+    }
 
     #[test]
     fn a_disk_that_fails_at_the_start_is_not_a_wrong_setting() {

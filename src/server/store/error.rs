@@ -188,7 +188,7 @@ pub enum OpenError {
     },
     /// A file could not be accessed. Or the directory has a format that this version cannot read: then
     /// `source` has the kind [`io::ErrorKind::Unsupported`].
-    #[error("cannot {action} {path}: {source}")]
+    #[error("cannot {action} {path}: {source}{}", system_remedy(.source))]
     Io {
         /// The operation that failed.
         action: &'static str,
@@ -197,6 +197,38 @@ pub enum OpenError {
         /// Error of the operating system.
         source: io::Error,
     },
+}
+
+/// Returns what to do about an error of the system, as the end of a message. None of these errors proves damage.
+fn system_remedy(error: &io::Error) -> &'static str {
+    match error.raw_os_error() {
+        Some(libc::EACCES | libc::EPERM) => {
+            "; the node's user must own the data directory and all files in it, and be able to enter its parents"
+        }
+        Some(libc::EROFS) => {
+            "; mount the file system for writing, or look in the kernel's log why it became read-only"
+        }
+        Some(libc::EMFILE | libc::ENFILE) => {
+            "; raise the limit of open files (ulimit -n, LimitNOFILE)"
+        }
+        Some(libc::ENOMEM | libc::EAGAIN) => {
+            "; free some memory, or raise the node's limits of memory and threads"
+        }
+        Some(libc::ENOENT | libc::ENODEV | libc::ENXIO | libc::ENOTCONN | libc::ESTALE) => {
+            "; check that the volume with the data directory is mounted"
+        }
+        Some(libc::EIO) => {
+            "; fix the disk, mount its file system again, and start the node: it checks its data"
+        }
+        _ => "",
+    }
+}
+
+/// Finds an error of the system in a message of sled, which keeps only the `Debug` text when it copies an error or panics.
+pub(super) fn system_error_in(message: &str) -> Option<io::Error> {
+    let (_, rest) = message.split_once("Os { code: ")?;
+    let (code, _) = rest.split_once(',')?;
+    code.parse().ok().map(io::Error::from_raw_os_error)
 }
 
 impl OpenError {
@@ -297,26 +329,26 @@ pub struct Damage {
 impl Damage {
     /// The system cannot read a file, whose data may still be intact.
     pub(super) fn unreadable(dir: impl Into<PathBuf>, node_id: u64, what: String) -> Self {
-        let mut damage = Self::new(dir, node_id, what);
-        damage.remedy = format!(
-            "Fix the disk, unmount and mount its file system or reboot, and start the node. If the \
-             error remains, the directory is lost. {}",
-            damage.remedy
-        );
-        damage
+        let first =
+            "Fix the disk, unmount and mount its file system or reboot, and start the node.";
+        Self::with_first_step(dir.into(), node_id, what, first)
     }
 
+    /// A file is missing, or has the wrong content. The right one may still exist.
     pub(super) fn new(dir: impl Into<PathBuf>, node_id: u64, what: impl Into<String>) -> Self {
+        let first = "If a volume with a part of it is not mounted, or if files were moved, correct that and \
+                     start the node.";
+        Self::with_first_step(dir.into(), node_id, what.into(), first)
+    }
+
+    fn with_first_step(dir: PathBuf, node_id: u64, what: String, first: &str) -> Self {
         let remedy = format!(
-            "Do not delete it and start again with the same node id: the node may have lost a \
-             vote or acknowledged data. {} Keep the damaged directory until that is done",
+            "{first} If the error remains, the directory is lost. Do not delete it and start again with the \
+             same node id: the node may have lost a vote or acknowledged data. {} Keep the damaged directory \
+             until that is done",
             ReplaceNodeHelp(node_id)
         );
-        Self {
-            dir: dir.into(),
-            what: what.into(),
-            remedy,
-        }
+        Self { dir, what, remedy }
     }
 }
 
@@ -329,6 +361,8 @@ pub(super) enum ScanError {
     OtherVersion(String),
     /// sled failed.
     Sled(sled::Error),
+    /// The system refused access to the journal. The error has sled's type, because that can be compared.
+    Journal(sled::Error),
 }
 
 impl From<sled::Error> for ScanError {

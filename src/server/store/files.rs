@@ -33,6 +33,7 @@ const LOCK_PAUSES_MAX: u32 = 200;
 
 /// Creates the directory durably with mode 0700. An existing directory keeps its mode.
 pub(super) fn create_dir(dir: &Path) -> Result<(), OpenError> {
+    dir.ancestors().try_for_each(refuse_broken_link)?;
     let created = DirBuilder::new().recursive(true).mode(0o700).create(dir);
     created.map_err(|e| OpenError::io("create", dir, e))?;
     let absolute = fs::canonicalize(dir).map_err(|e| OpenError::io("find", dir, e))?;
@@ -102,13 +103,29 @@ fn lock_patiently(file: &File) -> Result<(), TryLockError> {
     file.try_lock()
 }
 
+/// Returns whether a file or directory exists. Unlike [`Path::exists`], it fails if that is unknown, because
+/// a missing file counts as damage.
+pub(super) fn exists(path: &Path) -> Result<bool, OpenError> {
+    refuse_broken_link(path)?;
+    path.try_exists()
+        .map_err(|e| OpenError::io("open", path, e))
+}
+
+/// The target of a link may be on a volume that is not mounted.
+fn refuse_broken_link(path: &Path) -> Result<(), OpenError> {
+    match fs::metadata(path) {
+        Err(e) if path.is_symlink() => Err(OpenError::io("follow the link", path, e)),
+        _ => Ok(()),
+    }
+}
+
 /// Returns whether a file exists. A pipe or a device in its place is an error: reading it might never end.
 fn exists_as_regular_file(path: &Path) -> Result<bool, OpenError> {
-    match input_file::require_regular(path) {
-        Ok(()) => Ok(true),
-        Err(e) if e.kind() == io::ErrorKind::NotFound => Ok(false),
-        Err(e) => Err(OpenError::io("open", path, e)),
+    let exists = exists(path)?;
+    if exists {
+        input_file::require_regular(path).map_err(|e| OpenError::io("open", path, e))?;
     }
+    Ok(exists)
 }
 
 /// Makes the next reads of a file come from the disk, if the file exists.

@@ -79,6 +79,10 @@ impl GroupHead {
     }
 }
 
+fn system_error(error: io::Error) -> ScanError {
+    ScanError::Journal(error.into())
+}
+
 pub(super) struct Journal {
     file: File,
     instance: InstanceId,
@@ -97,8 +101,8 @@ impl Journal {
     pub(super) fn open(dir: &Path, instance: InstanceId, trees: &Trees) -> Result<Self, ScanError> {
         let epoch = read_record(trees, trees::JOURNAL)?;
         // An existing file may belong to a database that was replaced by mistake.
-        if epoch.is_none() && !dir.join(NAME).exists() {
-            files::replace(dir, NAME, &vec![0; BYTES]).map_err(sled::Error::from)?;
+        if epoch.is_none() && !dir.join(NAME).try_exists().map_err(system_error)? {
+            files::replace(dir, NAME, &vec![0; BYTES]).map_err(system_error)?;
         }
         let file = OpenOptions::new()
             .read(true)
@@ -106,7 +110,7 @@ impl Journal {
             .open(dir.join(NAME));
         let file = file.map_err(|error| match error.kind() {
             io::ErrorKind::NotFound => ScanError::Damage(format!("{NAME} is missing")),
-            _ => sled::Error::from(error).into(),
+            _ => system_error(error),
         })?;
         let mut journal = Self {
             file,
@@ -129,7 +133,12 @@ impl Journal {
     fn replay(&mut self, trees: &Trees) -> Result<(), ScanError> {
         let mut content = vec![0; BYTES];
         let read = self.file.read_exact_at(&mut content, 0);
-        read.map_err(|error| ScanError::Damage(format!("{NAME} cannot be read: {error}")))?;
+        read.map_err(|error| match error.kind() {
+            io::ErrorKind::UnexpectedEof => {
+                ScanError::Damage(format!("{NAME} cannot be read: {error}"))
+            }
+            _ => system_error(error),
+        })?;
         let mut at = 0;
         let mut next = 0;
         while let Some(mut records) = self.decode(&content, at, self.epoch) {

@@ -14,7 +14,7 @@ use fencepost_core::{input_file, limits::SMALL_FILE_BYTES_MAX};
 
 use super::contract::{NoopObserver, SnapshotManifest, StoreObserver};
 use super::entry::{LogId, LogState, StoredVote};
-use super::error::{Damage, OpenError, ScanError};
+use super::error::{Damage, OpenError, ScanError, system_error_in};
 use super::identity::{self, ClusterId, Identity, IdentityState, InstanceId};
 use super::journal::{self, Journal};
 use super::run::RECORD_BYTES_MAX;
@@ -165,8 +165,8 @@ fn read_or_create_identity(dir: &Path, options: &Options) -> Result<Identity, Op
             return Err(damage(&format!("IDENTITY cannot be read: {e}")));
         }
         Err(e) if e.kind() == io::ErrorKind::NotFound => {
-            let others = [watermark::NAME, files::DATABASE];
-            if others.iter().any(|name| dir.join(name).exists()) {
+            let exists = |name| files::exists(&dir.join(name));
+            if exists(watermark::NAME)? || exists(files::DATABASE)? {
                 return Err(damage(
                     "IDENTITY is missing, but other files of a node exist",
                 ));
@@ -245,7 +245,7 @@ fn open_watermark(dir: &Path, identity: &Identity) -> Result<Watermark, OpenErro
 }
 
 /// Opens sled and reads all records. Errors and panics of sled on damaged files are returned as
-/// damage.
+/// damage, unless the system caused them.
 fn open_database(
     dir: &Path,
     options: &Options,
@@ -255,7 +255,8 @@ fn open_database(
 ) -> Result<(sled::Db, Trees, Journal, DatabaseContents), OpenError> {
     let damage = |what: String| OpenError::from(Damage::new(dir, identity.node_id, what));
     let database = dir.join(files::DATABASE);
-    if identity.binding().is_some() && !files::database_file(&database).exists() {
+    let exists = files::exists(&database)? && files::exists(&files::database_file(&database))?;
+    if identity.binding().is_some() && !exists {
         return Err(damage(format!(
             "the database file {}/db is missing",
             files::DATABASE
@@ -295,7 +296,14 @@ fn open_database(
         Ok(Err(ScanError::Sled(error))) => {
             Err(classify_open_error(dir, &database, identity, error))
         }
-        Err(message) => Err(damage(format!("the database cannot be read: {message}"))),
+        Ok(Err(ScanError::Journal(error))) => {
+            let path = dir.join(journal::NAME);
+            Err(classify_open_error(dir, &path, identity, error))
+        }
+        Err(message) => Err(match system_error_in(&message) {
+            Some(error) => OpenError::io("open", &database, error),
+            None => damage(format!("the database cannot be read: {message}")),
+        }),
     }
 }
 
@@ -315,10 +323,22 @@ fn check_database_files(dir: &Path, node_id: u64) -> Result<(), OpenError> {
             .map_err(|e| OpenError::io("read", &path, e))?;
         input_file::check_size(metadata.len(), bytes_max)
             .map_err(|e| Damage::new(dir, node_id, what(e)))?;
-        io::copy(&mut file, &mut io::sink())
-            .map_err(|e| Damage::unreadable(dir, node_id, what(e)))?;
+        match io::copy(&mut file, &mut io::sink()) {
+            Ok(_) => {}
+            Err(e) if says_nothing_about_data(&e) => return Err(OpenError::io("read", &path, e)),
+            Err(e) => return Err(Damage::unreadable(dir, node_id, what(e)).into()),
+        }
     }
     Ok(())
+}
+
+/// Whether a read failed because of the rights or limits of this process, or because the volume is gone.
+fn says_nothing_about_data(error: &io::Error) -> bool {
+    use libc::{EACCES, EAGAIN, ENODEV, ENOMEM, ENOTCONN, ENXIO, EPERM, ESTALE};
+    matches!(
+        error.raw_os_error(),
+        Some(EACCES | EPERM | ENOMEM | EAGAIN | ENODEV | ENXIO | ENOTCONN | ESTALE)
+    )
 }
 
 fn classify_open_error(
@@ -327,13 +347,21 @@ fn classify_open_error(
     identity: &Identity,
     error: sled::Error,
 ) -> OpenError {
-    match error {
-        sled::Error::Io(error) if error.to_string().contains("could not acquire lock") => {
-            OpenError::Busy {
+    let text = error.to_string();
+    match system_error_in(&text) {
+        Some(cause)
+            if cause.kind() == io::ErrorKind::WouldBlock
+                && text.contains("could not acquire lock") =>
+        {
+            return OpenError::Busy {
                 dir: dir.to_owned(),
                 pid: None,
-            }
+            };
         }
+        Some(cause) => return OpenError::io("open", database, cause),
+        None => {}
+    }
+    match error {
         // Errors with an OS code come from the system. sled makes the others itself, for example at
         // an unexpected end of a file.
         sled::Error::Io(error)
@@ -396,6 +424,7 @@ fn check_flush_is_durable(
     match panics::catch(flush) {
         Ok(Ok(())) => {}
         Ok(Err(sled::Error::Io(error))) => {
+            let error = system_error_in(&error.to_string()).unwrap_or(error);
             return Err(OpenError::io("flush", files::DATABASE, error));
         }
         Ok(Err(error)) => return Err(failed(format!("the first flush failed: {error}"))),
@@ -417,6 +446,48 @@ mod tests {
     use std::cell::Cell;
 
     use super::*;
+
+    fn classify(error: sled::Error) -> OpenError {
+        let identity = Identity {
+            node_id: 1,
+            instance: InstanceId::new(1),
+            state: IdentityState::Forming,
+            retired: false,
+        };
+        classify_open_error(Path::new("d"), Path::new("d/log.sled"), &identity, error)
+    }
+
+    #[test]
+    fn an_error_of_the_system_is_no_damage_even_if_sled_has_copied_it() {
+        for (code, remedy) in [
+            (libc::EACCES, "must own"),
+            (libc::EROFS, "for writing"),
+            (libc::EMFILE, "limit of open files"),
+            (libc::ENOMEM, "memory"),
+            (libc::ESTALE, "is mounted"),
+            (libc::EIO, "fix the disk"),
+            (libc::EDQUOT, "free some space"),
+        ] {
+            let error = sled::Error::Io(io::Error::from_raw_os_error(code));
+            for error in [error.clone().clone(), error.clone(), error] {
+                let text = classify(error).to_string();
+                assert!(text.contains(remedy) && !text.contains("replace"), "{text}");
+            }
+        }
+        let truncated = sled::Error::Io(io::ErrorKind::UnexpectedEof.into());
+        assert!(matches!(classify(truncated), OpenError::Damaged(_)));
+    }
+
+    #[test]
+    fn only_a_lock_that_is_held_means_another_process() {
+        let locking = |code| {
+            let cause = io::Error::from_raw_os_error(code);
+            let text = format!("could not acquire lock on \"db\": {cause:?}");
+            classify(sled::Error::Io(io::Error::other(text)))
+        };
+        assert!(matches!(locking(libc::EAGAIN), OpenError::Busy { .. }));
+        assert!(matches!(locking(libc::ENOLCK), OpenError::Io { .. }));
+    }
 
     #[test]
     fn a_flush_without_fdatasync_is_refused() {

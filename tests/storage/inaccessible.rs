@@ -1,0 +1,125 @@
+//! A directory that the system does not let the store use is not damaged, and opens once the cause is gone.
+
+use std::fs::{self, Permissions};
+use std::os::unix::fs::{PermissionsExt as _, symlink};
+use std::os::unix::process::CommandExt as _;
+use std::path::Path;
+use std::process::Command;
+
+use fencepost_server::store::{DiskStore, OpenError};
+use fencepost_testing::scratch;
+use rustix::process::{Resource, Rlimit, geteuid, getrlimit, setrlimit};
+
+use crate::damage::template;
+use crate::fixture::*;
+use crate::verify::check_directory;
+use crate::worker;
+
+const NOBODY: u32 = 65_534;
+
+const FILES: [&str; 6] = [
+    "LOCK",
+    "IDENTITY",
+    "WATERMARK",
+    "JOURNAL",
+    "log.sled",
+    "log.sled/db",
+];
+
+/// Runs `body` in a process of its own, without the privileges of root.
+fn in_child(test: &str, body: fn()) {
+    if worker::role().is_some() {
+        return body();
+    }
+    let child = worker::command(&format!("inaccessible::{test}"), Path::new("/"), 0);
+    // Another user may be unable to enter the directory of this program.
+    let mut command = Command::new("/proc/self/exe");
+    command.args(child.get_args());
+    command.envs(child.get_envs().map(|(name, value)| (name, value.unwrap())));
+    if geteuid().is_root() {
+        command.uid(NOBODY).gid(NOBODY).env_remove("TMPDIR");
+    }
+    let run = command.output().unwrap();
+    let printed = String::from_utf8([run.stdout, run.stderr].concat()).unwrap();
+    assert!(printed.contains("ok. 1 passed"), "{printed}");
+}
+
+fn assert_no_damage(error: &OpenError, parts: &[&str]) {
+    let text = error.to_string();
+    assert!(matches!(error, OpenError::Io { .. }), "{text}");
+    assert!(parts.iter().all(|part| text.contains(part)), "{text}");
+}
+
+#[test]
+fn missing_permissions_are_no_damage() {
+    in_child("missing_permissions_are_no_damage", || {
+        let (template, expected) = template();
+        let unreadable = FILES
+            .iter()
+            .chain(&["", "log.sled/conf"])
+            .map(|name| (*name, 0));
+        let others = [("JOURNAL", 0o400), ("log.sled", 0o600)];
+        for (name, mode) in unreadable.chain(others) {
+            let dir = image(template.path());
+            let path = dir.path().join(name);
+            let before = fs::metadata(&path).unwrap().permissions();
+            fs::set_permissions(&path, Permissions::from_mode(mode)).unwrap();
+            let error = open(dir.path()).unwrap_err();
+            fs::set_permissions(&path, before).unwrap();
+            assert_no_damage(&error, &[name, "Permission denied", "must own"]);
+            check_directory(dir.path(), &expected).expect_intact();
+        }
+    });
+}
+
+#[test]
+fn too_few_file_descriptors_are_no_damage() {
+    in_child("too_few_file_descriptors_are_no_damage", || {
+        let (template, expected) = template();
+        let usual = getrlimit(Resource::Nofile);
+        // Each limit lets the start get one step further.
+        let enough = (3..100).find(|limit| {
+            let dir = image(template.path());
+            let current = Some(*limit);
+            setrlimit(Resource::Nofile, Rlimit { current, ..usual }).unwrap();
+            let opened = DiskStore::open(dir.path(), &options()).map(drop);
+            setrlimit(Resource::Nofile, usual).unwrap();
+            if let Err(error) = &opened {
+                assert_no_damage(error, &["limit of open files"]);
+            }
+            check_directory(dir.path(), &expected).expect_intact();
+            opened.is_ok()
+        });
+        assert!(enough.unwrap() > 5);
+    });
+}
+
+#[test]
+fn a_link_to_a_volume_that_is_not_mounted_is_no_damage() {
+    let (template, expected) = template();
+    for name in FILES
+        .iter()
+        .map(|name| format!("data/{name}"))
+        .chain(["data".into()])
+    {
+        let root = scratch::in_memory();
+        let [dir, link, mounted, unmounted] =
+            ["data", &name, "mounted", "unmounted"].map(|name| root.path().join(name));
+        copy(template.path(), &dir);
+        fs::rename(&link, &unmounted).unwrap();
+        symlink(&mounted, &link).unwrap();
+        assert_no_damage(&open(&dir).unwrap_err(), &[&name, "is mounted"]);
+        fs::rename(&unmounted, &mounted).unwrap();
+        check_directory(&dir, &expected).expect_intact();
+    }
+}
+
+#[test]
+fn an_empty_mount_point_names_the_mount_before_the_replacement() {
+    let (dir, _) = template();
+    fs::remove_dir_all(database(dir.path())).unwrap();
+    fs::create_dir(database(dir.path())).unwrap();
+    let text = open(dir.path()).unwrap_err().to_string();
+    let (before, _) = text.split_once("replace the node").unwrap();
+    assert!(before.contains("not mounted"), "{text}");
+}
