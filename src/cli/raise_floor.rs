@@ -10,7 +10,8 @@ You rarely need this, because each new leader raises the floor to its clock, in 
 Use it if guards have admitted even higher tokens: from a system whose tokens are times, or from a cluster \
 whose clocks were ahead. Pass the highest of them. `fencepost guard report` finds such tokens.
 
-The floor never goes down, so the command is safe to repeat. It can be at most one day ahead of the clock.
+The floor never goes down, so the command is safe to repeat. It can be at most one day ahead of the clock, \
+or 100 years with --beyond-clock.
 
 Examples:
   fencepost raise-floor 1790000000000000
@@ -22,22 +23,37 @@ pub(crate) struct Args {
     /// The same as the argument ABOVE
     #[arg(long = "above", value_name = "ABOVE")]
     named: Option<u64>,
+    /// Allow a number more than a day ahead of the clock. This cannot be undone
+    #[arg(long)]
+    beyond_clock: bool,
 }
 
 pub(crate) async fn run(args: Args, caller: Caller) -> exit::CommandResult {
     let above = args.above.or(args.named).unwrap_or_default();
     let before = caller.client.status().await;
     let before = before.map_err(|error| caller.report_error(&error, &NextStep::none()))?;
-    let floor = caller.client.raise_floor(above).await;
+    let floor = match args.beyond_clock {
+        true => caller.client.raise_floor_beyond_clock(above).await,
+        false => caller.client.raise_floor(above).await,
+    };
     let next = NextStep::repeat("It is safe to repeat this command; the floor never goes down:");
-    let floor = floor.map_err(|error| caller.report_error(&error, &next))?;
+    let floor = floor.map_err(|error| {
+        let failure = caller.report_error(&error, &next);
+        match args.beyond_clock && failure.code() == exit::USAGE {
+            true => failure.hint("Older nodes ignore --beyond-clock, and allow only one day."),
+            false => failure,
+        }
+    })?;
     // The floor never goes down, so an equal value means that this command did not change it.
     let prefix = match floor == before.floor {
         true => "Nothing had to change: every",
         false => "Every",
     };
-    let human =
+    let mut human =
         format!("{prefix} token from now on is greater than {above}. The floor is {floor}.");
+    if args.beyond_clock {
+        human += "\nUntil the clock reaches the tokens, raise the floor again after each loss of all disks.";
+    }
     let json = FloorJson {
         outcome: "raised",
         above: above.to_string(),

@@ -114,9 +114,28 @@ impl Client {
     ///
     /// # Errors
     ///
-    /// The call is safe to repeat.
+    /// `above` may be at most one day ahead of the leader's clock, in microseconds since 1970. The call is safe to
+    /// repeat.
     pub async fn raise_floor(&self, above: u64) -> Result<u64, Error> {
-        let request = v1::RaiseFloorRequest { above };
+        self.send_raise_floor(above, false).await
+    }
+
+    /// Like [`raise_floor`](Self::raise_floor), for tokens of a cluster whose clocks were ahead. This cannot be
+    /// undone: until the clock reaches `above`, the floor must be raised again after each loss of all disks.
+    ///
+    /// # Errors
+    ///
+    /// `above` may be at most 100 years ahead of the leader's clock. Older nodes allow one day. The call is safe to
+    /// repeat.
+    pub async fn raise_floor_beyond_clock(&self, above: u64) -> Result<u64, Error> {
+        self.send_raise_floor(above, true).await
+    }
+
+    async fn send_raise_floor(&self, above: u64, beyond_clock: bool) -> Result<u64, Error> {
+        let request = v1::RaiseFloorRequest {
+            above,
+            beyond_clock,
+        };
         self.call::<RaiseFloor, _>(request, |response| Ok(response.floor))
             .await
     }

@@ -153,6 +153,77 @@ async fn a_running_cluster_with_a_wrong_clock_fails_over() {
     .await;
 }
 
+/// Returns the distance between the tokens and the clock, as a node reports it.
+async fn floor_ahead_s(cluster: &Cluster, node: u64) -> i64 {
+    let page = cluster.layout.http_address(node);
+    let (_, metrics) = pages::get(page, "/metrics").await.unwrap();
+    let mut lines = metrics.lines();
+    let value = lines.find_map(|line| line.strip_prefix("fencepost_floor_ahead_seconds "));
+    value.unwrap().parse().unwrap()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[cfg_attr(
+    not(debug_assertions),
+    ignore = "only debug builds can shift their clock"
+)]
+async fn tokens_of_clocks_that_were_a_year_ahead_cause_a_warning_and_can_be_exceeded() {
+    const YEAR_S: i64 = 365 * 24 * HOUR_S;
+    const WARNING: &str = "the tokens are ahead of the clock";
+    let mut cluster = patient_cluster().await;
+    let nodes: Vec<u64> = cluster.initial_members().collect();
+    let has_warned = |cluster: &Cluster| {
+        let mut logs = nodes.iter().map(|node| cluster.read_log(*node));
+        logs.any(|log| log.contains(WARNING))
+    };
+    for node in &nodes {
+        cluster.shift_clock(*node, YEAR_S);
+    }
+    cluster.start_all();
+    make_grants(&cluster, "ahead", 1).await;
+    assert!(!has_warned(&cluster));
+
+    cluster.kill_all();
+    for node in &nodes {
+        cluster.shift_clock(*node, 0);
+    }
+    cluster.start_all();
+    let last = make_grants(&cluster, "corrected", 1).await;
+    eventually("the leader warns", TIMEOUT, async || {
+        has_warned(&cluster).then_some(())
+    })
+    .await;
+    let ahead = floor_ahead_s(&cluster, cluster.wait_until_ready().await).await;
+    assert!(
+        (YEAR_S - HOUR_S..YEAR_S + HOUR_S).contains(&ahead),
+        "{ahead}"
+    );
+
+    cluster.kill_all();
+    nodes.iter().for_each(|node| delete_data(&cluster, *node));
+    cluster.start_all();
+    assert!(make_grants(&cluster, "low", 1).await < last);
+    let leader = cluster.wait_until_ready().await;
+    assert!(floor_ahead_s(&cluster, leader).await < 60);
+    for (arguments, code, part) in [
+        (format!("raise-floor {last}"), 2, "add --beyond-clock"),
+        (format!("guard report r {last}"), 3, "--beyond-clock`"),
+        (
+            format!("raise-floor {last}0 --beyond-clock"),
+            2,
+            "100 years",
+        ),
+        (format!("raise-floor {last} --beyond-clock"), 0, "again"),
+    ] {
+        let words: Vec<_> = arguments.split(' ').collect();
+        let run = cluster.run_command(&words).await;
+        let printed = String::from_utf8([run.stdout, run.stderr].concat()).unwrap();
+        assert_eq!(run.status.code(), Some(code), "{arguments}: {printed}");
+        assert!(printed.contains(part), "{arguments}: {printed}");
+    }
+    assert!(make_grants(&cluster, "raised", 1).await > last);
+}
+
 /// The survivor may have grants that the others have forgotten, so an operator must decide.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn two_emptied_nodes_beside_a_survivor_form_no_second_cluster() {

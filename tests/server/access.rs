@@ -184,7 +184,13 @@ async fn call_cluster(all: &mut Refusals, mut cluster: ClusterClient<Channel>, r
     );
     call!(
         all,
-        cluster.raise_floor("RaiseFloor", RaiseFloorRequest { above: u64::MAX })
+        cluster.raise_floor(
+            "RaiseFloor",
+            RaiseFloorRequest {
+                above: u64::MAX,
+                ..Default::default()
+            }
+        )
     );
     call!(
         all,
@@ -478,7 +484,10 @@ async fn refusals_and_the_calls_of_operators_are_in_the_audit_log() {
     nodes.run(0).await.unwrap();
     nodes.leader().await;
     let mut billing = ClusterClient::new(channel(&files, &nodes, 0, Some("client")));
-    let request = || v1::RaiseFloorRequest { above: 1 };
+    let request = || v1::RaiseFloorRequest {
+        above: 1,
+        ..Default::default()
+    };
     let refused = billing.raise_floor(request()).await.unwrap_err();
     assert!(
         refused

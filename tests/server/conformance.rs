@@ -38,7 +38,10 @@ impl TestCluster {
         let above = clock_us() + 23 * HOUR_US;
         nodes
             .cluster(leader)
-            .raise_floor(v1::RaiseFloorRequest { above })
+            .raise_floor(v1::RaiseFloorRequest {
+                above,
+                ..Default::default()
+            })
             .await?;
         expect_granted(&mut nodes.issuer(leader), acquire("r", "a", 60_000)).await;
         let address = |n| nodes.node(n).addresses().client.to_string();

@@ -53,7 +53,10 @@ async fn a_follower_answers_every_call_and_names_the_leader() {
         .into_inner();
     assert_eq!(listed.grants.len(), 1);
     cluster
-        .raise_floor(v1::RaiseFloorRequest { above: 1 << 30 })
+        .raise_floor(v1::RaiseFloorRequest {
+            above: 1 << 30,
+            ..Default::default()
+        })
         .await
         .unwrap();
     let revoke = v1::RevokeRequest {

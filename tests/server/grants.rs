@@ -240,14 +240,20 @@ async fn an_operator_revokes_by_token_and_raises_the_floor() {
 
     let above = 1 << 40;
     let raised = cluster
-        .raise_floor(v1::RaiseFloorRequest { above })
+        .raise_floor(v1::RaiseFloorRequest {
+            above,
+            ..Default::default()
+        })
         .await
         .unwrap();
     assert!(raised.into_inner().floor > 0);
     let next = expect_granted(&mut issuer, acquire("r", "a", TTL)).await;
     assert!(value(next.token.as_ref()) > above);
     let beyond = cluster
-        .raise_floor(v1::RaiseFloorRequest { above: u64::MAX })
+        .raise_floor(v1::RaiseFloorRequest {
+            above: u64::MAX,
+            ..Default::default()
+        })
         .await
         .unwrap_err();
     let (code, reason, metadata) = error_info(&beyond);

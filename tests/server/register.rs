@@ -423,7 +423,10 @@ async fn a_token_that_was_never_issued_raises_an_alarm_until_the_floor_is_raised
         assert!(text.lines().any(|found| found == line), "{line}\n{text}");
     }
 
-    let raise = v1::RaiseFloorRequest { above: lost };
+    let raise = v1::RaiseFloorRequest {
+        above: lost,
+        ..Default::default()
+    };
     nodes.cluster(follower).raise_floor(raise).await.unwrap();
     let fine = |last_token| Reported::Fine(v1::FineToken { last_token });
     assert_eq!(

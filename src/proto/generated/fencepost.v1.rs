@@ -1722,6 +1722,10 @@ pub struct RaiseFloorRequest {
     /// Every future token will be greater. At most one day ahead of the leader's clock, in microseconds since 1970.
     #[prost(uint64, tag = "1")]
     pub above: u64,
+    /// Allows up to 100 years ahead of the clock, for tokens of a cluster whose clocks were ahead. Older nodes ignore
+    /// this field, and refuse such a number.
+    #[prost(bool, tag = "2")]
+    pub beyond_clock: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RaiseFloorResponse {

@@ -116,6 +116,7 @@ impl HealthMonitor {
             (sampled::ELECTIONS, raft.elections),
             (sampled::READY, u64::from(self.check_ready().is_ok())),
             (sampled::CLOCK_WRONG, u64::from(self.raft.is_clock_wrong())),
+            (sampled::FLOOR_AHEAD, self.raft.floor_ahead().as_secs()),
             (sampled::LIVE_LEASES, status.live_leases),
             (sampled::LEASES_BYTES, status.leases_bytes),
             (sampled::DUE_LEASES, number(due)),

@@ -6,8 +6,10 @@
 //!
 //! The leader's clock must agree with those of a majority. Otherwise the first leader of a new cluster issues no tokens.
 //! Later leaders keep the present floor: it is correct unless the disks were lost or replaced.
+//!
+//! If all clocks were once ahead, the tokens stay ahead, and a new cluster would start below them. The leader warns of that.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use fencepost_core::limits::FLOOR_MAX;
 use fencepost_issuer::{Command, RaiseFloor};
@@ -35,6 +37,26 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// How long the leader waits for the commit of the floor before it compares the clocks again.
 const COMMIT_TIMEOUT: Duration = Duration::from_secs(5);
 
+/// Tokens that are further ahead of the clock cause a warning. Clocks that agree can explain 20 s.
+const AHEAD_MAX: Duration = Duration::from_secs(60);
+
+/// How often a leader repeats this warning.
+const AHEAD_WARNING_INTERVAL: Duration = Duration::from_hours(1);
+
+impl RaftNode {
+    /// How far the tokens are ahead of this node's wall clock. Zero if they are behind it.
+    #[must_use]
+    pub fn floor_ahead(&self) -> Duration {
+        let highest = self.inner.view.read(|replica| {
+            let machine = replica.machine();
+            let last_token = machine.last_token().map_or(0, |token| token.get());
+            last_token.max(machine.floor())
+        });
+        let now = self.inner.local.wall_clock_us();
+        Duration::from_micros(highest.unwrap_or(0).saturating_sub(now))
+    }
+}
+
 pub(super) async fn run(node: RaftNode) {
     let mut leadership = node.leadership();
     while let Some(term) = Leadership::wait_until_leader(&mut leadership).await {
@@ -55,6 +77,7 @@ async fn lead(node: &RaftNode, term: u64) {
     let (local, floor) = (&node.inner.local, &node.inner.token_floor);
     let wait_until = local.now() + CLOCK_WAIT_HEARTBEATS * local.config.timing.heartbeat;
     let mut is_raised = false;
+    let mut next_warning = local.now().into_std();
     loop {
         let clocks = compare_clocks(node);
         // Without replies from a majority, this leader could not commit a token anyway.
@@ -69,6 +92,7 @@ async fn lead(node: &RaftNode, term: u64) {
             if !is_raised {
                 is_raised = raise(node, term, &clocks).await;
             }
+            warn_if_ahead(node, &mut next_warning);
         } else if has_waited {
             report_disagreement(node, &clocks, is_first);
             if !is_first {
@@ -83,6 +107,20 @@ async fn lead(node: &RaftNode, term: u64) {
         })
         .await;
     }
+}
+
+fn warn_if_ahead(node: &RaftNode, next_warning: &mut Instant) {
+    let (now, ahead) = (node.inner.local.now().into_std(), node.floor_ahead());
+    if ahead <= AHEAD_MAX || now < *next_warning {
+        return;
+    }
+    *next_warning = now + AHEAD_WARNING_INTERVAL;
+    tracing::warn!(
+        ahead = %humantime::format_duration(Duration::from_secs(ahead.as_secs())),
+        "the tokens are ahead of the clock, so a new cluster would start below them: check the clocks, and if \
+         they are right, raise the floor after a loss of all disks (\"Tokens ahead of the clock\" in \
+         docs/failure-modes.md)"
+    );
 }
 
 fn report_disagreement(node: &RaftNode, clocks: &ClockComparison, is_first: bool) {

@@ -167,6 +167,8 @@ metrics! {
         CLOCK_WRONG: Gauge = "fencepost_clock_wrong",
             "1 if this node is the leader, and its clock differs by more than 10 seconds from those of a \
              majority.";
+        FLOOR_AHEAD: Gauge = "fencepost_floor_ahead_seconds",
+            "How far the tokens are ahead of the clock of this node, or 0. A new cluster would start below them.";
         CALLS_IN_FLIGHT: Gauge = "fencepost_calls_in_flight",
             "Running client calls on this node. Each operation of a Pipeline counts; calls that wait in a queue \
              do not.";

@@ -78,28 +78,28 @@ impl Method for RaiseFloor {
     const PRIORITY: Priority = Priority::High;
     type Request = v1::RaiseFloorRequest;
     type Response = v1::RaiseFloorResponse;
-    type Validated = u64;
+    type Validated = v1::RaiseFloorRequest;
 
-    fn validate(request: &Self::Request) -> Result<u64, Failure> {
-        Ok(request.above)
+    fn validate(request: &Self::Request) -> Result<Self::Validated, Failure> {
+        Ok(*request)
     }
 
     async fn execute(
         api: &Api,
-        above: &u64,
+        request: &Self::Validated,
         deadline: Instant,
     ) -> Result<Self::Response, CallError> {
-        let (now, limit) = (clock::wall_us(), floor_limit());
-        if *above > limit {
+        let now = clock::wall_us();
+        if let Err(refusal) = FloorLimits::at(now).check(request) {
             if api.raft.leadership().borrow().role != Role::Leader {
                 return Err(CallError::NotLeader(None));
             }
-            return Err(beyond_clock(limit).into());
+            return Err(refusal.into());
         }
         let command = Command::RaiseFloor(fencepost_issuer::RaiseFloor {
-            above: *above,
+            above: request.above,
             // The state machine refuses numbers above this one.
-            stamped_at_us: now.max(*above),
+            stamped_at_us: now.max(request.above),
         });
         let committed = api.proposer.propose(&command, deadline).await?;
         match committed.outcome {
@@ -110,7 +110,7 @@ impl Method for RaiseFloor {
                 })
             }
             Outcome::RaiseFloor(RaiseFloorOutcome::BeyondClock { limit }) => {
-                Err(beyond_clock(limit).into())
+                Err(Failure::invalid("above", format!("at most {limit}")).into())
             }
             other => Err(outcome_mismatch(&other)),
         }
@@ -123,15 +123,45 @@ impl Method for RaiseFloor {
 
 /// How far ahead of the clock an operator may raise the floor. Tokens of other systems may be times, and those of an
 /// earlier cluster may come from a clock that was ahead.
-const FLOOR_AHEAD_MAX: Duration = Duration::from_secs(24 * 60 * 60);
+const FLOOR_AHEAD_MAX: Duration = Duration::from_hours(24);
 
-/// Returns the highest number above which an operator can raise the floor now.
-pub(in crate::api) fn floor_limit() -> u64 {
-    let ahead = u64::try_from(FLOOR_AHEAD_MAX.as_micros()).unwrap_or(u64::MAX);
-    clock::wall_us().saturating_add(ahead).min(FLOOR_MAX)
+/// The same with `beyond_clock`. It still refuses a token with a digit too many, and keeps tokens below 2^53.
+const FLOOR_BEYOND_CLOCK_MAX: Duration = Duration::from_hours(36_525 * 24);
+
+/// The highest numbers above which an operator can raise the floor.
+#[derive(Debug, Clone, Copy)]
+pub(in crate::api) struct FloorLimits {
+    pub(in crate::api) usual: u64,
+    pub(in crate::api) beyond_clock: u64,
 }
 
-fn beyond_clock(limit: u64) -> Failure {
-    let limit = format!("at most {limit}, one day ahead of the leader's clock in microseconds");
-    Failure::invalid("above", limit)
+impl FloorLimits {
+    pub(in crate::api) fn at(now_us: u64) -> Self {
+        let limit = |ahead: Duration| {
+            let ahead = u64::try_from(ahead.as_micros()).unwrap_or(u64::MAX);
+            now_us.saturating_add(ahead).min(FLOOR_MAX)
+        };
+        Self {
+            usual: limit(FLOOR_AHEAD_MAX),
+            beyond_clock: limit(FLOOR_BEYOND_CLOCK_MAX),
+        }
+    }
+
+    fn check(self, request: &v1::RaiseFloorRequest) -> Result<(), Failure> {
+        let (limit, ahead, remedy) = match request.beyond_clock {
+            true => (self.beyond_clock, "100 years", ""),
+            false if request.above > self.beyond_clock => (self.usual, "one day", ""),
+            false => (
+                self.usual,
+                "one day",
+                ". If the clocks of an earlier cluster were further ahead, add --beyond-clock",
+            ),
+        };
+        if request.above <= limit {
+            return Ok(());
+        }
+        let limit =
+            format!("at most {limit}, {ahead} ahead of the leader's clock in microseconds{remedy}");
+        Err(Failure::invalid("above", limit))
+    }
 }

@@ -4,5 +4,5 @@ mod grants;
 mod members;
 mod status;
 
-pub(super) use grants::{RaiseFloor, Revoke, floor_limit};
+pub(super) use grants::{FloorLimits, RaiseFloor, Revoke};
 pub(super) use members::{AddNode, Promote, RemoveNode, ReplaceNode, TransferLeader, UpdateNode};

@@ -13,7 +13,7 @@ use fencepost_core::{sequencer::Sequencer, token::TokenValue};
 use fencepost_proto::v1;
 
 use crate::{
-    api::{Api, cluster::floor_limit},
+    api::{Api, cluster::FloorLimits},
     clock,
     telemetry::{Counter, Gauge, Metrics},
 };
@@ -21,6 +21,8 @@ use crate::{
 /// The minimum time between two log lines, so that a caller in a loop cannot fill the disk. The metrics count
 /// every token.
 const LOG_INTERVAL: Duration = Duration::from_secs(10);
+
+const DAY_US: u64 = 24 * 60 * 60 * 1_000_000;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum TokenSource {
@@ -158,12 +160,11 @@ impl Api {
 }
 
 fn current_advice(presented: TokenValue) -> String {
-    advice(presented, floor_limit())
+    advice(presented, FloorLimits::at(clock::wall_us()))
 }
 
-/// Returns the remedy. `limit` is the highest number above which the floor can be raised now.
-fn advice(presented: TokenValue, limit: u64) -> String {
-    if presented.get() <= limit {
+fn advice(presented: TokenValue, limits: FloorLimits) -> String {
+    if presented.get() <= limits.usual {
         return format!(
             "first make sure that {presented} is neither mistyped nor a token of another cluster. If a \
              guard here has admitted it, this cluster has lost grants, and that guard will refuse every new \
@@ -171,10 +172,20 @@ fn advice(presented: TokenValue, limit: u64) -> String {
              token that any guard has"
         );
     }
+    if presented.get() <= limits.beyond_clock {
+        let days = 1 + (presented.get() - limits.usual) / DAY_US;
+        return format!(
+            "{presented} is {days} d ahead of the clock in microseconds. Find out who presented it: it may \
+             be mistyped or made up. Only if the tokens of an earlier cluster were that high, because its clocks \
+             were ahead, run `fencepost raise-floor --above {presented} --beyond-clock`, with the highest such \
+             token that any guard has"
+        );
+    }
     format!(
-        "{presented} is above {limit}, which is a day ahead of the clock in microseconds. No issuer's tokens \
+        "{presented} is above {}, which is 100 years ahead of the clock in microseconds. No issuer's tokens \
          are that high: it was made up or corrupted. Find out who presented it, and reset the mark of the guard \
-         that has admitted it"
+         that has admitted it",
+        limits.beyond_clock
     )
 }
 
@@ -188,7 +199,11 @@ mod tests {
 
     #[test]
     fn the_advice_names_raise_floor_only_where_it_works() {
-        let works = advice(token(70_000), 70_000);
+        let limits = FloorLimits {
+            usual: 70_000,
+            beyond_clock: 3 * DAY_US,
+        };
+        let works = advice(token(70_000), limits);
         assert!(
             works.contains("`fencepost raise-floor --above 70000`"),
             "{works}"
@@ -196,7 +211,12 @@ mod tests {
         // Usually the token was mistyped, and a raised floor stays raised.
         let doubts = works.find("mistyped").unwrap();
         assert!(doubts < works.find("raise-floor").unwrap(), "{works}");
-        let made_up = advice(token(70_001), 70_000);
+        let far = advice(token(2 * DAY_US + 70_000), limits);
+        for part in ["is 3 d ahead", "--above 172800070000 --beyond-clock`"] {
+            assert!(far.contains(part), "{far}");
+        }
+        assert!(!far.contains("reset the mark"), "{far}");
+        let made_up = advice(token(3 * DAY_US + 1), limits);
         assert!(!made_up.contains("raise-floor"), "{made_up}");
     }
 
