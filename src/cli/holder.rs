@@ -6,6 +6,7 @@
 use std::hash::{DefaultHasher, Hash, Hasher as _};
 use std::os::unix::process::parent_id;
 use std::path::PathBuf;
+use std::process::Command;
 use std::{env, fs};
 
 use fencepost::process_holder;
@@ -72,6 +73,13 @@ struct ProcessIdentity {
 impl ProcessIdentity {
     /// Reads what this system has. Only Linux has these files.
     fn read(pid: u32) -> Self {
+        if !cfg!(target_os = "linux") {
+            return Self {
+                boot_id: None,
+                pid_namespace: None,
+                start_time: start_time_from_ps(pid),
+            };
+        }
         let stat = fs::read_to_string(format!("/proc/{pid}/stat")).ok();
         Self {
             boot_id: fs::read_to_string("/proc/sys/kernel/random/boot_id").ok(),
@@ -88,9 +96,26 @@ fn start_time(stat: &str) -> Option<String> {
     from_third.split(' ').nth(22 - 3).map(str::to_owned)
 }
 
+/// Returns the date and the second at which a process started.
+fn start_time_from_ps(pid: u32) -> Option<String> {
+    // A script may change its language or time zone between two commands.
+    let mut ps = Command::new("/bin/ps");
+    ps.env_clear().env("TZ", "UTC");
+    let output = ps.args(["-o", "lstart=", "-p", &pid.to_string()]).output();
+    String::from_utf8(output.ok().filter(|run| run.status.success())?.stdout).ok()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    #[ignore = "needs ps"]
+    fn ps_has_a_start_time_for_running_processes_only() {
+        let own = start_time_from_ps(std::process::id()).unwrap();
+        assert_eq!(own.matches(':').count(), 2, "{own}");
+        assert_eq!(start_time_from_ps(i32::MAX.cast_unsigned()), None);
+    }
 
     #[test]
     fn the_commands_of_a_shell_have_one_name_and_those_of_two_containers_do_not() {

@@ -36,7 +36,9 @@ Examples:
   fencepost serve --node-id 4 --data-dir data-4 --join --peers 1=host:7200 # then: fencepost cluster add-node
 
 On SIGTERM, SIGINT or SIGHUP the node transfers leadership, finishes the calls in progress and exits with \
-code 0. A second signal ends it immediately. Under nohup it ignores SIGHUP.
+code 0. A second signal ends it immediately. Under nohup on Linux, it ignores SIGHUP.
+
+Production nodes need Linux. On macOS, a node is for development only.
 
 Exit codes: 10 configuration, 11 identity, 12 storage damaged, 13 disk full, 14 internal error of Raft, 15 \
 address in use.";
@@ -140,6 +142,12 @@ pub(crate) fn run(args: Args) -> exit::CommandResult {
     }
     start_queued_logging(config.log_format, &config.log_level)
         .map_err(|error| Failure::new(exit::CONFIGURATION, error))?;
+    if !cfg!(target_os = "linux") {
+        tracing::warn!(
+            system = std::env::consts::OS,
+            "on this system a node is for development only: run production nodes on Linux"
+        );
+    }
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .enable_all()
         .thread_name("fencepost")

@@ -4,18 +4,27 @@
 //! laptop that wakes up would still trust a lease that ended hours ago. `CLOCK_BOOTTIME` includes suspension;
 //! `std::time::Instant` does not.
 
+#[cfg(any(test, not(any(target_os = "linux", target_os = "macos"))))]
+mod combined;
+
 use std::fmt;
 use std::pin::Pin;
 use std::time::Duration;
 
-use rustix::time::{ClockId, clock_gettime};
+#[cfg(not(any(target_os = "linux", target_os = "macos")))]
+use combined::now as read_clock;
 
-/// On Linux the clock that includes suspension is BOOTTIME. On other systems the monotonic clock is the best
-/// available.
-#[cfg(target_os = "linux")]
-const BOOT_CLOCK: ClockId = ClockId::Boottime;
-#[cfg(not(target_os = "linux"))]
-const BOOT_CLOCK: ClockId = ClockId::Monotonic;
+#[cfg(any(target_os = "linux", target_os = "macos"))]
+fn read_clock() -> Duration {
+    use rustix::time::{ClockId, clock_gettime};
+    #[cfg(target_os = "linux")]
+    let time = clock_gettime(ClockId::Boottime);
+    // On macOS this clock continues during sleep. `Instant` reads another one.
+    #[cfg(target_os = "macos")]
+    let time = clock_gettime(ClockId::Monotonic);
+    // This clock is never negative, and zero would be a safe value.
+    Duration::try_from(time).unwrap_or_default()
+}
 
 /// A time since the machine started, including suspension. Not comparable between machines.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -87,17 +96,16 @@ pub trait Clock: Send + Sync {
     }
 }
 
-/// The machine's clock that includes suspension (`CLOCK_BOOTTIME` on Linux).
+/// The machine's clock that includes suspension: `CLOCK_BOOTTIME` on Linux, and `CLOCK_MONOTONIC` on macOS.
+///
+/// On other systems, it is the monotonic clock plus all forward jumps of the wall clock. Setting the wall clock forward
+/// can then end a lease early, which is safe. This clock starts at its first reading, so each process has its own.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct BootClock;
 
 impl Clock for BootClock {
     fn now(&self) -> BootInstant {
-        let time = clock_gettime(BOOT_CLOCK);
-        // This clock is never negative, and zero would be a safe value.
-        let seconds = u64::try_from(time.tv_sec).unwrap_or(0);
-        let nanoseconds = u32::try_from(time.tv_nsec).unwrap_or(0);
-        BootInstant(Duration::new(seconds, nanoseconds))
+        BootInstant(read_clock())
     }
 
     #[cfg(target_os = "linux")]

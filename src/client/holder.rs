@@ -41,13 +41,24 @@ impl Client {
 /// only its last 40 bits count.
 #[must_use]
 pub fn process_holder(pid: u32, suffix: u128) -> Holder {
+    let (user, host) = user_and_host();
+    with_suffix(&process_name(&user, &host, pid), suffix)
+}
+
+#[cfg(unix)]
+fn user_and_host() -> (String, String) {
     let user = ["USER", "LOGNAME"]
         .iter()
         .find_map(|name| env::var(name).ok());
     let user = user.unwrap_or_else(|| format!("uid-{}", rustix::process::getuid().as_raw()));
     let system = rustix::system::uname();
-    let host = system.nodename().to_string_lossy();
-    with_suffix(&process_name(&user, &host, pid), suffix)
+    (user, system.nodename().to_string_lossy().into_owned())
+}
+
+#[cfg(not(unix))]
+fn user_and_host() -> (String, String) {
+    let read = |name| env::var(name).unwrap_or_default();
+    (read("USERNAME"), read("COMPUTERNAME"))
 }
 
 /// Formats `user@host:pid`, without blanks and control characters.

@@ -173,7 +173,7 @@ fn load_members(
             .hint(format_args!("omit {flag} to continue with this cluster"))
             .hint("or start another cluster with --dir OTHER or --ephemeral")
             .hint(format_args!(
-                "or delete {shown} to start from scratch; grants are lost, and tokens start from the beginning"
+                "or delete {shown} to start from scratch, which loses all grants"
             ))
     };
     if let Some(nodes) = options.nodes.filter(|nodes| *nodes != members.len()) {

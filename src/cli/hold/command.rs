@@ -3,7 +3,6 @@
 use std::{ffi::OsString, io, process::ExitStatus, time::Duration};
 
 use fencepost::{Client, HeldLock};
-use nix::sys::wait::{self, Id, WaitPidFlag};
 use rustix::{
     io::Errno,
     process::{
@@ -18,6 +17,7 @@ use tokio::{
 use super::{
     HELPER, exec,
     mark::{self, Daemons, Mark},
+    orphans,
 };
 
 /// How often to check whether processes remain. The kernel sends no event for that.
@@ -59,7 +59,7 @@ impl CommandProcesses {
         client: &Client,
         held: &HeldLock,
     ) -> io::Result<Self> {
-        become_subreaper();
+        orphans::adopt();
         let sequencer = held.sequencer();
         let json = serde_json::json!({
             "issuer": sequencer.issuer.as_str(),
@@ -108,21 +108,6 @@ impl CommandProcesses {
         let options = WaitIdOptions::STOPPED | WaitIdOptions::NOHANG;
         let status = waitid(WaitId::Pid(self.group), options).ok().flatten()?;
         Signal::from_named_raw(status.stopping_signal()?)
-    }
-
-    /// Reaps adopted orphans that have exited, which would otherwise stay as zombies. `children` are the
-    /// direct children; other code waits for them.
-    pub(super) fn reap_orphans(&self, children: &[Pid]) {
-        // `WNOWAIT` leaves the direct children to the code that waits for them.
-        let look = WaitPidFlag::WEXITED | WaitPidFlag::WNOHANG | WaitPidFlag::WNOWAIT;
-        while let Ok(exited) = wait::waitid(Id::All, look) {
-            let pid = exited.pid().and_then(|pid| Pid::from_raw(pid.as_raw()));
-            let Some(orphan) = pid.filter(|pid| !children.contains(pid)) else {
-                return;
-            };
-            let options = WaitIdOptions::EXITED | WaitIdOptions::NOHANG;
-            let _ = waitid(WaitId::Pid(orphan), options);
-        }
     }
 
     /// Signals the process group, as a terminal does.
@@ -180,17 +165,9 @@ impl CommandProcesses {
 
     /// Whether no process remains. Call this only after the first process has been reaped, or could not be killed.
     pub(super) fn is_empty(&self) -> bool {
-        let options = WaitIdOptions::EXITED | WaitIdOptions::NOHANG;
-        while let Ok(Some(_)) = waitid(WaitId::Pgid(Some(self.group)), options) {}
+        orphans::reap_group(self.group);
         let has_members = test_kill_process_group(self.group) != Err(Errno::SRCH);
         let runs = has_members && mark::runs_in_group(self.group);
         !runs && !self.mark.is_in_use(self.daemons)
     }
-}
-
-/// Makes this process the new parent of orphans, so that it can reap those of the group. Elsewhere than on
-/// Linux, init does that.
-fn become_subreaper() {
-    #[cfg(target_os = "linux")]
-    let _ = rustix::process::set_child_subreaper(Some(rustix::process::getpid()));
 }

@@ -1,7 +1,7 @@
 //! `fencepost hold`: runs a command while holding a resource.
 //!
 //! Three processes take part. This process acquires, renews and waits. The command runs in its own process
-//! group; the kernel kills it when this process ends ([`exec`]), and this process ends the whole group before
+//! group; Linux kills it when this process ends ([`exec`]), and this process ends the whole group before
 //! the lease can pass to another holder. The [`watchdog`] does the same if this process is stopped or killed:
 //! it knows the deadline of the lease, and notices immediately when this process exits.
 
@@ -10,6 +10,7 @@ mod exec;
 mod grant_end;
 mod lease_end;
 mod mark;
+mod orphans;
 mod signals;
 mod supervisor;
 mod terminal;

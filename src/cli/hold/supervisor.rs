@@ -17,7 +17,7 @@ use super::{
     },
     command::CommandProcesses,
     grant_end::{self, GrantEnd},
-    print_notice,
+    orphans, print_notice,
     signals::ForwardedSignals,
     terminal::Terminal,
     watchdog::Watchdog,
@@ -220,7 +220,7 @@ impl<'a> Supervisor<'a> {
     fn handle_child_change(&self) {
         let group = self.processes.group;
         let children: Vec<_> = self.watchdog.pid().into_iter().chain([group]).collect();
-        self.processes.reap_orphans(&children);
+        orphans::reap(&children);
         let (Some(terminal), Some(signal)) = (&self.terminal, self.processes.stop_signal()) else {
             return;
         };

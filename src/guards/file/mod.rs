@@ -19,8 +19,13 @@
 //! The file name is the percent-encoded resource name with the suffix `.value`; a long name is split into
 //! directories. Deleting the file deletes the mark: write an empty value instead. `head -1 FILE` shows the
 //! mark, and `tail -n +2 FILE` the value.
+//!
+//! If the file system ignores case, as is usual on macOS and Windows, names that differ only in case share a file.
+//! The first resource keeps it, and the others fail with [`FileError::Damaged`]. Windows may refuse the names of
+//! devices, such as `nul`.
 
 mod error;
+mod system;
 mod value_file;
 mod write_lock;
 

@@ -12,7 +12,7 @@ use fencepost_core::resource::ResourceName;
 
 use crate::{frame::Damage, naming::path_segments};
 
-use super::{FileError, HEAD_BYTES, VALUE_BYTES_MAX, parse_header};
+use super::{FileError, HEAD_BYTES, VALUE_BYTES_MAX, parse_header, system};
 
 /// The file of one resource.
 pub(super) struct ValueFile {
@@ -87,8 +87,8 @@ impl ValueFile {
 
     /// Makes the current content durable, whichever process wrote it.
     pub(super) fn sync(&self) -> Result<(), FileError> {
-        if let Some(file) = self.open()? {
-            file.sync_all().map_err(self.io_error("sync"))?;
+        if self.open()?.is_some() {
+            system::sync(&self.file).map_err(self.io_error("sync"))?;
         }
         self.sync_directories(self.file.parent().unwrap_or(&self.root))
     }
@@ -119,6 +119,5 @@ impl ValueFile {
 
 /// Makes the renames in a directory survive a power failure.
 pub(super) fn sync_directory(directory: &Path) -> Result<(), FileError> {
-    let synced = File::open(directory).and_then(|opened| opened.sync_all());
-    synced.map_err(FileError::io("sync", directory))
+    system::sync(directory).map_err(FileError::io("sync", directory))
 }

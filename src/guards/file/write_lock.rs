@@ -10,7 +10,7 @@ use std::{
 use fencepost_core::resource::ResourceName;
 use tokio::sync::{Mutex, OwnedMutexGuard};
 
-use super::{FileError, LOCK_TIMEOUT, value_file::sync_directory};
+use super::{FileError, LOCK_TIMEOUT, system::MAY_IGNORE_CASE, value_file::sync_directory};
 
 /// The number of lock files: enough that writers of different resources seldom share one, and few for a
 /// directory with a million values. Lock files are never removed, since two processes could then lock two
@@ -57,7 +57,9 @@ impl WriteLocks {
                 _ => {}
             }
         }
-        if let Some(parent) = root.parent().filter(|path| !path.as_os_str().is_empty()) {
+        // Windows would need the right to write to the parent. The journal of NTFS keeps the order of changes.
+        let needs_sync = |path: &&Path| !cfg!(windows) && !path.as_os_str().is_empty();
+        if let Some(parent) = root.parent().filter(needs_sync) {
             sync_directory(parent)?;
         }
         let in_process = (0..LOCKS).map(|_| Arc::default()).collect();
@@ -100,7 +102,7 @@ impl WriteLocks {
 
     /// Waits for the lock of a resource's file.
     pub(crate) async fn acquire(&self, resource: &ResourceName) -> Result<WriteLock, FileError> {
-        let number = crc32c::crc32c(resource.as_str().as_bytes()) % LOCKS;
+        let number = lock_number(resource, MAY_IGNORE_CASE);
         let in_process = self.in_process[number as usize].clone().lock_owned().await;
         let path = self.lock_path(number);
         for _ in 0..self.attempts_max {
@@ -125,6 +127,17 @@ impl WriteLocks {
     }
 }
 
+/// Resources that may share a file must share its lock. Otherwise both could find it missing, and one overwrite the other.
+fn lock_number(resource: &ResourceName, may_ignore_case: bool) -> u32 {
+    let name = resource.as_str().as_bytes();
+    let hash = match may_ignore_case {
+        // File names have all other letters in percent-encoding.
+        true => crc32c::crc32c(&name.to_ascii_lowercase()),
+        false => crc32c::crc32c(name),
+    };
+    hash % LOCKS
+}
+
 /// Locks the file; `None` while another process holds the lock.
 fn try_lock(path: &Path) -> Result<Option<File>, FileError> {
     let opened = File::options()
@@ -137,5 +150,21 @@ fn try_lock(path: &Path) -> Result<Option<File>, FileError> {
         Ok(()) => Ok(Some(file)),
         Err(TryLockError::WouldBlock) => Ok(None),
         Err(TryLockError::Error(error)) => Err(FileError::io("lock", path)(error)),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn names_that_may_share_a_file_share_a_lock() {
+        let locks = |may_ignore_case| {
+            ["orders/é", "Orders/é", "ORDERS/é"]
+                .map(|name| lock_number(&name.parse().unwrap(), may_ignore_case))
+        };
+        let exact = locks(false);
+        assert_ne!(exact, [exact[0]; 3]);
+        assert_eq!(locks(true), [exact[0]; 3]);
     }
 }

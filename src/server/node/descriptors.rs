@@ -7,15 +7,23 @@ use crate::config::Config;
 /// File descriptors reserved for the database, the audit log, peers and health checks.
 const RESERVED: u64 = 512;
 
+/// macOS reports no hard limit, but may refuse a soft limit above this one.
+const MACOS_OPEN_MAX: u64 = 10_240;
+
 /// Raises the soft limit of open files to the hard limit. Shells and service managers often start
 /// processes with a soft limit of 1,024.
 pub(super) fn raise_limit() {
     let limit = getrlimit(Resource::Nofile);
-    if limit.current == limit.maximum {
+    let wanted = match cfg!(target_os = "macos") {
+        true => limit.maximum.or(Some(MACOS_OPEN_MAX)),
+        false => limit.maximum,
+    };
+    // `None` means no limit.
+    if limit.current.unwrap_or(u64::MAX) >= wanted.unwrap_or(u64::MAX) {
         return;
     }
     let raised = Rlimit {
-        current: limit.maximum,
+        current: wanted,
         maximum: limit.maximum,
     };
     if let Err(error) = setrlimit(Resource::Nofile, raised) {

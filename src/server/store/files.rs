@@ -16,7 +16,6 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use fencepost_core::{input_file, limits::SMALL_FILE_BYTES_MAX};
-use rustix::fs::{Advice, fadvise};
 
 use super::error::OpenError;
 
@@ -128,7 +127,7 @@ fn exists_as_regular_file(path: &Path) -> Result<bool, OpenError> {
     Ok(exists)
 }
 
-/// Makes the next reads of a file come from the disk, if the file exists.
+/// Makes the next reads of a file come from the disk, if the file exists. Other systems than Linux only sync it.
 ///
 /// After a failed sync, Linux keeps the unwritten pages in its cache and marks them as clean. No later sync
 /// writes them. A node that recovered from these pages would build on data that is not on the disk.
@@ -140,7 +139,8 @@ pub(super) fn drop_cached_pages(path: &Path) -> Result<(), OpenError> {
     // Only clean pages are dropped, and a killed process leaves dirty ones.
     file.sync_data()
         .map_err(|e| OpenError::io("sync", path, e))?;
-    if let Err(error) = fadvise(&file, 0, None, Advice::DontNeed) {
+    #[cfg(target_os = "linux")]
+    if let Err(error) = rustix::fs::fadvise(&file, 0, None, rustix::fs::Advice::DontNeed) {
         tracing::warn!(
             path = %path.display(),
             %error,

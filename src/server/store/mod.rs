@@ -24,7 +24,8 @@
 //! Limits: the store does not protect against disks that lie about fdatasync on a majority of the
 //! nodes. An older copy of a whole directory contains a matching older watermark, so only the peers
 //! can detect it. After a power cut, damage that affects only the last second before the cut may go
-//! undetected (see `watermark`). The store runs on Linux only.
+//! undetected (see `watermark`). On macOS, the store is for development only: sled syncs correctly
+//! there, but a start cannot drop the page cache, and `commit_times` cannot identify the clock.
 
 mod acknowledged;
 mod commit_times;
@@ -46,6 +47,7 @@ mod scan;
 mod shared;
 mod snapshot_writer;
 mod state;
+#[cfg(target_os = "linux")]
 mod sync_interpose;
 mod sync_timer;
 mod trees;

@@ -22,7 +22,7 @@ use super::scan::{self, DatabaseContents};
 use super::shared::Database;
 use super::trees::{self, MetaRecord, Owner, Trees};
 use super::watermark::{self, DurableState, Watermark, WatermarkError};
-use super::{files, panics, sync_interpose};
+use super::{files, panics};
 
 /// Options for opening a data directory.
 #[derive(Clone)]
@@ -407,34 +407,44 @@ fn self_test(database: &Database, identity: &Identity, boots: u64) -> Result<(),
         node_id: identity.node_id,
         instance: identity.instance,
     };
-    check_flush_is_durable(sync_interpose::calls, || {
+    let flush = || {
         let meta = &database.trees().meta;
         meta.insert(trees::OWNER, owner.encode(trees::OWNER))?;
         meta.insert(trees::BOOTS, boots.encode(trees::BOOTS))?;
         database.flush()
-    })
+    };
+    #[cfg(target_os = "linux")]
+    return check_flush_is_durable(super::sync_interpose::calls, flush);
+    // Here sled calls `File::sync_all`, which is durable.
+    #[cfg(not(target_os = "linux"))]
+    first_flush(flush)
 }
 
+#[cfg(any(test, target_os = "linux"))]
 fn check_flush_is_durable(
     calls: impl Fn() -> u64,
     flush: impl FnOnce() -> sled::Result<()>,
 ) -> Result<(), OpenError> {
     let before = calls();
-    let failed = |detail: String| OpenError::FlushNotDurable { detail };
-    match panics::catch(flush) {
-        Ok(Ok(())) => {}
-        Ok(Err(sled::Error::Io(error))) => {
-            let error = system_error_in(&error.to_string()).unwrap_or(error);
-            return Err(OpenError::io("flush", files::DATABASE, error));
-        }
-        Ok(Err(error)) => return Err(failed(format!("the first flush failed: {error}"))),
-        Err(message) => return Err(failed(format!("the first flush failed: {message}"))),
-    }
-    let after = calls();
-    if after > before {
+    first_flush(flush)?;
+    if calls() > before {
         return Ok(());
     }
-    Err(failed("the first flush did not call fdatasync".to_owned()))
+    let detail = "the first flush did not call fdatasync".to_owned();
+    Err(OpenError::FlushNotDurable { detail })
+}
+
+fn first_flush(flush: impl FnOnce() -> sled::Result<()>) -> Result<(), OpenError> {
+    let failed = |detail: String| OpenError::FlushNotDurable { detail };
+    match panics::catch(flush) {
+        Ok(Ok(())) => Ok(()),
+        Ok(Err(sled::Error::Io(error))) => {
+            let error = system_error_in(&error.to_string()).unwrap_or(error);
+            Err(OpenError::io("flush", files::DATABASE, error))
+        }
+        Ok(Err(error)) => Err(failed(format!("the first flush failed: {error}"))),
+        Err(message) => Err(failed(format!("the first flush failed: {message}"))),
+    }
 }
 
 pub(super) fn write_identity(dir: &Path, identity: &Identity) -> io::Result<()> {

@@ -138,8 +138,10 @@ impl Writer {
             ..
         } = opened;
         let database = Arc::new(database);
-        let commit_times = CommitTimesFile::open(&dir, identity.instance, now);
-        let commit_times = commit_times.map_err(warn_without_commit_times).ok();
+        // Only Linux identifies its monotonic clock.
+        let commit_times = cfg!(target_os = "linux")
+            .then(|| CommitTimesFile::open(&dir, identity.instance, now))
+            .and_then(|opened| opened.map_err(warn_without_commit_times).ok());
         let commit_times = commit_times.map(|(file, times)| {
             shared.state().commit_times = times;
             file
