@@ -187,8 +187,11 @@ async fn processes_that_left_the_group_end_with_the_command() {
     for signal in [Signal::TERM, Signal::KILL] {
         let mut running = hold(&node, &[], &script, files.path());
         running.wait_for(UP);
+        let signalled = std::time::Instant::now();
         running.signal(signal);
         running.end();
+        // The processes would also end by themselves.
+        assert!(signalled.elapsed().as_secs() < 50);
         if signal == Signal::TERM {
             let remaining = processes_naming(files.path());
             assert_eq!(remaining, Vec::<String>::new());
