@@ -850,7 +850,10 @@ func (*Revoked) Descriptor() ([]byte, []int) {
 type RaiseFloorRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Every future token will be greater. At most one day ahead of the leader's clock, in microseconds since 1970.
-	Above         uint64 `protobuf:"varint,1,opt,name=above,proto3" json:"above,omitempty"`
+	Above uint64 `protobuf:"varint,1,opt,name=above,proto3" json:"above,omitempty"`
+	// Allows up to 100 years ahead of the clock, for tokens of a cluster whose clocks were ahead. Older nodes ignore
+	// this field, and refuse such a number.
+	BeyondClock   bool `protobuf:"varint,2,opt,name=beyond_clock,json=beyondClock,proto3" json:"beyond_clock,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -890,6 +893,13 @@ func (x *RaiseFloorRequest) GetAbove() uint64 {
 		return x.Above
 	}
 	return 0
+}
+
+func (x *RaiseFloorRequest) GetBeyondClock() bool {
+	if x != nil {
+		return x.BeyondClock
+	}
+	return false
 }
 
 type RaiseFloorResponse struct {
@@ -1630,9 +1640,10 @@ const file_fencepost_v1_cluster_proto_rawDesc = "" +
 	"\x05ended\x18\x03 \x01(\v2\x13.fencepost.v1.EndedH\x00R\x05ended\x121\n" +
 	"\aunknown\x18\x04 \x01(\v2\x15.fencepost.v1.UnknownH\x00R\aunknownB\t\n" +
 	"\aoutcome\"\t\n" +
-	"\aRevoked\")\n" +
+	"\aRevoked\"L\n" +
 	"\x11RaiseFloorRequest\x12\x14\n" +
-	"\x05above\x18\x01 \x01(\x04R\x05above\"`\n" +
+	"\x05above\x18\x01 \x01(\x04R\x05above\x12!\n" +
+	"\fbeyond_clock\x18\x02 \x01(\bR\vbeyondClock\"`\n" +
 	"\x12RaiseFloorResponse\x124\n" +
 	"\x06header\x18\x01 \x01(\v2\x1c.fencepost.v1.ResponseHeaderR\x06header\x12\x14\n" +
 	"\x05floor\x18\x02 \x01(\x04R\x05floor\"L\n" +

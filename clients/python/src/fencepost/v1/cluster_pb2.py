@@ -15,7 +15,7 @@ _sym_db = _symbol_database.Default()
 from fencepost.v1 import issuer_pb2 as fencepost_dot_v1_dot_issuer__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1a\x66\x65ncepost/v1/cluster.proto\x12\x0c\x66\x65ncepost.v1\x1a\x19\x66\x65ncepost/v1/issuer.proto\"\x0f\n\rStatusRequest\"\xc0\x05\n\x0eStatusResponse\x12,\n\x06header\x18\x01 \x01(\x0b\x32\x1c.fencepost.v1.ResponseHeader\x12 \n\x04role\x18\x02 \x01(\x0e\x32\x12.fencepost.v1.Role\x12\x0c\n\x04term\x18\x03 \x01(\x04\x12\x16\n\x0elast_log_index\x18\x04 \x01(\x04\x12\x17\n\x0f\x63ommitted_index\x18\x05 \x01(\x04\x12\x15\n\rapplied_index\x18\x06 \x01(\x04\x12\x16\n\x0esnapshot_index\x18\x07 \x01(\x04\x12\x14\n\x0cpurged_index\x18\x08 \x01(\x04\x12\x13\n\x0blive_leases\x18\t \x01(\x04\x12\r\n\x05\x66loor\x18\n \x01(\x04\x12\x12\n\nlast_token\x18\x0b \x01(\x04\x12\x12\n\nstate_hash\x18\x0c \x01(\t\x12%\n\x07members\x18\r \x03(\x0b\x32\x14.fencepost.v1.Member\x12\x0f\n\x07version\x18\x0e \x01(\t\x12\x11\n\tuptime_ms\x18\x0f \x01(\x04\x12\x10\n\x08in_touch\x18\x10 \x01(\x08\x12\x0f\n\x07waiters\x18\x11 \x01(\x04\x12\x13\n\x0bwaiters_max\x18\x12 \x01(\x04\x12\x15\n\rwaiting_calls\x18\x13 \x01(\x04\x12\x17\n\x0flive_leases_max\x18\x14 \x01(\x04\x12\x10\n\x08watchers\x18\x15 \x01(\x04\x12\x14\n\x0cwatchers_max\x18\x16 \x01(\x04\x12\x1c\n\x14history_oldest_index\x18\x17 \x01(\x04\x12\x15\n\rhistory_bytes\x18\x18 \x01(\x04\x12\x13\n\x0b\x63onnections\x18\x19 \x01(\x04\x12\x17\n\x0f\x63onnections_max\x18\x1a \x01(\x04\x12\r\n\x05\x63\x61lls\x18\x1b \x01(\x04\x12\x11\n\tcalls_max\x18\x1c \x01(\x04\x12\x14\n\x0cleases_bytes\x18\x1d \x01(\x04\x12\x18\n\x10leases_bytes_max\x18\x1e \x01(\x04\"\xcb\x01\n\x06Member\x12\x0f\n\x07node_id\x18\x01 \x01(\x04\x12\x13\n\x0binstance_id\x18\x02 \x01(\t\x12\x14\n\x0cpeer_address\x18\x03 \x01(\t\x12\x16\n\x0e\x63lient_address\x18\x04 \x01(\t\x12\r\n\x05voter\x18\x05 \x01(\x08\x12\x1a\n\rmatched_index\x18\x06 \x01(\x04H\x00\x88\x01\x01\x12\x1c\n\x0flast_contact_ms\x18\x07 \x01(\x04H\x01\x88\x01\x01\x42\x10\n\x0e_matched_indexB\x12\n\x10_last_contact_ms\"\x0f\n\rWhoAmIRequest\"\x8a\x01\n\x0eWhoAmIResponse\x12,\n\x06header\x18\x01 \x01(\x0b\x32\x1c.fencepost.v1.ResponseHeader\x12\x0e\n\x06\x63\x61ller\x18\x02 \x01(\t\x12\x0c\n\x04read\x18\x03 \x03(\t\x12\x0c\n\x04hold\x18\x04 \x03(\t\x12\r\n\x05\x61\x64mit\x18\x05 \x03(\t\x12\x0f\n\x07operate\x18\x06 \x01(\x08\"@\n\rRevokeRequest\x12\x10\n\x08resource\x18\x01 \x01(\t\x12\r\n\x05token\x18\x02 \x01(\x04\x12\x0e\n\x06reason\x18\x03 \x01(\t\"\xc3\x01\n\x0eRevokeResponse\x12,\n\x06header\x18\x01 \x01(\x0b\x32\x1c.fencepost.v1.ResponseHeader\x12(\n\x07revoked\x18\x02 \x01(\x0b\x32\x15.fencepost.v1.RevokedH\x00\x12$\n\x05\x65nded\x18\x03 \x01(\x0b\x32\x13.fencepost.v1.EndedH\x00\x12(\n\x07unknown\x18\x04 \x01(\x0b\x32\x15.fencepost.v1.UnknownH\x00\x42\t\n\x07outcome\"\t\n\x07Revoked\"\"\n\x11RaiseFloorRequest\x12\r\n\x05\x61\x62ove\x18\x01 \x01(\x04\"Q\n\x12RaiseFloorResponse\x12,\n\x06header\x18\x01 \x01(\x0b\x32\x1c.fencepost.v1.ResponseHeader\x12\r\n\x05\x66loor\x18\x02 \x01(\x04\"7\n\x0e\x41\x64\x64NodeRequest\x12\x0f\n\x07node_id\x18\x01 \x01(\x04\x12\x14\n\x0cpeer_address\x18\x02 \x01(\t\"e\n\x0f\x41\x64\x64NodeResponse\x12,\n\x06header\x18\x01 \x01(\x0b\x32\x1c.fencepost.v1.ResponseHeader\x12$\n\x06member\x18\x02 \x01(\x0b\x32\x14.fencepost.v1.Member\"!\n\x0ePromoteRequest\x12\x0f\n\x07node_id\x18\x01 \x01(\x04\"?\n\x0fPromoteResponse\x12,\n\x06header\x18\x01 \x01(\x0b\x32\x1c.fencepost.v1.ResponseHeader\"$\n\x11RemoveNodeRequest\x12\x0f\n\x07node_id\x18\x01 \x01(\x04\"B\n\x12RemoveNodeResponse\x12,\n\x06header\x18\x01 \x01(\x0b\x32\x1c.fencepost.v1.ResponseHeader\"(\n\x15TransferLeaderRequest\x12\x0f\n\x07node_id\x18\x01 \x01(\x04\"l\n\x16TransferLeaderResponse\x12,\n\x06header\x18\x01 \x01(\x0b\x32\x1c.fencepost.v1.ResponseHeader\x12$\n\x06leader\x18\x02 \x01(\x0b\x32\x14.fencepost.v1.Leader\":\n\x11UpdateNodeRequest\x12\x0f\n\x07node_id\x18\x01 \x01(\x04\x12\x14\n\x0cpeer_address\x18\x02 \x01(\t\"B\n\x12UpdateNodeResponse\x12,\n\x06header\x18\x01 \x01(\x0b\x32\x1c.fencepost.v1.ResponseHeader\"%\n\x12ReplaceNodeRequest\x12\x0f\n\x07node_id\x18\x01 \x01(\x04\"|\n\x13ReplaceNodeResponse\x12,\n\x06header\x18\x01 \x01(\x0b\x32\x1c.fencepost.v1.ResponseHeader\x12\x15\n\x0bnew_node_id\x18\x02 \x01(\x04H\x00\x12\x15\n\x0bwaiting_for\x18\x03 \x01(\tH\x00\x42\t\n\x07outcome*x\n\x04Role\x12\x14\n\x10ROLE_UNSPECIFIED\x10\x00\x12\x0f\n\x0bROLE_LEADER\x10\x01\x12\x11\n\rROLE_FOLLOWER\x10\x02\x12\x12\n\x0eROLE_CANDIDATE\x10\x03\x12\x10\n\x0cROLE_LEARNER\x10\x04\x12\x10\n\x0cROLE_FORMING\x10\x05\x32\xe7\x04\n\x07\x43luster\x12\x43\n\x06Status\x12\x1b.fencepost.v1.StatusRequest\x1a\x1c.fencepost.v1.StatusResponse\x12\x43\n\x06WhoAmI\x12\x1b.fencepost.v1.WhoAmIRequest\x1a\x1c.fencepost.v1.WhoAmIResponse\x12\x43\n\x06Revoke\x12\x1b.fencepost.v1.RevokeRequest\x1a\x1c.fencepost.v1.RevokeResponse\x12O\n\nRaiseFloor\x12\x1f.fencepost.v1.RaiseFloorRequest\x1a .fencepost.v1.RaiseFloorResponse\x12\x46\n\x07\x41\x64\x64Node\x12\x1c.fencepost.v1.AddNodeRequest\x1a\x1d.fencepost.v1.AddNodeResponse\x12\x46\n\x07Promote\x12\x1c.fencepost.v1.PromoteRequest\x1a\x1d.fencepost.v1.PromoteResponse\x12O\n\nRemoveNode\x12\x1f.fencepost.v1.RemoveNodeRequest\x1a .fencepost.v1.RemoveNodeResponse\x12[\n\x0eTransferLeader\x12#.fencepost.v1.TransferLeaderRequest\x1a$.fencepost.v1.TransferLeaderResponse2\xb1\x01\n\nMembership\x12O\n\nUpdateNode\x12\x1f.fencepost.v1.UpdateNodeRequest\x1a .fencepost.v1.UpdateNodeResponse\x12R\n\x0bReplaceNode\x12 .fencepost.v1.ReplaceNodeRequest\x1a!.fencepost.v1.ReplaceNodeResponseB\x1aZ\x18\x66\x65ncepost/v1;fencepostv1b\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1a\x66\x65ncepost/v1/cluster.proto\x12\x0c\x66\x65ncepost.v1\x1a\x19\x66\x65ncepost/v1/issuer.proto\"\x0f\n\rStatusRequest\"\xc0\x05\n\x0eStatusResponse\x12,\n\x06header\x18\x01 \x01(\x0b\x32\x1c.fencepost.v1.ResponseHeader\x12 \n\x04role\x18\x02 \x01(\x0e\x32\x12.fencepost.v1.Role\x12\x0c\n\x04term\x18\x03 \x01(\x04\x12\x16\n\x0elast_log_index\x18\x04 \x01(\x04\x12\x17\n\x0f\x63ommitted_index\x18\x05 \x01(\x04\x12\x15\n\rapplied_index\x18\x06 \x01(\x04\x12\x16\n\x0esnapshot_index\x18\x07 \x01(\x04\x12\x14\n\x0cpurged_index\x18\x08 \x01(\x04\x12\x13\n\x0blive_leases\x18\t \x01(\x04\x12\r\n\x05\x66loor\x18\n \x01(\x04\x12\x12\n\nlast_token\x18\x0b \x01(\x04\x12\x12\n\nstate_hash\x18\x0c \x01(\t\x12%\n\x07members\x18\r \x03(\x0b\x32\x14.fencepost.v1.Member\x12\x0f\n\x07version\x18\x0e \x01(\t\x12\x11\n\tuptime_ms\x18\x0f \x01(\x04\x12\x10\n\x08in_touch\x18\x10 \x01(\x08\x12\x0f\n\x07waiters\x18\x11 \x01(\x04\x12\x13\n\x0bwaiters_max\x18\x12 \x01(\x04\x12\x15\n\rwaiting_calls\x18\x13 \x01(\x04\x12\x17\n\x0flive_leases_max\x18\x14 \x01(\x04\x12\x10\n\x08watchers\x18\x15 \x01(\x04\x12\x14\n\x0cwatchers_max\x18\x16 \x01(\x04\x12\x1c\n\x14history_oldest_index\x18\x17 \x01(\x04\x12\x15\n\rhistory_bytes\x18\x18 \x01(\x04\x12\x13\n\x0b\x63onnections\x18\x19 \x01(\x04\x12\x17\n\x0f\x63onnections_max\x18\x1a \x01(\x04\x12\r\n\x05\x63\x61lls\x18\x1b \x01(\x04\x12\x11\n\tcalls_max\x18\x1c \x01(\x04\x12\x14\n\x0cleases_bytes\x18\x1d \x01(\x04\x12\x18\n\x10leases_bytes_max\x18\x1e \x01(\x04\"\xcb\x01\n\x06Member\x12\x0f\n\x07node_id\x18\x01 \x01(\x04\x12\x13\n\x0binstance_id\x18\x02 \x01(\t\x12\x14\n\x0cpeer_address\x18\x03 \x01(\t\x12\x16\n\x0e\x63lient_address\x18\x04 \x01(\t\x12\r\n\x05voter\x18\x05 \x01(\x08\x12\x1a\n\rmatched_index\x18\x06 \x01(\x04H\x00\x88\x01\x01\x12\x1c\n\x0flast_contact_ms\x18\x07 \x01(\x04H\x01\x88\x01\x01\x42\x10\n\x0e_matched_indexB\x12\n\x10_last_contact_ms\"\x0f\n\rWhoAmIRequest\"\x8a\x01\n\x0eWhoAmIResponse\x12,\n\x06header\x18\x01 \x01(\x0b\x32\x1c.fencepost.v1.ResponseHeader\x12\x0e\n\x06\x63\x61ller\x18\x02 \x01(\t\x12\x0c\n\x04read\x18\x03 \x03(\t\x12\x0c\n\x04hold\x18\x04 \x03(\t\x12\r\n\x05\x61\x64mit\x18\x05 \x03(\t\x12\x0f\n\x07operate\x18\x06 \x01(\x08\"@\n\rRevokeRequest\x12\x10\n\x08resource\x18\x01 \x01(\t\x12\r\n\x05token\x18\x02 \x01(\x04\x12\x0e\n\x06reason\x18\x03 \x01(\t\"\xc3\x01\n\x0eRevokeResponse\x12,\n\x06header\x18\x01 \x01(\x0b\x32\x1c.fencepost.v1.ResponseHeader\x12(\n\x07revoked\x18\x02 \x01(\x0b\x32\x15.fencepost.v1.RevokedH\x00\x12$\n\x05\x65nded\x18\x03 \x01(\x0b\x32\x13.fencepost.v1.EndedH\x00\x12(\n\x07unknown\x18\x04 \x01(\x0b\x32\x15.fencepost.v1.UnknownH\x00\x42\t\n\x07outcome\"\t\n\x07Revoked\"8\n\x11RaiseFloorRequest\x12\r\n\x05\x61\x62ove\x18\x01 \x01(\x04\x12\x14\n\x0c\x62\x65yond_clock\x18\x02 \x01(\x08\"Q\n\x12RaiseFloorResponse\x12,\n\x06header\x18\x01 \x01(\x0b\x32\x1c.fencepost.v1.ResponseHeader\x12\r\n\x05\x66loor\x18\x02 \x01(\x04\"7\n\x0e\x41\x64\x64NodeRequest\x12\x0f\n\x07node_id\x18\x01 \x01(\x04\x12\x14\n\x0cpeer_address\x18\x02 \x01(\t\"e\n\x0f\x41\x64\x64NodeResponse\x12,\n\x06header\x18\x01 \x01(\x0b\x32\x1c.fencepost.v1.ResponseHeader\x12$\n\x06member\x18\x02 \x01(\x0b\x32\x14.fencepost.v1.Member\"!\n\x0ePromoteRequest\x12\x0f\n\x07node_id\x18\x01 \x01(\x04\"?\n\x0fPromoteResponse\x12,\n\x06header\x18\x01 \x01(\x0b\x32\x1c.fencepost.v1.ResponseHeader\"$\n\x11RemoveNodeRequest\x12\x0f\n\x07node_id\x18\x01 \x01(\x04\"B\n\x12RemoveNodeResponse\x12,\n\x06header\x18\x01 \x01(\x0b\x32\x1c.fencepost.v1.ResponseHeader\"(\n\x15TransferLeaderRequest\x12\x0f\n\x07node_id\x18\x01 \x01(\x04\"l\n\x16TransferLeaderResponse\x12,\n\x06header\x18\x01 \x01(\x0b\x32\x1c.fencepost.v1.ResponseHeader\x12$\n\x06leader\x18\x02 \x01(\x0b\x32\x14.fencepost.v1.Leader\":\n\x11UpdateNodeRequest\x12\x0f\n\x07node_id\x18\x01 \x01(\x04\x12\x14\n\x0cpeer_address\x18\x02 \x01(\t\"B\n\x12UpdateNodeResponse\x12,\n\x06header\x18\x01 \x01(\x0b\x32\x1c.fencepost.v1.ResponseHeader\"%\n\x12ReplaceNodeRequest\x12\x0f\n\x07node_id\x18\x01 \x01(\x04\"|\n\x13ReplaceNodeResponse\x12,\n\x06header\x18\x01 \x01(\x0b\x32\x1c.fencepost.v1.ResponseHeader\x12\x15\n\x0bnew_node_id\x18\x02 \x01(\x04H\x00\x12\x15\n\x0bwaiting_for\x18\x03 \x01(\tH\x00\x42\t\n\x07outcome*x\n\x04Role\x12\x14\n\x10ROLE_UNSPECIFIED\x10\x00\x12\x0f\n\x0bROLE_LEADER\x10\x01\x12\x11\n\rROLE_FOLLOWER\x10\x02\x12\x12\n\x0eROLE_CANDIDATE\x10\x03\x12\x10\n\x0cROLE_LEARNER\x10\x04\x12\x10\n\x0cROLE_FORMING\x10\x05\x32\xe7\x04\n\x07\x43luster\x12\x43\n\x06Status\x12\x1b.fencepost.v1.StatusRequest\x1a\x1c.fencepost.v1.StatusResponse\x12\x43\n\x06WhoAmI\x12\x1b.fencepost.v1.WhoAmIRequest\x1a\x1c.fencepost.v1.WhoAmIResponse\x12\x43\n\x06Revoke\x12\x1b.fencepost.v1.RevokeRequest\x1a\x1c.fencepost.v1.RevokeResponse\x12O\n\nRaiseFloor\x12\x1f.fencepost.v1.RaiseFloorRequest\x1a .fencepost.v1.RaiseFloorResponse\x12\x46\n\x07\x41\x64\x64Node\x12\x1c.fencepost.v1.AddNodeRequest\x1a\x1d.fencepost.v1.AddNodeResponse\x12\x46\n\x07Promote\x12\x1c.fencepost.v1.PromoteRequest\x1a\x1d.fencepost.v1.PromoteResponse\x12O\n\nRemoveNode\x12\x1f.fencepost.v1.RemoveNodeRequest\x1a .fencepost.v1.RemoveNodeResponse\x12[\n\x0eTransferLeader\x12#.fencepost.v1.TransferLeaderRequest\x1a$.fencepost.v1.TransferLeaderResponse2\xb1\x01\n\nMembership\x12O\n\nUpdateNode\x12\x1f.fencepost.v1.UpdateNodeRequest\x1a .fencepost.v1.UpdateNodeResponse\x12R\n\x0bReplaceNode\x12 .fencepost.v1.ReplaceNodeRequest\x1a!.fencepost.v1.ReplaceNodeResponseB\x1aZ\x18\x66\x65ncepost/v1;fencepostv1b\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -23,8 +23,8 @@ _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'fencepost.v1.cluster_pb2', 
 if _descriptor._USE_C_DESCRIPTORS == False:
   _globals['DESCRIPTOR']._options = None
   _globals['DESCRIPTOR']._serialized_options = b'Z\030fencepost/v1;fencepostv1'
-  _globals['_ROLE']._serialized_start=2364
-  _globals['_ROLE']._serialized_end=2484
+  _globals['_ROLE']._serialized_start=2386
+  _globals['_ROLE']._serialized_end=2506
   _globals['_STATUSREQUEST']._serialized_start=71
   _globals['_STATUSREQUEST']._serialized_end=86
   _globals['_STATUSRESPONSE']._serialized_start=89
@@ -42,35 +42,35 @@ if _descriptor._USE_C_DESCRIPTORS == False:
   _globals['_REVOKED']._serialized_start=1423
   _globals['_REVOKED']._serialized_end=1432
   _globals['_RAISEFLOORREQUEST']._serialized_start=1434
-  _globals['_RAISEFLOORREQUEST']._serialized_end=1468
-  _globals['_RAISEFLOORRESPONSE']._serialized_start=1470
-  _globals['_RAISEFLOORRESPONSE']._serialized_end=1551
-  _globals['_ADDNODEREQUEST']._serialized_start=1553
-  _globals['_ADDNODEREQUEST']._serialized_end=1608
-  _globals['_ADDNODERESPONSE']._serialized_start=1610
-  _globals['_ADDNODERESPONSE']._serialized_end=1711
-  _globals['_PROMOTEREQUEST']._serialized_start=1713
-  _globals['_PROMOTEREQUEST']._serialized_end=1746
-  _globals['_PROMOTERESPONSE']._serialized_start=1748
-  _globals['_PROMOTERESPONSE']._serialized_end=1811
-  _globals['_REMOVENODEREQUEST']._serialized_start=1813
-  _globals['_REMOVENODEREQUEST']._serialized_end=1849
-  _globals['_REMOVENODERESPONSE']._serialized_start=1851
-  _globals['_REMOVENODERESPONSE']._serialized_end=1917
-  _globals['_TRANSFERLEADERREQUEST']._serialized_start=1919
-  _globals['_TRANSFERLEADERREQUEST']._serialized_end=1959
-  _globals['_TRANSFERLEADERRESPONSE']._serialized_start=1961
-  _globals['_TRANSFERLEADERRESPONSE']._serialized_end=2069
-  _globals['_UPDATENODEREQUEST']._serialized_start=2071
-  _globals['_UPDATENODEREQUEST']._serialized_end=2129
-  _globals['_UPDATENODERESPONSE']._serialized_start=2131
-  _globals['_UPDATENODERESPONSE']._serialized_end=2197
-  _globals['_REPLACENODEREQUEST']._serialized_start=2199
-  _globals['_REPLACENODEREQUEST']._serialized_end=2236
-  _globals['_REPLACENODERESPONSE']._serialized_start=2238
-  _globals['_REPLACENODERESPONSE']._serialized_end=2362
-  _globals['_CLUSTER']._serialized_start=2487
-  _globals['_CLUSTER']._serialized_end=3102
-  _globals['_MEMBERSHIP']._serialized_start=3105
-  _globals['_MEMBERSHIP']._serialized_end=3282
+  _globals['_RAISEFLOORREQUEST']._serialized_end=1490
+  _globals['_RAISEFLOORRESPONSE']._serialized_start=1492
+  _globals['_RAISEFLOORRESPONSE']._serialized_end=1573
+  _globals['_ADDNODEREQUEST']._serialized_start=1575
+  _globals['_ADDNODEREQUEST']._serialized_end=1630
+  _globals['_ADDNODERESPONSE']._serialized_start=1632
+  _globals['_ADDNODERESPONSE']._serialized_end=1733
+  _globals['_PROMOTEREQUEST']._serialized_start=1735
+  _globals['_PROMOTEREQUEST']._serialized_end=1768
+  _globals['_PROMOTERESPONSE']._serialized_start=1770
+  _globals['_PROMOTERESPONSE']._serialized_end=1833
+  _globals['_REMOVENODEREQUEST']._serialized_start=1835
+  _globals['_REMOVENODEREQUEST']._serialized_end=1871
+  _globals['_REMOVENODERESPONSE']._serialized_start=1873
+  _globals['_REMOVENODERESPONSE']._serialized_end=1939
+  _globals['_TRANSFERLEADERREQUEST']._serialized_start=1941
+  _globals['_TRANSFERLEADERREQUEST']._serialized_end=1981
+  _globals['_TRANSFERLEADERRESPONSE']._serialized_start=1983
+  _globals['_TRANSFERLEADERRESPONSE']._serialized_end=2091
+  _globals['_UPDATENODEREQUEST']._serialized_start=2093
+  _globals['_UPDATENODEREQUEST']._serialized_end=2151
+  _globals['_UPDATENODERESPONSE']._serialized_start=2153
+  _globals['_UPDATENODERESPONSE']._serialized_end=2219
+  _globals['_REPLACENODEREQUEST']._serialized_start=2221
+  _globals['_REPLACENODEREQUEST']._serialized_end=2258
+  _globals['_REPLACENODERESPONSE']._serialized_start=2260
+  _globals['_REPLACENODERESPONSE']._serialized_end=2384
+  _globals['_CLUSTER']._serialized_start=2509
+  _globals['_CLUSTER']._serialized_end=3124
+  _globals['_MEMBERSHIP']._serialized_start=3127
+  _globals['_MEMBERSHIP']._serialized_end=3304
 # @@protoc_insertion_point(module_scope)

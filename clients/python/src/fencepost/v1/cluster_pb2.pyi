@@ -155,10 +155,12 @@ class Revoked(_message.Message):
     def __init__(self) -> None: ...
 
 class RaiseFloorRequest(_message.Message):
-    __slots__ = ("above",)
+    __slots__ = ("above", "beyond_clock")
     ABOVE_FIELD_NUMBER: _ClassVar[int]
+    BEYOND_CLOCK_FIELD_NUMBER: _ClassVar[int]
     above: int
-    def __init__(self, above: _Optional[int] = ...) -> None: ...
+    beyond_clock: bool
+    def __init__(self, above: _Optional[int] = ..., beyond_clock: bool = ...) -> None: ...
 
 class RaiseFloorResponse(_message.Message):
     __slots__ = ("header", "floor")

@@ -10339,6 +10339,17 @@ public final class ClusterOuterClass {
      * @return The above.
      */
     long getAbove();
+
+    /**
+     * <pre>
+     * Allows up to 100 years ahead of the clock, for tokens of a cluster whose clocks were ahead. Older nodes ignore
+     * this field, and refuse such a number.
+     * </pre>
+     *
+     * <code>bool beyond_clock = 2;</code>
+     * @return The beyondClock.
+     */
+    boolean getBeyondClock();
   }
   /**
    * Protobuf type {@code fencepost.v1.RaiseFloorRequest}
@@ -10390,6 +10401,22 @@ public final class ClusterOuterClass {
       return above_;
     }
 
+    public static final int BEYOND_CLOCK_FIELD_NUMBER = 2;
+    private boolean beyondClock_ = false;
+    /**
+     * <pre>
+     * Allows up to 100 years ahead of the clock, for tokens of a cluster whose clocks were ahead. Older nodes ignore
+     * this field, and refuse such a number.
+     * </pre>
+     *
+     * <code>bool beyond_clock = 2;</code>
+     * @return The beyondClock.
+     */
+    @java.lang.Override
+    public boolean getBeyondClock() {
+      return beyondClock_;
+    }
+
     private byte memoizedIsInitialized = -1;
     @java.lang.Override
     public final boolean isInitialized() {
@@ -10407,6 +10434,9 @@ public final class ClusterOuterClass {
       if (above_ != 0L) {
         output.writeUInt64(1, above_);
       }
+      if (beyondClock_ != false) {
+        output.writeBool(2, beyondClock_);
+      }
       getUnknownFields().writeTo(output);
     }
 
@@ -10419,6 +10449,10 @@ public final class ClusterOuterClass {
       if (above_ != 0L) {
         size += com.google.protobuf.CodedOutputStream
           .computeUInt64Size(1, above_);
+      }
+      if (beyondClock_ != false) {
+        size += com.google.protobuf.CodedOutputStream
+          .computeBoolSize(2, beyondClock_);
       }
       size += getUnknownFields().getSerializedSize();
       memoizedSize = size;
@@ -10437,6 +10471,8 @@ public final class ClusterOuterClass {
 
       if (getAbove()
           != other.getAbove()) return false;
+      if (getBeyondClock()
+          != other.getBeyondClock()) return false;
       if (!getUnknownFields().equals(other.getUnknownFields())) return false;
       return true;
     }
@@ -10451,6 +10487,9 @@ public final class ClusterOuterClass {
       hash = (37 * hash) + ABOVE_FIELD_NUMBER;
       hash = (53 * hash) + com.google.protobuf.Internal.hashLong(
           getAbove());
+      hash = (37 * hash) + BEYOND_CLOCK_FIELD_NUMBER;
+      hash = (53 * hash) + com.google.protobuf.Internal.hashBoolean(
+          getBeyondClock());
       hash = (29 * hash) + getUnknownFields().hashCode();
       memoizedHashCode = hash;
       return hash;
@@ -10583,6 +10622,7 @@ public final class ClusterOuterClass {
         super.clear();
         bitField0_ = 0;
         above_ = 0L;
+        beyondClock_ = false;
         return this;
       }
 
@@ -10618,6 +10658,9 @@ public final class ClusterOuterClass {
         int from_bitField0_ = bitField0_;
         if (((from_bitField0_ & 0x00000001) != 0)) {
           result.above_ = above_;
+        }
+        if (((from_bitField0_ & 0x00000002) != 0)) {
+          result.beyondClock_ = beyondClock_;
         }
       }
 
@@ -10668,6 +10711,9 @@ public final class ClusterOuterClass {
         if (other.getAbove() != 0L) {
           setAbove(other.getAbove());
         }
+        if (other.getBeyondClock() != false) {
+          setBeyondClock(other.getBeyondClock());
+        }
         this.mergeUnknownFields(other.getUnknownFields());
         onChanged();
         return this;
@@ -10699,6 +10745,11 @@ public final class ClusterOuterClass {
                 bitField0_ |= 0x00000001;
                 break;
               } // case 8
+              case 16: {
+                beyondClock_ = input.readBool();
+                bitField0_ |= 0x00000002;
+                break;
+              } // case 16
               default: {
                 if (!super.parseUnknownField(input, extensionRegistry, tag)) {
                   done = true; // was an endgroup tag
@@ -10756,6 +10807,53 @@ public final class ClusterOuterClass {
       public Builder clearAbove() {
         bitField0_ = (bitField0_ & ~0x00000001);
         above_ = 0L;
+        onChanged();
+        return this;
+      }
+
+      private boolean beyondClock_ ;
+      /**
+       * <pre>
+       * Allows up to 100 years ahead of the clock, for tokens of a cluster whose clocks were ahead. Older nodes ignore
+       * this field, and refuse such a number.
+       * </pre>
+       *
+       * <code>bool beyond_clock = 2;</code>
+       * @return The beyondClock.
+       */
+      @java.lang.Override
+      public boolean getBeyondClock() {
+        return beyondClock_;
+      }
+      /**
+       * <pre>
+       * Allows up to 100 years ahead of the clock, for tokens of a cluster whose clocks were ahead. Older nodes ignore
+       * this field, and refuse such a number.
+       * </pre>
+       *
+       * <code>bool beyond_clock = 2;</code>
+       * @param value The beyondClock to set.
+       * @return This builder for chaining.
+       */
+      public Builder setBeyondClock(boolean value) {
+
+        beyondClock_ = value;
+        bitField0_ |= 0x00000002;
+        onChanged();
+        return this;
+      }
+      /**
+       * <pre>
+       * Allows up to 100 years ahead of the clock, for tokens of a cluster whose clocks were ahead. Older nodes ignore
+       * this field, and refuse such a number.
+       * </pre>
+       *
+       * <code>bool beyond_clock = 2;</code>
+       * @return This builder for chaining.
+       */
+      public Builder clearBeyondClock() {
+        bitField0_ = (bitField0_ & ~0x00000002);
+        beyondClock_ = false;
         onChanged();
         return this;
       }
@@ -19594,54 +19692,55 @@ public final class ClusterOuterClass {
       "seHeader\022(\n\007revoked\030\002 \001(\0132\025.fencepost.v1" +
       ".RevokedH\000\022$\n\005ended\030\003 \001(\0132\023.fencepost.v1" +
       ".EndedH\000\022(\n\007unknown\030\004 \001(\0132\025.fencepost.v1" +
-      ".UnknownH\000B\t\n\007outcome\"\t\n\007Revoked\"\"\n\021Rais" +
-      "eFloorRequest\022\r\n\005above\030\001 \001(\004\"Q\n\022RaiseFlo" +
-      "orResponse\022,\n\006header\030\001 \001(\0132\034.fencepost.v" +
-      "1.ResponseHeader\022\r\n\005floor\030\002 \001(\004\"7\n\016AddNo" +
-      "deRequest\022\017\n\007node_id\030\001 \001(\004\022\024\n\014peer_addre" +
-      "ss\030\002 \001(\t\"e\n\017AddNodeResponse\022,\n\006header\030\001 " +
-      "\001(\0132\034.fencepost.v1.ResponseHeader\022$\n\006mem" +
-      "ber\030\002 \001(\0132\024.fencepost.v1.Member\"!\n\016Promo" +
-      "teRequest\022\017\n\007node_id\030\001 \001(\004\"?\n\017PromoteRes" +
-      "ponse\022,\n\006header\030\001 \001(\0132\034.fencepost.v1.Res" +
-      "ponseHeader\"$\n\021RemoveNodeRequest\022\017\n\007node" +
-      "_id\030\001 \001(\004\"B\n\022RemoveNodeResponse\022,\n\006heade" +
-      "r\030\001 \001(\0132\034.fencepost.v1.ResponseHeader\"(\n" +
-      "\025TransferLeaderRequest\022\017\n\007node_id\030\001 \001(\004\"" +
-      "l\n\026TransferLeaderResponse\022,\n\006header\030\001 \001(" +
-      "\0132\034.fencepost.v1.ResponseHeader\022$\n\006leade" +
-      "r\030\002 \001(\0132\024.fencepost.v1.Leader\":\n\021UpdateN" +
-      "odeRequest\022\017\n\007node_id\030\001 \001(\004\022\024\n\014peer_addr" +
-      "ess\030\002 \001(\t\"B\n\022UpdateNodeResponse\022,\n\006heade" +
-      "r\030\001 \001(\0132\034.fencepost.v1.ResponseHeader\"%\n" +
-      "\022ReplaceNodeRequest\022\017\n\007node_id\030\001 \001(\004\"|\n\023" +
-      "ReplaceNodeResponse\022,\n\006header\030\001 \001(\0132\034.fe" +
-      "ncepost.v1.ResponseHeader\022\025\n\013new_node_id" +
-      "\030\002 \001(\004H\000\022\025\n\013waiting_for\030\003 \001(\tH\000B\t\n\007outco" +
-      "me*x\n\004Role\022\024\n\020ROLE_UNSPECIFIED\020\000\022\017\n\013ROLE" +
-      "_LEADER\020\001\022\021\n\rROLE_FOLLOWER\020\002\022\022\n\016ROLE_CAN" +
-      "DIDATE\020\003\022\020\n\014ROLE_LEARNER\020\004\022\020\n\014ROLE_FORMI" +
-      "NG\020\0052\347\004\n\007Cluster\022C\n\006Status\022\033.fencepost.v" +
-      "1.StatusRequest\032\034.fencepost.v1.StatusRes" +
-      "ponse\022C\n\006WhoAmI\022\033.fencepost.v1.WhoAmIReq" +
-      "uest\032\034.fencepost.v1.WhoAmIResponse\022C\n\006Re" +
-      "voke\022\033.fencepost.v1.RevokeRequest\032\034.fenc" +
-      "epost.v1.RevokeResponse\022O\n\nRaiseFloor\022\037." +
-      "fencepost.v1.RaiseFloorRequest\032 .fencepo" +
-      "st.v1.RaiseFloorResponse\022F\n\007AddNode\022\034.fe" +
-      "ncepost.v1.AddNodeRequest\032\035.fencepost.v1" +
-      ".AddNodeResponse\022F\n\007Promote\022\034.fencepost." +
-      "v1.PromoteRequest\032\035.fencepost.v1.Promote" +
-      "Response\022O\n\nRemoveNode\022\037.fencepost.v1.Re" +
-      "moveNodeRequest\032 .fencepost.v1.RemoveNod" +
-      "eResponse\022[\n\016TransferLeader\022#.fencepost." +
-      "v1.TransferLeaderRequest\032$.fencepost.v1." +
-      "TransferLeaderResponse2\261\001\n\nMembership\022O\n" +
-      "\nUpdateNode\022\037.fencepost.v1.UpdateNodeReq" +
-      "uest\032 .fencepost.v1.UpdateNodeResponse\022R" +
-      "\n\013ReplaceNode\022 .fencepost.v1.ReplaceNode" +
-      "Request\032!.fencepost.v1.ReplaceNodeRespon" +
-      "seB\032Z\030fencepost/v1;fencepostv1b\006proto3"
+      ".UnknownH\000B\t\n\007outcome\"\t\n\007Revoked\"8\n\021Rais" +
+      "eFloorRequest\022\r\n\005above\030\001 \001(\004\022\024\n\014beyond_c" +
+      "lock\030\002 \001(\010\"Q\n\022RaiseFloorResponse\022,\n\006head" +
+      "er\030\001 \001(\0132\034.fencepost.v1.ResponseHeader\022\r" +
+      "\n\005floor\030\002 \001(\004\"7\n\016AddNodeRequest\022\017\n\007node_" +
+      "id\030\001 \001(\004\022\024\n\014peer_address\030\002 \001(\t\"e\n\017AddNod" +
+      "eResponse\022,\n\006header\030\001 \001(\0132\034.fencepost.v1" +
+      ".ResponseHeader\022$\n\006member\030\002 \001(\0132\024.fencep" +
+      "ost.v1.Member\"!\n\016PromoteRequest\022\017\n\007node_" +
+      "id\030\001 \001(\004\"?\n\017PromoteResponse\022,\n\006header\030\001 " +
+      "\001(\0132\034.fencepost.v1.ResponseHeader\"$\n\021Rem" +
+      "oveNodeRequest\022\017\n\007node_id\030\001 \001(\004\"B\n\022Remov" +
+      "eNodeResponse\022,\n\006header\030\001 \001(\0132\034.fencepos" +
+      "t.v1.ResponseHeader\"(\n\025TransferLeaderReq" +
+      "uest\022\017\n\007node_id\030\001 \001(\004\"l\n\026TransferLeaderR" +
+      "esponse\022,\n\006header\030\001 \001(\0132\034.fencepost.v1.R" +
+      "esponseHeader\022$\n\006leader\030\002 \001(\0132\024.fencepos" +
+      "t.v1.Leader\":\n\021UpdateNodeRequest\022\017\n\007node" +
+      "_id\030\001 \001(\004\022\024\n\014peer_address\030\002 \001(\t\"B\n\022Updat" +
+      "eNodeResponse\022,\n\006header\030\001 \001(\0132\034.fencepos" +
+      "t.v1.ResponseHeader\"%\n\022ReplaceNodeReques" +
+      "t\022\017\n\007node_id\030\001 \001(\004\"|\n\023ReplaceNodeRespons" +
+      "e\022,\n\006header\030\001 \001(\0132\034.fencepost.v1.Respons" +
+      "eHeader\022\025\n\013new_node_id\030\002 \001(\004H\000\022\025\n\013waitin" +
+      "g_for\030\003 \001(\tH\000B\t\n\007outcome*x\n\004Role\022\024\n\020ROLE" +
+      "_UNSPECIFIED\020\000\022\017\n\013ROLE_LEADER\020\001\022\021\n\rROLE_" +
+      "FOLLOWER\020\002\022\022\n\016ROLE_CANDIDATE\020\003\022\020\n\014ROLE_L" +
+      "EARNER\020\004\022\020\n\014ROLE_FORMING\020\0052\347\004\n\007Cluster\022C" +
+      "\n\006Status\022\033.fencepost.v1.StatusRequest\032\034." +
+      "fencepost.v1.StatusResponse\022C\n\006WhoAmI\022\033." +
+      "fencepost.v1.WhoAmIRequest\032\034.fencepost.v" +
+      "1.WhoAmIResponse\022C\n\006Revoke\022\033.fencepost.v" +
+      "1.RevokeRequest\032\034.fencepost.v1.RevokeRes" +
+      "ponse\022O\n\nRaiseFloor\022\037.fencepost.v1.Raise" +
+      "FloorRequest\032 .fencepost.v1.RaiseFloorRe" +
+      "sponse\022F\n\007AddNode\022\034.fencepost.v1.AddNode" +
+      "Request\032\035.fencepost.v1.AddNodeResponse\022F" +
+      "\n\007Promote\022\034.fencepost.v1.PromoteRequest\032" +
+      "\035.fencepost.v1.PromoteResponse\022O\n\nRemove" +
+      "Node\022\037.fencepost.v1.RemoveNodeRequest\032 ." +
+      "fencepost.v1.RemoveNodeResponse\022[\n\016Trans" +
+      "ferLeader\022#.fencepost.v1.TransferLeaderR" +
+      "equest\032$.fencepost.v1.TransferLeaderResp" +
+      "onse2\261\001\n\nMembership\022O\n\nUpdateNode\022\037.fenc" +
+      "epost.v1.UpdateNodeRequest\032 .fencepost.v" +
+      "1.UpdateNodeResponse\022R\n\013ReplaceNode\022 .fe" +
+      "ncepost.v1.ReplaceNodeRequest\032!.fencepos" +
+      "t.v1.ReplaceNodeResponseB\032Z\030fencepost/v1" +
+      ";fencepostv1b\006proto3"
     };
     descriptor = com.google.protobuf.Descriptors.FileDescriptor
       .internalBuildGeneratedFileFrom(descriptorData,
@@ -19701,7 +19800,7 @@ public final class ClusterOuterClass {
     internal_static_fencepost_v1_RaiseFloorRequest_fieldAccessorTable = new
       com.google.protobuf.GeneratedMessageV3.FieldAccessorTable(
         internal_static_fencepost_v1_RaiseFloorRequest_descriptor,
-        new java.lang.String[] { "Above", });
+        new java.lang.String[] { "Above", "BeyondClock", });
     internal_static_fencepost_v1_RaiseFloorResponse_descriptor =
       getDescriptor().getMessageTypes().get(9);
     internal_static_fencepost_v1_RaiseFloorResponse_fieldAccessorTable = new
