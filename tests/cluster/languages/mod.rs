@@ -56,7 +56,8 @@ macro_rules! long_cases {
         }
         cases! {
             $language, #[ignore = "needs root for a name server, and the driver"],
-            names::one_name_for_all_nodes, names::one_name_with_tls, names::unreliable_lookups
+            names::one_name_for_all_nodes, names::one_name_with_tls, names::unreliable_lookups,
+            names::another_cluster_at_an_old_address
         }
     };
 }
@@ -82,7 +83,6 @@ mod rust {
     }
 
     long_cases! { RUST, #[ignore = "needs up to half a minute"] }
-    cases! { RUST, #[ignore = "needs root for a name server"], names::another_cluster_at_an_old_address }
 }
 
 mod go {
