@@ -8,7 +8,7 @@ imagePullSecrets: []
 # Required: the name of the cluster as an issuer of tokens. It can never change.
 issuer: ""
 
-# The number of nodes, 3 or 5. It can never change.
+# The number of nodes, 3 or 5. A cluster can grow, but not shrink.
 nodes: 3
 
 # The text of the access file: --set-file access=access.toml. Without it, create the ConfigMap RELEASE-access yourself,

@@ -1,7 +1,7 @@
 {{- $installed := lookup "apps/v1" "StatefulSet" .Release.Namespace .Release.Name }}
 {{- $nodes := dig "metadata" "annotations" "fencepost/nodes" (toString .Values.nodes) $installed }}
-{{- if ne $nodes (toString .Values.nodes) }}
-{{- fail (printf "nodes is %v, but the cluster was formed with %s, which cannot change" .Values.nodes $nodes) }}
+{{- if lt (int .Values.nodes) (int $nodes) }}
+{{- fail (printf "nodes is %v, but the cluster has %s. Without these pods, it would still count their votes" .Values.nodes $nodes) }}
 {{- end -}}
 apiVersion: apps/v1
 kind: StatefulSet
