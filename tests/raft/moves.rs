@@ -191,3 +191,34 @@ async fn nodes_that_missed_the_change_follow_the_moved_leader() {
     };
     add(&mut cluster, &new).await;
 }
+
+/// Otherwise the leader and the copy could commit it, while the third node and the original elect another leader.
+#[tokio::test]
+async fn the_change_is_committed_without_the_member() {
+    let mut cluster = Cluster::steady(3).await;
+    let leader = cluster.leader().await.setup.id;
+    token(&cluster.propose(&acquire("a", "a")).await);
+    cluster.converge().await;
+    let (id, other) = (cluster.followers(leader)[0], cluster.followers(leader)[1]);
+    let moved = elsewhere(&cluster.kill(id));
+    cluster.restart(&moved).await;
+    let [leader, other, member] = [leader, other, id].map(|id| &cluster.nodes[&id]);
+    let (applied, new_address) = (leader.applied(), Some(moved.address.clone()));
+    other.setup.disk.pause_writes();
+    let watching = async {
+        wait_until("the leader has the entry", || {
+            address_at(leader, id) == new_address
+        })
+        .await;
+        holds_for(
+            "it waits for the third node",
+            Duration::from_secs(1),
+            || leader.applied() == applied && address_at(member, id) != new_address,
+        )
+        .await;
+        other.setup.disk.resume_writes();
+    };
+    let (updated, ()) = tokio::join!(update(&cluster, id, &moved.address), watching);
+    updated.unwrap();
+    cluster.converge().await;
+}
