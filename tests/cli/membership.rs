@@ -277,3 +277,16 @@ async fn a_node_that_cannot_change_addresses_is_named_as_too_old() {
         run.stdout
     );
 }
+
+#[tokio::test]
+async fn a_node_that_has_received_nothing_is_not_taken_for_a_missing_leader() {
+    let node = catching_up().await;
+    node.configure(|node| node.members[1].matched_index = None);
+    let command = ["cluster", "promote", "4", "--wait", "300ms"];
+    let run = fencepost(&[&command[..], &["--endpoints", &node.address]].concat()).await;
+    assert!(
+        run.stderr.starts_with("node 4 has 0 of 1000"),
+        "{}",
+        run.stderr
+    );
+}

@@ -3,6 +3,8 @@
 use std::io::{self, IsTerminal, Write};
 use std::time::Duration;
 
+use fencepost::Role;
+
 use super::super::caller::{Caller, NextStep};
 use super::super::duration;
 use super::super::exit::{Failure, REFUSED, UNAVAILABLE};
@@ -32,6 +34,8 @@ pub(super) async fn wait(caller: &Caller, node_id: u64, timeout: Duration) -> Re
             }
             progress.show(matched, status.last_log_index);
             goal = Some(status.last_log_index);
+        } else if status.role == Role::Leader {
+            progress.show(0, status.last_log_index);
         } else {
             progress.wait_for_leader();
         }
