@@ -61,6 +61,14 @@ def test_missing_row_is_not_stale(update):
         update(1, {}, key=3)
 
 
+def test_update_of_several_rows_is_an_error(db, update):
+    db.execute('DROP TABLE "order"')
+    db.execute('CREATE TABLE "order" (id INT, fencing_token BIGINT)')
+    db.execute('INSERT INTO "order" (id) VALUES (1), (1)')
+    with pytest.raises(FencepostError, match="not unique: 2 rows"):
+        update(5, {})
+
+
 def test_suppressed_update_is_an_error(db, update):
     update(5, {})
     db.execute('CREATE TRIGGER t BEFORE UPDATE ON "order" BEGIN SELECT RAISE(IGNORE); END')

@@ -65,6 +65,10 @@ test("a write that a trigger suppresses is an error", async () => {
   await assert.rejects(accounts.update(database, write(5n, 7)), /look for a trigger/);
 });
 
+test("an update of several rows is an error", async () => {
+  await assert.rejects(accounts.update(await open(), { token: 5n, key: { balance: 0 } }), /not unique: 2 rows/);
+});
+
 test("names are quoted, and values stay text", async () => {
   const database = await open(`CREATE TABLE "order" (a INT, b INT, "x"" y" TEXT, "select" BIGINT);
     INSERT INTO "order" VALUES (1, 2, '', 0), (1, 3, '', 0)`);

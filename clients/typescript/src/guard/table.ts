@@ -85,7 +85,8 @@ export class GuardedTable {
       WHERE ${equalities(key.names).join(" AND ")}`;
     for (let writes = 0; writes < WRITES_MAX; writes++) {
       const { rowCount } = await database.query(sql, [String(token), ...set.values, ...key.values]);
-      if (rowCount) return;
+      if (rowCount === 1) return;
+      if (rowCount) throw new FencepostError(`the key is not unique: ${rowCount} rows of ${this.name} were updated`);
       const [row] = (await database.query(readMark, key.values)).rows;
       if (!row) throw new RowNotFoundError(this.name);
       const mark = BigInt(row.mark as string);

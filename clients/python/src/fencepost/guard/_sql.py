@@ -77,12 +77,13 @@ class GuardedTable:
         Raises:
             StaleTokenError: A higher token has written the row.
             RowNotFoundError: No row has this key.
+            FencepostError: Several rows have this key, and were updated. Roll back.
         """
         update = self._update(cursor, key, token, values)
         for is_last in (False, True):
             if inspect.isawaitable(cursor.execute(*update)):
                 raise InvalidArgumentError("cursor", "is asynchronous; use aupdate")
-            if cursor.rowcount > 0:
+            if self._has_written(cursor):
                 return
             cursor.execute(self._select, (key,))
             self._raise_refusal(cursor.fetchall(), key, token, is_last)
@@ -98,7 +99,7 @@ class GuardedTable:
                     "cursor", "is not asynchronous; roll back, and use update"
                 )
             await executing
-            if cursor.rowcount > 0:
+            if self._has_written(cursor):
                 return
             await cursor.execute(self._select, (key,))
             self._raise_refusal(await cursor.fetchall(), key, token, is_last)
@@ -123,6 +124,13 @@ class GuardedTable:
             f" AND ({self._mark} IS NULL OR {self._mark} <= {placeholder})"
         )
         return statement, (*values.values(), token, key, token)
+
+    def _has_written(self, cursor: Cursor) -> bool:
+        if cursor.rowcount > 1:
+            raise FencepostError(
+                f"the key is not unique: {cursor.rowcount} rows of {self._table} were updated"
+            )
+        return cursor.rowcount == 1
 
     def _raise_refusal(self, rows: Any, key: object, token: int, is_last: bool) -> None:
         """Raises the reason why an UPDATE has changed no row.
