@@ -146,7 +146,8 @@ type answer struct {
 	err  error
 }
 
-// survey asks all nodes, and closes the channel after the last answer.
+// survey asks all nodes, and closes the channel after the last answer. It waits for running
+// lookups, because they may lead to the known cluster.
 func (c *cluster) survey(timeout time.Duration) <-chan answer {
 	answers := make(chan answer)
 	var group sync.WaitGroup
@@ -159,12 +160,8 @@ func (c *cluster) survey(timeout time.Duration) <-chan answer {
 	}
 	for _, e := range c.router.endpoints {
 		group.Go(func() {
-			nodes := e.resolve(timeout)
-			if len(nodes) == 0 {
+			if !e.resolve(timeout, func(n *node) { group.Go(func() { ask(n) }) }) {
 				answers <- answer{err: status.Errorf(codes.Unavailable, "%s has no address", e.address)}
-			}
-			for _, n := range nodes {
-				group.Go(func() { ask(n) })
 			}
 		})
 	}

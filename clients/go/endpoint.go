@@ -90,19 +90,29 @@ func (e *endpoint) known() []*node {
 	return e.nodes
 }
 
-// resolve returns the nodes. It waits for a lookup only if none is known.
-func (e *endpoint) resolve(timeout time.Duration) []*node {
+// resolve passes each known node to found, and then those that a lookup adds within the timeout.
+// It reports whether there were any.
+func (e *endpoint) resolve(timeout time.Duration, found func(*node)) bool {
 	e.refresh(lookupAgeAfterFailure)
 	e.mu.Lock()
-	nodes, running := e.nodes, e.running
+	before, running := e.nodes, e.running
 	e.mu.Unlock()
-	if len(nodes) == 0 && running != nil {
+	for _, n := range before {
+		found(n)
+	}
+	if running != nil {
 		select {
 		case <-running:
 		case <-time.After(timeout):
 		}
 	}
-	return e.known()
+	after := e.known()
+	for _, n := range after {
+		if !slices.Contains(before, n) {
+			found(n)
+		}
+	}
+	return len(before)+len(after) > 0
 }
 
 // problem describes a lookup that has failed or is slow, and is otherwise empty.

@@ -127,6 +127,27 @@ func TestAnotherClusterAtAnOutdatedAddressIsNotFollowed(t *testing.T) {
 	}, func(f *fake) { f.wantError(f.run(workFor(17*time.Second), WithTTL(30*time.Second)), nil) })
 }
 
+func TestAnotherClusterIsNotFollowedWhileALookupRuns(t *testing.T) {
+	var moved atomic.Bool
+	setup{config: Config{Endpoints: []string{"stale:1", "slow:1"}}, lookup: func(ctx context.Context, host string) ([]string, error) {
+		switch {
+		case host == "stale":
+			return addressesOf(1), nil
+		case !moved.Swap(true):
+			return addressesOf(9), nil
+		}
+		sleep(ctx, 800*ms)
+		return addressesOf(2), nil
+	}}.simulate(t, func(e *exchange) {
+		if e.node == 1 && e.at > time.Second {
+			e.header.ClusterId = "new"
+			if state, ok := e.response.(*pb.StatusResponse); ok {
+				state.Floor = testToken + 1
+			}
+		}
+	}, func(f *fake) { f.wantError(f.run(workFor(17*time.Second), WithTTL(30*time.Second)), nil) })
+}
+
 func TestSlowLookupOutlastsAnAttempt(t *testing.T) {
 	oneName(func(ctx context.Context, at time.Duration) ([]string, error) {
 		sleep(ctx, 2500*ms)

@@ -9,7 +9,7 @@ import { Issuer, type ResponseHeader } from "./gen/fencepost/v1/issuer_pb.js";
 import { Semaphore } from "./semaphore.js";
 import type { Settings } from "./settings.js";
 import { isRetryable, StatusError } from "./status.js";
-import { abortable, sleep } from "./time.js";
+import { abortable, sleep, within } from "./time.js";
 
 export const ATTEMPT_MS = 1000;
 const PROBE_MS = 500;
@@ -80,6 +80,7 @@ export class Router {
     const waitEnd = begun + waitMs + waitMs / 256;
     const remainingMs = () => waitEnd + timeoutMs - performance.now();
     let backoff = new Backoff<Endpoint>(isUrgent);
+    let lastError: StatusError | undefined;
 
     for (;;) {
       signal?.throwIfAborted();
@@ -89,7 +90,9 @@ export class Router {
       let endpoint: Endpoint | undefined;
       try {
         if (!this.cluster.verified) {
-          await abortable(this.#verify(Math.min(ATTEMPT_MS * factor, remainingMs())), signal);
+          // Only the wait ends with the call. In a shorter survey, a slow cluster would seem replaced.
+          const late = lastError ?? new StatusError("no endpoint has answered", status.DEADLINE_EXCEEDED);
+          await within(remainingMs(), late, abortable(this.#verify(ATTEMPT_MS * factor), signal));
         }
         endpoint = this.#directory.choose(backoff.tried);
         const response = await endpoint.attempt(method, request(), {
@@ -104,6 +107,7 @@ export class Router {
       } catch (error) {
         if (endpoint && error instanceof StatusError) this.#directory.avoid(endpoint);
         if (!isRetryable(error)) throw error;
+        lastError = error;
         onFailure?.(new StatusError(this.#directory.explain(error), error.code, error.info));
         const now = performance.now();
         if (endpoint && waitMs > 0 && now - started > HEALTHY_MS) {

@@ -1,5 +1,8 @@
 import { setTimeout } from "node:timers/promises";
 
+/** Node fires a longer timer at once. */
+const TIMER_MS_MAX = 2 ** 31 - 1;
+
 /**
  * A moment from which a lease counts.
  *
@@ -28,4 +31,11 @@ export function abortable<T>(shared: Promise<T>, signal?: AbortSignal): Promise<
     signal?.addEventListener("abort", abort);
     shared.finally(() => signal?.removeEventListener("abort", abort)).then(resolve, reject);
   });
+}
+
+/** Awaits a promise for at most `ms`, and then throws `late`. The work behind the promise continues. */
+export function within<T>(ms: number, late: Error, promise: Promise<T>): Promise<T> {
+  const timer = new AbortController();
+  const timeout = sleep(Math.min(ms, TIMER_MS_MAX), timer.signal).then(() => Promise.reject(late));
+  return Promise.race([promise, timeout]).finally(() => timer.abort());
 }

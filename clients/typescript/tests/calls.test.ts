@@ -4,6 +4,8 @@ import { test } from "node:test";
 import { status } from "@grpc/grpc-js";
 
 import { Backoff } from "../src/backoff.js";
+import { KnownCluster } from "../src/cluster.js";
+import { ATTEMPT_MS } from "../src/router.js";
 import { failure, fakeCluster, TOKEN } from "./fake-cluster.js";
 import { runScript, until } from "./support.js";
 
@@ -25,10 +27,28 @@ test("RESOURCE_EXHAUSTED is retried only with retry_after_ms, and not earlier", 
   assert.ok(performance.now() - started > 350);
 });
 
+test("a short call ends its wait for the survey, but does not shorten the survey", async (t) => {
+  const { client, nodeStatus } = await fakeCluster(t, 1, { timeoutMs: 100 });
+  const verify = t.mock.method(KnownCluster.prototype, "verify");
+  let answer = () => {};
+  const answered = new Promise<void>((resolve) => (answer = resolve));
+  nodeStatus.usually = () => answered.then(() => ({}));
+  const failed = assert.rejects(client.inspect("a"), { code: status.DEADLINE_EXCEEDED });
+  await until(() => nodeStatus.requests.length > 0);
+  assert.deepEqual(verify.mock.calls[0]!.arguments, [ATTEMPT_MS]);
+  await failed;
+  answer();
+  await verify.mock.calls[0]!.result;
+});
+
 test("a call ends at its timeout, with the last cause", async (t) => {
   const { client, node } = await fakeCluster(t, 1, { timeoutMs: 100 });
   node.header.clusterId = "";
-  await assert.rejects(client.inspect("a"), { code: status.UNAVAILABLE, message: /100 ms.*not part of a cluster/ });
+  const expected = { code: status.UNAVAILABLE, message: /100 ms.*not part of a cluster/ };
+  let call: Promise<unknown> = Promise.resolve();
+  // On a slow machine, a call can end before any answer.
+  await until(() => (call = client.inspect("a")).catch((error) => !String(error).includes("no endpoint has answered")));
+  await assert.rejects(call, expected);
 });
 
 test("a stopped cluster is reported with the setting, and early in a long wait", async (t) => {

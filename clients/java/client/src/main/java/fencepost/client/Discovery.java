@@ -8,12 +8,14 @@ import io.grpc.Status;
 import java.util.ArrayList;
 import java.util.Comparator;
 import java.util.LinkedHashMap;
+import java.util.List;
 import java.util.Map;
 import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.ExecutionException;
 import java.util.concurrent.LinkedBlockingQueue;
-import java.util.concurrent.locks.Lock;
-import java.util.concurrent.locks.ReentrantLock;
+import java.util.concurrent.TimeoutException;
 import java.util.function.Consumer;
+import java.util.function.Function;
 import java.util.stream.Stream;
 
 /**
@@ -29,7 +31,7 @@ final class Discovery {
 
   private final KnownCluster cluster;
   private final Router router;
-  private final Lock running = new ReentrantLock();
+  private CompletableFuture<Void> survey = CompletableFuture.completedFuture(null);
 
   Discovery(KnownCluster cluster, Router router) {
     this.cluster = cluster;
@@ -37,33 +39,51 @@ final class Discovery {
   }
 
   /**
-   * Makes one attempt to verify the cluster, unless it is verified. Concurrent calls share a
-   * success.
+   * Makes one attempt to verify the cluster, unless it is verified. Concurrent calls share it. The
+   * context and the deadline end only the wait: in a shorter survey, a slow cluster would seem
+   * gone.
    */
-  void verify(Context context, long timeoutMs) throws InterruptedException {
-    if (!running.tryLock(timeoutMs, MILLISECONDS)) {
-      throw new CallFailedException(Status.DEADLINE_EXCEEDED, "no endpoint has answered");
-    }
+  void verify(Context context, long timeoutMs, Deadline deadline) throws InterruptedException {
+    CompletableFuture<Void> result = start(timeoutMs).copy();
+    Context.CancellationListener stop =
+        cancelled -> result.completeExceptionally(new ClientClosedException());
+    context.addListener(stop, Runnable::run);
     try {
-      if (!cluster.isVerified()) {
-        Map<Node, StatusResponse> members = askAll(context, timeoutMs);
-        Node first =
-            members.keySet().stream()
-                .min(Comparator.comparing(router.nodes()::indexOf))
-                .orElseThrow();
-        // Other threads use the current node as soon as the cluster is verified.
-        router.answered(first, members.get(first).getHeader());
-        cluster.verify(members);
-      }
+      result.get(deadline.remainingMs(), MILLISECONDS);
+    } catch (TimeoutException e) {
+      throw new CallFailedException(Status.DEADLINE_EXCEEDED, "no endpoint has answered");
+    } catch (ExecutionException e) {
+      throw e.getCause() instanceof RuntimeException cause ? cause : new IllegalStateException(e);
     } finally {
-      running.unlock();
+      context.removeListener(stop);
     }
   }
 
-  private Map<Node, StatusResponse> askAll(Context context, long timeoutMs)
-      throws InterruptedException {
+  private synchronized CompletableFuture<Void> start(long timeoutMs) {
+    if (survey.isDone()) {
+      survey =
+          CompletableFuture.runAsync(
+              () -> Threads.uninterruptibly(() -> decide(timeoutMs)), Threads.POOL);
+    }
+    return survey;
+  }
+
+  private void decide(long timeoutMs) throws InterruptedException {
+    if (!cluster.isVerified()) {
+      Map<Node, StatusResponse> members = askAll(timeoutMs);
+      Node first =
+          members.keySet().stream()
+              .min(Comparator.comparing(router.nodes()::indexOf))
+              .orElseThrow();
+      // Other threads use the current node as soon as the cluster is verified.
+      router.answered(first, members.get(first).getHeader());
+      cluster.verify(members);
+    }
+  }
+
+  private Map<Node, StatusResponse> askAll(long timeoutMs) throws InterruptedException {
     var replies = new LinkedBlockingQueue<Reply>();
-    all(router.endpoints.stream().map(each -> ask(each, context, timeoutMs, replies::add)))
+    all(router.endpoints.stream().map(each -> ask(each, timeoutMs, replies::add)))
         .whenComplete((done, error) -> replies.add(LAST));
     var members = new LinkedHashMap<Node, StatusResponse>();
     var failures = new ArrayList<CallFailedException>();
@@ -97,29 +117,26 @@ final class Discovery {
     return members;
   }
 
-  /** Asks the nodes of an endpoint. It waits for a lookup only if none is known. */
+  /**
+   * Asks the known nodes of an endpoint, and those that a lookup adds within the timeout. They may
+   * be the only way to the known cluster.
+   */
   private static CompletableFuture<Void> ask(
-      Endpoint endpoint, Context context, long timeoutMs, Consumer<Reply> replies) {
+      Endpoint endpoint, long timeoutMs, Consumer<Reply> replies) {
     CompletableFuture<Void> lookup = endpoint.refresh(Router.LOOKUP_AGE_FAILING_MS).copy();
-    if (!endpoint.nodes().isEmpty()) {
-      lookup.complete(null);
-    }
-    // Closing the client must not wait for DNS.
-    Context.CancellationListener stop = cancelled -> lookup.complete(null);
-    context.addListener(stop, Runnable::run);
-    return lookup
-        .completeOnTimeout(null, timeoutMs, MILLISECONDS)
-        .thenCompose(
-            done -> {
-              context.removeListener(stop);
-              return all(
-                  endpoint.nodes().stream()
-                      .map(node -> ask(node, context, timeoutMs).thenAccept(replies)));
-            });
+    List<Node> known = endpoint.nodes();
+    Function<Stream<Node>, CompletableFuture<Void>> askEach =
+        nodes -> all(nodes.map(node -> ask(node, timeoutMs).thenAccept(replies)));
+    return CompletableFuture.allOf(
+        askEach.apply(known.stream()),
+        lookup
+            .completeOnTimeout(null, timeoutMs, MILLISECONDS)
+            .thenCompose(
+                done -> askEach.apply(endpoint.nodes().stream().filter(n -> !known.contains(n)))));
   }
 
-  private static CompletableFuture<Reply> ask(Node node, Context context, long timeoutMs) {
-    return node.status(context, timeoutMs)
+  private static CompletableFuture<Reply> ask(Node node, long timeoutMs) {
+    return node.status(Context.ROOT, timeoutMs)
         .handle(
             (status, error) -> {
               if (error != null) {

@@ -91,8 +91,7 @@ final class Transport {
       Node node = null;
       try {
         if (!cluster.isVerified()) {
-          discovery.verify(
-              context, Math.min(Math.max(backoff.attemptMs(), ATTEMPT_MS), deadline.remainingMs()));
+          discovery.verify(context, Math.max(backoff.attemptMs(), ATTEMPT_MS), deadline);
           // A slow start of the JVM must not slow down the probes of a long wait.
           backoff = new Backoff(attemptMs);
         }

@@ -8,6 +8,7 @@ import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import fencepost.v1.IssuerOuterClass.AcquireRequest;
 import fencepost.v1.IssuerOuterClass.InspectRequest;
+import io.grpc.Context;
 import io.grpc.InsecureServerCredentials;
 import io.grpc.TlsServerCredentials;
 import java.net.InetAddress;
@@ -21,6 +22,7 @@ import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.CopyOnWriteArrayList;
 import java.util.concurrent.Executors;
+import java.util.concurrent.TimeUnit;
 import java.util.function.UnaryOperator;
 import java.util.logging.Logger;
 import org.junit.jupiter.api.AfterEach;
@@ -133,6 +135,39 @@ class EndpointTest {
     zone = List.of(1);
     client.elect("s").check();
     lease.check();
+  }
+
+  @Test
+  void anotherClusterIsNotFollowedWhileLookupRuns() throws Exception {
+    zone = List.of(0);
+    String port = cluster.address(0).replace(cluster.ip(0), "");
+    var options = ClientOptions.defaults().endpoints("stale.test" + port, "slow.test" + port);
+    options.resolver =
+        host -> {
+          answer.join();
+          return InetAddress.getAllByName(cluster.ip(zone.get(0)));
+        };
+    var router = new Router(options);
+    try {
+      var known = new KnownCluster(null);
+      var discovery = new Discovery(known, router);
+      discovery.verify(Context.ROOT, 60_000, Deadline.after(60_000));
+      cluster.ids.set(0, "b".repeat(32));
+      for (Endpoint endpoint : router.endpoints) {
+        endpoint.refresh(0).get();
+      }
+      assertFalse(known.accept(cluster.header(0)));
+      router.endpoints.get(0).refresh(0).get();
+
+      zone = List.of(1);
+      answer = new CompletableFuture<>();
+      router.endpoints.get(1).refresh(0);
+      answer.completeOnTimeout(null, 500, TimeUnit.MILLISECONDS);
+      discovery.verify(Context.ROOT, 60_000, Deadline.after(60_000));
+      assertEquals(cluster.ids.get(1), known.id());
+    } finally {
+      router.close();
+    }
   }
 
   @Test

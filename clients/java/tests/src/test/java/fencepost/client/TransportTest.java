@@ -7,10 +7,12 @@ import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import fencepost.v1.IssuerOuterClass.AcquireRequest;
 import fencepost.v1.IssuerOuterClass.InspectRequest;
+import io.grpc.Context;
 import io.grpc.Status;
 import java.time.Duration;
 import java.util.List;
 import java.util.Map;
+import java.util.concurrent.TimeUnit;
 import java.util.concurrent.atomic.AtomicBoolean;
 import org.junit.jupiter.api.AfterEach;
 import org.junit.jupiter.api.Test;
@@ -30,6 +32,24 @@ class TransportTest {
 
   private static Status.Code failure(Executable call) {
     return assertThrows(CallFailedException.class, call).code();
+  }
+
+  @Test
+  void shortCallDoesNotShortenTheSurvey() throws Exception {
+    var hadLonger = new AtomicBoolean();
+    cluster.script =
+        call -> {
+          if (Context.current().getDeadline().timeRemaining(TimeUnit.MILLISECONDS) > 300) {
+            hadLonger.set(true);
+          }
+          return FakeCluster.SILENCE;
+        };
+    var hasty = cluster.client(options -> options.timeout(Duration.ofMillis(200)));
+    FakeCluster.eventually(
+        () -> {
+          assertEquals(Status.Code.DEADLINE_EXCEEDED, failure(() -> hasty.inspect("r")));
+          return hadLonger.get();
+        });
   }
 
   @Test
