@@ -1,3 +1,7 @@
+import os
+import subprocess
+import sys
+
 import pytest
 from fake_cluster import PATIENCE, TOKEN, eventually, fail
 
@@ -14,6 +18,28 @@ def test_exhaustion_is_retried_only_after_the_time_that_the_node_names(cluster, 
     first, second = cluster.calls["Inspect"]
     assert second.time - first.time >= 0.2
     assert raised.value.code == 8
+
+
+def test_channel_whose_thread_cannot_start_blocks_neither_calls_nor_the_exit(cluster):
+    code = f"""
+import gc, threading, fencepost
+start = threading.Thread.start
+
+def fail_once(thread):
+    if threading.current_thread().name != "fencepost":
+        return start(thread)
+    threading.Thread.start = start
+    raise RuntimeError("can't start new thread")
+
+threading.Thread.start = fail_once
+with fencepost.Client({cluster.endpoints[:1]}, timeout={PATIENCE}) as client:
+    client.inspect("r")
+assert threading.Thread.start is start
+del client
+gc.collect()
+"""
+    variables = os.environ | {"PYTHONPATH": os.pathsep.join(sys.path)}
+    subprocess.run([sys.executable, "-c", code], env=variables, check=True, timeout=PATIENCE)
 
 
 def test_internal_error_is_retried_only_if_it_comes_from_the_transport(cluster, client):

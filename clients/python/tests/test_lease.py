@@ -96,6 +96,26 @@ def test_denied_resource_does_not_cost_the_other_leases(cluster, client, clock):
         denied.check()
 
 
+def test_unexpected_error_does_not_strand_a_batch(client, clock, monkeypatch, caplog):
+    leases = [client.hold(name).__enter__() for name in "abc"]
+    extend = Grant.extend
+
+    def fail_once(*_):
+        monkeypatch.setattr(Grant, "extend", extend)
+        raise KeyError
+
+    monkeypatch.setattr(Grant, "extend", fail_once)
+    clock.advance(10)
+    eventually(lambda: all(lease._grant.sent == _clock.now() for lease in leases))
+    assert "KeyError" in caplog.text
+
+
+def test_client_does_not_use_the_loop_of_the_application_policy(client, monkeypatch):
+    monkeypatch.setattr(asyncio.get_event_loop_policy(), "new_event_loop", lambda: None)
+    with client.hold("r") as lease:
+        lease.check()
+
+
 def test_release_reports_a_revocation_but_no_later_expiry(cluster, client):
     ends = [pb.ENDED_HOW_EXPIRED, pb.ENDED_HOW_REVOKED]
     cluster.script("Release", *({"ended": {"how": how}} for how in ends))

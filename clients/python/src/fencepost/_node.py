@@ -5,6 +5,7 @@ the client's event loop would have to share with that of the application.
 """
 
 import asyncio
+import ctypes
 import math
 import time
 from collections.abc import Mapping
@@ -89,8 +90,18 @@ class Node:
 
     def close(self) -> None:
         """Closes the channel, which fails its open calls."""
+        if not self.closed:
+            self.closed = True
+            self._channel.close()
+
+    def _abandon(self) -> None:
+        """Gives up a channel whose polling thread did not start. None of its calls would ever end.
+
+        Closing it would wait for ever, and so would its finalizer. The reference that prevents this
+        must outlast the modules, which Python clears at its exit.
+        """
         self.closed = True
-        self._channel.close()
+        ctypes.pythonapi.Py_IncRef(ctypes.py_object(self._channel))
 
     async def send(self, request: Message, timeout: float) -> Any:
         """Calls the method that takes `request`, and returns the response of a cluster member."""
@@ -99,9 +110,13 @@ class Node:
 
         def start() -> Any:
             if self.closed:
-                raise AttemptError(f"{self}: the address or the credentials have changed")
+                raise AttemptError(f"{self}: the channel is being replaced")
             remaining = deadline - time.monotonic()
-            return method.future(request, remaining, self._metadata, wait_for_ready=False)
+            try:
+                return method.future(request, remaining, self._metadata, wait_for_ready=False)
+            except RuntimeError as error:
+                self._abandon()
+                raise AttemptError(f"{self}: {error}") from None
 
         stays_open = isinstance(request, AcquireRequest) and request.wait_ms > 0
         while True:

@@ -97,6 +97,18 @@ class Renewer:
         self._grants |= dict.fromkeys(batch, asyncio.create_task(self._renew(batch)))
 
     async def _renew(self, batch: list[Grant]) -> None:
+        """Renews a batch. After an unexpected error, a later tick takes up what is left of it."""
+        pause = min(ATTEMPT_SECONDS, batch[0].ttl / 10)
+        try:
+            await self._send(batch)
+        except Exception:
+            log.exception("a renewal failed unexpectedly; retrying")
+            await asyncio.sleep(pause)
+            for grant in batch:
+                if self._grants.get(grant) is asyncio.current_task():
+                    self._grants[grant] = None
+
+    async def _send(self, batch: list[Grant]) -> None:
         """Retries until the cluster answers, or all leases of the batch have ended."""
 
         def request() -> pb.RenewRequest:

@@ -125,7 +125,8 @@ class Runtime:
 class _Worker:
     def __init__(self, settings: Settings) -> None:
         self.pid = os.getpid()
-        self.loop = asyncio.new_event_loop()
+        # Not the loop of the application's policy: the timers of uvloop have another interface.
+        self.loop = asyncio.SelectorEventLoop()
         self.closing = asyncio.Event()
         self.finished: Future[None] = _uncancellable()
         self._cluster = Cluster(settings, self._on_replaced)
