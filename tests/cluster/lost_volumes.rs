@@ -11,7 +11,7 @@ use fencepost_testing::{
     waiting::{TIMEOUT, eventually},
 };
 
-use crate::startup_errors::{IDENTITY, with_flag};
+use crate::startup_errors::{IDENTITY, run_until_exit, with_flag};
 
 const SHORT_SILENCE: Duration = Duration::from_secs(1);
 
@@ -284,4 +284,22 @@ async fn a_blank_node_at_a_new_address_is_added_with_the_command_that_it_names()
         (cluster.members(leader).await?.0 == [1, 2, 3, 6]).then_some(())
     })
     .await;
+}
+
+/// The entry in `peers` is not the id of a node that has replaced another one.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_damaged_node_without_a_fixed_id_names_no_member_to_remove() {
+    let (mut cluster, [_, damaged, _]) = start(automatic).await;
+    cluster.kill(damaged);
+    let data = cluster.layout.data_dir(damaged);
+    std::fs::write(data.join("IDENTITY"), "x").unwrap();
+    let arguments = cluster.initial_member_args(damaged);
+    let (_, log) = run_until_exit(&mut cluster, damaged, &arguments).await;
+    assert!(
+        log.contains("Move it away") && !log.contains("remove-node"),
+        "{log}"
+    );
+    std::fs::rename(&data, data.with_extension("old")).unwrap();
+    cluster.start(damaged);
+    assert!(cluster.wait_until_all_vote().await.contains(&4));
 }

@@ -123,3 +123,15 @@ fn an_empty_mount_point_names_the_mount_before_the_replacement() {
     let (before, _) = text.split_once("replace the node").unwrap();
     assert!(before.contains("not mounted"), "{text}");
 }
+
+/// Reading the first page of a process's own memory fails with EIO, as a bad sector does.
+#[test]
+fn a_journal_that_stays_unreadable_can_be_replaced() {
+    let (dir, _) = template();
+    let journal = dir.path().join("JOURNAL");
+    fs::remove_file(&journal).unwrap();
+    symlink("/proc/self/mem", journal).unwrap();
+    let text = open(dir.path()).unwrap_err().to_string();
+    let (before, _) = text.split_once("replace the node").expect(&text);
+    assert!(before.contains("Fix the disk"), "{text}");
+}

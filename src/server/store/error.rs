@@ -224,6 +224,15 @@ fn system_remedy(error: &io::Error) -> &'static str {
     }
 }
 
+/// Whether a read failed because of the rights or limits of this process, or because the volume is gone.
+pub(super) fn says_nothing_about_data(error: &io::Error) -> bool {
+    use libc::{EACCES, EAGAIN, ENODEV, ENOMEM, ENOTCONN, ENXIO, EPERM, ESTALE};
+    matches!(
+        error.raw_os_error(),
+        Some(EACCES | EPERM | ENOMEM | EAGAIN | ENODEV | ENXIO | ENOTCONN | ESTALE)
+    )
+}
+
 /// Finds an error of the system in a message of sled, which keeps only the `Debug` text when it copies an error or panics.
 pub(super) fn system_error_in(message: &str) -> Option<io::Error> {
     let (_, rest) = message.split_once("Os { code: ")?;
@@ -341,6 +350,17 @@ impl Damage {
         Self::with_first_step(dir.into(), node_id, what.into(), first)
     }
 
+    /// Gives the remedy for a node without a fixed id. `assumed_id` may be that of another member, because a damaged
+    /// directory cannot always tell its own.
+    pub(crate) fn without_fixed_id(mut self, assumed_id: u64) -> Self {
+        let replace = "Move it away, and start the node with an empty one: it then takes a new id, and \
+                       replaces itself (\"At the same address\" in docs/repairing-a-cluster.md).";
+        self.remedy = self
+            .remedy
+            .replace(&ReplaceNodeHelp(assumed_id).to_string(), replace);
+        self
+    }
+
     fn with_first_step(dir: PathBuf, node_id: u64, what: String, first: &str) -> Self {
         let remedy = format!(
             "{first} If the error remains, the directory is lost. Do not delete it and start again with the \
@@ -357,6 +377,8 @@ impl Damage {
 pub(super) enum ScanError {
     /// Data is missing or was changed.
     Damage(String),
+    /// The disk or its file system cannot deliver the data.
+    Unreadable(String),
     /// Data is intact, but has a format that this version cannot read.
     OtherVersion(String),
     /// sled failed.

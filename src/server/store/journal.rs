@@ -40,7 +40,7 @@ use std::path::Path;
 
 use bytes::{Buf, BufMut};
 
-use super::error::ScanError;
+use super::error::{ScanError, says_nothing_about_data};
 use super::files;
 use super::identity::InstanceId;
 use super::run::{self, Unpacker};
@@ -137,7 +137,8 @@ impl Journal {
             io::ErrorKind::UnexpectedEof => {
                 ScanError::Damage(format!("{NAME} cannot be read: {error}"))
             }
-            _ => system_error(error),
+            _ if says_nothing_about_data(&error) => system_error(error),
+            _ => ScanError::Unreadable(format!("{NAME} cannot be read: {error}")),
         })?;
         let mut at = 0;
         let mut next = 0;

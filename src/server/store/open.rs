@@ -14,7 +14,7 @@ use fencepost_core::{input_file, limits::SMALL_FILE_BYTES_MAX};
 
 use super::contract::{NoopObserver, SnapshotManifest, StoreObserver};
 use super::entry::{LogId, LogState, StoredVote};
-use super::error::{Damage, OpenError, ScanError, system_error_in};
+use super::error::{Damage, OpenError, ScanError, says_nothing_about_data, system_error_in};
 use super::identity::{self, ClusterId, Identity, IdentityState, InstanceId};
 use super::journal::{self, Journal};
 use super::run::RECORD_BYTES_MAX;
@@ -292,6 +292,9 @@ fn open_database(
     match opened {
         Ok(Ok(opened)) => Ok(opened),
         Ok(Err(ScanError::Damage(what))) => Err(damage(what)),
+        Ok(Err(ScanError::Unreadable(what))) => {
+            Err(Damage::unreadable(dir, identity.node_id, what).into())
+        }
         Ok(Err(ScanError::OtherVersion(what))) => Err(OpenError::other_version(dir, &what)),
         Ok(Err(ScanError::Sled(error))) => {
             Err(classify_open_error(dir, &database, identity, error))
@@ -330,15 +333,6 @@ fn check_database_files(dir: &Path, node_id: u64) -> Result<(), OpenError> {
         }
     }
     Ok(())
-}
-
-/// Whether a read failed because of the rights or limits of this process, or because the volume is gone.
-fn says_nothing_about_data(error: &io::Error) -> bool {
-    use libc::{EACCES, EAGAIN, ENODEV, ENOMEM, ENOTCONN, ENXIO, EPERM, ESTALE};
-    matches!(
-        error.raw_os_error(),
-        Some(EACCES | EPERM | ENOMEM | EAGAIN | ENODEV | ENXIO | ENOTCONN | ESTALE)
-    )
 }
 
 fn classify_open_error(
