@@ -100,7 +100,8 @@ fn value(name: &str, file: &toml::Table) -> Option<String> {
 
 fn url(file: &toml::Table) -> Result<String, Failure> {
     let text = value("http-listen", file).unwrap_or_default();
-    let mut address: SocketAddr = text.parse().map_err(|_| {
+    let numeric = text.replacen("localhost:", "127.0.0.1:", 1);
+    let mut address: SocketAddr = numeric.parse().map_err(|_| {
         Failure::new(
             USAGE,
             format_args!("http_listen must be IP:PORT, not `{text}`"),

@@ -54,7 +54,7 @@ async fn a_node_with_tls_is_ready_whatever_its_files_contain() {
     let access = "[ops]\ncertificates = ['ops.internal']\noperate = true";
     fs::write(path.join("access.toml"), access).unwrap();
     let settings = format!(
-        "http_listen = '127.0.0.1:{}'\ntls_cert = 'node.pem'\ntls_key = 'node-key.pem'\n\
+        "http_listen = 'localhost:{}'\ntls_cert = 'node.pem'\ntls_key = 'node-key.pem'\n\
          tls_ca = 'ca.pem'\naccess_file = 'access.toml'",
         ports::free()
     );
