@@ -39,15 +39,7 @@ impl Shared {
         let chooses_cluster = cluster.is_none() && self.options.cluster.is_none();
         if chooses_cluster && self.connections.may_be_misdirected(address, sent) {
             self.connections.leave(address, sent, now);
-            let dns = fencepost_dial::dns_problem(address.as_str());
-            let detail =
-                dns.unwrap_or_else(|| "DNS has not confirmed its IP address yet".to_owned());
-            let address = address.clone();
-            return Err(AttemptError {
-                cause: Cause::Unreachable { address, detail },
-                outcome_unknown: false,
-                next: NextStep::TryNextNode,
-            });
+            return Err(unconfirmed_address(address));
         }
         let error = match cluster::check_header(cluster, self.options.cluster, header, address) {
             Ok(()) => {
@@ -64,14 +56,15 @@ impl Shared {
             self.connections.leave(address, sent, now);
         }
         let address = address.clone();
-        let other_cluster = |next| AttemptError {
+        let broken = |detail: &str, next| AttemptError {
             cause: Cause::ConnectionBroken {
                 address: address.clone(),
-                detail: "the node belongs to another cluster".to_owned(),
+                detail: detail.to_owned(),
             },
             outcome_unknown: true,
             next,
         };
+        let other_cluster = |next| broken("the node belongs to another cluster", next);
         Err(match error {
             HeaderError::Forming(why) => {
                 router.skip(&address);
@@ -100,15 +93,7 @@ impl Shared {
                 *conflict = Some(ClusterConflict::Certain(other.clone()));
                 other_cluster(NextStep::Fail(ErrorKind::ClusterMismatch(other)))
             }
-            HeaderError::Malformed(detail) => {
-                let detail = detail.to_owned();
-                let next = NextStep::Fail(ErrorKind::BadAnswer);
-                AttemptError {
-                    cause: Cause::ConnectionBroken { address, detail },
-                    outcome_unknown: true,
-                    next,
-                }
-            }
+            HeaderError::Malformed(detail) => broken(detail, NextStep::Fail(ErrorKind::BadAnswer)),
         })
     }
 
@@ -223,6 +208,18 @@ impl Shared {
         let is_http1 = root_cause(status).contains(HTTP1_AS_FRAME);
         let is_unimplemented = status.code() == Code::Unimplemented;
         !self.verified.load(Ordering::Acquire) && (is_not_grpc || is_http1 || is_unimplemented)
+    }
+}
+
+fn unconfirmed_address(address: &Address) -> AttemptError {
+    let dns = fencepost_dial::dns_problem(address.as_str());
+    AttemptError {
+        cause: Cause::Unreachable {
+            address: address.clone(),
+            detail: dns.unwrap_or_else(|| "DNS has not confirmed its IP address yet".to_owned()),
+        },
+        outcome_unknown: false,
+        next: NextStep::TryNextNode,
     }
 }
 
