@@ -2,6 +2,10 @@
 # docs/kubernetes.md has the commands that create the secret and the access file.
 #
 # .ci/deploy/render generates this file from the chart in deploy/helm.
+apiVersion: v1
+kind: Namespace
+metadata:
+  name: locks
 ---
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy

@@ -72,7 +72,8 @@ mount_volumes() {
     mount --make-private "roots/$pod"
     cp -a "$work/image/." "roots/$pod"
     mount --bind "$work/hosts" "roots/$pod/etc/hosts"
-    mount --mkdir -t proc proc "roots/$pod/proc"
+    mkdir -p "roots/$pod/proc"
+    mount -t proc proc "roots/$pod/proc"
     # shellcheck disable=SC2016 # for jq
     pod_spec '.volumes as $volumes | .containers[0].volumeMounts[] | .name as $name | ($volumes | map(select(.name == $name))[0]) as $volume
         | if $volume.secret then "secret/\($volume.secret.secretName)"
@@ -84,7 +85,8 @@ mount_volumes() {
                 chgrp "$group" "$source"/*
                 chmod "$(printf %o "$(pod_spec '.volumes[].secret.defaultMode // empty')")" "$source"/*
             fi
-            mount --mkdir --bind "$source" "roots/$pod$path"
+            mkdir -p "roots/$pod$path"
+            mount --bind "$source" "roots/$pod$path"
         done
     mount -o remount,ro "roots/$pod"
 }
