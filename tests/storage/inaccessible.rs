@@ -7,7 +7,7 @@ use std::path::Path;
 use std::process::Command;
 
 use fencepost_server::store::{DiskStore, OpenError};
-use fencepost_testing::scratch;
+use fencepost_testing::{preload, scratch};
 use rustix::process::{Resource, Rlimit, geteuid, getrlimit, setrlimit};
 
 use crate::damage::template;
@@ -39,6 +39,10 @@ fn in_child(test: &str, body: fn()) {
     if geteuid().is_root() {
         command.uid(NOBODY).gid(NOBODY).env_remove("TMPDIR");
     }
+    assert_passes(&mut command);
+}
+
+fn assert_passes(command: &mut Command) {
     let run = command.output().unwrap();
     let printed = String::from_utf8([run.stdout, run.stderr].concat()).unwrap();
     assert!(printed.contains("ok. 1 passed"), "{printed}");
@@ -124,14 +128,35 @@ fn an_empty_mount_point_names_the_mount_before_the_replacement() {
     assert!(before.contains("not mounted"), "{text}");
 }
 
-/// Reading the first page of a process's own memory fails with EIO, as a bad sector does.
+/// Fails each positioned read of `JOURNAL`, as a bad sector does.
+const BAD_SECTOR: &str = r#"
+#define _GNU_SOURCE
+#include <errno.h>
+#include <stdio.h>
+#include <string.h>
+#include <sys/syscall.h>
+#include <unistd.h>
+
+ssize_t pread64(int fd, void *buffer, size_t count, off64_t offset) {
+    char link[64], path[4096] = "";
+    snprintf(link, sizeof link, "/proc/self/fd/%d", fd);
+    if (readlink(link, path, sizeof path - 1) > 0 && strstr(path, "/JOURNAL")) {
+        errno = EIO;
+        return -1;
+    }
+    return syscall(SYS_pread64, fd, buffer, count, offset);
+}
+"#;
+
 #[test]
-fn a_journal_that_stays_unreadable_can_be_replaced() {
-    let (dir, _) = template();
-    let journal = dir.path().join("JOURNAL");
-    fs::remove_file(&journal).unwrap();
-    symlink("/proc/self/mem", journal).unwrap();
-    let text = open(dir.path()).unwrap_err().to_string();
-    let (before, _) = text.split_once("replace the node").expect(&text);
-    assert!(before.contains("Fix the disk"), "{text}");
+fn a_node_whose_journal_stays_unreadable_can_be_replaced() {
+    let name = "inaccessible::a_node_whose_journal_stays_unreadable_can_be_replaced";
+    if worker::role().is_none() {
+        let mut child = worker::command(name, Path::new("/"), 0);
+        return assert_passes(child.env("LD_PRELOAD", preload::build("bad-sector", BAD_SECTOR)));
+    }
+    let dir = scratch::in_memory();
+    let error = open(dir.path()).unwrap_err().to_string();
+    let (before, _) = error.split_once("replace the node").expect(&error);
+    assert!(before.contains("Fix the disk"), "{error}");
 }
