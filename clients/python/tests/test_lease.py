@@ -167,6 +167,17 @@ def test_blocked_callback_delays_neither_renewals_nor_other_callbacks(cluster, c
     unblock.set()
 
 
+def test_callback_runs_even_if_no_thread_can_start(client, clock, monkeypatch):
+    def refuse(_):
+        raise RuntimeError("can't start new thread")
+
+    losses = losses_of(client.hold("r", ttl=1).__enter__())
+    with monkeypatch.context() as patch:
+        patch.setattr(threading.Thread, "start", refuse)
+        clock.advance(10)
+        assert isinstance(losses.get(timeout=PATIENCE), LeaseLostError)
+
+
 def test_many_leases_are_renewed_in_batches(cluster, client, clock):
     for n in range(401):
         client.hold(f"r{n}").__enter__()

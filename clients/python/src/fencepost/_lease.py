@@ -119,7 +119,11 @@ class Lease:
 
         def notify(loss: LeaseLostError) -> None:
             if self._loop is None:
-                threading.Thread(target=callback, args=[loss], daemon=True).start()
+                try:
+                    threading.Thread(target=callback, args=[loss], daemon=True).start()
+                except RuntimeError:  # No thread can start, and the holder must still stop.
+                    with suppress(Exception):
+                        callback(loss)
             else:
                 with suppress(RuntimeError):  # The loop is closed, so the block has stopped.
                     self._loop.call_soon_threadsafe(callback, loss)
