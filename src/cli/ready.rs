@@ -63,8 +63,9 @@ pub(crate) fn run(args: Args) -> exit::CommandResult {
         )),
         _ => Err(Failure::new(
             UNAVAILABLE,
-            format_args!("{url} answers with status {status}, which no node does"),
-        )),
+            format_args!("{url} answers with status {status}: {reason}"),
+        )
+        .hint("Give this command the node's settings, with --config or FENCEPOST_ variables.")),
     }
 }
 

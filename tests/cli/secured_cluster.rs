@@ -37,7 +37,6 @@ fn start_node(directory: &Path, id: u8, network: &str) -> Running {
         format!("listen {network}.{id}"),
     );
     let script = script
-        .replace("--node-id 1", &format!("--node-id {id}"))
         .replace("data-1", &format!("data-{id}"))
         .replace("node-1", &format!("node-{id}"))
         .replace(&first, &own);

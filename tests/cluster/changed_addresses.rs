@@ -129,6 +129,9 @@ async fn if_all_addresses_change_the_nodes_move_one_at_a_time() {
         cluster.wait_until_caught_up().await;
         assert_eq!(cluster.terminate(node).await, 0);
         let message = start_moved(&mut cluster, node, node + 3).await;
+        let status = cluster.run_command(&["cluster", "status"]).await;
+        let status = String::from_utf8(status.stdout).unwrap();
+        assert!(status.contains("update-node"), "{status}");
         run_named_command(&cluster, &message).await;
         cluster.wait_for_grant(node, "other").await;
     }

@@ -88,6 +88,11 @@ async fn a_blank_node_replaces_its_member_after_30_seconds_and_no_lease_is_lost(
         "the lease was renewed all the time"
     );
     assert!(!cluster.read_log(lost).contains("ERROR"));
+    let log = cluster.read_log(leader);
+    assert!(
+        log.contains("has an empty data directory") && !log.contains("remove-node"),
+        "{log}"
+    );
 
     // The new node counts for the quorum, and keeps its id.
     cluster.kill(lost);
@@ -184,7 +189,11 @@ async fn the_old_disk_is_the_member_again_until_it_is_removed() {
     cluster.restore_data(lost, &old_disk);
     cluster.start(lost);
     assert_eq!(cluster.wait_for_exit(lost).await, IDENTITY);
-    assert!(cluster.read_log(lost).contains("was removed"));
+    let log = cluster.read_log(lost);
+    assert!(
+        log.contains("was removed") && !log.contains("add-node"),
+        "{log}"
+    );
     let identity = |dir: &std::path::Path| std::fs::read(dir.join("IDENTITY")).unwrap();
     assert_eq!(
         identity(&cluster.layout.data_dir(lost)),
@@ -207,6 +216,17 @@ async fn two_blank_nodes_beside_one_survivor_change_nothing() {
     for node in [first, second] {
         wait_until_not_ready(&cluster, node, "needs a majority").await;
     }
+    let first_id = first.to_string();
+    let command = [
+        "cluster",
+        "replace-node",
+        &first_id,
+        "--wait",
+        "1s",
+        "--timeout",
+        "3s",
+    ];
+    assert!(!cluster.run_command(&command).await.status.success());
     let end = Instant::now() + 4 * SHORT_SILENCE;
     while Instant::now() < end {
         assert_eq!(
@@ -296,7 +316,7 @@ async fn a_damaged_node_without_a_fixed_id_names_no_member_to_remove() {
     let arguments = cluster.initial_member_args(damaged);
     let (_, log) = run_until_exit(&mut cluster, damaged, &arguments).await;
     assert!(
-        log.contains("Move it away") && !log.contains("remove-node"),
+        log.contains("move it away") && !log.contains("remove-node"),
         "{log}"
     );
     std::fs::rename(&data, data.with_extension("old")).unwrap();

@@ -51,7 +51,7 @@ pub(super) async fn run(args: Args, caller: Caller) -> exit::CommandResult {
     let address = &member
         .ok_or_else(|| no_such_node(&caller, old))?
         .peer_address;
-    let mut last_shown = String::new();
+    let (wait, mut last_shown) = (duration::human(args.wait), String::new());
     loop {
         let waiting_for = match advance(&caller, old, address).await {
             Ok(Stage::Done(new)) => return report(&caller, old, new).await,
@@ -62,7 +62,6 @@ pub(super) async fn run(args: Args, caller: Caller) -> exit::CommandResult {
             Err(error) => return Err(caller.report_error(&error, &again)),
         };
         if caller.client.now() >= deadline {
-            let wait = duration::human(args.wait);
             let message = format!(
                 "node {old} was not replaced within {wait}: still waiting for {waiting_for}"
             );
@@ -72,7 +71,7 @@ pub(super) async fn run(args: Args, caller: Caller) -> exit::CommandResult {
         }
         if waiting_for != last_shown {
             // The command also works without progress messages.
-            let _ = writeln!(console::stderr(), "waiting for {waiting_for}");
+            let _ = writeln!(console::stderr(), "waiting up to {wait} for {waiting_for}");
             last_shown = waiting_for;
         }
         tokio::time::sleep(POLL_INTERVAL).await;

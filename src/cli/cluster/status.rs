@@ -74,9 +74,19 @@ fn table(status: &NodeStatus, nodes: &[MemberStatus], disagreement_index: Option
     }
     text.push_str(&format_rows(status, nodes));
     for MemberStatus { member, own } in nodes {
-        if let Err(why) = own {
-            let _ = writeln!(text, "\nNode {} {why}.", member.node_id);
-        }
+        let problem = match own {
+            Err(why) => why.clone(),
+            Ok(own) if own.in_touch || own.node_id == status.node_id => continue,
+            Ok(own) => {
+                let address = &member.peer_address;
+                let why = own.why_no_part.as_deref().map(|why| format!(": {why}"));
+                format!(
+                    "has no contact with a leader, at the peer address {address}{}",
+                    why.unwrap_or_default()
+                )
+            }
+        };
+        let _ = writeln!(text, "\nNode {} {problem}.", member.node_id);
     }
     if let Some(index) = disagreement_index {
         let _ = writeln!(

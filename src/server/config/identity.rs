@@ -121,7 +121,7 @@ impl Validator {
                 "peers",
                 format!(
                     "does not have the peer address of this node, {}, by which it finds its id: \
-                     set --peer-advertise to its entry in the list, or set --node-id",
+                     correct the list, or set --peer-advertise to its entry there",
                     own_addresses[0]
                 ),
             );

@@ -8,7 +8,7 @@ use crate::{
     access::AccessFileError,
     config::ConfigErrors,
     raft::{FatalError, FatalKind},
-    store::{OpenError, StoreError, StoreErrorKind},
+    store::{AddNodeHelp, Damage, OpenError, ReplaceNodeHelp, StoreError, StoreErrorKind},
 };
 
 /// Why a node did not start, or had to exit.
@@ -118,6 +118,22 @@ impl NodeError {
             port: "client",
             why: error.to_string(),
         }
+    }
+
+    /// Gives the shorter remedy of a node without a fixed id. The usual one removes `assumed_id`, which may be another
+    /// member: a damaged directory cannot always tell its id.
+    pub(super) fn without_fixed_id(mut self, assumed_id: u64) -> Self {
+        const REMEDY: &str = "the node needs another directory. Use the one that has replaced it, if \
+            there is one. Otherwise move it away and start with an empty one, with which the node takes a new id \
+            (docs/repairing-a-cluster.md, \"At the same address\").";
+        if let NodeError::Open(OpenError::Damaged(Damage { remedy: text, .. }))
+        | NodeError::Raft(FatalError { message: text, .. }) = &mut self
+        {
+            let replace = ReplaceNodeHelp(assumed_id).to_string();
+            let without_removal = text.replace(&replace, &format!("Then {REMEDY}"));
+            *text = without_removal.replace(&AddNodeHelp.to_string(), REMEDY);
+        }
+        self
     }
 
     /// Returns the kind of error.

@@ -41,10 +41,7 @@ use super::{
         OpenCallsHandler, RaftConfig, RaftNode, ReplaceSettings, STUCK_AFTER, SnapshotPolicy,
         Timing,
     },
-    store::{
-        self, ClusterId, ClusterKey, DiskStore, Identity, InstanceId, OpenError, Options,
-        SharedStore,
-    },
+    store::{self, ClusterId, ClusterKey, DiskStore, Identity, InstanceId, Options, SharedStore},
     telemetry::{self, Metrics},
     waits::{self, Waits},
 };
@@ -430,9 +427,6 @@ async fn open_store(config: &Config, metrics: &Arc<Metrics>) -> Result<SharedSto
     let dir = config.data_dir.clone();
     let opened = tokio::task::spawn_blocking(move || DiskStore::open(&dir, &options));
     let (store, recovered) = match opened.await {
-        Ok(Err(OpenError::Damaged(damage))) if config.replace_settings().is_some() => {
-            return Err(OpenError::from(damage.without_fixed_id(config.node_id)).into());
-        }
         Ok(opened) => opened?,
         Err(panic) => std::panic::resume_unwind(panic.into_panic()),
     };

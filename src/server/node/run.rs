@@ -25,7 +25,12 @@ pub async fn run(
 ) -> Result<(), NodeError> {
     descriptors::raise_limit();
     let replace = config.replace_settings();
-    let mut node = Node::start_with(config, listeners, replace.clone()).await?;
+    let advise = |error: NodeError| match replace {
+        Some(_) => error.without_fixed_id(config.node_id),
+        None => error,
+    };
+    let node = Node::start_with(config, listeners, replace.clone()).await;
+    let mut node = node.map_err(advise)?;
     let addresses = node.addresses();
     started(&addresses);
     let mut shutdown = pin!(shutdown);
@@ -43,7 +48,7 @@ pub async fn run(
             return Ok(());
         };
         node.close().await;
-        let restart = ended?;
+        let restart = ended.map_err(advise)?;
         tracing::info!(
             node_id = restart.node_id,
             joins = restart.join.is_some(),

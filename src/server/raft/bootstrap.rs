@@ -394,8 +394,8 @@ fn check_not_wiped(local: &LocalNode, replies: &PeerReplies) -> Result<(), Strin
         {
             return Err(format!(
                 "node {id} belongs to cluster {cluster}, which knows node {} at this address with another data \
-                 directory than this one, which is new. {} Started without node_id, this node can take the place of \
-                 the lost one (docs/repairing-a-cluster.md, \"Replacing a node\").",
+                 directory than this one, which is new. Started without node_id, it can take the place of a lost one \
+                 (docs/repairing-a-cluster.md, \"At the same address\"). {}",
                 local.node_id,
                 NewestDirectoryHelp(local.node_id)
             ));

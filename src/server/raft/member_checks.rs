@@ -34,10 +34,10 @@ pub(super) async fn run(node: RaftNode) {
             Ok(Progress::Changed) => continue,
             Ok(Progress::Idle) | Err(ChangeError::NotLeader { .. } | ChangeError::Stopped) => None,
             Ok(Progress::Waiting(what)) => Some(what),
-            Err(error) => Some(error.to_string()),
+            Err(error) => Some(format!("the cluster ({error})")),
         };
         if let Some(obstacle) = obstacle.as_ref().filter(|new| **new != last_logged) {
-            tracing::info!(%obstacle, "a change of the members has to wait");
+            tracing::info!(waiting_for = %obstacle, "a change of the members has to wait");
         }
         last_logged = obstacle.unwrap_or_default();
         tokio::time::sleep(CHECK_INTERVAL).await;

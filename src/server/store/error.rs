@@ -203,7 +203,7 @@ pub enum OpenError {
 fn system_remedy(error: &io::Error) -> &'static str {
     match error.raw_os_error() {
         Some(libc::EACCES | libc::EPERM) => {
-            "; the node's user must own the data directory and all files in it, and be able to enter its parents"
+            "; the node's user must own the data directory and all files in it, have permission to read and write them, and be able to enter its parents"
         }
         Some(libc::EROFS) => {
             "; mount the file system for writing, or look in the kernel's log why it became read-only"
@@ -348,17 +348,6 @@ impl Damage {
         let first = "If a volume with a part of it is not mounted, or if files were moved, correct that and \
                      start the node.";
         Self::with_first_step(dir.into(), node_id, what.into(), first)
-    }
-
-    /// Gives the remedy for a node without a fixed id. `assumed_id` may be that of another member, because a damaged
-    /// directory cannot always tell its own.
-    pub(crate) fn without_fixed_id(mut self, assumed_id: u64) -> Self {
-        let replace = "Move it away, and start the node with an empty one: it then takes a new id, and \
-                       replaces itself (\"At the same address\" in docs/repairing-a-cluster.md).";
-        self.remedy = self
-            .remedy
-            .replace(&ReplaceNodeHelp(assumed_id).to_string(), replace);
-        self
     }
 
     fn with_first_step(dir: PathBuf, node_id: u64, what: String, first: &str) -> Self {

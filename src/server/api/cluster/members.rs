@@ -29,7 +29,7 @@ fn validate_node(node_id: u64, address: &str) -> Result<(u64, String), Failure> 
     let port = address
         .rsplit_once(':')
         .map(|(_, port)| port.parse::<u16>());
-    let plain = address.chars().all(|c| c.is_ascii_graphic());
+    let plain = address.chars().all(|c| c.is_ascii_graphic() && c != '/');
     if !matches!(port, Some(Ok(1..))) || !plain || address.len() > ADDRESS_CHARS_MAX {
         let limit = format!("host:port, at most {ADDRESS_CHARS_MAX} characters");
         return Err(Failure::invalid("peer_address", limit));

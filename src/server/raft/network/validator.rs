@@ -76,6 +76,11 @@ pub(in crate::raft) enum Refusal {
     )]
     OtherNode { node: u64, expected_node: u64 },
     #[error(
+        "the node at the address of node {expected_node} has an empty data directory; its /readyz says what it waits \
+         for"
+    )]
+    Blank { expected_node: u64 },
+    #[error(
         "this is node {node} with data directory {instance}, but the call is for node {node} with \
          {expected_instance}: either an address is wrong, or the data directory is another one. {}",
         NewestDirectoryHelp(*.node)
@@ -139,7 +144,7 @@ impl Refusal {
     fn code(&self) -> &'static str {
         match self {
             Self::NoEnvelope => "no-envelope",
-            Self::OtherNode { .. } | Self::WrongReceiver { .. } => "not-me",
+            Self::OtherNode { .. } | Self::Blank { .. } | Self::WrongReceiver { .. } => "not-me",
             Self::ForeignCluster { .. } => "foreign-cluster",
             Self::Replaced { .. } => "replaced",
             Self::Removed { .. } => "removed",
@@ -257,6 +262,10 @@ impl PeerValidator {
         if (envelope.receiver_id, envelope.receiver_instance) == (local.node_id, local.instance) {
             return Ok(());
         }
+        if local.cluster().is_none() && local.replace.is_some() {
+            let expected_node = envelope.receiver_id;
+            return Err(Refusal::Blank { expected_node });
+        }
         if envelope.receiver_id != local.node_id {
             return Err(Refusal::OtherNode {
                 node: local.node_id,
@@ -268,10 +277,10 @@ impl PeerValidator {
             instance: local.instance,
             expected_instance: envelope.receiver_instance,
         };
-        if local.cluster().is_none() && local.replace.is_none() {
+        if local.cluster().is_none() {
             // This may be the member whose data directory was lost, or a new node at the address of another
             // cluster's dead one. The sender cannot tell which, so this node keeps waiting.
-            tracing::error!(cluster = %envelope.cluster, %refusal, "another cluster takes this node for one of its members");
+            tracing::error!(cluster = %envelope.cluster, %refusal, "a cluster takes this node for one of its members");
             local.set_why_no_part(Some(format!(
                 "this node belongs to no cluster yet; cluster {} takes it for a member: {refusal}",
                 envelope.cluster

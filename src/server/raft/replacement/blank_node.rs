@@ -81,7 +81,8 @@ fn describe_wait(local: &LocalNode, settings: &ReplaceSettings, list: &MemberLis
     match predecessor(local, list) {
         Some(old) if settings.is_automatic => format!(
             "the leader to replace node {old} by it, as node {id}. This needs a majority of the nodes with their \
-             data directories, and {} s without an answer of node {old}",
+             data directories, and {} s without an answer of node {old}. If the majority is lost, see \"Lost disks\" in \
+             docs/repairing-a-cluster.md",
             SILENCE_MIN.as_secs()
         ),
         Some(old) => format!(

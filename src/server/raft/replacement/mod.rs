@@ -19,7 +19,7 @@ use std::{
 };
 
 use super::{
-    ChangeError, Role,
+    ChangeError, ClusterContact, Role,
     leader_view::{LeaderView, refusal},
     member_checks::Answers,
     network::hello,
@@ -96,6 +96,10 @@ impl RaftNode {
         let view = self.recent_view()?;
         let record = view.members.nodes.get(&node_id);
         let record = record.ok_or(ChangeError::NoSuchNode(node_id))?;
+        if self.contact(self.inner.local.now().into_std()) == ClusterContact::NoQuorum {
+            let what = "a majority of the nodes (if it is lost, see \"Lost disks\" in docs/repairing-a-cluster.md)";
+            return Ok(Replacement::WaitingFor(what.to_owned()));
+        }
         let address = &record.peer_address;
         let (mut answers, answer) = tokio::join!(
             self.ask_members(&view),
