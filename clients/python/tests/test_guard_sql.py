@@ -123,3 +123,8 @@ def test_guards_load_no_grpc():
     code = "import sys, fencepost.guard; assert not {'grpc', 'google.protobuf'} & {*sys.modules}"
     variables = os.environ | {"PYTHONPATH": os.pathsep.join(sys.path)}
     subprocess.run([sys.executable, "-c", code], env=variables, check=True)
+
+
+def test_mapping_as_key_is_refused(update):
+    with pytest.raises(InvalidArgumentError, match="key_column"):
+        update(1, {}, key={"id": 1})

@@ -109,6 +109,8 @@ class GuardedTable:
     ) -> tuple[str, tuple[object, ...]]:
         if not hasattr(cursor, "fetchall"):
             raise InvalidArgumentError("cursor", "must be a cursor, such as connection.cursor()")
+        if isinstance(key, Mapping):
+            raise InvalidArgumentError("key", "must be the value of key_column, not a mapping")
         if key is None:
             raise InvalidArgumentError("key", "must not be None")
         _validate.token("token", token)
