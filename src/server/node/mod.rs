@@ -86,7 +86,7 @@ pub struct Node {
 /// it again, here with all of Raft.
 impl Node {
     /// Starts a node. It forms, joins or rejoins its cluster in the background. Until a leader is
-    /// known, calls fail with `NO_LEADER`. Only [`run`] lets a node replace a member.
+    /// known, calls fail with `NO_LEADER`. Only [`run()`] lets a node replace a member.
     ///
     /// # Errors
     ///
