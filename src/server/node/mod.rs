@@ -10,7 +10,7 @@ mod error;
 mod health_monitor;
 mod listeners;
 mod observer;
-mod run;
+mod process;
 
 use std::{
     sync::{Arc, atomic::AtomicBool},
@@ -48,7 +48,7 @@ use super::{
 
 pub use error::{NodeError, NodeErrorKind};
 pub use listeners::{Addresses, Listeners};
-pub use run::run;
+pub use process::run;
 
 /// How long a stopping leader tries to transfer leadership, in addition to the syncs of the election.
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(2);
@@ -86,7 +86,7 @@ pub struct Node {
 /// it again, here with all of Raft.
 impl Node {
     /// Starts a node. It forms, joins or rejoins its cluster in the background. Until a leader is
-    /// known, calls fail with `NO_LEADER`. Only [`run()`] lets a node replace a member.
+    /// known, calls fail with `NO_LEADER`. Only [`run`] lets a node replace a member.
     ///
     /// # Errors
     ///
