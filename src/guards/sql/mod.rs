@@ -36,6 +36,10 @@
 //! The guarded statement, or [`GuardTable::fenced`], must come before the transaction's first read: another
 //! holder may have changed what was read earlier, and no token can detect that. [`RowWrite::expect_version`]
 //! can, for a row that has a version.
+#![cfg_attr(
+    not(any(feature = "sqlite", feature = "postgres", feature = "mysql")),
+    allow(dead_code, unused_macros, reason = "only the drivers run statements")
+)]
 
 mod begin;
 mod dialect;
