@@ -7,7 +7,10 @@ use fencepost_testing::{
     waiting::{TIMEOUT, eventually},
 };
 
-use crate::{lost_volumes::wait_until_not_ready, startup_errors::with_flag};
+use crate::{
+    lost_volumes::wait_until_not_ready, node_replacement::run_named_command,
+    startup_errors::with_flag,
+};
 
 /// rqlite#695: the connections to the wrong nodes are healthy, so nothing else would end them.
 async fn swap_addresses(mut cluster: Cluster) {
@@ -100,13 +103,6 @@ async fn start_moved(cluster: &mut Cluster, node: u64, to: u64) -> String {
     let arguments = with_flag(cluster.initial_member_args(node), "peer-listen", address);
     cluster.start_with(node, &with_flag(arguments, "peer-advertise", address));
     wait_until_not_ready(cluster, node, "new peer address").await
-}
-
-async fn run_named_command(cluster: &Cluster, message: &str) {
-    let command = message.split('`').nth(1).unwrap();
-    let arguments: Vec<_> = command.split(' ').skip(1).collect();
-    let output = cluster.run_command(&arguments).await;
-    assert!(output.status.success(), "{command}: {output:?}");
 }
 
 /// Follows "Changing addresses" in docs/repairing-a-cluster.md.

@@ -11,7 +11,10 @@ use fencepost_testing::{
     waiting::{TIMEOUT, eventually},
 };
 
-use crate::startup_errors::{IDENTITY, run_until_exit, with_flag};
+use crate::{
+    node_replacement::{printed_commands, run_named_command},
+    startup_errors::{IDENTITY, run_until_exit, with_flag},
+};
 
 const SHORT_SILENCE: Duration = Duration::from_secs(1);
 
@@ -264,8 +267,8 @@ async fn without_the_setting_a_blank_node_waits_for_the_command_that_it_names() 
     let text = wait_until_not_ready(&cluster, lost, "replace-node").await;
     tokio::time::sleep(3 * SHORT_SILENCE).await;
     assert_eq!(cluster.members(leader).await, Some((vec![1, 2, 3], vec![])));
-    let command = text.split('`').nth(1).unwrap();
-    let mut arguments: Vec<_> = command.split(' ').skip(1).collect();
+    let command = printed_commands(&text).remove(0);
+    let mut arguments: Vec<_> = command.iter().map(String::as_str).collect();
     arguments.extend(["--output", "json"]);
     let replaced = cluster.run_command(&arguments).await;
     let json: serde_json::Value = serde_json::from_slice(&replaced.stdout).unwrap();
@@ -296,10 +299,7 @@ async fn a_blank_node_at_a_new_address_is_added_with_the_command_that_it_names()
         &with_flag(cluster.initial_member_args(4), "peers", peers),
     );
     let text = wait_until_not_ready(&cluster, 4, "add-node 6").await;
-    let command = text.split('`').nth(3).unwrap();
-    let arguments: Vec<_> = command.split(' ').skip(1).collect();
-    let added = cluster.run_command(&arguments).await;
-    assert!(added.status.success(), "{added:?}");
+    run_named_command(&cluster, &text).await;
     eventually("the node votes", TIMEOUT, async || {
         (cluster.members(leader).await?.0 == [1, 2, 3, 6]).then_some(())
     })

@@ -44,7 +44,7 @@ async fn grant(cluster: &Cluster, resource: &str) -> u64 {
 }
 
 /// The `fencepost` commands between backticks, in order.
-fn printed_commands(log: &str) -> Vec<Vec<String>> {
+pub(crate) fn printed_commands(log: &str) -> Vec<Vec<String>> {
     let quoted = log.split('`').skip(1).step_by(2);
     let commands = quoted.filter_map(|text| text.strip_prefix("fencepost "));
     commands
@@ -175,6 +175,13 @@ async fn one_command_removes_a_leader() {
         "a removed node does not start again"
     );
     assert!(grant(&cluster, "after").await > first);
+}
+
+/// Runs the first command that a message names, which must succeed.
+pub(crate) async fn run_named_command(cluster: &Cluster, message: &str) {
+    let command = printed_commands(message).remove(0);
+    let arguments: Vec<_> = command.iter().map(String::as_str).collect();
+    run_command(cluster, &arguments).await;
 }
 
 async fn run_command(cluster: &Cluster, arguments: &[&str]) {

@@ -26,7 +26,7 @@ const FILES: [&str; 6] = [
     "log.sled/db",
 ];
 
-/// Runs `body` in a process of its own, without the privileges of root.
+/// Runs `body` in a separate process, without the privileges of root.
 fn in_child(test: &str, body: fn()) {
     if worker::role().is_some() {
         return body();
