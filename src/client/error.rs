@@ -137,6 +137,12 @@ impl Error {
         }))
     }
 
+    /// The error for input that the client refuses before it sends anything.
+    pub(crate) fn invalid(operation: &'static str, field: &str, limit: String) -> Self {
+        let field = field.to_owned();
+        Self::new(operation, ErrorKind::Invalid { field, limit })
+    }
+
     pub(crate) fn with_effect(mut self, effect: bool) -> Self {
         self.0.effect = effect;
         self

@@ -20,7 +20,8 @@
 //! # }
 //! ```
 //!
-//! Programs without async code use [`BlockingClient`].
+//! [`Client::hold_slot`] holds one slot of a semaphore, and [`Client::hold_all`] several resources. Programs without
+//! async code use [`BlockingClient`].
 //!
 //! The resource must reject stale tokens. `fencepost-guards` has guards for databases, files and services.
 //!
@@ -107,7 +108,10 @@ pub use cluster::ClusterMismatch;
 pub use connections::Connector;
 pub use cursor::{Cursor, CursorError};
 pub use error::{Cause, Error, ErrorKind};
-pub use hold::{CurrentHolder, HeldLock, Hold, HoldError, Holders, LockLost, LossReason};
+pub use hold::{
+    CurrentHolder, HeldLock, HeldLocks, Hold, HoldAll, HoldError, HoldSlot, Holders, LockLost,
+    LossReason,
+};
 pub use holder::process_holder;
 pub use options::Options;
 pub use outcome::{

@@ -3,6 +3,7 @@
 use fencepost_core::grant::{EndedHow, LeftHow};
 use fencepost_core::resource::ResourceName;
 
+use super::lost::{LockLost, LossReason};
 use crate::{EndedGrant, Error, HeldBy};
 
 /// Why a [`Hold`](super::Hold) did not result in a lock.
@@ -38,6 +39,25 @@ pub enum HoldError {
 }
 
 impl HoldError {
+    /// The error for a lock that was lost before the caller received it.
+    pub(super) fn ended_early(lost: LockLost) -> Self {
+        let how = match lost.reason {
+            LossReason::Ended(how) => how,
+            // The lease is short, and nothing has extended it.
+            _ => EndedHow::Expired,
+        };
+        let token = lost.token;
+        Self::Ended {
+            resource: lost.resource,
+            grant: EndedGrant { token, how },
+        }
+    }
+
+    /// Returns whether the caller certainly has no grant, and may get one by waiting.
+    pub(super) fn is_refusal(&self) -> bool {
+        matches!(self, Self::HeldByOther { .. }) || self.has_missed_turn()
+    }
+
     /// Returns whether the client has lost its position in the queue, or its turn, because the cluster had no contact
     /// with it for 2 s.
     pub(super) fn has_missed_turn(&self) -> bool {

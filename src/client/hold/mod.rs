@@ -1,5 +1,6 @@
 //! Locks that the client keeps alive in the background.
 
+mod all;
 mod error;
 mod handle;
 mod holders;
@@ -8,24 +9,27 @@ mod lease;
 mod lost;
 mod schedule;
 mod sent_ttls;
+mod slots;
 
+pub use all::{HeldLocks, HoldAll};
 pub use error::HoldError;
 pub use handle::HeldLock;
 pub use holders::{CurrentHolder, Holders};
 pub(super) use keeper::LeaseKeeper;
 pub use lost::{LockLost, LossReason};
+pub use slots::HoldSlot;
 
 use std::fmt;
 use std::pin::Pin;
 use std::time::Duration;
 
-use fencepost_core::grant::{EndedHow, Ttl};
+use fencepost_core::grant::Ttl;
 use fencepost_core::resource::{Holder, ResourceName};
 use tokio::runtime::Handle;
 use tracing::{info, warn};
 
 use super::clock::BootInstant;
-use super::outcome::{AcquireOutcome, AcquiredGrant, EndedGrant};
+use super::outcome::{AcquireOutcome, AcquiredGrant};
 use super::{Client, Error};
 
 /// The shortest remaining wait for which the client rejoins the queue.
@@ -55,6 +59,15 @@ enum HolderChoice {
     Unique(Option<Holder>),
     /// Exactly this name.
     TakeOver(Holder),
+}
+
+impl HolderChoice {
+    fn choose(&self, client: &Client) -> Holder {
+        match self {
+            Self::Unique(name) => client.unique_holder(name.as_ref()),
+            Self::TakeOver(holder) => holder.clone(),
+        }
+    }
 }
 
 impl Client {
@@ -168,10 +181,7 @@ impl Hold {
     }
 
     fn choose_holder(&self) -> Holder {
-        match &self.holder {
-            HolderChoice::Unique(name) => self.client.unique_holder(name.as_ref()),
-            HolderChoice::TakeOver(holder) => holder.clone(),
-        }
+        self.holder.choose(&self.client)
     }
 
     /// Acquires the resource as `holder`. Rejoins the queue if the client has lost its position or its turn. If the
@@ -229,21 +239,8 @@ impl Hold {
 /// Waits for the first renewal if the start of the lease is not known, because the grant came from the queue or its
 /// response was repeated. Until then, the lease may have expired unnoticed.
 async fn claim(lock: HeldLock) -> Result<HeldLock, HoldError> {
-    let Err(lost) = lock.claimed().await else {
-        return Ok(lock);
-    };
-    let how = match lost.reason() {
-        LossReason::Ended(how) => how,
-        // The lease is short, and nothing has extended it.
-        _ => EndedHow::Expired,
-    };
-    Err(HoldError::Ended {
-        resource: lock.resource().clone(),
-        grant: EndedGrant {
-            token: lock.token(),
-            how,
-        },
-    })
+    lock.claimed().await.map_err(HoldError::ended_early)?;
+    Ok(lock)
 }
 
 impl IntoFuture for Hold {

@@ -6,6 +6,7 @@ mod names;
 mod release;
 mod renew;
 mod shortest_ttl;
+mod slots;
 mod waiting;
 
 use std::sync::Arc;

@@ -1,0 +1,212 @@
+//! Several resources, held together.
+//!
+//! The client acquires them one after the other, in the order of their UTF-8 bytes. Clients in all languages use this
+//! order, so no two such holds wait for each other.
+
+use std::collections::BTreeSet;
+use std::fmt;
+use std::pin::Pin;
+use std::time::Duration;
+
+use fencepost_core::grant::Ttl;
+use fencepost_core::resource::{Holder, ResourceName};
+use futures_util::future::{join_all, select_all};
+
+use super::{HeldLock, HoldError, HolderChoice, LockLost};
+use crate::{Client, Error, ReleaseOutcome};
+
+/// The most resources of one hold. It blocks each of them while it acquires the later ones.
+const RESOURCES_MAX: usize = 64;
+
+/// A request to hold several resources; see [`Client::hold_all`]. Await it.
+#[derive(Clone)]
+#[must_use = "a hold does nothing unless awaited"]
+pub struct HoldAll {
+    client: Client,
+    resources: BTreeSet<ResourceName>,
+    holder: HolderChoice,
+    ttl: Ttl,
+    wait: Duration,
+}
+
+/// The locks of [`Client::hold_all`]. If one is lost, the whole hold is lost. The others are still renewed until you
+/// release them, so stop the work first.
+#[derive(Debug)]
+#[must_use = "dropping the locks releases them"]
+pub struct HeldLocks {
+    /// Sorted by resource. Users never see it empty.
+    locks: Vec<HeldLock>,
+}
+
+impl Client {
+    /// Holds all of `resources` (1 to 64), or none. Their order and duplicates do not matter, and two such holds
+    /// cannot deadlock.
+    ///
+    /// ```no_run
+    /// # use std::time::Duration;
+    /// # async fn example(client: fencepost::Client) -> Result<(), Box<dyn std::error::Error>> {
+    /// let accounts = ["accounts/7".parse()?, "accounts/3".parse()?];
+    /// let held = client.hold_all(&accounts).wait(Duration::from_secs(60)).await?;
+    /// for lock in held.locks() {
+    ///     println!("send {} with every write to {}", lock.token(), lock.resource());
+    /// }
+    /// held.release().await?;
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
+    /// **Each resource has its own token.** Present all of them in one transaction, in the order of
+    /// [`HeldLocks::locks`], and roll back if a guard refuses one.
+    ///
+    /// The grants are not atomic: while the hold waits for one resource, it blocks the earlier ones. An error names the
+    /// resource that could not be held.
+    pub fn hold_all(&self, resources: &[ResourceName]) -> HoldAll {
+        HoldAll {
+            client: self.clone(),
+            resources: resources.iter().cloned().collect(),
+            holder: HolderChoice::Unique(None),
+            ttl: Ttl::default(),
+            wait: Duration::ZERO,
+        }
+    }
+}
+
+impl HoldAll {
+    /// The duration of each lease; see [`Hold::ttl`](super::Hold::ttl).
+    pub fn ttl(mut self, ttl: Ttl) -> Self {
+        self.ttl = ttl;
+        self
+    }
+
+    /// Waits for at most `wait` for all resources together, up to 24 h. Zero, the default, does not wait.
+    pub fn wait(mut self, wait: Duration) -> Self {
+        self.wait = wait;
+        self
+    }
+
+    /// Begins the holder name with `name`; see [`Hold::named`](super::Hold::named).
+    pub fn named(mut self, name: &Holder) -> Self {
+        self.holder = HolderChoice::Unique(Some(name.clone()));
+        self
+    }
+
+    /// Acquires the resources as exactly `holder`; see [`Hold::take_over`](super::Hold::take_over).
+    pub fn take_over(mut self, holder: &Holder) -> Self {
+        self.holder = HolderChoice::TakeOver(holder.clone());
+        self
+    }
+
+    async fn run(self) -> Result<HeldLocks, HoldError> {
+        if !(1..=RESOURCES_MAX).contains(&self.resources.len()) {
+            let limit = format!("it needs 1 to {RESOURCES_MAX} different names");
+            return Err(Error::invalid("hold_all", "resources", limit).into());
+        }
+        let mut held = HeldLocks { locks: Vec::new() };
+        match self.acquire_into(&mut held).await {
+            Ok(()) => Ok(held),
+            Err(error) => {
+                // After a failed release, the lease expires.
+                let _ = held.release().await;
+                Err(error)
+            }
+        }
+    }
+
+    async fn acquire_into(&self, held: &mut HeldLocks) -> Result<(), HoldError> {
+        let holder = self.holder.choose(&self.client);
+        let (start, mut wait) = (self.client.now(), self.wait);
+        for resource in &self.resources {
+            let hold = self.client.hold(resource).ttl(self.ttl).wait(wait);
+            let lock = held.while_held(hold.acquire(&holder)).await;
+            held.locks.push(lock.map_err(HoldError::ended_early)??);
+            wait = self.wait.saturating_sub(self.client.now().since(start));
+        }
+        held.check().map_err(HoldError::ended_early)
+    }
+}
+
+impl IntoFuture for HoldAll {
+    type Output = Result<HeldLocks, HoldError>;
+    type IntoFuture = Pin<Box<dyn Future<Output = Self::Output> + Send>>;
+
+    /// Dropping the future is safe: the client leaves the queue, and releases what it has acquired.
+    fn into_future(self) -> Self::IntoFuture {
+        Box::pin(self.run())
+    }
+}
+
+impl fmt::Debug for HoldAll {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("HoldAll")
+            .field("resources", &self.resources)
+            .field("holder", &self.holder)
+            .field("ttl", &self.ttl)
+            .field("wait", &self.wait)
+            .finish_non_exhaustive()
+    }
+}
+
+impl HeldLocks {
+    /// The locks, sorted by resource.
+    pub fn locks(&self) -> &[HeldLock] {
+        &self.locks
+    }
+
+    /// The lock of `resource`, if it is one of the held resources.
+    #[must_use]
+    pub fn get(&self, resource: &ResourceName) -> Option<&HeldLock> {
+        self.locks.iter().find(|lock| lock.resource() == resource)
+    }
+
+    /// Separates the locks, for example to release one early. They are sorted by resource.
+    #[must_use = "dropping the locks releases them"]
+    pub fn into_locks(self) -> Vec<HeldLock> {
+        self.locks
+    }
+
+    /// Checks the clock: returns an error if any lock is lost.
+    ///
+    /// # Errors
+    ///
+    /// The loss of the first such lock.
+    pub fn check(&self) -> Result<(), LockLost> {
+        self.locks.iter().try_for_each(HeldLock::check)
+    }
+
+    /// Completes when any lock is lost; see [`HeldLock::lost`].
+    pub fn lost(&self) -> impl Future<Output = LockLost> + Send + use<> {
+        let losses = self.locks.iter().map(|lock| Box::pin(lock.lost()));
+        let losses: Vec<_> = losses.collect();
+        async move {
+            if losses.is_empty() {
+                return std::future::pending().await;
+            }
+            select_all(losses).await.0
+        }
+    }
+
+    /// Runs `work` while all locks are held, and drops it when one is lost.
+    ///
+    /// # Errors
+    ///
+    /// As [`HeldLock::while_held`].
+    pub async fn while_held<W: Future>(&self, work: W) -> Result<W::Output, LockLost> {
+        tokio::select! {
+            biased;
+            lost = self.lost() => Err(lost),
+            output = work => Ok(output),
+        }
+    }
+
+    /// Releases all locks, and returns the outcomes in the order of [`locks`](Self::locks). If the future is dropped,
+    /// the releases continue in the background.
+    ///
+    /// # Errors
+    ///
+    /// The first release for which no node answered in time. The others are still sent, and that lease expires.
+    pub async fn release(self) -> Result<Vec<ReleaseOutcome>, Error> {
+        // The last one first, so that the next holder of the first finds the others free.
+        let outcomes = join_all(self.locks.into_iter().rev().map(HeldLock::release)).await;
+        outcomes.into_iter().rev().collect()
+    }
+}
