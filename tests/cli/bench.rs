@@ -110,6 +110,22 @@ async fn hand_overs_are_counted_and_in_order() {
 }
 
 #[tokio::test]
+async fn hand_overs_of_slots_are_measured_and_leave_no_lock() {
+    let (_turn, cluster) = cluster_for_load().await;
+    let endpoints = cluster.endpoints();
+    let run = async |args: &str| {
+        let args = format!("{args} --endpoints {endpoints} --timeout 50s -o json");
+        let run = fencepost(&args.split(' ').collect::<Vec<_>>()).await;
+        assert_eq!(run.code, Some(0), "{args}: {}", run.stderr);
+        run
+    };
+    let report = run("bench slots --slots 2 --waiters 3 --duration 1s").await;
+    check_latency(&report.json()["handover_us"]);
+    let held = run("list").await.stdout;
+    assert!(!held.contains("/slots/0"), "{held}");
+}
+
+#[tokio::test]
 async fn renewals_are_counted_per_lease() {
     let (_turn, cluster) = cluster_for_load().await;
     let args = "keep-alive --streams 2 --in-flight 2 --per-message 50 --duration 1s --warm-up 0s";

@@ -16,6 +16,7 @@ mod load;
 mod order;
 mod progress;
 mod report;
+mod slots;
 mod stats;
 mod usage;
 
@@ -68,6 +69,8 @@ enum Scenario {
     Inspect(load::CallArgs),
     /// Pass one resource from client to client, and check that the queue is in order
     Handover(handover::Args),
+    /// Pass the slots of a semaphore from client to client, and measure the delay
+    Slots(slots::Args),
     /// Renew leases, and count the renewals per second
     KeepAlive(keep_alive::Args),
     /// Hold many leases, and measure how much slower other calls get
@@ -89,6 +92,7 @@ pub(crate) fn run(args: &Args, options: &connection::Options) -> exit::CommandRe
             Some(Scenario::Renew(args)) => calls::run(Operation::Renew, args, options).await,
             Some(Scenario::Inspect(args)) => calls::run(Operation::Inspect, args, options).await,
             Some(Scenario::Handover(args)) => handover::run(args, options).await,
+            Some(Scenario::Slots(args)) => slots::run(args, options).await,
             Some(Scenario::KeepAlive(args)) => keep_alive::run(args, options).await,
             Some(Scenario::Expire(args)) => expire::run(args, options).await,
             Some(Scenario::Churn(args)) => churn::run(args, options).await,
