@@ -37,6 +37,23 @@ pub enum Command {
 }
 
 impl Command {
+    /// Returns when the leader proposed the command, in milliseconds since 1970 on its wall clock. `None` for
+    /// `RaiseFloor`, whose stamp may be ahead of the clock.
+    #[must_use]
+    pub const fn proposed_at_ms(&self) -> Option<u64> {
+        match self {
+            Self::Acquire(acquire) => Some(acquire.stamped_at_ms),
+            Self::Renew(renew) => Some(renew.stamped_at_ms),
+            Self::Release(release) => Some(release.stamped_at_ms),
+            Self::Expire(expire) => Some(expire.stamped_at_ms),
+            Self::Revoke(revoke) => Some(revoke.stamped_at_ms),
+            Self::RaiseFloor(_) => None,
+            Self::Withdraw(withdraw) => Some(withdraw.stamped_at_ms),
+            Self::Promote(promote) => Some(promote.stamped_at_ms),
+            Self::Admit(admit) => Some(admit.stamped_at_ms),
+        }
+    }
+
     /// Returns the name used in logs and metrics.
     #[must_use]
     pub const fn name(&self) -> &'static str {

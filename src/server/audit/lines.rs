@@ -18,6 +18,9 @@ const VERSION: u32 = 1;
 /// A snapshot line lists its grants or marks only if there are at most this many.
 const LISTED_MAX: usize = 1_000;
 
+/// The end of the year 9999, after which formatting a time fails.
+const RFC3339_MS_MAX: u64 = 253_402_300_799_999;
+
 /// The fields that all lines begin with.
 pub(super) struct LineHeader {
     at: LogId,
@@ -77,7 +80,8 @@ pub(super) fn call(out: &mut Vec<u8>, call: &CallRecord<'_>, left_out: u64, now_
 }
 
 fn rfc3339(unix_ms: u64) -> String {
-    let time = SystemTime::UNIX_EPOCH + Duration::from_millis(unix_ms);
+    // The stamp of a command comes from another node, and may be any number.
+    let time = SystemTime::UNIX_EPOCH + Duration::from_millis(unix_ms.min(RFC3339_MS_MAX));
     humantime::format_rfc3339_millis(time).to_string()
 }
 
@@ -133,6 +137,9 @@ pub(super) fn entry(out: &mut Vec<u8>, head: &LineHeader, kind: &AppliedRecordKi
             events,
         } => {
             let mut line = head.line("entry");
+            if let Some(at_ms) = command.proposed_at_ms() {
+                line.insert("proposed_at".to_owned(), json!(rfc3339(at_ms)));
+            }
             line.insert("command".to_owned(), command_json(command));
             line.insert("outcome".to_owned(), outcome_json(outcome));
             line.insert("events".to_owned(), events.iter().map(event_json).collect());
@@ -325,6 +332,8 @@ mod tests {
         assert_eq!((&line["term"], &line["index"]), (&json!(3), &json!(4)));
         assert_eq!(line["hash"], "0f".repeat(32));
         assert_eq!(line["at"], "1970-01-01T00:00:01.000Z");
+        assert_eq!(line["proposed_at"], "1970-01-01T00:00:00.005Z");
+        assert_eq!(rfc3339(u64::MAX), "9999-12-31T23:59:59.999Z");
         assert_eq!(line["command"]["op"], "acquire");
         assert_eq!(line["command"]["request_id"], "ab".repeat(16));
         assert_eq!(line["outcome"]["result"], "granted");
