@@ -25,6 +25,11 @@ pub(super) fn required<T>(part: Option<T>, name: &'static str) -> Result<T, Deco
     part.ok_or_else(|| DecodeError(format!("{name} is missing")))
 }
 
+/// Returns the token of the next page; `None` on the last one.
+pub(super) fn next_page(token: String) -> Option<String> {
+    Some(token).filter(|token| !token.is_empty())
+}
+
 pub(super) fn ended(wire: v1::Ended) -> Result<EndedGrant, DecodeError> {
     Ok(EndedGrant {
         token: convert::token(wire.token)?,

@@ -122,6 +122,13 @@ pub enum Cause {
         /// What the node waits for, as a sentence; empty if it did not say.
         why: String,
     },
+    /// The node or its leader is too old for the call.
+    Unsupported {
+        /// The node.
+        address: Address,
+        /// Which of them lacks the call, as a part of a sentence.
+        why: String,
+    },
 }
 
 impl Error {
@@ -209,6 +216,12 @@ impl Error {
         self.0.effect
     }
 
+    /// Returns whether the node or its leader is too old for the call.
+    #[must_use]
+    pub fn is_unsupported(&self) -> bool {
+        matches!(self.0.cause, Some(Cause::Unsupported { .. }))
+    }
+
     /// How often the client sent the request.
     #[must_use]
     pub fn attempts(&self) -> u32 {
@@ -234,7 +247,11 @@ impl fmt::Display for Error {
         write!(f, "{}: ", inner.operation.replace('_', "-"))?;
         if let (
             ErrorKind::BadAnswer,
-            Some(cause @ (Cause::WrongPort { .. } | Cause::TlsFailed { .. })),
+            Some(
+                cause @ (Cause::WrongPort { .. }
+                | Cause::TlsFailed { .. }
+                | Cause::Unsupported { .. }),
+            ),
         ) = (&inner.kind, &inner.cause)
         {
             return cause.fmt(f);
@@ -307,6 +324,9 @@ impl fmt::Display for Cause {
                 write!(f, "the call to {address} failed: {detail}")
             }
             Self::TlsFailed { address, why } => write!(f, "{address} {why}"),
+            Self::Unsupported { address, why } => {
+                write!(f, "{address} does not have this call: {why}")
+            }
             Self::BadAnswer { detail } => f.write_str(detail),
             Self::WrongPort { address } => write!(
                 f,
@@ -332,6 +352,7 @@ impl Cause {
             | Self::Forming { .. }
             | Self::WrongPort { .. }
             | Self::TlsFailed { .. }
+            | Self::Unsupported { .. }
             | Self::BadAnswer { .. } => 2,
         }
     }

@@ -74,9 +74,11 @@ mod convert;
 mod cursor;
 mod error;
 mod feedback;
+mod history;
 mod hold;
 mod holder;
 mod legacy;
+mod locks;
 mod method;
 mod options;
 mod outcome;
@@ -108,11 +110,13 @@ pub use cluster::ClusterMismatch;
 pub use connections::Connector;
 pub use cursor::{Cursor, CursorError};
 pub use error::{Cause, Error, ErrorKind};
+pub use history::{GrantEnd, GrantHistory, GrantRecord, GrantStart};
 pub use hold::{
     CurrentHolder, HeldLock, HeldLocks, Hold, HoldAll, HoldError, HoldSlot, Holders, LockLost,
     LossReason,
 };
 pub use holder::process_holder;
+pub use locks::{ContendedPage, Lock, LockCounts, LockDetails, LockPage, Waiter};
 pub use options::Options;
 pub use outcome::{
     AcquireOutcome, AcquiredGrant, EndedGrant, HeldBy, Inspection, LiveGrant, ReleaseOutcome,

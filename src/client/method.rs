@@ -5,7 +5,7 @@ use std::time::Duration;
 use fencepost_proto::v1::pipeline_request::Operation;
 use fencepost_proto::v1::pipeline_response::Answer;
 use fencepost_proto::v1::{
-    self, cluster_client::ClusterClient, guard_client::GuardClient,
+    self, cluster_client::ClusterClient, guard_client::GuardClient, locks_client::LocksClient,
     membership_client::MembershipClient,
 };
 use tokio::time::timeout;
@@ -149,4 +149,12 @@ calls! {
     AdmitOnce = admit(AdmitRequest) -> AdmitResponse, Never;
     HighWater = high_water(HighWaterRequest) -> HighWaterResponse, ReadOnly;
     Report = report(ReportRequest) -> ReportResponse, ReadOnly;
+}
+
+calls! {
+    LocksClient:
+    Describe = describe(DescribeRequest) -> DescribeResponse, ReadOnly;
+    ListLocks = list_locks(ListLocksRequest) -> ListLocksResponse, ReadOnly;
+    ListContended = list_contended(ListContendedRequest) -> ListContendedResponse, ReadOnly;
+    History = history(HistoryRequest) -> HistoryResponse, ReadOnly;
 }

@@ -76,7 +76,7 @@ impl Client {
             let grants = response.grants.into_iter().map(convert::grant);
             Ok(Page {
                 grants: grants.collect::<Result<_, _>>()?,
-                next: Some(response.next_page_token).filter(|token| !token.is_empty()),
+                next: convert::next_page(response.next_page_token),
             })
         };
         self.call::<List, _>(request, decode).await

@@ -143,6 +143,10 @@ impl Shared {
             }
             return node_error(&failure, address);
         }
+        // The node is healthy, and its other calls work.
+        if status.code() == Code::Unimplemented && !self.is_wrong_port(status) {
+            return unsupported(status, address);
+        }
         view.router.mark_unreachable(address, now);
         self.connections.leave(address, sent, now);
         let address = address.clone();
@@ -170,16 +174,6 @@ impl Shared {
             // It knows none of our calls, so none can have had an effect.
             return AttemptError {
                 cause: Cause::WrongPort { address },
-                outcome_unknown: false,
-                next: NextStep::Fail(ErrorKind::BadAnswer),
-            };
-        }
-        if status.code() == Code::Unimplemented {
-            let why = Some(status.message()).filter(|message| !message.is_empty());
-            let why = why.unwrap_or("its version is older than this client's");
-            let detail = format!("{address} does not have this call: {why}");
-            return AttemptError {
-                cause: Cause::BadAnswer { detail },
                 outcome_unknown: false,
                 next: NextStep::Fail(ErrorKind::BadAnswer),
             };
@@ -220,6 +214,19 @@ fn unconfirmed_address(address: &Address) -> AttemptError {
         },
         outcome_unknown: false,
         next: NextStep::TryNextNode,
+    }
+}
+
+fn unsupported(status: &Status, address: &Address) -> AttemptError {
+    let why = Some(status.message()).filter(|message| !message.is_empty());
+    let why = why.unwrap_or("its version is older than this client's");
+    AttemptError {
+        cause: Cause::Unsupported {
+            address: address.clone(),
+            why: why.to_owned(),
+        },
+        outcome_unknown: false,
+        next: NextStep::Fail(ErrorKind::BadAnswer),
     }
 }
 

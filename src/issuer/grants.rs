@@ -115,13 +115,23 @@ impl Grants {
         prefix: &'b str,
         after: Option<&'b str>,
     ) -> impl Iterator<Item = &'a Grant> + use<'a, 'b> {
+        let tokens = self.tokens(prefix, after);
+        tokens.filter_map(|token| self.get(token).map(|live| &live.grant))
+    }
+
+    /// Returns the tokens of the grants in [`list`](Self::list).
+    pub(super) fn tokens<'a, 'b>(
+        &'a self,
+        prefix: &'b str,
+        after: Option<&'b str>,
+    ) -> impl Iterator<Item = TokenValue> + use<'a, 'b> {
         let start = match after {
             Some(after) if after >= prefix => Bound::Excluded(after),
             _ => Bound::Included(prefix),
         };
         let names = self.by_resource.range::<str, _>((start, Bound::Unbounded));
         let matching = names.take_while(move |(name, _)| name.as_str().starts_with(prefix));
-        matching.filter_map(|(_, token)| self.get(*token).map(|live| &live.grant))
+        matching.map(|(_, token)| *token)
     }
 }
 

@@ -106,6 +106,13 @@ impl LeaseClock {
         Some(Duration::from_nanos(at.saturating_sub(self.nanos(now))))
     }
 
+    /// Returns the remaining time of a wait: zero if it is overdue, `None` if it does not exist.
+    #[must_use]
+    pub fn remaining_wait(&self, request: &RequestKey, now: Instant) -> Option<Duration> {
+        let (at, ()) = self.waits.by_key.get(request)?;
+        Some(Duration::from_nanos(at.saturating_sub(self.nanos(now))))
+    }
+
     /// Returns the number of leases.
     #[must_use]
     pub fn len(&self) -> usize {

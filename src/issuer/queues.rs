@@ -4,6 +4,7 @@
 //! same holder replaces the old one and keeps its position. The machine decides who is granted.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::ops::Bound;
 
 use fencepost_core::grant::Ttl;
 use fencepost_core::resource::{Holder, ResourceName};
@@ -212,6 +213,17 @@ impl Queues {
     /// Returns the resources that have a queue and no live grant, sorted by name.
     pub(super) fn free(&self) -> impl ExactSizeIterator<Item = &ResourceName> {
         self.free.iter()
+    }
+
+    /// Returns the length of each queue whose resource starts with `prefix`, sorted by name.
+    pub(super) fn lengths<'a, 'b>(
+        &'a self,
+        prefix: &'b str,
+    ) -> impl Iterator<Item = (&'a ResourceName, u32)> + use<'a, 'b> {
+        let from_prefix = (Bound::Included(prefix), Bound::Unbounded);
+        let queues = self.by_resource.range::<str, _>(from_prefix);
+        let matching = queues.take_while(move |(name, _)| name.as_str().starts_with(prefix));
+        matching.map(|(name, queue)| (name, to_u32(queue.order.len())))
     }
 
     pub(super) fn last_resource(&self) -> Option<&ResourceName> {

@@ -59,7 +59,7 @@ fn generated_code_matches_the_protocol_files() {
     for (package, files, home) in [
         (
             "fencepost.v1",
-            &["issuer", "cluster", "guard"][..],
+            &["issuer", "cluster", "guard", "locks"][..],
             "src/proto/generated",
         ),
         ("fencepost.peer.v1", &["raft"], "src/server/generated"),

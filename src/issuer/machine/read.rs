@@ -147,6 +147,12 @@ impl Machine {
         self.grants.len()
     }
 
+    /// Counts the live grants of resources whose names start with `prefix`, up to `max`.
+    #[must_use]
+    pub fn count_grants(&self, prefix: &str, max: usize) -> usize {
+        self.grants.tokens(prefix, None).take(max).count()
+    }
+
     /// Returns the memory charged for live grants and waiters, limited by [`Bounds::grants_bytes_max`].
     #[must_use]
     pub fn grants_bytes(&self) -> u64 {
@@ -176,6 +182,23 @@ impl Machine {
         self.queues
             .waiters_of(resource)
             .map(|queued| &queued.waiter)
+    }
+
+    /// Returns the queue of a resource in order, each waiter with the index of the entry that started its wait.
+    ///
+    /// The indexes increase along the queue, except where a newer request has replaced that of the same holder.
+    pub fn waits_for(&self, resource: &ResourceName) -> impl Iterator<Item = (&Waiter, u64)> {
+        let waiters = self.queues.waiters_of(resource);
+        waiters.map(|queued| (&queued.waiter, queued.first_index))
+    }
+
+    /// Returns the resources that have a queue and whose names start with `prefix`, sorted by name, with the
+    /// lengths of their queues.
+    pub fn queue_lens<'a, 'b>(
+        &'a self,
+        prefix: &'b str,
+    ) -> impl Iterator<Item = (&'a ResourceName, u32)> + use<'a, 'b> {
+        self.queues.lengths(prefix)
     }
 
     /// Returns all waiters, sorted by resource name and then by position in the queue.

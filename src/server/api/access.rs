@@ -40,6 +40,13 @@ fn on(right: Right, resource: &str) -> Permission<'_> {
     }
 }
 
+fn read_prefix(prefix: &str) -> Vec<Permission<'_>> {
+    vec![Permission {
+        right: Right::Read,
+        scope: Scope::Prefix(prefix),
+    }]
+}
+
 fn operate() -> Vec<Permission<'static>> {
     vec![Permission {
         right: Right::Operate,
@@ -111,15 +118,6 @@ impl ControlledRequest for v1::InspectRequest {
     }
 }
 
-impl ControlledRequest for v1::ListRequest {
-    fn permissions(&self) -> Vec<Permission<'_>> {
-        vec![Permission {
-            right: Right::Read,
-            scope: Scope::Prefix(&self.prefix),
-        }]
-    }
-}
-
 impl ControlledRequest for v1::WatchRequest {
     fn permissions(&self) -> Vec<Permission<'_>> {
         let scope = match &self.what {
@@ -145,6 +143,8 @@ macro_rules! requests {
     )*};
 }
 
+requests! { |this| read_prefix(&this.prefix), ListRequest ListLocksRequest ListContendedRequest }
+requests! { |this| vec![on(Right::Read, &this.resource)], DescribeRequest HistoryRequest }
 requests! { |this| vec![on(Right::Admit, &this.resource)], AdmitRequest HighWaterRequest ReportRequest }
 requests! { |this| vec![on(Right::Operate, &this.resource)], RevokeRequest }
 requests! { |_this| operate(), RaiseFloorRequest AddNodeRequest PromoteRequest RemoveNodeRequest TransferLeaderRequest }

@@ -1,8 +1,8 @@
 //! The gRPC services: convert requests to commands, and outcomes to responses.
 //!
 //! [`validate`] checks a request, and [`method`] finds the leader. What the leader does is in `issuer/` for
-//! lock holders, in `guard/` for guards and in `cluster/` for operators. [`services`] lists all methods, and says how
-//! to add one.
+//! lock holders, in `guard/` for guards, in `cluster/` for operators and in `locks/` for dashboards. [`services`] lists
+//! all methods, and says how to add one.
 
 mod access;
 mod call_limit;
@@ -11,6 +11,7 @@ mod deadline;
 mod forwarded;
 mod guard;
 mod issuer;
+mod locks;
 mod malformed;
 mod method;
 mod pipeline;

@@ -10,7 +10,7 @@ use fencepost_proto::{
     V1_DESCRIPTORS,
     v1::{
         cluster_server::ClusterServer, guard_server::GuardServer, issuer_server::IssuerServer,
-        membership_server::MembershipServer,
+        locks_server::LocksServer, membership_server::MembershipServer,
     },
 };
 use fencepost_tls::PortTls;
@@ -123,6 +123,11 @@ fn routes(api: Api, health: HealthService) -> Routes {
         ))
         .add_service(RejectMalformed(
             MembershipServer::new(api.clone())
+                .max_decoding_message_size(REQUEST_BYTES_MAX)
+                .max_encoding_message_size(RESPONSE_BYTES_MAX),
+        ))
+        .add_service(RejectMalformed(
+            LocksServer::new(api.clone())
                 .max_decoding_message_size(REQUEST_BYTES_MAX)
                 .max_encoding_message_size(RESPONSE_BYTES_MAX),
         ))

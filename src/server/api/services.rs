@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use fencepost_proto::v1::{
-    self, cluster_server::Cluster, guard_server::Guard, issuer_server::Issuer,
+    self, cluster_server::Cluster, guard_server::Guard, issuer_server::Issuer, locks_server::Locks,
     membership_server::Membership,
 };
 use tonic::{Request, Response, Status, Streaming, async_trait};
@@ -25,6 +25,7 @@ use super::{
     },
     guard::{Admit, HighWater, Report},
     issuer::{Acquire, Inspect, List, Release, Renew, Withdraw},
+    locks::{Describe, History, ListContended, ListLocks},
     method::Declared,
     pipeline::PipelineResponses,
     watch::{CurrentIndex as Watch, WatchResponses},
@@ -106,6 +107,15 @@ services! {
             ) -> Result<Response<Self::PipelineStream>, Status> {
                 self.open_pipeline(request)
             }
+        }
+    }
+
+    Locks {
+        on_leader {
+            Describe => describe(DescribeRequest) -> DescribeResponse,
+            ListLocks => list_locks(ListLocksRequest) -> ListLocksResponse,
+            ListContended => list_contended(ListContendedRequest) -> ListContendedResponse,
+            History => history(HistoryRequest) -> HistoryResponse,
         }
     }
 

@@ -108,24 +108,26 @@ pub(super) fn inspect(request: &v1::InspectRequest) -> Result<ValidatedInspect, 
 }
 
 pub(super) fn list(request: &v1::ListRequest) -> Result<ValidatedList, Failure> {
-    let prefix = prefix(&request.prefix)?.to_owned();
-    let page_size = match usize::try_from(request.page_size).unwrap_or(usize::MAX) {
-        0 => LIST_PAGE_DEFAULT,
-        size if size <= LIST_PAGE_MAX => size,
+    list_by_name(&request.prefix, request.page_size, &request.page_token)
+}
+
+pub(super) fn list_by_name(text: &str, size: u32, token: &str) -> Result<ValidatedList, Failure> {
+    Ok(ValidatedList {
+        prefix: prefix(text)?.to_owned(),
+        page_size: page_size(size)?,
+        after: page_token(token, "prefix", |token| last_name(token, text))?,
+    })
+}
+
+pub(super) fn page_size(size: u32) -> Result<usize, Failure> {
+    match usize::try_from(size).unwrap_or(usize::MAX) {
+        0 => Ok(LIST_PAGE_DEFAULT),
+        size if size <= LIST_PAGE_MAX => Ok(size),
         size => {
             let limit = format!("1 to {LIST_PAGE_MAX}, or 0 for {LIST_PAGE_DEFAULT}, not {size}");
-            return Err(Failure::invalid("page_size", limit));
+            Err(Failure::invalid("page_size", limit))
         }
-    };
-    let after = match request.page_token.as_str() {
-        "" => None,
-        token => Some(page_token(token, &request.prefix)?),
-    };
-    Ok(ValidatedList {
-        prefix,
-        page_size,
-        after,
-    })
+    }
 }
 
 /// Unlike a name, a prefix may be empty or end with a blank.
@@ -137,17 +139,25 @@ pub(super) fn prefix(text: &str) -> Result<&str, Failure> {
     Err(Failure::invalid("prefix", limit))
 }
 
-/// The token is the last name of the previous page, see [`ResourceName::percent_encoded`].
-fn page_token(token: &str, prefix: &str) -> Result<ResourceName, Failure> {
-    ResourceName::from_percent_encoded(token)
-        .ok()
-        .filter(|name| name.as_str().starts_with(prefix))
-        .ok_or_else(|| {
-            Failure::invalid(
-                "page_token",
-                "must be the next_page_token of the page before, with the same prefix",
-            )
-        })
+/// Returns `None` for the first page. All pages must have the same value in the field `same`.
+pub(super) fn page_token<T>(
+    token: &str,
+    same: &str,
+    parse: impl FnOnce(&str) -> Option<T>,
+) -> Result<Option<T>, Failure> {
+    if token.is_empty() {
+        return Ok(None);
+    }
+    parse(token).map(Some).ok_or_else(|| {
+        let limit = format!("must be the next_page_token of the page before, with the same {same}");
+        Failure::invalid("page_token", limit)
+    })
+}
+
+/// Reads the last name of the previous page, see [`ResourceName::percent_encoded`].
+pub(super) fn last_name(encoded: &str, prefix: &str) -> Option<ResourceName> {
+    let name = ResourceName::from_percent_encoded(encoded).ok();
+    name.filter(|name| name.as_str().starts_with(prefix))
 }
 
 /// The leader sets the timestamp.

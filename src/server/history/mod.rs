@@ -1,4 +1,4 @@
-//! Recent events, kept on every node for watches.
+//! Recent events, kept on every node for watches and for the past grants of a resource.
 //!
 //! A watch consists of a cursor and reads at its own pace, so a slow watch costs nothing. If the history no
 //! longer has what follows the cursor, the watch gets [`HistoryLost`]: it never skips events silently
@@ -8,6 +8,7 @@
 //! Most events are renewals, and few watches want them. They have a separate ring, so that they never
 //! displace the other events.
 
+mod past_grants;
 mod ring;
 mod status;
 #[cfg(test)]
@@ -26,6 +27,7 @@ use crate::{
 };
 
 pub use fencepost_issuer::LogId;
+pub(crate) use past_grants::{GrantSearch, GrantStart, PastGrant};
 pub use ring::EntryEvents;
 pub use status::{HistoryStatus, WatchEndReason, run};
 pub use watch_limit::{TooManyWatches, WatchOrigin, WatchPermit};
@@ -80,6 +82,8 @@ struct HistoryState {
     changes: EventRing,
     renewals: EventRing,
     applied: u64,
+    /// A snapshot was installed, and no command with a time has followed yet.
+    is_after_snapshot: bool,
 }
 
 impl History {
@@ -92,6 +96,7 @@ impl History {
                 changes: EventRing::new(bytes_max - renewals),
                 renewals: EventRing::new(renewals),
                 applied: 0,
+                is_after_snapshot: false,
             }),
             entries_applied: Notify::new(),
             status: watch::Sender::default(),
@@ -207,6 +212,13 @@ impl AppliedSink for History {
             .collect();
         {
             let mut state = self.state();
+            if state.is_after_snapshot
+                && let Some(at_ms) = records.iter().find_map(|record| proposed_at_ms(record))
+            {
+                // After a restart, this is much earlier than the installation of the snapshot.
+                state.changes.set_oldest_ms(at_ms);
+                state.is_after_snapshot = false;
+            }
             for entry in entries {
                 let renewed = |event: &Event| matches!(event, Event::Renewed { .. });
                 if entry.events.iter().all(renewed) {
@@ -226,6 +238,8 @@ impl AppliedSink for History {
         {
             let mut state = self.state();
             state.changes.restart(at.index);
+            state.changes.set_oldest_ms(clock::wall_ms());
+            state.is_after_snapshot = true;
             state.renewals.restart(at.index);
             state.applied = at.index;
         }
@@ -249,22 +263,22 @@ fn entry_events(record: &AppliedRecord) -> Option<EntryEvents> {
     }
 }
 
+fn proposed_at_ms(record: &AppliedRecord) -> Option<u64> {
+    match &record.kind {
+        AppliedRecordKind::Command { command, .. } => command.proposed_at_ms(),
+        AppliedRecordKind::Blank | AppliedRecordKind::Members(_) => None,
+    }
+}
+
 fn is_watched(event: &Event) -> bool {
     !matches!(event, Event::Admitted { .. })
 }
 
 fn stamped_at_ms(command: &Command) -> u64 {
     match command {
-        Command::Acquire(acquire) => acquire.stamped_at_ms,
-        Command::Renew(renew) => renew.stamped_at_ms,
-        Command::Release(release) => release.stamped_at_ms,
-        Command::Expire(expire) => expire.stamped_at_ms,
-        Command::Revoke(revoke) => revoke.stamped_at_ms,
         // An operator may choose a number ahead of the clock.
         Command::RaiseFloor(raise) => raise.stamped_at_us.min(clock::wall_us()) / 1_000,
-        Command::Withdraw(withdraw) => withdraw.stamped_at_ms,
-        Command::Promote(promote) => promote.stamped_at_ms,
-        Command::Admit(admit) => admit.stamped_at_ms,
+        command => command.proposed_at_ms().unwrap_or_default(),
     }
 }
 

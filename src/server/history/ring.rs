@@ -47,6 +47,8 @@ pub(super) struct EventRing {
     bytes_max: usize,
     /// The oldest cursor from which a watch can continue: nothing after this index was dropped.
     oldest: u64,
+    /// No dropped entry is later than this, in milliseconds since 1970.
+    oldest_ms: u64,
 }
 
 impl EventRing {
@@ -56,6 +58,7 @@ impl EventRing {
             bytes: 0,
             bytes_max,
             oldest: 0,
+            oldest_ms: 0,
         }
     }
 
@@ -69,6 +72,7 @@ impl EventRing {
             };
             self.bytes -= dropped.bytes();
             self.oldest = dropped.at.index;
+            self.oldest_ms = dropped.at_ms;
         }
     }
 
@@ -83,6 +87,15 @@ impl EventRing {
         self.oldest
     }
 
+    /// Returns a time after which no entry was dropped; `None` if none was.
+    pub(super) fn oldest_ms(&self) -> Option<u64> {
+        (self.oldest > 0).then_some(self.oldest_ms)
+    }
+
+    pub(super) fn set_oldest_ms(&mut self, at_ms: u64) {
+        self.oldest_ms = at_ms;
+    }
+
     pub(super) fn bytes(&self) -> usize {
         self.bytes
     }
@@ -92,5 +105,13 @@ impl EventRing {
             .entries
             .partition_point(|entry| entry.at.index <= index);
         self.entries.range(first..)
+    }
+
+    /// Returns the entries up to `index`, the newest first.
+    pub(super) fn back_from(&self, index: u64) -> impl Iterator<Item = &Arc<EntryEvents>> {
+        let end = self
+            .entries
+            .partition_point(|entry| entry.at.index <= index);
+        self.entries.range(..end).rev()
     }
 }

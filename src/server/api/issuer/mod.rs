@@ -15,7 +15,7 @@ use fencepost_proto::v1;
 use crate::clock;
 
 pub(super) use acquire::Acquire;
-pub(super) use read::{Inspect, List};
+pub(super) use read::{Inspect, List, grant_message, list_page};
 pub(super) use release::Release;
 pub(super) use renew::Renew;
 pub(super) use withdraw::Withdraw;

@@ -45,7 +45,7 @@ impl Method for Inspect {
             let place = |holder| machine.position(resource, holder);
             let response = v1::InspectResponse {
                 header: None,
-                grant: replica.live_grant(resource, now).map(grant),
+                grant: replica.live_grant(resource, now).map(grant_message),
                 queue: machine.queue_len(resource),
                 position: holder.as_ref().and_then(place).unwrap_or_default(),
             };
@@ -86,7 +86,7 @@ impl Method for List {
         // Index and grants are read under one lock, so that a watch from this index misses nothing.
         let look = |replica: &Replica| {
             let applied = replica.machine().applied().index;
-            (applied, page(replica, validated, now))
+            (applied, list_page(replica, validated, now, grant_message))
         };
         let (applied, page) = api.raft.state().read(look).unwrap_or_default();
         let (grants, next_page_token) = page;
@@ -102,7 +102,13 @@ impl Method for List {
     }
 }
 
-fn page(replica: &Replica, validated: &ValidatedList, now: Instant) -> (Vec<v1::Grant>, String) {
+/// Returns a message for each grant of a page, and the token of the next page.
+pub(in crate::api) fn list_page<T>(
+    replica: &Replica,
+    validated: &ValidatedList,
+    now: Instant,
+    message: impl Fn(LiveGrant<'_>) -> T,
+) -> (Vec<T>, String) {
     let after = validated.after.as_ref().map(ResourceName::as_str);
     let page = replica
         .machine()
@@ -112,11 +118,11 @@ fn page(replica: &Replica, validated: &ValidatedList, now: Instant) -> (Vec<v1::
         _ => String::new(),
     };
     let grants = page.grants.into_iter();
-    let grants = grants.map(|held| grant(replica.with_remaining(held, now)));
+    let grants = grants.map(|held| message(replica.with_remaining(held, now)));
     (grants.collect(), next)
 }
 
-fn grant(holding: LiveGrant<'_>) -> v1::Grant {
+pub(in crate::api) fn grant_message(holding: LiveGrant<'_>) -> v1::Grant {
     let remaining_ms = remaining_ms(&holding);
     let grant = holding.grant;
     v1::Grant {
