@@ -49,7 +49,6 @@ mod shell;
 mod status;
 mod stop_signals;
 mod table;
-mod voters;
 mod wait;
 mod watch;
 

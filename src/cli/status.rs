@@ -2,14 +2,14 @@
 
 use std::time::Duration;
 
-use fencepost::{Error, NodeStatus, Role};
+use fencepost::{Client, Error, NodeStatus, Role};
 
 use super::caller::{Caller, LOST_MAJORITY, NextStep};
+use super::cluster::health;
 use super::connection::OutputFormat;
 use super::console::pluralize;
 use super::duration;
 use super::exit::{self, Failure, UNAVAILABLE};
-use super::voters::Voters;
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
@@ -30,17 +30,16 @@ majority. It cannot grant or renew anything. What is shown here may be outdated.
 pub(crate) async fn run(caller: Caller) -> exit::CommandResult {
     let status = match &caller.only_node {
         Some(node) => caller.client.status_of(node).await,
-        None => cluster_status(&caller).await,
+        None => cluster_status(&caller.client).await,
     };
     let status = status.map_err(|error| caller.report_error(&error, &NextStep::none()))?;
     let mut warnings: Vec<String> = quorum_warning(&status).into_iter().collect();
     let (mut voters_suffice, is_leader) = (true, status.role == Role::Leader);
     if is_leader || caller.output == OutputFormat::Human {
-        let voters = Voters::check(&caller, &status).await;
-        // A follower does not know who responds to the leader, and clients need not reach all nodes.
-        voters_suffice = !is_leader || voters.have_quorum();
-        if !voters.all_take_part() {
-            warnings.push(voters.to_string());
+        let health = health::check_from(&caller.client, status.clone()).await;
+        voters_suffice = !is_leader || health.has_quorum();
+        if !health.all_voters_work() {
+            warnings.push(health.to_string());
         }
     }
     caller.print(&human(&status, &warnings), &status)?;
@@ -56,11 +55,11 @@ const ELECTION_TIMEOUT: Duration = Duration::from_secs(2);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Returns the status of the leader, or of another node if no leader is found within a moment.
-pub(super) async fn cluster_status(caller: &Caller) -> Result<NodeStatus, Error> {
-    let end = caller.client.now().plus(ELECTION_TIMEOUT);
+pub(super) async fn cluster_status(client: &Client) -> Result<NodeStatus, Error> {
+    let end = client.now().plus(ELECTION_TIMEOUT);
     loop {
-        let status = caller.client.status().await?;
-        if quorum_warning(&status).is_none() || caller.client.now() >= end {
+        let status = client.status().await?;
+        if quorum_warning(&status).is_none() || client.now() >= end {
             return Ok(status);
         }
         tokio::time::sleep(POLL_INTERVAL).await;

@@ -65,6 +65,13 @@ impl Client {
         }
     }
 
+    /// Returns the endpoints that the client was created with, for example to call [`status_of`](Self::status_of) on
+    /// each of them.
+    #[must_use]
+    pub fn endpoints(&self) -> Vec<Address> {
+        self.shared.view().router.configured().to_vec()
+    }
+
     /// Returns the caller as the cluster knows it. `None` if the cluster has no access control.
     ///
     /// # Errors

@@ -2,11 +2,11 @@
 
 use fencepost_proto::v1::Member;
 use fencepost_testing::{
-    fake::{Action, FakeNode, unused_address},
+    fake::{Action, FakeNode},
     waiting::wait_until,
 };
 
-use crate::fencepost;
+use crate::{fake_cluster::FakeCluster, fencepost};
 
 fn member(node_id: u64, matched_index: u64) -> Member {
     Member {
@@ -172,82 +172,85 @@ async fn a_change_that_can_be_repeated_is_retried() {
     }
 }
 
-/// Three voters, of which the third has the address `third`.
-fn three_voters(address: &str, third: &str) -> Vec<Member> {
-    let voter = |id, address: &str| Member {
-        voter: true,
-        client_address: address.to_owned(),
-        ..member(id, 0)
-    };
-    vec![voter(1, address), voter(2, address), voter(3, third)]
-}
-
 #[tokio::test]
 async fn a_change_reports_how_many_nodes_the_cluster_can_lose() {
-    let node = FakeNode::start(|_, _| Action::Answer).await;
-    let (address, unreachable) = (node.address.clone(), unused_address());
-    for (third, expected) in [
-        (&address, "3 voting nodes: the cluster can lose 1 more."),
-        (
-            &unreachable,
-            "3 voting nodes (no contact with 3): the cluster cannot lose another node.",
-        ),
-    ] {
-        node.configure(|node| node.members = three_voters(&address, third));
-        for change in ["remove-node", "promote"] {
-            let run = fencepost(&["cluster", change, "2", "--endpoints", &address]).await;
+    let cluster = FakeCluster::start(3).await;
+    let assert_reports = async |expected: &str| {
+        for change in ["cluster remove-node 2", "cluster promote 2"] {
+            let run = cluster.run(change).await;
             assert!(run.stdout.contains(expected), "{}", run.stdout);
         }
-    }
+    };
+    assert_reports("3 voting nodes: the cluster can lose 1 more.").await;
+    cluster.lose(3);
+    assert_reports("3 voting nodes (no contact with 3): the cluster cannot lose another node.")
+        .await;
 }
 
+/// The client address that the leader advertises may be valid only in another network.
 #[tokio::test]
-async fn the_status_names_unresponsive_voters() {
-    let node = FakeNode::start(|_, _| Action::Answer).await;
-    let (address, unreachable) = (node.address.clone(), unused_address());
-    let line = "3 voting nodes (no contact with 3): the cluster cannot lose another node.";
-    for (third, is_shown) in [(&address, false), (&unreachable, true)] {
-        node.configure(|node| node.members = three_voters(&address, third));
-        let run = fencepost(&["status", "--endpoints", &address]).await;
+async fn the_wait_for_a_node_finds_the_leader_among_the_endpoints() {
+    let cluster = FakeCluster::start(3).await;
+    cluster.hide(1);
+    cluster.hide(3);
+    let endpoints = format!("{},{}", cluster.node(2).address, cluster.node(1).address);
+    // A client starts at a random endpoint.
+    for _ in 0..5 {
+        let run = fencepost(&["cluster", "promote", "3", "--endpoints", &endpoints]).await;
         assert_eq!(run.code, Some(0), "{}", run.stderr);
-        assert_eq!(run.stdout.contains(line), is_shown, "{}", run.stdout);
+        assert!(run.stderr.contains("has caught up"), "{}", run.stderr);
     }
 }
 
-/// Its peer port may be unreachable, or its configuration wrong.
 #[tokio::test]
-async fn the_status_names_a_voter_that_responds_but_has_no_leader() {
-    let node = FakeNode::start(|_, _| Action::Answer).await;
-    let lonely = FakeNode::start(|_, _| Action::Answer).await;
-    lonely.configure(|node| node.in_touch = false);
-    node.configure(|fake| fake.members = three_voters(&node.address, &lonely.address));
-    let run = fencepost(&["status", "--endpoints", &node.address]).await;
-    assert!(run.stdout.contains("(no contact with 3)"), "{}", run.stdout);
+async fn a_node_reports_its_own_progress_if_the_leader_is_out_of_reach() {
+    let cluster = FakeCluster::start(3).await;
+    cluster.hide(1);
+    cluster.node(3).configure(|node| node.last_log_index = 250);
+    let run = cluster.run_at(2, "cluster promote 3 --wait 300ms").await;
+    assert!(
+        run.stderr.starts_with("node 3 has 250 of 1000"),
+        "{}",
+        run.stderr
+    );
+    cluster
+        .node(3)
+        .configure(|node| node.last_log_index = 1_000);
+    let run = cluster.run_at(2, "cluster promote 3").await;
+    assert_eq!(run.code, Some(0), "{}", run.stderr);
 }
 
+/// The follower does not know node 4 yet, and forwards the calls.
 #[tokio::test]
-async fn the_status_fails_if_too_few_voters_respond_to_the_leader() {
-    let node = FakeNode::start(|_, _| Action::Answer).await;
-    let (address, unreachable) = (node.address.clone(), unused_address());
-    let mut members = three_voters(&address, &unreachable);
-    members[1].client_address.clone_from(&unreachable);
-    node.configure(|node| node.members = members);
-    for format in ["human", "json"] {
-        let run = fencepost(&["status", "--output", format, "--endpoints", &address]).await;
-        assert_eq!(run.code, Some(4), "{format}: {}", run.stdout);
+async fn a_node_is_added_and_promoted_through_a_single_follower() {
+    use fencepost_proto::failure::{Failure, Reason};
+    let cluster = FakeCluster::start(3).await;
+    cluster.hide(1);
+    cluster.node(2).configure(|node| {
+        node.script = Box::new(|call, nth| match (call, nth) {
+            ("promote", 0) => Action::Fail(Failure::new(Reason::Refused, "node 4 lacks entries")),
+            _ => Action::Answer,
+        });
+    });
+    let (added, promoted) = tokio::join!(
+        cluster.run_at(2, "cluster add-node 4 127.0.0.1:7203 -o json"),
+        cluster.run_at(2, "cluster add-node 4 127.0.0.1:7203 -o json --promote"),
+    );
+    for (run, outcome) in [(added, "added"), (promoted, "promoted")] {
+        assert_eq!(run.json()["outcome"], outcome, "{}", run.stderr);
+        assert!(!run.stderr.contains("no leader"), "{}", run.stderr);
     }
+    assert_eq!(cluster.node(2).count("promote"), 2);
 }
 
 #[tokio::test]
 async fn a_second_removal_says_that_nothing_changed() {
-    let node = FakeNode::start(|_, _| Action::Answer).await;
-    let address = node.address.clone();
-    node.configure(|node| node.members = three_voters(&address, &address));
+    let cluster = FakeCluster::start(3).await;
     for (id, expected) in [
         ("3", "Removed node 3."),
         ("4", "Node 4 was removed earlier"),
     ] {
-        let run = fencepost(&["cluster", "remove-node", id, "--endpoints", &address]).await;
+        let run = cluster.run(&format!("cluster remove-node {id}")).await;
         assert_eq!(run.code, Some(0), "{}", run.stderr);
         assert!(run.stdout.starts_with(expected), "{}", run.stdout);
     }

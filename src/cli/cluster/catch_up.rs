@@ -3,41 +3,84 @@
 use std::io::{self, IsTerminal, Write};
 use std::time::Duration;
 
-use fencepost::Role;
+use fencepost::{Client, Error, Role};
 
 use super::super::caller::{Caller, NextStep};
 use super::super::duration;
 use super::super::exit::{Failure, REFUSED, UNAVAILABLE};
+use super::answers::{Answers, best_status};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
-/// Waits until `node_id` has all log entries that the leader had at the previous check.
-pub(super) async fn wait(caller: &Caller, node_id: u64, timeout: Duration) -> Result<(), Failure> {
+/// After this time, a follower has noticed a dead leader, or has learned of a new member.
+const FOLLOWER_DELAY: Duration = Duration::from_secs(3);
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum CatchUp {
+    Done,
+    /// The cluster has a leader, but the caller reaches neither this leader nor the node.
+    Unknown,
+}
+
+enum Observation {
+    /// The last entry of the node, and that of the cluster.
+    Entries(u64, u64),
+    NoLeader,
+    NoSuchNode,
+    OnlyFollowersAnswer,
+}
+
+async fn observe(client: &Client, node_id: u64) -> Result<Observation, Error> {
+    let status = best_status(client).await?;
+    let mut members = status.members.iter();
+    let member = members.find(|member| member.node_id == node_id);
+    Ok(match (status.role, member) {
+        (Role::Leader, None) => Observation::NoSuchNode,
+        (Role::Leader, Some(member)) => {
+            Observation::Entries(member.matched_index.unwrap_or(0), status.last_log_index)
+        }
+        _ if !status.in_touch => Observation::NoLeader,
+        _ => {
+            let mut answers = Answers::default();
+            answers.refresh(client, member.cloned().as_slice()).await;
+            match member.and_then(|member| answers.of(member).ok()) {
+                Some(own) => Observation::Entries(own.last_log_index, status.last_log_index),
+                None => Observation::OnlyFollowersAnswer,
+            }
+        }
+    })
+}
+
+/// Waits until `node_id` has all log entries that the cluster had at the previous check.
+pub(super) async fn wait(
+    caller: &Caller,
+    node_id: u64,
+    timeout: Duration,
+) -> Result<CatchUp, Failure> {
     let deadline = caller.client.now().plus(timeout);
     let mut progress = Progress::new(node_id);
-    let mut goal = None;
+    let (mut goal, mut unknown_since) = (None, None);
     loop {
-        let status = caller.client.status().await;
-        let status = status.map_err(|error| caller.report_error(&error, &NextStep::none()))?;
-        let Some(member) = status
-            .members
-            .iter()
-            .find(|member| member.node_id == node_id)
-        else {
-            return Err(no_such_node(caller, node_id));
-        };
-        // Only the leader knows the progress. Without a leader, keep polling.
-        if let Some(matched) = member.matched_index {
-            if goal.is_some_and(|goal| matched >= goal) {
+        let seen = observe(&caller.client, node_id).await;
+        let seen = seen.map_err(|error| caller.report_error(&error, &NextStep::none()))?;
+        let now = caller.client.now();
+        let since = unknown_since.take().unwrap_or(now);
+        match seen {
+            Observation::Entries(matched, _) if goal.is_some_and(|goal| matched >= goal) => {
                 progress.done(matched);
-                return Ok(());
+                return Ok(CatchUp::Done);
             }
-            progress.show(matched, status.last_log_index);
-            goal = Some(status.last_log_index);
-        } else if status.role == Role::Leader {
-            progress.show(0, status.last_log_index);
-        } else {
-            progress.wait_for_leader();
+            Observation::Entries(matched, last) => {
+                progress.show(matched, last);
+                goal = Some(last);
+            }
+            Observation::NoLeader => progress.wait_for_leader(),
+            Observation::NoSuchNode => return Err(no_such_node(caller, node_id)),
+            Observation::OnlyFollowersAnswer if now.since(since) >= FOLLOWER_DELAY => {
+                progress.unknown();
+                return Ok(CatchUp::Unknown);
+            }
+            Observation::OnlyFollowersAnswer => unknown_since = Some(since),
         }
         if caller.client.now() >= deadline {
             let message = format!(
@@ -101,6 +144,14 @@ impl Progress {
         if !std::mem::replace(&mut self.is_waiting, true) {
             self.write("no leader is known; waiting for one", true);
         }
+    }
+
+    fn unknown(&self) {
+        let id = self.node_id;
+        let line = format!(
+            "this command reaches neither the leader nor node {id}, and cannot show the progress"
+        );
+        self.write(&line, true);
     }
 
     fn done(&mut self, matched: u64) {

@@ -2,12 +2,17 @@
 
 use super::super::caller::{Caller, NextStep};
 use super::super::connection::OutputFormat;
-use super::super::duration;
-use super::super::exit;
-use super::super::voters::Voters;
-use super::catch_up;
+use super::super::{console, duration, exit};
+use super::answers::best_status;
+use super::catch_up::{self, CatchUp};
+use super::health;
+use fencepost::ErrorKind;
 use serde::Serialize;
+use std::io::Write;
 use std::time::Duration;
+
+/// The pause before a refused promotion is repeated.
+const PROMOTE_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The list of members shows whether a change of unknown outcome was made.
 fn check_members() -> NextStep {
@@ -108,22 +113,43 @@ pub(super) async fn add(args: AddArgs, caller: Caller) -> exit::CommandResult {
             format!("Added node {id} at {address} as a learner. When it has caught up, {then}.");
         return caller.print(&human, &ChangeJson::new("added", id));
     }
-    catch_up::wait(&caller, id, args.wait).await?;
     if args.promote {
-        return promote_node(id, &caller).await;
+        return promote_node(id, args.wait, &caller).await;
     }
-    let human = format!("Added node {id} at {address} as a learner. It has caught up: {then}.");
-    caller.print(&human, &ChangeJson::new("caught_up", id))
+    let added = format!("Added node {id} at {address} as a learner.");
+    match catch_up::wait(&caller, id, args.wait).await? {
+        CatchUp::Done => {
+            let human = format!("{added} It has caught up: {then}.");
+            caller.print(&human, &ChangeJson::new("caught_up", id))
+        }
+        CatchUp::Unknown => {
+            let human = format!("{added} Its progress is unknown. Next, {then}.");
+            caller.print(&human, &ChangeJson::new("added", id))
+        }
+    }
 }
 
 pub(super) async fn promote(args: PromoteArgs, caller: Caller) -> exit::CommandResult {
-    catch_up::wait(&caller, args.node_id, args.wait).await?;
-    promote_node(args.node_id, &caller).await
+    promote_node(args.node_id, args.wait, &caller).await
 }
 
-async fn promote_node(id: u64, caller: &Caller) -> exit::CommandResult {
-    let promoted = caller.client.promote(id).await;
-    promoted.map_err(|error| caller.report_error(&error, &check_members()))?;
+async fn promote_node(id: u64, wait: Duration, caller: &Caller) -> exit::CommandResult {
+    let deadline = caller.client.now().plus(wait);
+    let catch_up = catch_up::wait(caller, id, wait).await?;
+    let mut last_shown = String::new();
+    while let Err(error) = caller.client.promote(id).await {
+        // If only the leader knows the progress, it refuses until the node has caught up.
+        let is_early = catch_up == CatchUp::Unknown && matches!(error.kind(), ErrorKind::Refused);
+        if !is_early || caller.client.now() >= deadline {
+            return Err(caller.report_error(&error, &check_members()));
+        }
+        if error.to_string() != last_shown {
+            last_shown = error.to_string();
+            // The command also works without progress messages.
+            let _ = writeln!(console::stderr(), "trying again: {last_shown}");
+        }
+        tokio::time::sleep(PROMOTE_INTERVAL).await;
+    }
     let human = append_fault_tolerance(caller, format!("Node {id} has a vote now.")).await;
     caller.print(&human, &ChangeJson::new("promoted", id))
 }
@@ -157,7 +183,7 @@ pub(super) async fn update(args: UpdateArgs, caller: Caller) -> exit::CommandRes
 
 /// Whether the node is a member. If the cluster does not answer, assume that it is.
 async fn is_member(caller: &Caller, id: u64) -> bool {
-    let status = caller.client.status().await;
+    let status = best_status(&caller.client).await;
     status.map_or(true, |status| {
         status.members.iter().any(|member| member.node_id == id)
     })
@@ -166,8 +192,8 @@ async fn is_member(caller: &Caller, id: u64) -> bool {
 /// Appends how many more nodes the cluster can lose. Errors are ignored, because the change has been made.
 pub(super) async fn append_fault_tolerance(caller: &Caller, human: String) -> String {
     match caller.output {
-        OutputFormat::Human => match caller.client.status().await {
-            Ok(status) => format!("{human}\n{}", Voters::check(caller, &status).await),
+        OutputFormat::Human => match health::check(&caller.client).await {
+            Ok(health) => format!("{human}\n{health}"),
             Err(_) => human,
         },
         OutputFormat::Json => human,

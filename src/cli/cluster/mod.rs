@@ -1,8 +1,11 @@
 //! `fencepost cluster`: shows and changes the members and the leader.
 
+mod answers;
 mod catch_up;
+pub(crate) mod health;
 mod members;
 mod replace;
+mod safe_to_stop;
 mod status;
 
 use super::caller::Caller;
@@ -32,6 +35,8 @@ pub(crate) struct Args {
 enum ClusterCommand {
     /// Show the role, the progress and the version of every member
     Status(status::Args),
+    /// Check whether the cluster keeps its quorum without a node
+    SafeToStop(safe_to_stop::Args),
     /// Add a running, empty node, and wait until it has caught up
     AddNode(members::AddArgs),
     /// Give a vote to a node that has caught up
@@ -48,7 +53,8 @@ enum ClusterCommand {
 
 pub(crate) async fn run(args: Args, caller: Caller) -> exit::CommandResult {
     match args.command {
-        ClusterCommand::Status(_) => status::run(caller).await,
+        ClusterCommand::Status(args) => status::run(args, caller).await,
+        ClusterCommand::SafeToStop(args) => safe_to_stop::run(args, caller).await,
         ClusterCommand::AddNode(args) => members::add(args, caller).await,
         ClusterCommand::Promote(args) => members::promote(args, caller).await,
         ClusterCommand::RemoveNode(args) => members::remove(args, caller).await,

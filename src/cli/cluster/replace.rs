@@ -9,6 +9,7 @@ use serde::Serialize;
 use super::super::caller::{Caller, NextStep};
 use super::super::exit::{self, Failure, UNAVAILABLE};
 use super::super::{console, duration};
+use super::answers::best_status;
 use super::catch_up::no_such_node;
 use super::members::append_fault_tolerance;
 
@@ -45,7 +46,7 @@ pub(super) async fn run(args: Args, caller: Caller) -> exit::CommandResult {
     let old = args.node_id;
     let deadline = caller.client.now().plus(args.wait);
     let again = NextStep::repeat("Repeat the command:");
-    let status = caller.client.status().await;
+    let status = best_status(&caller.client).await;
     let status = status.map_err(|error| caller.report_error(&error, &NextStep::none()))?;
     let member = status.members.iter().find(|member| member.node_id == old);
     let address = &member
@@ -86,7 +87,7 @@ enum Stage {
 
 /// Repeats the request for as long as the old node is a member, because a new node may be lost as well.
 async fn advance(caller: &Caller, old: u64, address: &str) -> Result<Stage, Error> {
-    let status = caller.client.status().await?;
+    let status = best_status(&caller.client).await?;
     if let Some(stage) = stage_after_removal(&status, old, address) {
         return Ok(stage);
     }
@@ -96,7 +97,7 @@ async fn advance(caller: &Caller, old: u64, address: &str) -> Result<Stage, Erro
         Ok(_) => Stage::WaitingFor("the leader".to_owned()),
         // The leader may have removed the old node since the status.
         Err(error) => {
-            let status = caller.client.status().await?;
+            let status = best_status(&caller.client).await?;
             stage_after_removal(&status, old, address).ok_or(error)?
         }
     })

@@ -8,47 +8,48 @@ use serde::Serialize;
 
 use super::super::caller::{Caller, NextStep};
 use super::super::duration;
-use super::super::exit;
-use super::super::status::{cluster_status, quorum_warning, require_quorum};
+use super::super::exit::{self, Failure, REFUSED};
+use super::super::status::{quorum_warning, require_quorum};
 use super::super::table::{Align, Columns};
-use super::super::voters::member_status;
+use super::health::{self, Condition, Health, MemberHealth};
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
-Asks the leader, and then each member. BEHIND is the number of log entries that a node still lacks, or `-` \
-if unknown. JSON also has the peer addresses. Exit code 4: the cluster has no quorum.
+Asks the leader and each member, and says how many more nodes the cluster can lose. BEHIND is the number of log \
+entries that a node still lacks, or `-` if unknown. JSON also has the peer addresses. Exit code 4: the cluster has no \
+quorum.
 
 Examples:
   fencepost cluster status
-  fencepost cluster status --output json | jq '.nodes[] | select(.reachable | not)'")]
-pub(super) struct Args {}
-
-/// A member as the leader sees it, and its own status if it responded.
-struct MemberStatus {
-    member: Member,
-    own: Result<NodeStatus, String>,
+  fencepost cluster status --strict >/dev/null || echo needs attention
+  fencepost cluster status --output json | jq '.nodes[] | select(.condition != \"ready\")'")]
+pub(super) struct Args {
+    /// Exit with code 3 if a member is not ready, or if the states of two nodes differ
+    #[arg(long)]
+    strict: bool,
 }
 
-pub(super) async fn run(caller: Caller) -> exit::CommandResult {
-    let status = cluster_status(&caller).await;
-    let status = status.map_err(|error| caller.report_error(&error, &NextStep::none()))?;
-    let mut nodes = Vec::new();
-    for member in status.members.clone() {
-        let own = member_status(&caller, &member).await;
-        nodes.push(MemberStatus { member, own });
-    }
-    let disagreement_index = find_disagreement(&nodes);
+pub(super) async fn run(args: Args, caller: Caller) -> exit::CommandResult {
+    let health = health::check(&caller.client).await;
+    let health = health.map_err(|error| caller.report_error(&error, &NextStep::none()))?;
+    let disagreement_index = find_disagreement(&health.members);
     let json = ClusterJson {
-        seen_by: &status,
-        nodes: nodes.iter().map(NodeJson::new).collect(),
+        seen_by: &health.view,
+        nodes: health.members.iter().map(NodeJson::new).collect(),
         disagree_at_index: disagreement_index,
+        failures_survived: health.failures_survived(),
     };
-    caller.print(&table(&status, &nodes, disagreement_index), &json)?;
-    require_quorum(&status)
+    caller.print(&table(&health, disagreement_index), &json)?;
+    require_quorum(&health.view)?;
+    let has_problem = health.problems().next().is_some() || disagreement_index.is_some();
+    match args.strict && has_problem {
+        true => Err(Failure::silent(REFUSED)),
+        false => Ok(()),
+    }
 }
 
 /// Returns the highest index at which two nodes have different states. This must never happen.
-fn find_disagreement(nodes: &[MemberStatus]) -> Option<u64> {
+fn find_disagreement(nodes: &[MemberHealth]) -> Option<u64> {
     let mut hashes: BTreeMap<u64, &str> = BTreeMap::new();
     let mut highest = None;
     for own in nodes.iter().filter_map(|node| node.own.as_ref().ok()) {
@@ -60,33 +61,25 @@ fn find_disagreement(nodes: &[MemberStatus]) -> Option<u64> {
     highest
 }
 
-fn table(status: &NodeStatus, nodes: &[MemberStatus], disagreement_index: Option<u64>) -> String {
+fn table(health: &Health, disagreement_index: Option<u64>) -> String {
+    let status = &health.view;
     let mut text = match &status.leader {
         Some(leader) => format!(
-            "Cluster {}, led by node {} in term {}.\n\n",
+            "Cluster {}, led by node {} in term {}.\n{health}\n\n",
             status.cluster_id, leader.node_id, leader.term
         ),
-        None => format!("Cluster {}, without a leader.\n\n", status.cluster_id),
+        None => format!(
+            "Cluster {}, without a leader.\n{health}\n\n",
+            status.cluster_id
+        ),
     };
     if let Some(warning) = quorum_warning(status) {
         // Writing to a string cannot fail.
         let _ = writeln!(text, "{warning}\n");
     }
-    text.push_str(&format_rows(status, nodes));
-    for MemberStatus { member, own } in nodes {
-        let problem = match own {
-            Err(why) => why.clone(),
-            Ok(own) if own.in_touch || own.node_id == status.node_id => continue,
-            Ok(own) => {
-                let address = &member.peer_address;
-                let why = own.why_no_part.as_deref().map(|why| format!(": {why}"));
-                format!(
-                    "has no contact with a leader, at the peer address {address}{}",
-                    why.unwrap_or_default()
-                )
-            }
-        };
-        let _ = writeln!(text, "\nNode {} {problem}.", member.node_id);
+    text.push_str(&format_rows(&health.members));
+    for problem in health.problems() {
+        let _ = writeln!(text, "\n{problem}");
     }
     if let Some(index) = disagreement_index {
         let _ = writeln!(
@@ -98,17 +91,13 @@ fn table(status: &NodeStatus, nodes: &[MemberStatus], disagreement_index: Option
     text
 }
 
-fn format_rows(status: &NodeStatus, nodes: &[MemberStatus]) -> String {
+fn format_rows(nodes: &[MemberHealth]) -> String {
     let header = [
         "NODE", "ROLE", "APPLIED", "BEHIND", "VERSION", "UP", "CLIENTS",
     ];
     let mut rows = vec![header.map(str::to_owned)];
-    for MemberStatus { member, own } in nodes {
-        // The leader's figure for an unreachable node may be old.
-        let behind = member
-            .matched_index
-            .filter(|_| own.is_ok())
-            .map(|matched| status.last_log_index.saturating_sub(matched));
+    for node in nodes {
+        let (member, own) = (&node.member, &node.own);
         rows.push([
             member.node_id.to_string(),
             own.as_ref()
@@ -116,7 +105,8 @@ fn format_rows(status: &NodeStatus, nodes: &[MemberStatus]) -> String {
                 .to_owned(),
             own.as_ref()
                 .map_or_else(|_| "-".to_owned(), |own| own.applied_index.to_string()),
-            behind.map_or_else(|| "-".to_owned(), |behind| behind.to_string()),
+            node.lag
+                .map_or_else(|| "-".to_owned(), |lag| lag.to_string()),
             own.as_ref()
                 .map_or_else(|_| "-".to_owned(), |own| own.version.clone()),
             own.as_ref()
@@ -134,6 +124,7 @@ struct ClusterJson<'a> {
     seen_by: &'a NodeStatus,
     nodes: Vec<NodeJson<'a>>,
     disagree_at_index: Option<u64>,
+    failures_survived: Option<usize>,
 }
 
 #[derive(Serialize)]
@@ -141,16 +132,20 @@ struct NodeJson<'a> {
     #[serde(flatten)]
     member: &'a Member,
     reachable: bool,
+    condition: Condition,
+    lag: Option<u64>,
     own: Option<&'a NodeStatus>,
     #[serde(skip_serializing_if = "Option::is_none")]
     error: Option<&'a str>,
 }
 
 impl<'a> NodeJson<'a> {
-    fn new(node: &'a MemberStatus) -> Self {
+    fn new(node: &'a MemberHealth) -> Self {
         Self {
             member: &node.member,
             reachable: node.own.is_ok(),
+            condition: node.condition,
+            lag: node.lag,
             own: node.own.as_ref().ok(),
             error: node.own.as_ref().err().map(String::as_str),
         }

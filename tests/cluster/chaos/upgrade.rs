@@ -83,12 +83,25 @@ async fn a_rolling_upgrade_and_downgrade_lose_no_lease() {
 /// Restarts a node with another build. The node leads when it gets SIGTERM, so it also hands over by itself.
 async fn replace_binary(nemesis: &mut Nemesis<'_>, node: u64, binary: &str) {
     hand_over_to(nemesis, node).await;
+    let command = [
+        "cluster",
+        "safe-to-stop",
+        &node.to_string(),
+        "--wait",
+        "30s",
+    ];
+    let output = nemesis.cluster.run_command(&command).await;
+    assert!(output.status.success(), "{output:?}");
     println!("node {node} restarts as {binary}");
     assert_eq!(nemesis.cluster.terminate(node).await, 0);
     eventually("another node takes over", ELECTION_MIN, async || {
         nemesis.cluster.agreed_leader().await
     })
     .await;
+    let other = (node % 3 + 1).to_string();
+    let command = ["cluster", "safe-to-stop", &other];
+    let output = nemesis.cluster.run_command(&command).await;
+    assert_eq!(output.status.code(), Some(3), "{output:?}");
     nemesis.cluster.use_binary(node, binary);
     restart(nemesis, node).await;
 }

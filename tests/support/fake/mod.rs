@@ -62,6 +62,8 @@ type Script = Box<dyn Fn(&'static str, usize) -> Action + Send + Sync>;
 pub struct NodeBehavior {
     /// 0 means that the node is not part of a cluster yet.
     pub cluster: u128,
+    pub node_id: u64,
+    pub role: Role,
     pub applied: u64,
     pub leader: String,
     pub grants: Vec<Grant>,
@@ -134,6 +136,8 @@ impl FakeNode {
         let address = listener.local_addr().unwrap().to_string();
         let behavior = NodeBehavior {
             cluster: 1,
+            node_id: 1,
+            role: Role::Leader,
             applied: 10,
             leader: address.clone(),
             grants: Vec::new(),
@@ -278,7 +282,7 @@ impl NodeService {
                     address: behavior.leader.clone(),
                     term: 1,
                 }),
-                node_id: 1,
+                node_id: behavior.node_id,
                 why_no_part: behavior.why_no_part.to_owned(),
             };
             (header, (behavior.script)(call, before))
@@ -500,9 +504,10 @@ impl Cluster for NodeService {
         let state = self.0.lock().unwrap();
         Ok(Response::new(StatusResponse {
             header: Some(header),
-            role: Role::Leader.into(),
+            role: state.behavior.role.into(),
             members: state.behavior.members.clone(),
             last_log_index: state.behavior.last_log_index,
+            applied_index: state.behavior.last_log_index,
             floor: state.behavior.floor,
             in_touch: state.behavior.in_touch,
             ..StatusResponse::default()

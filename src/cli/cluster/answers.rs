@@ -1,0 +1,96 @@
+//! Asks each node for its own status.
+//!
+//! A caller may reach a node only at one of its endpoints, and not at the address that the node advertises: through a
+//! forwarded port, or from another container. So both are asked, and an answer counts for the node that gave it.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use fencepost::{Address, Cause, Client, Error, Member, NodeStatus, Role};
+use tokio::task::JoinSet;
+
+use super::super::duration;
+
+/// Returns the status of the leader if any endpoint leads to it, or else that of another node. A follower does not know
+/// the progress of the members, and may not know of the latest change.
+pub(super) async fn best_status(client: &Client) -> Result<NodeStatus, Error> {
+    let status = client.status().await?;
+    if status.role == Role::Leader {
+        return Ok(status);
+    }
+    let mut answers = Answers::default();
+    answers.refresh(client, &status.members).await;
+    Ok(answers.of_leader().cloned().unwrap_or(status))
+}
+
+#[derive(Default)]
+pub(super) struct Answers {
+    /// The result of the last call to each address.
+    by_address: BTreeMap<String, Result<NodeStatus, String>>,
+}
+
+impl Answers {
+    /// Calls the endpoints and `members` concurrently, without retries. Skips the addresses that have failed before,
+    /// because each call to them may take a timeout.
+    pub(super) async fn refresh(&mut self, client: &Client, members: &[Member]) {
+        let endpoints = client.endpoints().into_iter().map(|at| at.to_string());
+        let advertised = members.iter().map(|member| member.client_address.clone());
+        let mut calls = JoinSet::new();
+        for text in endpoints.chain(advertised).collect::<BTreeSet<_>>() {
+            let has_failed = matches!(self.by_address.get(&text), Some(Err(_)));
+            if let (Ok(address), false) = (text.parse::<Address>(), has_failed) {
+                let client = client.clone();
+                calls.spawn(async move {
+                    let status = client.status_of(&address).await;
+                    (text, status.map_err(|error| describe(&error)))
+                });
+            }
+        }
+        self.by_address.retain(|_, answer| answer.is_err());
+        self.by_address.extend(calls.join_all().await);
+    }
+
+    /// The status of `member`, or why there is none, as the rest of a sentence about the node.
+    pub(super) fn of(&self, member: &Member) -> Result<&NodeStatus, String> {
+        let address = &member.client_address;
+        match (self.by_address.get(address), self.of_node(member.node_id)) {
+            (Some(Ok(own)), _) if own.node_id == member.node_id => Ok(own),
+            (_, Some(own)) => Ok(own),
+            (Some(Ok(other)), None) => Err(format!(
+                "cannot be reached at {address}: node {} answers there",
+                other.node_id
+            )),
+            (Some(Err(why)), None) => Err(why.clone()),
+            (None, None) => Err("cannot be contacted: its client address is not known".to_owned()),
+        }
+    }
+
+    pub(super) fn of_node(&self, node_id: u64) -> Option<&NodeStatus> {
+        self.statuses().find(|own| own.node_id == node_id)
+    }
+
+    /// The status of the leader, unless a node knows a later term.
+    pub(super) fn of_leader(&self) -> Option<&NodeStatus> {
+        let term = self.statuses().map(|own| own.term).max()?;
+        self.statuses()
+            .find(|own| own.role == Role::Leader && own.term == term)
+    }
+
+    fn statuses(&self) -> impl Iterator<Item = &NodeStatus> {
+        self.by_address.values().flatten()
+    }
+}
+
+/// Describes in short why a node did not respond.
+fn describe(error: &Error) -> String {
+    match error.last_cause() {
+        Some(Cause::Unreachable { address, detail }) => {
+            let detail = detail.split(" (os error").next().unwrap_or_default();
+            format!("cannot be reached at {address}: {detail}")
+        }
+        Some(Cause::NoAnswer { address, waited }) => {
+            let waited = duration::human(*waited);
+            format!("did not answer at {address} within {waited}")
+        }
+        _ => format!("did not respond: {error}"),
+    }
+}

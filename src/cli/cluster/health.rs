@@ -1,0 +1,281 @@
+//! Finds the condition of each member, and how many more failures the cluster survives.
+//!
+//! One status is not enough for this. For two seconds after a node has died, the leader still reports recent contact
+//! with it, and a node that was cut off still reports contact with the leader. So a member is ready only if it has
+//! answered a message that the leader sent *after the check began*, and has applied the log that the leader had then.
+//!
+//! There are no joint configurations: a change of the members is one log entry, and the voters are one set. A ready
+//! member has applied this entry, so it cannot be rolled back.
+//!
+//! The check cannot see whether the followers reach each other.
+
+use std::fmt;
+use std::time::Duration;
+
+use fencepost::{Client, Error, Member, NodeStatus, Role};
+use serde::{Serialize, Serializer};
+
+use super::super::console::pluralize;
+use super::super::status::cluster_status;
+use super::answers::Answers;
+
+/// How long a member has to answer the leader and to apply its log. Nodes report a loss of contact after the same time.
+const PATIENCE: Duration = Duration::from_secs(2);
+
+/// A little more than the default interval of heartbeats.
+const POLL_INTERVAL: Duration = Duration::from_millis(60);
+
+/// The members of a cluster and their conditions. Its text is one sentence about the voters.
+pub(crate) struct Health {
+    /// The status of the leader if it answers, or else of another node.
+    pub(crate) view: NodeStatus,
+    /// By node id, learners included.
+    pub(crate) members: Vec<MemberHealth>,
+}
+
+pub(crate) struct MemberHealth {
+    pub(crate) member: Member,
+    /// Its own status, or why there is none.
+    pub(crate) own: Result<NodeStatus, String>,
+    /// How many entries of the leader's log it lacks, if that is known.
+    pub(crate) lag: Option<u64>,
+    pub(crate) condition: Condition,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Condition {
+    /// It answers the caller and the leader, and has applied the log.
+    Ready,
+    /// Nothing is known to be wrong, but only the node or only its peers say so.
+    Unconfirmed,
+    /// It lacks log entries, or has not applied them.
+    Behind,
+    /// It names a reason why it takes no part, such as a stuck disk.
+    NotReady,
+    /// It answers the caller, but has no contact with its cluster.
+    CutOff,
+    /// It answers neither the caller nor, as far as is known, the leader.
+    Unreachable,
+}
+
+impl Condition {
+    pub(crate) const fn as_str(self) -> &'static str {
+        match self {
+            Self::Ready => "ready",
+            Self::Unconfirmed => "unconfirmed",
+            Self::Behind => "behind",
+            Self::NotReady => "not_ready",
+            Self::CutOff => "cut_off",
+            Self::Unreachable => "unreachable",
+        }
+    }
+}
+
+impl Serialize for Condition {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.serialize_str(self.as_str())
+    }
+}
+
+/// Asks the leader and all members. It takes about one heartbeat, and a few seconds if a node hangs, lags or has just
+/// died. It works without a quorum, and fails only if no node answers.
+pub(crate) async fn check(client: &Client) -> Result<Health, Error> {
+    Ok(check_from(client, cluster_status(client).await?).await)
+}
+
+/// Like [`check`], starting with the status of any node.
+pub(crate) async fn check_from(client: &Client, mut view: NodeStatus) -> Health {
+    let began = client.now();
+    let mut answers = Answers::default();
+    let mut goal = Goal {
+        index: view.last_log_index,
+        contact_within: Duration::ZERO,
+    };
+    loop {
+        let elapsed = client.now().since(began);
+        answers.refresh(client, &view.members).await;
+        let mut has_changed = false;
+        if let Some(newer) = answers.of_leader().or(answers.of_node(view.node_id)) {
+            has_changed = configuration(newer) != configuration(&view);
+            if has_changed {
+                goal.index = newer.last_log_index;
+            }
+            goal.contact_within = elapsed;
+            view = newer.clone();
+        }
+        let assess = |member: &Member| goal.assess(&view, member, answers.of(member).cloned());
+        let members: Vec<_> = view.members.iter().map(assess).collect();
+        let leads = view.role == Role::Leader;
+        let may_improve = has_changed || members.iter().any(|node| node.may_improve(leads));
+        if !may_improve || elapsed >= PATIENCE {
+            return Health { view, members };
+        }
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+}
+
+/// Who gave the status, in which term, and who the members are.
+fn configuration(status: &NodeStatus) -> (u64, u64, Vec<(u64, bool)>) {
+    let members = status.members.iter();
+    let members = members.map(|member| (member.node_id, member.voter));
+    (status.node_id, status.term, members.collect())
+}
+
+/// What a member must have done to be ready.
+struct Goal {
+    /// The end of the log when the check began.
+    index: u64,
+    /// The time from the start of the check to the request for the leader's latest status.
+    contact_within: Duration,
+}
+
+impl Goal {
+    fn assess(
+        &self,
+        view: &NodeStatus,
+        member: &Member,
+        own: Result<NodeStatus, String>,
+    ) -> MemberHealth {
+        let contact = member.last_contact.filter(|_| view.role == Role::Leader);
+        let answers_leader = contact.is_some_and(|ago| ago < self.contact_within);
+        let leader = view.leader.as_ref().map(|leader| leader.node_id);
+        let leads_view = view.role != Role::Leader && leader == Some(member.node_id);
+        let condition = match &own {
+            Ok(own) if own.why_no_part.is_some() => Condition::NotReady,
+            Ok(own) if !own.in_touch => Condition::CutOff,
+            Ok(own) if own.applied_index < self.index => Condition::Behind,
+            Ok(_) if answers_leader => Condition::Ready,
+            Ok(_) => Condition::Unconfirmed,
+            Err(_) if answers_leader && member.matched_index < Some(self.index) => {
+                Condition::Behind
+            }
+            Err(_) if answers_leader || (leads_view && view.in_touch) => Condition::Unconfirmed,
+            Err(_) => Condition::Unreachable,
+        };
+        // The leader's figure for an unreachable node may be old.
+        let matched = member
+            .matched_index
+            .filter(|_| condition != Condition::Unreachable);
+        MemberHealth {
+            member: member.clone(),
+            own,
+            lag: matched.map(|matched| view.last_log_index.saturating_sub(matched)),
+            condition,
+        }
+    }
+}
+
+impl MemberHealth {
+    /// Whether a later look may find a better condition. `leader_answers` is whether the leader answers the caller.
+    fn may_improve(&self, leader_answers: bool) -> bool {
+        match self.condition {
+            Condition::Ready | Condition::NotReady | Condition::CutOff => false,
+            Condition::Behind => true,
+            Condition::Unconfirmed => leader_answers && self.own.is_ok(),
+            Condition::Unreachable => self.member.last_contact.is_some_and(|ago| ago < PATIENCE),
+        }
+    }
+
+    /// What is wrong, as the rest of a sentence that begins with the node. `None` if it is ready.
+    pub(crate) fn problem(&self) -> Option<String> {
+        Some(match (self.condition, &self.own) {
+            (Condition::Ready, _) => return None,
+            (Condition::Unconfirmed, Err(why)) => format!("works with its peers, but {why}"),
+            (Condition::Behind, Err(why)) => format!("is behind, and {why}"),
+            (_, Err(why)) => why.clone(),
+            (Condition::Unconfirmed, Ok(_)) => {
+                "reports contact with the leader, but the leader has not confirmed it".to_owned()
+            }
+            (Condition::Behind, Ok(own)) => {
+                let applied = own.applied_index;
+                format!("is behind: it has applied the log only up to entry {applied}")
+            }
+            (_, Ok(own)) => match (&own.why_no_part, own.role) {
+                (Some(why), _) => format!("is not ready: {why}"),
+                (None, Role::Leader) => "leads, but has no contact with a majority".to_owned(),
+                (None, _) => format!(
+                    "has no contact with a leader, at the peer address {}",
+                    self.member.peer_address
+                ),
+            },
+        })
+    }
+}
+
+impl Health {
+    /// How many more voters can fail while the cluster keeps its quorum. `None` if it has no quorum now. Unconfirmed
+    /// voters count as working, and those that are behind or not ready as failed.
+    pub(crate) fn failures_survived(&self) -> Option<usize> {
+        let working = self.voters_in(&[Condition::Ready, Condition::Unconfirmed]);
+        let spare = working.len().saturating_sub(self.quorum());
+        self.has_quorum().then_some(spare)
+    }
+
+    /// A follower does not know who answers the leader, and a caller need not reach all nodes. So only the leader's
+    /// view can overrule `in_touch`.
+    pub(crate) fn has_quorum(&self) -> bool {
+        let lost = self.without_contact().len();
+        let too_few = lost > 0 && self.voters().count() - lost < self.quorum();
+        self.view.in_touch && !(self.leader_answers() && too_few)
+    }
+
+    pub(crate) fn all_voters_work(&self) -> bool {
+        self.without_contact().is_empty() && self.not_ready().is_empty()
+    }
+
+    pub(super) fn leader_answers(&self) -> bool {
+        self.view.role == Role::Leader
+    }
+
+    /// How many voters are a majority.
+    pub(super) fn quorum(&self) -> usize {
+        self.voters().count() / 2 + 1
+    }
+
+    pub(super) fn voters(&self) -> impl Iterator<Item = &MemberHealth> {
+        self.members.iter().filter(|node| node.member.voter)
+    }
+
+    /// A sentence for each member that is not ready.
+    pub(super) fn problems(&self) -> impl Iterator<Item = String> {
+        let sentence = |node: &MemberHealth| {
+            Some(format!("Node {} {}.", node.member.node_id, node.problem()?))
+        };
+        self.members.iter().filter_map(sentence)
+    }
+
+    fn without_contact(&self) -> Vec<String> {
+        self.voters_in(&[Condition::CutOff, Condition::Unreachable])
+    }
+
+    fn not_ready(&self) -> Vec<String> {
+        self.voters_in(&[Condition::Behind, Condition::NotReady])
+    }
+
+    /// The ids of the voters in one of these conditions.
+    fn voters_in(&self, conditions: &[Condition]) -> Vec<String> {
+        self.voters()
+            .filter(|node| conditions.contains(&node.condition))
+            .map(|node| node.member.node_id.to_string())
+            .collect()
+    }
+}
+
+impl fmt::Display for Health {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&pluralize(self.voters().count(), "voting node"))?;
+        for (what, ids) in [
+            ("no contact with", self.without_contact()),
+            ("not ready:", self.not_ready()),
+        ] {
+            if !ids.is_empty() {
+                write!(f, " ({what} {})", ids.join(", "))?;
+            }
+        }
+        match self.failures_survived() {
+            None => f.write_str(": too few take part to grant anything."),
+            Some(0) => f.write_str(": the cluster cannot lose another node."),
+            Some(spare) => write!(f, ": the cluster can lose {spare} more."),
+        }
+    }
+}

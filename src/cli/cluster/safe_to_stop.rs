@@ -1,0 +1,165 @@
+//! `fencepost cluster safe-to-stop`: whether the cluster keeps its quorum without one node.
+
+use std::io::Write;
+use std::time::Duration;
+
+use serde::Serialize;
+
+use super::super::caller::{Caller, NextStep};
+use super::super::console::{self, pluralize};
+use super::super::duration;
+use super::super::exit::{self, Failure, REFUSED};
+use super::catch_up::no_such_node;
+use super::health::{self, Condition, Health, MemberHealth};
+
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
+
+#[derive(Debug, clap::Args)]
+#[command(after_help = "\
+Exits with code 0 only if the other voters are a majority, and each of these answers this command and the leader, and \
+has caught up. Exit code 3: it is not safe, or there is no such node. Exit code 4: no node answers.
+
+The command changes and reserves nothing, so stop only one node at a time.
+
+Examples:
+  fencepost cluster safe-to-stop 2
+  fencepost cluster safe-to-stop 2 --wait 5m && systemctl restart fencepost@node-2")]
+pub(super) struct Args {
+    /// Id of the node that you want to stop or restart
+    #[arg(value_parser = clap::value_parser!(u64).range(1..))]
+    node_id: u64,
+    /// How long to wait until it is safe [default: check once]
+    #[arg(long, value_name = "DURATION", value_parser = duration::parse)]
+    wait: Option<Duration>,
+    /// Also count nodes that answer only the leader. It may not know that one is stopping or has a stuck disk
+    #[arg(long)]
+    trust_leader: bool,
+}
+
+enum Verdict {
+    /// With the number of further failures that the cluster survives without the node.
+    Safe(usize),
+    /// With the reason.
+    NotNow(String),
+    /// Only more voters would help.
+    Never(String),
+    NoSuchNode,
+}
+
+#[derive(Serialize)]
+struct VerdictJson<'a> {
+    outcome: &'static str,
+    node_id: u64,
+    reason: Option<&'a str>,
+    failures_survived_without: Option<usize>,
+    problems: Vec<String>,
+}
+
+pub(super) async fn run(args: Args, caller: Caller) -> exit::CommandResult {
+    let wait = args.wait.unwrap_or_default();
+    let deadline = caller.client.now().plus(wait);
+    let mut last_shown = String::new();
+    loop {
+        let checked = health::check(&caller.client).await;
+        let may_wait = caller.client.now() < deadline;
+        let reason = match checked {
+            Ok(health) => match judge(&args, &health) {
+                Verdict::Safe(spare) => return approve(&args, &caller, &health, spare),
+                Verdict::NoSuchNode => return Err(no_such_node(&caller, args.node_id)),
+                Verdict::NotNow(reason) if may_wait => reason,
+                Verdict::NotNow(reason) | Verdict::Never(reason) => {
+                    return refuse(&args, &caller, &health, &reason);
+                }
+            },
+            Err(error) if may_wait && error.may_retry() => "the cluster does not answer".to_owned(),
+            Err(error) => return Err(caller.report_error(&error, &NextStep::none())),
+        };
+        if reason != last_shown {
+            let wait = duration::human(wait);
+            // The command also works without progress messages.
+            let _ = writeln!(console::stderr(), "waiting up to {wait}: {reason}");
+            last_shown = reason;
+        }
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+}
+
+fn judge(args: &Args, health: &Health) -> Verdict {
+    if !health.has_quorum() {
+        return Verdict::NotNow("the cluster has no quorum".to_owned());
+    }
+    if !health.leader_answers() {
+        return Verdict::NotNow("the leader does not answer this command".to_owned());
+    }
+    let is_target = |node: &MemberHealth| node.member.node_id == args.node_id;
+    if !health.members.iter().any(is_target) {
+        return Verdict::NoSuchNode;
+    }
+    let (ready, missing): (Vec<_>, Vec<_>) = health
+        .voters()
+        .filter(|node| !is_target(node))
+        .partition(|node| {
+            node.condition == Condition::Ready || (args.trust_leader && answers_only_leader(node))
+        });
+    let quorum = health.quorum();
+    if let Some(spare) = ready.len().checked_sub(quorum) {
+        return Verdict::Safe(spare);
+    }
+    let voters = pluralize(health.voters().count(), "voting node");
+    if ready.len() + missing.len() < quorum {
+        return Verdict::Never(format!("a cluster of {voters} cannot lose one"));
+    }
+    let missing = missing.iter().map(|node| node.member.node_id.to_string());
+    Verdict::NotNow(format!(
+        "a quorum is {quorum} of {voters}, and only {} would be left (not counted: {})",
+        ready.len(),
+        missing.collect::<Vec<_>>().join(", ")
+    ))
+}
+
+fn answers_only_leader(node: &MemberHealth) -> bool {
+    node.condition == Condition::Unconfirmed && node.own.is_err()
+}
+
+fn approve(args: &Args, caller: &Caller, health: &Health, spare: usize) -> exit::CommandResult {
+    let id = args.node_id;
+    let mut lines = vec![match spare {
+        0 => format!(
+            "It is safe to stop node {id}. Without it, the cluster cannot lose another node."
+        ),
+        _ => {
+            format!("It is safe to stop node {id}. Without it, the cluster can lose {spare} more.")
+        }
+    }];
+    lines.extend(health.problems());
+    let json = VerdictJson {
+        outcome: "safe",
+        node_id: id,
+        reason: None,
+        failures_survived_without: Some(spare),
+        problems: health.problems().collect(),
+    };
+    caller.print(&lines.join("\n"), &json)
+}
+
+fn refuse(args: &Args, caller: &Caller, health: &Health, reason: &str) -> exit::CommandResult {
+    let id = args.node_id;
+    let message = format!("it is not safe to stop node {id}: {reason}");
+    let mut failure = health
+        .problems()
+        .fold(Failure::new(REFUSED, message), Failure::hint);
+    if health.voters().any(answers_only_leader) && !args.trust_leader {
+        failure = failure.hint(match health.leader_answers() {
+            true => "List all nodes in --endpoints, or add --trust-leader.",
+            false => "List all nodes in --endpoints.",
+        });
+    }
+    let json = VerdictJson {
+        outcome: "not_safe",
+        node_id: id,
+        reason: Some(reason),
+        failures_survived_without: None,
+        problems: health.problems().collect(),
+    };
+    caller.refuse(failure, &json)
+}

@@ -1,0 +1,217 @@
+//! `cluster safe-to-stop`, and what `status` and `cluster status` say about failed nodes.
+
+use fencepost_proto::failure::{Failure, Reason};
+use fencepost_testing::{fake::Action, waiting::wait_until};
+use serde_json::json;
+
+use crate::{Run, fake_cluster::FakeCluster, stable_cluster};
+
+#[track_caller]
+fn assert_says(run: &Run, code: i32, text: &str) {
+    let printed = format!("{}{}", run.stdout, run.stderr);
+    assert_eq!(run.code, Some(code), "{printed}");
+    assert!(printed.contains(text), "{printed}");
+}
+
+#[tokio::test]
+async fn a_node_that_has_just_died_is_missed_at_once() {
+    let mut cluster = stable_cluster().await;
+    let leader = cluster.wait_until_ready().await;
+    let (dead, other) = (leader % 3 + 1, (leader + 1) % 3 + 1);
+    let endpoints = cluster.endpoints();
+    let check = async |node: u64, flags: &[&str]| {
+        let node = node.to_string();
+        let command = ["cluster", "safe-to-stop", &node, "--endpoints", &endpoints];
+        crate::fencepost(&[&command, flags].concat()).await
+    };
+    assert_says(&check(other, &["--wait", "30s"]).await, 0, "It is safe");
+
+    cluster.kill(dead);
+    let (follower, leading, itself) = tokio::join!(
+        check(other, &["--trust-leader"]),
+        check(leader, &[]),
+        check(dead, &["--wait", "30s"])
+    );
+    assert_says(&follower, 3, &format!("Node {dead} cannot be reached"));
+    assert_says(&leading, 3, &format!("(not counted: {dead})"));
+    assert_says(&itself, 0, "It is safe");
+
+    cluster.start(dead);
+    assert_says(&check(leader, &["--wait", "30s"]).await, 0, "It is safe");
+}
+
+#[tokio::test]
+async fn five_nodes_survive_two_failures() {
+    let cluster = FakeCluster::start(5).await;
+    assert_says(
+        &cluster.run("cluster status --strict").await,
+        0,
+        "can lose 2 more",
+    );
+    assert_says(
+        &cluster.run("cluster safe-to-stop 1").await,
+        0,
+        "can lose 1 more",
+    );
+    cluster.lose(4);
+    let safe = cluster.run("cluster safe-to-stop 1 -o json").await.json();
+    assert_eq!(safe["outcome"], "safe");
+    assert_eq!(safe["failures_survived_without"], 0);
+
+    cluster.lose(5);
+    let refused = cluster.run("cluster safe-to-stop 1 -o json").await;
+    assert_says(&refused, 3, "a quorum is 3 of 5 voting nodes, and only 2");
+    assert_eq!(refused.json()["outcome"], "not_safe");
+    let line = "5 voting nodes (no contact with 4, 5): the cluster cannot lose another node.";
+    assert_says(&cluster.run("status").await, 0, line);
+    assert_says(&cluster.run("cluster status").await, 0, line);
+    assert_says(&cluster.run("cluster status --strict").await, 3, line);
+    let status = cluster.run("cluster status -o json").await.json();
+    assert_eq!(status["failures_survived"], 0);
+    let (ready, lost) = (&status["nodes"][2], &status["nodes"][3]);
+    assert_eq!(
+        (&ready["condition"], &ready["lag"]),
+        (&json!("ready"), &json!(0))
+    );
+    assert_eq!(
+        (&lost["condition"], &lost["lag"]),
+        (&json!("unreachable"), &json!(null))
+    );
+
+    cluster.lose(3);
+    assert_says(&cluster.run("cluster safe-to-stop 5").await, 3, "no quorum");
+    assert_says(&cluster.run("status").await, 4, "too few take part");
+    assert_eq!(cluster.run("status -o json").await.code, Some(4));
+}
+
+/// Node 2 may not stop after `fault` has hit node 3, even for a caller who trusts the leader.
+async fn assert_does_not_count(condition: &str, problem: &str, fault: impl FnOnce(&FakeCluster)) {
+    let cluster = FakeCluster::start(3).await;
+    fault(&cluster);
+    let (verdict, status) = tokio::join!(
+        cluster.run("cluster safe-to-stop 2 --trust-leader"),
+        cluster.run("cluster status -o json")
+    );
+    assert_says(&verdict, 3, &format!("Node 3 {problem}"));
+    assert_eq!(status.json()["nodes"][2]["condition"], condition);
+}
+
+#[tokio::test]
+async fn a_voter_that_answers_counts_only_if_it_works() {
+    tokio::join!(
+        assert_does_not_count("behind", "is behind", |cluster| {
+            cluster.node(3).configure(|node| node.last_log_index = 999);
+        }),
+        assert_does_not_count("behind", "is behind, and cannot be reached", |cluster| {
+            cluster.hide(3);
+            cluster.report(3, |member| member.matched_index = Some(999));
+        }),
+        assert_does_not_count("cut_off", "has no contact with a leader", |cluster| {
+            cluster.node(3).configure(|node| node.in_touch = false);
+        }),
+        assert_does_not_count("not_ready", "is not ready: stuck", |cluster| {
+            cluster.node(3).configure(|node| node.why_no_part = "stuck");
+        }),
+        assert_does_not_count("unconfirmed", "reports contact", |cluster| {
+            cluster.report(3, |member| member.last_contact_ms = Some(60_000));
+        }),
+        assert_does_not_count("unreachable", "cannot be reached", |cluster| {
+            cluster.lose(3);
+            let other = cluster.node(2).address.clone();
+            cluster.report(3, |member| member.client_address = other);
+        }),
+    );
+}
+
+#[tokio::test]
+async fn the_status_names_voters_that_answer_but_do_not_work() {
+    let cluster = FakeCluster::start(5).await;
+    assert!(!cluster.run("status").await.stdout.contains("can lose"));
+    cluster.node(2).configure(|node| node.why_no_part = "stuck");
+    cluster.node(3).configure(|node| node.in_touch = false);
+    let line = "(no contact with 3) (not ready: 2): the cluster cannot lose another node.";
+    assert_says(&cluster.run("status").await, 0, line);
+}
+
+#[tokio::test]
+async fn a_voter_that_only_the_leader_reaches_counts_on_request() {
+    let cluster = FakeCluster::start(3).await;
+    cluster.hide(3);
+    assert_says(&cluster.run("cluster status").await, 0, "can lose 1 more");
+    assert_says(
+        &cluster.run("cluster safe-to-stop 2").await,
+        3,
+        "--trust-leader",
+    );
+    assert_says(
+        &cluster.run("cluster safe-to-stop 2 --trust-leader").await,
+        0,
+        "It is safe",
+    );
+    let both = format!("{},{}", cluster.node(1).address, cluster.node(3).address);
+    let run = crate::fencepost(&["cluster", "safe-to-stop", "2", "--endpoints", &both]).await;
+    assert_says(&run, 0, "It is safe");
+}
+
+#[tokio::test]
+async fn nothing_is_safe_without_the_view_of_the_leader() {
+    let cluster = FakeCluster::start(3).await;
+    cluster.hide(1);
+    let run = cluster
+        .run_at(2, "cluster safe-to-stop 1 --trust-leader")
+        .await;
+    assert_says(&run, 3, "the leader does not answer this command");
+    assert_says(
+        &cluster.run_at(2, "cluster status").await,
+        0,
+        "can lose 1 more",
+    );
+}
+
+#[tokio::test]
+async fn a_learner_is_no_part_of_the_quorum() {
+    let cluster = FakeCluster::start(3).await;
+    cluster.report(3, |member| member.voter = false);
+    assert_says(
+        &cluster.run("cluster safe-to-stop 3").await,
+        0,
+        "It is safe",
+    );
+    let run = cluster.run("cluster safe-to-stop 2 --wait 1h").await;
+    assert_says(&run, 3, "a cluster of 2 voting nodes cannot lose one");
+}
+
+#[tokio::test]
+async fn the_check_waits_until_it_is_safe() {
+    let cluster = FakeCluster::start(3).await;
+    let late = cluster.node(3);
+    late.configure(|node| node.in_touch = false);
+    let run = cluster.run("cluster safe-to-stop 2 --wait 300ms").await;
+    assert_says(&run, 3, "not safe");
+    let before = cluster.node(1).count("status");
+    let (run, ()) = tokio::join!(cluster.run("cluster safe-to-stop 2 --wait 1h"), async {
+        wait_until("several checks", || {
+            cluster.node(1).count("status") > before + 8
+        })
+        .await;
+        late.configure(|node| node.in_touch = true);
+    });
+    assert_says(&run, 0, "waiting up to 1");
+}
+
+#[tokio::test]
+async fn the_check_does_not_wait_for_an_unknown_node_or_caller() {
+    let cluster = FakeCluster::start(3).await;
+    assert_says(
+        &cluster.run("cluster safe-to-stop 4 --wait 1h").await,
+        3,
+        "no node 4",
+    );
+    cluster.node(1).configure(|node| {
+        node.script = Box::new(|_, _| Action::Fail(Failure::new(Reason::Unauthenticated, "who?")));
+    });
+    let run = cluster
+        .run("cluster safe-to-stop 2 --wait 1h -o json")
+        .await;
+    assert_eq!((run.code, &run.json()["kind"]), (Some(3), &json!("denied")));
+}
