@@ -75,7 +75,7 @@ func (c *Config) normalize() (err error) {
 	if err := name.Check(c.Holder, name.MaxHolder); err != nil {
 		return invalid("Holder", "%v", err)
 	}
-	c.Endpoints, err = parseEndpoints(c.Endpoints)
+	c.Endpoints, err = parseEndpoints(c.Endpoints, c.CAFile != "")
 	return err
 }
 
@@ -89,17 +89,23 @@ func processName() string {
 	return text
 }
 
-var endpointPattern = regexp.MustCompile(`^(?:http://)?((?:[\w.-]+|\[[[:xdigit:]:.]+\]):(\d+))/?$`)
+var endpointPattern = regexp.MustCompile(`^(?:https?://)?((?:[\w.-]+|\[[[:xdigit:]:.]+\]):(\d+))/?$`)
 
-func parseEndpoints(texts []string) ([]string, error) {
+func parseEndpoints(texts []string, hasCA bool) ([]string, error) {
 	if len(texts) == 0 {
 		return []string{"127.0.0.1:7100", "127.0.0.1:7101", "127.0.0.1:7102"}, nil
 	}
 	var addresses []string
 	for _, text := range texts {
-		match := endpointPattern.FindStringSubmatch(strings.TrimSpace(text))
+		if text = strings.TrimSpace(text); text == "" {
+			continue
+		}
+		match := endpointPattern.FindStringSubmatch(text)
 		if match == nil {
-			return nil, invalid("Endpoints", "%.300q must be host:port (for TLS, set a CA file)", text)
+			return nil, invalid("Endpoints", "%.300q must be host:port", text)
+		}
+		if strings.HasPrefix(text, "https://") && !hasCA {
+			return nil, invalid("Endpoints", "%.300q needs TLS: set FENCEPOST_CA or Config.CAFile", text)
 		}
 		if port, err := strconv.ParseUint(match[2], 10, 16); err != nil || port == 0 {
 			return nil, invalid("Endpoints", "the port of %.300q must be 1 to 65535", text)
@@ -107,6 +113,9 @@ func parseEndpoints(texts []string) ([]string, error) {
 		if !slices.Contains(addresses, match[1]) {
 			addresses = append(addresses, match[1])
 		}
+	}
+	if len(addresses) == 0 {
+		return nil, invalid("Endpoints", "must contain at least one host:port")
 	}
 	return addresses, nil
 }

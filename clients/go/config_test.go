@@ -7,8 +7,10 @@ import (
 	"crypto/x509"
 	"encoding/pem"
 	"errors"
+	"fmt"
 	"os"
 	"path/filepath"
+	"reflect"
 	"strings"
 	"testing"
 	"time"
@@ -96,6 +98,46 @@ func TestEnvironmentIsReadAsPeopleTypeIt(t *testing.T) {
 	t.Setenv("FENCEPOST_TIMEOUT", "30")
 	_, err = FromEnv()
 	wantInvalid(t, err, "FENCEPOST_TIMEOUT")
+}
+
+func TestEmptyVariablesAndEndpointsAreIgnored(t *testing.T) {
+	for _, name := range strings.Fields("ENDPOINTS TIMEOUT CLUSTER_ID HOLDER CA CERT KEY ACCESS_TOKEN_FILE") {
+		t.Setenv("FENCEPOST_"+name, "")
+	}
+	config, err := ConfigFromEnv()
+	equal(t, err, nil)
+	equal(t, reflect.DeepEqual(config, Config{}), true)
+
+	config.Endpoints = strings.Split("a:1, ,", ",")
+	equal(t, config.normalize(), nil)
+	equal(t, strings.Join(config.Endpoints, " "), "a:1")
+	wantInvalid(t, (&Config{Endpoints: []string{" "}}).normalize(), "Endpoints")
+}
+
+func TestHTTPSNeedsACA(t *testing.T) {
+	config := Config{Endpoints: []string{"https://a:1/"}}
+	_, err := New(config)
+	equal(t, strings.Contains(fmt.Sprint(err), "needs TLS: set FENCEPOST_CA"), true)
+	config.CAFile = "ca.pem"
+	equal(t, config.normalize(), nil)
+	equal(t, config.Endpoints[0], "a:1")
+}
+
+func TestEachPartOfABundleMayHaveAByteOrderMark(t *testing.T) {
+	text, err := os.ReadFile(selfSigned(t))
+	equal(t, err, nil)
+	file := writeFile(t, strings.ReplaceAll(string(text), "-----BEGIN", "\uFEFF-----BEGIN"))
+	_, err = (&Config{CAFile: file, CertFile: file, KeyFile: file}).credentials()
+	equal(t, err, nil)
+}
+
+func TestEncryptedKeyIsNamed(t *testing.T) {
+	ca := selfSigned(t)
+	for _, start := range []string{"-----BEGIN ENCRYPTED PRIVATE KEY-----\n", "-----BEGIN EC PRIVATE KEY-----\nProc-Type: 4,ENCRYPTED\n"} {
+		_, err := New(Config{CAFile: ca, CertFile: ca, KeyFile: writeFile(t, start)})
+		wantInvalid(t, err, "KeyFile")
+		equal(t, strings.Contains(fmt.Sprint(err), "encrypted"), true)
+	}
 }
 
 func TestTLSIdentifiesBothSides(t *testing.T) {

@@ -8,6 +8,7 @@ import (
 	"errors"
 	"io"
 	"os"
+	"regexp"
 	"strings"
 	"sync/atomic"
 
@@ -21,6 +22,8 @@ const (
 	maxPEMBytes   = 4 << 20
 	maxTokenBytes = 64 << 10
 )
+
+var encryptedKey = regexp.MustCompile(`BEGIN ENCRYPTED PRIVATE KEY|Proc-Type: *4,ENCRYPTED`)
 
 func (c *Config) credentials() ([]grpc.DialOption, error) {
 	hasCertificate := c.CertFile != "" || c.KeyFile != ""
@@ -70,6 +73,9 @@ func (p *keyPair) load() error {
 	key, err := readFile("KeyFile", p.keyFile, maxPEMBytes)
 	if err != nil {
 		return err
+	}
+	if encryptedKey.Match(key) {
+		return invalid("KeyFile", "the key is encrypted; decrypt it with \"openssl pkey\"")
 	}
 	pair, err := tls.X509KeyPair(cert, key)
 	if err != nil {
@@ -128,7 +134,8 @@ func readFile(field, path string, limit int) ([]byte, error) {
 	if len(data) > limit {
 		return nil, invalid(field, "must be at most %d KiB", limit>>10)
 	}
-	return bytes.TrimPrefix(data, []byte("\uFEFF")), nil
+	// A bundle of concatenated files can have a byte order mark before each part.
+	return bytes.ReplaceAll(data, []byte("\uFEFF"), nil), nil
 }
 
 // isTLSFailure reports whether the settings for TLS do not fit a node. A certificate for another

@@ -1,6 +1,7 @@
 import math
 import os
 from datetime import timedelta
+from pathlib import Path
 
 import pytest
 
@@ -65,3 +66,30 @@ def test_access_token_needs_tls_and_stays_secret(tmp_path):
         Client(access_token_file=token)
     with pytest.raises(InvalidArgumentError, match="invalid key"):
         Client(ca=ca, cert=ca)
+
+
+def test_empty_variables_count_as_unset(monkeypatch: pytest.MonkeyPatch) -> None:
+    defaults = Client()._runtime._settings
+    for name in ["ENDPOINTS", "TIMEOUT", "CLUSTER_ID", "HOLDER", "CA", "CERT", "KEY"]:
+        monkeypatch.setenv(f"FENCEPOST_{name}", "")
+    monkeypatch.setenv("FENCEPOST_ACCESS_TOKEN_FILE", " ")
+    assert Client()._runtime._settings == defaults
+
+
+def test_https_needs_a_ca_whose_parts_may_have_byte_order_marks(tmp_path: Path) -> None:
+    with pytest.raises(InvalidArgumentError, match="needs TLS: set ca"):
+        Client("https://a:1")
+    ca, part = tmp_path / "ca.pem", b"-----BEGIN CERTIFICATE-----\n"
+    ca.write_bytes((b"\xef\xbb\xbf" + part) * 2)
+    settings = Client("https://a:1/, ", ca=ca)._runtime._settings
+    assert (settings.endpoints, settings.credentials.ca) == (["a:1"], part * 2)
+
+
+@pytest.mark.parametrize(
+    "start", ["ENCRYPTED PRIVATE KEY-----\n", "EC PRIVATE KEY-----\nProc-Type: 4,ENCRYPTED\n"]
+)
+def test_encrypted_key_is_named(tmp_path: Path, start: str) -> None:
+    file = tmp_path / "all.pem"
+    file.write_text(f"-----BEGIN CERTIFICATE-----\n-----BEGIN {start}")
+    with pytest.raises(InvalidArgumentError, match="invalid key: the key is encrypted"):
+        Client(ca=file, cert=file, key=file)

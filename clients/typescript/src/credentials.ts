@@ -23,6 +23,8 @@ export function readCredentials({ tls }: Settings, previous: Credentials = {}): 
   const cert = certFile && readCertificates("certFile", certFile);
   const key = keyFile && readSmallFile("keyFile", keyFile);
   if (keyFile && !key) throw new InvalidArgumentError("keyFile", "is empty");
+  if (key && /BEGIN ENCRYPTED PRIVATE KEY|Proc-Type: *4,ENCRYPTED/.test(key))
+    throw new InvalidArgumentError("keyFile", 'contains an encrypted key; decrypt it with "openssl pkey"');
   const accessToken = accessTokenFile && readSmallFile("accessTokenFile", accessTokenFile);
   if (accessTokenFile && !/^[!-~]+$/.test(accessToken ?? ""))
     throw new InvalidArgumentError("accessTokenFile", "must contain one token and nothing else");
@@ -45,11 +47,11 @@ function readCertificates(field: string, path: string): string {
   return pem;
 }
 
-/** Returns the text of a file, without a byte order mark and whitespace at its ends. */
+/** Returns the text of a file, without whitespace at its ends, and without the byte order marks of a bundle's parts. */
 function readSmallFile(field: string, path: string): string {
   try {
     const file = statSync(path);
-    if (file.isFile() && file.size <= FILE_BYTES_MAX) return readFileSync(path, "utf8").trim();
+    if (file.isFile() && file.size <= FILE_BYTES_MAX) return readFileSync(path, "utf8").replaceAll("\ufeff", "").trim();
   } catch (error) {
     // The message omits the path, because users may pass the secret itself by mistake.
     throw new InvalidArgumentError(field, `must name a readable file (${(error as NodeJS.ErrnoException).code})`);

@@ -82,7 +82,7 @@ export function resolveSettings(options: ClientOptions, env: Record<string, stri
     throw new InvalidArgumentError("caFile", "is required with a certificate or an access token");
   }
   return {
-    endpoints: parseEndpoints(endpoints),
+    endpoints: parseEndpoints(endpoints, caFile !== undefined),
     timeoutMs: validDuration("timeoutMs", timeoutMs, 1),
     holder: validName("holder", holder),
     clusterId: clusterId?.toLowerCase(),
@@ -90,23 +90,25 @@ export function resolveSettings(options: ClientOptions, env: Record<string, stri
   };
 }
 
-function parseEndpoints(list: string | readonly string[]): string[] {
+function parseEndpoints(list: string | readonly string[], hasCa: boolean): string[] {
   const texts = [list]
     .flat()
     .join(",")
     .split(",")
     .map((text) => text.trim());
-  const endpoints = new Set(texts.filter(Boolean).map(parseEndpoint));
+  const endpoints = new Set(texts.filter(Boolean).map((text) => parseEndpoint(text, hasCa)));
   if (endpoints.size === 0) throw new InvalidArgumentError("endpoints", "must name at least one node");
   return [...endpoints];
 }
 
-function parseEndpoint(text: string): string {
-  const [, host, ipv6, digits] = /^(?:http:\/\/)?([\w.-]{1,253}|\[(.+)\]):(\d+)\/?$/.exec(text) ?? [];
+function parseEndpoint(text: string, hasCa: boolean): string {
+  const refusal = (advice: string) =>
+    new InvalidArgumentError("endpoints", `contains "${text.slice(0, 300)}": ${advice}`);
+  if (text.startsWith("https://") && !hasCa) throw refusal("this needs TLS, so set caFile or FENCEPOST_CA");
+  const [, host, ipv6, digits] = /^(?:https?:\/\/)?([\w.-]{1,253}|\[(.+)\]):(\d+)\/?$/.exec(text) ?? [];
   const port = Number(digits);
   if (port >= 1 && port <= 65_535 && (!ipv6 || isIPv6(ipv6))) return `${host}:${port}`;
-  const advice = text.startsWith("https:") ? "and set a CA file for TLS" : "with a port from 1 to 65535";
-  throw new InvalidArgumentError("endpoints", `contains "${text.slice(0, 300)}": write host:port, ${advice}`);
+  throw refusal("write host:port, with a port from 1 to 65535");
 }
 
 function parseTimeout(text: string): number {

@@ -53,3 +53,27 @@ test("bad TLS settings fail at once, and show no secret", (t) => {
     );
   }
 });
+
+test("empty variables count as unset", () => {
+  const names = ["ENDPOINTS", "TIMEOUT", "CLUSTER_ID", "HOLDER", "CA", "CERT", "KEY", "ACCESS_TOKEN_FILE"];
+  const env = Object.fromEntries(names.map((name) => [`FENCEPOST_${name}`, ""]));
+  assert.deepEqual(resolveSettings({}, env), resolveSettings({}, {}));
+});
+
+test("https:// needs a CA, whose parts may have byte order marks", (t) => {
+  const endpoints = "https://a:1/, ";
+  assert.throws(() => resolveSettings({ endpoints }, {}), /needs TLS, so set caFile/);
+  const parts = rootCertificates.slice(0, 2);
+  const caFile = temporaryFile(t, parts.map((part) => `\ufeff${part}\n`).join(""));
+  const settings = resolveSettings({ endpoints, caFile }, {});
+  assert.deepEqual(settings.endpoints, ["a:1"]);
+  assert.ok(readCredentials(settings).text?.startsWith(parts.join("\n")));
+});
+
+test("an encrypted key is named", (t) => {
+  const caFile = temporaryFile(t, rootCertificates[0]!);
+  for (const start of ["ENCRYPTED PRIVATE KEY-----\n", "EC PRIVATE KEY-----\nProc-Type: 4,ENCRYPTED\n"]) {
+    const keyFile = temporaryFile(t, `-----BEGIN ${start}`);
+    assert.throws(() => new Client({ caFile, certFile: caFile, keyFile }), /keyFile contains an encrypted key/);
+  }
+});

@@ -56,11 +56,12 @@ class Client:
         key: _settings.File | None = None,
         access_token_file: _settings.File | None = None,
     ) -> None:
+        credentials = _settings.credentials(ca, cert, key, access_token_file)
         settings = _settings.Settings(
-            _settings.endpoints(endpoints),
+            _settings.endpoints(endpoints, has_ca=credentials is not None),
             _settings.timeout(timeout),
             _settings.cluster_id(cluster_id),
-            _settings.credentials(ca, cert, key, access_token_file),
+            credentials,
         )
         self._holder = _settings.holder(holder)
         self._runtime = Runtime(settings)

@@ -16,7 +16,8 @@ from ._errors import InvalidArgumentError
 File = str | os.PathLike[str]
 
 _DEV_ENDPOINTS = "127.0.0.1:7100,127.0.0.1:7101,127.0.0.1:7102"
-_ENDPOINT = re.compile(r"(?:http://)?([\w.-]{1,253}|\[[\da-fA-F:.]+\]):(\d{1,5})/?", re.ASCII)
+_ENDPOINT = re.compile(r"(?:https?://)?([\w.-]{1,253}|\[[\da-fA-F:.]+\]):(\d{1,5})/?", re.ASCII)
+_ENCRYPTED_KEY = re.compile(rb"BEGIN ENCRYPTED PRIVATE KEY|Proc-Type: *4,ENCRYPTED")
 _UNITS = {"ms": 0.001, "sec": 1, "s": 1, "min": 60, "m": 60, "h": 3600}
 _DURATION_PART = rf"(\d+(?:\.\d+)?) *({'|'.join(_UNITS)}) *"
 # Enough for a bundle of all public CAs.
@@ -51,7 +52,7 @@ def _variable(field: str) -> str | None:
     return os.environ.get(f"FENCEPOST_{field.upper()}", "").strip() or None
 
 
-def endpoints(given: str | Iterable[str] | None) -> list[str]:
+def endpoints(given: str | Iterable[str] | None, *, has_ca: bool = False) -> list[str]:
     if given is None:
         given = _variable("endpoints") or _DEV_ENDPOINTS
     if not isinstance(given, Iterable):
@@ -62,8 +63,9 @@ def endpoints(given: str | Iterable[str] | None) -> list[str]:
         match = _ENDPOINT.fullmatch(text)
         if not match or not 1 <= int(match[2]) <= 65535:
             reason = f"{text!r} is not host:port, with a port from 1 to 65535"
-            hint = "; for TLS, set a CA file" if text.startswith("https://") else ""
-            raise InvalidArgumentError("endpoints", reason + hint)
+            raise InvalidArgumentError("endpoints", reason)
+        if text.startswith("https://") and not has_ca:
+            raise InvalidArgumentError("endpoints", f"{text!r} needs TLS: set ca or FENCEPOST_CA")
         addresses.append(f"{match[1]}:{match[2]}")
     if not addresses:
         raise InvalidArgumentError("endpoints", "must have at least one host:port")
@@ -116,7 +118,7 @@ def _read_credentials(*files: File | None) -> Credentials | None:
     private_key = rb".*-----BEGIN (RSA |EC )?PRIVATE KEY-----.*"
     ca_pem = _read("ca", ca, certificate, "a PEM certificate")
     cert_pem = _read("cert", cert, certificate, "a PEM certificate")
-    key_pem = _read("key", key, private_key, "an unencrypted PEM private key")
+    key_pem = _read("key", key, private_key, "a PEM private key")
     token = _read("access_token_file", access_token_file, rb"\s*[!-~]+\s*", "only one token")
     if bool(cert_pem) != bool(key_pem):
         raise InvalidArgumentError("key" if cert_pem else "cert", "set both cert and key")
@@ -141,7 +143,10 @@ def _read(field: str, path: File | None, pattern: bytes, expected: str) -> bytes
         raise InvalidArgumentError(field, "must be the path of a file") from None
     if len(data) > _FILE_BYTES_MAX:
         raise InvalidArgumentError(field, f"the file has more than {_FILE_BYTES_MAX} bytes")
-    data = data.removeprefix(b"\xef\xbb\xbf")
+    # A bundle of concatenated files can have a byte order mark before each part.
+    data = data.replace(b"\xef\xbb\xbf", b"")
+    if field == "key" and _ENCRYPTED_KEY.search(data):
+        raise InvalidArgumentError(field, "the key is encrypted; decrypt it with `openssl pkey`")
     if not re.fullmatch(pattern, data, re.DOTALL):
         raise InvalidArgumentError(field, f"the file must contain {expected}")
     return data

@@ -19,11 +19,12 @@ import java.util.stream.Stream;
 /** The settings of a client. Each method changes this object; a client reads it once. */
 public final class ClientOptions {
   private static final Pattern ENDPOINT =
-      Pattern.compile("(?:http://)?((?:[\\w.-]{1,253}|\\[[\\p{XDigit}:.]+]):(\\d{1,5}))/?");
+      Pattern.compile("(?:https?://)?((?:[\\w.-]{1,253}|\\[[\\p{XDigit}:.]+]):(\\d{1,5}))/?");
   private static final Pattern DURATION_PART =
       Pattern.compile("(\\d{1,9}(?:\\.\\d+)?) *([a-z]+) *");
 
   List<String> endpoints = List.of("127.0.0.1:7100", "127.0.0.1:7101", "127.0.0.1:7102");
+  boolean hasHttpsEndpoint;
   long timeoutMs = 10_000;
   InstantSource wallClock = InstantSource.system();
   Endpoint.Resolver resolver = InetAddress::getAllByName;
@@ -68,20 +69,20 @@ public final class ClientOptions {
 
   /**
    * Sets the nodes, each as {@code host:port} or as a list with commas. The client uses no others.
-   * A name stands for all its addresses.
+   * A name stands for all its addresses. The prefix {@code https://} needs {@link #ca}.
    */
   public ClientOptions endpoints(String... addresses) {
-    List<String> parsed =
+    List<String> texts =
         Stream.of(String.join(",", required("endpoints", addresses)).split(","))
             .map(String::strip)
             .filter(address -> !address.isEmpty())
-            .map(ClientOptions::parseEndpoint)
-            .distinct()
             .toList();
+    List<String> parsed = texts.stream().map(ClientOptions::parseEndpoint).distinct().toList();
     if (parsed.isEmpty()) {
       throw new InvalidArgumentException("endpoints", "must contain at least one host:port");
     }
     endpoints = parsed;
+    hasHttpsEndpoint = texts.stream().anyMatch(text -> text.startsWith("https://"));
     return this;
   }
 
@@ -142,7 +143,7 @@ public final class ClientOptions {
     int port = parts.matches() ? Integer.parseInt(parts.group(2)) : 0;
     if (port < 1 || port > 65_535) {
       throw new InvalidArgumentException(
-          "endpoints", "must be host:port, with a port from 1 to 65535; for TLS, set a CA file");
+          "endpoints", "must be host:port, with a port from 1 to 65535");
     }
     return parts.group(1);
   }

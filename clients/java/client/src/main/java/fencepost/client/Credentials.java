@@ -23,6 +23,8 @@ import java.util.stream.Stream;
 /** The contents of the files for TLS and access control. */
 final class Credentials {
   private static final int FILE_BYTES_MAX = 1 << 20;
+  private static final Pattern ENCRYPTED_KEY =
+      Pattern.compile("BEGIN ENCRYPTED PRIVATE KEY|Proc-Type: *4,ENCRYPTED");
   private static final Metadata.Key<String> AUTHORIZATION =
       Metadata.Key.of("authorization", Metadata.ASCII_STRING_MARSHALLER);
 
@@ -36,6 +38,10 @@ final class Credentials {
     if (options.ca == null && (options.certificate != null || options.accessTokenFile != null)) {
       throw new InvalidArgumentException(
           "ca", "must be set to use a certificate or an access token");
+    }
+    if (options.ca == null && options.hasHttpsEndpoint) {
+      throw new InvalidArgumentException(
+          "endpoints", "with https:// need TLS: set FENCEPOST_CA or ClientOptions.ca");
     }
     accessToken =
         options.accessTokenFile == null ? null : read("accessTokenFile", options.accessTokenFile);
@@ -104,10 +110,15 @@ final class Credentials {
    * Returns only the blocks with a label. gRPC refuses a certificate file that also has the key.
    */
   static InputStream pem(String field, Path file, String label) {
+    String content = read(field, file);
+    if (field.equals("key") && ENCRYPTED_KEY.matcher(content).find()) {
+      throw new InvalidArgumentException(
+          field, "is encrypted; decrypt it with \"openssl pkey\": " + file);
+    }
     String text =
         Pattern.compile(
                 "-----BEGIN %1$s-----.*?-----END %1$s-----".formatted(label), Pattern.DOTALL)
-            .matcher(read(field, file))
+            .matcher(content)
             .results()
             .map(block -> block.group() + "\n")
             .collect(Collectors.joining());

@@ -4,6 +4,7 @@ import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertFalse;
 import static org.junit.jupiter.api.Assertions.assertNull;
 import static org.junit.jupiter.api.Assertions.assertThrows;
+import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import fencepost.guard.InvalidArgumentException;
 import fencepost.shedlock.FencepostLockProvider;
@@ -14,6 +15,8 @@ import java.time.Duration;
 import java.util.Arrays;
 import java.util.List;
 import java.util.Map;
+import java.util.stream.Collectors;
+import java.util.stream.Stream;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.function.Executable;
 import org.junit.jupiter.api.io.TempDir;
@@ -42,7 +45,7 @@ class OptionsTest {
 
   @Test
   void badSettingsNameTheirField() {
-    for (String bad : List.of(",", "host", "host:0", "host:65536", "https://host:1")) {
+    for (String bad : List.of(",", "host", "host:0", "host:65536", "ftp://host:1")) {
       assertInvalid("endpoints", () -> ClientOptions.defaults().endpoints(bad));
     }
     for (String bad : List.of("10", "-1s", "1x", "0s", "25h")) {
@@ -54,6 +57,35 @@ class OptionsTest {
     assertInvalid("ttl", () -> HoldOptions.defaults().withTtl(Duration.ofMillis(99)));
     assertInvalid("ttl", () -> HoldOptions.defaults().withTtl(Duration.ofSeconds(Long.MAX_VALUE)));
     assertInvalid("wait", () -> HoldOptions.defaults().withWait(Duration.ofNanos(-1)));
+  }
+
+  @Test
+  void emptyVariablesCountAsUnset() {
+    var options =
+        ClientOptions.fromEnv(
+            Stream.of(
+                    "ENDPOINTS TIMEOUT CLUSTER_ID HOLDER CA CERT KEY ACCESS_TOKEN_FILE".split(" "))
+                .collect(Collectors.toMap(name -> "FENCEPOST_" + name, name -> "")));
+    assertEquals(ClientOptions.defaults().endpoints, options.endpoints);
+    FencepostClient.create(options).close();
+  }
+
+  @Test
+  void httpsNeedsACaAndPemFilesAreReadAsPeopleWriteThem(@TempDir Path directory) throws Exception {
+    var options = ClientOptions.defaults().endpoints("https://host:1/, ");
+    assertEquals(List.of("host:1"), options.endpoints);
+    assertInvalid("endpoints", () -> FencepostClient.create(options));
+
+    Path pem = SelfSigned.write(directory.resolve("pem"), "host");
+    Files.writeString(pem, Files.readString(pem).replace("-----BEGIN", "\uFEFF-----BEGIN"));
+    FencepostClient.create(options.ca(pem).certificate(pem, pem)).close();
+
+    for (String start :
+        List.of("ENCRYPTED PRIVATE KEY-----\n", "EC PRIVATE KEY-----\nProc-Type: 4,ENCRYPTED\n")) {
+      options.certificate(pem, Files.writeString(directory.resolve("key"), "-----BEGIN " + start));
+      var error = assertThrows(InvalidArgumentException.class, () -> new Credentials(options));
+      assertTrue(error.getMessage().startsWith("key is encrypted"), error.getMessage());
+    }
   }
 
   @Test
