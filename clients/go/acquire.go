@@ -54,7 +54,8 @@ func (c *Client) campaign(ctx context.Context, lease *Lease) error {
 	}
 }
 
-// acquire gives the lease its token and deadline, or withdraws its request.
+// acquire gives the lease its token and starts its renewals, or withdraws its request. It runs
+// within [Client.operate]. After a success, the caller must finish the lease.
 func (c *Client) acquire(ctx context.Context, lease *Lease, wait time.Duration) error {
 	waitEnd := time.Now().Add(wait)
 	deadline := waitEnd.Add(c.timeout)
@@ -68,6 +69,10 @@ func (c *Client) acquire(ctx context.Context, lease *Lease, wait time.Duration) 
 			RequestId: randomBytes(16),
 		}
 		err := c.request(ctx, lease, request, deadline)
+		if err == nil {
+			c.pending.Add(1) // until the release
+			c.renewer.add(lease)
+		}
 		if err == nil || errors.Is(err, ErrNotAcquired) {
 			return err
 		}

@@ -19,7 +19,8 @@ var (
 
 // InvalidError reports a bad argument or setting. Nothing was sent.
 type InvalidError struct {
-	// Field is "resource", "work", "options", "ttl", "wait", a field of [Config], or an environment variable.
+	// Field is "resource", "resources", "slots", "work", "options", "ttl", "wait", a field of [Config],
+	// or an environment variable.
 	Field  string
 	Reason string
 }

@@ -172,6 +172,8 @@ func success(request any) proto.Message {
 		return &pb.WithdrawResponse{}
 	case *pb.InspectRequest:
 		return &pb.InspectResponse{}
+	case *pb.ListRequest:
+		return &pb.ListResponse{}
 	}
 	return &pb.StatusResponse{InTouch: true}
 }

@@ -15,7 +15,7 @@ const (
 	maxWait    = 24 * time.Hour
 )
 
-// An Option changes how [Client.Hold] or [Client.Lead] acquires a lock.
+// An Option changes how [Client.Hold] and its variants acquire a lock.
 type Option func(*holdOptions)
 
 type holdOptions struct {
@@ -67,45 +67,64 @@ func (c *Client) Lead(ctx context.Context, resource string, work func(context.Co
 	return c.hold(ctx, resource, work, holdOptions{ttl: defaultTTL, election: true}, options)
 }
 
-func (c *Client) hold(ctx context.Context, resource string, work func(context.Context, *Lease) error, settings holdOptions, options []Option) (err error) {
-	if err := cmp.Or(checkResource(resource), settings.apply(options)); err != nil {
+func (c *Client) hold(ctx context.Context, resource string, work func(context.Context, *Lease) error, settings holdOptions, options []Option) error {
+	if err := cmp.Or(checkResource(resource), settings.apply(options), checkWork(work)); err != nil {
 		return err
-	}
-	if work == nil {
-		return invalid("work", "must not be nil")
 	}
 	held, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	lease := &Lease{client: c, resource: resource, holder: c.newHolder(), ttl: settings.ttl, notify: cancel}
-	err = c.operate(ctx, func(ctx context.Context) (err error) {
+	err := c.operate(ctx, func(ctx context.Context) error {
 		if settings.election {
-			err = c.campaign(ctx, lease)
-		} else {
-			err = c.acquire(ctx, lease, settings.wait)
+			return c.campaign(ctx, lease)
 		}
-		if err == nil {
-			c.pending.Add(1) // until the release
-			c.renewer.add(lease)
-		}
-		return err
+		return c.acquire(ctx, lease, settings.wait)
 	})
 	if err != nil {
 		return err
 	}
+	return finishAfter(lease.finish, func() error {
+		if err := c.checkCancelled(ctx); err != nil {
+			return err
+		}
+		return work(held, lease)
+	})
+}
 
+func checkWork[T any](work func(context.Context, T) error) error {
+	if work == nil {
+		return invalid("work", "must not be nil")
+	}
+	return nil
+}
+
+// checkCancelled must follow each acquisition: Close may have missed the new lease, and waits for
+// its release.
+func (c *Client) checkCancelled(ctx context.Context) error {
+	if c.open.Err() != nil {
+		return ErrClosed
+	}
+	return ctx.Err()
+}
+
+// checkAcquired returns why the work must not start, in a hold that made more calls after a grant.
+func (c *Client) checkAcquired(ctx context.Context, check func() error) error {
+	loss := check() // Close also causes a loss, so it is checked afterwards.
+	if err := c.checkCancelled(ctx); err != nil || loss == nil {
+		return err
+	}
+	return fmt.Errorf("%w: %v", ErrNotAcquired, loss)
+}
+
+// finishAfter calls finish when work returns or panics, and adds a loss to the error of work.
+func finishAfter(finish, work func() error) (err error) {
 	defer func() {
-		switch loss := lease.finish(); {
+		switch loss := finish(); {
 		case err == nil:
 			err = loss
 		case loss != nil && !errors.Is(err, loss):
 			err = fmt.Errorf("%w (%w)", err, loss)
 		}
 	}()
-	if c.open.Err() != nil { // Close may have missed this lease, and waits for its release.
-		return ErrClosed
-	}
-	if err := ctx.Err(); err != nil {
-		return err
-	}
-	return work(held, lease)
+	return work()
 }

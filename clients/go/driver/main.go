@@ -20,7 +20,8 @@ import (
 
 type command struct {
 	Op, ID, Resource, Prefix string
-	Count, Holders           int
+	Resources                []string
+	Count, Holders, Slots    int
 	TTL                      *millis `json:"ttl_ms"`
 	Wait                     millis  `json:"wait_ms"`
 	Duration                 millis  `json:"duration_ms"`
@@ -63,7 +64,7 @@ func (c command) fail(err error) {
 	c.emit("error", f)
 }
 
-// A job is a hold, elect or hold_many in progress.
+// A job is a command that holds locks.
 type job struct {
 	command
 	cancelled, released context.Context
@@ -87,13 +88,17 @@ func (j *job) run(client *fencepost.Client) {
 		err = client.Hold(j.cancelled, j.Resource, j.work, j.options()...)
 	case "elect":
 		err = client.Lead(j.cancelled, j.Resource, j.work, j.options()...)
+	case "hold_slot":
+		err = client.HoldSlot(j.cancelled, j.Resource, j.Slots, j.work, j.options()...)
+	case "hold_all":
+		err = client.HoldAll(j.cancelled, j.Resources, j.workWithAll, j.options()...)
 	case "hold_many":
 		err = j.holdMany(client)
 	}
 	switch {
 	case errors.Is(err, context.Canceled):
 		j.emit("cancelled", fields{})
-	case err == nil || len(j.leases) == max(j.Count, 1):
+	case err == nil || len(j.leases) >= max(j.Count, 1):
 		j.emit("released", fields{"lost": errors.Is(err, fencepost.ErrLost)})
 	case errors.Is(err, fencepost.ErrNotAcquired) && j.Op != "hold_many":
 		j.emit("not_acquired", fields{})
@@ -123,6 +128,23 @@ func (j *job) holdMany(client *fencepost.Client) error {
 
 func (j *job) work(ctx context.Context, lease *fencepost.Lease) error {
 	j.announce(lease)
+	return j.keep(ctx)
+}
+
+func (j *job) workWithAll(ctx context.Context, group *fencepost.Group) error {
+	j.mu.Lock()
+	j.leases = group.Leases()
+	j.mu.Unlock()
+	var leases []fields
+	for _, lease := range group.Leases() {
+		leases = append(leases, fields{"resource": lease.Resource(), "token": strconv.FormatInt(lease.Token(), 10)})
+	}
+	j.emit("held_all", fields{"leases": leases})
+	return j.keep(ctx)
+}
+
+// keep reports a loss, and returns after a release or a cancellation.
+func (j *job) keep(ctx context.Context) error {
 	select {
 	case <-ctx.Done():
 	case <-j.released.Done():
@@ -143,7 +165,12 @@ func (j *job) announce(lease *fencepost.Lease) {
 		for name, values := range lease.Header() {
 			headers[name] = values[0]
 		}
-		j.emit("held", fields{"token": strconv.FormatInt(lease.Token(), 10), "holder": lease.Holder(), "headers": headers})
+		j.emit("held", fields{
+			"resource": lease.Resource(),
+			"token":    strconv.FormatInt(lease.Token(), 10),
+			"holder":   lease.Holder(),
+			"headers":  headers,
+		})
 	} else if len(j.leases) == j.Count {
 		j.emit("held_many", fields{})
 	}
@@ -219,7 +246,7 @@ func main() {
 			log.Fatal(err)
 		}
 		switch c.Op {
-		case "hold", "elect", "hold_many":
+		case "hold", "elect", "hold_slot", "hold_all", "hold_many":
 			jobs[c.ID] = newJob(c)
 			go jobs[c.ID].run(client)
 		case "check":

@@ -12,6 +12,7 @@ import fencepost.client.ClientClosedException;
 import fencepost.client.FencepostClient;
 import fencepost.client.HoldOptions;
 import fencepost.client.Lease;
+import fencepost.client.LeaseGroup;
 import fencepost.client.LeaseLostException;
 import fencepost.client.LockState;
 import fencepost.client.NotAcquiredException;
@@ -119,6 +120,9 @@ public final class Driver {
         switch (text("op")) {
           case "hold" -> keep(client.hold(text("resource"), options()));
           case "elect" -> keep(client.elect(text("resource"), options()));
+          case "hold_slot" ->
+              keep(client.holdSlot(text("resource"), fields.get("slots").getAsInt(), options()));
+          case "hold_all" -> holdAll();
           case "hold_many" -> holdMany();
           case "cycle" -> cycle();
           case "inspect" -> inspect();
@@ -150,6 +154,8 @@ public final class Driver {
         leases.add(lease);
         emit(
             "held",
+            "resource",
+            lease.resource(),
             "token",
             Long.toString(lease.token()),
             "holder",
@@ -157,6 +163,22 @@ public final class Driver {
             "headers",
             lease.headers());
         lease.onLost(loss -> emit("lost"));
+        released.await();
+      }
+      finish("released", "lost", false);
+    }
+
+    private void holdAll() throws NotAcquiredException, InterruptedException {
+      List<String> resources = List.of(JSON.fromJson(fields.get("resources"), String[].class));
+      try (LeaseGroup group = client.holdAll(resources, options())) {
+        leases.addAll(group.leases());
+        emit(
+            "held_all",
+            "leases",
+            group.leases().stream()
+                .map(it -> Map.of("resource", it.resource(), "token", Long.toString(it.token())))
+                .toList());
+        group.onLost(loss -> emit("lost"));
         released.await();
       }
       finish("released", "lost", false);

@@ -26,6 +26,16 @@ def emit(event, **fields):
         print(json.dumps({"event": event, **fields}), flush=True)
 
 
+def announce(id: str, held: fencepost.Lease | fencepost.LeaseGroup) -> None:
+    def name(lease: fencepost.Lease) -> dict[str, str]:
+        return {"resource": lease.resource, "token": str(lease.token)}
+
+    if isinstance(held, fencepost.LeaseGroup):
+        emit("held_all", id=id, leases=[name(lease) for lease in held.values()])
+    else:
+        emit("held", id=id, holder=held.holder, headers=held.headers(), **name(held))
+
+
 def is_valid(lease):
     try:
         lease.check()
@@ -143,12 +153,20 @@ class Driver:
     async def elect(self, id, resource, ttl_ms):
         await self._hold(id, self.client.elect(resource, ttl=ttl_ms / 1000))
 
+    async def hold_slot(
+        self, id: str, resource: str, slots: int, ttl_ms: int, wait_ms: int
+    ) -> None:
+        hold = self.client.hold_slot(resource, slots, ttl=ttl_ms / 1000, wait=wait_ms / 1000)
+        await self._hold(id, hold)
+
+    async def hold_all(self, id: str, resources: list[str], ttl_ms: int, wait_ms: int) -> None:
+        hold = self.client.hold_all(resources, ttl=ttl_ms / 1000, wait=wait_ms / 1000)
+        await self._hold(id, hold)
+
     async def _hold(self, id, hold):
         block = self.blocks[id] = Block(asyncio.current_task(), [hold])
         async with self.style.enter(hold) as lease:
-            emit(
-                "held", id=id, token=str(lease.token), holder=lease.holder, headers=lease.headers()
-            )
+            announce(id, lease)
             self._watch(id, lease)
             await block.end.wait()
         if block.cancelled:

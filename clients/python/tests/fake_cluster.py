@@ -55,6 +55,7 @@ class Call(NamedTuple):
 class FakeCluster:
     def __init__(self):
         self.denied = set()  # resources that no Renew may name
+        self.listed: list[str] = []  # resources that List shows as held
         self.calls = defaultdict(list)
         self.steps = defaultdict(deque)
         self.leader = ""
@@ -70,6 +71,9 @@ class FakeCluster:
 
     def requests(self, method):
         return [call.request for call in self.calls[method]]
+
+    def resources(self, method: str) -> list[str]:
+        return [request.resource for request in self.requests(method)]
 
     def await_calls(self, method, count=1):
         eventually(lambda: len(self.calls[method]) >= count)
@@ -125,3 +129,7 @@ class FakeNode(issuer_pb2_grpc.IssuerServicer, cluster_pb2_grpc.ClusterServicer)
 
     def Inspect(self, request, context):
         return self._answer(request, context, pb.InspectResponse)
+
+    def List(self, request: pb.ListRequest, context: grpc.ServicerContext) -> pb.ListResponse:
+        grants = [{"resource": resource} for resource in self.cluster.listed]
+        return self._answer(request, context, pb.ListResponse, grants=grants)

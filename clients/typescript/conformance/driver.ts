@@ -10,13 +10,15 @@ import {
   LeaseLostError,
   NotAcquiredError,
 } from "fencepost";
-import type { Lease } from "fencepost";
+import type { Lease, LeaseGroup } from "fencepost";
 
 /** Each operation has only some of these fields. */
 interface Command {
   op: string;
   id: string;
   resource: string;
+  resources: string[];
+  slots: number;
   prefix: string;
   ttl_ms?: number;
   wait_ms?: number;
@@ -32,9 +34,11 @@ function emit(event: string, id?: string, fields: object = {}): void {
   console.log(JSON.stringify({ event, id, ...fields }));
 }
 
+const nameOf = ({ resource, token }: Lease) => ({ resource, token: String(token) });
+
 /** Keeps the leases of one command until `release` or `cancel`. */
 class Block {
-  readonly leases: Lease[] = [];
+  readonly leases: (Lease | LeaseGroup)[] = [];
   readonly cancellation = new AbortController();
   end = () => {};
   readonly #ended = new Promise<void>((resolve) => (this.end = resolve));
@@ -43,7 +47,7 @@ class Block {
     blocks.set(id, this);
   }
 
-  async keep(lease: Lease): Promise<void> {
+  async keep(lease: Lease | LeaseGroup): Promise<void> {
     const onLost = () => emit("lost", this.id);
     this.leases.push(lease);
     lease.signal.addEventListener("abort", onLost);
@@ -75,15 +79,25 @@ class Block {
   }
 }
 
-function hold({ op, id, resource, ttl_ms: ttlMs, wait_ms: waitMs }: Command): Promise<void> {
+function hold({ op, id, resource, slots, ttl_ms: ttlMs, wait_ms: waitMs }: Command): Promise<void> {
   const block = new Block(id);
   const { signal } = block.cancellation;
   const work = (lease: Lease) => {
-    emit("held", id, { token: String(lease.token), holder: lease.holder, headers: lease.headers() });
+    emit("held", id, { ...nameOf(lease), holder: lease.holder, headers: lease.headers() });
     return block.keep(lease);
   };
   if (op === "elect") return block.finish([client.elect(resource, { ttlMs, signal }, work)]);
+  if (op === "hold_slot") return block.finish([client.holdSlot(resource, slots, { ttlMs, waitMs, signal }, work)]);
   return block.finish([client.hold(resource, { ttlMs, waitMs, signal }, work)]);
+}
+
+function holdAll({ id, resources, ttl_ms: ttlMs, wait_ms: waitMs }: Command): Promise<void> {
+  const block = new Block(id);
+  const work = (group: LeaseGroup) => {
+    emit("held_all", id, { leases: group.leases.map(nameOf) });
+    return block.keep(group);
+  };
+  return block.finish([client.holdAll(resources, { ttlMs, waitMs, signal: block.cancellation.signal }, work)]);
 }
 
 function holdMany({ id, prefix, count, ttl_ms: ttlMs }: Command): Promise<void> {
@@ -116,7 +130,10 @@ async function run(command: Command): Promise<void> {
   switch (op) {
     case "hold":
     case "elect":
+    case "hold_slot":
       return hold(command);
+    case "hold_all":
+      return holdAll(command);
     case "hold_many":
       return holdMany(command);
     case "cycle":
@@ -140,7 +157,7 @@ async function run(command: Command): Promise<void> {
 
 function report({ op, id }: Command, error: Error): void {
   const { message } = error;
-  if (error instanceof NotAcquiredError && op === "hold") emit("not_acquired", id);
+  if (error instanceof NotAcquiredError && ["hold", "hold_slot", "hold_all"].includes(op)) emit("not_acquired", id);
   else if (error instanceof InvalidArgumentError) emit("error", id, { kind: "invalid", message, field: error.field });
   else if (error instanceof ClientClosedError) emit("error", id, { kind: "closed", message });
   else emit("error", id, { kind: "failed", message, code: error instanceof CallFailedError ? error.code : undefined });

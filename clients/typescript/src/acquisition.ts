@@ -14,12 +14,10 @@ import { DAY_MS } from "./validate.js";
 /** A grant from the queue lasts 2 s until its first renewal, which must be enough to try several nodes. */
 const CLAIM_ATTEMPT_MS = 500;
 const RESTART_PAUSE_MS = 30;
-/** With the random end, a name has 55 characters. This leaves room for the caller's name, which the cluster may add. */
-const HOLDER_START_CHARS = 44;
 
 export interface LockRequest {
   resource: string;
-  holderStart: string;
+  holder: string;
   ttlMs: number;
   /** `Infinity` also outlasts outages. */
   waitMs: number;
@@ -46,10 +44,8 @@ export class Acquisition {
 
   constructor(
     private readonly router: Router,
-    { resource, holderStart, ttlMs, waitMs }: LockRequest,
+    { resource, holder, ttlMs, waitMs }: LockRequest,
   ) {
-    // Two holds with the same name would take the lock from each other.
-    const holder = `${[...holderStart].slice(0, HOLDER_START_CHARS).join("")}:${randomBytes(5).toString("hex")}`;
     this.#names = { resource, holder };
     this.#ttlMs = ttlMs;
     this.#waitEnd = performance.now() + waitMs;

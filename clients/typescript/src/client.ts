@@ -1,16 +1,17 @@
-import { Acquisition } from "./acquisition.js";
+import type { Acquisition } from "./acquisition.js";
 import { CallFailedError, ClientClosedError, InvalidArgumentError, LeaseLostError } from "./errors.js";
 import { Issuer } from "./gen/fencepost/v1/issuer_pb.js";
-import type { Grant, Lease } from "./lease.js";
+import { acquireAll, sortedResources, type LeaseGroup } from "./group.js";
+import type { Lease } from "./lease.js";
+import { Locks } from "./locks.js";
 import { Renewer } from "./renewer.js";
 import { Router } from "./router.js";
 import { resolveSettings, type ClientOptions } from "./settings.js";
+import { SlotSearch, validSemaphore } from "./slots.js";
 import { checkOptions, validDuration, validName } from "./validate.js";
 
 const TTL_MS_DEFAULT = 30_000;
 const TTL_MS_MIN = 100;
-/** A lost lease has expired or soon will, so its Release need not outlast an outage. */
-const LOST_RELEASE_MS = 2000;
 
 export interface CallOptions {
   /** Cancels the call, which then rejects with the signal's reason. It does not affect work that has begun. */
@@ -34,7 +35,8 @@ export interface LockState {
   waiters: number;
 }
 
-type Work<T> = (lease: Lease) => T | PromiseLike<T>;
+type Held = Lease | LeaseGroup;
+type Work<T, H extends Held = Lease> = (held: H) => T | PromiseLike<T>;
 
 /** A client of one cluster. It connects at its first call, and does not keep the process alive while it is idle. */
 export class Client {
@@ -62,8 +64,41 @@ export class Client {
   hold<T>(resource: string, options: HoldOptions, work: Work<T>): Promise<T>;
   async hold<T>(resource: string, options: HoldOptions | Work<T> = {}, work?: Work<T>): Promise<T> {
     if (typeof options === "function") return this.hold(resource, noOptions(work), options);
-    checkOptions(options, ["ttlMs", "waitMs", "signal"]);
-    return this.#hold(resource, validDuration("waitMs", options.waitMs ?? 0, 0), options, work);
+    return this.#holdOne(resource, waitOf(options), options, work);
+  }
+
+  /**
+   * Like `hold`, but for a semaphore: at most `slots` holders (1 to 64) run their work at once.
+   *
+   * The lease is that of one slot, such as "reports/slots/0" for the resource "reports", whose name has at most 148
+   * characters. Waiters are served in order. A token fences only the earlier holders of its slot, so each slot needs
+   * its own mark in a guard.
+   */
+  holdSlot<T>(resource: string, slots: number, work: Work<T>): Promise<T>;
+  holdSlot<T>(resource: string, slots: number, options: HoldOptions, work: Work<T>): Promise<T>;
+  async holdSlot<T>(resource: string, slots: number, options: HoldOptions | Work<T> = {}, work?: Work<T>): Promise<T> {
+    if (typeof options === "function") return this.holdSlot(resource, slots, noOptions(work), options);
+    const request = { ...validSemaphore(resource, slots), waitMs: waitOf(options) };
+    return this.#hold(options, work, (locks, signal) => new SlotSearch(this.#router, locks, request, signal).run());
+  }
+
+  /**
+   * Like `hold`, but for 1 to 64 resources. It ignores duplicates, and acquires the locks in sorted order, so that two
+   * calls cannot deadlock. They share one wait, during which the earlier locks are held.
+   *
+   * If one is not acquired, or is lost before `work` starts, it releases the others and rejects with `NotAcquiredError`.
+   */
+  holdAll<T>(resources: readonly string[], work: Work<T, LeaseGroup>): Promise<T>;
+  holdAll<T>(resources: readonly string[], options: HoldOptions, work: Work<T, LeaseGroup>): Promise<T>;
+  async holdAll<T>(
+    resources: readonly string[],
+    options: HoldOptions | Work<T, LeaseGroup> = {},
+    work?: Work<T, LeaseGroup>,
+  ): Promise<T> {
+    if (typeof options === "function") return this.holdAll(resources, noOptions(work), options);
+    const sorted = sortedResources(resources);
+    const waitMs = waitOf(options);
+    return this.#hold(options, work, (locks, signal) => acquireAll(locks, sorted, waitMs, signal));
   }
 
   /** Runs `work` as the leader, for one term: like `hold`, but waits without a limit, also through outages. */
@@ -72,7 +107,7 @@ export class Client {
   async elect<T>(resource: string, options: ElectOptions | Work<T> = {}, work?: Work<T>): Promise<T> {
     if (typeof options === "function") return this.elect(resource, noOptions(work), options);
     checkOptions(options, ["ttlMs", "signal"]);
-    return this.#hold(resource, Infinity, options, work);
+    return this.#holdOne(resource, Infinity, options, work);
   }
 
   /** Returns who holds `resource`, and how many wait for it. */
@@ -100,38 +135,43 @@ export class Client {
     return this.#closing;
   }
 
-  async #hold<T>(resource: string, waitMs: number, options: ElectOptions, work: Work<T> | undefined): Promise<T> {
-    const acquisition = new Acquisition(this.#router, {
-      resource: validName("resource", resource),
-      holderStart: this.#holderStart,
-      ttlMs: validDuration("ttlMs", options.ttlMs ?? TTL_MS_DEFAULT, TTL_MS_MIN),
-      waitMs,
-    });
-    if (typeof work !== "function") throw new InvalidArgumentError("work", "must be a function");
-    this.#acquisitions.add(acquisition);
-    const cleanUp = (ms?: number) => acquisition.cleanUp(ms).then(() => this.#acquisitions.delete(acquisition));
+  #holdOne<T>(resource: string, waitMs: number, options: ElectOptions, work: Work<T> | undefined): Promise<T> {
+    validName("resource", resource);
+    return this.#hold(options, work, async (locks, signal) =>
+      (await locks.acquire(resource, waitMs, signal)).toLease(),
+    );
+  }
 
-    let grant: Grant;
+  /** Runs `work` with the result of `acquire`, and releases everything that `acquire` has left in `locks`. */
+  async #hold<T, H extends Held>(
+    options: ElectOptions,
+    work: Work<T, H> | undefined,
+    acquire: (locks: Locks, signal: AbortSignal) => Promise<H>,
+  ): Promise<T> {
+    const ttlMs = validDuration("ttlMs", options.ttlMs ?? TTL_MS_DEFAULT, TTL_MS_MIN);
+    if (typeof work !== "function") throw new InvalidArgumentError("work", "must be a function");
+    const locks = new Locks(this.#router, this.#renewer, this.#acquisitions, this.#holderStart, ttlMs);
+
+    let held: H;
     try {
-      grant = await this.#cancellable(options.signal, (signal) => acquisition.run(signal));
+      held = await this.#cancellable(options.signal, (signal) => acquire(locks, signal));
       this.#throwIfCancelled(options.signal);
     } catch (error) {
-      const cleanup = cleanUp();
       // After a failure, the withdrawal will probably take its whole timeout too. Only `close` waits for that.
-      if (!(error instanceof CallFailedError)) await cleanup;
+      const waits = locks.hasGrants() || !(error instanceof CallFailedError);
+      const cleanup = locks.releaseAll(Boolean(this.#closing));
+      if (waits) await cleanup;
       throw error;
     }
 
-    this.#renewer.add(grant);
     let result: T;
+    let revoked: string | undefined;
     try {
-      result = await runWork(work, grant.toLease());
+      result = await runWork(work, held);
     } finally {
-      const timeoutMs = grant.isLive() || this.#closing ? undefined : LOST_RELEASE_MS;
-      grant.end("it was released");
-      await cleanUp(timeoutMs);
+      revoked = await locks.releaseAll(Boolean(this.#closing));
     }
-    if (acquisition.revoked) throw new LeaseLostError(resource, "the cluster reports it as revoked");
+    if (revoked) throw new LeaseLostError(revoked, "the cluster reports it as revoked");
     return result;
   }
 
@@ -159,17 +199,22 @@ export class Client {
   }
 }
 
-async function runWork<T>(work: Work<T>, lease: Lease): Promise<T> {
+async function runWork<T, H extends Held>(work: Work<T, H>, held: H): Promise<T> {
   try {
-    const result = await work(lease);
-    lease.check();
+    const result = await work(held);
+    held.check();
     return result;
   } catch (error) {
     // Node's functions wrap the reason of a signal in an AbortError. Callers should see the loss itself.
-    if (error instanceof Error && error.name === "AbortError" && error.cause === lease.signal.reason)
-      lease.signal.throwIfAborted();
+    if (error instanceof Error && error.name === "AbortError" && error.cause === held.signal.reason)
+      held.signal.throwIfAborted();
     throw error;
   }
+}
+
+function waitOf(options: HoldOptions): number {
+  checkOptions(options, ["ttlMs", "waitMs", "signal"]);
+  return validDuration("waitMs", options.waitMs ?? 0, 0);
 }
 
 function noOptions(afterWork: unknown): CallOptions {

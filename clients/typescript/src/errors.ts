@@ -22,8 +22,9 @@ export class NotAcquiredError extends FencepostError {
   constructor(
     readonly resource: string,
     readonly holder?: string,
+    message = `${resource} is held by ${holder ?? "another holder"}`,
   ) {
-    super(`${resource} is held by ${holder ?? "another holder"}`);
+    super(message);
   }
 }
 

@@ -10,5 +10,6 @@ export {
   LeaseLostError,
   NotAcquiredError,
 } from "./errors.js";
+export type { LeaseGroup } from "./group.js";
 export type { Lease } from "./lease.js";
 export type { ClientOptions } from "./settings.js";

@@ -114,7 +114,7 @@ export class Router {
           backoff = new Backoff(isUrgent);
           failingSince = now;
         }
-        if (now < waitEnd && now - failingSince > Math.min(timeoutMs, WARNING_DELAY_MS)) this.#warn(error);
+        if (now < waitEnd && now - failingSince > Math.min(timeoutMs, WARNING_DELAY_MS)) this.warn(error);
 
         // A node that runs out of time reports this just before the deadline, possibly as UNAVAILABLE.
         const timedOut = error.code === status.DEADLINE_EXCEEDED || now - started > limitMs / 2;
@@ -146,7 +146,7 @@ export class Router {
   }
 
   /** Without a warning, a wrong address would look like a long queue. */
-  #warn(error: StatusError): void {
+  warn(error: StatusError): void {
     if (performance.now() - this.#warnedAt < WARNING_INTERVAL_MS) return;
     this.#warnedAt = performance.now();
     process.emitWarning(

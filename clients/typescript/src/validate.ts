@@ -9,8 +9,7 @@ const TOKEN_MAX = 2n ** 63n - 1n;
 
 export type NameKind = keyof typeof NAME_CHARS_MAX;
 
-export function validName(kind: NameKind, name: unknown, field: string = kind): string {
-  const max = NAME_CHARS_MAX[kind];
+export function validName(kind: NameKind, name: unknown, field: string = kind, max = NAME_CHARS_MAX[kind]): string {
   if (typeof name !== "string" || name === "" || name.length > 2 * max || [...name].length > max) {
     throw new InvalidArgumentError(field, `must be a string of 1 to ${max} characters`);
   }

@@ -22,6 +22,7 @@ export const TTL_MS = 3_000_000;
 export const outcome = <const C, const V>(kind: C, value: V) => ({ outcome: { case: kind, value } });
 export const granted = (more = {}) => outcome("granted", { token: { value: TOKEN }, leaseMs: BigInt(TTL_MS), ...more });
 export const renewed = outcome("renewed", { leaseMs: BigInt(TTL_MS) });
+export const resourcesOf = (method: { requests: { resource: string }[] }) => method.requests.map((r) => r.resource);
 export const noResponse = () => new Promise<never>(() => {});
 
 /** Returns a handler that fails with a status and an ErrorInfo, as a node does. */
@@ -103,6 +104,7 @@ export async function fakeCluster(t: TestContext, size = 1, options: ClientOptio
     release: serve(nodes, Issuer.method.release, () => outcome("released", {})),
     withdraw: serve(nodes, Issuer.method.withdraw, () => outcome("left", {})),
     inspect: serve(nodes, Issuer.method.inspect, () => ({})),
+    list: serve(nodes, Issuer.method.list, () => ({})),
   };
   let port = 0;
   for (const [index, node] of nodes.entries()) {

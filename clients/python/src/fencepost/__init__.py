@@ -15,23 +15,28 @@ from ._errors import (
     NotAcquiredError,
 )
 from ._lease import Lease
+from ._lease_group import LeaseGroup
 
 __all__ = [
     "CallFailedError",
     "Client",
     "ClientClosedError",
     "FencepostError",
+    "GroupHold",
     "Hold",
     "HoldCancelledError",
     "Inspection",
     "InvalidArgumentError",
     "Lease",
+    "LeaseGroup",
     "LeaseLostError",
     "NotAcquiredError",
 ]
 
 if TYPE_CHECKING:
-    from ._client import Client, Hold, Inspection
+    from ._client import Client, Inspection
+    from ._group import GroupHold
+    from ._hold import Hold
 else:
 
     def __getattr__(name):

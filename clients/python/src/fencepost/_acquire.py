@@ -7,10 +7,10 @@ import time
 
 from . import _clock
 from ._cluster import Cluster, log, longest_wait
-from ._errors import CallFailedError, NotAcquiredError
+from ._errors import CallFailedError, LeaseLostError, NotAcquiredError
 from ._lease import Grant
 from ._node import Code
-from ._renewer import Renewer, end_reason, renew_request
+from ._renewer import REVOKED, Renewer, end_reason, renew_request
 from ._runtime import Operation
 from ._validate import SECONDS_MAX
 from .guard._fence import Fence
@@ -20,7 +20,14 @@ from .v1 import issuer_pb2 as pb
 _CLAIM_ATTEMPT_SECONDS = 0.5
 
 
-class Acquisition(Operation[Grant]):
+class Holding(Operation[list[Grant]]):
+    """Holds locks until it is stopped."""
+
+    # Set if a release has found that an operator had revoked the grant.
+    revocation: LeaseLostError | None = None
+
+
+class Acquisition(Holding):
     """Holds a lock until it is stopped. An election has an infinite `wait`."""
 
     def __init__(self, resource: str, holder: str, ttl: float, wait: float) -> None:
@@ -29,8 +36,6 @@ class Acquisition(Operation[Grant]):
         self._holder = holder
         self._ttl = ttl
         self._wait = wait
-        # Whether the release has found that an operator had revoked the grant.
-        self.revoked = False
         # What the cleanup must withdraw and release.
         self._unanswered: pb.AcquireRequest | None = None
         self._token = 0
@@ -45,7 +50,7 @@ class Acquisition(Operation[Grant]):
             wait = max(0, wait_end - time.monotonic())
         renewer.add(grant)
         try:
-            self.result.set_result(grant)
+            self.result.set_result([grant])
             await asyncio.Future()
         finally:
             grant.end()
@@ -149,6 +154,7 @@ class Acquisition(Operation[Grant]):
                     resource=self._resource, holder=self._holder, token=self._token
                 )
                 response, _ = await cluster.call(lambda: release)
-                self.revoked = response.ended.how == pb.ENDED_HOW_REVOKED
+                if response.ended.how == pb.ENDED_HOW_REVOKED:
+                    self.revocation = LeaseLostError(self._resource, REVOKED)
         except CallFailedError as error:
             log.info("%s may stay locked until its lease expires: %s", self._resource, error)

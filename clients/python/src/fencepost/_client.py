@@ -9,12 +9,12 @@ from dataclasses import dataclass
 from datetime import timedelta
 
 from . import _settings, _validate
-from ._acquire import Acquisition
 from ._cluster import Cluster
-from ._errors import FencepostError, HoldCancelledError, LeaseLostError
-from ._lease import Grant, Lease
-from ._renewer import REVOKED, Renewer
+from ._group import GroupHold
+from ._hold import Hold, finish
+from ._renewer import Renewer
 from ._runtime import Operation, Runtime
+from ._slots import SlotHold
 from .v1.issuer_pb2 import InspectRequest
 
 
@@ -70,7 +70,7 @@ class Client:
 
     def hold(
         self, resource: str, *, ttl: float | timedelta = 30, wait: float | timedelta = 0
-    ) -> "Hold":
+    ) -> Hold:
         """Holds a lock during a `with` or `async with` block, and renews its lease.
 
         Args:
@@ -80,7 +80,28 @@ class Client:
         """
         return Hold(self, resource, ttl, _validate.seconds("wait", wait, 0))
 
-    def elect(self, resource: str, *, ttl: float | timedelta = 30) -> "Hold":
+    def hold_slot(
+        self, resource: str, slots: int, *, ttl: float | timedelta = 30, wait: float | timedelta = 0
+    ) -> Hold:
+        """Like `hold`, but for a semaphore: at most `slots` blocks (1 to 64) run at once.
+
+        The lease is that of one slot, such as "reports/slots/0" for the resource "reports", whose
+        name has at most 148 characters. Waiters are served in order. A token fences only the
+        earlier holders of its slot, so each slot needs its own mark in a guard.
+        """
+        return SlotHold(self, resource, slots, ttl, _validate.seconds("wait", wait, 0))
+
+    def hold_all(
+        self, resources: Iterable[str], *, ttl: float | timedelta = 30, wait: float | timedelta = 0
+    ) -> GroupHold:
+        """Like `hold`, but for 1 to 64 resources. The block gets a `LeaseGroup`.
+
+        It ignores duplicates, and acquires the locks in sorted order, so that two calls cannot
+        deadlock. They share one wait, during which the earlier locks are held.
+        """
+        return GroupHold(self, resources, ttl, _validate.seconds("wait", wait, 0))
+
+    def elect(self, resource: str, *, ttl: float | timedelta = 30) -> Hold:
         """Like `hold`, but waits without a limit, also through outages. The block is the term."""
         return Hold(self, resource, ttl, math.inf)
 
@@ -98,7 +119,7 @@ class Client:
 
     async def aclose(self) -> None:
         """`close` for asyncio."""
-        await _finish(self._runtime.close())
+        await finish(self._runtime.close())
 
     def __enter__(self) -> "Client":
         return self
@@ -118,107 +139,6 @@ class Client:
         return operation.result
 
 
-class Hold:
-    """A context manager that holds a lock once. `Client.hold` and `Client.elect` create it.
-
-    Entering returns a `Lease`, or raises `NotAcquiredError` or `CallFailedError`. KeyboardInterrupt
-    and task cancellation withdraw the request. Leaving releases the lock, and raises
-    `LeaseLostError` if the lease was lost and the block itself has raised nothing.
-    """
-
-    _grant: Grant
-
-    def __init__(self, client: Client, resource: str, ttl: float | timedelta, wait: float) -> None:
-        self._client = client  # keeps it from being closed as unreachable
-        self._runtime = client._runtime
-        self._resource = _validate.name("resource", resource)
-        self._ttl = _validate.seconds("ttl", ttl, 0.1)
-        self._wait = wait
-        self._acquisition: Acquisition | None = None
-        self._cancelled = False
-
-    def cancel(self) -> None:
-        """Makes `with` raise `HoldCancelledError`, unless it has the lock. For other threads."""
-
-        def stop_waiting() -> None:
-            if self._acquisition and not self._acquisition.result.done():
-                self._acquisition.stop(self._cancellation())
-
-        self._cancelled = True
-        self._runtime.call(stop_waiting)
-
-    def __enter__(self) -> Lease:
-        acquisition = self._prepare()
-        try:
-            self._grant = self._start(acquisition).result()
-            return Lease(self._grant, None)
-        except BaseException as error:
-            stopped = self._stop()
-            if not isinstance(error, FencepostError):
-                stopped.result()
-            raise
-
-    async def __aenter__(self) -> Lease:
-        acquisition = self._prepare()
-        try:
-            self._grant = await asyncio.wrap_future(self._start(acquisition))
-            return Lease(self._grant, asyncio.get_running_loop())
-        except BaseException as error:
-            stopped = self._stop()
-            if isinstance(error, asyncio.CancelledError):
-                await _finish(stopped)
-            raise
-
-    def __exit__(self, error_type: type[BaseException] | None, *_: object) -> None:
-        loss, released = self._release()
-        released.result()
-        if error_type is None:
-            self._raise_loss(loss)
-
-    async def __aexit__(self, error_type: type[BaseException] | None, *_: object) -> None:
-        loss, released = self._release()
-        await _finish(released)
-        if error_type is None:
-            self._raise_loss(loss)
-
-    def _raise_loss(self, loss: LeaseLostError | None) -> None:
-        if loss:
-            raise loss
-        if self._acquisition and self._acquisition.revoked:
-            raise LeaseLostError(self._resource, REVOKED)
-
-    def _prepare(self) -> Acquisition:
-        if self._acquisition:
-            raise RuntimeError("a Hold can be entered only once; call Client.hold again")
-        if self._cancelled:
-            raise self._cancellation()
-        # The name is made only now: forked copies of this object must not share it.
-        holder = _settings.unique_holder(self._client._holder)
-        self._acquisition = Acquisition(self._resource, holder, self._ttl, self._wait)
-        return self._acquisition
-
-    def _start(self, acquisition: Acquisition) -> Future[Grant]:
-        self._runtime.start(acquisition)
-        if self._cancelled:  # A concurrent `cancel` may have found nothing to stop.
-            self.cancel()
-        return acquisition.result
-
-    def _release(self) -> tuple[LeaseLostError | None, Future[None]]:
-        try:
-            if not (loss := self._grant.loss()):
-                self._grant.end()
-        finally:
-            released = self._stop()
-        return loss, released
-
-    def _stop(self) -> Future[None]:
-        assert self._acquisition
-        return self._runtime.stop(self._acquisition, self._cancellation())
-
-    def _cancellation(self) -> HoldCancelledError:
-        return HoldCancelledError(f"the hold of {self._resource} was cancelled")
-
-
 class _Inspect(Operation[Inspection]):
     def __init__(self, resource: str) -> None:
         super().__init__()
@@ -228,9 +148,3 @@ class _Inspect(Operation[Inspection]):
         response, _ = await cluster.call(lambda: self._request)
         token, holder = response.grant.token.value or None, response.grant.holder or None
         self.result.set_result(Inspection(token=token, holder=holder, waiters=response.queue))
-
-
-async def _finish(future: Future[None]) -> None:
-    # A forked child has no running event loop, and nothing to wait for.
-    if not future.done():
-        await asyncio.wrap_future(future)

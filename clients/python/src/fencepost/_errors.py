@@ -20,13 +20,14 @@ class InvalidArgumentError(FencepostError, ValueError):
 class NotAcquiredError(FencepostError):
     """Another holder has the resource. `holder` is its name, or None after a wait."""
 
-    def __init__(self, resource: str, holder: str | None) -> None:
+    def __init__(self, resource: str, holder: str | None, *, message: str = "") -> None:
         super().__init__(resource, holder)
         self.resource = resource
         self.holder = holder
+        self._message = message
 
     def __str__(self) -> str:
-        return f"{self.resource} is held by {self.holder or 'another holder'}"
+        return self._message or f"{self.resource} is held by {self.holder or 'another holder'}"
 
 
 class LeaseLostError(FencepostError):

@@ -1,14 +1,13 @@
 """A lease: its deadline, and the notification of its loss."""
 
 import asyncio
-import inspect
 import os
 import threading
 from collections.abc import Callable
 from contextlib import suppress
 
-from . import _clock
-from ._errors import InvalidArgumentError, LeaseLostError
+from . import _clock, _validate
+from ._errors import LeaseLostError
 from .guard._fence import Fence
 
 _RELEASED = "it was released"
@@ -71,7 +70,7 @@ class Grant:
 
 
 class Lease:
-    """A lock that is held. `Client.hold` and `Client.elect` create it; any thread may use it."""
+    """A lock that is held. Entering a `Hold` returns it; any thread may use it."""
 
     def __init__(self, grant: Grant, loop: asyncio.AbstractEventLoop | None) -> None:
         self._grant = grant
@@ -114,8 +113,7 @@ class Lease:
 
         After `with`, it runs in a new thread. After `async with`, it runs in that event loop.
         """
-        if not callable(callback) or inspect.iscoroutinefunction(callback):
-            raise InvalidArgumentError("callback", "must be a function that is not async")
+        _validate.callback(callback)
 
         def notify(loss: LeaseLostError) -> None:
             if self._loop is None:

@@ -1,5 +1,6 @@
 """The limits of names, tokens and durations. They are the same as in the server."""
 
+import inspect
 import re
 from datetime import timedelta
 
@@ -41,3 +42,8 @@ def seconds(field: str, value: object, least: float) -> float:
     if not least <= value <= SECONDS_MAX:
         raise InvalidArgumentError(field, f"must be {least} to {SECONDS_MAX} seconds, not {value}")
     return value
+
+
+def callback(value: object) -> None:
+    if not callable(value) or inspect.iscoroutinefunction(value):
+        raise InvalidArgumentError("callback", "must be a function that is not async")

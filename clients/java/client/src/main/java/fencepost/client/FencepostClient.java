@@ -5,6 +5,7 @@ import static fencepost.guard.InvalidArgumentException.required;
 import fencepost.guard.InvalidArgumentException;
 import fencepost.guard.Sequencer;
 import java.time.Duration;
+import java.util.Collection;
 import java.util.List;
 import java.util.Set;
 import java.util.concurrent.CompletableFuture;
@@ -69,11 +70,77 @@ public final class FencepostClient implements AutoCloseable {
       throws NotAcquiredException, InterruptedException {
     Sequencer.checkResource(resource);
     required("options", options);
+    return acquire(holder -> new Acquisition(transport, keeper, resource, holder, options).run());
+  }
+
+  /** Acquires a slot of a semaphore if one is free. */
+  public Lease holdSlot(String resource, int slots)
+      throws NotAcquiredException, InterruptedException {
+    return holdSlot(resource, slots, HoldOptions.defaults());
+  }
+
+  /** Acquires a slot of a semaphore, and waits for up to the given time. */
+  public Lease holdSlot(String resource, int slots, Duration wait)
+      throws NotAcquiredException, InterruptedException {
+    return holdSlot(resource, slots, HoldOptions.defaults().withWait(wait));
+  }
+
+  /**
+   * Acquires a slot of a semaphore, which at most {@code slots} holders (1 to 64) have at once.
+   * Waiters are served in order.
+   *
+   * <p>The lease is that of the slot, such as {@code reports/slots/0} for the resource {@code
+   * reports}, whose name has at most 148 characters. A token fences only the earlier holders of its
+   * slot, so each slot needs its own mark in a guard.
+   *
+   * @throws NotAcquiredException if no slot is free until the wait ends
+   * @throws InterruptedException after the request was withdrawn, and any grant released
+   */
+  public Lease holdSlot(String resource, int slots, HoldOptions options)
+      throws NotAcquiredException, InterruptedException {
+    SlotSearch.check(resource, slots);
+    required("options", options);
+    return acquire(
+        holder -> new SlotSearch(transport, keeper, resource, slots, holder, options).run());
+  }
+
+  /** Acquires the locks of several resources if all are free. */
+  public LeaseGroup holdAll(Collection<String> resources)
+      throws NotAcquiredException, InterruptedException {
+    return holdAll(resources, HoldOptions.defaults());
+  }
+
+  /** Acquires the locks of several resources, and waits for up to the given time in all. */
+  public LeaseGroup holdAll(Collection<String> resources, Duration wait)
+      throws NotAcquiredException, InterruptedException {
+    return holdAll(resources, HoldOptions.defaults().withWait(wait));
+  }
+
+  /**
+   * Acquires the locks of 1 to 64 resources. It ignores duplicates, and acquires the locks in
+   * sorted order, so that two calls cannot deadlock. They share one wait, during which the earlier
+   * locks are held. If it fails, it has released them all.
+   *
+   * @throws NotAcquiredException if one lock is not free in time, or is lost during the call
+   */
+  public LeaseGroup holdAll(Collection<String> resources, HoldOptions options)
+      throws NotAcquiredException, InterruptedException {
+    List<String> sorted = GroupAcquisition.sorted(resources);
+    required("options", options);
+    return acquire(
+        holder -> new GroupAcquisition(transport, keeper, sorted, holder, options).run());
+  }
+
+  private interface Acquirer<T> {
+    T run(String holder) throws NotAcquiredException, InterruptedException;
+  }
+
+  /** Runs one hold under a new holder name. Closing the client waits for it. */
+  private <T> T acquire(Acquirer<T> acquirer) throws NotAcquiredException, InterruptedException {
     var done = new CompletableFuture<Void>();
     acquiring.add(done);
     try {
-      return new Acquisition(transport, keeper, resource, Identities.holder(holderStart), options)
-          .run();
+      return acquirer.run(Identities.holder(holderStart));
     } finally {
       acquiring.remove(done);
       done.complete(null);

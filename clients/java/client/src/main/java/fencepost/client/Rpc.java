@@ -12,6 +12,8 @@ import fencepost.v1.IssuerOuterClass.AcquireResponse;
 import fencepost.v1.IssuerOuterClass.Granted;
 import fencepost.v1.IssuerOuterClass.InspectRequest;
 import fencepost.v1.IssuerOuterClass.InspectResponse;
+import fencepost.v1.IssuerOuterClass.ListRequest;
+import fencepost.v1.IssuerOuterClass.ListResponse;
 import fencepost.v1.IssuerOuterClass.ReleaseRequest;
 import fencepost.v1.IssuerOuterClass.ReleaseResponse;
 import fencepost.v1.IssuerOuterClass.RenewItem;
@@ -41,6 +43,8 @@ record Rpc<Q, R>(MethodDescriptor<Q, R> method, Function<R, ResponseHeader> head
       new Rpc<>(IssuerGrpc.getReleaseMethod(), ReleaseResponse::getHeader);
   static final Rpc<InspectRequest, InspectResponse> INSPECT =
       new Rpc<>(IssuerGrpc.getInspectMethod(), InspectResponse::getHeader);
+  static final Rpc<ListRequest, ListResponse> LIST =
+      new Rpc<>(IssuerGrpc.getListMethod(), ListResponse::getHeader);
 
   /**
    * Loads the classes for renewals and errors now. Later, this would take its time from a lease.

@@ -24,7 +24,7 @@ import java.util.function.Supplier;
 /** Makes calls to the cluster, with retries and failover. Each call blocks its thread. */
 final class Transport {
   static final long ATTEMPT_MS = 1_000;
-  private static final System.Logger LOG = System.getLogger("fencepost.client");
+  static final System.Logger LOG = System.getLogger("fencepost.client");
 
   /** Longer than a failover. */
   private static final long WARN_AFTER_MS = 3_000;
@@ -206,6 +206,16 @@ final class Transport {
 
   void close() {
     router.close();
+  }
+
+  /** Sleeps, unless the client closes. */
+  void pause(long ms) throws InterruptedException {
+    pause(untilClosing, ms);
+  }
+
+  /** Throws if the client has begun to close. */
+  void checkOpen() {
+    checkOpen(untilClosing);
   }
 
   private void pause(Context context, long ms) throws InterruptedException {

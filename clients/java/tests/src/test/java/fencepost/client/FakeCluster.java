@@ -15,6 +15,8 @@ import fencepost.v1.IssuerOuterClass.EndedHow;
 import fencepost.v1.IssuerOuterClass.InspectRequest;
 import fencepost.v1.IssuerOuterClass.InspectResponse;
 import fencepost.v1.IssuerOuterClass.Leader;
+import fencepost.v1.IssuerOuterClass.ListRequest;
+import fencepost.v1.IssuerOuterClass.ListResponse;
 import fencepost.v1.IssuerOuterClass.ReleaseRequest;
 import fencepost.v1.IssuerOuterClass.ReleaseResponse;
 import fencepost.v1.IssuerOuterClass.RenewItem;
@@ -242,6 +244,14 @@ public final class FakeCluster implements AutoCloseable {
     return response;
   }
 
+  private synchronized ListResponse.Builder list(ListRequest request) {
+    var response = ListResponse.newBuilder();
+    locks.keySet().stream()
+        .filter(resource -> resource.startsWith(request.getPrefix()) && isLocked(resource))
+        .forEach(resource -> response.addGrantsBuilder().setResource(resource));
+    return response;
+  }
+
   private Server start(int node, int port, ServerCredentials credentials) {
     var issuer = ServerServiceDefinition.builder(IssuerGrpc.SERVICE_NAME);
     var cluster = ServerServiceDefinition.builder(ClusterGrpc.SERVICE_NAME);
@@ -250,6 +260,7 @@ public final class FakeCluster implements AutoCloseable {
     serve(issuer, node, Rpc.RELEASE, this::release);
     serve(issuer, node, Rpc.WITHDRAW, this::withdraw);
     serve(issuer, node, Rpc.INSPECT, this::inspect);
+    serve(issuer, node, Rpc.LIST, this::list);
     serve(
         cluster,
         node,

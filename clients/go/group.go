@@ -1,0 +1,93 @@
+package fencepost
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"sync"
+	"time"
+)
+
+const maxGroupSize = 64
+
+// A Group has the leases of [Client.HoldAll]. It is safe for concurrent use.
+type Group struct{ leases []*Lease }
+
+// Leases returns the leases in a new slice, sorted by resource. Present each token to the mark of
+// its own resource, in this order and in one transaction.
+func (g *Group) Leases() []*Lease { return slices.Clone(g.leases) }
+
+// Lease returns the lease of a resource, or nil if the group does not have it.
+func (g *Group) Lease(resource string) *Lease {
+	for _, lease := range g.leases {
+		if lease.resource == resource {
+			return lease
+		}
+	}
+	return nil
+}
+
+// Check is [Lease.Check] for all leases.
+func (g *Group) Check() error {
+	for _, lease := range g.leases {
+		if err := lease.Check(); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// finish releases all leases concurrently, and returns the first loss.
+func (g *Group) finish() error {
+	losses := make([]error, len(g.leases))
+	var releases sync.WaitGroup
+	for i, lease := range g.leases {
+		releases.Go(func() { losses[i] = lease.finish() })
+	}
+	releases.Wait()
+	return cmp.Or(losses...)
+}
+
+// HoldAll is [Client.Hold] for 1 to 64 resources. It ignores duplicates, and acquires the locks in
+// sorted order, so that two calls cannot deadlock. They share one wait, during which the earlier
+// locks are held. If one is not acquired, or is lost before the work starts, HoldAll releases the
+// others and returns [ErrNotAcquired].
+//
+// The loss of any lease cancels the context of work. The others are renewed until work returns.
+func (c *Client) HoldAll(ctx context.Context, resources []string, work func(context.Context, *Group) error, options ...Option) error {
+	resources = slices.Compact(slices.Sorted(slices.Values(resources)))
+	settings := holdOptions{ttl: defaultTTL}
+	if err := cmp.Or(checkResources(resources), settings.apply(options), checkWork(work)); err != nil {
+		return err
+	}
+	held, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	group, holder, waitEnd := &Group{}, c.newHolder(), time.Now().Add(settings.wait)
+	err := c.operate(held, func(ctx context.Context) error {
+		for _, resource := range resources {
+			lease := &Lease{client: c, resource: resource, holder: holder, ttl: settings.ttl, notify: cancel}
+			if err := c.acquire(ctx, lease, max(time.Until(waitEnd), 0)); err != nil {
+				return err
+			}
+			group.leases = append(group.leases, lease)
+		}
+		return nil
+	})
+	if err = cmp.Or(c.checkAcquired(ctx, group.Check), err); err != nil {
+		group.finish()
+		return err
+	}
+	return finishAfter(group.finish, func() error { return work(held, group) })
+}
+
+func checkResources(resources []string) error {
+	if len(resources) < 1 || len(resources) > maxGroupSize {
+		return invalid("resources", "must be 1 to %d different names, not %d", maxGroupSize, len(resources))
+	}
+	for _, resource := range resources {
+		if err := checkResource(resource); err != nil {
+			return err
+		}
+	}
+	return nil
+}

@@ -1,0 +1,185 @@
+package fencepost
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"log"
+	"strings"
+	"testing"
+	"time"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	pb "fencepost.invalid/fencepost/fencepostv1"
+)
+
+// list answers a List with these resources below "s/slots/".
+func (e *exchange) list(suffixes ...string) *pb.ListResponse {
+	page := &pb.ListResponse{}
+	for _, suffix := range suffixes {
+		page.Grants = append(page.Grants, &pb.Grant{Resource: "s/slots/" + suffix})
+	}
+	e.response = page
+	return page
+}
+
+func (e *exchange) refuse() {
+	e.response = &pb.AcquireResponse{Outcome: &pb.AcquireResponse_Held{Held: &pb.Held{Holder: "other"}}}
+}
+
+// fullUntil shows both slots as held for some time.
+func fullUntil(end time.Duration) func(*exchange) {
+	return on("List", func(e *exchange) {
+		if e.at < end {
+			e.list("0", "1")
+		}
+	})
+}
+
+func (f *fake) runSlot(work func(context.Context, *Lease) error, wait time.Duration) error {
+	return f.HoldSlot(f.Context(), "s", 2, work, WithTTL(testTTL), WithWait(wait))
+}
+
+// resources returns those of all calls of a method, with spaces between them.
+func (f *fake) resources(method string) string {
+	var names []string
+	for _, e := range f.calls(method) {
+		names = append(names, e.request.(interface{ GetResource() string }).GetResource())
+	}
+	return strings.Join(names, " ")
+}
+
+func TestBadSemaphoreSendsNothing(t *testing.T) {
+	simulate(t, nil, func(f *fake) {
+		wantInvalid(f, f.HoldSlot(f.Context(), "s", 0, noWork), "slots")
+		wantInvalid(f, f.HoldSlot(f.Context(), "s", 65, noWork), "slots")
+		wantInvalid(f, f.HoldSlot(f.Context(), strings.Repeat("é", 149), 1, noWork), "resource")
+		wantInvalid(f, f.HoldSlot(f.Context(), "s", 1, nil), "work")
+		f.wantCalls("")
+		f.wantError(f.HoldSlot(f.Context(), strings.Repeat("é", 148), 64, noWork), nil)
+	})
+}
+
+func TestLowestFreeSlotOfAllPagesIsTaken(t *testing.T) {
+	simulate(t, func(e *exchange) {
+		switch {
+		case e.is("List", 1):
+			e.list("0", "01").NextPageToken = "next"
+		case e.is("List", 2):
+			e.list("2", "3/x")
+		case e.is("Acquire", 1):
+			e.refuse()
+		}
+	}, func(f *fake) {
+		f.wantError(f.HoldSlot(f.Context(), "s", 5, func(_ context.Context, lease *Lease) error {
+			equal(f, lease.Resource(), "s/slots/3")
+			return nil
+		}), nil)
+		equal(f, f.calls("List")[1].request.(*pb.ListRequest).PageToken, "next")
+		equal(f, f.resources("Acquire"), "s/slots/1 s/slots/3")
+		equal(f, f.resources("Release"), "s/slots/3")
+	})
+}
+
+func TestNewcomerDoesNotPassTheQueue(t *testing.T) {
+	simulate(t, on("List", func(e *exchange) { e.list("queue") }), func(f *fake) {
+		f.wantError(f.runSlot(f.mustNotRun, 0), ErrNotAcquired)
+		f.wantCalls("List1")
+	})
+}
+
+func TestFirstWaiterPollsAndSurvivesTheLossOfTheQueueLock(t *testing.T) {
+	simulate(t, func(e *exchange) {
+		fullUntil(2950 * ms)(e)
+		if e.method == "Renew" {
+			e.response = renewalEnded(pb.EndedHow_ENDED_HOW_REVOKED)
+		}
+	}, func(f *fake) {
+		f.wantError(f.runSlot(func(ctx context.Context, _ *Lease) error {
+			equal(f, f.elapsed(), 3*time.Second)
+			equal(f, f.resources("Release"), "s/slots/queue")
+			return ctx.Err()
+		}, time.Minute), nil)
+		queue, slot := f.calls("Acquire")[0].acquire(), f.calls("Acquire")[1].acquire()
+		equal(f, fmt.Sprint(queue.TtlMs, queue.WaitMs, slot.TtlMs, slot.WaitMs), "5000 60000 3000 0")
+		equal(f, queue.Holder, slot.Holder)
+		equal(f, len(f.calls("Renew")), 1)
+	})
+}
+
+func TestQueueLockIsReleasedWithoutASlot(t *testing.T) {
+	simulate(t, fullUntil(time.Hour), func(f *fake) {
+		f.wantError(f.runSlot(f.mustNotRun, 250*ms), ErrNotAcquired)
+		equal(f, f.elapsed(), 250*ms)
+		ctx, cancel := context.WithTimeout(f.Context(), 250*ms)
+		defer cancel()
+		f.wantError(f.HoldSlot(ctx, "s", 2, f.mustNotRun, WithWait(time.Minute)), context.DeadlineExceeded)
+		time.AfterFunc(250*ms, func() { f.Close() })
+		f.wantError(f.runSlot(f.mustNotRun, time.Minute), ErrClosed)
+		f.Close()
+		equal(f, f.resources("Release"), "s/slots/queue s/slots/queue s/slots/queue")
+	})
+}
+
+func TestFailedAcquireOfASlotEndsTheHold(t *testing.T) {
+	simulate(t, func(e *exchange) {
+		fullUntil(50 * ms)(e)
+		if e.is("Acquire", 2) {
+			e.fail(codes.PermissionDenied, nil)
+		}
+	}, func(f *fake) {
+		equal(f, status.Code(f.runSlot(f.mustNotRun, time.Minute)), codes.PermissionDenied)
+		equal(f, f.resources("Withdraw"), "s/slots/0")
+		equal(f, f.resources("Release"), "s/slots/queue")
+	})
+}
+
+func TestSlowReleaseOfTheQueueLockDelaysTheWorkByOneSecond(t *testing.T) {
+	for _, isLost := range []bool{false, true} {
+		simulate(t, func(e *exchange) {
+			fullUntil(50 * ms)(e)
+			if release, ok := e.request.(*pb.ReleaseRequest); ok && release.Resource == "s/slots/queue" {
+				e.hang()
+			} else if e.method == "Renew" && isLost {
+				e.response = renewalEnded(pb.EndedHow_ENDED_HOW_REVOKED)
+			}
+		}, func(f *fake) {
+			var started time.Duration
+			err := f.HoldSlot(f.Context(), "s", 2, func(context.Context, *Lease) error {
+				started = f.elapsed()
+				return nil
+			}, WithTTL(time.Second), WithWait(time.Minute))
+			if isLost {
+				f.wantError(err, ErrNotAcquired)
+				equal(f, started, 0)
+			} else {
+				f.wantError(err, nil)
+				equal(f, started, 1100*ms)
+			}
+		})
+	}
+}
+
+func TestListOutlastsAnOutageOnlyWithAWait(t *testing.T) {
+	simulate(t, on("List", func(e *exchange) {
+		if e.at < 30*time.Second {
+			e.fail(codes.Unavailable, nil)
+		}
+	}), func(f *fake) {
+		equal(f, status.Code(f.runSlot(f.mustNotRun, 0)), codes.Unavailable)
+		f.wantError(f.runSlot(noWork, time.Minute), nil)
+	})
+}
+
+func TestSlotBeyondTheOwnNumberWarnsOnce(t *testing.T) {
+	var output bytes.Buffer
+	defer log.SetOutput(log.Writer())
+	log.SetOutput(&output)
+	simulate(t, on("List", func(e *exchange) { e.list("0", "02", "1", "2", "64", "7") }), func(f *fake) {
+		f.wantError(f.runSlot(f.mustNotRun, time.Second), ErrNotAcquired)
+	})
+	equal(t, strings.Count(output.String(), "WARN"), 1)
+	equal(t, strings.Contains(output.String(), "held=s/slots/2 slots=2"), true)
+}

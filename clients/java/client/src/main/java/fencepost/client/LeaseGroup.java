@@ -1,0 +1,91 @@
+package fencepost.client;
+
+import static fencepost.guard.InvalidArgumentException.required;
+
+import fencepost.guard.InvalidArgumentException;
+import java.util.List;
+import java.util.Optional;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.atomic.AtomicBoolean;
+import java.util.function.Consumer;
+
+/**
+ * Locks that are held together. If one is lost, the group is lost, but the client renews the others
+ * until it is closed. All methods are thread-safe.
+ */
+public final class LeaseGroup implements AutoCloseable {
+  private final List<Lease> leases;
+
+  LeaseGroup(List<Lease> leases) {
+    this.leases = List.copyOf(leases);
+  }
+
+  /**
+   * Returns the leases, sorted by resource. Present each token to the mark of its own resource, in
+   * this order and in one transaction.
+   */
+  public List<Lease> leases() {
+    return leases;
+  }
+
+  /** Returns the lease of a resource. Throws {@link InvalidArgumentException} if there is none. */
+  public Lease lease(String resource) {
+    return leases.stream()
+        .filter(lease -> lease.resource().equals(resource))
+        .findFirst()
+        .orElseThrow(
+            () -> new InvalidArgumentException("resource", resource + " is not part of this hold"));
+  }
+
+  /** Throws {@link LeaseLostException} if any lease is lost or closed. It makes no call. */
+  public void check() {
+    leases.forEach(Lease::check);
+  }
+
+  /** Like {@link Lease#onLost}: runs the callback once, for the first lease that is lost. */
+  public void onLost(Consumer<? super LeaseLostException> callback) {
+    required("callback", callback);
+    var reported = new AtomicBoolean();
+    for (Lease lease : leases) {
+      lease.onLost(
+          loss -> {
+            if (!reported.getAndSet(true)) {
+              callback.accept(loss);
+            }
+          });
+    }
+  }
+
+  /**
+   * Releases all locks, as {@link Lease#close} does.
+   *
+   * @throws LeaseLostException if any lease was lost or revoked before this call
+   */
+  @Override
+  public void close() {
+    Optional<LeaseLostException> loss = closeAll(leases).join();
+    if (loss.isPresent()) {
+      loss.get().fillInStackTrace();
+      throw loss.get();
+    }
+  }
+
+  /** Closes leases concurrently, on other threads. The result is the first loss. */
+  static CompletableFuture<Optional<LeaseLostException>> closeAll(List<Lease> leases) {
+    var all = CompletableFuture.completedFuture(Optional.<LeaseLostException>empty());
+    for (Lease lease : leases) {
+      var one = CompletableFuture.supplyAsync(() -> closeOne(lease), Threads.POOL);
+      all = all.thenCombine(one, (first, next) -> first.or(() -> next));
+    }
+    return all;
+  }
+
+  private static Optional<LeaseLostException> closeOne(Lease lease) {
+    try {
+      lease.close();
+      return Optional.empty();
+    } catch (LeaseLostException loss) {
+      return Optional.of(loss);
+    }
+  }
+}

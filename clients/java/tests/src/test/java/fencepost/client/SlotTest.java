@@ -1,0 +1,202 @@
+package fencepost.client;
+
+import static fencepost.client.FakeCluster.eventually;
+import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertFalse;
+import static org.junit.jupiter.api.Assertions.assertInstanceOf;
+import static org.junit.jupiter.api.Assertions.assertThrows;
+import static org.junit.jupiter.api.Assertions.assertTrue;
+
+import fencepost.guard.InvalidArgumentException;
+import fencepost.v1.IssuerOuterClass.AcquireRequest;
+import fencepost.v1.IssuerOuterClass.ListRequest;
+import fencepost.v1.IssuerOuterClass.ListResponse;
+import fencepost.v1.IssuerOuterClass.ReleaseRequest;
+import fencepost.v1.IssuerOuterClass.WithdrawRequest;
+import io.grpc.Status;
+import java.time.Duration;
+import java.util.List;
+import java.util.Map;
+import java.util.concurrent.CopyOnWriteArrayList;
+import java.util.concurrent.ExecutionException;
+import java.util.concurrent.FutureTask;
+import java.util.function.Function;
+import java.util.logging.Logger;
+import org.junit.jupiter.api.AfterEach;
+import org.junit.jupiter.api.Test;
+import org.junit.jupiter.api.Timeout;
+
+@Timeout(120)
+class SlotTest {
+  private static final String QUEUE = "s/slots/queue";
+  private static final Duration HOUR = Duration.ofHours(1);
+  private static final HoldOptions LONG = HoldOptions.defaults().withTtl(HOUR).withWait(HOUR);
+  private final FakeCluster cluster = new FakeCluster();
+  private final FencepostClient client = cluster.client();
+  private final FutureTask<Lease> waiter = new FutureTask<>(() -> client.holdSlot("s", 1, LONG));
+
+  @AfterEach
+  void stop() {
+    cluster.close();
+  }
+
+  private static ListResponse.Builder page(String... suffixes) {
+    var page = ListResponse.newBuilder();
+    for (String suffix : suffixes) {
+      page.addGrantsBuilder().setResource("s/slots/" + suffix);
+    }
+    return page;
+  }
+
+  private int lists() {
+    return cluster.requests(ListRequest.class).size();
+  }
+
+  /** Starts the waiter, and returns its thread when it has the queue lock. */
+  private Thread startWaiter() throws InterruptedException {
+    int before = lists();
+    Thread thread = Threads.daemon("waiter", waiter);
+    thread.start();
+    eventually(() -> lists() >= before + 2);
+    return thread;
+  }
+
+  /** Sends a waiter through the queue to a free slot, and scripts its other calls. */
+  private void afterQueue(Function<Object, Object> script) {
+    cluster.script =
+        call ->
+            call.request() instanceof ListRequest && lists() == 1
+                ? page("queue")
+                : script.apply(call.request());
+  }
+
+  @Test
+  void badSemaphoreSendsNothing() throws Exception {
+    for (int slots : List.of(0, 65)) {
+      var error = assertThrows(InvalidArgumentException.class, () -> client.holdSlot("s", slots));
+      assertEquals("slots", error.field());
+    }
+    var error =
+        assertThrows(InvalidArgumentException.class, () -> client.holdSlot("x".repeat(149), 1));
+    assertEquals("resource", error.field());
+    assertEquals(List.of(), cluster.calls);
+    client.holdSlot("🔒".repeat(148), 64).close();
+  }
+
+  @Test
+  void lowestFreeSlotOfAllPagesIsTaken() throws Exception {
+    client.hold("s/slots/1");
+    cluster.on(
+        ListRequest.class,
+        request ->
+            request.getPageToken().equals("next")
+                ? page("2", "3/x")
+                : page("0", "03").setNextPageToken("next"));
+    assertEquals("s/slots/3", client.holdSlot("s", 5).resource());
+  }
+
+  @Test
+  void newcomerDoesNotPassTheQueue() throws Exception {
+    client.hold(QUEUE);
+    assertThrows(NotAcquiredException.class, () -> client.holdSlot("s", 2));
+    assertFalse(cluster.isLocked("s/slots/0"));
+  }
+
+  @Test
+  void firstWaiterPollsAndSurvivesTheLossOfTheQueueLock() throws Exception {
+    Lease first = client.holdSlot("s", 1, LONG);
+    startWaiter();
+    cluster.advanceMinutes(1);
+    first.close();
+    Lease second = waiter.get();
+    AcquireRequest queue = cluster.requests(AcquireRequest.class).get(1);
+    assertEquals(
+        List.of(QUEUE, 5_000L, second.holder()),
+        List.of(queue.getResource(), queue.getTtlMs(), queue.getHolder()));
+    assertEquals("s/slots/0", second.resource());
+    second.close();
+  }
+
+  @Test
+  void waitEndsWithOneWarningAboutASlotBeyond() throws Exception {
+    cluster.on(ListRequest.class, request -> page("0", "01", "2", "64"));
+    var warned = new CopyOnWriteArrayList<Object>();
+    Logger logger = Logger.getLogger("fencepost.client");
+    logger.setFilter(record -> !warned.add(record.getParameters()[0]));
+    try {
+      assertThrows(NotAcquiredException.class, () -> client.holdSlot("s", 1, Duration.ofMillis(1)));
+    } finally {
+      logger.setFilter(null);
+    }
+    assertTrue(lists() >= 2);
+    assertEquals(
+        List.of("s/slots/2"),
+        warned.stream().filter(it -> it.toString().startsWith("s/")).toList());
+    eventually(() -> !cluster.isLocked(QUEUE));
+  }
+
+  @Test
+  void interruptReleasesTheQueueLock() throws Exception {
+    client.holdSlot("s", 1);
+    startWaiter().interrupt();
+    assertInstanceOf(
+        InterruptedException.class, assertThrows(ExecutionException.class, waiter::get).getCause());
+    eventually(() -> !cluster.isLocked(QUEUE));
+  }
+
+  @Test
+  void closingReleasesTheQueueLock() throws Exception {
+    cluster.client().holdSlot("s", 1);
+    startWaiter();
+    client.close();
+    assertInstanceOf(
+        ClientClosedException.class,
+        assertThrows(ExecutionException.class, waiter::get).getCause());
+    assertFalse(cluster.isLocked(QUEUE));
+  }
+
+  @Test
+  void failedAcquireOfASlotEndsTheHold() throws Exception {
+    afterQueue(
+        request ->
+            request instanceof AcquireRequest acquire && !acquire.getResource().equals(QUEUE)
+                ? FakeCluster.error(Status.PERMISSION_DENIED, Map.of())
+                : null);
+    assertThrows(CallFailedException.class, () -> client.holdSlot("s", 2, LONG));
+    assertEquals("s/slots/0", cluster.requests(WithdrawRequest.class).get(0).getResource());
+    eventually(() -> !cluster.isLocked(QUEUE));
+  }
+
+  @Test
+  @Timeout(50)
+  void slowReleaseOfTheQueueLockDoesNotHoldBackTheSlot() throws Exception {
+    afterQueue(request -> request instanceof ReleaseRequest ? FakeCluster.SILENCE : null);
+    client.holdSlot("s", 2, LONG).check();
+    assertTrue(cluster.isLocked(QUEUE));
+  }
+
+  @Test
+  void slotThatIsLostDuringTheReleaseOfTheQueueLockIsNotAcquired() {
+    afterQueue(
+        request -> {
+          if (request instanceof ReleaseRequest) {
+            cluster.advanceMinutes(120);
+          }
+          return null;
+        });
+    assertThrows(NotAcquiredException.class, () -> client.holdSlot("s", 2, LONG));
+  }
+
+  @Test
+  void listOutlastsTheTimeoutDuringAWait() {
+    cluster.on(
+        ListRequest.class,
+        request ->
+            FakeCluster.error(
+                lists() == 1 ? Status.RESOURCE_EXHAUSTED : Status.PERMISSION_DENIED,
+                Map.of("retry_after_ms", "200")));
+    var impatient = cluster.client(options -> options.timeout(Duration.ofMillis(100)));
+    var error = assertThrows(CallFailedException.class, () -> impatient.holdSlot("s", 2, LONG));
+    assertEquals(Status.Code.PERMISSION_DENIED, error.code());
+  }
+}

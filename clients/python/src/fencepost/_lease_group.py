@@ -1,0 +1,48 @@
+"""The leases of several resources that are held together."""
+
+import threading
+from collections.abc import Callable, Iterator, Mapping
+
+from . import _validate
+from ._errors import LeaseLostError
+from ._lease import Lease
+
+
+class LeaseGroup(Mapping[str, Lease]):
+    """Maps the resources of `Client.hold_all` to their leases, in sorted order.
+
+    Present each token to the mark of its own resource, in this order and in one transaction. If one
+    lease is lost, the group is lost, but the others are renewed until the block ends.
+    """
+
+    def __init__(self, leases: list[Lease]) -> None:
+        self._leases = {lease.resource: lease for lease in leases}
+
+    def __getitem__(self, resource: str) -> Lease:
+        return self._leases[resource]
+
+    def __iter__(self) -> Iterator[str]:
+        return iter(self._leases)
+
+    def __len__(self) -> int:
+        return len(self._leases)
+
+    def check(self) -> None:
+        """Raises `LeaseLostError` if any lease has ended. It does not contact the cluster."""
+        for lease in self.values():
+            lease.check()
+
+    def on_lost(self, callback: Callable[[LeaseLostError], object]) -> None:
+        """Like `Lease.on_lost`: calls `callback` once, for the first lease that is lost."""
+        _validate.callback(callback)
+        first = threading.Lock()
+
+        def once(loss: LeaseLostError) -> None:
+            if first.acquire(blocking=False):
+                callback(loss)
+
+        for lease in self.values():
+            lease.on_lost(once)
+
+    def __repr__(self) -> str:
+        return f"<LeaseGroup of {list(self.values())}>"

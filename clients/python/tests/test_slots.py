@@ -1,0 +1,146 @@
+import asyncio
+import threading
+import time
+from collections.abc import Callable
+from concurrent.futures import Future
+from contextlib import suppress
+from typing import Any
+
+import grpc
+import pytest
+from conftest import Clock
+from fake_cluster import PATIENCE, FakeCluster, eventually, fail
+
+from fencepost import (
+    CallFailedError,
+    Client,
+    ClientClosedError,
+    HoldCancelledError,
+    InvalidArgumentError,
+    NotAcquiredError,
+    _slots,
+)
+
+QUEUE = "s/slots/queue"
+FULL = ["s/slots/0", "s/slots/1"]
+
+
+def page(*suffixes: str, token: str = "") -> dict[str, Any]:
+    grants = [{"resource": f"s/slots/{suffix}"} for suffix in suffixes]
+    return {"grants": grants, "next_page_token": token}
+
+
+@pytest.mark.parametrize(
+    ("field", "value"),
+    [("resource", "x" * 149), *[("slots", slots) for slots in [0, 65, 1.0, True, "2"]]],
+)
+def test_invalid_semaphore_names_the_field(field: str, value: object) -> None:
+    with pytest.raises(InvalidArgumentError) as raised:
+        Client().hold_slot(**{"resource": "x" * 148, "slots": 64, field: value})
+    assert raised.value.field == field
+
+
+def test_lowest_free_slot_of_all_pages_is_taken(cluster: FakeCluster, client: Client) -> None:
+    cluster.script("List", page("0", "01", token="next"), page("2", "3/x"))
+    cluster.script("Acquire", {"held": {"holder": "other"}})
+    with client.hold_slot("s", 5) as lease:
+        assert lease.resource == "s/slots/3"
+    assert cluster.requests("List")[1].page_token == "next"
+    assert cluster.resources("Acquire") == ["s/slots/1", "s/slots/3"]
+    assert cluster.resources("Release") == ["s/slots/3"]
+
+
+def test_newcomer_does_not_pass_the_queue(cluster: FakeCluster, client: Client) -> None:
+    cluster.listed = [QUEUE]
+    with pytest.raises(NotAcquiredError, match="s has no free slot"), client.hold_slot("s", 2):
+        pass
+    assert cluster.resources("Acquire") == []
+
+
+def test_first_waiter_polls_and_survives_the_loss_of_the_queue_lock(
+    cluster: FakeCluster, client: Client, clock: Clock
+) -> None:
+    def suspend(_: grpc.ServicerContext) -> dict[str, Any]:
+        clock.advance(6)
+        return page("0", "1")
+
+    async def hold() -> None:
+        async with client.hold_slot("s", 2, wait=PATIENCE) as lease:
+            assert lease.resource == "s/slots/1"
+
+    cluster.script("List", page("0", "1"), suspend, page("0", "queue"))
+    asyncio.run(hold())
+    queue, slot = cluster.requests("Acquire")
+    assert (queue.resource, queue.ttl_ms, slot.ttl_ms, slot.wait_ms) == (QUEUE, 5000, 30_000, 0)
+    assert queue.holder == slot.holder
+    assert sorted(cluster.resources("Release")) == ["s/slots/1", QUEUE]
+
+
+def test_wait_ends_with_one_warning_about_a_slot_beyond(
+    cluster: FakeCluster, client: Client, caplog: pytest.LogCaptureFixture
+) -> None:
+    cluster.listed = [*FULL, "s/slots/02", "s/slots/2", "s/slots/64"]
+    with pytest.raises(NotAcquiredError), client.hold_slot("s", 2, wait=0.001):
+        pass
+    assert len(cluster.requests("List")) >= 2
+    assert [message.split()[0] for message in caplog.messages] == ["s/slots/2"]
+    eventually(lambda: cluster.resources("Release") == [QUEUE])
+
+
+@pytest.mark.parametrize("error", [HoldCancelledError, ClientClosedError])
+def test_stopped_waiter_releases_the_queue_lock(
+    cluster: FakeCluster,
+    client: Client,
+    background: Callable[..., Future[object]],
+    error: type[Exception],
+) -> None:
+    cluster.listed = FULL
+    hold = client.hold_slot("s", 2, wait=3600)
+    entered = background(hold.__enter__)
+    cluster.await_calls("List", 2)
+    (hold.cancel if error is HoldCancelledError else client.close)()
+    assert isinstance(entered.exception(PATIENCE), error)
+    assert cluster.resources("Release") == [QUEUE]
+
+
+def test_failed_acquire_of_a_slot_ends_the_hold(cluster: FakeCluster, client: Client) -> None:
+    cluster.script("List", page("queue"))
+    cluster.script("Acquire", None, fail("PERMISSION_DENIED"))
+    with pytest.raises(CallFailedError), client.hold_slot("s", 2, wait=PATIENCE):
+        pass
+    client.close()
+    assert cluster.resources("Withdraw") == ["s/slots/0"]
+    assert cluster.resources("Release") == [QUEUE]
+
+
+@pytest.mark.parametrize("is_lost", [False, True])
+def test_slow_release_of_the_queue_lock_does_not_hold_back_a_valid_slot(
+    cluster: FakeCluster,
+    client: Client,
+    clock: Clock,
+    monkeypatch: pytest.MonkeyPatch,
+    is_lost: bool,
+) -> None:
+    monkeypatch.setattr(_slots, "_QUEUE_RELEASE_SECONDS", PATIENCE if is_lost else 0.1)
+    proceed = threading.Event()
+
+    def release_slowly(_: grpc.ServicerContext) -> None:
+        if is_lost:
+            clock.advance(60)
+        else:
+            proceed.wait(2 * PATIENCE)
+
+    cluster.script("List", page("queue"))
+    cluster.script("Release", release_slowly)
+    started = time.monotonic()
+    with suppress(NotAcquiredError), client.hold_slot("s", 2, wait=PATIENCE):
+        proceed.set()
+    assert proceed.is_set() != is_lost
+    assert time.monotonic() - started < PATIENCE
+    assert sorted(cluster.resources("Release")) == ["s/slots/0", QUEUE]
+
+
+def test_list_outlasts_the_timeout_during_a_wait(cluster: FakeCluster) -> None:
+    cluster.script("List", fail("RESOURCE_EXHAUSTED", retry_after_ms="2100"))
+    with Client(cluster.endpoints, timeout=2) as client, client.hold_slot("s", 2, wait=PATIENCE):
+        assert len(cluster.requests("List")) == 2

@@ -1,0 +1,65 @@
+// The hold of several resources, which are acquired one after the other.
+
+import { InvalidArgumentError } from "./errors.js";
+import type { Grant, Lease } from "./lease.js";
+import { lostBeforeUse, type Locks } from "./locks.js";
+import { validName } from "./validate.js";
+
+const RESOURCES_MAX = 64;
+
+/** Locks that this process holds together. If one is lost, the others are still renewed until the work ends. */
+export interface LeaseGroup {
+  /** Sorted by resource. Present each token to the mark of its own resource, in this order and in one transaction. */
+  readonly leases: readonly Lease[];
+  /** Aborts with a `LeaseLostError` when any lock is lost, and when the work has ended. */
+  readonly signal: AbortSignal;
+  /** Returns the lease of `resource`. Throws an `InvalidArgumentError` if the group does not have it. */
+  lease(resource: string): Lease;
+  /** Throws a `LeaseLostError` unless all locks are still held. It reads the clock and makes no call. */
+  check(): void;
+}
+
+/** Checks the names, removes duplicates, and sorts by UTF-8 bytes as clients in all languages do. */
+export function sortedResources(resources: unknown): string[] {
+  if (!Array.isArray(resources)) throw new InvalidArgumentError("resources", "must be an array of names");
+  const names = [...new Set(resources)].map((name) => validName("resource", name));
+  if (names.length < 1 || names.length > RESOURCES_MAX) {
+    throw new InvalidArgumentError("resources", `must be 1 to ${RESOURCES_MAX} different names, not ${names.length}`);
+  }
+  return names.sort((a, b) => Buffer.compare(Buffer.from(a), Buffer.from(b)));
+}
+
+export async function acquireAll(
+  locks: Locks,
+  resources: string[],
+  waitMs: number,
+  signal: AbortSignal,
+): Promise<LeaseGroup> {
+  const waitEnd = performance.now() + waitMs;
+  const ended = new AbortController();
+  const waiting = new AbortController();
+  signal.addEventListener("abort", () => waiting.abort(signal.reason));
+  const grants: Grant[] = [];
+  for (const resource of resources) {
+    const grant = await locks.acquire(resource, Math.max(0, waitEnd - performance.now()), waiting.signal);
+    grants.push(grant);
+    grant.signal.addEventListener("abort", () => {
+      waiting.abort(lostBeforeUse(grant));
+      ended.abort(grant.signal.reason);
+    });
+  }
+  const lost = grants.find((grant) => !grant.isLive());
+  if (lost) throw signal.reason ?? lostBeforeUse(lost);
+
+  const leases = Object.freeze(grants.map((grant) => grant.toLease()));
+  return {
+    leases,
+    signal: ended.signal,
+    lease(resource) {
+      const lease = leases.find((lease) => lease.resource === resource);
+      if (!lease) throw new InvalidArgumentError("resource", `"${resource}" is not part of this hold`);
+      return lease;
+    },
+    check: () => leases.forEach((lease) => lease.check()),
+  };
+}

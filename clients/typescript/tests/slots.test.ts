@@ -1,0 +1,122 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+
+import { status } from "@grpc/grpc-js";
+
+import { ClientClosedError, NotAcquiredError, type Lease } from "../src/index.js";
+import { failure, fakeCluster, granted, outcome, resourcesOf, TTL_MS } from "./fake-cluster.js";
+import { invalid, steppable, until } from "./support.js";
+
+const QUEUE = "s/slots/queue";
+const WAIT = { waitMs: TTL_MS, ttlMs: TTL_MS };
+const page = (...suffixes: string[]) => ({ grants: suffixes.map((suffix) => ({ resource: `s/slots/${suffix}` })) });
+const resourceOf = (lease: Lease) => lease.resource;
+const mustNotRun = () => assert.fail("the work ran without a slot");
+
+test("a bad semaphore sends nothing", async (t) => {
+  const { client, list } = await fakeCluster(t);
+  for (const slots of [0, 65, 1.5, NaN, "2" as unknown as number]) {
+    await assert.rejects(client.holdSlot("s", slots, mustNotRun), invalid("slots"));
+  }
+  await assert.rejects(client.holdSlot("🦀".repeat(149), 1, mustNotRun), invalid("resource"));
+  assert.equal(list.requests.length, 0);
+  await client.holdSlot("🦀".repeat(148), 64, resourceOf);
+});
+
+test("the lowest free slot of all pages is taken", async (t) => {
+  const { client, list, acquire, release } = await fakeCluster(t);
+  list.next.push(
+    () => ({ ...page("0", "01"), nextPageToken: "next" }),
+    () => page("2", "3/x"),
+  );
+  acquire.next.push(() => outcome("held", { holder: "other" }));
+  assert.equal(await client.holdSlot("s", 5, resourceOf), "s/slots/3");
+  assert.equal(list.requests[1]?.pageToken, "next");
+  assert.deepEqual([acquire, release].map(resourcesOf), [["s/slots/1", "s/slots/3"], ["s/slots/3"]]);
+});
+
+test("a newcomer does not pass the queue", async (t) => {
+  const { client, list, acquire } = await fakeCluster(t);
+  list.usually = () => page("queue");
+  await assert.rejects(client.holdSlot("s", 2, mustNotRun), NotAcquiredError);
+  assert.equal(acquire.requests.length, 0);
+});
+
+test("the first waiter polls, and survives the loss of the queue lock", async (t) => {
+  const { client, list, acquire, release } = await fakeCluster(t);
+  const suspend = steppable(t, Date);
+  list.next.push(
+    () => page("0", "1"),
+    () => (suspend(2 * TTL_MS), page("0", "1")),
+    () => page("0", "queue"),
+  );
+  assert.equal(await client.holdSlot("s", 2, WAIT, resourceOf), "s/slots/1");
+  const [queue, slot] = acquire.requests;
+  assert.deepEqual([queue?.resource, queue?.ttlMs, slot?.waitMs, slot?.holder], [QUEUE, 5000n, 0n, queue?.holder]);
+  await client.close();
+  assert.deepEqual(resourcesOf(release).sort(), ["s/slots/1", QUEUE]);
+});
+
+test("a wait ends, with one warning about a slot beyond the own number", async (t) => {
+  const { client, list, release } = await fakeCluster(t);
+  const warn = t.mock.method(process, "emitWarning", () => {});
+  list.usually = () => page("0", "02", "1", "2", "64");
+  await assert.rejects(client.holdSlot("s", 2, { waitMs: 1 }, mustNotRun), NotAcquiredError);
+  assert.ok(list.requests.length >= 2);
+  assert.equal(warn.mock.callCount(), 1);
+  assert.match(String(warn.mock.calls[0]?.arguments[0]), /^s\/slots\/2 is held/);
+  await until(() => resourcesOf(release).includes(QUEUE));
+});
+
+test("cancelling and closing release the queue lock", async (t) => {
+  const { client, list, release } = await fakeCluster(t);
+  list.usually = () => page("0", "1");
+  const controller = new AbortController();
+  const cancelled = client.holdSlot("s", 2, { ...WAIT, signal: controller.signal }, mustNotRun);
+  await until(() => list.requests.length >= 2);
+  controller.abort();
+  await assert.rejects(cancelled, { name: "AbortError" });
+
+  const lists = list.requests.length;
+  const closed = assert.rejects(client.holdSlot("s", 2, WAIT, mustNotRun), ClientClosedError);
+  await until(() => list.requests.length >= lists + 3);
+  await Promise.all([client.close(), closed]);
+  assert.deepEqual(resourcesOf(release), [QUEUE, QUEUE]);
+});
+
+test("a failed Acquire of a slot ends the hold", async (t) => {
+  const { client, list, acquire, withdraw, release } = await fakeCluster(t);
+  list.next.push(() => page("queue"));
+  acquire.next.push(() => granted(), failure(status.PERMISSION_DENIED));
+  await assert.rejects(client.holdSlot("s", 2, WAIT, mustNotRun), { code: status.PERMISSION_DENIED });
+  await client.close();
+  assert.deepEqual([withdraw, release].map(resourcesOf), [["s/slots/0"], [QUEUE]]);
+});
+
+test("a slow release of the queue lock does not hold back the slot", { timeout: 50_000 }, async (t) => {
+  const { client, list, release } = await fakeCluster(t);
+  let respond = () => {};
+  const response = new Promise<object>((resolve) => (respond = () => resolve({})));
+  list.next.push(() => page("queue"));
+  release.next.push(() => response);
+  await client.holdSlot("s", 2, WAIT, respond);
+});
+
+test("a slot that is lost during the release of the queue lock is not acquired", async (t) => {
+  const { client, list, release } = await fakeCluster(t);
+  const suspend = steppable(t, Date);
+  list.next.push(() => page("queue"));
+  release.next.push(() => (suspend(2 * TTL_MS), {}));
+  await assert.rejects(client.holdSlot("s", 2, WAIT, mustNotRun), NotAcquiredError);
+  assert.deepEqual(resourcesOf(release), [QUEUE, "s/slots/0"]);
+});
+
+test("List outlasts the timeout during a wait, but not a refusal", async (t) => {
+  const { client, list } = await fakeCluster(t);
+  const step = steppable(t, performance);
+  t.mock.method(process, "emitWarning", () => {});
+  const outage = () => (step(61_000), failure(status.UNAVAILABLE)());
+  list.next.push(outage, outage, failure(status.PERMISSION_DENIED));
+  await assert.rejects(client.holdSlot("s", 2, mustNotRun), { code: status.UNAVAILABLE });
+  await assert.rejects(client.holdSlot("s", 2, WAIT, mustNotRun), { code: status.PERMISSION_DENIED });
+});
