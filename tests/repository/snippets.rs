@@ -4,7 +4,8 @@ use crate::tree::{Tree, assert_none, assert_one};
 
 /// The guides, the language of the code blocks, and the programs that the blocks are copied from. A block with a file name
 /// after the language is not a copy.
-const GUIDES: [(&str, &str, &[&str]); 3] = [
+const GUIDES: [(&str, &str, &[&str]); 4] = [
+    ("docs/semaphores.md", "rust", &["examples/transfer.rs"]),
     (
         "docs/using-locks.md",
         "rust",
