@@ -132,9 +132,7 @@ async fn bad_arguments_name_their_field(Fixture { driver, .. }: &Fixture) {
     ] {
         let id = unique("invalid");
         driver.request_as(&id, resource, ttl, wait);
-        let error = driver.expect_error(&id, "invalid").await;
-        let named = error["field"].as_str().unwrap_or_default();
-        assert!(named.starts_with(field), "expected {field}: {error}");
+        driver.expect_invalid(&id, field).await;
     }
 }
 

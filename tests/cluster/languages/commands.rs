@@ -6,6 +6,7 @@ use std::{
 };
 
 use fencepost_testing::waiting::wait_until;
+use serde::Serialize;
 use serde_json::{Value, json};
 
 use super::driver::Driver;
@@ -18,6 +19,11 @@ pub(super) const NO_WAIT: Duration = Duration::ZERO;
 pub(super) fn unique(name: &str) -> String {
     static NEXT: AtomicU32 = AtomicU32::new(0);
     format!("{name}/{}", NEXT.fetch_add(1, Ordering::Relaxed))
+}
+
+/// The lock for which the waiters of a semaphore queue.
+pub(super) fn queue_lock(name: &str) -> String {
+    format!("{name}/slots/queue")
 }
 
 /// The token in an event.
@@ -35,6 +41,33 @@ impl Driver {
         let fields =
             json!({"resource": resource, "ttl_ms": ttl.as_millis(), "wait_ms": wait.as_millis()});
         self.send_with("hold", id, fields);
+    }
+
+    /// Returns the id of the hold.
+    pub(super) fn request_slot(
+        &self,
+        name: &str,
+        slots: u32,
+        ttl: Duration,
+        wait: Duration,
+    ) -> String {
+        let (id, ttl, wait) = (unique("slot"), ttl.as_millis(), wait.as_millis());
+        let fields = json!({"resource": name, "slots": slots, "ttl_ms": ttl, "wait_ms": wait});
+        self.send_with("hold_slot", &id, fields);
+        id
+    }
+
+    /// Returns the id of the hold.
+    pub(super) fn request_all(
+        &self,
+        resources: &[impl Serialize],
+        ttl: Duration,
+        wait: Duration,
+    ) -> String {
+        let (id, ttl, wait) = (unique("all"), ttl.as_millis(), wait.as_millis());
+        let fields = json!({"resources": resources, "ttl_ms": ttl, "wait_ms": wait});
+        self.send_with("hold_all", &id, fields);
+        id
     }
 
     pub(super) fn elect_as(&self, id: &str, resource: &str) {
@@ -92,6 +125,13 @@ impl Driver {
         let error = self.expect(id, "error").await;
         assert_eq!(error["kind"], kind, "{error}");
         error
+    }
+
+    /// Requires an error for a field whose name begins with `field`. Languages add units or plurals.
+    pub(super) async fn expect_invalid(&self, id: &str, field: &str) {
+        let error = self.expect_error(id, "invalid").await;
+        let named = error["field"].as_str().unwrap_or_default();
+        assert!(named.starts_with(field), "expected {field}: {error}");
     }
 
     pub(super) async fn inspect(&self, resource: &str) -> Value {

@@ -7,7 +7,9 @@
 //! | `op` and fields | `event` and fields |
 //! |---|---|
 //! | `hold` {resource, ttl_ms, wait_ms} | `held` {token, holder, headers} or `not_acquired`; later `lost`, when the library reports it |
-//! | `elect` {resource, ttl_ms} | the same, through leader election |
+//! | `hold_slot` {resource, slots, ttl_ms, wait_ms} | the same; `held` also has the `resource` of the slot |
+//! | `hold_all` {resources, ttl_ms, wait_ms} | `held_all` {leases: a list of {resource, token}} or `not_acquired`; later one `lost` |
+//! | `elect` {resource, ttl_ms} | as `hold`, through leader election |
 //! | `hold_many` {prefix, count, ttl_ms} | `held_many`; later `lost` for each lease |
 //! | `check`, with the id of a hold | `checked` {ok} |
 //! | `release`, with the id of a hold | `released` {lost} |

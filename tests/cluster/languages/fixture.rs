@@ -3,7 +3,8 @@
 use std::{collections::BTreeSet, path::PathBuf, sync::LazyLock, time::Duration};
 
 use fencepost_proto::v1::{
-    AcquireRequest, Grant, InspectResponse, ReleaseRequest, acquire_response::Outcome,
+    AcquireRequest, Grant, InspectResponse, ReleaseRequest, RevokeRequest,
+    acquire_response::Outcome,
 };
 use fencepost_testing::{
     nodes::{Cluster, client::NodeClient, default_binary, observe::HOLDER, pages},
@@ -14,7 +15,7 @@ use fencepost_testing::{
 use tokio::time::sleep;
 
 use super::{
-    commands::{LONG, token, unique},
+    commands::{LONG, queue_lock, token, unique},
     driver::Driver,
     language::Language,
     trials::Trial,
@@ -166,6 +167,18 @@ impl Fixture {
         .await;
     }
 
+    pub(super) async fn revoke(&self, resource: &str) {
+        let request = RevokeRequest {
+            token: self.wait_for_token(resource).await,
+            resource: resource.into(),
+            reason: String::new(),
+        };
+        self.call("a revocation", async |node| {
+            node.revoke(request.clone()).await.ok()
+        })
+        .await;
+    }
+
     /// Waits in the queue, and returns as soon as the test itself is granted the resource.
     pub(super) async fn take_over(&self, resource: &str) {
         let request = AcquireRequest {
@@ -189,6 +202,20 @@ impl Fixture {
         self.driver.request(&resource, LONG, LONG);
         self.wait_for_waiters(&resource, 1).await;
         resource
+    }
+
+    /// Lets `driver` wait for a slot behind `ahead` other waiters, and returns the id of its hold.
+    pub(super) async fn enqueue_for_slot(
+        &self,
+        driver: &Driver,
+        name: &str,
+        slots: u32,
+        ahead: u32,
+    ) -> String {
+        let id = driver.request_slot(name, slots, LONG, LONG);
+        self.wait_for_grant(&queue_lock(name)).await;
+        self.wait_for_waiters(&queue_lock(name), ahead).await;
+        id
     }
 
     /// Requires that the driver gets the live grant and has renewed it first if it came from the queue. Then releases

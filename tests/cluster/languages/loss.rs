@@ -2,12 +2,11 @@
 
 use std::time::{Duration, Instant};
 
-use fencepost_proto::v1::RevokeRequest;
 use fencepost_testing::proxy::{Direction, Proxy};
 use tokio::time::{sleep, timeout};
 
 use super::{
-    commands::{NO_WAIT, token, unique},
+    commands::{NO_WAIT, unique},
     fixture::Fixture,
     language::Language,
     trials::{Trial, meets_deadline},
@@ -27,16 +26,8 @@ async fn the_next_renewal_reports_a_revocation(fixture @ Fixture { driver, .. }:
     let ttl = Duration::from_secs(3);
     meets_deadline("a revocation", async || {
         let (resource, started) = (unique("revoked"), Instant::now());
-        let request = RevokeRequest {
-            token: token(&driver.hold(&resource, ttl).await),
-            resource: resource.clone(),
-            reason: String::new(),
-        };
-        fixture
-            .call("a revocation", async |node| {
-                node.revoke(request.clone()).await.ok()
-            })
-            .await;
+        driver.hold(&resource, ttl).await;
+        fixture.revoke(&resource).await;
         driver.release_lost(&resource).await;
         match started.elapsed() < ttl * 9 / 10 {
             true => Ok(()),

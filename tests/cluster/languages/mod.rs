@@ -25,12 +25,16 @@ mod failover;
 mod fixture;
 mod language;
 mod loss;
+mod mixed;
 mod names;
 mod network;
 mod outage;
 mod programs;
 mod rust_driver;
 mod security;
+mod several;
+mod slot_marks;
+mod slots;
 mod trials;
 mod wrong;
 
@@ -52,7 +56,8 @@ macro_rules! long_cases {
             $language, #[$attribute],
             endpoints::one_endpoint, endpoints::two_clusters,
             failover::failed_nodes, failover::many_leases_on_five_nodes,
-            loss::lost_locks, network::bad_network, outage::all_nodes_down, security::tls_and_access
+            loss::lost_locks, network::bad_network, outage::all_nodes_down, security::tls_and_access,
+            several::several_resources, slot_marks::late_holder_of_a_slot, slots::semaphores
         }
         cases! {
             $language, #[ignore = "needs root for a name server, and the driver"],
@@ -100,7 +105,7 @@ mod python {
 mod python_async {
     cases! {
         PYTHON_ASYNC, #[ignore = "needs .ci/clients/python build"],
-        basics::basics, loss::lost_locks, network::bad_network
+        basics::basics, loss::lost_locks, network::bad_network, several::several_resources, slots::semaphores
     }
 }
 

@@ -35,6 +35,8 @@ struct Command {
     op: String,
     id: String,
     resource: String,
+    resources: Vec<String>,
+    slots: u32,
     prefix: String,
     ttl_ms: u64,
     wait_ms: u64,
@@ -66,7 +68,7 @@ pub(super) async fn run() {
         match command.op.as_str() {
             "check" if is_closed => print(&id, json!({"event": "checked", "ok": false})),
             _ if is_closed => print(&id, closed()),
-            "hold" | "elect" | "hold_many" | "inspect" | "cycle" => {
+            "hold" | "hold_slot" | "hold_all" | "elect" | "hold_many" | "inspect" | "cycle" => {
                 let (sender, ops) = mpsc::unbounded_channel();
                 senders.insert(id, sender);
                 tasks.spawn(execute(client.clone(), command, ops));
@@ -108,6 +110,9 @@ async fn hold(client: &Client, command: &Command, mut ops: UnboundedReceiver<Str
             op = ops.recv() => op,
             Some(_) = losses.next() => {
                 print(&command.id, lost.clone());
+                if command.op == "hold_all" {
+                    losses.clear();
+                }
                 continue;
             }
         };
@@ -141,14 +146,29 @@ async fn acquire(client: &Client, command: &Command) -> Outcome<Vec<HeldLock>> {
         print(&command.id, json!({"event": "held_many"}));
         return Ok(locks);
     }
-    let hold = client.hold(&parse(&command.resource)?).ttl(ttl);
     let wait = Duration::from_millis(command.wait_ms);
+    if command.op == "hold_all" {
+        let resources = command.resources.iter().map(|resource| parse(resource));
+        let hold = client.hold_all(&resources.collect::<Outcome<Vec<_>>>()?);
+        let held = hold.ttl(ttl).wait(wait).await.map_err(not_held)?;
+        let lease = |lock: &HeldLock| json!({"resource": lock.resource().as_str(), "token": lock.token().value().to_string()});
+        let leases: Vec<_> = held.locks().iter().map(lease).collect();
+        print(&command.id, json!({"event": "held_all", "leases": leases}));
+        return Ok(held.into_locks());
+    }
+    let resource = parse(&command.resource)?;
+    let hold = client.hold(&resource).ttl(ttl);
     let lock = match command.op.as_str() {
         "elect" => hold.until_held().await.map_err(failed)?,
+        "hold_slot" => {
+            let hold = client.hold_slot(&resource, command.slots);
+            hold.ttl(ttl).wait(wait).await.map_err(not_held)?
+        }
         _ => hold.wait(wait).await.map_err(not_held)?,
     };
     let held = json!({
         "event": "held",
+        "resource": lock.resource().as_str(),
         "token": lock.token().value().to_string(),
         "holder": lock.holder().as_str(),
         "headers": BTreeMap::from(lock.sequencer().to_headers()),

@@ -1,0 +1,131 @@
+//! Holds of several resources by one client, with one healthy node.
+
+use std::time::{Duration, Instant};
+
+use tokio::time::sleep;
+
+use super::{
+    commands::{LONG, NO_WAIT, token, unique},
+    fixture::Fixture,
+    language::Language,
+    trials::meets_deadline,
+};
+
+/// In the order of their UTF-8 bytes. UTF-16 swaps the last two, and an order for people the first two.
+pub(super) const SORTED: [&str; 4] = ["Z", "a", "\u{ff5e}", "🔒"];
+
+/// Long enough for a busy machine, and renewed every second.
+const TTL: Duration = Duration::from_secs(3);
+
+pub(super) async fn several_resources(language: Language) {
+    let fixture = &Fixture::with_nodes(language, 1).await;
+    bad_arguments_name_their_field(fixture).await;
+    resources_are_held_once_and_in_order(fixture).await;
+    a_failed_hold_leaves_nothing(fixture).await;
+    all_resources_share_one_wait(fixture).await;
+    a_loss_ends_the_wait_for_a_later_resource(fixture).await;
+    a_loss_keeps_the_others_until_the_release(fixture).await;
+}
+
+/// Three new resources, in order.
+fn three() -> [String; 3] {
+    let prefix = unique("several");
+    ["a", "b", "c"].map(|name| format!("{prefix}/{name}"))
+}
+
+async fn bad_arguments_name_their_field(fixture @ Fixture { driver, .. }: &Fixture) {
+    let mut names: Vec<_> = (0..65).map(|number| format!("most/{number}")).collect();
+    let padded = ["first".to_owned(), "last ".to_owned()];
+    for resources in [&[][..], &names, &padded] {
+        let id = driver.request_all(resources, LONG, NO_WAIT);
+        driver.expect_invalid(&id, "resource").await;
+    }
+    assert!(fixture.events("first").is_empty() && fixture.events("most/0").is_empty());
+    names[64] = names[0].clone();
+    let id = driver.request_all(&names, LONG, NO_WAIT);
+    let held = driver.expect(&id, "held_all").await;
+    assert_eq!(held["leases"].as_array().unwrap().len(), 64);
+}
+
+async fn resources_are_held_once_and_in_order(fixture @ Fixture { driver, .. }: &Fixture) {
+    let id = driver.request_all(&[3, 1, 2, 0, 1].map(|at| SORTED[at]), LONG, NO_WAIT);
+    let held = driver.expect(&id, "held_all").await;
+    let leases = held["leases"].as_array().unwrap();
+    let resources: Vec<_> = leases.iter().map(|lease| &lease["resource"]).collect();
+    assert_eq!(resources, SORTED);
+    assert!(leases.is_sorted_by_key(token), "{held}");
+    for (lease, resource) in leases.iter().zip(SORTED) {
+        assert_eq!(token(lease), fixture.wait_for_token(resource).await);
+    }
+    driver.release_held(&id).await;
+    for resource in SORTED {
+        assert_eq!(fixture.inspect(resource).await.grant, None);
+    }
+}
+
+async fn a_failed_hold_leaves_nothing(fixture @ Fixture { driver, .. }: &Fixture) {
+    for wait in [NO_WAIT, Duration::from_millis(300), LONG] {
+        let resources @ [a, b, c] = &three();
+        fixture.occupy(b).await;
+        let id = driver.request_all(resources, LONG, wait);
+        if wait == LONG {
+            fixture.wait_for_waiters(b, 1).await;
+            assert!(fixture.inspect(a).await.grant.is_some(), "it blocks {a}");
+            driver.send("cancel", &id);
+            driver.expect(&id, "cancelled").await;
+            fixture.wait_until_free(a).await;
+        } else {
+            driver.expect(&id, "not_acquired").await;
+        }
+        assert_eq!(fixture.inspect(a).await.grant, None);
+        fixture.wait_for_waiters(b, 0).await;
+        // Observers see the grants of a hold that fails later.
+        let events = fixture.events(a).into_iter().map(|event| event.event);
+        let events: Vec<_> = events.filter(|event| event != "renewed").collect();
+        assert_eq!(events, ["granted", "released"]);
+        assert!(fixture.events(c).is_empty());
+    }
+}
+
+async fn all_resources_share_one_wait(fixture @ Fixture { driver, .. }: &Fixture) {
+    let wait = Duration::from_secs(2);
+    meets_deadline("one wait for all resources", async || {
+        let resources @ [a, b, _] = &three();
+        fixture.occupy(a).await;
+        fixture.occupy(b).await;
+        let (id, started) = (driver.request_all(resources, LONG, wait), Instant::now());
+        sleep(wait * 3 / 4).await;
+        fixture.vacate(a).await;
+        driver.expect(&id, "not_acquired").await;
+        match started.elapsed() {
+            elapsed if elapsed < wait * 7 / 4 => Ok(()),
+            elapsed => Err(format!("a wait of {wait:?} took {elapsed:?}")),
+        }
+    })
+    .await;
+}
+
+async fn a_loss_ends_the_wait_for_a_later_resource(fixture @ Fixture { driver, .. }: &Fixture) {
+    let resources @ [a, b, c] = &three();
+    fixture.occupy(c).await;
+    let id = driver.request_all(resources, TTL, LONG);
+    fixture.wait_for_waiters(c, 1).await;
+    fixture.revoke(b).await;
+    driver.expect(&id, "not_acquired").await;
+    assert_eq!(fixture.inspect(a).await.grant, None);
+    fixture.wait_for_waiters(c, 0).await;
+}
+
+async fn a_loss_keeps_the_others_until_the_release(fixture @ Fixture { driver, .. }: &Fixture) {
+    let resources @ [a, b, c] = &three();
+    let id = driver.request_all(resources, TTL * 2, LONG);
+    driver.expect(&id, "held_all").await;
+    fixture.revoke(b).await;
+    fixture.revoke(c).await;
+    driver.wait_for_loss(&id).await;
+    let grant = fixture.inspect(a).await.grant;
+    let grant = grant.expect("the work may still use the other resource");
+    fixture.wait_for_renewal(a, grant.renewals).await;
+    driver.release_lost(&id).await;
+    assert_eq!(fixture.inspect(a).await.grant, None);
+}
