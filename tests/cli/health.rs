@@ -169,6 +169,31 @@ async fn nothing_is_safe_without_the_view_of_the_leader() {
 }
 
 #[tokio::test]
+async fn a_count_without_the_leader_is_marked_as_a_lower_bound() {
+    let cluster = FakeCluster::start(3).await;
+    cluster.hide(1);
+    cluster.hide(3);
+    let run = cluster.run_at(2, "cluster status").await;
+    assert_says(&run, 0, "may reach more nodes");
+    assert!(!run.stdout.contains("Node 2"), "{}", run.stdout);
+}
+
+/// Node 4 is behind, which keeps the check going.
+#[tokio::test]
+async fn a_leader_that_fails_during_the_check_does_not_count() {
+    let cluster = FakeCluster::start(5).await;
+    cluster.node(4).configure(|node| node.last_log_index = 999);
+    cluster.node(1).configure(|node| {
+        node.script = Box::new(|_, nth| match nth {
+            0..4 => Action::Answer,
+            _ => Action::NoAnswer,
+        });
+    });
+    let run = cluster.run("cluster safe-to-stop 2 --trust-leader").await;
+    assert_says(&run, 3, "Node 1 did not answer");
+}
+
+#[tokio::test]
 async fn a_learner_is_no_part_of_the_quorum() {
     let cluster = FakeCluster::start(3).await;
     cluster.report(3, |member| member.voter = false);

@@ -136,7 +136,10 @@ impl Goal {
         member: &Member,
         own: Result<NodeStatus, String>,
     ) -> MemberHealth {
-        let contact = member.last_contact.filter(|_| view.role == Role::Leader);
+        // A leader that has stopped answering cannot confirm itself.
+        let is_witness =
+            view.role == Role::Leader && (own.is_ok() || member.node_id != view.node_id);
+        let contact = member.last_contact.filter(|_| is_witness);
         let answers_leader = contact.is_some_and(|ago| ago < self.contact_within);
         let leader = view.leader.as_ref().map(|leader| leader.node_id);
         let leads_view = view.role != Role::Leader && leader == Some(member.node_id);
@@ -236,12 +239,19 @@ impl Health {
         self.members.iter().filter(|node| node.member.voter)
     }
 
-    /// A sentence for each member that is not ready.
+    /// A sentence for each member that is not ready. If the leader does not answer, it confirms no follower, and
+    /// its own sentence explains that.
     pub(super) fn problems(&self) -> impl Iterator<Item = String> {
         let sentence = |node: &MemberHealth| {
             Some(format!("Node {} {}.", node.member.node_id, node.problem()?))
         };
-        self.members.iter().filter_map(sentence)
+        let is_explained = |node: &MemberHealth| {
+            !self.leader_answers() && node.condition == Condition::Unconfirmed && node.own.is_ok()
+        };
+        let members = self.members.iter();
+        members
+            .filter(move |node| !is_explained(node))
+            .filter_map(sentence)
     }
 
     fn without_contact(&self) -> Vec<String> {
@@ -273,9 +283,13 @@ impl fmt::Display for Health {
             }
         }
         match self.failures_survived() {
-            None => f.write_str(": too few take part to grant anything."),
-            Some(0) => f.write_str(": the cluster cannot lose another node."),
-            Some(spare) => write!(f, ": the cluster can lose {spare} more."),
+            None => return f.write_str(": too few take part to grant anything."),
+            Some(0) => f.write_str(": the cluster cannot lose another node.")?,
+            Some(spare) => write!(f, ": the cluster can lose {spare} more.")?,
         }
+        if !self.leader_answers() && !self.without_contact().is_empty() {
+            f.write_str("\nThe leader does not answer this command, and may reach more nodes.")?;
+        }
+        Ok(())
     }
 }

@@ -41,7 +41,8 @@ pub(super) async fn run(args: Args, caller: Caller) -> exit::CommandResult {
     };
     caller.print(&table(&health, disagreement_index), &json)?;
     require_quorum(&health.view)?;
-    let has_problem = health.problems().next().is_some() || disagreement_index.is_some();
+    let mut conditions = health.members.iter().map(|node| node.condition);
+    let has_problem = conditions.any(|it| it != Condition::Ready) || disagreement_index.is_some();
     match args.strict && has_problem {
         true => Err(Failure::silent(REFUSED)),
         false => Ok(()),
