@@ -16,6 +16,7 @@ x-settings: &settings
   FENCEPOST_DATA_DIR: /data/node
   FENCEPOST_LISTEN: 0.0.0.0:7100
   FENCEPOST_PEER_LISTEN: 0.0.0.0:7200
+  FENCEPOST_HTTP_LISTEN: 0.0.0.0:7300
   FENCEPOST_PEERS: 1=node-1:7200,2=node-2:7200,3=node-3:7200
   FENCEPOST_AUTO_REPLACE: "true"
   FENCEPOST_INSECURE: "true"
@@ -51,7 +52,34 @@ services:
     ports: ["127.0.0.1:7102:7100"]
     volumes: ["node-3:/data"]
 
+  # These two start only with `--profile monitoring`. They have no login.
+  prometheus:
+    profiles: [monitoring]
+    image: prom/prometheus:v3.5.0
+    restart: unless-stopped
+    command: [--config.file=/monitoring/prometheus.yaml, --storage.tsdb.path=/prometheus]
+    ports: ["127.0.0.1:9090:9090"]
+    volumes: ["./monitoring:/monitoring:ro", "prometheus:/prometheus"]
+  grafana:
+    profiles: [monitoring]
+    image: grafana/grafana:12.1.0
+    restart: unless-stopped
+    environment:
+      GF_AUTH_ANONYMOUS_ENABLED: "true"
+      GF_AUTH_DISABLE_LOGIN_FORM: "true"
+      GF_SECURITY_DISABLE_INITIAL_ADMIN_CREATION: "true"
+      GF_DASHBOARDS_DEFAULT_HOME_DASHBOARD_PATH: /monitoring/dashboard.json
+      GF_ANALYTICS_REPORTING_ENABLED: "false"
+      GF_ANALYTICS_CHECK_FOR_UPDATES: "false"
+      GF_ANALYTICS_CHECK_FOR_PLUGIN_UPDATES: "false"
+      GF_PLUGINS_PREINSTALL_DISABLED: "true"
+    ports: ["127.0.0.1:3000:3000"]
+    volumes:
+      - ./monitoring:/monitoring:ro
+      - ./monitoring/datasource.yaml:/etc/grafana/provisioning/datasources/prometheus.yaml:ro
+
 volumes:
+  prometheus:
   node-1:
   node-2:
   node-3:

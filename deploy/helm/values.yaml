@@ -59,3 +59,17 @@ networkPolicy:
   clients: []
   # Who may connect to port 7300, for metrics.
   monitoring: []
+
+# The first two need the Prometheus Operator. The rules and the dashboard cover all clusters that a Prometheus scrapes, so
+# turn them on in one release only.
+monitoring:
+  # Lets Prometheus scrape the pods, with the label fencepost_cluster="NAMESPACE/RELEASE".
+  podMonitor: false
+  # A PrometheusRule with the alerts.
+  rules: false
+  # The labels by which your Prometheus selects these two, as in {release: kube-prometheus-stack}.
+  labels: {}
+  # The URL of the directory `docs`, for the links in alerts.
+  docsUrl: ""
+  # A ConfigMap with the dashboard, for the sidecar of Grafana's chart.
+  dashboard: false

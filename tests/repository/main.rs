@@ -3,6 +3,7 @@
 //! Each check is a pure function from a [`tree::Tree`] to a list of problems. One test runs it on the real files. Another
 //! one runs it on a small example with a problem, to prove that the check still works.
 
+mod alerts;
 mod documents;
 mod exit_codes;
 mod failure_kinds;

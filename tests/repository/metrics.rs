@@ -22,7 +22,7 @@ fn described(tree: &Tree) -> BTreeSet<String> {
         .collect()
 }
 
-fn exported() -> BTreeSet<String> {
+pub(crate) fn exported() -> BTreeSet<String> {
     let guard = openmetrics([&Monitor::new("a", Mode::Enforce)]);
     let of_guards = guard
         .lines()

@@ -68,3 +68,8 @@ app: {{ .Release.Name | quote }}
   value: {{ include "fencepost.literal" $value }}
 {{- end }}
 {{- end }}
+
+{{/* The text of a file of the chart. The argument is a list of the root context and the path. */}}
+{{- define "fencepost.file" -}}
+{{ (first .).Files.Get (last .) | required (printf "the chart lacks %s: copy it with `helm package`, which follows links" (last .)) }}
+{{- end }}

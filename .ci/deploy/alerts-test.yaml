@@ -1,0 +1,438 @@
+# Tests of deploy/monitoring/alerts.yaml, for `promtool test rules`. A series has one value per minute. Node a1 belongs to
+# cluster a. Each test checks when its alert fires, and that it does not fire earlier or for the other clusters.
+rule_files: [../../deploy/monitoring/alerts.yaml]
+
+tests:
+  - name: FencepostUnavailable
+    # Cluster a has no quorum, b has died, c has left service discovery, and d works.
+    interval: 1m
+    input_series:
+      - {series: 'up{fencepost_cluster="a",instance="a1"}', values: 1x30}
+      - {series: 'fencepost_ready{fencepost_cluster="a",instance="a1"}', values: 1x4 0x25}
+      - {series: 'up{fencepost_cluster="b",instance="b1"}', values: 1x4 0x25}
+      - {series: 'fencepost_ready{fencepost_cluster="b",instance="b1"}', values: 1x4 stale}
+      - {series: 'up{fencepost_cluster="c",instance="c1"}', values: 1x4 stale}
+      - {series: 'fencepost_ready{fencepost_cluster="c",instance="c1"}', values: 1x4 stale}
+      - {series: 'up{fencepost_cluster="d",instance="d1"}', values: 1x30}
+      - {series: 'fencepost_ready{fencepost_cluster="d",instance="d1"}', values: 1x30}
+      - {series: 'up{fencepost_cluster="d",instance="d2"}', values: 1x30}
+      - {series: 'fencepost_ready{fencepost_cluster="d",instance="d2"}', values: 0x30}
+    alert_rule_test:
+      - {alertname: FencepostUnavailable, eval_time: 5m, exp_alerts: []}
+    promql_expr_test:
+      - expr: sum without (alertname, alertstate, severity) (ALERTS{alertname="FencepostUnavailable",alertstate="firing"})
+        eval_time: 6m
+        exp_samples:
+          - {labels: '{fencepost_cluster="a"}', value: 1}
+          - {labels: '{fencepost_cluster="b"}', value: 1}
+          - {labels: '{fencepost_cluster="c"}', value: 1}
+      - expr: sum without (alertname, alertstate, severity) (ALERTS{alertname="FencepostUnavailable",alertstate="firing"})
+        eval_time: 30m
+        exp_samples:
+          - {labels: '{fencepost_cluster="a"}', value: 1}
+          - {labels: '{fencepost_cluster="b"}', value: 1}
+          - {labels: '{fencepost_cluster="c"}', value: 1}
+
+  - name: FencepostNoFailureToSpare
+    # Cluster a has two voters of three and a learner, b four of five, and c is a single node.
+    interval: 1m
+    input_series:
+      - {series: 'fencepost_ready{fencepost_cluster="a",instance="a1"}', values: 1x30}
+      - {series: 'fencepost_ready{fencepost_cluster="a",instance="a2"}', values: 1x30}
+      - {series: 'fencepost_ready{fencepost_cluster="a",instance="a3"}', values: 1x4 stale}
+      - {series: 'fencepost_voters{fencepost_cluster="a",instance="a1"}', values: 3x30}
+      - {series: 'fencepost_ready{fencepost_cluster="a",instance="a4"}', values: 1x30}
+      - {series: 'fencepost_role{role="learner",fencepost_cluster="a",instance="a4"}', values: 1x30}
+      - {series: 'fencepost_ready{fencepost_cluster="b",instance="b1"}', values: 1x30}
+      - {series: 'fencepost_ready{fencepost_cluster="b",instance="b2"}', values: 1x30}
+      - {series: 'fencepost_ready{fencepost_cluster="b",instance="b3"}', values: 1x30}
+      - {series: 'fencepost_ready{fencepost_cluster="b",instance="b4"}', values: 1x30}
+      - {series: 'fencepost_ready{fencepost_cluster="b",instance="b5"}', values: 0x30}
+      - {series: 'fencepost_voters{fencepost_cluster="b",instance="b1"}', values: 5x30}
+      - {series: 'fencepost_ready{fencepost_cluster="c",instance="c1"}', values: 1x30}
+      - {series: 'fencepost_voters{fencepost_cluster="c",instance="c1"}', values: 1x30}
+    alert_rule_test:
+      - {alertname: FencepostNoFailureToSpare, eval_time: 9m, exp_alerts: []}
+    promql_expr_test:
+      - expr: sum without (alertname, alertstate, severity) (ALERTS{alertname="FencepostNoFailureToSpare",alertstate="firing"})
+        eval_time: 10m
+        exp_samples:
+          - {labels: '{fencepost_cluster="a"}', value: 1}
+
+  - name: FencepostVoterMissing
+    # A node of a has left service discovery.
+    interval: 1m
+    input_series:
+      - {series: 'fencepost_ready{fencepost_cluster="a",instance="a1"}', values: 1x30}
+      - {series: 'fencepost_ready{fencepost_cluster="a",instance="a2"}', values: 1x30}
+      - {series: 'fencepost_ready{fencepost_cluster="a",instance="a3"}', values: 1x30}
+      - {series: 'fencepost_ready{fencepost_cluster="a",instance="a4"}', values: 1x30}
+      - {series: 'fencepost_ready{fencepost_cluster="a",instance="a5"}', values: 1x4 stale}
+      - {series: 'fencepost_voters{fencepost_cluster="a",instance="a1"}', values: 5x30}
+      - {series: 'fencepost_ready{fencepost_cluster="b",instance="b1"}', values: 1x30}
+      - {series: 'fencepost_ready{fencepost_cluster="b",instance="b2"}', values: 1x30}
+      - {series: 'fencepost_ready{fencepost_cluster="b",instance="b3"}', values: 1x30}
+      - {series: 'fencepost_voters{fencepost_cluster="b",instance="b1"}', values: 3x30}
+    alert_rule_test:
+      - {alertname: FencepostVoterMissing, eval_time: 14m, exp_alerts: []}
+    promql_expr_test:
+      - expr: sum without (alertname, alertstate, severity) (ALERTS{alertname="FencepostVoterMissing",alertstate="firing"})
+        eval_time: 15m
+        exp_samples:
+          - {labels: '{fencepost_cluster="a"}', value: 1}
+
+  - name: FencepostTooFewVoters
+    interval: 1m
+    input_series:
+      - {series: 'fencepost_ready{fencepost_cluster="a",instance="a1"}', values: 1x30}
+      - {series: 'fencepost_voters{fencepost_cluster="a",instance="a1"}', values: 1x30}
+      - {series: 'fencepost_ready{fencepost_cluster="b",instance="b1"}', values: 1x30}
+      - {series: 'fencepost_voters{fencepost_cluster="b",instance="b1"}', values: 4x30}
+      - {series: 'fencepost_ready{fencepost_cluster="c",instance="c1"}', values: 1x30}
+      - {series: 'fencepost_voters{fencepost_cluster="c",instance="c1"}', values: 3x30}
+      - {series: 'fencepost_voters{fencepost_cluster="c",instance="c2"}', values: 0x30}
+      - {series: 'fencepost_ready{fencepost_cluster="c",instance="c2"}', values: 0x30}
+    alert_rule_test:
+      - {alertname: FencepostTooFewVoters, eval_time: 14m, exp_alerts: []}
+    promql_expr_test:
+      - expr: sum without (alertname, alertstate, severity) (ALERTS{alertname="FencepostTooFewVoters",alertstate="firing"})
+        eval_time: 15m
+        exp_samples:
+          - {labels: '{fencepost_cluster="a"}', value: 1}
+          - {labels: '{fencepost_cluster="b"}', value: 1}
+
+  - name: FencepostNodeDown
+    interval: 1m
+    input_series:
+      - {series: 'up{fencepost_cluster="a",instance="a1"}', values: 1x4 0x25}
+      - {series: 'up{fencepost_cluster="b",instance="b1"}', values: 1x4 0 1x25}
+      - {series: 'up{job="other",instance="x"}', values: 0x30}
+    alert_rule_test:
+      - {alertname: FencepostNodeDown, eval_time: 6m, exp_alerts: []}
+      - alertname: FencepostNodeDown
+        eval_time: 7m
+        exp_alerts:
+          - exp_labels: {severity: warning, fencepost_cluster: a, instance: a1}
+            exp_annotations:
+              summary: Prometheus cannot reach a1 of cluster a.
+              runbook_url: docs/monitoring.md#fencepostnodedown
+    promql_expr_test:
+      - expr: sum without (alertname, alertstate, severity) (ALERTS{alertname="FencepostNodeDown",alertstate="firing"})
+        eval_time: 7m
+        exp_samples:
+          - {labels: '{fencepost_cluster="a",instance="a1"}', value: 1}
+
+  - name: FencepostNodeNotReady
+    interval: 1m
+    input_series:
+      - {series: 'fencepost_ready{fencepost_cluster="a",instance="a1"}', values: 0x30}
+      - {series: 'fencepost_ready{fencepost_cluster="b",instance="b1"}', values: 0x3 1x26}
+    alert_rule_test:
+      - {alertname: FencepostNodeNotReady, eval_time: 4m, exp_alerts: []}
+    promql_expr_test:
+      - expr: sum without (alertname, alertstate, severity) (ALERTS{alertname="FencepostNodeNotReady",alertstate="firing"})
+        eval_time: 5m
+        exp_samples:
+          - {labels: '{fencepost_cluster="a",instance="a1"}', value: 1}
+
+  - name: FencepostNodeBehind
+    interval: 1m
+    input_series:
+      - {series: 'fencepost_committed_index{fencepost_cluster="a",instance="a1"}', values: 20000+1000x30}
+      - {series: 'fencepost_applied_index{fencepost_cluster="a",instance="a1"}', values: 100x30}
+      - {series: 'fencepost_committed_index{fencepost_cluster="b",instance="b1"}', values: 900000+1000x30}
+      - {series: 'fencepost_applied_index{fencepost_cluster="b",instance="b1"}', values: 899000+1000x30}
+    alert_rule_test:
+      - {alertname: FencepostNodeBehind, eval_time: 4m, exp_alerts: []}
+    promql_expr_test:
+      - expr: sum without (alertname, alertstate, severity) (ALERTS{alertname="FencepostNodeBehind",alertstate="firing"})
+        eval_time: 5m
+        exp_samples:
+          - {labels: '{fencepost_cluster="a",instance="a1"}', value: 1}
+
+  - name: FencepostFrequentLeaderChanges
+    interval: 1m
+    input_series:
+      - {series: 'fencepost_leader_changes_total{fencepost_cluster="a",instance="a1"}', values: 1x15 2+1x15}
+      - {series: 'fencepost_leader_changes_total{fencepost_cluster="b",instance="b1"}', values: 1x15 2+1x4 6x10}
+    alert_rule_test:
+      - {alertname: FencepostFrequentLeaderChanges, eval_time: 18m, exp_alerts: []}
+    promql_expr_test:
+      - expr: sum without (alertname, alertstate, severity) (ALERTS{alertname="FencepostFrequentLeaderChanges",alertstate="firing"})
+        eval_time: 25m
+        exp_samples:
+          - {labels: '{fencepost_cluster="a"}', value: 1}
+
+  - name: FencepostNotScraped
+    # At first there is no target, and later one without the label.
+    interval: 1m
+    input_series:
+      - {series: 'up{fencepost_cluster="a",instance="a1"}', values: _x10 1x30}
+      - {series: 'fencepost_build_info{fencepost_cluster="a",instance="a1"}', values: _x10 1x30}
+      - {series: 'fencepost_build_info{instance="x"}', values: _x20 1x20}
+    alert_rule_test:
+      - {alertname: FencepostNotScraped, eval_time: 4m, exp_alerts: []}
+      - {alertname: FencepostNotScraped, eval_time: 19m, exp_alerts: []}
+    promql_expr_test:
+      - expr: sum without (alertname, alertstate, severity) (ALERTS{alertname="FencepostNotScraped",alertstate="firing"})
+        eval_time: 5m
+        exp_samples:
+          - {labels: '{}', value: 1}
+      - expr: sum without (alertname, alertstate, severity) (ALERTS{alertname="FencepostNotScraped",alertstate="firing"})
+        eval_time: 25m
+        exp_samples:
+          - {labels: '{}', value: 1}
+
+  - name: FencepostDiskStuck
+    interval: 1m
+    input_series:
+      - {series: 'fencepost_storage_sync_age_seconds{fencepost_cluster="a",instance="a1"}', values: 0x4 5+60x25}
+      - {series: 'fencepost_storage_sync_age_seconds{fencepost_cluster="b",instance="b1"}', values: 0x4 4 0x25}
+    alert_rule_test:
+      - {alertname: FencepostDiskStuck, eval_time: 5m, exp_alerts: []}
+    promql_expr_test:
+      - expr: sum without (alertname, alertstate, severity) (ALERTS{alertname="FencepostDiskStuck",alertstate="firing"})
+        eval_time: 6m
+        exp_samples:
+          - {labels: '{fencepost_cluster="a",instance="a1"}', value: 1}
+
+  - name: FencepostDiskSlow
+    interval: 1m
+    input_series:
+      - {series: 'fencepost_fsync_seconds_bucket{le="0.1",fencepost_cluster="a",instance="a1"}', values: 0+90x30}
+      - {series: 'fencepost_fsync_seconds_bucket{le="1",fencepost_cluster="a",instance="a1"}', values: 0+100x30}
+      - {series: 'fencepost_fsync_seconds_bucket{le="+Inf",fencepost_cluster="a",instance="a1"}', values: 0+100x30}
+      - {series: 'fencepost_fsync_seconds_bucket{le="0.1",fencepost_cluster="b",instance="b1"}', values: 0+100x30}
+      - {series: 'fencepost_fsync_seconds_bucket{le="1",fencepost_cluster="b",instance="b1"}', values: 0+100x30}
+      - {series: 'fencepost_fsync_seconds_bucket{le="+Inf",fencepost_cluster="b",instance="b1"}', values: 0+100x30}
+    alert_rule_test:
+      - {alertname: FencepostDiskSlow, eval_time: 10m, exp_alerts: []}
+    promql_expr_test:
+      - expr: sum without (alertname, alertstate, severity) (ALERTS{alertname="FencepostDiskSlow",alertstate="firing"})
+        eval_time: 15m
+        exp_samples:
+          - {labels: '{fencepost_cluster="a",instance="a1"}', value: 1}
+
+  - name: FencepostDiskFillingUp
+    interval: 1m
+    input_series:
+      - {series: 'fencepost_storage_free_bytes{fencepost_cluster="a",instance="a1"}', values: 1e10-2e7x90}
+      - {series: 'fencepost_storage_free_bytes{fencepost_cluster="b",instance="b1"}', values: 1e10-1e6x90}
+    alert_rule_test:
+      - {alertname: FencepostDiskFillingUp, eval_time: 59m, exp_alerts: []}
+    promql_expr_test:
+      - expr: sum without (alertname, alertstate, severity) (ALERTS{alertname="FencepostDiskFillingUp",alertstate="firing"})
+        eval_time: 70m
+        exp_samples:
+          - {labels: '{fencepost_cluster="a",instance="a1"}', value: 1}
+
+  - name: FencepostDiskNearlyFull
+    interval: 1m
+    input_series:
+      - {series: 'fencepost_storage_space_low{fencepost_cluster="a",instance="a1"}', values: 0x4 1x25}
+      - {series: 'fencepost_storage_space_low{fencepost_cluster="b",instance="b1"}', values: 0x30}
+    alert_rule_test:
+      - {alertname: FencepostDiskNearlyFull, eval_time: 5m, exp_alerts: []}
+    promql_expr_test:
+      - expr: sum without (alertname, alertstate, severity) (ALERTS{alertname="FencepostDiskNearlyFull",alertstate="firing"})
+        eval_time: 6m
+        exp_samples:
+          - {labels: '{fencepost_cluster="a",instance="a1"}', value: 1}
+
+  - name: FencepostAuditLogFailing
+    interval: 1m
+    input_series:
+      - {series: 'fencepost_audit_failures_total{fencepost_cluster="a",instance="a1"}', values: 0x4 3x25}
+      - {series: 'fencepost_audit_failures_total{fencepost_cluster="b",instance="b1"}', values: 7x30}
+    alert_rule_test:
+      - {alertname: FencepostAuditLogFailing, eval_time: 4m, exp_alerts: []}
+    promql_expr_test:
+      - expr: sum without (alertname, alertstate, severity) (ALERTS{alertname="FencepostAuditLogFailing",alertstate="firing"})
+        eval_time: 5m
+        exp_samples:
+          - {labels: '{fencepost_cluster="a",instance="a1"}', value: 1}
+
+  - name: FencepostClockWrong
+    interval: 1m
+    input_series:
+      - {series: 'fencepost_clock_wrong{fencepost_cluster="a",instance="a1"}', values: 0x4 1x25}
+      - {series: 'fencepost_clock_wrong{fencepost_cluster="b",instance="b1"}', values: 0x30}
+    alert_rule_test:
+      - {alertname: FencepostClockWrong, eval_time: 5m, exp_alerts: []}
+    promql_expr_test:
+      - expr: sum without (alertname, alertstate, severity) (ALERTS{alertname="FencepostClockWrong",alertstate="firing"})
+        eval_time: 6m
+        exp_samples:
+          - {labels: '{fencepost_cluster="a",instance="a1"}', value: 1}
+
+  - name: FencepostTokensAheadOfClock
+    interval: 1m
+    input_series:
+      - {series: 'fencepost_floor_ahead_seconds{fencepost_cluster="a",instance="a1"}', values: 900x30}
+      - {series: 'fencepost_floor_ahead_seconds{fencepost_cluster="a",instance="a2"}', values: 900x30}
+      - {series: 'fencepost_floor_ahead_seconds{fencepost_cluster="b",instance="b1"}', values: 900x30}
+      - {series: 'fencepost_floor_ahead_seconds{fencepost_cluster="b",instance="b2"}', values: 0x30}
+    alert_rule_test:
+      - {alertname: FencepostTokensAheadOfClock, eval_time: 4m, exp_alerts: []}
+    promql_expr_test:
+      - expr: sum without (alertname, alertstate, severity) (ALERTS{alertname="FencepostTokensAheadOfClock",alertstate="firing"})
+        eval_time: 5m
+        exp_samples:
+          - {labels: '{fencepost_cluster="a"}', value: 1}
+
+  - name: FencepostUnissuedToken
+    interval: 1m
+    input_series:
+      - {series: 'fencepost_tokens_ahead_total{via="report",fencepost_cluster="a",instance="a1"}', values: 0x4 1x25}
+      - {series: 'fencepost_tokens_ahead_total{via="report",fencepost_cluster="b",instance="b1"}', values: 0x30}
+    alert_rule_test:
+      - {alertname: FencepostUnissuedToken, eval_time: 4m, exp_alerts: []}
+    promql_expr_test:
+      - expr: sum without (alertname, alertstate, severity) (ALERTS{alertname="FencepostUnissuedToken",alertstate="firing"})
+        eval_time: 5m
+        exp_samples:
+          - {labels: '{fencepost_cluster="a",instance="a1"}', value: 1}
+
+  - name: FencepostCertificateExpiring
+    interval: 1m
+    input_series:
+      - {series: 'fencepost_tls_expires_at{fencepost_cluster="a",instance="a1"}', values: 1209900x30}
+      - {series: 'fencepost_tls_expires_at{fencepost_cluster="b",instance="b1"}', values: 0x30}
+    alert_rule_test:
+      - {alertname: FencepostCertificateExpiring, eval_time: 4m, exp_alerts: []}
+    promql_expr_test:
+      - expr: sum without (alertname, alertstate, severity) (ALERTS{alertname="FencepostCertificateExpiring",alertstate="firing"})
+        eval_time: 6m
+        exp_samples:
+          - {labels: '{fencepost_cluster="a",instance="a1"}', value: 1}
+
+  - name: FencepostCertificateNotUsable
+    interval: 1m
+    input_series:
+      - {series: 'fencepost_tls_reload_failed{fencepost_cluster="a",instance="a1"}', values: 1x30}
+      - {series: 'fencepost_tls_reload_failed{fencepost_cluster="b",instance="b1"}', values: 1 0x29}
+    alert_rule_test:
+      - {alertname: FencepostCertificateNotUsable, eval_time: 4m, exp_alerts: []}
+    promql_expr_test:
+      - expr: sum without (alertname, alertstate, severity) (ALERTS{alertname="FencepostCertificateNotUsable",alertstate="firing"})
+        eval_time: 5m
+        exp_samples:
+          - {labels: '{fencepost_cluster="a",instance="a1"}', value: 1}
+
+  - name: FencepostAccessFileBroken
+    interval: 1m
+    input_series:
+      - {series: 'fencepost_access_reload_failures_total{fencepost_cluster="a",instance="a1"}', values: 0+30x30}
+      - {series: 'fencepost_access_reload_failures_total{fencepost_cluster="b",instance="b1"}', values: 0 30x29}
+    alert_rule_test:
+      - {alertname: FencepostAccessFileBroken, eval_time: 5m, exp_alerts: []}
+    promql_expr_test:
+      - expr: sum without (alertname, alertstate, severity) (ALERTS{alertname="FencepostAccessFileBroken",alertstate="firing"})
+        eval_time: 7m
+        exp_samples:
+          - {labels: '{fencepost_cluster="a",instance="a1"}', value: 1}
+
+  - name: FencepostAccessFilesDiffer
+    interval: 1m
+    input_series:
+      - {series: 'fencepost_access_file_hash{fencepost_cluster="a",instance="a1"}', values: 11x30}
+      - {series: 'fencepost_access_file_hash{fencepost_cluster="a",instance="a2"}', values: 12x30}
+      - {series: 'fencepost_access_file_hash{fencepost_cluster="b",instance="b1"}', values: 21x30}
+      - {series: 'fencepost_access_file_hash{fencepost_cluster="b",instance="b2"}', values: 20x2 21x27}
+    alert_rule_test:
+      - {alertname: FencepostAccessFilesDiffer, eval_time: 9m, exp_alerts: []}
+    promql_expr_test:
+      - expr: sum without (alertname, alertstate, severity) (ALERTS{alertname="FencepostAccessFilesDiffer",alertstate="firing"})
+        eval_time: 10m
+        exp_samples:
+          - {labels: '{fencepost_cluster="a"}', value: 1}
+
+  - name: FencepostOverloaded
+    interval: 1m
+    input_series:
+      - {series: 'fencepost_failures_total{reason="OVERLOADED",fencepost_cluster="a",instance="a1"}', values: 0+10x30}
+      - {series: 'fencepost_failures_total{reason="OVERLOADED",fencepost_cluster="b",instance="b1"}', values: 0 10x29}
+      - {series: 'fencepost_failures_total{reason="INVALID_FIELD",fencepost_cluster="b",instance="b1"}', values: 0+10x30}
+    alert_rule_test:
+      - {alertname: FencepostOverloaded, eval_time: 5m, exp_alerts: []}
+    promql_expr_test:
+      - expr: sum without (alertname, alertstate, severity) (ALERTS{alertname="FencepostOverloaded",alertstate="firing"})
+        eval_time: 7m
+        exp_samples:
+          - {labels: '{fencepost_cluster="a",instance="a1"}', value: 1}
+
+  - name: FencepostLateExpiry
+    interval: 1m
+    input_series:
+      - {series: 'fencepost_due_leases{fencepost_cluster="a",instance="a1"}', values: 50x30}
+      - {series: 'fencepost_role{role="leader",fencepost_cluster="a",instance="a1"}', values: 1x30}
+      - {series: 'fencepost_due_leases{fencepost_cluster="b",instance="b1"}', values: 50x30}
+      - {series: 'fencepost_role{role="leader",fencepost_cluster="b",instance="b1"}', values: 0x30}
+    alert_rule_test:
+      - {alertname: FencepostLateExpiry, eval_time: 9m, exp_alerts: []}
+    promql_expr_test:
+      - expr: sum without (alertname, alertstate, severity) (ALERTS{alertname="FencepostLateExpiry",alertstate="firing"})
+        eval_time: 10m
+        exp_samples:
+          - {labels: '{fencepost_cluster="a",instance="a1"}', value: 1}
+
+  - name: FencepostTooManyGrants
+    interval: 1m
+    input_series:
+      - {series: 'fencepost_live_leases{fencepost_cluster="a",instance="a1"}', values: 950000x30}
+      - {series: 'fencepost_leases_bytes{fencepost_cluster="b",instance="b1"}', values: 5e8x30}
+      - {series: 'fencepost_waiters{fencepost_cluster="c",instance="c1"}', values: 60000x30}
+      - {series: 'fencepost_live_leases{fencepost_cluster="d",instance="d1"}', values: 800000x30}
+      - {series: 'fencepost_leases_bytes{fencepost_cluster="d",instance="d1"}', values: 4e8x30}
+      - {series: 'fencepost_waiters{fencepost_cluster="d",instance="d1"}', values: 50000x30}
+    alert_rule_test:
+      - {alertname: FencepostTooManyGrants, eval_time: 4m, exp_alerts: []}
+    promql_expr_test:
+      - expr: sum without (alertname, alertstate, severity) (ALERTS{alertname="FencepostTooManyGrants",alertstate="firing"})
+        eval_time: 5m
+        exp_samples:
+          - {labels: '{fencepost_cluster="a"}', value: 1}
+          - {labels: '{fencepost_cluster="b"}', value: 1}
+          - {labels: '{fencepost_cluster="c"}', value: 1}
+
+  - name: FencepostRegisterFillingUp
+    interval: 1m
+    input_series:
+      - {series: 'fencepost_register_marks{fencepost_cluster="a",instance="a1"}', values: 950000x30}
+      - {series: 'fencepost_register_bytes{fencepost_cluster="b",instance="b1"}', values: 16e7x30}
+      - {series: 'fencepost_register_marks{fencepost_cluster="c",instance="c1"}', values: 800000x30}
+      - {series: 'fencepost_register_bytes{fencepost_cluster="c",instance="c1"}', values: 1e8x30}
+    alert_rule_test:
+      - {alertname: FencepostRegisterFillingUp, eval_time: 4m, exp_alerts: []}
+    promql_expr_test:
+      - expr: sum without (alertname, alertstate, severity) (ALERTS{alertname="FencepostRegisterFillingUp",alertstate="firing"})
+        eval_time: 5m
+        exp_samples:
+          - {labels: '{fencepost_cluster="a"}', value: 1}
+          - {labels: '{fencepost_cluster="b"}', value: 1}
+
+  - name: FencepostGuardAdmittedUnissuedToken
+    interval: 1m
+    input_series:
+      - {series: 'fencepost_guard_ahead_total{guard="g1"}', values: 0x4 1x25}
+      - {series: 'fencepost_guard_ahead_total{guard="g2"}', values: 0x30}
+    alert_rule_test:
+      - {alertname: FencepostGuardAdmittedUnissuedToken, eval_time: 4m, exp_alerts: []}
+    promql_expr_test:
+      - expr: sum without (alertname, alertstate, severity) (ALERTS{alertname="FencepostGuardAdmittedUnissuedToken",alertstate="firing"})
+        eval_time: 5m
+        exp_samples:
+          - {labels: '{guard="g1"}', value: 1}
+
+  - name: FencepostGuardNotEnforcing
+    interval: 1m
+    input_series:
+      - {series: 'fencepost_guard_enforcing{guard="g1"}', values: 0x1450}
+      - {series: 'fencepost_guard_enforcing{guard="g2"}', values: 0x60 1x1390}
+    alert_rule_test:
+      - {alertname: FencepostGuardNotEnforcing, eval_time: 23h, exp_alerts: []}
+    promql_expr_test:
+      - expr: sum without (alertname, alertstate, severity) (ALERTS{alertname="FencepostGuardNotEnforcing",alertstate="firing"})
+        eval_time: 24h
+        exp_samples:
+          - {labels: '{guard="g1"}', value: 1}

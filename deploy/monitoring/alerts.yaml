@@ -1,0 +1,242 @@
+# Alerts for Prometheus. Each node needs the target label `fencepost_cluster`, with a different value for each cluster.
+# docs/monitoring.md has the setup, and what to do about each alert.
+groups:
+  - name: fencepost-cluster
+    rules:
+      # A node that is not ready may have an old list of members.
+      - record: fencepost_cluster:voters:max
+        expr: max by (fencepost_cluster) (fencepost_voters and fencepost_ready == 1)
+      - record: fencepost_cluster:ready_voters:count
+        expr: count by (fencepost_cluster) (fencepost_ready == 1 unless ignoring (role) fencepost_role{role="learner"} == 1)
+
+      # Dead nodes export nothing, and service discovery may drop them. So this starts from the clusters seen lately.
+      - alert: FencepostUnavailable
+        expr: |
+          group by (fencepost_cluster) (last_over_time(up{fencepost_cluster!=""}[1d]))
+          unless on (fencepost_cluster) fencepost_ready == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "No node of cluster {{ $labels.fencepost_cluster }} is ready."
+          runbook_url: docs/monitoring.md#fencepostunavailable
+
+      - alert: FencepostNoFailureToSpare
+        expr: |
+          fencepost_cluster:ready_voters:count <= floor(fencepost_cluster:voters:max / 2) + 1
+          and fencepost_cluster:voters:max >= 3
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "Cluster {{ $labels.fencepost_cluster }} stops if it loses another node."
+          runbook_url: docs/monitoring.md#fencepostnofailuretospare
+
+      # Unlike FencepostNodeDown, this also finds a node that service discovery has dropped.
+      - alert: FencepostVoterMissing
+        expr: fencepost_cluster:ready_voters:count < fencepost_cluster:voters:max
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "Only {{ $value }} voters of cluster {{ $labels.fencepost_cluster }} are ready."
+          runbook_url: docs/monitoring.md#fencepostvotermissing
+
+      - alert: FencepostTooFewVoters
+        expr: fencepost_cluster:voters:max == 1 or (fencepost_cluster:voters:max and fencepost_cluster:voters:max % 2 == 0)
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "Cluster {{ $labels.fencepost_cluster }} has {{ $value }} voters."
+          runbook_url: docs/monitoring.md#fenceposttoofewvoters
+
+      - alert: FencepostNodeDown
+        expr: up{fencepost_cluster!=""} == 0
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "Prometheus cannot reach {{ $labels.instance }} of cluster {{ $labels.fencepost_cluster }}."
+          runbook_url: docs/monitoring.md#fencepostnodedown
+
+      - alert: FencepostNodeNotReady
+        expr: fencepost_ready == 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} of cluster {{ $labels.fencepost_cluster }} runs, but is not ready."
+          runbook_url: docs/monitoring.md#fencepostnodenotready
+
+      # Nodes are scraped at different times, so their indexes cannot be compared with each other.
+      - alert: FencepostNodeBehind
+        expr: fencepost_committed_index - fencepost_applied_index > 10000
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} of cluster {{ $labels.fencepost_cluster }} is {{ $value }} log entries behind."
+          runbook_url: docs/monitoring.md#fencepostnodebehind
+
+      # A rolling restart of five nodes can change the leader five times.
+      - alert: FencepostFrequentLeaderChanges
+        expr: max by (fencepost_cluster) (increase(fencepost_leader_changes_total[15m])) > 6
+        labels: {severity: warning}
+        annotations:
+          summary: "The leader of cluster {{ $labels.fencepost_cluster }} changes often."
+          runbook_url: docs/monitoring.md#fencepostfrequentleaderchanges
+
+      - alert: FencepostNotScraped
+        expr: absent(up{fencepost_cluster!=""}) or group(fencepost_build_info{fencepost_cluster=""})
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Prometheus has no fencepost nodes, or some lack the label fencepost_cluster."
+          runbook_url: docs/monitoring.md#fencepostnotscraped
+
+  - name: fencepost-disks
+    rules:
+      - alert: FencepostDiskStuck
+        expr: fencepost_storage_sync_age_seconds >= 3
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "A write of {{ $labels.instance }} of cluster {{ $labels.fencepost_cluster }} does not end."
+          runbook_url: docs/monitoring.md#fencepostdiskstuck
+
+      - alert: FencepostDiskSlow
+        expr: histogram_quantile(0.99, rate(fencepost_fsync_seconds_bucket[5m])) > 0.1
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "Syncs of {{ $labels.instance }} of cluster {{ $labels.fencepost_cluster }} take up to {{ $value | humanizeDuration }}."
+          runbook_url: docs/monitoring.md#fencepostdiskslow
+
+      - alert: FencepostDiskFillingUp
+        expr: predict_linear(fencepost_storage_free_bytes[1h], 12 * 3600) < 0
+        for: 1h
+        labels: {severity: warning}
+        annotations:
+          summary: "The disk of {{ $labels.instance }} of cluster {{ $labels.fencepost_cluster }} will be full within hours."
+          runbook_url: docs/monitoring.md#fencepostdiskfillingup
+
+      - alert: FencepostDiskNearlyFull
+        expr: fencepost_storage_space_low == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "The disk of {{ $labels.instance }} of cluster {{ $labels.fencepost_cluster }} is nearly full."
+          runbook_url: docs/monitoring.md#fencepostdisknearlyfull
+
+      - alert: FencepostAuditLogFailing
+        expr: increase(fencepost_audit_failures_total[10m]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} of cluster {{ $labels.fencepost_cluster }} cannot write its audit log."
+          runbook_url: docs/monitoring.md#fencepostauditlogfailing
+
+  - name: fencepost-tokens
+    rules:
+      - alert: FencepostClockWrong
+        expr: fencepost_clock_wrong == 1
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "The clock of the leader, {{ $labels.instance }} of cluster {{ $labels.fencepost_cluster }}, differs from those of the others."
+          runbook_url: docs/monitoring.md#fencepostclockwrong
+
+      - alert: FencepostTokensAheadOfClock
+        expr: min by (fencepost_cluster) (fencepost_floor_ahead_seconds) > 60
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The tokens of cluster {{ $labels.fencepost_cluster }} are {{ $value | humanizeDuration }} ahead of its clocks."
+          runbook_url: docs/monitoring.md#fenceposttokensaheadofclock
+
+      - alert: FencepostUnissuedToken
+        expr: sum without (via) (increase(fencepost_tokens_ahead_total[1h])) > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} of cluster {{ $labels.fencepost_cluster }} has seen a token that it never issued."
+          runbook_url: docs/monitoring.md#fencepostunissuedtoken
+
+  - name: fencepost-security
+    rules:
+      - alert: FencepostCertificateExpiring
+        expr: fencepost_tls_expires_at > 0 and fencepost_tls_expires_at - time() < 14 * 86400
+        labels: {severity: warning}
+        annotations:
+          summary: "The certificate of {{ $labels.instance }} of cluster {{ $labels.fencepost_cluster }} expires at {{ $value | humanizeTimestamp }}."
+          runbook_url: docs/monitoring.md#fencepostcertificateexpiring
+
+      - alert: FencepostCertificateNotUsable
+        expr: fencepost_tls_reload_failed == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} of cluster {{ $labels.fencepost_cluster }} cannot use its changed TLS files."
+          runbook_url: docs/monitoring.md#fencepostcertificatenotusable
+
+      - alert: FencepostAccessFileBroken
+        expr: increase(fencepost_access_reload_failures_total[3m]) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} of cluster {{ $labels.fencepost_cluster }} cannot use its changed access file."
+          runbook_url: docs/monitoring.md#fencepostaccessfilebroken
+
+      - alert: FencepostAccessFilesDiffer
+        expr: max by (fencepost_cluster) (fencepost_access_file_hash) != min by (fencepost_cluster) (fencepost_access_file_hash)
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "The nodes of cluster {{ $labels.fencepost_cluster }} have different access files."
+          runbook_url: docs/monitoring.md#fencepostaccessfilesdiffer
+
+  - name: fencepost-load
+    rules:
+      - alert: FencepostOverloaded
+        expr: sum without (reason) (rate(fencepost_failures_total{reason=~"OVERLOADED|LIMIT"}[3m])) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} of cluster {{ $labels.fencepost_cluster }} refuses calls at a limit."
+          runbook_url: docs/monitoring.md#fencepostoverloaded
+
+      - alert: FencepostLateExpiry
+        expr: fencepost_due_leases > 0 and ignoring (role) fencepost_role{role="leader"} == 1
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "Leases of cluster {{ $labels.fencepost_cluster }} end late."
+          runbook_url: docs/monitoring.md#fencepostlateexpiry
+
+      - alert: FencepostTooManyGrants
+        expr: |
+          group by (fencepost_cluster) (
+            fencepost_live_leases > 900000 or fencepost_leases_bytes > 480e6 or fencepost_waiters > 59000
+          )
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Cluster {{ $labels.fencepost_cluster }} will soon refuse new grants or waiters."
+          runbook_url: docs/monitoring.md#fenceposttoomanygrants
+
+      - alert: FencepostRegisterFillingUp
+        expr: group by (fencepost_cluster) (fencepost_register_marks > 900000 or fencepost_register_bytes > 150e6)
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The guard register of cluster {{ $labels.fencepost_cluster }} is nearly full."
+          runbook_url: docs/monitoring.md#fencepostregisterfillingup
+
+  - name: fencepost-guards
+    rules:
+      - alert: FencepostGuardAdmittedUnissuedToken
+        expr: increase(fencepost_guard_ahead_total[1h]) > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "Guard {{ $labels.guard }} of {{ $labels.instance }} admitted a token that was never issued."
+          runbook_url: docs/monitoring.md#fencepostguardadmittedunissuedtoken
+
+      - alert: FencepostGuardNotEnforcing
+        expr: fencepost_guard_enforcing == 0
+        for: 1d
+        labels: {severity: warning}
+        annotations:
+          summary: "Guard {{ $labels.guard }} of {{ $labels.instance }} only observes."
+          runbook_url: docs/monitoring.md#fencepostguardnotenforcing
