@@ -3,7 +3,7 @@
 use std::io::Write;
 use std::time::{Duration, SystemTime};
 
-use fencepost::{Change, Cursor, Error, EventBatch, WatchEvent, WatchOptions};
+use fencepost::{Cause, Change, Cursor, Error, EventBatch, WatchEvent, WatchOptions};
 use fencepost_core::resource::ResourceName;
 use serde::Serialize;
 
@@ -20,7 +20,8 @@ use super::stop_signals::StopSignals;
 #[command(after_help = "\
 Prints every event once, in order. If a node fails, the watch continues at another node. The nodes keep \
 recent events in memory (--history-size of `fencepost serve`). If the watch has missed events, it ends with \
-exit code 6. Then start a new watch, and run `fencepost list` after that to see the current grants.
+exit code 6. Then start a new watch, and run `fencepost list` after that to see the current grants. If most \
+nodes refuse the certificate until --timeout is over, the watch ends with exit code 2.
 
 Ctrl-C ends the watch with exit code 0 and prints a cursor; pass it to --after to continue from there.
 
@@ -68,7 +69,15 @@ pub(crate) async fn run(args: Args, caller: Caller) -> exit::CommandResult {
                 }
                 is_interrupted = true;
             }
-            Some(Err(error)) => return Err(caller.report_error(&error, &NextStep::none())),
+            Some(Err(error)) => {
+                let failure = caller.report_error(&error, &NextStep::none());
+                return Err(match (error.last_cause(), watch.cursor()) {
+                    (Some(Cause::TlsFailed { .. }), Some(cursor)) => {
+                        failure.hint(format_args!("To continue from here: --after {cursor}"))
+                    }
+                    _ => failure,
+                });
+            }
             None => break,
         }
     }

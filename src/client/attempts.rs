@@ -5,6 +5,7 @@ use super::backoff::BackoffReason;
 use super::clock::BootInstant;
 use super::error::{Cause, Error, ErrorKind, NextStep};
 use super::method::RetryPolicy;
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// How long a busy machine may need to answer one attempt.
@@ -42,6 +43,8 @@ pub(crate) struct Attempts {
     pub(crate) outcome_unknown: bool,
     /// The most specific recent failure, and the round in which it happened.
     cause: Option<(u32, Cause)>,
+    /// The nodes whose last answer was to refuse a TLS connection, and why.
+    tls_refusals: BTreeMap<Address, Cause>,
     backoff: Option<BackoffReason>,
     /// When the wait in the queue ends, if the call waits.
     wait_deadline: Option<BootInstant>,
@@ -70,6 +73,7 @@ impl Attempts {
             overloaded_node: None,
             outcome_unknown: false,
             cause: None,
+            tls_refusals: BTreeMap::new(),
             backoff: None,
             wait_deadline: None,
             last_round: now,
@@ -139,6 +143,17 @@ impl Attempts {
             self.unanswered += 1;
         }
         self.outcome_unknown |= error.outcome_unknown && self.retry_policy != RetryPolicy::ReadOnly;
+        match error.cause {
+            Cause::TlsFailed { .. } => {
+                let cause = error.cause.clone();
+                self.tls_refusals.insert(address.clone(), cause);
+            }
+            // The deadline of the call may have cut the attempt short.
+            Cause::NoAnswer { .. } => {}
+            _ => {
+                self.tls_refusals.remove(&address);
+            }
+        }
         self.tried.push(address);
         let final_error = match error.next {
             NextStep::Fail(kind) => Some(kind),
@@ -170,6 +185,20 @@ impl Attempts {
         }
     }
 
+    /// Returns why no TLS connection is possible, if that applies to a majority of `nodes`. The fault of a minority is
+    /// no reason to give up: the others may return.
+    pub(crate) fn tls_refusal<'a>(
+        &self,
+        nodes: impl Iterator<Item = &'a Address>,
+    ) -> Option<Cause> {
+        let refusals: Vec<_> = nodes.map(|node| self.tls_refusals.get(node)).collect();
+        let refused = || refusals.iter().flatten().copied();
+        refused()
+            .next()
+            .filter(|_| refused().count() > refusals.len() / 2)
+            .cloned()
+    }
+
     pub(crate) fn is_write(&self) -> bool {
         self.retry_policy != RetryPolicy::ReadOnly
     }
@@ -182,7 +211,13 @@ impl Attempts {
     pub(crate) fn new_round(&mut self) -> (BackoffReason, u32) {
         let round = self.rounds;
         self.rounds += 1;
-        let reason = self.backoff.take().unwrap_or(BackoffReason::NoLeader);
+        let reason = self.backoff.take().unwrap_or_else(|| {
+            let has_refused = |node| self.tls_refusals.contains_key(node);
+            match !self.tried.is_empty() && self.tried.iter().all(has_refused) {
+                true => BackoffReason::TlsRefused,
+                false => BackoffReason::NoLeader,
+            }
+        });
         let last = self.tried.pop();
         self.overloaded_node = last.filter(|_| matches!(reason, BackoffReason::Overloaded(_)));
         self.tried.clear();

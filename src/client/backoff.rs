@@ -9,16 +9,24 @@ use std::time::Duration;
 const FIRST: Duration = Duration::from_millis(10);
 /// The longest delay while there is no leader. It limits what the client adds to the duration of a failover.
 const NO_LEADER_MAX: Duration = Duration::from_millis(100);
-/// The longest delay while the cluster is overloaded and gives no hint.
+/// The longest delay while the cluster is overloaded and gives no hint, or refuses TLS connections.
 const OVERLOADED_MAX: Duration = Duration::from_secs(1);
 /// The longest delay that the client accepts from a server.
 const HINT_MAX: Duration = Duration::from_secs(5);
+
+/// The number of failures in a row that an election can explain. With their delays, they take about 1.5 s.
+const ELECTION_FAILURES: u32 = 20;
+
+/// The delay before a call that has failed is repeated by a task that never gives up.
+pub(crate) const RETRY_DELAY: Duration = Duration::from_millis(250);
 
 /// Why a client backs off.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum BackoffReason {
     /// There is no leader, or no node answers.
     NoLeader,
+    /// No node allows a TLS connection. That lasts until a certificate is replaced.
+    TlsRefused,
     /// The cluster is overloaded; with the delay that it asked for.
     Overloaded(Option<Duration>),
 }
@@ -29,11 +37,21 @@ pub(crate) fn delay(reason: BackoffReason, round: u32, fraction: f64) -> Duratio
     let doubled = FIRST.saturating_mul(1_u32.checked_shl(round.min(20)).unwrap_or(u32::MAX));
     let nominal = match reason {
         BackoffReason::NoLeader => doubled.min(NO_LEADER_MAX),
+        BackoffReason::TlsRefused => doubled.min(OVERLOADED_MAX),
         BackoffReason::Overloaded(hint) => doubled
             .min(OVERLOADED_MAX)
             .max(hint.unwrap_or_default().min(HINT_MAX)),
     };
     nominal.mul_f64(0.5 + fraction.clamp(0.0, 1.0) / 2.0)
+}
+
+/// The additional delay of a watch after `failures` in a row: none during an election, and then up to a second. Unlike
+/// a waiter or a holder, a watch loses nothing if it returns late.
+pub(crate) fn outage_delay(failures: u32, fraction: f64) -> Duration {
+    match failures.checked_sub(ELECTION_FAILURES) {
+        Some(round) => delay(BackoffReason::Overloaded(None), round, fraction),
+        None => Duration::ZERO,
+    }
 }
 
 #[cfg(test)]
@@ -51,6 +69,13 @@ mod tests {
             delay(BackoffReason::Overloaded(None), 30, 1.0),
             OVERLOADED_MAX
         );
+    }
+
+    #[test]
+    fn lasting_failures_are_retried_about_once_a_second() {
+        assert_eq!(delay(BackoffReason::TlsRefused, 10, 1.0), OVERLOADED_MAX);
+        assert_eq!(outage_delay(ELECTION_FAILURES - 1, 1.0), Duration::ZERO);
+        assert_eq!(outage_delay(ELECTION_FAILURES + 10, 1.0), OVERLOADED_MAX);
     }
 
     #[test]

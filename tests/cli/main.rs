@@ -28,6 +28,7 @@ mod output;
 mod queue;
 mod queue_in_cluster;
 mod ready;
+mod refused_watch;
 mod sample_configs;
 mod scheduled_jobs;
 mod secured_cluster;

@@ -1,18 +1,14 @@
 //! The successive holders of a resource. For leader election, these are the leaders.
 
-use std::time::Duration;
-
 use fencepost_core::resource::{Holder, ResourceName};
 use fencepost_core::token::Token;
 use fencepost_proto::v1;
 
+use crate::backoff::RETRY_DELAY;
 use crate::convert;
 use crate::error::{Error, ErrorKind};
 use crate::method::Inspect;
 use crate::{Change, Client, Cursor, EventBatch, Watch, WatchOptions};
-
-/// The delay before another attempt if the cluster cannot be reached.
-const RETRY_DELAY: Duration = Duration::from_millis(250);
 
 /// The holder of a resource, with its token.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -59,7 +55,7 @@ impl Holders {
     ///
     /// # Errors
     ///
-    /// If the cluster cannot be reached at first, or a response is not valid.
+    /// If the cluster cannot be reached at first, if it refuses this client, or if a response is not valid.
     pub async fn next(&mut self) -> Result<Option<CurrentHolder>, Error> {
         loop {
             let Some(watch) = &mut self.watch else {
@@ -82,6 +78,7 @@ impl Holders {
                 // Events are missing: read the current holder, and continue from there.
                 Some(Err(error)) if matches!(error.kind(), ErrorKind::HistoryLost { .. }) => {
                     self.watch = None;
+                    tokio::time::sleep(RETRY_DELAY).await;
                 }
                 Some(Err(error)) => return Err(error),
                 None => self.watch = None,

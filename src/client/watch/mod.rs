@@ -78,8 +78,11 @@ impl Watch {
     /// Returns the next batch of events. It is cancel safe: dropping the future loses no events.
     ///
     /// After an error that [may be retried](Error::may_retry), the watch keeps its position, and the next call
-    /// continues. This error means that no node could serve the watch within the timeout of a call. After any
-    /// other error the watch has ended, and this returns `None`.
+    /// continues after a backoff. This error means that no node could serve the watch within the timeout of a call.
+    /// After any other error the watch has ended, and this returns `None`.
+    ///
+    /// If a majority of the nodes still refuse a TLS connection at the end of that timeout, or the client refuses their
+    /// certificates, the watch ends with [`Cause::TlsFailed`](super::Cause::TlsFailed).
     pub async fn next(&mut self) -> Option<Result<EventBatch, Error>> {
         std::future::poll_fn(|context| self.poll(context)).await
     }

@@ -12,7 +12,7 @@ use crate::attempts::{AttemptError, Attempts};
 use crate::backoff::{self, BackoffReason};
 use crate::clock::BootInstant;
 use crate::cursor::Cursor;
-use crate::error::{Cause, Error, NextStep};
+use crate::error::{Cause, Error, ErrorKind, NextStep};
 use crate::method::RetryPolicy;
 use crate::shared::Shared;
 
@@ -39,6 +39,10 @@ pub(super) struct Watcher {
     open: Option<OpenStream>,
     /// The number of short-lived streams in a row.
     short_lived: u32,
+    /// The number of failed rounds, short-lived streams and returned errors since a stream has lasted.
+    failures: u32,
+    /// The last call has returned an error.
+    has_failed: bool,
     /// The attempts to open the next stream. They start over with each message.
     attempts: Attempts,
 }
@@ -60,20 +64,57 @@ impl Watcher {
             has_started: false,
             open: None,
             short_lived: 0,
+            failures: 0,
+            has_failed: false,
             attempts,
         }
     }
 
     /// Returns the next batch. Progress reports without a new cursor are skipped, except for the first.
     pub(super) async fn next(&mut self) -> Result<EventBatch, Error> {
+        if self.has_failed {
+            // Some errors come at once, such as that of a node with too many watches.
+            tokio::time::sleep(backoff::RETRY_DELAY + self.count_failure()).await;
+            self.attempts = new_attempts(&self.shared);
+        }
+        let result = self.next_batch().await;
+        self.has_failed = result.is_err();
+        result.map_err(|error| self.end_if_refused(error))
+    }
+
+    /// Makes an error final if most nodes still refuse TLS connections at the end of the timeout.
+    fn end_if_refused(&self, error: Error) -> Error {
+        let refusal = {
+            let router = &self.shared.view().router;
+            let configured = router.configured();
+            // The client may be unable to reach the addresses that the members advertise.
+            let of_endpoints = self.attempts.tls_refusal(configured.iter());
+            let of_all = self
+                .attempts
+                .tls_refusal(configured.iter().chain(router.members()));
+            of_all.or(of_endpoints.filter(|_| configured.len() > 2))
+        };
+        match refusal {
+            Some(cause) if *error.kind() == ErrorKind::Unavailable => {
+                let error = self.shared.error(&self.attempts, ErrorKind::BadAnswer);
+                error.with_cause(Some(cause), None)
+            }
+            _ => error,
+        }
+    }
+
+    /// Counts a failure, and returns the delay that it adds to the usual one.
+    fn count_failure(&mut self) -> Duration {
+        self.failures = self.failures.saturating_add(1);
+        backoff::outage_delay(self.failures, self.shared.rng.fraction())
+    }
+
+    async fn next_batch(&mut self) -> Result<EventBatch, Error> {
         loop {
             let (open, limit) = match self.open.take() {
                 Some(open) => (open, SILENCE_TIMEOUT),
                 None => {
-                    let open = self.open_stream().await.inspect_err(|_| {
-                        // The next call gets the full timeout again.
-                        self.attempts = new_attempts(&self.shared);
-                    })?;
+                    let open = self.open_stream().await?;
                     (
                         open,
                         self.shared.options.attempt_timeout.min(SILENCE_TIMEOUT),
@@ -124,13 +165,13 @@ impl Watcher {
     /// requests.
     async fn delay_after_short_stream(&mut self, since: BootInstant, now: BootInstant) {
         if now.since(since) >= SHORT_LIVED {
-            self.short_lived = 0;
+            (self.short_lived, self.failures) = (0, 0);
             return;
         }
         let fraction = self.shared.rng.fraction();
         let delay = backoff::delay(BackoffReason::NoLeader, self.short_lived, fraction);
         self.short_lived += 1;
-        tokio::time::sleep(delay).await;
+        tokio::time::sleep(delay + self.count_failure()).await;
     }
 
     /// Checks a message and moves the cursor. A node that goes back or repeats an event violates the protocol.
@@ -183,6 +224,8 @@ impl Watcher {
                 .router
                 .next_any(&self.attempts.tried, now);
             let Some(address) = next else {
+                let delay = self.count_failure().min(self.attempts.remaining(now));
+                tokio::time::sleep(delay).await;
                 self.shared.back_off(&mut self.attempts).await?;
                 continue;
             };

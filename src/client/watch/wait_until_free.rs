@@ -4,6 +4,7 @@ use fencepost_core::resource::ResourceName;
 use fencepost_proto::v1;
 
 use crate::Client;
+use crate::backoff::RETRY_DELAY;
 use crate::error::{Error, ErrorKind};
 use crate::method::Inspect;
 
@@ -18,7 +19,7 @@ impl Client {
     ///
     /// # Errors
     ///
-    /// If the cluster cannot be reached at first, or a response is not valid.
+    /// If the cluster cannot be reached at first, if it refuses this client, or if a response is not valid.
     pub async fn wait_until_free(&self, resource: &ResourceName) -> Result<(), Error> {
         loop {
             // The watch starts before the check, so that it reports every change after the check.
@@ -37,11 +38,15 @@ impl Client {
                     match self.is_free(resource).await {
                         Ok(true) => return Ok(()),
                         Ok(false) => {}
-                        Err(error) if error.may_retry() => must_check = true,
+                        Err(error) if error.may_retry() => {
+                            must_check = true;
+                            tokio::time::sleep(RETRY_DELAY).await;
+                        }
                         Err(error) => return Err(error),
                     }
                 }
             }
+            tokio::time::sleep(RETRY_DELAY).await;
         }
     }
 
