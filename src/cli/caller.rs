@@ -11,6 +11,7 @@ use super::connection::{Options, OutputFormat};
 use super::console;
 use super::duration;
 use super::exit::{self, Failure, UNEXPECTED, USAGE};
+use super::lenient;
 use super::shell::quote;
 
 /// How long a command waits for the first response before it prints a notice on the terminal.
@@ -88,8 +89,13 @@ impl Caller {
             };
             Failure::new(USAGE, error).hint(format_args!("See {option} in `fencepost --help`."))
         })?;
-        let only_node = match options.endpoints.as_slice() {
-            [one] => one.parse().ok(),
+        let only_node = match lenient::items(&options.endpoints).collect::<Vec<_>>()[..] {
+            // The client has checked the scheme.
+            [one] => one
+                .split_once("://")
+                .map_or(one, |(_, address)| address)
+                .parse()
+                .ok(),
             _ => None,
         };
         Ok(Self {
@@ -183,7 +189,9 @@ where
 fn print_notice(options: &Options) {
     if options.output == OutputFormat::Human && io::stderr().is_terminal() {
         let (nodes, timeout) = (
-            options.endpoints.join(", "),
+            lenient::items(&options.endpoints)
+                .collect::<Vec<_>>()
+                .join(", "),
             duration::human(options.timeout),
         );
         let _ = writeln!(

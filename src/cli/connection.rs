@@ -6,7 +6,7 @@ use std::time::Duration;
 use clap::ValueEnum;
 use fencepost_core::grant::ClusterId;
 
-use super::duration;
+use super::{duration, lenient};
 
 /// The client addresses of `fencepost dev`. The first one is also the default of `fencepost serve`.
 const DEFAULT_ENDPOINTS: &str = "127.0.0.1:7100,127.0.0.1:7101,127.0.0.1:7102";
@@ -17,7 +17,7 @@ const DEFAULT_ENDPOINTS: &str = "127.0.0.1:7100,127.0.0.1:7101,127.0.0.1:7102";
 pub(crate) struct Options {
     /// Addresses of one or more nodes, as host:port,host:port; the client discovers the other nodes
     #[arg(long, global = true, env = "FENCEPOST_ENDPOINTS", value_name = "LIST")]
-    #[arg(value_delimiter = ',', default_value = DEFAULT_ENDPOINTS)]
+    #[arg(value_delimiter = ',', value_parser = lenient::parse_item, default_value = DEFAULT_ENDPOINTS)]
     pub(crate) endpoints: Vec<String>,
 
     /// Give up on a request after this long, including retries and leader elections

@@ -33,6 +33,7 @@ mod guard;
 mod hold;
 mod holder;
 mod inspect;
+mod lenient;
 mod man;
 #[cfg(feature = "node")]
 mod node_output;
@@ -74,7 +75,7 @@ paused or cut off cannot overwrite newer data.
 Try it:
   fencepost demo                                  # why fencing tokens matter, in 20 seconds
   fencepost dev                                   # a local cluster; then, in another terminal:
-  fencepost acquire nightly-report
+  fencepost acquire nightly-report --no-take-over
   fencepost hold nightly-report -- ./run-report   # acquires, runs, renews, releases
   fencepost list
 
@@ -180,7 +181,7 @@ fn command() -> clap::Command {
 }
 
 fn main() -> ExitCode {
-    let cli = match command()
+    let cli = match lenient::ignore_empty_variables(command())
         .try_get_matches()
         .and_then(|matches| Cli::from_arg_matches(&matches))
     {

@@ -138,6 +138,9 @@ pub(crate) fn run(args: Args) -> exit::CommandResult {
     let config = load_config(args).map_err(|errors| node_failure(&errors.into()))?;
     if check {
         io::stdout().lock().write_all(report(&config).as_bytes())?;
+        for warning in config.warnings() {
+            writeln!(io::stderr(), "fencepost: warning: {warning}")?;
+        }
         return Ok(());
     }
     start_queued_logging(config.log_format, &config.log_level)

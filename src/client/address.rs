@@ -17,21 +17,22 @@ impl Address {
     pub fn as_str(&self) -> &str {
         &self.0
     }
-}
 
-impl FromStr for Address {
-    type Err = AddressError;
-
-    /// Parses `host:port` or `[IPv6 address]:port`, with or without `http://`.
-    fn from_str(text: &str) -> Result<Self, Self::Err> {
+    /// Parses an endpoint of a client. `https://` promises TLS, so it is valid only if the client `has_tls`.
+    pub(crate) fn from_endpoint(text: &str, has_tls: bool) -> Result<Self, AddressError> {
         let error = |why| AddressError {
             address: text.chars().take(ADDRESS_BYTES_MAX).collect(),
             why,
         };
-        if text.starts_with("https://") {
-            return Err(error("write host:port, and set a CA file for TLS"));
-        }
-        let authority = text.strip_prefix("http://").unwrap_or(text);
+        let authority = match text.split_once("://") {
+            None => text,
+            Some((scheme, rest)) => match scheme.to_ascii_lowercase().as_str() {
+                "http" => rest,
+                "https" if has_tls => rest,
+                "https" => return Err(error("it begins with https://, so set a CA file for TLS")),
+                _ => return Err(error("its scheme is not http or https, write host:port")),
+            },
+        };
         let authority = authority.strip_suffix('/').unwrap_or(authority);
         if authority.len() > ADDRESS_BYTES_MAX {
             return Err(error("it is longer than 300 bytes"));
@@ -48,6 +49,15 @@ impl FromStr for Address {
             ));
         }
         Ok(Self(authority.into()))
+    }
+}
+
+impl FromStr for Address {
+    type Err = AddressError;
+
+    /// Parses `host:port` or `[IPv6 address]:port`, with or without `http://`.
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        Self::from_endpoint(text, false)
     }
 }
 

@@ -185,9 +185,12 @@ impl Client {
     /// Creates a client of the cluster at `endpoints`. It connects with its first call, so this succeeds even
     /// if no node is running.
     ///
+    /// An endpoint is `host:port`. It may begin with `http://`, or with `https://` if the options have a CA: they alone
+    /// turn on TLS. Empty endpoints, as after a trailing comma, are ignored.
+    ///
     /// # Errors
     ///
-    /// If `endpoints` is empty, if one of them is not `host:port`, or if a file for TLS cannot be used.
+    /// If there is no endpoint, if one of them is not valid, or if a file for TLS cannot be used.
     pub fn connect<E: AsRef<str>>(
         endpoints: impl IntoIterator<Item = E>,
         options: Options,
@@ -206,8 +209,13 @@ impl Client {
         options: Options,
     ) -> Result<Self, SettingsError> {
         let mut addresses: Vec<Address> = Vec::new();
+        let tls = options.open_tls()?;
         for endpoint in endpoints {
-            let address = endpoint.as_ref().trim().parse()?;
+            let endpoint = endpoint.as_ref().trim();
+            if endpoint.is_empty() {
+                continue;
+            }
+            let address = Address::from_endpoint(endpoint, tls.is_some())?;
             if !addresses.contains(&address) {
                 addresses.push(address);
             }
@@ -223,7 +231,7 @@ impl Client {
             &options,
             Arc::clone(&environment.clock),
             environment.connector,
-            options.open_tls()?,
+            tls,
             options.read_access_token()?,
         );
         let shared = Shared::new(options, environment.clock, rng, connections, router);

@@ -61,7 +61,7 @@ fn client_config(files: &TlsFiles, credentials: Credentials) -> Result<ClientCon
         None => builder.with_no_client_auth(),
         Some(own) => builder
             .with_client_auth_cert(own.chain, own.key)
-            .map_err(|error| files.certificate_error(&describe_key_error(&error)))?,
+            .map_err(|error| files.certificate_error(&error.to_string()))?,
     };
     prepare(&mut config);
     Ok(config)
@@ -70,14 +70,4 @@ fn client_config(files: &TlsFiles, credentials: Credentials) -> Result<ClientCon
 pub(crate) fn prepare(config: &mut ClientConfig) {
     config.alpn_protocols = vec![b"h2".to_vec()];
     config.resumption = Resumption::disabled();
-}
-
-/// Why a certificate and its key cannot be used together.
-pub(crate) fn describe_key_error(error: &tokio_rustls::rustls::Error) -> String {
-    match error {
-        tokio_rustls::rustls::Error::InconsistentKeys(_) => {
-            "the key belongs to another certificate; replace both files".to_owned()
-        }
-        error => error.to_string(),
-    }
 }

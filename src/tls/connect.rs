@@ -21,6 +21,8 @@ use tonic::{
     transport::{Channel, Endpoint},
 };
 
+use crate::keys;
+
 /// No TLS connection is possible because of a certificate or a setting. A retry does not help.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the server {why}")]
@@ -73,6 +75,7 @@ impl<F: Fn() -> Arc<ClientConfig> + Send + Sync + 'static> Handshake for TlsHand
         let config = (self.config)();
         let has_certificate = config.client_auth_cert_resolver.has_certs();
         let stream = TlsConnector::from(config).connect(name, stream).await;
+        let explain = |error| self.explain(error);
         let mut stream = BufReader::with_capacity(32, stream.map_err(explain)?);
         if has_certificate {
             // The server verifies this certificate after the client's part of the handshake. Then it sends either an
@@ -89,18 +92,53 @@ impl<F: Fn() -> Arc<ClientConfig> + Send + Sync + 'static> Handshake for TlsHand
     }
 }
 
-/// Returns the error unchanged unless it is one of TLS.
-fn explain(error: io::Error) -> BoxError {
-    let cause = error
-        .get_ref()
-        .and_then(|inner| inner.downcast_ref::<Error>());
-    match cause {
-        Some(cause) => HandshakeError {
-            why: describe(cause),
+impl<F> TlsHandshake<F> {
+    /// Returns the error unchanged unless one side has refused the other.
+    fn explain(&self, error: io::Error) -> BoxError {
+        let cause = error
+            .get_ref()
+            .and_then(|inner| inner.downcast_ref::<Error>());
+        let Some(cause) = cause.filter(|cause| !is_interruption(cause)) else {
+            return error.into();
+        };
+        // Only nodes expect a fixed name.
+        let is_peer = self.name.is_some();
+        let why = describe(cause, is_peer);
+        if is_peer {
+            // Raft only learns that the node does not answer.
+            tracing::warn!(
+                host = self.host,
+                why,
+                "no TLS connection to another node is possible"
+            );
         }
-        .into(),
-        None => error.into(),
+        HandshakeError { why }.into()
     }
+}
+
+/// Returns whether the handshake was cut short or damaged, as by a proxy that shuts down.
+fn is_interruption(error: &Error) -> bool {
+    use AlertDescription as Alert;
+    matches!(
+        error,
+        Error::DecryptError
+            | Error::AlertReceived(
+                Alert::CloseNotify
+                    | Alert::UserCanceled
+                    | Alert::InternalError
+                    | Alert::BadRecordMac
+            )
+    )
+}
+
+pub(crate) fn is_unsupported_signature(error: &Error) -> bool {
+    matches!(
+        error,
+        Error::InvalidCertificate(
+            CertificateError::UnsupportedSignatureAlgorithmContext { .. }
+                | CertificateError::UnsupportedSignatureAlgorithmForPublicKeyContext { .. }
+        )
+    )
 }
 
 /// Returns `a.example` for `DnsName("a.example")`, as rustls writes the names in a certificate.
@@ -109,10 +147,13 @@ fn plain_name(name: &str) -> &str {
     inner.trim_end_matches(')').trim_matches('"')
 }
 
-fn describe(error: &Error) -> String {
+fn describe(error: &Error, is_peer: bool) -> String {
     use AlertDescription as Alert;
     use CertificateError as Certificate;
     match error {
+        Error::InvalidMessage(InvalidMessage::InvalidContentType) if is_peer => {
+            "does not use TLS: set tls-cert, tls-key and tls-ca on all nodes, or on none".to_owned()
+        }
         Error::InvalidMessage(InvalidMessage::InvalidContentType) => {
             "does not use TLS: connect without a CA file, or turn on TLS there".to_owned()
         }
@@ -125,6 +166,10 @@ fn describe(error: &Error) -> String {
         Error::InvalidCertificate(
             Certificate::NotValidYet | Certificate::NotValidYetContext { .. },
         ) => "has a certificate that is not valid yet: check the clocks".to_owned(),
+        Error::InvalidCertificate(Certificate::NotValidForNameContext { expected, presented }) if presented.is_empty() => format!(
+            "has a certificate without subject alternative names: add {}, because the common name is ignored",
+            expected.to_str()
+        ),
         Error::InvalidCertificate(Certificate::NotValidForNameContext {
             expected,
             presented,
@@ -136,8 +181,16 @@ fn describe(error: &Error) -> String {
         Error::AlertReceived(Alert::CertificateExpired) => {
             "refuses this program's certificate, because it has expired: renew it".to_owned()
         }
-        // A CA with a known name and another key leads to DecryptError.
-        Error::AlertReceived(Alert::UnknownCA | Alert::DecryptError) => {
+        // A CA with a known name and another key leads to this alert, too.
+        Error::AlertReceived(Alert::DecryptError) => format!(
+            "refuses this program's certificate, because it does not know its CA, or {}: use a certificate from \
+             one of the server's CAs",
+            keys::UNSUPPORTED_SIGNATURE
+        ),
+        Error::AlertReceived(Alert::UnsupportedCertificate) => {
+            "refuses this program's certificate: it needs the extended key usage clientAuth".to_owned()
+        }
+        Error::AlertReceived(Alert::UnknownCA) => {
             "refuses this program's certificate, because it does not know its CA: use a certificate from one of \
              the server's CAs"
                 .to_owned()
@@ -150,6 +203,9 @@ fn describe(error: &Error) -> String {
         }
         Error::AlertReceived(alert) => {
             format!("refuses the connection ({alert:?}): its log says why")
+        }
+        error if is_unsupported_signature(error) => {
+            format!("has a certificate that cannot be verified: {}", keys::UNSUPPORTED_SIGNATURE)
         }
         error => format!("cannot be used with TLS: {error}"),
     }

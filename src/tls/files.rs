@@ -13,6 +13,8 @@ use tokio_rustls::rustls::{
     pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject},
 };
 
+use crate::keys;
+
 /// How often the files are compared with those in use. Notifications of the file system would miss secrets that
 /// Kubernetes replaces.
 const CHECK_INTERVAL: Duration = Duration::from_secs(10);
@@ -100,12 +102,12 @@ impl TlsFiles {
         }
         let certificate = match self.certificate.as_ref().zip(contents.certificate.as_ref()) {
             None => None,
-            Some(((path, key_path), (chain, key))) => Some(OwnCertificate {
-                chain: certificates(path, chain)?,
-                key: PrivateKeyDer::from_pem_slice(key).map_err(|error| {
-                    unusable(key_path, &format!("{error}; it must have a private key"))
-                })?,
-            }),
+            Some(((path, key_path), (chain, key))) => {
+                let chain = certificates(path, chain)?;
+                let (key, signer) = keys::parse(key).map_err(|why| unusable(key_path, &why))?;
+                keys::check_chain(&chain, &*signer).map_err(|why| unusable(path, &why))?;
+                Some(OwnCertificate { chain, key })
+            }
         };
         Ok(Credentials {
             roots: Arc::new(roots),
@@ -130,7 +132,7 @@ fn read(path: &Path) -> Result<Vec<u8>, TlsError> {
             "a certificate and its key need each other: name both files".to_owned(),
         ));
     }
-    input_file::read(path, PEM_FILE_BYTES_MAX).map_err(|error| unreadable(path, &error))
+    input_file::read_unmarked(path, PEM_FILE_BYTES_MAX).map_err(|error| unreadable(path, &error))
 }
 
 fn unreadable(path: &Path, error: &io::Error) -> TlsError {

@@ -14,6 +14,8 @@
 mod client;
 mod connect;
 mod files;
+#[doc(hidden)]
+pub mod keys;
 mod node;
 mod peers;
 mod port;

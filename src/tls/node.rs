@@ -1,6 +1,9 @@
 //! TLS for nodes.
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    sync::{Arc, OnceLock},
+    time::Duration,
+};
 
 use fencepost_dial::Dialer;
 use tokio_rustls::rustls::{
@@ -10,12 +13,14 @@ use tokio_rustls::rustls::{
     version::TLS13,
 };
 use tonic::transport::{Channel, Endpoint};
+use webpki::EndEntityCert;
 
 use crate::{
     TLS_13_EXPECTED,
-    client::{describe_key_error, prepare},
+    client::prepare,
     connect,
     files::{Credentials, OwnCertificate, TlsError, TlsFiles},
+    keys,
     peers::PeerVerifier,
     port::{Port, PortTls},
     provider,
@@ -31,6 +36,8 @@ const DAY_S: u64 = 24 * 60 * 60;
 pub struct NodeTls {
     reloaded: Arc<Reloaded<NodeConfig>>,
     peer_name: ServerName<'static>,
+    /// The address that the node advertises to clients.
+    client_address: Arc<OnceLock<String>>,
     pub(crate) check_interval: Duration,
 }
 
@@ -64,6 +71,16 @@ impl NodeTls {
         NodeConfig::new(files, credentials, &parse_peer_name(peer_name)?).map(drop)
     }
 
+    /// Checks that clients accept the node's certificate at `address`, which is `host:port`.
+    ///
+    /// # Errors
+    ///
+    /// The certificate lacks this host, or a file cannot be used.
+    pub fn check_client_address(files: &TlsFiles, address: &str) -> Result<(), TlsError> {
+        let own = files.parse(&files.read()?)?.certificate;
+        check_address(own.as_ref().and_then(|own| own.chain.first()), address)
+    }
+
     /// Reads the files, and from now on notices when they change. All nodes of the cluster, and no other programs, have
     /// the DNS name `peer_name` in their certificates.
     ///
@@ -74,6 +91,8 @@ impl NodeTls {
         let peer_name = parse_peer_name(peer_name)?;
         let (paths, name, check_interval) =
             (files.clone(), peer_name.clone(), files.check_interval);
+        let client_address = Arc::new(OnceLock::<String>::new());
+        let advertised = Arc::clone(&client_address);
         let make = move |credentials, used: Option<&NodeConfig>| {
             let config = NodeConfig::new(&paths, credentials, &name)?;
             // A node must be able to start with a certificate that is not valid now, but no other one makes place for
@@ -83,6 +102,9 @@ impl NodeTls {
                     .check_dates()
                     .map_err(|why| paths.certificate_error(why))?;
             }
+            if let Some(address) = advertised.get() {
+                config.warn_unless_valid_for(address);
+            }
             Ok(config)
         };
         let mut warned_at = None;
@@ -90,8 +112,16 @@ impl NodeTls {
         Ok(Self {
             reloaded: Arc::new(Reloaded::open(files, make, inspect)?),
             peer_name,
+            client_address,
             check_interval,
         })
+    }
+
+    /// Logs a warning if the node's certificate, or one that replaces it, lacks the host of `address`. The node can
+    /// still serve clients that know it by another name.
+    pub fn expect_clients_at(&self, address: &str) {
+        let address = self.client_address.get_or_init(|| address.to_owned());
+        self.reloaded.get().warn_unless_valid_for(address);
     }
 
     /// TLS for connections to a port of this node.
@@ -162,11 +192,9 @@ impl NodeConfig {
             .map_err(no_ca)?;
         let port = |callers, protocol| {
             let server = server_config(&own, Arc::clone(&callers), protocol);
-            let server =
-                server.map_err(|error| files.certificate_error(&describe_key_error(&error)))?;
+            let server = server.map_err(|error| files.certificate_error(&error.to_string()))?;
             Ok(PortConfig { server, callers })
         };
-        // This notices a key that does not fit, so it comes first.
         let client_port = port(clients, "h2")?;
         let certificate = own.chain.first().cloned();
         let (valid_at, expires) = peers
@@ -178,12 +206,18 @@ impl NodeConfig {
             http_port: port(WebPkiClientVerifier::no_client_auth(), "http/1.1")?,
             to_peers: Arc::new(
                 config_to_peers(own, peers)
-                    .map_err(|error| files.certificate_error(&describe_key_error(&error)))?,
+                    .map_err(|error| files.certificate_error(&error.to_string()))?,
             ),
             certificate,
             valid_at,
             expires,
         })
+    }
+
+    fn warn_unless_valid_for(&self, address: &str) {
+        if let Err(error) = check_address(self.certificate.as_ref(), address) {
+            tracing::warn!(%error, "clients refuse this node at the address that it advertises");
+        }
     }
 
     fn check_dates(&self) -> Result<(), &'static str> {
@@ -195,6 +229,23 @@ impl NodeConfig {
             true => Err("it is not valid yet"),
             false => Ok(()),
         }
+    }
+}
+
+fn check_address(certificate: Option<&CertificateDer<'_>>, address: &str) -> Result<(), TlsError> {
+    let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
+    let host = host.trim_matches(['[', ']']);
+    let certificate = certificate.and_then(|der| EndEntityCert::try_from(der).ok());
+    match (certificate, ServerName::try_from(host)) {
+        (Some(certificate), Ok(name))
+            if certificate.verify_is_valid_for_subject_name(&name).is_ok() =>
+        {
+            Ok(())
+        }
+        _ => Err(TlsError(format!(
+            "the node's certificate lacks {host}, the address that it advertises to clients: add it to the subject \
+             alternative names, or set --advertise to a name that the certificate has"
+        ))),
     }
 }
 
@@ -238,12 +289,14 @@ fn describe_own(error: &Error, files: &TlsFiles, peer_name: &ServerName<'_>) -> 
             CertificateError::UnknownIssuer | CertificateError::BadSignature,
         ) => format!("it comes from none of the CAs in {}", files.ca.display()),
         Error::InvalidCertificate(CertificateError::NotValidForNameContext { .. }) => format!(
-            "it lacks the DNS name {}, by which nodes recognise each other",
+            "it lacks the DNS name {}, by which nodes recognise each other; it must be a subject alternative name, \
+             because the common name is ignored",
             peer_name.to_str()
         ),
         Error::InvalidCertificate(
             CertificateError::InvalidPurpose | CertificateError::InvalidPurposeContext { .. },
         ) => "a node needs the extended key usages serverAuth and clientAuth".to_owned(),
+        error if connect::is_unsupported_signature(error) => keys::UNSUPPORTED_SIGNATURE.to_owned(),
         error => error.to_string(),
     }
 }

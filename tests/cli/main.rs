@@ -35,6 +35,7 @@ mod secured_cluster;
 mod shortest_ttl;
 mod slewed_clock;
 mod terminal;
+mod typed_input;
 mod unknown_outcome;
 mod usage;
 mod watch;

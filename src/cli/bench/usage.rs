@@ -32,7 +32,7 @@ pub(super) struct CommonArgs {
     /// HTTP addresses of all nodes, as host:port,host:port, to measure their CPU time, memory and log
     /// entries. For `fencepost dev`, give only the address of the leader, because all its nodes run in one
     /// process
-    #[arg(long, value_name = "LIST", value_delimiter = ',')]
+    #[arg(long, value_name = "LIST", value_delimiter = ',', value_parser = crate::lenient::parse_item)]
     pub(super) metrics: Vec<String>,
 }
 
@@ -69,7 +69,7 @@ pub(super) struct Usage {
 impl CommonArgs {
     pub(super) async fn sample(&self) -> Result<UsageSample, Failure> {
         let mut nodes = Vec::new();
-        for address in &self.metrics {
+        for address in crate::lenient::items(&self.metrics) {
             let read = tokio::time::timeout(METRICS_TIMEOUT, fetch_metrics(address)).await;
             let read = read.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()));
             let text = read.map_err(|error| {

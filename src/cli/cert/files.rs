@@ -81,7 +81,7 @@ fn write(path: &Path, text: &str, mode: u32, force: bool) -> Result<(), Failure>
 
 pub(super) fn read(path: &Path) -> Result<Vec<u8>, Failure> {
     let fail = |why: String| Failure::new(USAGE, format_args!("{}: {why}", path.display()));
-    input_file::read(path, PEM_FILE_BYTES_MAX)
+    input_file::read_unmarked(path, PEM_FILE_BYTES_MAX)
         .map_err(|error| fail(format!("it cannot be read: {error}")))
 }
 

@@ -22,6 +22,10 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 ///
 /// Why there are none.
 pub(super) fn read_certificates(address: &str) -> Result<Vec<CertificateDer<'static>>, String> {
+    let address = address
+        .strip_prefix("https://")
+        .unwrap_or(address)
+        .trim_end_matches('/');
     let (host, _) = address.rsplit_once(':').ok_or("it has no port")?;
     let host = host.trim_start_matches('[').trim_end_matches(']');
     let name = ServerName::try_from(host.to_owned()).map_err(|error| error.to_string())?;

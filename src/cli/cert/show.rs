@@ -7,9 +7,10 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use fencepost_tls::keys;
 use rustls::{
-    crypto::ring::{default_provider, sign::any_supported_type},
-    pki_types::{CertificateDer, PrivateKeyDer, TrustAnchor, UnixTime, pem::PemObject as _},
+    crypto::ring::default_provider,
+    pki_types::{CertificateDer, TrustAnchor, UnixTime},
 };
 use time::OffsetDateTime;
 use webpki::{EndEntityCert, KeyUsage, anchor_from_trusted_cert};
@@ -138,11 +139,21 @@ pub(super) fn run(args: &Args, now: OffsetDateTime) -> exit::CommandResult {
             );
         }
     }
+    if let Some(place) = misplaced_certificate(&chain) {
+        report.check("order", Err(keys::wrong_order(place)));
+    }
     write!(console::stdout(OutputFormat::Human), "{}", report.text)?;
     match report.has_problem {
         true => Err(Failure::silent(REFUSED)),
         false => Ok(()),
     }
+}
+
+/// Returns the place of a node's or caller's certificate in a file that begins with a CA.
+fn misplaced_certificate(chain: &[CertificateDer<'_>]) -> Option<usize> {
+    // A CA of version 1 does not say that it is one, but has signed itself.
+    let is_own = |der| parse(der).is_ok_and(|own| !own.is_ca() && own.subject() != own.issuer());
+    chain.iter().position(is_own).filter(|place| *place > 0)
 }
 
 /// The given path, or the default one if it exists.
@@ -245,14 +256,12 @@ fn fits_key(
     certificate: &X509Certificate<'_>,
     path: &Path,
 ) -> Result<Result<String, String>, Failure> {
-    let wrong = || {
-        let message = format!("{}: it is not a private key in PEM format", path.display());
-        Failure::new(USAGE, message)
-    };
-    let key = PrivateKeyDer::from_pem_slice(&files::read(path)?).map_err(|_| wrong())?;
-    let key = any_supported_type(&key).map_err(|_| wrong())?;
-    let public_key = key.public_key().ok_or_else(wrong)?;
-    Ok(match public_key.as_ref() == certificate.public_key().raw {
+    let (_, key) = keys::parse(&files::read(path)?)
+        .map_err(|why| Failure::new(USAGE, format_args!("{}: {why}", path.display())))?;
+    let fits = key
+        .public_key()
+        .is_some_and(|own| own.as_ref() == certificate.public_key().raw);
+    Ok(match fits {
         true => Ok(format!("fits {}", path.display())),
         false => Err(format!("{} belongs to another certificate", path.display())),
     })
@@ -351,6 +360,9 @@ fn describe(error: &webpki::Error) -> String {
         Error::RequiredEkuNotFoundContext(_) => {
             "its extended key usage does not allow this; nodes need serverAuth and clientAuth, callers clientAuth"
                 .to_owned()
+        }
+        Error::UnsupportedSignatureAlgorithmContext(_) | Error::UnsupportedSignatureAlgorithmForPublicKeyContext(_) => {
+            keys::UNSUPPORTED_SIGNATURE.to_owned()
         }
         Error::UnsupportedCertVersion => "it is not an X.509 certificate of version 3".to_owned(),
         other => format!("it is not valid ({other})"),

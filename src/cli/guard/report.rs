@@ -7,6 +7,7 @@ use std::io::{self, BufRead, BufReader, Read, Write};
 use std::path::{Path, PathBuf};
 
 use fencepost::{AheadToken, ReportOutcome};
+use fencepost_core::input_file;
 use fencepost_core::resource::{IssuerName, ResourceName};
 use fencepost_core::sequencer::Sequencer;
 use fencepost_core::token::TokenValue;
@@ -50,7 +51,7 @@ The command changes nothing and is safe to repeat. Exit code 3: at least one tok
 Exit code 2: there was no token or an invalid line, and nothing was reported.
 
 Examples:
-  TOKEN=$(fencepost acquire accounts --quiet)
+  TOKEN=$(fencepost acquire accounts --no-take-over --quiet)
   fencepost guard report accounts \"$TOKEN\"
   fencepost guard report --from marks.txt")]
 #[command(override_usage = "fencepost guard report [OPTIONS] <RESOURCE> <TOKEN>
@@ -116,6 +117,10 @@ async fn report(sequencer: &Sequencer, caller: &Caller) -> Result<ReportOutcome,
 
 /// Reads all tokens, skipping blank lines. Fails if there is no token or an invalid line.
 fn read(mut lines: impl BufRead, name: &str) -> Result<Vec<Sequencer>, Failure> {
+    lines
+        .fill_buf()
+        .and_then(input_file::refuse_utf16)
+        .map_err(|error| Failure::new(USAGE, format_args!("cannot read {name}: {error}")))?;
     let mut sequencers = Vec::new();
     let mut invalid = InvalidLines::default();
     let mut line = String::new();
@@ -136,10 +141,11 @@ fn read(mut lines: impl BufRead, name: &str) -> Result<Vec<Sequencer>, Failure> 
             Ok(line_result) => Ok(line_result),
             Err(error) => Err(at(&error)),
         };
+        let text = line.trim_start_matches(input_file::BYTE_ORDER_MARK).trim();
         match line_result {
             Ok(0) => break,
-            Ok(_) if line.trim().is_empty() => {}
-            Ok(_) => match line.trim().parse::<Sequencer>() {
+            Ok(_) if text.is_empty() => {}
+            Ok(_) => match text.parse::<Sequencer>() {
                 Ok(sequencer) => sequencers.push(sequencer),
                 Err(error) => invalid.add(at(&error)),
             },
@@ -343,7 +349,7 @@ mod tests {
         for (text, complaint) in [
             ("prod:a:7\nprod:a:0\n", "line 2 of here: "),
             ("prod:a\n", "line 1 of here: a sequencer is"),
-            ("prod:a:7\n\u{feff}\n", "line 2 of here: "),
+            ("\u{feff}prod:a:7\n\u{200b}\n", "line 2 of here: "),
         ] {
             let failure = read(text.as_bytes(), "here").unwrap_err();
             let output = format!("{failure:?}");

@@ -207,7 +207,10 @@ fn identify(rules: &AccessRules, origin: &CallOrigin) -> Result<Arc<Caller>, Fai
     let mut callers = rules.by_certificate(&tls.names).chain(token.flatten());
     let Some(caller) = callers.next() else {
         if tls.names.is_empty() {
-            return unknown("the call has neither a client certificate nor an access token");
+            return unknown(
+                "the call has neither a client certificate nor an access token; a certificate counts only with a \
+                 DNS name or URI as a subject alternative name, because its common name is ignored",
+            );
         }
         let names = tls.names.join("`, `");
         return unknown(&format!(

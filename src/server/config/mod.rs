@@ -16,7 +16,7 @@ mod values;
 use std::{collections::BTreeMap, fmt, net::SocketAddr, path::PathBuf, time::Duration};
 
 use fencepost_core::resource::IssuerName;
-use fencepost_tls::TlsFiles;
+use fencepost_tls::{NodeTls, TlsFiles};
 
 use crate::telemetry::LogFormat;
 
@@ -149,5 +149,22 @@ impl Config {
     /// All configuration errors, in the order of the settings.
     pub fn from_sources(sources: &Sources) -> Result<Config, ConfigErrors> {
         validate::validate(sources).map_err(ConfigErrors)
+    }
+
+    /// Returns likely mistakes that do not keep the node from starting. A running node logs them itself.
+    #[must_use]
+    pub fn warnings(&self) -> Vec<String> {
+        let address = self
+            .advertise
+            .clone()
+            .unwrap_or_else(|| self.listen.to_string());
+        let checks = self
+            .tls
+            .iter()
+            .map(|files| NodeTls::check_client_address(files, &address));
+        checks
+            .filter_map(Result::err)
+            .map(|error| error.to_string())
+            .collect()
     }
 }

@@ -93,12 +93,11 @@ impl Sources {
         Ok(self)
     }
 
-    /// Returns the effective value of each setting. Adds errors to `errors`.
+    /// Returns the effective value of each setting.
     pub(super) fn resolve(
         &self,
-        errors: &mut Vec<ConfigError>,
+        mut in_file: BTreeMap<&'static str, RawValue>,
     ) -> BTreeMap<&'static str, RawValue> {
-        let mut in_file = self.file_values(errors);
         let mut resolved = BTreeMap::new();
         for setting in SETTINGS {
             let from_file = in_file.remove(setting.name);
@@ -132,21 +131,28 @@ impl Sources {
         })
     }
 
-    fn file_values(&self, errors: &mut Vec<ConfigError>) -> BTreeMap<&'static str, RawValue> {
-        let mut values = BTreeMap::new();
+    /// Returns the settings in the file. Adds errors of single keys to `errors`, and fails if the file is not TOML.
+    pub(super) fn file_values(
+        &self,
+        errors: &mut Vec<ConfigError>,
+    ) -> Result<FileValues, ConfigError> {
+        let mut file = FileValues::default();
         let Some((path, text)) = &self.file else {
-            return values;
+            return Ok(file);
         };
-        let table: toml::Table = match toml::from_str(text) {
-            Ok(table) => table,
-            Err(error) => {
-                errors.push(ConfigError::general(format!(
-                    "the configuration file {path} is not valid TOML: {}",
-                    input_file::describe_parse_error(&error)
-                )));
-                return values;
-            }
-        };
+        let mut table: toml::Table = toml::from_str(text).map_err(|error| {
+            ConfigError::general(format!(
+                "the configuration file {path} is not valid TOML: {}",
+                input_file::describe_parse_error(&error)
+            ))
+        })?;
+        for (key, value) in take_misplaced(&mut table) {
+            errors.push(ConfigError::general(format!(
+                "{path}: `{key}` is below [peers], so it counts as a node; move [peers] to the end of the file"
+            )));
+            // The setting is validated, and not reported as missing.
+            table.entry(key).or_insert(value);
+        }
         for (key, value) in &table {
             let Some(setting) = SETTINGS.iter().find(|setting| setting.key() == *key) else {
                 errors.push(unknown_key(path, key));
@@ -155,16 +161,37 @@ impl Sources {
             match toml_text(setting, value) {
                 Ok(text) => {
                     let source = Source::File(format!("{path}, key {key}"));
-                    values.insert(setting.name, RawValue { text, source });
+                    file.values.insert(setting.name, RawValue { text, source });
                 }
-                Err(expected) => errors.push(ConfigError::general(format!(
-                    "{path}: `{key}` must be {expected}, not {}",
-                    value.type_str()
-                ))),
+                Err(expected) => {
+                    file.mistyped.push(setting.name);
+                    errors.push(ConfigError::general(format!(
+                        "{path}: `{key}` must be {expected}, not {}",
+                        value.type_str()
+                    )));
+                }
             }
         }
-        values
+        Ok(file)
     }
+}
+
+/// The settings in the configuration file, by name.
+#[derive(Default)]
+pub(super) struct FileValues {
+    pub(super) values: BTreeMap<&'static str, RawValue>,
+    /// Those whose value has a wrong type.
+    pub(super) mistyped: Vec<&'static str>,
+}
+
+/// Removes the settings from the table `peers`. In TOML, all keys after `[peers]` belong to it.
+fn take_misplaced(file: &mut toml::Table) -> Vec<(String, toml::Value)> {
+    let Some(toml::Value::Table(peers)) = file.get_mut("peers") else {
+        return Vec::new();
+    };
+    let keys = SETTINGS.iter().map(Setting::key);
+    keys.filter_map(|key| peers.remove(&key).map(|value| (key, value)))
+        .collect()
 }
 
 /// Converts a TOML value to the text that the flag would have.

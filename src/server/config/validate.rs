@@ -23,6 +23,8 @@ const TIB: u64 = 1 << 40;
 /// Parses the values one by one and collects all errors.
 pub(super) struct Validator {
     pub(super) raw_values: BTreeMap<&'static str, RawValue>,
+    /// Settings of the file whose wrong type is already reported. They are not missing.
+    mistyped: Vec<&'static str>,
     errors: Vec<ConfigError>,
 }
 
@@ -62,6 +64,9 @@ impl Validator {
     pub(super) fn add_error(&mut self, name: &str, message: impl Into<String>) {
         let setting = find_setting(name).expect("every validated setting is in the table");
         let source = self.raw_values.get(name).map(|raw| raw.source.clone());
+        if source.is_none() && self.mistyped.contains(&setting.name) {
+            return;
+        }
         self.errors.push(ConfigError {
             setting: Some((setting.name, source)),
             message: message.into(),
@@ -236,19 +241,29 @@ fn log_format(text: &str) -> Result<LogFormat, String> {
 }
 
 fn log_level(text: &str) -> Result<String, String> {
-    check_level(text)
-        .map(|()| text.to_owned())
-        .map_err(|error| {
-            format!("must be error, warn, info, debug or trace, or filters for modules: {error}")
-        })
+    let filters = text
+        .split(',')
+        .map(str::trim)
+        .filter(|filter| !filter.is_empty());
+    let text = filters.collect::<Vec<_>>().join(",");
+    check_level(&text).map(|()| text).map_err(|error| {
+        format!("must be error, warn, info, debug or trace, or filters for modules: {error}")
+    })
 }
 
 /// Parses all settings, so that all errors are found, and returns the configuration if there are
 /// none.
 pub(super) fn validate(sources: &Sources) -> Result<Config, Vec<ConfigError>> {
     let mut errors = Vec::new();
-    let raw_values = sources.resolve(&mut errors);
-    let mut validator = Validator { raw_values, errors };
+    // Without the settings of the file, other errors would be false.
+    let file = sources
+        .file_values(&mut errors)
+        .map_err(|error| vec![error])?;
+    let mut validator = Validator {
+        raw_values: sources.resolve(file.values),
+        mistyped: file.mistyped,
+        errors,
+    };
     match (build_config(&mut validator), validator.errors.is_empty()) {
         (Some(mut config), true) => {
             config.raw_values = validator.raw_values;

@@ -129,7 +129,8 @@ pub(super) fn advertised_address(text: &str) -> Result<String, String> {
 /// Parses nodes with their peer addresses: `1=host:port,2=host:port`.
 pub(super) fn peers(text: &str) -> Result<BTreeMap<u64, String>, String> {
     let mut peers = BTreeMap::new();
-    for part in text.split(',').map(str::trim) {
+    let parts = text.split(',').map(str::trim);
+    for part in parts.filter(|part| !part.is_empty()) {
         let (id, address) = part.split_once('=').ok_or_else(|| {
             format!(
                 "must be a list such as 1=host:7200,2=host:7200,3=host:7200; `{part}` has no `=`"
@@ -144,6 +145,9 @@ pub(super) fn peers(text: &str) -> Result<BTreeMap<u64, String>, String> {
         if peers.insert(id, address).is_some() {
             return Err(format!("names node {id} twice"));
         }
+    }
+    if peers.is_empty() {
+        return Err("must name a node, as in 1=host:7200,2=host:7200,3=host:7200".to_owned());
     }
     Ok(peers)
 }

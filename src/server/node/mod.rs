@@ -524,10 +524,14 @@ fn raft_config(
     let listed_address = config.cluster_setup.peers().get(&config.node_id).cloned();
     let peer_address = config.peer_advertise.clone().or(listed_address);
     let client_address = config.advertise.clone();
+    let client_address = client_address.unwrap_or_else(|| addresses.client.to_string());
+    if let Some(tls) = &tls {
+        tls.expect_clients_at(&client_address);
+    }
     Ok(RaftConfig {
         issuer: config.issuer.clone(),
         peer_address: peer_address.unwrap_or_else(|| addresses.peer.to_string()),
-        client_address: client_address.unwrap_or_else(|| addresses.client.to_string()),
+        client_address,
         new_cluster_id: ClusterId::from_bytes(random_id()),
         new_cluster_key: ClusterKey::from_bytes(random_id()),
         secret: random_id(),

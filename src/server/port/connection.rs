@@ -57,6 +57,7 @@ pub struct Connection {
     stream: Either<TcpStream, ServerStream>,
     timeouts: ConnectionTimeouts,
     read: usize,
+    has_received: bool,
     /// `None` once there is nothing to wait for.
     timer: Option<Pin<Box<Sleep>>>,
     /// Nothing is read while the other end does not read, or its calls would pile up responses.
@@ -78,6 +79,7 @@ impl Connection {
             stream,
             timeouts,
             read: 0,
+            has_received: false,
             timer: Some(Box::pin(tokio::time::sleep(timeout))),
             is_write_blocked: false,
             has_skipped_read: false,
@@ -87,6 +89,20 @@ impl Connection {
 
     pub(super) fn usage(&self) -> Arc<ConnectionUsage> {
         Arc::clone(self.slot.usage())
+    }
+
+    /// Logs a TLS handshake at a port without TLS. To HTTP, it is only an invalid request.
+    fn warn_about_tls(&self, first_bytes: &[u8]) {
+        // A handshake record, and the major version of all versions of TLS.
+        if let (Either::Left(stream), [22, 3, ..]) = (&self.stream, first_bytes)
+            && let (Ok(own), Ok(client)) = (stream.local_addr(), stream.peer_addr())
+        {
+            tracing::warn!(
+                address = %own,
+                client = %client.ip(),
+                "got a connection with TLS, but this node has none: set tls-cert, tls-key and tls-ca on all nodes, or on none"
+            );
+        }
     }
 
     fn record_read(&mut self, bytes: usize) {
@@ -142,6 +158,9 @@ impl AsyncRead for Connection {
         let before = buffer.filled().len();
         match Pin::new(&mut self.stream).poll_read(context, buffer) {
             Poll::Ready(Ok(())) => {
+                if !std::mem::replace(&mut self.has_received, true) {
+                    self.warn_about_tls(&buffer.filled()[before..]);
+                }
                 self.record_read(buffer.filled().len() - before);
                 Poll::Ready(Ok(()))
             }

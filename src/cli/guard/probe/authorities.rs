@@ -20,7 +20,7 @@ pub(super) fn read(paths: &[PathBuf]) -> Result<RootCerts, String> {
     let mut all = Vec::new();
     for path in paths {
         let wrong = |why: String| format!("{}: {why}", path.display());
-        let bytes = input_file::read(path, PEM_FILE_BYTES_MAX)
+        let bytes = input_file::read_unmarked(path, PEM_FILE_BYTES_MAX)
             .map_err(|error| wrong(format!("it cannot be read: {error}")))?;
         all.extend(certificates(&bytes).map_err(wrong)?);
     }

@@ -75,7 +75,7 @@ pub(crate) fn run(args: &Args) -> exit::CommandResult {
 /// Checks that all selected checks exist, and that those of `--only` can run.
 fn validate_selection(args: &Args, checks: &[Check]) -> exit::CommandResult {
     let exists = |name: &str| checks.iter().any(|check| check.name == name);
-    let mut names = args.only.iter().chain(&args.skip);
+    let mut names = crate::lenient::items(&args.only).chain(crate::lenient::items(&args.skip));
     if let Some(unknown) = names.find(|name| !exists(name)) {
         let error = Failure::new(USAGE, format_args!("there is no check `{unknown}`"));
         return Err(error.hint("`fencepost guard probe --list-checks` lists all checks."));

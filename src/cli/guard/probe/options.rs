@@ -152,11 +152,11 @@ pub(crate) struct Args {
     pub(super) restart_timeout: Duration,
 
     /// Run only this check [repeatable, or separated by commas]
-    #[arg(long, value_name = "CHECK", value_delimiter = ',')]
+    #[arg(long, value_name = "CHECK", value_delimiter = ',', value_parser = crate::lenient::parse_item)]
     pub(super) only: Vec<String>,
 
     /// Run all but this check [repeatable, or separated by commas]
-    #[arg(long, value_name = "CHECK", value_delimiter = ',')]
+    #[arg(long, value_name = "CHECK", value_delimiter = ',', value_parser = crate::lenient::parse_item)]
     pub(super) skip: Vec<String>,
 
     /// Also fail if a check could not run. Checks that --only or --skip exclude do not count
