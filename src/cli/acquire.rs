@@ -1,34 +1,38 @@
 //! `fencepost acquire`: acquires a resource and prints its token.
 
+use std::io::Write as _;
 use std::time::Duration;
 
 use fencepost::{
     AcquireOutcome, AcquireRequest, AcquiredGrant, EndedGrant, HeldBy, RenewOutcome, RequestKey,
 };
 use fencepost_core::grant::{LeftHow, Ttl};
-use fencepost_core::resource::ResourceName;
+use fencepost_core::resource::{Holder, ResourceName};
 use serde::Serialize;
 
 use super::caller::{Caller, NextStep};
 use super::exit::{self, Failure, REFUSED};
+use super::grant_notes::GrantNotes;
 use super::holder;
 use super::queue::QueuedAcquire;
 use super::shell::quote;
-use super::{connection::OutputFormat, duration};
+use super::{connection::OutputFormat, console, duration, take_over};
 
 const AFTER_HELP: &str = "\
 Prints the fencing token of the grant. Send the token with every write, so that the resource can refuse late \
 writes of earlier holders.
 
 If another holder has the resource, the command exits with code 3. With --wait it waits in a queue instead, \
-first come, first served; Ctrl-C leaves the queue. If the same holder acquires the resource again, the new \
-grant replaces the old one and gets a higher token.
+first come, first served; Ctrl-C leaves the queue.
+
+Without --no-take-over, a holder that acquires its resource again replaces its own grant and gets a higher \
+token. Commands with the same parent process, as below `xargs -P`, are one holder by default.
 
 Examples:
-  fencepost acquire nightly-report
-  fencepost acquire nightly-report --holder worker-7 --ttl 5m
-  fencepost acquire nightly-report --wait 10m
-  TOKEN=$(fencepost acquire nightly-report --quiet) && run-report --fencing-token \"$TOKEN\"";
+  fencepost acquire nightly-report --no-take-over
+  fencepost acquire nightly-report --no-take-over --holder worker-7 --ttl 5m
+  fencepost acquire nightly-report --no-take-over --wait 10m
+  TOKEN=$(fencepost acquire nightly-report --no-take-over --quiet) && run-report \"$TOKEN\"";
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = AFTER_HELP)]
@@ -38,6 +42,11 @@ pub(crate) struct Args {
 
     #[command(flatten)]
     holder: holder::HolderOptions,
+
+    /// Never replace a grant, not even one of the same holder: adds a random suffix to the holder's name. The
+    /// same script can renew and release the grant without knowing the suffix
+    #[arg(long, conflicts_with = "request_id")]
+    no_take_over: bool,
 
     /// Lease duration, 100ms to 24h; the grant expires unless it is renewed within this time
     #[arg(long, value_name = "DURATION", value_parser = duration::parse_ttl, default_value = "30s")]
@@ -61,7 +70,11 @@ pub(crate) struct Args {
 
 /// Acquires the resource. A replayed or queued grant is renewed immediately, see [`granted`].
 pub(crate) async fn run(args: Args, caller: Caller) -> exit::CommandResult {
-    let (resource, holder) = (args.resource.clone(), args.holder.holder());
+    let resource = args.resource.clone();
+    let holder = match args.no_take_over {
+        true => caller.client.unique_holder(args.holder.given()),
+        false => args.holder.holder(),
+    };
     let request = match args.request_id.clone() {
         Some(key) => AcquireRequest::resume(resource, holder.clone(), args.ttl, key),
         None => caller
@@ -83,8 +96,10 @@ pub(crate) async fn run(args: Args, caller: Caller) -> exit::CommandResult {
             waiter.acquire(&mut request).await?
         }
     };
-    match outcome.map_err(|error| caller.report_error(&error, &retry_step(&args, &request)))? {
-        AcquireOutcome::Granted(grant) => granted(&args, &caller, grant).await,
+    match outcome
+        .map_err(|error| caller.report_error(&error, &retry_step(&args, &holder, &request)))?
+    {
+        AcquireOutcome::Granted(grant) => granted(&args, &caller, &holder, grant).await,
         AcquireOutcome::HeldByOther(held) => refuse_held(&args, &caller, &held),
         AcquireOutcome::Ended(ended) => refuse_ended(&args, &caller, &ended),
         AcquireOutcome::LeftQueue(how) => refuse_left(&args, &caller, how),
@@ -92,10 +107,10 @@ pub(crate) async fn run(args: Args, caller: Caller) -> exit::CommandResult {
 }
 
 /// The command that finishes a request of unknown outcome: it repeats the request id.
-fn retry_step(args: &Args, request: &AcquireRequest) -> NextStep {
+fn retry_step(args: &Args, holder: &Holder, request: &AcquireRequest) -> NextStep {
     let resource = quote(args.resource.as_str());
     let (holder, ttl, key) = (
-        quote(args.holder.holder().as_str()),
+        quote(holder.as_str()),
         duration::exact(args.ttl.as_duration()),
         request.key(),
     );
@@ -111,7 +126,34 @@ fn retry_step(args: &Args, request: &AcquireRequest) -> NextStep {
     )
 }
 
-async fn granted(args: &Args, caller: &Caller, grant: AcquiredGrant) -> exit::CommandResult {
+/// Notes the holder for `renew` and `release`, unless the script has named it. Returns whether there is a note.
+fn note_grant(args: &Args, caller: &Caller, holder: &Holder, grant: &AcquiredGrant) -> bool {
+    // The command that retries a request names the holder that the first one has made up.
+    let is_named = args.holder.given().is_some() && !args.no_take_over && args.request_id.is_none();
+    let Some(cluster) = caller.client.cluster_id().filter(|_| !is_named) else {
+        return false;
+    };
+    let notes = GrantNotes::new(&args.resource, grant.token.value());
+    let noted = notes.record_grant(cluster, holder, args.ttl.as_duration());
+    if let Err(error) = &noted
+        && args.no_take_over
+    {
+        let _ = writeln!(
+            console::stderr(),
+            "fencepost: warning: renew and release need --holder {}, because {error}",
+            quote(holder.as_str())
+        );
+    }
+    noted.is_ok()
+}
+
+async fn granted(
+    args: &Args,
+    caller: &Caller,
+    holder: &Holder,
+    grant: AcquiredGrant,
+) -> exit::CommandResult {
+    let has_note = note_grant(args, caller, holder, &grant);
     let mut lease = grant.lease;
     if grant.safe_until().is_none() {
         // The start of a replayed or queued grant is unknown, so only a renewal tells how long the lease
@@ -142,12 +184,15 @@ async fn granted(args: &Args, caller: &Caller, grant: AcquiredGrant) -> exit::Co
             }
         }
     }
+    if args.holder.given().is_none() && !args.no_take_over && !grant.after_wait {
+        take_over::warn(&caller.client, &grant, lease).await;
+    }
     let token = grant.token;
     if args.quiet && caller.output == OutputFormat::Human {
         return caller.print(&token.to_string(), &());
     }
     let resource = quote(args.resource.as_str());
-    let flag = args.holder.flag();
+    let flag = args.holder.flag(holder, has_note);
     let human = format!(
         "Granted {resource} to {holder}.\n\
          \n  token   {token}\n  issuer  {issuer}\n  lease   {lease}, unless renewed\n\n\
@@ -162,6 +207,11 @@ async fn granted(args: &Args, caller: &Caller, grant: AcquiredGrant) -> exit::Co
 }
 
 fn refuse_held(args: &Args, caller: &Caller, held: &HeldBy) -> exit::CommandResult {
+    if let (OutputFormat::Json, Some(token), Some(cluster)) =
+        (caller.output, held.token, caller.client.cluster_id())
+    {
+        GrantNotes::new(&args.resource, token.value()).record_refusal(cluster);
+    }
     let resource = quote(args.resource.as_str());
     let failure = match &held.holder {
         Some(holder) => Failure::new(REFUSED, format_args!("{resource} is held by {holder}")).hint(
@@ -204,7 +254,7 @@ fn refuse_left(args: &Args, caller: &Caller, how: LeftHow) -> exit::CommandResul
         ),
         LeftHow::Superseded => (
             format!("a newer request of {} for {resource} replaced this one", args.holder.holder()),
-            "The newer command has taken over the position in the queue. Give each command its own --holder."
+            "The newer command has taken over the position in the queue. With --no-take-over, each keeps its own."
                 .to_owned(),
         ),
         LeftHow::Detached => (

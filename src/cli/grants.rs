@@ -79,7 +79,10 @@ pub(crate) struct RevokeArgs {
 }
 
 pub(crate) async fn renew(args: RenewArgs, caller: Caller) -> exit::CommandResult {
-    let holder = args.holder.holder();
+    let (holder, note) = args
+        .holder
+        .for_grant(&caller.client, &args.resource, args.token)
+        .await;
     let renewal = Renewal {
         resource: args.resource.clone(),
         holder: holder.clone(),
@@ -112,6 +115,9 @@ pub(crate) async fn renew(args: RenewArgs, caller: Caller) -> exit::CommandResul
     };
     match outcomes.into_iter().next().unwrap_or(RenewOutcome::Unknown) {
         RenewOutcome::Renewed { lease, .. } => {
+            if let Some(note) = note {
+                note.extend(lease);
+            }
             let duration = duration::human(lease);
             let human = format!(
                 "Renewed {}: the lease of token {} now lasts {duration}.",
@@ -134,11 +140,18 @@ pub(crate) async fn renew(args: RenewArgs, caller: Caller) -> exit::CommandResul
 }
 
 pub(crate) async fn release(args: ReleaseArgs, caller: Caller) -> exit::CommandResult {
-    let holder = args.holder.holder();
+    let (holder, note) = args
+        .holder
+        .for_grant(&caller.client, &args.resource, args.token)
+        .await;
     let outcome = caller
         .client
         .release(&args.resource, &holder, args.token)
         .await;
+    if let (Some(note), Ok(ReleaseOutcome::Released | ReleaseOutcome::Ended(_))) = (note, &outcome)
+    {
+        note.remove();
+    }
     let grant = TargetGrant {
         resource: &args.resource,
         token: args.token,

@@ -28,11 +28,13 @@ mod duration;
     allow(dead_code, reason = "some exit codes are those of nodes")
 )]
 mod exit;
+mod grant_notes;
 mod grants;
 mod guard;
 mod hold;
 mod holder;
 mod inspect;
+mod job;
 mod lenient;
 mod man;
 #[cfg(feature = "node")]
@@ -40,6 +42,7 @@ mod node_output;
 mod parent_death;
 #[cfg(feature = "node")]
 mod ports;
+mod private_dir;
 mod queue;
 mod raise_floor;
 #[cfg(feature = "node")]
@@ -50,6 +53,7 @@ mod shell;
 mod status;
 mod stop_signals;
 mod table;
+mod take_over;
 mod wait;
 mod watch;
 

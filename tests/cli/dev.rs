@@ -102,7 +102,7 @@ fn the_printed_commands_work() {
             .output()
             .unwrap();
         // The second command acquires what the first one holds.
-        let code = if line.contains("--holder you") { 3 } else { 0 };
+        let code = if line.ends_with("# refused") { 3 } else { 0 };
         assert_eq!(output.status.code(), Some(code), "{line}: {output:?}");
     }
 }

@@ -24,7 +24,12 @@ async fn the_examples_work() {
         let from = page.lines().skip_while(|line| *line != lines[0]);
         let script: Vec<_> = from.take(examples).collect();
         assert!(script[1..].iter().all(|line| line.contains("$TOKEN")));
-        let script = format!("open-door() {{ echo open; }}\n{}", script.join("\n"));
+        // The next example needs the same resource.
+        let resource = lines[0].split_whitespace().nth(2).unwrap();
+        let script = format!(
+            "open-door() {{ echo open; }}\n{}\nfencepost release {resource} $TOKEN",
+            script.join("\n")
+        );
         let run = finish(&mut shell(&cluster, &script)).await;
         assert_eq!((run.code, run.stderr.as_str()), (Some(0), ""), "{script}");
         let opens = script.contains("&& open-door");

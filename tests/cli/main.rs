@@ -5,6 +5,7 @@
     reason = "tests read clocks for timeouts, and fail by a panic"
 )]
 
+mod acquire_in_scripts;
 mod bench;
 mod cert;
 mod client_commands;
