@@ -77,6 +77,7 @@ services:
     volumes:
       - ./monitoring:/monitoring:ro
       - ./monitoring/datasource.yaml:/etc/grafana/provisioning/datasources/prometheus.yaml:ro
+      - ./monitoring/dashboard-provider.yaml:/etc/grafana/provisioning/dashboards/fencepost.yaml:ro
 
 volumes:
   prometheus:

@@ -4,19 +4,33 @@ rule_files: [../../deploy/monitoring/alerts.yaml]
 
 tests:
   - name: FencepostUnavailable
-    # Cluster a has no quorum, b has died, c has left service discovery, and d works.
+    # Cluster a has no quorum, b has died, c has left service discovery, and d works. Of the five nodes of e, only the
+    # leader and a follower remain. Cluster f works, but Prometheus does not reach its leader.
     interval: 1m
     input_series:
       - {series: 'up{fencepost_cluster="a",instance="a1"}', values: 1x30}
+      - {series: 'fencepost_role{role="leader",fencepost_cluster="a",instance="a1"}', values: 1x30}
       - {series: 'fencepost_ready{fencepost_cluster="a",instance="a1"}', values: 1x4 0x25}
       - {series: 'up{fencepost_cluster="b",instance="b1"}', values: 1x4 0x25}
+      - {series: 'fencepost_role{role="leader",fencepost_cluster="b",instance="b1"}', values: 1x4 stale}
       - {series: 'fencepost_ready{fencepost_cluster="b",instance="b1"}', values: 1x4 stale}
       - {series: 'up{fencepost_cluster="c",instance="c1"}', values: 1x4 stale}
+      - {series: 'fencepost_role{role="leader",fencepost_cluster="c",instance="c1"}', values: 1x4 stale}
       - {series: 'fencepost_ready{fencepost_cluster="c",instance="c1"}', values: 1x4 stale}
       - {series: 'up{fencepost_cluster="d",instance="d1"}', values: 1x30}
       - {series: 'fencepost_ready{fencepost_cluster="d",instance="d1"}', values: 1x30}
       - {series: 'up{fencepost_cluster="d",instance="d2"}', values: 1x30}
       - {series: 'fencepost_ready{fencepost_cluster="d",instance="d2"}', values: 0x30}
+      - {series: 'fencepost_role{role="leader",fencepost_cluster="d",instance="d1"}', values: 1x30}
+      - {series: 'up{fencepost_cluster="e",instance="e1"}', values: 1x30}
+      - {series: 'fencepost_role{role="leader",fencepost_cluster="e",instance="e1"}', values: 1x30}
+      - {series: 'fencepost_ready{fencepost_cluster="e",instance="e1"}', values: 1x4 0x25}
+      - {series: 'fencepost_ready{fencepost_cluster="e",instance="e2"}', values: 1x30}
+      - {series: 'fencepost_voters{fencepost_cluster="e",instance="e2"}', values: 5x30}
+      - {series: 'up{fencepost_cluster="f",instance="f1"}', values: 0x30}
+      - {series: 'fencepost_ready{fencepost_cluster="f",instance="f2"}', values: 1x30}
+      - {series: 'fencepost_ready{fencepost_cluster="f",instance="f3"}', values: 1x30}
+      - {series: 'fencepost_voters{fencepost_cluster="f",instance="f2"}', values: 3x30}
     alert_rule_test:
       - {alertname: FencepostUnavailable, eval_time: 5m, exp_alerts: []}
     promql_expr_test:
@@ -26,15 +40,17 @@ tests:
           - {labels: '{fencepost_cluster="a"}', value: 1}
           - {labels: '{fencepost_cluster="b"}', value: 1}
           - {labels: '{fencepost_cluster="c"}', value: 1}
+          - {labels: '{fencepost_cluster="e"}', value: 1}
       - expr: sum without (alertname, alertstate, severity) (ALERTS{alertname="FencepostUnavailable",alertstate="firing"})
         eval_time: 30m
         exp_samples:
           - {labels: '{fencepost_cluster="a"}', value: 1}
           - {labels: '{fencepost_cluster="b"}', value: 1}
           - {labels: '{fencepost_cluster="c"}', value: 1}
+          - {labels: '{fencepost_cluster="e"}', value: 1}
 
   - name: FencepostNoFailureToSpare
-    # Cluster a has two voters of three and a learner, b four of five, and c is a single node.
+    # Cluster a has two voters of three and a learner, b four of five, c is a single node, and d has two voters in all.
     interval: 1m
     input_series:
       - {series: 'fencepost_ready{fencepost_cluster="a",instance="a1"}', values: 1x30}
@@ -51,6 +67,9 @@ tests:
       - {series: 'fencepost_voters{fencepost_cluster="b",instance="b1"}', values: 5x30}
       - {series: 'fencepost_ready{fencepost_cluster="c",instance="c1"}', values: 1x30}
       - {series: 'fencepost_voters{fencepost_cluster="c",instance="c1"}', values: 1x30}
+      - {series: 'fencepost_ready{fencepost_cluster="d",instance="d1"}', values: 1x30}
+      - {series: 'fencepost_ready{fencepost_cluster="d",instance="d2"}', values: 1x30}
+      - {series: 'fencepost_voters{fencepost_cluster="d",instance="d1"}', values: _x5 2x25}
     alert_rule_test:
       - {alertname: FencepostNoFailureToSpare, eval_time: 9m, exp_alerts: []}
     promql_expr_test:
@@ -58,6 +77,7 @@ tests:
         eval_time: 10m
         exp_samples:
           - {labels: '{fencepost_cluster="a"}', value: 1}
+          - {labels: '{fencepost_cluster="d"}', value: 1}
 
   - name: FencepostVoterMissing
     # A node of a has left service discovery.
@@ -362,17 +382,23 @@ tests:
           - {labels: '{fencepost_cluster="a",instance="a1"}', value: 1}
 
   - name: FencepostLateExpiry
+    # The leader of a ends 10 leases a second, b1 is a follower, and the leader of c ends 500 a second.
     interval: 1m
     input_series:
       - {series: 'fencepost_due_leases{fencepost_cluster="a",instance="a1"}', values: 50x30}
       - {series: 'fencepost_role{role="leader",fencepost_cluster="a",instance="a1"}', values: 1x30}
       - {series: 'fencepost_due_leases{fencepost_cluster="b",instance="b1"}', values: 50x30}
       - {series: 'fencepost_role{role="leader",fencepost_cluster="b",instance="b1"}', values: 0x30}
+      - {series: 'fencepost_expiries_total{outcome="expired",fencepost_cluster="a",instance="a1"}', values: 0+600x30}
+      - {series: 'fencepost_expiries_total{outcome="expired",fencepost_cluster="b",instance="b1"}', values: 0x30}
+      - {series: 'fencepost_due_leases{fencepost_cluster="c",instance="c1"}', values: 5x30}
+      - {series: 'fencepost_role{role="leader",fencepost_cluster="c",instance="c1"}', values: 1x30}
+      - {series: 'fencepost_expiries_total{outcome="expired",fencepost_cluster="c",instance="c1"}', values: 0+30000x30}
     alert_rule_test:
-      - {alertname: FencepostLateExpiry, eval_time: 9m, exp_alerts: []}
+      - {alertname: FencepostLateExpiry, eval_time: 10m, exp_alerts: []}
     promql_expr_test:
       - expr: sum without (alertname, alertstate, severity) (ALERTS{alertname="FencepostLateExpiry",alertstate="firing"})
-        eval_time: 10m
+        eval_time: 11m
         exp_samples:
           - {labels: '{fencepost_cluster="a",instance="a1"}', value: 1}
 

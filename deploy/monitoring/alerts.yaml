@@ -10,20 +10,22 @@ groups:
         expr: count by (fencepost_cluster) (fencepost_ready == 1 unless ignoring (role) fencepost_role{role="learner"} == 1)
 
       # Dead nodes export nothing, and service discovery may drop them. So this starts from the clusters seen lately.
+      # One ready node is not enough: a follower stays ready while it hears a leader that has lost its quorum.
       - alert: FencepostUnavailable
         expr: |
           group by (fencepost_cluster) (last_over_time(up{fencepost_cluster!=""}[1d]))
-          unless on (fencepost_cluster) fencepost_ready == 1
+          unless on (fencepost_cluster) (fencepost_ready == 1 and ignoring (role) fencepost_role{role="leader"} == 1)
+          unless on (fencepost_cluster) (fencepost_cluster:ready_voters:count > fencepost_cluster:voters:max / 2)
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "No node of cluster {{ $labels.fencepost_cluster }} is ready."
+          summary: "Cluster {{ $labels.fencepost_cluster }} has no quorum, or Prometheus reaches too few of its nodes."
           runbook_url: docs/monitoring.md#fencepostunavailable
 
       - alert: FencepostNoFailureToSpare
         expr: |
           fencepost_cluster:ready_voters:count <= floor(fencepost_cluster:voters:max / 2) + 1
-          and fencepost_cluster:voters:max >= 3
+          and fencepost_cluster:voters:max >= 2
         for: 5m
         labels: {severity: critical}
         annotations:
@@ -197,8 +199,11 @@ groups:
           summary: "{{ $labels.instance }} of cluster {{ $labels.fencepost_cluster }} refuses calls at a limit."
           runbook_url: docs/monitoring.md#fencepostoverloaded
 
+      # A busy leader nearly always has a few due leases. So this looks for more than it ends in one second.
       - alert: FencepostLateExpiry
-        expr: fencepost_due_leases > 0 and ignoring (role) fencepost_role{role="leader"} == 1
+        expr: |
+          fencepost_due_leases > sum without (outcome) (rate(fencepost_expiries_total[3m]))
+          and ignoring (role) fencepost_role{role="leader"} == 1
         for: 10m
         labels: {severity: warning}
         annotations:
