@@ -94,13 +94,22 @@ async fn table_kind(
 ) -> Result<(String, Option<String>), SqlError> {
     let mut sql = Statement::<Postgres>::new(
         "SELECT CAST(n.nspname AS text), CAST(c.relkind AS text), CAST(c.relpersistence AS text), \
+         (SELECT min(CAST(p.relid AS text)) FROM pg_partition_tree(c.oid) p \
+         JOIN pg_class leaf ON leaf.oid = p.relid WHERE p.level > 0 AND p.isleaf AND leaf.relpersistence = 'u'), \
          CAST(EXISTS (SELECT 1 FROM pg_inherits WHERE inhparent = c.oid) AS text) \
          FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace WHERE c.oid = CAST(",
     );
     sql.bind_text(oid).push(" AS oid)");
     let mut cells = query(connection, sql).await?.into_iter().flatten();
     let mut next = || cells.next().flatten().unwrap_or_default();
-    let (schema, kind, persistence, has_heirs) = (next(), next(), next(), next());
+    let (schema, kind, persistence) = (next(), next(), next());
+    let (unlogged, has_heirs) = (next(), next());
+    if !unlogged.is_empty() {
+        let reason = format!(
+            "its partition {unlogged} is UNLOGGED: a crash empties it, and its marks are lost"
+        );
+        return Ok((schema, Some(reason)));
+    }
     let unfit = match (kind.as_str(), persistence.as_str()) {
         (_, "u") => Some("it is UNLOGGED: a crash empties it, and its marks are lost"),
         (_, "t") => Some("it is temporary, so that other connections do not see it"),

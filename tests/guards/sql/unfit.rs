@@ -150,6 +150,9 @@ impl Unfit for Postgres {
         case("CREATE TABLE t (id TEXT, token BIGINT NOT NULL);
               CREATE UNIQUE INDEX i ON t (id COLLATE nocase)", "several rows"),
         case("CREATE UNLOGGED TABLE t (id INT PRIMARY KEY, token BIGINT NOT NULL)", "UNLOGGED"),
+        case("CREATE TABLE t (id INT PRIMARY KEY, token BIGINT NOT NULL) PARTITION BY LIST (id);
+              CREATE UNLOGGED TABLE rest PARTITION OF t DEFAULT", "partition rest is UNLOGGED"),
+        case("CREATE TABLE t (id INT NOT NULL, x INT, token BIGINT NOT NULL, UNIQUE (x) INCLUDE (id))", "several rows"),
         case("CREATE TABLE r (id INT PRIMARY KEY, token BIGINT NOT NULL);
               CREATE VIEW t AS SELECT * FROM r", "a view"),
         case("CREATE TABLE t (id INT PRIMARY KEY, token BIGINT NOT NULL);
