@@ -3,8 +3,9 @@
 -- session_replication_role = replica (a superuser; logical replication applies rows that way),
 -- pg_restore --disable-triggers. They do fire for COPY, MERGE, the actions of foreign keys and rows of partitions.
 -- Tables that inherit (INHERITS) need their own triggers. A row cannot change its partition, since the columns that decide
--- it are part of the key. TRUNCATE of a single partition fires none: do not grant it there. Names are used exactly as
--- written: "Accounts" is not "accounts".
+-- it are part of the key. TRUNCATE of a single partition fires none: do not grant it there. If one branch of a MERGE sets the
+-- token column, its other branches pass without a token, unless equal tokens are refused. After a change of the key or the
+-- token column, print this script again and apply it. Names are used exactly as written: "Accounts" is not "accounts".
 -- Apply: psql -v ON_ERROR_STOP=1 -f FILE DATABASE
 
 BEGIN;
@@ -17,27 +18,40 @@ SET LOCAL search_path = pg_catalog, pg_temp;
 -- Each row carries the token of its last write; 0 if no holder has written it yet.
 ALTER TABLE "public"."accounts" ADD COLUMN "fencing_token" bigint NOT NULL DEFAULT 0;
 
--- Stops here, and changes nothing, unless the table has these columns and the token is a bigint NOT NULL.
+-- Stops here, and changes nothing, unless the triggers can guard this table.
 DO $fencepost$
+DECLARE
+  culprit text;
 BEGIN
   IF to_regclass('"public"."accounts"') IS NULL THEN
     RAISE EXCEPTION USING MESSAGE = 'fencepost: there is no table ' || '"public"."accounts"',
       HINT = 'Names are case-sensitive. Name a table outside of public as SCHEMA.NAME.';
   END IF;
   IF NOT EXISTS (SELECT FROM pg_catalog.pg_attribute WHERE attrelid = '"public"."accounts"'::regclass
-    AND attname = 'id' AND NOT attisdropped AND attnum > 0) THEN
-    RAISE EXCEPTION USING MESSAGE = 'fencepost: column ' || 'id' || ' of the table does not exist; name the columns of the key with --key';
+    AND attname = 'id' AND NOT attisdropped AND attnum > 0 AND attgenerated = '') THEN
+    RAISE EXCEPTION USING MESSAGE = 'fencepost: column ' || 'id' || ' of the table does not exist, or is generated, so that triggers cannot read it; name the columns of the key with --key';
   END IF;
   IF NOT EXISTS (SELECT FROM pg_catalog.pg_attribute WHERE attrelid = '"public"."accounts"'::regclass
-    AND attname = 'fencing_token' AND NOT attisdropped AND attnum > 0 AND atttypid = 'bigint'::regtype AND attnotnull) THEN
-    RAISE EXCEPTION USING MESSAGE = 'fencepost: column ' || 'fencing_token' || ' of the table must exist, as bigint NOT NULL, to carry the token; --add-column creates it';
+    AND attname = 'fencing_token' AND NOT attisdropped AND attnum > 0 AND atttypid = 'bigint'::regtype AND attnotnull
+    AND attgenerated = '' AND attidentity <> 'a') THEN
+    RAISE EXCEPTION USING MESSAGE = 'fencepost: column ' || 'fencing_token' || ' of the table must exist, as bigint NOT NULL and not generated, to carry the token; --add-column creates it';
   END IF;
-  IF (SELECT relpersistence FROM pg_catalog.pg_class WHERE oid = '"public"."accounts"'::regclass) <> 'p' THEN
-    RAISE EXCEPTION USING MESSAGE = 'fencepost: the table is temporary or unlogged, so that a crash would lose its marks';
+  culprit := (SELECT min(oid::regclass::text) FROM pg_catalog.pg_class WHERE relpersistence <> 'p' AND (oid = '"public"."accounts"'::regclass
+    OR oid IN (SELECT relid FROM pg_partition_tree('"public"."accounts"') WHERE isleaf)));
+  IF culprit IS NOT NULL THEN
+    RAISE EXCEPTION USING MESSAGE = 'fencepost: ' || culprit || ' is temporary or unlogged, so that a crash would lose its marks';
+  END IF;
+  culprit := (SELECT min(c.oid::regclass::text) FROM pg_catalog.pg_inherits JOIN pg_catalog.pg_class c ON c.oid = inhrelid
+    WHERE inhparent = '"public"."accounts"'::regclass AND NOT c.relispartition
+    AND NOT EXISTS (SELECT FROM pg_catalog.pg_trigger WHERE tgrelid = c.oid AND tgname = 'zz_fencepost_2_update'));
+  IF culprit IS NOT NULL THEN
+    RAISE EXCEPTION USING MESSAGE = 'fencepost: ' || culprit || ' inherits from the table, and its rows would not be checked; guard it first';
   END IF;
   IF NOT EXISTS (SELECT FROM pg_catalog.pg_index i WHERE i.indrelid = '"public"."accounts"'::regclass AND i.indisunique AND i.indimmediate
-    AND i.indisvalid AND i.indpred IS NULL AND i.indnkeyatts = 1 AND 1 = (SELECT count(*) FROM pg_catalog.pg_attribute a
-    WHERE a.attrelid = i.indrelid AND a.attnum = ANY (i.indkey) AND a.attnotnull AND a.attname IN ('id'))) THEN
+    AND i.indisvalid AND i.indpred IS NULL AND i.indnkeyatts = 1 AND 1 = (SELECT count(DISTINCT a.attnum)
+    FROM generate_series(0, i.indnkeyatts - 1) n JOIN pg_catalog.pg_attribute a ON a.attrelid = i.indrelid AND a.attnum = i.indkey[n]
+    LEFT JOIN pg_catalog.pg_collation c ON c.oid = a.attcollation
+    WHERE a.attnotnull AND a.attname IN ('id') AND (c.collisdeterministic OR a.attcollation = i.indcollation[n]))) THEN
     RAISE EXCEPTION USING MESSAGE = 'fencepost: the columns of the key are not a primary key, nor a unique key that is NOT NULL and not deferrable; name one with --key';
   END IF;
   IF EXISTS (SELECT FROM pg_catalog.pg_proc WHERE pronamespace = (SELECT relnamespace FROM pg_catalog.pg_class WHERE oid = '"public"."accounts"'::regclass) AND pronargs = 0
@@ -61,6 +75,9 @@ BEGIN
       MESSAGE = 'fencepost: no fencing token: a write must set the token column to its token';
   END IF;
   RETURN NEW;
+EXCEPTION WHEN undefined_column OR datatype_mismatch OR indeterminate_collation OR data_exception THEN
+  RAISE EXCEPTION USING ERRCODE = SQLSTATE, DETAIL = SQLERRM,
+    MESSAGE = 'fencepost: the key or the token column has changed; print the script of fencepost guard sql again, and apply it';
 END
 $fencepost$;
 
@@ -80,6 +97,9 @@ BEGIN
   END IF;
   NEW."fencing_token" := -1 - NEW."fencing_token";
   RETURN NEW;
+EXCEPTION WHEN undefined_column OR datatype_mismatch OR indeterminate_collation OR data_exception THEN
+  RAISE EXCEPTION USING ERRCODE = SQLSTATE, DETAIL = SQLERRM,
+    MESSAGE = 'fencepost: the key or the token column has changed; print the script of fencepost guard sql again, and apply it';
 END
 $fencepost$;
 
@@ -107,12 +127,15 @@ BEGIN
     RAISE EXCEPTION USING ERRCODE = 'ZF001', SCHEMA = TG_TABLE_SCHEMA, TABLE = TG_TABLE_NAME,
       MESSAGE = 'fencepost: stale fencing token: presented ' || presented || ', required ' || (OLD."fencing_token");
   END IF;
-  IF (OLD."id") IS DISTINCT FROM (NEW."id") THEN
+  IF record_ne(ROW(OLD."id"), ROW(NEW."id")) THEN
     RAISE EXCEPTION USING ERRCODE = 'ZF004', SCHEMA = TG_TABLE_SCHEMA, TABLE = TG_TABLE_NAME,
       MESSAGE = 'fencepost: key change refused: a row stays where its mark is';
   END IF;
   NEW."fencing_token" := presented;
   RETURN NEW;
+EXCEPTION WHEN undefined_column OR datatype_mismatch OR indeterminate_collation OR data_exception THEN
+  RAISE EXCEPTION USING ERRCODE = SQLSTATE, DETAIL = SQLERRM,
+    MESSAGE = 'fencepost: the key or the token column has changed; print the script of fencepost guard sql again, and apply it';
 END
 $fencepost$;
 

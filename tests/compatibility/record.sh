@@ -23,8 +23,10 @@ network=127.63.$((16#${commit:0:2}))
 ./record-cluster.sh "$binary" "$network.1" TERM "$work/record/stopped.tar.gz"
 ./record-cluster.sh "$binary" "$network.2" KILL "$work/record/killed.tar.gz"
 # The same options as in guards.rs.
-"$binary" guard sql --dialect sqlite --table accounts --deletes keep-mark --guard-table marks --issuer-table grants |
-    sed -E '/^ *(--|$)/d' >"$work/record/sqlite.sql"
+for dialect in postgres mariadb sqlite; do
+    "$binary" guard sql --dialect "$dialect" --table accounts --deletes keep-mark --guard-table marks --issuer-table grants |
+        sed -E '/^ *(--|$)/d' >"$work/record/$dialect.sql"
+done
 
 tests=(interface::)
 # The first release has no access control, and its nodes do not talk to later ones.

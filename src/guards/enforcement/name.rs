@@ -81,6 +81,10 @@ impl Name {
         }
     }
 
+    pub(super) fn text(&self) -> &str {
+        &self.text
+    }
+
     /// The quoted name.
     pub(super) fn quoted(&self) -> String {
         match self.dialect {

@@ -24,7 +24,8 @@ with the rights of the role that applies this script.";
 /// `mysql`, `sqlite3`), with comments, and in one transaction if the database supports that.
 ///
 /// To apply it from a program, run [`Script::steps`] one by one up to the first error, inside a transaction
-/// in PostgreSQL and SQLite. The text has lines that only the tools understand (`.bail`, `DELIMITER`).
+/// in PostgreSQL and SQLite. In MySQL, use one connection, and close it after an error, since it may have locked
+/// the table. The text has lines that only the tools understand (`.bail`, `DELIMITER`).
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Script {
     dialect: Dialect,

@@ -1,6 +1,9 @@
 //! The limits of the triggers are exactly those that the documents describe.
 
-use fencepost_guards::enforcement::{Dialect, Enforcement, TriggerRefusal};
+use fencepost_guards::{
+    EqualTokens,
+    enforcement::{Dialect, Enforcement, TriggerRefusal},
+};
 
 use super::{ALL, TestDatabase, on_each_database};
 
@@ -35,6 +38,23 @@ async fn what_fires_no_trigger_is_what_the_page_says() {
     assert_eq!(session.rows(ALL).await.len(), 2);
     session.all(&["TRUNCATE TABLE accounts"]).await;
     assert!(session.rows(ALL).await.is_empty());
+}
+
+/// PostgreSQL fires `UPDATE OF` triggers for the columns of all branches.
+#[tokio::test]
+#[ignore = "needs PostgreSQL"]
+async fn a_branch_of_a_merge_passes_without_a_token_unless_equal_tokens_are_refused() {
+    let merge = "MERGE INTO accounts USING (VALUES (1)) AS v (n) ON id = n
+        WHEN MATCHED AND balance < 0 THEN UPDATE SET fencing_token = 9
+        WHEN MATCHED THEN UPDATE SET balance = 0";
+    let (_database, mut session) =
+        TestDatabase::guarded(Dialect::Postgres, "merge", |plan| plan).await;
+    session.all(&[merge]).await;
+    assert_eq!(session.rows(ALL).await[0], "1,0,7");
+    let plan = Enforcement::of_table(Dialect::Postgres, "accounts").unwrap();
+    let once = plan.equal_tokens(EqualTokens::Once).apply().unwrap();
+    session.apply(&once).await.unwrap();
+    session.refused(merge).await;
 }
 
 on_each_database! {

@@ -8,6 +8,8 @@ mod odd_names;
 mod page;
 mod races;
 mod refused;
+mod repair;
+mod schemas;
 mod tables;
 mod tools;
 mod undo;

@@ -1,11 +1,12 @@
 //! Applies the printed script by each database's own command line tool.
 
 use std::{
+    fmt::Display,
     io::Write as _,
     process::{Command, Stdio},
 };
 
-use fencepost_guards::enforcement::{Deletes, Dialect, Enforcement, Script};
+use fencepost_guards::enforcement::{Deletes, Dialect, Enforcement};
 
 use super::{ACCOUNTS, ALL, TestDatabase, on_each_database};
 
@@ -59,7 +60,10 @@ fn tool(database: &TestDatabase) -> Command {
 }
 
 /// Runs the script in the tool, with only the options that its header names. The tool must print no warnings.
-fn run_script(database: &TestDatabase, script: &Script) -> Result<(), String> {
+pub(super) fn run_script(
+    database: &TestDatabase,
+    script: &(impl Display + ?Sized),
+) -> Result<(), String> {
     let mut command = tool(database);
     let mut child = command
         .spawn()

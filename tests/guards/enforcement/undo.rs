@@ -1,5 +1,4 @@
-//! Undoing loses no mark unless requested, and then restores the schema. Applying twice is harmless, or a
-//! clear error.
+//! Undoing loses no mark unless requested, and then restores the schema. Applying twice is harmless.
 
 use fencepost_guards::{
     EqualTokens,
@@ -84,18 +83,11 @@ on_each_database! {
         session.all(&["INSERT INTO accounts VALUES (1, 10, 7)"]).await;
     }
 
-    async fn applying_twice_is_harmless_or_a_clear_error(dialect) {
+    async fn applying_twice_is_harmless(dialect) {
         let (_database, mut session) = TestDatabase::guarded(dialect, "twice", |plan| plan).await;
         let before = schema(dialect, &mut session).await;
         let plan = Enforcement::of_table(dialect, "accounts").unwrap();
-        let again = session.apply(&plan.apply().unwrap()).await;
-        match dialect {
-            Dialect::MariaDb | Dialect::MySql => {
-                let error = again.unwrap_err();
-                assert!(error.contains("already exists"), "{error}");
-            }
-            Dialect::Postgres | Dialect::Sqlite => again.unwrap(),
-        }
+        session.apply(&plan.apply().unwrap()).await.unwrap();
         assert_eq!(schema(dialect, &mut session).await, before);
         let rows = session.rows(ALL).await;
         session.refused("UPDATE accounts SET balance = 0, fencing_token = 6").await;

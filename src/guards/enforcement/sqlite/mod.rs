@@ -9,6 +9,8 @@
 //! - A trigger knows which columns a statement sets (`UPDATE OF`), but cannot pass that on in the row, so it
 //!   leaves a note in a table.
 
+mod checks;
+
 use fencepost_core::guard::EqualTokens;
 
 use super::{
@@ -21,9 +23,9 @@ use super::{
 const LIMITS: &str = "\
 SQLite has one writer at a time, so that refusals are exact whatever the transactions do. These triggers do not bind anyone
 who may change the schema or the file itself (DROP TRIGGER, PRAGMA writable_schema, a restored copy), nor a program that
-disables triggers (SQLITE_DBCONFIG_ENABLE_TRIGGER). They do not see a row that REPLACE removes because of an expression
-index, of a unique key that was declared later, or of another row's rowid (also UPDATE OR REPLACE). If a trigger of the table
-itself updates the table again, it must set the token column, too.
+disables triggers (SQLITE_DBCONFIG_ENABLE_TRIGGER). They do not see a row that REPLACE removes because of a unique key
+that was declared later, or of another row's rowid (also UPDATE OR REPLACE). If a trigger of the table itself updates the table
+again, it must set the token column, too. A migration that copies the table drops its triggers: apply this script again.
 The numbers of a refusal are in the error of json_extract, which quotes its argument.";
 
 /// Trigger names, in the order of their creation.
@@ -32,9 +34,8 @@ const TRIGGERS: [&str; 7] = [
 ];
 
 pub(super) fn apply(plan: &Enforcement) -> Script {
-    let table = plan.table.quoted();
     let mut script = plan.apply_script(LIMITS, "INTEGER");
-    preflight(plan, &mut script);
+    checks::preflight(plan, &mut script);
     for part in TRIGGERS {
         script.add_step(
             "",
@@ -42,15 +43,7 @@ pub(super) fn apply(plan: &Enforcement) -> Script {
         );
     }
     if plan.deletes == Deletes::KeepMark {
-        let kept = plan.marks_table().quoted();
-        script.add_step(
-            "Keeps the marks of deleted rows. Only the triggers write to it.",
-            format!(
-                "CREATE TABLE IF NOT EXISTS {kept} AS SELECT {}, {} FROM {table} LIMIT 0",
-                plan.key_list(),
-                plan.token.quoted()
-            ),
-        );
+        create_marks_table(plan, &mut script);
     }
     insert(plan, &mut script);
     update(plan, &mut script);
@@ -84,70 +77,36 @@ pub(super) fn undo(plan: &Enforcement) -> Script {
     script
 }
 
-/// SQLite accepts a trigger that names missing columns, and then fails at each write. Outside a trigger it
-/// cannot raise a text, so the name of the failing constraint is the message.
-fn preflight(plan: &Enforcement, script: &mut Script) {
-    let columns = plan
-        .key
-        .iter()
-        .chain(&plan.immutable_column)
-        .chain(plan.unique.iter().flatten());
-    let columns: Vec<_> = columns
-        .chain([&plan.token])
-        .map(|name| format!("t.{}", name.quoted()))
-        .collect();
+/// SQLite cannot change the type of a column, so existing marks move to a new table.
+fn create_marks_table(plan: &Enforcement, script: &mut Script) {
+    let (marks, key) = (plan.marks_table(), plan.key_list());
+    let kept = marks.quoted();
+    let create = format!(
+        "CREATE TABLE IF NOT EXISTS {kept} AS SELECT {key}, {} FROM {} LIMIT 0",
+        plan.token.quoted(),
+        plan.table.quoted()
+    );
     script.add_step(
-        "Stops here, and changes nothing, unless the table has these columns.",
+        "Keeps the marks of deleted rows. Only the triggers write to it.",
+        &create,
+    );
+    script.add_step(
+        "Gives it the present names and types of these columns, and an index.",
+        format!("CREATE TEMP TABLE fencepost_copy AS SELECT * FROM {kept}"),
+    );
+    for sql in [
+        format!("DROP TABLE {kept}"),
+        create,
+        format!("INSERT INTO {kept} SELECT * FROM temp.fencepost_copy"),
+        "DROP TABLE temp.fencepost_copy".to_owned(),
         format!(
-            "SELECT {} FROM {} AS t LIMIT 0",
-            columns.join(", "),
-            plan.table.quoted()
+            "CREATE INDEX {} ON {} ({key})",
+            plan.table.object_name("marks_key"),
+            marks.without_schema()
         ),
-    );
-    let schema = match plan.table.schema() {
-        Some(schema) => schema.literal(),
-        None => "'main'".to_owned(),
-    };
-    let table = plan.table.name().literal();
-    script.add_step("", "DROP TABLE IF EXISTS temp.fencepost_check");
-    script.add_step(
-        "The constraints below check the table. The name of the one that fails says what is wrong.",
-        "CREATE TEMP TABLE fencepost_check (type, unseen, collated,\n  \
-         CONSTRAINT \"the token column must be INTEGER NOT NULL; --add-column creates it\" CHECK (type),\n  \
-         CONSTRAINT \"REPLACE could remove rows by a unique key that is not named by --key or --unique\" CHECK (unseen = 0),\n  \
-         CONSTRAINT \"REPLACE could remove rows by a unique index with another collation; make it a UNIQUE constraint of the table\" CHECK (collated = 0))",
-    );
-    script.add_step(
-        "",
-        format!(
-            "INSERT INTO temp.fencepost_check SELECT\n  \
-             EXISTS (SELECT 1 FROM pragma_table_xinfo({table}, {schema}) WHERE name = {} COLLATE NOCASE AND upper(type) IN ('INTEGER', 'INT', 'BIGINT') AND \"notnull\"),\n  \
-             (SELECT count(*) FROM pragma_index_list({table}, {schema}) AS i WHERE i.\"unique\"\n    \
-             AND NOT EXISTS (SELECT 1 FROM pragma_index_info(i.name, {schema}) WHERE name IS NULL)\n    \
-             AND (SELECT group_concat(lower(name), char(10)) FROM (SELECT name FROM pragma_index_info(i.name, {schema}) ORDER BY lower(name)))\n    \
-             NOT IN ({covered_keys}))\n  \
-             + (SELECT count(*) = 1 AND max(upper(type)) = 'INTEGER' AND max(lower(name)) NOT IN ({covered_keys}) FROM pragma_table_xinfo({table}, {schema}) WHERE pk > 0),\n  \
-             (SELECT count(*) FROM pragma_index_list({table}, {schema}) AS i, pragma_index_xinfo(i.name, {schema}) AS c\n    \
-             WHERE i.\"unique\" AND i.origin = 'c' AND c.key AND upper(c.coll) <> 'BINARY')",
-            plan.token.literal(),
-            covered_keys = covered_keys(plan)
-        ),
-    );
-    script.add_step("", "DROP TABLE temp.fencepost_check");
-}
-
-/// The keys that the triggers check, each as its sorted columns in one string.
-fn covered_keys(plan: &Enforcement) -> String {
-    let keys = plan.unique.iter().chain([&plan.key]);
-    let texts = keys.map(|columns| {
-        let mut names: Vec<_> = columns
-            .iter()
-            .map(|column| format!("lower({})", column.literal()))
-            .collect();
-        names.sort_unstable();
-        names.join(" || char(10) || ")
-    });
-    texts.collect::<Vec<_>>().join(", ")
+    ] {
+        script.add_step("", sql);
+    }
 }
 
 fn trigger(plan: &Enforcement, part: &str, when: &str, body: &str) -> String {
