@@ -1,11 +1,11 @@
 //! Values in object stores: stores without conditional puts, stores that ignore conditions, and invalid
-//! objects.
+//! objects, and puts that are sent twice.
 
 use std::{ops::Range, sync::Arc};
 
 use bytes::Bytes;
 use fencepost_guards::{
-    Verdict,
+    EqualTokens, Verdict,
     fenced::{ApplyError, FencedResource, SwapError},
     object::{GuardedObjects, ObjectError},
 };
@@ -24,35 +24,67 @@ async fn opened(store: Arc<dyn ObjectStore>) -> FencedResource<GuardedObjects> {
     FencedResource::new(objects, rules())
 }
 
-/// A store that accepts the headers of a condition, but ignores them.
+/// A store in memory whose puts have a fault.
 #[derive(Debug)]
-struct UnconditionalStore {
-    inner: InMemory,
-    /// Ignores the condition for creating an object, or else the one for updating it.
-    creating: bool,
+struct FaultyStore {
+    inner: Arc<InMemory>,
+    fault: Fault,
 }
 
-impl std::fmt::Display for UnconditionalStore {
+#[derive(Debug, Clone, Copy)]
+enum Fault {
+    /// Accepts the header of a condition, but ignores it: for creating an object, or else for updating it.
+    Unconditional { creating: bool },
+    /// Refuses metadata.
+    NoMetadata,
+    /// Meanwhile, another client writes "other" with the tokens `from..to`. If `is_repeated`, it does so between
+    /// a put and its repetition, which `object_store` sends after a lost response.
+    Overtaken {
+        from: u64,
+        to: u64,
+        is_repeated: bool,
+    },
+}
+
+impl std::fmt::Display for FaultyStore {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str("Heedless")
     }
 }
 
 #[async_trait::async_trait]
-impl ObjectStore for UnconditionalStore {
+impl ObjectStore for FaultyStore {
     async fn put_opts(
         &self,
         location: &Path,
         payload: PutPayload,
         mut options: PutOptions,
     ) -> Result<PutResult> {
-        let ignored = match options.mode {
-            PutMode::Create => self.creating,
-            PutMode::Update(_) => !self.creating,
-            PutMode::Overwrite => false,
-        };
-        if ignored {
-            options.mode = PutMode::Overwrite;
+        match self.fault {
+            Fault::Unconditional { creating } if creating == (options.mode == PutMode::Create) => {
+                options.mode = PutMode::Overwrite;
+            }
+            Fault::NoMetadata if !options.attributes.is_empty() => {
+                let source = "metadata".into();
+                return Err(object_store::Error::NotSupported { source });
+            }
+            Fault::Overtaken {
+                from,
+                to,
+                is_repeated,
+            } if location.extension() == Some("value") => {
+                if is_repeated {
+                    self.inner
+                        .put_opts(location, payload.clone(), options.clone())
+                        .await?;
+                }
+                let other = opened(self.inner.clone()).await;
+                for token in (from..to).map(sequencer) {
+                    let applied = other.apply(&token.resource, b"other", &token).await;
+                    assert_eq!(applied.unwrap(), Verdict::Admitted);
+                }
+            }
+            _ => {}
         }
         self.inner.put_opts(location, payload, options).await
     }
@@ -93,11 +125,83 @@ impl ObjectStore for UnconditionalStore {
     }
 }
 
+fn faulty(fault: Fault) -> Arc<FaultyStore> {
+    let inner = Arc::new(InMemory::new());
+    Arc::new(FaultyStore { inner, fault })
+}
+
+/// Writes "other" with the token 5 while another client uses these tokens, with each rule for equal tokens, to a
+/// new and to an existing object. Returns the results, and checks that the highest token wrote last.
+async fn overtaken(tokens: Range<u64>, is_repeated: bool) -> Vec<Result<Verdict, String>> {
+    let mut results = Vec::new();
+    for equal in [EqualTokens::MayWriteAgain, EqualTokens::Once] {
+        for exists in [false, true] {
+            let (from, to) = (tokens.start, tokens.end);
+            let store = faulty(Fault::Overtaken {
+                from,
+                to,
+                is_repeated,
+            });
+            let (direct, five) = (opened(store.inner.clone()).await, sequencer(5));
+            if exists {
+                let raised = direct.raise(&five.resource, &sequencer(4)).await;
+                assert_eq!(raised.unwrap(), Verdict::Admitted);
+            }
+            let objects = GuardedObjects::open(store, "app").await.unwrap();
+            let fenced = FencedResource::new(objects, rules().equal_tokens(equal));
+            let applied = fenced.apply(&five.resource, b"other", &five).await;
+            results.push(applied.map_err(|error| error.to_string()));
+            let mark = direct.mark(&five.resource).await.unwrap().unwrap();
+            assert_eq!(mark.token.get(), tokens.clone().last().unwrap_or(5));
+        }
+    }
+    results
+}
+
+#[tokio::test]
+async fn a_put_that_is_refused_because_it_was_repeated_is_admitted() {
+    for others in [6..6, 5..6, 6..7, 6..69] {
+        for result in overtaken(others.clone(), true).await {
+            assert_eq!(result, Ok(Verdict::Admitted), "{others:?}");
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_put_that_lost_a_race_is_stale() {
+    for others in [6..7, 6..70] {
+        for result in overtaken(others, false).await {
+            assert!(matches!(result, Ok(Verdict::Stale { .. })), "{result:?}");
+        }
+    }
+    // Another caller has used the token, with the same bytes. The last two results are for `Once`.
+    for result in &overtaken(5..6, false).await[2..] {
+        assert!(matches!(result, Ok(Verdict::Stale { .. })), "{result:?}");
+    }
+}
+
+#[tokio::test]
+async fn a_put_that_may_have_been_applied_is_not_reported_as_stale() {
+    for result in overtaken(6..70, true).await {
+        let error = result.unwrap_err();
+        assert!(error.contains("unknown whether"), "{error}");
+    }
+}
+
+#[tokio::test]
+async fn a_store_without_metadata_still_fences() {
+    let fenced = opened(faulty(Fault::NoMetadata)).await;
+    for (token, is_admitted) in [(5, true), (6, true), (5, false)] {
+        let token = sequencer(token);
+        let verdict = fenced.apply(&token.resource, b"x", &token).await.unwrap();
+        assert_eq!(verdict == Verdict::Admitted, is_admitted);
+    }
+}
+
 #[tokio::test]
 async fn a_store_that_ignores_conditions_is_refused() {
     for (creating, complaint) in [(true, "If-None-Match"), (false, "If-Match")] {
-        let inner = InMemory::new();
-        let store = Arc::new(UnconditionalStore { inner, creating });
+        let store = faulty(Fault::Unconditional { creating });
         let refused = GuardedObjects::open(store, "app").await.unwrap_err();
         assert!(matches!(refused, ObjectError::Unfit { .. }), "{refused}");
         let message = refused.to_string();

@@ -15,7 +15,7 @@ use crate::{
     naming::path_segments,
 };
 
-use super::{ObjectError, PrefixedStore, VersionedHeader};
+use super::{Head, ObjectError, PrefixedStore, history::History};
 
 /// The longest key in bytes that S3, GCS and Azure all accept.
 const KEY_BYTES_MAX: usize = 1024;
@@ -47,7 +47,7 @@ impl PrefixedStore {
     pub(super) async fn read_header(
         &self,
         resource: &ResourceName,
-    ) -> Result<Option<VersionedHeader>, ObjectError> {
+    ) -> Result<Option<Head>, ObjectError> {
         let location = self.location(resource)?;
         let options = GetOptions {
             range: Some(GetRange::Bounded(0..HEADER_BYTES_MAX as u64)),
@@ -59,12 +59,17 @@ impl PrefixedStore {
             Err(error) => return Err(self.read_error(&location, error).await),
         };
         let (total, version) = (got.meta.size, version(&got.meta));
+        let history = History::of(&got.attributes);
         let head = got.bytes().await?;
         let header = Header::parse(&head, resource).and_then(|header| {
             header.check_length(total)?;
             Ok(header)
         });
-        Ok(Some((header.map_err(damage_error(&location))?, version)))
+        Ok(Some(Head {
+            header: header.map_err(damage_error(&location))?,
+            version,
+            history,
+        }))
     }
 
     /// Stores report a range request for an empty object in different ways. An empty object has no mark.

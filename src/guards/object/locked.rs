@@ -95,7 +95,7 @@ async fn write(
     update: &Update<'_, NewValue<Bytes>>,
 ) -> Result<bool, ObjectError> {
     let head = objects.read_header(update.resource).await?;
-    let mark = head.map(|(header, _)| header.mark());
+    let mark = head.map(|head| head.header.mark());
     if !update.passes(mark.as_ref()) {
         return Ok(false);
     }

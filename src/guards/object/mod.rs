@@ -29,9 +29,18 @@
 //! conditions. The test cannot detect a cache or proxy that returns old objects. Such a proxy makes writes
 //! fail and retry, but never admits a stale one.
 //!
+//! In S3, grant `s3:GetObject` and `s3:PutObject` on the prefix, and `s3:ListBucket` on the bucket. Without the
+//! last, S3 answers 403 instead of 404 for a missing object, and the first write of each resource fails.
+//!
+//! If the response to a put is lost, `object_store` repeats the put, which then fails its condition. The guard
+//! recognizes its own write by the object's metadata `fencepostwrites`, which lists the last 64 writes. If
+//! other writers were faster and the list does not show whether this write came first, the result is
+//! [`ObjectError::Store`] instead of a refusal. That also happens if they leave no list, as older releases do.
+//!
 //! Lifecycle rules that delete or expire objects delete their marks, too. So does a rollback of a bucket.
 
 mod error;
+mod history;
 mod location;
 mod locked;
 mod probe;
@@ -42,11 +51,10 @@ use std::sync::Arc;
 use bytes::Bytes;
 use fencepost_core::guard::{
     Mark,
-    fenced::{CompareAndSwap, ConditionalStore, MarkStore, SwapError, Update},
+    fenced::{ConditionalStore, MarkStore, SwapError, Update},
 };
 use fencepost_core::resource::ResourceName;
 use object_store::{ObjectStore, path::Path};
-use versioned::VersionedObjects;
 
 use super::frame::{Header, NewValue};
 
@@ -69,7 +77,7 @@ pub struct GuardedObjects {
 #[derive(Debug, Clone)]
 enum WriteMethod {
     /// The store supports conditional puts.
-    Conditional(CompareAndSwap<VersionedObjects>),
+    Conditional,
     /// A lock on this machine excludes other writers.
     Locked(locked::LockedObjects),
 }
@@ -85,10 +93,9 @@ impl GuardedObjects {
     pub async fn open(store: Arc<dyn ObjectStore>, prefix: &str) -> Result<Self, ObjectError> {
         let objects = PrefixedStore::new(store, prefix)?;
         probe::check_conditional_puts(&objects).await?;
-        let method = CompareAndSwap::new(VersionedObjects::new(objects.clone()));
         Ok(Self {
             objects,
-            method: WriteMethod::Conditional(method),
+            method: WriteMethod::Conditional,
         })
     }
 
@@ -136,7 +143,7 @@ impl GuardedObjects {
             equal: update.equal,
         };
         match &self.method {
-            WriteMethod::Conditional(method) => method.conditional_update(&update).await,
+            WriteMethod::Conditional => versioned::update(&self.objects, &update).await,
             WriteMethod::Locked(locked) => Ok(locked.update(&update).await?),
         }
     }
@@ -158,7 +165,7 @@ impl ConditionalStore for GuardedObjects {
 
     async fn read_mark(&self, resource: &ResourceName) -> Result<Option<Mark>, Self::Error> {
         let head = self.objects.read_header(resource).await?;
-        Ok(head.map(|(header, _)| header.mark()))
+        Ok(head.map(|head| head.header.mark()))
     }
 }
 
@@ -176,5 +183,10 @@ struct PrefixedStore {
     prefix: Path,
 }
 
-/// The header and the version of an object.
-type VersionedHeader = (Header, object_store::UpdateVersion);
+/// What a read of an object's first bytes returns.
+#[derive(Debug)]
+struct Head {
+    header: Header,
+    version: object_store::UpdateVersion,
+    history: history::History,
+}
