@@ -58,7 +58,8 @@ func (c *Client) campaign(ctx context.Context, lease *Lease) error {
 // within [Client.operate]. After a success, the caller must finish the lease.
 func (c *Client) acquire(ctx context.Context, lease *Lease, wait time.Duration) error {
 	waitEnd := time.Now().Add(wait)
-	deadline := waitEnd.Add(c.timeout)
+	// The cluster allows for slow clocks, so its waits are 0.2 % longer.
+	deadline := waitEnd.Add(wait/256 + c.timeout)
 	var lastSent *pb.AcquireRequest
 	for {
 		request := &pb.AcquireRequest{

@@ -50,6 +50,17 @@ func TestRefusalIsNotAcquired(t *testing.T) {
 	}
 }
 
+func TestRefusalArrivesAfterAWaitThatTheClusterHasExtended(t *testing.T) {
+	const wait = 10 * time.Minute
+	setup{config: Config{Timeout: time.Second}}.simulate(t, on("Acquire", func(e *exchange) {
+		e.delay(wait + wait/500)
+		e.response = leftQueue(pb.LeftHow_LEFT_HOW_WAITED_OUT)
+	}), func(f *fake) {
+		f.wantError(f.run(f.mustNotRun, WithWait(wait)), ErrNotAcquired)
+		f.wantCalls("Acquire1")
+	})
+}
+
 func TestGrantOfUnknownAgeIsRenewedFirst(t *testing.T) {
 	for _, script := range []func(*exchange){
 		func(e *exchange) { e.granted().AfterWait = true },

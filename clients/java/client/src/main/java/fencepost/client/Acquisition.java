@@ -46,7 +46,7 @@ final class Acquisition {
     request =
         AcquireRequest.newBuilder().setResource(resource).setHolder(holder).setTtlMs(options.ttlMs);
     waitEnd = Deadline.after(options.waitMs);
-    deadline = Deadline.after(options.waitMs + transport.timeoutMs);
+    deadline = Deadline.after(Limits.longestWaitMs(options.waitMs) + transport.timeoutMs);
   }
 
   Lease run() throws NotAcquiredException, InterruptedException {

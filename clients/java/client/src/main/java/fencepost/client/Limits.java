@@ -15,6 +15,11 @@ final class Limits {
 
   private Limits() {}
 
+  /** Returns how long the cluster may take for a wait: it adds 0.2 % for slow clocks. */
+  static long longestWaitMs(long waitMs) {
+    return waitMs + waitMs / 256;
+  }
+
   /** Returns a duration in milliseconds, if it is within the limits. */
   static long check(String field, Duration value, long minMs, long maxMs) {
     if (value == null

@@ -135,8 +135,8 @@ final class Transport {
       throws InterruptedException {
     long waitMs = request instanceof AcquireRequest acquire ? acquire.getWaitMs() : 0;
     Moment sent = now();
-    CompletableFuture<R> pending =
-        node.send(context, rpc, request, Math.min(waitMs + attemptMs, deadline.remainingMs()));
+    long limitMs = Math.min(Limits.longestWaitMs(waitMs) + attemptMs, deadline.remainingMs());
+    CompletableFuture<R> pending = node.send(context, rpc, request, limitMs);
     if (waitMs > 0) {
       node.probeDuring(pending, attemptMs / 2);
     }

@@ -1,6 +1,7 @@
 package fencepost.client;
 
 import static fencepost.client.FakeCluster.eventually;
+import static java.util.concurrent.TimeUnit.MILLISECONDS;
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertFalse;
 import static org.junit.jupiter.api.Assertions.assertInstanceOf;
@@ -16,6 +17,7 @@ import fencepost.v1.IssuerOuterClass.LeftHow;
 import fencepost.v1.IssuerOuterClass.RenewRequest;
 import fencepost.v1.IssuerOuterClass.Token;
 import fencepost.v1.IssuerOuterClass.WithdrawRequest;
+import io.grpc.Context;
 import io.grpc.Status;
 import java.time.Duration;
 import java.util.List;
@@ -24,6 +26,7 @@ import java.util.Optional;
 import java.util.concurrent.ExecutionException;
 import java.util.concurrent.FutureTask;
 import java.util.concurrent.atomic.AtomicInteger;
+import java.util.concurrent.atomic.AtomicLong;
 import java.util.function.Supplier;
 import org.junit.jupiter.api.AfterEach;
 import org.junit.jupiter.api.Test;
@@ -73,6 +76,19 @@ class AcquireTest {
     assertEquals(Optional.empty(), client.inspect("r").token());
     assertEquals(List.of(), cluster.requests(RenewRequest.class));
     assertEquals(List.of(), cluster.requests(WithdrawRequest.class));
+  }
+
+  @Test
+  void callOutlastsAWaitThatTheClusterHasExtended() throws Exception {
+    var timeoutMs = new AtomicLong();
+    cluster.on(
+        AcquireRequest.class,
+        request -> {
+          timeoutMs.set(Context.current().getDeadline().timeRemaining(MILLISECONDS));
+          return null;
+        });
+    client.hold("r", Duration.ofDays(1)).close();
+    assertTrue(timeoutMs.get() > Limits.DAY_MS + Limits.DAY_MS / 500, timeoutMs::toString);
   }
 
   @Test
