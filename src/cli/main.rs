@@ -54,6 +54,7 @@ mod status;
 mod stop_signals;
 mod table;
 mod take_over;
+mod ui;
 mod wait;
 mod watch;
 
@@ -131,6 +132,8 @@ enum Command {
     Status(status::Args),
     /// Show and change the members of the cluster, and transfer leadership
     Cluster(cluster::Args),
+    /// Serve a read-only web page with the members, the locks and live events
+    Ui(ui::Args),
     /// Show your name and permissions in a cluster with access control
     #[command(name = "whoami")]
     WhoAmI(access::WhoAmIArgs),
@@ -213,6 +216,7 @@ fn run(cli: Cli) -> exit::CommandResult {
         Command::Wait(args) => caller::run(connection, |caller| wait::run(args, caller)),
         Command::Revoke(args) => caller::run(connection, |caller| grants::revoke(args, caller)),
         Command::Status(_) => caller::run(connection, status::run),
+        Command::Ui(args) => ui::run(&args, connection),
         Command::WhoAmI(_) => caller::run(connection, access::who_am_i),
         Command::Token(args) => access::token(&args),
         Command::Cluster(args) => caller::run(connection, |caller| cluster::run(args, caller)),

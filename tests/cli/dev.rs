@@ -94,8 +94,13 @@ fn the_printed_commands_work() {
         .lines()
         .filter(|line| line.trim_start().starts_with("./") || line.contains(program));
     let tries: Vec<_> = tries.filter(|line| line.starts_with("  ")).collect();
-    assert_eq!(tries.len(), 5, "{printed}");
+    assert_eq!(tries.len(), 6, "{printed}");
     for line in tries {
+        if let Some((command, _)) = line.split_once("# prints the link") {
+            let script = format!("{export}\nexec {command}");
+            Running::start(clean_command("sh").args(["-c", &script])).wait_for("http://127.0.0.1:");
+            continue;
+        }
         let output = clean_command("sh")
             .env("FENCEPOST_TIMEOUT", "50s")
             .args(["-c", &format!("{export}\n{line}")])

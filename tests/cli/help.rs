@@ -3,7 +3,7 @@
 use crate::fencepost;
 
 /// The commands that connect to a cluster.
-const CLUSTER_COMMANDS: [&str; 13] = [
+const CLUSTER_COMMANDS: [&str; 14] = [
     "acquire",
     "hold",
     "renew",
@@ -17,6 +17,7 @@ const CLUSTER_COMMANDS: [&str; 13] = [
     "raise-floor",
     "bench",
     "cluster",
+    "ui",
 ];
 
 #[tokio::test]

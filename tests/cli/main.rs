@@ -37,6 +37,7 @@ mod shortest_ttl;
 mod slewed_clock;
 mod terminal;
 mod typed_input;
+mod ui;
 mod unknown_outcome;
 mod usage;
 mod watch;

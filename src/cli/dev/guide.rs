@@ -67,6 +67,7 @@ pub(super) fn next_steps(members: &[MemberAddresses], program: &str) -> String {
   {program} inspect daily-report
   {program} list
   {program} status
+  {program} ui    # prints the link to a web page
   curl http://{}/metrics
 ",
         last.http,

@@ -1,0 +1,47 @@
+//! Reads the members of the cluster, and the permissions of the caller.
+
+use std::collections::BTreeSet;
+
+use fencepost::{Client, Error};
+use serde_json::{Value, json};
+
+use super::super::acquire::millis;
+use super::super::cluster::health::{self, MemberHealth};
+
+pub(super) async fn members(client: &Client) -> Result<Value, Error> {
+    let health = health::check(client).await?;
+    Ok(json!({
+        "id": health.view.cluster_id,
+        "issuer": health.view.issuer,
+        "term": health.view.term,
+        "failures_survived": health.failures_survived(),
+        "leases": health.view.live_leases,
+        "waiters": health.view.waiters,
+        "members": health.members.iter().map(member).collect::<Value>(),
+    }))
+}
+
+fn member(health: &MemberHealth) -> Value {
+    let own = health.own.as_ref().ok();
+    json!({
+        "id": health.member.node_id.to_string(),
+        "address": health.member.client_address,
+        "voter": health.member.voter,
+        "condition": health.condition,
+        "problem": health.problem(),
+        "role": own.map(|own| own.role),
+        "lag": health.lag,
+        "version": own.map(|own| &own.version),
+        "uptime_ms": own.map(|own| millis(own.uptime)),
+    })
+}
+
+pub(super) async fn caller(client: &Client) -> Result<Value, Error> {
+    let Some(caller) = client.who_am_i().await? else {
+        return Ok(json!({"name": null, "readable": null}));
+    };
+    let scopes = caller.read.iter().chain(&caller.hold);
+    let scopes: BTreeSet<_> = scopes.map(String::as_str).collect();
+    let is_limited = !caller.operate && !scopes.contains("*");
+    Ok(json!({"name": caller.name, "readable": is_limited.then_some(scopes)}))
+}

@@ -1,0 +1,126 @@
+//! Reads locks, their queues and their recent grants. Old nodes answer the calls that they know, and the rest is null.
+
+use fencepost::{Client, Error, GrantRecord, GrantStart, LiveGrant, Lock};
+use fencepost_core::resource::ResourceName;
+use serde_json::{Value, json};
+
+use super::super::acquire::millis;
+
+/// The length of each list on the page.
+const PAGE_SIZE: u32 = 100;
+
+/// More grants cannot be told apart in the timeline.
+const GRANTS_MAX: usize = 50;
+
+/// Returns a page of locks by name. On the first page, those with the longest queues come before them.
+pub(super) async fn list(
+    client: &Client,
+    prefix: &str,
+    page: Option<&str>,
+) -> Result<Value, Error> {
+    let is_first = page.is_none();
+    let both = tokio::try_join!(
+        // Later pages need only the counts.
+        client.contended(prefix, if is_first { PAGE_SIZE } else { 1 }, None),
+        client.locks(prefix, PAGE_SIZE, page),
+    );
+    let (contended, by_name) = match both {
+        Err(error) if error.is_unsupported() => return list_old(client, prefix, page).await,
+        both => both?,
+    };
+    let first = if is_first { &contended.locks[..] } else { &[] };
+    let is_new = |lock: &&Lock| first.iter().all(|other| other.resource != lock.resource);
+    let locks = first.iter().chain(by_name.locks.iter().filter(is_new));
+    Ok(json!({
+        "prefix": prefix,
+        "locks": locks.map(|one| lock(one, by_name.now_unix_ms)).collect::<Value>(),
+        "next": by_name.next,
+        "counts": {
+            "held": contended.counts.held,
+            "held_is_partial": contended.counts.held_is_partial,
+            "contended": contended.counts.contended,
+        },
+    }))
+}
+
+async fn list_old(client: &Client, prefix: &str, page: Option<&str>) -> Result<Value, Error> {
+    let page = client.list(prefix, PAGE_SIZE, page).await?;
+    let lock = |live: &LiveGrant| {
+        let resource = live.resource.as_str();
+        json!({"resource": resource, "grant": grant(live, None), "queue": null})
+    };
+    let locks: Value = page.grants.iter().map(lock).collect();
+    Ok(json!({"prefix": prefix, "locks": locks, "next": page.next, "counts": null}))
+}
+
+pub(super) async fn details(client: &Client, resource: &ResourceName) -> Result<Value, Error> {
+    let details = match client.describe(resource, PAGE_SIZE, None).await {
+        Err(error) if error.is_unsupported() => return details_old(client, resource).await,
+        details => details?,
+    };
+    let waiters = details.waiters.iter().map(|waiter| {
+        json!({
+            "position": waiter.position,
+            "holder": waiter.holder.as_str(),
+            "waited_ms": details.now_unix_ms.saturating_sub(waiter.queued_at_unix_ms),
+            "remaining_ms": millis(waiter.remaining),
+        })
+    });
+    let mut json = lock(&details.lock, details.now_unix_ms);
+    json["waiters"] = waiters.collect();
+    Ok(json)
+}
+
+async fn details_old(client: &Client, resource: &ResourceName) -> Result<Value, Error> {
+    let inspection = client.inspect(resource).await?;
+    Ok(json!({
+        "resource": resource.as_str(),
+        "grant": inspection.grant.map(|live| grant(&live, None)),
+        "queue": inspection.queue,
+        "waiters": null,
+    }))
+}
+
+pub(super) async fn history(client: &Client, resource: &ResourceName) -> Result<Value, Error> {
+    let history = client.history(resource, 0, GRANTS_MAX).await?;
+    Ok(json!({
+        "grants": history.grants.iter().map(record).collect::<Value>(),
+        "more": history.more,
+        "complete_since_unix_ms": history.complete_since_unix_ms,
+        "now_unix_ms": history.now_unix_ms,
+    }))
+}
+
+fn lock(lock: &Lock, now_unix_ms: u64) -> Value {
+    json!({
+        "resource": lock.resource.as_str(),
+        "grant": lock.grant.as_ref().map(|live| grant(live, Some(now_unix_ms))),
+        "queue": lock.queue,
+    })
+}
+
+fn grant(grant: &LiveGrant, now_unix_ms: Option<u64>) -> Value {
+    json!({
+        "holder": grant.holder.as_str(),
+        "token": grant.token.to_string(),
+        "ttl_ms": grant.ttl.as_ms(),
+        "remaining_ms": millis(grant.remaining),
+        "renewals": grant.renewals,
+        "granted_at_unix_ms": grant.granted_at_unix_ms,
+        "held_ms": now_unix_ms.map(|now| now.saturating_sub(grant.granted_at_unix_ms)),
+    })
+}
+
+fn record(record: &GrantRecord) -> Value {
+    let (GrantStart::At(from) | GrantStart::Before(from)) = record.from;
+    let end = record.end.as_ref().map(
+        |end| json!({"at_unix_ms": end.at_unix_ms, "how": end.how.as_str(), "reason": end.reason}),
+    );
+    json!({
+        "holder": record.holder.as_str(),
+        "token": record.token.to_string(),
+        "from_unix_ms": from,
+        "began_earlier": matches!(record.from, GrantStart::Before(_)),
+        "end": end,
+    })
+}

@@ -1,0 +1,205 @@
+// The panel with one lock: its holder, its queue and its recent holders.
+
+/** @import { Child } from "./dom.js" */
+/** @import { Grant, GrantRecord, History, LockDetails, Reading } from "./types.js" */
+
+import { byId, h, update } from "./dom.js";
+import { count, dateAndTime, duration, number, time, visible } from "./format.js";
+import { markStale, name, noData, table, timeLeft } from "./parts.js";
+
+/** The number of classes `holder-N` in style.css. */
+const COLORS = 6;
+
+const DAY_MS = 86_400_000;
+
+/**
+ * @param {string} resource empty if no lock is open
+ * @param {Reading<LockDetails>} reading
+ * @param {Reading<History>} history
+ */
+export function showLock(resource, reading, history) {
+  const panel = byId("lock");
+  panel.hidden = resource === "";
+  const lock = reading.data;
+  update(byId("lock-title"), name(resource));
+  update(byId("lock-note"), markStale(panel, reading));
+  const parts = lock ? [holder(lock.grant), queue(lock), holders(history, lock)] : [noData(reading)];
+  update(byId("lock-body"), ...parts);
+}
+
+/**
+ * @param {Grant | null} grant
+ * @returns {Element}
+ */
+function holder(grant) {
+  if (!grant) return h("dl", { class: "facts" }, ...fact("Holder", "None: the lock is free."));
+  const held = grant.held_ms === null ? "" : ` (${duration(grant.held_ms)})`;
+  return h(
+    "dl",
+    { class: "facts" },
+    ...fact("Holder", name(grant.holder)),
+    ...fact("Token", h("code", {}, grant.token)),
+    ...fact("Since", dateAndTime(grant.granted_at_unix_ms), h("span", { class: "quiet" }, held)),
+    ...fact(
+      "Time left",
+      timeLeft(grant),
+      h("span", { class: "quiet" }, ` TTL ${duration(grant.ttl_ms)}, ${count(grant.renewals, "renewal")}`),
+    ),
+  );
+}
+
+/**
+ * @param {string} title
+ * @param {Child[]} value
+ * @returns {Element[]}
+ */
+function fact(title, ...value) {
+  return [h("dt", {}, title), h("dd", {}, ...value)];
+}
+
+/**
+ * @param {string} title
+ * @param {Child} note
+ * @param {Child[]} content
+ * @returns {Element}
+ */
+function part(title, note, ...content) {
+  return h("section", { "data-key": title }, h("h3", {}, title, h("span", { class: "note" }, note)), ...content);
+}
+
+/**
+ * @param {LockDetails} lock
+ * @returns {Element}
+ */
+function queue(lock) {
+  const length = lock.queue ?? 0;
+  if (length === 0) return part("Queue", "empty");
+  if (!lock.waiters) return part("Queue", `${count(length, "waiter")}; the nodes are too old to name them`);
+  const rows = lock.waiters.map((waiter) =>
+    h(
+      "tr",
+      { "data-key": waiter.holder },
+      h("td", { class: "quiet" }, number(waiter.position)),
+      h("td", {}, name(waiter.holder)),
+      h("td", { class: "right" }, duration(waiter.waited_ms)),
+      h("td", { class: "right quiet" }, duration(waiter.remaining_ms)),
+    ),
+  );
+  /** @type {[string, string][]} */
+  const columns = [
+    ["#", "position"],
+    ["Waiter", ""],
+    ["Waited", "span right"],
+    ["Gives up in", "ended right"],
+  ];
+  const note = rows.length < length ? `the first ${rows.length} of ${number(length)}` : count(length, "waiter");
+  return part("Queue", note, table("queue", columns, rows));
+}
+
+/**
+ * @param {Reading<History>} reading
+ * @param {LockDetails} lock
+ * @returns {Element}
+ */
+function holders(reading, lock) {
+  const history = reading.data;
+  if (!history) return part("Holders", null, noData(reading));
+  const since = history.complete_since_unix_ms;
+  const reach = since === null ? "since the cluster formed" : `since ${moment(since, history)}`;
+  const note = history.more ? `the last ${history.grants.length} grants` : reach;
+  if (history.grants.length === 0) return part("Holders", lock.grant ? null : `none ${reach}`);
+  const names = [...new Set(history.grants.map((grant) => grant.holder).reverse())];
+  /** @type {(grant: GrantRecord) => string} */
+  const color = (grant) => `holder-${names.indexOf(grant.holder) % COLORS}`;
+  /** @type {[string, string][]} */
+  const columns = [
+    ["From", "from"],
+    ["Holder", ""],
+    ["Held for", "span right"],
+    ["End", "ended right"],
+  ];
+  const rows = history.grants.flatMap((grant) => grantRows(grant, history, color(grant)));
+  const age = reading.stale ? `, ${duration(reading.age_ms)} old` : "";
+  return part("Holders", note + age, timeline(history, color), table("history", columns, rows));
+}
+
+/**
+ * Returns a time of day, or the date too if the time of day is ambiguous.
+ * @param {number} unixMs
+ * @param {History} history
+ * @returns {string}
+ */
+function moment(unixMs, history) {
+  return history.now_unix_ms - unixMs < DAY_MS ? time(unixMs) : dateAndTime(unixMs);
+}
+
+/**
+ * @param {History} history
+ * @param {(grant: GrantRecord) => string} color
+ * @returns {Element}
+ */
+function timeline(history, color) {
+  // The clocks of successive leaders may differ, so the times need not be in order.
+  const times = history.grants.flatMap((grant) => [grant.from_unix_ms, endOf(grant, history)]);
+  const start = Math.min(...times);
+  const span = Math.max(history.now_unix_ms, ...times, start + 1) - start;
+  /** @type {(ms: number) => string} */
+  const percent = (ms) => `${((100 * ms) / span).toFixed(2)}%`;
+  const bars = history.grants.toReversed().map((grant) => {
+    const length = Math.max(endOf(grant, history) - grant.from_unix_ms, span / 200);
+    const x = percent(Math.min(grant.from_unix_ms - start, span - length));
+    const title = h("title", {}, `${visible(grant.holder)}, ${heldFor(grant, history)}, token ${grant.token}`);
+    return h("rect", { class: color(grant), x, width: percent(length), height: "100%", rx: 3 }, title);
+  });
+  return h(
+    "div",
+    { class: "timeline" },
+    h("svg", { role: "img", "aria-label": "Timeline of the grants in the table below" }, ...bars),
+    h("span", {}, moment(start, history)),
+    h("span", {}, moment(start + span, history)),
+  );
+}
+
+/**
+ * @param {GrantRecord} grant
+ * @param {History} history
+ * @returns {number}
+ */
+function endOf(grant, history) {
+  return grant.end?.at_unix_ms ?? history.now_unix_ms;
+}
+
+/**
+ * @param {GrantRecord} grant
+ * @param {History} history
+ * @returns {string}
+ */
+function heldFor(grant, history) {
+  return `${grant.began_earlier ? "> " : ""}${duration(endOf(grant, history) - grant.from_unix_ms)}`;
+}
+
+/**
+ * @param {GrantRecord} grant
+ * @param {History} history
+ * @param {string} color
+ * @returns {Element[]}
+ */
+function grantRows(grant, history, color) {
+  const from = `${dateAndTime(grant.from_unix_ms)}, token ${grant.token}`;
+  const how = grant.end?.how ?? "holds";
+  const row = h(
+    "tr",
+    { "data-key": grant.token },
+    h(
+      "td",
+      { class: "quiet from", title: from },
+      grant.began_earlier ? "earlier" : moment(grant.from_unix_ms, history),
+    ),
+    h("td", {}, h("span", { class: `swatch ${color}` }), name(grant.holder)),
+    h("td", { class: "right" }, heldFor(grant, history)),
+    h("td", { class: `right kind ${how}`, title: grant.end && dateAndTime(grant.end.at_unix_ms) }, how),
+  );
+  if (!grant.end?.reason) return [row];
+  const reason = h("td", { colspan: 3 }, "Reason: ", visible(grant.end.reason));
+  return [row, h("tr", { class: "remark", "data-key": `${grant.token} reason` }, h("td"), reason)];
+}

@@ -1,0 +1,99 @@
+// The panel with the list of locks.
+
+/** @import { View } from "./address.js" */
+/** @import { Caller, Lock, Locks, Reading } from "./types.js" */
+
+import { href } from "./address.js";
+import { byId, h, update } from "./dom.js";
+import { dateAndTime, duration, number } from "./format.js";
+import { lockLink, markStale, name, noData, placeholder, table, timeLeft } from "./parts.js";
+
+/**
+ * @param {Reading<Locks>} reading
+ * @param {View} view
+ * @param {number} page from 1
+ */
+export function showLocks(reading, view, page) {
+  const list = reading.data;
+  update(byId("locks-note"), markStale(byId("locks"), reading), list && describeCounts(list));
+  update(byId("locks-body"), list ? lockTable(list, view, page) : noData(reading));
+  const hasPages = page > 1 || Boolean(list?.next);
+  update(
+    byId("pages"),
+    hasPages && h("span", { class: "note" }, `Page ${page}`),
+    hasPages && h("button", { id: "previous", type: "button", "aria-disabled": page === 1 && "true" }, "Previous"),
+    hasPages && h("button", { id: "next", type: "button", "aria-disabled": !list?.next && "true" }, "Next"),
+  );
+}
+
+/**
+ * Offers what a caller with limited permissions may read.
+ * @param {Caller | null} caller
+ * @param {View} view
+ * @param {string} prefix the prefix of the list
+ */
+export function showScopes(caller, view, prefix) {
+  const links = (caller?.readable ?? []).map((scope) => {
+    const isPrefix = scope.endsWith("/");
+    const target = isPrefix ? { ...view, prefix: scope } : { ...view, lock: scope };
+    const isCurrent = isPrefix ? prefix.startsWith(scope) : scope === view.lock;
+    return h("a", { class: "tag", href: href(target), "aria-current": isCurrent && "true" }, name(scope));
+  });
+  const title = links.length > 0 ? "You may read" : "Your permissions include no locks.";
+  update(byId("scopes"), caller?.readable && h("span", { class: "note" }, title), ...links);
+}
+
+/**
+ * @param {Locks} list
+ * @returns {string}
+ */
+function describeCounts({ counts }) {
+  if (!counts) return "The nodes are too old to list queues.";
+  const held = `${number(counts.held)}${counts.held_is_partial ? "+" : ""} held`;
+  return counts.contended > 0 ? `${held}, ${number(counts.contended)} with a queue` : held;
+}
+
+/**
+ * @param {Locks} list
+ * @param {View} view
+ * @param {number} page
+ * @returns {Element}
+ */
+function lockTable(list, view, page) {
+  if (list.locks.length === 0) {
+    if (page > 1) return placeholder("No more locks");
+    if (list.prefix === "") return placeholder("Nothing is held", "Try ", h("code", {}, "fencepost acquire my-lock"));
+    const history = h("a", { class: "row-link", href: href({ ...view, lock: list.prefix }) }, "Show its history");
+    const isName = !list.prefix.endsWith("/");
+    return placeholder("Nothing is held", "No held lock begins with ", name(list.prefix), ". ", isName && history);
+  }
+  return table(
+    "locks",
+    [
+      ["Resource", ""],
+      ["Holder", "holder"],
+      ["Waiting", "waiting right"],
+      ["Held for", "held right optional"],
+      ["Time left", "left right"],
+    ],
+    list.locks.map((lock) => lockRow(lock, view)),
+  );
+}
+
+/**
+ * @param {Lock} lock
+ * @param {View} view
+ * @returns {Element}
+ */
+function lockRow({ resource, grant, queue }, view) {
+  const since = grant && `Since ${dateAndTime(grant.granted_at_unix_ms)}`;
+  return h(
+    "tr",
+    { "data-key": resource },
+    h("td", {}, lockLink(resource, view)),
+    h("td", { class: "quiet" }, grant ? name(grant.holder) : "being handed over"),
+    h("td", { class: "right" }, queue ? h("span", { class: "tag warn" }, number(queue)) : queue === null && "?"),
+    h("td", { class: "right quiet optional", title: since }, grant?.held_ms == null ? "–" : duration(grant.held_ms)),
+    h("td", { class: "right" }, grant && timeLeft(grant)),
+  );
+}

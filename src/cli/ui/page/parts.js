@@ -1,0 +1,101 @@
+// Elements that several panels use.
+
+/** @import { Child } from "./dom.js" */
+/** @import { View } from "./address.js" */
+/** @import { Grant, Reading } from "./types.js" */
+
+import { href } from "./address.js";
+import { h } from "./dom.js";
+import { duration, visible } from "./format.js";
+
+/**
+ * A name from the cluster. A cell cuts it off, so the tooltip has all of it.
+ * @param {string} text
+ * @returns {Element}
+ */
+export function name(text) {
+  return h("bdi", { class: "name", title: visible(text) }, visible(text));
+}
+
+/**
+ * @param {string} resource
+ * @param {View} view
+ * @returns {Element}
+ */
+export function lockLink(resource, view) {
+  const current = resource === view.lock && "true";
+  return h(
+    "a",
+    { class: "row-link", href: href({ ...view, lock: resource }), tabindex: -1, "aria-current": current },
+    name(resource),
+  );
+}
+
+/**
+ * @param {string} kind the class of the table
+ * @param {[string, string][]} columns the title and the class of each column
+ * @param {Child[]} rows
+ * @returns {Element}
+ */
+export function table(kind, columns, rows) {
+  const titles = columns.map(([title, style]) => h("th", { scope: "col", class: style }, title));
+  return h("table", { class: kind }, h("thead", {}, h("tr", {}, ...titles)), h("tbody", {}, ...rows));
+}
+
+/**
+ * The time until a lease expires, as the leader has measured it. The browser's clock has no part in it.
+ * @param {Grant} grant
+ * @returns {Element}
+ */
+export function timeLeft(grant) {
+  // Holders renew when two thirds are left.
+  const isLow = grant.remaining_ms < grant.ttl_ms / 4;
+  const width = `${Math.min(100, (100 * grant.remaining_ms) / grant.ttl_ms).toFixed(1)}%`;
+  return h(
+    "span",
+    { class: "time-left", title: `${duration(grant.remaining_ms)} of ${duration(grant.ttl_ms)}, unless renewed` },
+    h("span", {}, grant.remaining_ms > 0 ? duration(grant.remaining_ms) : "ending"),
+    h("svg", { class: "meter", "aria-hidden": "true" }, h("rect", { class: isLow && "low", width, height: "100%" })),
+  );
+}
+
+/**
+ * What a panel shows in place of its content.
+ * @param {string} title
+ * @param {Child[]} details
+ * @returns {Element}
+ */
+export function placeholder(title, ...details) {
+  return h("div", { class: "placeholder" }, h("strong", {}, title), h("p", {}, ...details));
+}
+
+const TITLES = {
+  denied: "You may not read this",
+  invalid: "This query is not valid",
+  unsupported: "The nodes are too old for this",
+  unavailable: "The cluster does not answer",
+  failed: "The call failed",
+  disconnected: "No connection",
+  secret: "No access",
+};
+
+/**
+ * Says why a reading has no data.
+ * @param {Reading<unknown>} reading
+ * @returns {Element}
+ */
+export function noData({ error }) {
+  return error ? placeholder(TITLES[error.kind], visible(error.message)) : placeholder("Waiting for the cluster…");
+}
+
+/**
+ * Marks a panel whose data is old, and returns the label for its heading.
+ * @param {Element} panel
+ * @param {Reading<unknown>} reading
+ * @returns {Child}
+ */
+export function markStale(panel, reading) {
+  const isStale = reading.stale && reading.data !== null;
+  panel.classList.toggle("stale", isStale);
+  return isStale && h("span", { class: "tag warn", title: reading.error?.message }, `${duration(reading.age_ms)} old`);
+}

@@ -1,0 +1,124 @@
+// The JSON of the API. Tokens and node ids are strings, because JavaScript numbers are exact only up to 2^53. Times that
+// end in `_unix_ms` are those of the leader's clock.
+
+/** The latest answer of the cluster to one query. Without `data` and `error`, the first answer is still on its way. */
+export interface Reading<T> {
+  data: T | null;
+  age_ms: number;
+  /** The cluster has not confirmed `data` in time. */
+  stale: boolean;
+  error: Problem | null;
+}
+
+export interface Problem {
+  /** The page itself reports `secret` and `disconnected`. */
+  kind: "denied" | "invalid" | "unsupported" | "unavailable" | "failed" | "secret" | "disconnected";
+  message: string;
+}
+
+export interface Cluster {
+  id: string;
+  issuer: string;
+  term: number;
+  /** Null without a quorum. */
+  failures_survived: number | null;
+  leases: number;
+  waiters: number;
+  members: Member[];
+}
+
+export interface Member {
+  id: string;
+  address: string;
+  voter: boolean;
+  condition: string;
+  /** The rest of a sentence that begins with the node. */
+  problem: string | null;
+  role: string | null;
+  lag: number | null;
+  version: string | null;
+  uptime_ms: number | null;
+}
+
+export interface Caller {
+  /** Null without access control. */
+  name: string | null;
+  /** Prefixes that end in "/", and names. Null if the caller may read everything. */
+  readable: string[] | null;
+}
+
+export interface Grant {
+  holder: string;
+  token: string;
+  ttl_ms: number;
+  remaining_ms: number;
+  renewals: number;
+  granted_at_unix_ms: number;
+  /** Null with old nodes. */
+  held_ms: number | null;
+}
+
+export interface Lock {
+  resource: string;
+  grant: Grant | null;
+  /** Null in lists of old nodes. */
+  queue: number | null;
+}
+
+export interface Locks {
+  prefix: string;
+  locks: Lock[];
+  next: string | null;
+  /** Null with old nodes. */
+  counts: { held: number; held_is_partial: boolean; contended: number } | null;
+}
+
+export interface LockDetails extends Lock {
+  /** The head of the queue. Null with old nodes. */
+  waiters: Waiter[] | null;
+}
+
+export interface Waiter {
+  position: number;
+  holder: string;
+  waited_ms: number;
+  remaining_ms: number;
+}
+
+export interface History {
+  /** The newest first. */
+  grants: GrantRecord[];
+  more: boolean;
+  complete_since_unix_ms: number | null;
+  now_unix_ms: number;
+}
+
+export interface GrantRecord {
+  holder: string;
+  token: string;
+  from_unix_ms: number;
+  /** The grant began before `from_unix_ms`, at an unknown time. */
+  began_earlier: boolean;
+  end: { at_unix_ms: number; how: string; reason: string | null } | null;
+}
+
+export interface Events {
+  /** The newest first. */
+  events: LockEvent[];
+  /** Events after the newest one may have been skipped. */
+  ends_with_gap: boolean;
+  /** Events are being skipped, because there are more than `rate_max` per second. */
+  is_sampled: boolean;
+  rate_max: number;
+}
+
+export interface LockEvent {
+  id: string;
+  kind: string;
+  resource: string;
+  holder: string;
+  token: string | null;
+  at_unix_ms: number;
+  /** Events before this one may have been skipped. */
+  follows_gap: boolean;
+}
