@@ -5,7 +5,8 @@ use std::{collections::BTreeMap, fs, time::Duration};
 use fencepost::{Client, HoldError, Options, WatchOptions, resource::ResourceName};
 use fencepost_proto::v1::{
     self, cluster_client::ClusterClient, guard_client::GuardClient, issuer_client::IssuerClient,
-    membership_client::MembershipClient, pipeline_request::Operation, pipeline_response::Answer,
+    locks_client::LocksClient, membership_client::MembershipClient, pipeline_request::Operation,
+    pipeline_response::Answer,
 };
 use fencepost_testing::waiting::{TIMEOUT, eventually, wait_until};
 use fencepost_tls::{ClientTls, TlsFiles};
@@ -80,7 +81,52 @@ async fn refused_methods(channel: &Channel, resource: &str) -> Refusals {
     call_cluster(&mut refusals, ClusterClient::new(channel.clone()), resource).await;
     call_guard(&mut refusals, GuardClient::new(channel.clone()), resource).await;
     call_membership(&mut refusals, MembershipClient::new(channel.clone())).await;
+    call_locks(&mut refusals, LocksClient::new(channel.clone()), resource).await;
     refusals
+}
+
+async fn call_locks(all: &mut Refusals, mut locks: LocksClient<Channel>, name: &str) {
+    let name = || name.to_owned();
+    call!(
+        all,
+        locks.describe(
+            "Describe",
+            DescribeRequest {
+                resource: name(),
+                ..Default::default()
+            }
+        )
+    );
+    call!(
+        all,
+        locks.list_locks(
+            "ListLocks",
+            ListLocksRequest {
+                prefix: name(),
+                ..Default::default()
+            }
+        )
+    );
+    call!(
+        all,
+        locks.list_contended(
+            "ListContended",
+            ListContendedRequest {
+                prefix: name(),
+                ..Default::default()
+            }
+        )
+    );
+    call!(
+        all,
+        locks.history(
+            "History",
+            HistoryRequest {
+                resource: name(),
+                ..Default::default()
+            }
+        )
+    );
 }
 
 async fn call_membership(all: &mut Refusals, mut membership: MembershipClient<Channel>) {
@@ -273,6 +319,25 @@ fn allowed(refused: BTreeMap<&'static str, bool>) -> Vec<&'static str> {
     allowed.map(|(method, _)| method).collect()
 }
 
+/// Adds the methods that a caller with the right to read may call, and sorts the names.
+fn with_reads(methods: &[&'static str]) -> Vec<&'static str> {
+    let reads = [
+        "Describe",
+        "History",
+        "Inspect",
+        "List",
+        "ListContended",
+        "ListLocks",
+        "Pipeline",
+        "Status",
+        "Watch",
+        "WhoAmI",
+    ];
+    let mut all = [methods, &reads].concat();
+    all.sort_unstable();
+    all
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn each_method_needs_its_permission() {
     let files = files();
@@ -286,50 +351,34 @@ async fn each_method_needs_its_permission() {
         assert!(methods(None, "orders/42").await.is_empty());
         assert!(methods(Some("stranger"), "orders/42").await.is_empty());
         let mine = methods(Some("client"), "orders/42").await;
-        assert_eq!(
-            mine,
-            [
-                "Acquire",
-                "Admit",
-                "HighWater",
-                "Inspect",
-                "List",
-                "Pipeline",
-                "Release",
-                "Renew",
-                "Report",
-                "Status",
-                "Watch",
-                "WhoAmI",
-                "Withdraw"
-            ]
-        );
+        let holding = [
+            "Acquire",
+            "Admit",
+            "HighWater",
+            "Release",
+            "Renew",
+            "Report",
+            "Withdraw",
+        ];
+        assert_eq!(mine, with_reads(&holding));
         // `orders/` is no prefix of these.
         for other in ["orders-secret", "orders", "payments/1"] {
             assert_eq!(methods(Some("client"), other).await, ["Status", "WhoAmI"]);
         }
         let operators = methods(Some("ops"), "orders/42").await;
-        assert_eq!(
-            operators,
-            [
-                "AddNode",
-                "Inspect",
-                "List",
-                "Pipeline",
-                "Promote",
-                "RaiseFloor",
-                "RemoveNode",
-                "ReplaceNode",
-                "Revoke",
-                "Status",
-                "TransferLeader",
-                "UpdateNode",
-                "Watch",
-                "WhoAmI"
-            ]
-        );
+        let operating = [
+            "AddNode",
+            "Promote",
+            "RaiseFloor",
+            "RemoveNode",
+            "ReplaceNode",
+            "Revoke",
+            "TransferLeader",
+            "UpdateNode",
+        ];
+        assert_eq!(operators, with_reads(&operating));
     }
-    let protocol = ["issuer", "cluster", "guard"]
+    let protocol = ["issuer", "cluster", "guard", "locks"]
         .map(|name| fs::read_to_string(format!("proto/fencepost/v1/{name}.proto")).unwrap());
     let methods = protocol.iter().flat_map(|file| file.lines());
     let methods = methods.filter(|line| line.starts_with("  rpc ")).count();

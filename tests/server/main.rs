@@ -6,6 +6,7 @@
 )]
 
 mod access;
+mod audit_rotation;
 mod conformance;
 mod connections;
 mod cpu;
@@ -16,6 +17,7 @@ mod grants;
 mod invalid_inputs;
 mod memory_limits;
 mod nodes;
+mod past_grants;
 mod pipeline;
 mod probes;
 mod refusals;

@@ -191,6 +191,12 @@ impl Nodes {
         IssuerClient::new(channel)
     }
 
+    /// A client of the library that first calls this node.
+    pub(crate) fn client(&self, n: usize) -> fencepost::Client {
+        let address = self.node(n).addresses().client.to_string();
+        fencepost::Client::connect([address], fencepost::Options::default()).unwrap()
+    }
+
     pub(crate) fn cluster(&self, n: usize) -> ClusterClient<Channel> {
         ClusterClient::new(self.channel(n))
     }

@@ -227,3 +227,58 @@ fn watch_permits_are_limited_and_returned() {
     assert_eq!(history.stats().watchers, 1);
     assert!(history.watch_permit(WatchOrigin::default()).is_ok());
 }
+
+/// The first grant of `r-1` that a search from the newest entry finds, and the number of steps.
+fn search(history: &History) -> (Option<PastGrant>, usize) {
+    let (resource, mut index) = (ResourceName::new("r-1").unwrap(), u64::MAX);
+    for steps in 1.. {
+        match history.search_grant(&resource, index) {
+            GrantSearch::ContinueAt(older) => index = older,
+            GrantSearch::Found(grant) => return (Some(grant), steps),
+            GrantSearch::Finished => return (None, steps),
+        }
+    }
+    unreachable!()
+}
+
+#[test]
+fn a_search_continues_in_steps_until_the_events_are_dropped() {
+    let history = History::new(MIB, 1);
+    history.on_applied(&(1..=2_500).map(change).collect::<Vec<_>>());
+    let (grant, steps) = search(&history);
+    assert_eq!((grant.unwrap().ended_at_ms, steps), (1, 3));
+    assert_eq!(history.complete_since_ms(), None);
+
+    history.on_applied(&(2_501..=20_000).map(change).collect::<Vec<_>>());
+    assert_eq!(search(&history).0, None);
+    // The time of each entry is its index.
+    let dropped_ms = history.stats().oldest;
+    let since_ms = history.complete_since_ms().unwrap();
+    assert!(since_ms > dropped_ms && since_ms <= dropped_ms + 1_000);
+    assert!(since_ms.is_multiple_of(1_000), "{since_ms}");
+}
+
+#[test]
+fn after_a_snapshot_the_history_is_complete_since_the_next_command() {
+    let history = History::new(MIB, 1);
+    let machine = fencepost_issuer::Machine::new(
+        fencepost_core::resource::IssuerName::new("test").unwrap(),
+        fencepost_core::grant::ClusterId::new(1),
+    );
+    let installed_ms = clock::wall_ms();
+    history.on_snapshot(LogId::new(1, 4_498), &Replica::new(machine, clock::now()));
+    history.on_applied(&[no_change(4_499)]);
+    assert!(history.complete_since_ms().unwrap() > installed_ms);
+
+    let release = Command::Release(Release {
+        token: token(1).value(),
+        stamped_at_ms: 9_000,
+    });
+    history.on_applied(&[renewals(4_500, 1), record(4_501, release, vec![ended(1)])]);
+    assert_eq!(history.complete_since_ms(), Some(5_000));
+    let grant = search(&history).0.unwrap();
+    assert_eq!(
+        (grant.start, grant.ended_at_ms),
+        (GrantStart::Before(5_000), 9_000)
+    );
+}

@@ -132,7 +132,7 @@ metrics! {
         pub access_reload_failures: Counter = "fencepost_access_reload_failures_total",
             "How often this node could not use its changed access file. The old rules stay.";
         pub audit_failures: Counter = "fencepost_audit_failures_total",
-            "Failed writes to the audit log. Their lines are missing.";
+            "Failed writes to the audit log, and failures to create it again after a rename.";
         pub watch_events: Counter = "fencepost_watch_events_total",
             "Events that this node sent to watches.";
         pub watches_lost: Counter = "fencepost_watches_lost_total",

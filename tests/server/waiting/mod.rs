@@ -3,6 +3,7 @@
 mod failover;
 mod leaving;
 mod limits;
+mod listing;
 mod order;
 mod pipelined;
 mod reconnecting;
