@@ -1,18 +1,18 @@
-//! `fencepost inspect` and `fencepost list`: show who holds which resource.
+//! `fencepost inspect`: shows who holds a resource, and who waits for it.
 
-use std::io::Write;
+use std::collections::BTreeSet;
+use std::time::Duration;
 
-use fencepost::LiveGrant;
+use fencepost::{Client, Error, LiveGrant, Waiter};
 use fencepost_core::limits::LIST_PAGE_MAX;
 use fencepost_core::resource::ResourceName;
 use serde::Serialize;
 
 use super::acquire::millis;
-use super::caller::{Caller, NextStep, to_json};
-use super::connection::OutputFormat;
-use super::console;
+use super::caller::{Caller, NextStep};
 use super::duration;
 use super::exit;
+use super::history::utc;
 use super::shell::quote;
 use super::table::{Align, Columns};
 
@@ -23,117 +23,127 @@ free resource, too.
 
 Example:
   fencepost inspect nightly-report")]
-pub(crate) struct InspectArgs {
+pub(crate) struct Args {
     /// Name of the resource
     resource: ResourceName,
 }
 
-#[derive(Debug, clap::Args)]
-#[command(after_help = "\
-Examples:
-  fencepost list
-  fencepost list jobs/ --output json | jq -r '.grants[].token'")]
-pub(crate) struct ListArgs {
-    /// List only resources whose names start with this prefix
-    #[arg(default_value = "", hide_default_value = true)]
-    prefix: String,
+struct InspectedLock {
+    grant: Option<LiveGrant>,
+    queue: u32,
+    /// `None` if the cluster is too old to list them.
+    waiters: Option<Vec<Waiter>>,
+    /// The leader's clock. Ages from the clock of this machine could be wrong.
+    now_unix_ms: Option<u64>,
 }
 
-pub(crate) async fn inspect(args: InspectArgs, caller: Caller) -> exit::CommandResult {
-    let inspection = caller.client.inspect(&args.resource).await;
-    let inspection = inspection.map_err(|error| caller.report_error(&error, &NextStep::none()))?;
-    let name = quote(args.resource.as_str());
-    let queue = inspection.queue;
-    let human = match &inspection.grant {
-        None if queue > 0 => {
-            format!("{name} is free, and is about to be granted to the first of {queue} waiters.")
-        }
-        None => format!("{name} is free."),
-        Some(grant) => format!(
-            "{name} is held by {}.\n\n  token     {}\n  lease     {} of {} left, unless renewed\n  renewals  {}\n  waiting   {queue}",
+pub(crate) async fn run(args: Args, caller: Caller) -> exit::CommandResult {
+    let lock = match describe(&caller.client, &args.resource).await {
+        Err(error) if error.is_unsupported() => inspect(&caller.client, &args.resource).await,
+        lock => lock,
+    };
+    let lock = lock.map_err(|error| caller.report_error(&error, &NextStep::none()))?;
+    let waiters = lock.waiters.as_ref();
+    let json = InspectJson {
+        resource: args.resource.as_str(),
+        free: lock.grant.is_none(),
+        queue: lock.queue,
+        grant: lock.grant.as_ref().map(GrantJson::new),
+        waiters: waiters.map(|waiters| waiters.iter().map(WaiterJson::new).collect()),
+    };
+    let summary = lock.summary(&args.resource);
+    caller.print(&format!("{summary}\n\n{}", lock.queue_table()), &json)
+}
+
+pub(super) fn page_size() -> u32 {
+    u32::try_from(LIST_PAGE_MAX).unwrap_or(u32::MAX)
+}
+
+async fn describe(client: &Client, resource: &ResourceName) -> Result<InspectedLock, Error> {
+    let first = client.describe(resource, page_size(), None).await?;
+    let (mut waiters, mut next) = (first.waiters, first.next);
+    while let Some(token) = next {
+        let page = client.describe(resource, page_size(), Some(&token)).await?;
+        waiters.extend(page.waiters);
+        next = page.next;
+    }
+    // The queue may have moved between the pages.
+    let mut listed = BTreeSet::new();
+    waiters.retain(|waiter| listed.insert(waiter.holder.clone()));
+    for (waiter, position) in waiters.iter_mut().zip(1..) {
+        waiter.position = position;
+    }
+    Ok(InspectedLock {
+        grant: first.lock.grant,
+        queue: waiters.last().map_or(0, |last| last.position),
+        waiters: Some(waiters),
+        now_unix_ms: Some(first.now_unix_ms),
+    })
+}
+
+/// Reads what old nodes offer.
+async fn inspect(client: &Client, resource: &ResourceName) -> Result<InspectedLock, Error> {
+    let inspection = client.inspect(resource).await?;
+    Ok(InspectedLock {
+        grant: inspection.grant,
+        queue: inspection.queue,
+        waiters: (inspection.queue == 0).then(Vec::new),
+        now_unix_ms: None,
+    })
+}
+
+impl InspectedLock {
+    fn summary(&self, resource: &ResourceName) -> String {
+        let (name, queue) = (quote(resource.as_str()), self.queue);
+        let Some(grant) = &self.grant else {
+            return match queue {
+                0 => format!("{name} is free."),
+                _ => format!(
+                    "{name} is free, and is about to be granted to the first of {queue} waiters."
+                ),
+            };
+        };
+        let age = self.age(grant.granted_at_unix_ms);
+        format!(
+            "{name} is held by {}.\n\n  token     {}\n  since     {}{}\n  lease     {} of {} left, unless renewed\n  \
+             renewals  {}\n  waiting   {queue}",
             grant.holder,
             grant.token,
+            utc(grant.granted_at_unix_ms),
+            age.map(|age| format!(" ({age} ago)")).unwrap_or_default(),
             duration::human(grant.remaining),
             duration::human(grant.ttl.as_duration()),
             grant.renewals
-        ),
-    };
-    let json = InspectJson {
-        resource: args.resource.as_str(),
-        free: inspection.grant.is_none(),
-        queue,
-        grant: inspection.grant.as_ref().map(GrantJson::new),
-    };
-    caller.print(&human, &json)
-}
-
-/// Prints each page as it arrives. A long list needs little memory, and `| head` ends it early.
-pub(crate) async fn list(args: ListArgs, caller: Caller) -> exit::CommandResult {
-    let page_size = u32::try_from(LIST_PAGE_MAX).unwrap_or(u32::MAX);
-    let (mut next, mut count) = (None::<String>, 0_u64);
-    let mut columns = None;
-    let mut stdout = console::stdout(caller.output).buffered();
-    loop {
-        let page = caller
-            .client
-            .list(&args.prefix, page_size, next.as_deref())
-            .await;
-        let page = page.map_err(|error| caller.report_error(&error, &NextStep::none()))?;
-        // The widths of the first page apply to the whole table.
-        let columns = columns.get_or_insert_with(|| fit_columns(&page.grants));
-        for grant in &page.grants {
-            match (caller.output, count) {
-                (OutputFormat::Json, 0) => write!(stdout, "{{\"grants\":[")?,
-                (OutputFormat::Json, _) => write!(stdout, ",")?,
-                (OutputFormat::Human, 0) => writeln!(stdout, "{}", columns.row(&header()))?,
-                (OutputFormat::Human, _) => {}
-            }
-            match caller.output {
-                OutputFormat::Json => write!(stdout, "{}", to_json(&GrantJson::new(grant))?)?,
-                OutputFormat::Human => writeln!(stdout, "{}", columns.row(&cells(grant)))?,
-            }
-            count += 1;
-        }
-        next = page.next;
-        if next.is_none() {
-            break;
-        }
+        )
     }
-    match (caller.output, count) {
-        (OutputFormat::Json, 0) => writeln!(stdout, "{{\"grants\":[]}}")?,
-        (OutputFormat::Json, _) => writeln!(stdout, "]}}")?,
-        (OutputFormat::Human, 0) if args.prefix.is_empty() => writeln!(stdout, "Nothing is held.")?,
-        (OutputFormat::Human, 0) => writeln!(
-            stdout,
-            "Nothing that begins with {} is held.",
-            quote(&args.prefix)
-        )?,
-        (OutputFormat::Human, _) => {}
+
+    fn queue_table(&self) -> String {
+        let waiters = match self.waiters.as_deref() {
+            None => return "The node or its leader is too old to list the waiters.".to_owned(),
+            Some([]) => return String::new(),
+            Some(waiters) => waiters,
+        };
+        let header = ["POSITION", "WAITED", "GIVES UP IN", "HOLDER"].map(str::to_owned);
+        let cells = |waiter: &Waiter| {
+            [
+                waiter.position.to_string(),
+                self.age(waiter.queued_at_unix_ms).unwrap_or_default(),
+                duration::short(waiter.remaining),
+                waiter.holder.to_string(),
+            ]
+        };
+        let rows = [header].into_iter().chain(waiters.iter().map(cells));
+        let rows: Vec<_> = rows.collect();
+        let align = [Align::Right, Align::Right, Align::Right, Align::Left];
+        let columns = Columns::fit(align, &rows);
+        let lines = rows.iter().map(|row| format!("  {}\n", columns.row(row)));
+        lines.collect()
     }
-    stdout.flush()?;
-    Ok(())
-}
 
-fn header() -> [String; 4] {
-    ["RESOURCE", "TOKEN", "LEFT", "HOLDER"].map(str::to_owned)
-}
-
-fn cells(grant: &LiveGrant) -> [String; 4] {
-    [
-        grant.resource.to_string(),
-        grant.token.to_string(),
-        duration::human(grant.remaining),
-        grant.holder.to_string(),
-    ]
-}
-
-fn fit_columns(grants: &[LiveGrant]) -> Columns<4> {
-    let rows: Vec<_> = [header()]
-        .into_iter()
-        .chain(grants.iter().map(cells))
-        .collect();
-    let align = [Align::Left, Align::Right, Align::Right, Align::Left];
-    Columns::fit(align, &rows)
+    fn age(&self, unix_ms: u64) -> Option<String> {
+        let ms = self.now_unix_ms?.saturating_sub(unix_ms);
+        Some(duration::short(Duration::from_millis(ms)))
+    }
 }
 
 #[derive(Serialize)]
@@ -142,10 +152,32 @@ struct InspectJson<'a> {
     free: bool,
     queue: u32,
     grant: Option<GrantJson<'a>>,
+    waiters: Option<Vec<WaiterJson<'a>>>,
 }
 
 #[derive(Serialize)]
-struct GrantJson<'a> {
+struct WaiterJson<'a> {
+    position: u32,
+    holder: &'a str,
+    ttl_ms: u64,
+    remaining_ms: u64,
+    queued_at_unix_ms: u64,
+}
+
+impl<'a> WaiterJson<'a> {
+    fn new(waiter: &'a Waiter) -> Self {
+        Self {
+            position: waiter.position,
+            holder: waiter.holder.as_str(),
+            ttl_ms: waiter.ttl.as_ms(),
+            remaining_ms: millis(waiter.remaining),
+            queued_at_unix_ms: waiter.queued_at_unix_ms,
+        }
+    }
+}
+
+#[derive(Serialize)]
+pub(super) struct GrantJson<'a> {
     resource: &'a str,
     holder: &'a str,
     token: String,
@@ -159,7 +191,7 @@ struct GrantJson<'a> {
 }
 
 impl<'a> GrantJson<'a> {
-    fn new(grant: &'a LiveGrant) -> Self {
+    pub(super) fn new(grant: &'a LiveGrant) -> Self {
         Self {
             resource: grant.resource.as_str(),
             holder: grant.holder.as_str(),

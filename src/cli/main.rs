@@ -31,11 +31,13 @@ mod exit;
 mod grant_notes;
 mod grants;
 mod guard;
+mod history;
 mod hold;
 mod holder;
 mod inspect;
 mod job;
 mod lenient;
+mod list;
 mod man;
 #[cfg(feature = "node")]
 mod node_output;
@@ -118,10 +120,12 @@ enum Command {
     Renew(grants::RenewArgs),
     /// Release a resource
     Release(grants::ReleaseArgs),
-    /// Show who holds a resource
-    Inspect(inspect::InspectArgs),
+    /// Show who holds a resource, and who waits for it
+    Inspect(inspect::Args),
     /// List all resources that are held
-    List(inspect::ListArgs),
+    List(list::Args),
+    /// Show who held a resource, and when
+    History(history::Args),
     /// Print grants, releases and other events as they happen
     Watch(watch::Args),
     /// Wait until a resource is free
@@ -210,8 +214,9 @@ fn run(cli: Cli) -> exit::CommandResult {
         Command::HoldHelper(args) => hold::run_helper(args),
         Command::Renew(args) => caller::run(connection, |caller| grants::renew(args, caller)),
         Command::Release(args) => caller::run(connection, |caller| grants::release(args, caller)),
-        Command::Inspect(args) => caller::run(connection, |caller| inspect::inspect(args, caller)),
-        Command::List(args) => caller::run(connection, |caller| inspect::list(args, caller)),
+        Command::Inspect(args) => caller::run(connection, |caller| inspect::run(args, caller)),
+        Command::List(args) => caller::run(connection, |caller| list::run(args, caller)),
+        Command::History(args) => history::run(args, connection),
         Command::Watch(args) => caller::run(connection, |caller| watch::run(args, caller)),
         Command::Wait(args) => caller::run(connection, |caller| wait::run(args, caller)),
         Command::Revoke(args) => caller::run(connection, |caller| grants::revoke(args, caller)),

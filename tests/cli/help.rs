@@ -11,6 +11,7 @@ const CLUSTER_COMMANDS: [&str; 14] = [
     "revoke",
     "inspect",
     "list",
+    "history",
     "watch",
     "wait",
     "status",

@@ -124,24 +124,25 @@ async fn renew_release_revoke_and_raise_floor_print_one_object() {
 }
 
 #[tokio::test]
-async fn inspect_and_list_show_grants() {
+async fn inspect_and_list_show_grants_of_an_old_node() {
     let node = node().await;
     let inspected = run_json(&node, &["inspect", "jobs"]).await;
-    let grant = json!({
+    let mut grant = json!({
         "resource": "jobs", "holder": "me", "token": "65547", "term": 1, "index": 65_547, "ttl_ms": 30_000,
         "remaining_ms": 12_000, "renewals": 2, "granted_at_unix_ms": 1_700_000_000_000_u64,
         "expires_at_unix_ms": 1_700_000_030_000_u64,
     });
     assert_eq!(
         inspected,
-        json!({"resource": "jobs", "free": false, "queue": 0, "grant": grant})
+        json!({"resource": "jobs", "free": false, "queue": 0, "grant": grant, "waiters": []})
     );
     let free = run_json(&node, &["inspect", "nothing"]).await;
     assert_eq!(
         free,
-        json!({"resource": "nothing", "free": true, "queue": 0, "grant": null})
+        json!({"resource": "nothing", "free": true, "queue": 0, "grant": null, "waiters": []})
     );
 
+    grant["queue"] = json!(null);
     let listed = run_json(&node, &["list"]).await;
     assert_eq!(listed["grants"].as_array().unwrap().len(), 2);
     assert_eq!(

@@ -3,11 +3,15 @@
 use std::{env, fs, time::Duration};
 
 use fencepost::{Client, Options, ReleaseOutcome};
+use fencepost_proto::v1::{ListLocksRequest, locks_client::LocksClient};
 use fencepost_testing::{
+    binary::fencepost,
     nodes::{Cluster, default_binary},
+    process::Process,
     rng::Rng,
     waiting::{TIMEOUT, eventually},
 };
+use tonic::Code;
 
 use super::{
     nemesis::{GRANTS_BETWEEN_FAULTS, Nemesis},
@@ -78,6 +82,56 @@ async fn a_rolling_upgrade_and_downgrade_lose_no_lease() {
     })
     .await;
     assert_eq!(summary.violations, Vec::<String>::new());
+}
+
+#[tokio::test]
+#[ignore = "needs an older build in FENCEPOST_OLD_BINARY; `.ci/run upgrade` builds one"]
+async fn reads_say_what_an_old_leader_lacks() {
+    let old = env::var("FENCEPOST_OLD_BINARY").expect("the path of an older build of fencepost");
+    let mut cluster = Cluster::new(3).await;
+    cluster.set_flag("election-min", "3s");
+    cluster.set_flag("election-max", "4s");
+    cluster.use_binary(1, &old);
+    cluster.start_all();
+    let lead = async |node| {
+        eventually("the node leads", TIMEOUT, async || {
+            let leader = cluster.wait_until_ready().await;
+            if leader != node {
+                // The next round finds out whether it has worked.
+                let _ = cluster.client(leader).transfer_leader(node).await;
+            }
+            (leader == node).then_some(())
+        })
+        .await;
+    };
+    let run = async |line: &str| {
+        let output = cluster
+            .run_command(&line.split(' ').collect::<Vec<_>>())
+            .await;
+        String::from_utf8([output.stdout, output.stderr].concat()).unwrap()
+    };
+    lead(1).await;
+    run("acquire jobs --holder anna --ttl 1h").await;
+    let mut waiter = fencepost(&["acquire", "jobs", "--holder", "ben", "--wait", "1h"]);
+    let _waiter = Process::spawn(waiter.args(["--endpoints", &cluster.endpoints()]));
+    eventually("inspect reports the queue", TIMEOUT, async || {
+        let text = run("inspect jobs").await;
+        text.contains("waiting   1\n\nThe node or its leader is too old")
+            .then_some(())
+    })
+    .await;
+    assert!(run("list").await.contains(" ?  anna\n"));
+    let follower = format!("http://{}", cluster.layout.client_address(2));
+    let mut locks = LocksClient::connect(follower).await.unwrap();
+    let refusal = locks
+        .list_locks(ListLocksRequest::default())
+        .await
+        .unwrap_err();
+    assert_eq!(refusal.code(), Code::Unimplemented, "{refusal}");
+
+    lead(2).await;
+    assert!(run("inspect jobs").await.ends_with("  ben\n"));
+    assert!(run("history jobs").await.contains("still held  anna\n"));
 }
 
 /// Restarts a node with another build. The node leads when it gets SIGTERM, so it also hands over by itself.

@@ -1,0 +1,133 @@
+//! Parses the lines of an audit log, as `docs/audit-log.md` describes them.
+
+use fencepost_core::grant::ClusterId;
+use fencepost_core::resource::ResourceName;
+use memchr::memmem::Finder;
+use serde::Deserialize;
+
+use crate::history::time::parse_utc;
+
+pub(super) const VERSION: u64 = 1;
+
+pub(super) enum AuditLine {
+    Log(LogLine),
+    /// A line without a position in the log, such as that of a refused call.
+    Other,
+}
+
+pub(super) enum LineError {
+    Damaged,
+    Version(u64),
+}
+
+pub(super) struct LogLine {
+    pub(super) kind: LineKind,
+    pub(super) index: u64,
+    pub(super) written_ms: u64,
+    /// Old nodes do not write this, and some entries have no such time.
+    pub(super) proposed_ms: Option<u64>,
+    pub(super) cluster: Option<ClusterId>,
+    /// The events of an entry, or the grants of a snapshot.
+    pub(super) events: Vec<EventJson>,
+    /// The reason of a revocation.
+    pub(super) reason: Option<String>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum LineKind {
+    /// The node applied the entry at this index.
+    Entry,
+    /// The node started or received a snapshot, and continues after this index.
+    State,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+pub(super) struct EventJson {
+    pub(super) event: String,
+    pub(super) resource: String,
+    pub(super) holder: String,
+    pub(super) token: String,
+}
+
+#[derive(Deserialize)]
+struct VersionJson {
+    v: u64,
+}
+
+#[derive(Deserialize)]
+struct LineJson {
+    v: u64,
+    kind: String,
+    at: String,
+    index: Option<u64>,
+    proposed_at: Option<String>,
+    cluster_id: Option<String>,
+    command: Option<CommandJson>,
+    #[serde(default, alias = "grants")]
+    events: Vec<EventJson>,
+}
+
+#[derive(Deserialize)]
+struct CommandJson {
+    reason: Option<String>,
+}
+
+pub(super) fn parse(text: &[u8]) -> Result<AuditLine, LineError> {
+    let json = match serde_json::from_slice::<LineJson>(text) {
+        Ok(json) if json.v == VERSION => json,
+        _ => {
+            return Err(match serde_json::from_slice(text) {
+                Ok(VersionJson { v }) if v != VERSION => LineError::Version(v),
+                _ => LineError::Damaged,
+            });
+        }
+    };
+    let Some(index) = json.index else {
+        return Ok(AuditLine::Other);
+    };
+    let time = |text: &str| parse_utc(text).ok_or(LineError::Damaged);
+    Ok(AuditLine::Log(LogLine {
+        kind: match json.kind.as_str() {
+            "entry" | "blank" | "membership" => LineKind::Entry,
+            "start" | "snapshot" => LineKind::State,
+            _ => return Ok(AuditLine::Other),
+        },
+        index,
+        written_ms: time(&json.at)?,
+        proposed_ms: json.proposed_at.as_deref().map(time).transpose()?,
+        cluster: json.cluster_id.and_then(|id| id.parse().ok()),
+        events: json.events,
+        reason: json.command.and_then(|command| command.reason),
+    }))
+}
+
+/// Recognizes lines about other resources much more quickly than a parser.
+pub(super) struct LineFilter {
+    resource: Finder<'static>,
+    index: Finder<'static>,
+}
+
+impl LineFilter {
+    pub(super) fn new(resource: &ResourceName) -> Self {
+        Self {
+            resource: Finder::new(&format!("\"{resource}\"")).into_owned(),
+            index: Finder::new("\"index\":"),
+        }
+    }
+
+    /// Returns the index of a line of the kind `entry` that does not name the resource. `None` if the line has to be
+    /// parsed, also because a tool has changed its layout.
+    ///
+    /// Without escapes, a name has one spelling and contains no quote. So a name cannot imitate a field.
+    pub(super) fn unrelated_entry(&self, text: &[u8]) -> Option<u64> {
+        let has_escapes = memchr::memchr(b'\\', text).is_some();
+        if has_escapes || !text.ends_with(b",\"v\":1}\n") || self.resource.find(text).is_some() {
+            return None;
+        }
+        let value = &text[self.index.find(text)? + self.index.needle().len()..];
+        let (digits, rest) = value.split_at(value.iter().position(|byte| *byte == b',')?);
+        let index = str::from_utf8(digits).ok()?.parse().ok()?;
+        rest.starts_with(b",\"kind\":\"entry\"").then_some(index)
+    }
+}

@@ -1,0 +1,83 @@
+//! Wall-clock times, and how well they are known.
+
+use std::fmt;
+use std::time::{Duration, SystemTime};
+
+use serde::Serialize;
+
+use crate::acquire::millis;
+
+/// The end of the year 9999, after which formatting a time fails.
+const UNIX_MS_MAX: u64 = 253_402_300_799_999;
+
+/// When something happened, in milliseconds since 1970.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+pub(super) enum Time {
+    /// By the leader's clock.
+    #[serde(rename = "at_unix_ms")]
+    At(u64),
+    /// The audit line has only the time of its writing: a moment after the event, unless the node was behind.
+    #[serde(rename = "logged_unix_ms")]
+    Logged(u64),
+    /// At an unknown time, not later than this.
+    #[serde(rename = "before_unix_ms")]
+    Before(u64),
+}
+
+impl Time {
+    /// Returns the latest possible time.
+    pub(super) fn latest(self) -> u64 {
+        let (Self::At(ms) | Self::Logged(ms) | Self::Before(ms)) = self;
+        ms
+    }
+
+    /// Whether this is known to be later than `ms`.
+    pub(super) fn is_after(self, ms: u64) -> bool {
+        matches!(self, Self::At(at) | Self::Logged(at) if at > ms)
+    }
+
+    /// Returns the better one of two times of the same event. A repeated or delayed line is later than the first one.
+    pub(super) fn best(self, other: Self) -> Self {
+        std::cmp::min_by_key(self, other, |time| {
+            let is_before = matches!(time, Self::Before(_));
+            (!matches!(time, Self::At(_)), time.latest(), is_before)
+        })
+    }
+}
+
+impl fmt::Display for Time {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match *self {
+            Self::At(ms) => f.write_str(&utc(ms)),
+            Self::Logged(ms) => write!(f, "~{}", utc(ms)),
+            Self::Before(ms) => write!(f, "before {}", utc(ms)),
+        }
+    }
+}
+
+/// Formats milliseconds since 1970 as `2026-03-01T02:00:00.000Z`.
+pub(crate) fn utc(unix_ms: u64) -> String {
+    let time = SystemTime::UNIX_EPOCH + Duration::from_millis(unix_ms.min(UNIX_MS_MAX));
+    humantime::format_rfc3339_millis(time).to_string()
+}
+
+pub(super) fn parse_utc(text: &str) -> Option<u64> {
+    humantime::parse_rfc3339(text).ok().map(unix_ms)
+}
+
+/// Parses a time, or a duration before now.
+#[expect(
+    clippy::disallowed_methods,
+    reason = "the time only selects the grants to show"
+)]
+pub(super) fn parse(text: &str) -> Result<u64, &'static str> {
+    let ago = || humantime::parse_duration(text).ok();
+    parse_utc(text)
+        .or_else(|| Some(unix_ms(SystemTime::now()).saturating_sub(millis(ago()?))))
+        .ok_or("write a duration such as 12h, or a time in UTC such as 2026-03-01T02:00:00Z")
+}
+
+fn unix_ms(time: SystemTime) -> u64 {
+    time.duration_since(SystemTime::UNIX_EPOCH)
+        .map_or(0, millis)
+}

@@ -1,0 +1,181 @@
+//! `fencepost list`: shows the held resources, and how many wait for each.
+
+use std::io::Write;
+
+use fencepost::{Client, Error, LiveGrant, Lock};
+use serde::Serialize;
+
+use super::caller::{Caller, NextStep, to_json};
+use super::connection::OutputFormat;
+use super::console;
+use super::duration;
+use super::exit;
+use super::inspect::{GrantJson, page_size};
+use super::shell::quote;
+use super::table::{Align, Columns};
+
+#[derive(Debug, clap::Args)]
+#[command(after_help = "\
+Examples:
+  fencepost list
+  fencepost list --contended
+  fencepost list jobs/ --output json | jq -r '.grants[].token'")]
+pub(crate) struct Args {
+    /// List only resources whose names start with this prefix
+    #[arg(default_value = "", hide_default_value = true)]
+    prefix: String,
+
+    /// List only resources that have waiters, the longest queue first
+    #[arg(long)]
+    contended: bool,
+}
+
+struct ListedGrant {
+    grant: LiveGrant,
+    /// `None` if the cluster is too old to report it.
+    queue: Option<u32>,
+}
+
+#[derive(Serialize)]
+struct ListedJson<'a> {
+    #[serde(flatten)]
+    grant: GrantJson<'a>,
+    queue: Option<u32>,
+}
+
+/// Prints each page as it arrives. A long list needs little memory, and `| head` ends it early.
+pub(crate) async fn run(args: Args, caller: Caller) -> exit::CommandResult {
+    let mut pages = Pages {
+        args: &args,
+        next: None,
+        is_old_cluster: false,
+    };
+    let (mut columns, mut count) = (None, 0_u64);
+    let mut stdout = console::stdout(caller.output).buffered();
+    loop {
+        let page = pages.read(&caller.client).await.map_err(|error| {
+            let failure = caller.report_error(&error, &NextStep::none());
+            match error.is_unsupported() {
+                true => failure.hint("Upgrade the nodes, or leave out --contended."),
+                false => failure,
+            }
+        })?;
+        // The widths of the first page apply to the whole table.
+        let columns = columns.get_or_insert_with(|| fit_columns(&page));
+        for listed in &page {
+            match (caller.output, count) {
+                (OutputFormat::Json, 0) => write!(stdout, "{{\"grants\":[")?,
+                (OutputFormat::Json, _) => write!(stdout, ",")?,
+                (OutputFormat::Human, 0) => writeln!(stdout, "{}", columns.row(&header()))?,
+                (OutputFormat::Human, _) => {}
+            }
+            match caller.output {
+                OutputFormat::Json => write!(stdout, "{}", to_json(&listed.json())?)?,
+                OutputFormat::Human => writeln!(stdout, "{}", columns.row(&listed.cells()))?,
+            }
+            count += 1;
+        }
+        if pages.next.is_none() {
+            break;
+        }
+    }
+    match (caller.output, count) {
+        (OutputFormat::Json, 0) => writeln!(stdout, "{{\"grants\":[]}}")?,
+        (OutputFormat::Json, _) => writeln!(stdout, "]}}")?,
+        (OutputFormat::Human, 0) => writeln!(stdout, "{}", nothing_found(&args))?,
+        (OutputFormat::Human, _) => {}
+    }
+    stdout.flush()?;
+    if pages.is_old_cluster && count > 0 && caller.output == OutputFormat::Human {
+        let note = "The node or its leader is too old to list the lengths of queues.";
+        writeln!(console::stderr(), "{note}")?;
+    }
+    Ok(())
+}
+
+struct Pages<'a> {
+    args: &'a Args,
+    next: Option<String>,
+    is_old_cluster: bool,
+}
+
+impl Pages<'_> {
+    async fn read(&mut self, client: &Client) -> Result<Vec<ListedGrant>, Error> {
+        let (prefix, token) = (&self.args.prefix, self.next.take());
+        if self.args.contended {
+            let page = client.contended(prefix, page_size(), token.as_deref());
+            let page = page.await?;
+            self.next = page.next;
+            return Ok(held(page.locks));
+        }
+        if !self.is_old_cluster {
+            match client.locks(prefix, page_size(), token.as_deref()).await {
+                // Both calls have the same page tokens.
+                Err(error) if error.is_unsupported() => self.is_old_cluster = true,
+                page => {
+                    let page = page?;
+                    self.next = page.next;
+                    return Ok(held(page.locks));
+                }
+            }
+        }
+        let page = client.list(prefix, page_size(), token.as_deref()).await?;
+        self.next = page.next;
+        let listed = |grant| ListedGrant { grant, queue: None };
+        Ok(page.grants.into_iter().map(listed).collect())
+    }
+}
+
+/// Leaves out a resource that is between two holders.
+fn held(locks: Vec<Lock>) -> Vec<ListedGrant> {
+    let listed = |lock: Lock| {
+        Some(ListedGrant {
+            grant: lock.grant?,
+            queue: Some(lock.queue),
+        })
+    };
+    locks.into_iter().filter_map(listed).collect()
+}
+
+fn nothing_found(args: &Args) -> String {
+    let state = if args.contended {
+        "has waiters"
+    } else {
+        "is held"
+    };
+    match args.prefix.as_str() {
+        "" => format!("Nothing {state}."),
+        prefix => format!("Nothing that begins with {} {state}.", quote(prefix)),
+    }
+}
+
+fn header() -> [String; 5] {
+    ["RESOURCE", "TOKEN", "LEFT", "QUEUE", "HOLDER"].map(str::to_owned)
+}
+
+impl ListedGrant {
+    fn cells(&self) -> [String; 5] {
+        let queue = self.queue.map(|queue| queue.to_string());
+        [
+            self.grant.resource.to_string(),
+            self.grant.token.to_string(),
+            duration::human(self.grant.remaining),
+            queue.unwrap_or_else(|| "?".to_owned()),
+            self.grant.holder.to_string(),
+        ]
+    }
+
+    fn json(&self) -> ListedJson<'_> {
+        ListedJson {
+            grant: GrantJson::new(&self.grant),
+            queue: self.queue,
+        }
+    }
+}
+
+fn fit_columns(grants: &[ListedGrant]) -> Columns<5> {
+    let rows = grants.iter().map(ListedGrant::cells);
+    let rows: Vec<_> = [header()].into_iter().chain(rows).collect();
+    let (left, right) = (Align::Left, Align::Right);
+    Columns::fit([left, right, right, right, left], &rows)
+}
