@@ -83,13 +83,13 @@ pub(crate) async fn run(args: Args, caller: Caller) -> exit::CommandResult {
         (OutputFormat::Json, 0) => writeln!(stdout, "{{\"grants\":[]}}")?,
         (OutputFormat::Json, _) => writeln!(stdout, "]}}")?,
         (OutputFormat::Human, 0) => writeln!(stdout, "{}", nothing_found(&args))?,
+        (OutputFormat::Human, _) if pages.is_old_cluster => writeln!(
+            stdout,
+            "\nThe node or its leader is too old to list the lengths of queues."
+        )?,
         (OutputFormat::Human, _) => {}
     }
     stdout.flush()?;
-    if pages.is_old_cluster && count > 0 && caller.output == OutputFormat::Human {
-        let note = "The node or its leader is too old to list the lengths of queues.";
-        writeln!(console::stderr(), "{note}")?;
-    }
     Ok(())
 }
 

@@ -80,8 +80,8 @@ async fn commands_say_what_an_old_node_lacks() {
         async |args: &[&str]| fencepost(&[args, &["--endpoints", &node.address]].concat()).await;
     let list = run(&["list"]).await;
     assert_eq!(list.code, Some(0), "{}", list.stderr);
-    assert!(list.stdout.ends_with(" ?  me\n"), "{}", list.stdout);
-    assert!(list.stderr.contains("too old"), "{}", list.stderr);
+    let end = " ?  me\n\nThe node or its leader is too old";
+    assert!(list.stdout.contains(end), "{}", list.stdout);
     let inspected = run(&["inspect", "jobs"]).await.stdout;
     assert!(
         inspected.contains("since     2023-11-14T22:13:20.000Z\n"),
