@@ -3,7 +3,7 @@
 use crate::fencepost;
 
 /// The commands that connect to a cluster.
-const CLUSTER_COMMANDS: [&str; 14] = [
+const CLUSTER_COMMANDS: [&str; 15] = [
     "acquire",
     "hold",
     "renew",
