@@ -119,6 +119,13 @@ impl HeldLock {
         self.state().lost().cloned().map_or(Ok(()), Err)
     }
 
+    /// Why the last renewal failed; `None` if none has failed since the last one that succeeded. Use it to explain
+    /// why the lease is [running out](Self::running_out). After a loss, this is [`LockLost::cause`].
+    #[must_use]
+    pub fn renewal_error(&self) -> Option<Arc<Error>> {
+        self.state().cause().cloned()
+    }
+
     fn state(&self) -> LeaseState {
         self.lease.state(self.client.now())
     }

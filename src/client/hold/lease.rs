@@ -49,6 +49,14 @@ impl LeaseState {
         self.lost.as_ref()
     }
 
+    /// The last failed renewal since the grant or the last acknowledged renewal.
+    pub(super) fn cause(&self) -> Option<&Arc<Error>> {
+        self.lost
+            .as_ref()
+            .map_or(&self.cause, |lost| &lost.cause)
+            .as_ref()
+    }
+
     /// When the grant or the last acknowledged renewal was sent; `None` if that is not known.
     fn start(&self) -> Option<BootInstant> {
         self.safe_until.map(|until| until.minus(self.lease))
