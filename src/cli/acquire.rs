@@ -14,7 +14,7 @@ use super::caller::{Caller, NextStep};
 use super::exit::{self, Failure, REFUSED};
 use super::grant_notes::GrantNotes;
 use super::holder;
-use super::queue::QueuedAcquire;
+use super::queue::{self, HolderJson, QueuedAcquire};
 use super::shell::quote;
 use super::{connection::OutputFormat, console, duration, take_over};
 
@@ -102,7 +102,7 @@ pub(crate) async fn run(args: Args, caller: Caller) -> exit::CommandResult {
         AcquireOutcome::Granted(grant) => granted(&args, &caller, &holder, grant).await,
         AcquireOutcome::HeldByOther(held) => refuse_held(&args, &caller, &held),
         AcquireOutcome::Ended(ended) => refuse_ended(&args, &caller, &ended),
-        AcquireOutcome::LeftQueue(how) => refuse_left(&args, &caller, how),
+        AcquireOutcome::LeftQueue(how) => refuse_left(&args, &caller, how).await,
     }
 }
 
@@ -240,12 +240,17 @@ fn refuse_ended(args: &Args, caller: &Caller, ended: &EndedGrant) -> exit::Comma
     caller.refuse(failure, &EndedJson::new(args.resource.as_str(), ended))
 }
 
-fn refuse_left(args: &Args, caller: &Caller, how: LeftHow) -> exit::CommandResult {
+async fn refuse_left(args: &Args, caller: &Caller, how: LeftHow) -> exit::CommandResult {
     let resource = quote(args.resource.as_str());
     let waited = duration::human(args.wait.unwrap_or_default());
+    let grant = match how {
+        LeftHow::WaitedOut => queue::find_holder(caller, &args.resource).await,
+        _ => None,
+    };
+    let held_by = queue::held_by(grant.as_ref());
     let (message, hint) = match how {
         LeftHow::WaitedOut => (
-            format!("{resource} was not granted within {waited}"),
+            format!("{resource} was not granted within {waited}{held_by}"),
             format!("`fencepost inspect {resource}` shows the holder and the length of the queue."),
         ),
         LeftHow::Withdrawn => (
@@ -263,7 +268,7 @@ fn refuse_left(args: &Args, caller: &Caller, how: LeftHow) -> exit::CommandResul
                 .to_owned(),
         ),
     };
-    let json = LeftJson::new(args.resource.as_str(), how);
+    let json = LeftJson::new(args.resource.as_str(), how, grant.as_ref());
     caller.refuse(Failure::new(REFUSED, message).hint(hint), &json)
 }
 
@@ -320,14 +325,21 @@ pub(super) struct LeftJson<'a> {
     outcome: &'static str,
     resource: &'a str,
     how: &'static str,
+    #[serde(flatten)]
+    holder: HolderJson,
 }
 
 impl<'a> LeftJson<'a> {
-    pub(super) fn new(resource: &'a str, how: LeftHow) -> Self {
+    pub(super) fn new(
+        resource: &'a str,
+        how: LeftHow,
+        grant: Option<&fencepost::LiveGrant>,
+    ) -> Self {
         Self {
             outcome: "left",
             resource,
             how: how.as_str(),
+            holder: HolderJson::new(grant),
         }
     }
 }

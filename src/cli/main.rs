@@ -34,6 +34,7 @@ mod guard;
 mod history;
 mod hold;
 mod holder;
+mod ignored_signals;
 mod inspect;
 mod job;
 mod lenient;

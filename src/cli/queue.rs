@@ -1,13 +1,16 @@
-//! Waits in the queue of a resource. Prints the position on a terminal, and leaves the queue on a signal.
+//! Waits in the queue of a resource. Prints the position on a terminal, leaves the queue on a signal, and finds the
+//! holder if the wait was in vain.
 
 use std::convert::Infallible;
 use std::io::{self, IsTerminal, Write};
 use std::time::Duration;
 
-use fencepost::{AcquireOutcome, AcquireRequest, Error};
+use fencepost::{AcquireOutcome, AcquireRequest, Error, LiveGrant};
 use fencepost_core::grant::Ttl;
 use fencepost_core::resource::{Holder, ResourceName};
+use serde::Serialize;
 
+use super::acquire::millis;
 use super::caller::Caller;
 use super::connection::OutputFormat;
 use super::console;
@@ -17,6 +20,12 @@ use super::shell::quote;
 use super::stop_signals::StopSignals;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
+
+/// How long a command that has given up looks for the holder. The holder is only information.
+const LOOKUP_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// A page for all slots of a semaphore, and its queue lock.
+const SLOTS_PAGE_SIZE: u32 = 100;
 
 pub(super) struct QueuedAcquire<'a> {
     pub(super) caller: &'a Caller,
@@ -51,7 +60,7 @@ impl QueuedAcquire<'_> {
                     }
                 }
                 code = stop.recv() => code,
-                never = print_position(self.caller, self.resource, self.holder), if !self.quiet => {
+                never = print_position(self.caller, std::slice::from_ref(self.resource), self.holder), if !self.quiet => {
                     match never {}
                 }
             };
@@ -80,10 +89,11 @@ impl QueuedAcquire<'_> {
     }
 }
 
-/// Prints the position of `holder` in the queue whenever it changes, if a person reads the messages.
+/// Prints the position of `holder` whenever it changes, if a person reads the messages. The holder waits for one of
+/// `resources` at a time.
 pub(super) async fn print_position(
     caller: &Caller,
-    resource: &ResourceName,
+    resources: &[ResourceName],
     holder: &Holder,
 ) -> Infallible {
     if !is_interactive(caller) {
@@ -92,20 +102,87 @@ pub(super) async fn print_position(
     let mut last = None;
     loop {
         tokio::time::sleep(POLL_INTERVAL).await;
-        // The position is only information, so errors are ignored.
-        let Ok(inspection) = caller.client.position(resource, holder).await else {
-            continue;
-        };
-        if let Some(position) = inspection.position
-            && last.replace(position) != Some(position)
-        {
-            let (name, queue) = (quote(resource.as_str()), inspection.queue);
-            let grant = inspection.grant;
-            let held_by = grant.map(|grant| format!(", held by {}", grant.holder));
-            let held_by = held_by.unwrap_or_default();
+        let awaited = last.map(|(resource, _)| resource);
+        let others = resources.iter().filter(|other| Some(*other) != awaited);
+        for resource in awaited.into_iter().chain(others) {
+            // The position is only information, so errors are ignored.
+            let Ok(inspection) = caller.client.position(resource, holder).await else {
+                break;
+            };
+            let Some(position) = inspection.position else {
+                continue;
+            };
+            if last.replace((resource, position)) != Some((resource, position)) {
+                let (name, queue) = (quote(resource.as_str()), inspection.queue);
+                let grant = inspection.grant;
+                let held_by = grant.map(|grant| format!(", held by {}", grant.holder));
+                let held_by = held_by.unwrap_or_default();
+                print(format_args!(
+                    "Waiting for {name}: position {position} of {queue}{held_by}."
+                ));
+            }
+            break;
+        }
+    }
+}
+
+/// Prints once who has the slots of the semaphore `name`, if a person reads the messages.
+pub(super) async fn print_slot_holders(caller: &Caller, name: &ResourceName) -> Infallible {
+    while is_interactive(caller) {
+        tokio::time::sleep(POLL_INTERVAL).await;
+        let grants = find_slot_holders(caller, name).await;
+        let holders: Vec<_> = grants.iter().map(|grant| grant.holder.as_str()).collect();
+        if !holders.is_empty() {
+            let (name, holders) = (quote(name.as_str()), holders.join(", "));
             print(format_args!(
-                "Waiting for {name}: position {position} of {queue}{held_by}."
+                "Waiting for a slot of {name}, held by {holders}."
             ));
+            break;
+        }
+    }
+    std::future::pending().await
+}
+
+/// Returns the current grant of `resource`; `None` if it is free, or if the cluster does not say so in time.
+pub(super) async fn find_holder(caller: &Caller, resource: &ResourceName) -> Option<LiveGrant> {
+    let inspection = tokio::time::timeout(LOOKUP_TIMEOUT, caller.client.inspect(resource));
+    inspection.await.ok()?.ok()?.grant
+}
+
+/// As [`find_holder`], for the slots of the semaphore `name`.
+pub(super) async fn find_slot_holders(caller: &Caller, name: &ResourceName) -> Vec<LiveGrant> {
+    let prefix = format!("{}/slots/", name.as_str());
+    let page = caller.client.list(&prefix, SLOTS_PAGE_SIZE, None);
+    let Ok(Ok(page)) = tokio::time::timeout(LOOKUP_TIMEOUT, page).await else {
+        return Vec::new();
+    };
+    let is_slot = |grant: &LiveGrant| {
+        let number = grant.resource.as_str().strip_prefix(&prefix);
+        number.is_some_and(|number| number.parse::<u32>().is_ok())
+    };
+    page.grants.into_iter().filter(is_slot).collect()
+}
+
+/// The end of a message that names the holder, if it is known.
+pub(super) fn held_by(grant: Option<&LiveGrant>) -> String {
+    let text = grant.map(|grant| format!(": it is held by {}", grant.holder));
+    text.unwrap_or_default()
+}
+
+/// The fields that name a holder. They are null if it is not known.
+#[derive(Serialize)]
+pub(super) struct HolderJson {
+    held_by: Option<String>,
+    token: Option<String>,
+    remaining_ms: Option<u64>,
+}
+
+impl HolderJson {
+    pub(super) fn new(grant: Option<&LiveGrant>) -> Self {
+        Self {
+            held_by: grant.map(|grant| grant.holder.as_str().to_owned()),
+            token: grant.map(|grant| grant.token.to_string()),
+            remaining_ms: grant.map(|grant| millis(grant.remaining)),
         }
     }
 }

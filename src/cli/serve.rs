@@ -206,7 +206,7 @@ fn signals() -> io::Result<impl Future<Output = ()>> {
     use tokio::signal::unix::{SignalKind, signal};
     let mut terminate = signal(SignalKind::terminate())?;
     let mut interrupt = signal(SignalKind::interrupt())?;
-    let mut hangup = match is_sighup_ignored() {
+    let mut hangup = match super::ignored_signals::is_ignored(rustix::process::Signal::HUP) {
         true => None,
         false => Some(signal(SignalKind::hangup())?),
     };
@@ -235,16 +235,6 @@ async fn recv(signal: &mut Option<tokio::signal::unix::Signal>) {
         }
         None => std::future::pending().await,
     }
-}
-
-/// Whether SIGHUP was ignored at the start of this process, as nohup does. Installing a handler would undo
-/// that. If the system does not say, the answer is no.
-fn is_sighup_ignored() -> bool {
-    let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
-    let mask = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
-    let mask = mask.and_then(|mask| u64::from_str_radix(mask.trim(), 16).ok());
-    // Bit n is signal n + 1. SIGHUP is signal 1.
-    mask.is_some_and(|mask| mask & 1 == 1)
 }
 
 #[expect(

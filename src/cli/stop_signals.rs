@@ -4,11 +4,14 @@ use std::io;
 
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
+use super::ignored_signals::is_ignored;
+
 /// Receives stop signals. It records them from its creation on, so that none is missed between two waits.
 pub(crate) struct StopSignals {
     interrupt: Signal,
     terminate: Signal,
-    hangup: Signal,
+    /// `None` below `nohup`.
+    hangup: Option<Signal>,
 }
 
 impl StopSignals {
@@ -17,7 +20,10 @@ impl StopSignals {
         Ok(Self {
             interrupt: signal(SignalKind::interrupt())?,
             terminate: signal(SignalKind::terminate())?,
-            hangup: signal(SignalKind::hangup())?,
+            hangup: match is_ignored(rustix::process::Signal::HUP) {
+                true => None,
+                false => Some(signal(SignalKind::hangup())?),
+            },
         })
     }
 
@@ -26,7 +32,7 @@ impl StopSignals {
         tokio::select! {
             _ = self.interrupt.recv() => 128 + 2,
             _ = self.terminate.recv() => 128 + 15,
-            _ = self.hangup.recv() => 128 + 1,
+            Some(()) = async { self.hangup.as_mut()?.recv().await } => 128 + 1,
         }
     }
 }

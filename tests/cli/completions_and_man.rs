@@ -54,7 +54,7 @@ async fn each_command_has_a_manual_page() {
     let synopsis = synopsis.unwrap().replace("\\fB", "").replace("\\fR", "");
     assert_eq!(
         synopsis.replace('\\', ""),
-        "fencepost hold [OPTIONS] <RESOURCE> -- <COMMAND>..."
+        "fencepost hold [OPTIONS] <RESOURCE>... -- <COMMAND>..."
     );
     let root = fencepost(&["man"]).await;
     assert!(root.stdout.contains(".TH fencepost"), "{}", root.stdout);

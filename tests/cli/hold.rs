@@ -2,29 +2,38 @@
 //! lease.
 
 use std::os::unix::process::ExitStatusExt as _;
-use std::path::Path;
+use std::{path::Path, process::Command};
 
 use fencepost_proto::failure::{Failure, Reason};
-use fencepost_proto::v1::EndedHow;
+use fencepost_proto::v1::{EndedHow, LeftHow};
 use fencepost_testing::{
-    binary::{clean_command, fencepost},
-    fake::{Action, FakeNode},
+    binary::{self, clean_command, fencepost},
+    fake::{Action, FakeNode, grant, unused_address},
     running::{Running, processes_naming, wait_until_gone},
-    waiting::wait_until,
+    waiting::{block_until, wait_until},
 };
-use rustix::process::{Pid, Signal, kill_process};
+use rustix::{
+    fs::{Mode, OFlags, open},
+    process::{Pid, Signal, kill_process},
+};
 
 /// The output of a command that runs.
 const UP: &str = "the command is up";
+
+/// The binary below `env OPTION`. A test may itself run with ignored signals, as a background job does.
+pub(crate) fn with_signals(option: &str, arguments: &[&str]) -> Command {
+    let mut command = clean_command("env");
+    command.args([option, binary::path()]).args(arguments);
+    command
+}
 
 /// Runs `fencepost hold jobs OPTIONS -- sh -c SCRIPT`. The script gets the path `marker` as `$1`.
 fn hold(node: &FakeNode, options: &[&str], script: &str, marker: &Path) -> Running {
     let start = ["hold", "jobs", "--endpoints", &node.address];
     let marker = marker.to_str().unwrap();
     let command = ["--", "sh", "-c", script, "sh", marker];
-    Running::start(&mut fencepost(
-        &[&start[..], options, &command[..]].concat(),
-    ))
+    let arguments = [&start[..], options, &command[..]].concat();
+    Running::start(&mut with_signals("--default-signal", &arguments))
 }
 
 async fn node() -> FakeNode {
@@ -49,7 +58,7 @@ fn watchdog_of(hold: &Running) -> Pid {
 }
 
 /// Checks the exit code and returns the output.
-fn expect_code(mut running: Running, code: i32) -> String {
+pub(crate) fn expect_code(mut running: Running, code: i32) -> String {
     let status = running.end();
     assert_eq!(status.code(), Some(code), "{}", running.printed());
     running.printed()
@@ -167,6 +176,20 @@ async fn a_second_signal_ends_the_release() {
     let printed = expect_code(running, 42);
     assert!(start.elapsed().as_secs() < 20, "{:?}", start.elapsed());
     assert!(printed.contains("may stay locked"), "{printed}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_second_hangup_does_not_end_the_release() {
+    let files = tempfile::tempdir().unwrap();
+    let slow = || Action::Slow(std::time::Duration::from_secs(1), Box::new(Action::Answer));
+    let node = FakeNode::start_with("release", slow).await;
+    let script = format!("echo {UP}; exec sleep 60");
+    let mut running = hold(&node, &[], &script, files.path());
+    running.wait_for(UP);
+    running.signal(Signal::HUP);
+    wait_until("the release begins", || node.count("release") > 0).await;
+    running.signal(Signal::HUP);
+    assert_eq!(expect_code(running, 129), format!("{UP}\n"));
 }
 
 /// The parent of such a process has become a daemon, and does not wait for it.
@@ -388,4 +411,163 @@ async fn a_command_survives_failed_renewals_if_a_later_one_succeeds() {
     wait_until("a renewal succeeds", || node.count("renew") >= 4).await;
     std::fs::write(files.path().join("go"), "").unwrap();
     expect_code(running, 8);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_cause_of_failed_renewals_is_printed() {
+    let files = tempfile::tempdir().unwrap();
+    let failure = || Action::Fail(Failure::new(Reason::NoLeader, "the election goes on"));
+    let node = renewing(failure).await;
+    let options = ["--ttl", "3s", "--grace", "1s"];
+    let printed = expect_code(hold(&node, &options, "exec sleep 60", files.path()), 124);
+    let last = printed.lines().last().unwrap();
+    assert!(last.contains("the election goes on"), "{printed}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_wait_in_vain_names_the_holder_if_the_cluster_says_so_in_time() {
+    let files = tempfile::tempdir().unwrap();
+    let node = FakeNode::start(|call, before| match (call, before) {
+        ("acquire", _) => Action::LeaveQueue(LeftHow::WaitedOut),
+        ("inspect", 2..) => Action::NoAnswer,
+        _ => Action::Answer,
+    })
+    .await;
+    node.configure(|node| node.grants = vec![grant("jobs", "ann", 7)]);
+    let give_up = |output| {
+        let options = ["--wait", "1s", "--timeout", "10m", "--output", output];
+        expect_code(hold(&node, &options, "true", files.path()), 123)
+    };
+    let printed = give_up("human");
+    assert!(
+        printed.contains("in time: it is held by ann\n"),
+        "{printed}"
+    );
+    let json: serde_json::Value = serde_json::from_str(&give_up("json")).unwrap();
+    assert_eq!(
+        (&json["held_by"], &json["token"]),
+        (&"ann".into(), &"7".into())
+    );
+    let printed = give_up("human");
+    assert!(
+        printed.contains("did not become free in time\n"),
+        "{printed}"
+    );
+}
+
+/// The bits of the signals 1 to 31 in a line of `/proc/PID/status`. The C library uses the next ones for itself.
+fn signal_set(status: &str, field: &str) -> u64 {
+    let set = status.lines().find_map(|line| line.strip_prefix(field));
+    u64::from_str_radix(set.unwrap().trim(), 16).unwrap() & 0x7fff_ffff
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_command_inherits_ignored_and_blocked_signals() {
+    let node = node().await;
+    let show = ["cat", "/proc/self/status"];
+    let hold = [
+        binary::path(),
+        "hold",
+        "jobs",
+        "--endpoints",
+        &node.address,
+        "--",
+    ];
+    for option in [
+        "--default-signal",
+        "--ignore-signal",
+        "--block-signal=HUP,USR1,CONT",
+    ] {
+        let sets = |wrapper: &[&str]| {
+            let mut command = clean_command("env");
+            command.args([option, "--default-signal=PIPE,CHLD"]);
+            let status = expect_code(Running::start(command.args(wrapper).args(show)), 0);
+            ["SigIgn:", "SigBlk:"].map(|field| signal_set(&status, field))
+        };
+        assert_eq!(sets(&hold), sets(&[]), "{option}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn ignored_signals_are_not_forwarded_and_end_neither_hold_nor_its_watchdog() {
+    let node = node().await;
+    let script = format!("trap 'exit 42' USR2; echo {UP}; while :; do sleep 0.05; done");
+    // The command would die of each signal.
+    let command = ["env", "--default-signal", "sh", "-c", &script];
+    let start = ["hold", "jobs", "--endpoints", &node.address, "--"];
+    let ignore = "--ignore-signal=HUP,INT,QUIT,TERM,USR1";
+    let mut running = Running::start(with_signals(ignore, &start).args(command));
+    running.wait_for(UP);
+    let watchdog = watchdog_of(&running);
+    for signal in [
+        Signal::HUP,
+        Signal::INT,
+        Signal::QUIT,
+        Signal::TERM,
+        Signal::USR1,
+    ] {
+        running.signal(signal);
+        kill_process(watchdog, signal).unwrap();
+    }
+    assert_eq!(watchdog_of(&running), watchdog);
+    running.signal(Signal::USR2);
+    expect_code(running, 42);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_wait_below_nohup_outlasts_the_terminal() {
+    for (command, rest) in [("hold", &["--", "true"][..]), ("acquire", &[])] {
+        let node = FakeNode::start_with("acquire", || Action::Wait).await;
+        let start = [
+            command,
+            "jobs",
+            "--wait",
+            "1m",
+            "--endpoints",
+            &node.address,
+        ];
+        let running = Running::start(with_signals("--ignore-signal=HUP", &start).args(rest));
+        wait_until("the request waits", || node.count("acquire") == 1).await;
+        let status = std::fs::read_to_string(format!("/proc/{}/status", running.pid()));
+        assert_eq!(signal_set(&status.unwrap(), "SigIgn:") & 1, 1, "{command}");
+        running.signal(Signal::HUP);
+        running.signal(Signal::TERM);
+        expect_code(running, 143);
+    }
+}
+
+#[test]
+fn a_signal_ends_the_read_of_a_file_that_hangs() {
+    let files = tempfile::tempdir().unwrap();
+    let pipe = files.path().join("ca.pem");
+    assert!(
+        Command::new("mkfifo")
+            .arg(&pipe)
+            .status()
+            .unwrap()
+            .success()
+    );
+    let arguments = [
+        "hold",
+        "jobs",
+        "--ca",
+        pipe.to_str().unwrap(),
+        "--endpoints",
+        &unused_address(),
+        "--",
+        "true",
+    ];
+    let mut running = Running::start(&mut with_signals("--default-signal", &arguments));
+    let mut writer = None;
+    block_until("hold opens the file", || {
+        writer = open(
+            &pipe,
+            OFlags::WRONLY | OFlags::NONBLOCK | OFlags::CLOEXEC,
+            Mode::empty(),
+        )
+        .ok();
+        writer.is_some()
+    });
+    running.signal(Signal::TERM);
+    assert_eq!(running.end().signal(), Some(Signal::TERM.as_raw()));
 }

@@ -4,14 +4,13 @@ use std::path::Path;
 
 use fencepost::{Client, HeldLock, Inspection, Options};
 use fencepost_testing::{
-    binary::fencepost,
     nodes::Cluster,
     running::{PATIENCE, Running, processes_naming, wait_until_gone},
     waiting::eventually,
 };
 use rustix::process::Signal;
 
-use crate::stable_cluster;
+use crate::{hold::with_signals, stable_cluster};
 
 /// The output of a command that runs.
 const UP: &str = "the command is up";
@@ -24,7 +23,8 @@ fn hold(cluster: &Cluster, more: &[&str], files: &Path) -> Running {
     let endpoints = cluster.endpoints();
     let start = ["hold", "jobs", "--endpoints", &endpoints];
     let command = ["--", "sh", "-c", UNTIL_GO, "sh", files.to_str().unwrap()];
-    Running::start(&mut fencepost(&[&start[..], more, &command[..]].concat()))
+    let arguments = [&start[..], more, &command[..]].concat();
+    Running::start(&mut with_signals("--default-signal", &arguments))
 }
 
 fn client(cluster: &Cluster) -> Client {
@@ -136,7 +136,10 @@ async fn queued_commands_run_one_after_the_other() {
     let mut impatient = hold(&cluster, &["--wait", "200ms"], files[2].path());
     assert_eq!(impatient.end().code(), Some(123), "{}", impatient.printed());
     let output = impatient.printed();
-    assert!(output.contains("did not become free in time"), "{output}");
+    assert!(
+        output.contains("did not become free in time: it is held by "),
+        "{output}"
+    );
 
     let mut interrupted = hold(&cluster, &["--wait", "60s"], files[3].path());
     wait_for_state(&cluster, |found| found.queue == 2).await;

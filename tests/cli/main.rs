@@ -23,6 +23,7 @@ mod help;
 mod history;
 mod hold;
 mod hold_in_cluster;
+mod hold_several;
 mod input_files;
 mod inspect;
 mod lock_services;

@@ -40,12 +40,17 @@ async fn a_queued_grant_is_renewed_immediately() {
 #[tokio::test]
 async fn a_wait_without_a_grant_gives_the_reason_and_code_3() {
     let cases = [
-        (LeftHow::WaitedOut, "waited_out", "not granted within 1m"),
+        (
+            LeftHow::WaitedOut,
+            "waited_out",
+            "not granted within 1m: it is held by ann",
+        ),
         (LeftHow::Withdrawn, "withdrawn", "was withdrawn"),
         (LeftHow::Superseded, "superseded", "replaced this one"),
     ];
     for (how, word, words) in cases {
         let node = node(move |_| Action::LeaveQueue(how)).await;
+        node.configure(|node| node.grants = vec![fencepost_testing::fake::grant("jobs", "ann", 7)]);
         let args = [
             "acquire",
             "jobs",
@@ -59,7 +64,16 @@ async fn a_wait_without_a_grant_gives_the_reason_and_code_3() {
         assert!(run.stderr.contains(words), "{}", run.stderr);
         let run = fencepost(&[&args[..], &["-o", "json"]].concat()).await;
         assert_eq!(run.code, Some(3));
-        let expected = json!({"outcome": "left", "resource": "jobs", "how": word});
+        let expected = match how {
+            LeftHow::WaitedOut => json!({
+                "outcome": "left", "resource": "jobs", "how": word,
+                "held_by": "ann", "token": "7", "remaining_ms": 12_000,
+            }),
+            _ => json!({
+                "outcome": "left", "resource": "jobs", "how": word,
+                "held_by": null, "token": null, "remaining_ms": null,
+            }),
+        };
         assert_eq!(run.json(), expected);
     }
 }

@@ -2,7 +2,7 @@
 
 use std::{ffi::OsString, io, process::ExitStatus, time::Duration};
 
-use fencepost::{Client, HeldLock};
+use fencepost::Client;
 use rustix::{
     io::Errno,
     process::{
@@ -16,6 +16,7 @@ use tokio::{
 
 use super::{
     HELPER, exec,
+    locks::Locks,
     mark::{self, Daemons, Mark},
     orphans,
 };
@@ -41,6 +42,11 @@ pub(super) fn helper_command(arguments: &[&str]) -> io::Result<Command> {
     Ok(command)
 }
 
+/// The id of a child that has not been reaped.
+pub(super) fn pid_of(child: &Child) -> Option<Pid> {
+    Pid::from_raw(i32::try_from(child.id()?).ok()?)
+}
+
 /// The running command, with its process group and the processes that have left the group.
 pub(super) struct CommandProcesses {
     process: Child,
@@ -52,32 +58,25 @@ pub(super) struct CommandProcesses {
 }
 
 impl CommandProcesses {
-    /// Starts `command` with the token of `held` in its environment. The process stops itself before it
-    /// executes the command; see [`wait_until_stopped`](Self::wait_until_stopped).
+    /// Starts `command` with the tokens of `locks` in its environment, and with the signals in `blocked` unblocked. The
+    /// process stops itself before it executes the command; see [`wait_until_stopped`](Self::wait_until_stopped).
     pub(super) fn start(
         command: &[OsString],
         client: &Client,
-        held: &HeldLock,
+        locks: &Locks,
+        blocked: &[Signal],
     ) -> io::Result<Self> {
         orphans::adopt();
-        let sequencer = held.sequencer();
-        let json = serde_json::json!({
-            "issuer": sequencer.issuer.as_str(),
-            "resource": sequencer.resource.as_str(),
-            "token": sequencer.token.to_string(),
-        });
         let mark = Mark(client.unique_holder(None).to_string());
         let parent = std::process::id().to_string();
-        let process = helper_command(&[exec::NAME, "--parent", &parent, "--"])?
-            .args(command)
-            .env("FENCEPOST_RESOURCE", sequencer.resource.as_str())
-            .env("FENCEPOST_TOKEN", sequencer.token.to_string())
-            .env("FENCEPOST_ISSUER", sequencer.issuer.as_str())
-            .env("FENCEPOST_SEQUENCER", json.to_string())
-            .env(Mark::VARIABLE, &mark.0)
-            .spawn()?;
-        let pid = process.id().and_then(|id| i32::try_from(id).ok());
-        let group = pid.and_then(Pid::from_raw);
+        let mut helper = helper_command(&[exec::NAME, "--parent", &parent])?;
+        for signal in blocked {
+            helper.arg(format!("--unblock={}", signal.as_raw()));
+        }
+        helper.arg("--").args(command).env(Mark::VARIABLE, &mark.0);
+        locks.export(&mut helper);
+        let process = helper.spawn()?;
+        let group = pid_of(&process);
         let group = group.ok_or_else(|| io::Error::other("the command has no process id"))?;
         Ok(Self {
             process,

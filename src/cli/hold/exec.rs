@@ -4,9 +4,12 @@ use std::{ffi::OsString, io, os::unix::process::CommandExt as _, process::Comman
 
 use rustix::process::{Signal, getpid, kill_process};
 
-use super::super::{
-    exit::{self, COMMAND_NOT_FOUND, COMMAND_NOT_RUNNABLE, Failure, HOLD_FAILED},
-    parent_death,
+use super::{
+    super::{
+        exit::{self, COMMAND_NOT_FOUND, COMMAND_NOT_RUNNABLE, Failure, HOLD_FAILED},
+        parent_death,
+    },
+    blocked_signals,
 };
 
 pub(super) const NAME: &str = "exec";
@@ -16,6 +19,9 @@ pub(crate) struct Args {
     /// The process that started this one.
     #[arg(long)]
     pub(super) parent: u32,
+    /// The numbers of the signals that the parent has blocked for itself.
+    #[arg(long)]
+    pub(super) unblock: Vec<i32>,
     /// The command and its arguments.
     #[arg(last = true, required = true)]
     pub(super) command: Vec<OsString>,
@@ -34,6 +40,9 @@ pub(super) fn run(args: &Args) -> exit::CommandResult {
     let Some((program, arguments)) = args.command.split_first() else {
         return Err(Failure::silent(COMMAND_NOT_FOUND));
     };
+    let numbers = args.unblock.iter().copied();
+    let blocked: Vec<_> = numbers.filter_map(Signal::from_named_raw).collect();
+    blocked_signals::unblock(&blocked)?;
     let error = Command::new(program).args(arguments).exec();
     let code = match error.kind() {
         io::ErrorKind::NotFound => COMMAND_NOT_FOUND,

@@ -4,6 +4,9 @@
 use std::{fmt, time::Duration};
 
 use fencepost::{AcquiredGrant, Change, Client, Cursor, WatchOptions, grant::EndedHow};
+use futures_util::future::select_all;
+
+use super::locks::Locks;
 
 /// The delay after a failure of the watch.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
@@ -30,8 +33,15 @@ impl fmt::Display for GrantEnd {
     }
 }
 
+/// Completes when the grant of any lock has ended.
+pub(super) async fn wait_for_any_end(client: Client, locks: &Locks) -> GrantEnd {
+    let grants = locks.all().iter().map(|lock| lock.grant().clone());
+    let ends = grants.map(|grant| Box::pin(wait_for_end(client.clone(), grant)));
+    select_all(ends).await.0
+}
+
 /// Watches the resource until the grant has ended.
-pub(super) async fn wait_for_end(client: Client, grant: AcquiredGrant) -> GrantEnd {
+async fn wait_for_end(client: Client, grant: AcquiredGrant) -> GrantEnd {
     // The watch begins at the log entry of the grant, so it misses no event. If this is no longer possible, it
     // begins now.
     let mut start = client.cluster_id().map(|cluster| Cursor {

@@ -1,4 +1,4 @@
-//! What happens to the lease after the command has ended.
+//! What happens to a lease after the command has ended.
 
 use std::{mem::ManuallyDrop, time::Duration};
 

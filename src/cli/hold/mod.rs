@@ -1,44 +1,47 @@
-//! `fencepost hold`: runs a command while holding a resource.
+//! `fencepost hold`: runs a command while holding a resource, several, or a slot of a semaphore.
 //!
 //! Three processes take part. This process acquires, renews and waits. The command runs in its own process
 //! group; Linux kills it when this process ends ([`exec`]), and this process ends the whole group before
 //! the lease can pass to another holder. The [`watchdog`] does the same if this process is stopped or killed:
-//! it knows the deadline of the lease, and notices immediately when this process exits.
+//! it knows the deadline of the lease, and notices immediately when this process exits. On a terminal, a
+//! fourth process helps with [`job_control`].
 
+mod blocked_signals;
 mod command;
 mod exec;
 mod grant_end;
+mod job_control;
 mod lease_end;
+mod locks;
 mod mark;
 mod orphans;
+mod relay;
+mod request;
 mod signals;
 mod supervisor;
 mod terminal;
 mod watchdog;
 
-use std::{cell::Cell, ffi::OsString, io::Write as _, time::Duration};
+use std::{ffi::OsString, io::Write as _, time::Duration};
 
-use fencepost::{Client, HeldBy, HeldLock, HoldError};
+use fencepost::Client;
 use fencepost_core::{
-    grant::{LeftHow, Ttl},
+    grant::Ttl,
     resource::{Holder, ResourceName},
     slew::{Slew, SlewDetector},
 };
-use signals::ForwardedSignals;
+use futures_util::future::join_all;
+use rustix::process::Signal;
+use signals::Signals;
+use terminal::Terminal;
 
 use super::{
-    acquire::{HeldJson, LeftJson},
-    caller::{self, Caller, NextStep},
+    caller::{self, Caller},
     connection, console, duration,
     exit::{self, Failure, HOLD_FAILED, HOLD_UNAVAILABLE, NOT_HELD},
-    queue::print_position,
-    shell::quote,
 };
 
-/// The delay before another attempt if the outcome of the first one is unknown.
-const RETRY_DELAY: Duration = Duration::from_secs(1);
-
-/// The name of the hidden command that runs the other two processes.
+/// The name of the hidden command that runs the other processes.
 pub(super) const HELPER: &str = "hold-helper";
 
 const AFTER_HELP: &str = "\
@@ -47,11 +50,17 @@ command gets FENCEPOST_RESOURCE, FENCEPOST_TOKEN and FENCEPOST_ISSUER in its env
 JSON in FENCEPOST_SEQUENCER. It should send the token with every write: only a guard at the resource can \
 stop a late write.
 
+With several resources, the command runs only while it has all of them. It gets a JSON array in \
+FENCEPOST_SEQUENCERS instead of the variables above.
+
+With --slots N, up to N commands run at once. Each holds one of the resources RESOURCE/slots/0 and so on, and \
+its token fences only earlier holders of this slot.
+
 If the lease cannot be renewed, the command gets SIGTERM (--grace before the lease ends) and then SIGKILL, \
 before another holder can acquire the resource. If the lease was revoked, it gets SIGKILL immediately.
 
-fencepost forwards its signals to the command. When the command ends, fencepost also ends the processes that \
-it has left behind, except daemons.
+fencepost forwards its signals to the command, except those that are ignored, as below nohup. When the \
+command ends, fencepost also ends the processes that it has left behind, except daemons.
 
 A job that several machines start at the same time needs --at-least: otherwise a machine whose clock is late \
 runs a short job again.
@@ -65,13 +74,21 @@ Examples:
   fencepost hold nightly-report -- ./run-report
   fencepost hold nightly-report --wait 10m -- ./run-report --fast
   fencepost hold nightly-report --at-least 5m --conflict-exit-code 0 -- ./run-report   # from cron
+  fencepost hold accounts/3 accounts/7 --wait 1m -- ./transfer
+  fencepost hold encoders --slots 3 --wait 1h -- ./encode film.mkv
   fencepost hold db-migration --ttl 10s -- sh -c 'migrate --token \"$FENCEPOST_TOKEN\"'";
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = AFTER_HELP)]
 pub(crate) struct Args {
-    /// Name of the resource, 1 to 160 characters
-    resource: ResourceName,
+    /// Name of the resource, 1 to 160 characters; up to 64 names, followed by `--` and the command
+    #[arg(required = true, value_name = "RESOURCE")]
+    resources: Vec<ResourceName>,
+
+    /// Hold one of N slots of the resource, 1 to 64, so that up to N commands run at once
+    #[arg(long, value_name = "N", conflicts_with = "take_over")]
+    #[arg(value_parser = clap::value_parser!(u32).range(1..=64), allow_negative_numbers = true)]
+    slots: Option<u32>,
 
     /// Name of the holder, to which a random suffix is added, so that commands with the same name exclude each
     /// other [default: user@host:pid]
@@ -122,6 +139,11 @@ impl Args {
         }
     }
 
+    /// The name of the semaphore and the number of its slots, if the command holds a slot.
+    fn semaphore(&self) -> Option<(&ResourceName, u32)> {
+        self.resources.first().zip(self.slots)
+    }
+
     /// The TTL of the lease. It covers `--at-least` from the start, in case this machine crashes.
     fn lease(&self) -> Ttl {
         self.at_least
@@ -139,6 +161,8 @@ pub(crate) struct HelperArgs {
 enum Helper {
     #[command(name = exec::NAME)]
     Exec(exec::Args),
+    #[command(name = relay::NAME)]
+    Relay(relay::Args),
     #[command(name = watchdog::NAME)]
     Watchdog(watchdog::Args),
 }
@@ -153,14 +177,18 @@ pub(super) fn usage_code() -> u8 {
 pub(super) fn run_helper(args: HelperArgs) -> exit::CommandResult {
     match args.helper {
         Helper::Exec(args) => exec::run(&args),
+        Helper::Relay(args) => relay::run(&args),
         Helper::Watchdog(args) => watchdog::run(&args),
     }
 }
 
 pub(super) fn run(args: Args, connection: &connection::Options) -> exit::CommandResult {
-    let command_result = Cell::new(Ok(()));
+    let terminal = Terminal::open();
+    let mut signals = Signals::listen(terminal.as_ref())
+        .map_err(|error| Failure::from(error).map_code(|_| HOLD_FAILED))?;
+    let mut command_result = Ok(());
     let result = caller::run(connection, |caller| async {
-        command_result.set(hold(args, caller).await?);
+        command_result = hold(args, caller, terminal, &mut signals).await?;
         Ok(())
     });
     // The usual codes belong to the command, so earlier errors get other codes.
@@ -172,21 +200,39 @@ pub(super) fn run(args: Args, connection: &connection::Options) -> exit::Command
             other => other,
         })
     })?;
-    command_result.replace(Ok(()))
+    match command_result {
+        Err(failure)
+            if signals.is_interrupted && failure.code() == signals::exit_code(Signal::INT) =>
+        {
+            exit::report(Err(failure.clone()));
+            signals.end_by_interrupt();
+            Err(failure.without_message())
+        }
+        result => result,
+    }
 }
 
 /// Returns the result of the command, or the reason why it did not run.
-async fn hold(args: Args, caller: Caller) -> Result<exit::CommandResult, Failure> {
+async fn hold(
+    args: Args,
+    caller: Caller,
+    terminal: Option<Terminal>,
+    signals: &mut Signals,
+) -> Result<exit::CommandResult, Failure> {
     let grace = grace(&args)?;
-    let mut signals = ForwardedSignals::listen()?;
+    if args.slots.is_some() && args.resources.len() > 1 {
+        let message = format!("--slots needs one resource, not {}", args.resources.len());
+        return Err(Failure::new(HOLD_FAILED, message));
+    }
+    signals.start_recording();
     let result = tokio::select! {
         biased;
         signal = signals.recv_terminating() => Err(signal),
-        acquired = acquire(&args, &caller) => Ok(acquired),
+        acquired = request::acquire(&args, &caller) => Ok(acquired),
     };
-    let held = match result {
+    let locks = match result {
         Ok(acquired) => match acquired? {
-            Ok(held) => held,
+            Ok(locks) => locks,
             Err(refused) => return Ok(Err(refused)),
         },
         Err(signal) => {
@@ -201,7 +247,8 @@ async fn hold(args: Args, caller: Caller) -> Result<exit::CommandResult, Failure
     let client = &caller.client;
     tokio::spawn(SlewDetector::default().run(print_slew));
     let held_since = client.now();
-    let command_result = supervisor::run(&args.command, client, &held, grace, &mut signals).await;
+    let command_result =
+        supervisor::run(&args.command, client, &locks, grace, terminal, signals).await;
     // If the command cannot be run here, another machine can try it immediately.
     let cannot_run = [exit::COMMAND_NOT_RUNNABLE, exit::COMMAND_NOT_FOUND];
     let has_run =
@@ -209,20 +256,21 @@ async fn hold(args: Args, caller: Caller) -> Result<exit::CommandResult, Failure
     let at_least = args.at_least.filter(|_| has_run);
     let at_least = at_least.map_or(Duration::ZERO, Ttl::as_duration);
     let rest = at_least.saturating_sub(client.now().since(held_since));
-    let (resource, remaining) = (held.resource().clone(), held.remaining());
-    let lease_end = async {
-        match command_result {
-            Ok(_) if rest.is_zero() => lease_end::release(held).await,
-            Ok(_) => lease_end::release_after(rest, client, held).await,
-            Err(_) => lease_end::leave(held),
-        }
+    let names = locks.names();
+    let remaining = locks.all().iter().map(|lock| lock.remaining()).max();
+    let end_lease = async |held| match command_result {
+        Ok(_) if rest.is_zero() => lease_end::release(held).await,
+        Ok(_) => lease_end::release_after(rest, client, held).await,
+        Err(_) => lease_end::leave(held),
     };
+    // The last one first, so that the next holder of the first finds the others free.
+    let lease_ends = join_all(locks.into_vec().into_iter().rev().map(&end_lease));
     tokio::select! {
         biased;
-        () = lease_end => {}
+        _ = lease_ends => {}
         () = signals.recv_second_terminating() => print_notice(&format!(
-            "interrupted before {resource} was released: it may stay locked for {}",
-            duration::human(remaining)
+            "interrupted before the release: {names} may stay locked for {}",
+            duration::human(remaining.unwrap_or_default())
         )),
     }
     Ok(command_result.unwrap_or_else(Err))
@@ -239,98 +287,6 @@ fn grace(args: &Args) -> Result<Duration, Failure> {
             let message = format!("--grace must be less than half of the TTL, which is {half}");
             Err(Failure::new(HOLD_FAILED, message))
         }
-    }
-}
-
-/// Acquires the resource. The inner error is a refusal, and has the exit code of `hold`.
-async fn acquire(args: &Args, caller: &Caller) -> Result<Result<HeldLock, Failure>, Failure> {
-    let holder = args.holder(&caller.client);
-    let result = tokio::select! {
-        result = acquire_as(&holder, args, &caller.client) => result,
-        never = print_position(caller, &args.resource, &holder), if args.wait.is_some() => {
-            match never {}
-        }
-    };
-    let refused = match result {
-        Ok(held) => return Ok(Ok(held)),
-        Err(HoldError::HeldByOther { by, .. }) => refuse_held(args, caller, &by),
-        Err(HoldError::LeftQueue { how, .. }) => refuse_queued(args, caller, how),
-        Err(ended @ HoldError::Ended { .. }) => {
-            Failure::new(NOT_HELD, ended).hint("The command did not run.")
-        }
-        Err(HoldError::Failed(error)) => {
-            caller.withdraw_interrupted().await;
-            let next = NextStep::repeat(format!(
-                "The command did not run. If the request takes effect after all, the resource is locked for {}. \
-                 Then try again:",
-                duration::human(args.lease().as_duration())
-            ));
-            return Err(caller.report_error(&error, &next));
-        }
-    };
-    Ok(Err(refused))
-}
-
-/// Acquires the resource as `holder`.
-///
-/// A request whose outcome is unknown may have left a grant, which would make the next `hold` fail or skip its
-/// command. In this case, retries as the same holder, which takes over such a grant, until its lease would have ended.
-async fn acquire_as(holder: &Holder, args: &Args, client: &Client) -> Result<HeldLock, HoldError> {
-    let ttl = args.lease();
-    let hold = client.hold(&args.resource).take_over(holder).ttl(ttl);
-    let first = hold.clone().wait(args.wait.unwrap_or_default());
-    let unknown = match first.await {
-        Err(HoldError::Failed(error)) if error.can_have_had_effect() && error.may_retry() => error,
-        result => return result,
-    };
-    let limit = ttl.as_duration();
-    print_notice(&format!(
-        "the resource may have been granted; trying again for up to {} ({unknown})",
-        duration::human(limit)
-    ));
-    let retries = async {
-        loop {
-            tokio::time::sleep(RETRY_DELAY).await;
-            match hold.clone().await {
-                Err(HoldError::Failed(error)) if error.may_retry() => {}
-                result => return result,
-            }
-        }
-    };
-    let result = tokio::time::timeout(limit, retries).await;
-    result.unwrap_or_else(|_| Err(unknown.into()))
-}
-
-fn refuse_held(args: &Args, caller: &Caller, by: &HeldBy) -> Failure {
-    let resource = quote(args.resource.as_str());
-    let holder = by.holder.as_ref().map(Holder::as_str);
-    let name = holder.unwrap_or("a holder that has released it in the meantime");
-    let failure = Failure::new(NOT_HELD, format_args!("{resource} is held by {name}"))
-        .hint("The command did not run. Use --wait to wait for the resource.");
-    let json = HeldJson::new(args.resource.as_str(), by);
-    conflict(args, caller.refuse(failure, &json))
-}
-
-fn refuse_queued(args: &Args, caller: &Caller, how: LeftHow) -> Failure {
-    let resource = quote(args.resource.as_str());
-    let message = match how {
-        LeftHow::WaitedOut => format!("{resource} did not become free in time"),
-        how => format!("the queued request for {resource} was {how}"),
-    };
-    let failure = Failure::new(NOT_HELD, message).hint("The command did not run.");
-    let refused = caller.refuse(failure, &LeftJson::new(args.resource.as_str(), how));
-    match how {
-        LeftHow::WaitedOut => conflict(args, refused),
-        _ => refused.err().unwrap_or_else(|| Failure::silent(NOT_HELD)),
-    }
-}
-
-/// The failure if another holder has the resource. Scripts that expect this choose its code, and want no message.
-fn conflict(args: &Args, refused: exit::CommandResult) -> Failure {
-    let failure = refused.err().unwrap_or_else(|| Failure::silent(NOT_HELD));
-    match args.conflict_exit_code {
-        Some(code) => failure.map_code(|_| code).without_message(),
-        None => failure,
     }
 }
 

@@ -1,64 +1,110 @@
-//! The signals that `hold` forwards to the command.
+//! The signals that `hold` receives, and how it stops or ends by one of them.
 
-use std::{future::poll_fn, io, task::Poll};
+use std::{
+    collections::VecDeque,
+    io,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+};
 
-use rustix::process::Signal;
-use tokio::signal::unix::{self, SignalKind};
+use rustix::process::{Signal, kill_current_process_group};
+use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
+
+use super::{
+    super::ignored_signals::{is_ignored, is_in_status},
+    blocked_signals::{self, Sender, SignalReader},
+    terminal::Terminal,
+};
 
 /// Signals that end the wait for the resource, before the command runs.
-const TERMINATING: [Signal; 4] = [Signal::INT, Signal::TERM, Signal::HUP, Signal::QUIT];
-const FORWARDED: [Signal; 6] = [
-    Signal::INT,
-    Signal::TERM,
-    Signal::HUP,
-    Signal::QUIT,
-    Signal::USR1,
-    Signal::USR2,
-];
+pub(super) const TERMINATING: [Signal; 4] = [Signal::INT, Signal::TERM, Signal::HUP, Signal::QUIT];
+/// Ctrl-Z, and a read or a write by a process group that is not in the foreground.
+const STOPPING: [Signal; 3] = [Signal::TSTP, Signal::TTIN, Signal::TTOU];
 
-/// Receives the forwarded signals. It records them from its creation on, so that none is missed between two
+/// Receives signals, except those that the caller ignores. It records them, so that none is missed between two
 /// waits.
-pub(super) struct ForwardedSignals {
-    streams: Vec<(Signal, unix::Signal)>,
+pub(super) struct Signals {
+    received: UnboundedReceiver<(Signal, Sender)>,
+    is_recording: Arc<AtomicBool>,
+    /// Signals that were taken from `received`, and not yet returned.
+    backlog: VecDeque<(Signal, Sender)>,
+    /// The signals that `hold` has blocked, and that the command must unblock.
+    pub(super) blocked: Vec<Signal>,
     /// A signal arrived that terminates a process by default.
     is_asked_to_end: bool,
+    /// The user has pressed Ctrl-C.
+    pub(super) is_interrupted: bool,
 }
 
-impl ForwardedSignals {
-    /// Installs the handlers. From then on these signals no longer end the process.
-    pub(super) fn listen() -> io::Result<Self> {
-        let listen = |signal: Signal| {
-            unix::signal(SignalKind::from_raw(signal.as_raw())).map(|stream| (signal, stream))
-        };
+impl Signals {
+    /// Call this before any other thread starts. The signals keep their default actions until
+    /// [`start_recording`](Self::start_recording), so that they can end a read of a key file that hangs.
+    pub(super) fn listen(terminal: Option<&Terminal>) -> io::Result<Self> {
+        let mut signals = [&TERMINATING[..], &[Signal::USR1, Signal::USR2]].concat();
+        let mut blocked = Vec::new();
+        if terminal.is_some() {
+            signals.extend(STOPPING);
+            signals.push(Signal::WINCH);
+            // It still continues the process, and then stays pending for `is_continued`.
+            blocked = blocked_signals::block(&[Signal::CONT])?;
+        }
+        signals.retain(|signal| !is_ignored(*signal));
+        blocked.extend(blocked_signals::block(&signals)?);
+        let reader = SignalReader::new(&signals)?;
+        let (queue, received) = unbounded_channel();
+        let is_recording = Arc::new(AtomicBool::new(false));
+        let has_started = Arc::clone(&is_recording);
+        std::thread::Builder::new().spawn(move || {
+            while let Ok((signal, sender)) = reader.read() {
+                // `hold` is a member of the process group that it signals.
+                let is_own = sender == Sender::Process(std::process::id());
+                if !has_started.load(Ordering::SeqCst) {
+                    blocked_signals::take_default_action(signal, || {});
+                } else if !is_own && queue.send((signal, sender)).is_err() {
+                    return;
+                }
+            }
+        })?;
         Ok(Self {
-            streams: FORWARDED
-                .map(listen)
-                .into_iter()
-                .collect::<io::Result<_>>()?,
+            received,
+            is_recording,
+            backlog: VecDeque::new(),
+            blocked,
             is_asked_to_end: false,
+            is_interrupted: false,
         })
     }
 
+    /// From now on, the signals no longer end or stop the process.
+    pub(super) fn start_recording(&self) {
+        self.is_recording.store(true, Ordering::SeqCst);
+    }
+
+    /// Waits for the next signal. This is cancel safe.
     pub(super) async fn recv(&mut self) -> Signal {
-        let signal = poll_fn(|context| {
-            for (signal, stream) in &mut self.streams {
-                if stream.poll_recv(context).is_ready() {
-                    return Poll::Ready(*signal);
-                }
-            }
-            Poll::Pending
-        })
-        .await;
+        let next = match self.backlog.pop_front() {
+            None => self.received.recv().await,
+            next => next,
+        };
+        let Some((signal, sender)) = next else {
+            return std::future::pending().await;
+        };
         self.is_asked_to_end |= TERMINATING.contains(&signal);
+        self.is_interrupted |= (signal, sender) == (Signal::INT, Sender::Terminal);
         signal
     }
 
-    /// Waits for the next signal that terminates a process by default.
+    /// Waits for the next signal that terminates a process by default, while no command runs.
     pub(super) async fn recv_terminating(&mut self) -> Signal {
         loop {
             let signal = self.recv().await;
             if TERMINATING.contains(&signal) {
                 return signal;
+            }
+            if STOPPING.contains(&signal) && is_continued() != Some(true) {
+                self.stop(signal, Scope::Process);
             }
         }
     }
@@ -69,8 +115,45 @@ impl ForwardedSignals {
         if !self.is_asked_to_end {
             self.recv_terminating().await;
         }
-        self.recv_terminating().await;
+        // When a terminal closes, both the shell and the kernel send SIGHUP.
+        while self.recv_terminating().await == Signal::HUP {}
     }
+
+    /// Stops by `signal`, and returns when this process continues.
+    ///
+    /// Returns false if it has not stopped: the kernel does not stop a process group that no shell can continue.
+    pub(super) fn stop(&mut self, signal: Signal, scope: Scope) -> bool {
+        blocked_signals::take_default_action(signal, || {
+            if scope == Scope::Job {
+                let _ = kill_current_process_group(signal);
+            }
+        });
+        // As in the kernel, continuing cancels earlier requests to stop.
+        while let Ok(next) = self.received.try_recv() {
+            self.backlog.push_back(next);
+        }
+        self.backlog
+            .retain(|(signal, _)| !STOPPING.contains(signal));
+        is_continued() != Some(false)
+    }
+
+    /// Ends this process by SIGINT. Only then does a shell end the loop or script that has started it.
+    pub(super) fn end_by_interrupt(&self) {
+        blocked_signals::take_default_action(Signal::INT, || {});
+    }
+}
+
+/// What to stop.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Scope {
+    Process,
+    /// The process group of `hold`, with the rest of its pipeline or script.
+    Job,
+}
+
+/// Whether SIGCONT has arrived after the last signal that stops a process. Only Linux says so.
+pub(super) fn is_continued() -> Option<bool> {
+    is_in_status("ShdPnd:", Signal::CONT)
 }
 
 /// The exit code that shells use for a signal, 128 + its number.

@@ -17,8 +17,10 @@ use super::{
     },
     command::CommandProcesses,
     grant_end::{self, GrantEnd},
+    job_control::JobControl,
+    locks::Locks,
     orphans, print_notice,
-    signals::ForwardedSignals,
+    signals::Signals,
     terminal::Terminal,
     watchdog::Watchdog,
 };
@@ -31,8 +33,8 @@ const WATCHDOG_MARGIN: Duration = Duration::from_millis(50);
 enum CommandEnd {
     /// It exited, or a signal of another process ended it.
     Exited(ExitStatus),
-    /// It was terminated, because the lease could not be renewed.
-    Terminated,
+    /// It was terminated, because a lease could not be renewed, as this text explains.
+    Terminated(String),
     /// It was killed, because the lease was lost for this reason.
     Killed(String),
 }
@@ -43,11 +45,12 @@ enum CommandEnd {
 pub(super) async fn run(
     command: &[OsString],
     client: &Client,
-    held: &HeldLock,
+    locks: &Locks,
     grace: Duration,
-    signals: &mut ForwardedSignals,
+    terminal: Option<Terminal>,
+    signals: &mut Signals,
 ) -> Result<exit::CommandResult, Failure> {
-    let supervisor = Supervisor::start(command, client, held, grace, signals).await;
+    let supervisor = Supervisor::start(command, client, locks, grace, terminal, signals).await;
     let mut supervisor = match supervisor {
         Ok(supervisor) => supervisor,
         Err(error) => return Ok(Err(cannot_run(&error))),
@@ -56,21 +59,18 @@ pub(super) async fn run(
     if !matches!(end, Ok(CommandEnd::Killed(_))) {
         supervisor.end_remaining().await;
     }
-    if let Some(terminal) = &supervisor.terminal {
-        terminal.take_from(supervisor.processes.group);
+    if let Some(job_control) = &supervisor.job_control {
+        job_control.return_terminal();
     }
     supervisor.watchdog.stop().await;
-    let resource = quote(held.resource().as_str());
     if !supervisor.processes.is_empty() {
-        return Err(still_running(&resource, supervisor.processes.group));
+        return Err(still_running(&locks.names(), supervisor.processes.group));
     }
     Ok(match end {
         Ok(CommandEnd::Exited(status)) => exit_status(status),
-        Ok(CommandEnd::Terminated) => Err(Failure::new(
+        Ok(CommandEnd::Terminated(reason)) => Err(Failure::new(
             LEASE_LOST,
-            format_args!(
-                "the command was terminated, because the lease of {resource} could not be renewed"
-            ),
+            format_args!("the command was terminated, because {reason}"),
         )),
         Ok(CommandEnd::Killed(reason)) => Err(Failure::new(
             LEASE_LOST,
@@ -97,9 +97,10 @@ fn still_running(resource: &str, group: Pid) -> Failure {
     .hint("Only root can end processes of other users: run `sudo fencepost hold`, and not `sudo` below it.")
 }
 
-/// The time at which the watchdog kills the command.
-fn watchdog_deadline(held: &HeldLock, safe_until: BootInstant) -> BootInstant {
-    safe_until.minus((held.grant().lease / 40).min(WATCHDOG_MARGIN))
+/// The time at which the watchdog kills the command, if the earliest lease ends at `safe_until`.
+fn watchdog_deadline(locks: &Locks, safe_until: BootInstant) -> BootInstant {
+    let lease = locks.first_to_end().grant().lease;
+    safe_until.minus((lease / 40).min(WATCHDOG_MARGIN))
 }
 
 /// Returns the exit code of the command as the exit code of `hold`.
@@ -118,15 +119,16 @@ fn exit_status(status: ExitStatus) -> exit::CommandResult {
 
 struct Supervisor<'a> {
     processes: CommandProcesses,
-    held: &'a HeldLock,
+    locks: &'a Locks,
     grace: Duration,
     watchdog: Watchdog,
-    signals: &'a mut ForwardedSignals,
-    /// Completes when the cluster has ended the grant.
-    grant_end: Pin<Box<dyn Future<Output = GrantEnd>>>,
+    signals: &'a mut Signals,
+    /// Completes when the cluster has ended a grant.
+    grant_end: Pin<Box<dyn Future<Output = GrantEnd> + 'a>>,
     /// SIGCHLD: a child has exited or was stopped.
     children: unix::Signal,
-    terminal: Option<Terminal>,
+    /// `None` without a terminal.
+    job_control: Option<JobControl<'a>>,
 }
 
 impl<'a> Supervisor<'a> {
@@ -135,16 +137,18 @@ impl<'a> Supervisor<'a> {
     async fn start(
         command: &[OsString],
         client: &Client,
-        held: &'a HeldLock,
+        locks: &'a Locks,
         grace: Duration,
-        signals: &'a mut ForwardedSignals,
+        terminal: Option<Terminal>,
+        signals: &'a mut Signals,
     ) -> io::Result<Self> {
         let mut children = signal(SignalKind::child())?;
-        let mut processes = CommandProcesses::start(command, client, held)?;
-        // If the lease is already lost, the watchdog kills the command immediately.
-        let deadline = held
+        let mut processes = CommandProcesses::start(command, client, locks, &signals.blocked)?;
+        // If a lease is already lost, the watchdog kills the command immediately.
+        let deadline = locks
+            .first_to_end()
             .safe_until()
-            .map_or_else(|| BootClock.now(), |until| watchdog_deadline(held, until));
+            .map_or_else(|| BootClock.now(), |until| watchdog_deadline(locks, until));
         let watchdog = match Watchdog::start(&processes, deadline) {
             Ok(watchdog) => watchdog,
             Err(error) => {
@@ -152,33 +156,31 @@ impl<'a> Supervisor<'a> {
                 return Err(error);
             }
         };
-        let terminal = Terminal::current();
-        if let Some(terminal) = &terminal {
-            terminal.give_to(processes.group);
-        }
+        let job_control = match terminal {
+            Some(terminal) => Some(JobControl::start(terminal, locks, processes.group).await),
+            None => None,
+        };
         if processes.wait_until_stopped(&mut children).await {
             processes.signal(Signal::CONT);
         }
         Ok(Self {
             processes,
-            held,
+            locks,
             grace,
             watchdog,
             signals,
-            grant_end: Box::pin(grant_end::wait_for_end(
-                client.clone(),
-                held.grant().clone(),
-            )),
+            grant_end: Box::pin(grant_end::wait_for_any_end(client.clone(), locks)),
             children,
-            terminal,
+            job_control,
         })
     }
 
     async fn wait(&mut self) -> io::Result<CommandEnd> {
-        let mut lost = std::pin::pin!(self.held.lost());
-        let mut running_out = std::pin::pin!(self.held.running_out(self.grace));
-        // `is_terminating` ends when the lease is renewed after all.
-        let (mut is_terminating, mut was_terminated) = (false, false);
+        let locks = self.locks;
+        let mut lost = std::pin::pin!(locks.lost());
+        let mut running_out = std::pin::pin!(locks.running_out(self.grace));
+        // `is_terminating` ends when the leases are renewed after all.
+        let (mut is_terminating, mut termination_reason) = (false, None);
         let mut known_until = None;
         loop {
             tokio::select! {
@@ -193,69 +195,70 @@ impl<'a> Supervisor<'a> {
                     return Ok(CommandEnd::Killed(end.to_string()));
                 }
                 ended = self.processes.wait() => {
-                    return ended.map(|status| match is_terminating || was_terminated && !status.success() {
-                        true => CommandEnd::Terminated,
-                        false => CommandEnd::Exited(status),
+                    return ended.map(|status| match termination_reason {
+                        Some(reason) if is_terminating || !status.success() => CommandEnd::Terminated(reason),
+                        _ => CommandEnd::Exited(status),
                     });
                 }
-                () = &mut running_out, if !is_terminating => {
-                    (is_terminating, was_terminated) = (true, true);
-                    self.terminate();
+                lock = &mut running_out, if !is_terminating => {
+                    is_terminating = true;
+                    termination_reason = Some(self.terminate(lock));
                 }
-                safe_until = self.held.safe_until_changed(known_until) => {
+                safe_until = locks.deadline_changed(known_until) => {
                     known_until = safe_until;
                     if let Some(safe_until) = safe_until {
                         self.extend_deadline(safe_until).await;
-                        if std::mem::take(&mut is_terminating) {
-                            running_out.set(self.held.running_out(self.grace));
+                        if is_terminating && locks.first_to_end().remaining() > self.grace {
+                            is_terminating = false;
+                            running_out.set(locks.running_out(self.grace));
                         }
                     }
                 }
-                signal = self.signals.recv() => self.processes.signal(signal),
+                signal = self.signals.recv() => match &mut self.job_control {
+                    Some(job_control) => job_control.handle_signal(signal, self.signals),
+                    None => self.processes.signal(signal),
+                },
                 _ = self.children.recv() => self.handle_child_change(),
+                Some(event) = async { Some(self.job_control.as_mut()?.next_event().await) } => {
+                    if let Some(job_control) = &mut self.job_control {
+                        job_control.handle(&event, self.signals);
+                    }
+                }
             }
         }
     }
 
-    fn handle_child_change(&self) {
-        let group = self.processes.group;
-        let children: Vec<_> = self.watchdog.pid().into_iter().chain([group]).collect();
-        orphans::reap(&children);
-        let (Some(terminal), Some(signal)) = (&self.terminal, self.processes.stop_signal()) else {
-            return;
-        };
-        if [Signal::TTIN, Signal::TTOU].contains(&signal) && terminal.is_foreground(group) {
-            // The command used the terminal before it was passed on.
-            terminal.give_to(group);
-        } else {
-            let resource = quote(self.held.resource().as_str());
-            let remaining = duration::human(self.held.remaining());
-            print_notice(&format!(
-                "the command is stopped, and its lease is not renewed: \
-                 {resource} is lost in {remaining} unless the command continues"
-            ));
-            terminal.suspend(group);
-        }
-        // If the lease was lost in the meantime, the command stays stopped until it is killed.
-        if self.held.check().is_ok() {
-            self.processes.signal(Signal::CONT);
+    fn handle_child_change(&mut self) {
+        let relay = self.job_control.as_ref().and_then(JobControl::relay_pid);
+        let children = [Some(self.processes.group), self.watchdog.pid(), relay];
+        orphans::reap(&children.into_iter().flatten().collect::<Vec<_>>());
+        if let Some(job_control) = &mut self.job_control
+            && let Some(signal) = self.processes.stop_signal()
+        {
+            job_control.handle_stop(signal, self.signals);
         }
     }
 
-    fn terminate(&mut self) {
-        let resource = quote(self.held.resource().as_str());
-        let remaining = duration::human(self.held.remaining());
+    /// Asks the command to end, because the lease of `lock` runs out. Returns the reason, for the last message.
+    fn terminate(&mut self, lock: &HeldLock) -> String {
+        let resource = quote(lock.resource().as_str());
+        let remaining = duration::human(lock.remaining());
+        let cause = lock.renewal_error().map_or_else(
+            || "no renewal was answered in time, or this process was paused".to_owned(),
+            |error| error.to_string(),
+        );
         print_notice(&format!(
-            "cannot renew the lease of {resource}, which ends in {remaining}: terminating the command"
+            "cannot renew the lease of {resource}, which ends in {remaining}: terminating the command\n  {cause}"
         ));
         self.processes.include_daemons();
         self.processes.signal(Signal::TERM);
         // A stopped process handles SIGTERM only after SIGCONT.
         self.processes.signal(Signal::CONT);
+        format!("the lease of {resource} could not be renewed: {cause}")
     }
 
     async fn extend_deadline(&mut self, safe_until: BootInstant) {
-        let deadline = watchdog_deadline(self.held, safe_until);
+        let deadline = watchdog_deadline(self.locks, safe_until);
         if self.watchdog.set_deadline(deadline).await.is_ok() {
             return;
         }
@@ -268,11 +271,17 @@ impl<'a> Supervisor<'a> {
 
     /// Ends the processes that the command left behind, before the lease ends.
     async fn end_remaining(&mut self) {
+        let ended = async {
+            if let Some(job_control) = &mut self.job_control {
+                job_control.end_relay(self.signals).await;
+            }
+            self.processes.terminate_remaining(self.grace).await;
+        };
         tokio::select! {
             biased;
-            _ = self.held.lost() => {}
+            _ = self.locks.lost() => {}
             _ = &mut self.grant_end => {}
-            () = self.processes.terminate_remaining(self.grace) => return,
+            () = ended => return,
         }
         self.processes.kill().await;
     }

@@ -1,72 +1,63 @@
-//! Shares the terminal with the command. Only one process group, the foreground group, may read from it.
-//!
-//! The command has its own process group, so that it can be ended together with its children. A shell that
-//! runs `fencepost hold` in the foreground gives the terminal to the group of `hold`. `hold` passes it on to
-//! the command, as a shell does, and takes it back at the end. So Ctrl-C reaches only the command. Ctrl-Z
-//! stops the command first, and then `hold`. A stopped `hold` cannot renew: if this lasts longer than the
-//! lease, the watchdog ends the command.
+//! The controlling terminal. Only one process group, the foreground group, may read from it.
 
-use std::io::{IsTerminal as _, stdin};
-
-use nix::{
-    sys::signal::{SigSet, SigmaskHow, Signal as NixSignal},
-    unistd::getpgrp,
+use std::{
+    io::{IsTerminal as _, stderr, stdin, stdout},
+    os::fd::{AsFd as _, OwnedFd},
 };
+
+use nix::unistd::getpgrp;
 use rustix::{
-    process::{Pid, Signal, kill_current_process_group},
+    fs::{FileType, Mode, OFlags, fstat, open},
+    process::{Pid, Signal, getpid},
     termios::{tcgetpgrp, tcsetpgrp},
 };
 
-/// The terminal, while the group of `hold` or of the command is in the foreground.
+use super::super::ignored_signals::is_ignored;
+
 pub(super) struct Terminal {
-    own: Pid,
+    device: OwnedFd,
+    /// The process group of `hold`.
+    pub(super) job: Pid,
 }
 
 impl Terminal {
-    /// Returns the terminal on standard input, if this process group is in the foreground.
-    pub(super) fn current() -> Option<Self> {
+    /// Opens the terminal of this process, if it has one, wherever its standard streams lead.
+    pub(super) fn open() -> Option<Self> {
         // 0 if the leader of the group is outside of this container.
-        let own = Pid::from_raw(getpgrp().as_raw())?;
-        let is_foreground =
-            stdin().is_terminal() && tcgetpgrp(stdin()).is_ok_and(|group| group == own);
-        is_foreground.then_some(Self { own })
+        let job = Pid::from_raw(getpgrp().as_raw())?;
+        let flags = OFlags::RDONLY | OFlags::CLOEXEC | OFlags::NOCTTY | OFlags::NONBLOCK;
+        let device = match open("/dev/tty", flags, Mode::empty()) {
+            Ok(device) => device,
+            // A chroot may lack this file.
+            Err(_) => stdin().as_fd().try_clone_to_owned().ok()?,
+        };
+        let terminal = Self { device, job };
+        terminal.foreground().map(|_| terminal)
     }
 
-    /// Puts `group` in the foreground, unless the user has put `hold` in the background.
-    pub(super) fn give_to(&self, group: Pid) {
-        self.transfer(self.own, group);
+    /// The foreground group; `None` after a hangup.
+    pub(super) fn foreground(&self) -> Option<Pid> {
+        tcgetpgrp(&self.device).ok()
     }
 
-    /// Puts this process group in the foreground, if `group` is there.
-    pub(super) fn take_from(&self, group: Pid) {
-        self.transfer(group, self.own);
-    }
-
-    /// Whether this process group or `group` is in the foreground.
-    pub(super) fn is_foreground(&self, group: Pid) -> bool {
-        tcgetpgrp(stdin()).is_ok_and(|foreground| foreground == group || foreground == self.own)
-    }
-
-    fn transfer(&self, from: Pid, to: Pid) {
-        if tcgetpgrp(stdin()) != Ok(from) {
-            return;
+    /// Whether the command should get the terminal before it asks for it.
+    pub(super) fn is_for_command(&self) -> bool {
+        // Such a command cannot ask: its read fails. Interactive shells start `$(...)` like this.
+        if is_ignored(Signal::TTIN) {
+            return true;
         }
-        // The kernel stops a background process that changes the foreground group, unless SIGTTOU is blocked.
-        let mut blocked = SigSet::empty();
-        blocked.add(NixSignal::SIGTTOU);
-        let previous_mask = blocked.thread_swap_mask(SigmaskHow::SIG_BLOCK);
-        let _ = tcsetpgrp(stdin(), to);
-        if let Ok(previous_mask) = previous_mask {
-            let _ = previous_mask.thread_set_mask();
-        }
+        let has_pipe = [fstat(stdin()), fstat(stdout()), fstat(stderr())]
+            .into_iter()
+            .flatten()
+            .map(|stat| FileType::from_raw_mode(stat.st_mode))
+            .any(|kind| matches!(kind, FileType::Fifo | FileType::Socket));
+        // The background jobs of scripts and of `xargs` share their group, and have another input.
+        !has_pipe && (stdin().is_terminal() || self.job == getpid())
     }
 
-    /// Stops this process after the command was stopped, so that the shell continues. Returns when this
-    /// process is continued.
-    pub(super) fn suspend(&self, group: Pid) {
-        self.take_from(group);
-        // Stops the whole process group, as Ctrl-Z does.
-        let _ = kill_current_process_group(Signal::TSTP);
-        self.give_to(group);
+    /// Puts `to` in the foreground if `from` is there, and returns whether it did. SIGTTOU must be blocked or ignored,
+    /// or the kernel stops a caller in the background.
+    pub(super) fn transfer(&self, from: Pid, to: Pid) -> bool {
+        self.foreground() == Some(from) && tcsetpgrp(&self.device, to).is_ok()
     }
 }

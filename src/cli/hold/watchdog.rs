@@ -16,7 +16,8 @@ use tokio::{
 };
 
 use super::{
-    super::{caller, exit, stop_signals::StopSignals},
+    super::{caller, exit},
+    blocked_signals,
     command::{self, CommandProcesses, KILL_TIMEOUT},
     mark::{Daemons, Mark},
 };
@@ -42,9 +43,9 @@ pub(crate) struct Args {
 /// Runs the watchdog until the command has ended. Each line on standard input is a new deadline, in
 /// microseconds since the machine started.
 pub(super) fn run(args: &Args) -> exit::CommandResult {
+    // A signal to all fencepost processes must not end or stop the watchdog.
+    blocked_signals::block_all()?;
     caller::runtime()?.block_on(async {
-        // A SIGTERM to all fencepost processes must not end the watchdog first.
-        let _ignored = StopSignals::listen()?;
         let stdin = Receiver::from_owned_fd(io::stdin().as_fd().try_clone_to_owned()?)?;
         if !ended_in_time(args.until, stdin).await
             && let Some(group) = Pid::from_raw(args.group)
@@ -130,8 +131,7 @@ impl Watchdog {
     }
 
     pub(super) fn pid(&self) -> Option<Pid> {
-        let pid = self.process.id().and_then(|id| i32::try_from(id).ok());
-        pid.and_then(Pid::from_raw)
+        command::pid_of(&self.process)
     }
 
     pub(super) async fn set_deadline(&mut self, deadline: BootInstant) -> io::Result<()> {

@@ -1,0 +1,250 @@
+//! Makes two process groups act as one job of the shell.
+//!
+//! The command has its own process group, so that one signal ends all of its processes. The shell knows only the group
+//! of `hold`, which may also contain the rest of a pipeline, or a script. The terminal belongs to one group at a time,
+//! and sends its signals only there. `hold` therefore
+//!
+//! - gives the terminal to the group that needs it. The kernel stops a group that uses the terminal in the background,
+//!   with SIGTTIN or SIGTTOU, and `hold` continues it in the foreground;
+//! - passes Ctrl-C, `Ctrl-\`, hangups and changes of the window's size from either group to the other;
+//! - stops when the command stops, and the reverse. A stopped `hold` cannot renew: if this lasts longer than the lease,
+//!   the watchdog ends the command.
+//!
+//! `docs/command-line.md` lists what still differs from a single group.
+
+use std::{pin::Pin, time::Duration};
+
+use rustix::process::{Pid, Signal, kill_current_process_group, kill_process_group};
+use tokio::time::{Sleep, sleep};
+
+use super::{
+    super::{duration, shell::quote},
+    locks::Locks,
+    print_notice,
+    relay::Relay,
+    signals::{self, Scope, Signals, TERMINATING},
+    terminal::Terminal,
+};
+
+/// The time from a request for the terminal to its transfer. Programs that ask for passwords catch the signal, restore
+/// the terminal, and only then stop themselves. They would miss an earlier SIGCONT.
+const TRANSFER_DELAY: Duration = Duration::from_millis(50);
+
+/// How long the relay may take for its last signals.
+const RELAY_TIMEOUT: Duration = Duration::from_secs(1);
+
+pub(super) enum Event {
+    /// The group of the command has received this signal, and not from `hold`.
+    Relayed(Signal),
+    TransferDue,
+}
+
+pub(super) struct JobControl<'a> {
+    terminal: Terminal,
+    locks: &'a Locks,
+    /// The process group of the command.
+    command: Pid,
+    relay: Option<Relay>,
+    /// The signal by which the command has asked for the terminal.
+    command_request: Option<Signal>,
+    /// The same for other processes in the group of `hold`.
+    neighbor_request: Option<Signal>,
+    transfer_due: Option<Pin<Box<Sleep>>>,
+    /// The command was told to end, because it cannot get the terminal.
+    is_abandoned: bool,
+}
+
+impl<'a> JobControl<'a> {
+    pub(super) async fn start(terminal: Terminal, locks: &'a Locks, command: Pid) -> Self {
+        let relay = match cfg!(target_os = "linux") {
+            // The command can run without it, as on other systems.
+            true => Relay::start(command).await.ok(),
+            false => None,
+        };
+        let control = Self {
+            terminal,
+            locks,
+            command,
+            relay,
+            command_request: None,
+            neighbor_request: None,
+            transfer_due: None,
+            is_abandoned: false,
+        };
+        control.offer_terminal();
+        control
+    }
+
+    pub(super) fn relay_pid(&self) -> Option<Pid> {
+        self.relay.as_ref().and_then(Relay::pid)
+    }
+
+    /// Waits for the next event for [`handle`](Self::handle). This is cancel safe.
+    pub(super) async fn next_event(&mut self) -> Event {
+        tokio::select! {
+            biased;
+            Some(signal) = async { self.relay.as_mut()?.recv().await } => Event::Relayed(signal),
+            Some(()) = async { self.transfer_due.as_mut()?.await; Some(()) } => Event::TransferDue,
+            else => std::future::pending().await,
+        }
+    }
+
+    pub(super) fn handle(&mut self, event: &Event, signals: &mut Signals) {
+        match *event {
+            Event::Relayed(signal) if is_request(signal) => self.request_for_command(signal),
+            Event::Relayed(signal) => pass_to_job(signal, signals),
+            Event::TransferDue => self.transfer(signals),
+        }
+    }
+
+    /// Handles a signal that `hold` has received.
+    pub(super) fn handle_signal(&mut self, signal: Signal, signals: &mut Signals) {
+        if is_request(signal) {
+            self.neighbor_request = Some(signal);
+            self.schedule_transfer();
+        } else if signal != Signal::TSTP {
+            self.signal_command(signal);
+            if TERMINATING.contains(&signal) {
+                // A stopped process handles them only after SIGCONT.
+                self.continue_command();
+            }
+        } else if signals::is_continued() != Some(true) {
+            self.signal_command(signal);
+            self.suspend(signal, Scope::Process, signals);
+        }
+    }
+
+    /// Handles the stop of the command's first process by `signal`.
+    pub(super) fn handle_stop(&mut self, signal: Signal, signals: &mut Signals) {
+        if is_request(signal) {
+            self.request_for_command(signal);
+        } else if self.terminal.foreground() == Some(self.command) {
+            self.suspend(Signal::TSTP, Scope::Job, signals);
+        }
+    }
+
+    /// Passes on the last signals, and ends the relay. Call this before anything else reaps the command's group.
+    pub(super) async fn end_relay(&mut self, signals: &mut Signals) {
+        let Some(mut relay) = self.relay.take() else {
+            return;
+        };
+        relay.end();
+        let last_signals = async {
+            while let Some(signal) = relay.recv().await {
+                if !is_request(signal) {
+                    pass_to_job(signal, signals);
+                }
+            }
+        };
+        let _ = tokio::time::timeout(RELAY_TIMEOUT, last_signals).await;
+    }
+
+    /// Returns the terminal to the group of `hold`, and continues the processes that wait for it there.
+    pub(super) fn return_terminal(&self) {
+        let job = self.terminal.job;
+        let was_taken = self.terminal.transfer(self.command, job);
+        if was_taken || self.neighbor_request.is_some() {
+            let _ = kill_current_process_group(Signal::CONT);
+        }
+    }
+
+    fn offer_terminal(&self) {
+        if self.terminal.is_for_command() {
+            self.terminal.transfer(self.terminal.job, self.command);
+        }
+    }
+
+    fn request_for_command(&mut self, signal: Signal) {
+        self.command_request = Some(signal);
+        self.schedule_transfer();
+    }
+
+    fn schedule_transfer(&mut self) {
+        self.transfer_due
+            .get_or_insert_with(|| Box::pin(sleep(TRANSFER_DELAY)));
+    }
+
+    fn transfer(&mut self, signals: &mut Signals) {
+        self.transfer_due = None;
+        let ours = [self.terminal.job, self.command];
+        let foreground = self.terminal.foreground();
+        let is_background = foreground.is_some_and(|group| !ours.contains(&group));
+        match (self.neighbor_request, self.command_request) {
+            (Some(signal), _) if is_background => {
+                self.signal_command(Signal::TSTP);
+                self.suspend(signal, Scope::Process, signals);
+            }
+            (None, Some(signal)) if is_background => {
+                if !self.suspend(signal, Scope::Job, signals) {
+                    self.abandon();
+                }
+            }
+            (Some(_), command_request) => {
+                self.return_terminal();
+                self.neighbor_request = None;
+                if command_request.is_some() {
+                    self.schedule_transfer();
+                }
+            }
+            (None, Some(_)) => {
+                self.terminal.transfer(self.terminal.job, self.command);
+                self.continue_command();
+            }
+            (None, None) => {}
+        }
+    }
+
+    /// Stops `hold` until the shell continues it, and then continues the command. Returns false if no shell can.
+    fn suspend(&mut self, signal: Signal, scope: Scope, signals: &mut Signals) -> bool {
+        let first_to_end = self.locks.first_to_end();
+        print_notice(&format!(
+            "the command is stopped, and its lease is not renewed: \
+             {} is lost in {} unless the command continues",
+            quote(first_to_end.resource().as_str()),
+            duration::human(first_to_end.remaining())
+        ));
+        self.terminal.transfer(self.command, self.terminal.job);
+        // The shell may be faster, because it does not wait for `hold` if that is part of a script.
+        let is_over = scope == Scope::Process && signals::is_continued() == Some(true);
+        let has_stopped = is_over || signals.stop(signal, scope);
+        self.neighbor_request = None;
+        self.offer_terminal();
+        self.continue_command();
+        has_stopped
+    }
+
+    /// Ends a command that would wait for the terminal, and hold the lock, for ever.
+    fn abandon(&mut self) {
+        if std::mem::replace(&mut self.is_abandoned, true) {
+            return self.signal_command(Signal::KILL);
+        }
+        self.signal_command(Signal::TERM);
+        self.continue_command();
+        print_notice(
+            "the command needs the terminal, but no shell can bring it to the foreground: terminating the command",
+        );
+    }
+
+    fn continue_command(&mut self) {
+        self.command_request = None;
+        // If a lease was lost in the meantime, the command stays stopped until it is killed.
+        if self.locks.are_held() {
+            self.signal_command(Signal::CONT);
+        }
+    }
+
+    fn signal_command(&self, signal: Signal) {
+        // The group may have ended already.
+        let _ = kill_process_group(self.command, signal);
+    }
+}
+
+/// Whether the kernel sends `signal` to a group that needs the terminal.
+fn is_request(signal: Signal) -> bool {
+    [Signal::TTIN, Signal::TTOU].contains(&signal)
+}
+
+fn pass_to_job(signal: Signal, signals: &mut Signals) {
+    signals.is_interrupted |= signal == Signal::INT;
+    let _ = kill_current_process_group(signal);
+}

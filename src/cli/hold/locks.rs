@@ -1,0 +1,116 @@
+//! The locks under which the command runs: one, or several that count as lost when any of them is.
+
+use std::time::Duration;
+
+use fencepost::{BootInstant, HeldLock, LockLost};
+use futures_util::future::select_all;
+use serde_json::{Value, json};
+use tokio::process::Command;
+
+use super::super::shell::quote;
+
+const SINGLE_VARIABLES: [&str; 4] = [
+    "FENCEPOST_RESOURCE",
+    "FENCEPOST_TOKEN",
+    "FENCEPOST_ISSUER",
+    "FENCEPOST_SEQUENCER",
+];
+const SEVERAL_VARIABLE: &str = "FENCEPOST_SEQUENCERS";
+
+pub(super) enum Locks {
+    Single(HeldLock),
+    /// Sorted by resource, and not empty. It has one lock if all names were the same.
+    Several(Vec<HeldLock>),
+}
+
+impl Locks {
+    pub(super) fn all(&self) -> &[HeldLock] {
+        match self {
+            Self::Single(lock) => std::slice::from_ref(lock),
+            Self::Several(locks) => locks,
+        }
+    }
+
+    pub(super) fn into_vec(self) -> Vec<HeldLock> {
+        match self {
+            Self::Single(lock) => vec![lock],
+            Self::Several(locks) => locks,
+        }
+    }
+
+    /// The resources, as a list for messages.
+    pub(super) fn names(&self) -> String {
+        let quoted = |lock: &HeldLock| quote(lock.resource().as_str());
+        let names: Vec<_> = self.all().iter().map(quoted).collect();
+        names.join(", ")
+    }
+
+    /// Puts the tokens into the environment of `command`, and removes those of an outer `hold`.
+    pub(super) fn export(&self, command: &mut Command) {
+        match self {
+            Self::Single(lock) => {
+                let sequencer = lock.sequencer();
+                let values = [
+                    sequencer.resource.as_str().to_owned(),
+                    sequencer.token.to_string(),
+                    sequencer.issuer.as_str().to_owned(),
+                    sequencer_json(lock).to_string(),
+                ];
+                command.envs(SINGLE_VARIABLES.into_iter().zip(values));
+                command.env_remove(SEVERAL_VARIABLE);
+            }
+            Self::Several(locks) => {
+                let sequencers: Value = locks.iter().map(sequencer_json).collect();
+                command.env(SEVERAL_VARIABLE, sequencers.to_string());
+                for name in SINGLE_VARIABLES {
+                    command.env_remove(name);
+                }
+            }
+        }
+    }
+
+    pub(super) fn are_held(&self) -> bool {
+        self.all().iter().all(|lock| lock.check().is_ok())
+    }
+
+    /// The lock with the earliest deadline, or a lost one.
+    pub(super) fn first_to_end(&self) -> &HeldLock {
+        let first = self.all().iter().min_by_key(|lock| lock.safe_until());
+        first.expect("a command has at least one lock")
+    }
+
+    /// Waits until the earliest deadline differs from `known`, and returns it. It is `None` if a lock is lost.
+    pub(super) async fn deadline_changed(&self, known: Option<BootInstant>) -> Option<BootInstant> {
+        loop {
+            let deadlines: Vec<_> = self.all().iter().map(HeldLock::safe_until).collect();
+            let earliest = deadlines.iter().copied().min().flatten();
+            if earliest != known {
+                return earliest;
+            }
+            let locks = self.all().iter().zip(deadlines);
+            select_all(locks.map(|(lock, until)| Box::pin(lock.safe_until_changed(until)))).await;
+        }
+    }
+
+    /// Completes when any lock is lost.
+    pub(super) async fn lost(&self) -> LockLost {
+        let losses = self.all().iter().map(|lock| Box::pin(lock.lost()));
+        select_all(losses).await.0
+    }
+
+    /// Waits until less than `remaining` of any lease is left, and returns its lock.
+    pub(super) async fn running_out(&self, remaining: Duration) -> &HeldLock {
+        let locks = self.all().iter();
+        let waits = locks.map(|lock| Box::pin(lock.running_out(remaining)));
+        &self.all()[select_all(waits).await.1]
+    }
+}
+
+fn sequencer_json(lock: &HeldLock) -> Value {
+    let sequencer = lock.sequencer();
+    json!({
+        "issuer": sequencer.issuer.as_str(),
+        "resource": sequencer.resource.as_str(),
+        "token": sequencer.token.to_string(),
+    })
+}

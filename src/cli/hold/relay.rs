@@ -1,0 +1,110 @@
+//! The relay, a process in the group of the command that reports the signals which the terminal sends to this group.
+//!
+//! Without it, `hold` would learn only of signals that stop the first process of the command. It runs only on Linux,
+//! where it can tell these signals from those that `hold` forwards.
+
+use std::{
+    fs::File,
+    io::{self, Write as _, stdout},
+    os::fd::AsFd as _,
+    process::Stdio,
+};
+
+use rustix::process::{Pid, Signal, kill_process};
+use tokio::{
+    io::AsyncReadExt as _,
+    process::{Child, ChildStdout},
+};
+
+use super::{
+    super::{exit, parent_death},
+    blocked_signals::{self, Sender, SignalReader},
+    command,
+};
+
+pub(super) const NAME: &str = "relay";
+
+const REPORTED: [Signal; 6] = [
+    Signal::HUP,
+    Signal::INT,
+    Signal::QUIT,
+    Signal::TTIN,
+    Signal::TTOU,
+    Signal::WINCH,
+];
+/// Ends the relay. Its number is above those of SIGHUP, SIGINT and SIGQUIT, so that these are reported first.
+const END: Signal = Signal::ALARM;
+const READY: u8 = 0;
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct Args {
+    /// The process that started this one.
+    #[arg(long)]
+    parent: u32,
+}
+
+/// Writes one byte for each signal, its number.
+pub(super) fn run(args: &Args) -> exit::CommandResult {
+    parent_death::kill_with_parent(args.parent)?;
+    blocked_signals::block_all()?;
+    let reader = SignalReader::new(&[&REPORTED[..], &[END]].concat())?;
+    let mut output = File::from(stdout().as_fd().try_clone_to_owned()?);
+    output.write_all(&[READY])?;
+    loop {
+        let (signal, sender) = reader.read()?;
+        match (signal == END, sender == Sender::Process(args.parent)) {
+            (true, true) => return Ok(()),
+            (false, false) => {
+                output.write_all(&[u8::try_from(signal.as_raw()).unwrap_or(READY)])?
+            }
+            _ => {}
+        }
+    }
+}
+
+/// The relay, as a child process of `hold`.
+pub(super) struct Relay {
+    process: Child,
+    output: ChildStdout,
+}
+
+impl Relay {
+    /// Starts the relay in `group`, and waits until it receives signals.
+    pub(super) async fn start(group: Pid) -> io::Result<Self> {
+        let parent = std::process::id().to_string();
+        let mut process = command::helper_command(&[NAME, "--parent", &parent])?
+            .process_group(group.as_raw_nonzero().get())
+            // It is killed and reaped with its group, and its id may then be reused.
+            .kill_on_drop(false)
+            .stdin(Stdio::null())
+            .stdout(Stdio::piped())
+            .stderr(Stdio::null())
+            .spawn()?;
+        let output = process.stdout.take();
+        let mut output = output.ok_or_else(|| io::Error::other("the relay has no output"))?;
+        output.read_u8().await?;
+        Ok(Self { process, output })
+    }
+
+    pub(super) fn pid(&self) -> Option<Pid> {
+        command::pid_of(&self.process)
+    }
+
+    /// Waits for the next signal. Returns `None` when the relay has exited. This is cancel safe.
+    pub(super) async fn recv(&mut self) -> Option<Signal> {
+        let Ok(number) = self.output.read_u8().await else {
+            let _ = self.process.wait().await;
+            return None;
+        };
+        Signal::from_named_raw(number.into())
+    }
+
+    /// Asks the relay to exit after it has reported the signals so far.
+    pub(super) fn end(&self) {
+        if let Some(pid) = self.pid() {
+            let _ = kill_process(pid, END);
+            // SIGSTOP to the group has stopped it too.
+            let _ = kill_process(pid, Signal::CONT);
+        }
+    }
+}

@@ -1,0 +1,202 @@
+//! Acquires what the arguments of `hold` name, and reports a refusal.
+
+use std::time::Duration;
+
+use fencepost::{Client, HeldBy, HoldError};
+use fencepost_core::{
+    grant::LeftHow,
+    resource::{Holder, ResourceName},
+};
+use serde::Serialize;
+
+use super::{
+    super::{
+        acquire::{HeldJson, LeftJson},
+        caller::{Caller, NextStep},
+        duration,
+        exit::{self, Failure, NOT_HELD},
+        queue::{self, HolderJson},
+        shell::quote,
+    },
+    Args,
+    locks::Locks,
+    print_notice,
+};
+
+/// The delay before another attempt if the outcome of the first one is unknown.
+const RETRY_DELAY: Duration = Duration::from_secs(1);
+
+const DID_NOT_RUN: &str = "The command did not run.";
+
+/// Acquires the resources. The inner error is a refusal, and has the exit code of `hold`.
+pub(super) async fn acquire(
+    args: &Args,
+    caller: &Caller,
+) -> Result<Result<Locks, Failure>, Failure> {
+    let holder = args.holder(&caller.client);
+    let result = match args.semaphore() {
+        Some((name, slots)) => tokio::select! {
+            result = acquire_slot(name, slots, args, &caller.client) => result,
+            never = queue::print_slot_holders(caller, name), if args.wait.is_some() => match never {},
+        },
+        None => tokio::select! {
+            result = acquire_as(&holder, args, &caller.client) => result,
+            never = queue::print_position(caller, &args.resources, &holder), if args.wait.is_some() => {
+                match never {}
+            }
+        },
+    };
+    let refused = match result {
+        Ok(locks) => return Ok(Ok(locks)),
+        Err(HoldError::HeldByOther { resource, by }) => refuse_held(args, caller, &resource, &by),
+        Err(HoldError::LeftQueue { resource, how }) => {
+            refuse_queued(args, caller, &resource, how).await
+        }
+        Err(ended @ HoldError::Ended { .. }) => Failure::new(NOT_HELD, ended).hint(DID_NOT_RUN),
+        Err(HoldError::Failed(error)) => {
+            caller.withdraw_interrupted().await;
+            let next = NextStep::repeat(format!(
+                "{DID_NOT_RUN} If the request takes effect after all, the resource is locked for {}. Then try again:",
+                duration::human(args.lease().as_duration())
+            ));
+            return Err(caller.report_error(&error, &next));
+        }
+    };
+    Ok(Err(refused))
+}
+
+async fn acquire_slot(
+    name: &ResourceName,
+    slots: u32,
+    args: &Args,
+    client: &Client,
+) -> Result<Locks, HoldError> {
+    let mut hold = client.hold_slot(name, slots).ttl(args.lease());
+    if let Some(holder) = &args.holder {
+        hold = hold.named(holder);
+    }
+    let hold = hold.on_excess_slot(move |slot| {
+        print_notice(&format!(
+            "{} is held, so another client uses more than --slots {slots}: the largest number is the limit",
+            quote(slot.as_str())
+        ));
+    });
+    let wait = args.wait.unwrap_or_default();
+    hold.wait(wait).await.map(Locks::Single)
+}
+
+/// Acquires the resources as `holder`.
+///
+/// A request whose outcome is unknown may have left a grant, which would make the next `hold` fail or skip its
+/// command. In this case, retries as the same holder, which takes over such a grant, until its lease would have ended.
+async fn acquire_as(holder: &Holder, args: &Args, client: &Client) -> Result<Locks, HoldError> {
+    let ttl = args.lease();
+    let attempt = async |wait| match args.resources.as_slice() {
+        [resource] => {
+            let hold = client.hold(resource).take_over(holder).ttl(ttl);
+            hold.wait(wait).await.map(Locks::Single)
+        }
+        resources => {
+            let hold = client.hold_all(resources).take_over(holder).ttl(ttl);
+            Ok(Locks::Several(hold.wait(wait).await?.into_locks()))
+        }
+    };
+    let unknown = match attempt(args.wait.unwrap_or_default()).await {
+        Err(HoldError::Failed(error)) if error.can_have_had_effect() && error.may_retry() => error,
+        result => return result,
+    };
+    let limit = ttl.as_duration();
+    print_notice(&format!(
+        "the resource may have been granted; trying again for up to {} ({unknown})",
+        duration::human(limit)
+    ));
+    let retries = async {
+        loop {
+            tokio::time::sleep(RETRY_DELAY).await;
+            match attempt(Duration::ZERO).await {
+                Err(HoldError::Failed(error)) if error.may_retry() => {}
+                result => return result,
+            }
+        }
+    };
+    let result = tokio::time::timeout(limit, retries).await;
+    result.unwrap_or_else(|_| Err(unknown.into()))
+}
+
+fn refuse_held(args: &Args, caller: &Caller, resource: &ResourceName, by: &HeldBy) -> Failure {
+    let holder = by.holder.as_ref().map(Holder::as_str);
+    let holder = holder.unwrap_or("a holder that has released it in the meantime");
+    let held = format!("{} is held by {holder}", quote(resource.as_str()));
+    let (message, wanted) = match args.semaphore() {
+        Some((name, _)) => {
+            let name = quote(name.as_str());
+            (format!("no slot of {name} is available: {held}"), "a slot")
+        }
+        None => (held, "the resource"),
+    };
+    let failure = Failure::new(NOT_HELD, message).hint(format_args!(
+        "{DID_NOT_RUN} Use --wait to wait for {wanted}."
+    ));
+    let json = HeldJson::new(resource.as_str(), by);
+    conflict(args, caller.refuse(failure, &json))
+}
+
+async fn refuse_queued(
+    args: &Args,
+    caller: &Caller,
+    resource: &ResourceName,
+    how: LeftHow,
+) -> Failure {
+    let name = quote(resource.as_str());
+    let left = |holder| LeftJson::new(resource.as_str(), how, holder);
+    if how != LeftHow::WaitedOut {
+        let message = format!("the queued request for {name} was {how}");
+        let refused = caller.refuse(
+            Failure::new(NOT_HELD, message).hint(DID_NOT_RUN),
+            &left(None),
+        );
+        return refused.err().unwrap_or_else(|| Failure::silent(NOT_HELD));
+    }
+    if args.slots.is_none() {
+        let holder = queue::find_holder(caller, resource).await;
+        let held_by = queue::held_by(holder.as_ref());
+        let message = format!("{name} did not become free in time{held_by}");
+        let failure = Failure::new(NOT_HELD, message).hint(DID_NOT_RUN);
+        return conflict(args, caller.refuse(failure, &left(holder.as_ref())));
+    }
+    let holders = queue::find_slot_holders(caller, resource).await;
+    let mut failure = Failure::new(NOT_HELD, format!("no slot of {name} became free in time"));
+    let mut slots = Vec::new();
+    for grant in &holders {
+        let resource = grant.resource.as_str();
+        failure = failure.hint(format!("{} is held by {}", quote(resource), grant.holder));
+        let holder = HolderJson::new(Some(grant));
+        slots.push(SlotJson { resource, holder });
+    }
+    let left = left(None);
+    let json = NoSlotJson { left, slots };
+    conflict(args, caller.refuse(failure.hint(DID_NOT_RUN), &json))
+}
+
+/// The failure if another holder has the resource. Scripts that expect this choose its code, and want no message.
+fn conflict(args: &Args, refused: exit::CommandResult) -> Failure {
+    let failure = refused.err().unwrap_or_else(|| Failure::silent(NOT_HELD));
+    match args.conflict_exit_code {
+        Some(code) => failure.map_code(|_| code).without_message(),
+        None => failure,
+    }
+}
+
+#[derive(Serialize)]
+struct NoSlotJson<'a> {
+    #[serde(flatten)]
+    left: LeftJson<'a>,
+    slots: Vec<SlotJson<'a>>,
+}
+
+#[derive(Serialize)]
+struct SlotJson<'a> {
+    resource: &'a str,
+    #[serde(flatten)]
+    holder: HolderJson,
+}
