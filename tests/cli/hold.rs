@@ -179,7 +179,7 @@ async fn a_second_signal_ends_the_release() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_second_hangup_does_not_end_the_release() {
+async fn the_signals_of_a_closing_terminal_do_not_end_the_release() {
     let files = tempfile::tempdir().unwrap();
     let slow = || Action::Slow(std::time::Duration::from_secs(1), Box::new(Action::Answer));
     let node = FakeNode::start_with("release", slow).await;
@@ -189,6 +189,7 @@ async fn a_second_hangup_does_not_end_the_release() {
     running.signal(Signal::HUP);
     wait_until("the release begins", || node.count("release") > 0).await;
     running.signal(Signal::HUP);
+    running.signal(Signal::TERM);
     assert_eq!(expect_code(running, 129), format!("{UP}\n"));
 }
 

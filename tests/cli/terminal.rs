@@ -10,7 +10,9 @@ use std::{
     },
 };
 
-use Step::{Code, Gone, Hangup, HoldOnly, Key, Ready, Revoke, See, Touch, Type, WaitForFile};
+use Step::{
+    Code, Gone, Hangup, HoldOnly, Key, Ready, Revoke, See, Stopped, Touch, Type, WaitForFile,
+};
 use fencepost_proto::v1::EndedHow;
 use fencepost_testing::{
     binary,
@@ -74,6 +76,8 @@ enum Step {
     WaitForFile(&'static str),
     /// Closes the terminal.
     Hangup,
+    /// Waits until the whole job has stopped. The prompt may come earlier, and the job would read the next key.
+    Stopped,
     /// Waits until no process of the job is left.
     Gone,
     /// From now on, renewals find the grant revoked.
@@ -151,6 +155,9 @@ impl Session {
                 Touch(name) => fs::write(path(name), "").unwrap(),
                 WaitForFile(name) => block_until(name, || path(name).exists()),
                 Hangup => self.terminal.signal(Signal::KILL),
+                Stopped => block_until("the job stops", || {
+                    !processes_naming(&path("job")).iter().any(|pid| runs(pid))
+                }),
                 Gone => block_until("the job ends", || processes_naming(&path("job")).is_empty()),
                 Revoke => self.is_revoked.store(true, Ordering::Relaxed),
                 HoldOnly(step) if self.is_hold => self.run(&[*step]),
@@ -158,6 +165,12 @@ impl Session {
             }
         }
     }
+}
+
+/// Whether a process is neither stopped nor a helper of `hold`, which never stops.
+fn runs(pid: &str) -> bool {
+    let read = |name| fs::read_to_string(format!("/proc/{pid}/{name}")).unwrap_or_default();
+    !read("stat").contains(") T ") && !read("cmdline").contains("hold-helper")
 }
 
 impl Drop for Session {
@@ -264,7 +277,7 @@ async fn keys_and_hangups_end_the_whole_job() {
 #[ignore = "needs script and flock of util-linux"]
 async fn a_stopped_job_continues_in_the_foreground_or_the_background() {
     let notice = HoldOnly(&See("its lease is not renewed"));
-    let stop = [Ready, CTRL_Z, Code(148)];
+    let stop = [Ready, CTRL_Z, Code(148), Stopped];
     let resume = [Type("fg"), Type("x"), See("got x"), Code(0)];
     let lines = [
         "$LOCK sh input",

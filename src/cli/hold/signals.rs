@@ -32,7 +32,7 @@ pub(super) struct Signals {
     backlog: VecDeque<(Signal, Sender)>,
     /// The signals that `hold` has blocked, and that the command must unblock.
     pub(super) blocked: Vec<Signal>,
-    /// A signal arrived that terminates a process by default.
+    /// A signal other than SIGHUP arrived that terminates a process by default.
     is_asked_to_end: bool,
     /// The user has pressed Ctrl-C.
     pub(super) is_interrupted: bool,
@@ -91,7 +91,7 @@ impl Signals {
         let Some((signal, sender)) = next else {
             return std::future::pending().await;
         };
-        self.is_asked_to_end |= TERMINATING.contains(&signal);
+        self.is_asked_to_end |= TERMINATING.contains(&signal) && signal != Signal::HUP;
         self.is_interrupted |= (signal, sender) == (Signal::INT, Sender::Terminal);
         signal
     }
@@ -110,12 +110,12 @@ impl Signals {
     }
 
     /// Waits for the second signal that terminates a process by default. The first one is for the command, and may
-    /// arrive just after its end.
+    /// arrive just after its end. SIGHUP does not count: when a terminal closes, the shell and the kernel both send it,
+    /// and the shell adds SIGTERM for a stopped job.
     pub(super) async fn recv_second_terminating(&mut self) {
-        if !self.is_asked_to_end {
+        while !self.is_asked_to_end {
             self.recv_terminating().await;
         }
-        // When a terminal closes, both the shell and the kernel send SIGHUP.
         while self.recv_terminating().await == Signal::HUP {}
     }
 
