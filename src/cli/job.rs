@@ -12,8 +12,8 @@ use std::{env, fmt, fs};
 use rustix::process::{Pid, getsid};
 use serde::{Deserialize, Serialize};
 
-/// Programs that only run a command and wait for it.
-const WRAPPERS: [&str; 2] = ["timeout", "time"];
+/// Programs that only run commands for their parent and wait for them.
+const WRAPPERS: [&str; 6] = ["timeout", "time", "xargs", "sudo", "su", "runuser"];
 
 /// The deepest nesting of subshells that is followed.
 const DEPTH_MAX: usize = 64;
@@ -54,27 +54,34 @@ impl fmt::Display for Process {
 pub(super) struct Job {
     /// From the parent of the command up to the script. Empty if the parent is outside the container.
     ancestors: Vec<Process>,
-    /// The process group of the script.
+    /// The process group of the script, or of the process that has adopted its subshell.
     group: Option<u64>,
 }
 
 impl Job {
     /// The job of this command.
     pub(super) fn current() -> Self {
-        let session = ProcessState::read(std::process::id()).map(|own| own.session);
+        let session_of = |pid| ProcessState::read(pid).map(|state| state.session);
+        let mut session = session_of(std::process::id());
         let mut ancestors = Vec::new();
         let mut pid = std::os::unix::process::parent_id();
         while pid != 0 && ancestors.len() < DEPTH_MAX {
             ancestors.push(Process::new(pid));
+            let Some(state) = ProcessState::read(pid) else {
+                break;
+            };
             // cron and sshd also fork, but start a session for each job.
-            match ProcessState::read(pid) {
-                Some(state) if state.is_part_of_parent && Some(state.session) == session => {
-                    pid = state.parent
-                }
-                _ => break,
+            let is_subshell = !state.has_executed && Some(state.session) == session;
+            if !is_subshell && !state.is_wrapper {
+                break;
+            }
+            (pid, session) = (state.parent, Some(state.session));
+            // init adopts the subshells of all scripts that have exited, and is not their script.
+            if !state.is_wrapper && session_of(pid) != session {
+                break;
             }
         }
-        let group = ancestors.last().and_then(|script| group_of(script.pid));
+        let group = group_of(pid);
         Self { ancestors, group }
     }
 
@@ -151,8 +158,10 @@ struct ProcessState {
     group: u32,
     session: u32,
     has_exited: bool,
-    /// It is a subshell, or one of the [`WRAPPERS`].
-    is_part_of_parent: bool,
+    /// It has executed a program since it was forked, so it is no subshell.
+    has_executed: bool,
+    /// It is one of the [`WRAPPERS`].
+    is_wrapper: bool,
     start_time: String,
 }
 
@@ -179,7 +188,8 @@ impl ProcessState {
             group: number(5)?,
             session: number(6)?,
             has_exited: field(3)? == "Z",
-            is_part_of_parent: number(9)? & PF_FORKNOEXEC != 0 || WRAPPERS.contains(&program),
+            has_executed: number(9)? & PF_FORKNOEXEC == 0,
+            is_wrapper: WRAPPERS.contains(&program),
             start_time: field(22)?.to_owned(),
         })
     }
@@ -199,13 +209,13 @@ impl ProcessState {
         let ([parent, group, state, flags], rest) = fields.split_first_chunk()?;
         let (start_time, program) = rest.split_at_checked(5)?;
         let session = getsid(Some(Pid::from_raw(pid.try_into().ok()?)?)).ok();
-        let has_executed = u32::from_str_radix(flags, 16).ok()? & P_EXEC != 0;
         Some(Self {
             parent: parent.parse().ok()?,
             group: group.parse().ok()?,
             session: Pid::as_raw(session).cast_unsigned(),
             has_exited: state.starts_with('Z'),
-            is_part_of_parent: !has_executed || WRAPPERS.contains(&program.join(" ").as_str()),
+            has_executed: u32::from_str_radix(flags, 16).ok()? & P_EXEC != 0,
+            is_wrapper: WRAPPERS.contains(&program.join(" ").as_str()),
             start_time: start_time.join(" "),
         })
     }

@@ -31,6 +31,10 @@ impl PrivateDir {
         if metadata.uid() != geteuid().as_raw() || metadata.mode() & 0o077 != 0 {
             return Err(io::ErrorKind::PermissionDenied.into());
         }
+        // The umask of a script, such as 177, may have removed rights of the owner.
+        if metadata.mode() & 0o700 != 0o700 {
+            rustix::fs::fchmod(&directory, Mode::RWXU)?;
+        }
         Ok(Self(directory))
     }
 
@@ -95,6 +99,15 @@ mod tests {
         assert_eq!((mode(&path), mode(&path.join("a"))), (0o700, 0o600));
         fs::set_permissions(&path, Permissions::from_mode(0o770)).unwrap();
         assert!(PrivateDir::create(parent.path()).is_err());
+    }
+
+    #[test]
+    fn the_owner_gets_the_rights_that_a_umask_has_removed() {
+        let parent = tempfile::tempdir().unwrap();
+        let path = parent.path().join(name());
+        rustix::fs::mkdir(&path, Mode::RUSR | Mode::WUSR).unwrap();
+        PrivateDir::create(parent.path()).unwrap();
+        assert_eq!(fs::metadata(path).unwrap().mode() & 0o777, 0o700);
     }
 
     #[test]

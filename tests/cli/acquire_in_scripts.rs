@@ -38,6 +38,7 @@ async fn a_script_releases_its_lock_however_the_shell_forks() {
         "t=$(ACQUIRE 2>>log); fencepost renew $R $t >log && fencepost release $R $t; exit $?",
         "t=$(ACQUIRE | tee log); (fencepost renew $R $t | cat) && echo \"$(fencepost release $R $t)\"",
         "t=$(timeout 50 ACQUIRE); trap 'timeout 50 fencepost release $R $t' EXIT",
+        "t=$(echo | xargs ACQUIRE); echo $t | xargs fencepost release $R; exit $?",
         "(ACQUIRE >token; :) & wait; fencepost release $R $(cat token)",
         "t=$(ACQUIRE); eval \"$SEEN\"; s=$(seen $R); fencepost release $R $s",
     ];
@@ -65,6 +66,32 @@ async fn a_subshell_releases_the_lock_after_its_script_has_exited() {
         let run = run("bash", &cluster, shell, &outer).await;
         assert!(run.stdout.contains("Released"), "{shell}: {}", run.stderr);
     }
+}
+
+#[tokio::test]
+#[ignore = "needs setsid of util-linux"]
+async fn a_script_releases_its_lock_below_sudo() {
+    // Like sudo, this link starts a session for the command and waits.
+    let script = "ln -s $(command -v setsid) sudo
+        t=$(./sudo -fw fencepost acquire $R -q --no-take-over); ./sudo -fw fencepost release $R $t; exit $?";
+    let run = run("sh", &node().await, "a", script).await;
+    assert_eq!(run.stdout, "Released a.\n", "{}", run.stderr);
+}
+
+#[tokio::test]
+#[ignore = "needs setsid of util-linux"]
+async fn subshells_of_two_scripts_that_have_exited_are_two_jobs() {
+    let cluster = node().await;
+    let orphan = |commands: &str| {
+        format!("setsid sh -c '(while kill -0 $$ 2>/dev/null; do sleep 0.05; done; {commands}) &'")
+    };
+    let script = format!(
+        "mkfifo p q; {}; {}; cat q",
+        orphan("fencepost acquire $R -q --no-take-over >p; :"),
+        orphan("fencepost release $R $(cat p); echo code $? >q"),
+    );
+    let run = run("sh", &cluster, "a", &script).await;
+    assert_eq!(run.stdout, "code 3\n", "{}", run.stderr);
 }
 
 #[tokio::test]
