@@ -11,6 +11,9 @@ use std::time::Duration;
 /// How long a busy machine may need to answer one attempt.
 const ATTEMPT_TIME_MIN: Duration = Duration::from_millis(100);
 
+/// A node that is silent for this long is slow, and its earlier refusal of a TLS connection no longer counts.
+const REFUSAL_TIME_MAX: Duration = Duration::from_millis(500);
+
 /// A round that took longer than this was a wait in the queue, and not a failure of all nodes.
 const ROUND_TIME_MAX: Duration = Duration::from_secs(10);
 
@@ -149,7 +152,7 @@ impl Attempts {
                 self.tls_refusals.insert(address.clone(), cause);
             }
             // The deadline of the call may have cut the attempt short.
-            Cause::NoAnswer { .. } => {}
+            Cause::NoAnswer { waited, .. } if waited < REFUSAL_TIME_MAX => {}
             _ => {
                 self.tls_refusals.remove(&address);
             }
@@ -185,18 +188,17 @@ impl Attempts {
         }
     }
 
-    /// Returns why no TLS connection is possible, if that applies to a majority of `nodes`. The fault of a minority is
-    /// no reason to give up: the others may return.
-    pub(crate) fn tls_refusal<'a>(
-        &self,
-        nodes: impl Iterator<Item = &'a Address>,
-    ) -> Option<Cause> {
-        let refusals: Vec<_> = nodes.map(|node| self.tls_refusals.get(node)).collect();
-        let refused = || refusals.iter().flatten().copied();
-        refused()
-            .next()
-            .filter(|_| refused().count() > refusals.len() / 2)
-            .cloned()
+    /// Returns why no TLS connection is possible, if that applies to most nodes: the `endpoints`, and the other
+    /// `members`. The fault of a minority is no reason to give up: the others may return.
+    pub(crate) fn tls_refusal(&self, endpoints: &[Address], members: &[Address]) -> Option<Cause> {
+        let refusal = |node: &Address| self.tls_refusals.get(node);
+        let count = |nodes: &[Address]| nodes.iter().filter_map(refusal).count();
+        let of_all = count(endpoints) + count(members) > endpoints.len().midpoint(members.len());
+        // The client may be unable to reach the addresses that the members advertise.
+        let of_endpoints = endpoints.len() > 2 && count(endpoints) > endpoints.len() / 2;
+        // Their certificates may also lack these addresses, so the members alone prove nothing.
+        let cause = endpoints.iter().find_map(refusal)?;
+        (of_all || of_endpoints).then(|| cause.clone())
     }
 
     pub(crate) fn is_write(&self) -> bool {
@@ -294,6 +296,47 @@ mod tests {
 
     fn attempts(retry_policy: RetryPolicy) -> Attempts {
         Attempts::new("acquire", retry_policy, START, Duration::from_secs(10))
+    }
+
+    fn fail(attempts: &mut Attempts, node: &Address, cause: Cause) {
+        let error = AttemptError {
+            cause,
+            ..attempt_error(false, NextStep::TryNextNode)
+        };
+        attempts.record_failure(node.clone(), error);
+    }
+
+    fn refuse(attempts: &mut Attempts, node: &Address) {
+        let (address, why) = (node.clone(), String::new());
+        fail(attempts, node, Cause::TlsFailed { address, why });
+    }
+
+    #[test]
+    fn a_tls_refusal_needs_most_nodes_and_one_endpoint() {
+        let nodes: [Address; 3] = ["a:1", "b:1", "c:1"].map(|node| node.parse().unwrap());
+        for (refusing, is_refused) in [(0..1, false), (0..2, true), (1..3, false)] {
+            let mut attempts = attempts(RetryPolicy::ReadOnly);
+            for node in &nodes[refusing] {
+                refuse(&mut attempts, node);
+            }
+            let refusal = attempts.tls_refusal(&nodes[..1], &nodes[1..]);
+            assert_eq!(refusal.is_some(), is_refused);
+        }
+    }
+
+    #[test]
+    fn a_node_that_has_become_slow_no_longer_refuses() {
+        let mut attempts = attempts(RetryPolicy::ReadOnly);
+        refuse(&mut attempts, &address());
+        for (waited, is_refused) in [(ATTEMPT_TIME_MIN, true), (REFUSAL_TIME_MAX, false)] {
+            let cause = Cause::NoAnswer {
+                address: address(),
+                waited,
+            };
+            fail(&mut attempts, &address(), cause);
+            let refusal = attempts.tls_refusal(&[address()], &[]);
+            assert_eq!(refusal.is_some(), is_refused);
+        }
     }
 
     #[test]

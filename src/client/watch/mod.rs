@@ -81,8 +81,8 @@ impl Watch {
     /// continues after a backoff. This error means that no node could serve the watch within the timeout of a call.
     /// After any other error the watch has ended, and this returns `None`.
     ///
-    /// If a majority of the nodes still refuse a TLS connection at the end of that timeout, or the client refuses their
-    /// certificates, the watch ends with [`Cause::TlsFailed`](super::Cause::TlsFailed).
+    /// If most nodes, including an endpoint, still refuse a TLS connection at the end of that timeout, or the client
+    /// refuses their certificates, the watch ends with [`Cause::TlsFailed`](super::Cause::TlsFailed).
     pub async fn next(&mut self) -> Option<Result<EventBatch, Error>> {
         std::future::poll_fn(|context| self.poll(context)).await
     }

@@ -86,13 +86,8 @@ impl Watcher {
     fn end_if_refused(&self, error: Error) -> Error {
         let refusal = {
             let router = &self.shared.view().router;
-            let configured = router.configured();
-            // The client may be unable to reach the addresses that the members advertise.
-            let of_endpoints = self.attempts.tls_refusal(configured.iter());
-            let of_all = self
-                .attempts
-                .tls_refusal(configured.iter().chain(router.members()));
-            of_all.or(of_endpoints.filter(|_| configured.len() > 2))
+            self.attempts
+                .tls_refusal(router.configured(), router.members())
         };
         match refusal {
             Some(cause) if *error.kind() == ErrorKind::Unavailable => {
