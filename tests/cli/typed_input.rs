@@ -82,6 +82,11 @@ async fn spare_commas_and_empty_variables_are_ignored() {
             "peers",
         ),
         (
+            "fencepost serve --check --data-dir d --log-level ' '",
+            10,
+            "must be error, warn",
+        ),
+        (
             "fencepost serve --check --data-dir d --join --node-id 4 --peers ,",
             10,
             "must name a node",

@@ -245,7 +245,13 @@ fn log_level(text: &str) -> Result<String, String> {
         .split(',')
         .map(str::trim)
         .filter(|filter| !filter.is_empty());
-    let text = filters.collect::<Vec<_>>().join(",");
+    let joined = filters.collect::<Vec<_>>().join(",");
+    // Blanks alone must not become the empty filter, which turns the log off.
+    let text = if joined.is_empty() {
+        text.to_owned()
+    } else {
+        joined
+    };
     check_level(&text).map(|()| text).map_err(|error| {
         format!("must be error, warn, info, debug or trace, or filters for modules: {error}")
     })
