@@ -35,7 +35,7 @@ pub(crate) async fn run(caller: Caller) -> exit::CommandResult {
     let status = status.map_err(|error| caller.report_error(&error, &NextStep::none()))?;
     let mut warnings: Vec<String> = quorum_warning(&status).into_iter().collect();
     let (mut voters_suffice, is_leader) = (true, status.role == Role::Leader);
-    if is_leader || caller.output == OutputFormat::Human {
+    if (is_leader || caller.output == OutputFormat::Human) && !health::looks_healthy(&status) {
         let health = health::check_from(&caller.client, status.clone()).await;
         voters_suffice = !is_leader || health.has_quorum();
         if !health.all_voters_work() {

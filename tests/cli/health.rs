@@ -126,11 +126,31 @@ async fn a_voter_that_answers_counts_only_if_it_works() {
 #[tokio::test]
 async fn the_status_names_voters_that_answer_but_do_not_work() {
     let cluster = FakeCluster::start(5).await;
-    assert!(!cluster.run("status").await.stdout.contains("can lose"));
     cluster.node(2).configure(|node| node.why_no_part = "stuck");
     cluster.node(3).configure(|node| node.in_touch = false);
     let line = "(no contact with 3) (not ready: 2): the cluster cannot lose another node.";
-    assert_says(&cluster.run("status").await, 0, line);
+    assert_says(&cluster.run("cluster status").await, 0, line);
+}
+
+#[tokio::test]
+async fn the_short_status_of_a_healthy_cluster_asks_only_the_leader() {
+    let cluster = FakeCluster::start(3).await;
+    let run = cluster.run("status").await;
+    assert_says(&run, 0, "3 voting nodes");
+    assert!(!run.stdout.contains("can lose"), "{}", run.stdout);
+    assert_eq!(cluster.node(2).count("status"), 0);
+}
+
+#[tokio::test]
+async fn the_check_waits_for_a_slow_heartbeat() {
+    let cluster = FakeCluster::start(3).await;
+    cluster.report(3, |member| member.last_contact_ms = Some(11_000));
+    let (run, ()) = tokio::join!(cluster.run("cluster safe-to-stop 2"), async {
+        // The check asks at most every 60 ms, so this takes 3 s.
+        wait_until("many checks", || cluster.node(3).count("status") > 50).await;
+        cluster.report(3, |member| member.last_contact_ms = Some(0));
+    });
+    assert_says(&run, 0, "It is safe");
 }
 
 #[tokio::test]

@@ -22,6 +22,9 @@ use super::answers::Answers;
 /// How long a member has to answer the leader and to apply its log. Nodes report a loss of contact after the same time.
 const PATIENCE: Duration = Duration::from_secs(2);
 
+/// How long a member that reports no problem has to answer the leader. Heartbeats may be 10 s apart.
+const HEARTBEAT_PATIENCE: Duration = Duration::from_secs(12);
+
 /// A little more than the default interval of heartbeats.
 const POLL_INTERVAL: Duration = Duration::from_millis(60);
 
@@ -83,6 +86,14 @@ pub(crate) async fn check(client: &Client) -> Result<Health, Error> {
     Ok(check_from(client, cluster_status(client).await?).await)
 }
 
+/// Returns whether `status` is that of a leader whose voters have all answered lately. This needs no further call, but
+/// misses a failure of the last seconds.
+pub(crate) fn looks_healthy(status: &NodeStatus) -> bool {
+    let is_recent = |member: &Member| member.last_contact.is_some_and(|ago| ago <= PATIENCE);
+    let mut voters = status.members.iter().filter(|member| member.voter);
+    status.role == Role::Leader && voters.all(is_recent)
+}
+
 /// Like [`check`], starting with the status of any node.
 pub(crate) async fn check_from(client: &Client, mut view: NodeStatus) -> Health {
     let began = client.now();
@@ -107,7 +118,11 @@ pub(crate) async fn check_from(client: &Client, mut view: NodeStatus) -> Health 
         let members: Vec<_> = view.members.iter().map(assess).collect();
         let leads = view.role == Role::Leader;
         let may_improve = has_changed || members.iter().any(|node| node.may_improve(leads));
-        if !may_improve || elapsed >= PATIENCE {
+        let patience = match leads && members.iter().any(MemberHealth::awaits_heartbeat) {
+            true => HEARTBEAT_PATIENCE,
+            false => PATIENCE,
+        };
+        if !may_improve || elapsed >= patience {
             return Health { view, members };
         }
         tokio::time::sleep(POLL_INTERVAL).await;
@@ -177,6 +192,13 @@ impl MemberHealth {
             Condition::Unconfirmed => leader_answers && self.own.is_ok(),
             Condition::Unreachable => self.member.last_contact.is_some_and(|ago| ago < PATIENCE),
         }
+    }
+
+    fn awaits_heartbeat(&self) -> bool {
+        let is_recent = |ago| ago < HEARTBEAT_PATIENCE;
+        self.condition == Condition::Unconfirmed
+            && self.own.is_ok()
+            && self.member.last_contact.is_some_and(is_recent)
     }
 
     /// What is wrong, as the rest of a sentence that begins with the node. `None` if it is ready.
