@@ -205,7 +205,7 @@ impl HeldLocks {
     ///
     /// The first release for which no node answered in time. The others are still sent, and that lease expires.
     pub async fn release(self) -> Result<Vec<ReleaseOutcome>, Error> {
-        // The last one first, so that the next holder of the first finds the others free.
+        // The last one first, so that the next holder of the first usually finds the others free.
         let outcomes = join_all(self.locks.into_iter().rev().map(HeldLock::release)).await;
         outcomes.into_iter().rev().collect()
     }
