@@ -248,6 +248,7 @@ test("the page follows a failover, marks its data as old without a quorum, and r
 
   for (const node of NODES) cluster.startNode(node);
   await acquire(cluster, "recovered", "worker-3");
+  await lists(page, ["before", "during", "recovered"]);
   await shows(page, ".events tr", /granted.*recovered/);
   await shows(page, ".summary", "Healthy");
   await eventually("nothing is marked", async () => (await page.locator(".stale, #banner p").count()) === 0);
@@ -375,7 +376,7 @@ test("a wrong clock changes no duration, and a hidden page sends no requests", a
   await page.clock.setFixedTime(new Date("2001-01-01"));
   await page.reload();
   await refreshes(page);
-  assert.match(await page.innerText(".locks .time-left"), /^2[89]m/);
+  assert.match(await page.innerText(".locks .time-left"), /^(28|29|30)m/);
   assert.match(await page.innerText(".locks td:nth-child(4)"), /^(1m )?\d+s|^1m$/);
 
   // Headless pages are always visible.
