@@ -51,16 +51,18 @@ BEGIN
     AND i.indisvalid AND i.indpred IS NULL AND i.indnkeyatts = 1 AND 1 = (SELECT count(DISTINCT a.attnum)
     FROM generate_series(0, i.indnkeyatts - 1) n JOIN pg_catalog.pg_attribute a ON a.attrelid = i.indrelid AND a.attnum = i.indkey[n]
     LEFT JOIN pg_catalog.pg_collation c ON c.oid = a.attcollation
-    WHERE a.attnotnull AND a.attname IN ('id') AND (c.collisdeterministic OR a.attcollation = i.indcollation[n]))) THEN
+    WHERE a.attnotnull AND a.attname IN ('id') AND (c.collisdeterministic OR a.attcollation = i.indcollation[n])
+    AND NOT EXISTS (SELECT FROM pg_catalog.pg_opclass own JOIN pg_catalog.pg_opclass used USING (opcmethod)
+    WHERE own.opcdefault AND own.opcintype = a.atttypid AND used.oid = i.indclass[n] AND used.opcintype <> a.atttypid))) THEN
     RAISE EXCEPTION USING MESSAGE = 'fencepost: the columns of the key are not a primary key, nor a unique key that is NOT NULL and not deferrable; name one with --key';
   END IF;
   IF EXISTS (SELECT FROM pg_catalog.pg_proc WHERE pronamespace = (SELECT relnamespace FROM pg_catalog.pg_class WHERE oid = '"public"."accounts"'::regclass) AND pronargs = 0
     AND proname IN ('fencepost_accounts_named', 'fencepost_accounts_update', 'fencepost_accounts_insert', 'fencepost_accounts_delete', 'fencepost_accounts_keep') AND proowner NOT IN (SELECT oid FROM pg_catalog.pg_roles WHERE rolname = current_user UNION SELECT relowner FROM pg_catalog.pg_class WHERE oid = '"public"."accounts"'::regclass)) THEN
-    RAISE EXCEPTION USING MESSAGE = 'fencepost: another role owns a function with the name of one that this script creates; drop it first';
+    RAISE EXCEPTION USING MESSAGE = 'fencepost: another role owns a function with the name of one that this script creates; apply the script of --undo first, which drops it';
   END IF;
   IF EXISTS (SELECT FROM pg_catalog.pg_class WHERE relnamespace = (SELECT relnamespace FROM pg_catalog.pg_class WHERE oid = '"public"."accounts"'::regclass)
     AND relname = 'fencepost_accounts_marks' AND relowner NOT IN (SELECT oid FROM pg_catalog.pg_roles WHERE rolname = current_user UNION SELECT relowner FROM pg_catalog.pg_class WHERE oid = '"public"."accounts"'::regclass)) THEN
-    RAISE EXCEPTION USING MESSAGE = 'fencepost: another role owns a table with the name of the table of marks; drop it first';
+    RAISE EXCEPTION USING MESSAGE = 'fencepost: another role owns a table with the name of the table of marks; if it has the marks, give it to the owner of the guarded table, and otherwise drop it';
   END IF;
 END
 $fencepost$;

@@ -179,6 +179,42 @@ async fn a_renamed_table_does_not_leave_its_marks_behind_in_postgres() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs PostgreSQL"]
+async fn the_errors_after_a_change_of_the_owner_lead_to_a_repair_that_keeps_the_marks() {
+    let dialect = Dialect::Postgres;
+    let plan = keeping_marks(dialect, "accounts");
+    let (database, mut session) = installed(dialect, "bigint", "").await;
+    let owned = "CREATE ROLE former; CREATE ROLE latter; ALTER TABLE accounts OWNER TO former";
+    session.all(&[owned]).await;
+    run_script(&database, &text(&plan)).unwrap();
+    let changes = "INSERT INTO accounts VALUES (1, 9); DELETE FROM accounts; ALTER TABLE accounts OWNER TO latter";
+    session.all(&[changes]).await;
+    let error = run_script(&database, &text(&plan)).unwrap_err();
+    assert!(error.contains("--undo first"), "{error}");
+    run_script(&database, &plan.undo().unwrap()).unwrap();
+    let error = run_script(&database, &text(&plan)).unwrap_err();
+    assert!(error.contains("give it to the owner"), "{error}");
+    let give = "ALTER TABLE fencepost_accounts_marks OWNER TO latter";
+    session.all(&[give]).await;
+    assert_repairs(&database, &mut session, &plan).await;
+}
+
+/// As tools for online migrations do.
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs MariaDB"]
+async fn a_copy_that_replaced_the_table_takes_over_its_marks_in_mysql() {
+    let dialect = Dialect::MariaDb;
+    let plan = keeping_marks(dialect, "accounts");
+    let (database, mut session) = installed(dialect, "BIGINT", released(dialect)).await;
+    let swap = "CREATE TABLE copy LIKE accounts; RENAME TABLE accounts TO former, copy TO accounts";
+    session.all(&[swap]).await;
+    let error = run_script(&database, &text(&plan)).unwrap_err();
+    assert!(error.contains("--undo first"), "{error}");
+    run_script(&database, &plan.undo().unwrap()).unwrap();
+    assert_repairs(&database, &mut session, &plan).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs MariaDB"]
 async fn another_account_takes_over_from_a_dropped_definer() {
     let dialect = Dialect::MariaDb;
@@ -200,15 +236,17 @@ async fn another_account_takes_over_from_a_dropped_definer() {
 #[ignore = "needs MariaDB"]
 async fn an_account_with_too_few_rights_installs_no_triggers() {
     let (mut database, mut session) = installed(Dialect::MariaDb, "BIGINT", "").await;
-    let accounts = "CREATE USER ddl@localhost, member@localhost, app@localhost; CREATE ROLE admins;
+    let accounts = "CREATE USER ddl@localhost, member@localhost, mixed@localhost, app@localhost; CREATE ROLE admins;
         GRANT CREATE, TRIGGER, LOCK TABLES, CREATE ROUTINE, ALTER ROUTINE, EXECUTE ON * TO ddl@localhost;
         GRANT ALL ON * TO admins, app@localhost; GRANT admins TO member@localhost;
-        SET DEFAULT ROLE admins FOR member@localhost";
+        GRANT TRIGGER ON * TO mixed@localhost; GRANT admins TO mixed@localhost;
+        SET DEFAULT ROLE admins FOR member@localhost; SET DEFAULT ROLE admins FOR mixed@localhost";
     session.all(&[accounts]).await;
     let script = text(&Enforcement::of_table(Dialect::MariaDb, "accounts").unwrap());
     let url = database.url.clone();
     for (user, cause) in [
         ("ddl@", "SELECT command denied"),
+        ("mixed@", "without roles"),
         ("member@", "without roles"),
     ] {
         database.url = url.replace("root@", user);
@@ -237,4 +275,32 @@ async fn no_stale_write_passes_between_the_statements_of_a_script() {
         let stale = writer.run("UPDATE accounts SET fencing_token = 1").await;
         stale.expect_err(&step.sql);
     }
+}
+
+/// Each run gets one statement further than the one before, and then loses its lock.
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs MariaDB"]
+async fn a_script_that_stops_half_way_admits_no_stale_write() {
+    let dialect = Dialect::MariaDb;
+    let (_database, mut session) = installed(dialect, "BIGINT", released(dialect)).await;
+    session.all(&["INSERT INTO accounts VALUES (2, 9)"]).await;
+    let script = keeping_marks(dialect, "accounts").apply().unwrap();
+    let steps: Vec<&str> = script.steps().iter().map(|step| &*step.sql).collect();
+    let lock = steps.iter().position(|sql| sql.starts_with("LOCK"));
+    let (before, locked) = steps.split_at(lock.unwrap());
+    session.all(before).await;
+    for end in 1..=locked.len() {
+        session.all(&locked[..end]).await;
+        session.all(&["UNLOCK TABLES"]).await;
+        for stale in [
+            "UPDATE accounts SET fencing_token = 3",
+            "INSERT INTO accounts VALUES (1, 3)",
+            "REPLACE INTO accounts VALUES (2, 3)",
+        ] {
+            let error = session.run(stale).await.expect_err(locked[end - 1]);
+            assert!(error.to_string().contains("fencepost: "), "{error}");
+        }
+    }
+    let valid = "UPDATE accounts SET fencing_token = 10; DELETE FROM accounts; INSERT INTO accounts VALUES (1, 9)";
+    session.all(&[valid]).await;
 }

@@ -120,6 +120,7 @@ const CAUSES: Causes = &[
 const POSTGRES_CAUSES: Causes = &[
     ("(id INT NOT NULL, x INT NOT NULL, TOKEN, UNIQUE (x) INCLUDE (id))", NO_KEY),
     ("(id TEXT COLLATE nocase NOT NULL, TOKEN); CREATE UNIQUE INDEX ON t (id COLLATE \"C\")", NO_KEY),
+    ("(id citext NOT NULL, TOKEN); CREATE UNIQUE INDEX ON t (id text_ops)", NO_KEY),
     ("(id INT PRIMARY KEY, TOKEN) PARTITION BY LIST (id); CREATE TABLE p PARTITION OF t DEFAULT PARTITION BY LIST (id);
       CREATE UNLOGGED TABLE leaf PARTITION OF p DEFAULT", "public.leaf is temporary or unlogged"),
     ("(id INT PRIMARY KEY, TOKEN); CREATE TABLE heir () INHERITS (t)", "public.heir inherits"),
@@ -130,7 +131,6 @@ const POSTGRES_CAUSES: Causes = &[
 
 #[rustfmt::skip]
 const MYSQL_CAUSES: Causes = &[
-    ("(id INT UNIQUE, TOKEN)", NO_KEY),
     ("(id VARCHAR(20) NOT NULL, TOKEN, UNIQUE (id(5)))", NO_KEY),
     ("(id INT PRIMARY KEY, p INT, TOKEN, FOREIGN KEY (p) REFERENCES parent (id) ON DELETE CASCADE)", "CASCADE"),
     ("(id INT PRIMARY KEY, TOKEN, FOREIGN KEY (id) REFERENCES parent (id) ON UPDATE CASCADE)", "CASCADE"),
@@ -139,6 +139,7 @@ const MYSQL_CAUSES: Causes = &[
 #[rustfmt::skip]
 const SQLITE_CAUSES: Causes = &[
     ("(id INT PRIMARY KEY, email TEXT, gone INT, TOKEN); CREATE UNIQUE INDEX i ON t (email) WHERE NOT gone", "partial"),
+    ("(id INT, gone INT, TOKEN); CREATE UNIQUE INDEX i ON t (id) WHERE NOT gone AND id IS NOT NULL", "partial"),
     ("(id INT PRIMARY KEY, email TEXT, TOKEN); CREATE UNIQUE INDEX i ON t (lower(email))", "expression"),
     ("(id TEXT, TOKEN, PRIMARY KEY (id COLLATE NOCASE))", "another collation"),
     ("(id TEXT COLLATE NOCASE, TOKEN); CREATE UNIQUE INDEX i ON t (id COLLATE BINARY)", "another collation"),
@@ -154,18 +155,22 @@ on_each_database! {
         let (create, tables): (&str, &[&str]) = match dialect {
             Dialect::Postgres => (
                 "CREATE TABLE t (id INT NOT NULL, x INT, TOKEN, UNIQUE (id) INCLUDE (x));
-                 CREATE TABLE heir (PRIMARY KEY (id)) INHERITS (t)",
-                &["heir", "t"],
+                 CREATE TABLE heir (PRIMARY KEY (id)) INHERITS (t);
+                 CREATE TABLE pattern (id VARCHAR NOT NULL, TOKEN); CREATE UNIQUE INDEX ON pattern (id varchar_pattern_ops)",
+                &["heir", "t", "pattern"],
             ),
             Dialect::MariaDb | Dialect::MySql => (
                 "CREATE TABLE parent (id INT PRIMARY KEY);
-                 CREATE TABLE t (ID INT NOT NULL UNIQUE, p INT, TOKEN, FOREIGN KEY (p) REFERENCES parent (id) ON UPDATE CASCADE)",
-                &["t"],
+                 CREATE TABLE t (ID INT NOT NULL UNIQUE, p INT, TOKEN, FOREIGN KEY (p) REFERENCES parent (id) ON UPDATE CASCADE);
+                 CREATE TABLE versioned (id INT PRIMARY KEY, TOKEN, s TIMESTAMP(6) AS ROW START, e TIMESTAMP(6) AS ROW END,
+                   PERIOD FOR SYSTEM_TIME (s, e)) WITH SYSTEM VERSIONING",
+                &["t", "versioned"],
             ),
             Dialect::Sqlite => (
                 "CREATE TABLE t (ID TEXT COLLATE NOCASE, TOKEN); CREATE UNIQUE INDEX i ON t (id);
-                 CREATE INDEX e ON t (lower(id)) WHERE id > ''",
-                &["t"],
+                 CREATE INDEX e ON t (lower(id)) WHERE id > '';
+                 CREATE TABLE sparse (id TEXT, TOKEN); CREATE UNIQUE INDEX s ON sparse (id) WHERE (\"id\" IS NOT NULL)",
+                &["t", "sparse"],
             ),
         };
         session.all(&[&create.replace("TOKEN", TOKEN)]).await;
@@ -175,6 +180,24 @@ on_each_database! {
         session.all(&["INSERT INTO t (id, fencing_token) VALUES (1, 9)"]).await;
         assert_eq!(session.refused("UPDATE t SET fencing_token = 3").await, STALE);
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs MariaDB"]
+async fn a_key_may_be_null_in_mysql_unless_marks_are_kept() {
+    let dialect = Dialect::MariaDb;
+    let database = TestDatabase::fresh(dialect, "nullable").await;
+    let mut session = database.session().await;
+    let create = format!("CREATE TABLE t (id INT UNIQUE, {TOKEN})");
+    session.all(&[&create]).await;
+    let keeping = keeping_marks(dialect, "t").apply().unwrap();
+    let error = session.apply(&keeping).await.unwrap_err();
+    assert!(error.contains("that are NOT NULL"), "{error}");
+    let plan = Enforcement::of_table(dialect, "t").unwrap();
+    session.apply(&plan.apply().unwrap()).await.unwrap();
+    session.all(&["INSERT INTO t VALUES (NULL, 9)"]).await;
+    let stale = session.refused("UPDATE t SET fencing_token = 3").await;
+    assert_eq!(stale, STALE);
 }
 
 /// The triggers would refuse a second row with the same value.

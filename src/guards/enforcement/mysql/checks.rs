@@ -1,9 +1,12 @@
 //! Stops a script at a table that its triggers cannot guard.
 
-use super::super::{
-    Enforcement, Script,
-    name::{Name, Table},
-    plan::join_columns,
+use super::{
+    super::{
+        Deletes, Enforcement, Script,
+        name::{Name, Table},
+        plan::join_columns,
+    },
+    TRIGGERS,
 };
 
 /// Checks the catalogue in a procedure: MySQL can raise an error on a condition only inside one.
@@ -13,6 +16,7 @@ pub(super) fn preflight(plan: &Enforcement, script: &mut Script) {
         check_columns,
         check_key,
         check_foreign_keys,
+        check_names,
         check_definer,
     ];
     let body = checks.map(|check| check(plan)).concat();
@@ -94,15 +98,24 @@ fn check_columns(plan: &Enforcement) -> String {
     )
 }
 
+/// Only a table of marks needs a key without NULL. MariaDB adds the end of a row's version to each unique key of a
+/// table with system versioning.
 fn check_key(plan: &Enforcement) -> String {
     let (key, columns) = (join_columns(&plan.key, ", ", Name::literal), plan.key.len());
+    let of_table = of_table(&plan.table);
+    let (not_null, such) = match plan.deletes {
+        Deletes::Refuse => ("", ""),
+        Deletes::KeepMark => (" AND nullable <> 'YES'", " that are NOT NULL"),
+    };
     stop(
         &format!(
-            "NOT EXISTS (SELECT 1 FROM information_schema.statistics WHERE {} AND non_unique = 0\n      \
-             GROUP BY index_name HAVING count(*) = {columns} AND sum(column_name IN ({key}) AND sub_part IS NULL AND nullable <> 'YES') = {columns})",
-            of_table(&plan.table)
+            "NOT EXISTS (SELECT 1 FROM information_schema.statistics WHERE {of_table} AND non_unique = 0\n      \
+             AND coalesce(column_name, '') NOT IN (SELECT column_name FROM information_schema.columns WHERE {of_table} AND generation_expression = 'ROW END')\n      \
+             GROUP BY index_name HAVING count(*) = {columns} AND sum(column_name IN ({key}) AND sub_part IS NULL{not_null}) = {columns})"
         ),
-        "the key is not a primary key, nor a unique key of whole columns that are NOT NULL; name one with --key",
+        &format!(
+            "the key is not a primary key, nor a unique key of whole columns{such}; name one with --key"
+        ),
     )
 }
 
@@ -122,24 +135,48 @@ fn check_foreign_keys(plan: &Enforcement) -> String {
     )
 }
 
+/// Triggers follow a renamed table and keep their names, which are unique in a database.
+fn check_names(plan: &Enforcement) -> String {
+    let names = TRIGGERS.map(|part| plan.table.related_table(part).name().literal());
+    stop(
+        &format!(
+            "EXISTS (SELECT 1 FROM information_schema.triggers WHERE trigger_schema = {} AND event_object_table <> {}\n      \
+             AND trigger_name IN ({}))",
+            schema(&plan.table),
+            plan.table.name().literal(),
+            names.join(", ")
+        ),
+        "a renamed table still has the triggers of this one; apply the script of --undo first, which removes them",
+    )
+}
+
 /// MariaDB creates a trigger with the rights of the session's role, but runs it with those of the account alone.
 fn check_definer(plan: &Enforcement) -> String {
-    let granted = |view: &str, and: String| {
-        format!(
-            "\n      AND NOT EXISTS (SELECT 1 FROM information_schema.{view}_privileges WHERE privilege_type = 'TRIGGER'\n        \
-             AND REPLACE(grantee, '''', '') = CURRENT_USER(){and})"
-        )
-    };
-    let grants = [
-        granted("user", String::new()),
-        granted(
-            "schema",
-            format!(" AND {} LIKE table_schema", schema(&plan.table)),
-        ),
-        granted("table", format!(" AND {}", of_table(&plan.table))),
-    ];
+    let mut lacks = vec![lacks_rights(&plan.table, &["TRIGGER", "SELECT"])];
+    if plan.deletes == Deletes::KeepMark {
+        let rights = ["SELECT", "INSERT", "UPDATE"];
+        lacks.push(lacks_rights(&plan.marks_table(), &rights));
+    }
     stop(
-        &format!("VERSION() LIKE '%MariaDB%'{}", grants.concat()),
+        &format!(
+            "VERSION() LIKE '%MariaDB%' AND ({})",
+            lacks.join("\n      OR ")
+        ),
         "triggers run without roles: grant TRIGGER, SELECT, INSERT and UPDATE to this account itself",
+    )
+}
+
+/// The condition that the account itself lacks one of these rights on the table.
+fn lacks_rights(table: &Table, rights: &[&str]) -> String {
+    let select = "SELECT grantee, privilege_type FROM information_schema";
+    format!(
+        "(SELECT count(DISTINCT privilege_type) FROM ({select}.user_privileges\n        \
+         UNION ALL {select}.schema_privileges WHERE {} LIKE table_schema\n        \
+         UNION ALL {select}.table_privileges WHERE {}) AS granted\n        \
+         WHERE REPLACE(grantee, '''', '') = CURRENT_USER() AND privilege_type IN ('{}')) < {}",
+        schema(table),
+        of_table(table),
+        rights.join("', '"),
+        rights.len()
     )
 }

@@ -21,12 +21,18 @@ declare them on this table); a replica that applies row events. With --deletes k
 TABLES: a temporary table can hide the table of marks from its own session.
 The triggers run as the account that applies this script, so use one that stays. If it is dropped or loses its rights, all
 writes fail until another account applies the script. After a change of the key or the token column, print the script again
-and apply it. Each statement commits by itself. With binary logging, creating triggers needs SUPER, or
-log_bin_trust_function_creators = 1. Names are used exactly as written.";
+and apply it. Each statement commits by itself. If the script is interrupted, writes may fail until it is applied again. With
+binary logging, creating triggers needs SUPER, or log_bin_trust_function_creators = 1. Names are used exactly as written.";
 
 const UNNAMED: &str = "\
 An UPDATE that does not set the token column looks like one that presents the row's own token, and passes. With
 --equal-tokens refuse, every UPDATE must carry a higher token, so that such a statement is refused.";
+
+/// The names of the triggers that stay.
+const TRIGGERS: [&str; 5] = ["update", "insert", "delete", "keep", "judge"];
+
+/// The names of the triggers that exist only while a script runs. With an underscore, they could be those of another table.
+const BARRIERS: [&str; 3] = ["noupdate", "noinsert", "nodelete"];
 
 pub(super) fn apply(plan: &Enforcement) -> Script {
     let limits = match plan.equal {
@@ -46,6 +52,7 @@ pub(super) fn apply(plan: &Enforcement) -> Script {
         "Writers wait while the triggers are replaced, so that none passes unchecked.",
         format!("LOCK TABLES {} WRITE{marks}", plan.table.quoted()),
     );
+    create_barriers(plan, &mut script);
     replace_trigger(
         plan,
         &mut script,
@@ -83,14 +90,15 @@ pub(super) fn apply(plan: &Enforcement) -> Script {
             drop_triggers(plan, &mut script, &["delete"]);
         }
     }
+    drop_triggers(plan, &mut script, &BARRIERS);
     script.add_step("", "UNLOCK TABLES");
     script
 }
 
 pub(super) fn undo(plan: &Enforcement) -> Script {
     let mut script = Script::new(plan.dialect, plan.undo_header());
-    let parts = ["update", "insert", "delete", "keep", "judge"];
-    drop_triggers(plan, &mut script, &parts);
+    drop_triggers(plan, &mut script, &TRIGGERS);
+    drop_triggers(plan, &mut script, &BARRIERS);
     script.add_step(
         "Exists only if the check stopped an earlier run.",
         format!(
@@ -99,6 +107,24 @@ pub(super) fn undo(plan: &Enforcement) -> Script {
         ),
     );
     script
+}
+
+/// A script that fails loses its lock, possibly after it has dropped a trigger. These triggers then refuse all writes.
+/// They also show that the account may create triggers: with binary logging, MySQL lets it drop ones that it cannot
+/// create. MySQL has IF NOT EXISTS from 8.0.29 on; each server reads only its own comment.
+fn create_barriers(plan: &Enforcement, script: &mut Script) {
+    let mut why = "Until the end of this script, three triggers refuse all writes, in case it stops half-way.";
+    for (part, event) in BARRIERS.into_iter().zip(["UPDATE", "INSERT", "DELETE"]) {
+        script.add_step(
+            std::mem::take(&mut why),
+            format!(
+                "CREATE TRIGGER /*!80029 IF NOT EXISTS */ /*M! IF NOT EXISTS */ {} BEFORE {event} ON {} FOR EACH ROW\n  \
+                 SIGNAL SQLSTATE '45000' SET MESSAGE_TEXT = 'fencepost: the script of fencepost guard sql stopped half-way, so apply it again'",
+                plan.table.object_name(part),
+                plan.table.quoted()
+            ),
+        );
+    }
 }
 
 fn drop_triggers(plan: &Enforcement, script: &mut Script, parts: &[&str]) {

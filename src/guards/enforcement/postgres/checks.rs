@@ -68,8 +68,8 @@ fn check_rows(table: &str) -> String {
     )
 }
 
-/// The columns after the first `indnkeyatts` are those of INCLUDE. An index with another collation can tell
-/// values apart that the column, and so the table of marks, takes for equal.
+/// The columns after the first `indnkeyatts` are those of INCLUDE. An index with another collation, or with the
+/// operator class of another type, can tell values apart that the column, and so the triggers, take for equal.
 fn check_key(plan: &Enforcement, table: &str) -> String {
     let (key, columns) = (join_columns(&plan.key, ", ", Name::literal), plan.key.len());
     stop(
@@ -78,7 +78,9 @@ fn check_key(plan: &Enforcement, table: &str) -> String {
              AND i.indisvalid AND i.indpred IS NULL AND i.indnkeyatts = {columns} AND {columns} = (SELECT count(DISTINCT a.attnum)\n    \
              FROM generate_series(0, i.indnkeyatts - 1) n JOIN pg_catalog.pg_attribute a ON a.attrelid = i.indrelid AND a.attnum = i.indkey[n]\n    \
              LEFT JOIN pg_catalog.pg_collation c ON c.oid = a.attcollation\n    \
-             WHERE a.attnotnull AND a.attname IN ({key}) AND (c.collisdeterministic OR a.attcollation = i.indcollation[n])))"
+             WHERE a.attnotnull AND a.attname IN ({key}) AND (c.collisdeterministic OR a.attcollation = i.indcollation[n])\n    \
+             AND NOT EXISTS (SELECT FROM pg_catalog.pg_opclass own JOIN pg_catalog.pg_opclass used USING (opcmethod)\n    \
+             WHERE own.opcdefault AND own.opcintype = a.atttypid AND used.oid = i.indclass[n] AND used.opcintype <> a.atttypid)))"
         ),
         "the columns of the key are not a primary key, nor a unique key that is NOT NULL and not deferrable; name one with --key",
     )
@@ -100,14 +102,14 @@ fn check_owners(plan: &Enforcement, table: &str) -> String {
             "EXISTS (SELECT FROM pg_catalog.pg_proc WHERE pronamespace = {space} AND pronargs = 0\n    \
              AND proname IN ({own}) AND proowner NOT IN {owners})"
         ),
-        "another role owns a function with the name of one that this script creates; drop it first",
+        "another role owns a function with the name of one that this script creates; apply the script of --undo first, which drops it",
     ) + &stop(
         &format!(
             "EXISTS (SELECT FROM pg_catalog.pg_class WHERE relnamespace = {space}\n    \
              AND relname = {} AND relowner NOT IN {owners})",
             plan.marks_table().name().literal()
         ),
-        "another role owns a table with the name of the table of marks; drop it first",
+        "another role owns a table with the name of the table of marks; if it has the marks, give it to the owner of the guarded table, and otherwise drop it",
     )
 }
 

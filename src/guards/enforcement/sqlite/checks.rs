@@ -102,16 +102,28 @@ fn check_columns(plan: &Enforcement) -> Vec<Check> {
 }
 
 /// Defines `unique_keys`: the table's unique indexes and its INTEGER PRIMARY KEY, each with its sorted columns in
-/// one string.
+/// one string. An index `(x) WHERE x IS NOT NULL` does not count as partial, since NULL conflicts with nothing anyway.
 fn unique_keys(plan: &Enforcement) -> String {
     let (table, schema) = (arguments(&plan.table), schema(&plan.table));
+    let file = plan.table.schema();
+    let file = file.map_or_else(|| "main".to_owned(), Name::quoted);
+    // Without white space, quotes and parentheses.
+    let bare = [9, 10, 13, 32, 34, 40, 41, 91, 93, 96]
+        .iter()
+        .fold("lower(sql)".to_owned(), |sql, code| {
+            format!("replace({sql}, char({code}), '')")
+        });
     format!(
-        "unique_keys (name, partial, columns) AS (\n  \
+        "indexes (name, partial, columns) AS (\n  \
          SELECT i.name, i.partial, (SELECT group_concat(coalesce(lower(name), ''), char(10))\n      \
          FROM (SELECT name FROM pragma_index_info(i.name, {schema}) ORDER BY lower(name)))\n    \
          FROM pragma_index_list({table}) AS i WHERE i.\"unique\"\n  \
          UNION ALL SELECT NULL, 0, lower(name) FROM pragma_table_xinfo({table})\n    \
-         WHERE pk AND NOT EXISTS (SELECT 1 FROM pragma_index_list({table}) WHERE origin = 'pk'))"
+         WHERE pk AND NOT EXISTS (SELECT 1 FROM pragma_index_list({table}) WHERE origin = 'pk')),\n\
+         unique_keys (name, partial, columns) AS (\n  \
+         SELECT i.name, i.partial AND NOT EXISTS (SELECT 1 FROM {file}.sqlite_master WHERE type = 'index' AND name = i.name\n    \
+         AND substr({bare},\n      \
+         -length('where' || i.columns || 'isnotnull')) = 'where' || i.columns || 'isnotnull'), i.columns FROM indexes AS i)"
     )
 }
 
