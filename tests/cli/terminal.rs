@@ -269,8 +269,34 @@ async fn keys_and_hangups_end_the_whole_job() {
         "while :; do $LOCK sh idle; done",
         "bash -c 'while :; do $LOCK sh idle; done'",
         "bash -c 'while :; do echo x | $LOCK sh idle; done'",
+        "bash -c 'while :; do $LOCK ${LOCK/flock lock/flock inner} sh idle; done'",
     ];
     compare(&loops, &[Ready, CTRL_C, Code(130)]).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs script and flock of util-linux"]
+async fn signals_within_the_command_do_not_reach_the_caller() {
+    // `timeout` signals its whole process group.
+    let lines = [
+        "sh -c '$LOCK timeout -s INT 0.1 sleep 600; exit 7'",
+        "sh -c '$LOCK timeout -s HUP 0.1 sleep 600; exit 7'",
+        "sh -c '$LOCK timeout -s QUIT 0.1 sleep 600; exit 7'",
+    ];
+    compare(&lines, &[Code(7)]).await;
+    // The shell would end the line if `hold` ended by SIGINT.
+    let line = "$LOCK sh -c 'kill -INT 0'; echo \"went on after $?\"";
+    play(HOLD, line, &[See("went on after 130"), Code(0)]).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs script and flock of util-linux"]
+async fn a_job_stops_although_its_messages_cannot_be_written() {
+    // The command fills the pipe, which nobody reads.
+    let lines = [
+        "$LOCK sh -c 'dd if=/dev/zero of=/dev/stdout oflag=nonblock 2>out; exec sh idle' 2>&1 | sh idle",
+    ];
+    compare(&lines, &[Ready, CTRL_Z, Code(148), Type("kill %1")]).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

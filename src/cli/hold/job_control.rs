@@ -12,7 +12,7 @@
 //!
 //! `docs/command-line.md` lists what still differs from a single group.
 
-use std::{pin::Pin, time::Duration};
+use std::{pin::Pin, sync::mpsc, time::Duration};
 
 use rustix::process::{Pid, Signal, kill_current_process_group, kill_process_group};
 use tokio::time::{Sleep, sleep};
@@ -21,7 +21,7 @@ use super::{
     super::{duration, shell::quote},
     locks::Locks,
     print_notice,
-    relay::Relay,
+    relay::{self, Relay},
     signals::{self, Scope, Signals, TERMINATING},
     terminal::Terminal,
 };
@@ -33,8 +33,11 @@ const TRANSFER_DELAY: Duration = Duration::from_millis(50);
 /// How long the relay may take for its last signals.
 const RELAY_TIMEOUT: Duration = Duration::from_secs(1);
 
+/// How long a message may take. Standard error may be a full pipe, whose reader is stopped.
+const NOTICE_TIMEOUT: Duration = Duration::from_secs(1);
+
 pub(super) enum Event {
-    /// The group of the command has received this signal, and not from `hold`.
+    /// The group of the command has received this signal of the terminal.
     Relayed(Signal),
     TransferDue,
 }
@@ -197,7 +200,7 @@ impl<'a> JobControl<'a> {
     /// Stops `hold` until the shell continues it, and then continues the command. Returns false if no shell can.
     fn suspend(&mut self, signal: Signal, scope: Scope, signals: &mut Signals) -> bool {
         let first_to_end = self.locks.first_to_end();
-        print_notice(&format!(
+        print_in_time(format!(
             "the command is stopped, and its lease is not renewed: \
              {} is lost in {} unless the command continues",
             quote(first_to_end.resource().as_str()),
@@ -220,9 +223,8 @@ impl<'a> JobControl<'a> {
         }
         self.signal_command(Signal::TERM);
         self.continue_command();
-        print_notice(
-            "the command needs the terminal, but no shell can bring it to the foreground: terminating the command",
-        );
+        let text = "the command needs the terminal, but no shell can bring it to the foreground: terminating the command";
+        print_in_time(text.to_owned());
     }
 
     fn continue_command(&mut self) {
@@ -246,5 +248,15 @@ fn is_request(signal: Signal) -> bool {
 
 fn pass_to_job(signal: Signal, signals: &mut Signals) {
     signals.is_interrupted |= signal == Signal::INT;
-    let _ = kill_current_process_group(signal);
+    relay::pass_to_own_group(signal);
+}
+
+/// Prints a message, but waits for this no longer than [`NOTICE_TIMEOUT`].
+fn print_in_time(text: String) {
+    let (printed, wait) = mpsc::channel();
+    let _ = std::thread::Builder::new().spawn(move || {
+        print_notice(&text);
+        let _ = printed.send(());
+    });
+    let _ = wait.recv_timeout(NOTICE_TIMEOUT);
 }

@@ -1,7 +1,8 @@
 //! The relay, a process in the group of the command that reports the signals which the terminal sends to this group.
 //!
 //! Without it, `hold` would learn only of signals that stop the first process of the command. It runs only on Linux,
-//! where it can tell these signals from those that `hold` forwards.
+//! where it can tell these signals from those that `hold` forwards, and from those that the command sends to its own
+//! group, as `timeout` and `kill 0` do.
 
 use std::{
     fs::File,
@@ -10,7 +11,7 @@ use std::{
     process::Stdio,
 };
 
-use rustix::process::{Pid, Signal, kill_process};
+use rustix::process::{Pid, Signal, kill_current_process_group, kill_process};
 use tokio::{
     io::AsyncReadExt as _,
     process::{Child, ChildStdout},
@@ -20,6 +21,8 @@ use super::{
     super::{exit, parent_death},
     blocked_signals::{self, Sender, SignalReader},
     command,
+    mark::Mark,
+    signals::TERMINATING,
 };
 
 pub(super) const NAME: &str = "relay";
@@ -32,8 +35,11 @@ const REPORTED: [Signal; 6] = [
     Signal::TTOU,
     Signal::WINCH,
 ];
-/// Ends the relay. Its number is above those of SIGHUP, SIGINT and SIGQUIT, so that these are reported first.
-const END: Signal = Signal::ALARM;
+/// Says that the previous signal of the same sender came from the terminal. Other processes ignore it by default. Its
+/// number is above those of SIGHUP, SIGINT and SIGQUIT, so that these are read first.
+const CONFIRM: Signal = Signal::URG;
+/// Ends the relay. Its number is higher still.
+const END: Signal = Signal::VTALARM;
 const READY: u8 = 0;
 
 #[derive(Debug, clap::Args)]
@@ -47,18 +53,37 @@ pub(crate) struct Args {
 pub(super) fn run(args: &Args) -> exit::CommandResult {
     parent_death::kill_with_parent(args.parent)?;
     blocked_signals::block_all()?;
-    let reader = SignalReader::new(&[&REPORTED[..], &[END]].concat())?;
+    let reader = SignalReader::new(&[&REPORTED[..], &[CONFIRM, END]].concat())?;
     let mut output = File::from(stdout().as_fd().try_clone_to_owned()?);
     output.write_all(&[READY])?;
+    let mut unconfirmed = None;
     loop {
         let (signal, sender) = reader.read()?;
-        match (signal == END, sender == Sender::Process(args.parent)) {
-            (true, true) => return Ok(()),
-            (false, false) => {
-                output.write_all(&[u8::try_from(signal.as_raw()).unwrap_or(READY)])?
+        let reported = if sender == Sender::Process(args.parent) {
+            if signal == END {
+                return Ok(());
             }
-            _ => {}
+            None
+        } else if signal == CONFIRM {
+            let confirmed = unconfirmed.take_if(|(_, earlier)| *earlier == sender);
+            confirmed.map(|(signal, _)| signal)
+        } else if TERMINATING.contains(&signal) && sender != Sender::Terminal {
+            unconfirmed = Some((signal, sender));
+            None
+        } else {
+            Some(signal).filter(|signal| *signal != END)
+        };
+        if let Some(signal) = reported {
+            output.write_all(&[u8::try_from(signal.as_raw()).unwrap_or(READY)])?;
         }
+    }
+}
+
+/// Sends a signal of the terminal to the group of this process, so that an outer `hold` passes it on as well.
+pub(super) fn pass_to_own_group(signal: Signal) {
+    let _ = kill_current_process_group(signal);
+    if TERMINATING.contains(&signal) && std::env::var_os(Mark::VARIABLE).is_some() {
+        let _ = kill_current_process_group(CONFIRM);
     }
 }
 
