@@ -79,7 +79,14 @@ fn write_notes(out: &mut impl Write, report: &HistoryReport) -> io::Result<()> {
             last_entry,
             gaps,
             damaged_lines,
+            more_undated,
         } => {
+            if *more_undated {
+                writeln!(
+                    out,
+                    "Newer grants of unknown times are left out: omit --until to see them."
+                )?;
+            }
             writeln!(out, "The logs reach from {start} to {last_entry}.")?;
             write_gaps(out, gaps.as_deref())?;
             if *damaged_lines > 0 {

@@ -29,6 +29,8 @@ pub(super) enum Source {
         /// `None` if they cannot be determined.
         gaps: Option<Vec<Gap>>,
         damaged_lines: u64,
+        /// Newer grants of unknown times are left out, and may belong to the period.
+        more_undated: bool,
     },
 }
 

@@ -237,6 +237,100 @@ async fn a_period_has_the_grants_that_overlap_it() {
     }
 }
 
+/// Lines of an old node, in which the entry 2n grants the token n to `hn`, and the next one releases it. An entry is
+/// written at 100 s times its index, unless it is `late`.
+fn busy_lines(indexes: RangeInclusive<u64>, late: Option<u64>) -> String {
+    let line = |index: u64| {
+        let event = json!({
+            "event": if index.is_multiple_of(2) { "granted" } else { "released" },
+            "resource": "jobs",
+            "holder": format!("h{}", index / 2),
+            "token": (index / 2).to_string(),
+        });
+        let at = time(late.unwrap_or(index * 100));
+        format!(
+            "{}\n",
+            json!({"v": 1, "kind": "entry", "index": index, "at": at, "events": [event]})
+        )
+    };
+    indexes.map(line).collect()
+}
+
+#[tokio::test]
+async fn late_and_repeated_lines_do_not_displace_the_grants_of_a_period() {
+    let replayed = start(1, 900_000, 1) + &busy_lines(2..=2_500, Some(900_001));
+    let behind = busy_lines(2..=20, Some(9_000));
+    let period = ["--since", &time(550), "--until", &time(850), "--limit", "2"];
+    for other in [replayed, behind] {
+        let mut files = [busy_lines(2..=20, None), other];
+        for _ in 0..files.len() {
+            files.reverse();
+            let history = history(&files, &period).await;
+            let expected = [
+                "h3, logged 600, logged 700, released",
+                "h4, logged 800, logged 900, released",
+            ];
+            assert_eq!(grants(&history), expected);
+            assert_eq!([&history["more"], &history["more_undated"]], [false, false]);
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_period_says_if_grants_of_unknown_times_are_left_out() {
+    let replayed = start(1, 900_000, 1) + &busy_lines(2..=2_500, Some(900_001));
+    let text = run(&[replayed], &["jobs", "--until", &time(850)])
+        .await
+        .stdout;
+    assert!(
+        text.contains("\nNewer grants of unknown times are left out"),
+        "{text}"
+    );
+}
+
+#[tokio::test]
+async fn a_cluster_that_was_formed_anew_is_noticed_without_the_start_of_the_old_one() {
+    for field in ["proposed_at", "at"] {
+        let line = |index, at| {
+            let mut line = entry(index, at);
+            line[field] = json!(time(at));
+            format!("{line}\n")
+        };
+        let old = line(900, 100) + &line(901, 200);
+        let new = start(0, 5_000, 2) + &line(1, 6_000) + &line(2, 7_000);
+        let history = history(&[old, new], &[]).await;
+        assert_eq!(history["gaps"], Value::Null, "{field}");
+        assert!(
+            describe(&history["last_entry"]).ends_with(" 7000"),
+            "{history}"
+        );
+    }
+}
+
+#[tokio::test]
+async fn grants_of_two_clusters_with_one_token_are_not_merged() {
+    let files = [lines(1..=5), lines(1..=12).replace("anna", "dora")];
+    let run = run(&files, &["jobs"]).await;
+    assert_eq!((run.code, run.stdout.as_str()), (Some(2), ""));
+    assert!(
+        run.stderr.contains("the token 102 has two holders"),
+        "{}",
+        run.stderr
+    );
+}
+
+#[tokio::test]
+async fn names_in_a_file_cannot_control_the_terminal() {
+    let file = lines(1..=20)
+        .replace("anna", r"an\u001b[2Jna")
+        .replace("ben", r"b\u202een");
+    let text = run(&[file], &["jobs"]).await.stdout;
+    assert!(!text.contains(['\u{1b}', '\u{202e}']), "{text:?}");
+    for part in [r"b\u{202e}en", "Skipped 3 damaged lines."] {
+        assert!(text.contains(part), "{part}: {text}");
+    }
+}
+
 #[tokio::test]
 async fn names_with_escapes_are_found() {
     let file = lines(1..=12).replace("\"jobs\"", r#""a\"b\\\u00fc""#);

@@ -1,5 +1,6 @@
 //! Which log entries the files contain. A lost file or a snapshot leaves a gap, which another node's file may fill.
 
+use std::cmp::Reverse;
 use std::ops::RangeInclusive;
 
 use fencepost_core::grant::ClusterId;
@@ -9,6 +10,9 @@ use crate::history::time::Time;
 
 /// Files and restarts make few runs. A filtered file may make one for each line.
 const RUNS_MAX: usize = 10_000;
+
+/// By how much the time of an entry may exceed that of a later one, because the clocks of nodes differ.
+const CLOCK_DIFFERENCE_MS: u64 = 60_000;
 
 /// Lines of one file with consecutive indexes.
 #[derive(Debug, Clone, Copy)]
@@ -83,6 +87,26 @@ impl Coverage {
         self.has_unknown_gaps |= *self.cluster.get_or_insert(cluster) != cluster;
     }
 
+    /// Ends the adding of runs. Rotated files do not name their cluster, but one that was formed anew shows in its low
+    /// indexes at late times.
+    pub(super) fn finish(&mut self) {
+        let is_later =
+            |time: Time, than_ms: u64| time.is_after(than_ms.saturating_add(CLOCK_DIFFERENCE_MS));
+        self.runs.sort_by_key(|run| Reverse(run.last_index));
+        let mut earliest_above_ms = u64::MAX;
+        for run in &self.runs {
+            // The time of writing proves nothing here: the node may have been behind.
+            self.has_unknown_gaps |=
+                matches!(run.last, Time::At(_)) && is_later(run.last, earliest_above_ms);
+            earliest_above_ms = earliest_above_ms.min(run.last.latest());
+        }
+        self.runs.sort_by_key(|run| (run.after, run.first_ms()));
+        self.has_unknown_gaps |= self
+            .all_gaps()
+            .iter()
+            .any(|gap| is_later(gap.from, gap.to.latest()));
+    }
+
     /// Returns the time of the first and of the last entry; `None` without any.
     pub(super) fn extent(&self) -> Option<(u64, Time)> {
         let (first_ms, latest) = self.extent?;
@@ -94,18 +118,20 @@ impl Coverage {
     }
 
     /// Returns the gaps that may overlap `period`; `None` if they are unknown.
-    pub(super) fn gaps(mut self, period: &RangeInclusive<u64>) -> Option<Vec<Gap>> {
-        if self.has_unknown_gaps {
-            return None;
-        }
-        self.runs.sort_by_key(|run| (run.after, run.first_ms()));
+    pub(super) fn gaps(&self, period: &RangeInclusive<u64>) -> Option<Vec<Gap>> {
+        let mut gaps = self.all_gaps();
+        gaps.retain(|gap| gap.to.latest() >= *period.start() && !gap.from.is_after(*period.end()));
+        (!self.has_unknown_gaps).then_some(gaps)
+    }
+
+    /// The runs must be in the order of their first indexes.
+    fn all_gaps(&self) -> Vec<Gap> {
         let mut gaps = Vec::new();
-        let mut furthest = *self.runs.first()?;
-        for run in self.runs {
-            if run.after > furthest.last_index
-                && run.first_ms() >= *period.start()
-                && !furthest.last.is_after(*period.end())
-            {
+        let Some(mut furthest) = self.runs.first() else {
+            return gaps;
+        };
+        for run in &self.runs {
+            if run.after > furthest.last_index {
                 gaps.push(Gap {
                     entries: run.after - furthest.last_index,
                     from: furthest.last,
@@ -116,6 +142,6 @@ impl Coverage {
                 furthest = run;
             }
         }
-        Some(gaps)
+        gaps
     }
 }

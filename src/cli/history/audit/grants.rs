@@ -5,10 +5,12 @@ use std::collections::BTreeMap;
 use fencepost_core::grant::EndedHow;
 use fencepost_core::resource::{Holder, RevokeReason};
 
-use super::line::EventJson;
 use crate::history::Query;
 use crate::history::report::{Ending, PastGrant};
 use crate::history::time::Time;
+
+/// How many grants are kept of which no line shows that they started before the end of the period.
+const LATER_MAX: usize = 1_000;
 
 /// What a line says about a grant.
 pub(super) enum GrantFact {
@@ -28,27 +30,50 @@ struct SeenGrant {
 
 pub(super) struct Grants<'a> {
     query: &'a Query,
-    /// The newest grants with an event that is not after the period. One more than the limit shows that there are more.
-    by_token: BTreeMap<u64, SeenGrant>,
-    /// The oldest grant with an event after the period. No later one can have started within the period.
-    first_later: BTreeMap<u64, SeenGrant>,
+    /// The newest grants that started before the end of the period. One more than the limit shows that there are more.
+    started: BTreeMap<u64, SeenGrant>,
+    /// The oldest grants that follow them. Their lines may be late or repeated, and must not displace the others.
+    later: BTreeMap<u64, SeenGrant>,
+    /// The highest token that was dropped from `later` without a time after the period.
+    dropped_undated: u64,
+    /// A token that was seen with two holders.
+    reused_token: Option<u64>,
+}
+
+/// The grants of the period.
+pub(super) struct Selection {
+    /// The oldest first.
+    pub(super) grants: Vec<PastGrant>,
+    /// The limit has cut off older grants.
+    pub(super) more: bool,
+    /// Newer grants of unknown times were dropped, and may belong to the period.
+    pub(super) more_undated: bool,
 }
 
 impl<'a> Grants<'a> {
     pub(super) fn new(query: &'a Query) -> Self {
         Self {
             query,
-            by_token: BTreeMap::new(),
-            first_later: BTreeMap::new(),
+            started: BTreeMap::new(),
+            later: BTreeMap::new(),
+            dropped_undated: 0,
+            reused_token: None,
         }
     }
 
     /// `run_ms` is the start of the consecutive lines that contain this event.
-    pub(super) fn add(&mut self, event: &EventJson, fact: GrantFact, time: Time, run_ms: u64) {
-        let (Ok(token), Ok(holder)) = (event.token.parse(), Holder::new(event.holder.as_str()))
-        else {
-            return;
-        };
+    pub(super) fn add(
+        &mut self,
+        token: u64,
+        holder: Holder,
+        fact: GrantFact,
+        time: Time,
+        run_ms: u64,
+    ) {
+        let known = self.started.get(&token).or_else(|| self.later.get(&token));
+        if known.is_some_and(|known| known.holder != holder) {
+            self.reused_token = Some(token);
+        }
         let seen = SeenGrant {
             holder,
             granted: matches!(fact, GrantFact::Granted).then_some(time),
@@ -61,41 +86,82 @@ impl<'a> Grants<'a> {
                 GrantFact::Granted | GrantFact::Held => None,
             },
         };
-        if time.is_after(*self.query.period.end()) {
-            merge(&mut self.first_later, token, seen);
-            if self.first_later.len() > 1 {
-                self.first_later.pop_last();
+        let until_ms = *self.query.period.end();
+        if time.latest() <= until_ms || token <= self.newest_started() {
+            // Lower tokens were granted earlier, whatever their lines say.
+            while let Some(older) = self
+                .later
+                .first_entry()
+                .filter(|older| *older.key() <= token)
+            {
+                let (token, seen) = older.remove_entry();
+                merge(&mut self.started, token, seen);
+            }
+            merge(&mut self.started, token, seen);
+            while self.started.len() > self.query.limit + 1 {
+                self.started.pop_first();
             }
         } else {
-            merge(&mut self.by_token, token, seen);
-            if self.by_token.len() > self.query.limit + 1 {
-                self.by_token.pop_first();
+            merge(&mut self.later, token, seen);
+            if self.later.len() > LATER_MAX
+                && let Some((token, seen)) = self.later.pop_last()
+                && !seen.starts_after(until_ms)
+                && !seen.ends_after(until_ms)
+            {
+                self.dropped_undated = self.dropped_undated.max(token);
             }
         }
     }
 
-    /// Returns the grants of the period, the oldest first, and whether the limit has cut off older ones.
-    pub(super) fn finish(mut self) -> (Vec<PastGrant>, bool) {
-        if let Some((token, seen)) = self.first_later.pop_first() {
-            merge(&mut self.by_token, token, seen);
-        }
-        let period = &self.query.period;
+    /// Returns a token that belongs to two grants. Clusters of `0fe82ac` all start with the same tokens.
+    pub(super) fn reused_token(&self) -> Option<u64> {
+        self.reused_token
+    }
+
+    pub(super) fn finish(mut self) -> Selection {
+        let last_token = self.last_token_of_period();
+        let more_undated = last_token.is_none() && self.dropped_undated > self.newest_started();
+        self.started.append(&mut self.later);
+        let since_ms = *self.query.period.start();
         let mut grants = Vec::new();
         let mut next_start = None;
-        for (token, seen) in self.by_token.into_iter().rev() {
+        for (token, seen) in self.started.into_iter().rev() {
             let grant = seen.into_past_grant(token, next_start);
             next_start = Some(grant.from.latest());
-            if grant.from.is_after(*period.end()) {
-                // So are all newer ones, whatever their lines say.
-                grants.clear();
-            } else if grant.to.is_none_or(|to| to.latest() >= *period.start()) {
+            if last_token.is_none_or(|last| token <= last)
+                && grant.to.is_none_or(|to| to.latest() >= since_ms)
+            {
                 grants.push(grant);
             }
         }
         let more = grants.len() > self.query.limit;
         grants.truncate(self.query.limit);
         grants.reverse();
-        (grants, more)
+        Selection {
+            grants,
+            more,
+            more_undated,
+        }
+    }
+
+    fn newest_started(&self) -> u64 {
+        self.started.last_key_value().map_or(0, |(token, _)| *token)
+    }
+
+    /// Returns a token above which all grants started after the period, if a line shows one.
+    fn last_token_of_period(&self) -> Option<u64> {
+        let until_ms = *self.query.period.end();
+        if let Some((token, seen)) = self.started.last_key_value()
+            && seen.ends_after(until_ms)
+        {
+            return Some(*token);
+        }
+        self.later
+            .iter()
+            .find_map(|(token, seen)| match seen.starts_after(until_ms) {
+                true => Some(token - 1),
+                false => seen.ends_after(until_ms).then_some(*token),
+            })
     }
 }
 
@@ -115,6 +181,16 @@ fn merge(grants: &mut BTreeMap<u64, SeenGrant>, token: u64, new: SeenGrant) {
 }
 
 impl SeenGrant {
+    fn starts_after(&self, ms: u64) -> bool {
+        self.granted.is_some_and(|time| time.is_after(ms))
+    }
+
+    fn ends_after(&self, ms: u64) -> bool {
+        self.end
+            .as_ref()
+            .is_some_and(|(time, ..)| time.is_after(ms))
+    }
+
     /// `next_start_ms` is the latest time at which the next grant can have started.
     fn into_past_grant(self, token: u64, next_start_ms: Option<u64>) -> PastGrant {
         let (to, how, reason) = match self.end {

@@ -12,6 +12,7 @@ use std::io::{self, BufRead};
 use std::path::{Path, PathBuf};
 
 use fencepost_core::grant::EndedHow;
+use fencepost_core::resource::Holder;
 
 use super::Query;
 use super::report::{HistoryReport, Source};
@@ -138,25 +139,38 @@ impl<'a> AuditScan<'a> {
                 ("renewed" | "", _) => GrantFact::Held,
                 _ => continue,
             };
-            self.grants.add(event, fact, time, run.first_ms());
+            match (event.token.parse(), Holder::new(event.holder.as_str())) {
+                (Ok(token), Ok(holder)) => {
+                    self.grants.add(token, holder, fact, time, run.first_ms())
+                }
+                _ => self.damaged_lines += 1,
+            }
         }
     }
 
-    fn finish(self) -> Result<HistoryReport, Failure> {
+    fn finish(mut self) -> Result<HistoryReport, Failure> {
+        if let Some(token) = self.grants.reused_token() {
+            let why = format!(
+                "the token {token} has two holders, so the files are from several clusters"
+            );
+            return Err(Failure::new(USAGE, why).hint("Give --audit-log the lines of one cluster."));
+        }
+        self.coverage.finish();
         let Some((first_ms, last_entry)) = self.coverage.extent() else {
             let why = "the files of --audit-log contain no entries of an audit log";
             return Err(Failure::new(USAGE, why));
         };
-        let (grants, more) = self.grants.finish();
+        let selection = self.grants.finish();
         Ok(HistoryReport {
             resource: self.query.resource.to_string(),
-            grants,
-            more,
+            grants: selection.grants,
+            more: selection.more,
             complete_since_unix_ms: Some(first_ms),
             source: Source::AuditLogs {
                 last_entry,
                 gaps: self.coverage.gaps(&self.query.period),
                 damaged_lines: self.damaged_lines,
+                more_undated: selection.more_undated,
             },
         })
     }
