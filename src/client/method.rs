@@ -33,6 +33,8 @@ pub(crate) trait Method {
     type Response: Send + 'static;
     const NAME: &'static str;
     const RETRY_POLICY: RetryPolicy;
+    /// Callers do without this call on old nodes, so its lack is no reason to avoid a node.
+    const IS_OPTIONAL: bool = false;
 
     /// Sends `request` to `address` once, and waits for the response for at most `limit`.
     fn send(
@@ -89,7 +91,7 @@ operations! {
 
 /// Methods with their own RPC: those for operators, and those for guards, which hold no lease.
 macro_rules! calls {
-    ($client:ident: $($name:ident = $call:ident($request:ident) -> $response:ident, $policy:ident;)*) => {$(
+    ($client:ident, optional = $optional:literal: $($name:ident = $call:ident($request:ident) -> $response:ident, $policy:ident;)*) => {$(
         pub(crate) struct $name;
 
         impl Method for $name {
@@ -97,6 +99,7 @@ macro_rules! calls {
             type Response = v1::$response;
             const NAME: &'static str = stringify!($call);
             const RETRY_POLICY: RetryPolicy = RetryPolicy::$policy;
+            const IS_OPTIONAL: bool = $optional;
 
             async fn send(
                 connections: &Connections,
@@ -122,7 +125,7 @@ macro_rules! calls {
 }
 
 calls! {
-    ClusterClient:
+    ClusterClient, optional = false:
     ShowStatus = status(StatusRequest) -> StatusResponse, ReadOnly;
     WhoAmI = who_am_i(WhoAmIRequest) -> WhoAmIResponse, ReadOnly;
     Revoke = revoke(RevokeRequest) -> RevokeResponse, Idempotent;
@@ -137,13 +140,13 @@ calls! {
 
 // Both are safe to repeat, but the leader may first wait for a silent node, for longer than an attempt takes.
 calls! {
-    MembershipClient:
+    MembershipClient, optional = false:
     UpdateNode = update_node(UpdateNodeRequest) -> UpdateNodeResponse, Never;
     ReplaceNode = replace_node(ReplaceNodeRequest) -> ReplaceNodeResponse, Never;
 }
 
 calls! {
-    GuardClient:
+    GuardClient, optional = false:
     Admit = admit(AdmitRequest) -> AdmitResponse, Idempotent;
     // If each token passes once, a second attempt would be refused because of the first.
     AdmitOnce = admit(AdmitRequest) -> AdmitResponse, Never;
@@ -152,7 +155,7 @@ calls! {
 }
 
 calls! {
-    LocksClient:
+    LocksClient, optional = true:
     Describe = describe(DescribeRequest) -> DescribeResponse, ReadOnly;
     ListLocks = list_locks(ListLocksRequest) -> ListLocksResponse, ReadOnly;
     ListContended = list_contended(ListContendedRequest) -> ListContendedResponse, ReadOnly;

@@ -143,10 +143,6 @@ impl Shared {
             }
             return node_error(&failure, address);
         }
-        // The node is healthy, and its other calls work.
-        if status.code() == Code::Unimplemented && !self.is_wrong_port(status) {
-            return unsupported(status, address);
-        }
         view.router.mark_unreachable(address, now);
         self.connections.leave(address, sent, now);
         let address = address.clone();
@@ -178,6 +174,9 @@ impl Shared {
                 next: NextStep::Fail(ErrorKind::BadAnswer),
             };
         }
+        if status.code() == Code::Unimplemented {
+            return unsupported(status, &address);
+        }
         let detail = format!("{:?}: {}", status.code(), status.message());
         let next = match status.code() {
             // Every other node would answer the same.
@@ -189,6 +188,13 @@ impl Shared {
             outcome_unknown: true,
             next,
         }
+    }
+
+    /// Returns whether a node, or the leader behind it, does not have the call.
+    pub(super) fn lacks_call(&self, status: &Status) -> bool {
+        status.code() == Code::Unimplemented
+            && Failure::from_status(status).is_none()
+            && !self.is_wrong_port(status)
     }
 
     /// Returns whether the address is not the client port of a node. A node's peer port does not have the
@@ -217,7 +223,7 @@ fn unconfirmed_address(address: &Address) -> AttemptError {
     }
 }
 
-fn unsupported(status: &Status, address: &Address) -> AttemptError {
+pub(super) fn unsupported(status: &Status, address: &Address) -> AttemptError {
     let why = Some(status.message()).filter(|message| !message.is_empty());
     let why = why.unwrap_or("its version is older than this client's");
     AttemptError {

@@ -1,13 +1,22 @@
 //! `fencepost inspect` and `fencepost list` show who waits.
 
+use std::{
+    sync::Arc,
+    sync::atomic::{AtomicUsize, Ordering},
+    time::Duration,
+};
+
+use fencepost::{Client, Options, grant::Ttl};
 use fencepost_testing::{
     binary,
     fake::{Action, FakeNode, grant},
     nodes::Cluster,
     process::Process,
+    running::PATIENCE,
     waiting::{TIMEOUT, eventually},
 };
 use serde_json::{Value, json};
+use tokio::task::JoinSet;
 
 use crate::fencepost;
 
@@ -70,6 +79,109 @@ async fn waiters_are_shown_in_order_and_the_longest_queue_first() {
     assert_eq!(column(contended, "resource"), json!(["c", "a"]));
     let table = run(&["list", "c"]).await.stdout;
     assert!(table.ends_with(" 2  first\n"), "{table}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn more_rows_than_a_page_appear_once_and_in_order() {
+    const ROWS: u64 = 1_010;
+    let hour = Duration::from_secs(3_600);
+    let mut cluster = Cluster::new(1).await;
+    cluster.start_all();
+    cluster.wait_until_ready().await;
+    let endpoints = cluster.endpoints();
+    let client =
+        Client::connect([endpoints.as_str()], Options::default().timeout(PATIENCE)).unwrap();
+    let acquire = |resource: &str, holder: &str| {
+        let (client, ttl) = (client.clone(), Ttl::from_ms(3_600_000).unwrap());
+        let request =
+            client.acquire_request(resource.parse().unwrap(), holder.parse().unwrap(), ttl);
+        async move { client.acquire_with(&mut request.wait(hour)).await.unwrap() }
+    };
+    let names: Vec<_> = (0..ROWS).map(|row| format!("r{row:04}")).collect();
+    let all = || names.iter().map(String::as_str).chain(["z"]);
+    JoinSet::from_iter(all().map(|name| acquire(name, "first")))
+        .join_all()
+        .await;
+    let waits = names
+        .iter()
+        .flat_map(|name| [acquire(name, "second"), acquire("z", name)]);
+    let _waiting = JoinSet::from_iter(waits);
+    eventually("all requests wait", PATIENCE, async || {
+        let counts = client.contended("", 1, None).await.unwrap().counts;
+        (counts.waiters == 2 * ROWS).then_some(())
+    })
+    .await;
+    let run = async |args: &[&str]| {
+        let run =
+            fencepost(&[args, &["--endpoints", &endpoints, "--timeout", "60s"]].concat()).await;
+        assert_eq!(run.code, Some(0), "{args:?}: {}", run.stderr);
+        run
+    };
+
+    let inspected = run(&["inspect", "z", "-o", "json"]).await.json();
+    assert_eq!(inspected["queue"], ROWS);
+    assert_eq!(
+        column(&inspected["waiters"], "position"),
+        Value::from_iter(1..=ROWS)
+    );
+    let mut holders: Vec<String> =
+        serde_json::from_value(column(&inspected["waiters"], "holder")).unwrap();
+    let (last, _) = cluster
+        .client(1)
+        .queue_position("z", holders.last().unwrap())
+        .await
+        .unwrap();
+    assert_eq!(u64::from(last), ROWS);
+    holders.sort();
+    assert_eq!(holders, names);
+
+    let listed = run(&["list", "-o", "json"]).await.json();
+    assert_eq!(
+        column(&listed["grants"], "resource"),
+        Value::from_iter(all())
+    );
+    assert_eq!(listed["grants"][names.len()]["queue"], ROWS);
+    let table = run(&["list", "--contended"]).await.stdout;
+    let first_words: Vec<_> = table
+        .lines()
+        .filter_map(|line| line.split(' ').next())
+        .collect();
+    assert_eq!(first_words[..2], ["RESOURCE", "z"]);
+    assert_eq!(first_words[2..], names);
+}
+
+#[tokio::test]
+async fn a_client_stays_with_an_old_node_and_leaves_an_address_of_another_service() {
+    let replaced = Arc::new(AtomicUsize::new(usize::MAX));
+    let start = |number| {
+        let replaced = Arc::clone(&replaced);
+        FakeNode::start(
+            move |_, _| match replaced.load(Ordering::SeqCst) == number {
+                true => Action::ProxyStatus(tonic::Status::unimplemented("")),
+                false => Action::Answer,
+            },
+        )
+    };
+    let nodes = [start(0).await, start(1).await];
+    let endpoints = nodes.iter().map(|node| node.address.as_str());
+    let client = Client::connect(endpoints, Options::default().timeout(PATIENCE)).unwrap();
+    client.list("", 1, None).await.unwrap();
+    assert!(
+        client
+            .locks("", 1, None)
+            .await
+            .unwrap_err()
+            .is_unsupported()
+    );
+    client.list("", 1, None).await.unwrap();
+    let used = nodes.iter().position(|node| node.count("list") == 2);
+
+    replaced.store(
+        used.expect("one node has answered both calls"),
+        Ordering::SeqCst,
+    );
+    client.list("", 1, None).await.unwrap_err();
+    client.list("", 1, None).await.unwrap();
 }
 
 #[tokio::test]
