@@ -1,6 +1,16 @@
 //! The `fencepost` binary under test, and other commands that tests start.
 
-use std::{env, ffi::OsStr, path::Path, process::Command, sync::LazyLock};
+use std::{
+    env,
+    ffi::OsStr,
+    fs,
+    path::Path,
+    process::Command,
+    sync::{LazyLock, Once},
+    thread,
+};
+
+use tokio::signal::unix::{SignalKind, signal};
 
 use crate::scratch;
 
@@ -21,8 +31,11 @@ pub fn fencepost(arguments: &[&str]) -> Command {
     command
 }
 
-/// A command without the `FENCEPOST_` variables of the test's own environment.
+/// A command without the `FENCEPOST_` variables of the test's own environment, and without its ignored signals.
 pub fn clean_command(program: impl AsRef<OsStr>) -> Command {
+    static CATCH: Once = Once::new();
+    // A runtime cannot be dropped inside another one.
+    CATCH.call_once(|| thread::spawn(catch_ignored_signals).join().unwrap());
     let mut command = Command::new(program);
     for (name, _) in env::vars_os() {
         if name.to_string_lossy().starts_with("FENCEPOST_") {
@@ -30,6 +43,28 @@ pub fn clean_command(program: impl AsRef<OsStr>) -> Command {
         }
     }
     command
+}
+
+/// `nohup cargo test &` ignores these signals, and children would inherit that. They do not inherit a handler.
+fn catch_ignored_signals() {
+    let status = fs::read_to_string("/proc/self/status").unwrap();
+    let ignored = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
+    let ignored = u128::from_str_radix(ignored.unwrap().trim(), 16).unwrap();
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .enable_io()
+        .build()
+        .unwrap();
+    let _context = runtime.enter();
+    for kind in [
+        SignalKind::hangup(),
+        SignalKind::interrupt(),
+        SignalKind::quit(),
+    ] {
+        if (ignored >> (kind.as_raw_value() - 1)) & 1 == 1 {
+            // The handler stays installed.
+            drop(signal(kind).unwrap());
+        }
+    }
 }
 
 /// A shell as a [`clean_command`], with the binary first on its search path.
