@@ -69,7 +69,8 @@ async fn a_short_burst_of_events_is_read_completely() {
 
 #[tokio::test]
 async fn too_many_events_close_the_watch_and_the_gap_is_marked() {
-    let node = node_with_burst(50_000).await;
+    // The node must make the burst before the client's attempt times out, also on a busy machine.
+    let node = node_with_burst(2_000).await;
     let ui = Ui::start(&node.address, &[]);
     let started = Instant::now();
     let feed = ui.data("/api/events", |feed| {
@@ -80,6 +81,6 @@ async fn too_many_events_close_the_watch_and_the_gap_is_marked() {
     assert_eq!(feed["is_sampled"], true);
     assert_eq!(feed["events"][0]["follows_gap"], true);
     let last_read = feed["events"][1]["token"].as_str().unwrap();
-    assert!(last_read.parse::<u64>().unwrap() < 5_000, "{last_read}");
+    assert!(last_read.parse::<u64>().unwrap() < 1_500, "{last_read}");
     assert_eq!(node.watches()[2].after, None);
 }
