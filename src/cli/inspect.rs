@@ -10,9 +10,11 @@ use serde::Serialize;
 
 use super::acquire::millis;
 use super::caller::{Caller, NextStep};
+use super::connection::OutputFormat;
 use super::duration;
 use super::exit;
 use super::history::utc;
+use super::queue::{find_slot_holders, slot_held_by};
 use super::shell::quote;
 use super::table::{Align, Columns};
 
@@ -52,7 +54,33 @@ pub(crate) async fn run(args: Args, caller: Caller) -> exit::CommandResult {
         waiters: waiters.map(|waiters| waiters.iter().map(WaiterJson::new).collect()),
     };
     let summary = lock.summary(&args.resource);
-    caller.print(&format!("{summary}\n\n{}", lock.queue_table()), &json)
+    let mut details = lock.queue_table();
+    if lock.grant.is_none() && caller.output == OutputFormat::Human {
+        details.extend(semaphore_note(&caller, &args.resource).await);
+    }
+    caller.print(&format!("{summary}\n\n{details}"), &json)
+}
+
+/// Describes the semaphore `name` if it has holders. The resource with this name is free even if all slots are held.
+async fn semaphore_note(caller: &Caller, name: &ResourceName) -> Option<String> {
+    let prefix = format!("{}/slots/", name.as_str());
+    // A denied call would appear in the audit log.
+    if let Some(identity) = caller.client.who_am_i().await.ok()? {
+        let covers =
+            |scope: &String| scope == "*" || (scope.ends_with('/') && prefix.starts_with(scope));
+        if !identity.operate && !identity.read.iter().chain(&identity.hold).any(covers) {
+            return None;
+        }
+    }
+    let holders = find_slot_holders(caller, name).await;
+    let slots: Vec<_> = holders.iter().map(slot_held_by).collect();
+    (!slots.is_empty()).then(|| {
+        format!(
+            "It is also the name of a semaphore:\n\n  {}\n\nTo see its waiters, run: fencepost inspect {}",
+            slots.join("\n  "),
+            quote(&format!("{prefix}queue"))
+        )
+    })
 }
 
 pub(super) fn page_size() -> u32 {

@@ -163,6 +163,15 @@ pub(super) async fn find_slot_holders(caller: &Caller, name: &ResourceName) -> V
     page.grants.into_iter().filter(is_slot).collect()
 }
 
+/// A sentence about one slot of a semaphore.
+pub(super) fn slot_held_by(grant: &LiveGrant) -> String {
+    format!(
+        "{} is held by {}",
+        quote(grant.resource.as_str()),
+        grant.holder
+    )
+}
+
 /// The end of a message that names the holder, if it is known.
 pub(super) fn held_by(grant: Option<&LiveGrant>) -> String {
     let text = grant.map(|grant| format!(": it is held by {}", grant.holder));

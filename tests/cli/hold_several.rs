@@ -2,6 +2,7 @@
 
 use std::path::Path;
 
+use fencepost_testing::waiting::{TIMEOUT, eventually};
 use fencepost_testing::{
     binary::{self, fencepost},
     fake::{Action, FakeNode},
@@ -209,6 +210,15 @@ async fn as_many_commands_run_as_there_are_slots() {
 
     let mut waiter = start("s --slots 1 --wait 1m --at-least 10m");
     waiter.wait_for("s/slots/1 is held, so another client uses more than --slots 1");
+    // With a waiter, the library's refusal names the queue lock.
+    let has_queue = async || (list(endpoints).await.len() == 3).then_some(());
+    eventually("the waiter has the queue lock", TIMEOUT, has_queue).await;
+    let inspected = crate::fencepost(&["inspect", "s", "--endpoints", endpoints]).await;
+    assert!(inspected.stdout.contains("inspect s/slots/queue"));
+    for printed in [expect_code(start("s --slots 2"), 123), inspected.stdout] {
+        assert!(printed.contains("s/slots/0 is held by ann:"), "{printed}");
+        assert!(printed.contains("s/slots/1 is held by bob:"), "{printed}");
+    }
     for (running, files) in [first, second].into_iter().zip(&files) {
         std::fs::write(files.path().join("go"), "").unwrap();
         expect_code(running, 0);

@@ -48,7 +48,9 @@ pub(super) async fn acquire(
     };
     let refused = match result {
         Ok(locks) => return Ok(Ok(locks)),
-        Err(HoldError::HeldByOther { resource, by }) => refuse_held(args, caller, &resource, &by),
+        Err(HoldError::HeldByOther { resource, by }) => {
+            refuse_held(args, caller, &resource, &by).await
+        }
         Err(HoldError::LeftQueue { resource, how }) => {
             refuse_queued(args, caller, &resource, how).await
         }
@@ -123,18 +125,31 @@ async fn acquire_as(holder: &Holder, args: &Args, client: &Client) -> Result<Loc
     result.unwrap_or_else(|_| Err(unknown.into()))
 }
 
-fn refuse_held(args: &Args, caller: &Caller, resource: &ResourceName, by: &HeldBy) -> Failure {
-    let holder = by.holder.as_ref().map(Holder::as_str);
-    let holder = holder.unwrap_or("a holder that has released it in the meantime");
-    let held = format!("{} is held by {holder}", quote(resource.as_str()));
-    let (message, wanted) = match args.semaphore() {
+async fn refuse_held(
+    args: &Args,
+    caller: &Caller,
+    resource: &ResourceName,
+    by: &HeldBy,
+) -> Failure {
+    let (failure, wanted) = match args.semaphore() {
         Some((name, _)) => {
-            let name = quote(name.as_str());
-            (format!("no slot of {name} is available: {held}"), "a slot")
+            let message = format!("no slot of {} is available", quote(name.as_str()));
+            // The refusal names only one slot, or the first waiter.
+            let holders = queue::find_slot_holders(caller, name).await;
+            let holders = holders.iter().map(queue::slot_held_by);
+            (
+                holders.fold(Failure::new(NOT_HELD, message), Failure::hint),
+                "a slot",
+            )
         }
-        None => (held, "the resource"),
+        None => {
+            let holder = by.holder.as_ref().map(Holder::as_str);
+            let holder = holder.unwrap_or("a holder that has released it in the meantime");
+            let message = format!("{} is held by {holder}", quote(resource.as_str()));
+            (Failure::new(NOT_HELD, message), "the resource")
+        }
     };
-    let failure = Failure::new(NOT_HELD, message).hint(format_args!(
+    let failure = failure.hint(format_args!(
         "{DID_NOT_RUN} Use --wait to wait for {wanted}."
     ));
     let json = HeldJson::new(resource.as_str(), by);
@@ -169,7 +184,7 @@ async fn refuse_queued(
     let mut slots = Vec::new();
     for grant in &holders {
         let resource = grant.resource.as_str();
-        failure = failure.hint(format!("{} is held by {}", quote(resource), grant.holder));
+        failure = failure.hint(queue::slot_held_by(grant));
         let holder = HolderJson::new(Some(grant));
         slots.push(SlotJson { resource, holder });
     }
