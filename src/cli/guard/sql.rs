@@ -22,7 +22,7 @@ ZF001). Statements that set no token (ZF002; not in MySQL and MariaDB, see --unn
 and changes of the key (ZF004) fail, too.
 
 Examples:
-  fencepost guard sql --dialect postgres --table accounts --add-column
+  fencepost guard sql --dialect postgres --table accounts --add-column | psql -v ON_ERROR_STOP=1
   fencepost guard sql --dialect mariadb --table bank.accounts --key account_no --equal-tokens refuse
   fencepost guard sql --dialect sqlite --table accounts --unique email --unique tenant,number
   fencepost guard sql --dialect postgres --table accounts --add-column --undo
