@@ -82,6 +82,12 @@ async fn five_nodes_survive_two_failures() {
     assert_says(&cluster.run("cluster safe-to-stop 5").await, 3, "no quorum");
     assert_says(&cluster.run("status").await, 4, "too few take part");
     assert_eq!(cluster.run("status -o json").await.code, Some(4));
+    cluster.node(1).configure(|leader| leader.in_touch = false);
+    assert_says(
+        &cluster.run("cluster status").await,
+        4,
+        "(no contact with 3, 4, 5)",
+    );
 }
 
 /// Node 2 may not stop after `fault` has hit node 3, even for a caller who trusts the leader.

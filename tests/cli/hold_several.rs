@@ -2,12 +2,11 @@
 
 use std::path::Path;
 
-use fencepost_testing::waiting::{TIMEOUT, eventually};
 use fencepost_testing::{
     binary::{self, fencepost},
     fake::{Action, FakeNode},
     running::{Running, processes_naming},
-    waiting::wait_until,
+    waiting::{TIMEOUT, eventually, wait_until},
 };
 use rustix::process::Signal;
 use serde_json::{Value, json};

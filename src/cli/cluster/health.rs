@@ -296,8 +296,11 @@ impl Health {
 impl fmt::Display for Health {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&pluralize(self.voters().count(), "voting node"))?;
+        // A leader without a majority is cut off too, but it is the others that are missing.
+        let mut missing = self.without_contact();
+        missing.retain(|id| !self.leader_answers() || *id != self.view.node_id.to_string());
         for (what, ids) in [
-            ("no contact with", self.without_contact()),
+            ("no contact with", missing),
             ("not ready:", self.not_ready()),
         ] {
             if !ids.is_empty() {
