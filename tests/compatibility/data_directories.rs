@@ -99,7 +99,7 @@ fn assert_continues(cluster: &RecordedCluster) {
     let mut grants = cluster.reported("grants").to_vec();
     // The nodes are killed after each round. The names sort after those of the recorded grants.
     for resource in ["today/1", "today/2"] {
-        let _nodes = cluster.start(&NODES);
+        let nodes = cluster.start(&NODES);
         assert_kept(
             &json!(grants),
             &shell.json("list")["grants"],
@@ -127,6 +127,11 @@ fn assert_continues(cluster: &RecordedCluster) {
             "release {} {} --holder {}",
             old["resource"], old["token"], old["holder"]
         ));
+        drop(nodes);
+        // The next start writes new files. A running node would create them again.
+        for id in NODES {
+            std::fs::remove_file(shell.path(&format!("node-{id}.audit"))).unwrap();
+        }
     }
 }
 
@@ -151,8 +156,6 @@ fn assert_same_history(cluster: &RecordedCluster) {
         for (old, new) in replayed.zip(&new[1..]) {
             assert_kept(old, new, &["at"]);
         }
-        // The next start writes a new file.
-        std::fs::remove_file(cluster.shell.path(&format!("node-{id}.audit"))).unwrap();
     }
 }
 
