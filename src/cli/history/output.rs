@@ -88,6 +88,12 @@ fn write_notes(out: &mut impl Write, report: &HistoryReport) -> io::Result<()> {
                 )?;
             }
             writeln!(out, "The logs reach from {start} to {last_entry}.")?;
+            if since.is_some() {
+                writeln!(
+                    out,
+                    "An earlier grant is missing if it was neither renewed nor ended in them."
+                )?;
+            }
             write_gaps(out, gaps.as_deref())?;
             if *damaged_lines > 0 {
                 writeln!(

@@ -168,6 +168,7 @@ async fn a_missing_file_is_a_gap_and_leaves_times_unknown() {
         "102    before 1970-01-01T00:05:00.000Z",
         "not in the logs  cleo",
         "The logs reach from 1970-01-01T00:05:00.000Z to 1970-01-01T00:50:00.000Z.",
+        "An earlier grant is missing if",
         "They lack 6 lines between",
     ] {
         assert!(text.contains(part), "{part}: {text}");
