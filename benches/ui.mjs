@@ -2,6 +2,8 @@
 // throughput of the cluster with and without a page, in turns.
 //
 //     FENCEPOST_BINARY=target/release/fencepost .ci/ui bench [--leases 100000] [--rounds 8] [--seconds 5]
+//
+// `--observers 2` compares only the first two observers, which leaves time for more rounds.
 
 /** @import { Browser } from "../tests/browser/node_modules/playwright-core/index.js" */
 
@@ -16,10 +18,12 @@ const { values: options } = parseArgs({
     leases: { type: "string", default: "100000" },
     rounds: { type: "string", default: "8" },
     seconds: { type: "string", default: "5" },
+    observers: { type: "string", default: "4" },
   },
 });
 
 const FIRST_PAGES = 5;
+const IDLE_SECONDS = 15;
 
 /** The requests of a page with one open lock, and their intervals in milliseconds, as in page/main.js. */
 const REQUESTS = {
@@ -137,6 +141,25 @@ async function throughput(cluster) {
   return { rate: per_second, cpu: (1e6 * seconds) / spent.operations };
 }
 
+/**
+ * Returns the CPU time of all nodes without a load, in percent of one core. It varies much less than the throughput.
+ * @param {Cluster} cluster
+ */
+async function idleCpu(cluster) {
+  const read = async () => {
+    let sum = 0;
+    for (const address of cluster.addresses(7300).split(",")) {
+      const metrics = await (await fetch(`http://${address}/metrics`)).text();
+      sum += Number(/^fencepost_process_cpu_seconds_total (\S+)$/m.exec(metrics)?.[1]);
+    }
+    return sum;
+  };
+  await sleep(2000);
+  const before = await read();
+  await sleep(1000 * IDLE_SECONDS);
+  return (100 * ((await read()) - before)) / IDLE_SECONDS;
+}
+
 const cluster = new Cluster();
 const browser = await launch();
 try {
@@ -148,7 +171,15 @@ try {
   console.log(`Medians and ranges.\n\nFirst page with ${options.leases} leases, ms: ${summarize(pages, 0)}`);
   console.log(`  of which the request for the locks: ${summarize(lists, 0)}`);
 
-  const runs = Object.entries(OBSERVERS).map(([name, start]) => {
+  const observers = Object.entries(OBSERVERS).slice(0, Number(options.observers));
+  console.log("\nCPU time of the idle nodes, % of a core:");
+  for (const [name, start] of observers) {
+    const stop = await start(cluster, browser);
+    console.log(`  with ${name}: ${(await idleCpu(cluster)).toFixed(1)}`);
+    await stop();
+  }
+
+  const runs = observers.map(([name, start]) => {
     return { name, start, results: /** @type {{ rate: number, cpu: number }[]} */ ([]) };
   });
   for (let round = 0; round < Number(options.rounds); round++) {
