@@ -101,10 +101,20 @@ async fn start_minio(directory: &std::path::Path) -> (Child, SocketAddr) {
         .kill_on_drop(true)
         .spawn()
         .expect("minio is installed (conda-forge: minio-server)");
-    while TcpStream::connect(address).await.is_err() {
+    while !is_ready(address).await.unwrap_or(false) {
         sleep(Duration::from_millis(50)).await;
     }
     (server, address)
+}
+
+/// MinIO accepts connections before it serves them, and may reset those.
+async fn is_ready(address: SocketAddr) -> std::io::Result<bool> {
+    let mut server = TcpStream::connect(address).await?;
+    let request = format!("GET /minio/health/ready HTTP/1.1\r\nhost: {address}\r\n\r\n");
+    server.write_all(request.as_bytes()).await?;
+    let mut status = [0; 12];
+    server.read_exact(&mut status).await?;
+    Ok(&status == b"HTTP/1.1 200")
 }
 
 /// With an endpoint and credentials, the client contacts no other address. It retries while the server starts.
