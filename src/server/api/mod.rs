@@ -45,6 +45,7 @@ use validate::RequestIdGenerator;
 
 use crate::{
     access::AccessControl,
+    clock,
     history::History,
     port::ConnectionLimit,
     raft::{Leadership, RaftNode, Role},
@@ -197,6 +198,19 @@ impl ApiInner {
     async fn read_barrier(&self, deadline: Instant) -> Result<(), CallError> {
         self.metrics.read_barriers.inc();
         self.raft.read_barrier(deadline).await.map_err(read_error)
+    }
+
+    /// Reads the state as of the call. The header has the index that `look` saw, so a watch from there misses nothing.
+    async fn read_current<T: Default>(
+        &self,
+        deadline: Instant,
+        look: impl FnOnce(&Replica, Instant) -> T,
+    ) -> Result<(v1::ResponseHeader, T), CallError> {
+        self.read_barrier(deadline).await?;
+        let now = clock::now();
+        let look = |replica: &Replica| (replica.machine().applied().index, look(replica, now));
+        let (applied, found) = self.raft.state().read(look).unwrap_or_default();
+        Ok((self.header(applied), found))
     }
 
     fn record_call(&self, method: &'static str, took: Duration) {

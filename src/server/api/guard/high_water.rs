@@ -32,14 +32,10 @@ impl Method for HighWater {
         resource: &ResourceName,
         deadline: Instant,
     ) -> Result<Self::Response, CallError> {
-        api.read_barrier(deadline).await?;
-        let look = |replica: &Replica| {
-            let machine = replica.machine();
-            (machine.high_water(resource), machine.applied().index)
-        };
-        let (mark, applied) = api.raft.state().read(look).unwrap_or_default();
+        let look = |replica: &Replica, _| replica.machine().high_water(resource);
+        let (header, mark) = api.read_current(deadline, look).await?;
         Ok(v1::HighWaterResponse {
-            header: Some(api.header(applied)),
+            header: Some(header),
             mark: mark.map(|token| token.get()),
         })
     }

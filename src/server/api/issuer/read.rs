@@ -9,13 +9,10 @@ use fencepost_proto::{
     v1::{self, ResponseHeader},
 };
 
-use crate::{
-    api::{
-        Api,
-        method::{CallError, Method},
-        validate::{self, ValidatedInspect, ValidatedList},
-    },
-    clock,
+use crate::api::{
+    Api,
+    method::{CallError, Method},
+    validate::{self, ValidatedInspect, ValidatedList},
 };
 
 use super::remaining_ms;
@@ -37,24 +34,20 @@ impl Method for Inspect {
         validated: &ValidatedInspect,
         deadline: Instant,
     ) -> Result<Self::Response, CallError> {
-        api.read_barrier(deadline).await?;
-        let now = clock::now();
         let ValidatedInspect { resource, holder } = validated;
-        let look = |replica: &Replica| {
+        let look = |replica: &Replica, now| {
             let machine = replica.machine();
             let place = |holder| machine.position(resource, holder);
-            let response = v1::InspectResponse {
+            v1::InspectResponse {
                 header: None,
                 grant: replica.live_grant(resource, now).map(grant_message),
                 queue: machine.queue_len(resource),
                 position: holder.as_ref().and_then(place).unwrap_or_default(),
-            };
-            // Read under the same lock, so that a watch from this index misses nothing.
-            (response, machine.applied().index)
+            }
         };
-        let (response, applied) = api.raft.state().read(look).unwrap_or_default();
+        let (header, response) = api.read_current(deadline, look).await?;
         Ok(v1::InspectResponse {
-            header: Some(api.header(applied)),
+            header: Some(header),
             ..response
         })
     }
@@ -81,17 +74,10 @@ impl Method for List {
         validated: &ValidatedList,
         deadline: Instant,
     ) -> Result<Self::Response, CallError> {
-        api.read_barrier(deadline).await?;
-        let now = clock::now();
-        // Index and grants are read under one lock, so that a watch from this index misses nothing.
-        let look = |replica: &Replica| {
-            let applied = replica.machine().applied().index;
-            (applied, list_page(replica, validated, now, grant_message))
-        };
-        let (applied, page) = api.raft.state().read(look).unwrap_or_default();
-        let (grants, next_page_token) = page;
+        let look = |replica: &Replica, now| list_page(replica, validated, now, grant_message);
+        let (header, (grants, next_page_token)) = api.read_current(deadline, look).await?;
         Ok(v1::ListResponse {
-            header: Some(api.header(applied)),
+            header: Some(header),
             grants,
             next_page_token,
         })
