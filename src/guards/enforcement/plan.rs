@@ -237,6 +237,13 @@ impl Enforcement {
     pub(super) fn key_list(&self) -> String {
         join_columns(&self.key, ", ", Name::quoted)
     }
+
+    /// `ROW."a", ROW."b"`: the key of a row.
+    pub(super) fn key_of(&self, row: &str) -> String {
+        join_columns(&self.key, ", ", |column| {
+            format!("{row}.{}", column.quoted())
+        })
+    }
 }
 
 /// Formats each name and joins the results.

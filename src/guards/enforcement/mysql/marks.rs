@@ -118,9 +118,7 @@ fn lock_mark(plan: &Enforcement, row: &str, lowest: &str) -> String {
         plan.key_list(),
         plan.token.quoted(),
     );
-    let values = join_columns(&plan.key, ", ", |column| {
-        format!("{row}.{}", column.quoted())
-    });
+    let values = plan.key_of(row);
     let collated = join_columns(&plan.key, " AND ", |column| {
         format!("COLLATION(m.{0}) = COLLATION({row}.{0})", column.quoted())
     });

@@ -9,8 +9,8 @@ use super::{
         plan::join_columns,
         refusal::OTHER_KEY,
     },
-    DELETE, KEEP, create_delete_function, dollar_quoted, explain_changes, function, key_of,
-    raise_stale, regclass, trigger,
+    DELETE, KEEP, create_delete_function, dollar_quoted, explain_changes, function, raise_stale,
+    regclass, trigger,
 };
 
 /// Keeps marks after their rows are deleted. Both operations write the mark's row, even if it does not exist
@@ -142,14 +142,14 @@ fn keep_body(plan: &Enforcement) -> String {
             name.quoted()
         )
     };
-    let values = key_of(plan, "fencepost_mark");
+    let values = plan.key_of("fencepost_mark");
     let check = explain_changes(&format!(
         "BEGIN\n  IF TG_OP = 'DELETE' THEN fencepost_row := OLD; ELSE fencepost_row := NEW; END IF;\n{}{}  \
          IF record_ne(ROW({values}), ROW({})) THEN\n    \
          RAISE datatype_mismatch USING MESSAGE = 'the key does not fit into the table of marks';\n  END IF;\n",
         join_columns(&plan.key, "", copy),
         copy(&plan.token),
-        key_of(plan, "fencepost_row"),
+        plan.key_of("fencepost_row"),
     ))
     .replace('\n', "\n  ");
     let upsert = format!(

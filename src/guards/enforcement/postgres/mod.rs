@@ -12,7 +12,6 @@ mod marks;
 use super::{
     Deletes, Enforcement, Script, TriggerRefusal, UnnamedToken,
     name::{Table, literal},
-    plan::join_columns,
     refusal::{CHANGED, REQUIRED, STALE},
 };
 
@@ -95,13 +94,6 @@ pub(super) fn undo(plan: &Enforcement) -> Script {
 /// The table as a string literal.
 fn regclass(table: &Table) -> String {
     literal(super::Dialect::Postgres, &table.quoted())
-}
-
-/// `ROW."a", ROW."b"`: the key of a row.
-fn key_of(plan: &Enforcement, row: &str) -> String {
-    join_columns(&plan.key, ", ", |column| {
-        format!("{row}.{}", column.quoted())
-    })
 }
 
 /// Ends a block with a handler for the errors that follow a change of the table's columns. A function refers to
@@ -241,7 +233,7 @@ fn update_body(plan: &Enforcement) -> String {
     let refuses = plan.stale_operator();
     let stale = raise_stale("presented", &plan.required_token(&format!("OLD.{token}")));
     // `record_ne` compares as the key's index does. The operator `=` of an extension is outside the search path.
-    let (moved, to) = (key_of(plan, "OLD"), key_of(plan, "NEW"));
+    let (moved, to) = (plan.key_of("OLD"), plan.key_of("NEW"));
     let mut body = format!(
         "DECLARE\n  presented bigint;\nBEGIN\n{named}  IF presented {refuses} OLD.{token} THEN\n    {stale}\n  END IF;\n  \
          IF record_ne(ROW({moved}), ROW({to})) THEN\n    {}\n  END IF;\n",

@@ -277,9 +277,7 @@ fn refuse_unnamed_token(plan: &Enforcement, script: &mut Script) {
 /// trigger, the outer statement's OR REPLACE or OR IGNORE would override an upsert's clause.
 fn copy_mark(plan: &Enforcement, rows: &str, row: &str) -> String {
     let (kept, token) = (plan.marks_table().without_schema(), plan.token.quoted());
-    let columns = join_columns(&plan.key, ", ", |column| {
-        format!("{row}.{}", column.quoted())
-    });
+    let columns = plan.key_of(row);
     let known = columns_equal(&plan.key, row, "m");
     let key = plan.key_list();
     format!(
