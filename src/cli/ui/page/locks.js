@@ -62,7 +62,8 @@ function describeCounts({ counts }) {
 function lockTable(list, view, page) {
   if (list.locks.length === 0) {
     if (page > 1) return placeholder("No more locks");
-    if (list.prefix === "") return placeholder("Nothing is held", "Try ", h("code", {}, "fencepost acquire my-lock"));
+    const example = "fencepost acquire my-lock --no-take-over";
+    if (list.prefix === "") return placeholder("Nothing is held", "Try ", h("code", {}, example));
     const history = h("a", { class: "row-link", href: href({ ...view, lock: list.prefix }) }, "Show its history");
     const isName = !list.prefix.endsWith("/");
     return placeholder("Nothing is held", "No held lock begins with ", name(list.prefix), ". ", isName && history);
