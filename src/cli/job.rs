@@ -2,7 +2,7 @@
 //!
 //! The parent process does not identify it. A shell forks for `$(...)` and for pipelines, or does not, and it may
 //! replace itself with its last command. So this module follows the parents through subshells, which have forked and
-//! not executed a program, up to the first process that is a program of its own.
+//! not executed a program, up to the first process that has executed one.
 
 use std::hash::{DefaultHasher, Hash, Hasher as _};
 use std::path::PathBuf;

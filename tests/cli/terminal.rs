@@ -292,7 +292,7 @@ async fn signals_within_the_command_do_not_reach_the_caller() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "needs script and flock of util-linux"]
 async fn a_job_stops_although_its_messages_cannot_be_written() {
-    // The command fills the pipe, which nobody reads.
+    // The command fills the pipe, and no process reads it.
     let lines = [
         "$LOCK sh -c 'dd if=/dev/zero of=/dev/stdout oflag=nonblock 2>out; exec sh idle' 2>&1 | sh idle",
     ];

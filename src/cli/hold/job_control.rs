@@ -53,7 +53,7 @@ pub(super) struct JobControl<'a> {
     /// The same for other processes in the group of `hold`.
     neighbor_request: Option<Signal>,
     transfer_due: Option<Pin<Box<Sleep>>>,
-    /// The command was told to end, because it cannot get the terminal.
+    /// The command has received SIGTERM, because it cannot get the terminal.
     is_abandoned: bool,
 }
 

@@ -263,7 +263,7 @@ async fn hold(
         Ok(_) => lease_end::release_after(rest, client, held).await,
         Err(_) => lease_end::leave(held),
     };
-    // The last one first, so that the next holder of the first finds the others free.
+    // The last one first, so that the next holder of the first usually finds the others free.
     let lease_ends = join_all(locks.into_vec().into_iter().rev().map(&end_lease));
     tokio::select! {
         biased;

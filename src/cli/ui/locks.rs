@@ -9,7 +9,7 @@ use super::super::acquire::millis;
 /// The length of each list on the page.
 const PAGE_SIZE: u32 = 100;
 
-/// More grants cannot be told apart in the timeline.
+/// With more grants, the timeline becomes unreadable.
 const GRANTS_MAX: usize = 50;
 
 /// Returns a page of locks by name. On the first page, those with the longest queues come before them.
