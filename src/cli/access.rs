@@ -1,5 +1,6 @@
 //! `fencepost token` and `fencepost whoami`: the identity of a caller.
 
+use std::collections::BTreeSet;
 use std::fs::OpenOptions;
 use std::io::Write as _;
 use std::os::unix::fs::OpenOptionsExt as _;
@@ -98,4 +99,11 @@ fn human(identity: &CallerIdentity) -> String {
         text.push_str("  operate  the cluster, and read everything\n");
     }
     text
+}
+
+/// Returns the names and prefixes that `caller` may read; `None` if it may read everything.
+pub(super) fn readable(caller: &CallerIdentity) -> Option<BTreeSet<&str>> {
+    let scopes = caller.read.iter().chain(&caller.hold);
+    let scopes: BTreeSet<_> = scopes.map(String::as_str).collect();
+    (!caller.operate && !scopes.contains("*")).then_some(scopes)
 }

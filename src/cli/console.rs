@@ -32,6 +32,20 @@ pub(crate) fn stderr() -> Console<io::StderrLock<'static>> {
     }
 }
 
+/// Prints progress messages on standard error, but not the same one twice in a row.
+#[derive(Debug, Default)]
+pub(crate) struct ProgressLine(String);
+
+impl ProgressLine {
+    pub(crate) fn show(&mut self, line: String) {
+        if line != self.0 {
+            // A command also works without progress messages.
+            let _ = writeln!(stderr(), "{line}");
+            self.0 = line;
+        }
+    }
+}
+
 impl<W: Write> Console<W> {
     pub(crate) fn buffered(self) -> Console<io::BufWriter<W>> {
         Console {

@@ -65,12 +65,11 @@ pub(crate) async fn run(args: Args, caller: Caller) -> exit::CommandResult {
 async fn semaphore_note(caller: &Caller, name: &ResourceName) -> Option<String> {
     let prefix = format!("{}/slots/", name.as_str());
     // A denied call would appear in the audit log.
-    if let Some(identity) = caller.client.who_am_i().await.ok()? {
-        let covers =
-            |scope: &String| scope == "*" || (scope.ends_with('/') && prefix.starts_with(scope));
-        if !identity.operate && !identity.read.iter().chain(&identity.hold).any(covers) {
-            return None;
-        }
+    let identity = caller.client.who_am_i().await.ok()?;
+    let scopes = identity.as_ref().and_then(super::access::readable);
+    let covers = |scope: &&str| scope.ends_with('/') && prefix.starts_with(scope);
+    if scopes.is_some_and(|scopes| !scopes.iter().any(covers)) {
+        return None;
     }
     let holders = find_slot_holders(caller, name).await;
     let slots: Vec<_> = holders.iter().map(slot_held_by).collect();

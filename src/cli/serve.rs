@@ -203,38 +203,11 @@ fn print_addresses(config: &Config, addresses: &Addresses) {
 /// Returns a future that completes at the first SIGTERM, SIGINT or SIGHUP. A second signal exits immediately,
 /// with the code of a process that does not handle signals.
 fn signals() -> io::Result<impl Future<Output = ()>> {
-    use tokio::signal::unix::{SignalKind, signal};
-    let mut terminate = signal(SignalKind::terminate())?;
-    let mut interrupt = signal(SignalKind::interrupt())?;
-    let mut hangup = match super::ignored_signals::is_ignored(rustix::process::Signal::HUP) {
-        true => None,
-        false => Some(signal(SignalKind::hangup())?),
-    };
+    let mut stop = super::stop_signals::StopSignals::listen()?;
     Ok(async move {
-        tokio::select! {
-            _ = terminate.recv() => {}
-            _ = interrupt.recv() => {}
-            () = recv(&mut hangup) => {}
-        }
-        tokio::spawn(async move {
-            let code = tokio::select! {
-                _ = terminate.recv() => 143,
-                _ = interrupt.recv() => 130,
-                () = recv(&mut hangup) => 129,
-            };
-            exit_now(code);
-        });
+        stop.recv().await;
+        tokio::spawn(async move { exit_now(stop.recv().await.into()) });
     })
-}
-
-/// Waits for the next signal, or forever if there is no listener.
-async fn recv(signal: &mut Option<tokio::signal::unix::Signal>) {
-    match signal {
-        Some(signal) => {
-            signal.recv().await;
-        }
-        None => std::future::pending().await,
-    }
 }
 
 #[expect(

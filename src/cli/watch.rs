@@ -1,7 +1,6 @@
 //! `fencepost watch`: prints events as they happen, one per line.
 
 use std::io::Write;
-use std::time::{Duration, SystemTime};
 
 use fencepost::{Cause, Change, Cursor, Error, EventBatch, WatchEvent, WatchOptions};
 use fencepost_core::resource::ResourceName;
@@ -133,7 +132,6 @@ fn print(caller: &Caller, batch: &EventBatch) -> exit::CommandResult {
 }
 
 fn describe(event: &WatchEvent) -> String {
-    let time = SystemTime::UNIX_EPOCH + Duration::from_millis(event.at_unix_ms);
     let detail = match &event.change {
         Change::Granted {
             token,
@@ -159,7 +157,7 @@ fn describe(event: &WatchEvent) -> String {
     };
     format!(
         "{}  {:<16}  {}  {}  {detail}",
-        humantime::format_rfc3339_millis(time),
+        super::history::utc(event.at_unix_ms),
         event.change.as_str().replace('_', " "),
         quote(event.resource.as_str()),
         event.holder

@@ -8,7 +8,6 @@ use super::catch_up::{self, CatchUp};
 use super::health;
 use fencepost::ErrorKind;
 use serde::Serialize;
-use std::io::Write;
 use std::time::Duration;
 
 /// The pause before a refused promotion is repeated.
@@ -136,18 +135,14 @@ pub(super) async fn promote(args: PromoteArgs, caller: Caller) -> exit::CommandR
 async fn promote_node(id: u64, wait: Duration, caller: &Caller) -> exit::CommandResult {
     let deadline = caller.client.now().plus(wait);
     let catch_up = catch_up::wait(caller, id, wait).await?;
-    let mut last_shown = String::new();
+    let mut progress = console::ProgressLine::default();
     while let Err(error) = caller.client.promote(id).await {
         // If only the leader knows the progress, it refuses until the node has caught up.
         let is_early = catch_up == CatchUp::Unknown && matches!(error.kind(), ErrorKind::Refused);
         if !is_early || caller.client.now() >= deadline {
             return Err(caller.report_error(&error, &check_members()));
         }
-        if error.to_string() != last_shown {
-            last_shown = error.to_string();
-            // The command also works without progress messages.
-            let _ = writeln!(console::stderr(), "trying again: {last_shown}");
-        }
+        progress.show(format!("trying again: {error}"));
         tokio::time::sleep(PROMOTE_INTERVAL).await;
     }
     let human = append_fault_tolerance(caller, format!("Node {id} has a vote now.")).await;

@@ -1,6 +1,5 @@
 //! `fencepost cluster replace-node`.
 
-use std::io::Write;
 use std::time::Duration;
 
 use fencepost::{Error, NodeStatus, ReplaceOutcome};
@@ -52,7 +51,7 @@ pub(super) async fn run(args: Args, caller: Caller) -> exit::CommandResult {
     let address = &member
         .ok_or_else(|| no_such_node(&caller, old))?
         .peer_address;
-    let (wait, mut last_shown) = (duration::human(args.wait), String::new());
+    let (wait, mut progress) = (duration::human(args.wait), console::ProgressLine::default());
     loop {
         let waiting_for = match advance(&caller, old, address).await {
             Ok(Stage::Done(new)) => return report(&caller, old, new).await,
@@ -70,11 +69,7 @@ pub(super) async fn run(args: Args, caller: Caller) -> exit::CommandResult {
                 .hint("If `fencepost cluster status` shows the new node, the cluster continues by itself.");
             return Err(caller.report_failure("unavailable", failure));
         }
-        if waiting_for != last_shown {
-            // The command also works without progress messages.
-            let _ = writeln!(console::stderr(), "waiting up to {wait} for {waiting_for}");
-            last_shown = waiting_for;
-        }
+        progress.show(format!("waiting up to {wait} for {waiting_for}"));
         tokio::time::sleep(POLL_INTERVAL).await;
     }
 }

@@ -1,6 +1,5 @@
 //! `fencepost cluster safe-to-stop`: whether the cluster keeps its quorum without one node.
 
-use std::io::Write;
 use std::time::Duration;
 
 use serde::Serialize;
@@ -58,7 +57,7 @@ struct VerdictJson<'a> {
 pub(super) async fn run(args: Args, caller: Caller) -> exit::CommandResult {
     let wait = args.wait.unwrap_or_default();
     let deadline = caller.client.now().plus(wait);
-    let mut last_shown = String::new();
+    let mut progress = console::ProgressLine::default();
     loop {
         let checked = health::check(&caller.client).await;
         let may_wait = caller.client.now() < deadline;
@@ -74,12 +73,7 @@ pub(super) async fn run(args: Args, caller: Caller) -> exit::CommandResult {
             Err(error) if may_wait && error.may_retry() => "the cluster does not answer".to_owned(),
             Err(error) => return Err(caller.report_error(&error, &NextStep::none())),
         };
-        if reason != last_shown {
-            let wait = duration::human(wait);
-            // The command also works without progress messages.
-            let _ = writeln!(console::stderr(), "waiting up to {wait}: {reason}");
-            last_shown = reason;
-        }
+        progress.show(format!("waiting up to {}: {reason}", duration::human(wait)));
         tokio::time::sleep(POLL_INTERVAL).await;
     }
 }

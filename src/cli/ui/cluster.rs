@@ -1,10 +1,9 @@
 //! Reads the members of the cluster, and the permissions of the caller.
 
-use std::collections::BTreeSet;
-
 use fencepost::{Client, Error};
 use serde_json::{Value, json};
 
+use super::super::access::readable;
 use super::super::acquire::millis;
 use super::super::cluster::health::{self, MemberHealth};
 
@@ -40,8 +39,5 @@ pub(super) async fn caller(client: &Client) -> Result<Value, Error> {
     let Some(caller) = client.who_am_i().await? else {
         return Ok(json!({"name": null, "readable": null}));
     };
-    let scopes = caller.read.iter().chain(&caller.hold);
-    let scopes: BTreeSet<_> = scopes.map(String::as_str).collect();
-    let is_limited = !caller.operate && !scopes.contains("*");
-    Ok(json!({"name": caller.name, "readable": is_limited.then_some(scopes)}))
+    Ok(json!({"name": caller.name, "readable": readable(&caller)}))
 }
