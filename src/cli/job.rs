@@ -9,7 +9,7 @@ use std::path::PathBuf;
 use std::process::Command;
 use std::{env, fmt, fs};
 
-use rustix::process::{Pid, getsid};
+use nix::unistd::{Pid, getsid};
 use serde::{Deserialize, Serialize};
 
 /// Programs that only run commands for their parent and wait for them.
@@ -208,11 +208,12 @@ impl ProcessState {
         let fields: Vec<_> = line.split_whitespace().collect();
         let ([parent, group, state, flags], rest) = fields.split_first_chunk()?;
         let (start_time, program) = rest.split_at_checked(5)?;
-        let session = getsid(Some(Pid::from_raw(pid.try_into().ok()?)?)).ok();
+        // A session whose leader is outside the container has the id 0, for which `rustix` panics.
+        let session = getsid(Some(Pid::from_raw(pid.try_into().ok()?))).ok();
         Some(Self {
             parent: parent.parse().ok()?,
             group: group.parse().ok()?,
-            session: Pid::as_raw(session).cast_unsigned(),
+            session: session.map_or(0, |id| id.as_raw().cast_unsigned()),
             has_exited: state.starts_with('Z'),
             has_executed: u32::from_str_radix(flags, 16).ok()? & P_EXEC != 0,
             is_wrapper: WRAPPERS.contains(&program.join(" ").as_str()),
