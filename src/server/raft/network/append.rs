@@ -52,7 +52,7 @@ const COMMIT_DELAY: Duration = Duration::from_millis(1);
 /// How long new entries may wait for more, if the follower is not needed for their commit.
 const SPARE_INTERVAL: Duration = Duration::from_millis(20);
 
-/// openraft delays only requests, and a call that cannot connect asks for none. Such calls therefore fail only at every
+/// openraft delays only requests, and a call that cannot begin asks for none. Such calls therefore fail only at every
 /// first or second multiple of this time.
 const RECONNECT_INTERVAL_US: u64 = 100_000;
 
@@ -94,7 +94,7 @@ where
     let opening = async move {
         let opened = client.append(messages).await;
         if opened.is_err() && !unsent.has_in_flight() {
-            tokio::time::sleep(reconnect_delay(local.wall_clock_us())).await;
+            wait_to_reconnect(&local).await;
         }
         opened
     }
@@ -121,10 +121,10 @@ where
     clippy::disallowed_methods,
     reason = "a random delay, on which no decision depends"
 )]
-fn reconnect_delay(wall_clock_us: u64) -> Duration {
-    let next = RECONNECT_INTERVAL_US - wall_clock_us % RECONNECT_INTERVAL_US;
+pub(super) async fn wait_to_reconnect(local: &LocalNode) {
+    let next = RECONNECT_INTERVAL_US - local.wall_clock_us() % RECONNECT_INTERVAL_US;
     let skipped = RECONNECT_INTERVAL_US * u64::from(rand::random::<bool>());
-    Duration::from_micros(next + skipped)
+    tokio::time::sleep(Duration::from_micros(next + skipped)).await;
 }
 
 /// Answers a request of openraft's search for the last common entry, if the last entry of the voter is also in this log:

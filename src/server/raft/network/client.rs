@@ -69,6 +69,14 @@ impl RaftNetworkFactory<TypeConfig> for NetworkFactory {
 }
 
 impl PeerNetwork {
+    fn prepare_append(
+        &self,
+    ) -> Result<(String, PeerClient<Channel>, wire::Envelope), RPCError<TypeConfig>> {
+        let (envelope, address) = (self.envelope()?, self.address()?);
+        let client = self.client_at(&address, Traffic::Append)?;
+        Ok((address, client, envelope))
+    }
+
     /// Opens an append call to `address`, which fails instead of sending the entry that changes this address.
     fn append_session(
         &self,
@@ -157,10 +165,14 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
             return stream_append_sequential(self, input, option);
         }
         Box::pin(async move {
-            let envelope = self.envelope()?;
-            let address = self.address()?;
-            let client = self.client_at(&address, Traffic::Append)?;
             let local = Arc::clone(&self.network_factory.local);
+            let (address, client, envelope) = match self.prepare_append() {
+                Ok(prepared) => prepared,
+                Err(error) => {
+                    append::wait_to_reconnect(&local).await;
+                    return Err(error);
+                }
+            };
             let Some(voter_log) = &mut self.voter_log else {
                 return Ok(self.append_session(address, client, envelope, input));
             };
