@@ -7,20 +7,16 @@ use std::{
 
 use fencepost_testing::{
     disk::Loss,
+    history::{Outcome, recorder::Recorder},
     nodes::{Cluster, client::NodeClient},
     rng::Rng,
+    test_client::TestClient,
     waiting::{TIMEOUT, eventually},
+    workload::client::{self, RunState},
 };
 use tokio::task::JoinHandle;
 
-use crate::{
-    chaos::{
-        client::{self, RunState},
-        env_number,
-    },
-    history::{Outcome, recorder::Recorder},
-    test_client::TestClient,
-};
+use crate::chaos::env_number;
 
 /// A TTL that does not end during a test.
 const HOUR: Duration = Duration::from_secs(3_600);

@@ -5,17 +5,18 @@ use std::time::{Duration, Instant};
 
 use fencepost::{Client, HeldLock, Options};
 use fencepost_testing::{
+    history::{Outcome, recorder::Recorder},
     nodes::{Cluster, client::NodeClient},
     proxy::{Direction, Proxy},
     rng::Rng,
+    test_client::{LockRequest, TestClient},
     waiting::{TIMEOUT, eventually},
+    workload::library_client::record_lease_check,
 };
 use futures_util::future::join_all;
 
 use crate::{
-    history::{Outcome, recorder::Recorder},
-    library_locks::{hold_lock, record_lease_check, resource_name},
-    test_client::{LockRequest, TestClient},
+    library_locks::{hold_lock, resource_name},
     verify::{SAFETY_CHECKS, verify_history},
 };
 

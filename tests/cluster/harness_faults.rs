@@ -3,14 +3,11 @@
 use std::time::{Duration, Instant};
 
 use fencepost_testing::{
+    history::{Outcome, recorder::Recorder},
     nodes::Cluster,
     rng::Rng,
-    waiting::{TIMEOUT, eventually},
-};
-
-use crate::{
-    history::{Outcome, recorder::Recorder},
     test_client::TestClient,
+    waiting::{TIMEOUT, eventually},
 };
 
 const DELAY: Duration = Duration::from_millis(100);

@@ -14,9 +14,11 @@ use fencepost_proto::v1::{
     pipeline_response::Answer,
 };
 use fencepost_testing::{
+    history::{GrantResponse, Outcome, recorder::Recorder},
     nodes::{Cluster, client::NodeClient},
     proxy::Proxy,
     rng::Rng,
+    test_client::{LockRequest, SendResult, TestClient},
     waiting::{TIMEOUT, eventually},
 };
 use tokio::task::JoinHandle;
@@ -24,8 +26,6 @@ use tokio_stream::wrappers::ReceiverStream;
 
 use crate::{
     elections::start_patient_cluster,
-    history::{GrantResponse, Outcome, recorder::Recorder},
-    test_client::{LockRequest, SendResult, TestClient},
     verify::{SAFETY_CHECKS, verify_history},
 };
 

@@ -3,12 +3,14 @@
 use std::time::{Duration, Instant};
 
 use fencepost::{Client, Options};
-use fencepost_testing::{nodes::Cluster, waiting::TIMEOUT};
+use fencepost_testing::{
+    history::recorder::Recorder, nodes::Cluster, waiting::TIMEOUT,
+    workload::library_client::record_lease_check,
+};
 
 use crate::{
     chaos::env_number,
-    history::recorder::Recorder,
-    library_locks::{hold_lock, record_lease_check},
+    library_locks::hold_lock,
     verify::{SAFETY_CHECKS, verify_history},
 };
 

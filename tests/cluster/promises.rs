@@ -13,14 +13,11 @@ use fencepost_core::{
     token::TokenValue,
 };
 use fencepost_testing::{
+    history::{Outcome, recorder::Recorder},
     nodes::{Cluster, client::NodeClient},
     rng::Rng,
-    waiting::{TIMEOUT, eventually},
-};
-
-use crate::{
-    history::{Outcome, recorder::Recorder},
     test_client::{LockRequest, TestClient},
+    waiting::{TIMEOUT, eventually},
 };
 
 const RESOURCE: &str = "ledger";

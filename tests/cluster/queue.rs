@@ -11,9 +11,11 @@ use std::{
 
 use fencepost_proto::v1::RenewItem;
 use fencepost_testing::{
+    history::{Outcome, recorder::Recorder},
     nodes::{Cluster, client::NodeClient},
     proxy::Proxy,
     rng::Rng,
+    test_client::{LockRequest, SendResult, TestClient},
     waiting::{TIMEOUT, eventually},
 };
 use futures_util::future::join_all;
@@ -21,8 +23,6 @@ use tokio::task::JoinHandle;
 
 use crate::{
     elections::start_patient_cluster,
-    history::{Outcome, recorder::Recorder},
-    test_client::{LockRequest, SendResult, TestClient},
     verify::{SAFETY_CHECKS, verify_history},
 };
 

@@ -3,17 +3,15 @@
 use std::{sync::atomic::Ordering, time::Duration};
 
 use fencepost_testing::{
+    history::{Invocation, Outcome, recorder::Recorder},
     nodes::{Cluster, client::NodeClient, pages},
     rng::Rng,
+    test_client::TestClient,
     waiting::{TIMEOUT, eventually},
+    workload::client::{self, RunState},
 };
 
-use crate::{
-    chaos::client::{self, RunState},
-    elections::start_patient_cluster,
-    history::{Invocation, Outcome, recorder::Recorder},
-    test_client::TestClient,
-};
+use crate::elections::start_patient_cluster;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn sigterm_transfers_the_leadership_and_exits_with_0() {

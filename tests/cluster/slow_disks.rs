@@ -7,11 +7,12 @@ use fencepost::{Client, Options};
 use fencepost_testing::{
     disk::FlushMode,
     waiting::{TIMEOUT, eventually},
+    workload::library_client::record_lease_check,
 };
 
 use crate::{
     durability::{DurabilityTest, seeded_rng},
-    library_locks::{hold_lock, record_lease_check},
+    library_locks::hold_lock,
     verify::{SAFETY_CHECKS, verify_history},
 };
 

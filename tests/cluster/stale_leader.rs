@@ -5,17 +5,15 @@ use std::time::Duration;
 
 use fencepost_proto::v1::{AdmitRequest, InspectResponse, admit_response::Outcome as Admitted};
 use fencepost_testing::{
+    history::{Outcome, recorder::Recorder},
     nodes::{Cluster, client::NodeClient},
     rng::Rng,
+    test_client::TestClient,
     waiting::{TIMEOUT, eventually},
 };
 use tokio::time::sleep;
 
-use crate::{
-    history::{Outcome, recorder::Recorder},
-    register::admit,
-    test_client::TestClient,
-};
+use crate::register::admit;
 
 const RESOURCE: &str = "ledger";
 

@@ -1,10 +1,9 @@
 //! Runs the checks on the history of a single test.
 
-use fencepost_testing::nodes::Cluster;
-
-use crate::{
+use fencepost_testing::{
     checks::{CheckResult, RunHistory, RunInfo},
     history::{audit::NodeAudit, recorder::Recorder},
+    nodes::Cluster,
 };
 
 /// The checks that every history must pass, regardless of the faults in the test.

@@ -10,9 +10,11 @@
 #![allow(missing_docs, reason = "only the tests of this workspace use it")]
 
 pub mod binary;
+pub mod checks;
 pub mod databases;
 pub mod disk;
 pub mod fake;
+pub mod history;
 pub mod http2;
 pub mod names;
 pub mod nodes;
@@ -24,4 +26,6 @@ pub mod python;
 pub mod rng;
 pub mod running;
 pub mod scratch;
+pub mod test_client;
 pub mod waiting;
+pub mod workload;

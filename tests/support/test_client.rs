@@ -10,36 +10,39 @@ use fencepost_proto::v1::{
     RevokeRequest, WithdrawRequest, acquire_response, admit_response, release_response,
     renew_outcome, revoke_response, withdraw_response,
 };
-use fencepost_testing::{nodes::client::NodeClient, rng::Rng};
 use tokio::task::JoinHandle;
 use tonic::Status;
 use tonic_types::StatusExt;
 
-use crate::history::{
-    GrantResponse, Invocation, Outcome, Timestamp,
-    recorder::{PendingOperation, Recorder},
+use crate::{
+    history::{
+        GrantResponse, Invocation, Outcome, Timestamp,
+        recorder::{PendingOperation, Recorder},
+    },
+    nodes::client::NodeClient,
+    rng::Rng,
 };
 
 /// A client that calls the nodes itself.
-pub(crate) struct TestClient {
-    pub(crate) id: u32,
-    pub(crate) recorder: Recorder,
+pub struct TestClient {
+    pub id: u32,
+    pub recorder: Recorder,
     /// The nodes, in the order of their ids from 1.
-    pub(crate) nodes: Vec<NodeClient>,
+    pub nodes: Vec<NodeClient>,
     /// The index in `nodes` of the node to call next: the leader, as far as the client knows.
-    pub(crate) preferred_node: usize,
+    pub preferred_node: usize,
     last_seen: Option<AskedAt>,
-    pub(crate) rng: Rng,
+    pub rng: Rng,
     /// The deadline of each attempt of an acquire. With `None`, the deadline of all other calls applies, and a
     /// waiter reconnects often.
-    pub(crate) attempt_timeout: Option<Duration>,
+    pub attempt_timeout: Option<Duration>,
 }
 
-pub(crate) type SendResult = Result<Outcome, Status>;
+pub type SendResult = Result<Outcome, Status>;
 
 /// An acquire that can be sent several times with the same request id.
 #[derive(Clone, Debug)]
-pub(crate) struct LockRequest {
+pub struct LockRequest {
     message: AcquireRequest,
     ttl: Duration,
     /// When [`TestClient::spawn_send`] first sent a copy.
@@ -47,13 +50,13 @@ pub(crate) struct LockRequest {
 }
 
 impl LockRequest {
-    pub(crate) fn attempts(&self) -> u32 {
+    pub fn attempts(&self) -> u32 {
         self.message.attempt
     }
 }
 
 impl TestClient {
-    pub(crate) fn new(id: u32, nodes: Vec<NodeClient>, recorder: Recorder, rng: Rng) -> Self {
+    pub fn new(id: u32, nodes: Vec<NodeClient>, recorder: Recorder, rng: Rng) -> Self {
         let preferred_node = id as usize % nodes.len();
         Self {
             id,
@@ -67,18 +70,18 @@ impl TestClient {
     }
 
     /// Sends the next call to the node with this id.
-    pub(crate) fn prefer(&mut self, node: u64) -> &mut Self {
+    pub fn prefer(&mut self, node: u64) -> &mut Self {
         self.preferred_node = usize::try_from(node - 1).unwrap() % self.nodes.len();
         self
     }
 
     /// Creates a request that does not wait.
-    pub(crate) fn request(&mut self, resource: &str, holder: &str, ttl: Duration) -> LockRequest {
+    pub fn request(&mut self, resource: &str, holder: &str, ttl: Duration) -> LockRequest {
         self.waiting_request(resource, holder, ttl, Duration::ZERO)
     }
 
     /// Creates a request that waits in the queue for up to `wait`.
-    pub(crate) fn waiting_request(
+    pub fn waiting_request(
         &mut self,
         resource: &str,
         holder: &str,
@@ -104,7 +107,7 @@ impl TestClient {
 
     /// Sends one attempt through the connection `other`, on its own task. Later attempts of `request` have
     /// higher numbers.
-    pub(crate) fn spawn_send(
+    pub fn spawn_send(
         &mut self,
         request: &mut LockRequest,
         other: NodeClient,
@@ -125,11 +128,7 @@ impl TestClient {
     }
 
     /// Sends an acquire until its outcome is known or `timeout` has passed. Records one operation.
-    pub(crate) async fn acquire(
-        &mut self,
-        request: &mut LockRequest,
-        timeout: Duration,
-    ) -> Outcome {
+    pub async fn acquire(&mut self, request: &mut LockRequest, timeout: Duration) -> Outcome {
         let invocation = Invocation::Acquire {
             holder: request.message.holder.clone(),
             request_id: request_key(&request.message),
@@ -154,7 +153,7 @@ impl TestClient {
         outcome
     }
 
-    pub(crate) async fn send(&mut self, request: &mut LockRequest) -> SendResult {
+    pub async fn send(&mut self, request: &mut LockRequest) -> SendResult {
         request.message.attempt += 1;
         let mut node = self.nodes[self.preferred_node].clone();
         if let Some(attempt_timeout) = self.attempt_timeout {
@@ -188,17 +187,12 @@ impl TestClient {
     }
 
     /// Sends one renewal with the same TTL.
-    pub(crate) async fn renew(&mut self, request: &LockRequest, token: u64) -> Outcome {
+    pub async fn renew(&mut self, request: &LockRequest, token: u64) -> Outcome {
         self.renew_for(request, token, request.ttl).await
     }
 
     /// Sends one renewal with the given TTL.
-    pub(crate) async fn renew_for(
-        &mut self,
-        request: &LockRequest,
-        token: u64,
-        ttl: Duration,
-    ) -> Outcome {
+    pub async fn renew_for(&mut self, request: &LockRequest, token: u64, ttl: Duration) -> Outcome {
         let (resource, holder) = (
             request.message.resource.clone(),
             request.message.holder.clone(),
@@ -243,7 +237,7 @@ impl TestClient {
     }
 
     /// Sends a release until its outcome is known or `timeout` has passed.
-    pub(crate) async fn release(
+    pub async fn release(
         &mut self,
         request: &LockRequest,
         token: u64,
@@ -284,7 +278,7 @@ impl TestClient {
     }
 
     /// Withdraws an acquire from the queue, with the number of its last attempt.
-    pub(crate) async fn withdraw(&mut self, request: &LockRequest, timeout: Duration) -> Outcome {
+    pub async fn withdraw(&mut self, request: &LockRequest, timeout: Duration) -> Outcome {
         let invocation = Invocation::Withdraw {
             request_id: request_key(&request.message),
         };
@@ -322,7 +316,7 @@ impl TestClient {
         outcome
     }
 
-    pub(crate) async fn inspect(&mut self, resource: &str) -> Outcome {
+    pub async fn inspect(&mut self, resource: &str) -> Outcome {
         let pending = self.recorder.invoke(self.id, resource, Invocation::Inspect);
         let outcome = match self.nodes[self.preferred_node].inspect(resource).await {
             Ok(response) => {
@@ -340,7 +334,7 @@ impl TestClient {
     }
 
     /// Presents a token to the cluster's guard register, in one attempt.
-    pub(crate) async fn admit(&self, resource: &str, token: u64) -> Outcome {
+    pub async fn admit(&self, resource: &str, token: u64) -> Outcome {
         use admit_response::Outcome as Response;
         let invocation = Invocation::Admit { token };
         let pending = self.recorder.invoke(self.id, resource, invocation);
@@ -364,12 +358,7 @@ impl TestClient {
     }
 
     /// Revokes a grant, until the outcome is known or `timeout` has passed.
-    pub(crate) async fn revoke(
-        &mut self,
-        resource: &str,
-        token: u64,
-        timeout: Duration,
-    ) -> Outcome {
+    pub async fn revoke(&mut self, resource: &str, token: u64, timeout: Duration) -> Outcome {
         let pending = self
             .recorder
             .invoke(self.id, resource, Invocation::Revoke { token });
@@ -480,7 +469,7 @@ impl RetryState {
     }
 }
 
-pub(crate) fn error_outcome(status: &Status) -> Outcome {
+pub fn error_outcome(status: &Status) -> Outcome {
     match classify_error(status) {
         (true, why) => Outcome::Unknown(why),
         (false, why) => Outcome::Failed(why),

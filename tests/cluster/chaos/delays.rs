@@ -3,11 +3,13 @@
 use std::{sync::atomic::Ordering, time::Duration};
 
 use fencepost_proto::v1::Role;
-use fencepost_testing::{rng::Rng, waiting::eventually};
+use fencepost_testing::{
+    history::Outcome, rng::Rng, test_client::TestClient, waiting::eventually,
+    workload::client::CALL_TIMEOUT,
+};
 use tokio::time::sleep;
 
-use super::{RECOVERY_BOUND, client::CALL_TIMEOUT, nemesis::Nemesis, test_client};
-use crate::{history::Outcome, test_client::TestClient};
+use super::{RECOVERY_BOUND, nemesis::Nemesis, test_client};
 
 /// The id of the client that reads at a deposed leader, and the resource that only this client uses.
 const LATE_READER: u32 = 97;

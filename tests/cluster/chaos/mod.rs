@@ -3,18 +3,12 @@
 //! `FENCEPOST_CHAOS_SEED` repeats a schedule. [`soak`] runs for a configurable time. Clocks that run at
 //! different rates are not covered. A pass means that the checks found nothing under the listed faults.
 
-pub(crate) mod client;
 mod delays;
-mod guards;
-mod library_client;
 mod nemesis;
-mod queueing;
-mod readers;
 mod report;
 mod schedule;
 mod soak;
 mod upgrade;
-mod watcher;
 
 use std::{
     env,
@@ -22,25 +16,27 @@ use std::{
     time::{Duration, Instant, SystemTime, UNIX_EPOCH},
 };
 
+use fencepost::Environment;
 use fencepost_testing::{
+    checks::{RequiredEvent, RunCounts, RunHistory, RunInfo},
+    history::{audit::NodeAudit, recorder::Recorder, watches::WatchRecord},
     nodes::{Cluster, client::NodeClient},
     rng::Rng,
+    test_client::TestClient,
     waiting::TIMEOUT,
+    workload::{
+        client::{self, RunState},
+        guards,
+        library_client::LibraryClient,
+        queueing, readers,
+        watcher::Watcher,
+    },
 };
 use tokio::task::JoinHandle;
 
 use self::{
-    client::{RESOURCES, RunState, resource_name},
-    library_client::LibraryClient,
     nemesis::{InjectedFault, Nemesis},
-    report::RunCounts,
     schedule::FaultCounts,
-    watcher::Watcher,
-};
-use crate::{
-    checks::{RequiredEvent, RunHistory, RunInfo},
-    history::{Outcome, audit::NodeAudit, recorder::Recorder, watches::WatchRecord},
-    test_client::TestClient,
 };
 
 /// The number of clients that call the nodes themselves.
@@ -144,7 +140,15 @@ async fn run_with(
     for client in tasks {
         client.await.expect("no client panics");
     }
-    acquire_all(test_client(&cluster, &recorder, rng, PROBE)).await;
+    let mut probe = test_client(&cluster, &recorder, rng, PROBE);
+    for resource in state.load.resource_names() {
+        client::probe(
+            &mut probe,
+            &resource,
+            Instant::now() + RECOVERY_BOUND + TIMEOUT,
+        )
+        .await;
+    }
     let last = cluster.wait_until_caught_up().await;
     let watches = finish_watches(watchers, &state, last).await;
     let node_failures = stop_all(&mut cluster).await;
@@ -154,7 +158,7 @@ async fn run_with(
         .map(|node| NodeAudit::read(node, &cluster.layout.audit_log(node)).unwrap());
     let info = RunInfo {
         healed_at: Some(healed_at),
-        resources: (0..RESOURCES).map(resource_name).collect(),
+        resources: state.load.resource_names(),
         recovery_bound: RECOVERY_BOUND,
         node_failures,
         required_events: Vec::new(),
@@ -168,7 +172,7 @@ async fn run_with(
     violations.extend(state.contradictions.lock().unwrap().clone());
     if !violations.is_empty() {
         let operations = cluster.layout.dir().join("operations.txt");
-        report::write_operations(&history, &operations);
+        history.write_operations(&operations);
         cluster.layout.keep_dir();
         println!("kept: {}", cluster.layout.dir().display());
     }
@@ -210,7 +214,7 @@ fn library_clients(
             recorder: recorder.clone(),
             rng: rng.fork(u64::from(CLIENTS + number)),
         };
-        tokio::spawn(client.run(cluster.endpoints(), state.clone()))
+        tokio::spawn(client.run(Environment::default(), cluster.endpoints(), state.clone()))
     };
     (1..=LIBRARY_CLIENTS).map(start_client).collect()
 }
@@ -280,26 +284,6 @@ fn test_client(cluster: &Cluster, recorder: &Recorder, rng: &Rng, id: u32) -> Te
         recorder.clone(),
         rng.fork(u64::from(id)),
     )
-}
-
-/// Acquires every resource with a new client.
-async fn acquire_all(mut client: TestClient) {
-    for number in 0..RESOURCES {
-        let deadline = Instant::now() + RECOVERY_BOUND + TIMEOUT;
-        loop {
-            let mut request =
-                client.request(&resource_name(number), "probe", Duration::from_secs(60));
-            if let Outcome::Granted(_) = client.acquire(&mut request, Duration::from_secs(2)).await
-            {
-                break;
-            }
-            // The RECOVERY check reports a resource that is never granted.
-            if Instant::now() >= deadline {
-                break;
-            }
-            tokio::time::sleep(Duration::from_millis(50)).await;
-        }
-    }
 }
 
 /// Stops all nodes as an operator does, the leader last. Returns the nodes that did not exit with 0.

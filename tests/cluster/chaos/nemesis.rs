@@ -7,18 +7,18 @@ use std::{
 
 use fencepost_testing::{
     disk::Loss,
+    history::{Invocation, Timestamp, recorder::Recorder},
     nodes::Cluster,
     rng::Rng,
     waiting::{TIMEOUT, eventually},
+    workload::client::RunState,
 };
 
 use super::{
     RECOVERY_BOUND,
-    client::RunState,
     schedule::{Fault, FaultKind},
 };
 use crate::{
-    history::{Invocation, Timestamp, recorder::Recorder},
     hostile::{self, Target},
     partitions::Partition,
 };

@@ -6,10 +6,15 @@ use fencepost::{Client, Options, ReleaseOutcome};
 use fencepost_proto::v1::{ListLocksRequest, locks_client::LocksClient};
 use fencepost_testing::{
     binary::fencepost,
+    history::{
+        Invocation, Outcome,
+        audit::{AuditLineKind, NodeAudit},
+    },
     nodes::{Cluster, default_binary},
     process::Process,
     rng::Rng,
     waiting::{TIMEOUT, eventually},
+    workload::library_client::record_lease_check,
 };
 use tonic::Code;
 
@@ -17,13 +22,7 @@ use super::{
     nemesis::{GRANTS_BETWEEN_FAULTS, Nemesis},
     run_with, seed, start,
 };
-use crate::{
-    history::{
-        Invocation, Outcome,
-        audit::{AuditLineKind, NodeAudit},
-    },
-    library_locks::{hold_lock, record_lease_check},
-};
+use crate::library_locks::hold_lock;
 
 /// The TTL of the leases that must outlast the test. Leaders of both versions renew them many times.
 const TTL: Duration = Duration::from_secs(5);

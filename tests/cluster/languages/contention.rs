@@ -2,7 +2,13 @@
 
 use std::{cell::Cell, time::Duration};
 
-use fencepost_testing::{nodes::Cluster, rng::Rng, waiting::wait_until};
+use fencepost_testing::{
+    history::{GrantResponse, Invocation, Outcome, recorder::Recorder},
+    nodes::Cluster,
+    rng::Rng,
+    test_client::TestClient,
+    waiting::wait_until,
+};
 use futures_util::future::join_all;
 use tokio::time::sleep;
 
@@ -11,11 +17,7 @@ use super::{
     driver::Driver,
     language::{GO, JAVA, PYTHON, RUST, TYPESCRIPT},
 };
-use crate::{
-    history::{GrantResponse, Invocation, Outcome, recorder::Recorder},
-    test_client::TestClient,
-    verify::{SAFETY_CHECKS, verify_history},
-};
+use crate::verify::{SAFETY_CHECKS, verify_history};
 
 const RESOURCE: &str = "contended";
 const KILLS: usize = 5;

@@ -7,6 +7,10 @@ use fencepost_proto::v1::{
     acquire_response::Outcome,
 };
 use fencepost_testing::{
+    history::{
+        applied::AppliedLog,
+        audit::{AuditEvent, NodeAudit},
+    },
     nodes::{Cluster, client::NodeClient, default_binary, observe::HOLDER, pages},
     preload,
     proxy::Proxy,
@@ -19,10 +23,6 @@ use super::{
     driver::Driver,
     language::Language,
     trials::Trial,
-};
-use crate::history::{
-    applied::AppliedLog,
-    audit::{AuditEvent, NodeAudit},
 };
 
 /// Unoptimized nodes need milliseconds for a call, so faster polling would load the machine.

@@ -6,6 +6,7 @@
 
 #[cfg(test)]
 mod builder;
+mod counts;
 mod fenced_register;
 mod fifo;
 mod hash;
@@ -22,16 +23,17 @@ mod token_rt;
 mod token_uniq;
 mod watch;
 
-use std::{collections::HashMap, fmt, time::Duration};
+use std::{collections::HashMap, fmt, fs, path::Path, time::Duration};
 
+pub use self::counts::RunCounts;
 use self::timeline::Timeline;
 use crate::history::{
     Invocation, Operation, Timestamp, applied::AppliedLog, audit::NodeAudit, watches::WatchRecord,
 };
 
-pub(crate) type Check = fn(&RunHistory) -> CheckResult;
+pub type Check = fn(&RunHistory) -> CheckResult;
 
-pub(crate) const CHECKS: [(&str, Check); 14] = [
+pub const CHECKS: [(&str, Check); 14] = [
     ("TOKEN-RT", token_rt::check),
     ("TOKEN-UNIQ", token_uniq::check),
     ("LIN", lin::check),
@@ -49,7 +51,7 @@ pub(crate) const CHECKS: [(&str, Check); 14] = [
 ];
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum CheckResult {
+pub enum CheckResult {
     /// No violation in this many cases.
     Valid(usize),
     /// Descriptions of the violations.
@@ -60,63 +62,59 @@ pub(crate) enum CheckResult {
 
 /// The complete history of a run, as clients and nodes recorded it.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct RunHistory {
-    pub(crate) operations: Vec<Operation>,
-    pub(crate) audits: Vec<NodeAudit>,
-    pub(crate) applied: AppliedLog,
+pub struct RunHistory {
+    pub operations: Vec<Operation>,
+    pub audits: Vec<NodeAudit>,
+    pub applied: AppliedLog,
     /// The time at which each entry was applied, within bounds.
-    pub(crate) timeline: Timeline,
+    pub timeline: Timeline,
     /// All grants, from responses and from the applied log.
-    pub(crate) grants: Vec<Grant>,
-    pub(crate) watches: Vec<WatchRecord>,
-    pub(crate) info: RunInfo,
+    pub grants: Vec<Grant>,
+    pub watches: Vec<WatchRecord>,
+    pub info: RunInfo,
 }
 
 /// Additional data about a run, for some of the checks.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct RunInfo {
+pub struct RunInfo {
     /// The end of the last fault.
-    pub(crate) healed_at: Option<Timestamp>,
+    pub healed_at: Option<Timestamp>,
     /// The resources that must be granted again after the last fault.
-    pub(crate) resources: Vec<String>,
+    pub resources: Vec<String>,
     /// The longest time until then, after a live lease has ended.
-    pub(crate) recovery_bound: Duration,
+    pub recovery_bound: Duration,
     /// Nodes that did not recover or exit as expected.
-    pub(crate) node_failures: Vec<String>,
+    pub node_failures: Vec<String>,
     /// Events without which the run proves nothing.
-    pub(crate) required_events: Vec<RequiredEvent>,
+    pub required_events: Vec<RequiredEvent>,
 }
 
 /// An event that must occur at least `min_count` times.
 #[derive(Clone, Debug)]
-pub(crate) struct RequiredEvent {
-    pub(crate) description: &'static str,
-    pub(crate) count: u64,
-    pub(crate) min_count: u64,
+pub struct RequiredEvent {
+    pub description: &'static str,
+    pub count: u64,
+    pub min_count: u64,
 }
 
 /// One grant, with data from responses and from the applied log.
 #[derive(Clone, Debug)]
-pub(crate) struct Grant {
-    pub(crate) token: u64,
-    pub(crate) resource: String,
-    pub(crate) holder: String,
-    pub(crate) request_id: String,
+pub struct Grant {
+    pub token: u64,
+    pub resource: String,
+    pub holder: String,
+    pub request_id: String,
     /// The first attempt of the acquire. `None` if no recorded client sent it.
-    pub(crate) invoked_at: Option<Timestamp>,
+    pub invoked_at: Option<Timestamp>,
     /// The time of the response. `None` if only the applied log contains the grant.
-    pub(crate) completed_at: Option<Timestamp>,
+    pub completed_at: Option<Timestamp>,
     /// The lease, if the client knows when it started. That is not the case after waiting, for a replayed
     /// response and without a response.
-    pub(crate) known_lease: Option<Duration>,
+    pub known_lease: Option<Duration>,
 }
 
 impl RunHistory {
-    pub(crate) fn new(
-        mut operations: Vec<Operation>,
-        audits: Vec<NodeAudit>,
-        info: RunInfo,
-    ) -> Self {
+    pub fn new(mut operations: Vec<Operation>, audits: Vec<NodeAudit>, info: RunInfo) -> Self {
         let applied = AppliedLog::merge(&audits);
         fill_in_request_ids(&mut operations, &applied);
         let grants = collect_grants(&operations, &applied);
@@ -132,14 +130,20 @@ impl RunHistory {
         }
     }
 
-    pub(crate) fn check(&self, name: &str) -> CheckResult {
+    pub fn check(&self, name: &str) -> CheckResult {
         let check = CHECKS.iter().find(|(known, _)| *known == name);
         let (_, check) = check.unwrap_or_else(|| panic!("unknown check {name}"));
         check(self)
     }
 
+    /// Writes all operations to a file, to investigate a failure together with the audit logs.
+    pub fn write_operations(&self, path: &Path) {
+        let lines = self.operations.iter().map(|op| format!("{op:?}\n"));
+        fs::write(path, lines.collect::<String>()).unwrap();
+    }
+
     /// Runs and prints all checks. Returns the results that are not valid.
-    pub(crate) fn run_all_checks(&self) -> Vec<String> {
+    pub fn run_all_checks(&self) -> Vec<String> {
         let mut violations = Vec::new();
         for (name, check) in &CHECKS {
             let result = check(self);

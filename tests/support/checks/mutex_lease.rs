@@ -125,7 +125,7 @@ fn expiries_missing_renewals(history: &RunHistory) -> impl Iterator<Item = Strin
 
 #[cfg(test)]
 mod tests {
-    use fencepost_testing::rng::Rng;
+    use crate::rng::Rng;
 
     use super::*;
     use crate::{

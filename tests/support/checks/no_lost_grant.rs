@@ -2,7 +2,7 @@
 //! twice.
 //!
 //! A node that received a snapshot has no audit lines for the entries in it. The HASH check covers these, because
-//! the snapshot contains the chained hash. The check expects that all nodes have caught up.
+//! the snapshot contains the chained hash. The check expects that all members have caught up.
 
 use std::collections::{HashMap, HashSet};
 
@@ -17,7 +17,7 @@ pub(super) fn check(history: &RunHistory) -> CheckResult {
         ));
     }
     let mut violations = duplicate_grants(history);
-    for audit in &history.audits {
+    for audit in history.audits.iter().filter(|audit| !audit.was_removed) {
         let node_grants = NodeGrants::new(audit);
         let (mut checked, mut missing) = (0_usize, Vec::new());
         for op in &history.operations {
@@ -32,7 +32,7 @@ pub(super) fn check(history: &RunHistory) -> CheckResult {
                 ));
             }
         }
-        if checked > 0 && node_grants.grants.is_empty() {
+        if checked > 0 && node_grants.grants.is_empty() && node_grants.skipped.is_empty() {
             return CheckResult::Unknown(format!(
                 "the audit log of node {} has no grants",
                 audit.node

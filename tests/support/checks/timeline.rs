@@ -9,7 +9,7 @@ use std::{collections::HashMap, time::Duration};
 use crate::history::{Invocation, Operation, Outcome, Timestamp, applied::AppliedLog};
 
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Timeline {
+pub struct Timeline {
     /// Index, and the latest invocation that created this entry or an earlier one. Both increase.
     invocations: Vec<(u64, Timestamp)>,
     /// Index, and the earliest completion that depends on this entry or a later one. Both increase.
@@ -19,7 +19,7 @@ pub(crate) struct Timeline {
 }
 
 impl Timeline {
-    pub(crate) fn new(operations: &[Operation], log: &AppliedLog) -> Self {
+    pub fn new(operations: &[Operation], log: &AppliedLog) -> Self {
         let requests = log.grants.iter().map(|g| (g.request_id.as_str(), g.index));
         let queued = log
             .events
@@ -63,7 +63,7 @@ impl Timeline {
     }
 
     /// The earliest time at which the entry can have been applied.
-    pub(crate) fn not_before(&self, index: u64) -> Timestamp {
+    pub fn not_before(&self, index: u64) -> Timestamp {
         let known = self.invocations.partition_point(|(at, _)| *at <= index);
         known
             .checked_sub(1)
@@ -71,7 +71,7 @@ impl Timeline {
     }
 
     /// The latest time at which the entry can have been applied. `None` if no response depends on it.
-    pub(crate) fn not_after(&self, index: u64) -> Option<Timestamp> {
+    pub fn not_after(&self, index: u64) -> Option<Timestamp> {
         let first = self.completions.partition_point(|(at, _)| *at < index);
         self.completions
             .get(first)
@@ -80,12 +80,7 @@ impl Timeline {
 
     /// The total length of outages of at least `min_outage`, in which no client got a response. Causes are a missing
     /// leader, a slow machine, or a paused test process.
-    pub(crate) fn outage_time(
-        &self,
-        from: Timestamp,
-        until: Timestamp,
-        min_outage: Duration,
-    ) -> Duration {
+    pub fn outage_time(&self, from: Timestamp, until: Timestamp, min_outage: Duration) -> Duration {
         let first = self.responses.partition_point(|at| *at <= from);
         let inside = self.responses[first..].iter().take_while(|at| **at < until);
         let mut before = from;

@@ -57,7 +57,7 @@ fn sweep(scope: &str, grants: &[&Grant]) -> Vec<String> {
 
 #[cfg(test)]
 mod tests {
-    use fencepost_testing::rng::Rng;
+    use crate::rng::Rng;
 
     use super::*;
     use crate::{checks::builder::HistoryBuilder, history::Outcome};

@@ -11,36 +11,36 @@ use super::audit::{AuditEvent, AuditLine, AuditLineKind, NodeAudit};
 
 /// A grant in the applied log.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct LoggedGrant {
-    pub(crate) token: u64,
-    pub(crate) index: u64,
-    pub(crate) resource: String,
-    pub(crate) holder: String,
-    pub(crate) request_id: String,
+pub struct LoggedGrant {
+    pub token: u64,
+    pub index: u64,
+    pub resource: String,
+    pub holder: String,
+    pub request_id: String,
     /// The initial lease. It is shorter than the TTL if the grant came from the queue.
-    pub(crate) lease: Duration,
-    pub(crate) after_wait: bool,
+    pub lease: Duration,
+    pub after_wait: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct LoggedRenewal {
-    pub(crate) index: u64,
-    pub(crate) ttl: Duration,
+pub struct LoggedRenewal {
+    pub index: u64,
+    pub ttl: Duration,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct LoggedExpiry {
-    pub(crate) token: u64,
-    pub(crate) index: u64,
+pub struct LoggedExpiry {
+    pub token: u64,
+    pub index: u64,
     /// The number of renewals that the leader knew when it proposed the expiry.
-    pub(crate) renewals_seen: u64,
+    pub renewals_seen: u64,
     /// The number of renewals in the log before the expiry.
-    pub(crate) renewals_applied: u64,
+    pub renewals_applied: u64,
 }
 
 /// How a grant ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum EndReason {
+pub enum EndReason {
     Released,
     Revoked,
     Expired,
@@ -49,30 +49,30 @@ pub(crate) enum EndReason {
 
 /// The applied entries and their effects.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct AppliedLog {
-    pub(crate) grants: Vec<LoggedGrant>,
-    pub(crate) expiries: Vec<LoggedExpiry>,
+pub struct AppliedLog {
+    pub grants: Vec<LoggedGrant>,
+    pub expiries: Vec<LoggedExpiry>,
     /// The renewals of each token, in log order.
-    pub(crate) renewals: HashMap<u64, Vec<LoggedRenewal>>,
+    pub renewals: HashMap<u64, Vec<LoggedRenewal>>,
     /// The end of each token's grant, with the index of the entry.
-    pub(crate) ends: HashMap<u64, (EndReason, u64)>,
+    pub ends: HashMap<u64, (EndReason, u64)>,
     /// The number of effective releases by token.
-    pub(crate) releases: HashMap<u64, u64>,
+    pub releases: HashMap<u64, u64>,
     /// The number of grants that ended because their holder acquired the resource again.
-    pub(crate) superseded: u64,
+    pub superseded: u64,
     /// All events in log order, with the index of their entry.
-    pub(crate) events: Vec<(u64, AuditEvent)>,
+    pub events: Vec<(u64, AuditEvent)>,
     /// The first applied index of each term.
-    pub(crate) terms: BTreeMap<u64, u64>,
-    pub(crate) entries: usize,
+    pub terms: BTreeMap<u64, u64>,
+    pub entries: usize,
     /// Indexes in no audit log, because every node skipped them with a snapshot. Checks cannot judge what
     /// happened there.
-    pub(crate) missing_indexes: Vec<u64>,
-    pub(crate) last_index: u64,
+    pub missing_indexes: Vec<u64>,
+    pub last_index: u64,
 }
 
 impl AppliedLog {
-    pub(crate) fn merge(audits: &[NodeAudit]) -> Self {
+    pub fn merge(audits: &[NodeAudit]) -> Self {
         let mut by_index: BTreeMap<u64, &AuditLine> = BTreeMap::new();
         for line in audits.iter().flat_map(|audit| &audit.lines) {
             if !matches!(line.kind, AuditLineKind::Start | AuditLineKind::Snapshot) {
@@ -93,7 +93,7 @@ impl AppliedLog {
         log
     }
 
-    pub(crate) fn term_at(&self, index: u64) -> u64 {
+    pub fn term_at(&self, index: u64) -> u64 {
         let term = self.terms.iter().rev().find(|(_, first)| **first <= index);
         term.map_or(0, |(term, _)| *term)
     }

@@ -10,30 +10,32 @@ use serde::Deserialize;
 
 /// The audit log of one node, over all its restarts.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct NodeAudit {
-    pub(crate) node: u64,
-    pub(crate) lines: Vec<AuditLine>,
+pub struct NodeAudit {
+    pub node: u64,
+    pub lines: Vec<AuditLine>,
     /// The number of lines that are not valid JSON: at most one per kill.
-    pub(crate) torn_lines: usize,
+    pub torn_lines: usize,
+    /// The node was removed from the cluster, so it lacks the later entries.
+    pub was_removed: bool,
 }
 
 /// One line, without the fields that the checks do not need.
 #[derive(Clone, Debug, Deserialize)]
-pub(crate) struct AuditLine {
-    pub(crate) kind: AuditLineKind,
-    pub(crate) term: u64,
-    pub(crate) index: u64,
+pub struct AuditLine {
+    pub kind: AuditLineKind,
+    pub term: u64,
+    pub index: u64,
     /// The chained hash up to and including this entry.
-    pub(crate) hash: String,
+    pub hash: String,
     #[serde(default)]
-    pub(crate) command: AuditCommand,
+    pub command: AuditCommand,
     #[serde(default)]
-    pub(crate) events: Vec<AuditEvent>,
+    pub events: Vec<AuditEvent>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub(crate) enum AuditLineKind {
+pub enum AuditLineKind {
     /// A process started. Index and hash are those of the state that it loaded from disk.
     Start,
     /// A snapshot from the leader replaced the state.
@@ -44,7 +46,7 @@ pub(crate) enum AuditLineKind {
 }
 
 #[derive(Clone, Debug, Default, Deserialize)]
-pub(crate) struct AuditCommand {
+pub struct AuditCommand {
     /// The leases that an expiry command ends.
     #[serde(default)]
     leases: Vec<DueLease>,
@@ -59,30 +61,30 @@ struct DueLease {
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(default)]
-pub(crate) struct AuditEvent {
-    pub(crate) event: String,
-    pub(crate) resource: String,
-    pub(crate) holder: String,
-    pub(crate) token: String,
-    pub(crate) request_id: String,
-    pub(crate) ttl_ms: u64,
+pub struct AuditEvent {
+    pub event: String,
+    pub resource: String,
+    pub holder: String,
+    pub token: String,
+    pub request_id: String,
+    pub ttl_ms: u64,
     /// Grants only: the initial lease.
-    pub(crate) lease_ms: u64,
+    pub lease_ms: u64,
     /// Grants only: the grant came from the queue.
-    pub(crate) after_wait: bool,
+    pub after_wait: bool,
     /// New waiters only: the position in the queue, from 1.
-    pub(crate) position: u32,
+    pub position: u32,
     /// Waiters that left without a grant: how they left the queue.
-    pub(crate) how: String,
+    pub how: String,
 }
 
 impl NodeAudit {
     /// Reads a node's file. A missing file is an error: without an audit log, there is nothing to compare.
-    pub(crate) fn read(node: u64, path: &Path) -> io::Result<Self> {
+    pub fn read(node: u64, path: &Path) -> io::Result<Self> {
         Ok(Self::parse(node, &fs::read_to_string(path)?))
     }
 
-    pub(crate) fn parse(node: u64, text: &str) -> Self {
+    pub fn parse(node: u64, text: &str) -> Self {
         let mut audit = Self {
             node,
             ..Self::default()
@@ -100,7 +102,7 @@ impl NodeAudit {
 impl AuditCommand {
     /// The number of renewals that the leader knew when it expired this token. Returns 0 if the command does
     /// not contain the token; then any renewal is a contradiction.
-    pub(crate) fn renewals_of(&self, token: u64) -> u64 {
+    pub fn renewals_of(&self, token: u64) -> u64 {
         let due = self
             .leases
             .iter()
@@ -111,7 +113,7 @@ impl AuditCommand {
 
 impl AuditEvent {
     /// The token as a number, or 0 if the event has none.
-    pub(crate) fn token(&self) -> u64 {
+    pub fn token(&self) -> u64 {
         self.token.parse().unwrap_or(0)
     }
 }

@@ -7,20 +7,20 @@
 //! An operation without a response is *unknown*, and so is one that failed with an error that does not rule
 //! out an effect. It may have taken effect, now or later. Only the audit logs can tell.
 
-pub(crate) mod applied;
-pub(crate) mod audit;
-pub(crate) mod recorder;
-pub(crate) mod watches;
+pub mod applied;
+pub mod audit;
+pub mod recorder;
+pub mod watches;
 
 use std::time::Duration;
 
 /// Time since the start of the recorder, on its monotonic clock.
-pub(crate) type Timestamp = Duration;
+pub type Timestamp = Duration;
 
 /// The operation that a client invoked. Tokens are plain numbers, so that the checks do not depend on the code
 /// under test.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Invocation {
+pub enum Invocation {
     /// All attempts with the same request id are one operation, from the first request to the last response.
     Acquire {
         holder: String,
@@ -59,7 +59,7 @@ pub(crate) enum Invocation {
 /// The result of an operation. Variants that are *definite* mean that the operation had no effect and will
 /// have none.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Outcome {
+pub enum Outcome {
     Granted(GrantResponse),
     Renewed,
     Released,
@@ -86,33 +86,33 @@ pub(crate) enum Outcome {
 
 /// The response to a granted acquire.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct GrantResponse {
-    pub(crate) token: u64,
+pub struct GrantResponse {
+    pub token: u64,
     /// The log index of the grant.
-    pub(crate) index: u64,
+    pub index: u64,
     /// The client does not know when the lease started, because the response was replayed or the grant came
     /// from the queue. It can rely on the lease only after a renewal.
-    pub(crate) start_unknown: bool,
+    pub start_unknown: bool,
     /// The grant came from the queue. Its initial lease is at most two seconds.
-    pub(crate) after_wait: bool,
+    pub after_wait: bool,
 }
 
 #[derive(Clone, Debug)]
-pub(crate) struct Operation {
-    pub(crate) client_id: u32,
-    pub(crate) resource: String,
-    pub(crate) invocation: Invocation,
-    pub(crate) invoked_at: Timestamp,
+pub struct Operation {
+    pub client_id: u32,
+    pub resource: String,
+    pub invocation: Invocation,
+    pub invoked_at: Timestamp,
     /// `None` if the operation has not completed, or if its client was stopped.
-    pub(crate) completed_at: Option<Timestamp>,
-    pub(crate) outcome: Outcome,
+    pub completed_at: Option<Timestamp>,
+    pub outcome: Outcome,
     /// The response showed that the log was applied up to this index.
-    pub(crate) applied_index: Option<u64>,
+    pub applied_index: Option<u64>,
 }
 
 impl Operation {
     /// The grant in the response, if there is one.
-    pub(crate) fn grant(&self) -> Option<&GrantResponse> {
+    pub fn grant(&self) -> Option<&GrantResponse> {
         match &self.outcome {
             Outcome::Granted(granted) => Some(granted),
             _ => None,
@@ -120,7 +120,7 @@ impl Operation {
     }
 
     /// The request id of an acquire.
-    pub(crate) fn request_id(&self) -> Option<&str> {
+    pub fn request_id(&self) -> Option<&str> {
         match &self.invocation {
             Invocation::Acquire { request_id, .. } => Some(request_id),
             _ => None,
@@ -128,7 +128,7 @@ impl Operation {
     }
 
     /// Returns whether the outcome is definite: the operation had no effect and will have none.
-    pub(crate) fn has_no_effect(&self) -> bool {
+    pub fn has_no_effect(&self) -> bool {
         matches!(
             self.outcome,
             Outcome::Refused(_)

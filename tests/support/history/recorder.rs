@@ -9,33 +9,33 @@ use super::{Invocation, Operation, Outcome, Timestamp};
 
 /// A shared history. Clones write to the same history.
 #[derive(Clone)]
-pub(crate) struct Recorder {
+pub struct Recorder {
     origin: Instant,
     operations: Arc<Mutex<Vec<Operation>>>,
 }
 
 /// An operation without an outcome yet. If it is dropped, for example because its client was aborted, its
 /// outcome stays unknown.
-pub(crate) struct PendingOperation {
+pub struct PendingOperation {
     recorder: Recorder,
     index: usize,
 }
 
 impl Recorder {
-    pub(crate) fn new() -> Self {
+    pub fn new() -> Self {
         Self {
             origin: Instant::now(),
             operations: Arc::default(),
         }
     }
 
-    pub(crate) fn now(&self) -> Timestamp {
+    pub fn now(&self) -> Timestamp {
         self.origin.elapsed()
     }
 
     /// Records an invocation. Must be called before the request is sent: an early timestamp only makes the
     /// checks more lenient, but a late one would make them wrong.
-    pub(crate) fn invoke(
+    pub fn invoke(
         &self,
         client_id: u32,
         resource: &str,
@@ -59,30 +59,30 @@ impl Recorder {
         }
     }
 
-    pub(crate) fn len(&self) -> usize {
+    pub fn len(&self) -> usize {
         self.operations.lock().unwrap().len()
     }
 
-    pub(crate) fn history(&self) -> Vec<Operation> {
+    pub fn history(&self) -> Vec<Operation> {
         self.operations.lock().unwrap().clone()
     }
 }
 
 impl PendingOperation {
-    pub(crate) fn set_applied_index(&self, applied_index: u64) {
+    pub fn set_applied_index(&self, applied_index: u64) {
         let mut operations = self.recorder.operations.lock().unwrap();
         let recorded = &mut operations[self.index].applied_index;
         *recorded = (*recorded).max(Some(applied_index));
     }
 
     /// Moves the invocation back to an earlier attempt.
-    pub(crate) fn include_earlier_attempt(&self, first: Timestamp) {
+    pub fn include_earlier_attempt(&self, first: Timestamp) {
         let mut operations = self.recorder.operations.lock().unwrap();
         let invoked_at = &mut operations[self.index].invoked_at;
         *invoked_at = (*invoked_at).min(first);
     }
 
-    pub(crate) fn complete(self, outcome: Outcome) {
+    pub fn complete(self, outcome: Outcome) {
         let completed_at = self.recorder.now();
         let mut operations = self.recorder.operations.lock().unwrap();
         let operation = &mut operations[self.index];

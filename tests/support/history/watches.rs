@@ -6,54 +6,54 @@ use super::audit::AuditEvent;
 
 /// One watch, from its first cursor to its end.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct WatchRecord {
-    pub(crate) watcher: u32,
+pub struct WatchRecord {
+    pub watcher: u32,
     /// The watch covers resources with this prefix.
-    pub(crate) prefix: String,
-    pub(crate) includes_renewals: bool,
+    pub prefix: String,
+    pub includes_renewals: bool,
     /// The watch starts after this index.
-    pub(crate) start_index: u64,
-    pub(crate) messages: Vec<WatchMessage>,
+    pub start_index: u64,
+    pub messages: Vec<WatchMessage>,
     /// The watch ended with the error that the requested history is no longer available.
-    pub(crate) history_lost: bool,
+    pub history_lost: bool,
 }
 
 #[derive(Clone, Debug, Default)]
-pub(crate) struct WatchMessage {
-    pub(crate) node: u64,
+pub struct WatchMessage {
+    pub node: u64,
     /// The number of the watcher's stream, from 1.
-    pub(crate) stream: u32,
+    pub stream: u32,
     /// All events up to this index have been delivered.
-    pub(crate) cursor: u64,
-    pub(crate) events: Vec<ObservedEvent>,
+    pub cursor: u64,
+    pub events: Vec<ObservedEvent>,
 }
 
 /// An event in a form that watch messages and audit logs share.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct ObservedEvent {
+pub struct ObservedEvent {
     /// The event name of the audit log. For waiters that left the queue, it includes the reason.
-    pub(crate) kind: String,
-    pub(crate) resource: String,
-    pub(crate) holder: String,
+    pub kind: String,
+    pub resource: String,
+    pub holder: String,
     /// 0 for events of the queue.
-    pub(crate) token: u64,
+    pub token: u64,
     /// The position of a new waiter; 0 for all other events.
-    pub(crate) position: u32,
+    pub position: u32,
     /// For grants and renewals only.
-    pub(crate) lease_ms: u64,
-    pub(crate) after_wait: bool,
+    pub lease_ms: u64,
+    pub after_wait: bool,
 }
 
 impl WatchRecord {
     /// The index up to which the watcher has received all events.
-    pub(crate) fn last_cursor(&self) -> u64 {
+    pub fn last_cursor(&self) -> u64 {
         self.messages
             .last()
             .map_or(self.start_index, |message| message.cursor)
     }
 
     /// How often the watch continued on another stream.
-    pub(crate) fn resume_count(&self) -> u64 {
+    pub fn resume_count(&self) -> u64 {
         let streams: std::collections::BTreeSet<u32> =
             self.messages.iter().map(|message| message.stream).collect();
         (streams.len() as u64).saturating_sub(1)
@@ -62,7 +62,7 @@ impl WatchRecord {
 
 impl ObservedEvent {
     /// Converts an audit event. Returns `None` for events that are not part of watches.
-    pub(crate) fn from_audit(event: &AuditEvent) -> Option<Self> {
+    pub fn from_audit(event: &AuditEvent) -> Option<Self> {
         let (kind, lease_ms) = match event.event.as_str() {
             "granted" => ("granted".to_owned(), event.lease_ms),
             "renewed" => ("renewed".to_owned(), event.ttl_ms),

@@ -28,6 +28,10 @@ impl NodeClient {
     pub fn new(address: SocketAddr, deadline: Duration) -> Self {
         let endpoint = Endpoint::from_shared(format!("http://{address}")).unwrap();
         let channel = endpoint.connect_timeout(deadline).connect_lazy();
+        Self::with_channel(address, deadline, channel)
+    }
+
+    pub fn with_channel(address: SocketAddr, deadline: Duration, channel: Channel) -> Self {
         Self {
             address,
             channel,
@@ -37,12 +41,7 @@ impl NodeClient {
 
     pub fn with_tls(address: SocketAddr, deadline: Duration, tls: &ClientTls) -> Self {
         let endpoint = Endpoint::from_shared(format!("http://{address}")).unwrap();
-        let channel = tls.connect_lazy(endpoint, deadline);
-        Self {
-            address,
-            channel,
-            deadline,
-        }
+        Self::with_channel(address, deadline, tls.connect_lazy(endpoint, deadline))
     }
 
     /// Sends the deadline to the node and also enforces it here, because a stopped node does not respond.

@@ -1,4 +1,4 @@
-//! A client of the chaos tests. It acquires with and without waiting, renews, releases, repeats requests, or
+//! A client that acquires with and without waiting, renews, releases, repeats requests, or
 //! lets its lease expire.
 
 use std::{
@@ -6,63 +6,104 @@ use std::{
         Arc, Mutex,
         atomic::{AtomicBool, AtomicU64, Ordering},
     },
-    time::Duration,
+    time::{Duration, Instant},
 };
-
-use fencepost_testing::rng::Rng;
 
 use super::{guards::GrantedTokens, queueing};
 use crate::{
     history::Outcome,
+    rng::Rng,
     test_client::{LockRequest, TestClient},
 };
 
-pub(crate) const RESOURCES: u64 = 40;
-
 /// The time limit of one operation, over all attempts.
-pub(super) const CALL_TIMEOUT: Duration = Duration::from_secs(4);
+pub const CALL_TIMEOUT: Duration = Duration::from_secs(4);
 
-#[derive(Clone, Default)]
-pub(crate) struct RunState {
-    /// The clients finish their current operation and stop.
-    pub(crate) stop: Arc<AtomicBool>,
-    /// Readers and guards send nothing while this is set.
-    pub(crate) are_reads_paused: Arc<AtomicBool>,
-    /// The number of replayed responses to known request ids.
-    pub(crate) replays: Arc<AtomicU64>,
-    /// Requests that got two different responses.
-    pub(crate) contradictions: Arc<Mutex<Vec<String>>>,
-    /// Granted tokens, for the guards.
-    pub(crate) tokens: Arc<GrantedTokens>,
-    pub(crate) grants: Arc<AtomicU64>,
-    /// The number of waiters that reconnected with the same request id and were then granted.
-    pub(crate) resumed_waits: Arc<AtomicU64>,
-    /// The number of leases that the client library reported as lost.
-    pub(crate) lost_leases: Arc<AtomicU64>,
-    /// The last index of the run, once it is known. Watchers stop when they have reached it.
-    pub(crate) last_index: Arc<AtomicU64>,
+/// How much the clients do.
+#[derive(Clone, Copy, Debug)]
+pub struct Load {
+    /// The number of resources.
+    pub resources: u64,
+    /// Multiplies the pauses between operations.
+    pub slowdown: u32,
 }
 
-pub(crate) fn resource_name(number: u64) -> String {
+impl Default for Load {
+    fn default() -> Self {
+        Self {
+            resources: 40,
+            slowdown: 1,
+        }
+    }
+}
+
+impl Load {
+    pub fn resource_names(self) -> Vec<String> {
+        (0..self.resources).map(resource_name).collect()
+    }
+
+    /// Half of the requests go to a tenth of the resources, so that many are refused.
+    pub(super) fn random_resource(self, rng: &mut Rng) -> String {
+        let count = match rng.percent(50) {
+            true => self.resources.div_ceil(10),
+            false => self.resources,
+        };
+        resource_name(rng.below(count))
+    }
+
+    /// The resource that one client holds most of the time.
+    pub(super) fn contended_resource(self) -> String {
+        resource_name(self.resources - 1)
+    }
+
+    pub(super) async fn pause(self, time: Duration) {
+        tokio::time::sleep(time * self.slowdown).await;
+    }
+}
+
+#[derive(Clone, Default)]
+pub struct RunState {
+    pub load: Load,
+    /// The clients finish their current operation and stop.
+    pub stop: Arc<AtomicBool>,
+    /// Readers and guards send nothing while this is set.
+    pub are_reads_paused: Arc<AtomicBool>,
+    /// The number of replayed responses to known request ids.
+    pub replays: Arc<AtomicU64>,
+    /// Requests that got two different responses.
+    pub contradictions: Arc<Mutex<Vec<String>>>,
+    /// Granted tokens, for the guards.
+    pub tokens: Arc<GrantedTokens>,
+    pub grants: Arc<AtomicU64>,
+    /// The number of waiters that reconnected with the same request id and were then granted.
+    pub resumed_waits: Arc<AtomicU64>,
+    /// The number of leases that the client library reported as lost.
+    pub lost_leases: Arc<AtomicU64>,
+    /// The last index of the run, once it is known. Watchers stop when they have reached it.
+    pub last_index: Arc<AtomicU64>,
+}
+
+pub fn resource_name(number: u64) -> String {
     format!("resource-{number}")
 }
 
-/// Half of the requests go to a tenth of the resources, so that many are refused.
-pub(super) fn random_resource(rng: &mut Rng) -> String {
-    let count = if rng.percent(50) {
-        RESOURCES / 10
-    } else {
-        RESOURCES
-    };
-    resource_name(rng.below(count))
+/// Acquires a resource as a new holder. The RECOVERY check reports it if that fails until `deadline`.
+pub async fn probe(client: &mut TestClient, resource: &str, deadline: Instant) {
+    while Instant::now() < deadline {
+        let mut request = client.request(resource, "probe", Duration::from_secs(60));
+        if let Outcome::Granted(_) = client.acquire(&mut request, Duration::from_secs(2)).await {
+            return;
+        }
+        tokio::time::sleep(Duration::from_millis(50)).await;
+    }
 }
 
 /// Runs until [`RunState::stop`] is set.
-pub(crate) async fn run(mut client: TestClient, state: RunState) {
+pub async fn run(mut client: TestClient, state: RunState) {
     let holder = format!("client-{}", client.id);
     while !state.stop.load(Ordering::Relaxed) {
-        tokio::time::sleep(client.rng.millis(5, 45)).await;
-        let resource = random_resource(&mut client.rng);
+        state.load.pause(client.rng.millis(5, 45)).await;
+        let resource = state.load.random_resource(&mut client.rng);
         let ttl = client.rng.millis(300, 1_500);
         if client.rng.percent(40) {
             queueing::acquire_with_wait(&mut client, &resource, &holder, &state).await;

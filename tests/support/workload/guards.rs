@@ -2,9 +2,7 @@
 
 use std::sync::{Mutex, PoisonError, atomic::Ordering};
 
-use fencepost_testing::rng::Rng;
-
-use crate::test_client::TestClient;
+use crate::{rng::Rng, test_client::TestClient};
 
 use super::client::RunState;
 
@@ -16,7 +14,7 @@ const RECENT: usize = 12;
 
 /// Granted tokens with their resources, the newest last.
 #[derive(Debug, Default)]
-pub(crate) struct GrantedTokens(Mutex<Vec<(String, u64)>>);
+pub struct GrantedTokens(Mutex<Vec<(String, u64)>>);
 
 impl GrantedTokens {
     pub(super) fn add(&self, resource: &str, token: u64) {
@@ -40,9 +38,9 @@ impl GrantedTokens {
 }
 
 /// Presents tokens until [`RunState::stop`] is set.
-pub(super) async fn run(mut client: TestClient, node: u64, state: RunState) {
+pub async fn run(mut client: TestClient, node: u64, state: RunState) {
     while !state.stop.load(Ordering::Relaxed) {
-        tokio::time::sleep(client.rng.millis(5, 40)).await;
+        state.load.pause(client.rng.millis(5, 40)).await;
         if !state.are_reads_paused.load(Ordering::Relaxed)
             && let Some((resource, token)) = state.tokens.pick(&mut client.rng)
         {

@@ -1,43 +1,42 @@
-//! A client of the chaos tests that uses the client library, with renewals in the background.
+//! A client that uses the client library, with renewals in the background.
 //!
 //! The history contains the result of each acquire, and how long the library considers the lease valid.
 
 use std::{sync::atomic::Ordering, time::Duration};
 
-use fencepost::{Client, HeldLock, HoldError, Options};
+use fencepost::{Client, Environment, HeldLock, HoldError, Options};
 use fencepost_core::{
     grant::Ttl,
     resource::{Holder, ResourceName},
 };
-use fencepost_testing::rng::Rng;
 
 use crate::{
     history::{GrantResponse, Invocation, Outcome, recorder::Recorder},
-    library_locks::record_lease_check,
+    rng::Rng,
 };
 
-use super::client::{RESOURCES, RunState, resource_name};
+use super::client::{RunState, resource_name};
 
-pub(crate) struct LibraryClient {
-    pub(crate) id: u32,
-    pub(crate) recorder: Recorder,
-    pub(crate) rng: Rng,
+pub struct LibraryClient {
+    pub id: u32,
+    pub recorder: Recorder,
+    pub rng: Rng,
 }
 
 impl LibraryClient {
     /// Runs until [`RunState::stop`] is set.
-    pub(crate) async fn run(mut self, endpoints: String, state: RunState) {
+    pub async fn run(mut self, environment: Environment, endpoints: String, state: RunState) {
         let options = Options::default()
             .timeout(Duration::from_secs(4))
             .attempt_timeout(Duration::from_millis(300));
-        let client = Client::connect(endpoints.split(','), options).unwrap();
+        let client = Client::connect_with(environment, endpoints.split(','), options).unwrap();
         let mut request_count = 0;
         while !state.stop.load(Ordering::Relaxed) {
             request_count += 1;
             tokio::time::sleep(self.rng.millis(10, 80)).await;
             // Each request has its own holder name, which identifies it in the applied log.
             let holder = format!("library-{}-{request_count}", self.id);
-            let name = resource_name(self.rng.below(RESOURCES));
+            let name = resource_name(self.rng.below(state.load.resources));
             self.hold_once(&client, &name, &holder, &state).await;
         }
     }
@@ -94,6 +93,7 @@ impl LibraryClient {
             after_wait: grant.after_wait,
         }));
         state.grants.fetch_add(1, Ordering::Relaxed);
+        state.tokens.add(name, token.value().get());
         self.check_lease(&held, state).await;
         self.release(held, name).await;
     }
@@ -130,5 +130,17 @@ impl LibraryClient {
             Ok(ReleaseOutcome::Unknown) => pending.complete(Outcome::Refused("unknown".into())),
             Err(error) => pending.complete(Outcome::Unknown(error.to_string())),
         }
+    }
+}
+
+/// Records until when the lease is valid according to the library.
+pub fn record_lease_check(recorder: &Recorder, client_id: u32, held: &HeldLock) {
+    // The clock is read first, so that the recorded time is never later than the reported one.
+    let (now, remaining) = (recorder.now(), held.remaining());
+    let (token, until) = (held.token().value().get(), now + remaining);
+    if remaining > Duration::ZERO {
+        let name = held.resource().as_str();
+        let pending = recorder.invoke(client_id, name, Invocation::LeaseCheck { token, until });
+        pending.complete(Outcome::Renewed);
     }
 }

@@ -3,9 +3,7 @@
 
 use std::{sync::atomic::Ordering, time::Duration};
 
-use super::client::{
-    CALL_TIMEOUT, RESOURCES, RunState, release, renew_then_release, resource_name,
-};
+use super::client::{CALL_TIMEOUT, RunState, release, renew_then_release};
 use crate::{
     history::Outcome,
     test_client::{LockRequest, TestClient},
@@ -46,7 +44,8 @@ pub(super) async fn acquire_with_wait(
         // Gives up early without withdrawing, like a killed client. The cluster must remove its place. The
         // resource has a long holder, so the client is not granted before that.
         _ => {
-            request = client.waiting_request(&contended_resource(), holder, ttl, LONG_WAIT);
+            request =
+                client.waiting_request(&state.load.contended_resource(), holder, ttl, LONG_WAIT);
             if let Some(outcome) = acquire_briefly(client, &mut request).await {
                 use_grant(client, &request, ttl, outcome, state).await;
             }
@@ -54,17 +53,16 @@ pub(super) async fn acquire_with_wait(
     }
 }
 
-/// The resource that one client holds most of the time.
-pub(super) fn contended_resource() -> String {
-    resource_name(RESOURCES - 1)
-}
-
 /// Holds one resource for seconds at a time, until [`RunState::stop`] is set.
-pub(super) async fn hold_repeatedly(mut client: TestClient, state: RunState) {
+pub async fn hold_repeatedly(mut client: TestClient, state: RunState) {
     let ttl = Duration::from_millis(1_500);
     while !state.stop.load(Ordering::Relaxed) {
-        let mut request =
-            client.waiting_request(&contended_resource(), "long-holder", ttl, CALL_TIMEOUT);
+        let mut request = client.waiting_request(
+            &state.load.contended_resource(),
+            "long-holder",
+            ttl,
+            CALL_TIMEOUT,
+        );
         let outcome = client.acquire(&mut request, 2 * CALL_TIMEOUT).await;
         let Outcome::Granted(granted) = outcome else {
             continue;

@@ -2,15 +2,15 @@
 
 use std::sync::atomic::Ordering;
 
-use super::client::{RunState, random_resource};
+use super::client::RunState;
 use crate::test_client::TestClient;
 
 /// Runs until [`RunState::stop`] is set.
-pub(super) async fn run(mut client: TestClient, node: u64, state: RunState) {
+pub async fn run(mut client: TestClient, node: u64, state: RunState) {
     while !state.stop.load(Ordering::Relaxed) {
-        tokio::time::sleep(client.rng.millis(10, 80)).await;
+        state.load.pause(client.rng.millis(10, 80)).await;
         if !state.are_reads_paused.load(Ordering::Relaxed) {
-            let resource = random_resource(&mut client.rng);
+            let resource = state.load.random_resource(&mut client.rng);
             client.prefer(node).inspect(&resource).await;
         }
     }

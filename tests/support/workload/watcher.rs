@@ -1,4 +1,4 @@
-//! A watcher of the chaos tests. It follows a prefix from its first cursor, and continues at another node when a
+//! A watcher that follows a prefix from its first cursor, and continues at another node when a
 //! stream ends, and also at random times.
 
 use std::{sync::atomic::Ordering, time::Duration};
@@ -6,10 +6,13 @@ use std::{sync::atomic::Ordering, time::Duration};
 use fencepost_proto::v1::{
     Cursor, WatchEventKind, WatchRequest, WatchResponse, watch_request::What,
 };
-use fencepost_testing::{nodes::client::NodeClient, rng::Rng};
 use tonic::{Code, Status, Streaming};
 
-use crate::history::watches::{ObservedEvent, WatchMessage, WatchRecord};
+use crate::{
+    history::watches::{ObservedEvent, WatchMessage, WatchRecord},
+    nodes::client::NodeClient,
+    rng::Rng,
+};
 
 use super::client::RunState;
 
@@ -21,17 +24,17 @@ const PROGRESS_MS: u32 = 200;
 /// The shortest and the longest time for which the watcher reads one stream.
 const STREAM_DURATION_MS: (u64, u64) = (500, 6_000);
 
-pub(crate) struct Watcher {
-    pub(crate) nodes: Vec<NodeClient>,
-    pub(crate) rng: Rng,
-    pub(crate) cluster_id: String,
-    pub(crate) record: WatchRecord,
+pub struct Watcher {
+    pub nodes: Vec<NodeClient>,
+    pub rng: Rng,
+    pub cluster_id: String,
+    pub record: WatchRecord,
     streams: u32,
 }
 
 impl Watcher {
     /// Creates a watcher of `prefix` that starts after the index `start_index`.
-    pub(crate) fn new(
+    pub fn new(
         watcher: u32,
         nodes: Vec<NodeClient>,
         rng: Rng,
@@ -55,7 +58,7 @@ impl Watcher {
     }
 
     /// Watches until the last index of the run, or until the requested history is no longer available.
-    pub(crate) async fn follow(mut self, state: RunState) -> WatchRecord {
+    pub async fn follow(mut self, state: RunState) -> WatchRecord {
         let mut node = usize::try_from(self.record.watcher).unwrap() % self.nodes.len();
         while !self.is_done(&state) {
             let Ok(stream) = self.open(node).await else {

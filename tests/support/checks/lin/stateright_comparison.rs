@@ -6,7 +6,7 @@
 
 use std::time::Duration;
 
-use fencepost_testing::rng::Rng;
+use crate::rng::Rng;
 use stateright::semantics::{ConsistencyTester, LinearizabilityTester, SequentialSpec};
 
 use super::{
