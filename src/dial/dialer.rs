@@ -80,6 +80,12 @@ impl Dialer {
     /// error of tonic's timer would not say that nothing was sent.
     #[must_use]
     pub fn connect_lazy(&self, endpoint: &Endpoint) -> Channel {
+        #[cfg(feature = "simulation")]
+        if let Target::Ip(address) = self.target
+            && crate::simulation::is_active()
+        {
+            return crate::simulation::connect_lazy(endpoint, address, self.timeout);
+        }
         self.connect_lazy_with(endpoint, Plain)
     }
 

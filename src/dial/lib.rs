@@ -15,6 +15,9 @@
 mod dialer;
 mod name;
 mod race;
+#[cfg(feature = "simulation")]
+#[doc(hidden)]
+pub mod simulation;
 #[cfg(test)]
 mod tests;
 

@@ -15,6 +15,7 @@
 pub mod access;
 pub mod api;
 pub mod audit;
+mod blocking;
 pub mod clock;
 pub mod config;
 pub mod history;
@@ -23,6 +24,9 @@ mod limit;
 pub mod node;
 pub mod port;
 pub mod raft;
+#[cfg(feature = "simulation")]
+#[doc(hidden)]
+pub mod simulation;
 pub mod store;
 pub mod telemetry;
 pub mod waits;

@@ -25,6 +25,9 @@ struct SharedQueue {
     state: Mutex<QueueState>,
     pushed: Condvar,
     finished: Condvar,
+    /// Takes the writes in place of the thread.
+    #[cfg(feature = "simulation")]
+    memory: Option<Arc<Mutex<Vec<u8>>>>,
 }
 
 #[derive(Debug, Default)]
@@ -67,7 +70,22 @@ impl WriteQueue {
         Ok(queue)
     }
 
+    /// A queue without a thread, whose writes finish immediately.
+    #[cfg(feature = "simulation")]
+    pub(crate) fn in_memory(memory: Arc<Mutex<Vec<u8>>>) -> Self {
+        Self(Arc::new(SharedQueue {
+            memory: Some(memory),
+            ..SharedQueue::default()
+        }))
+    }
+
     pub(crate) fn push(&self, bytes: Vec<u8>) -> WriteId {
+        #[cfg(feature = "simulation")]
+        if let Some(memory) = &self.0.memory {
+            let mut memory = memory.lock().unwrap_or_else(PoisonError::into_inner);
+            memory.extend(bytes);
+            return 0;
+        }
         let mut state = self.0.state();
         state.last_id += 1;
         state.bytes += bytes.len();

@@ -56,6 +56,7 @@ use crate::{
 
 pub use forwarded::ForwardedCalls;
 pub use pipeline::PipelineLimits;
+pub(crate) use serve::serve_on;
 pub use serve::{HEALTH_NAMES, serve};
 
 /// The implementation of all gRPC services. Clones share it.

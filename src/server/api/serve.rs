@@ -19,7 +19,7 @@ use tokio_util::sync::CancellationToken;
 use tonic::service::{Routes, RoutesBuilder};
 use tonic_health::{pb::health_server, server::HealthService};
 
-use crate::port::{self, BudgetLimits, ConnectionTimeouts, Http2Settings};
+use crate::port::{self, BudgetLimits, ConnectionTimeouts, Http2Settings, Listener};
 
 use super::{
     Api,
@@ -96,8 +96,19 @@ pub async fn serve(
     health: HealthService,
     shutdown: CancellationToken,
 ) {
+    let listener = Listener::System(listener);
+    serve_on(tls, listener, api, health, shutdown).await;
+}
+
+pub(crate) async fn serve_on(
+    tls: Option<PortTls>,
+    listener: Listener,
+    api: Api,
+    health: HealthService,
+    shutdown: CancellationToken,
+) {
     let connection_limit = api.connection_limit.clone();
-    port::serve(
+    port::serve_on(
         HTTP2,
         tls,
         listener,

@@ -20,6 +20,10 @@ const QUICK_WRITE: Duration = Duration::from_millis(1);
 
 /// Opens or creates the file, and starts the thread that appends to it.
 pub(super) fn open(path: &Path, failures: Counter) -> io::Result<WriteQueue> {
+    #[cfg(feature = "simulation")]
+    if let Some(machine) = crate::simulation::Machine::current() {
+        return Ok(WriteQueue::in_memory(machine.audit_log));
+    }
     let mut file = OpenFile::open(path)?;
     let path = path.to_owned();
     WriteQueue::start("fencepost-audit", move |lines| {

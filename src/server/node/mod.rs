@@ -41,14 +41,20 @@ use super::{
         OpenCallsHandler, RaftConfig, RaftNode, ReplaceSettings, STUCK_AFTER, SnapshotPolicy,
         Timing,
     },
-    store::{self, ClusterId, ClusterKey, DiskStore, Identity, InstanceId, Options, SharedStore},
+    store::{
+        self, ClusterId, ClusterKey, DiskStore, Identity, InstanceId, Options, RecoveredState,
+        SharedStore,
+    },
     telemetry::{self, Metrics},
     waits::{self, Waits},
 };
 
 pub use error::{NodeError, NodeErrorKind};
+pub(crate) use listeners::Ports;
 pub use listeners::{Addresses, Listeners};
 pub use process::run;
+#[cfg(feature = "simulation")]
+pub(crate) use process::run_on;
 
 /// How long a stopping leader tries to transfer leadership, in addition to the syncs of the election.
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(2);
@@ -92,12 +98,12 @@ impl Node {
     ///
     /// Why the node did not start.
     pub fn start(config: &Config, listeners: Listeners) -> BoxFuture<'_, Result<Self, NodeError>> {
-        Self::start_with(config, listeners, None)
+        Self::start_with(config, listeners.into(), None)
     }
 
     fn start_with(
         config: &Config,
-        listeners: Listeners,
+        ports: Ports,
         replace: Option<ReplaceSettings>,
     ) -> BoxFuture<'_, Result<Self, NodeError>> {
         Box::pin(async move {
@@ -109,7 +115,7 @@ impl Node {
                 node_id,
                 ..config.clone()
             };
-            Self::start_all(&config, listeners, replace).await
+            Self::start_all(&config, ports, replace).await
         })
     }
 
@@ -133,13 +139,13 @@ impl Node {
 impl Node {
     async fn start_all(
         config: &Config,
-        listeners: Listeners,
+        ports: Ports,
         replace: Option<ReplaceSettings>,
     ) -> Result<Self, NodeError> {
         let started_at = clock::now();
         let open_tls = |files: &TlsFiles| NodeTls::open(files.clone(), &config.tls_peer_name);
         let tls = config.tls.as_ref().map(open_tls).transpose()?;
-        let addresses = listeners.addresses().map_err(NodeError::no_address)?;
+        let addresses = ports.addresses().map_err(NodeError::no_address)?;
         let metrics = Arc::new(Metrics::new(config.issuer.as_str(), config.node_id));
         let store = open_store(config, &metrics).await?;
         let waits = Arc::new(Waits::new(&metrics));
@@ -198,7 +204,7 @@ impl Node {
             clients: JoinSet::new(),
             tasks: JoinSet::new(),
         };
-        node.serve(listeners, api, metrics);
+        node.serve(ports, api, metrics);
         node.spawn_file_tasks(config, access);
         Ok(node)
     }
@@ -216,7 +222,7 @@ impl Node {
         }
     }
 
-    fn serve(&mut self, listeners: Listeners, api: Api, metrics: Arc<Metrics>) {
+    fn serve(&mut self, ports: Ports, api: Api, metrics: Arc<Metrics>) {
         let reporter = self.health.clone();
         let health = HealthService::from_health_reporter(reporter.clone());
         let drain = self.drain.clone();
@@ -224,19 +230,19 @@ impl Node {
         let tls = move |port| Some(tls.as_ref()?.port(port));
         let client_tls = tls(Port::Client);
         self.clients.spawn(async move {
-            api::serve(client_tls, listeners.client, api, health, drain).await;
+            api::serve_on(client_tls, ports.client, api, health, drain).await;
             Ok(())
         });
         let raft = self.raft.clone();
         self.tasks.spawn(async move {
-            raft.serve_peers(listeners.peer).await;
+            raft.serve_peers_on(ports.peer).await;
             Ok(())
         });
         let probe = Arc::clone(&self.health_monitor);
         let connection_limit = probe.http_connections.clone();
         let http_tls = tls(Port::Http);
         self.tasks.spawn(async move {
-            match telemetry::serve(http_tls, listeners.http, connection_limit, probe).await {}
+            match telemetry::serve_on(http_tls, ports.http, connection_limit, probe).await {}
         });
         self.spawn_lease_tasks(&metrics);
         let (history, raft) = (Arc::clone(&self.history), self.raft.clone());
@@ -394,7 +400,7 @@ impl Node {
         }
         let is_stuck = store.sync_times().current >= STUCK_AFTER;
         // Dropping the store waits for the storage thread, so do it off the async threads.
-        let closed = tokio::task::spawn_blocking(move || drop(store));
+        let closed = crate::blocking::spawn(move || drop(store));
         if !is_stuck && closed.await.is_err() {
             tracing::error!("the store panicked while it was closed");
         }
@@ -411,25 +417,43 @@ fn pipeline_limits(config: &Config) -> PipelineLimits {
 
 /// Gives a blank directory the id in `config`. Returns the id of the directory, because any other keeps its own.
 async fn renumber(config: &Config) -> Result<u64, NodeError> {
+    #[cfg(feature = "simulation")]
+    if let Some(machine) = crate::simulation::Machine::current() {
+        return Ok(machine.disk.renumber(config.node_id));
+    }
     let (dir, node_id) = (config.data_dir.clone(), config.node_id);
-    match tokio::task::spawn_blocking(move || store::renumber(&dir, node_id)).await {
+    match crate::blocking::spawn(move || store::renumber(&dir, node_id)).await {
         Ok(settled) => Ok(settled?),
         Err(panic) => std::panic::resume_unwind(panic.into_panic()),
     }
 }
 
 /// Opens the data directory on a blocking thread, because this reads and checks all data.
+async fn open_directory(
+    config: &Config,
+    options: Options,
+) -> Result<(SharedStore, RecoveredState), NodeError> {
+    #[cfg(feature = "simulation")]
+    if let Some(machine) = crate::simulation::Machine::current() {
+        let (store, recovered) = machine.disk.open(options.node_id, options.new_instance);
+        return Ok((Arc::new(store), recovered));
+    }
+    let dir = config.data_dir.clone();
+    match crate::blocking::spawn(move || DiskStore::open(&dir, &options)).await {
+        Ok(opened) => {
+            let (store, recovered) = opened?;
+            Ok((Arc::new(store), recovered))
+        }
+        Err(panic) => std::panic::resume_unwind(panic.into_panic()),
+    }
+}
+
 async fn open_store(config: &Config, metrics: &Arc<Metrics>) -> Result<SharedStore, NodeError> {
     let mut options = Options::new(config.node_id, InstanceId::from_bytes(random_id()));
     options.cache_bytes = config.cache_bytes;
     options.space_floor_bytes = config.free_bytes_min;
     options.observer = Arc::new(MetricsObserver(Arc::clone(metrics)));
-    let dir = config.data_dir.clone();
-    let opened = tokio::task::spawn_blocking(move || DiskStore::open(&dir, &options));
-    let (store, recovered) = match opened.await {
-        Ok(opened) => opened?,
-        Err(panic) => std::panic::resume_unwind(panic.into_panic()),
-    };
+    let (store, recovered) = open_directory(config, options).await?;
     check_issuer(config, &recovered.identity)?;
     for repair in &recovered.repairs {
         tracing::warn!(%repair, "repaired the data directory");
@@ -442,7 +466,7 @@ async fn open_store(config: &Config, metrics: &Arc<Metrics>) -> Result<SharedSto
         last_log_index = recovered.log.last.map(|id| id.index),
         "opened the data directory"
     );
-    Ok(Arc::new(store))
+    Ok(store)
 }
 
 /// Checks the issuer name. It is part of every token's scope: with another name, guards would

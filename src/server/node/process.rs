@@ -2,7 +2,7 @@
 
 use std::{future::Future, pin::pin};
 
-use super::{Addresses, Listeners, Node, NodeError, descriptors};
+use super::{Addresses, Listeners, Node, NodeError, Ports, descriptors};
 use crate::{
     config::{ClusterSetup, Config},
     raft::Restart,
@@ -24,12 +24,21 @@ pub async fn run(
     started: impl FnOnce(&Addresses),
 ) -> Result<(), NodeError> {
     descriptors::raise_limit();
+    run_on(config, listeners.into(), shutdown, started).await
+}
+
+pub(crate) async fn run_on(
+    config: &Config,
+    ports: Ports,
+    shutdown: impl Future<Output = ()>,
+    started: impl FnOnce(&Addresses),
+) -> Result<(), NodeError> {
     let replace = config.replace_settings();
     let advise = |error: NodeError| match replace {
         Some(_) => error.without_fixed_id(config.node_id),
         None => error,
     };
-    let node = Node::start_with(config, listeners, replace.clone()).await;
+    let node = Node::start_with(config, ports, replace.clone()).await;
     let mut node = node.map_err(advise)?;
     let addresses = node.addresses();
     started(&addresses);
@@ -55,8 +64,8 @@ pub async fn run(
             "starting again with what the other nodes have answered"
         );
         let config = restart_config(config, &addresses, restart);
-        let listeners = Listeners::bind(&config).await?;
-        node = Node::start_with(&config, listeners, replace.clone()).await?;
+        let ports = Ports::bind(&config).await?;
+        node = Node::start_with(&config, ports, replace.clone()).await?;
     }
 }
 

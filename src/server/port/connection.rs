@@ -12,12 +12,14 @@ use std::{
 use fencepost_tls::ServerStream;
 use tokio::{
     io::{AsyncRead, AsyncWrite, ReadBuf},
-    net::TcpStream,
     time::Sleep,
 };
 use tokio_util::{either::Either, sync::CancellationToken};
 
-use super::open_connections::{ConnectionSlot, ConnectionUsage};
+use super::{
+    Socket,
+    open_connections::{ConnectionSlot, ConnectionUsage},
+};
 use crate::{clock, limit::Limit};
 
 /// What a connection must do in time.
@@ -54,7 +56,7 @@ impl ConnectionTimeouts {
 /// An accepted connection, after the TLS handshake if there is one. Dropping it frees its slot.
 #[derive(Debug)]
 pub struct Connection {
-    stream: Either<TcpStream, ServerStream>,
+    stream: Either<Socket, ServerStream>,
     timeouts: ConnectionTimeouts,
     read: usize,
     has_received: bool,
@@ -69,7 +71,7 @@ pub struct Connection {
 
 impl Connection {
     pub(super) fn new(
-        stream: Either<TcpStream, ServerStream>,
+        stream: Either<Socket, ServerStream>,
         slot: ConnectionSlot,
         timeouts: ConnectionTimeouts,
     ) -> Self {

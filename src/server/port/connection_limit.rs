@@ -10,10 +10,8 @@ use std::{
     time::Duration,
 };
 
-use tokio::net::{TcpListener, TcpStream};
-
 use super::{
-    ConnectionTimeouts,
+    ConnectionTimeouts, Listener, Socket,
     handshake::NewConnection,
     open_connections::{OpenConnections, Registration, client_network},
 };
@@ -92,7 +90,7 @@ impl ConnectionLimit {
     /// Accepts the next connection. Errors are logged, and the accept is retried.
     pub(super) async fn accept(
         &self,
-        listener: &TcpListener,
+        listener: &Listener,
         timeouts: ConnectionTimeouts,
     ) -> NewConnection {
         loop {
@@ -115,7 +113,7 @@ impl ConnectionLimit {
     /// Returns `None` if the limit is reached and all other connections are needed.
     fn register_connection(
         &self,
-        stream: TcpStream,
+        stream: Socket,
         from: SocketAddr,
         timeouts: ConnectionTimeouts,
     ) -> Option<NewConnection> {
@@ -136,8 +134,6 @@ impl ConnectionLimit {
         let (Registration::Added(slot) | Registration::Replaced(slot)) = registration else {
             return None;
         };
-        // Responses are small, and callers wait for them. If this fails, the connection is already gone.
-        let _ = stream.set_nodelay(true);
         Some(NewConnection {
             stream,
             from,
@@ -193,12 +189,15 @@ fn is_connection_error(error: &io::Error) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use tokio::io::{AsyncReadExt, AsyncWriteExt};
+    use tokio::{
+        io::{AsyncReadExt, AsyncWriteExt},
+        net::{TcpListener, TcpStream},
+    };
 
     use super::{super::Connection, *};
 
     async fn pair(timeouts: ConnectionTimeouts) -> (Connection, TcpStream, ConnectionLimit) {
-        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let listener = Listener::System(TcpListener::bind("127.0.0.1:0").await.unwrap());
         let client = TcpStream::connect(listener.local_addr().unwrap());
         let connection_limit = ConnectionLimit::new("test", 1);
         let (client, server) = tokio::join!(client, connection_limit.accept(&listener, timeouts));
@@ -254,7 +253,7 @@ mod tests {
     async fn accept_with_a_limit_of_two<const N: usize>(
         timeouts: ConnectionTimeouts,
     ) -> (ConnectionLimit, [(Connection, TcpStream); N]) {
-        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let listener = Listener::System(TcpListener::bind("127.0.0.1:0").await.unwrap());
         let connection_limit = ConnectionLimit::new("test", 2);
         let mut pairs = Vec::new();
         for _ in 0..N {

@@ -3,17 +3,18 @@
 use std::{future::poll_fn, net::SocketAddr, task::Poll, time::Duration};
 
 use fencepost_tls::{Caller, Port, PortTls};
-use tokio::net::TcpStream;
 use tokio_util::either::Either;
 
-use super::{Connection, ConnectionLimit, ConnectionTimeouts, open_connections::ConnectionSlot};
+use super::{
+    Connection, ConnectionLimit, ConnectionTimeouts, Socket, open_connections::ConnectionSlot,
+};
 
 /// The time for a handshake. It takes milliseconds of computing, and a few round trips.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A connection that was just accepted, and has its slot.
 pub(super) struct NewConnection {
-    pub(super) stream: TcpStream,
+    pub(super) stream: Socket,
     pub(super) from: SocketAddr,
     pub(super) slot: ConnectionSlot,
     pub(super) timeouts: ConnectionTimeouts,
@@ -39,7 +40,7 @@ impl NewConnection {
             false => Poll::Pending,
         });
         let accepted = tokio::select! {
-            accepted = tls.accept(self.stream) => accepted,
+            accepted = tls.accept(self.stream.into_system()) => accepted,
             () = closed => return None,
             () = tokio::time::sleep(HANDSHAKE_TIMEOUT) => return None,
         };

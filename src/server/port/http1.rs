@@ -14,7 +14,7 @@ use tonic::{
     service::Routes,
 };
 
-use super::{ConnectionLimit, ConnectionTimeouts};
+use super::{ConnectionLimit, ConnectionTimeouts, Listener};
 
 /// The read buffer, which also limits the headers of a request. hyper allows no smaller one.
 const BUFFER_BYTES: usize = 8 << 10;
@@ -30,6 +30,17 @@ pub async fn serve_once(
     timeout: Duration,
     tls: Option<PortTls>,
     listener: TcpListener,
+    connection_limit: ConnectionLimit,
+    routes: impl Into<Routes>,
+) -> Infallible {
+    let listener = Listener::System(listener);
+    serve_once_on(timeout, tls, listener, connection_limit, routes).await
+}
+
+pub(crate) async fn serve_once_on(
+    timeout: Duration,
+    tls: Option<PortTls>,
+    listener: Listener,
     connection_limit: ConnectionLimit,
     routes: impl Into<Routes>,
 ) -> Infallible {

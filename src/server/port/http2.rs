@@ -17,7 +17,7 @@ use tonic::{
 
 use super::{
     Budget, BudgetLimits, ConnectionBudget, ConnectionInfo, ConnectionLimit, ConnectionTimeouts,
-    TlsClient,
+    Listener, TlsClient,
     body::{RequestBody, ResponseBody, out_of_memory},
     handshake::NewConnection,
     open_connections::{ConnectionUsage, client_network},
@@ -68,6 +68,18 @@ pub async fn serve(
     settings: Http2Settings,
     tls: Option<PortTls>,
     listener: TcpListener,
+    connection_limit: ConnectionLimit,
+    routes: Routes,
+    shutdown: CancellationToken,
+) {
+    let listener = Listener::System(listener);
+    serve_on(settings, tls, listener, connection_limit, routes, shutdown).await;
+}
+
+pub(crate) async fn serve_on(
+    settings: Http2Settings,
+    tls: Option<PortTls>,
+    listener: Listener,
     connection_limit: ConnectionLimit,
     routes: Routes,
     shutdown: CancellationToken,

@@ -23,6 +23,7 @@ mod handshake;
 mod http1;
 mod http2;
 mod open_connections;
+mod socket;
 mod stream;
 mod streaming_methods;
 
@@ -30,5 +31,8 @@ pub use budget::{Budget, BudgetLimits, ConnectionBudget};
 pub use connection::{Connection, ConnectionInfo, ConnectionTimeouts, TlsClient};
 pub use connection_limit::{ConnectionCounts, ConnectionLimit};
 pub use http1::serve_once;
+pub(crate) use http1::serve_once_on;
+pub(crate) use http2::serve_on;
 pub use http2::{Http2Settings, protect_connection, serve};
+pub(crate) use socket::{Listener, Socket};
 pub(crate) use streaming_methods::lists_all_streaming_methods;

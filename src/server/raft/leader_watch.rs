@@ -16,7 +16,6 @@ use std::{io, time::Duration};
 use openraft::{
     async_runtime::watch::WatchReceiver, metrics::RaftServerMetrics, raft::TransferLeaderRequest,
 };
-use tokio::net::TcpStream;
 
 use super::{
     NodeRecord,
@@ -24,6 +23,7 @@ use super::{
     state_machine::Raft,
     types::{TypeConfig, Vote},
 };
+use crate::port::Socket;
 
 /// Delays before each attempt to connect after the call broke. A dying process closes its sockets one by one,
 /// so its listener may briefly outlive its connections.
@@ -117,7 +117,7 @@ async fn has_exited(address: &str, round_trip: Duration) -> bool {
         let limit = PROBE_TIMEOUT + round_trip;
         // A lookup could take longer than the lease.
         let addresses = fencepost_dial::known_addresses(address);
-        let probe = tokio::time::timeout(limit, TcpStream::connect(&addresses[..])).await;
+        let probe = tokio::time::timeout(limit, Socket::connect(&addresses)).await;
         match probe {
             Ok(Err(error)) if error.kind() == io::ErrorKind::ConnectionRefused => return true,
             // The leader listens, is unreachable or does not answer. Its lease then decides.

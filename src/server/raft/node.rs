@@ -26,7 +26,7 @@ use tokio_util::{sync::CancellationToken, task::TaskTracker};
 use tonic::service::Routes;
 
 use crate::{
-    port::{self, ConnectionCounts, ConnectionLimit},
+    port::{self, ConnectionCounts, ConnectionLimit, Listener},
     store::SharedStore,
 };
 
@@ -94,11 +94,16 @@ pub struct AppliedCommand {
 impl RaftNode {
     /// Serves calls of other nodes on `listener` until [`RaftNode::shutdown`].
     pub async fn serve_peers(&self, listener: TcpListener) {
+        let listener = Listener::System(listener);
+        self.serve_peers_on(listener).await;
+    }
+
+    pub(crate) async fn serve_peers_on(&self, listener: Listener) {
         let stop = self.inner.stop.clone();
         let routes = Routes::new(self.inner.service.clone().into_server());
         let peers = self.inner.peer_connection_limit.clone();
         let tls = &self.inner.local.config.tls;
-        let serving = port::serve(
+        let serving = port::serve_on(
             settings::PEER_HTTP2,
             tls.as_ref().map(|tls| tls.port(Port::Peer)),
             listener,

@@ -52,8 +52,7 @@ impl SnapshotContent {
     ) -> Result<Self, DecodeError> {
         const WHAT: &str = "a snapshot";
         let copy = pieces.clone();
-        let read =
-            tokio::task::spawn_blocking(move || read_machine(Box::new(copy.into_iter().map(Ok))));
+        let read = crate::blocking::spawn(move || read_machine(Box::new(copy.into_iter().map(Ok))));
         let machine = unwrap_join(read.await);
         let machine = machine.map_err(|error| {
             error
@@ -110,7 +109,7 @@ impl SnapshotContent {
         };
         let times = store.commit_times();
         let resume = move |machine| Replica::resumed(machine, times, now);
-        let read = tokio::task::spawn_blocking(move || {
+        let read = crate::blocking::spawn(move || {
             if is_current {
                 let machine = read_machine(self.into_pieces())?;
                 return Ok((machine.map(resume), None));

@@ -442,7 +442,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
             }
         }
         // With a million leases, this takes some time.
-        tokio::task::spawn_blocking(move || drop(previous));
+        crate::blocking::spawn(move || drop(previous));
         Ok(())
     }
 

@@ -3,6 +3,9 @@
 //! A [`MemoryDisk`] outlives the stores opened on it. It can delay writes, and lose delayed writes
 //! in a simulated power cut.
 
+#[cfg(feature = "simulation")]
+mod simulated;
+
 use std::collections::VecDeque;
 use std::ops::Range;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -18,6 +21,9 @@ use super::error::StoreError;
 use super::identity::{BindingError, ClusterBinding, Identity, IdentityState, InstanceId};
 use super::open::RecoveredState;
 use super::state::{EvictedRange, ReadBatch, StoreState};
+
+#[cfg(feature = "simulation")]
+pub use simulated::SimulatedDisk;
 
 type Snapshot = (SnapshotManifest, Bytes);
 
@@ -79,6 +85,8 @@ struct MemoryDiskState {
     /// Incremented by each open and power cut. A store of an earlier generation can no longer
     /// write.
     generation: u64,
+    #[cfg(feature = "simulation")]
+    timer: super::sync_timer::SyncTimer,
 }
 
 /// A simulated disk. Clones share the same contents.
@@ -101,6 +109,8 @@ impl MemoryDisk {
             writes_paused: false,
             pending: VecDeque::new(),
             generation: 0,
+            #[cfg(feature = "simulation")]
+            timer: Default::default(),
         })))
     }
 
@@ -115,6 +125,8 @@ impl MemoryDisk {
             writes_paused: false,
             pending: VecDeque::new(),
             generation: 0,
+            #[cfg(feature = "simulation")]
+            timer: Default::default(),
         })))
     }
 
@@ -130,16 +142,22 @@ impl MemoryDisk {
 
     /// Makes all delayed writes durable and acknowledges them.
     pub fn resume_writes(&self) {
+        let mut inner = self.lock();
+        inner.writes_paused = false;
+        Self::complete_writes(inner, usize::MAX);
+    }
+
+    /// Makes the first `count` delayed writes durable, unlocks the disk, and acknowledges them.
+    fn complete_writes(mut inner: MutexGuard<'_, MemoryDiskState>, count: usize) {
         let mut done = Vec::new();
+        while done.len() < count
+            && let Some((write, waiting)) = inner.pending.pop_front()
         {
-            let mut inner = self.lock();
-            inner.writes_paused = false;
-            while let Some((write, waiting)) = inner.pending.pop_front() {
-                let applied = inner.durable.apply(write).map_err(StoreError::invalid);
-                done.extend(waiting.map(|waiting| (waiting, applied)));
-            }
+            let applied = inner.durable.apply(write).map_err(StoreError::invalid);
+            done.push(waiting.map(|waiting| (waiting, applied)));
         }
-        for (waiting, applied) in done {
+        drop(inner);
+        for (waiting, applied) in done.into_iter().flatten() {
             waiting(applied);
         }
     }
@@ -405,6 +423,11 @@ impl Store for MemoryStore {
 
     fn space_low(&self) -> bool {
         false
+    }
+
+    #[cfg(feature = "simulation")]
+    fn sync_times(&self) -> super::SyncTimes {
+        self.disk.lock().timer.times(crate::clock::now())
     }
 }
 

@@ -69,6 +69,9 @@ pub use identity::{
     BindingError, ClusterBinding, ClusterId, ClusterKey, Founder, Identity, IdentityState,
     InstanceId,
 };
+#[cfg(feature = "simulation")]
+#[doc(hidden)]
+pub use memory::SimulatedDisk;
 pub use memory::{MemoryDisk, MemoryStore};
 pub use open::{Options, RecoveredState};
 pub(crate) use renumber::{peek_identity, renumber};

@@ -14,6 +14,10 @@ use super::{
 /// Reads `IDENTITY` without the directory's lock. Returns `None` if it is missing or cannot be used;
 /// opening the directory says why.
 pub(crate) fn peek_identity(dir: &Path) -> Option<Identity> {
+    #[cfg(feature = "simulation")]
+    if let Some(machine) = crate::simulation::Machine::current() {
+        return machine.disk.identity();
+    }
     let path = dir.join(identity::NAME);
     input_file::require_regular(&path).ok()?;
     Identity::decode(&input_file::read_text(&path, SMALL_FILE_BYTES_MAX).ok()?)

@@ -12,7 +12,7 @@ use axum::{
 use fencepost_tls::PortTls;
 use tokio::net::TcpListener;
 
-use crate::port::{self, ConnectionLimit};
+use crate::port::{self, ConnectionLimit, Listener};
 
 /// Provides the responses of the HTTP port.
 pub trait ProbeHandler: Send + Sync + 'static {
@@ -38,12 +38,22 @@ pub async fn serve(
     connection_limit: ConnectionLimit,
     probe: Arc<dyn ProbeHandler>,
 ) -> Infallible {
+    let listener = Listener::System(listener);
+    serve_on(tls, listener, connection_limit, probe).await
+}
+
+pub(crate) async fn serve_on(
+    tls: Option<PortTls>,
+    listener: Listener,
+    connection_limit: ConnectionLimit,
+    probe: Arc<dyn ProbeHandler>,
+) -> Infallible {
     let router = Router::new()
         .route("/metrics", get(metrics))
         .route("/healthz", get(healthz))
         .route("/readyz", get(readyz))
         .with_state(probe);
-    port::serve_once(REQUEST_TIMEOUT, tls, listener, connection_limit, router).await
+    port::serve_once_on(REQUEST_TIMEOUT, tls, listener, connection_limit, router).await
 }
 
 async fn metrics(State(probe): State<Arc<dyn ProbeHandler>>) -> impl IntoResponse {

@@ -14,6 +14,7 @@ pub(crate) use log_rate_limit::{RateBucket, RateLimit};
 pub(crate) use table::sampled;
 
 pub use handles::{Counter, Gauge, Histogram, Metric, MetricKind};
+pub(crate) use http::serve_on;
 pub use http::{ProbeHandler, serve};
 pub use log_queue::flush_log;
 pub use logging::{LogFormat, check_level, start as start_logging, start_queued_logging};

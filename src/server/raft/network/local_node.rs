@@ -141,7 +141,7 @@ impl LocalNode {
         founders: Vec<Founder>,
     ) -> Result<(), BindingError> {
         let local = Arc::clone(self);
-        let result = tokio::task::spawn_blocking(move || {
+        let result = crate::blocking::spawn(move || {
             local.store.bind_to_cluster(ClusterBinding {
                 cluster,
                 issuer: local.config.issuer.clone(),
@@ -402,7 +402,7 @@ impl LocalNode {
     /// Retires this data directory, durably: it can never rejoin its cluster. Returns the reason.
     pub(in crate::raft) async fn retire(self: &Arc<Self>, missing: &MissingEntries) -> String {
         let local = Arc::clone(self);
-        let retired = tokio::task::spawn_blocking(move || local.store.retire()).await;
+        let retired = crate::blocking::spawn(move || local.store.retire()).await;
         let unsaved = match retired {
             Ok(Ok(())) => String::new(),
             Ok(Err(error)) => format!(" (this could not be saved: {error})"),

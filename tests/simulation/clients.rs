@@ -1,0 +1,157 @@
+//! Starts the clients of the chaos tests on simulated hosts.
+
+use std::{sync::Arc, time::Duration};
+
+use fencepost::{BootInstant, Client, Clock, Cursor, Environment, Options};
+use fencepost_dial::Dialer;
+use fencepost_proto::v1::ResponseHeader;
+use fencepost_testing::{
+    history::{recorder::Recorder, watches::WatchRecord},
+    nodes::client::NodeClient,
+    rng::Rng,
+    test_client::TestClient,
+    workload::{
+        client::{self, RunState},
+        guards,
+        library_client::LibraryClient,
+        library_watcher, queueing, readers,
+        watcher::Watcher,
+    },
+};
+use tokio::{
+    runtime::Handle,
+    task::{JoinHandle, JoinSet},
+};
+use tonic::transport::Endpoint;
+
+use crate::{
+    control::{CLIENT_PORT, Control, address},
+    system,
+    world::RATE_ERROR_MAX,
+};
+
+pub(crate) struct Clients {
+    pub(crate) control: Arc<Control>,
+    pub(crate) recorder: Recorder,
+    pub(crate) state: RunState,
+    pub(crate) rng: Rng,
+}
+
+impl Clients {
+    /// They run until [`RunState::stop`] is set. Each holder has a process of `holders`, so that it can be paused.
+    pub(crate) fn start(&mut self, holders: &[Handle]) -> JoinSet<()> {
+        let mut tasks = JoinSet::new();
+        for id in 1..=self.control.scenario.clients {
+            tasks.spawn(client::run(self.test_client(id), self.state.clone()));
+        }
+        if self.rng.percent(50) {
+            tasks.spawn(queueing::hold_repeatedly(
+                self.test_client(98),
+                self.state.clone(),
+            ));
+        }
+        for (id, process) in (101..).zip(holders) {
+            let holder = LibraryClient {
+                id,
+                recorder: self.recorder.clone(),
+                rng: Rng::new(self.rng.next()),
+            };
+            let run = holder.run(
+                self.environment(),
+                self.endpoints().join(","),
+                self.state.clone(),
+            );
+            tasks.spawn_on(run, process);
+        }
+        let (has_guards, has_readers) = (self.rng.percent(40), self.rng.percent(70));
+        for host in self.control.node_hosts() {
+            let (id, state) = (u32::from(host), self.state.clone());
+            if has_guards {
+                tasks.spawn(guards::run(
+                    self.test_client(200 + id),
+                    id.into(),
+                    state.clone(),
+                ));
+            }
+            if has_readers {
+                tasks.spawn(readers::run(self.test_client(300 + id), id.into(), state));
+            }
+        }
+        tasks
+    }
+
+    /// Starts a watcher, with or without the library. It receives all events after this response.
+    pub(crate) fn watch(&mut self, after: ResponseHeader) -> JoinHandle<WatchRecord> {
+        if self.rng.percent(50) {
+            let cursor = Cursor {
+                cluster: after.cluster_id.parse().unwrap(),
+                index: after.applied_index,
+            };
+            return tokio::spawn(library_watcher::follow(
+                self.library(),
+                cursor,
+                self.state.clone(),
+            ));
+        }
+        let (nodes, rng) = (node_clients(&self.control), Rng::new(self.rng.next()));
+        let prefix = self.rng.pick(&["", "resource-1"]);
+        let watcher = Watcher::new(
+            1,
+            nodes,
+            rng,
+            prefix,
+            (after.cluster_id, after.applied_index),
+        );
+        tokio::spawn(watcher.follow(self.state.clone()))
+    }
+
+    pub(crate) fn test_client(&mut self, id: u32) -> TestClient {
+        let (nodes, rng) = (node_clients(&self.control), Rng::new(self.rng.next()));
+        TestClient::new(id, nodes, self.recorder.clone(), rng)
+    }
+
+    pub(crate) fn library(&mut self) -> Client {
+        Client::connect_with(self.environment(), self.endpoints(), Options::default()).unwrap()
+    }
+
+    fn environment(&mut self) -> Environment {
+        let error = u64::from(self.control.scenario.has_clock_rates) * RATE_ERROR_MAX;
+        let rate = 1_000_000 - error + self.rng.below(3) * error;
+        Environment {
+            clock: Arc::new(HolderClock(rate.try_into().unwrap())),
+            ..Environment::default()
+        }
+    }
+
+    fn endpoints(&self) -> Vec<String> {
+        let hosts = self.control.node_hosts().into_iter();
+        hosts
+            .map(|host| address(host, CLIENT_PORT).to_string())
+            .collect()
+    }
+}
+
+/// New connections to all machines, in the order of their hosts.
+pub(crate) fn node_clients(control: &Control) -> Vec<NodeClient> {
+    let deadline: Duration = control.scenario.call_time();
+    let connect = |host| {
+        let address = address(host, CLIENT_PORT);
+        let endpoint = Endpoint::from_shared(format!("http://{address}")).unwrap();
+        // Without pings, a connection would stay silent until TCP repeats its packets.
+        let endpoint = endpoint
+            .http2_keep_alive_interval(deadline)
+            .keep_alive_timeout(2 * deadline);
+        let channel = Dialer::new(&endpoint, deadline).connect_lazy(&endpoint);
+        NodeClient::with_channel(address, deadline, channel)
+    };
+    control.node_hosts().into_iter().map(connect).collect()
+}
+
+/// The clock for leases, with its rate in millionths.
+struct HolderClock(u32);
+
+impl Clock for HolderClock {
+    fn now(&self) -> BootInstant {
+        BootInstant::from_boot(system::clocks().monotonic * self.0 / 1_000_000)
+    }
+}

@@ -1,0 +1,247 @@
+//! Random faults. They begin at random times, and so overlap.
+
+use std::{sync::Arc, time::Duration};
+
+use fencepost::Client;
+use fencepost_testing::rng::Rng;
+use futures_util::future::join_all;
+use tokio::{task::JoinSet, time::sleep};
+
+use crate::{
+    control::{CLIENT_HOST, Condition, Control, Host},
+    log,
+};
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Fault {
+    Kill,
+    /// The machine does not even refuse connections.
+    PowerOff,
+    KillMany,
+    Restart,
+    PauseNode,
+    PauseHolder,
+    /// Each direction of each link of one node is held for its own time.
+    HoldNode,
+    HoldLinks,
+    HoldConnections,
+    Partition,
+    ResetConnections,
+    Latency,
+    SlowDisks,
+    StuckDisk,
+    ClockStep,
+    Transfer,
+}
+
+impl Fault {
+    pub(crate) const ALL: [Self; 16] = [
+        Self::Kill,
+        Self::PowerOff,
+        Self::KillMany,
+        Self::Restart,
+        Self::PauseNode,
+        Self::PauseHolder,
+        Self::HoldNode,
+        Self::HoldLinks,
+        Self::HoldConnections,
+        Self::Partition,
+        Self::ResetConnections,
+        Self::Latency,
+        Self::SlowDisks,
+        Self::StuckDisk,
+        Self::ClockStep,
+        Self::Transfer,
+    ];
+}
+
+/// Longer than any run.
+const STUCK: Duration = Duration::from_secs(3_600);
+
+#[derive(Clone)]
+pub(crate) struct Nemesis {
+    pub(crate) control: Arc<Control>,
+    pub(crate) operator: Client,
+    pub(crate) rng: Rng,
+}
+
+impl Nemesis {
+    /// Causes faults until the future is dropped, which ends them all.
+    pub(crate) async fn run(mut self) {
+        let mut running = JoinSet::new();
+        loop {
+            let scenario = &self.control.scenario;
+            sleep(scenario.fault_interval * u32::from(self.rng.byte()) / 255).await;
+            let fault = *self.rng.pick(&scenario.faults);
+            log::count(&format!("faults: {fault:?}"), 1);
+            let nemesis = Self {
+                rng: Rng::new(self.rng.next()),
+                ..self.clone()
+            };
+            running.spawn(nemesis.inject(fault));
+        }
+    }
+
+    /// Faults of a minority that never end by themselves.
+    pub(crate) fn lasting_faults(&mut self) -> Vec<Condition> {
+        let count = self
+            .rng
+            .below(u64::from(self.control.scenario.nodes / 2) + 1);
+        let mut conditions = Vec::new();
+        for _ in 0..count {
+            let host = self.victim();
+            conditions.extend(match self.rng.below(6) {
+                0 => vec![Condition::Killed(host)],
+                1 => vec![Condition::Paused(host)],
+                2 => vec![Condition::SlowDisk(host, STUCK)],
+                3 => self
+                    .links(host)
+                    .filter(|(from, _)| *from == host)
+                    .map(cut)
+                    .collect(),
+                4 => self
+                    .links(host)
+                    .filter(|(_, to)| *to == host)
+                    .map(cut)
+                    .collect(),
+                _ => self.links(host).map(cut).collect(),
+            });
+        }
+        conditions
+    }
+
+    /// Half of the time the leader.
+    pub(crate) fn victim(&mut self) -> Host {
+        let any = *self.rng.pick(&self.control.node_hosts());
+        self.control
+            .leader()
+            .filter(|_| self.rng.percent(50))
+            .unwrap_or(any)
+    }
+
+    async fn inject(mut self, fault: Fault) {
+        let host = self.victim();
+        let mut time = self.random_time();
+        let conditions = match fault {
+            Fault::Kill => vec![Condition::Killed(host)],
+            Fault::PowerOff => {
+                let clients = self
+                    .client_hosts()
+                    .flat_map(|client| [(host, client), (client, host)]);
+                let links = self.links(host).chain(clients).map(cut);
+                links.chain([Condition::Killed(host)]).collect()
+            }
+            Fault::KillMany => self.some_nodes(host, 80).map(Condition::Killed).collect(),
+            Fault::Restart => vec![Condition::Stopped(host)],
+            Fault::PauseNode => vec![Condition::Paused(host)],
+            Fault::PauseHolder => vec![Condition::Paused(
+                *self.rng.pick(&self.control.holder_hosts()),
+            )],
+            Fault::HoldNode => return self.hold(self.links(host).collect()).await,
+            Fault::HoldLinks => {
+                let mut links = self.all_links();
+                links.retain(|_| self.rng.percent(40));
+                return self.hold(links).await;
+            }
+            Fault::HoldConnections => vec![Condition::SomeHeld(host, self.rng.byte().into())],
+            Fault::Partition => self.partition(host).into_iter().map(cut).collect(),
+            Fault::ResetConnections => {
+                time = self.rng.millis(10, 300);
+                vec![Condition::Resetting(host)]
+            }
+            Fault::Latency => {
+                let delay = self.rng.millis(20, 300);
+                self.some_nodes(host, 50)
+                    .map(|host| Condition::Delayed(host, delay))
+                    .collect()
+            }
+            Fault::SlowDisks => {
+                let delay = self.rng.millis(20, 500);
+                self.some_nodes(host, 60)
+                    .map(|host| Condition::SlowDisk(host, delay))
+                    .collect()
+            }
+            Fault::StuckDisk => {
+                time *= 2;
+                vec![Condition::SlowDisk(host, STUCK)]
+            }
+            Fault::ClockStep => {
+                let seconds =
+                    self.rng.pick(&[-1, 1]) * self.rng.pick(&[1, 60, 3_600, 400 * 86_400]);
+                vec![Condition::WrongClock(host, seconds)]
+            }
+            Fault::Transfer => {
+                let to = self.rng.percent(50).then_some(host.into());
+                let result = self.operator.transfer_leader(to).await;
+                return log::note(format_args!("transfer to {to:?}: {result:?}"));
+            }
+        };
+        let _imposed = self.control.impose(conditions);
+        sleep(time).await;
+    }
+
+    /// Shorter than a timeout, about as long as an election, or longer than a lease.
+    fn random_time(&mut self) -> Duration {
+        let (from, to) = *self.rng.pick(&[(5, 150), (150, 1_000), (1_000, 3_000)]);
+        self.rng.millis(from, to)
+    }
+
+    /// The holds begin one after the other, and end one after the other.
+    async fn hold(&mut self, links: Vec<(Host, Host)>) {
+        let (common, spread) = (self.rng.millis(300, 1_500), *self.rng.pick(&[20, 100, 300]));
+        let holds = links.into_iter().map(|(from, to)| {
+            let (start, more) = (self.rng.millis(0, spread), self.rng.millis(0, spread));
+            let control = &self.control;
+            async move {
+                sleep(start).await;
+                let _imposed = control.impose([Condition::Held(from, to)]);
+                sleep(common + more - start).await;
+            }
+        });
+        join_all(holds).await;
+    }
+
+    /// Two sides, in one or both directions, or any links. Sometimes clients reach only one side.
+    fn partition(&mut self, host: Host) -> Vec<(Host, Host)> {
+        let side: Vec<Host> = self.some_nodes(host, 20).collect();
+        let mut links = self.all_links();
+        match self.rng.below(5) {
+            0 => links.retain(|(from, to)| side.contains(from) && !side.contains(to)),
+            1 => links.retain(|(from, to)| !side.contains(from) && side.contains(to)),
+            2 => links.retain(|_| self.rng.percent(40)),
+            _ => links.retain(|(from, to)| side.contains(from) != side.contains(to)),
+        }
+        if self.rng.percent(25) {
+            links.extend(self.client_hosts().map(|client| (host, client)));
+        }
+        links
+    }
+
+    fn some_nodes(&mut self, certain: Host, percent: u64) -> impl Iterator<Item = Host> + use<> {
+        let mut hosts = self.control.node_hosts();
+        hosts.retain(|host| *host == certain || self.rng.percent(percent));
+        hosts.into_iter()
+    }
+
+    fn client_hosts(&self) -> impl Iterator<Item = Host> + use<> {
+        self.control.holder_hosts().into_iter().chain([CLIENT_HOST])
+    }
+
+    /// Both directions between each pair of nodes.
+    fn all_links(&self) -> Vec<(Host, Host)> {
+        let hosts = self.control.node_hosts();
+        let pairs = hosts
+            .iter()
+            .flat_map(|from| hosts.iter().map(|to| (*from, *to)));
+        pairs.filter(|(from, to)| from != to).collect()
+    }
+
+    fn links(&self, host: Host) -> impl Iterator<Item = (Host, Host)> + use<> {
+        let links = self.all_links().into_iter();
+        links.filter(move |(from, to)| *from == host || *to == host)
+    }
+}
+
+fn cut((from, to): (Host, Host)) -> Condition {
+    Condition::Cut(from, to)
+}

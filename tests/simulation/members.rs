@@ -1,0 +1,145 @@
+//! Changes of the members and of their disks, which an operator carries through while the other faults go on.
+
+use std::{mem, time::Duration};
+
+use fencepost_proto::v1::{Member, Role};
+use fencepost_server::simulation::SimulatedDisk;
+use tokio::time::sleep;
+
+use crate::{
+    clients::node_clients,
+    control::{Condition, Host, PEER_PORT, address},
+    faults::Nemesis,
+    log,
+};
+
+const RETRY_INTERVAL: Duration = Duration::from_millis(200);
+
+/// A run has at most one, so that a majority always keeps its data.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum MemberChange {
+    /// A node on a new machine joins, and an old one leaves.
+    AddAndRemove,
+    /// A minority returns with empty disks, and is replaced.
+    LostDisks,
+    /// A majority starts with empty disks, and later with its own ones again. Nothing may be replaced meanwhile.
+    UnmountedDisks,
+}
+
+impl MemberChange {
+    pub(crate) const ALL: [Self; 3] = [Self::AddAndRemove, Self::LostDisks, Self::UnmountedDisks];
+}
+
+impl Nemesis {
+    pub(crate) async fn change_members(mut self, change: MemberChange) {
+        let minority = usize::from(self.control.scenario.nodes / 2);
+        let mut hosts: Vec<Host> = (1..=self.control.scenario.nodes).collect();
+        self.rng.shuffle(&mut hosts);
+        log::note(format_args!("begins: {change:?}"));
+        match change {
+            MemberChange::AddAndRemove => self.add_and_remove(hosts[0]).await,
+            MemberChange::LostDisks => {
+                let count = if self.rng.percent(70) { 1 } else { minority };
+                self.replace(&hosts[..count]).await;
+            }
+            MemberChange::UnmountedDisks => {
+                let count = if self.rng.percent(50) {
+                    hosts.len() - 1
+                } else {
+                    minority + 1
+                };
+                let own_disks = self.exchange_disks(&hosts[..count], Vec::new()).await;
+                sleep(self.rng.millis(500, 4_000)).await;
+                self.exchange_disks(&hosts[..count], own_disks).await;
+            }
+        }
+        log::note(format_args!("ends: {change:?}"));
+        log::count(&format!("members: {change:?}"), 1);
+    }
+
+    /// Restarts the nodes with these disks, or with empty ones. Returns the disks that they had.
+    pub(crate) async fn exchange_disks(
+        &mut self,
+        hosts: &[Host],
+        disks: Vec<SimulatedDisk>,
+    ) -> Vec<SimulatedDisk> {
+        let _killed = self
+            .control
+            .impose(hosts.iter().copied().map(Condition::Killed));
+        sleep(self.rng.millis(20, 500)).await;
+        let (mut machines, mut disks) = (self.control.machines(), disks.into_iter());
+        let exchange = |host| {
+            let machine = machines.get_mut(host).unwrap();
+            mem::replace(&mut machine.disk, disks.next().unwrap_or_default())
+        };
+        hosts.iter().map(exchange).collect()
+    }
+
+    async fn add_and_remove(&mut self, old: Host) {
+        let new = self.control.scenario.machines();
+        self.control.leaving.set(old).unwrap();
+        let (id, peer_address) = (u64::from(new), address(new, PEER_PORT).to_string());
+        loop {
+            let members = self.members().await;
+            let result = match members.iter().find(|member| member.node_id == id) {
+                None => self.operator.add_node(id, &peer_address).await.map(drop),
+                Some(member) if !member.voter => self.operator.promote(id).await,
+                Some(_) if has_member(&members, old) => self.operator.remove_node(old.into()).await,
+                Some(_) => break,
+            };
+            log::note(format_args!("the operator's call: {result:?}"));
+        }
+        // A removed node that still runs must not disturb the others.
+        sleep(self.rng.millis(0, 1_500)).await;
+        self.control.conditions().push(Condition::Killed(old));
+    }
+
+    async fn replace(&mut self, hosts: &[Host]) {
+        self.exchange_disks(hosts, Vec::new()).await;
+        let scenario = &self.control.scenario;
+        let is_automatic = scenario
+            .flags
+            .iter()
+            .any(|(name, _)| *name == "auto-replace");
+        loop {
+            let members = self.members().await;
+            let voters = members.iter().filter(|member| member.voter).count();
+            match hosts.iter().find(|host| has_member(&members, **host)) {
+                None if voters == usize::from(scenario.nodes) => return,
+                Some(old) if !is_automatic => {
+                    let result = self.operator.replace_node((*old).into()).await;
+                    log::note(format_args!("the operator's call: {result:?}"));
+                }
+                _ => {}
+            }
+        }
+    }
+
+    /// Waits a moment, and then for a leader that has committed its whole membership.
+    async fn members(&self) -> Vec<Member> {
+        let nodes = node_clients(&self.control);
+        loop {
+            sleep(RETRY_INTERVAL).await;
+            let Some(leader) = self.control.leader() else {
+                continue;
+            };
+            let node = &nodes[usize::from(leader) - 1];
+            let Ok(status) = node.status().await else {
+                continue;
+            };
+            sleep(self.control.scenario.call_time()).await;
+            let is_committed = node.status().await.is_ok_and(|later| {
+                later.term == status.term && later.committed_index >= status.last_log_index
+            });
+            if status.role() == Role::Leader && is_committed {
+                return status.members;
+            }
+        }
+    }
+}
+
+fn has_member(members: &[Member], first_id: Host) -> bool {
+    members
+        .iter()
+        .any(|member| member.node_id == u64::from(first_id))
+}

@@ -1,0 +1,235 @@
+//! Carries the packets of turmoil's TCP stack between hosts.
+//!
+//! No packet is dropped. A lost one waits here for the time at which TCP would have repeated it, because the stack
+//! measures its own repetitions in steps and not in time. The packets of each connection stay in order.
+
+use std::{
+    collections::{BTreeMap, VecDeque},
+    hash::{DefaultHasher, Hash as _, Hasher as _},
+    net::{IpAddr, SocketAddr},
+    sync::{Arc, Weak},
+    task::{Context, Poll, Waker},
+    time::Duration,
+};
+
+use fencepost_dial::simulation::TcpListener;
+use fencepost_testing::rng::Rng;
+use futures_util::FutureExt as _;
+use turmoil_net::{EnterGuard, HostId, KernelConfig, Net, Packet, TcpFlags, TcpSegment, Transport};
+
+use crate::{
+    control::{Condition, Host, address, ip},
+    log,
+};
+
+/// Linux's first timeout for a repetition. It doubles each time.
+const REPEAT_AFTER: Duration = Duration::from_millis(200);
+
+pub(crate) struct Network {
+    /// The stack has no `SO_REUSEADDR`, so each port stays bound. It refuses connections while no node holds it.
+    listeners: BTreeMap<SocketAddr, Arc<TcpListener>>,
+    stack: EnterGuard,
+    hosts: BTreeMap<Host, HostId>,
+    /// By source and destination.
+    flows: BTreeMap<(SocketAddr, SocketAddr), Flow>,
+    latency: Duration,
+    rng: Rng,
+    trace: DefaultHasher,
+}
+
+/// One direction of a connection.
+#[derive(Default)]
+struct Flow {
+    /// With the time of their arrival.
+    packets: VecDeque<(Duration, Packet)>,
+    backoff: Duration,
+}
+
+impl Network {
+    pub(crate) fn new(hosts: impl Iterator<Item = Host>, latency: Duration, rng: Rng) -> Self {
+        // The stack sends no probes for a closed window, so the window never closes.
+        let config = KernelConfig::default()
+            .retx_threshold(u32::MAX)
+            .recv_buf_cap(usize::MAX);
+        let mut net = Net::with_config(config);
+        Self {
+            hosts: hosts.map(|host| (host, net.add_host(ip(host)))).collect(),
+            stack: net.enter(),
+            listeners: BTreeMap::new(),
+            flows: BTreeMap::new(),
+            latency,
+            rng,
+            trace: DefaultHasher::new(),
+        }
+    }
+
+    /// All use of sockets from now on happens on this host.
+    pub(crate) fn enter(&self, host: Host) {
+        self.stack.set_current(self.hosts[&host]);
+    }
+
+    pub(crate) fn bind(&mut self, host: Host, port: u16) -> Weak<TcpListener> {
+        self.enter(host);
+        let listener = TcpListener::bind(address(host, port)).now_or_never();
+        let listener = Arc::new(listener.unwrap().unwrap());
+        let weak = Arc::downgrade(&listener);
+        self.listeners.insert(address(host, port), listener);
+        weak
+    }
+
+    /// Closes the connections that an ended process had not accepted yet.
+    pub(crate) fn close_unaccepted(&self, host: Host) {
+        self.enter(host);
+        let context = &mut Context::from_waker(Waker::noop());
+        for (_, listener) in self.listeners.range(address(host, 0)..address(host + 1, 0)) {
+            while let Poll::Ready(Ok(_)) = listener.poll_accept(context) {}
+        }
+    }
+
+    /// A hash of all bytes that were sent, with their times.
+    pub(crate) fn trace(&self) -> u64 {
+        self.trace.finish()
+    }
+
+    /// Takes the packets that were sent, and delivers those that are due.
+    pub(crate) fn exchange(&mut self, now: Duration, conditions: &[Condition]) {
+        let mut sent = Vec::new();
+        self.stack.egress_all(&mut sent);
+        for packet in sent {
+            self.send(packet, now, conditions);
+        }
+        let mut arrived = Vec::new();
+        self.flows.retain(|ends, flow| {
+            flow.take_due(*ends, now, conditions, &mut arrived);
+            !flow.packets.is_empty()
+        });
+        for packet in arrived {
+            let (from, to) = ends(&packet);
+            let is_refused = |listener| Arc::strong_count(listener) == 1;
+            if segment(&packet).flags.syn && self.listeners.get(&to).is_some_and(is_refused) {
+                self.send(reset(to, from), now, conditions);
+            } else {
+                self.stack.deliver(packet);
+            }
+        }
+        for condition in conditions {
+            if let Condition::Resetting(host) = condition
+                && self.rng.percent(20)
+            {
+                self.reset_connection(*host);
+            }
+        }
+    }
+
+    fn send(&mut self, packet: Packet, now: Duration, conditions: &[Condition]) {
+        (now, ends(&packet), &segment(&packet).payload).hash(&mut self.trace);
+        let delays = conditions.iter().filter_map(|condition| match condition {
+            Condition::Delayed(host, delay) if ip(*host) == packet.src => Some(*delay),
+            _ => None,
+        });
+        let latency = vary(self.latency + delays.sum::<Duration>(), &mut self.rng);
+        let flow = self.flows.entry(ends(&packet)).or_default();
+        flow.packets.push_back((now + latency, packet));
+    }
+
+    /// Sometimes the other end learns of it only when it sends again.
+    fn reset_connection(&mut self, host: Host) {
+        let sockets = turmoil_net::netstat(ip(host)).entries.into_iter();
+        let connections: Vec<_> = sockets
+            .filter_map(|it| Some((it.local, it.peer?)))
+            .collect();
+        if connections.is_empty() {
+            return;
+        }
+        let (local, peer) = *self.rng.pick(&connections);
+        log::count("connections reset", 1);
+        self.stack.deliver(reset(peer, local));
+        if self.rng.percent(70) {
+            self.stack.deliver(reset(local, peer));
+        }
+    }
+}
+
+impl Flow {
+    fn take_due(
+        &mut self,
+        (from, to): (SocketAddr, SocketAddr),
+        now: Duration,
+        conditions: &[Condition],
+        arrived: &mut Vec<Packet>,
+    ) {
+        let Some((due, _)) = self.packets.front_mut().filter(|(due, _)| *due <= now) else {
+            return;
+        };
+        let link = (host_of(from.ip()), host_of(to.ip()));
+        if conditions.contains(&Condition::Cut(link.0, link.1)) {
+            self.backoff = (self.backoff * 2).max(REPEAT_AFTER);
+            *due = now + self.backoff;
+            return;
+        }
+        let is_held = conditions.iter().any(|condition| match *condition {
+            Condition::Held(from, to) => link == (from, to),
+            Condition::SomeHeld(host, choice) => {
+                let mut rng = Rng::new(choice.into())
+                    .fork(u64::from(from.port()) << 16 | u64::from(to.port()));
+                (link.0 == host || link.1 == host) && rng.one_in(3)
+            }
+            _ => false,
+        });
+        if is_held {
+            return;
+        }
+        self.backoff = Duration::ZERO;
+        while let Some((_, packet)) = self.packets.pop_front_if(|(due, _)| *due <= now) {
+            arrived.push(packet);
+        }
+    }
+}
+
+/// Returns between half and one and a half times `usual`.
+pub(crate) fn vary(usual: Duration, rng: &mut Rng) -> Duration {
+    usual * (50 + u32::from(rng.byte()) * 100 / 255) / 100
+}
+
+fn host_of(ip: IpAddr) -> Host {
+    match ip {
+        IpAddr::V4(ip) => ip.octets()[3],
+        IpAddr::V6(_) => unreachable!("hosts have IPv4 addresses"),
+    }
+}
+
+fn segment(packet: &Packet) -> &TcpSegment {
+    match &packet.payload {
+        Transport::Tcp(segment) => segment,
+        Transport::Udp(_) => unreachable!("nothing uses UDP"),
+    }
+}
+
+fn ends(packet: &Packet) -> (SocketAddr, SocketAddr) {
+    let segment = segment(packet);
+    (
+        (packet.src, segment.src_port).into(),
+        (packet.dst, segment.dst_port).into(),
+    )
+}
+
+fn reset(from: SocketAddr, to: SocketAddr) -> Packet {
+    let segment = TcpSegment {
+        src_port: from.port(),
+        dst_port: to.port(),
+        seq: 0,
+        ack: 0,
+        flags: TcpFlags {
+            rst: true,
+            ..TcpFlags::default()
+        },
+        window: 0,
+        payload: Default::default(),
+    };
+    Packet {
+        src: from.ip(),
+        dst: to.ip(),
+        ttl: 64,
+        payload: Transport::Tcp(segment),
+    }
+}

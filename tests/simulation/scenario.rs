@@ -1,0 +1,111 @@
+//! Everything that a seed decides before its run begins.
+
+use std::time::Duration;
+
+use fencepost_testing::{rng::Rng, workload::client::Load};
+
+use crate::{faults::Fault, members::MemberChange};
+
+#[derive(Clone, Debug)]
+pub(crate) struct Scenario {
+    pub(crate) nodes: u8,
+    /// Settings of all nodes.
+    pub(crate) flags: Vec<(&'static str, &'static str)>,
+    /// Mostly below the minimum of the setting, so that short runs have many snapshots.
+    pub(crate) snapshot_entries: u64,
+    /// The silence after which a blank node may replace a member. `None` for the real one.
+    pub(crate) replace_after: Option<Duration>,
+    /// All processes run for this time, and then packets are delivered. So it is the shortest latency.
+    pub(crate) step: Duration,
+    /// The usual times of a packet and of a sync. Single ones take between half and one and a half times as long.
+    pub(crate) latency: Duration,
+    pub(crate) sync_time: Duration,
+    pub(crate) has_clock_rates: bool,
+    pub(crate) load: Load,
+    pub(crate) clients: u32,
+    /// Processes that use the client library.
+    pub(crate) holders: u8,
+    /// With all kinds of faults in every run, the strong ones would hide the others.
+    pub(crate) faults: Vec<Fault>,
+    /// The longest time from the start of a fault to the start of the next one.
+    pub(crate) fault_interval: Duration,
+    pub(crate) fault_time: Duration,
+    /// The faults begin before the cluster has formed.
+    pub(crate) has_early_faults: bool,
+    pub(crate) member_change: Option<MemberChange>,
+    /// At the end, all nodes lose their disks and form a new cluster.
+    pub(crate) loses_all_disks: bool,
+}
+
+impl Scenario {
+    pub(crate) fn new(seed: u64) -> Self {
+        let rng = &mut Rng::new(seed).fork(0);
+        let (mut faults, share) = (Fault::ALL.to_vec(), *rng.pick(&[15, 30, 60]));
+        let certain = *rng.pick(&faults);
+        faults.retain(|fault| *fault == certain || rng.percent(share));
+        let member_change = rng.percent(40).then(|| *rng.pick(&MemberChange::ALL));
+        let mut flags = random_flags(rng);
+        if member_change.is_some() && rng.percent(70) {
+            flags.push(("auto-replace", "true"));
+        }
+        let can_form_again = member_change.is_none() && !faults.contains(&Fault::ClockStep);
+        Self {
+            nodes: *rng.pick(&[3, 3, 5]),
+            flags,
+            snapshot_entries: *rng.pick(&[8, 20, 100, 50_000]),
+            replace_after: rng.percent(98).then(|| rng.millis(500, 2_500)),
+            step: Duration::from_millis(*rng.pick(&[1, 2, 3, 4, 5, 5, 5, 5])),
+            latency: match rng.below(10) {
+                0..8 => rng.millis(0, 3),
+                _ => rng.millis(5, 40),
+            },
+            sync_time: match rng.below(10) {
+                0..6 => rng.millis(0, 4),
+                6..9 => rng.millis(5, 50),
+                _ => rng.millis(100, 400),
+            },
+            has_clock_rates: rng.percent(50),
+            load: Load {
+                resources: *rng.pick(&[2, 4, 8, 12]),
+                slowdown: *rng.pick(&[1, 2, 4, 8]),
+            },
+            clients: *rng.pick(&[2, 3, 4, 6]),
+            holders: *rng.pick(&[1, 1, 2]),
+            faults,
+            fault_interval: rng.millis(300, 3_000),
+            fault_time: rng.millis(3_000, 8_000),
+            has_early_faults: rng.percent(15),
+            member_change,
+            loses_all_disks: can_form_again && rng.percent(20),
+        }
+    }
+
+    /// The nodes and, if one will be added, its machine.
+    pub(crate) fn machines(&self) -> u8 {
+        self.nodes + u8::from(self.member_change == Some(MemberChange::AddAndRemove))
+    }
+
+    /// The time for a call to a healthy cluster, with forwarding and a queue at the disks.
+    pub(crate) fn call_time(&self) -> Duration {
+        Duration::from_millis(400) + 4 * self.sync_time + 6 * self.latency
+    }
+
+    /// How long a healthy majority may take to grant again. An election takes about ten syncs, and may fail.
+    pub(crate) fn recovery_bound(&self) -> Duration {
+        Duration::from_secs(10) + 40 * self.sync_time
+    }
+}
+
+fn random_flags(rng: &mut Rng) -> Vec<(&'static str, &'static str)> {
+    let [heartbeat, election_min, election_max] = match rng.below(10) {
+        0..7 => ["50ms", "150ms", "350ms"],
+        7..9 => ["100ms", "500ms", "1s"],
+        _ => ["30ms", "90ms", "150ms"],
+    };
+    vec![
+        ("heartbeat", heartbeat),
+        ("election-min", election_min),
+        ("election-max", election_max),
+        ("max-in-flight", *rng.pick(&["16", "4096"])),
+    ]
+}
