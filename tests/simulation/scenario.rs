@@ -44,7 +44,8 @@ impl Scenario {
         let certain = *rng.pick(&faults);
         faults.retain(|fault| *fault == certain || rng.percent(share));
         let member_change = rng.percent(40).then(|| *rng.pick(&MemberChange::ALL));
-        let mut flags = random_flags(rng);
+        let is_distant = rng.percent(15);
+        let mut flags = random_flags(is_distant, rng);
         if member_change.is_some() && rng.percent(70) {
             flags.push(("auto-replace", "true"));
         }
@@ -55,9 +56,9 @@ impl Scenario {
             snapshot_entries: *rng.pick(&[8, 20, 100, 50_000]),
             replace_after: rng.percent(98).then(|| rng.millis(500, 2_500)),
             step: Duration::from_millis(*rng.pick(&[1, 2, 3, 4, 5, 5, 5, 5])),
-            latency: match rng.below(10) {
-                0..8 => rng.millis(0, 3),
-                _ => rng.millis(5, 40),
+            latency: match is_distant {
+                true => rng.millis(5, 40),
+                false => rng.millis(0, 3),
             },
             sync_time: match rng.below(10) {
                 0..6 => rng.millis(0, 4),
@@ -96,11 +97,12 @@ impl Scenario {
     }
 }
 
-fn random_flags(rng: &mut Rng) -> Vec<(&'static str, &'static str)> {
+/// The timeouts fit the latency, as the documentation demands.
+fn random_flags(is_distant: bool, rng: &mut Rng) -> Vec<(&'static str, &'static str)> {
     let [heartbeat, election_min, election_max] = match rng.below(10) {
-        0..7 => ["50ms", "150ms", "350ms"],
-        7..9 => ["100ms", "500ms", "1s"],
-        _ => ["30ms", "90ms", "150ms"],
+        0..8 if !is_distant => ["50ms", "150ms", "350ms"],
+        8 if !is_distant => ["30ms", "90ms", "150ms"],
+        _ => ["100ms", "500ms", "1s"],
     };
     vec![
         ("heartbeat", heartbeat),
