@@ -1,9 +1,8 @@
-//! The effect of elections on leases: live holders keep theirs, leases of dead holders end in time, and an old
-//! leader ends nothing when it resumes.
+//! Crashes of the leader: leases of dead holders end in time, and a retry gets its grant. `tests/simulation/cases` has
+//! the other effects of elections on leases.
 
 use std::time::{Duration, Instant};
 
-use fencepost::{Client, HeldLock, Options};
 use fencepost_testing::{
     history::{Outcome, recorder::Recorder},
     nodes::{Cluster, client::NodeClient},
@@ -11,14 +10,9 @@ use fencepost_testing::{
     rng::Rng,
     test_client::{LockRequest, TestClient},
     waiting::{TIMEOUT, eventually},
-    workload::library_client::record_lease_check,
 };
-use futures_util::future::join_all;
 
-use crate::{
-    library_locks::{hold_lock, resource_name},
-    verify::{SAFETY_CHECKS, verify_history},
-};
+use crate::verify::{SAFETY_CHECKS, verify_history};
 
 const RESOURCE: &str = "ledger";
 
@@ -56,108 +50,6 @@ async fn acquire_lock(client: &mut TestClient, request: &mut LockRequest) -> u64
     }
 }
 
-/// etcd#2660: an election expired all keys, although their owners were alive. Here ten holders with a TTL of
-/// 5 s renew through the client library, and the cluster has no leader for about three seconds.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn live_holders_outlast_three_seconds_without_a_leader() {
-    let ttl = Duration::from_secs(5);
-    let mut cluster = Cluster::new(3).await;
-    cluster.start_all();
-    let leader = cluster.wait_until_ready().await;
-    let recorder = Recorder::new();
-    let client = Client::connect(cluster.endpoints().split(','), Options::default()).unwrap();
-    let requested = Instant::now();
-    let hold = async |number: u32| (number, hold_lock(&client, &recorder, number, ttl).await);
-    let holders = join_all((1..=10).map(hold)).await;
-
-    // The leader is dead and one follower is stopped, so the other follower cannot win an election.
-    let followers: Vec<u64> = cluster
-        .initial_members()
-        .filter(|node| *node != leader)
-        .collect();
-    let (stopped, remaining) = (followers[0], followers[1]);
-    cluster.process(stopped).pause();
-    cluster.kill(leader);
-    let start = Instant::now();
-    // A rival tries to acquire the same resources all the time.
-    let node = NodeClient::new(
-        cluster.layout.client_address(remaining),
-        Duration::from_millis(100),
-    );
-    let mut rival = TestClient::new(99, vec![node], recorder.clone(), Rng::new(99));
-    let mut next_holder = holders.iter().cycle();
-    while start.elapsed() < Duration::from_millis(2_400) {
-        let holder = next_holder.next().expect("the iterator is endless");
-        try_to_acquire(&mut rival, &recorder, holder, Duration::from_millis(50)).await;
-    }
-    cluster.process(stopped).resume();
-    cluster.wait_for_leader().await;
-    let (outage, lease_age) = (start.elapsed(), requested.elapsed());
-    for holder in holders.iter().chain(&holders) {
-        try_to_acquire(&mut rival, &recorder, holder, Duration::from_secs(1)).await;
-    }
-    let lost: Vec<_> = holders
-        .iter()
-        .filter_map(|(_, held)| held.check().err())
-        .collect();
-    println!("{outage:?} without a leader, lost: {lost:?}");
-    // On a slow machine the outage may be longer, and leases may expire. The checks still verify that no
-    // resource was granted while its holder relied on the lease.
-    let in_time = lease_age < Duration::from_millis(3_500);
-    assert!(lost.is_empty() || !in_time, "{outage:?}: {lost:?}");
-    verify_history(&mut cluster, &recorder, &SAFETY_CHECKS).await;
-}
-
-/// Tries to acquire a held resource for another holder. The checks fail if it is granted while the lease is
-/// valid.
-async fn try_to_acquire(
-    rival: &mut TestClient,
-    recorder: &Recorder,
-    (number, held): &(u32, HeldLock),
-    timeout: Duration,
-) {
-    record_lease_check(recorder, *number, held);
-    let mut request = rival.request(&resource_name(*number), "rival", Duration::from_secs(1));
-    rival.acquire(&mut request, timeout).await;
-}
-
-/// etcd#9888, #9395: every election restarted all leases, so they never expired in a cluster with frequent
-/// elections.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn elections_do_not_restart_leases() {
-    let ttl = Duration::from_secs(5);
-    let cluster = &mut Cluster::start_three().await;
-    let recorder = Recorder::new();
-    let mut dead = test_client(cluster, &recorder, 1);
-    let mut first = dead.request(RESOURCE, "dead", ttl);
-    acquire_lock(&mut dead, &mut first).await;
-    let start = Instant::now();
-    let mut waiter = test_client(cluster, &recorder, 2);
-    let mut request = waiter.waiting_request(RESOURCE, "next", ttl, 4 * TIMEOUT);
-    let next = tokio::spawn(async move { acquire_lock(&mut waiter, &mut request).await });
-
-    // The leader changes more often than the TTL.
-    let mut elections = 0;
-    while !next.is_finished() {
-        let leader = cluster.wait_for_leader().await;
-        let to = leader % 3 + 1;
-        if cluster.client(leader).transfer_leader(to).await.is_ok() {
-            elections += 1;
-        }
-        // The interval between two transfers.
-        tokio::time::sleep(Duration::from_millis(400)).await;
-        // The lease may take twice the TTL on a slow machine.
-        assert!(
-            start.elapsed() < 2 * ttl,
-            "the lease has not expired after {elections} elections"
-        );
-    }
-    println!("{elections} elections, granted after {:?}", start.elapsed());
-    assert!(elections >= 3, "only {elections} elections");
-    next.await.unwrap();
-    verify_history(cluster, &recorder, &SAFETY_CHECKS).await;
-}
-
 /// etcd#17132: a leader restarted all leases after a crash, and so did the next leader.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn leader_crashes_do_not_restart_leases() {
@@ -193,54 +85,6 @@ async fn leader_crashes_do_not_restart_leases() {
         "the lease ended {delay:?} late after {crashes} crashes"
     );
     verify_history(&mut cluster, &recorder, &SAFETY_CHECKS).await;
-}
-
-/// etcd#15247: a leader that was stuck did not notice that it had been deposed, and later revoked all leases.
-/// Here the leader is stopped for longer than the TTL, while the holder renews at the next leader.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_leader_that_resumes_late_ends_no_renewed_lease() {
-    let ttl = Duration::from_secs(4);
-    let mut cluster = Cluster::start_three().await;
-    let recorder = Recorder::new();
-    let mut holder = test_client(&cluster, &recorder, 1);
-    let mut held = Vec::new();
-    for number in 0..3 {
-        let mut request = holder.request(&format!("{RESOURCE}-{number}"), "A", ttl);
-        let token = acquire_lock(&mut holder, &mut request).await;
-        held.push((request, token));
-    }
-    let old = cluster.wait_until_ready().await;
-    cluster.process(old).pause();
-    let stopped = Instant::now();
-    // Until all deadlines that the old leader knows have passed.
-    while stopped.elapsed() < ttl + Duration::from_secs(1) {
-        renew_all(&mut holder, &held).await;
-    }
-    cluster.process(old).resume();
-    let resumed = Instant::now();
-    while resumed.elapsed() < Duration::from_millis(2_500) {
-        renew_all(&mut holder, &held).await;
-    }
-    for (request, token) in &held {
-        assert_eq!(
-            holder.release(request, *token, TIMEOUT).await,
-            Outcome::Released,
-            "token {token} was lost"
-        );
-    }
-    verify_history(&mut cluster, &recorder, &SAFETY_CHECKS).await;
-}
-
-async fn renew_all(holder: &mut TestClient, held: &[(LockRequest, u64)]) {
-    for (request, token) in held {
-        // The oldest lease must not wait for another round.
-        eventually("a node answers the renewal", TIMEOUT, async || {
-            let outcome = holder.renew(request, *token).await;
-            matches!(outcome, Outcome::Renewed | Outcome::Refused(_)).then_some(())
-        })
-        .await;
-    }
-    tokio::time::sleep(Duration::from_millis(100)).await;
 }
 
 /// CurvineIO/curvine#676: the leader dies after the commit and before the response. A retry at the next leader

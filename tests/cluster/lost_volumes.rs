@@ -67,11 +67,15 @@ async fn wait_for_members(cluster: &Cluster, expected: &Members<'_>) -> u64 {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_blank_node_replaces_its_member_after_30_seconds_and_no_lease_is_lost() {
-    let (mut cluster, [leader, lost, _]) = start(Cluster::use_auto_replace).await;
+async fn a_blank_node_replaces_its_member_and_no_lease_is_lost() {
+    let (mut cluster, [leader, lost, _]) = start(|cluster| {
+        cluster.use_auto_replace();
+        // Long enough to see what it waits for.
+        cluster.replace_after(5 * SHORT_SILENCE);
+    })
+    .await;
     let held = hold(&cluster).await;
     let before = cluster.wait_for_grant(leader, "r").await;
-    let lost_at = Instant::now();
     cluster.lose_volume(lost);
     cluster.start(lost);
     wait_until_not_ready(
@@ -82,10 +86,7 @@ async fn a_blank_node_replaces_its_member_after_30_seconds_and_no_lease_is_lost(
     .await;
 
     let ids = cluster.wait_until_all_vote().await;
-    let took = lost_at.elapsed();
-    println!("three voters after {took:?}");
     assert!(ids.contains(&4) && !ids.contains(&lost), "{ids:?}");
-    assert!((29..60).contains(&took.as_secs()), "{took:?}");
     assert!(
         held.remaining() > Duration::ZERO,
         "the lease was renewed all the time"

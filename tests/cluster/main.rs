@@ -19,7 +19,6 @@ mod interop;
 mod isolated_member;
 mod languages;
 mod late_copies;
-mod library_locks;
 mod lost_disks;
 mod lost_volumes;
 mod monitoring;

@@ -4,13 +4,14 @@ use std::time::{Duration, Instant};
 
 use fencepost::{Client, Options};
 use fencepost_testing::{
-    history::recorder::Recorder, nodes::Cluster, waiting::TIMEOUT,
-    workload::library_client::record_lease_check,
+    history::recorder::Recorder,
+    library_locks::{hold_lock, record_lease_check},
+    nodes::Cluster,
+    waiting::TIMEOUT,
 };
 
 use crate::{
     chaos::env_number,
-    library_locks::hold_lock,
     verify::{SAFETY_CHECKS, verify_history},
 };
 

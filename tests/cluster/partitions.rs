@@ -3,12 +3,13 @@
 use std::time::{Duration, Instant};
 
 use fencepost::{Client, Options};
-use fencepost_testing::{history::recorder::Recorder, nodes::Cluster, waiting::eventually};
+use fencepost_testing::{
+    history::recorder::Recorder, library_locks::hold_lock, nodes::Cluster, waiting::eventually,
+};
 use futures_util::future::join_all;
 
 use crate::{
     chaos::RECOVERY_BOUND,
-    library_locks::hold_lock,
     verify::{SAFETY_CHECKS, verify_history},
 };
 

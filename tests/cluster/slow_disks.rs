@@ -6,13 +6,12 @@ use std::time::{Duration, Instant};
 use fencepost::{Client, Options};
 use fencepost_testing::{
     disk::FlushMode,
+    library_locks::{hold_lock, record_lease_check},
     waiting::{TIMEOUT, eventually},
-    workload::library_client::record_lease_check,
 };
 
 use crate::{
     durability::{DurabilityTest, seeded_rng},
-    library_locks::hold_lock,
     verify::{SAFETY_CHECKS, verify_history},
 };
 

@@ -1,4 +1,4 @@
-//! Runs one seed in this process, and judges it.
+//! Runs one seed in this process.
 
 use std::{
     fs,
@@ -12,11 +12,7 @@ use std::{
     time::Duration,
 };
 
-use fencepost_testing::{
-    checks::{CHECKS, CheckResult, RunCounts, RunHistory},
-    history::Invocation,
-    rng::Rng,
-};
+use fencepost_testing::{history::recorder::Recorder, rng::Rng};
 
 use crate::{
     control::{CLIENT_HOST, Control},
@@ -29,6 +25,14 @@ use crate::{
 
 /// In real time. Simulated time stands still while a task is busy. A step takes microseconds, and the checks a second.
 const STEP_TIME_MAX: Duration = Duration::from_secs(20);
+
+pub(crate) struct Run<F> {
+    pub(crate) seed: u64,
+    pub(crate) scenario: Scenario,
+    pub(crate) script: fn(Script) -> F,
+    /// Where to write the operations and the audit logs.
+    pub(crate) files: Option<PathBuf>,
+}
 
 #[derive(Debug, Default, serde::Serialize, serde::Deserialize)]
 pub(crate) struct Report {
@@ -48,13 +52,12 @@ impl Report {
 }
 
 /// It must be the first use of tokio in its process, because tokio's random numbers depend on a global counter.
-/// The operations and the audit logs go to `files`.
-pub(crate) fn run(seed: u64, files: Option<PathBuf>) -> Report {
+pub(crate) fn run<F: Future<Output = ()> + Send + 'static>(run: Run<F>) -> Report {
     let steps = Arc::new(AtomicU64::new(0));
     let ((sender, report), counted) = (mpsc::channel(), Arc::clone(&steps));
     let thread = thread::Builder::new().stack_size(16 << 20);
     thread
-        .spawn(move || sender.send(simulate(seed, files, &counted)))
+        .spawn(move || sender.send(simulate(run, &counted)))
         .unwrap();
     loop {
         let before = steps.load(Ordering::Relaxed);
@@ -71,88 +74,40 @@ pub(crate) fn run(seed: u64, files: Option<PathBuf>) -> Report {
     }
 }
 
-fn simulate(seed: u64, files: Option<PathBuf>, steps: &AtomicU64) -> Report {
-    let rng = Rng::new(seed);
+fn simulate<F: Future<Output = ()> + Send + 'static>(run: Run<F>, steps: &AtomicU64) -> Report {
+    let rng = Rng::new(run.seed);
     system::take_over(rng.fork(1));
-    let control = Control::new(Scenario::new(seed));
-    println!("{:?}", control.scenario);
+    println!("{:?}", run.scenario);
+    let control = Control::new(run.scenario);
     let mut world = World::new(Arc::clone(&control), rng.fork(2));
     log::start();
-    let holders: Vec<_> = control
+    let holders = control
         .holder_hosts()
         .into_iter()
-        .map(|host| world.runtime(host))
-        .collect();
-    let (shared, operations_file) = (
+        .map(|host| world.runtime(host));
+    let recorder = Recorder::new();
+    let script = Script::new(
         Arc::clone(&control),
-        files.as_ref().map(|dir| dir.join("operations.txt")),
+        recorder.clone(),
+        holders.collect(),
+        &rng.fork(3),
     );
-    let script = world.runtime(CLIENT_HOST).spawn(async move {
-        let mut script = Script::new(Arc::clone(&shared), &rng.fork(3));
-        let history = script.run(&holders).await;
-        operations_file.inspect(|path| history.write_operations(path));
-        count(&history);
-        // SOMETIMES applies to many seeds together, and not every run has guards.
-        let has_guards = history
-            .operations
-            .iter()
-            .any(|op| matches!(op.invocation, Invocation::Admit { .. }));
-        let checks = CHECKS.iter().map(|(name, _)| *name);
-        judge(
-            &history,
-            checks
-                .filter(|name| *name != "SOMETIMES" && (has_guards || *name != "FENCED-REGISTER")),
-        );
-        if shared.scenario.loses_all_disks {
-            judge(&script.lose_all_disks().await, ["TOKEN-RT", "TOKEN-UNIQ"]);
-        }
-    });
+    let script = world.runtime(CLIENT_HOST).spawn((run.script)(script));
     while !script.is_finished() && !log::has_failed() {
         world.step();
         steps.fetch_add(1, Ordering::Relaxed);
     }
-    if let Some(dir) = files {
+    if let Some(dir) = run.files {
+        recorder.write_to(&dir.join("operations.txt"));
         for (host, machine) in control.machines().iter() {
             let text = machine.audit_log.lock().unwrap();
             fs::write(dir.join(format!("audit-{host}.log")), &*text).unwrap();
         }
     }
-    let mut findings = log::finish();
     Report {
-        operations: findings.situations.remove("operations").unwrap_or(0),
-        findings,
+        findings: log::finish(),
         simulated: world.now,
+        operations: recorder.operation_count() as u64,
         trace: world.network.trace(),
-    }
-}
-
-fn judge<'a>(history: &RunHistory, checks: impl IntoIterator<Item = &'a str>) {
-    for name in checks {
-        match history.check(name) {
-            result @ CheckResult::Valid(_) => log::note(format_args!("{name}: {result}")),
-            result => log::fail(format!("{name}: {result}")),
-        }
-    }
-}
-
-fn count(history: &RunHistory) {
-    let counts = RunCounts::new(history);
-    for (situation, times) in [
-        ("operations", history.operations.len() as u64),
-        ("grants", counts.grants),
-        ("outcomes unknown to the client", counts.unknown_outcomes),
-        ("changes of the leader", counts.terms.saturating_sub(1)),
-        ("snapshots installed", counts.snapshots_installed),
-        ("restarts from a snapshot", counts.snapshots_loaded),
-        ("expiries", counts.expiries),
-        ("grants from the queue", counts.queue_grants),
-        ("waiters withdrawn", counts.withdrawn_waiters),
-        ("waiters detached", counts.detached_waiters),
-        ("waits that timed out", counts.wait_timeouts),
-        ("leases renewed by the library", counts.library_renewals),
-        ("watches resumed", counts.resumed_watches),
-        ("stale tokens refused", counts.stale),
-    ] {
-        log::count(situation, times);
     }
 }

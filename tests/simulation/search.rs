@@ -1,21 +1,23 @@
-//! Runs many seeds, each in a new process, and sums up their reports.
+//! Runs the seeds of a test, each in a new process that runs this test again.
 
 use std::{
-    collections::BTreeMap,
     env, fs,
+    ops::Range,
     path::{Path, PathBuf},
     process::{Command, Stdio},
     sync::Mutex,
     thread,
-    time::{Duration, Instant},
+    time::Instant,
 };
 
 use crate::{
-    run::{self, Report},
+    run::{self, Report, Run},
     scenario::Scenario,
+    script::Script,
+    summary::Summary,
 };
 
-pub(crate) const SEEDS: &str = "FENCEPOST_SIMULATION_SEEDS";
+const SEEDS: &str = "FENCEPOST_SIMULATION_SEEDS";
 
 /// Turns on one bug in a build with the patches in `planted`.
 const PLANTED_BUG: &str = "FENCEPOST_PLANTED_BUG";
@@ -25,135 +27,138 @@ const CHILD_SEED: &str = "FENCEPOST_SIMULATION_CHILD_SEED";
 const CHILD_REPORT: &str = "FENCEPOST_SIMULATION_CHILD_REPORT";
 const CHILD_FILES: &str = "FENCEPOST_SIMULATION_CHILD_FILES";
 
-/// The test that calls [`run_if_child`].
-const CHILD_TEST: &str = "no_seed_breaks_a_promise";
-
-/// Runs one seed if [`run_seed`] has started this process.
-pub(crate) fn run_if_child() -> bool {
-    let Ok(seed) = env::var(CHILD_SEED) else {
-        return false;
-    };
-    let files = env::var_os(CHILD_FILES).map(PathBuf::from);
-    let report = run::run(seed.parse().unwrap(), files);
-    fs::write(
-        env::var(CHILD_REPORT).unwrap(),
-        serde_json::to_vec(&report).unwrap(),
-    )
-    .unwrap();
-    true
+pub(crate) struct Test<'a> {
+    pub(crate) name: &'a str,
+    pub(crate) scenario: fn(u64) -> Scenario,
 }
 
-/// With `files`, it prints the log of the run and keeps its history there.
-pub(crate) fn run_seed(seed: u64, files: Option<&Path>) -> Report {
-    let report = tempfile::NamedTempFile::new().unwrap();
-    let mut command = Command::new(env::current_exe().unwrap());
-    command
-        .args(["--exact", CHILD_TEST, "--nocapture", "--format=terse"])
-        .env_clear();
-    command
-        .env(CHILD_SEED, seed.to_string())
-        .env(CHILD_REPORT, report.path());
-    command.envs(env::vars().filter(|(name, _)| name == PLANTED_BUG));
-    if let Some(silence) = Scenario::new(seed).replace_after {
-        command.env(
-            "FENCEPOST_TEST_REPLACE_AFTER_MS",
-            silence.as_millis().to_string(),
-        );
-    }
-    if let Some(dir) = files {
-        let passed = env::vars().filter(|(name, _)| name == "RUST_LOG" || name == "RUST_BACKTRACE");
-        command.env(CHILD_FILES, dir).envs(passed);
-    } else {
-        command.stdout(Stdio::null()).stderr(Stdio::null());
-    }
-    let status = command.status().unwrap();
-    let report = serde_json::from_slice(&fs::read(report.path()).unwrap());
-    report.unwrap_or_else(|_| Report::failed(format!("the process has crashed ({status})")))
-}
-
-#[derive(Default)]
-pub(crate) struct Summary {
-    runs: u64,
-    simulated: Duration,
-    /// The sum over all threads.
-    real: Duration,
-    operations: u64,
-    /// In how many runs each occurred, and how often in all.
-    situations: BTreeMap<String, (u64, u64)>,
-    pub(crate) failed_seeds: Vec<u64>,
-}
-
-/// Runs the seeds on `jobs` threads, until `failures_max` of them have failed.
-pub(crate) fn search(
-    seeds: impl Iterator<Item = u64> + Send,
-    jobs: usize,
-    failures_max: usize,
-) -> Summary {
-    let shared = Mutex::new((seeds, Summary::default()));
-    let next_seed = || {
-        let (seeds, summary) = &mut *shared.lock().unwrap();
-        seeds
-            .next()
-            .filter(|_| summary.failed_seeds.len() < failures_max)
-    };
-    thread::scope(|scope| {
-        for _ in 0..jobs {
-            scope.spawn(|| {
-                while let Some(seed) = next_seed() {
-                    let started = Instant::now();
-                    let report = run_seed(seed, None);
-                    shared
-                        .lock()
-                        .unwrap()
-                        .1
-                        .add(seed, report, started.elapsed());
-                }
+impl Test<'_> {
+    /// Requires that the script passes with these seeds, or with those in the environment. Returns `None` in the process
+    /// of a single seed.
+    pub(crate) fn check<F: Future<Output = ()> + Send + 'static>(
+        &self,
+        seeds: Range<u64>,
+        script: fn(Script) -> F,
+    ) -> Option<Summary> {
+        if let Ok(seed) = env::var(CHILD_SEED) {
+            let seed = seed.parse().unwrap();
+            let report = run::run(Run {
+                seed,
+                scenario: (self.scenario)(seed),
+                script,
+                files: env::var_os(CHILD_FILES).map(PathBuf::from),
             });
+            let path = env::var_os(CHILD_REPORT).unwrap();
+            fs::write(path, serde_json::to_vec(&report).unwrap()).unwrap();
+            return None;
         }
-    });
-    shared.into_inner().unwrap().1
+        let summary = self.search(env::var(SEEDS).map_or(seeds, |text| parse_seeds(&text)));
+        summary.print();
+        let failed = &summary.failed_seeds;
+        assert!(failed.is_empty(), "these seeds have failed: {failed:?}");
+        Some(summary)
+    }
+
+    /// A single seed prints its log, and keeps its history.
+    fn search(&self, seeds: Range<u64>) -> Summary {
+        let cores = thread::available_parallelism().unwrap().get();
+        let jobs = count_from("FENCEPOST_SIMULATION_JOBS", cores);
+        let failures_max = count_from("FENCEPOST_SIMULATION_FAILURES_MAX", 10);
+        let files = (seeds.end - seeds.start == 1).then(|| {
+            Path::new(env!("CARGO_TARGET_TMPDIR")).join(format!("simulation-{}", seeds.start))
+        });
+        let shared = Mutex::new((seeds, Summary::default()));
+        let next_seed = || {
+            let (seeds, summary) = &mut *shared.lock().unwrap();
+            seeds
+                .next()
+                .filter(|_| summary.failed_seeds.len() < failures_max)
+        };
+        let work = || {
+            while let Some(seed) = next_seed() {
+                let started = Instant::now();
+                let report = self.run_seed(seed, files.as_deref());
+                let (_, summary) = &mut *shared.lock().unwrap();
+                let has_failed = !report.findings.failures.is_empty();
+                summary.add(seed, report, started.elapsed());
+                if has_failed {
+                    println!("  repeat it: {SEEDS}={seed} {}", self.command());
+                }
+            }
+        };
+        thread::scope(|scope| (0..jobs).for_each(|_| drop(scope.spawn(work))));
+        shared.into_inner().unwrap().1
+    }
+
+    fn command(&self) -> String {
+        match self.name.starts_with("random::") {
+            true => "cargo simulate".into(),
+            false => format!(
+                "cargo test --test simulation -- --exact {} --nocapture",
+                self.name
+            ),
+        }
+    }
+
+    /// With `files`, it prints the log of the run and keeps its history there.
+    pub(crate) fn run_seed(&self, seed: u64, files: Option<&Path>) -> Report {
+        let report = tempfile::NamedTempFile::new().unwrap();
+        let mut command = Command::new(env::current_exe().unwrap());
+        command.args(["--exact", self.name, "--nocapture", "--format=terse"]);
+        // Other variables, such as the switches for tests, could change the run.
+        let is_passed = |name: &str| [PLANTED_BUG, "RUST_LOG", "RUST_BACKTRACE"].contains(&name);
+        let passed = env::vars_os().filter(|(name, _)| name.to_str().is_some_and(is_passed));
+        command.env_clear().envs(passed);
+        command
+            .env(CHILD_SEED, seed.to_string())
+            .env(CHILD_REPORT, report.path());
+        if let Some(silence) = (self.scenario)(seed).replace_after {
+            command.env(
+                "FENCEPOST_TEST_REPLACE_AFTER_MS",
+                silence.as_millis().to_string(),
+            );
+        }
+        if let Some(dir) = files {
+            fs::create_dir_all(dir).unwrap();
+            command.env(CHILD_FILES, dir);
+        } else {
+            command
+                .env_remove("RUST_LOG")
+                .stdout(Stdio::null())
+                .stderr(Stdio::null());
+        }
+        let status = command.status().unwrap();
+        let report = serde_json::from_slice(&fs::read(report.path()).unwrap());
+        let report = report
+            .unwrap_or_else(|_| Report::failed(format!("the process has crashed ({status})")));
+        if let Some(dir) = files {
+            println!(
+                "trace {:016x}; the operations and audit logs are in {}",
+                report.trace,
+                dir.display()
+            );
+        }
+        report
+    }
 }
 
-impl Summary {
-    pub(crate) fn add(&mut self, seed: u64, report: Report, real: Duration) {
-        self.runs += 1;
-        self.simulated += report.simulated;
-        self.real += real;
-        self.operations += report.operations;
-        for (situation, times) in report.findings.situations {
-            let (runs, total) = self.situations.entry(situation).or_default();
-            (*runs, *total) = (*runs + u64::from(times > 0), *total + times);
-        }
-        if !report.findings.failures.is_empty() {
-            self.failed_seeds.push(seed);
-            println!(
-                "seed {seed} fails: {}",
-                report.findings.failures.join("\n  ")
-            );
-            println!("  repeat it: {SEEDS}={seed} cargo simulate");
-        }
-        if self.runs.is_multiple_of(100) {
-            println!("{} seeds, {} failed", self.runs, self.failed_seeds.len());
-        }
-    }
+fn parse_seeds(text: &str) -> Range<u64> {
+    let number = |text: &str| text.trim().parse::<u64>().ok();
+    let seeds = match text.split_once("..") {
+        Some((from, to)) => number(from).zip(number(to)),
+        None => number(text).and_then(|seed| Some((seed, seed.checked_add(1)?))),
+    };
+    let seeds = seeds
+        .map(|(from, to)| from..to)
+        .filter(|seeds| !seeds.is_empty());
+    seeds.unwrap_or_else(|| {
+        panic!("{SEEDS} must be a seed like 17 or a range like 0..1000, not {text:?}")
+    })
+}
 
-    pub(crate) fn missing_situations(&self) -> Vec<&str> {
-        let missing = self.situations.iter().filter(|(_, (runs, _))| *runs == 0);
-        missing.map(|(situation, _)| situation.as_str()).collect()
-    }
-
-    pub(crate) fn print(&self) {
-        println!("{:>8} {:>10}  situation", "runs", "times");
-        for (situation, (runs, times)) in &self.situations {
-            println!("{runs:8} {times:10}  {situation}");
-        }
-        println!(
-            "{} seeds, {} failed; {} operations in {} simulated seconds, {:.1} per second on each core",
-            self.runs,
-            self.failed_seeds.len(),
-            self.operations,
-            self.simulated.as_secs(),
-            self.simulated.div_duration_f64(self.real),
-        );
-    }
+fn count_from(variable: &str, default: usize) -> usize {
+    env::var(variable).map_or(default, |text| {
+        let count = text.parse().ok().filter(|count| *count > 0);
+        count.unwrap_or_else(|| panic!("{variable} must be a number from 1, not {text:?}"))
+    })
 }

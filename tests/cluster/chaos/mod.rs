@@ -172,7 +172,7 @@ async fn run_with(
     violations.extend(state.contradictions.lock().unwrap().clone());
     if !violations.is_empty() {
         let operations = cluster.layout.dir().join("operations.txt");
-        history.write_operations(&operations);
+        recorder.write_to(&operations);
         cluster.layout.keep_dir();
         println!("kept: {}", cluster.layout.dir().display());
     }

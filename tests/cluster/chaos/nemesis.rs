@@ -232,7 +232,7 @@ impl Nemesis<'_> {
 
     /// Returns the operations per second without faults. Reads do not count.
     pub(crate) async fn measure_throughput(&self, duration: Duration) -> u64 {
-        let (before, started_at) = (self.recorder.len(), Instant::now());
+        let (before, started_at) = (self.recorder.operation_count(), Instant::now());
         tokio::time::sleep(duration).await;
         let recent = self.recorder.history().into_iter().skip(before);
         let operations = recent

@@ -65,9 +65,7 @@ pub(crate) const PROCESS_FAULTS: &FaultCounts = &[
     (FaultKind::PauseLeader, 1),
     (FaultKind::OutdateFollower, 1),
     (FaultKind::KillFollowers, 1),
-    (FaultKind::LateReplies, 4),
-    (FaultKind::HeldLinks, 2),
-    (FaultKind::Latency, 1),
+    (FaultKind::LateReplies, 1),
     (FaultKind::SlowSyncs, 1),
 ];
 
@@ -98,9 +96,9 @@ pub(crate) const LONG_FAULTS: &FaultCounts = &[(FaultKind::LongIsolation, 1)];
 
 /// What the soak test adds to [`PROCESS_FAULTS`].
 pub(crate) const RELAY_FAULTS: &FaultCounts = &[
-    (FaultKind::LateReplies, 6),
-    (FaultKind::HeldLinks, 8),
-    (FaultKind::Latency, 2),
+    (FaultKind::LateReplies, 9),
+    (FaultKind::HeldLinks, 10),
+    (FaultKind::Latency, 3),
 ];
 
 /// Faults of every round of the soak test. They need simulated disks, sync delays and `--auto-replace`.

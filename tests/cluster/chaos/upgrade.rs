@@ -10,11 +10,11 @@ use fencepost_testing::{
         Invocation, Outcome,
         audit::{AuditLineKind, NodeAudit},
     },
+    library_locks::{hold_lock, record_lease_check},
     nodes::{Cluster, default_binary},
     process::Process,
     rng::Rng,
     waiting::{TIMEOUT, eventually},
-    workload::library_client::record_lease_check,
 };
 use tonic::Code;
 
@@ -22,7 +22,6 @@ use super::{
     nemesis::{GRANTS_BETWEEN_FAULTS, Nemesis},
     run_with, seed, start,
 };
-use crate::library_locks::hold_lock;
 
 /// The TTL of the leases that must outlast the test. Leaders of both versions renew them many times.
 const TTL: Duration = Duration::from_secs(5);

@@ -23,7 +23,7 @@ mod token_rt;
 mod token_uniq;
 mod watch;
 
-use std::{collections::HashMap, fmt, fs, path::Path, time::Duration};
+use std::{collections::HashMap, fmt, time::Duration};
 
 pub use self::counts::RunCounts;
 use self::timeline::Timeline;
@@ -134,12 +134,6 @@ impl RunHistory {
         let check = CHECKS.iter().find(|(known, _)| *known == name);
         let (_, check) = check.unwrap_or_else(|| panic!("unknown check {name}"));
         check(self)
-    }
-
-    /// Writes all operations to a file, to investigate a failure together with the audit logs.
-    pub fn write_operations(&self, path: &Path) {
-        let lines = self.operations.iter().map(|op| format!("{op:?}\n"));
-        fs::write(path, lines.collect::<String>()).unwrap();
     }
 
     /// Runs and prints all checks. Returns the results that are not valid.

@@ -1,6 +1,8 @@
 //! Records the operations of all clients on one clock.
 
 use std::{
+    fs,
+    path::Path,
     sync::{Arc, Mutex},
     time::Instant,
 };
@@ -19,6 +21,12 @@ pub struct Recorder {
 pub struct PendingOperation {
     recorder: Recorder,
     index: usize,
+}
+
+impl Default for Recorder {
+    fn default() -> Self {
+        Self::new()
+    }
 }
 
 impl Recorder {
@@ -59,8 +67,14 @@ impl Recorder {
         }
     }
 
-    pub fn len(&self) -> usize {
+    pub fn operation_count(&self) -> usize {
         self.operations.lock().unwrap().len()
+    }
+
+    /// Writes all operations to a file, to investigate a failure together with the audit logs.
+    pub fn write_to(&self, path: &Path) {
+        let lines = self.history().into_iter().map(|op| format!("{op:?}\n"));
+        fs::write(path, lines.collect::<String>()).unwrap();
     }
 
     pub fn history(&self) -> Vec<Operation> {

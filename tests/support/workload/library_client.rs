@@ -12,6 +12,7 @@ use fencepost_core::{
 
 use crate::{
     history::{GrantResponse, Invocation, Outcome, recorder::Recorder},
+    library_locks::record_lease_check,
     rng::Rng,
 };
 
@@ -130,17 +131,5 @@ impl LibraryClient {
             Ok(ReleaseOutcome::Unknown) => pending.complete(Outcome::Refused("unknown".into())),
             Err(error) => pending.complete(Outcome::Unknown(error.to_string())),
         }
-    }
-}
-
-/// Records until when the lease is valid according to the library.
-pub fn record_lease_check(recorder: &Recorder, client_id: u32, held: &HeldLock) {
-    // The clock is read first, so that the recorded time is never later than the reported one.
-    let (now, remaining) = (recorder.now(), held.remaining());
-    let (token, until) = (held.token().value().get(), now + remaining);
-    if remaining > Duration::ZERO {
-        let name = held.resource().as_str();
-        let pending = recorder.invoke(client_id, name, Invocation::LeaseCheck { token, until });
-        pending.complete(Outcome::Renewed);
     }
 }

@@ -12,15 +12,15 @@ use fencepost_core::{
     resource::{Holder, ResourceName},
 };
 
-use fencepost_testing::history::{GrantResponse, Invocation, Outcome, recorder::Recorder};
+use crate::history::{GrantResponse, Invocation, Outcome, recorder::Recorder};
 
 /// The resource for the holder with this number.
-pub(crate) fn resource_name(number: u32) -> String {
+pub fn resource_name(number: u32) -> String {
     format!("ledger-{number}")
 }
 
 /// Acquires a free resource. The library renews the lease in the background.
-pub(crate) async fn hold_lock(
+pub async fn hold_lock(
     client: &Client,
     recorder: &Recorder,
     number: u32,
@@ -46,4 +46,16 @@ pub(crate) async fn hold_lock(
         after_wait: false,
     }));
     held
+}
+
+/// Records until when the lease is valid according to the library.
+pub fn record_lease_check(recorder: &Recorder, client_id: u32, held: &HeldLock) {
+    // The clock is read first, so that the recorded time is never later than the reported one.
+    let (now, remaining) = (recorder.now(), held.remaining());
+    let (token, until) = (held.token().value().get(), now + remaining);
+    if remaining > Duration::ZERO {
+        let name = held.resource().as_str();
+        let pending = recorder.invoke(client_id, name, Invocation::LeaseCheck { token, until });
+        pending.complete(Outcome::Renewed);
+    }
 }

@@ -1,0 +1,97 @@
+//! The effect of elections on leases: live holders keep theirs, leases of dead holders end in time, and an old leader
+//! ends nothing when it resumes.
+
+use std::time::{Duration, Instant};
+
+use fencepost::HeldLock;
+use fencepost_testing::library_locks::{hold_lock, record_lease_check, resource_name};
+use futures_util::future::join_all;
+use tokio::time::sleep;
+
+use super::{LONG, acquire, check, quiet};
+use crate::{
+    control::Condition::{Killed, Paused},
+    script::Script,
+};
+
+const TTL: Duration = Duration::from_secs(5);
+
+/// Ten holders, which renew through the library.
+async fn hold_locks(script: &mut Script) -> Vec<(u32, HeldLock)> {
+    let (client, recorder) = (script.clients.library(), &script.clients.recorder);
+    let hold = async |number| (number, hold_lock(&client, recorder, number, TTL).await);
+    join_all((1..=10).map(hold)).await
+}
+
+/// A rival tries to acquire the resources all the time. The checks fail if it is granted while a lease is valid.
+async fn assert_held_for(time: Duration, script: &mut Script, holders: &[(u32, HeldLock)]) {
+    let (mut rival, end) = (script.clients.test_client(99), Instant::now() + time);
+    rival.attempt_timeout = Some(Duration::from_millis(50));
+    for (number, held) in holders.iter().cycle().take_while(|_| Instant::now() < end) {
+        held.check().unwrap();
+        record_lease_check(&script.clients.recorder, *number, held);
+        let mut request = rival.request(&resource_name(*number), "rival", TTL);
+        rival.acquire(&mut request, Duration::ZERO).await;
+        sleep(Duration::from_millis(50)).await;
+    }
+}
+
+/// etcd#2660: an election expired all keys, although their owners were alive.
+#[test]
+fn live_holders_outlast_three_seconds_without_a_leader() {
+    check(quiet, |mut script| async move {
+        let [leader, follower, _] = script.start().await;
+        let holders = hold_locks(&mut script).await;
+        let killed = script.control.impose([Killed(leader)]);
+        let paused = script.control.impose([Paused(follower)]);
+        assert_held_for(Duration::from_secs(3), &mut script, &holders).await;
+        drop(paused);
+        assert_held_for(TTL, &mut script, &holders).await;
+        drop(killed);
+        script.verify().await;
+    });
+}
+
+/// etcd#15247: a leader that was stuck did not notice that it had been deposed, and later revoked all leases.
+#[test]
+fn a_leader_that_resumes_late_ends_no_renewed_lease() {
+    check(quiet, |mut script| async move {
+        let [leader, ..] = script.start().await;
+        let holders = hold_locks(&mut script).await;
+        let paused = script.control.impose([Paused(leader)]);
+        // Until all deadlines that the old leader knows have passed.
+        assert_held_for(TTL + Duration::from_secs(1), &mut script, &holders).await;
+        drop(paused);
+        assert_held_for(TTL / 2, &mut script, &holders).await;
+        script.verify().await;
+    });
+}
+
+/// etcd#9888, #9395: every election restarted all leases, so they never expired in a cluster with frequent elections.
+#[test]
+fn elections_do_not_restart_leases() {
+    check(quiet, |mut script| async move {
+        script.start().await;
+        let (mut dead, mut waiter) = (script.clients.test_client(1), script.clients.test_client(2));
+        let mut request = dead.request("ledger", "dead", TTL);
+        acquire(&mut dead, &mut request).await;
+        let start = Instant::now();
+        let next = tokio::spawn(async move {
+            let mut request = waiter.waiting_request("ledger", "next", TTL, LONG);
+            acquire(&mut waiter, &mut request).await;
+            start.elapsed()
+        });
+        while !next.is_finished() {
+            let leader = script.control.leader().unwrap();
+            script
+                .node(leader)
+                .transfer_leader((leader % 3 + 1).into())
+                .await
+                .unwrap();
+            sleep(Duration::from_millis(400)).await;
+        }
+        let took = next.await.unwrap();
+        assert!(took < TTL + Duration::from_millis(500), "{took:?}");
+        script.verify().await;
+    });
+}

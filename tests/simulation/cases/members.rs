@@ -1,0 +1,63 @@
+//! Changes of the members.
+
+use std::time::{Duration, Instant};
+
+use fencepost_proto::v1::StatusResponse;
+use fencepost_testing::library_locks::hold_lock;
+use tokio::time::{sleep, timeout};
+
+use super::{check, quiet};
+use crate::{
+    control::{Condition::SlowDisk, PEER_PORT, address},
+    members::MemberChange,
+    scenario::Scenario,
+    script::expect,
+};
+
+#[test]
+fn a_blank_node_replaces_its_member_after_30_seconds() {
+    let scenario = |seed| Scenario {
+        flags: vec![("auto-replace", "true")],
+        ..quiet(seed)
+    };
+    check(scenario, |mut script| async move {
+        let [leader, lost, _] = script.start().await;
+        let (client, recorder) = (script.clients.library(), &script.clients.recorder);
+        let held = hold_lock(&client, recorder, 1, Duration::from_secs(5)).await;
+        let lost_at = Instant::now();
+        script.nemesis.exchange_disks(&[lost], Vec::new()).await;
+        let votes =
+            |all: &[StatusResponse]| all[0].members.iter().any(|it| it.node_id == 4 && it.voter);
+        expect("the new node votes", script.wait_for(&[leader], votes)).await;
+        let took = lost_at.elapsed();
+        assert!((30..35).contains(&took.as_secs()), "{took:?}");
+        held.check().unwrap();
+        script.verify().await;
+    });
+}
+
+/// The leader does not call a learner before the commit. If it tries again at once, the run fails with BUSY.
+#[test]
+fn a_leader_is_idle_while_a_new_learner_is_not_committed() {
+    let scenario = |seed| Scenario {
+        member_change: Some(MemberChange::AddAndRemove),
+        ..quiet(seed)
+    };
+    check(scenario, |mut script| async move {
+        let [leader, one, other] = script.start().await;
+        let slow = script
+            .control
+            .impose([one, other].map(|host| SlowDisk(host, Duration::from_secs(3))));
+        let (operator, learner) = (&script.nemesis.operator, address(4, PEER_PORT).to_string());
+        let added = timeout(Duration::from_secs(1), operator.add_node(4, &learner)).await;
+        assert!(added.is_err(), "{added:?}");
+        sleep(Duration::from_millis(200)).await;
+        let status = script.status(leader).await;
+        assert!(
+            status.members.len() == 4 && status.committed_index < status.last_log_index,
+            "{status:?}"
+        );
+        drop(slow);
+        script.verify().await;
+    });
+}

@@ -1,0 +1,92 @@
+//! Scripted cases on three nodes with the default settings. Simulated time makes them quick, and their bounds exact.
+
+mod leases;
+mod members;
+mod slow_disks;
+
+use std::{thread, time::Duration};
+
+use fencepost_proto::v1::StatusResponse;
+use fencepost_testing::{
+    history::Outcome,
+    nodes::client::NodeClient,
+    test_client::{LockRequest, TestClient},
+};
+
+use crate::{
+    clients::node_clients,
+    control::Host,
+    judge,
+    scenario::Scenario,
+    script::{Script, expect},
+    search::Test,
+};
+
+/// Longer than any case.
+const LONG: Duration = Duration::from_secs(600);
+
+/// The seeds decide the order of events.
+fn check<F: Future<Output = ()> + Send + 'static>(
+    scenario: fn(u64) -> Scenario,
+    script: fn(Script) -> F,
+) {
+    let thread = thread::current();
+    let name = thread.name().expect("it has the name of the test");
+    Test { name, scenario }.check(0..2, script);
+}
+
+fn quiet(seed: u64) -> Scenario {
+    Scenario {
+        nodes: 3,
+        flags: Vec::new(),
+        replace_after: None,
+        step: Duration::from_millis(4),
+        latency: Duration::from_millis(2),
+        sync_time: Duration::from_millis(2),
+        member_change: None,
+        ..Scenario::new(seed)
+    }
+}
+
+impl Script {
+    /// Returns the leader and its followers.
+    async fn start(&mut self) -> [Host; 3] {
+        self.wait_for_cluster().await;
+        self.grant().await;
+        let mut hosts = [1, 2, 3];
+        hosts.sort_by_key(|host| Some(*host) != self.control.leader());
+        hosts
+    }
+
+    /// Waits for a new grant, from any node.
+    async fn grant(&mut self) {
+        let mut client = self.clients.test_client(0);
+        let mut request = client.request("any", "anyone", LONG);
+        acquire(&mut client, &mut request).await;
+    }
+
+    fn node(&self, host: Host) -> NodeClient {
+        let nodes = node_clients(&self.control);
+        nodes[usize::from(host) - 1].with_deadline(Duration::from_secs(20))
+    }
+
+    async fn status(&self, host: Host) -> StatusResponse {
+        self.node(host).status().await.unwrap()
+    }
+
+    /// Applies all checks. No fault may be left.
+    async fn verify(&mut self) {
+        let info = self.probe().await;
+        self.wait_until_caught_up().await;
+        judge::apply_all_checks(&self.history(info));
+    }
+}
+
+/// Returns the token.
+async fn acquire(client: &mut TestClient, request: &mut LockRequest) -> u64 {
+    client.attempt_timeout = Some(Duration::from_secs(4));
+    match expect("a grant", client.acquire(request, LONG)).await {
+        Outcome::Granted(granted) => granted.token,
+        other => panic!("client {} was not granted: {other:?}", client.id),
+    }
+}

@@ -1,0 +1,153 @@
+//! The random runs: clients work during faults, then a majority must grant again, then all nodes must catch up.
+
+use std::{ops::Range, sync::atomic::Ordering};
+
+use fencepost_testing::{
+    checks::{RunHistory, RunInfo},
+    rng::Rng,
+};
+use tokio::time::{sleep, timeout};
+
+use crate::{
+    faults::Nemesis,
+    judge, log,
+    members::MemberChange,
+    scenario::Scenario,
+    script::{POLL_INTERVAL, Script, expect},
+    search::Test,
+};
+
+/// The seeds of `cargo test`.
+const FIXED_SEEDS: Range<u64> = 0..40;
+
+const RANDOM: Test = Test {
+    name: "random::no_seed_breaks_a_promise",
+    scenario: Scenario::new,
+};
+
+#[test]
+fn no_seed_breaks_a_promise() {
+    let Some(summary) = RANDOM.check(FIXED_SEEDS, run) else {
+        return;
+    };
+    // Each change of the code changes what the seeds do, so a few seeds may miss the rarest situations.
+    let missing_max = match summary.runs {
+        1_000.. => 0,
+        runs if runs >= FIXED_SEEDS.end => 4,
+        _ => usize::MAX,
+    };
+    let missing = summary.missing_situations();
+    assert!(
+        missing.len() <= missing_max,
+        "SOMETIMES: no seed has reached {missing:?}"
+    );
+}
+
+#[test]
+fn a_seed_gives_the_same_trace_in_two_processes() {
+    let trace = |seed| {
+        let report = RANDOM.run_seed(seed, None);
+        assert!(report.operations > 0, "seed {seed}: {:?}", report.findings);
+        report.trace
+    };
+    let traces = [1, 2].map(trace);
+    assert_eq!(traces, [1, 2].map(trace));
+    assert_ne!(traces[0], traces[1]);
+}
+
+async fn run(mut script: Script) {
+    let scenario = script.control.scenario.clone();
+    let state = script.clients.state.clone();
+    let tasks = script.clients.start(&script.holders);
+    if scenario.has_early_faults {
+        let _ = timeout(
+            script.rng.millis(500, 3_000),
+            new_nemesis(&mut script).run(),
+        )
+        .await;
+    }
+    let formed = script.wait_for_cluster().await;
+    let watcher = script.clients.watch(formed);
+    let (nemesis, delay) = (new_nemesis(&mut script), script.rng.millis(0, 3_000));
+    let member_change = tokio::spawn(async move {
+        if let Some(change) = scenario.member_change {
+            sleep(delay).await;
+            nemesis.change_members(change).await;
+        }
+    });
+    let _ = timeout(scenario.fault_time, new_nemesis(&mut script).run()).await;
+    // The other changes leave a healthy majority.
+    while scenario.member_change == Some(MemberChange::UnmountedDisks)
+        && !member_change.is_finished()
+    {
+        sleep(POLL_INTERVAL).await;
+    }
+
+    state.stop.store(true, Ordering::Relaxed);
+    let info = probe_with_lasting_faults(&mut script).await;
+    expect("the clients stop", tasks.join_all()).await;
+    expect("the change of the members ends", member_change)
+        .await
+        .unwrap();
+    script.wait_until_caught_up().await;
+    let operations = script.clients.recorder.history();
+    let last_grant = operations
+        .iter()
+        .filter_map(|op| Some(op.grant()?.index))
+        .max();
+    state
+        .last_index
+        .store(last_grant.unwrap_or(1), Ordering::Relaxed);
+    let watch = expect("the watcher gets the last grant", watcher).await;
+
+    let mut history = script.history(info);
+    history.watches.push(watch.unwrap());
+    judge::apply_all_checks(&history);
+    state
+        .contradictions
+        .lock()
+        .unwrap()
+        .drain(..)
+        .for_each(log::fail);
+    for (situation, times) in [
+        ("responses replayed", &state.replays),
+        ("waits resumed at another node", &state.resumed_waits),
+        ("leases that the library lost", &state.lost_leases),
+    ] {
+        log::count(situation, times.load(Ordering::Relaxed));
+    }
+    if scenario.loses_all_disks && !log::has_failed() {
+        lose_all_disks(&mut script).await;
+    }
+}
+
+fn new_nemesis(script: &mut Script) -> Nemesis {
+    Nemesis {
+        rng: Rng::new(script.rng.next()),
+        ..script.nemesis.clone()
+    }
+}
+
+/// A minority may stay broken, unless a change of the members needs it.
+async fn probe_with_lasting_faults(script: &mut Script) -> RunInfo {
+    let lasting = match script.control.scenario.member_change {
+        Some(_) => Vec::new(),
+        None => script.nemesis.lasting_faults(),
+    };
+    log::count(
+        "recoveries with a broken minority",
+        u64::from(!lasting.is_empty()),
+    );
+    let _lasting = script.control.impose(lasting);
+    script.probe().await
+}
+
+/// The tokens of the new cluster must be above those of the old one. Their logs have nothing in common.
+async fn lose_all_disks(script: &mut Script) {
+    log::count("members: all disks lost", 1);
+    let hosts = script.control.node_hosts();
+    script.nemesis.exchange_disks(&hosts, Vec::new()).await;
+    let info = script.probe().await;
+    let history = RunHistory::new(script.clients.recorder.history(), Vec::new(), info);
+    judge::apply_checks(&history, ["TOKEN-RT", "TOKEN-UNIQ", "RECOVERY"]);
+}
