@@ -19,6 +19,9 @@ use super::client::RunState;
 /// The longest time without a message. Progress messages count, so a node that is silent for longer has stopped.
 const MESSAGE_TIMEOUT: Duration = Duration::from_millis(900);
 
+/// The history counts as lost after this many refusals without a stream in between.
+const REFUSALS_MAX: usize = 50;
+
 const PROGRESS_MS: u32 = 200;
 
 /// The shortest and the longest time for which the watcher reads one stream.
@@ -60,11 +63,19 @@ impl Watcher {
     /// Watches until the last index of the run, or until the requested history is no longer available.
     pub async fn follow(mut self, state: RunState) -> WatchRecord {
         let mut node = usize::try_from(self.record.watcher).unwrap() % self.nodes.len();
+        let mut refusals = 0;
         while !self.is_done(&state) {
-            let Ok(stream) = self.open(node).await else {
-                node = self.next_node(node).await;
-                continue;
+            let stream = match self.open(node).await {
+                Ok(stream) => stream,
+                Err(status) => {
+                    // A node that has restarted lacks the history, but another one may have it.
+                    refusals += usize::from(status.code() == Code::OutOfRange);
+                    self.record.history_lost = refusals >= REFUSALS_MAX;
+                    node = self.next_node(node).await;
+                    continue;
+                }
             };
+            refusals = 0;
             self.streams += 1;
             if let Err(status) = self.read(node, stream, &state).await
                 && status.code() == Code::OutOfRange
