@@ -132,6 +132,9 @@ async fn a_late_vote_request_is_not_reported_as_a_loss_of_entries() {
     )
     .await;
     assert!(late.message().contains("is over"), "{late}");
+    // A follower that was cut off sends this one, and then catches up.
+    let next = refusal(leader.status().leadership.term + 1).await.unwrap();
+    assert!(next.message().contains("is over"), "{next}");
     let new = refusal(leader.status().leadership.term + 100)
         .await
         .unwrap();

@@ -183,7 +183,7 @@ impl Nemesis {
     /// Shorter than a timeout, about as long as an election, or longer than a lease.
     fn random_time(&mut self) -> Duration {
         let (from, to) = *self.rng.pick(&[(5, 150), (150, 1_000), (1_000, 3_000)]);
-        self.rng.millis(from, to)
+        self.rng.millis(from, to) * self.control.scenario.fault_stretch
     }
 
     /// The holds begin one after the other, and end one after the other.

@@ -8,7 +8,7 @@ use std::{
     time::Duration,
 };
 
-use tracing::{Event, Subscriber, field::Field};
+use tracing::{Event, Level, Subscriber, field::Field};
 use tracing_subscriber::{
     Layer,
     filter::Targets,
@@ -36,6 +36,12 @@ const LOGGED_SITUATIONS: [(&str, &str); 10] = [
     ("blank nodes that took a new id", "starting again with what"),
     ("steps of replacements", "replacing a node that lost"),
 ];
+
+/// The errors for which faults are a reason. Any other error in the log is a failure.
+const EXPECTED_ERRORS: [&str; 2] = ["lost the quorum", "clock differs from"];
+
+/// No simulated disk loses what it has synced.
+const FALSE_WARNING: &str = "that it had acknowledged";
 
 thread_local! {
     static PLACE: Cell<(Host, Duration)> = const { Cell::new((0, Duration::ZERO)) };
@@ -113,6 +119,17 @@ impl<S: Subscriber> Layer<S> for NodeLog {
                 count(situation, 1);
             }
         }
-        note(format_args!("{:5} {line}", event.metadata().level()));
+        let (level, is_ours) = (
+            event.metadata().level(),
+            event.metadata().target().starts_with("fencepost"),
+        );
+        note(format_args!("{level:5} {line}"));
+        let is_expected = || EXPECTED_ERRORS.iter().any(|text| line.contains(text));
+        if is_ours
+            && (*level == Level::ERROR && !is_expected()
+                || *level == Level::WARN && line.contains(FALSE_WARNING))
+        {
+            fail(format!("FALSE-ALARM: {line}"));
+        }
     }
 }

@@ -30,6 +30,8 @@ pub(crate) struct Scenario {
     /// The longest time from the start of a fault to the start of the next one.
     pub(crate) fault_interval: Duration,
     pub(crate) fault_time: Duration,
+    /// Multiplies the duration of most faults, so that some runs reach the long timeouts.
+    pub(crate) fault_stretch: u32,
     /// The faults begin before the cluster has formed.
     pub(crate) has_early_faults: bool,
     pub(crate) member_change: Option<MemberChange>,
@@ -49,6 +51,7 @@ impl Scenario {
         if member_change.is_some() && rng.percent(70) {
             flags.push(("auto-replace", "true"));
         }
+        let fault_stretch = if rng.percent(4) { 6 } else { 1 };
         let can_form_again = member_change.is_none() && !faults.contains(&Fault::ClockStep);
         Self {
             nodes: *rng.pick(&[3, 3, 5]),
@@ -73,8 +76,9 @@ impl Scenario {
             clients: *rng.pick(&[2, 3, 4, 6]),
             holders: *rng.pick(&[1, 1, 2]),
             faults,
-            fault_interval: rng.millis(300, 3_000),
-            fault_time: rng.millis(3_000, 8_000),
+            fault_interval: rng.millis(300, 3_000) * fault_stretch,
+            fault_time: rng.millis(3_000, 8_000) * fault_stretch,
+            fault_stretch,
             has_early_faults: rng.percent(15),
             member_change,
             loses_all_disks: can_form_again && rng.percent(20),

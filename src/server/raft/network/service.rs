@@ -212,6 +212,8 @@ impl Peer for PeerService {
         let message = request.into_inner();
         let last = message.last.map(|last| LogId::new(last.term, last.index));
         let term = message.candidate.map_or(0, |ballot| ballot.term);
+        // A pre-vote asks for the term after that of its sender.
+        let term = term.saturating_sub(message.pre_vote.into());
         let candidate = self
             .validate(message.envelope, CallKind::Vote { term, last })
             .await?;

@@ -53,7 +53,7 @@ pub(in crate::raft) struct PeerValidator {
 pub(in crate::raft) enum CallKind {
     /// From a leader. One that was just removed may still finish its work.
     Leader,
-    /// A vote request, with its term and the last entry in the candidate's log.
+    /// A vote request, with the candidate's term and the last entry in its log.
     Vote {
         term: u64,
         last: Option<LogId>,
