@@ -34,7 +34,7 @@ use super::{
     replacement::{ReplaceSettings, follow_cluster},
 };
 use crate::{
-    peer_v1::Standing,
+    peer_v1::{ReplaceMode, Standing},
     store::{AddNodeHelp, Founder, NewestDirectoryHelp},
 };
 
@@ -134,7 +134,8 @@ async fn form_or_join(node: &RaftNode, list: &InitialMembers) -> Result<(), Stri
                 Some(mistake)
             }
             None => {
-                let missing = describe_missing(&replies);
+                let missing = describe_missing(&replies)
+                    .or_else(|| describe_renumbered(local, list, &replies));
                 if let Some(missing) = missing.as_ref().filter(|missing| **missing != last_logged) {
                     tracing::info!(%missing, "waiting for the other initial members");
                 }
@@ -348,6 +349,36 @@ fn describe_missing(replies: &PeerReplies) -> Option<String> {
     (!missing.is_empty()).then(|| missing.join(", "))
 }
 
+/// Whether the node at the address of the initial member `id` has taken a new id, to replace it. It has heard of a
+/// cluster that this node does not reach yet.
+fn is_renumbered(
+    local: &LocalNode,
+    list: &InitialMembers,
+    id: u64,
+    peer: &PeerIntroduction,
+) -> bool {
+    local.replace.is_some()
+        && peer.replace_mode != ReplaceMode::Unspecified
+        && peer.peer_address == list.nodes()[&id]
+        && !list.nodes().contains_key(&peer.node_id)
+}
+
+fn describe_renumbered(
+    local: &LocalNode,
+    list: &InitialMembers,
+    replies: &PeerReplies,
+) -> Option<String> {
+    replies.iter().find_map(|(id, answer)| {
+        let peer = answer.as_ref().ok()?;
+        is_renumbered(local, list, *id, peer).then(|| {
+            format!(
+                "a member of the cluster in which node {} replaces node {id}",
+                peer.node_id
+            )
+        })
+    })
+}
+
 fn find_misconfiguration(
     node: &RaftNode,
     list: &InitialMembers,
@@ -357,6 +388,9 @@ fn find_misconfiguration(
     replies.iter().find_map(|(id, answer)| {
         let peer = answer.as_ref().ok()?;
         let address = &list.nodes()[id];
+        if is_renumbered(local, list, *id, peer) {
+            return None;
+        }
         if peer.node_id != *id {
             return Some(format!(
                 "node {id}: the initial members have it at {address}, but node {} answers there; correct the \

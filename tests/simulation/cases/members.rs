@@ -8,7 +8,10 @@ use tokio::time::{sleep, timeout};
 
 use super::{check, quiet};
 use crate::{
-    control::{Condition::SlowDisk, PEER_PORT, address},
+    control::{
+        Condition::{Killed, SlowDisk},
+        PEER_PORT, address,
+    },
     members::MemberChange,
     scenario::Scenario,
     script::expect,
@@ -58,6 +61,27 @@ fn a_leader_is_idle_while_a_new_learner_is_not_committed() {
             "{status:?}"
         );
         drop(slow);
+        script.verify().await;
+    });
+}
+
+/// The second blank node finds only the first one, which already has a new id. An error in the log fails the run.
+#[test]
+fn a_blank_node_does_not_blame_the_settings_for_the_new_id_of_another_one() {
+    check(quiet, |mut script| async move {
+        script.start().await;
+        let mut disks = script.nemesis.exchange_disks(&[3], Vec::new()).await;
+        let has_new_id = |all: &[StatusResponse]| all[0].header.as_ref().unwrap().node_id == 4;
+        expect(
+            "the first node takes a new id",
+            script.wait_for(&[3], has_new_id),
+        )
+        .await;
+        let killed = script.control.impose([Killed(2)]);
+        disks.extend(script.nemesis.exchange_disks(&[1], Vec::new()).await);
+        sleep(Duration::from_secs(2)).await;
+        drop(killed);
+        script.nemesis.exchange_disks(&[3, 1], disks).await;
         script.verify().await;
     });
 }
