@@ -1,6 +1,6 @@
 //! Whole clusters with their clients in one thread, on simulated time. `docs/verification.md` says how to use it.
 
-#![cfg(target_os = "linux")]
+#![cfg(all(target_os = "linux", target_env = "gnu"))]
 #![allow(
     clippy::unwrap_used,
     clippy::disallowed_methods,
