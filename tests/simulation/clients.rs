@@ -67,14 +67,10 @@ impl Clients {
         for host in self.control.node_hosts() {
             let (id, state) = (u32::from(host), self.state.clone());
             if has_guards {
-                tasks.spawn(guards::run(
-                    self.test_client(200 + id),
-                    id.into(),
-                    state.clone(),
-                ));
+                tasks.spawn(guards::run(self.reader(200 + id), id.into(), state.clone()));
             }
             if has_readers {
-                tasks.spawn(readers::run(self.test_client(300 + id), id.into(), state));
+                tasks.spawn(readers::run(self.reader(300 + id), id.into(), state));
             }
         }
         tasks
@@ -108,6 +104,16 @@ impl Clients {
     pub(crate) fn test_client(&mut self, id: u32) -> TestClient {
         let (nodes, rng) = (node_clients(&self.control), Rng::new(self.rng.next()));
         TestClient::new(id, nodes, self.recorder.clone(), rng)
+    }
+
+    /// Most wait longer than a node does for its quorum, so that they also see late responses.
+    fn reader(&mut self, id: u32) -> TestClient {
+        let mut client = self.test_client(id);
+        let deadline = self.control.scenario.call_time() * *self.rng.pick(&[1, 6, 6]);
+        for node in &mut client.nodes {
+            *node = node.clone().with_deadline(deadline);
+        }
+        client
     }
 
     pub(crate) fn library(&mut self) -> Client {

@@ -137,11 +137,11 @@ impl Nemesis {
             Fault::PauseHolder => vec![Condition::Paused(
                 *self.rng.pick(&self.control.holder_hosts()),
             )],
-            Fault::HoldNode => return self.hold(self.links(host).collect()).await,
+            Fault::HoldNode => return self.hold_node(host).await,
             Fault::HoldLinks => {
                 let mut links = self.all_links();
                 links.retain(|_| self.rng.percent(40));
-                return self.hold(links).await;
+                return self.hold(links, |_| Duration::ZERO).await;
             }
             Fault::HoldConnections => vec![Condition::SomeHeld(host, self.rng.byte().into())],
             Fault::Partition => self.partition(host).into_iter().map(cut).collect(),
@@ -186,14 +186,21 @@ impl Nemesis {
         self.rng.millis(from, to) * self.control.scenario.fault_stretch
     }
 
-    /// The holds begin one after the other, and end one after the other.
-    async fn hold(&mut self, links: Vec<(Host, Host)>) {
-        let (common, spread) = (self.rng.millis(300, 1_500), *self.rng.pick(&[20, 100, 300]));
+    /// Mostly, one direction is held and released before the other. Independent times would seldom agree on that.
+    async fn hold_node(&mut self, host: Host) {
+        let (lag, is_sending_late) = (self.rng.millis(0, 400), self.rng.percent(70));
+        let delay = |from| lag * u32::from((from == host) == is_sending_late);
+        self.hold(self.links(host).collect(), delay).await;
+    }
+
+    /// The holds begin one after the other, and end one after the other. `delay` postpones those of a sender.
+    async fn hold(&mut self, links: Vec<(Host, Host)>, delay: impl Fn(Host) -> Duration) {
+        let (common, spread) = (self.rng.millis(300, 2_500), *self.rng.pick(&[20, 100, 300]));
         let holds = links.into_iter().map(|(from, to)| {
             let (start, more) = (self.rng.millis(0, spread), self.rng.millis(0, spread));
-            let control = &self.control;
+            let (control, delay) = (&self.control, delay(from));
             async move {
-                sleep(start).await;
+                sleep(delay + start).await;
                 let _imposed = control.impose([Condition::Held(from, to)]);
                 sleep(common + more - start).await;
             }
