@@ -48,6 +48,10 @@ impl Nemesis {
                 } else {
                     minority + 1
                 };
+                // After a power failure, the nodes with their data may be the last ones to start.
+                let mut late = hosts[count..].to_vec();
+                late.retain(|_| self.rng.percent(70));
+                let _late = self.control.impose(late.into_iter().map(Condition::Killed));
                 let own_disks = self.exchange_disks(&hosts[..count], Vec::new()).await;
                 sleep(self.rng.millis(500, 4_000)).await;
                 self.exchange_disks(&hosts[..count], own_disks).await;
