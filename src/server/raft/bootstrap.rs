@@ -360,6 +360,8 @@ fn is_renumbered(
     local.replace.is_some()
         && peer.replace_mode != ReplaceMode::Unspecified
         && peer.peer_address == list.nodes()[&id]
+        && peer.issuer == local.config.issuer.as_str()
+        && (peer.founders.is_empty() || peer.founders == *list.nodes())
         && !list.nodes().contains_key(&peer.node_id)
 }
 

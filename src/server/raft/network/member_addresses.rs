@@ -57,6 +57,15 @@ impl LocalNode {
         address.unwrap_or_else(|| Some(fallback.to_owned()))
     }
 
+    /// Whether another member than `node` has this address, as during a replacement.
+    pub(super) fn has_other_member_at(&self, node: u64, address: &str) -> bool {
+        let found = self.read_metrics(|metrics| {
+            let mut members = metrics.membership_config.membership().nodes();
+            members.any(|(id, record)| *id != node && record.peer_address == address)
+        });
+        found.unwrap_or(false)
+    }
+
     /// Whether an open call to `address` may carry this request. It must end before the entry that moves its receiver.
     pub(super) fn may_send(
         &self,

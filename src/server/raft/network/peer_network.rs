@@ -118,6 +118,13 @@ impl NetworkFactory {
                 reason = status.message(),
                 "a peer is not ready yet"
             );
+        } else if Refusal::is_wrong_receiver(code)
+            && self.local.has_other_member_at(target, address)
+        {
+            tracing::debug!(
+                peer = target,
+                "a call has reached the replacement of a peer"
+            );
         } else {
             tracing::warn!(
                 peer = target,

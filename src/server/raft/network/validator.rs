@@ -247,8 +247,9 @@ impl PeerValidator {
             .get(envelope.sender_instance)
         {
             Some(acknowledged) if last < Some(acknowledged) => {
-                // A healthy node may have sent this request before it received the entries.
-                if term <= acknowledged.term {
+                // A healthy node may have sent this request before it received the entries. One that has lost them is
+                // refused all the same, and learns of the loss from the next call of a member.
+                if term <= acknowledged.term.max(self.local.term()) {
                     return Err(Refusal::ElectionOver { term });
                 }
                 Err(Refusal::LostEntries { node, acknowledged })
