@@ -2,11 +2,10 @@
 
 use std::{sync::Arc, time::Duration};
 
-use fencepost::{BootInstant, Client, Clock, Cursor, Environment, Options};
+use fencepost::{BootInstant, Client, Clock, Environment, Options};
 use fencepost_dial::Dialer;
-use fencepost_proto::v1::ResponseHeader;
 use fencepost_testing::{
-    history::{recorder::Recorder, watches::WatchRecord},
+    history::recorder::Recorder,
     nodes::client::NodeClient,
     rng::Rng,
     test_client::TestClient,
@@ -14,14 +13,10 @@ use fencepost_testing::{
         client::{self, RunState},
         guards,
         library_client::LibraryClient,
-        library_watcher, queueing, readers,
-        watcher::Watcher,
+        queueing, readers,
     },
 };
-use tokio::{
-    runtime::Handle,
-    task::{JoinHandle, JoinSet},
-};
+use tokio::{runtime::Handle, task::JoinSet};
 use tonic::transport::Endpoint;
 
 use crate::{
@@ -30,6 +25,7 @@ use crate::{
     world::RATE_ERROR_MAX,
 };
 
+#[derive(Clone)]
 pub(crate) struct Clients {
     pub(crate) control: Arc<Control>,
     pub(crate) recorder: Recorder,
@@ -76,29 +72,12 @@ impl Clients {
         tasks
     }
 
-    /// Starts a watcher, with or without the library. It receives all events after this response.
-    pub(crate) fn watch(&mut self, after: ResponseHeader) -> JoinHandle<WatchRecord> {
-        if self.rng.percent(50) {
-            let cursor = Cursor {
-                cluster: after.cluster_id.parse().unwrap(),
-                index: after.applied_index,
-            };
-            return tokio::spawn(library_watcher::follow(
-                self.library(),
-                cursor,
-                self.state.clone(),
-            ));
+    /// The same history, with other random numbers.
+    pub(crate) fn fork(&mut self) -> Self {
+        Self {
+            rng: Rng::new(self.rng.next()),
+            ..self.clone()
         }
-        let (nodes, rng) = (node_clients(&self.control), Rng::new(self.rng.next()));
-        let prefix = self.rng.pick(&["", "resource-1"]);
-        let watcher = Watcher::new(
-            1,
-            nodes,
-            rng,
-            prefix,
-            (after.cluster_id, after.applied_index),
-        );
-        tokio::spawn(watcher.follow(self.state.clone()))
     }
 
     pub(crate) fn test_client(&mut self, id: u32) -> TestClient {

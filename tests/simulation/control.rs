@@ -34,6 +34,8 @@ pub(crate) fn address(host: Host, port: u16) -> SocketAddr {
 pub(crate) enum Condition {
     /// The process is killed, and its disk loses what was not synced. The machine refuses connections.
     Killed(Host),
+    /// With `Killed`: the machine sends nothing more, and forgets its connections. Packets to it are lost.
+    PoweredOff(Host),
     /// The node is asked to stop.
     Stopped(Host),
     Paused(Host),
@@ -82,6 +84,13 @@ impl Control {
     ) -> Imposed {
         let conditions = Vec::from_iter(conditions);
         log::note(format_args!("begins: {conditions:?}"));
+        for condition in &conditions {
+            if let Condition::WrongClock(..) = condition {
+                log::expect_error("synchronize");
+            } else {
+                log::expect_error("lost the quorum");
+            }
+        }
         self.conditions().extend(&conditions);
         Imposed(Arc::clone(self), conditions)
     }

@@ -124,13 +124,7 @@ impl Nemesis {
         let mut time = self.random_time();
         let conditions = match fault {
             Fault::Kill => vec![Condition::Killed(host)],
-            Fault::PowerOff => {
-                let clients = self
-                    .client_hosts()
-                    .flat_map(|client| [(host, client), (client, host)]);
-                let links = self.links(host).chain(clients).map(cut);
-                links.chain([Condition::Killed(host)]).collect()
-            }
+            Fault::PowerOff => vec![Condition::Killed(host), Condition::PoweredOff(host)],
             Fault::KillMany => self.some_nodes(host, 80).map(Condition::Killed).collect(),
             Fault::Restart => vec![Condition::Stopped(host)],
             Fault::PauseNode => vec![Condition::Paused(host)],

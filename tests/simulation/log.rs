@@ -2,7 +2,7 @@
 
 use std::{
     cell::{Cell, RefCell},
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     env,
     fmt::{self, Write as _},
     time::Duration,
@@ -17,8 +17,11 @@ use tracing_subscriber::{
 
 use crate::control::Host;
 
+pub(crate) const WRONG_RECEIVERS: &str = "warnings about a call that reached another node";
+
 /// Rare situations, and the text by which the log shows them.
-const LOGGED_SITUATIONS: [(&str, &str); 10] = [
+const LOGGED_SITUATIONS: [(&str, &str); 11] = [
+    (WRONG_RECEIVERS, "DNS may be out of date"),
     ("logs truncated", "truncates the log"),
     ("quorums lost", "lost the quorum"),
     ("leaderships transferred", "transferred leadership"),
@@ -37,14 +40,12 @@ const LOGGED_SITUATIONS: [(&str, &str); 10] = [
     ("steps of replacements", "replacing a node that lost"),
 ];
 
-/// The errors for which faults are a reason. Any other error in the log is a failure.
-const EXPECTED_ERRORS: [&str; 2] = ["lost the quorum", "clock differs from"];
-
 /// No simulated disk loses what it has synced.
 const FALSE_WARNING: &str = "that it had acknowledged";
 
 thread_local! {
     static PLACE: Cell<(Host, Duration)> = const { Cell::new((0, Duration::ZERO)) };
+    static EXPECTED_ERRORS: RefCell<BTreeSet<&'static str>> = RefCell::default();
     static FINDINGS: RefCell<Findings> = RefCell::default();
 }
 
@@ -60,7 +61,11 @@ pub(crate) fn start() {
     let filter: Targets = filter
         .parse()
         .expect("RUST_LOG is like `fencepost=debug,openraft=info`");
-    let subscriber = tracing_subscriber::registry().with(filter).with(NodeLog);
+    let judged = Targets::new().with_target("fencepost", Level::INFO);
+    let layers = Printer
+        .with_filter(filter)
+        .and_then(LogJudge.with_filter(judged));
+    let subscriber = tracing_subscriber::registry().with(layers);
     tracing::subscriber::set_global_default(subscriber).unwrap();
     for (situation, _) in LOGGED_SITUATIONS {
         count(situation, 0);
@@ -85,6 +90,15 @@ pub(crate) fn count(situation: &str, times: u64) {
     FINDINGS.with_borrow_mut(|all| *all.situations.entry(situation.into()).or_default() += times);
 }
 
+pub(crate) fn times(situation: &str) -> u64 {
+    FINDINGS.with_borrow(|all| all.situations[situation])
+}
+
+/// From now on, a fault explains errors with this text. Any other error in the log is a failure.
+pub(crate) fn expect_error(text: &'static str) {
+    EXPECTED_ERRORS.with_borrow_mut(|texts| texts.insert(text));
+}
+
 pub(crate) fn fail(failure: String) {
     note(format_args!("FAILURE: {failure}"));
     FINDINGS.with_borrow_mut(|findings| findings.failures.push(failure));
@@ -98,38 +112,48 @@ pub(crate) fn finish() -> Findings {
     FINDINGS.take()
 }
 
-struct NodeLog;
+struct Printer;
 
-impl<S: Subscriber> Layer<S> for NodeLog {
+impl<S: Subscriber> Layer<S> for Printer {
     fn on_event(&self, event: &Event<'_>, _: Context<'_, S>) {
-        let mut line = String::new();
-        event.record(&mut |field: &Field, value: &dyn fmt::Debug| {
-            match field.name() {
-                "message" => write!(line, "{value:?}"),
-                name => write!(line, " {name}={value:?}"),
-            }
-            .unwrap();
-        });
-        // The node compares its clock with the real hardware.
-        if line.contains("than its hardware") {
-            return;
+        let line = format_event(event);
+        // The node compares its simulated clock with the real hardware.
+        if !line.contains("than its hardware") {
+            note(format_args!("{:5} {line}", event.metadata().level()));
         }
+    }
+}
+
+struct LogJudge;
+
+impl<S: Subscriber> Layer<S> for LogJudge {
+    fn on_event(&self, event: &Event<'_>, _: Context<'_, S>) {
+        let line = format_event(event);
         for (situation, text) in LOGGED_SITUATIONS {
             if line.contains(text) {
                 count(situation, 1);
             }
         }
-        let (level, is_ours) = (
-            event.metadata().level(),
-            event.metadata().target().starts_with("fencepost"),
-        );
-        note(format_args!("{level:5} {line}"));
-        let is_expected = || EXPECTED_ERRORS.iter().any(|text| line.contains(text));
-        if is_ours
-            && (*level == Level::ERROR && !is_expected()
-                || *level == Level::WARN && line.contains(FALSE_WARNING))
-        {
+        let is_false_alarm = match *event.metadata().level() {
+            Level::ERROR => {
+                !EXPECTED_ERRORS.with_borrow(|all| all.iter().any(|it| line.contains(it)))
+            }
+            _ => line.contains(FALSE_WARNING),
+        };
+        if is_false_alarm {
             fail(format!("FALSE-ALARM: {line}"));
         }
     }
+}
+
+fn format_event(event: &Event<'_>) -> String {
+    let mut line = String::new();
+    event.record(&mut |field: &Field, value: &dyn fmt::Debug| {
+        match field.name() {
+            "message" => write!(line, "{value:?}"),
+            name => write!(line, " {name}={value:?}"),
+        }
+        .unwrap();
+    });
+    line
 }

@@ -24,6 +24,7 @@ mod script;
 mod search;
 mod summary;
 mod system;
+mod watches;
 mod world;
 
 #[global_allocator]

@@ -22,8 +22,9 @@ use crate::{
     log,
 };
 
-/// Linux's first timeout for a repetition. It doubles each time.
+/// Linux's first timeouts for a repetition. They double each time.
 const REPEAT_AFTER: Duration = Duration::from_millis(200);
+const REPEAT_SYN_AFTER: Duration = Duration::from_secs(1);
 
 pub(crate) struct Network {
     /// The stack has no `SO_REUSEADDR`, so each port stays bound. It refuses connections while no node holds it.
@@ -52,6 +53,7 @@ impl Network {
             .retx_threshold(u32::MAX)
             .recv_buf_cap(usize::MAX);
         let mut net = Net::with_config(config);
+        log::count("connections reset", 0);
         Self {
             hosts: hosts.map(|host| (host, net.add_host(ip(host)))).collect(),
             stack: net.enter(),
@@ -98,6 +100,14 @@ impl Network {
         for packet in sent {
             self.send(packet, now, conditions);
         }
+        for condition in conditions {
+            if let Condition::PoweredOff(host) = *condition {
+                self.flows.retain(|(from, _), _| from.ip() != ip(host));
+                for (local, peer) in connections(host) {
+                    self.stack.deliver(reset(peer, local));
+                }
+            }
+        }
         let mut arrived = Vec::new();
         self.flows.retain(|ends, flow| {
             flow.take_due(*ends, now, conditions, &mut arrived);
@@ -134,10 +144,7 @@ impl Network {
 
     /// Sometimes the other end learns of it only when it sends again.
     fn reset_connection(&mut self, host: Host) {
-        let sockets = turmoil_net::netstat(ip(host)).entries.into_iter();
-        let connections: Vec<_> = sockets
-            .filter_map(|it| Some((it.local, it.peer?)))
-            .collect();
+        let connections = connections(host);
         if connections.is_empty() {
             return;
         }
@@ -158,12 +165,19 @@ impl Flow {
         conditions: &[Condition],
         arrived: &mut Vec<Packet>,
     ) {
-        let Some((due, _)) = self.packets.front_mut().filter(|(due, _)| *due <= now) else {
+        let Some((due, first)) = self.packets.front_mut().filter(|(due, _)| *due <= now) else {
             return;
         };
         let link = (host_of(from.ip()), host_of(to.ip()));
-        if conditions.contains(&Condition::Cut(link.0, link.1)) {
-            self.backoff = (self.backoff * 2).max(REPEAT_AFTER);
+        if conditions.contains(&Condition::Cut(link.0, link.1))
+            || conditions.contains(&Condition::PoweredOff(link.1))
+        {
+            let first_backoff = if segment(first).flags.syn {
+                REPEAT_SYN_AFTER
+            } else {
+                REPEAT_AFTER
+            };
+            self.backoff = (self.backoff * 2).max(first_backoff);
             *due = now + self.backoff;
             return;
         }
@@ -189,6 +203,14 @@ impl Flow {
 /// Returns between half and one and a half times `usual`.
 pub(crate) fn vary(usual: Duration, rng: &mut Rng) -> Duration {
     usual * (50 + u32::from(rng.byte()) * 100 / 255) / 100
+}
+
+/// The local and the remote end of each.
+fn connections(host: Host) -> Vec<(SocketAddr, SocketAddr)> {
+    let sockets = turmoil_net::netstat(ip(host)).entries.into_iter();
+    sockets
+        .filter_map(|it| Some((it.local, it.peer?)))
+        .collect()
 }
 
 fn host_of(ip: IpAddr) -> Host {

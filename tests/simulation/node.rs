@@ -56,6 +56,7 @@ impl Node {
                 control.conditions().push(Condition::Killed(host));
             }
             Some(Ok(Err(error))) => log::fail(format!("a node has failed: {error}")),
+            _ if !self.shutdown.is_cancelled() => log::fail("a node has exited unasked".into()),
             _ => {}
         }
         true
@@ -82,8 +83,8 @@ fn settings(scenario: &Scenario, host: Host) -> Sources {
         ("peer-listen", address(host, PEER_PORT).to_string()),
         ("http-listen", address(host, HTTP_PORT).to_string()),
         ("peers", peers.collect::<Vec<_>>().join(",")),
-        // Below any limit of open files, which would otherwise matter.
-        ("max-connections", "256".to_owned()),
+        // Otherwise the real limit of open files would decide it.
+        ("max-connections", "128".to_owned()),
     ];
     flags.extend(
         scenario

@@ -9,16 +9,19 @@ use fencepost_testing::{
 use tokio::time::{sleep, timeout};
 
 use crate::{
-    faults::Nemesis,
+    faults::{Fault, Nemesis},
     judge, log,
     members::MemberChange,
     scenario::Scenario,
     script::{POLL_INTERVAL, Script, expect},
     search::Test,
+    watches,
 };
 
 /// The seeds of `cargo test`.
 const FIXED_SEEDS: Range<u64> = 0..40;
+
+const ALL_DISKS_LOST: &str = "members: all disks lost";
 
 const RANDOM: Test = Test {
     name: "random::no_seed_breaks_a_promise",
@@ -56,6 +59,7 @@ fn a_seed_gives_the_same_trace_in_two_processes() {
 }
 
 async fn run(mut script: Script) {
+    list_situations();
     let scenario = script.control.scenario.clone();
     let state = script.clients.state.clone();
     let tasks = script.clients.start(&script.holders);
@@ -67,7 +71,7 @@ async fn run(mut script: Script) {
         .await;
     }
     let formed = script.wait_for_cluster().await;
-    let watcher = script.clients.watch(formed);
+    let watches = tokio::spawn(watches::follow(script.clients.fork(), formed));
     let (nemesis, delay) = (new_nemesis(&mut script), script.rng.millis(0, 3_000));
     let member_change = tokio::spawn(async move {
         if let Some(change) = scenario.member_change {
@@ -98,10 +102,11 @@ async fn run(mut script: Script) {
     state
         .last_index
         .store(last_grant.unwrap_or(1), Ordering::Relaxed);
-    let watch = expect("the watcher gets the last grant", watcher).await;
+    let watches = expect("a watch gets the last grant", watches).await;
 
     let mut history = script.history(info);
-    history.watches.push(watch.unwrap());
+    history.watches = watches.unwrap();
+    watches::judge_lost_histories(&history);
     judge::apply_all_checks(&history);
     state
         .contradictions
@@ -118,6 +123,19 @@ async fn run(mut script: Script) {
     }
     if scenario.loses_all_disks && !log::has_failed() {
         lose_all_disks(&mut script).await;
+    }
+}
+
+/// SOMETIMES can miss only the situations that it knows.
+fn list_situations() {
+    let faults = Fault::ALL.map(|fault| format!("faults: {fault:?}"));
+    let changes = MemberChange::ALL.map(|change| format!("members: {change:?}"));
+    for situation in faults
+        .into_iter()
+        .chain(changes)
+        .chain([ALL_DISKS_LOST.into()])
+    {
+        log::count(&situation, 0);
     }
 }
 
@@ -144,7 +162,7 @@ async fn probe_with_lasting_faults(script: &mut Script) -> RunInfo {
 
 /// The tokens of the new cluster must be above those of the old one. Their logs have nothing in common.
 async fn lose_all_disks(script: &mut Script) {
-    log::count("members: all disks lost", 1);
+    log::count(ALL_DISKS_LOST, 1);
     let hosts = script.control.node_hosts();
     script.nemesis.exchange_disks(&hosts, Vec::new()).await;
     let info = script.probe().await;

@@ -13,6 +13,7 @@ use std::{
 };
 
 use fencepost_testing::{history::recorder::Recorder, rng::Rng};
+use rustix::time::{ClockId, clock_gettime};
 
 use crate::{
     control::{CLIENT_HOST, Control},
@@ -23,8 +24,11 @@ use crate::{
     world::World,
 };
 
-/// In real time. Simulated time stands still while a task is busy. A step takes microseconds, and the checks a second.
-const STEP_TIME_MAX: Duration = Duration::from_secs(20);
+/// Simulated time stands still while a task is busy. A step needs microseconds of CPU time, and the checks a second.
+const STEP_CPU_TIME_MAX: Duration = Duration::from_secs(10);
+
+/// A task that blocks needs no CPU time. The limit is generous, because neither does a process on a busy machine.
+const STEP_SECONDS_MAX: u32 = 300;
 
 pub(crate) struct Run<F> {
     pub(crate) seed: u64,
@@ -59,19 +63,26 @@ pub(crate) fn run<F: Future<Output = ()> + Send + 'static>(run: Run<F>) -> Repor
     thread
         .spawn(move || sender.send(simulate(run, &counted)))
         .unwrap();
+    let (mut step, mut cpu_time_at_step, mut seconds) = (0, cpu_time(), 0);
     loop {
-        let before = steps.load(Ordering::Relaxed);
-        match report.recv_timeout(STEP_TIME_MAX) {
+        match report.recv_timeout(Duration::from_secs(1)) {
             Ok(report) => return report,
             Err(RecvTimeoutError::Disconnected) => {
                 return Report::failed("the simulation has panicked");
             }
-            Err(RecvTimeoutError::Timeout) if steps.load(Ordering::Relaxed) == before => {
-                return Report::failed("BUSY: a task loops without waiting, or blocks its thread");
-            }
-            Err(RecvTimeoutError::Timeout) => {}
+            Err(RecvTimeoutError::Timeout) => seconds += 1,
+        }
+        let current = steps.load(Ordering::Relaxed);
+        if current != step {
+            (step, cpu_time_at_step, seconds) = (current, cpu_time(), 0);
+        } else if cpu_time() - cpu_time_at_step > STEP_CPU_TIME_MAX || seconds > STEP_SECONDS_MAX {
+            return Report::failed("BUSY: a task loops without waiting, or blocks its thread");
         }
     }
+}
+
+fn cpu_time() -> Duration {
+    clock_gettime(ClockId::ProcessCPUTime).try_into().unwrap()
 }
 
 fn simulate<F: Future<Output = ()> + Send + 'static>(run: Run<F>, steps: &AtomicU64) -> Report {

@@ -1,7 +1,7 @@
-//! Replaces the clocks and the random numbers of the C library, so that no dependency can reach the real ones.
+//! Replaces the clocks and the random numbers of the C library, for all dependencies at once.
 //!
 //! The linker prefers these functions to those of the C library. Other threads than the simulation's get the system's
-//! answers.
+//! answers, and so does code that calls the kernel itself, as `rustix` does.
 
 #![expect(unsafe_code, reason = "it defines functions of the C library")]
 

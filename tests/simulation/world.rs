@@ -109,10 +109,10 @@ impl World {
         let has = |condition: fn(Host) -> Condition| conditions.contains(&condition(host));
         let clock = &self.clocks[&host];
         let mut wall_at_boot = WALL_START + clock.wall_error - clock.uptime_at_start;
-        let mut sync_time = self.control.scenario.sync_time;
+        let mut sync_delay = Duration::ZERO;
         for condition in conditions {
             match *condition {
-                Condition::SlowDisk(slow, time) if slow == host => sync_time += time,
+                Condition::SlowDisk(slow, time) if slow == host => sync_delay += time,
                 Condition::WrongClock(wrong, seconds) if wrong == host => {
                     let shifted = wall_at_boot.as_secs().strict_add_signed(seconds.into());
                     wall_at_boot = Duration::new(shifted, wall_at_boot.subsec_nanos());
@@ -138,7 +138,9 @@ impl World {
             node.shutdown.cancel();
         }
         if !has(Condition::Paused) {
-            node.disk.work(vary(sync_time, &mut self.rng));
+            let usual = self.control.scenario.sync_time;
+            node.disk
+                .work(&mut || vary(usual, &mut self.rng), sync_delay);
             node.process.run_until(clock.monotonic(end));
         }
         self.nodes.insert(host, node);

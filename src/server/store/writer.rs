@@ -36,7 +36,7 @@
 
 mod commit;
 mod log;
-mod periodic;
+pub(super) mod periodic;
 
 use std::collections::VecDeque;
 use std::path::PathBuf;

@@ -3,18 +3,20 @@
 use std::time::{Duration, Instant};
 
 use fencepost_proto::v1::StatusResponse;
+use fencepost_server::simulation::SimulatedDisk;
 use fencepost_testing::library_locks::hold_lock;
 use tokio::time::{sleep, timeout};
 
 use super::{check, quiet};
 use crate::{
     control::{
-        Condition::{Killed, SlowDisk},
+        Condition::{Held, Killed, SlowDisk},
         PEER_PORT, address,
     },
+    log,
     members::MemberChange,
     scenario::Scenario,
-    script::expect,
+    script::{Script, expect},
 };
 
 #[test]
@@ -35,6 +37,7 @@ fn a_blank_node_replaces_its_member_after_30_seconds() {
         let took = lost_at.elapsed();
         assert!((30..35).contains(&took.as_secs()), "{took:?}");
         held.check().unwrap();
+        assert_eq!(log::times(log::WRONG_RECEIVERS), 0);
         script.verify().await;
     });
 }
@@ -65,23 +68,45 @@ fn a_leader_is_idle_while_a_new_learner_is_not_committed() {
     });
 }
 
+/// Returns the disk that it had.
+async fn renumber_node_3(script: &mut Script) -> Vec<SimulatedDisk> {
+    script.start().await;
+    let disks = script.nemesis.exchange_disks(&[3], Vec::new()).await;
+    let has_new_id = |all: &[StatusResponse]| all[0].header.as_ref().unwrap().node_id == 4;
+    expect(
+        "the blank node takes a new id",
+        script.wait_for(&[3], has_new_id),
+    )
+    .await;
+    disks
+}
+
 /// The second blank node finds only the first one, which already has a new id. An error in the log fails the run.
 #[test]
 fn a_blank_node_does_not_blame_the_settings_for_the_new_id_of_another_one() {
     check(quiet, |mut script| async move {
-        script.start().await;
-        let mut disks = script.nemesis.exchange_disks(&[3], Vec::new()).await;
-        let has_new_id = |all: &[StatusResponse]| all[0].header.as_ref().unwrap().node_id == 4;
-        expect(
-            "the first node takes a new id",
-            script.wait_for(&[3], has_new_id),
-        )
-        .await;
+        let mut disks = renumber_node_3(&mut script).await;
         let killed = script.control.impose([Killed(2)]);
         disks.extend(script.nemesis.exchange_disks(&[1], Vec::new()).await);
         sleep(Duration::from_secs(2)).await;
         drop(killed);
         script.nemesis.exchange_disks(&[3, 1], disks).await;
         script.verify().await;
+    });
+}
+
+/// Node 3 keeps its new id until it has heard that all others are blank, too.
+#[test]
+fn no_cluster_forms_while_a_blank_node_has_a_new_id() {
+    check(quiet, |mut script| async move {
+        renumber_node_3(&mut script).await;
+        let held = script.control.impose([Held(2, 3)]);
+        script.nemesis.exchange_disks(&[1, 2], Vec::new()).await;
+        sleep(Duration::from_secs(3)).await;
+        let founder = script.control.machines()[&1].disk.identity().unwrap();
+        assert_eq!(founder.binding(), None);
+        drop(held);
+        script.wait_for_cluster().await;
+        assert_eq!(script.status(3).await.header.unwrap().node_id, 3);
     });
 }

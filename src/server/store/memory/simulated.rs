@@ -5,10 +5,11 @@ use std::time::{Duration, Instant};
 
 use super::{MemoryDisk, MemoryStore, Write};
 use crate::clock;
-use crate::store::{Identity, InstanceId, RecoveredState, StoredVote, sync_timer::SyncTimer};
-
-/// A write that no caller waits for gets a sync after this time, as on a real disk.
-const HINT_DELAY: Duration = Duration::from_secs(1);
+use crate::store::{
+    AcknowledgedEntries, Identity, InstanceId, LogId, RecoveredState, Store as _, StoredVote,
+    sync_timer::SyncTimer,
+    writer::periodic::{TICK, periodic_sync_interval},
+};
 
 /// A data directory, which is empty at first. Clones share it.
 #[derive(Clone, Default)]
@@ -17,15 +18,22 @@ pub struct SimulatedDisk(Arc<Mutex<Option<Directory>>>);
 struct Directory {
     disk: MemoryDisk,
     running: Option<GroupCommit>,
-    synced_at: Instant,
+    periodic_sync_at: Instant,
+    /// A real disk saves these hints later than the entries around them, so a crash returns to these values.
+    committed: Option<LogId>,
+    acknowledged: AcknowledgedEntries,
 }
 
 /// The writes that were queued when the first of its syncs began.
 struct GroupCommit {
     writes: usize,
-    /// A vote needs a second one, for the watermark.
+    /// It has more than entries, so a real disk would flush sled.
+    is_flush: bool,
+    is_periodic: bool,
+    /// Votes and periodic syncs need a second one, for the watermark.
     syncs_left: u32,
-    sync_started: Instant,
+    /// The start of the current sync, and its duration without a delay.
+    sync: Option<(Instant, Duration)>,
 }
 
 impl SimulatedDisk {
@@ -45,22 +53,31 @@ impl SimulatedDisk {
         self.lock().as_ref()?.disk.lock().durable.state.vote
     }
 
-    /// Does the work of the storage thread up to now. A sync ends once it is `sync_time` old.
-    pub fn work(&self, sync_time: Duration) {
+    /// Does the work of the storage thread up to now. Each sync takes what `sync_time` returns at its start, plus the
+    /// current `delay`.
+    pub fn work(&self, sync_time: &mut dyn FnMut() -> Duration, delay: Duration) {
         if let Some(directory) = &mut *self.lock() {
-            directory.work(sync_time, clock::now());
+            directory.work(sync_time, delay, clock::now());
         }
     }
 
     /// Loses the writes that are not synced, except for the first ones: `kept` gets their number and says how many.
     /// Returns how many are lost.
     pub fn cut_power(&self, kept: impl FnOnce(usize) -> usize) -> usize {
-        let Some(Directory { disk, .. }) = &*self.lock() else {
+        let Some(Directory {
+            disk,
+            committed,
+            acknowledged,
+            ..
+        }) = &*self.lock()
+        else {
             return 0;
         };
         let pending = disk.lock().pending.len();
         let kept = kept(pending).min(pending);
         disk.cut_power(kept);
+        let durable = &mut disk.lock().durable.state;
+        (durable.committed, durable.acknowledged) = (*committed, acknowledged.clone());
         pending - kept
     }
 
@@ -74,7 +91,9 @@ impl SimulatedDisk {
         *directory = Some(Directory {
             disk,
             running: None,
-            synced_at: clock::now(),
+            periodic_sync_at: clock::now(),
+            committed: opened.0.committed(),
+            acknowledged: opened.0.acknowledged(),
         });
         opened
     }
@@ -93,41 +112,59 @@ impl SimulatedDisk {
 }
 
 impl Directory {
-    fn work(&mut self, sync_time: Duration, now: Instant) {
+    fn work(&mut self, sync_time: &mut dyn FnMut() -> Duration, delay: Duration, now: Instant) {
         while let Some(mut commit) = self.running.take().or_else(|| self.begin_commit(now)) {
-            let age = now - commit.sync_started;
-            if age < sync_time {
+            let (started, duration) = *commit.sync.get_or_insert_with(|| (now, sync_time()));
+            if now < started + duration + delay {
                 self.running = Some(commit);
                 return;
             }
-            self.disk.lock().timer.on_synced(age, now);
-            (commit.syncs_left, commit.sync_started) = (commit.syncs_left - 1, now);
-            if commit.syncs_left > 0 {
-                self.running = Some(commit);
-            } else {
-                self.synced_at = now;
-                MemoryDisk::complete_writes(self.disk.lock(), commit.writes);
+            self.disk.lock().timer.on_synced(now - started, now);
+            (commit.syncs_left, commit.sync) = (commit.syncs_left - 1, None);
+            match commit.syncs_left {
+                0 => self.complete(&commit, now),
+                _ => self.running = Some(commit),
             }
         }
     }
 
     fn begin_commit(&self, now: Instant) -> Option<GroupCommit> {
         let disk = self.disk.lock();
-        let are_hints_due = now >= self.synced_at + HINT_DELAY;
-        let pending = || disk.pending.iter();
-        if !pending().any(|(_, waiting)| waiting.is_some() || are_hints_due) {
+        let interval = periodic_sync_interval(disk.timer.times(now).usual);
+        let is_periodic = now >= self.periodic_sync_at + interval.max(TICK)
+            && (!disk.pending.is_empty() || disk.durable.state.committed != self.committed);
+        let awaited = || {
+            disk.pending
+                .iter()
+                .filter_map(|(write, done)| done.as_ref().and(Some(write)))
+        };
+        if !is_periodic && awaited().next().is_none() {
             disk.timer.on_idle();
             return None;
         }
         disk.timer.on_busy(now);
-        if pending().any(|(write, _)| matches!(write, Write::Truncate(_))) {
+        if awaited().any(|write| matches!(write, Write::Truncate(_))) {
             tracing::info!("the simulated disk truncates the log");
         }
-        let has_vote = pending().any(|(write, _)| matches!(write, Write::Vote(_)));
+        let has_vote = awaited().any(|write| matches!(write, Write::Vote(_)));
         Some(GroupCommit {
             writes: disk.pending.len(),
-            syncs_left: 1 + u32::from(has_vote),
-            sync_started: now,
+            is_flush: awaited().any(|write| !matches!(write, Write::Append(_))),
+            is_periodic,
+            syncs_left: 1 + u32::from(has_vote || is_periodic),
+            sync: None,
         })
+    }
+
+    fn complete(&mut self, commit: &GroupCommit, now: Instant) {
+        MemoryDisk::complete_writes(self.disk.lock(), commit.writes);
+        let durable = &self.disk.lock().durable.state;
+        if commit.is_flush || commit.is_periodic {
+            self.committed = durable.committed;
+        }
+        if commit.is_periodic {
+            self.acknowledged = durable.acknowledged.clone();
+            self.periodic_sync_at = now;
+        }
     }
 }

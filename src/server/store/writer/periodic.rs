@@ -13,12 +13,16 @@ use crate::store::error::StoreError;
 use crate::store::{files, trees};
 
 /// The time between two checks of the free disk space, and usually between two periodic syncs.
-const TICK: Duration = Duration::from_secs(1);
+pub(in crate::store) const TICK: Duration = Duration::from_secs(1);
 
 /// The periodic syncs of sled and the watermark are at least this many sync times apart, up to [`SYNC_INTERVAL_MAX`].
 /// Otherwise they would leave a slow disk no time for new entries.
 const SYNC_INTERVAL_SYNCS: u32 = 20;
 const SYNC_INTERVAL_MAX: Duration = Duration::from_secs(10);
+
+pub(in crate::store) fn periodic_sync_interval(usual_sync: Duration) -> Duration {
+    (usual_sync * SYNC_INTERVAL_SYNCS).min(SYNC_INTERVAL_MAX)
+}
 
 impl Writer {
     /// Zero if a tick is due.
@@ -29,8 +33,7 @@ impl Writer {
     }
 
     pub(super) fn is_periodic_sync_due(&self) -> bool {
-        let sync = self.shared.sync_timer.times(now()).usual;
-        let interval = (sync * SYNC_INTERVAL_SYNCS).min(SYNC_INTERVAL_MAX);
+        let interval = periodic_sync_interval(self.shared.sync_timer.times(now()).usual);
         self.last_periodic_sync
             .is_none_or(|last| elapsed_since(last) >= interval)
     }
