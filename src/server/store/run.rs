@@ -65,6 +65,8 @@ pub(super) fn parse_key(key: &[u8]) -> Option<(u64, u16)> {
     let (first, part) = key.split_first_chunk::<8>()?;
     let part = match part {
         [] => 0,
+        // The first record has only one key: that without a part number.
+        [0, 0] => return None,
         [high, low] => u16::from_be_bytes([*high, *low]),
         _ => return None,
     };
@@ -253,7 +255,7 @@ impl Unpacker {
         }
         let run = Run {
             first,
-            last: first,
+            last: last_index(first, 1)?,
             parts,
         };
         let entry = LogEntry {
@@ -315,12 +317,21 @@ fn entry_head(first: u64, body: &mut Bytes) -> Result<(u64, usize), String> {
     Ok((term, usize::try_from(length).unwrap_or(usize::MAX)))
 }
 
+/// Returns the index of the last of `count` entries. The store computes the index after it, so that must exist too.
+fn last_index(first: u64, count: u16) -> Result<u64, String> {
+    match first.checked_add(count.into()) {
+        Some(next) if count > 0 => Ok(next - 1),
+        _ => Err(format!("the run at entry {first} claims {count} entries")),
+    }
+}
+
 fn decode_run(first: u64, mut body: Bytes) -> Result<(Run, Vec<LogEntry>), String> {
     let count = body.try_get_u16_le().map_err(|_| truncated(first))?;
-    let last = u64::from(count)
-        .checked_sub(1)
-        .and_then(|more| first.checked_add(more));
-    let last = last.ok_or_else(|| format!("the run at entry {first} claims {count} entries"))?;
+    let last = last_index(first, count)?;
+    // The count must not decide alone how much memory is allocated.
+    if usize::from(count) > body.len() / ENTRY_HEAD {
+        return Err(truncated(first));
+    }
     let mut entries = Vec::with_capacity(usize::from(count));
     for index in first..=last {
         let (term, length) = entry_head(first, &mut body)?;
@@ -490,6 +501,27 @@ mod tests {
                     "record {record} of a split entry is missing"
                 );
             }
+        }
+    }
+
+    #[test]
+    fn a_first_record_with_a_part_number_in_its_key_is_refused() {
+        let (_, mut records) = pack_all(&[entry(7, 1)], RECORD_BYTES_MAX);
+        let (key, value) = &mut records[0];
+        key.extend([0, 0]);
+        *value = seal(key, value.clone());
+        assert_eq!(
+            unpack(&records),
+            Err("a record has a key of 10 bytes".to_owned())
+        );
+    }
+
+    #[test]
+    fn an_entry_without_a_next_index_is_refused() {
+        for bytes in [1, 9_000] {
+            let read = |index| unpack(&pack_all(&[entry(index, bytes)], RECORD_BYTES_MAX).1);
+            assert!(read(u64::MAX - 1).is_ok(), "{bytes}");
+            assert!(read(u64::MAX).is_err(), "{bytes}");
         }
     }
 
