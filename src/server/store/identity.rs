@@ -76,6 +76,13 @@ pub struct Founder {
     pub address: String,
 }
 
+impl Founder {
+    /// The address ends a line of the file, so it must contain no control character.
+    fn can_be_stored(&self) -> bool {
+        !self.address.contains(char::is_control)
+    }
+}
+
 /// Why a node could not be bound to a cluster.
 #[derive(Debug, Error)]
 pub enum BindingError {
@@ -152,7 +159,7 @@ impl Identity {
         })
     }
 
-    /// Parses the file. Returns `None` unless the content is exactly as [`Self::encode`] writes it.
+    /// Parses the file. Returns `None` if it is damaged or has an unknown format.
     pub(super) fn decode(text: &str) -> Option<Self> {
         let mut lines = Self::verify(text)?.lines();
         if lines.next()? != HEAD {
@@ -206,11 +213,12 @@ impl ClusterBinding {
             let mut words = line.strip_prefix("founder ")?.splitn(3, ' ');
             let node_id = words.next()?.parse().ok()?;
             let instance = words.next()?.parse().ok()?;
-            Some(Founder {
+            let founder = Founder {
                 node_id,
                 instance,
                 address: words.next()?.to_owned(),
-            })
+            };
+            founder.can_be_stored().then_some(founder)
         });
         Some(Self {
             cluster,
@@ -223,7 +231,7 @@ impl ClusterBinding {
     /// Checks whether a node bound to `current` may be bound to `requested`. Returns `true` if nothing
     /// changes.
     pub(super) fn check(current: Option<&Self>, requested: &Self) -> Result<bool, BindingError> {
-        let broken = |founder: &&Founder| founder.address.contains(char::is_control);
+        let broken = |founder: &&Founder| !founder.can_be_stored();
         if let Some(Founder { node_id, .. }) = requested.founders.iter().find(broken) {
             return Err(BindingError::BadAddress { node_id: *node_id });
         }
@@ -336,6 +344,17 @@ mod tests {
                     assert_eq!(read, identity, "bit {bit}");
                 }
             }
+        }
+    }
+
+    #[test]
+    fn an_address_with_a_control_character_is_not_read() {
+        for end in ["\r\r", "\t"] {
+            let mut identity = founder();
+            if let IdentityState::Ready(binding) = &mut identity.state {
+                binding.founders[0].address.push_str(end);
+            }
+            assert_eq!(Identity::decode(&identity.encode()), None, "{end:?}");
         }
     }
 
