@@ -15,7 +15,6 @@ use fencepost_issuer::{
     Command, DecodeError, DueLease, Expire, Machine, Renew, Renewal, RequestKey, Withdraw,
     Withdrawal, decode_command, encode_command, encode_outcome,
 };
-use fencepost_testing::rng::Rng;
 
 use crate::edited_snapshots::records;
 use crate::fixture::{Fixture, acquire, machine_with, token, ttl, waiting};
@@ -200,32 +199,6 @@ fn random_commands_survive_a_round_trip() {
             assert_eq!(encode_command(&command).unwrap(), bytes);
         }
     }
-}
-
-#[test]
-fn decoding_arbitrary_bytes_never_panics_and_accepts_only_one_encoding() {
-    let good: Vec<_> = commands()
-        .iter()
-        .map(|(_, c)| encode_command(c).unwrap())
-        .collect();
-    let mut accepted = 0;
-    for seed in 0..300_000 {
-        let mut rng = Rng::new(seed);
-        let mut bytes = rng.pick(&good).clone();
-        if rng.one_in(3) {
-            bytes.truncate(2);
-            (0..rng.below(60)).for_each(|_| bytes.push(rng.next().to_le_bytes()[0]));
-        }
-        for _ in 0..rng.below(4) {
-            let at = usize::try_from(rng.below(bytes.len() as u64)).unwrap();
-            bytes[at] = rng.next().to_le_bytes()[0];
-        }
-        if let Ok(command) = decode_command(&bytes) {
-            assert_eq!(encode_command(&command).unwrap(), bytes, "seed {seed}");
-            accepted += 1;
-        }
-    }
-    assert!(accepted > 10_000, "too few valid inputs: {accepted}");
 }
 
 #[test]

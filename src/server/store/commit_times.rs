@@ -82,7 +82,12 @@ fn since_boot() -> Duration {
 
 /// Encodes checksum, clock, number of times, and for each time its index and nanoseconds since
 /// boot.
-fn encode(times: &CommitTimes, clock: &[u8], clock_now: Duration, now: Instant) -> Vec<u8> {
+pub(super) fn encode(
+    times: &CommitTimes,
+    clock: &[u8],
+    clock_now: Duration,
+    now: Instant,
+) -> Vec<u8> {
     let mut content = vec![0; CHECKSUM_BYTES];
     content.put_slice(MAGIC);
     content.put_slice(clock);
@@ -99,7 +104,12 @@ fn encode(times: &CommitTimes, clock: &[u8], clock_now: Duration, now: Instant) 
 
 /// Returns `None` if any byte is invalid or any time is in the future. Bytes after the times are
 /// leftovers of longer content.
-fn decode(content: &[u8], clock: &[u8], clock_now: Duration, now: Instant) -> Option<CommitTimes> {
+pub(super) fn decode(
+    content: &[u8],
+    clock: &[u8],
+    clock_now: Duration,
+    now: Instant,
+) -> Option<CommitTimes> {
     let (checksum, body) = content.split_first_chunk::<CHECKSUM_BYTES>()?;
     let mut rest = body.strip_prefix(MAGIC)?.strip_prefix(clock)?;
     let count = usize::try_from(rest.try_get_u64_le().ok()?).ok()?;
