@@ -1,8 +1,9 @@
 //! The guard register, and the effect of a restore on its marks.
 
+use fencepost_core::limits::FLOOR_MAX;
 use fencepost_issuer::{AdmitCheck, AdmitOutcome, Machine, SnapshotError};
 
-use crate::edited_snapshots::restored_to;
+use crate::edited_snapshots::{restored_to, with_token_floor};
 use crate::fixture::{Fixture, acquire, machine_with, resource, token};
 
 #[test]
@@ -115,11 +116,27 @@ fn a_snapshot_whose_marks_exceed_all_later_tokens_is_rejected() {
     let mut restored = restored_to(fixture.machine(), 5_000_000);
     Machine::read_snapshot(&restored[..]).unwrap();
     // The tokens keep their old floor.
-    restored = crate::edited_snapshots::with_token_floor(&restored, 0);
+    restored = with_token_floor(&restored, 0);
     assert!(matches!(
         Machine::read_snapshot(&restored[..]),
         Err(SnapshotError::Inconsistent { .. })
     ));
+}
+
+#[test]
+fn a_snapshot_with_a_floor_above_the_limit_is_rejected() {
+    let mut fixture = Fixture::new();
+    fixture.grant(acquire("printer", "anna", "a"));
+    let highest = restored_to(fixture.machine(), FLOOR_MAX);
+    Machine::read_snapshot(&highest[..]).unwrap();
+    for snapshot in [
+        with_token_floor(&highest, FLOOR_MAX + 1),
+        restored_to(fixture.machine(), FLOOR_MAX + 1),
+        restored_to(fixture.machine(), u64::MAX),
+    ] {
+        let read = Machine::read_snapshot(&snapshot[..]);
+        assert!(matches!(read, Err(SnapshotError::Inconsistent { .. })));
+    }
 }
 
 #[test]

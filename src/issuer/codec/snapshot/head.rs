@@ -1,7 +1,7 @@
 //! The head of a snapshot: format, limits, counters, and the number of records that follow.
 
 use fencepost_core::grant::ClusterId;
-use fencepost_core::limits::{NODE_IDS_MAX, TOKEN_VALUE_MAX};
+use fencepost_core::limits::{FLOOR_MAX, NODE_IDS_MAX, TOKEN_VALUE_MAX};
 use fencepost_core::resource::IssuerName;
 
 use crate::codec::DecodeError;
@@ -124,7 +124,9 @@ fn read_counts(reader: &mut Reader<'_>, format: Format) -> Result<Counts, Decode
 
 fn fits(machine: &Machine, counts: &Counts) -> bool {
     let bounds = machine.bounds;
+    let floors = [machine.floor, machine.raised_above, machine.marks.floor()];
     machine.last_token <= TOKEN_VALUE_MAX
+        && floors.iter().all(|floor| *floor <= FLOOR_MAX)
         // With a higher floor the register would refuse all future tokens.
         && machine.marks.floor() <= machine.token_lower_bound()
         && machine.raised_above <= machine.token_lower_bound()
