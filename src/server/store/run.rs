@@ -199,8 +199,18 @@ fn seal(key: &[u8], mut value: Vec<u8>) -> Vec<u8> {
 /// Decodes records in key order into runs and their entries.
 #[derive(Debug, Default)]
 pub(super) struct Unpacker {
-    /// An incomplete split entry: its run, entry, payload so far and full length.
-    open: Option<(Run, LogEntry, Vec<u8>, usize)>,
+    open: Option<PartialEntry>,
+}
+
+/// A split entry whose last part has not been read yet.
+#[derive(Debug)]
+struct PartialEntry {
+    run: Run,
+    term: u64,
+    payload: Vec<u8>,
+    /// Length of the complete payload.
+    length: usize,
+    next_part: u16,
 }
 
 impl Unpacker {
@@ -236,7 +246,7 @@ impl Unpacker {
 
     pub(super) fn finish(&self) -> Result<(), String> {
         match &self.open {
-            Some((run, ..)) => Err(format!("entry {} lacks its last parts", run.first)),
+            Some(open) => Err(format!("entry {} lacks its last parts", open.run.first)),
             None => Ok(()),
         }
     }
@@ -258,12 +268,13 @@ impl Unpacker {
             last: last_index(first, 1)?,
             parts,
         };
-        let entry = LogEntry {
-            index: first,
+        self.open = Some(PartialEntry {
+            run,
             term,
-            payload: Bytes::new(),
-        };
-        self.open = Some((run, entry, body.to_vec(), length));
+            payload: body.to_vec(),
+            length,
+            next_part: 1,
+        });
         Ok(None)
     }
 
@@ -273,28 +284,31 @@ impl Unpacker {
         part: u16,
         body: &[u8],
     ) -> Result<Option<(Run, Vec<LogEntry>)>, String> {
-        let Some((run, mut entry, mut bytes, length)) = self.open.take() else {
+        let Some(mut open) = self.open.take() else {
             return Err(truncated(first));
         };
-        let filled = bytes
-            .len()
-            .saturating_sub(RECORD_BYTES_MAX - RUN_HEAD - ENTRY_HEAD);
-        let expected = filled / (RECORD_BYTES_MAX - RECORD_HEAD) + 1;
-        if run.first != first || usize::from(part) != expected {
-            return Err(format!("entry {} lacks part {expected}", run.first));
+        let run = open.run;
+        if run.first != first || part != open.next_part {
+            return Err(format!("entry {} lacks part {}", run.first, open.next_part));
         }
-        bytes.extend_from_slice(body);
+        open.payload.extend_from_slice(body);
         if part < run.parts {
-            self.open = Some((run, entry, bytes, length));
+            open.next_part += 1;
+            self.open = Some(open);
             return Ok(None);
         }
-        if bytes.len() != length {
+        if open.payload.len() != open.length {
             return Err(format!(
-                "entry {first} has {} bytes instead of {length}",
-                bytes.len()
+                "entry {first} has {} bytes instead of {}",
+                open.payload.len(),
+                open.length
             ));
         }
-        entry.payload = bytes.into();
+        let entry = LogEntry {
+            index: first,
+            term: open.term,
+            payload: open.payload.into(),
+        };
         Ok(Some((run, vec![entry])))
     }
 }
@@ -513,6 +527,20 @@ mod tests {
         assert_eq!(
             unpack(&records),
             Err("a record has a key of 10 bytes".to_owned())
+        );
+    }
+
+    #[test]
+    fn a_missing_part_is_detected_although_another_record_has_its_bytes() {
+        let (_, mut records) = pack_all(&[entry(7, 9_000)], RECORD_BYTES_MAX);
+        let (_, missing) = records.remove(1);
+        let (key, value) = &mut records[0];
+        value.extend(&missing[RECORD_HEAD..]);
+        let crc = checksum(key, value);
+        value[1..RECORD_HEAD].copy_from_slice(&crc.to_le_bytes());
+        assert_eq!(
+            unpack(&records),
+            Err("entry 7 lacks part 1 (key 7.2)".to_owned())
         );
     }
 
