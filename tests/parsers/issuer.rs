@@ -23,12 +23,7 @@ pub(crate) const COMMAND: Parser = Parser {
 pub(crate) const SNAPSHOT: Parser = Parser {
     name: "snapshot",
     check: check_snapshot,
-    samples: || {
-        golden("snapshot of ")
-            .iter()
-            .map(|bytes| xor_digest(bytes))
-            .collect()
-    },
+    samples: snapshots,
 };
 
 /// The buffers of the reader, of which one grows to the longest record.
@@ -64,17 +59,30 @@ fn commands() -> Vec<Vec<u8>> {
     samples
 }
 
+/// A mutated snapshot may stop the commands, but a valid one must not.
+fn snapshots() -> Vec<Vec<u8>> {
+    let samples = golden("snapshot of ");
+    for sample in &samples {
+        assert!(apply_commands(Machine::read_snapshot(&sample[..]).unwrap()).is_some());
+    }
+    samples.iter().map(|bytes| xor_digest(bytes)).collect()
+}
+
 fn check_command(input: &[u8]) -> bool {
-    static STATE: LazyLock<Vec<u8>> =
-        LazyLock::new(|| golden("snapshot of format 4 with marks").remove(0));
+    static STATES: LazyLock<[Vec<u8>; 2]> = LazyLock::new(|| {
+        ["with marks", "of an empty state"]
+            .map(|name| golden(&format!("snapshot of format 4 {name}")).remove(0))
+    });
     let Ok(command) = within(limit(4, input), || decode_command(input)) else {
         return false;
     };
     assert_eq!(encode_command(&command).unwrap(), input);
-    let mut machine = Machine::read_snapshot(&STATE[..]).unwrap();
-    let at = next_entry(&machine).unwrap();
-    machine.apply(at, &command).unwrap();
-    check_state_survives_a_snapshot(&machine);
+    for state in &*STATES {
+        let mut machine = Machine::read_snapshot(&state[..]).unwrap();
+        let at = next_entry(&machine).unwrap();
+        machine.apply(at, &command).unwrap();
+        check_state_survives_a_snapshot(&machine);
+    }
     true
 }
 
@@ -89,7 +97,9 @@ fn check_snapshot(input: &[u8]) -> bool {
     if bytes[SNAPSHOT_FORMAT_AT] == encoded[SNAPSHOT_FORMAT_AT] {
         assert_eq!(encoded, bytes);
     }
-    apply_commands(machine);
+    if let Some(replica) = apply_commands(machine) {
+        check_state_survives_a_snapshot(replica.machine());
+    }
     true
 }
 
@@ -120,7 +130,7 @@ fn next_entry(machine: &Machine) -> Option<LogId> {
 
 /// Applies commands of every kind to an installed snapshot, and ends its grants. A violated invariant may stop this, as
 /// it stops a node.
-fn apply_commands(machine: Machine) -> Option<()> {
+fn apply_commands(machine: Machine) -> Option<Replica> {
     static COMMANDS: LazyLock<Vec<Command>> = LazyLock::new(|| {
         let samples = golden("command ");
         samples
@@ -179,5 +189,5 @@ fn apply_commands(machine: Machine) -> Option<()> {
             }),
         )?;
     }
-    Some(())
+    Some(replica)
 }

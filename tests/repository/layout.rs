@@ -119,6 +119,22 @@ fn stem(path: &str) -> &str {
     path.rsplit('/').next().unwrap_or_default()
 }
 
+/// `cargo install --git` asks for the name of a package if several have binaries.
+fn other_binaries(tree: &Tree) -> Vec<String> {
+    let manifests = tree.files_in(&[""], "/Cargo.toml");
+    let with_binary = manifests.filter(|file| file.text.contains("[[bin]]"));
+    with_binary
+        .map(|file| format!("{}: make its binary an example", file.path))
+        .collect()
+}
+
+#[test]
+fn only_the_root_package_has_a_binary() {
+    assert_none(&other_binaries(&Tree::read()));
+    let tree = Tree::from_files(&[("Cargo.toml", "[[bin]]"), ("a/Cargo.toml", "[[bin]]")]);
+    assert_one(&other_binaries(&tree), &["a/Cargo.toml"]);
+}
+
 #[test]
 fn restricted_code_is_only_in_allowed_files() {
     assert_none(&misplaced_code(&Tree::read()));
