@@ -59,7 +59,7 @@ impl Clients {
             );
             tasks.spawn_on(run, process);
         }
-        let (has_guards, has_readers) = (self.rng.percent(40), self.rng.percent(70));
+        let (has_guards, has_readers) = (self.rng.percent(40), self.rng.percent(85));
         for host in self.control.node_hosts() {
             let (id, state) = (u32::from(host), self.state.clone());
             if has_guards {

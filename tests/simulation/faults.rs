@@ -1,11 +1,14 @@
-//! Random faults. They begin at random times, and so overlap.
+//! Random faults. They begin at random times, and mostly overlap.
 
 use std::{sync::Arc, time::Duration};
 
 use fencepost::Client;
 use fencepost_testing::rng::Rng;
-use futures_util::future::join_all;
-use tokio::{task::JoinSet, time::sleep};
+use futures_util::{FutureExt as _, future::join_all};
+use tokio::{
+    task::JoinSet,
+    time::{sleep, timeout},
+};
 
 use crate::{
     control::{CLIENT_HOST, Condition, Control, Host},
@@ -23,6 +26,8 @@ pub(crate) enum Fault {
     PauseHolder,
     /// Each direction of each link of one node is held for its own time.
     HoldNode,
+    /// The same for the links between a holder and the nodes.
+    HoldHolder,
     HoldLinks,
     HoldConnections,
     Partition,
@@ -35,7 +40,7 @@ pub(crate) enum Fault {
 }
 
 impl Fault {
-    pub(crate) const ALL: [Self; 16] = [
+    pub(crate) const ALL: [Self; 17] = [
         Self::Kill,
         Self::PowerOff,
         Self::KillMany,
@@ -43,6 +48,7 @@ impl Fault {
         Self::PauseNode,
         Self::PauseHolder,
         Self::HoldNode,
+        Self::HoldHolder,
         Self::HoldLinks,
         Self::HoldConnections,
         Self::Partition,
@@ -79,6 +85,9 @@ impl Nemesis {
                 ..self.clone()
             };
             running.spawn(nemesis.inject(fault));
+            if scenario.is_focused {
+                running.join_next().await;
+            }
         }
     }
 
@@ -110,12 +119,18 @@ impl Nemesis {
         conditions
     }
 
-    /// Half of the time the leader.
+    /// Mostly the leader.
     pub(crate) fn victim(&mut self) -> Host {
         let any = *self.rng.pick(&self.control.node_hosts());
         self.control
             .leader()
-            .filter(|_| self.rng.percent(50))
+            .filter(|_| {
+                self.rng.percent(if self.control.scenario.is_focused {
+                    90
+                } else {
+                    50
+                })
+            })
             .unwrap_or(any)
     }
 
@@ -131,7 +146,13 @@ impl Nemesis {
             Fault::PauseHolder => vec![Condition::Paused(
                 *self.rng.pick(&self.control.holder_hosts()),
             )],
-            Fault::HoldNode => return self.hold_node(host).await,
+            Fault::HoldNode => return self.hold_host(host, self.links(host).collect()).await,
+            Fault::HoldHolder => {
+                let holder = *self.rng.pick(&self.control.holder_hosts());
+                let nodes = self.control.node_hosts().into_iter();
+                let links = nodes.flat_map(|node| [(holder, node), (node, holder)]);
+                return self.hold_host(holder, links.collect()).await;
+            }
             Fault::HoldLinks => {
                 let mut links = self.all_links();
                 links.retain(|_| self.rng.percent(40));
@@ -181,22 +202,36 @@ impl Nemesis {
     }
 
     /// Mostly, one direction is held and released before the other. Independent times would seldom agree on that.
-    async fn hold_node(&mut self, host: Host) {
-        let (lag, is_sending_late) = (self.rng.millis(0, 400), self.rng.percent(70));
+    async fn hold_host(&mut self, host: Host, links: Vec<(Host, Host)>) {
+        let (lag, is_sending_late) = (self.rng.millis(0, 700), self.rng.percent(80));
         let delay = |from| lag * u32::from((from == host) == is_sending_late);
-        self.hold(self.links(host).collect(), delay).await;
+        self.hold(links, delay).await;
     }
 
     /// The holds begin one after the other, and end one after the other. `delay` postpones those of a sender.
     async fn hold(&mut self, links: Vec<(Host, Host)>, delay: impl Fn(Host) -> Duration) {
-        let (common, spread) = (self.rng.millis(300, 2_500), *self.rng.pick(&[20, 100, 300]));
+        let (control, leader) = (&self.control, self.control.leader());
+        let (limit, after_election) = (self.rng.millis(1_500, 3_000), self.rng.millis(0, 1_200));
+        let (short, spread) = (
+            self.rng.percent(20).then(|| self.rng.millis(0, 500)),
+            *self.rng.pick(&[20, 100, 300]),
+        );
+        // Old bytes are most dangerous soon after an election, before pings have closed their connections.
+        let election = async {
+            while control.leader() == leader {
+                sleep(Duration::from_millis(20)).await;
+            }
+            sleep(after_election).await;
+        };
+        let end = timeout(short.unwrap_or(limit), election).map(drop).shared();
         let holds = links.into_iter().map(|(from, to)| {
             let (start, more) = (self.rng.millis(0, spread), self.rng.millis(0, spread));
-            let (control, delay) = (&self.control, delay(from));
+            let (delay, end) = (delay(from), end.clone());
             async move {
                 sleep(delay + start).await;
                 let _imposed = control.impose([Condition::Held(from, to)]);
-                sleep(common + more - start).await;
+                end.await;
+                sleep(delay + more).await;
             }
         });
         join_all(holds).await;

@@ -55,6 +55,9 @@ impl Node {
                 log::note(error);
                 control.conditions().push(Condition::Killed(host));
             }
+            Some(Ok(Err(error))) if error.to_string().contains("had acknowledged") => {
+                log::fail(format!("DURABLE: {error}"))
+            }
             Some(Ok(Err(error))) => log::fail(format!("a node has failed: {error}")),
             _ if !self.shutdown.is_cancelled() => log::fail("a node has exited unasked".into()),
             _ => {}

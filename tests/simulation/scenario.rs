@@ -27,6 +27,8 @@ pub(crate) struct Scenario {
     pub(crate) holders: u8,
     /// With all kinds of faults in every run, the strong ones would hide the others.
     pub(crate) faults: Vec<Fault>,
+    /// One kind of fault hits the leader again and again, without overlapping.
+    pub(crate) is_focused: bool,
     /// The longest time from the start of a fault to the start of the next one.
     pub(crate) fault_interval: Duration,
     pub(crate) fault_time: Duration,
@@ -42,16 +44,20 @@ pub(crate) struct Scenario {
 impl Scenario {
     pub(crate) fn new(seed: u64) -> Self {
         let rng = &mut Rng::new(seed).fork(0);
-        let (mut faults, share) = (Fault::ALL.to_vec(), *rng.pick(&[15, 30, 60]));
-        let certain = *rng.pick(&faults);
-        faults.retain(|fault| *fault == certain || rng.percent(share));
-        let member_change = rng.percent(40).then(|| *rng.pick(&MemberChange::ALL));
+        let is_focused = rng.percent(25);
+        let faults = match is_focused {
+            // Late messages have the most orders to try.
+            true if rng.percent(60) => vec![Fault::HoldNode],
+            true => vec![*rng.pick(&Fault::ALL)],
+            false => random_faults(rng),
+        };
+        let member_change = (!is_focused && rng.percent(50)).then(|| *rng.pick(&MemberChange::ALL));
         let is_distant = rng.percent(15);
         let mut flags = random_flags(is_distant, rng);
         if member_change.is_some() && rng.percent(70) {
             flags.push(("auto-replace", "true"));
         }
-        let fault_stretch = if rng.percent(4) { 6 } else { 1 };
+        let fault_stretch = if !is_focused && rng.percent(5) { 6 } else { 1 };
         let can_form_again = member_change.is_none() && !faults.contains(&Fault::ClockStep);
         Self {
             nodes: *rng.pick(&[3, 3, 5]),
@@ -76,8 +82,9 @@ impl Scenario {
             clients: *rng.pick(&[2, 3, 4, 6]),
             holders: *rng.pick(&[1, 1, 2]),
             faults,
-            fault_interval: rng.millis(300, 3_000) * fault_stretch,
-            fault_time: rng.millis(3_000, 8_000) * fault_stretch,
+            is_focused,
+            fault_interval: rng.millis(300, if is_focused { 1_000 } else { 3_000 }) * fault_stretch,
+            fault_time: rng.millis(3_000, 8_000) * if is_focused { 2 } else { fault_stretch },
             fault_stretch,
             has_early_faults: rng.percent(15),
             member_change,
@@ -99,6 +106,13 @@ impl Scenario {
     pub(crate) fn recovery_bound(&self) -> Duration {
         Duration::from_secs(10) + 40 * self.sync_time
     }
+}
+
+fn random_faults(rng: &mut Rng) -> Vec<Fault> {
+    let (mut faults, share) = (Fault::ALL.to_vec(), *rng.pick(&[15, 30, 60]));
+    let certain = *rng.pick(&faults);
+    faults.retain(|fault| *fault == certain || rng.percent(share));
+    faults
 }
 
 /// The timeouts fit the latency, as the documentation demands.
