@@ -17,11 +17,8 @@ use tracing_subscriber::{
 
 use crate::control::Host;
 
-pub(crate) const WRONG_RECEIVERS: &str = "warnings about a call that reached another node";
-
 /// Rare situations, and the text by which the log shows them.
-const LOGGED_SITUATIONS: [(&str, &str); 11] = [
-    (WRONG_RECEIVERS, "DNS may be out of date"),
+const LOGGED_SITUATIONS: [(&str, &str); 10] = [
     ("logs truncated", "truncates the log"),
     ("quorums lost", "lost the quorum"),
     ("leaderships transferred", "transferred leadership"),
@@ -40,12 +37,10 @@ const LOGGED_SITUATIONS: [(&str, &str); 11] = [
     ("steps of replacements", "replacing a node that lost"),
 ];
 
-/// No simulated disk loses what it has synced.
-const FALSE_WARNING: &str = "that it had acknowledged";
-
 thread_local! {
     static PLACE: Cell<(Host, Duration)> = const { Cell::new((0, Duration::ZERO)) };
     static EXPECTED_ERRORS: RefCell<BTreeSet<&'static str>> = RefCell::default();
+    static FORBIDDEN_TEXTS: RefCell<Vec<&'static str>> = RefCell::default();
     static FINDINGS: RefCell<Findings> = RefCell::default();
 }
 
@@ -70,6 +65,8 @@ pub(crate) fn start() {
     for (situation, _) in LOGGED_SITUATIONS {
         count(situation, 0);
     }
+    // No simulated disk loses what it has synced.
+    forbid("that it had acknowledged");
     let print = std::panic::take_hook();
     std::panic::set_hook(Box::new(move |panic| {
         print(panic);
@@ -90,8 +87,9 @@ pub(crate) fn count(situation: &str, times: u64) {
     FINDINGS.with_borrow_mut(|all| *all.situations.entry(situation.into()).or_default() += times);
 }
 
-pub(crate) fn times(situation: &str) -> u64 {
-    FINDINGS.with_borrow(|all| all.situations[situation])
+/// From now on, a log line with this text is a failure.
+pub(crate) fn forbid(text: &'static str) {
+    FORBIDDEN_TEXTS.with_borrow_mut(|texts| texts.push(text));
 }
 
 /// From now on, a fault explains errors with this text. Any other error in the log is a failure.
@@ -138,7 +136,7 @@ impl<S: Subscriber> Layer<S> for LogJudge {
             Level::ERROR => {
                 !EXPECTED_ERRORS.with_borrow(|all| all.iter().any(|it| line.contains(it)))
             }
-            _ => line.contains(FALSE_WARNING),
+            _ => FORBIDDEN_TEXTS.with_borrow(|all| all.iter().any(|it| line.contains(it))),
         };
         if is_false_alarm {
             fail(format!("FALSE-ALARM: {line}"));

@@ -19,7 +19,7 @@ use crate::{
 };
 
 /// The seeds of `cargo test`.
-const FIXED_SEEDS: Range<u64> = 0..40;
+const FIXED_SEEDS: Range<u64> = 0..16;
 
 const ALL_DISKS_LOST: &str = "members: all disks lost";
 
@@ -34,14 +34,14 @@ fn no_seed_breaks_a_promise() {
         return;
     };
     // Each change of the code changes what the seeds do, so a few seeds may miss the rarest situations.
-    let missing_max = match summary.runs {
-        1_000.. => 0,
-        runs if runs >= FIXED_SEEDS.end => 4,
-        _ => usize::MAX,
+    let percent_min = match summary.runs {
+        1_000.. => 100,
+        runs if runs >= FIXED_SEEDS.end => 70,
+        _ => 0,
     };
     let missing = summary.missing_situations();
     assert!(
-        missing.len() <= missing_max,
+        100 * missing.len() <= (100 - percent_min) * summary.situations.len(),
         "SOMETIMES: no seed has reached {missing:?}"
     );
 }

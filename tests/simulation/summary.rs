@@ -12,7 +12,7 @@ pub(crate) struct Summary {
     real: Duration,
     operations: u64,
     /// In how many runs each occurred, and how often in all.
-    situations: BTreeMap<String, (u64, u64)>,
+    pub(crate) situations: BTreeMap<String, (u64, u64)>,
     pub(crate) failed_seeds: Vec<u64>,
 }
 

@@ -126,13 +126,17 @@ impl World {
             monotonic: clock.monotonic(self.now),
             wall_at_boot,
         });
-        let start = || Node::start(&self.control, host);
-        let may_start = !has(Condition::Killed) && !has(Condition::Stopped);
-        let Some(mut node) = self.nodes.remove(&host).or_else(|| may_start.then(start)) else {
-            return self.network.close_unaccepted(host);
+        let mut node = match self.nodes.remove(&host) {
+            Some(node) => node,
+            None if has(Condition::Killed) || has(Condition::Stopped) => return,
+            None => {
+                self.network.close_unaccepted(host);
+                Node::start(&self.control, host)
+            }
         };
         if has(Condition::Killed) || node.has_exited(&self.control, host) {
-            return node.kill(&mut self.rng);
+            node.kill(&mut self.rng);
+            return self.network.close_unaccepted(host);
         }
         if has(Condition::Stopped) {
             node.shutdown.cancel();

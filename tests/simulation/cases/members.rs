@@ -29,6 +29,7 @@ fn a_blank_node_replaces_its_member_after_30_seconds() {
         let [leader, lost, _] = script.start().await;
         let (client, recorder) = (script.clients.library(), &script.clients.recorder);
         let held = hold_lock(&client, recorder, 1, Duration::from_secs(5)).await;
+        log::forbid("DNS may be out of date");
         let lost_at = Instant::now();
         script.nemesis.exchange_disks(&[lost], Vec::new()).await;
         let votes =
@@ -37,7 +38,6 @@ fn a_blank_node_replaces_its_member_after_30_seconds() {
         let took = lost_at.elapsed();
         assert!((30..35).contains(&took.as_secs()), "{took:?}");
         held.check().unwrap();
-        assert_eq!(log::times(log::WRONG_RECEIVERS), 0);
         script.verify().await;
     });
 }
