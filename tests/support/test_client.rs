@@ -414,7 +414,7 @@ impl TestClient {
         });
     }
 
-    async fn switch_node(&mut self) {
+    pub(crate) async fn switch_node(&mut self) {
         self.preferred_node = (self.preferred_node + 1) % self.nodes.len();
         tokio::time::sleep(self.rng.millis(20, 60)).await;
     }

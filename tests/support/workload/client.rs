@@ -91,8 +91,11 @@ pub fn resource_name(number: u64) -> String {
 pub async fn probe(client: &mut TestClient, resource: &str, deadline: Instant) {
     while Instant::now() < deadline {
         let mut request = client.request(resource, "probe", Duration::from_secs(60));
-        if let Outcome::Granted(_) = client.acquire(&mut request, Duration::from_secs(2)).await {
-            return;
+        match client.acquire(&mut request, Duration::from_secs(2)).await {
+            Outcome::Granted(_) => return,
+            // One attempt at a node that is cut off may have taken all the time.
+            Outcome::Failed(_) | Outcome::Unknown(_) => client.switch_node().await,
+            _ => {}
         }
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
