@@ -52,15 +52,10 @@ pub(crate) struct Findings {
 
 /// Prints the log of the nodes at the level in `RUST_LOG`, and counts a panic of any task as a failure.
 pub(crate) fn start() {
-    let filter = env::var("RUST_LOG").unwrap_or_else(|_| "fencepost=info".into());
-    let filter: Targets = filter
-        .parse()
-        .expect("RUST_LOG is like `fencepost=debug,openraft=info`");
     let judged = Targets::new().with_target("fencepost", Level::INFO);
-    let layers = Printer
-        .with_filter(filter)
-        .and_then(LogJudge.with_filter(judged));
-    let subscriber = tracing_subscriber::registry().with(layers);
+    let subscriber = tracing_subscriber::registry()
+        .with(Printer.with_filter(printed_targets()))
+        .with(LogJudge.with_filter(judged));
     tracing::subscriber::set_global_default(subscriber).unwrap();
     for (situation, _) in LOGGED_SITUATIONS {
         count(situation, 0);
@@ -72,6 +67,24 @@ pub(crate) fn start() {
         print(panic);
         fail(panic.to_string());
     }));
+}
+
+/// Panics if `RUST_LOG` is not valid.
+pub(crate) fn printed_targets() -> Targets {
+    let text = env::var("RUST_LOG").unwrap_or_default();
+    let parts: Vec<_> = text
+        .split([',', ' '])
+        .filter(|part| !part.is_empty())
+        .collect();
+    let all = [&["fencepost=info"], &parts[..]].concat().join(",");
+    let targets = all.parse::<Targets>().unwrap_or_else(|_| {
+        panic!("RUST_LOG must be like `fencepost=debug,openraft=info`, not {text:?}")
+    });
+    // A level without a target also applies to the nodes.
+    match targets.default_level() {
+        Some(level) if parts.len() == 1 => Targets::new().with_default(level),
+        _ => targets,
+    }
 }
 
 pub(crate) fn enter(host: Host, now: Duration) {

@@ -30,9 +30,7 @@ const RANDOM: Test = Test {
 
 #[test]
 fn no_seed_breaks_a_promise() {
-    let Some(summary) = RANDOM.check(FIXED_SEEDS, run) else {
-        return;
-    };
+    let summary = RANDOM.check(FIXED_SEEDS, run);
     // Each change of the code changes what the seeds do, so a few seeds may miss the rarest situations.
     let percent_min = match summary.runs {
         1_000.. => 100,

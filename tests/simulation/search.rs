@@ -4,13 +4,14 @@ use std::{
     env, fs,
     ops::Range,
     path::{Path, PathBuf},
-    process::{Command, Stdio},
+    process::{self, Command, Stdio},
     sync::Mutex,
     thread,
     time::Instant,
 };
 
 use crate::{
+    log,
     run::{self, Report, Run},
     scenario::Scenario,
     script::Script,
@@ -18,6 +19,8 @@ use crate::{
 };
 
 const SEEDS: &str = "FENCEPOST_SIMULATION_SEEDS";
+const JOBS: &str = "FENCEPOST_SIMULATION_JOBS";
+const FAILURES_MAX: &str = "FENCEPOST_SIMULATION_FAILURES_MAX";
 
 /// Turns on one bug in a build with the patches in `planted`.
 const PLANTED_BUG: &str = "FENCEPOST_PLANTED_BUG";
@@ -33,13 +36,13 @@ pub(crate) struct Test<'a> {
 }
 
 impl Test<'_> {
-    /// Requires that the script passes with these seeds, or with those in the environment. Returns `None` in the process
-    /// of a single seed.
+    /// Requires that the script passes with these seeds, or with those in the environment. In the process of a single
+    /// seed, it does not return.
     pub(crate) fn check<F: Future<Output = ()> + Send + 'static>(
         &self,
         seeds: Range<u64>,
         script: fn(Script) -> F,
-    ) -> Option<Summary> {
+    ) -> Summary {
         if let Ok(seed) = env::var(CHILD_SEED) {
             let seed = seed.parse().unwrap();
             let report = run::run(Run {
@@ -50,23 +53,31 @@ impl Test<'_> {
             });
             let path = env::var_os(CHILD_REPORT).unwrap();
             fs::write(path, serde_json::to_vec(&report).unwrap()).unwrap();
-            return None;
+            // Without a line of the test harness, which would say that this process has passed.
+            #[expect(clippy::exit, reason = "a busy simulation cannot be joined")]
+            process::exit(0);
         }
+        check_environment();
         let summary = self.search(env::var(SEEDS).map_or(seeds, |text| parse_seeds(&text)));
         summary.print();
         let failed = &summary.failed_seeds;
         assert!(failed.is_empty(), "these seeds have failed: {failed:?}");
-        Some(summary)
+        summary
     }
 
     /// A single seed prints its log, and keeps its history.
     fn search(&self, seeds: Range<u64>) -> Summary {
         let cores = thread::available_parallelism().unwrap().get();
-        let jobs = count_from("FENCEPOST_SIMULATION_JOBS", cores);
-        let failures_max = count_from("FENCEPOST_SIMULATION_FAILURES_MAX", 10);
+        let jobs = count_from(JOBS, cores);
+        let failures_max = count_from(FAILURES_MAX, 10);
         let files = (seeds.end - seeds.start == 1).then(|| {
-            Path::new(env!("CARGO_TARGET_TMPDIR")).join(format!("simulation-{}", seeds.start))
+            Path::new(env!("CARGO_TARGET_TMPDIR")).join(format!(
+                "{}-{}",
+                self.name.replace("::", "-"),
+                seeds.start
+            ))
         });
+        println!("seeds {} to {}", seeds.start, seeds.end - 1);
         let shared = Mutex::new((seeds, Summary::default()));
         let next_seed = || {
             let (seeds, summary) = &mut *shared.lock().unwrap();
@@ -91,13 +102,17 @@ impl Test<'_> {
     }
 
     fn command(&self) -> String {
-        match self.name.starts_with("random::") {
-            true => "cargo simulate".into(),
-            false => format!(
-                "cargo test --test simulation -- --exact {} --nocapture",
-                self.name
-            ),
-        }
+        let is_optimized = env::current_exe()
+            .unwrap()
+            .parent()
+            .unwrap()
+            .ends_with("simulation/deps");
+        let target = match (self.name.starts_with("random::"), is_optimized) {
+            (true, _) => return "cargo simulate".into(),
+            (false, true) => "--package fencepost-simulation --profile simulation",
+            (false, false) => "--test simulation",
+        };
+        format!("cargo test {target} {} -- --nocapture", self.name)
     }
 
     /// With `files`, it prints the log of the run and keeps its history there.
@@ -119,6 +134,8 @@ impl Test<'_> {
             );
         }
         if let Some(dir) = files {
+            // It may not exist.
+            drop(fs::remove_dir_all(dir));
             fs::create_dir_all(dir).unwrap();
             command.env(CHILD_FILES, dir);
         } else {
@@ -131,15 +148,26 @@ impl Test<'_> {
         let report = serde_json::from_slice(&fs::read(report.path()).unwrap());
         let report = report
             .unwrap_or_else(|_| Report::failed(format!("the process has crashed ({status})")));
-        if let Some(dir) = files {
-            println!(
-                "trace {:016x}; the operations and audit logs are in {}",
-                report.trace,
-                dir.display()
-            );
+        if let Some(dir) = files.filter(|_| report.operations > 0) {
+            println!("hash of all packets: {:016x}", report.trace);
+            println!("operations and audit logs: {}", dir.display());
         }
         report
     }
+}
+
+/// A mistyped variable would otherwise be ignored, and other seeds would pass.
+fn check_environment() {
+    let known = [SEEDS, JOBS, FAILURES_MAX];
+    for (name, _) in env::vars_os() {
+        let name = name.to_string_lossy();
+        let is_unknown = name.starts_with("FENCEPOST_SIMULATION") && !known.contains(&&*name);
+        assert!(
+            !is_unknown,
+            "{name} is unknown: the variables are {known:?}"
+        );
+    }
+    log::printed_targets();
 }
 
 fn parse_seeds(text: &str) -> Range<u64> {
@@ -159,6 +187,6 @@ fn parse_seeds(text: &str) -> Range<u64> {
 fn count_from(variable: &str, default: usize) -> usize {
     env::var(variable).map_or(default, |text| {
         let count = text.parse().ok().filter(|count| *count > 0);
-        count.unwrap_or_else(|| panic!("{variable} must be a number from 1, not {text:?}"))
+        count.unwrap_or_else(|| panic!("{variable} must be 1 or more, not {text:?}"))
     })
 }

@@ -44,12 +44,14 @@ impl Summary {
     }
 
     pub(crate) fn print(&self) {
-        println!("{:>8} {:>10}  situation", "runs", "times");
-        for (situation, (runs, times)) in &self.situations {
-            println!("{runs:8} {times:10}  {situation}");
+        if self.runs > 1 {
+            println!("{:>8} {:>10}  situation", "runs", "times");
+            for (situation, (runs, times)) in &self.situations {
+                println!("{runs:8} {times:10}  {situation}");
+            }
         }
         println!(
-            "{} seeds, {} failed; {} operations in {} simulated seconds, {:.1} per second on each core",
+            "seeds: {}, failed: {}, operations: {}, simulated seconds: {} ({:.1} per real second and core)",
             self.runs,
             self.failed_seeds.len(),
             self.operations,
