@@ -3,6 +3,7 @@
 mod leases;
 mod members;
 mod slow_disks;
+mod snapshots;
 
 use std::{thread, time::Duration};
 

@@ -202,9 +202,17 @@ impl LocalNode {
 
     /// Whether this node's log contains `entry`. Purged entries do not count.
     pub(super) fn has_entry(&self, entry: LogId) -> bool {
-        let range = entry.index..entry.index.saturating_add(1);
-        let found = self.store.read(range, usize::MAX);
-        found.is_ok_and(|found| found.iter().any(|found| found.log_id() == entry))
+        self.entry_at(entry.index) == Some(entry)
+    }
+
+    /// Whether the log has another entry at the index of `entry`.
+    pub(super) fn has_conflict_with(&self, entry: LogId) -> bool {
+        self.entry_at(entry.index).is_some_and(|own| own != entry)
+    }
+
+    fn entry_at(&self, index: u64) -> Option<LogId> {
+        let found = self.store.read(index..index.saturating_add(1), usize::MAX);
+        Some(found.ok()?.first()?.log_id())
     }
 
     /// The term of this node's last vote, durable or not. No other node has seen a later one from this node.

@@ -278,6 +278,9 @@ impl IncomingSnapshot {
         // has the snapshot's entries and they are not known to be committed.
         let mut vote = commit_and_flush(&self.raft, self.vote, last).await?;
         if vote == self.vote {
+            if last.is_some_and(|last| self.local.has_conflict_with(to_log_id(last))) {
+                truncate_from(&self.raft, vote, last).await?;
+            }
             let installed = self.raft.install_full_snapshot(vote, snapshot).await;
             installed.map_err(|_| stopping_status())?;
             // It skips a snapshot whose entries are in the log, even if they are not durable yet.
@@ -307,6 +310,22 @@ async fn commit_and_flush(
         Ok(_) => Ok(leader),
         Err(_) => Err(stopping_status()),
     }
+}
+
+/// Makes Raft truncate its log at the index of `last`, as it does for any append after an entry that it lacks.
+///
+/// If the installation found the conflict, it would first remove all entries that are not *known* to be committed. Until the
+/// snapshot is durable, this node would then lack committed entries that it has acknowledged, and retire itself.
+async fn truncate_from(raft: &Raft, leader: Vote, last: Option<RaftLogId>) -> Result<(), Status> {
+    let request = AppendEntriesRequest {
+        vote: leader,
+        prev_log_id: last,
+        entries: Vec::new(),
+        leader_commit: None,
+    };
+    // After a higher vote, the installation is refused too.
+    let response = raft.append_entries(request).await;
+    response.map(drop).map_err(|_| stopping_status())
 }
 
 async fn next_part(parts: &mut Streaming<wire::SnapshotRequest>) -> Result<Option<Part>, Status> {
