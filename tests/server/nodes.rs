@@ -1,6 +1,10 @@
 //! Nodes that run in the test process, each with its own data directory and ports.
 
-use std::{path::PathBuf, sync::Arc, time::Duration};
+use std::{
+    path::PathBuf,
+    sync::Arc,
+    time::{Duration, Instant},
+};
 
 use fencepost_proto::v1::{self, cluster_client::ClusterClient, issuer_client::IssuerClient};
 use fencepost_server::{
@@ -8,7 +12,7 @@ use fencepost_server::{
     node::{Listeners, Node, NodeError},
     raft::Role,
 };
-use fencepost_testing::{ports, process::raise_open_files_limit, scratch, waiting::wait_until};
+use fencepost_testing::{ports, process::raise_open_files_limit, scratch, waiting::TIMEOUT};
 use tempfile::TempDir;
 use tonic::{Code, Status, transport::Channel};
 
@@ -131,13 +135,21 @@ impl Nodes {
 
     /// Waits until all running nodes are ready, and agree on a leader that runs.
     pub(crate) async fn leader(&self) -> usize {
-        let mut leader = None;
-        wait_until("all nodes agree on a leader", || {
-            leader = self.agreed_leader();
-            leader.is_some()
-        })
-        .await;
-        leader.unwrap()
+        let deadline = Instant::now() + TIMEOUT;
+        loop {
+            if let Some(leader) = self.agreed_leader() {
+                return leader;
+            }
+            let states = self
+                .running()
+                .map(|(_, node)| (node.check_ready(), node.raft().status()));
+            assert!(
+                Instant::now() < deadline,
+                "the nodes agree on no leader: {:#?}",
+                states.collect::<Vec<_>>()
+            );
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
     }
 
     fn agreed_leader(&self) -> Option<usize> {

@@ -1,11 +1,13 @@
 //! What the script of a run can do. It runs on the host of the clients.
 
 use std::{
+    io,
     sync::Arc,
     time::{Duration, Instant},
 };
 
 use fencepost::resource::{Holder, ResourceName};
+use fencepost_dial::simulation::TcpStream;
 use fencepost_proto::v1::{ResponseHeader, StatusResponse};
 use fencepost_testing::{
     checks::{RunHistory, RunInfo},
@@ -15,13 +17,14 @@ use fencepost_testing::{
 };
 use futures_util::future::{join, join_all};
 use tokio::{
+    io::{AsyncReadExt as _, AsyncWriteExt as _},
     runtime::Handle,
     time::{sleep, timeout},
 };
 
 use crate::{
     clients::{Clients, node_clients},
-    control::{Control, Host},
+    control::{Control, HTTP_PORT, Host, address},
     faults::Nemesis,
     log,
 };
@@ -135,6 +138,11 @@ impl Script {
             all.iter()
                 .all(|status| status.applied_index == last && status.last_log_index == last)
         };
+        expect(
+            "all nodes are ready",
+            join_all(hosts.iter().copied().map(wait_until_ready)),
+        )
+        .await;
         expect("all nodes catch up", self.wait_for(&hosts, are_equal)).await;
     }
 
@@ -167,6 +175,24 @@ impl Script {
             }
         });
         RunHistory::new(self.clients.recorder.history(), audits.collect(), info)
+    }
+}
+
+async fn wait_until_ready(host: Host) {
+    let is_ready = async || {
+        let mut stream = TcpStream::connect(address(host, HTTP_PORT)).await?;
+        stream
+            .write_all(b"GET /readyz HTTP/1.1\r\nhost: node\r\n\r\n")
+            .await?;
+        let mut response = String::new();
+        stream.read_to_string(&mut response).await?;
+        io::Result::Ok(response.starts_with("HTTP/1.1 200"))
+    };
+    while !matches!(
+        timeout(Duration::from_secs(2), is_ready()).await,
+        Ok(Ok(true))
+    ) {
+        sleep(POLL_INTERVAL).await;
     }
 }
 

@@ -2,6 +2,7 @@
 
 mod leases;
 mod members;
+mod restarts;
 mod slow_disks;
 mod snapshots;
 
