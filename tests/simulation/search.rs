@@ -54,7 +54,6 @@ impl Test<'_> {
             let path = env::var_os(CHILD_REPORT).unwrap();
             fs::write(path, serde_json::to_vec(&report).unwrap()).unwrap();
             // Without a line of the test harness, which would say that this process has passed.
-            #[expect(clippy::exit, reason = "a busy simulation cannot be joined")]
             process::exit(0);
         }
         check_environment();
