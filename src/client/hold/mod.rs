@@ -206,6 +206,13 @@ impl Hold {
                 Err(refusal @ HoldError::HeldByOther { .. }) => {
                     return Err(missed_turn.unwrap_or(refusal));
                 }
+                // So would an error which says that nothing has happened.
+                Err(HoldError::Failed(error))
+                    if error.may_retry() && !error.can_have_had_effect() =>
+                {
+                    let granted = missed_turn.filter(|it| matches!(it, HoldError::Ended { .. }));
+                    return Err(granted.unwrap_or(HoldError::Failed(error)));
+                }
                 result => return result,
             }
         }

@@ -3,14 +3,20 @@
 
 use std::time::{Duration, Instant};
 
-use fencepost::HeldLock;
+use fencepost::{
+    HeldLock, HoldError,
+    resource::{Holder, ResourceName},
+};
 use fencepost_testing::library_locks::{hold_lock, record_lease_check, resource_name};
 use futures_util::future::join_all;
 use tokio::time::sleep;
 
 use super::{LONG, acquire, check, quiet};
 use crate::{
-    control::Condition::{Killed, Paused},
+    control::{
+        CLIENT_HOST,
+        Condition::{Held, Killed, Paused},
+    },
     script::Script,
 };
 
@@ -93,5 +99,32 @@ fn elections_do_not_restart_leases() {
         let took = next.await.unwrap();
         assert!(took < TTL + Duration::from_millis(500), "{took:?}");
         script.verify().await;
+    });
+}
+
+/// The waiter is granted but cannot claim its grant. It joins the queue again, and reaches no node.
+#[test]
+fn a_hold_that_was_granted_does_not_report_that_nothing_happened() {
+    check(quiet, |mut script| async move {
+        let hosts = script.start().await;
+        let mut first = script.clients.test_client(1);
+        let mut request = first.request("ledger", "first", Duration::from_millis(600));
+        acquire(&mut first, &mut request).await;
+        let (resource, holder) = (
+            ResourceName::new("ledger").unwrap(),
+            Holder::new("next").unwrap(),
+        );
+        let hold = script.clients.library().hold(&resource).take_over(&holder);
+        let waiter = tokio::spawn(hold.wait(Duration::from_secs(1)).into_future());
+        sleep(Duration::from_millis(300)).await;
+        let held = script
+            .control
+            .impose(hosts.map(|host| Held(CLIENT_HOST, host)));
+        sleep(Duration::from_millis(600)).await;
+        let _killed = script.control.impose(hosts.map(Killed));
+        sleep(Duration::from_millis(20)).await;
+        drop(held);
+        let result = waiter.await.unwrap();
+        assert!(matches!(result, Err(HoldError::Ended { .. })), "{result:?}");
     });
 }
