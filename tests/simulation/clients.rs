@@ -22,7 +22,6 @@ use tonic::transport::Endpoint;
 use crate::{
     control::{CLIENT_PORT, Control, address},
     system,
-    world::RATE_ERROR_MAX,
 };
 
 #[derive(Clone)]
@@ -90,7 +89,7 @@ impl Clients {
         let mut client = self.test_client(id);
         let deadline = self.control.scenario.call_time() * *self.rng.pick(&[1, 6, 6]);
         for node in &mut client.nodes {
-            *node = node.clone().with_deadline(deadline);
+            *node = node.with_deadline(deadline);
         }
         client
     }
@@ -100,8 +99,7 @@ impl Clients {
     }
 
     fn environment(&mut self) -> Environment {
-        let error = u64::from(self.control.scenario.has_clock_rates) * RATE_ERROR_MAX;
-        let rate = 1_000_000 - error + self.rng.below(3) * error;
+        let rate = self.control.scenario.clock_rate(&mut self.rng);
         Environment {
             clock: Arc::new(HolderClock(rate.try_into().unwrap())),
             ..Environment::default()

@@ -6,6 +6,9 @@ use fencepost_testing::{rng::Rng, workload::client::Load};
 
 use crate::{faults::Fault, members::MemberChange};
 
+/// Leases tolerate clocks that are this many millionths too fast or too slow.
+const RATE_ERROR_MAX: u64 = 1_000;
+
 #[derive(Clone, Debug)]
 pub(crate) struct Scenario {
     pub(crate) nodes: u8,
@@ -95,6 +98,12 @@ impl Scenario {
     /// The nodes and, if one will be added, its machine.
     pub(crate) fn machines(&self) -> u8 {
         self.nodes + u8::from(self.member_change == Some(MemberChange::AddAndRemove))
+    }
+
+    /// Draws the rate of one clock, in millionths.
+    pub(crate) fn clock_rate(&self, rng: &mut Rng) -> u64 {
+        let error = u64::from(self.has_clock_rates) * RATE_ERROR_MAX;
+        1_000_000 - error + rng.below(3) * error
     }
 
     /// The time for a call to a healthy cluster, with forwarding and a queue at the disks.

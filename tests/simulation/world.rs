@@ -11,14 +11,12 @@ use crate::{
     network::{Network, vary},
     node::Node,
     process::Process,
+    scenario::Scenario,
     system::{self, Clocks},
 };
 
 /// The wall clock at the start of a run, in 2027.
 const WALL_START: Duration = Duration::from_secs(1_800_000_000);
-
-/// Leases tolerate clocks that are this many millionths too fast or too slow.
-pub(crate) const RATE_ERROR_MAX: u64 = 1_000;
 
 pub(crate) struct World {
     control: Arc<Control>,
@@ -39,11 +37,10 @@ struct NodeClock {
 }
 
 impl NodeClock {
-    fn new(has_rate: bool, rng: &mut Rng) -> Self {
-        let error = u64::from(has_rate) * RATE_ERROR_MAX;
+    fn new(scenario: &Scenario, rng: &mut Rng) -> Self {
         Self {
             uptime_at_start: rng.millis(10_000, 1_000_000_000),
-            rate: 1_000_000 - error + rng.below(3) * error,
+            rate: scenario.clock_rate(rng),
             wall_error: rng.millis(0, 50),
         }
     }
@@ -65,7 +62,7 @@ impl World {
         for (host, machine) in control.machines().iter_mut() {
             let ports = [CLIENT_PORT, PEER_PORT, HTTP_PORT];
             machine.listeners = ports.map(|port| network.bind(*host, port)).into();
-            clocks.insert(*host, NodeClock::new(scenario.has_clock_rates, &mut rng));
+            clocks.insert(*host, NodeClock::new(scenario, &mut rng));
         }
         Self {
             clients: client_hosts()
