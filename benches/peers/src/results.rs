@@ -29,10 +29,12 @@ pub enum Peer {
     Redis,
     /// One server
     Postgres,
+    /// One gRPC server that does nothing, called by single gRPC calls
+    Empty,
 }
 
 impl Peer {
-    pub const ALL: [Self; 7] = [
+    pub const ALL: [Self; 8] = [
         Self::Fencepost,
         Self::FencepostCalls,
         Self::FencepostTls,
@@ -40,6 +42,7 @@ impl Peer {
         Self::Zookeeper,
         Self::Redis,
         Self::Postgres,
+        Self::Empty,
     ];
 
     pub fn name(self) -> &'static str {
@@ -51,6 +54,7 @@ impl Peer {
             Self::Zookeeper => "ZooKeeper",
             Self::Redis => "Redis",
             Self::Postgres => "PostgreSQL",
+            Self::Empty => "empty gRPC server",
         }
     }
 
@@ -63,12 +67,14 @@ impl Peer {
 
     /// Whether the system is a cluster whose grants survive the loss of a server.
     pub fn is_replicated(self) -> bool {
-        !matches!(self, Self::Redis | Self::Postgres)
+        !matches!(self, Self::Redis | Self::Postgres | Self::Empty)
     }
 
     pub fn supports(self, workload: Workload) -> bool {
         match workload {
             Workload::OwnConnections(_) => true,
+            // PostgreSQL would need a process for each.
+            Workload::ManyConnections(_) => self != Self::Postgres,
             // The others process the requests of one connection in order.
             Workload::OneConnection(_) => !matches!(self, Self::Zookeeper | Self::Postgres),
             Workload::OneLock(_) => self.has_queue(),
@@ -83,7 +89,7 @@ impl Peer {
     /// The version of the installed package.
     fn version(self) -> Result<String> {
         let package = match self {
-            Self::Fencepost | Self::FencepostCalls | Self::FencepostTls => {
+            Self::Fencepost | Self::FencepostCalls | Self::FencepostTls | Self::Empty => {
                 return Ok(String::new());
             }
             Self::Etcd => "etcd-server",
@@ -112,6 +118,8 @@ impl Peer {
 pub enum Workload {
     /// This many clients take different locks, each over a separate connection.
     OwnConnections(usize),
+    /// The same, with more connections than some systems can have. The chart leaves it out.
+    ManyConnections(usize),
     /// This many clients take different locks over one connection.
     OneConnection(usize),
     /// So many clients wait for the same lock.
@@ -122,7 +130,9 @@ impl fmt::Display for Workload {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::OwnConnections(1) => write!(f, "1 client"),
-            Self::OwnConnections(count) => write!(f, "{count} clients"),
+            Self::OwnConnections(count) | Self::ManyConnections(count) => {
+                write!(f, "{count} clients")
+            }
             Self::OneConnection(count) => write!(f, "{count} clients, one connection"),
             Self::OneLock(count) => write!(f, "{count} clients, one lock"),
         }
@@ -150,10 +160,13 @@ struct Measurement {
 
 #[derive(Debug, Serialize, Deserialize)]
 pub struct Results {
-    /// The measured systems with their versions. That of fencepost is empty: it is the version of this repository.
+    /// The measured systems with their versions. Those from this repository have none.
     pub versions: BTreeMap<Peer, String>,
     measurements: Vec<Measurement>,
     pub cores: usize,
+    /// The name of the processor, or nothing.
+    #[serde(default)]
+    pub processor: String,
     /// How often one writer could append 4 KiB and sync them, measured before each round.
     pub disk_syncs_per_second: Vec<f64>,
     /// The times from SIGKILL of the leader to the next grant, in milliseconds.
@@ -167,6 +180,7 @@ impl Results {
             versions: versions.collect::<Result<_>>()?,
             measurements: Vec::new(),
             cores: std::thread::available_parallelism()?.get(),
+            processor: processor().unwrap_or_default(),
             disk_syncs_per_second: Vec::new(),
             failovers_ms: BTreeMap::new(),
         })
@@ -211,6 +225,12 @@ impl Results {
         let measured = measured.filter(|m| m.peer == peer && m.workload == workload);
         Summary::of(measured.map(|m| value(&m.sample)).collect())
     }
+}
+
+fn processor() -> Option<String> {
+    let info = std::fs::read_to_string("/proc/cpuinfo").ok()?;
+    let line = info.lines().find(|line| line.starts_with("model name"))?;
+    Some(line.split_once(':')?.1.trim().to_owned())
 }
 
 /// The median and the range of some values.

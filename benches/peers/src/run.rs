@@ -14,11 +14,14 @@ use crate::Args;
 use crate::load::{self, Timing};
 use crate::results::{Peer, Results, Workload, millis};
 use crate::systems::{
-    self, Api, Clients, Cluster, Etcd, Fencepost, Postgres, Redis, Security, System, ZooKeeper,
+    self, Api, Clients, Cluster, Empty, Etcd, Fencepost, Postgres, Redis, Security, System, ZooKeeper,
 };
 
 /// The number of clients that wait for one lock.
 const WAITERS: usize = 64;
+
+/// The most connections, as a multiple of the largest number of clients.
+const MANY_CONNECTIONS_FACTOR: usize = 10;
 
 /// The load before each measurement.
 const WARM_UP: Duration = Duration::from_millis(700);
@@ -132,8 +135,9 @@ async fn fail_over(systems: &Systems, trials: usize, results: &mut Results) -> R
 fn workloads(clients: &[usize]) -> Vec<Workload> {
     let own = clients.iter().copied().map(Workload::OwnConnections);
     let most = clients.iter().copied().max().filter(|count| *count > 1);
-    let shared = most.map(Workload::OneConnection);
-    own.chain(shared)
+    let many = most.map(|count| Workload::ManyConnections(count * MANY_CONNECTIONS_FACTOR));
+    own.chain(many)
+        .chain(most.map(Workload::OneConnection))
         .chain([Workload::OneLock(WAITERS)])
         .collect()
 }
@@ -154,7 +158,7 @@ async fn connect(system: &dyn System, workload: Workload) -> Result<Clients> {
     let resource = |client| format!("lock-{client}");
     let mut clients = Clients::new();
     match workload {
-        Workload::OwnConnections(count) => {
+        Workload::OwnConnections(count) | Workload::ManyConnections(count) => {
             for client in 0..count {
                 clients.extend(system.connect(leader, &[resource(client)]).await?);
             }
@@ -196,6 +200,7 @@ fn start(args: &Args, data: &Path) -> Result<Systems> {
             Peer::Zookeeper => Box::new(ZooKeeper::start(data)?),
             Peer::Redis => Box::new(Redis::start(data)?),
             Peer::Postgres => Box::new(Postgres::start(data)?),
+            Peer::Empty => Box::new(Empty::start(data)?),
         };
         systems.insert(*peer, system);
     }

@@ -148,29 +148,14 @@ impl System for Fencepost {
     }
 
     async fn connect(&self, server: usize, resources: &[String]) -> Result<Clients> {
+        if let Api::SingleCalls = self.api {
+            return SingleCalls::connect(&self.cluster.endpoints[server], resources).await;
+        }
+        let client = self.client(server)?;
         let mut clients = Clients::new();
-        match self.api {
-            Api::Library => {
-                let client = self.client(server)?;
-                for resource in resources {
-                    clients.push(Box::new(LibraryClient::new(
-                        &client,
-                        resource,
-                        Duration::ZERO,
-                    )?));
-                }
-            }
-            Api::SingleCalls => {
-                let endpoint = format!("http://{}", self.cluster.endpoints[server]);
-                let channel = Endpoint::from_shared(endpoint)?.connect().await?;
-                for resource in resources {
-                    clients.push(Box::new(SingleCalls {
-                        issuer: IssuerClient::new(channel.clone()),
-                        resource: resource.clone(),
-                        token: 0,
-                    }));
-                }
-            }
+        for resource in resources {
+            let client = LibraryClient::new(&client, resource, Duration::ZERO)?;
+            clients.push(Box::new(client));
         }
         Ok(clients)
     }
@@ -234,13 +219,27 @@ impl LockClient for LibraryClient {
 }
 
 /// A program without the client library, with the calls that it would make in any language.
-struct SingleCalls {
+pub(super) struct SingleCalls {
     issuer: IssuerClient<Channel>,
     resource: String,
     token: u64,
 }
 
 impl SingleCalls {
+    /// Creates a client for each resource. They share a connection.
+    pub(super) async fn connect(endpoint: &str, resources: &[String]) -> Result<Clients> {
+        let endpoint = Endpoint::from_shared(format!("http://{endpoint}"))?;
+        let issuer = IssuerClient::new(endpoint.connect().await?);
+        let client = |resource: &String| -> Box<dyn LockClient> {
+            Box::new(Self {
+                issuer: issuer.clone(),
+                resource: resource.clone(),
+                token: 0,
+            })
+        };
+        Ok(resources.iter().map(client).collect())
+    }
+
     fn request<T>(message: T) -> Request<T> {
         let mut request = Request::new(message);
         request.set_timeout(TIMEOUT);

@@ -1,11 +1,13 @@
 //! The systems that are compared, each with its native client.
 
+mod empty;
 mod etcd;
 mod fencepost;
 mod postgres;
 mod redis;
 mod zookeeper;
 
+pub use empty::Empty;
 pub use etcd::Etcd;
 pub use fencepost::{Api, Cluster, Fencepost, Security};
 pub use postgres::Postgres;
