@@ -8,6 +8,7 @@
 //! [`v1`] is generated from the files in `proto/` and checked in, so building does not need `protoc`. [`failure`] reads
 //! and writes the details of a failed call. [`convert`] converts between messages and the types of `fencepost-core`.
 
+mod codec;
 pub mod convert;
 pub mod failure;
 

@@ -16,7 +16,7 @@ fn root() -> PathBuf {
 }
 
 /// Generates the code and the descriptors of one package into `out`.
-fn generate(package: &str, files: &[String], out: &Path) {
+fn generate(package: &str, files: &[String], codec: &str, out: &Path) {
     let proto = root().join("proto");
     let set = protox::compile(files, [&proto]).expect("the protos compile");
     fs::write(
@@ -26,6 +26,7 @@ fn generate(package: &str, files: &[String], out: &Path) {
     .expect("the output directory is writable");
     tonic_prost_build::configure()
         .bytes(".")
+        .codec_path(codec)
         .out_dir(out)
         .compile_fds(set)
         .expect("the descriptors generate");
@@ -56,13 +57,19 @@ fn contents(dir: &Path) -> BTreeMap<String, Vec<u8>> {
 
 #[test]
 fn generated_code_matches_the_protocol_files() {
-    for (package, files, home) in [
+    for (package, files, codec, home) in [
         (
             "fencepost.v1",
             &["issuer", "cluster", "guard", "locks"][..],
+            "crate::codec::SmallBuffers",
             "src/proto/generated",
         ),
-        ("fencepost.peer.v1", &["raft"], "src/server/generated"),
+        (
+            "fencepost.peer.v1",
+            &["raft"],
+            "tonic_prost::ProstCodec",
+            "src/server/generated",
+        ),
     ] {
         let directory = package.replace('.', "/");
         let files: Vec<_> = files
@@ -70,7 +77,7 @@ fn generated_code_matches_the_protocol_files() {
             .map(|file| format!("{directory}/{file}.proto"))
             .collect();
         let out = tempfile::tempdir().expect("a temporary directory");
-        generate(package, &files, out.path());
+        generate(package, &files, codec, out.path());
         let fresh = contents(out.path());
         let checked_in = root().join(home);
         if std::env::var_os(REGENERATE).is_some() {

@@ -1,3 +1,4 @@
-//! Tests that the generated protocol code matches the files in `proto/`.
+//! Tests the generated protocol code.
 
+mod buffers;
 mod generated;
