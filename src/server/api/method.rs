@@ -5,6 +5,7 @@
 //! immediately with an unknown outcome: only the caller can repeat it, with the same request id.
 //!
 //! Generic functions are compiled once for each method. Steps that do not need its types are separate functions.
+//! Every call allocates and copies the future of its method, so large steps that most calls skip are boxed.
 
 use std::{
     future::Future,
@@ -273,10 +274,8 @@ impl Api {
                 let leader = self.leadership.borrow().leader.clone();
                 return Err(self.failure_status(no_leader(leader, Some(why))));
             } else {
-                match self
-                    .forward_to_leader::<M>(request, context.caller, deadline)
-                    .await
-                {
+                let forwarded = self.forward_to_leader::<M>(request, context.caller, deadline);
+                match Box::pin(forwarded).await {
                     Ok(response) => return Ok(response),
                     Err(ForwardedCallError::Call(error)) => error,
                     Err(ForwardedCallError::Status(status)) => return Err(status),

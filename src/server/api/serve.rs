@@ -16,10 +16,10 @@ use fencepost_proto::{
 use fencepost_tls::PortTls;
 use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
-use tonic::service::{Routes, RoutesBuilder};
+use tonic::service::RoutesBuilder;
 use tonic_health::{pb::health_server, server::HealthService};
 
-use crate::port::{self, BudgetLimits, ConnectionTimeouts, Http2Settings, Listener};
+use crate::port::{self, BudgetLimits, ConnectionTimeouts, Http2Settings, Listener, Router};
 
 use super::{
     Api,
@@ -113,20 +113,18 @@ pub(crate) async fn serve_on(
         tls,
         listener,
         connection_limit,
-        routes(api, health),
+        router(api, health),
         shutdown,
     )
     .await;
 }
 
-fn routes(api: Api, health: HealthService) -> Routes {
+fn router(api: Api, health: HealthService) -> Router {
+    let issuer = IssuerServer::new(api.clone())
+        .max_decoding_message_size(REQUEST_BYTES_MAX)
+        .max_encoding_message_size(RESPONSE_BYTES_MAX);
     let mut routes = RoutesBuilder::default();
     routes
-        .add_service(RejectMalformed(
-            IssuerServer::new(api.clone())
-                .max_decoding_message_size(REQUEST_BYTES_MAX)
-                .max_encoding_message_size(RESPONSE_BYTES_MAX),
-        ))
         .add_service(RejectMalformed(
             ClusterServer::new(api.clone())
                 .max_decoding_message_size(REQUEST_BYTES_MAX)
@@ -157,5 +155,5 @@ fn routes(api: Api, health: HealthService) -> Routes {
     routes
         .add_service(reflection().build_v1().expect(valid))
         .add_service(reflection().build_v1alpha().expect(valid));
-    routes.routes()
+    Router::new(routes.routes()).with_direct(RejectMalformed(issuer))
 }

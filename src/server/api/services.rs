@@ -217,6 +217,20 @@ impl Api {
 mod tests {
     use super::*;
 
+    /// Each call allocates its future and copies it.
+    #[test]
+    fn the_futures_of_frequent_calls_are_small() {
+        fn size<'a, R, F>(_: impl Fn(&'a Api, R) -> F) -> usize {
+            size_of::<F>()
+        }
+        let sizes = [
+            size(Api::call::<Acquire>),
+            size(Api::call::<Renew>),
+            size(Api::call::<Release>),
+        ];
+        assert!(sizes.iter().all(|size| *size <= 3 << 10), "{sizes:?}");
+    }
+
     /// Nodes of different versions forward calls to each other by these paths.
     #[test]
     fn paths_are_those_of_the_protocol() {

@@ -8,16 +8,14 @@ use hyper_util::rt::{TokioIo, TokioTimer};
 use tokio::{net::TcpListener, sync::Notify};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 use tonic::{
-    codegen::{
-        Service,
-        http::{Request, Response},
-    },
+    body::Body,
+    codegen::http::{Request, Response},
     service::Routes,
 };
 
 use super::{
     Budget, BudgetLimits, ConnectionBudget, ConnectionInfo, ConnectionLimit, ConnectionTimeouts,
-    Listener, TlsClient,
+    Listener, Router, TlsClient,
     body::{RequestBody, ResponseBody, out_of_memory},
     handshake::NewConnection,
     open_connections::{ConnectionUsage, client_network},
@@ -73,7 +71,8 @@ pub async fn serve(
     shutdown: CancellationToken,
 ) {
     let listener = Listener::System(listener);
-    serve_on(settings, tls, listener, connection_limit, routes, shutdown).await;
+    let router = Router::new(routes);
+    serve_on(settings, tls, listener, connection_limit, router, shutdown).await;
 }
 
 pub(crate) async fn serve_on(
@@ -81,7 +80,7 @@ pub(crate) async fn serve_on(
     tls: Option<PortTls>,
     listener: Listener,
     connection_limit: ConnectionLimit,
-    routes: Routes,
+    router: Router,
     shutdown: CancellationToken,
 ) {
     let connections = TaskTracker::new();
@@ -90,7 +89,7 @@ pub(crate) async fn serve_on(
         tls,
         connection_limit,
         budget: Budget::new(settings.budget),
-        routes: routes.prepare(),
+        router,
     });
     for number in 0.. {
         let connection = tokio::select! {
@@ -113,7 +112,7 @@ struct Port {
     tls: Option<PortTls>,
     connection_limit: ConnectionLimit,
     budget: Budget,
-    routes: Routes,
+    router: Router,
 }
 
 impl Port {
@@ -148,15 +147,9 @@ impl Port {
         });
         let connection_info =
             ConnectionInfo::new(client, number, waiting_calls_max, tls, closing.clone());
-        let routes = self.routes.clone();
-        let service = service_fn(move |request: Request<Incoming>| {
-            let is_streaming = settings.is_streaming(request.uri().path());
-            handle_request(
-                routes.clone(),
-                connection_info.clone(),
-                is_streaming,
-                request,
-            )
+        let port = Arc::clone(&self);
+        let service = service_fn(move |request| {
+            Arc::clone(&port).handle_request(connection_info.clone(), request)
         });
         let connection = settings
             .builder(streams)
@@ -178,6 +171,25 @@ impl Port {
         }
     }
 
+    async fn handle_request(
+        self: Arc<Self>,
+        connection_info: ConnectionInfo,
+        request: Request<Incoming>,
+    ) -> Result<Response<ResponseBody>, Infallible> {
+        let stream = STREAM.get();
+        let response = if stream.is_admitted() && stream.try_reserve_headers(request.headers()) {
+            let is_streaming = self.settings.is_streaming(request.uri().path());
+            let mut request = request
+                .map(|body| Body::new(RequestBody::new(body, Arc::clone(&stream), is_streaming)));
+            request.extensions_mut().insert(stream.budget().clone());
+            request.extensions_mut().insert(connection_info);
+            self.router.call(request).await?
+        } else {
+            out_of_memory().into_http()
+        };
+        Ok(response.map(|body| ResponseBody::new(body, stream)))
+    }
+
     /// Waits until new certificates and CAs exclude the caller. Returns how long its calls may still take.
     async fn distrust(&self, caller: Option<Caller>, number: u64) -> Duration {
         match self.tls.as_ref().zip(caller) {
@@ -197,6 +209,8 @@ impl Http2Settings {
         let mut builder = Builder::new(streams);
         builder
             .timer(TokioTimer::new())
+            // gRPC has no use for it, and both ends would handle it in each call.
+            .auto_date_header(false)
             .max_concurrent_streams(self.streams_max)
             .max_pending_accept_reset_streams(self.pending_resets_max)
             .initial_stream_window_size(self.stream_window_bytes)
@@ -222,6 +236,8 @@ where
     fn execute(&self, answering: F) {
         let stream = StreamUsage::new(self.budget.clone(), Arc::clone(&self.connection));
         let close = Arc::clone(&self.close);
+        // Otherwise the task would have a copy for each function that it is passed to.
+        let answering = Box::pin(answering);
         tokio::spawn(async move {
             let answering = STREAM.scope(Arc::clone(&stream), answering);
             if !stream::run(&stream, answering).await {
@@ -229,23 +245,4 @@ where
             }
         });
     }
-}
-
-async fn handle_request(
-    mut routes: Routes,
-    connection_info: ConnectionInfo,
-    is_streaming: bool,
-    request: Request<Incoming>,
-) -> Result<Response<ResponseBody>, Infallible> {
-    let stream = STREAM.get();
-    let response = if stream.is_admitted() && stream.try_reserve_headers(request.headers()) {
-        let mut request =
-            request.map(|body| RequestBody::new(body, Arc::clone(&stream), is_streaming));
-        request.extensions_mut().insert(stream.budget().clone());
-        request.extensions_mut().insert(connection_info);
-        routes.call(request).await?
-    } else {
-        out_of_memory().into_http()
-    };
-    Ok(response.map(|body| ResponseBody::new(body, stream)))
 }

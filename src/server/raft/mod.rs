@@ -3,9 +3,9 @@
 //!
 //! # How a command is committed
 //!
-//! [`RaftNode::propose`] encodes a command once. openraft appends it to the local log, a [`Store`], and sends
-//! the same bytes to the followers. The entry is committed when a quorum has it on disk. Every node then
-//! applies it to its [`Replica`], and the leader returns the outcome.
+//! [`RaftNode::propose`] encodes a command once, and queues it (see `proposal_queue`). openraft appends it to the
+//! local log, a [`Store`], and sends the same bytes to the followers. The entry is committed when a quorum has it on
+//! disk. Every node then applies it to its [`Replica`], and the leader returns the outcome.
 //!
 //! # Node identity
 //!
@@ -66,6 +66,7 @@ mod node;
 mod open_calls;
 mod peer_clocks;
 mod proposal_limits;
+mod proposal_queue;
 mod reachability;
 mod read_index;
 mod replacement;

@@ -19,14 +19,17 @@ use openraft::{
 };
 use tokio::{
     net::TcpListener,
-    sync::watch::{Receiver, Sender},
+    sync::{
+        mpsc,
+        watch::{Receiver, Sender},
+    },
     time::timeout_at,
 };
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 use tonic::service::Routes;
 
 use crate::{
-    port::{self, ConnectionCounts, ConnectionLimit, Listener},
+    port::{self, ConnectionCounts, ConnectionLimit, Listener, Router},
     store::SharedStore,
 };
 
@@ -39,6 +42,7 @@ use super::{
     forward,
     network::{LocalNode, PeerConnections, PeerService},
     proposal_limits::{ProposalClass, ProposalLimits, ProposalPermit, RETRY_AFTER},
+    proposal_queue::QueuedProposal,
     read_index::ReadBarrier,
     settings,
     shutdown::ShutdownReason,
@@ -69,6 +73,7 @@ pub(super) struct Inner {
     pub(super) applied_membership: Receiver<Arc<AppliedMembership>>,
     pub(super) shutdown_reason: ShutdownReason,
     pub(super) proposal_limits: ProposalLimits,
+    pub(super) proposal_queue: mpsc::Sender<QueuedProposal>,
     pub(super) elections: AtomicU64,
     pub(super) read_barrier: ReadBarrier,
     pub(super) leadership: Receiver<Leadership>,
@@ -108,7 +113,7 @@ impl RaftNode {
             tls.as_ref().map(|tls| tls.port(Port::Peer)),
             listener,
             peers,
-            routes,
+            Router::new(routes),
             stop.clone(),
         );
         let drain_timeout = async {
@@ -225,8 +230,11 @@ impl RaftNode {
         deadline: tokio::time::Instant,
     ) -> Result<Result<AppliedCommand, ClientWriteError<TypeConfig>>, ProposeError> {
         let (responder, response) = ProposalResponder::channel(permit);
-        let write = self.inner.raft.write(proposal);
-        let sent = write.responder(responder).with_leader(term).into_future();
+        let sent = self.inner.proposal_queue.send(QueuedProposal {
+            proposal,
+            term,
+            responder,
+        });
         match timeout_at(deadline, sent).await {
             Ok(Ok(())) => {}
             Ok(Err(_)) => return Err(ProposeError::Stopped),

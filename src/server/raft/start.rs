@@ -17,7 +17,7 @@ use super::{
     network::{LocalNode, NetworkFactory, PeerConnections, PeerService, retired_remedy},
     node::Inner,
     proposal_limits::ProposalLimits,
-    reachability,
+    proposal_queue, reachability,
     read_index::{self, ReadBarrier},
     round_trips, settings,
     shutdown::ShutdownReason,
@@ -84,6 +84,7 @@ impl RaftNode {
         local.set_metrics(raft.metrics());
         let validator = Arc::new(factory.validator(membership.clone()));
         let (read_barrier, read_requests) = ReadBarrier::new();
+        let (proposal_queue, proposals) = proposal_queue::channel();
         let (leadership_tx, leadership) = channel(monitor::leadership(&raft, &local));
         bootstrap::set_initial_status(&local);
         let stop = CancellationToken::new();
@@ -100,6 +101,7 @@ impl RaftNode {
             inner: Arc::new(Inner {
                 raft: raft.clone(),
                 proposal_limits: ProposalLimits::new(local.config.in_flight_max),
+                proposal_queue,
                 local,
                 store,
                 connections,
@@ -121,6 +123,8 @@ impl RaftNode {
         node.spawn(leader_watch::run(raft.clone(), factory));
         let local = Arc::clone(&node.inner.local);
         node.spawn(read_index::run(raft.clone(), local, read_requests));
+        let limits = node.inner.proposal_limits.clone();
+        node.spawn(proposal_queue::run(raft.clone(), limits, proposals));
         node.spawn(monitor::watch_leadership(node.clone(), leadership_tx));
         node.spawn(monitor::trigger_snapshots(raft, snapshot_due));
         node.spawn_monitors();

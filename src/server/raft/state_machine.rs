@@ -381,7 +381,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
     where
         S: Stream<Item = io::Result<EntryResponder<TypeConfig>>> + Unpin + Send,
     {
-        let mut batch = Vec::with_capacity(BATCH_ENTRIES);
+        let mut batch = Vec::new();
         while let Some(entry) = entries.next().await {
             let item = PendingEntry::decode(entry?).map_err(|error| self.shut_down(error))?;
             batch.push(item);

@@ -1,0 +1,94 @@
+//! Passes each call to its gRPC service.
+
+use std::convert::Infallible;
+
+use futures_util::future::BoxFuture;
+use tonic::{
+    body::Body,
+    codegen::{
+        Service,
+        http::{Request, Response},
+    },
+    server::NamedService,
+    service::Routes,
+};
+
+type Answering = BoxFuture<'static, Result<Response<Body>, Infallible>>;
+
+/// The services of a port.
+pub(crate) struct Router {
+    routes: Routes,
+    direct: Option<Direct>,
+}
+
+struct Direct {
+    /// How the paths of the service begin.
+    prefix: String,
+    call: Box<dyn Fn(Request<Body>) -> Answering + Send + Sync>,
+}
+
+impl Router {
+    pub(crate) fn new(routes: Routes) -> Self {
+        Self {
+            routes: routes.prepare(),
+            direct: None,
+        }
+    }
+
+    /// Adds the service that gets most calls. They do not pass through [`Routes`], which allocates about ten times for
+    /// each. The service must always be ready, like those that tonic generates.
+    pub(crate) fn with_direct<S>(mut self, service: S) -> Self
+    where
+        S: Service<Request<Body>, Future = Answering> + NamedService,
+        S: Clone + Send + Sync + 'static,
+    {
+        self.direct = Some(Direct {
+            prefix: format!("/{}/", S::NAME),
+            call: Box::new(move |request| service.clone().call(request)),
+        });
+        self
+    }
+
+    pub(super) fn call(&self, request: Request<Body>) -> Answering {
+        match &self.direct {
+            Some(direct) if request.uri().path().starts_with(&direct.prefix) => {
+                (direct.call)(request)
+            }
+            _ => Box::pin(self.routes.clone().call(request)),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tonic::{Code, Status};
+    use tonic_health::{pb::health_server::HealthServer, server::HealthService};
+
+    use super::*;
+
+    /// The status of a call without a message. The health service misses the message, and nobody else knows the method.
+    async fn code(router: &Router, path: &str) -> Code {
+        let request = Request::post(path).body(Body::empty()).unwrap();
+        let response = router.call(request).await.unwrap();
+        Status::from_header_map(response.headers()).unwrap().code()
+    }
+
+    #[tokio::test]
+    async fn a_direct_service_gets_the_same_calls_as_in_the_routes() {
+        let health = HealthService::from_health_reporter(Default::default());
+        let health = HealthServer::new(health);
+        let routed = Router::new(Routes::new(health.clone()));
+        let direct = Router::new(Routes::default()).with_direct(health);
+        for (path, expected) in [
+            ("/grpc.health.v1.Health/Check", Code::Internal),
+            ("/grpc.health.v1.Health/Other", Code::Unimplemented),
+            ("/grpc.health.v1.Health/", Code::Unimplemented),
+            ("/grpc.health.v1.Health", Code::Unimplemented),
+            ("/grpc.health.v1.HealthToo/Check", Code::Unimplemented),
+            ("/", Code::Unimplemented),
+        ] {
+            assert_eq!(code(&routed, path).await, expected, "{path}");
+            assert_eq!(code(&direct, path).await, expected, "{path}");
+        }
+    }
+}

@@ -1,0 +1,141 @@
+//! Passes proposals to openraft, under load in batches.
+//!
+//! openraft appends a proposal as soon as it has it, and each append costs a sync, messages and wake-ups on every node. So
+//! a busy leader first runs its other tasks that are ready, because these are mostly calls that propose more. No timer is
+//! involved: a node that has nothing else to do waits for nothing.
+
+use openraft::alias::WriteResponderOf;
+use tokio::sync::mpsc;
+
+use super::{
+    proposal_limits::ProposalLimits,
+    state_machine::Raft,
+    types::{Proposal, TypeConfig},
+};
+
+/// The maximum number of queued proposals. Further ones wait until there is space.
+const QUEUE_LEN_MAX: usize = 4_096;
+
+/// With fewer proposals in flight, there are too few callers for a batch.
+const BUSY_IN_FLIGHT: usize = 8;
+
+/// A larger batch would save little, and keep the followers idle for longer.
+const BATCH_ENOUGH: usize = 128;
+
+/// How often a batch lets the other tasks run.
+const YIELDS_MAX: usize = 4;
+
+pub(super) struct QueuedProposal {
+    pub(super) proposal: Proposal,
+    /// Raft refuses the proposal unless this node still leads in this term.
+    pub(super) term: u64,
+    pub(super) responder: WriteResponderOf<TypeConfig>,
+}
+
+/// Returns the queue, and its other end for [`run`].
+pub(super) fn channel() -> (mpsc::Sender<QueuedProposal>, mpsc::Receiver<QueuedProposal>) {
+    mpsc::channel(QUEUE_LEN_MAX)
+}
+
+/// Runs until Raft stops. The responders of the remaining proposals are then dropped.
+pub(super) async fn run(
+    raft: Raft,
+    limits: ProposalLimits,
+    mut queue: mpsc::Receiver<QueuedProposal>,
+) {
+    let mut batch = Vec::new();
+    while next_batch(&mut queue, &mut batch, || limits.in_flight()).await {
+        // openraft merges the writes that it finds in its own queue.
+        for queued in batch.drain(..) {
+            let write = raft.write(queued.proposal).responder(queued.responder);
+            if write.with_leader(queued.term).await.is_err() {
+                return;
+            }
+        }
+    }
+}
+
+/// Fills the empty `batch`, in the order of the queue. Returns `false` if the queue is closed.
+async fn next_batch<T>(
+    queue: &mut mpsc::Receiver<T>,
+    batch: &mut Vec<T>,
+    in_flight: impl Fn() -> usize,
+) -> bool {
+    if queue.recv_many(batch, QUEUE_LEN_MAX).await == 0 {
+        return false;
+    }
+    for _ in 0..YIELDS_MAX {
+        if in_flight() < BUSY_IN_FLIGHT || batch.len() >= BATCH_ENOUGH {
+            break;
+        }
+        // This task continues after those that are ready, and after a look at the sockets.
+        tokio::task::yield_now().await;
+        if queue.is_empty() {
+            break;
+        }
+        queue.recv_many(batch, QUEUE_LEN_MAX).await;
+    }
+    true
+}
+
+#[cfg(test)]
+mod tests {
+    use futures_util::FutureExt;
+
+    use super::*;
+
+    /// Queues `queued` items, and returns the next batch while `callers` ready tasks each queue `each` more, one at a time.
+    async fn batch_of(in_flight: usize, queued: usize, callers: usize, each: usize) -> Vec<usize> {
+        let (sender, mut queue) = mpsc::channel(QUEUE_LEN_MAX);
+        (0..queued).for_each(|item| sender.try_send(item).unwrap());
+        let batching = tokio::spawn(async move {
+            let mut batch = Vec::new();
+            assert!(next_batch(&mut queue, &mut batch, || in_flight).await);
+            batch
+        });
+        for caller in 0..callers {
+            let sender = sender.clone();
+            tokio::spawn(async move {
+                for _ in 0..each {
+                    let _ = sender.try_send(queued + caller);
+                    tokio::task::yield_now().await;
+                }
+            });
+        }
+        batching.await.unwrap()
+    }
+
+    #[tokio::test]
+    async fn a_busy_leader_takes_the_proposals_of_ready_calls_along() {
+        let in_order: Vec<_> = (0..=40).collect();
+        assert_eq!(batch_of(BUSY_IN_FLIGHT, 1, 40, 1).await, in_order);
+    }
+
+    #[test]
+    fn a_lone_proposal_waits_for_nothing() {
+        let (sender, mut queue) = mpsc::channel(1);
+        sender.try_send(7).unwrap();
+        let mut batch = Vec::new();
+        let next = next_batch(&mut queue, &mut batch, || 1);
+        assert_eq!(next.now_or_never(), Some(true));
+        assert_eq!(batch, [7]);
+    }
+
+    #[tokio::test]
+    async fn a_large_batch_waits_for_nothing() {
+        let batch = batch_of(usize::MAX, BATCH_ENOUGH, 40, 1).await;
+        assert_eq!(batch.len(), BATCH_ENOUGH);
+    }
+
+    #[tokio::test]
+    async fn a_steady_trickle_does_not_hold_a_batch_back() {
+        let batch = batch_of(usize::MAX, 1, 2, 1_000).await;
+        assert!(batch.len() <= 1 + 2 * (YIELDS_MAX + 1), "{batch:?}");
+    }
+
+    #[tokio::test]
+    async fn a_closed_queue_ends_the_batches() {
+        let (_, mut queue) = mpsc::channel::<()>(1);
+        assert!(!next_batch(&mut queue, &mut Vec::new(), || 0).await);
+    }
+}
