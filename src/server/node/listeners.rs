@@ -2,10 +2,17 @@
 
 use std::{io, net::SocketAddr};
 
-use tokio::net::TcpListener;
+use tokio::net::{TcpListener, TcpSocket};
 
 use super::NodeError;
 use crate::{config::Config, port::Listener};
+
+/// Connections that may wait to be accepted at the client port. After a failover, all clients connect at once. The kernel
+/// ignores further ones, and their next attempt comes a second later. Linux limits this to `net.core.somaxconn`.
+const CLIENT_BACKLOG: u32 = 4_096;
+
+/// The same at the other ports, which serve few connections.
+const BACKLOG: u32 = 128;
 
 /// Bound ports. A program that embeds a node may bind them itself, for example to port 0.
 #[derive(Debug)]
@@ -37,9 +44,9 @@ impl Listeners {
     /// [`NodeError::Bind`] with the setting whose address cannot be bound.
     pub async fn bind(config: &Config) -> Result<Self, NodeError> {
         Ok(Listeners {
-            client: bind("listen", config.listen).await?,
-            peer: bind("peer-listen", config.peer_listen).await?,
-            http: bind("http-listen", config.http_listen).await?,
+            client: bind("listen", config.listen, CLIENT_BACKLOG)?,
+            peer: bind("peer-listen", config.peer_listen, BACKLOG)?,
+            http: bind("http-listen", config.http_listen, BACKLOG)?,
         })
     }
 
@@ -97,12 +104,54 @@ impl Ports {
     }
 }
 
-async fn bind(setting: &'static str, address: SocketAddr) -> Result<TcpListener, NodeError> {
-    TcpListener::bind(address)
-        .await
-        .map_err(|source| NodeError::Bind {
-            setting,
-            address,
-            source,
-        })
+fn bind(
+    setting: &'static str,
+    address: SocketAddr,
+    backlog: u32,
+) -> Result<TcpListener, NodeError> {
+    listen(address, backlog).map_err(|source| NodeError::Bind {
+        setting,
+        address,
+        source,
+    })
+}
+
+fn listen(address: SocketAddr, backlog: u32) -> io::Result<TcpListener> {
+    let socket = match address {
+        SocketAddr::V4(_) => TcpSocket::new_v4()?,
+        SocketAddr::V6(_) => TcpSocket::new_v6()?,
+    };
+    // Otherwise the closed connections of an earlier process would block the address for a minute.
+    socket.set_reuseaddr(true)?;
+    socket.bind(address)?;
+    socket.listen(backlog)
+}
+
+#[cfg(all(test, target_os = "linux"))]
+mod tests {
+    use std::{net::TcpStream, time::Duration};
+
+    use super::*;
+    use crate::config::Sources;
+
+    #[tokio::test]
+    async fn hundreds_of_clients_can_connect_before_the_first_is_accepted() {
+        let flags = [
+            ("node-id", "1"),
+            ("issuer", "test"),
+            ("data-dir", "unused"),
+            ("peers", "1=127.0.0.1:7200"),
+        ];
+        let mut config = Config::from_sources(&Sources::from_flags(flags)).unwrap();
+        let free_port = SocketAddr::from(([127, 0, 0, 1], 0));
+        (config.listen, config.peer_listen, config.http_listen) = (free_port, free_port, free_port);
+        let listeners = Listeners::bind(&config).await.unwrap();
+        let address = listeners.addresses().unwrap().client;
+        let allowed = std::fs::read_to_string("/proc/sys/net/core/somaxconn").unwrap();
+        for client in 0..allowed.trim().parse::<u32>().unwrap().min(500) {
+            // A closed connection keeps its place in the backlog.
+            let connected = TcpStream::connect_timeout(&address, Duration::from_secs(5));
+            assert!(connected.is_ok(), "client {client}: {connected:?}");
+        }
+    }
 }
