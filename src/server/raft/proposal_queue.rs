@@ -1,11 +1,11 @@
 //! Passes proposals to openraft, under load in batches.
 //!
 //! openraft appends a proposal as soon as it has it, and each append costs a sync, messages and wake-ups on every node. So
-//! a busy leader first runs its other tasks that are ready, because these are mostly calls that propose more. No timer is
-//! involved: a node that has nothing else to do waits for nothing.
+//! a busy leader first lets some of its other tasks run, because these are mostly calls that propose more. No timer is
+//! involved: a node that has nothing else to do continues at once.
 
 use openraft::alias::WriteResponderOf;
-use tokio::sync::mpsc;
+use tokio::{sync::mpsc, task::coop::unconstrained};
 
 use super::{
     proposal_limits::ProposalLimits,
@@ -37,7 +37,7 @@ pub(super) fn channel() -> (mpsc::Sender<QueuedProposal>, mpsc::Receiver<QueuedP
     mpsc::channel(QUEUE_LEN_MAX)
 }
 
-/// Runs until Raft stops. The responders of the remaining proposals are then dropped.
+/// Runs until Raft takes no more proposals. The outcome of the remaining ones is then unknown to their callers.
 pub(super) async fn run(
     raft: Raft,
     limits: ProposalLimits,
@@ -45,10 +45,11 @@ pub(super) async fn run(
 ) {
     let mut batch = Vec::new();
     while next_batch(&mut queue, &mut batch, || limits.in_flight()).await {
-        // openraft merges the writes that it finds in its own queue.
+        // openraft merges the writes that it finds in its own queue. tokio would interrupt this task after 128 of them.
         for queued in batch.drain(..) {
             let write = raft.write(queued.proposal).responder(queued.responder);
-            if write.with_leader(queued.term).await.is_err() {
+            let sent = write.with_leader(queued.term).into_future();
+            if unconstrained(sent).await.is_err() {
                 return;
             }
         }
@@ -68,12 +69,12 @@ async fn next_batch<T>(
         if in_flight() < BUSY_IN_FLIGHT || batch.len() >= BATCH_ENOUGH {
             break;
         }
-        // This task continues after those that are ready, and after a look at the sockets.
+        // tokio continues this task after some of those that are ready, or before those that a socket has just woken. So
+        // the next yield may bring proposals although this one has not.
         tokio::task::yield_now().await;
-        if queue.is_empty() {
-            break;
+        if !queue.is_empty() {
+            queue.recv_many(batch, QUEUE_LEN_MAX).await;
         }
-        queue.recv_many(batch, QUEUE_LEN_MAX).await;
     }
     true
 }
