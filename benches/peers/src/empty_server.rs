@@ -1,6 +1,7 @@
 //! A gRPC server that does nothing: it answers `Acquire` and `Release` at once, without a lock, a log or a disk.
 //!
-//! It shows what two single calls cost. It has tonic's default settings, and the allocator of a node.
+//! It shows what two single calls cost. It is tonic's server with its default settings, and has the generated service,
+//! the allocator and the build settings of a node.
 
 use anyhow::{Context, Result};
 use fencepost_proto::v1::issuer_server::{Issuer, IssuerServer};

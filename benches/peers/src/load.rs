@@ -29,14 +29,17 @@ pub async fn measure(clients: Clients, servers: &[Server], timing: Timing) -> Re
     let before = cpu_times(servers);
     sleep_until(end.into()).await;
     let after = cpu_times(servers);
-    let mut latencies = Vec::new();
+    let (mut latencies, mut releases) = (Vec::new(), 0);
     while let Some(done) = tasks.join_next().await {
-        latencies.extend(done??);
+        let done = done??;
+        latencies.extend(done.acquires);
+        releases += done.releases;
     }
     latencies.sort_unstable();
-    let pairs = latencies.len() as f64;
+    // Many clients move in waves, and whole pairs would count these in steps that are twice as large.
+    let pairs = (latencies.len() + releases) as f64 / 2.0;
     let percentile = |share: f64| {
-        let index = (share * pairs) as usize;
+        let index = (share * latencies.len() as f64) as usize;
         latencies
             .get(index)
             .map_or(f64::NAN, |latency| millis(*latency))
@@ -50,24 +53,28 @@ pub async fn measure(clients: Clients, servers: &[Server], timing: Timing) -> Re
     })
 }
 
-/// Returns the latency of the acquire of each pair that ended between `begin` and `end`.
-async fn run(
-    mut client: Box<dyn LockClient>,
-    begin: Instant,
-    end: Instant,
-) -> Result<Vec<Duration>> {
-    let mut latencies = Vec::new();
+/// The calls of one client that ended during the measurement.
+#[derive(Default)]
+struct Calls {
+    /// Their latencies.
+    acquires: Vec<Duration>,
+    releases: usize,
+}
+
+async fn run(mut client: Box<dyn LockClient>, begin: Instant, end: Instant) -> Result<Calls> {
+    let mut calls = Calls::default();
+    let counts = || (begin..end).contains(&Instant::now());
     loop {
         let start = Instant::now();
         if start >= end {
-            return Ok(latencies);
+            return Ok(calls);
         }
         client.acquire().await?;
-        let latency = start.elapsed();
-        client.release().await?;
-        if (begin..end).contains(&Instant::now()) {
-            latencies.push(latency);
+        if counts() {
+            calls.acquires.push(start.elapsed());
         }
+        client.release().await?;
+        calls.releases += usize::from(counts());
     }
 }
 

@@ -30,7 +30,7 @@ use results::{Peer, Results};
     about = "Compares the speed of fencepost, etcd, ZooKeeper, Redis and PostgreSQL as lock services",
     after_help = "\
 Starts all servers on this machine, with their data on disk. The systems take turns, in another order in each \
-round. A complete run takes about 10 minutes; other programs should not run meanwhile. The results go to \
+round. A complete run takes about 15 minutes; other programs should not run meanwhile. The results go to \
 target/peers/results.json, and as tables and a chart to docs/benchmarks.md and docs/benchmarks.svg."
 )]
 pub struct Args {
@@ -38,19 +38,19 @@ pub struct Args {
     #[arg(long, value_enum, value_delimiter = ',', default_values_t = Peer::ALL)]
     systems: Vec<Peer>,
 
-    /// Numbers of clients
+    /// Numbers of clients. The largest also runs on one connection, and some systems also get 2,560 clients
     #[arg(long, value_delimiter = ',', default_values_t = [1, 16, 64, 256])]
     clients: Vec<usize>,
 
     /// Number of rounds
-    #[arg(long, default_value_t = 5)]
+    #[arg(long, default_value_t = 7)]
     rounds: usize,
 
     /// Duration of each measurement
-    #[arg(long, value_parser = humantime::parse_duration, default_value = "2s")]
+    #[arg(long, value_parser = humantime::parse_duration, default_value = "1s")]
     duration: Duration,
 
-    /// One short round, which takes a minute and does not change the documents
+    /// One short round, which takes two minutes and does not change the documents
     #[arg(long, conflicts_with_all = ["rounds", "duration", "from"])]
     quick: bool,
 

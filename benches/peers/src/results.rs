@@ -73,8 +73,11 @@ impl Peer {
     pub fn supports(self, workload: Workload) -> bool {
         match workload {
             Workload::OwnConnections(_) => true,
-            // PostgreSQL would need a process for each.
-            Workload::ManyConnections(_) => self != Self::Postgres,
+            // These turns are long, so only the closest rivals of single calls take part.
+            Workload::ManyConnections(_) => matches!(
+                self,
+                Self::Fencepost | Self::FencepostCalls | Self::Zookeeper | Self::Empty
+            ),
             // The others process the requests of one connection in order.
             Workload::OneConnection(_) => !matches!(self, Self::Zookeeper | Self::Postgres),
             Workload::OneLock(_) => self.has_queue(),
@@ -118,7 +121,7 @@ impl Peer {
 pub enum Workload {
     /// This many clients take different locks, each over a separate connection.
     OwnConnections(usize),
-    /// The same, with more connections than some systems can have. The chart leaves it out.
+    /// The same with very many clients, in longer turns. The chart leaves it out.
     ManyConnections(usize),
     /// This many clients take different locks over one connection.
     OneConnection(usize),
@@ -221,9 +224,23 @@ impl Results {
         workload: Workload,
         value: fn(&Sample) -> f64,
     ) -> Option<Summary> {
+        Summary::of(self.samples(peer, workload).map(value).collect())
+    }
+
+    /// Divides the rate of `peer` by that of `other` in each round, and summarizes these ratios.
+    pub fn ratio(&self, peer: Peer, other: Peer, workload: Workload) -> Option<Summary> {
+        let rounds = self
+            .samples(peer, workload)
+            .zip(self.samples(other, workload));
+        let ratios = rounds.map(|(own, other)| own.pairs_per_second / other.pairs_per_second);
+        Summary::of(ratios.collect())
+    }
+
+    /// One for each round, in their order.
+    fn samples(&self, peer: Peer, workload: Workload) -> impl Iterator<Item = &Sample> {
         let measured = self.measurements.iter();
-        let measured = measured.filter(|m| m.peer == peer && m.workload == workload);
-        Summary::of(measured.map(|m| value(&m.sample)).collect())
+        let measured = measured.filter(move |m| m.peer == peer && m.workload == workload);
+        measured.map(|m| &m.sample)
     }
 }
 

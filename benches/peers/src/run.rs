@@ -14,23 +14,27 @@ use crate::Args;
 use crate::load::{self, Timing};
 use crate::results::{Peer, Results, Workload, millis};
 use crate::systems::{
-    self, Api, Clients, Cluster, Empty, Etcd, Fencepost, Postgres, Redis, Security, System, ZooKeeper,
+    self, Api, Clients, Cluster, Empty, Etcd, Fencepost, Postgres, Redis, Security, System,
+    ZooKeeper,
 };
 
 /// The number of clients that wait for one lock.
 const WAITERS: usize = 64;
 
-/// The most connections, as a multiple of the largest number of clients.
-const MANY_CONNECTIONS_FACTOR: usize = 10;
+/// The number of clients in the longer turns. A node refuses calls if more than 4,096 are in progress.
+const MANY_CONNECTIONS: usize = 2_560;
+
+/// How much longer the turns with these connections are. Each of their locks takes most of a second.
+const MANY_CONNECTIONS_TIME_FACTOR: u32 = 4;
 
 /// The load before each measurement.
 const WARM_UP: Duration = Duration::from_millis(700);
 
 /// The load before the first round, in durations of a measurement.
-const FIRST_WARM_UP: u32 = 2;
+const FIRST_WARM_UP: u32 = 4;
 
 /// The same for ZooKeeper, whose virtual machine compiles its code meanwhile.
-const FIRST_WARM_UP_ZOOKEEPER: u32 = 15;
+const FIRST_WARM_UP_ZOOKEEPER: u32 = 30;
 
 type Systems = BTreeMap<Peer, Box<dyn System>>;
 
@@ -106,6 +110,14 @@ async fn measure_round(
     results: &mut Results,
 ) -> Result<()> {
     for workload in workloads {
+        let factor = match workload {
+            Workload::ManyConnections(_) => MANY_CONNECTIONS_TIME_FACTOR,
+            _ => 1,
+        };
+        let timing = Timing {
+            warm_up: timing.warm_up * factor,
+            duration: timing.duration * factor,
+        };
         for peer in order.iter().filter(|peer| peer.supports(*workload)) {
             let system = &*systems[peer];
             let clients = connect(system, *workload).await?;
@@ -135,8 +147,7 @@ async fn fail_over(systems: &Systems, trials: usize, results: &mut Results) -> R
 fn workloads(clients: &[usize]) -> Vec<Workload> {
     let own = clients.iter().copied().map(Workload::OwnConnections);
     let most = clients.iter().copied().max().filter(|count| *count > 1);
-    let many = most.map(|count| Workload::ManyConnections(count * MANY_CONNECTIONS_FACTOR));
-    own.chain(many)
+    own.chain([Workload::ManyConnections(MANY_CONNECTIONS)])
         .chain(most.map(Workload::OneConnection))
         .chain([Workload::OneLock(WAITERS)])
         .collect()

@@ -7,6 +7,14 @@ use crate::results::{Peer, Results, Summary, Workload};
 const BEGIN: &str = "<!-- benches/peers/run writes from here -->";
 const END: &str = "<!-- to here -->";
 
+/// The rates that are compared: the first is divided by the second.
+const RATIOS: [(Peer, Peer); 4] = [
+    (Peer::Fencepost, Peer::Etcd),
+    (Peer::Fencepost, Peer::Zookeeper),
+    (Peer::FencepostCalls, Peer::Zookeeper),
+    (Peer::FencepostCalls, Peer::Empty),
+];
+
 /// Replaces the text between the markers of `page`.
 pub fn insert(page: &str, tables: &str) -> Result<String> {
     let missing = || format!("the page has no lines `{BEGIN}` and `{END}`");
@@ -51,64 +59,103 @@ pub fn write(results: &Results) -> String {
             ))
         },
     );
-    let handovers = table(
-        results,
-        "hand-overs per second",
-        &one_lock,
-        |peer, workload| {
-            let rate = results.summary(peer, workload, |sample| sample.pairs_per_second)?;
-            Some(with_range(rate))
-        },
-    );
-    let failovers = table(
-        results,
-        "leader killed",
-        &["ms until the next grant"],
-        |peer, _| Summary::of(results.failovers_ms.get(&peer)?.clone()).map(with_range),
-    );
-    let mut text = [rates, latencies, cpu_times, handovers, failovers]
-        .into_iter()
-        .filter(|table| !table.is_empty())
-        .collect::<Vec<_>>()
-        .join("\n");
+    let ratios = ratios(results, &own_locks);
+    let mut text = [
+        rates,
+        ratios,
+        latencies,
+        cpu_times,
+        waiting(results, &one_lock),
+    ]
+    .into_iter()
+    .filter(|table| !table.is_empty())
+    .collect::<Vec<_>>()
+    .join("\n");
     if let Some(syncs) = Summary::of(results.disk_syncs_per_second.clone()) {
         text += &format!(
-            "\nThe machine has {} cores. One writer appends and syncs 4 KiB {} times per second.\n",
+            "\nThe machine has {} cores ({}). One writer appends and syncs 4 KiB {} times per second.\n",
             results.cores,
+            results.processor,
             with_range(syncs)
         );
     }
     text
 }
 
-/// Formats a table with a row for each system that has a value. Without rows, there is no table.
-fn table<C: ToString + Copy>(
+fn ratios(results: &Results, workloads: &[Workload]) -> String {
+    let rows = RATIOS.map(|(peer, other)| {
+        let ratio = |workload: &Workload| results.ratio(peer, other, *workload).map(with_range);
+        let name = format!("{} ÷ {}", peer.name(), other.name());
+        (name, workloads.iter().map(ratio).collect())
+    });
+    format_table("ratio of locks per second", workloads, rows)
+}
+
+/// How fast a lock passes to the next waiter, and how long a failover takes.
+fn waiting(results: &Results, one_lock: &[Workload]) -> String {
+    let hand_overs = |workload| format!("hand-overs per second: {workload}");
+    let mut columns: Vec<_> = one_lock.iter().map(hand_overs).collect();
+    columns.push("leader killed: ms until the next grant".to_owned());
+    let rows = results.versions.keys().map(|peer| {
+        let rate = |workload: &Workload| {
+            results.summary(*peer, *workload, |sample| sample.pairs_per_second)
+        };
+        let failover = results
+            .failovers_ms
+            .get(peer)
+            .cloned()
+            .and_then(Summary::of);
+        let cells = one_lock.iter().map(rate).chain([failover]);
+        (
+            row_name(results, *peer),
+            cells.map(|cell| cell.map(with_range)).collect(),
+        )
+    });
+    format_table("waiting", &columns, rows)
+}
+
+/// Formats a table with a row for each system.
+fn table(
     results: &Results,
     title: &str,
-    columns: &[C],
-    cell: impl Fn(Peer, C) -> Option<String>,
+    columns: &[Workload],
+    cell: impl Fn(Peer, Workload) -> Option<String>,
 ) -> String {
-    let mut rows = String::new();
-    for (peer, version) in &results.versions {
-        let cells: Vec<_> = columns.iter().map(|column| cell(*peer, *column)).collect();
+    let rows = results.versions.keys().map(|peer| {
+        let cells = columns.iter().map(|column| cell(*peer, *column));
+        (row_name(results, *peer), cells.collect())
+    });
+    format_table(title, columns, rows)
+}
+
+fn row_name(results: &Results, peer: Peer) -> String {
+    let name = format!("{} {}", peer.name(), results.versions[&peer]);
+    match peer {
+        Peer::Redis | Peer::Postgres => format!("{name}, one server"),
+        _ => name.trim().to_owned(),
+    }
+}
+
+/// Leaves out rows without a value. Without rows, there is no table.
+fn format_table(
+    title: &str,
+    columns: &[impl ToString],
+    rows: impl IntoIterator<Item = (String, Vec<Option<String>>)>,
+) -> String {
+    let mut lines = String::new();
+    for (name, cells) in rows {
         if cells.iter().any(Option::is_some) {
             let cells: Vec<_> = cells.into_iter().map(Option::unwrap_or_default).collect();
-            let name = format!("{} {version}", peer.name());
-            let servers = if peer.is_replicated() {
-                ""
-            } else {
-                ", one server"
-            };
-            rows += &format!("| {}{servers} | {} |\n", name.trim(), cells.join(" | "));
+            lines += &format!("| {name} | {} |\n", cells.join(" | "));
         }
     }
-    if rows.is_empty() {
-        return rows;
+    if lines.is_empty() {
+        return lines;
     }
-    let header: Vec<_> = columns.iter().map(C::to_string).collect();
+    let header: Vec<_> = columns.iter().map(ToString::to_string).collect();
     let separator = "---|".repeat(columns.len());
     format!(
-        "| {title} | {} |\n|---|{separator}\n{rows}",
+        "| {title} | {} |\n|---|{separator}\n{lines}",
         header.join(" | ")
     )
 }

@@ -100,9 +100,8 @@ impl Cluster {
 
 /// Creates the files of a secured cluster and of its client.
 fn create_certificates(directory: &Path, program: &str) -> Result<()> {
-    let cert = |arguments: &[&str]| {
-        server::prepare(directory, program, &[&["cert"], arguments].concat())
-    };
+    let cert =
+        |arguments: &[&str]| server::prepare(directory, program, &[&["cert"], arguments].concat());
     cert(&["ca"])?;
     cert(&["node", "127.0.0.1", "--out", "node"])?;
     cert(&["client", "bench"])?;
@@ -124,7 +123,10 @@ pub struct Fencepost {
 impl Fencepost {
     fn client(&self, server: usize) -> Result<Client> {
         let endpoint = &self.cluster.endpoints[server];
-        Ok(Client::connect([endpoint], self.cluster.client_options.clone())?)
+        Ok(Client::connect(
+            [endpoint],
+            self.cluster.client_options.clone(),
+        )?)
     }
 }
 
