@@ -14,6 +14,21 @@ pub(crate) fn deadline_in_10s() -> Instant {
     Instant::now() + Duration::from_secs(10)
 }
 
+/// Waits until a killed node has missed some heartbeats. Its last replies can arrive after `kill`, which does not wait for
+/// the node's thread, and the leader would count it as alive.
+async fn wait_until_silent(cluster: &Cluster, dead: u64) {
+    let is_silent = |node: &Node| {
+        let mut members = node.status().members.into_iter();
+        let contact = members.find(|member| member.node_id == dead);
+        let contact = contact.and_then(|member| member.last_contact);
+        node.is_leader() && contact.is_none_or(|ago| ago > 5 * node.setup.timing.heartbeat)
+    };
+    wait_until("the leader hears nothing from the dead node", || {
+        cluster.nodes.values().any(is_silent)
+    })
+    .await;
+}
+
 fn refusal(result: Result<impl std::fmt::Debug, ChangeError>) -> String {
     match result {
         Err(ChangeError::Refused(why)) => why,
@@ -298,8 +313,9 @@ async fn a_change_that_would_lose_the_quorum_is_refused() {
     })
     .await;
     cluster.kill(dead);
+    wait_until_silent(&cluster, dead).await;
     let leader = &cluster.nodes[&leader];
-    // Two of three voters are alive. Removing a live one would leave one of two. This applies from the start.
+    // Two of three voters are alive. Removing a live one would leave one of two.
     let why = refusal(
         cluster
             .change_members(async |raft| raft.remove_node(alive, deadline_in_10s()).await)
@@ -309,6 +325,7 @@ async fn a_change_that_would_lose_the_quorum_is_refused() {
     assert!(why.contains(&format!("[{}]", leader.setup.id)), "{why}");
     // A dead learner must not become a voter.
     drop(learner.kill());
+    wait_until_silent(&cluster, 4).await;
     let why = refusal(
         cluster
             .change_members(async |raft| raft.promote(4, deadline_in_10s()).await)
@@ -346,6 +363,7 @@ async fn a_change_that_cannot_be_committed_is_refused_at_once() {
     removed.unwrap();
     cluster.kill(removed_id);
     cluster.kill(dead);
+    wait_until_silent(&cluster, dead).await;
     let why = refusal(
         cluster
             .change_members(async |raft| raft.remove_node(dead, deadline_in_10s()).await)
@@ -430,6 +448,7 @@ async fn leadership_is_transferred_only_to_live_voters() {
         .await;
     assert_eq!(unknown, Err(ChangeError::NoSuchNode(9)));
     cluster.kill(dead);
+    wait_until_silent(&cluster, dead).await;
     let why = refusal(
         cluster
             .change_members(async |raft| raft.transfer_leader(Some(dead), deadline_in_10s()).await)
