@@ -15,6 +15,9 @@ use tokio::task::JoinSet;
 const WRITERS: [u64; 2] = [1, 16];
 const RUN: Duration = Duration::from_secs(4);
 
+/// More tokens than one caller can use.
+const TOKENS: u64 = 10_000_000;
+
 /// The kind of call.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum CallKind {
@@ -30,11 +33,10 @@ pub(crate) async fn measure() {
     cluster.wait_until_ready().await;
     let endpoints = cluster.endpoints();
     let client = Client::connect(endpoints.split(','), Options::default()).unwrap();
-    // Tokens below the floor count as issued, so the benchmark can use any of them.
-    let floor = client.raise_floor(FLOOR).await.unwrap();
-    assert!(floor > 0, "the floor of a new cluster can be raised");
-    let held = client.hold(&name(0, "floor")).await.unwrap();
-    held.release().await.unwrap();
+    // All tokens from the first to the last count as issued, so the benchmark can use any of them.
+    let first_token = issue_token(&client).await;
+    client.raise_floor(first_token + TOKENS).await.unwrap();
+    issue_token(&client).await;
     println!("register: three durable nodes, called through the client library");
     println!(
         "{:<34} {:>7} {:>10} {:>9} {:>9}",
@@ -47,7 +49,7 @@ pub(crate) async fn measure() {
             (CallKind::Equal, "admit, equal token"),
             (CallKind::Higher, "admit, higher token: a log entry"),
         ] {
-            let mut latencies = measure_calls(&client, writers, kind).await;
+            let mut latencies = measure_calls(&client, writers, kind, first_token).await;
             latencies.sort_unstable();
             let at = |share: usize| latencies[latencies.len() * share / 100].as_micros();
             let rate = latencies.len() as f64 / RUN.as_secs_f64();
@@ -60,21 +62,35 @@ pub(crate) async fn measure() {
     }
 }
 
-const FLOOR: u64 = 1_000_000_000_000;
-/// The mark after the first call of each caller.
-const MARK: u64 = 1_000_000;
+async fn issue_token(client: &Client) -> u64 {
+    let held = client.hold(&name(0, "floor")).await.unwrap();
+    let token = held.sequencer().token.get();
+    held.release().await.unwrap();
+    token
+}
 
-async fn measure_calls(client: &Client, writers: u64, kind: CallKind) -> Vec<Duration> {
+async fn measure_calls(
+    client: &Client,
+    writers: u64,
+    kind: CallKind,
+    first_token: u64,
+) -> Vec<Duration> {
     let start = Instant::now();
     let mut tasks = JoinSet::new();
     for writer in 0..writers {
         let client = client.clone();
-        tasks.spawn(async move { run_caller(&client, writer, kind, start).await });
+        tasks.spawn(async move { run_caller(&client, writer, kind, first_token, start).await });
     }
     tasks.join_all().await.into_iter().flatten().collect()
 }
 
-async fn run_caller(client: &Client, writer: u64, kind: CallKind, start: Instant) -> Vec<Duration> {
+async fn run_caller(
+    client: &Client,
+    writer: u64,
+    kind: CallKind,
+    first_token: u64,
+    start: Instant,
+) -> Vec<Duration> {
     let resource = name(writer, "register");
     let sequencer = |token: u64| Sequencer {
         issuer: "fencepost".parse().unwrap(),
@@ -82,7 +98,7 @@ async fn run_caller(client: &Client, writer: u64, kind: CallKind, start: Instant
         token: TokenValue::new(token).unwrap(),
     };
     let mark = client.high_water(&resource).await.unwrap();
-    let mark = mark.map_or(MARK, |mark| mark.token.get());
+    let mark = mark.map_or(first_token + 1, |mark| mark.token.get());
     let again = EqualTokens::MayWriteAgain;
     let first = client.admit(&sequencer(mark), again).await.unwrap();
     assert_eq!(first, AdmitOutcome::Admitted);
@@ -97,7 +113,11 @@ async fn run_caller(client: &Client, writer: u64, kind: CallKind, start: Instant
             }
             CallKind::Lower | CallKind::Equal | CallKind::Higher => {
                 higher += u64::from(kind == CallKind::Higher);
-                let token = if kind == CallKind::Lower { 1 } else { higher };
+                let token = if kind == CallKind::Lower {
+                    first_token
+                } else {
+                    higher
+                };
                 let outcome = client.admit(&sequencer(token), again).await.unwrap();
                 outcome == AdmitOutcome::Admitted
             }
