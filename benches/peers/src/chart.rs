@@ -1,4 +1,4 @@
-//! The chart: a row for each system, and a column of bars for each number of clients.
+//! The chart: a row for each lock service, and a column of bars for each number of clients.
 
 use crate::results::{Peer, Results, Workload};
 use crate::tables::number;
@@ -9,7 +9,7 @@ const MARGIN: usize = 20;
 const ROW_HEIGHT: usize = 30;
 const BAR_HEIGHT: usize = 14;
 /// The space for a number beside the longest bar.
-const NUMBER_WIDTH: usize = 54;
+const NUMBER_WIDTH: usize = 66;
 
 /// The colors follow the reader's color scheme.
 const STYLE: &str = "
@@ -35,10 +35,8 @@ pub fn draw(results: &Results) -> String {
     let columns: Vec<_> = workloads
         .filter(|workload| matches!(workload, Workload::OwnConnections(_)))
         .collect();
-    let (clusters, single): (Vec<Peer>, Vec<Peer>) = results
-        .versions
-        .keys()
-        .partition(|peer| peer.is_replicated());
+    let (clusters, single): (Vec<Peer>, Vec<Peer>) =
+        lock_services(results).partition(|peer| peer.is_replicated());
     let column_width = (WIDTH - NAMES_WIDTH - 2 * MARGIN) / columns.len().max(1);
     let x = |column: usize| MARGIN + NAMES_WIDTH + column * column_width;
 
@@ -83,6 +81,11 @@ pub fn draw(results: &Results) -> String {
     )
 }
 
+fn lock_services(results: &Results) -> impl Iterator<Item = Peer> {
+    let peers = results.versions.keys().copied();
+    peers.filter(|peer| *peer != Peer::Empty)
+}
+
 /// Draws one bar with its number. The longest bar of a column has the length `longest`.
 fn bar(
     results: &Results,
@@ -95,7 +98,7 @@ fn bar(
     let Some(own) = rate(peer) else {
         return String::new();
     };
-    let rates = results.versions.keys().filter_map(|peer| rate(*peer));
+    let rates = lock_services(results).filter_map(rate);
     let highest = rates.map(|rate| rate.median).fold(0.0, f64::max);
     let length = (own.median / highest * longest as f64).max(1.0);
     let class = if peer.is_fencepost() { "own" } else { "bar" };

@@ -27,18 +27,21 @@ use results::{Peer, Results};
 #[derive(Parser)]
 #[command(
     name = "benches/peers/run",
+    override_usage = "benches/peers/run [OPTIONS]",
     about = "Compares the speed of fencepost, etcd, ZooKeeper, Redis and PostgreSQL as lock services",
     after_help = "\
 Starts all servers on this machine, with their data on disk. The systems take turns, in another order in each \
-round. A complete run takes about 15 minutes; other programs should not run meanwhile. The results go to \
-target/peers/results.json, and as tables and a chart to docs/benchmarks.md and docs/benchmarks.svg."
+round. Whatever --clients says, fencepost, ZooKeeper and the empty server are also measured with 2,560 clients. \
+A complete run takes about 15 minutes; other programs should not run meanwhile. The results go to \
+target/peers/results.json. Without --quick, they also replace the tables in docs/benchmarks.md and the chart in \
+docs/benchmarks.svg, even if only some systems were measured."
 )]
 pub struct Args {
-    /// Systems to measure
+    /// Systems to measure, separated by commas
     #[arg(long, value_enum, value_delimiter = ',', default_values_t = Peer::ALL)]
     systems: Vec<Peer>,
 
-    /// Numbers of clients. The largest also runs on one connection, and some systems also get 2,560 clients
+    /// Numbers of clients, separated by commas. The most clients are also measured on one connection
     #[arg(long, value_delimiter = ',', default_values_t = [1, 16, 64, 256])]
     clients: Vec<usize>,
 

@@ -11,6 +11,8 @@ use anyhow::{Context, Result};
 use clap::ValueEnum;
 use serde::{Deserialize, Serialize};
 
+use crate::tables::number;
+
 /// A system, or one of the ways to call it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, ValueEnum, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
@@ -133,9 +135,8 @@ impl fmt::Display for Workload {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::OwnConnections(1) => write!(f, "1 client"),
-            Self::OwnConnections(count) | Self::ManyConnections(count) => {
-                write!(f, "{count} clients")
-            }
+            Self::OwnConnections(count) => write!(f, "{count} clients"),
+            Self::ManyConnections(count) => write!(f, "{} clients", number(*count as f64)),
             Self::OneConnection(count) => write!(f, "{count} clients, one connection"),
             Self::OneLock(count) => write!(f, "{count} clients, one lock"),
         }

@@ -1,4 +1,4 @@
-//! The server of `empty_server.rs`, called like fencepost by single gRPC calls.
+//! The server of `empty_server/`, called like fencepost by single gRPC calls.
 
 use std::path::Path;
 
