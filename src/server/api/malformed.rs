@@ -4,17 +4,13 @@
 //! would have to treat that as an unknown outcome, although nothing has happened, so this layer replaces the
 //! status.
 
-use std::{
-    future::Future,
-    pin::Pin,
-    task::{Context, Poll},
-};
+use std::task::{Context, Poll};
 
 use fencepost_proto::failure::Failure;
 use tonic::{
     Code, Status,
     body::Body,
-    codegen::{Service, http},
+    codegen::{BoxFuture, Service, http},
     server::NamedService,
 };
 
@@ -29,8 +25,6 @@ impl<S: NamedService> NamedService for RejectMalformed<S> {
     const NAME: &'static str = S::NAME;
 }
 
-type ResponseFuture<E> = Pin<Box<dyn Future<Output = Result<http::Response<Body>, E>> + Send>>;
-
 impl<S> Service<http::Request<Body>> for RejectMalformed<S>
 where
     S: Service<http::Request<Body>, Response = http::Response<Body>>,
@@ -38,7 +32,7 @@ where
 {
     type Response = http::Response<Body>;
     type Error = S::Error;
-    type Future = ResponseFuture<S::Error>;
+    type Future = BoxFuture<Self::Response, S::Error>;
 
     fn poll_ready(&mut self, context: &mut Context<'_>) -> Poll<Result<(), S::Error>> {
         self.0.poll_ready(context)

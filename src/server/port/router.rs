@@ -2,18 +2,17 @@
 
 use std::convert::Infallible;
 
-use futures_util::future::BoxFuture;
 use tonic::{
     body::Body,
     codegen::{
-        Service,
+        BoxFuture, Service,
         http::{Request, Response},
     },
     server::NamedService,
     service::Routes,
 };
 
-type Answering = BoxFuture<'static, Result<Response<Body>, Infallible>>;
+type ResponseFuture = BoxFuture<Response<Body>, Infallible>;
 
 /// The services of a port.
 pub(crate) struct Router {
@@ -24,7 +23,7 @@ pub(crate) struct Router {
 struct Direct {
     /// How the paths of the service begin.
     prefix: String,
-    call: Box<dyn Fn(Request<Body>) -> Answering + Send + Sync>,
+    call: Box<dyn Fn(Request<Body>) -> ResponseFuture + Send + Sync>,
 }
 
 impl Router {
@@ -35,11 +34,11 @@ impl Router {
         }
     }
 
-    /// Adds the service that gets most calls. They do not pass through [`Routes`], which allocates about ten times for
-    /// each. The service must always be ready, like those that tonic generates.
+    /// Adds the service that gets most calls. Its calls skip [`Routes`], which makes about ten allocations per
+    /// call. The service must always be ready, like those that tonic generates.
     pub(crate) fn with_direct<S>(mut self, service: S) -> Self
     where
-        S: Service<Request<Body>, Future = Answering> + NamedService,
+        S: Service<Request<Body>, Future = ResponseFuture> + NamedService,
         S: Clone + Send + Sync + 'static,
     {
         self.direct = Some(Direct {
@@ -49,7 +48,7 @@ impl Router {
         self
     }
 
-    pub(super) fn call(&self, request: Request<Body>) -> Answering {
+    pub(super) fn call(&self, request: Request<Body>) -> ResponseFuture {
         match &self.direct {
             Some(direct) if request.uri().path().starts_with(&direct.prefix) => {
                 (direct.call)(request)
@@ -66,7 +65,7 @@ mod tests {
 
     use super::*;
 
-    /// The status of a call without a message. The health service misses the message, and nobody else knows the method.
+    /// Returns the status of a call with an empty body: `Internal` if it reaches a method, otherwise `Unimplemented`.
     async fn code(router: &Router, path: &str) -> Code {
         let request = Request::post(path).body(Body::empty()).unwrap();
         let response = router.call(request).await.unwrap();

@@ -107,7 +107,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_busy_leader_takes_the_proposals_of_ready_calls_along() {
+    async fn a_busy_leader_batches_the_proposals_of_ready_calls() {
         let in_order: Vec<_> = (0..=40).collect();
         assert_eq!(batch_of(BUSY_IN_FLIGHT, 1, 40, 1).await, in_order);
     }
