@@ -228,6 +228,43 @@ fn cluster_commands_keep_their_fields() {
 }
 
 #[test]
+fn inspection_and_slots_keep_their_fields() {
+    let mut session = Session::start(shell(), "");
+    let token = &session.shell.json("acquire a -H anna")["token"];
+    session
+        .shell
+        .text(&format!("revoke a {token} --reason test"));
+    session.shell.text("acquire a -H anna --ttl 1h");
+    let _waiter = session.shell.start("acquire a -H ben --wait 1h");
+    block_until("the waiter is in the queue", || {
+        let lines = session.shell.audit_lines("audit");
+        lines.iter().any(|line| line["command"]["holder"] == "ben")
+    });
+    session.run("inspect, with a waiter", "inspect a");
+    session.run("list --contended", "list --contended");
+    session.run("history", "history a");
+    session.run("history --audit-log", "history a --audit-log audit");
+    for (subject, resources) in [("hold --slots", "s --slots 2"), ("hold, several", "b c")] {
+        let environment = session.shell.text(&format!("hold {resources} -- env"));
+        let names = environment.lines().filter_map(|line| line.split_once('='));
+        for (name, _) in names.filter(|(name, _)| name.starts_with("FENCEPOST_")) {
+            session.offered.add(subject, name);
+        }
+    }
+    session.run("cluster safe-to-stop, not safe", "cluster safe-to-stop 1");
+    let peer = session.addresses["peer"].clone();
+    session.run(
+        "cluster update-node",
+        &format!("cluster update-node 1 {peer}"),
+    );
+    session.run(
+        "cluster replace-node, no such node",
+        "cluster replace-node 9",
+    );
+    assert_nothing_vanished("json-inspection.txt", &session.offered);
+}
+
+#[test]
 fn access_control_keeps_its_fields() {
     let mut shell = shell();
     shell.text("cert ca");

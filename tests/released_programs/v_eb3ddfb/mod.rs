@@ -1,7 +1,5 @@
 //! Programs for release eb3ddfb compile. If one does not, change the library.
 
-use sha2::{Digest as _, Sha256};
-
 #[rustfmt::skip]
 #[allow(warnings, reason = "unchanged copies, which are only compiled")]
 mod examples {
@@ -35,10 +33,9 @@ fn the_copies_of_the_examples_are_unchanged() {
         include_str!("examples/leader_election.rs"),
         include_str!("examples/unfenced_payment.rs"),
     );
-    let digest = Sha256::digest(copies);
-    let digest: String = digest.iter().map(|byte| format!("{byte:02x}")).collect();
     assert_eq!(
-        digest, "37ac38a494ceefdfc98fb4d59b12fe41a61dfcd47828b12024f6c92f587c43c4",
+        crate::sha256(copies),
+        "37ac38a494ceefdfc98fb4d59b12fe41a61dfcd47828b12024f6c92f587c43c4",
         "restore them with `git show eb3ddfb:examples/NAME.rs`"
     );
 }
