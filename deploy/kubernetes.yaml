@@ -108,7 +108,7 @@ spec:
           type: RuntimeDefault
       containers:
         - name: fencepost
-          image: "example.org/fencepost:0.1.1"
+          image: "example.org/fencepost:0.1.2"
           command: [fencepost, serve]
           env:
             - name: POD_NAME

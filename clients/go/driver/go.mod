@@ -2,7 +2,7 @@ module fencepost.invalid/driver
 
 go 1.26.0
 
-require fencepost.invalid/fencepost v0.1.1
+require fencepost.invalid/fencepost v0.1.2
 
 require (
 	golang.org/x/net v0.60.0 // indirect

@@ -3,7 +3,7 @@ module fencepost.invalid/examples
 go 1.26.0
 
 require (
-	fencepost.invalid/fencepost v0.1.1
+	fencepost.invalid/fencepost v0.1.2
 	github.com/lib/pq v1.12.3
 )
 
