@@ -201,6 +201,42 @@ async fn entries_that_cannot_be_applied_are_refused() {
     assert_works(&cluster, term).await;
 }
 
+/// openraft can send this when its leader is deposed. The commit belongs to another log, and would cover the entry.
+#[tokio::test]
+async fn a_commit_of_a_later_leader_commits_no_entry_of_an_earlier_one() {
+    let cluster = Cluster::steady(3).await;
+    let (leader, follower) = leader_and_follower(&cluster).await;
+    let status = leader.status();
+    let (term, last) = (status.leadership.term, status.committed.unwrap());
+    let append = AppendRequest {
+        envelope: Some(envelope(leader, follower)),
+        leader: Some(leader_ballot(&status)),
+        previous: Some(LogId {
+            term: last.term,
+            index: last.index,
+        }),
+        committed: Some(LogId {
+            term: term + 1,
+            index: last.index + 1,
+        }),
+        entries: entry(term, &[1]),
+        election_rank: None,
+    };
+    let mut peer = connect(follower).await;
+    let heartbeat = AppendRequest {
+        entries: Bytes::new(),
+        ..append.clone()
+    };
+    for refused in [
+        peer.append(stream::iter([append])).await.unwrap_err(),
+        peer.heartbeat(heartbeat).await.unwrap_err(),
+    ] {
+        assert!(refused.message().contains("it names term"), "{refused}");
+    }
+    assert_eq!(follower.status().committed, Some(last));
+    assert_works(&cluster, term).await;
+}
+
 #[tokio::test]
 async fn a_snapshot_that_cannot_be_read_is_refused() {
     let cluster = Cluster::steady(3).await;
