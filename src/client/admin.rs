@@ -6,11 +6,11 @@ use fencepost_proto::v1::{self, replace_node_response, revoke_response};
 
 use super::Client;
 use super::address::Address;
-use super::convert;
+use super::convert::{self, DecodeError};
 use super::error::{Error, ErrorKind};
 use super::method::{
-    AddNode, Promote, RaiseFloor, RemoveNode, ReplaceNode, Revoke, ShowStatus, TransferLeader,
-    TransferLeaderTo, UpdateNode, WhoAmI,
+    AddNode, Method, Promote, RaiseFloor, RemoveNode, ReplaceNode, Revoke, ShowStatus,
+    TransferLeader, TransferLeaderTo, UpdateNode, WhoAmI,
 };
 use super::outcome::RevokeOutcome;
 use super::status::{CallerIdentity, Leader, Member, NodeStatus};
@@ -43,19 +43,23 @@ impl Client {
     ///
     /// A failed call had no effect.
     pub async fn status_of(&self, address: &Address) -> Result<NodeStatus, Error> {
-        let mut attempts = self.shared.attempts::<ShowStatus>();
+        self.call_node::<ShowStatus, _>(address, v1::StatusRequest {}, convert::node_status)
+            .await
+    }
+
+    /// Makes one attempt at one node.
+    async fn call_node<M: Method, T>(
+        &self,
+        address: &Address,
+        request: M::Request,
+        decode: impl FnOnce(M::Response) -> Result<T, DecodeError>,
+    ) -> Result<T, Error> {
+        let mut attempts = self.shared.attempts::<M>();
         let timeout =
             attempts.next_timeout(self.shared.options.attempt_timeout, self.shared.clock.now());
         attempts.count = 1;
-        let request = v1::StatusRequest {};
-        match self
-            .shared
-            .send_once::<ShowStatus>(address, request, timeout)
-            .await
-        {
-            Ok(response) => {
-                convert::node_status(response).map_err(|error| self.bad_answer(&attempts, error))
-            }
+        match self.shared.send_once::<M>(address, request, timeout).await {
+            Ok(response) => decode(response).map_err(|error| self.bad_answer(&attempts, error)),
             Err(error) => {
                 let kind = attempts.record_failure(address.clone(), error);
                 Err(self
@@ -195,8 +199,31 @@ impl Client {
         let request = v1::UpdateNodeRequest {
             node_id,
             peer_address: peer_address.to_owned(),
+            old_process_gone: false,
         };
         self.call::<UpdateNode, _>(request, |_| Ok(())).await
+    }
+
+    /// Confirms to the node at `address` that a member runs only at `peer_address`. This is for a cluster that has no
+    /// quorum without this member. Call it for each running node, and then [`update_node`](Self::update_node) until it
+    /// succeeds. **If the member also runs elsewhere, two holders may get one lock.**
+    ///
+    /// # Errors
+    ///
+    /// The call is safe to repeat.
+    pub async fn confirm_move(
+        &self,
+        address: &Address,
+        node_id: u64,
+        peer_address: &str,
+    ) -> Result<(), Error> {
+        let request = v1::UpdateNodeRequest {
+            node_id,
+            peer_address: peer_address.to_owned(),
+            old_process_gone: true,
+        };
+        self.call_node::<UpdateNode, _>(address, request, |_| Ok(()))
+            .await
     }
 
     /// Starts to replace a member that lost its data by the empty node at its peer address.

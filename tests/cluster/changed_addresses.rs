@@ -114,7 +114,7 @@ async fn if_all_addresses_change_the_nodes_move_one_at_a_time() {
     cluster.kill_all();
     for node in 1..=3 {
         let message = start_moved(&mut cluster, node, node + 3).await;
-        assert!(message.contains("start them at their old addresses and move one at a time"));
+        assert!(message.contains("add --old-process-gone"));
     }
     let guide = fs::read_to_string("docs/repairing-a-cluster.md").unwrap();
     assert!(guide.contains("## Changing addresses"));
@@ -132,6 +132,110 @@ async fn if_all_addresses_change_the_nodes_move_one_at_a_time() {
         cluster.wait_for_grant(node, "other").await;
     }
     cluster.wait_until_caught_up().await;
+    assert_held(&cluster, before).await;
+}
+
+async fn update_node(cluster: &Cluster, node: u64, to: u64, flags: &[&str]) -> (i32, String) {
+    let (id, address) = (
+        node.to_string(),
+        cluster.layout.peer_address(to).to_string(),
+    );
+    let command = [&["cluster", "update-node", &id, &address], flags].concat();
+    let output = cluster.run_command(&command).await;
+    let text = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
+    (output.status.code().unwrap(), text)
+}
+
+async fn assert_held(cluster: &Cluster, token: u64) {
     let inspected = cluster.run_command(&["inspect", "r"]).await;
-    assert!(String::from_utf8_lossy(&inspected.stdout).contains(&before.to_string()));
+    let text = String::from_utf8_lossy(&inspected.stdout);
+    assert!(text.contains(&token.to_string()), "{inspected:?}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_named_command_completes_a_move_after_the_loss_of_a_voter() {
+    let mut cluster = Cluster::new(3).await;
+    cluster.attach_sync_delays();
+    // The other voter must count as alive until the leader has written the entry.
+    cluster.set_flag("election-min", "1s");
+    cluster.set_flag("election-max", "1500ms");
+    let [leader, moved, lost] = cluster.start_and_grant().await;
+    let before = cluster.try_grant("r", 3_600_000).await.unwrap();
+    cluster.wait_until_caught_up().await;
+    cluster.kill(moved);
+    start_moved(&mut cluster, moved, 4).await;
+    let address = cluster.layout.peer_address(4).to_string();
+    let has_entry = async || {
+        let members = cluster.status(leader).await?.members;
+        members.into_iter().find(|it| it.peer_address == address)
+    };
+    // A refusal would mean that the moved node has answered a moment ago.
+    cluster
+        .wait_for_warning(leader, "a node does not answer")
+        .await;
+    cluster.hang_syncs(lost);
+    tokio::select! {
+        ended = update_node(&cluster, moved, 4, &[]) => panic!("{ended:?}"),
+        _ = eventually("the leader has the entry", TIMEOUT, has_entry) => {}
+    }
+    cluster.kill(lost);
+    // The entry is all that the leader remembers.
+    assert_eq!(cluster.terminate(leader).await, 0);
+    cluster.start(leader);
+
+    let message = wait_until_not_ready(&cluster, leader, "is not committed").await;
+    run_named_command(&cluster, &message).await;
+    assert_held(&cluster, before).await;
+    assert!(cluster.wait_for_grant(moved, "other").await > before);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn nodes_that_have_moved_together_need_not_return_to_their_old_addresses() {
+    let mut cluster = Cluster::new(3).await;
+    cluster.start_and_grant().await;
+    let before = cluster.try_grant("r", 3_600_000).await.unwrap();
+    cluster.kill_all();
+    cluster.start(1);
+    for node in [2, 3] {
+        start_moved(&mut cluster, node, node + 3).await;
+    }
+    for node in [2, 3] {
+        let (code, text) = update_node(&cluster, node, node + 3, &["--old-process-gone"]).await;
+        assert_eq!(code, 0, "{text}");
+    }
+    cluster.wait_until_caught_up().await;
+    assert_held(&cluster, before).await;
+
+    // The confirmation has ended, so the next move takes effect.
+    assert_eq!(cluster.terminate(3).await, 0);
+    let message = start_moved(&mut cluster, 3, 4).await;
+    run_named_command(&cluster, &message).await;
+    cluster.wait_for_grant(3, "other").await;
+    cluster.wait_until_caught_up().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_confirmation_is_refused_while_the_old_process_answers() {
+    let mut cluster = Cluster::new(3).await;
+    let [_, node, _] = cluster.start_and_grant().await;
+    assert_eq!(cluster.terminate(node).await, 0);
+    let copy = cluster.copy_data(node);
+    cluster.start(node);
+    cluster.wait_until_caught_up().await;
+    let layout = &cluster.layout;
+    let mut arguments = cluster.initial_member_args(node);
+    for (flag, value) in [
+        ("data-dir", copy.display().to_string()),
+        ("audit-log", layout.audit_log(4).display().to_string()),
+        ("listen", layout.client_address(4).to_string()),
+        ("http-listen", layout.http_address(4).to_string()),
+        ("peer-listen", layout.peer_address(4).to_string()),
+        ("peer-advertise", layout.peer_address(4).to_string()),
+    ] {
+        arguments = with_flag(arguments, flag, value);
+    }
+    cluster.start_with(4, &arguments);
+    wait_until_not_ready(&cluster, 4, "another process").await;
+    let (code, text) = update_node(&cluster, node, 4, &["--old-process-gone"]).await;
+    assert!(code == 3 && text.contains("still answers"), "{text}");
 }

@@ -62,7 +62,12 @@ fn record(refusals: &mut Refusals, method: &'static str, failure: Option<Status>
             Code::Unauthenticated | Code::PermissionDenied
         )
     });
-    refusals.insert(method, is_refused);
+    let earlier = refusals.insert(method, is_refused);
+    assert_ne!(
+        earlier,
+        Some(!is_refused),
+        "all forms of {method} need one permission"
+    );
 }
 
 /// Calls a method with the given fields. Most requests are not valid otherwise, so that they change nothing if they are
@@ -135,6 +140,16 @@ async fn call_membership(all: &mut Refusals, mut membership: MembershipClient<Ch
         membership.update_node(
             "UpdateNode",
             UpdateNodeRequest {
+                ..Default::default()
+            }
+        )
+    );
+    call!(
+        all,
+        membership.update_node(
+            "UpdateNode",
+            UpdateNodeRequest {
+                old_process_gone: true,
                 ..Default::default()
             }
         )

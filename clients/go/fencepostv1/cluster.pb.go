@@ -1340,9 +1340,14 @@ type UpdateNodeRequest struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	NodeId uint64                 `protobuf:"varint,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
 	// host:port of its peer listener from now on.
-	PeerAddress   string `protobuf:"bytes,2,opt,name=peer_address,json=peerAddress,proto3" json:"peer_address,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	PeerAddress string `protobuf:"bytes,2,opt,name=peer_address,json=peerAddress,proto3" json:"peer_address,omitempty"`
+	// For a cluster that has no quorum without the member. The caller guarantees that the member runs only at
+	// `peer_address`; otherwise two holders may get one lock. The call is not forwarded and needs no leader: the receiver
+	// uses the address until it restarts, and records it if it becomes the leader. Send it to each running node, and then
+	// call without this field until the call succeeds. Nodes before 0.1.2 ignore the field.
+	OldProcessGone bool `protobuf:"varint,3,opt,name=old_process_gone,json=oldProcessGone,proto3" json:"old_process_gone,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *UpdateNodeRequest) Reset() {
@@ -1387,6 +1392,13 @@ func (x *UpdateNodeRequest) GetPeerAddress() string {
 		return x.PeerAddress
 	}
 	return ""
+}
+
+func (x *UpdateNodeRequest) GetOldProcessGone() bool {
+	if x != nil {
+		return x.OldProcessGone
+	}
+	return false
 }
 
 type UpdateNodeResponse struct {
@@ -1665,10 +1677,11 @@ const file_fencepost_v1_cluster_proto_rawDesc = "" +
 	"\anode_id\x18\x01 \x01(\x04R\x06nodeId\"|\n" +
 	"\x16TransferLeaderResponse\x124\n" +
 	"\x06header\x18\x01 \x01(\v2\x1c.fencepost.v1.ResponseHeaderR\x06header\x12,\n" +
-	"\x06leader\x18\x02 \x01(\v2\x14.fencepost.v1.LeaderR\x06leader\"O\n" +
+	"\x06leader\x18\x02 \x01(\v2\x14.fencepost.v1.LeaderR\x06leader\"y\n" +
 	"\x11UpdateNodeRequest\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\x04R\x06nodeId\x12!\n" +
-	"\fpeer_address\x18\x02 \x01(\tR\vpeerAddress\"J\n" +
+	"\fpeer_address\x18\x02 \x01(\tR\vpeerAddress\x12(\n" +
+	"\x10old_process_gone\x18\x03 \x01(\bR\x0eoldProcessGone\"J\n" +
 	"\x12UpdateNodeResponse\x124\n" +
 	"\x06header\x18\x01 \x01(\v2\x1c.fencepost.v1.ResponseHeaderR\x06header\"-\n" +
 	"\x12ReplaceNodeRequest\x12\x17\n" +

@@ -75,6 +75,14 @@ impl Answers {
             .find(|own| own.role == Role::Leader && own.term == term)
     }
 
+    /// An address of each node that has answered, by node id.
+    pub(super) fn addresses(&self) -> BTreeMap<u64, Address> {
+        let answers = self.by_address.iter();
+        answers
+            .filter_map(|(text, own)| Some((own.as_ref().ok()?.node_id, text.parse().ok()?)))
+            .collect()
+    }
+
     fn statuses(&self) -> impl Iterator<Item = &NodeStatus> {
         self.by_address.values().flatten()
     }

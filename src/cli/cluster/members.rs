@@ -5,7 +5,7 @@ use super::super::connection::OutputFormat;
 use super::super::{console, duration, exit};
 use super::answers::best_status;
 use super::catch_up::{self, CatchUp};
-use super::health;
+use super::{confirm_move, health};
 use fencepost::ErrorKind;
 use serde::Serialize;
 use std::time::Duration;
@@ -77,14 +77,22 @@ node still answers at its old address, or while another voter does not answer. S
 
 A new client address needs no command. Neither does a new IP address behind a DNS name.
 
-Example:
-  fencepost cluster update-node 2 node-2.example.org:7200")]
+If the cluster has no quorum without the moved node, add --old-process-gone. This happens if another voter is lost during \
+the move, or if several nodes have moved. First make sure that the node will never run at its old address again: if two \
+processes run as one node, two holders may get the same lock. The command must reach all running nodes. It drops no grant.
+
+Examples:
+  fencepost cluster update-node 2 node-2.example.org:7200
+  fencepost cluster update-node 2 node-2.example.org:7200 --old-process-gone")]
 pub(super) struct UpdateArgs {
     /// Id of the node that has moved
     #[arg(value_parser = clap::value_parser!(u64).range(1..))]
     node_id: u64,
     /// Its new peer address, as host:port
     peer_address: String,
+    /// Confirm that the node runs only at the new address, so that the change needs no quorum of the others
+    #[arg(long)]
+    old_process_gone: bool,
 }
 
 #[derive(Debug, clap::Args)]
@@ -168,9 +176,13 @@ pub(super) async fn remove(args: RemoveArgs, caller: Caller) -> exit::CommandRes
 
 pub(super) async fn update(args: UpdateArgs, caller: Caller) -> exit::CommandResult {
     let (id, address) = (args.node_id, args.peer_address);
-    let updated = caller.client.update_node(id, &address).await;
-    updated
-        .map_err(|error| caller.report_error(&error, &NextStep::repeat("Repeat the command:")))?;
+    if args.old_process_gone {
+        confirm_move::run(&caller, id, &address).await?;
+    } else {
+        let updated = caller.client.update_node(id, &address).await;
+        let again = NextStep::repeat("Repeat the command:");
+        updated.map_err(|error| caller.report_error(&error, &again))?;
+    }
     let human =
         format!("Node {id} has the peer address {address} now. Update `peers` on all nodes.");
     caller.print(&human, &ChangeJson::new("updated", id))

@@ -2,6 +2,7 @@
 
 mod answers;
 mod catch_up;
+mod confirm_move;
 pub(crate) mod health;
 mod members;
 mod replace;

@@ -1793,6 +1793,12 @@ pub struct UpdateNodeRequest {
     /// host:port of its peer listener from now on.
     #[prost(string, tag = "2")]
     pub peer_address: ::prost::alloc::string::String,
+    /// For a cluster that has no quorum without the member. The caller guarantees that the member runs only at
+    /// `peer_address`; otherwise two holders may get one lock. The call is not forwarded and needs no leader: the receiver
+    /// uses the address until it restarts, and records it if it becomes the leader. Send it to each running node, and then
+    /// call without this field until the call succeeds. Nodes before 0.1.2 ignore the field.
+    #[prost(bool, tag = "3")]
+    pub old_process_gone: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct UpdateNodeResponse {

@@ -155,8 +155,19 @@ services! {
 
     Membership {
         on_leader {
-            UpdateNode => update_node(UpdateNodeRequest) -> UpdateNodeResponse,
+            UpdateNode,
             ReplaceNode => replace_node(ReplaceNodeRequest) -> ReplaceNodeResponse,
+        }
+        by_hand {
+            async fn update_node(
+                &self,
+                request: Request<v1::UpdateNodeRequest>,
+            ) -> Result<Response<v1::UpdateNodeResponse>, Status> {
+                match request.get_ref().old_process_gone {
+                    true => self.confirm_move(request).await,
+                    false => self.call::<UpdateNode>(request).await,
+                }
+            }
         }
     }
 }

@@ -6,8 +6,9 @@ use super::{
     ChangeError, NodeRecord,
     leader_view::{LeaderView, refusal},
     member_checks::Answers,
+    membership::NodeRecords,
     membership_change::check_address,
-    network::hello,
+    network::{HelloError, PeerIntroduction, hello},
     node::RaftNode,
 };
 
@@ -29,7 +30,7 @@ impl RaftNode {
         let old = old.ok_or(ChangeError::NoSuchNode(node_id))?;
         let mut answers = Answers::new();
         if old.peer_address != peer_address {
-            check_is_free(&view, peer_address)?;
+            check_is_free(&view.members.nodes, peer_address)?;
             let checked;
             (checked, answers) = tokio::join!(
                 self.check_has_moved(node_id, old, peer_address, deadline),
@@ -50,7 +51,7 @@ impl RaftNode {
                     record.peer_address
                 )));
             }
-            check_is_free(view, peer_address)?;
+            check_is_free(&view.members.nodes, peer_address)?;
             self.check_other_voters(node_id, view, &answers)?;
             peer_address.clone_into(&mut record.peer_address);
             Ok(Some(members))
@@ -82,18 +83,7 @@ impl RaftNode {
         if at_old.is_ok_and(|peer| peer.is_member(node_id, record)) {
             return Err(still_answers(node_id, old_address));
         }
-        let peer = at_new.map_err(|error| {
-            refusal(format!(
-                "{error}: start node {node_id} there with its data directory, then change its address"
-            ))
-        })?;
-        if !peer.is_member(node_id, record) {
-            return Err(refusal(format!(
-                "node {} with data directory {} answers at {new_address}, not node {node_id} with {}: start it \
-                 there with its own data directory",
-                peer.node_id, peer.instance, record.instance
-            )));
-        }
+        let peer = expect_member(at_new, node_id, record, new_address)?;
         if !peer.follows_address_changes {
             return Err(too_old(node_id));
         }
@@ -130,7 +120,8 @@ impl RaftNode {
                 Some(_) => return Err(too_old(*id)),
                 None => {
                     return Err(refusal(format!(
-                        "node {id} does not answer at {}: an address changes only while all other voters answer",
+                        "node {id} does not answer at {}: an address changes only while all other voters answer. If node \
+                         {id} is lost for good, see --old-process-gone in `fencepost cluster update-node --help`",
                         record.peer_address
                     )));
                 }
@@ -140,16 +131,42 @@ impl RaftNode {
     }
 }
 
-fn check_is_free(view: &LeaderView, address: &str) -> Result<(), ChangeError> {
+/// Requires that the member's data directory has answered at its new address.
+pub(super) fn expect_member(
+    at_new: Result<PeerIntroduction, HelloError>,
+    node_id: u64,
+    record: &NodeRecord,
+    new_address: &str,
+) -> Result<PeerIntroduction, ChangeError> {
+    let peer = at_new.map_err(|error| {
+        refusal(format!(
+            "{error}: start node {node_id} there with its data directory, then change its address"
+        ))
+    })?;
+    if !peer.is_member(node_id, record) {
+        return Err(refusal(format!(
+            "node {} with data directory {} answers at {new_address}, not node {node_id} with {}: start it \
+                 there with its own data directory",
+            peer.node_id, peer.instance, record.instance
+        )));
+    }
+    Ok(peer)
+}
+
+pub(super) fn check_is_free(members: &NodeRecords, address: &str) -> Result<(), ChangeError> {
     check_address(address)?;
-    let mut members = view.members.nodes.iter();
-    match members.find(|(_, record)| record.peer_address == address) {
-        Some((id, _)) => Err(refusal(format!("{address} is the address of node {id}"))),
+    match members
+        .iter()
+        .find(|(_, record)| record.peer_address == address)
+    {
+        Some((id, _)) => Err(refusal(format!(
+            "{address} is the address of node {id}: start the node at another host or port"
+        ))),
         None => Ok(()),
     }
 }
 
-fn still_answers(node_id: u64, address: &str) -> ChangeError {
+pub(super) fn still_answers(node_id: u64, address: &str) -> ChangeError {
     refusal(format!(
         "node {node_id} still answers at {address}: stop it there, and start it at the new address"
     ))

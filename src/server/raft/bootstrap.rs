@@ -285,8 +285,8 @@ async fn wait_for_contact(node: &RaftNode, old_address: &str) {
     let local = &node.inner.local;
     let why = format!(
         "the members look for node {id} at {old_address}, and refuse its calls from its new peer address {address}: \
-         start it at the old address, or run `fencepost cluster update-node {id} {address}`. If several nodes have \
-         moved, start them at their old addresses and move one at a time, or form a new cluster \
+         start it at the old address, or run `fencepost cluster update-node {id} {address}`. If the others have no \
+         quorum, make sure that node {id} never runs at {old_address} again, and add --old-process-gone \
          (docs/repairing-a-cluster.md, \"Changing addresses\")",
         id = local.node_id,
         address = local.config.peer_address

@@ -21,7 +21,7 @@ use super::{
     NodeRecord,
     network::{LocalNode, NetworkFactory},
     state_machine::Raft,
-    types::{TypeConfig, Vote},
+    types::{NO_NODE, TypeConfig, Vote},
 };
 use crate::port::Socket;
 
@@ -45,18 +45,18 @@ const CAMPAIGN_ROUNDS: u32 = 5;
 /// Pause before the next attempt to watch a leader that is alive but could not be watched.
 const RETRY_INTERVAL: Duration = Duration::from_millis(200);
 
-/// No node: ids begin with 1.
-const NO_NODE: u64 = 0;
-
 pub(super) async fn run(raft: Raft, network_factory: NetworkFactory) {
     let mut metrics = raft.server_metrics();
     loop {
-        let Some(followed) = followed_leader(&metrics.borrow_and_update()) else {
+        let Some(mut followed) = followed_leader(&metrics.borrow_and_update()) else {
             if metrics.changed().await.is_err() {
                 return;
             }
             continue;
         };
+        if let Some(address) = network_factory.local.confirmed_address(followed.leader) {
+            followed.record.peer_address = address;
+        }
         tokio::select! {
             () = wait_for_disconnect(&network_factory, &followed) => {}
             // The next call uses a new connection.

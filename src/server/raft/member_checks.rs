@@ -45,11 +45,12 @@ pub(super) async fn run(node: RaftNode) {
 }
 
 async fn check(node: &RaftNode) -> Result<Progress, ChangeError> {
-    let view = node.recent_view()?;
-    let answers = node.ask_members(&view).await;
     let local = &node.inner.local;
     let timeout = node.alive_timeout() + local.config.timing.disk_reply_timeout();
     let deadline = || (local.now() + timeout).into_std();
+    node.record_confirmed_moves(deadline()).await?;
+    let view = node.recent_view()?;
+    let answers = node.ask_members(&view).await;
     record_client_addresses(node, &answers, deadline()).await?;
     node.continue_replacement(&answers, None, deadline()).await
 }

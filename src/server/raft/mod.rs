@@ -13,7 +13,8 @@
 //! nodes names the cluster, the sender and the receiver, and `network` validates them before openraft sees
 //! the call. One node creates the cluster, once, after all initial members have answered that they are blank
 //! (see `bootstrap`). Node ids are never reused: a node that lost its directory returns under a new one (see
-//! `replacement`). A member that keeps its directory can move to another address (see `address_change`).
+//! `replacement`). A member that keeps its directory can move to another address (see `address_change` and
+//! `confirmed_move`).
 //!
 //! # Tokens
 //!
@@ -47,6 +48,7 @@
 mod address_change;
 mod bootstrap;
 mod config;
+mod confirmed_move;
 mod contact;
 mod disk;
 mod election_backoff;

@@ -9,7 +9,7 @@ use crate::{port::ConnectionLimit, store::SharedStore};
 
 use super::{
     AppliedSink, FatalError, FatalKind, Handlers, RaftConfig, RaftNode, ReplaceSettings,
-    StateMachine, StateMachineParts, bootstrap,
+    StateMachine, StateMachineParts, bootstrap, confirmed_move,
     contact::LastContact,
     leader_watch,
     log::LogStore,
@@ -95,6 +95,7 @@ impl RaftNode {
             handlers,
             shutdown_reason: shutdown_reason.clone(),
             last_contact: LastContact::default(),
+            released: Sender::default(),
             stop: stop.clone(),
         };
         let node = Self {
@@ -120,7 +121,8 @@ impl RaftNode {
                 stop,
             }),
         };
-        node.spawn(leader_watch::run(raft.clone(), factory));
+        node.spawn(leader_watch::run(raft.clone(), factory.clone()));
+        node.spawn(transfer::hand_over_on_disk_faults(node.clone(), factory));
         let local = Arc::clone(&node.inner.local);
         node.spawn(read_index::run(raft.clone(), local, read_requests));
         let limits = node.inner.proposal_limits.clone();
@@ -131,7 +133,7 @@ impl RaftNode {
         Ok(node)
     }
 
-    /// Starts the tasks that detect a fatal error, watch the members and the disk, and form or join the cluster.
+    /// Starts the tasks that detect a fatal error, watch the members, and form or join the cluster.
     fn spawn_monitors(&self) {
         let inner = &self.inner;
         self.spawn(monitor::watch_for_shutdown(
@@ -142,14 +144,14 @@ impl RaftNode {
         ));
         self.spawn(reachability::run(self.clone()));
         self.spawn(member_checks::run(self.clone()));
+        self.spawn(confirmed_move::report_blocked_moves(self.clone()));
         self.spawn(round_trips::run(self.clone()));
         self.spawn(monitor::pause_ticks(self.clone()));
-        self.spawn(transfer::hand_over_on_disk_faults(self.clone()));
         self.spawn(token_floor_task::run(self.clone()));
         self.spawn(bootstrap::run(self.clone()));
     }
 
-    fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
+    pub(super) fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
         let stop = self.inner.stop.clone();
         self.inner.tasks.spawn(async move {
             tokio::select! {

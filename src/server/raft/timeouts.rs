@@ -33,6 +33,11 @@ impl Timing {
         self.election_max.max(Duration::from_secs(1))
     }
 
+    /// For the node that a leader has chosen to take over, unless a disk is slow. By then, the other followers campaign.
+    pub(super) fn transfer_timeout(&self) -> Duration {
+        2 * self.election_max
+    }
+
     /// For a reply that waits for the other node's disk: to a vote request, to entries, to a transfer. Sending the request
     /// again would not make the disk faster, and pings detect a broken connection sooner.
     pub(super) fn disk_reply_timeout(&self) -> Duration {

@@ -1,13 +1,25 @@
 //! Leadership transfers: on request, and when the leader's disk is stuck or nearly full.
+//!
+//! During a transfer, openraft accepts no proposals and sends no heartbeats, until it hears of a later term. It never
+//! gives up, so a leader ends its own term if the chosen node does not.
 
 use std::time::{Duration, Instant};
 
+use fencepost_issuer::LogId;
+use futures_util::future::join_all;
+use openraft::{
+    RaftNetworkFactory as _, RaftNetworkV2 as _,
+    network::RPCOption,
+    raft::{TransferLeaderRequest, VoteRequest},
+};
 use tokio::time::{Instant as Deadline, sleep, timeout_at};
 
 use super::{
     ChangeError, LeaderHint, Leadership,
     leader_view::{LeaderView, refusal, unknown_outcome},
+    network::NetworkFactory,
     node::RaftNode,
+    types::{NO_NODE, Vote, to_raft_log_id},
 };
 use crate::peer_v1::DiskState;
 
@@ -21,7 +33,7 @@ const HAND_OVER_PAUSE: Duration = Duration::from_secs(10);
 
 /// Hands the leadership over while this node's disk is stuck or nearly full. Only a voter whose disk works takes over,
 /// so the leadership stays here if all have the same fault.
-pub(super) async fn hand_over_on_disk_faults(node: RaftNode) {
+pub(super) async fn hand_over_on_disk_faults(node: RaftNode, network: NetworkFactory) {
     let local = &node.inner.local;
     let mut leadership = node.leadership();
     while Leadership::wait_until_leader(&mut leadership)
@@ -41,11 +53,13 @@ pub(super) async fn hand_over_on_disk_faults(node: RaftNode) {
         sleep(delay).await;
         let deadline = (local.now() + local.config.timing.disk_reply_timeout()).into_std();
         let view = node.wait_for_view(|view| node.healthy_successor(view).is_some(), deadline);
-        let successor = view
-            .await
-            .ok()
-            .and_then(|view| node.healthy_successor(&view));
-        let Some(to) = successor.filter(|_| local.disk.state() == state) else {
+        let Some(view) = view.await.ok().filter(|_| local.disk.state() == state) else {
+            continue;
+        };
+        let Some(to) = node.healthy_successor(&view) else {
+            if view.check_can_elect(node.can_vote()).is_err() {
+                release_followers(&node, &network, &view).await;
+            }
             continue;
         };
         tracing::warn!(
@@ -58,6 +72,62 @@ pub(super) async fn hand_over_on_disk_faults(node: RaftNode) {
             sleep(HAND_OVER_PAUSE).await;
         }
     }
+}
+
+/// Lets the followers campaign, because this leader can commit nothing. The voters that do not answer it may be dead, or
+/// only cut off from it. Pre-votes find that out: if they fail, the term continues, and this node still serves reads.
+async fn release_followers(node: &RaftNode, network: &NetworkFactory, view: &LeaderView) {
+    let own_id = node.inner.local.node_id;
+    let vote = Vote::new_committed(node.leadership().borrow().term, own_id);
+    let followers = view.members.voters.intersection(&view.alive);
+    let calls = followers.filter(|id| **id != own_id).map(async |id| {
+        let mut peer = network
+            .clone()
+            .new_heartbeat_client(*id, &view.members.nodes[id])
+            .await;
+        let request = TransferLeaderRequest::new(vote, NO_NODE, None);
+        // The transport has its own timeouts.
+        let released = peer
+            .transfer_leader(request, RPCOption::new(Duration::ZERO))
+            .await;
+        tracing::debug!(peer = id, ?released, "asked a follower to campaign");
+    });
+    join_all(calls).await;
+}
+
+/// Starts a transfer, and steps down if this node still leads after the time for an election.
+async fn transfer_or_step_down(node: RaftNode, to: u64) {
+    let (raft, local) = (&node.inner.raft, &node.inner.local);
+    tracing::info!(to, "asking another node to take over");
+    if raft.trigger().transfer_leader(to).await.is_err() {
+        return;
+    }
+    // Raft handles both messages in order, so this is the leadership that it transfers, if any.
+    let Ok(vote) = raft.with_raft_state(|state| *state.vote_ref()).await else {
+        return;
+    };
+    if vote != Vote::new_committed(vote.leader_id.term, local.node_id) {
+        return;
+    }
+    sleep(local.config.timing.transfer_timeout()).await;
+    while local.disk.is_backing_off() {
+        sleep(DISK_CHECK_INTERVAL).await;
+    }
+    if local.term() > vote.leader_id.term {
+        return;
+    }
+    tracing::warn!(
+        to,
+        "stepping down, because the chosen node has not taken over"
+    );
+    // Only a vote for another node makes openraft step down. This one lets the chosen node still win if it is only slow.
+    // It counts when that node asks for it, and Raft then compares their real logs.
+    let term = vote.leader_id.term + 1;
+    let later_than_own_log = to_raft_log_id(LogId::new(term, 0));
+    let mut request = VoteRequest::new(Vote::new(term, to), Some(later_than_own_log));
+    request.leadership_transfer = true;
+    // It fails only if Raft has stopped.
+    drop(raft.vote(request).await);
 }
 
 impl RaftNode {
@@ -116,9 +186,8 @@ impl RaftNode {
     ) -> Result<LeaderHint, ChangeError> {
         let own_id = self.inner.local.node_id;
         let old_term = self.leadership().borrow().term;
-        if self.inner.raft.trigger().transfer_leader(to).await.is_err() {
-            return Err(ChangeError::Stopped);
-        }
+        // It must go on if the caller leaves.
+        self.spawn(transfer_or_step_down(self.clone(), to));
         let mut leadership = self.leadership();
         let new_leader = async {
             tokio::select! {
@@ -135,6 +204,10 @@ impl RaftNode {
             {
                 Ok(leader)
             }
+            Ok(Some(leader)) if leader.node_id == own_id => Err(refusal(format!(
+                "node {to} did not win the election, and node {own_id} leads again: check that node {to} can reach \
+                 the other voters"
+            ))),
             Ok(Some(_)) => Err(unknown_outcome("another node took over instead")),
             Ok(None) => Err(unknown_outcome("this node stopped in the meantime")),
             Err(_) => Err(unknown_outcome("no other node took over in time")),

@@ -44,6 +44,9 @@ pub(super) type StoredMembership = openraft::alias::StoredMembershipOf<TypeConfi
 pub(super) type SnapshotMeta = openraft::alias::SnapshotMetaOf<TypeConfig>;
 pub(super) type RaftMembership = openraft::Membership<u64, NodeRecord>;
 
+/// Ids begin with 1. A transfer to this one only lifts the leader's lease.
+pub(super) const NO_NODE: u64 = 0;
+
 /// An encoded command on its way into the log. The leader encodes it once, followers receive and store the
 /// same bytes, and each node decodes them when it applies the entry.
 #[derive(Clone, PartialEq, Eq)]

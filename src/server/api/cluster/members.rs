@@ -6,15 +6,17 @@ use fencepost_proto::{
     failure::Failure,
     v1::{self, ResponseHeader},
 };
+use tonic::{Request, Response, Status};
 
 use crate::api::{
     Api,
     call_limit::Priority,
-    method::{CallError, Method},
+    deadline,
+    method::{CallError, Declared as _, Method},
     propose::change_error,
     validate,
 };
-use crate::raft::Replacement;
+use crate::{access::CallOrigin, clock, raft::Replacement};
 
 use super::status::member;
 
@@ -156,6 +158,38 @@ impl Method for UpdateNode {
 
     fn header(response: &mut Self::Response) -> &mut Option<ResponseHeader> {
         &mut response.header
+    }
+}
+
+impl Api {
+    /// `UpdateNode` with `old_process_gone`, which this node executes itself.
+    pub(in crate::api) async fn confirm_move(
+        &self,
+        request: Request<v1::UpdateNodeRequest>,
+    ) -> Result<Response<v1::UpdateNodeResponse>, Status> {
+        let (began, origin) = (clock::now(), CallOrigin::of(&request));
+        let timeout = deadline::grpc_timeout(request.metadata());
+        let deadline = deadline::for_call(timeout, Duration::ZERO, began);
+        let mut request = request.into_inner();
+        let confirm = async {
+            let _permit = self.call_limit.start(UpdateNode::PRIORITY)?;
+            self.authorize(&origin, UpdateNode::NAME, &mut request)?;
+            let (id, address) = UpdateNode::validate(&request)?;
+            let confirmed = self.raft.confirm_move(id, &address, deadline).await;
+            confirmed.map_err(change_error)
+        };
+        let confirmed = confirm.await;
+        self.record_call(
+            UpdateNode::NAME,
+            clock::now().saturating_duration_since(began),
+        );
+        match confirmed {
+            Ok(()) => Ok(Response::new(v1::UpdateNodeResponse {
+                header: Some(self.current_header()),
+            })),
+            Err(CallError::Failed(failure)) => Err(self.failure_status(failure)),
+            Err(CallError::NotLeader(_)) => unreachable!("a confirmation needs no leader"),
+        }
     }
 }
 

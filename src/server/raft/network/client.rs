@@ -40,7 +40,7 @@ use crate::{
     raft::{
         NodeRecord, log,
         state_machine::SnapshotContent,
-        types::{TypeConfig, Vote},
+        types::{NO_NODE, TypeConfig, Vote},
     },
 };
 
@@ -234,7 +234,9 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
     ) -> Result<TransferLeaderResponse<TypeConfig>, RPCError<TypeConfig>> {
         let local = &self.network_factory.local;
         let sync_ms = local.heartbeat_replies.sync_ms(*request.to_node_id());
-        local.disk.back_off_for_transfer(sync_ms);
+        if *request.to_node_id() != NO_NODE {
+            local.disk.back_off_for_transfer(sync_ms);
+        }
         let message = wire::TransferLeaderRequest {
             sync_ms,
             envelope: Some(self.envelope()?),

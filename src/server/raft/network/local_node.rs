@@ -32,6 +32,7 @@ use crate::{
 
 use super::convert::encode_log_id;
 use super::heartbeat_replies::HeartbeatReplies;
+use super::member_addresses::ConfirmedAddresses;
 use super::process_identity::{SecretHash, hash};
 use super::spare_followers::{ReplyTimes, SPARE_LAG_MAX, is_spare};
 
@@ -55,6 +56,7 @@ pub(in crate::raft) struct LocalNode {
     acknowledged_entries: Mutex<AcknowledgedEntries>,
     metrics: OnceLock<MetricsReceiver>,
     why_no_part: Mutex<Option<String>>,
+    pub(super) confirmed_addresses: ConfirmedAddresses,
     pub(in crate::raft) peer_clocks: PeerClocks,
     pub(super) reply_times: ReplyTimes,
     pub(in crate::raft) heartbeat_replies: HeartbeatReplies,
@@ -115,6 +117,7 @@ impl LocalNode {
             acknowledged_entries,
             metrics: OnceLock::new(),
             why_no_part: Mutex::default(),
+            confirmed_addresses: ConfirmedAddresses::default(),
             peer_clocks: PeerClocks::default(),
             reply_times: ReplyTimes::default(),
             heartbeat_replies: HeartbeatReplies::default(),

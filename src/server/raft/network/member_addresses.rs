@@ -9,12 +9,36 @@
 //!
 //! After the commit, each quorum has another node with the entry. That node refuses its vote to the original, and to all
 //! others that lack the entry and would still call the original.
+//!
+//! Neither rule is needed if only one process runs as the member. So an address that an operator has confirmed comes first.
+
+use std::{
+    collections::BTreeMap,
+    sync::{Mutex, MutexGuard, PoisonError},
+};
 
 use fencepost_issuer::LogId;
 use openraft::raft::AppendEntriesRequest;
 
 use super::LocalNode;
-use crate::raft::types::{EntryPayload, RaftMembership, TypeConfig, to_log_id};
+use crate::raft::types::{EntryPayload, RaftLogId, RaftMembership, TypeConfig, to_log_id};
+
+/// By node id: where a member's only process runs, and the latest membership when an operator said so.
+#[derive(Default)]
+pub(super) struct ConfirmedAddresses(Mutex<BTreeMap<u64, (String, Option<RaftLogId>)>>);
+
+impl ConfirmedAddresses {
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<u64, (String, Option<RaftLogId>)>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// A change of an address that this node has stored, and does not know to be committed.
+pub(in crate::raft) struct PendingMove {
+    pub(in crate::raft) node: u64,
+    pub(in crate::raft) from: String,
+    pub(in crate::raft) to: String,
+}
 
 /// The address of a node in a committed membership.
 pub(super) struct CommittedAddress {
@@ -37,12 +61,51 @@ fn address_in(membership: &RaftMembership, node: u64) -> Option<&str> {
 }
 
 impl LocalNode {
+    pub(in crate::raft) fn confirm_address(&self, node: u64, address: &str) {
+        let latest = self.read_metrics(|metrics| *metrics.membership_config.log_id());
+        let confirmed = (address.to_owned(), latest.flatten());
+        self.confirmed_addresses.lock().insert(node, confirmed);
+    }
+
+    /// Returns the address that an operator has confirmed. It must not outlast the repair, because the member may move
+    /// again. So it ends when a newer membership is committed, or has another address.
+    pub(in crate::raft) fn confirmed_address(&self, node: u64) -> Option<String> {
+        let (address, confirmed_at) = self.confirmed_addresses.lock().get(&node)?.clone();
+        let is_valid = self.read_metrics(|metrics| {
+            let latest = &metrics.membership_config;
+            *metrics.committed_membership_config.log_id() <= confirmed_at
+                && (*latest.log_id() <= confirmed_at
+                    || address_in(latest.membership(), node) == Some(&address))
+        })?;
+        is_valid.then_some(address)
+    }
+
+    pub(in crate::raft) fn pending_moves(&self) -> Vec<PendingMove> {
+        let moves = self.read_metrics(|metrics| {
+            let committed = metrics.committed_membership_config.membership();
+            let members = metrics.membership_config.membership().nodes();
+            let moves = members.filter_map(|(node, record)| {
+                let from = address_in(committed, *node).filter(|at| *at != record.peer_address)?;
+                Some(PendingMove {
+                    node: *node,
+                    from: from.to_owned(),
+                    to: record.peer_address.clone(),
+                })
+            });
+            moves.collect()
+        });
+        moves.unwrap_or_default()
+    }
+
     /// Returns where to call a member; `None` while a change of its address is not committed. `fallback` serves until
     /// Raft's metrics show the initial members.
     ///
     /// A new learner is not called before the commit either. The first call binds its directory to the cluster for ever,
     /// and the entry that adds it may still be discarded.
     pub(super) fn address_to_call(&self, node: u64, fallback: &str) -> Option<String> {
+        if let Some(confirmed) = self.confirmed_address(node) {
+            return Some(confirmed);
+        }
         let address = self.read_metrics(|metrics| {
             let committed = address_in(metrics.committed_membership_config.membership(), node);
             let members = metrics.membership_config.membership();

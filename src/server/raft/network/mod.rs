@@ -27,6 +27,7 @@ mod validator;
 pub(super) use connections::{PeerConnections, Traffic};
 pub(super) use hello::{HelloError, MemberList, PeerIntroduction, hello, is_valid_address};
 pub(super) use local_node::{LocalNode, retired_remedy};
+pub(super) use member_addresses::PendingMove;
 pub(super) use peer_network::NetworkFactory;
 pub(super) use service::PeerService;
 pub(super) use validator::{PeerValidator, Refusal};

@@ -18,7 +18,10 @@ use openraft::{
         TransferLeaderResponse, VoteRequest,
     },
 };
-use tokio::sync::oneshot;
+use tokio::{
+    sync::{oneshot, watch},
+    time::Instant,
+};
 use tokio_util::sync::CancellationToken;
 use tonic::{Request, Response, Status, Streaming};
 
@@ -36,7 +39,7 @@ use crate::{
         handlers::decode_open_calls,
         shutdown::ShutdownReason,
         state_machine::Raft,
-        types::{TypeConfig, Vote, to_log_id},
+        types::{NO_NODE, TypeConfig, Vote, to_log_id},
     },
     store::InstanceId,
 };
@@ -65,6 +68,8 @@ pub(in crate::raft) struct PeerService {
     pub(in crate::raft) handlers: Handlers,
     pub(in crate::raft) shutdown_reason: ShutdownReason,
     pub(in crate::raft) last_contact: LastContact,
+    /// The leader that has asked this node to campaign, and until when the pre-vote may take.
+    pub(in crate::raft) released: watch::Sender<Option<(Vote, Instant)>>,
     /// Ends the streams that the sender would otherwise keep open.
     pub(in crate::raft) stop: CancellationToken,
 }
@@ -255,10 +260,18 @@ impl Peer for PeerService {
         let leader = decode_vote(&self.local, sender, message.leader, Sender::Leader)?;
         let last = message.last.map(convert::decode_log_id);
         let request = TransferLeaderRequest::new(leader, message.to, last);
-        if self.local.term() <= leader.leader_id.term {
+        let is_current = self.local.term() <= leader.leader_id.term;
+        let is_release = message.to == NO_NODE;
+        if is_current && !is_release {
             self.local.disk.back_off_for_transfer(message.sync_ms);
         }
         let result = self.handle_transfer(request).await?;
+        if is_current && is_release {
+            let until = self.local.now() + self.local.config.timing.pre_vote_timeout();
+            self.released.send_replace(Some((leader, until)));
+            let campaign = self.raft.trigger().elect(true).await;
+            campaign.map_err(|_| stopping_status())?;
+        }
         Ok(Response::new(match result {
             Ok(()) => wire::TransferLeaderReply::default(),
             Err(TransferLeaderError::VoteChanged { actual, .. }) => wire::TransferLeaderReply {
@@ -358,6 +371,13 @@ impl PeerService {
     ) -> Result<StreamAppendResult<TypeConfig>, Status> {
         let (leader, previous) = (request.vote, request.prev_log_id);
         self.check_can_store(leader)?;
+        // Raft would cancel the pre-vote that this leader has asked for.
+        let released = *self.released.borrow();
+        if released.is_some_and(|(by, until)| by == leader && self.local.now() < until)
+            && self.local.term() <= leader.leader_id.term
+        {
+            return Ok(Ok(previous));
+        }
         let mut handled = pin!(self.raft.append_entries(request));
         let response = match tokio::time::timeout(HEARTBEAT_WAIT_MAX, &mut handled).await {
             Ok(response) => response,

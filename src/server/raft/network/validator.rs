@@ -378,10 +378,15 @@ impl PeerValidator {
         let bootstrap = &self.local.config.bootstrap;
         let has_key = self.local.cluster_key() == Some(envelope.cluster_key);
         let known = self.local.caller_address(node);
-        let expected = match (&envelope.member_address, bootstrap) {
-            (Some(newer), _) if has_key && Some(newer.membership) > known.committed => {
-                Some(newer.address.clone())
-            }
+        let claimed = envelope.member_address.as_ref();
+        let newer = claimed.filter(|it| has_key && Some(it.membership) > known.committed);
+        // The sender may have moved again since the confirmation.
+        let is_recorded = newer.is_some_and(|it| it.address == envelope.sender_address);
+        if let Some(confirmed) = self.local.confirmed_address(node).filter(|_| !is_recorded) {
+            return Ok(confirmed);
+        }
+        let expected = match (newer, bootstrap) {
+            (Some(newer), _) => Some(newer.address.clone()),
             _ if known.has_members => known.address,
             (_, Bootstrap::Form(list)) => list.nodes().get(&node).cloned(),
             (_, Bootstrap::Join(members)) => members.get(&node).cloned(),

@@ -225,12 +225,14 @@ class TransferLeaderResponse(_message.Message):
     def __init__(self, header: _Optional[_Union[_issuer_pb2.ResponseHeader, _Mapping]] = ..., leader: _Optional[_Union[_issuer_pb2.Leader, _Mapping]] = ...) -> None: ...
 
 class UpdateNodeRequest(_message.Message):
-    __slots__ = ("node_id", "peer_address")
+    __slots__ = ("node_id", "peer_address", "old_process_gone")
     NODE_ID_FIELD_NUMBER: _ClassVar[int]
     PEER_ADDRESS_FIELD_NUMBER: _ClassVar[int]
+    OLD_PROCESS_GONE_FIELD_NUMBER: _ClassVar[int]
     node_id: int
     peer_address: str
-    def __init__(self, node_id: _Optional[int] = ..., peer_address: _Optional[str] = ...) -> None: ...
+    old_process_gone: bool
+    def __init__(self, node_id: _Optional[int] = ..., peer_address: _Optional[str] = ..., old_process_gone: bool = ...) -> None: ...
 
 class UpdateNodeResponse(_message.Message):
     __slots__ = ("header",)

@@ -16755,6 +16755,19 @@ public final class ClusterOuterClass {
      */
     com.google.protobuf.ByteString
         getPeerAddressBytes();
+
+    /**
+     * <pre>
+     * For a cluster that has no quorum without the member. The caller guarantees that the member runs only at
+     * `peer_address`; otherwise two holders may get one lock. The call is not forwarded and needs no leader: the receiver
+     * uses the address until it restarts, and records it if it becomes the leader. Send it to each running node, and then
+     * call without this field until the call succeeds. Nodes before 0.1.2 ignore the field.
+     * </pre>
+     *
+     * <code>bool old_process_gone = 3;</code>
+     * @return The oldProcessGone.
+     */
+    boolean getOldProcessGone();
   }
   /**
    * Protobuf type {@code fencepost.v1.UpdateNodeRequest}
@@ -16850,6 +16863,24 @@ public final class ClusterOuterClass {
       }
     }
 
+    public static final int OLD_PROCESS_GONE_FIELD_NUMBER = 3;
+    private boolean oldProcessGone_ = false;
+    /**
+     * <pre>
+     * For a cluster that has no quorum without the member. The caller guarantees that the member runs only at
+     * `peer_address`; otherwise two holders may get one lock. The call is not forwarded and needs no leader: the receiver
+     * uses the address until it restarts, and records it if it becomes the leader. Send it to each running node, and then
+     * call without this field until the call succeeds. Nodes before 0.1.2 ignore the field.
+     * </pre>
+     *
+     * <code>bool old_process_gone = 3;</code>
+     * @return The oldProcessGone.
+     */
+    @java.lang.Override
+    public boolean getOldProcessGone() {
+      return oldProcessGone_;
+    }
+
     private byte memoizedIsInitialized = -1;
     @java.lang.Override
     public final boolean isInitialized() {
@@ -16870,6 +16901,9 @@ public final class ClusterOuterClass {
       if (!com.google.protobuf.GeneratedMessageV3.isStringEmpty(peerAddress_)) {
         com.google.protobuf.GeneratedMessageV3.writeString(output, 2, peerAddress_);
       }
+      if (oldProcessGone_ != false) {
+        output.writeBool(3, oldProcessGone_);
+      }
       getUnknownFields().writeTo(output);
     }
 
@@ -16885,6 +16919,10 @@ public final class ClusterOuterClass {
       }
       if (!com.google.protobuf.GeneratedMessageV3.isStringEmpty(peerAddress_)) {
         size += com.google.protobuf.GeneratedMessageV3.computeStringSize(2, peerAddress_);
+      }
+      if (oldProcessGone_ != false) {
+        size += com.google.protobuf.CodedOutputStream
+          .computeBoolSize(3, oldProcessGone_);
       }
       size += getUnknownFields().getSerializedSize();
       memoizedSize = size;
@@ -16905,6 +16943,8 @@ public final class ClusterOuterClass {
           != other.getNodeId()) return false;
       if (!getPeerAddress()
           .equals(other.getPeerAddress())) return false;
+      if (getOldProcessGone()
+          != other.getOldProcessGone()) return false;
       if (!getUnknownFields().equals(other.getUnknownFields())) return false;
       return true;
     }
@@ -16921,6 +16961,9 @@ public final class ClusterOuterClass {
           getNodeId());
       hash = (37 * hash) + PEER_ADDRESS_FIELD_NUMBER;
       hash = (53 * hash) + getPeerAddress().hashCode();
+      hash = (37 * hash) + OLD_PROCESS_GONE_FIELD_NUMBER;
+      hash = (53 * hash) + com.google.protobuf.Internal.hashBoolean(
+          getOldProcessGone());
       hash = (29 * hash) + getUnknownFields().hashCode();
       memoizedHashCode = hash;
       return hash;
@@ -17054,6 +17097,7 @@ public final class ClusterOuterClass {
         bitField0_ = 0;
         nodeId_ = 0L;
         peerAddress_ = "";
+        oldProcessGone_ = false;
         return this;
       }
 
@@ -17092,6 +17136,9 @@ public final class ClusterOuterClass {
         }
         if (((from_bitField0_ & 0x00000002) != 0)) {
           result.peerAddress_ = peerAddress_;
+        }
+        if (((from_bitField0_ & 0x00000004) != 0)) {
+          result.oldProcessGone_ = oldProcessGone_;
         }
       }
 
@@ -17147,6 +17194,9 @@ public final class ClusterOuterClass {
           bitField0_ |= 0x00000002;
           onChanged();
         }
+        if (other.getOldProcessGone() != false) {
+          setOldProcessGone(other.getOldProcessGone());
+        }
         this.mergeUnknownFields(other.getUnknownFields());
         onChanged();
         return this;
@@ -17183,6 +17233,11 @@ public final class ClusterOuterClass {
                 bitField0_ |= 0x00000002;
                 break;
               } // case 18
+              case 24: {
+                oldProcessGone_ = input.readBool();
+                bitField0_ |= 0x00000004;
+                break;
+              } // case 24
               default: {
                 if (!super.parseUnknownField(input, extensionRegistry, tag)) {
                   done = true; // was an endgroup tag
@@ -17320,6 +17375,59 @@ public final class ClusterOuterClass {
         checkByteStringIsUtf8(value);
         peerAddress_ = value;
         bitField0_ |= 0x00000002;
+        onChanged();
+        return this;
+      }
+
+      private boolean oldProcessGone_ ;
+      /**
+       * <pre>
+       * For a cluster that has no quorum without the member. The caller guarantees that the member runs only at
+       * `peer_address`; otherwise two holders may get one lock. The call is not forwarded and needs no leader: the receiver
+       * uses the address until it restarts, and records it if it becomes the leader. Send it to each running node, and then
+       * call without this field until the call succeeds. Nodes before 0.1.2 ignore the field.
+       * </pre>
+       *
+       * <code>bool old_process_gone = 3;</code>
+       * @return The oldProcessGone.
+       */
+      @java.lang.Override
+      public boolean getOldProcessGone() {
+        return oldProcessGone_;
+      }
+      /**
+       * <pre>
+       * For a cluster that has no quorum without the member. The caller guarantees that the member runs only at
+       * `peer_address`; otherwise two holders may get one lock. The call is not forwarded and needs no leader: the receiver
+       * uses the address until it restarts, and records it if it becomes the leader. Send it to each running node, and then
+       * call without this field until the call succeeds. Nodes before 0.1.2 ignore the field.
+       * </pre>
+       *
+       * <code>bool old_process_gone = 3;</code>
+       * @param value The oldProcessGone to set.
+       * @return This builder for chaining.
+       */
+      public Builder setOldProcessGone(boolean value) {
+
+        oldProcessGone_ = value;
+        bitField0_ |= 0x00000004;
+        onChanged();
+        return this;
+      }
+      /**
+       * <pre>
+       * For a cluster that has no quorum without the member. The caller guarantees that the member runs only at
+       * `peer_address`; otherwise two holders may get one lock. The call is not forwarded and needs no leader: the receiver
+       * uses the address until it restarts, and records it if it becomes the leader. Send it to each running node, and then
+       * call without this field until the call succeeds. Nodes before 0.1.2 ignore the field.
+       * </pre>
+       *
+       * <code>bool old_process_gone = 3;</code>
+       * @return This builder for chaining.
+       */
+      public Builder clearOldProcessGone() {
+        bitField0_ = (bitField0_ & ~0x00000004);
+        oldProcessGone_ = false;
         onChanged();
         return this;
       }
@@ -19709,38 +19817,39 @@ public final class ClusterOuterClass {
       "uest\022\017\n\007node_id\030\001 \001(\004\"l\n\026TransferLeaderR" +
       "esponse\022,\n\006header\030\001 \001(\0132\034.fencepost.v1.R" +
       "esponseHeader\022$\n\006leader\030\002 \001(\0132\024.fencepos" +
-      "t.v1.Leader\":\n\021UpdateNodeRequest\022\017\n\007node" +
-      "_id\030\001 \001(\004\022\024\n\014peer_address\030\002 \001(\t\"B\n\022Updat" +
-      "eNodeResponse\022,\n\006header\030\001 \001(\0132\034.fencepos" +
-      "t.v1.ResponseHeader\"%\n\022ReplaceNodeReques" +
-      "t\022\017\n\007node_id\030\001 \001(\004\"|\n\023ReplaceNodeRespons" +
-      "e\022,\n\006header\030\001 \001(\0132\034.fencepost.v1.Respons" +
-      "eHeader\022\025\n\013new_node_id\030\002 \001(\004H\000\022\025\n\013waitin" +
-      "g_for\030\003 \001(\tH\000B\t\n\007outcome*x\n\004Role\022\024\n\020ROLE" +
-      "_UNSPECIFIED\020\000\022\017\n\013ROLE_LEADER\020\001\022\021\n\rROLE_" +
-      "FOLLOWER\020\002\022\022\n\016ROLE_CANDIDATE\020\003\022\020\n\014ROLE_L" +
-      "EARNER\020\004\022\020\n\014ROLE_FORMING\020\0052\347\004\n\007Cluster\022C" +
-      "\n\006Status\022\033.fencepost.v1.StatusRequest\032\034." +
-      "fencepost.v1.StatusResponse\022C\n\006WhoAmI\022\033." +
-      "fencepost.v1.WhoAmIRequest\032\034.fencepost.v" +
-      "1.WhoAmIResponse\022C\n\006Revoke\022\033.fencepost.v" +
-      "1.RevokeRequest\032\034.fencepost.v1.RevokeRes" +
-      "ponse\022O\n\nRaiseFloor\022\037.fencepost.v1.Raise" +
-      "FloorRequest\032 .fencepost.v1.RaiseFloorRe" +
-      "sponse\022F\n\007AddNode\022\034.fencepost.v1.AddNode" +
-      "Request\032\035.fencepost.v1.AddNodeResponse\022F" +
-      "\n\007Promote\022\034.fencepost.v1.PromoteRequest\032" +
-      "\035.fencepost.v1.PromoteResponse\022O\n\nRemove" +
-      "Node\022\037.fencepost.v1.RemoveNodeRequest\032 ." +
-      "fencepost.v1.RemoveNodeResponse\022[\n\016Trans" +
-      "ferLeader\022#.fencepost.v1.TransferLeaderR" +
-      "equest\032$.fencepost.v1.TransferLeaderResp" +
-      "onse2\261\001\n\nMembership\022O\n\nUpdateNode\022\037.fenc" +
-      "epost.v1.UpdateNodeRequest\032 .fencepost.v" +
-      "1.UpdateNodeResponse\022R\n\013ReplaceNode\022 .fe" +
-      "ncepost.v1.ReplaceNodeRequest\032!.fencepos" +
-      "t.v1.ReplaceNodeResponseB\032Z\030fencepost/v1" +
-      ";fencepostv1b\006proto3"
+      "t.v1.Leader\"T\n\021UpdateNodeRequest\022\017\n\007node" +
+      "_id\030\001 \001(\004\022\024\n\014peer_address\030\002 \001(\t\022\030\n\020old_p" +
+      "rocess_gone\030\003 \001(\010\"B\n\022UpdateNodeResponse\022" +
+      ",\n\006header\030\001 \001(\0132\034.fencepost.v1.ResponseH" +
+      "eader\"%\n\022ReplaceNodeRequest\022\017\n\007node_id\030\001" +
+      " \001(\004\"|\n\023ReplaceNodeResponse\022,\n\006header\030\001 " +
+      "\001(\0132\034.fencepost.v1.ResponseHeader\022\025\n\013new" +
+      "_node_id\030\002 \001(\004H\000\022\025\n\013waiting_for\030\003 \001(\tH\000B" +
+      "\t\n\007outcome*x\n\004Role\022\024\n\020ROLE_UNSPECIFIED\020\000" +
+      "\022\017\n\013ROLE_LEADER\020\001\022\021\n\rROLE_FOLLOWER\020\002\022\022\n\016" +
+      "ROLE_CANDIDATE\020\003\022\020\n\014ROLE_LEARNER\020\004\022\020\n\014RO" +
+      "LE_FORMING\020\0052\347\004\n\007Cluster\022C\n\006Status\022\033.fen" +
+      "cepost.v1.StatusRequest\032\034.fencepost.v1.S" +
+      "tatusResponse\022C\n\006WhoAmI\022\033.fencepost.v1.W" +
+      "hoAmIRequest\032\034.fencepost.v1.WhoAmIRespon" +
+      "se\022C\n\006Revoke\022\033.fencepost.v1.RevokeReques" +
+      "t\032\034.fencepost.v1.RevokeResponse\022O\n\nRaise" +
+      "Floor\022\037.fencepost.v1.RaiseFloorRequest\032 " +
+      ".fencepost.v1.RaiseFloorResponse\022F\n\007AddN" +
+      "ode\022\034.fencepost.v1.AddNodeRequest\032\035.fenc" +
+      "epost.v1.AddNodeResponse\022F\n\007Promote\022\034.fe" +
+      "ncepost.v1.PromoteRequest\032\035.fencepost.v1" +
+      ".PromoteResponse\022O\n\nRemoveNode\022\037.fencepo" +
+      "st.v1.RemoveNodeRequest\032 .fencepost.v1.R" +
+      "emoveNodeResponse\022[\n\016TransferLeader\022#.fe" +
+      "ncepost.v1.TransferLeaderRequest\032$.fence" +
+      "post.v1.TransferLeaderResponse2\261\001\n\nMembe" +
+      "rship\022O\n\nUpdateNode\022\037.fencepost.v1.Updat" +
+      "eNodeRequest\032 .fencepost.v1.UpdateNodeRe" +
+      "sponse\022R\n\013ReplaceNode\022 .fencepost.v1.Rep" +
+      "laceNodeRequest\032!.fencepost.v1.ReplaceNo" +
+      "deResponseB\032Z\030fencepost/v1;fencepostv1b\006" +
+      "proto3"
     };
     descriptor = com.google.protobuf.Descriptors.FileDescriptor
       .internalBuildGeneratedFileFrom(descriptorData,
@@ -19860,7 +19969,7 @@ public final class ClusterOuterClass {
     internal_static_fencepost_v1_UpdateNodeRequest_fieldAccessorTable = new
       com.google.protobuf.GeneratedMessageV3.FieldAccessorTable(
         internal_static_fencepost_v1_UpdateNodeRequest_descriptor,
-        new java.lang.String[] { "NodeId", "PeerAddress", });
+        new java.lang.String[] { "NodeId", "PeerAddress", "OldProcessGone", });
     internal_static_fencepost_v1_UpdateNodeResponse_descriptor =
       getDescriptor().getMessageTypes().get(19);
     internal_static_fencepost_v1_UpdateNodeResponse_fieldAccessorTable = new
