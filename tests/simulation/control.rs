@@ -9,7 +9,7 @@ use std::{
 
 use fencepost_server::simulation::Machine;
 
-use crate::{log, scenario::Scenario};
+use crate::{log, members::MemberChange, scenario::Scenario};
 
 /// A machine, by the last byte of its address. Those of nodes count from 1, like the first ids.
 pub(crate) type Host = u8;
@@ -49,6 +49,8 @@ pub(crate) enum Condition {
     SomeHeld(Host, u16),
     /// Packets are lost. TCP repeats them at growing intervals.
     Cut(Host, Host),
+    /// As behind a firewall: calls of the first node do not reach the second one, but those in the other direction work.
+    Blocked(Host, Host),
     /// Added to each packet from this host.
     Delayed(Host, Duration),
     /// One connection of this host after another is reset.
@@ -57,7 +59,7 @@ pub(crate) enum Condition {
 
 pub(crate) struct Control {
     pub(crate) scenario: Scenario,
-    /// The node that an operator removes.
+    /// The host whose node an operator removes or moves.
     pub(crate) leaving: OnceLock<Host>,
     conditions: Mutex<Vec<Condition>>,
     machines: Mutex<BTreeMap<Host, Machine>>,
@@ -70,10 +72,13 @@ pub(crate) struct Imposed(Arc<Control>, Vec<Condition>);
 impl Control {
     pub(crate) fn new(scenario: Scenario) -> Arc<Self> {
         let machines = (1..=scenario.machines()).map(|host| (host, Machine::default()));
+        // The machine that a node moves to has no process before.
+        let is_move = scenario.member_change == Some(MemberChange::Move);
+        let conditions = is_move.then(|| Condition::Killed(scenario.machines()));
         Arc::new(Self {
             machines: Mutex::new(machines.collect()),
             leaving: OnceLock::new(),
-            conditions: Mutex::default(),
+            conditions: Mutex::new(conditions.into_iter().collect()),
             scenario,
         })
     }
@@ -93,6 +98,12 @@ impl Control {
         }
         self.conditions().extend(&conditions);
         Imposed(Arc::clone(self), conditions)
+    }
+
+    pub(crate) fn end(&self, ended: Condition) {
+        let mut conditions = self.conditions();
+        let position = conditions.iter().position(|condition| *condition == ended);
+        conditions.remove(position.unwrap());
     }
 
     pub(crate) fn conditions(&self) -> MutexGuard<'_, Vec<Condition>> {
@@ -127,10 +138,6 @@ impl Control {
 impl Drop for Imposed {
     fn drop(&mut self) {
         log::note(format_args!("ends: {:?}", self.1));
-        let mut conditions = self.0.conditions();
-        for ended in &self.1 {
-            let position = conditions.iter().position(|condition| condition == ended);
-            conditions.remove(position.unwrap());
-        }
+        self.1.iter().for_each(|ended| self.0.end(*ended));
     }
 }

@@ -39,6 +39,7 @@ const LOGGED_SITUATIONS: [(&str, &str); 10] = [
 
 thread_local! {
     static PLACE: Cell<(Host, Duration)> = const { Cell::new((0, Duration::ZERO)) };
+    static INFO_LINES: Cell<u64> = const { Cell::new(0) };
     static EXPECTED_ERRORS: RefCell<BTreeSet<&'static str>> = RefCell::default();
     static FORBIDDEN_TEXTS: RefCell<Vec<&'static str>> = RefCell::default();
     static FINDINGS: RefCell<Findings> = RefCell::default();
@@ -115,6 +116,11 @@ pub(crate) fn fail(failure: String) {
     FINDINGS.with_borrow_mut(|findings| findings.failures.push(failure));
 }
 
+/// How many lines all nodes have logged at the level INFO. Warnings repeat while nothing changes.
+pub(crate) fn info_lines() -> u64 {
+    INFO_LINES.get()
+}
+
 pub(crate) fn has_failed() -> bool {
     FINDINGS.with_borrow(|findings| !findings.failures.is_empty())
 }
@@ -140,6 +146,8 @@ struct LogJudge;
 impl<S: Subscriber> Layer<S> for LogJudge {
     fn on_event(&self, event: &Event<'_>, _: Context<'_, S>) {
         let line = format_event(event);
+        let is_info = *event.metadata().level() == Level::INFO;
+        INFO_LINES.set(INFO_LINES.get() + u64::from(is_info));
         for (situation, text) in LOGGED_SITUATIONS {
             if line.contains(text) {
                 count(situation, 1);

@@ -22,6 +22,7 @@ mod run;
 mod scenario;
 mod script;
 mod search;
+mod steps;
 mod summary;
 mod system;
 mod watches;

@@ -4,7 +4,8 @@ use std::{mem, time::Duration};
 
 use fencepost_proto::v1::{Member, Role};
 use fencepost_server::simulation::SimulatedDisk;
-use tokio::time::sleep;
+use futures_util::future::join_all;
+use tokio::time::{sleep, timeout};
 
 use crate::{
     clients::node_clients,
@@ -15,6 +16,9 @@ use crate::{
 
 const RETRY_INTERVAL: Duration = Duration::from_millis(200);
 
+/// The command skips nodes that do not answer.
+const CONFIRMATION_TIME: Duration = Duration::from_secs(3);
+
 /// A run has at most one, so that a majority always keeps its data.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum MemberChange {
@@ -24,10 +28,17 @@ pub(crate) enum MemberChange {
     LostDisks,
     /// A majority starts with empty disks, and later with its own ones again. Nothing may be replaced meanwhile.
     UnmountedDisks,
+    /// A node continues on a new machine, with its disk.
+    Move,
 }
 
 impl MemberChange {
-    pub(crate) const ALL: [Self; 3] = [Self::AddAndRemove, Self::LostDisks, Self::UnmountedDisks];
+    pub(crate) const ALL: [Self; 4] = [
+        Self::AddAndRemove,
+        Self::LostDisks,
+        Self::UnmountedDisks,
+        Self::Move,
+    ];
 }
 
 impl Nemesis {
@@ -38,6 +49,11 @@ impl Nemesis {
         log::note(format_args!("begins: {change:?}"));
         match change {
             MemberChange::AddAndRemove => self.add_and_remove(hosts[0]).await,
+            MemberChange::Move => {
+                self.restart_on_new_machine(hosts[0]).await;
+                let old_process_gone = self.rng.percent(30);
+                self.update_node(hosts[0], old_process_gone).await;
+            }
             MemberChange::LostDisks => {
                 let count = if self.rng.percent(70) { 1 } else { minority };
                 self.replace(&hosts[..count]).await;
@@ -79,7 +95,42 @@ impl Nemesis {
         hosts.iter().map(exchange).collect()
     }
 
-    async fn add_and_remove(&mut self, old: Host) {
+    pub(crate) async fn restart_on_new_machine(&mut self, old: Host) {
+        let new = self.control.scenario.machines();
+        log::expect_error("the members look for node");
+        log::expect_error("lost the quorum");
+        self.control.leaving.set(old).unwrap();
+        self.control.conditions().push(Condition::Killed(old));
+        sleep(self.rng.millis(20, 500)).await;
+        let mut machines = self.control.machines();
+        let from = machines.get_mut(&old).unwrap();
+        let files = (mem::take(&mut from.disk), mem::take(&mut from.audit_log));
+        let to = machines.get_mut(&new).unwrap();
+        (to.disk, to.audit_log) = files;
+        self.control.end(Condition::Killed(new));
+    }
+
+    /// Repeats `fencepost cluster update-node` until it succeeds.
+    pub(crate) async fn update_node(&self, id: Host, old_process_gone: bool) {
+        let to = address(self.control.scenario.machines(), PEER_PORT).to_string();
+        let (operator, id) = (&self.operator, id.into());
+        loop {
+            sleep(RETRY_INTERVAL).await;
+            if old_process_gone {
+                let nodes = operator.endpoints();
+                let calls = nodes.iter().map(|at| operator.confirm_move(at, id, &to));
+                let results = timeout(CONFIRMATION_TIME, join_all(calls)).await;
+                log::note(format_args!("the operator's confirmations: {results:?}"));
+            }
+            let result = operator.update_node(id, &to).await;
+            log::note(format_args!("the operator's call: {result:?}"));
+            if result.is_ok() {
+                return;
+            }
+        }
+    }
+
+    pub(crate) async fn add_and_remove(&mut self, old: Host) {
         let new = self.control.scenario.machines();
         self.control.leaving.set(old).unwrap();
         let (id, peer_address) = (u64::from(new), address(new, PEER_PORT).to_string());
@@ -98,7 +149,7 @@ impl Nemesis {
         self.control.conditions().push(Condition::Killed(old));
     }
 
-    async fn replace(&mut self, hosts: &[Host]) {
+    pub(crate) async fn replace(&mut self, hosts: &[Host]) {
         self.exchange_disks(hosts, Vec::new()).await;
         let scenario = &self.control.scenario;
         let is_automatic = scenario

@@ -18,7 +18,7 @@ use futures_util::FutureExt as _;
 use turmoil_net::{EnterGuard, HostId, KernelConfig, Net, Packet, TcpFlags, TcpSegment, Transport};
 
 use crate::{
-    control::{Condition, Host, address, ip},
+    control::{Condition, Host, PEER_PORT, address, ip},
     log,
 };
 
@@ -171,6 +171,7 @@ impl Flow {
         let link = (host_of(from.ip()), host_of(to.ip()));
         if conditions.contains(&Condition::Cut(link.0, link.1))
             || conditions.contains(&Condition::PoweredOff(link.1))
+            || to.port() == PEER_PORT && conditions.contains(&Condition::Blocked(link.0, link.1))
         {
             let first_backoff = if segment(first).flags.syn {
                 REPEAT_SYN_AFTER

@@ -14,8 +14,8 @@ use tokio_util::sync::CancellationToken;
 use crate::{
     control::{CLIENT_PORT, Condition, Control, HTTP_PORT, Host, PEER_PORT, address},
     log,
+    members::MemberChange,
     process::Process,
-    scenario::Scenario,
 };
 
 pub(crate) struct Node {
@@ -30,7 +30,7 @@ impl Node {
         let (process, shutdown) = (Process::start(), CancellationToken::new());
         let machine = control.machines()[&host].clone();
         let disk = machine.disk.clone();
-        let sources = settings(&control.scenario, host);
+        let sources = settings(control, host);
         let snapshot_entries = control.scenario.snapshot_entries;
         let adjust = move |config: &mut Config| config.snapshot_entries = snapshot_entries;
         let main = machine.serve(sources, adjust, shutdown.clone().cancelled_owned());
@@ -76,8 +76,17 @@ impl Node {
 }
 
 /// The initial members find their ids by their addresses, so that a blank one can take another id.
-fn settings(scenario: &Scenario, host: Host) -> Sources {
-    let peers = (1..=scenario.nodes).map(|id| format!("{id}={}", address(id, PEER_PORT)));
+fn settings(control: &Control, host: Host) -> Sources {
+    let scenario = &control.scenario;
+    let is_new = host > scenario.nodes;
+    let has_moved = is_new && scenario.member_change == Some(MemberChange::Move);
+    let peers = (1..=scenario.nodes).map(|id| {
+        let is_own = has_moved && control.leaving.get() == Some(&id);
+        format!(
+            "{id}={}",
+            address(if is_own { host } else { id }, PEER_PORT)
+        )
+    });
     let mut flags = vec![
         ("data-dir", "simulated".to_owned()),
         ("audit-log", "simulated.log".to_owned()),
@@ -95,7 +104,7 @@ fn settings(scenario: &Scenario, host: Host) -> Sources {
             .iter()
             .map(|(name, value)| (*name, (*value).to_owned())),
     );
-    if host > scenario.nodes {
+    if is_new && !has_moved {
         flags.retain(|(name, _)| *name != "auto-replace");
         flags.extend([("node-id", host.to_string()), ("join", "true".to_owned())]);
     }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use fencepost_testing::{rng::Rng, workload::client::Load};
 
-use crate::{faults::Fault, members::MemberChange};
+use crate::{faults::Fault, members::MemberChange, steps::Case};
 
 /// Leases tolerate clocks that are this many millionths too fast or too slow.
 const RATE_ERROR_MAX: u64 = 1_000;
@@ -40,6 +40,8 @@ pub(crate) struct Scenario {
     /// The faults begin before the cluster has formed.
     pub(crate) has_early_faults: bool,
     pub(crate) member_change: Option<MemberChange>,
+    /// Takes the place of the workload and the faults.
+    pub(crate) step_case: Option<Case>,
     /// At the end, all nodes lose their disks and form a new cluster.
     pub(crate) loses_all_disks: bool,
 }
@@ -91,13 +93,15 @@ impl Scenario {
             fault_stretch,
             has_early_faults: rng.percent(15),
             member_change,
+            step_case: None,
             loses_all_disks: can_form_again && rng.percent(20),
         }
     }
 
-    /// The nodes and, if one will be added, its machine.
+    /// The nodes and, if one will be added or moved, its machine.
     pub(crate) fn machines(&self) -> u8 {
-        self.nodes + u8::from(self.member_change == Some(MemberChange::AddAndRemove))
+        use MemberChange::{AddAndRemove, Move};
+        self.nodes + u8::from(matches!(self.member_change, Some(AddAndRemove | Move)))
     }
 
     /// Draws the rate of one clock, in millionths.

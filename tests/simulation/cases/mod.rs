@@ -2,9 +2,11 @@
 
 mod leases;
 mod members;
+mod moves;
 mod restarts;
 mod slow_disks;
 mod snapshots;
+mod transfers;
 
 use std::{thread, time::Duration};
 
@@ -25,7 +27,7 @@ use crate::{
 };
 
 /// Longer than any case.
-const LONG: Duration = Duration::from_secs(600);
+pub(crate) const LONG: Duration = Duration::from_secs(600);
 
 /// The seeds decide the order of events.
 fn check<F: Future<Output = ()> + Send + 'static>(
@@ -37,7 +39,7 @@ fn check<F: Future<Output = ()> + Send + 'static>(
     Test { name, scenario }.check(0..2, script);
 }
 
-fn quiet(seed: u64) -> Scenario {
+pub(crate) fn quiet(seed: u64) -> Scenario {
     Scenario {
         nodes: 3,
         flags: Vec::new(),
@@ -61,7 +63,7 @@ impl Script {
     }
 
     /// Waits for a new grant, from any node.
-    async fn grant(&mut self) {
+    pub(crate) async fn grant(&mut self) {
         let mut client = self.clients.test_client(0);
         let mut request = client.request("any", "anyone", LONG);
         acquire(&mut client, &mut request).await;
@@ -72,12 +74,12 @@ impl Script {
         nodes[usize::from(host) - 1].with_deadline(Duration::from_secs(20))
     }
 
-    async fn status(&self, host: Host) -> StatusResponse {
+    pub(crate) async fn status(&self, host: Host) -> StatusResponse {
         self.node(host).status().await.unwrap()
     }
 
     /// Applies all checks. No fault may be left.
-    async fn verify(&mut self) {
+    pub(crate) async fn verify(&mut self) {
         let info = self.probe().await;
         self.wait_until_caught_up().await;
         judge::apply_all_checks(&self.history(info));

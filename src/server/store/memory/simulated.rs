@@ -53,6 +53,20 @@ impl SimulatedDisk {
         self.lock().as_ref()?.disk.lock().durable.state.vote
     }
 
+    /// Counts the votes that wait for a sync, and the waiting entries whose payload `is_counted`.
+    #[must_use]
+    pub fn unsynced(&self, is_counted: impl Fn(&[u8]) -> bool) -> usize {
+        let Some(Directory { disk, .. }) = &*self.lock() else {
+            return 0;
+        };
+        let count = |(write, _): &(Write, _)| match write {
+            Write::Vote(_) => 1,
+            Write::Append(entries) => entries.iter().filter(|it| is_counted(&it.payload)).count(),
+            _ => 0,
+        };
+        disk.lock().pending.iter().map(count).sum()
+    }
+
     /// Does the work of the storage thread up to now. Each sync takes what `sync_time` returns at its start, plus the
     /// current `delay`.
     pub fn work(&self, sync_time: &mut dyn FnMut() -> Duration, delay: Duration) {

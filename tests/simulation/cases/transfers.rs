@@ -1,0 +1,78 @@
+//! Transfers of the leadership that cannot succeed, or that take long.
+
+use std::time::{Duration, Instant};
+
+use fencepost::ErrorKind;
+use tokio::time::sleep;
+
+use super::{LONG, check, quiet};
+use crate::{
+    control::Condition::{Blocked, Cut, Delayed, Killed, SlowDisk},
+    log,
+    scenario::Scenario,
+};
+
+/// The chosen node needs the vote of the leader, and cannot call it.
+#[test]
+fn grants_return_if_the_chosen_node_cannot_win() {
+    check(quiet, |mut script| async move {
+        let [leader, chosen, other] = script.start().await;
+        let faults = script
+            .control
+            .impose([Killed(other), Blocked(chosen, leader)]);
+        sleep(Duration::from_secs(4)).await;
+        let began = Instant::now();
+        let operator = &script.nemesis.operator;
+        let error = operator.transfer_leader(Some(chosen.into())).await;
+        let error = error.unwrap_err();
+        assert!(matches!(error.kind(), ErrorKind::Refused), "{error}");
+        assert!(error.to_string().contains("did not win"), "{error}");
+        script.grant().await;
+        let took = began.elapsed();
+        assert!(took < 6 * Duration::from_millis(350), "{took:?}");
+        drop(faults);
+        script.verify().await;
+    });
+}
+
+/// The leader cannot commit, and its heartbeats keep one follower from voting for the other.
+#[test]
+fn a_stuck_leader_that_reaches_only_one_follower_lets_the_two_elect() {
+    // Syncs that cause a backoff in a transfer, and a pre-vote that takes longer than the time between two heartbeats.
+    let scenario = |seed| Scenario {
+        sync_time: Duration::from_millis(20),
+        flags: vec![("election-min", "1500ms"), ("election-max", "2s")],
+        ..quiet(seed)
+    };
+    check(scenario, |mut script| async move {
+        let [leader, _, cut_off] = script.start().await;
+        let distant = Delayed(cut_off, Duration::from_millis(150));
+        let cut = script.control.impose([Cut(leader, cut_off), distant]);
+        // Its log is now too short to win.
+        script.grant().await;
+        let stuck = script.control.impose([SlowDisk(leader, LONG)]);
+        let began = Instant::now();
+        script.grant().await;
+        assert!(began.elapsed().as_secs() < 15, "{:?}", began.elapsed());
+        drop((cut, stuck));
+        script.verify().await;
+    });
+}
+
+#[test]
+fn a_chosen_node_with_a_slow_disk_has_the_time_to_win() {
+    check(quiet, |mut script| async move {
+        let [_, chosen, _] = script.start().await;
+        let slow = script
+            .control
+            .impose([SlowDisk(chosen, Duration::from_millis(600))]);
+        script.grant().await;
+        sleep(Duration::from_secs(3)).await;
+        log::forbid("stepping down");
+        let operator = &script.nemesis.operator;
+        let leader = operator.transfer_leader(Some(chosen.into())).await;
+        assert_eq!(leader.unwrap().unwrap().node_id, u64::from(chosen));
+        drop(slow);
+        script.verify().await;
+    });
+}
