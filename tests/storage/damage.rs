@@ -350,6 +350,25 @@ fn a_half_written_engine_snapshot_is_deleted_and_nothing_else_is() {
 }
 
 #[test]
+fn a_complete_engine_snapshot_gets_its_final_name() {
+    let (dir, expected) = template();
+    drop(open(dir.path()).unwrap());
+    let names = fs::read_dir(database(dir.path())).unwrap();
+    let mut names = names.map(|item| item.unwrap().file_name().into_string().unwrap());
+    let name = names.find(|name| name.starts_with("snap.")).unwrap();
+    let unrenamed = format!("{name}.generating");
+    let path = |name: &str| database(dir.path()).join(name);
+    fs::rename(path(&name), path(&unrenamed)).unwrap();
+    let (store, recovered) = open(dir.path()).unwrap();
+    assert_eq!(
+        recovered.repairs,
+        [format!("finished the rename of {unrenamed}")]
+    );
+    drop(store);
+    check_directory(dir.path(), &expected).expect_intact();
+}
+
+#[test]
 fn lost_engine_snapshots_are_refused_or_harmless() {
     let (dir, expected) = template();
     drop(open(dir.path()).unwrap());

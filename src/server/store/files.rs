@@ -190,40 +190,13 @@ pub(super) fn replace(dir: &Path, name: &str, content: &[u8]) -> io::Result<()> 
     sync_dir(dir)
 }
 
-/// Deletes unfinished sled snapshots left by a killed process, and returns their names.
-///
-/// sled writes `snap.<16 hex digits>.generating` and then renames it. If such a file is left over,
-/// sled cannot parse its name and fails every later open. The file is not needed, because sled can
-/// rebuild it from the database file. No other files are deleted.
-pub(super) fn delete_partial_snapshots(database: &Path) -> Result<Vec<String>, OpenError> {
-    let mut deleted = Vec::new();
-    for name in names(database)? {
-        if !is_partial_snapshot(&name) {
-            continue;
-        }
-        let path = database.join(&name);
-        fs::remove_file(&path).map_err(|e| OpenError::io("delete", &path, e))?;
-        deleted.push(name);
-    }
-    if !deleted.is_empty() {
-        sync_dir(database).map_err(|e| OpenError::io("sync", database, e))?;
-    }
-    Ok(deleted)
-}
-
-fn is_partial_snapshot(name: &str) -> bool {
-    let middle = name
-        .strip_prefix("snap.")
-        .and_then(|rest| rest.strip_suffix(".generating"));
-    middle.is_some_and(|lsn| lsn.len() == 16 && lsn.bytes().all(|b| b.is_ascii_hexdigit()))
-}
-
 /// Lists the blob files. None may exist, because sled never syncs them.
 pub(super) fn blobs(database: &Path) -> Result<Vec<String>, OpenError> {
     names(&database.join("blobs"))
 }
 
-fn names(dir: &Path) -> Result<Vec<String>, OpenError> {
+/// Lists a directory in alphabetical order. A missing directory is empty.
+pub(super) fn names(dir: &Path) -> Result<Vec<String>, OpenError> {
     let listing = match fs::read_dir(dir) {
         Ok(listing) => listing,
         Err(e) if e.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
@@ -259,25 +232,4 @@ pub(super) fn database_file(database: &Path) -> PathBuf {
 pub(super) fn free_bytes(dir: &Path) -> io::Result<u64> {
     let system = rustix::fs::statvfs(dir)?;
     Ok(system.f_bavail.saturating_mul(system.f_frsize))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::is_partial_snapshot;
-
-    #[test]
-    fn only_partial_snapshots_match() {
-        assert!(is_partial_snapshot("snap.00000000000A1F00.generating"));
-        for other in [
-            "snap.00000000000A1F00",
-            "snap..generating",
-            "snap.00000000000A1F0.generating",
-            "snap.00000000000A1F0G.generating",
-            "snap.00000000000A1F00.generating.old",
-            "x.snap.00000000000A1F00.generating",
-            "db",
-        ] {
-            assert!(!is_partial_snapshot(other), "{other}");
-        }
-    }
 }

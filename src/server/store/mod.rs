@@ -7,6 +7,7 @@
 //! - Durable flushes: `sync_interpose` turns sled's `sync_file_range` into `fdatasync`. A self-test
 //!   at each start refuses to run if that does not work.
 //! - Small values (`run`, `trees`): sled stores large values in files that it never syncs.
+//! - Starts that survive a power cut: `engine_snapshots` finishes a rename that sled does not sync.
 //! - Checksums over the key and content of every record. Each start verifies all of them (`scan`).
 //! - `WATERMARK`, which records how much data the database must contain. It detects a database that
 //!   opens empty or truncated (`watermark`).
@@ -31,6 +32,7 @@ mod acknowledged;
 mod commit_times;
 mod contract;
 mod disk;
+mod engine_snapshots;
 mod entry;
 mod error;
 mod files;

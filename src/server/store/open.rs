@@ -22,7 +22,7 @@ use super::scan::{self, DatabaseContents};
 use super::shared::Database;
 use super::trees::{self, MetaRecord, Owner, Trees};
 use super::watermark::{self, DurableState, Watermark, WatermarkError};
-use super::{files, panics};
+use super::{engine_snapshots, files, panics};
 
 /// Options for opening a data directory.
 #[derive(Clone)]
@@ -262,12 +262,6 @@ fn open_database(
             files::DATABASE
         )));
     }
-    let deleted = files::delete_partial_snapshots(&database)?;
-    repairs.extend(
-        deleted
-            .iter()
-            .map(|name| format!("deleted half-written {name}")),
-    );
     let blobs = files::blobs(&database)?;
     if !blobs.is_empty() {
         let names = blobs.join(", ");
@@ -278,6 +272,7 @@ fn open_database(
     files::drop_cached_pages(&dir.join(journal::NAME))?;
     check_database_files(dir, identity.node_id)?;
     files::wait_for_database(&database);
+    repairs.extend(engine_snapshots::repair(&database)?);
     let config = sled::Config::new()
         .path(&database)
         .cache_capacity(options.cache_bytes)
