@@ -211,17 +211,16 @@ pub(super) fn names(dir: &Path) -> Result<Vec<String>, OpenError> {
     Ok(names)
 }
 
-/// Makes all files durable that sled created or renamed when it opened the database.
-pub(super) fn sync_database(database: &Path) -> Result<(), OpenError> {
-    for path in [database.join("conf"), database.join("db")] {
-        let synced = File::open(&path).and_then(|file| file.sync_all());
-        synced.map_err(|e| OpenError::io("sync", path, e))?;
+/// Makes everything durable that sled created, renamed or zeroed when it opened the database.
+///
+/// Call it before the first write. A free segment can hold messages of a torn write. sled zeroes it without a sync, and
+/// gives its number to the next segment, under whose header these messages would be valid again.
+pub(super) fn sync_database(database: &Path) -> io::Result<()> {
+    for path in [database.join("conf"), database_file(database)] {
+        File::open(path)?.sync_all()?;
     }
-    sync_dir(database).map_err(|e| OpenError::io("sync", database, e))?;
-    match database.parent() {
-        Some(dir) => sync_dir(dir).map_err(|e| OpenError::io("sync", dir, e)),
-        None => Ok(()),
-    }
+    sync_dir(database)?;
+    database.parent().map_or(Ok(()), sync_dir)
 }
 
 pub(super) fn database_file(database: &Path) -> PathBuf {

@@ -136,7 +136,6 @@ pub(super) fn open(dir: &Path, options: &Options) -> Result<OpenedDirectory, Ope
     let database = Database::new(db, trees, lock);
     count_boot(dir, &mut watermark)?;
     self_test(&database, &identity, watermark.durable().boots)?;
-    files::sync_database(&dir.join(files::DATABASE))?;
     Ok(OpenedDirectory {
         dir: dir.to_owned(),
         database,
@@ -279,6 +278,7 @@ fn open_database(
         .flush_every_ms(None);
     let opened = panics::catch(|| {
         let db = config.open()?;
+        files::sync_database(&database).map_err(sled::Error::Io)?;
         let trees = Trees::open(&db)?;
         let journal = Journal::open(dir, identity.instance, &trees)?;
         let found = scan::scan(&trees, durable, options.entry_cache_bytes)?;
