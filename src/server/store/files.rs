@@ -11,7 +11,7 @@
 
 use std::fs::{self, DirBuilder, File, OpenOptions, TryLockError};
 use std::io::{self, Seek, Write};
-use std::os::unix::fs::DirBuilderExt as _;
+use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -40,6 +40,24 @@ pub(super) fn create_dir(dir: &Path) -> Result<(), OpenError> {
         Some(parent) => sync_dir(parent).map_err(|e| OpenError::io("sync", parent, e)),
         None => Ok(()),
     }
+}
+
+/// Makes the path to a new data directory durable. [`create_dir`] syncs only its last name, but this start or an
+/// interrupted one may have created more of them.
+pub(super) fn sync_ancestors(dir: &Path) -> io::Result<()> {
+    let dir = fs::canonicalize(dir)?;
+    let device = fs::metadata(&dir)?.dev();
+    for ancestor in dir.ancestors().skip(2) {
+        if fs::metadata(ancestor)?.dev() != device {
+            break;
+        }
+        match sync_dir(ancestor) {
+            // The node can read the directories that it created.
+            Err(e) if e.kind() == io::ErrorKind::PermissionDenied => break,
+            synced => synced?,
+        }
+    }
+    Ok(())
 }
 
 /// Makes created, renamed and deleted names in a directory durable.

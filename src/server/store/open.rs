@@ -109,6 +109,8 @@ pub(super) struct OpenedDirectory {
 pub(super) fn open(dir: &Path, options: &Options) -> Result<OpenedDirectory, OpenError> {
     files::create_dir(dir)?;
     let lock = files::lock(dir)?;
+    // A killed process may have renamed a file without a sync. A power cut must not undo what this start builds on.
+    files::sync_dir(dir).map_err(|e| OpenError::io("sync", dir, e))?;
     let identity = read_or_create_identity(dir, options)?;
     let is_bound = identity.binding().is_some();
     let damage = |what: String| OpenError::from(Damage::new(dir, identity.node_id, what));
@@ -170,6 +172,7 @@ fn read_or_create_identity(dir: &Path, options: &Options) -> Result<Identity, Op
                     "IDENTITY is missing, but other files of a node exist",
                 ));
             }
+            files::sync_ancestors(dir).map_err(|e| OpenError::io("sync the path to", dir, e))?;
             let identity = Identity {
                 node_id: options.node_id,
                 instance: options.new_instance,
