@@ -94,11 +94,10 @@ impl Writer {
         }
         self.write_entries()?;
         self.log.last = last;
-        let tip = self.tip();
         let recorded = *self.watermark.durable();
-        if recorded.tip > tip {
-            self.write_watermark(DurableState { tip, ..recorded }, true)?;
-        }
+        let tip = recorded.tip.min(self.tip());
+        // Sync even if the tip stays: it may be a new snapshot, while the synced slot names a removed entry.
+        self.write_watermark(DurableState { tip, ..recorded }, true)?;
         // After a power cut, sled has everything up to some write. Wherever that includes the truncation, the
         // journal must not add the removed entries again.
         self.write_record(trees::JOURNAL, &self.journal.next_epoch())?;
