@@ -7,6 +7,7 @@
 )]
 
 mod contract;
+mod crash_points;
 mod damage;
 mod failing;
 mod fixture;

@@ -76,7 +76,10 @@ pub use identity::{
 pub use memory::SimulatedDisk;
 pub use memory::{MemoryDisk, MemoryStore};
 pub use open::{Options, RecoveredState};
-pub(crate) use renumber::{peek_identity, renumber};
+pub(crate) use renumber::peek_identity;
+// Public only for the tests that cut the power during a replacement.
+#[doc(hidden)]
+pub use renumber::renumber;
 
 /// Largest payload of one log entry, in bytes. Commands are limited to far less; only membership
 /// entries can come close.

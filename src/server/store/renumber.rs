@@ -26,7 +26,7 @@ pub(crate) fn peek_identity(dir: &Path) -> Option<Identity> {
 /// Gives a directory the id `node_id`, unless it belongs to a cluster. Returns the id to open it with.
 ///
 /// A directory without a cluster has neither voted nor stored anything, so nothing relies on its id.
-pub(crate) fn renumber(dir: &Path, node_id: u64) -> Result<u64, OpenError> {
+pub fn renumber(dir: &Path, node_id: u64) -> Result<u64, OpenError> {
     if peek_identity(dir).is_none() {
         return Ok(node_id);
     }
