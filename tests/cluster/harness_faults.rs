@@ -1,14 +1,20 @@
 //! Tests of the harness. If its faults had no effect, the tests that use them would pass and prove nothing.
 
-use std::time::{Duration, Instant};
+use std::{
+    panic::AssertUnwindSafe,
+    process::Command,
+    time::{Duration, Instant},
+};
 
 use fencepost_testing::{
     history::{Outcome, recorder::Recorder},
     nodes::Cluster,
+    process::Process,
     rng::Rng,
     test_client::TestClient,
-    waiting::{TIMEOUT, eventually},
+    waiting::{TIMEOUT, block_until, eventually},
 };
+use futures_util::FutureExt;
 
 const DELAY: Duration = Duration::from_millis(100);
 
@@ -60,4 +66,26 @@ async fn relays_and_sync_delays_slow_down_grants_and_hide_no_dead_leader() {
         logs.find(|log| log.contains("the leader's process has exited"))
     })
     .await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_wait_for_a_leader_names_a_node_that_has_exited() {
+    let mut cluster = Cluster::new(3).await;
+    cluster.set_flag("heartbeat", "never");
+    cluster.start(2);
+    let waited = AssertUnwindSafe(cluster.wait_until_ready()).catch_unwind();
+    let message = waited.await.unwrap_err().downcast::<String>().unwrap();
+    let expected = "no agreed leader: node 2 exited with code 10 (fencepost: ";
+    assert!(message.starts_with(expected), "{message}");
+}
+
+#[test]
+fn the_exit_of_a_process_can_be_seen_before_and_after_it_is_taken() {
+    for (script, code) in [("exit 11", 11), ("kill -9 $$", 137)] {
+        let mut process = Process::spawn(Command::new("sh").args(["-c", script]));
+        block_until("the process exits", || process.peek_exit().is_some());
+        assert_eq!(process.peek_exit(), Some(code));
+        assert!(process.try_exit().is_some());
+        assert_eq!(process.peek_exit(), Some(code));
+    }
 }

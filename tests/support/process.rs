@@ -19,6 +19,7 @@ pub struct Process {
     /// For its pipes.
     pub child: Child,
     command: String,
+    exit_code: Option<i32>,
 }
 
 impl Process {
@@ -27,7 +28,11 @@ impl Process {
             .spawn()
             .unwrap_or_else(|error| panic!("cannot start {command:?}: {error}"));
         let command = format!("{command:?}");
-        Self { child, command }
+        Self {
+            child,
+            command,
+            exit_code: None,
+        }
     }
 
     /// Starts a process whose output is appended to `log`.
@@ -83,16 +88,29 @@ impl Process {
     }
 
     pub fn try_exit(&mut self) -> Option<ExitStatus> {
-        self.child.try_wait().unwrap()
+        let status = self.child.try_wait().unwrap();
+        self.exit_code = status.map(exit_code);
+        status
+    }
+
+    /// The exit code, or 128 plus the signal, if the process has ended. Its status stays for [`Self::try_exit`].
+    pub fn peek_exit(&self) -> Option<i32> {
+        let exited = WaitIdOptions::EXITED | WaitIdOptions::NOHANG | WaitIdOptions::NOWAIT;
+        match waitid(WaitId::Pid(self.pid()), exited) {
+            Ok(status) => {
+                let status = status?;
+                let signal = status.terminating_signal();
+                status.exit_status().or(signal.map(|signal| 128 + signal))
+            }
+            // `try_exit` has taken the status from the system.
+            Err(_) => self.exit_code,
+        }
     }
 
     /// Waits until the process exits by itself, and returns its exit code.
     pub async fn wait_for_exit(&mut self, within: Duration) -> i32 {
         let what = format!("{} exits", self.command);
-        let status = eventually(&what, within, async || self.try_exit()).await;
-        status
-            .code()
-            .unwrap_or_else(|| 128 + status.signal().unwrap_or(0))
+        exit_code(eventually(&what, within, async || self.try_exit()).await)
     }
 
     /// Blocks the thread until the process exits by itself.
@@ -113,6 +131,11 @@ impl Drop for Process {
     fn drop(&mut self) {
         self.kill_and_wait();
     }
+}
+
+fn exit_code(status: ExitStatus) -> i32 {
+    let by_signal = || 128 + status.signal().unwrap_or(0);
+    status.code().unwrap_or_else(by_signal)
 }
 
 /// The nodes, clients and proxies of concurrent tests need more than the usual soft limit of 1,024.

@@ -306,6 +306,17 @@ impl Cluster {
         Some(first)
     }
 
+    /// Names the nodes that have exited by themselves, with their exit codes and last messages.
+    fn describe_exits(&self) -> Option<String> {
+        let exits = self.processes.iter().filter_map(|(node, process)| {
+            let (code, log) = (process.peek_exit()?, self.read_log(*node));
+            let last = log.lines().rfind(|line| !line.starts_with(' '));
+            let last = last.unwrap_or_default();
+            Some(format!("node {node} exited with code {code} ({last})"))
+        });
+        exits.reduce(|all, next| format!("{all}; {next}"))
+    }
+
     pub fn client(&self, node: u64) -> NodeClient {
         let address = self.layout.client_address(node);
         match &self.tls {
@@ -340,7 +351,14 @@ impl Cluster {
     }
 
     /// The leader, if all running nodes name the same one and that node considers itself the leader.
+    ///
+    /// # Panics
+    ///
+    /// If a node has exited by itself, because it would never agree.
     pub async fn agreed_leader(&self) -> Option<u64> {
+        if let Some(exits) = self.describe_exits() {
+            panic!("no agreed leader: {exits}");
+        }
         let (mut agreed, mut leading) = (None, None);
         for node in self.processes.keys() {
             let status = self.status(*node).await?;
@@ -428,6 +446,13 @@ impl Cluster {
 
 impl Drop for Cluster {
     fn drop(&mut self) {
+        // Any wait may have timed out because of this.
+        if let Some(exits) = std::thread::panicking()
+            .then(|| self.describe_exits())
+            .flatten()
+        {
+            println!("--- {exits}");
+        }
         // A process cannot exit while one of its flushes hangs.
         self.disks.values().for_each(Disk::resume_flush);
         self.processes.clear();
