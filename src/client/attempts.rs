@@ -116,7 +116,13 @@ impl Attempts {
             // This call cannot be retried after a timeout, so a shorter one would gain nothing.
             return remaining;
         }
-        let doubled = attempt_timeout.saturating_mul(1 << self.unanswered.min(10));
+        let first = match self.retry_policy {
+            RetryPolicy::SlowIdempotent => {
+                attempt_timeout.max(self.deadline.since(self.started) / 2)
+            }
+            _ => attempt_timeout,
+        };
+        let doubled = first.saturating_mul(1 << self.unanswered.min(10));
         // A call in the queue gets no response until its wait ends.
         let timeout = doubled.saturating_add(self.remaining_wait(now));
         timeout.min(remaining)
@@ -439,6 +445,19 @@ mod tests {
         assert_eq!(
             never.next_timeout(Duration::from_secs(1), START),
             Duration::from_secs(10)
+        );
+    }
+
+    #[test]
+    fn a_slow_call_has_half_of_its_time_for_an_attempt_and_is_repeated() {
+        let mut slow = attempts(RetryPolicy::SlowIdempotent);
+        let second = Duration::from_secs(1);
+        assert_eq!(slow.next_timeout(second, START), 5 * second);
+        let unknown = attempt_error(true, NextStep::TryNextNode);
+        assert_eq!(slow.record_failure(address(), unknown), None);
+        assert_eq!(
+            slow.next_timeout(second, START.plus(7 * second)),
+            3 * second
         );
     }
 

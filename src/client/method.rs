@@ -23,6 +23,9 @@ pub(crate) enum RetryPolicy {
     /// All attempts have a single effect, because of their request id or token, or because the request is
     /// absolute. Retry it.
     Idempotent,
+    /// Idempotent, but the leader may first wait for a silent member. An attempt that ends before the leader has decided
+    /// leaves the outcome unknown, so each gets half of the call's timeout.
+    SlowIdempotent,
     /// The effect of the first attempt could change the answer to a second one. Return the unknown outcome to
     /// the caller.
     Never,
@@ -131,11 +134,11 @@ calls! {
     Revoke = revoke(RevokeRequest) -> RevokeResponse, Idempotent;
     RaiseFloor = raise_floor(RaiseFloorRequest) -> RaiseFloorResponse, Idempotent;
     AddNode = add_node(AddNodeRequest) -> AddNodeResponse, Never;
-    Promote = promote(PromoteRequest) -> PromoteResponse, Idempotent;
-    RemoveNode = remove_node(RemoveNodeRequest) -> RemoveNodeResponse, Idempotent;
+    Promote = promote(PromoteRequest) -> PromoteResponse, SlowIdempotent;
+    RemoveNode = remove_node(RemoveNodeRequest) -> RemoveNodeResponse, SlowIdempotent;
     // If no node is named, a second attempt would transfer leadership again.
     TransferLeader = transfer_leader(TransferLeaderRequest) -> TransferLeaderResponse, Never;
-    TransferLeaderTo = transfer_leader(TransferLeaderRequest) -> TransferLeaderResponse, Idempotent;
+    TransferLeaderTo = transfer_leader(TransferLeaderRequest) -> TransferLeaderResponse, SlowIdempotent;
 }
 
 // Both are safe to repeat, but the leader may first wait for a silent node, for longer than an attempt takes.

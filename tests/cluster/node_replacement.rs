@@ -177,6 +177,29 @@ async fn one_command_removes_a_leader() {
     assert!(grant(&cluster, "after").await > first);
 }
 
+/// The leader first waits for the dead node, for longer than the first attempt of other calls may take.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_change_that_is_refused_because_of_a_dead_node_has_a_known_outcome() {
+    const REFUSED: i32 = 3;
+    let mut cluster = Cluster::new(3).await;
+    cluster.set_flag("heartbeat", "400ms");
+    cluster.set_flag("election-min", "1200ms");
+    cluster.set_flag("election-max", "1500ms");
+    let [leader, dead, other] = cluster.start_and_grant().await;
+    cluster.kill(dead);
+    let [dead_id, other_id] = [dead, other].map(|node| node.to_string());
+    for (change, id, at) in [
+        ("remove-node", &other_id, leader),
+        ("transfer-leader", &dead_id, other),
+    ] {
+        let at = cluster.layout.client_address(at).to_string();
+        let command = ["cluster", change, id, "--endpoints", &at, "--timeout", "4s"];
+        let output = cluster.run_command(&command).await;
+        assert_eq!(output.status.code(), Some(REFUSED), "{output:?}");
+    }
+    run_command(&cluster, &["cluster", "remove-node", &dead_id]).await;
+}
+
 /// Runs the first command that a message names, which must succeed.
 pub(crate) async fn run_named_command(cluster: &Cluster, message: &str) {
     let command = printed_commands(message).remove(0);

@@ -504,3 +504,38 @@ async fn the_status_shows_a_change_as_soon_as_it_is_acknowledged() {
         assert_eq!(leader.status().members.len(), 1);
     }
 }
+
+/// A caller that gets no response by its deadline must assume that the change was made.
+#[tokio::test]
+async fn a_wait_for_a_silent_node_ends_before_the_deadline_of_the_change() {
+    const TIME: Duration = Duration::from_millis(1_400);
+    let mut cluster = Cluster::with(3, |setup| {
+        // A Hello call may take as long as `election_min`.
+        setup.timing.election_min = Duration::from_millis(1_500);
+        setup.timing.election_max = Duration::from_millis(2_000);
+    })
+    .await;
+    cluster.propose(&acquire("a", "one")).await;
+    let leader = cluster.leader().await.setup.id;
+    let [dead, other] = cluster.followers(leader).try_into().unwrap();
+    cluster.kill(dead);
+    wait_until_silent(&cluster, dead).await;
+    let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let silent = silent.local_addr().unwrap().to_string();
+
+    let raft = &cluster.nodes[&leader].raft;
+    let deadline = Instant::now() + TIME;
+    let refusals = tokio::join!(
+        raft.remove_node(other, deadline),
+        raft.transfer_leader(Some(dead), deadline),
+        raft.add_node(4, &silent, deadline),
+    );
+    assert!(Instant::now() < deadline, "{refusals:?}");
+    assert!(refusal(refusals.0).contains("quorum"));
+    assert!(refusal(refusals.1).contains("does not answer"));
+    assert!(refusal(refusals.2).contains("did not answer the leader in time"));
+
+    // The time that is left is enough for a change.
+    let removed = raft.remove_node(dead, Instant::now() + TIME).await;
+    assert_eq!(removed, Ok(()));
+}

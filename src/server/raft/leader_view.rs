@@ -7,7 +7,7 @@ use std::{
 };
 
 use openraft::{RaftMetrics, ServerState, async_runtime::watch::WatchReceiver};
-use tokio::time::Instant as Deadline;
+use tokio::time::{Instant as Deadline, timeout_at};
 
 use crate::peer_v1::DiskState;
 
@@ -27,7 +27,8 @@ const ALIVE_TIMEOUT_HEARTBEATS: u32 = 20;
 
 impl RaftNode {
     /// Waits until the leader's view `is_enough`, or until every living member has had time to answer. Only
-    /// members that answered a message sent after this call began count as alive.
+    /// members that answered a message sent after this call began count as alive. The wait ends by
+    /// [`Self::checks_deadline`].
     pub(super) async fn wait_for_view(
         &self,
         is_enough: impl Fn(&LeaderView) -> bool,
@@ -36,15 +37,37 @@ impl RaftNode {
         let local = &self.inner.local;
         let heartbeat = local.config.timing.heartbeat;
         let started_at = local.now();
-        let give_up_at = (started_at + self.alive_timeout()).min(Deadline::from_std(deadline));
+        let give_up_at = (started_at + self.alive_timeout()).min(self.checks_deadline(deadline));
         loop {
             let now = local.now();
             let view = self.view(now.duration_since(started_at))?;
             if is_enough(&view) || now >= give_up_at {
                 return Ok(view);
             }
-            tokio::time::sleep(heartbeat).await;
+            tokio::time::sleep_until(give_up_at.min(now + heartbeat)).await;
         }
+    }
+
+    /// When a wait for other nodes must end. The last quarter of the time is for the change, or for its refusal. A caller
+    /// that gets no response by its deadline must assume that the change was made.
+    pub(super) fn checks_deadline(&self, deadline: Instant) -> Deadline {
+        let now = self.inner.local.now();
+        now + Deadline::from_std(deadline).saturating_duration_since(now) * 3 / 4
+    }
+
+    /// Runs calls to other nodes that precede a change, and refuses the change if they are too slow for its deadline.
+    pub(super) async fn check_in_time<T>(
+        &self,
+        what: &str,
+        deadline: Instant,
+        calls: impl Future<Output = T>,
+    ) -> Result<T, ChangeError> {
+        let result = timeout_at(self.checks_deadline(deadline), calls).await;
+        result.map_err(|_| {
+            refusal(format!(
+                "{what} did not answer the leader in time: check the address, or try again with a longer timeout"
+            ))
+        })
     }
 
     /// How long [`Self::wait_for_view`] waits for a dead member.

@@ -55,7 +55,8 @@ impl RaftNode {
     ) -> Result<NodeRecord, ChangeError> {
         self.check_is_leader()?;
         self.check_can_add(node_id, peer_address)?;
-        let reply = self.hello_when_started(peer_address, deadline).await;
+        let reply = self.hello_when_started(peer_address, deadline);
+        let reply = self.check_in_time(peer_address, deadline, reply).await?;
         let peer = reply.map_err(|error| match error {
             HelloError::WrongPort { .. } => refusal(format!("{error}: give its peer address")),
             _ => refusal(format!("{error}: start the node with --join, then add it")),
@@ -228,6 +229,7 @@ impl RaftNode {
         plan: impl Fn(&LeaderView) -> Result<Option<Members>, ChangeError>,
         deadline: Instant,
     ) -> Result<bool, ChangeError> {
+        let retry_until = self.checks_deadline(deadline);
         loop {
             let all_answer = |view: &LeaderView| view.alive.len() == view.members.nodes.len();
             let view = self.wait_for_view(all_answer, deadline).await?;
@@ -240,7 +242,7 @@ impl RaftNode {
                     return Ok(true);
                 }
             }
-            if self.inner.local.now() + CHANGE_RETRY_INTERVAL >= Deadline::from_std(deadline) {
+            if self.inner.local.now() + CHANGE_RETRY_INTERVAL >= retry_until {
                 return Err(refusal(
                     "another membership change is in progress, or the leader has just been elected: try again",
                 ));
@@ -271,6 +273,11 @@ impl RaftNode {
         // The old voters keep the leader in office, and the new ones commit the change.
         view.check_quorum(&view.members.voters)?;
         view.check_quorum(&next.voters)?;
+        if self.inner.local.now() >= Deadline::from_std(deadline) {
+            return Err(refusal(
+                "the deadline passed before the change was proposed: try again with a longer timeout",
+            ));
+        }
         let unchanged = Precondition::LastMembershipLogId {
             last_membership_log_id: view.membership_log_id,
         };

@@ -18,6 +18,9 @@ use std::{
     time::{Duration, Instant},
 };
 
+use futures_util::future::join;
+use tokio::time::timeout_at;
+
 use super::{
     ChangeError, ClusterContact, Role,
     leader_view::{LeaderView, refusal},
@@ -101,10 +104,15 @@ impl RaftNode {
             return Ok(Replacement::WaitingFor(what.to_owned()));
         }
         let address = &record.peer_address;
-        let (mut answers, answer) = tokio::join!(
+        let calls = join(
             self.ask_members(&view),
-            hello(&self.inner.local, &self.inner.connections, address)
+            hello(&self.inner.local, &self.inner.connections, address),
         );
+        let Ok((mut answers, answer)) = timeout_at(self.checks_deadline(deadline), calls).await
+        else {
+            let what = "the members to answer within the timeout of the call";
+            return Ok(Replacement::WaitingFor(what.to_owned()));
+        };
         let peer = match answer {
             Ok(peer) => peer,
             Err(error) => {
