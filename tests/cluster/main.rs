@@ -29,6 +29,7 @@ mod power_cuts;
 mod promises;
 mod queue;
 mod register;
+mod second_clusters;
 mod shutdown;
 mod slow_disks;
 mod slow_link;

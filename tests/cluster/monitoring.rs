@@ -169,12 +169,15 @@ async fn each_lost_connection_logs_one_warning() {
     .await;
 }
 
-/// Waits until a node has logged exactly these warnings, apart from those that a busy machine causes.
+/// Waits until a node has logged exactly these warnings, apart from those of a new cluster and of a busy machine.
 async fn check_warnings(cluster: &Cluster, node: u64, expected: &[&str]) {
     let of_load = ["gap_ms=", "round_trip_ms=", "sync_ms="];
+    let is_of_start = |line: &&str| line.contains("creating a new cluster");
     let warnings = || {
         let log = cluster.read_log(node);
-        let lines = log.lines().filter(|line| line.contains(" WARN "));
+        let lines = log
+            .lines()
+            .filter(|line| line.contains(" WARN ") && !is_of_start(line));
         let lines = lines.filter(|line| !of_load.iter().any(|field| line.contains(field)));
         lines.map(str::to_owned).collect::<Vec<_>>()
     };

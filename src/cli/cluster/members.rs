@@ -8,6 +8,7 @@ use super::catch_up::{self, CatchUp};
 use super::{confirm_move, health};
 use fencepost::ErrorKind;
 use serde::Serialize;
+use std::io::Write;
 use std::time::Duration;
 
 /// The pause before a refused promotion is repeated.
@@ -114,6 +115,7 @@ pub(super) async fn add(args: AddArgs, caller: Caller) -> exit::CommandResult {
     let member = caller.client.add_node(id, &args.peer_address).await;
     let member = member.map_err(|error| caller.report_error(&error, &check_members()))?;
     let address = member.map_or(args.peer_address, |member| member.peer_address);
+    warn_if_second_member(&caller, id).await;
     let then = format!("make it a voter with `fencepost cluster promote {id}`");
     if args.no_wait {
         let human =
@@ -133,6 +135,25 @@ pub(super) async fn add(args: AddArgs, caller: Caller) -> exit::CommandResult {
             let human = format!("{added} Its progress is unknown. Next, {then}.");
             caller.print(&human, &ChangeJson::new("added", id))
         }
+    }
+}
+
+/// A single node usually has settings with which it would form a cluster again. Only the node knows them.
+async fn warn_if_second_member(caller: &Caller, added: u64) {
+    let Ok(status) = caller.client.status().await else {
+        return;
+    };
+    let mut others = status
+        .members
+        .iter()
+        .filter(|member| member.node_id != added);
+    if let (Some(first), None) = (others.next(), others.next()) {
+        let _ = writeln!(
+            console::stderr(),
+            "fencepost: warning: if `peers` of node {} names only itself, it could form a second cluster with an empty \
+             data directory\n  When all nodes are added, list them in its `peers`, set `join`, and restart it.",
+            first.node_id
+        );
     }
 }
 

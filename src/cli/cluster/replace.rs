@@ -16,7 +16,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
-First start a node at the peer address of the lost one: with its settings, but without node_id and join, and with an \
+First start a node at the peer address of the lost one: with its settings, but without node_id, and with an \
 empty data directory. Once the lost node has been silent for 30 s, the cluster adds the new one under a new id, waits \
 until it has caught up, removes the lost one, and gives the new one its vote.
 

@@ -107,13 +107,18 @@ impl Validator {
         };
         let stored = stored_id(data_dir);
         let ClusterSetup::Form(peers) = cluster_setup else {
-            if stored.is_none() {
+            let (listed_id, address) = own_entry(cluster_setup.peers(), &own_addresses).unzip();
+            if stored.or(listed_id).is_none() {
                 self.add_error(
                     "node-id",
-                    "is missing: with --join, a new node needs an id that the cluster has never used",
+                    format!(
+                        "is missing: with --join, a new node needs an id that the cluster has never \
+                         used, or its own peer address, {}, in --peers",
+                        own_addresses[0]
+                    ),
                 );
             }
-            return Some((stored?, None));
+            return Some((stored.or(listed_id)?, address));
         };
         let (listed_id, address) = own_entry(peers, &own_addresses).unzip();
         if listed_id.is_none() && stored.is_none() {
@@ -138,21 +143,17 @@ impl Validator {
         if self.required("auto-replace", boolean) != Some(true) {
             return;
         }
-        let joins = self
-            .raw_values
-            .get("join")
-            .is_some_and(|raw| raw.text == "true");
-        if joins || self.raw_values.contains_key("node-id") {
+        if self.raw_values.contains_key("node-id") {
             self.add_error(
                 "auto-replace",
-                "needs a node that chooses its id itself: remove --node-id and --join, and list \
-                 this node's peer address in --peers",
+                "needs a node that chooses its id itself: remove --node-id, and list this \
+                 node's peer address in --peers",
             );
-        } else if cluster_setup.is_some_and(|setup| setup.peers().len() == 1) {
+        } else if cluster_setup.is_some_and(|setup| setup.peers().len() <= 1) {
             self.add_error(
                 "auto-replace",
                 "needs the other members in --peers: without them, a node with an empty data \
-                 directory would form a second cluster",
+                 directory cannot find its cluster, and may form a second cluster",
             );
         }
     }
@@ -234,9 +235,14 @@ impl Config {
         let has_no_id =
             self.raw_values.contains_key("peers") && !self.raw_values.contains_key("node-id");
         let peers = self.cluster_setup.peers();
-        own_entry(peers, self.peer_advertise.as_slice())?;
-        (has_no_id && !self.is_on("join")).then(|| ReplaceSettings {
-            is_automatic: self.is_on("auto-replace"),
+        let (listed_id, _) = own_entry(peers, self.peer_advertise.as_slice())?;
+        let is_automatic = self.is_on("auto-replace");
+        // The leader promotes each learner that may replace a member. One that an operator has added must stay a learner.
+        // A replacement differs from it by its id, which is not the one in `peers`.
+        let may_be_learner =
+            self.is_on("join") && !is_automatic && stored_id(&self.data_dir) == Some(listed_id);
+        (has_no_id && !may_be_learner).then(|| ReplaceSettings {
+            is_automatic,
             peers: peers.clone(),
         })
     }

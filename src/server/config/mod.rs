@@ -61,7 +61,7 @@ pub struct ConfigErrors(pub Vec<ConfigError>);
 pub enum ClusterSetup {
     /// Form a new cluster with these founding nodes: node id to peer address, this node included.
     Form(BTreeMap<u64, String>),
-    /// Wait until a running cluster adds this node. These are its members: node id to peer address.
+    /// Never form a cluster, but wait until a running one adds this node. These are its members: node id to peer address.
     /// The list may be empty if the data directory already belongs to the cluster.
     Join(BTreeMap<u64, String>),
 }

@@ -212,9 +212,10 @@ pub const SETTINGS: &[Setting] = &[
         default: Some("false"),
         kind: SettingKind::Switch,
         group: CLUSTER,
-        help: "Join a running cluster instead of forming a new one: the node waits until \
-               `fencepost cluster add-node` adds it, and accepts only calls of the members in \
-               --peers. Once it has been added, it starts without --peers.",
+        help: "Never form a new cluster. Set it on all nodes once their cluster has formed, and on a \
+               node that you add. With an empty data directory, the node waits until `fencepost \
+               cluster add-node` adds it or it replaces a member, and accepts only calls of the \
+               members in --peers. A member also starts without --peers.",
     },
     Setting {
         name: "auto-replace",
@@ -224,7 +225,7 @@ pub const SETTINGS: &[Setting] = &[
         group: CLUSTER,
         help: "If the data directory is empty and a member has this node's peer address, replace \
                that member under a new id, once it has been silent for 30 s. Without this flag, the \
-               node waits for `fencepost cluster replace-node`. Not with --node-id or --join.",
+               node waits for `fencepost cluster replace-node`. Not with --node-id.",
     },
     value(
         "heartbeat",

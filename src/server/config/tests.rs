@@ -326,6 +326,20 @@ fn a_node_without_an_id_finds_it_by_its_address() {
 }
 
 #[test]
+fn with_join_a_node_without_an_id_forms_no_cluster_but_may_replace_a_member() {
+    for auto_replace in [false, true] {
+        let flags = [
+            ("join", "true"),
+            ("auto-replace", &auto_replace.to_string()),
+        ];
+        let config = Config::from_sources(&without_id(&flags)).unwrap();
+        assert!(matches!(config.cluster_setup, ClusterSetup::Join(_)));
+        let replace = config.replace_settings().unwrap();
+        assert_eq!((config.node_id, replace.is_automatic), (3, auto_replace));
+    }
+}
+
+#[test]
 fn a_node_that_cannot_find_its_id_says_what_to_set() {
     let cases: [(&[(&str, &str)], &str); 4] = [
         (
@@ -336,7 +350,10 @@ fn a_node_that_cannot_find_its_id_says_what_to_set() {
             &[("peer-listen", "127.0.0.1:7201")],
             "127.0.0.1:7201, by which it finds its id",
         ),
-        (&[("join", "true")], "node-id is missing"),
+        (
+            &[("join", "true"), ("peer-listen", "127.0.0.1:7201")],
+            "node-id is missing",
+        ),
         (
             &[("auto-replace", "true"), ("node-id", "3")],
             "remove --node-id",
@@ -381,4 +398,11 @@ fn the_directory_decides_the_id_once_it_belongs_to_a_cluster() {
     ] {
         assert_eq!(config(extra).node_id, 7);
     }
+    // Only a replacement gets its vote without `promote`.
+    let is_promoted = |peers| {
+        let config = config(&[("join", "true"), ("peers", peers)]);
+        config.replace_settings().is_some()
+    };
+    assert!(is_promoted(THREE));
+    assert!(!is_promoted("1=a.example:7200,7=127.0.0.1:7200"));
 }

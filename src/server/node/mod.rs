@@ -37,9 +37,9 @@ use super::{
     leader_tasks,
     port::ConnectionLimit,
     raft::{
-        AppliedSink, Bootstrap, FatalError, FatalKind, ForwardHandler, Handlers, InitialMembers,
-        OpenCallsHandler, RaftConfig, RaftNode, ReplaceSettings, STUCK_AFTER, SnapshotPolicy,
-        Timing,
+        AppliedSink, Bootstrap, FatalError, FatalKind, Forming, ForwardHandler, Handlers,
+        InitialMembers, OpenCallsHandler, RaftConfig, RaftNode, ReplaceSettings, STUCK_AFTER,
+        SnapshotPolicy, Timing,
     },
     store::{
         self, ClusterId, ClusterKey, DiskStore, Identity, InstanceId, Options, RecoveredState,
@@ -92,19 +92,21 @@ pub struct Node {
 /// it again, here with all of Raft.
 impl Node {
     /// Starts a node. It forms, joins or rejoins its cluster in the background. Until a leader is
-    /// known, calls fail with `NO_LEADER`. Only [`run`] lets a node replace a member.
+    /// known, calls fail with `NO_LEADER`. Only [`run`] lets a node replace a member, and
+    /// listens for an existing cluster before it forms one of a single node.
     ///
     /// # Errors
     ///
     /// Why the node did not start.
     pub fn start(config: &Config, listeners: Listeners) -> BoxFuture<'_, Result<Self, NodeError>> {
-        Self::start_with(config, listeners.into(), None)
+        Self::start_with(config, listeners.into(), None, Forming::Immediate)
     }
 
     fn start_with(
         config: &Config,
         ports: Ports,
         replace: Option<ReplaceSettings>,
+        forming: Forming,
     ) -> BoxFuture<'_, Result<Self, NodeError>> {
         Box::pin(async move {
             let node_id = match replace {
@@ -115,7 +117,7 @@ impl Node {
                 node_id,
                 ..config.clone()
             };
-            Self::start_all(&config, ports, replace).await
+            Self::start_all(&config, ports, replace, forming).await
         })
     }
 
@@ -141,6 +143,7 @@ impl Node {
         config: &Config,
         ports: Ports,
         replace: Option<ReplaceSettings>,
+        forming: Forming,
     ) -> Result<Self, NodeError> {
         let started_at = clock::now();
         let open_tls = |files: &TlsFiles| NodeTls::open(files.clone(), &config.tls_peer_name);
@@ -161,7 +164,8 @@ impl Node {
             open_calls: Arc::clone(&waits) as Arc<dyn OpenCallsHandler>,
         };
         let raft = raft_config(config, &addresses, tls.clone())?;
-        let raft = RaftNode::start_with(raft, replace, Arc::clone(&store), sinks, handlers).await?;
+        let raft = RaftNode::start_with(raft, replace, forming, store.clone(), sinks, handlers);
+        let raft = raft.await?;
         let drain = CancellationToken::new();
         let connections_max = descriptors::connections_max(config);
         let client_connections = ConnectionLimit::new("client", connections_max);

@@ -5,7 +5,7 @@ use std::{future::Future, pin::pin};
 use super::{Addresses, Listeners, Node, NodeError, Ports, descriptors};
 use crate::{
     config::{ClusterSetup, Config},
-    raft::Restart,
+    raft::{Forming, Restart},
 };
 
 /// Runs a node until `shutdown` completes or the node fails. Calls `started` with the bound
@@ -38,7 +38,7 @@ pub(crate) async fn run_on(
         Some(_) => error.without_fixed_id(config.node_id),
         None => error,
     };
-    let node = Node::start_with(config, ports, replace.clone()).await;
+    let node = Node::start_with(config, ports, replace.clone(), Forming::Guarded).await;
     let mut node = node.map_err(advise)?;
     let addresses = node.addresses();
     started(&addresses);
@@ -65,11 +65,11 @@ pub(crate) async fn run_on(
         );
         let config = restart_config(config, &addresses, restart);
         let ports = Ports::bind(&config).await?;
-        node = Node::start_with(&config, ports, replace.clone()).await?;
+        node = Node::start_with(&config, ports, replace.clone(), Forming::Guarded).await?;
     }
 }
 
-/// Only a node that started blank restarts, so `config` has the initial members.
+/// Only a node that started blank restarts, so `config` has the initial members. With `join`, it keeps that setting.
 fn restart_config(config: &Config, addresses: &Addresses, restart: Restart) -> Config {
     let form = || config.cluster_setup.clone();
     Config {

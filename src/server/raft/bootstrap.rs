@@ -8,7 +8,8 @@
 //!
 //! No node creates a cluster if another initial member is not blank. The blank node may be a wiped member,
 //! and there must never be two quorums of the same cluster. If it has no fixed id, it offers to replace that
-//! member (see `replacement`).
+//! member (see `replacement`). A node that is the only initial member has no one to ask (see `sole_founder`). If all
+//! volumes are missing, all nodes are blank, and only the setting `join` keeps them from forming a new cluster.
 //!
 //! A node does not exit because of a wrong setting. It cannot know which node has the wrong one, and the
 //! others continue once it is corrected.
@@ -26,12 +27,13 @@ use futures_util::future::join_all;
 use openraft::errors::{InitializeError, RaftError};
 
 use super::{
-    Bootstrap, InitialMembers, NodeRecord,
+    Bootstrap, Forming, InitialMembers, NodeRecord,
     config::format_peers,
     membership::NodeRecords,
     network::{HelloError, LocalNode, PeerIntroduction, hello},
     node::RaftNode,
     replacement::{ReplaceSettings, follow_cluster},
+    sole_founder,
 };
 use crate::{
     peer_v1::{ReplaceMode, Standing},
@@ -43,6 +45,11 @@ const ROUND_INTERVAL: Duration = Duration::from_millis(200);
 /// How often a node checks whether another process still uses its address.
 const ADDRESS_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
+/// What a node with `join` waits for if all nodes in `peers` are blank.
+const ALL_BLANK: &str = "a node with data: all nodes in `peers` are empty, and `join` forbids a new cluster. Mount the \
+    volumes and restart the nodes. If they are lost, or the cluster is new, start all nodes without `join` \
+    (docs/repairing-a-cluster.md, \"Lost disks\")";
+
 /// Reports why a blank node does not serve calls yet.
 pub(super) fn set_initial_status(local: &LocalNode) {
     if local.cluster().is_none() {
@@ -50,8 +57,13 @@ pub(super) fn set_initial_status(local: &LocalNode) {
     }
 }
 
-/// Forms, joins or rejoins a cluster. Shuts the node down if it no longer belongs to its cluster.
 pub(super) async fn run(node: RaftNode) {
+    let warnings = sole_founder::warn_while_unsafe(&node);
+    tokio::join!(enter_cluster(node.clone()), warnings);
+}
+
+/// Forms, joins or rejoins a cluster. Shuts the node down if it no longer belongs to its cluster.
+async fn enter_cluster(node: RaftNode) {
     let mut moved_from = None;
     // The metrics contain the members only after Raft has started and can answer.
     drop(node.inner.raft.is_initialized().await);
@@ -88,7 +100,8 @@ async fn wait_to_join(node: &RaftNode) -> Result<(), String> {
     } else if node.inner.local.cluster().is_none() {
         report_waiting_for(
             &node.inner.local,
-            "a running cluster to add it, with `fencepost cluster add-node`",
+            "a running cluster to add it, with `fencepost cluster add-node`. If it is a member already, its data \
+             directory is missing: start it with that one, or see docs/repairing-a-cluster.md",
         );
         tracing::info!("waiting to be added: run `fencepost cluster add-node` on the cluster");
     }
@@ -108,7 +121,17 @@ async fn wait_to_replace(node: &RaftNode, settings: &ReplaceSettings) {
             tracing::warn!(waiting_for = %what, "the data directory is empty, but the cluster exists");
             last_logged.clone_from(what);
         }
-        let what = what.or_else(|| describe_missing(&replies));
+        let mut what = what.or_else(|| describe_missing(&replies));
+        if what.is_none() && all_blank(&replies) {
+            if last_logged != ALL_BLANK {
+                tracing::error!(
+                    waiting_for = ALL_BLANK,
+                    "no node has the data of the cluster"
+                );
+                ALL_BLANK.clone_into(&mut last_logged);
+            }
+            what = Some(ALL_BLANK.to_owned());
+        }
         report_waiting_for(local, what.as_deref().unwrap_or("a call from the leader"));
         tokio::time::sleep(ROUND_INTERVAL).await;
     }
@@ -116,6 +139,7 @@ async fn wait_to_replace(node: &RaftNode, settings: &ReplaceSettings) {
 
 /// Creates the cluster with the other initial members, or waits until the founder has created it.
 async fn form_or_join(node: &RaftNode, list: &InitialMembers) -> Result<(), String> {
+    sole_founder::listen_for_members(node).await;
     let local = &node.inner.local;
     let mut last_logged = String::new();
     while local.cluster().is_none() {
@@ -486,7 +510,15 @@ async fn create_cluster(
             address: join_addresses(&list.nodes()[&node_id], &client_address),
         });
     let cluster = config.new_cluster_id;
-    tracing::info!(%cluster, nodes = %list, "creating the cluster");
+    match local.forming {
+        Forming::Immediate => tracing::info!(%cluster, nodes = %list, "creating the cluster"),
+        Forming::Guarded => tracing::warn!(
+            %cluster,
+            nodes = %list,
+            "creating a new cluster, because all data directories are empty. If there was one before, its locks are \
+             free now: check the volumes. Set `join` on all nodes, so that this happens only once"
+        ),
+    }
     let result = local
         .bind(cluster, config.new_cluster_key, founders.collect())
         .await;

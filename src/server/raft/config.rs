@@ -61,6 +61,16 @@ pub enum Bootstrap {
     Join(BTreeMap<u64, String>),
 }
 
+/// How careful a blank node is before it forms a cluster.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Forming {
+    /// For a node that a program embeds, as `fencepost dev` does.
+    Immediate,
+    /// For a node that runs as a process, whose volume may be missing. It warns when it forms a cluster. If it is the
+    /// only initial member, it first listens for the members of an existing one.
+    Guarded,
+}
+
 /// The nodes that form a new cluster, by id, with their peer addresses: one, three or five.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct InitialMembers(BTreeMap<u64, String>);

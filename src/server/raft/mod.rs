@@ -79,6 +79,7 @@ mod shutdown;
 mod silence;
 mod sink;
 mod snapshot;
+mod sole_founder;
 mod start;
 mod state_machine;
 mod status;
@@ -88,6 +89,7 @@ mod token_floor_task;
 mod transfer;
 mod types;
 
+pub(crate) use config::Forming;
 pub use config::{
     Bootstrap, Clock, InitialMembers, InitialMembersError, RaftConfig, SnapshotPolicy, Timing,
     WallClock,

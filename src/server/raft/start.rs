@@ -8,7 +8,7 @@ use tokio_util::{sync::CancellationToken, task::TaskTracker};
 use crate::{port::ConnectionLimit, store::SharedStore};
 
 use super::{
-    AppliedSink, FatalError, FatalKind, Handlers, RaftConfig, RaftNode, ReplaceSettings,
+    AppliedSink, FatalError, FatalKind, Forming, Handlers, RaftConfig, RaftNode, ReplaceSettings,
     StateMachine, StateMachineParts, bootstrap, confirmed_move,
     contact::LastContact,
     leader_watch,
@@ -50,13 +50,14 @@ impl RaftNode {
         sinks: Vec<Arc<dyn AppliedSink>>,
         handlers: Handlers,
     ) -> Result<Self, FatalError> {
-        Self::start_with(config, None, store, sinks, handlers).await
+        Self::start_with(config, None, Forming::Immediate, store, sinks, handlers).await
     }
 
     /// With `replace`, the caller must follow [`RaftNode::restart_needed`].
     pub(crate) async fn start_with(
         config: RaftConfig,
         replace: Option<ReplaceSettings>,
+        forming: Forming,
         store: SharedStore,
         sinks: Vec<Arc<dyn AppliedSink>>,
         handlers: Handlers,
@@ -66,7 +67,8 @@ impl RaftNode {
         let machine = state_machine(&config, &store, sinks.clone(), &shutdown_reason);
         let (view, membership) = (machine.view(), machine.applied_membership());
         let snapshot_due = machine.snapshot_due();
-        let local = Arc::new(LocalNode::new(config, replace, Arc::clone(&store), sinks));
+        let local = LocalNode::new(config, replace, forming, Arc::clone(&store), sinks);
+        let local = Arc::new(local);
         let connections = Arc::new(PeerConnections::new(&local.config));
         let factory = NetworkFactory {
             local: Arc::clone(&local),

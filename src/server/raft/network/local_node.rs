@@ -18,10 +18,11 @@ use tokio::sync::watch;
 use crate::{
     peer_v1 as wire,
     raft::{
-        AppliedSink, Bootstrap, RaftConfig, ReplaceSettings,
+        AppliedSink, Bootstrap, Forming, RaftConfig, ReplaceSettings,
         disk::Disk,
         encoding::DecodeError,
         peer_clocks::{CallTimes, PeerClocks},
+        sole_founder::CallingMember,
         types::{TypeConfig, Vote, to_log_id},
     },
     store::{
@@ -43,6 +44,9 @@ pub(in crate::raft) struct LocalNode {
     pub(in crate::raft) config: RaftConfig,
     /// Set if this node may replace the member at its address.
     pub(in crate::raft) replace: Option<ReplaceSettings>,
+    pub(in crate::raft) forming: Forming,
+    /// Set if this node is its only initial member, and was called while it was blank.
+    pub(in crate::raft) first_caller: OnceLock<CallingMember>,
     store: SharedStore,
     pub(in crate::raft) disk: Arc<Disk>,
     /// The newest leader whose heartbeat Raft did not answer in time. Raft may not know it yet.
@@ -91,6 +95,7 @@ impl LocalNode {
     pub(in crate::raft) fn new(
         config: RaftConfig,
         replace: Option<ReplaceSettings>,
+        forming: Forming,
         store: SharedStore,
         sinks: Vec<Arc<dyn AppliedSink>>,
     ) -> Self {
@@ -109,6 +114,8 @@ impl LocalNode {
             boot,
             config,
             replace,
+            forming,
+            first_caller: OnceLock::new(),
             store,
             disk: Arc::new(disk),
             announced_leader: watch::Sender::default(),
@@ -542,6 +549,7 @@ mod tests {
         LocalNode::new(
             config,
             None,
+            Forming::Immediate,
             Arc::new(MemoryStore::open(&disk).0),
             Vec::new(),
         )

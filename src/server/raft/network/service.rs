@@ -38,6 +38,7 @@ use crate::{
         encoding::DecodeError,
         handlers::decode_open_calls,
         shutdown::ShutdownReason,
+        sole_founder::CallingMember,
         state_machine::Raft,
         types::{NO_NODE, TypeConfig, Vote, to_log_id},
     },
@@ -113,6 +114,11 @@ impl Peer for PeerService {
         let instance = bytes16(&caller.instance)
             .map(InstanceId::from_bytes)
             .ok_or_else(|| Status::invalid_argument("instance is not 16 bytes"))?;
+        if let Some(cluster) = cluster_id(&caller.cluster_id) {
+            let node_id = caller.node_id;
+            let member = CallingMember { cluster, node_id };
+            self.local.record_caller(member, None);
+        }
         let acknowledged = self.local.acknowledged_entries().get(instance);
         let may_replace = caller.replace_mode() != wire::ReplaceMode::Unspecified;
         let wants_members = may_replace && caller.cluster_id.is_empty();

@@ -23,7 +23,7 @@ use crate::{
     peer_v1 as wire,
     raft::{
         AppliedMembership, Bootstrap, MembershipCheck, config::format_peers,
-        shutdown::ShutdownReason,
+        shutdown::ShutdownReason, sole_founder::CallingMember,
     },
     store::{
         AcknowledgedEntries, AddNodeHelp, BindingError, ClusterKey, InstanceId, NewestDirectoryHelp,
@@ -209,6 +209,11 @@ impl PeerValidator {
     ) -> Result<u64, Refusal> {
         let envelope = ValidEnvelope::decode(envelope).ok_or(Refusal::NoEnvelope)?;
         let (node, theirs) = (envelope.sender_id, envelope.cluster);
+        let caller = CallingMember {
+            cluster: theirs,
+            node_id: node,
+        };
+        self.local.record_caller(caller, Some(envelope.receiver_id));
         let mut acknowledged = envelope.acknowledged.iter();
         if acknowledged.any(|(_, last)| self.local.check_term(last.term).is_err()) {
             return Err(Refusal::NoEnvelope);
@@ -278,7 +283,8 @@ impl PeerValidator {
             instance: local.instance,
             expected_instance: envelope.receiver_instance,
         };
-        if local.cluster().is_none() {
+        // With `first_caller`, the node has reported more than this already.
+        if local.cluster().is_none() && local.first_caller.get().is_none() {
             // This may be the member whose data directory was lost, or a new node at the address of another
             // cluster's dead one. The sender cannot tell which, so this node keeps waiting.
             tracing::error!(cluster = %envelope.cluster, %refusal, "a cluster takes this node for one of its members");

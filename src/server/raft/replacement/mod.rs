@@ -36,7 +36,7 @@ use plan::{Facts, Step};
 /// Longer than a restart or a short partition, so that a member with its data gets the chance to return.
 const SILENCE_MIN: Duration = Duration::from_secs(30);
 
-/// The settings of a node that may replace the member at its address: one without a fixed id, and without `--join`.
+/// The settings of a node that may replace the member at its address: one without a fixed id.
 #[derive(Debug, Clone)]
 pub(crate) struct ReplaceSettings {
     /// Otherwise an operator must ask for it.
@@ -129,7 +129,7 @@ impl RaftNode {
         if peer.replace_mode == ReplaceMode::Unspecified {
             return Err(refusal(format!(
                 "the node at {address} cannot replace a member: start it with an empty data directory, and \
-                 without node_id and join"
+                 without node_id"
             )));
         }
         answers.insert(address.clone(), peer.clone());
