@@ -19,6 +19,8 @@ x-settings: &settings
   FENCEPOST_HTTP_LISTEN: 0.0.0.0:7300
   FENCEPOST_PEERS: 1=node-1:7200,2=node-2:7200,3=node-3:7200
   FENCEPOST_AUTO_REPLACE: "true"
+  # Once the cluster has formed, "true" keeps nodes with empty volumes from forming a new one.
+  FENCEPOST_JOIN: "false"
   FENCEPOST_INSECURE: "true"
 
 # Clients connect to the address that the leader advertises, so each node advertises its port on the host. Clients in

@@ -1,5 +1,6 @@
 # A cluster of three nodes in the namespace `locks`, with TLS and access control. Set the image and FENCEPOST_ISSUER.
-# docs/kubernetes.md has the commands that create the secret and the access file.
+# docs/kubernetes.md has the commands that create the secret and the access file. Once all pods are ready, set
+# FENCEPOST_JOIN to "true" and apply the file again, so that pods with empty volumes cannot form a second cluster.
 #
 # .ci/deploy/render generates this file from the chart in deploy/helm.
 apiVersion: v1
@@ -127,6 +128,8 @@ spec:
               value: "/data/node"
             - name: FENCEPOST_HTTP_LISTEN
               value: "0.0.0.0:7300"
+            - name: FENCEPOST_JOIN
+              value: "false"
             - name: FENCEPOST_LISTEN
               value: "0.0.0.0:7100"
             - name: FENCEPOST_PEER_ADVERTISE

@@ -11,6 +11,10 @@ issuer: ""
 # The number of nodes, 3 or 5. A cluster can grow, but not shrink.
 nodes: 3
 
+# Forbids the nodes to form a new cluster. Install with false, and set it to true once all pods are ready. Otherwise pods
+# that all start with empty volumes form a new cluster, in which all locks are free.
+join: false
+
 # The text of the access file: --set-file access=access.toml. Without it, create the ConfigMap RELEASE-access yourself,
 # with the key access.toml.
 access: ""

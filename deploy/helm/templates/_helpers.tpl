@@ -44,6 +44,7 @@ app: {{ .Release.Name | quote }}
   "http_listen" "0.0.0.0:7300"
   "peers" (join "," $peers)
   "auto_replace" "true"
+  "join" (.Values.join | default false)
   "tls_cert" "/tls/tls.crt"
   "tls_key" "/tls/tls.key"
   "tls_ca" "/tls/ca.crt"
@@ -61,7 +62,7 @@ app: {{ .Release.Name | quote }}
   value: {{ quote $value }}
 {{- end }}
 {{- range $key, $value := .Values.settings }}
-{{- if or (hasKey $fixed $key) (has $key (list "issuer" "node_id" "join")) }}
+{{- if or (hasKey $fixed $key) (has $key (list "issuer" "node_id")) }}
 {{- fail (printf "settings.%s cannot be set, because the chart decides it" $key) }}
 {{- end }}
 - name: FENCEPOST_{{ upper $key }}
