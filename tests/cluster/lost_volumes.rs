@@ -169,6 +169,41 @@ async fn the_replacement_continues_if_the_leader_and_the_new_node_die_at_each_st
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_member_is_replaced_after_its_silence_even_if_no_leader_lasts_that_long() {
+    let (silence, term) = (7 * SHORT_SILENCE, 3 * SHORT_SILENCE);
+    let (mut cluster, [_, lost, other]) = start(|cluster| {
+        cluster.use_auto_replace();
+        cluster.replace_after(silence);
+    })
+    .await;
+    cluster.lose_volume(lost);
+    let lost_at = Instant::now();
+    cluster.start(lost);
+    for round in 0.. {
+        assert!(lost_at.elapsed() < 2 * TIMEOUT, "no replacement starts");
+        // A transfer, a crash of the leader, and a restart of all nodes that have data.
+        let leader = cluster.wait_for_leader().await;
+        match round % 3 {
+            0 => drop(cluster.run_command(&["cluster", "transfer-leader"]).await),
+            1 => cluster.kill(leader),
+            _ => (1..=3)
+                .filter(|node| *node != lost)
+                .for_each(|node| cluster.kill(node)),
+        }
+        cluster.start_all();
+        cluster.wait_for_grant(other, "the term has begun").await;
+        let has_started = wait_for_members(&cluster, &|voters, learners| {
+            [voters, learners].concat().contains(&4)
+        });
+        if tokio::time::timeout(term, has_started).await.is_ok() {
+            break;
+        }
+    }
+    assert!(lost_at.elapsed() >= silence, "{:?}", lost_at.elapsed());
+    assert!(cluster.wait_until_all_vote().await.contains(&4));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_old_disk_is_the_member_again_until_it_is_removed() {
     let (mut cluster, [leader, lost, other]) = start(automatic).await;
     let old_disk = cluster.lose_volume(lost);

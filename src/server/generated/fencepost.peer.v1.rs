@@ -106,6 +106,21 @@ pub struct HelloReply {
     /// Only for a blank caller that may replace a member, and only if the answering node knows its members.
     #[prost(message, optional, tag = "6")]
     pub member_list: ::core::option::Option<MemberList>,
+    /// The members whose heartbeats reach the answering node instead of them.
+    #[prost(message, repeated, tag = "7")]
+    pub absences: ::prost::alloc::vec::Vec<Absence>,
+}
+/// For how long the heartbeats for a member have reached another node, over all leaders.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Absence {
+    /// The member's data directory.
+    #[prost(bytes = "bytes", tag = "1")]
+    pub instance: ::prost::bytes::Bytes,
+    /// The term of the newest heartbeat.
+    #[prost(uint64, tag = "2")]
+    pub term: u64,
+    #[prost(uint64, tag = "3")]
+    pub duration_ms: u64,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct MemberList {

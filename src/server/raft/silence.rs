@@ -1,4 +1,4 @@
-//! For how long each member has not answered this leader.
+//! For how long each member has not answered this leader, and the leaders before it.
 
 use std::{
     collections::BTreeMap,
@@ -8,7 +8,7 @@ use std::{
 
 use openraft::async_runtime::watch::WatchReceiver;
 
-use super::{monitor::last_contact, node::RaftNode};
+use super::{member_checks::Answers, monitor::last_contact, node::RaftNode};
 
 /// When this leader first saw each member. The silence of a member that has never answered it counts from then.
 #[derive(Default)]
@@ -47,5 +47,27 @@ impl RaftNode {
             led_term,
             members: members.collect(),
         }
+    }
+
+    /// The silence of each other member. If it has never answered this leader, the node at its address may know more.
+    pub(super) fn silences_towards_all_leaders(
+        &self,
+        answers: &Answers,
+    ) -> BTreeMap<u64, Duration> {
+        let mut silences = self.silences();
+        let metrics = self.inner.raft.metrics();
+        let metrics = metrics.borrow_watched();
+        let absence = |id: u64| {
+            let record = metrics.membership_config.membership().get_node(&id)?;
+            let peer = answers.get(&record.peer_address)?;
+            let absence = peer.absences.get(&record.instance)?;
+            // Only the heartbeats of this term have told that node all that this leader knows.
+            let is_current = Some(absence.term) == silences.led_term;
+            (is_current && last_contact(&metrics, id).is_none()).then_some(absence.duration)
+        };
+        for (id, silence) in &mut silences.members {
+            *silence = absence(*id).unwrap_or_default().max(*silence);
+        }
+        silences.members
     }
 }

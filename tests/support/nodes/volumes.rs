@@ -7,7 +7,7 @@ use std::{fs, path::PathBuf, time::Duration};
 use super::Cluster;
 use crate::{disk::Disk, waiting::eventually};
 
-/// An optimized build waits for 30 s of silence after each change of the leader.
+/// An optimized build waits for 30 s of silence, and for up to 30 s more after a change of the leader.
 const REPLACEMENT_TIMEOUT: Duration = Duration::from_secs(90);
 
 impl Cluster {

@@ -19,6 +19,7 @@ use crate::{
 
 use super::{
     LocalNode,
+    absences::{self, Absence},
     connections::{PeerConnections, Traffic},
     convert::{bytes16, cluster_id},
     process_identity::SecretHash,
@@ -48,6 +49,8 @@ pub(in crate::raft) struct PeerIntroduction {
     pub(in crate::raft) member_address: String,
     /// Only if this node is blank and may replace a member.
     pub(in crate::raft) member_list: Option<MemberList>,
+    /// The members whose heartbeats reach it, by their data directories.
+    pub(in crate::raft) absences: BTreeMap<InstanceId, Absence>,
 }
 
 impl PeerIntroduction {
@@ -161,6 +164,7 @@ fn validate_reply(reply: wire::HelloReply) -> Result<PeerIntroduction, &'static 
         founders: by_id(peer.founders),
         standing,
         last_acknowledged: reply.held.map(|held| LogId::new(held.term, held.index)),
+        absences: absences::decode(&reply.absences).ok_or("a member's instance id is invalid")?,
         member_address: reply.member_address,
         member_list: reply.member_list.map(|list| MemberList {
             members: by_id(list.members),

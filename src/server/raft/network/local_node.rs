@@ -31,6 +31,7 @@ use crate::{
     },
 };
 
+use super::absences::Absences;
 use super::convert::encode_log_id;
 use super::heartbeat_replies::HeartbeatReplies;
 use super::member_addresses::ConfirmedAddresses;
@@ -47,6 +48,7 @@ pub(in crate::raft) struct LocalNode {
     pub(in crate::raft) forming: Forming,
     /// Set if this node is its only initial member, and was called while it was blank.
     pub(in crate::raft) first_caller: OnceLock<CallingMember>,
+    pub(super) absences: Absences,
     store: SharedStore,
     pub(in crate::raft) disk: Arc<Disk>,
     /// The newest leader whose heartbeat Raft did not answer in time. Raft may not know it yet.
@@ -116,6 +118,7 @@ impl LocalNode {
             replace,
             forming,
             first_caller: OnceLock::new(),
+            absences: Absences::default(),
             store,
             disk: Arc::new(disk),
             announced_leader: watch::Sender::default(),

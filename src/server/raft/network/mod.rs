@@ -8,6 +8,7 @@
 //! With TLS, only nodes can connect: their certificates have the cluster's peer name. Without it, anyone who can
 //! reach the peer port is trusted. When a node's certificates are replaced, it opens new connections.
 
+mod absences;
 mod append;
 mod client;
 mod connections;

@@ -130,6 +130,7 @@ impl Peer for PeerService {
             member_list: wants_members
                 .then(|| self.validator.member_list(instance))
                 .flatten(),
+            absences: self.local.absences.encode(self.local.now()),
         }))
     }
 
@@ -191,6 +192,7 @@ impl Peer for PeerService {
         request: Request<wire::AppendRequest>,
     ) -> Result<Response<wire::AppendReply>, Status> {
         let mut message = request.into_inner();
+        self.local.record_absence(&message);
         let leader = self
             .validate(message.envelope.take(), CallKind::Leader)
             .await?;

@@ -7,8 +7,8 @@
 //!
 //! Each step is an ordinary membership change, and needs a live quorum. The leader derives the next step from the
 //! membership and from who answers at each address. Nothing else is stored, so any leader continues, and the replacement
-//! ends by itself if the member returns in time. The blank node only offers itself: it makes no call that changes
-//! anything.
+//! ends by itself if the member returns in time. The blank node only offers itself, and says for how long earlier leaders
+//! have missed the member (`network::absences`). It makes no call that changes anything.
 
 mod blank_node;
 mod plan;
@@ -163,7 +163,7 @@ impl RaftNode {
                 members: &view.members,
                 alive: &view.alive,
                 can_vote: ids.filter(|id| view.check_can_vote(*id).is_ok()).collect(),
-                silences: self.silences().members,
+                silences: self.silences_towards_all_leaders(answers),
                 silence_min: silence_min(),
                 used_ids: &self.membership().used_ids,
                 issuer: self.inner.local.config.issuer.as_str(),

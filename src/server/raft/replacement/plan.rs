@@ -230,6 +230,7 @@ mod tests {
                 last_acknowledged: None,
                 member_address: String::new(),
                 member_list: None,
+                absences: BTreeMap::new(),
             };
             let entry = self.answers.entry(address.to_string());
             entry.insert_entry(peer).into_mut()
