@@ -472,8 +472,9 @@ fn describe_difference(
 ) -> String {
     if theirs.is_empty() {
         return format!(
-            "node {id}: it was started with --join, but node {own} has it among the initial members, {list}; start it \
-             with the same list and without --join"
+            "node {id}: it was started with --join, but node {own} has it among the initial members, {list}. If a \
+             cluster exists, mount the volumes of the nodes. If it is new or its disks are lost, start node {id} with \
+             the same list and without --join"
         );
     }
     format!(
