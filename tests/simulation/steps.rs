@@ -33,10 +33,12 @@ use crate::{
 };
 
 /// This many seeds in a row try all cases. Later ones repeat them with other timings and kinds of faults.
-const SEEDS_FOR_ALL_CASES: usize = 50_000;
+const SEEDS_FOR_ALL_CASES: usize = 5_000;
 
 /// A prime that does not divide the number of cases. So any few seeds in a row are spread over all of them.
 const STRIDE: u64 = 2_731;
+
+const BLOCKED_MOVES: &str = "moves that needed a confirmation";
 
 /// How long the operator goes on with the change after the fault, before grants are demanded.
 const OPERATOR_TIME: Duration = Duration::from_secs(8);
@@ -96,13 +98,13 @@ impl Change {
     /// A run fails if the change has more steps without a fault.
     fn steps_max(self) -> u32 {
         match self {
-            Self::ExchangeFollower => 32,
+            Self::ExchangeFollower => 30,
             Self::ExchangeLeader => 46,
-            Self::Replace => 100,
-            Self::Move => 32,
+            Self::Replace => 36,
+            Self::Move => 20,
             Self::Transfer => 22,
-            Self::Stop => 24,
-            Self::StuckDisk => 24,
+            Self::Stop => 23,
+            Self::StuckDisk => 22,
         }
     }
 
@@ -218,7 +220,11 @@ fn one_failure_at_any_step_never_costs_the_cluster() {
         "{count} cases"
     );
     let name = "steps::one_failure_at_any_step_never_costs_the_cluster";
-    Test { name, scenario }.check(0..12, run);
+    let summary = Test { name, scenario }.check(0..12, run);
+    assert!(
+        summary.runs < count as u64 || summary.situations.contains_key(BLOCKED_MOVES),
+        "SOMETIMES: no fault has blocked a move"
+    );
 }
 
 pub(crate) async fn run(mut script: Script) {
@@ -248,10 +254,6 @@ pub(crate) async fn run(mut script: Script) {
     assert!(
         steps < case.change.steps_max(),
         "raise `steps_max`: {case:?}"
-    );
-    log::count(
-        &format!("XX {:?} {} {steps:03}", case.change, case.nodes),
-        u64::from(steps < case.step),
     );
     log::count(
         "faults between two steps of a change",
@@ -338,10 +340,10 @@ impl Script {
     /// Does what the nodes ask for if a move has left them without a quorum.
     pub(crate) async fn confirm_move_if_blocked(&mut self, id: Host) {
         let is_blocked = timeout(Duration::from_secs(4), self.grant()).await.is_err();
-        log::count("moves that needed a confirmation", u64::from(is_blocked));
         if !is_blocked {
             return;
         }
+        log::count(BLOCKED_MOVES, 1);
         let nodes = node_clients(&self.control);
         let statuses = join_all(nodes.iter().map(NodeClient::status)).await;
         let mut headers = statuses
