@@ -250,6 +250,7 @@ pub struct TransferLeaderRequest {
     pub envelope: ::core::option::Option<Envelope>,
     #[prost(message, optional, tag = "2")]
     pub leader: ::core::option::Option<Ballot>,
+    /// 0 names no node: the leader cannot commit, and asks the receiver to request pre-votes. Nodes before 0.1.2 do not.
     #[prost(uint64, tag = "3")]
     pub to: u64,
     /// The new leader must have stored the log up to this entry.
