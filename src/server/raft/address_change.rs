@@ -2,6 +2,8 @@
 
 use std::{collections::BTreeSet, time::Instant};
 
+use futures_util::future::join;
+
 use super::{
     ChangeError, NodeRecord,
     leader_view::{LeaderView, refusal},
@@ -31,11 +33,12 @@ impl RaftNode {
         let mut answers = Answers::new();
         if old.peer_address != peer_address {
             check_is_free(&view.members.nodes, peer_address)?;
-            let checked;
-            (checked, answers) = tokio::join!(
+            let calls = join(
                 self.check_has_moved(node_id, old, peer_address, deadline),
-                self.ask_members(&view)
+                self.ask_members(&view),
             );
+            let checked;
+            (checked, answers) = self.check_in_time("a node", deadline, calls).await?;
             checked?;
         }
         let with_new_address = |view: &LeaderView| {
