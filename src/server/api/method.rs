@@ -10,6 +10,7 @@
 use std::{
     future::Future,
     net::IpAddr,
+    pin::pin,
     time::{Duration, Instant},
 };
 
@@ -27,7 +28,7 @@ use crate::{
     limit::Permit,
     port::ConnectionInfo,
     raft::{ClusterContact, ForwardError, ForwardResult, ForwardStatus, ForwardedCall, LeaderHint},
-    waits::WaitHandle,
+    waits::{WaitHandle, WaitOutcome},
 };
 
 use super::{Api, access::ControlledRequest, call_limit::Priority, deadline};
@@ -127,6 +128,10 @@ const LEADER_WAIT_MAX: Duration = Duration::from_secs(2);
 
 const LEADER_CHECK_INTERVAL: Duration = Duration::from_millis(50);
 
+/// How long a waiting call still expects the leader's response after this node has stopped reporting it. The report
+/// may have failed before this leader was elected. The caller has the rest of a second to keep its position.
+const UNACKNOWLEDGED_RESPONSE_TIMEOUT: Duration = Duration::from_millis(250);
+
 impl Api {
     pub(super) async fn call<M: Method>(
         &self,
@@ -220,10 +225,10 @@ impl Api {
         if let Some(response) = response {
             return Ok(response);
         }
-        let waiting = M::register_wait(self, &validated, context.origin.client)
+        let mut waiting = M::register_wait(self, &validated, context.origin.client)
             .map_err(|failure| self.failure_status(failure))?;
         let response = self
-            .execute_on_leader::<M>(request, &validated, context, deadline)
+            .execute_on_leader::<M>(request, &validated, context, &mut waiting, deadline)
             .await?;
         let is_waiting = waiting.is_some();
         let answer = M::finish(self, response, waiting, deadline);
@@ -261,12 +266,14 @@ impl Api {
         request: &M::Request,
         validated: &M::Validated,
         context: CallContext<'_>,
+        waiting: &mut Option<WaitHandle>,
         deadline: Instant,
     ) -> Result<M::Response, Status> {
         let leader_deadline = deadline.min(context.received_at + LEADER_WAIT_MAX);
         loop {
             let error = if self.is_leader() {
-                match M::execute(self, validated, deadline).await {
+                let executed = pin!(M::execute(self, validated, deadline));
+                match self.unless_unacknowledged(waiting, executed).await? {
                     Ok(response) => return Ok(response),
                     Err(error) => error,
                 }
@@ -275,7 +282,8 @@ impl Api {
                 return Err(self.failure_status(no_leader(leader, Some(why))));
             } else {
                 let forwarded = self.forward_to_leader::<M>(request, context.caller, deadline);
-                match Box::pin(forwarded).await {
+                let forwarded = Box::pin(forwarded);
+                match self.unless_unacknowledged(waiting, forwarded).await? {
                     Ok(response) => return Ok(response),
                     Err(ForwardedCallError::Call(error)) => error,
                     Err(ForwardedCallError::Status(status)) => return Err(status),
@@ -283,6 +291,31 @@ impl Api {
             };
             self.wait_to_retry(error, leader_deadline).await?;
         }
+    }
+
+    /// Waits for the leader's response. Fails if this node no longer reports the waiting call: its request may be in
+    /// the queue already, and would lose its position while the caller is still connected.
+    async fn unless_unacknowledged<T>(
+        &self,
+        waiting: &mut Option<WaitHandle>,
+        mut response: impl Future<Output = T> + Unpin,
+    ) -> Result<T, Status> {
+        let Some(waiting) = waiting else {
+            return Ok(response.await);
+        };
+        let outcome = tokio::select! {
+            biased;
+            response = &mut response => return Ok(response),
+            outcome = waiting.outcome() => outcome,
+        };
+        if outcome != WaitOutcome::Unacknowledged {
+            return Ok(response.await);
+        }
+        let response = tokio::time::timeout(UNACKNOWLEDGED_RESPONSE_TIMEOUT, response);
+        Box::pin(response).await.map_err(|_| {
+            let what = "this node lost contact with the leader while the call entered the queue";
+            self.failure_status(self.retry_elsewhere(what))
+        })
     }
 
     /// Waits until there may be another leader. Fails if the call must end with `error` instead.

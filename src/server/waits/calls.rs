@@ -113,13 +113,18 @@ pub struct WaitHandle {
     client: Option<WaitingClient>,
     number: u64,
     outcome: oneshot::Receiver<WaitOutcome>,
+    received: Option<WaitOutcome>,
 }
 
 impl WaitHandle {
-    /// Waits until the call is granted, or its wait ends otherwise. Cancel safe.
+    /// Waits until the call is granted, or its wait ends otherwise. Cancel safe, and may be called again.
     pub async fn outcome(&mut self) -> WaitOutcome {
+        if let Some(outcome) = self.received {
+            return outcome;
+        }
         // The sender is dropped unused only together with the whole table.
-        (&mut self.outcome).await.unwrap_or(WaitOutcome::Stopping)
+        let outcome = (&mut self.outcome).await.unwrap_or(WaitOutcome::Stopping);
+        *self.received.insert(outcome)
     }
 }
 
@@ -176,6 +181,7 @@ impl WaitingCalls {
             client,
             number,
             outcome,
+            received: None,
         })
     }
 

@@ -1,5 +1,5 @@
 //! The effect of elections on leases: live holders keep theirs, leases of dead holders end in time, and an old leader
-//! ends nothing when it resumes.
+//! ends nothing when it resumes. Waiters keep their positions while they stay connected.
 
 use std::time::{Duration, Instant};
 
@@ -7,7 +7,10 @@ use fencepost::{
     HeldLock, HoldError,
     resource::{Holder, ResourceName},
 };
-use fencepost_testing::library_locks::{hold_lock, record_lease_check, resource_name};
+use fencepost_testing::{
+    history::Outcome,
+    library_locks::{hold_lock, record_lease_check, resource_name},
+};
 use futures_util::future::join_all;
 use tokio::time::sleep;
 
@@ -126,5 +129,29 @@ fn a_hold_that_was_granted_does_not_report_that_nothing_happened() {
         drop(held);
         let result = waiter.await.unwrap();
         assert!(matches!(result, Err(HoldError::Ended { .. })), "{result:?}");
+    });
+}
+
+/// The leader queues the request, but the follower hears nothing more from it. The follower must end the call while
+/// the caller can still keep its position at another node.
+#[test]
+fn a_waiter_keeps_its_position_if_the_response_to_the_forwarded_call_is_lost() {
+    check(quiet, |mut script| async move {
+        let [leader, follower, _] = script.start().await;
+        let (mut first, mut waiter) =
+            (script.clients.test_client(1), script.clients.test_client(2));
+        // This opens the connection for forwarded calls.
+        let mut request = first.request("ledger", "first", Duration::from_secs(5));
+        acquire(first.prefer(follower.into()), &mut request).await;
+        let held = script.control.impose([Held(leader, follower)]);
+        let mut request = waiter.waiting_request("ledger", "next", LONG, LONG);
+        waiter.attempt_timeout = Some(LONG);
+        let outcome = waiter
+            .prefer(follower.into())
+            .acquire(&mut request, LONG)
+            .await;
+        assert!(matches!(outcome, Outcome::Granted(_)), "{outcome:?}");
+        drop(held);
+        script.verify().await;
     });
 }

@@ -214,7 +214,7 @@ impl Api {
     }
 
     /// The request stays in the queue for a while, and may be granted in the meantime.
-    fn retry_elsewhere(&self, what: &str) -> Failure {
+    pub(in crate::api) fn retry_elsewhere(&self, what: &str) -> Failure {
         let leader = self.leadership.borrow().leader.clone();
         let address = leader.map(|leader| leader.client_address);
         Failure::new(
