@@ -6,18 +6,18 @@
 use std::time::{Duration, Instant};
 
 use fencepost_proto::v1::{
-    AcquireRequest, AdmitRequest, AskedAt, ReleaseRequest, RenewItem, ResponseHeader,
-    RevokeRequest, WithdrawRequest, acquire_response, admit_response, release_response,
-    renew_outcome, revoke_response, withdraw_response,
+    AcquireRequest, AdmitRequest, AskedAt, InspectRequest, ReleaseRequest, RenewItem, RenewRequest,
+    ResponseHeader, RevokeRequest, WithdrawRequest, acquire_response, admit_response,
+    release_response, renew_outcome, revoke_response, withdraw_response,
 };
 use tokio::task::JoinHandle;
 use tonic::Status;
-use tonic_types::StatusExt;
 
 use crate::{
     history::{
         GrantResponse, Invocation, Outcome, Timestamp,
-        recorder::{PendingOperation, Recorder},
+        calls::{self, CallFailure, Request},
+        recorder::{OpenCall, PendingOperation, Recorder},
     },
     nodes::client::NodeClient,
     rng::Rng,
@@ -159,7 +159,10 @@ impl TestClient {
         if let Some(attempt_timeout) = self.attempt_timeout {
             node = node.with_deadline(attempt_timeout);
         }
-        let response = node.acquire(request.message.clone()).await?;
+        let call = self.open_call(request.message.clone());
+        let response = node.acquire(request.message.clone()).await;
+        call.complete(&response);
+        let response = response?;
         self.record_header(response.header);
         use acquire_response::Outcome as Response;
         let granted = |token: Option<fencepost_proto::v1::Token>, start_unknown, after_wait| {
@@ -212,7 +215,10 @@ impl TestClient {
             token,
             ttl_ms,
         };
+        let items = vec![item.clone()];
+        let call = self.open_call(RenewRequest { items });
         let response = self.nodes[self.preferred_node].renew(item).await;
+        call.complete(&response);
         let outcome = match response {
             Ok(response) => {
                 self.record_header(response.header);
@@ -257,10 +263,12 @@ impl TestClient {
         };
         let mut retry = RetryState::new(timeout);
         let outcome = loop {
-            match self.nodes[self.preferred_node]
+            let call = self.open_call(message.clone());
+            let response = self.nodes[self.preferred_node]
                 .release(message.clone())
-                .await
-            {
+                .await;
+            call.complete(&response);
+            match response {
                 Ok(response) => {
                     self.record_header(response.header);
                     break match response.outcome.expect("a response has an outcome") {
@@ -300,10 +308,12 @@ impl TestClient {
         };
         let mut retry = RetryState::new(timeout);
         let outcome = loop {
-            match self.nodes[self.preferred_node]
+            let call = self.open_call(message.clone());
+            let response = self.nodes[self.preferred_node]
                 .withdraw(message.clone())
-                .await
-            {
+                .await;
+            call.complete(&response);
+            match response {
                 Ok(response) => {
                     self.record_header(response.header);
                     break withdraw_outcome(response.outcome.expect("a response has an outcome"));
@@ -318,7 +328,13 @@ impl TestClient {
 
     pub async fn inspect(&mut self, resource: &str) -> Outcome {
         let pending = self.recorder.invoke(self.id, resource, Invocation::Inspect);
-        let outcome = match self.nodes[self.preferred_node].inspect(resource).await {
+        let call = self.open_call(InspectRequest {
+            resource: resource.into(),
+            ..InspectRequest::default()
+        });
+        let response = self.nodes[self.preferred_node].inspect(resource).await;
+        call.complete(&response);
+        let outcome = match response {
             Ok(response) => {
                 self.record_header(response.header);
                 let token = response.grant.and_then(|grant| grant.token);
@@ -344,7 +360,10 @@ impl TestClient {
             token,
             once: false,
         };
-        let outcome = match self.nodes[self.preferred_node].admit(request).await {
+        let call = self.open_call(request.clone());
+        let response = self.nodes[self.preferred_node].admit(request).await;
+        call.complete(&response);
+        let outcome = match response {
             Ok(response) => match response.outcome.expect("a response has an outcome") {
                 Response::Admitted(_) => Outcome::Admitted,
                 Response::Stale(stale) => Outcome::Stale(stale.required),
@@ -369,10 +388,12 @@ impl TestClient {
         };
         let mut retry = RetryState::new(timeout);
         let outcome = loop {
-            match self.nodes[self.preferred_node]
+            let call = self.open_call(message.clone());
+            let response = self.nodes[self.preferred_node]
                 .revoke(message.clone())
-                .await
-            {
+                .await;
+            call.complete(&response);
+            match response {
                 Ok(response) => {
                     self.record_header(response.header);
                     break match response.outcome.expect("a response has an outcome") {
@@ -387,6 +408,11 @@ impl TestClient {
         };
         self.complete(pending, &outcome);
         outcome
+    }
+
+    fn open_call(&self, request: impl Into<Request>) -> OpenCall {
+        let node = self.preferred_node as u64 + 1;
+        self.recorder.open_call(self.id, node, request.into(), None)
     }
 
     /// Records the outcome, and the applied index that the client has seen.
@@ -476,32 +502,13 @@ pub fn error_outcome(status: &Status) -> Outcome {
     }
 }
 
-/// Returns whether a failed call may have had an effect, and a description. Only the error details of the
-/// protocol can rule out an effect.
+/// Returns whether a failed call may have had an effect, and a description.
 fn classify_error(status: &Status) -> (bool, String) {
-    let info = status.get_details_error_info();
-    let none = info.as_ref().is_some_and(|info| {
-        info.domain == "fencepost"
-            && info
-                .metadata
-                .get("effect")
-                .is_some_and(|effect| effect == "none")
-    });
-    let reason = info.map_or_else(String::new, |info| info.reason);
-    (
-        !none,
-        format!("{:?} {reason}: {}", status.code(), status.message()),
-    )
+    let failure = CallFailure::from(status);
+    let why = format!("{:?} {}: {}", failure.code, failure.reason, failure.message);
+    (!failure.has_no_effect, why)
 }
 
-/// The request id in the applied log: 128 bits of a hash over resource, holder and id.
 fn request_key(message: &AcquireRequest) -> String {
-    let mut hasher = blake3::Hasher::new();
-    hasher.update(message.resource.as_bytes()).update(&[0]);
-    hasher.update(message.holder.as_bytes()).update(&[0]);
-    hasher.update(&message.request_id);
-    hasher.finalize().as_bytes()[..16]
-        .iter()
-        .map(|byte| format!("{byte:02x}"))
-        .collect()
+    calls::request_key(&message.resource, &message.holder, &message.request_id)
 }

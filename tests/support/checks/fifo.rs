@@ -3,6 +3,9 @@
 //! The check replays the queue of each resource from the log. The positions must match the log, and every grant
 //! from the queue must go to its head. A holder that queues again with a new request id keeps its place: one entry
 //! removes the old request as superseded and queues the new one.
+//!
+//! Whether a waiter had to leave depends on its calls and on the time: ATTACHED and DEADLINE in
+//! [`protocol`](super::protocol) judge that.
 
 use std::collections::BTreeMap;
 

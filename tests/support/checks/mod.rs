@@ -16,6 +16,7 @@ mod mutex_lease;
 mod no_early;
 mod no_late;
 mod no_lost_grant;
+pub mod protocol;
 mod recovery;
 mod sometimes;
 mod timeline;

@@ -8,6 +8,8 @@ use std::{fs, io, path::Path};
 
 use serde::Deserialize;
 
+use super::Timestamp;
+
 /// The audit log of one node, over all its restarts.
 #[derive(Clone, Debug, Default)]
 pub struct NodeAudit {
@@ -27,8 +29,20 @@ pub struct AuditLine {
     pub index: u64,
     /// The chained hash up to and including this entry.
     pub hash: String,
+    /// Starts only.
+    #[serde(default)]
+    pub node_id: u64,
+    /// Starts only.
+    pub cluster_id: Option<String>,
+    /// The leader's wall clock, in the format of RFC 3339.
+    pub proposed_at: Option<String>,
+    /// When the harness saw the line. Only the simulation knows it.
+    #[serde(skip)]
+    pub seen_at: Timestamp,
     #[serde(default)]
     pub command: AuditCommand,
+    #[serde(default)]
+    pub outcome: AuditOutcome,
     #[serde(default)]
     pub events: Vec<AuditEvent>,
 }
@@ -45,18 +59,43 @@ pub enum AuditLineKind {
     Entry,
 }
 
+/// The fields of all commands. `docs/audit-log.md` says which ones each has.
 #[derive(Clone, Debug, Default, Deserialize)]
+#[serde(default)]
 pub struct AuditCommand {
-    /// The leases that an expiry command ends.
-    #[serde(default)]
-    leases: Vec<DueLease>,
+    pub op: String,
+    pub resource: String,
+    pub holder: String,
+    pub request_id: String,
+    pub attempt: u32,
+    pub ttl_ms: u64,
+    pub wait_ms: u64,
+    pub token: String,
+    pub reason: Option<String>,
+    pub above: String,
+    pub once: bool,
+    pub how: String,
+    /// The items of an expiry, a renewal and a withdrawal.
+    pub leases: Vec<AuditItem>,
+    pub renewals: Vec<AuditItem>,
+    pub places: Vec<AuditItem>,
 }
 
-#[derive(Clone, Debug, Deserialize)]
-struct DueLease {
-    token: String,
+#[derive(Clone, Debug, Default, Deserialize)]
+#[serde(default)]
+pub struct AuditItem {
+    pub token: String,
     /// The number of renewals that the leader knew when it computed the deadline.
-    renewals: u64,
+    pub renewals: u64,
+    /// 0 keeps the TTL.
+    pub ttl_ms: u64,
+    pub request_id: String,
+    pub attempt: u32,
+}
+
+#[derive(Clone, Debug, Default, Deserialize)]
+pub struct AuditOutcome {
+    pub result: String,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
@@ -96,6 +135,13 @@ impl NodeAudit {
             }
         }
         audit
+    }
+}
+
+impl AuditLine {
+    /// Whether the node has loaded a state, and not applied an entry.
+    pub fn is_load(&self) -> bool {
+        matches!(self.kind, AuditLineKind::Start | AuditLineKind::Snapshot)
     }
 }
 

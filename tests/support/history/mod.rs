@@ -9,6 +9,7 @@
 
 pub mod applied;
 pub mod audit;
+pub mod calls;
 pub mod recorder;
 pub mod watches;
 

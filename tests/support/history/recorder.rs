@@ -4,16 +4,28 @@ use std::{
     fs,
     path::Path,
     sync::{Arc, Mutex},
-    time::Instant,
+    time::{Duration, Instant},
 };
 
-use super::{Invocation, Operation, Outcome, Timestamp};
+use tonic::Status;
+
+use super::{
+    Invocation, Operation, Outcome, Timestamp,
+    calls::{Call, Request, Response},
+};
 
 /// A shared history. Clones write to the same history.
 #[derive(Clone)]
 pub struct Recorder {
     origin: Instant,
     operations: Arc<Mutex<Vec<Operation>>>,
+    calls: Option<Arc<Mutex<Vec<Call>>>>,
+}
+
+/// A call without a result yet. Dropping it records that the client has closed the call.
+pub struct OpenCall {
+    recorder: Recorder,
+    index: usize,
 }
 
 /// An operation without an outcome yet. If it is dropped, for example because its client was aborted, its
@@ -34,6 +46,15 @@ impl Recorder {
         Self {
             origin: Instant::now(),
             operations: Arc::default(),
+            calls: None,
+        }
+    }
+
+    /// Also keeps each single call, which takes much more memory.
+    pub fn with_calls() -> Self {
+        Self {
+            calls: Some(Arc::default()),
+            ..Self::new()
         }
     }
 
@@ -67,6 +88,40 @@ impl Recorder {
         }
     }
 
+    /// Must be called before the request is sent.
+    pub fn open_call(
+        &self,
+        client_id: u32,
+        node: u64,
+        request: Request,
+        timeout: Option<Duration>,
+    ) -> OpenCall {
+        let (sent_at, mut index) = (self.now(), 0);
+        if let Some(calls) = &self.calls {
+            let mut calls = calls.lock().unwrap();
+            index = calls.len();
+            calls.push(Call {
+                client_id,
+                node,
+                request,
+                sent_at,
+                deadline: timeout.map(|timeout| sent_at + timeout),
+                closed_at: Timestamp::MAX,
+                result: None,
+            });
+        }
+        OpenCall {
+            recorder: self.clone(),
+            index,
+        }
+    }
+
+    /// In the order in which they were sent.
+    pub fn calls(&self) -> Vec<Call> {
+        let calls = self.calls.as_ref();
+        calls.map_or_else(Vec::new, |calls| calls.lock().unwrap().clone())
+    }
+
     pub fn operation_count(&self) -> usize {
         self.operations.lock().unwrap().len()
     }
@@ -79,6 +134,27 @@ impl Recorder {
 
     pub fn history(&self) -> Vec<Operation> {
         self.operations.lock().unwrap().clone()
+    }
+}
+
+impl OpenCall {
+    pub fn complete<R: Clone + Into<Response>>(self, result: &Result<R, Status>) {
+        self.update(|call| {
+            let result = result.as_ref().map(|response| response.clone().into());
+            call.result = Some(result.map_err(Into::into));
+        });
+    }
+
+    fn update(&self, change: impl FnOnce(&mut Call)) {
+        if let Some(calls) = &self.recorder.calls {
+            change(&mut calls.lock().unwrap()[self.index]);
+        }
+    }
+}
+
+impl Drop for OpenCall {
+    fn drop(&mut self) {
+        self.update(|call| call.closed_at = self.recorder.now());
     }
 }
 

@@ -26,7 +26,7 @@ impl GrantedTokens {
     }
 
     /// Returns a random token, usually a recent one.
-    fn pick(&self, rng: &mut Rng) -> Option<(String, u64)> {
+    pub(super) fn pick(&self, rng: &mut Rng) -> Option<(String, u64)> {
         let tokens = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let from = match rng.percent(70) {
             true => tokens.len().saturating_sub(RECENT),

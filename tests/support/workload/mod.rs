@@ -1,9 +1,12 @@
 //! The clients of the chaos tests and of the simulation. They record what they see, for the checks.
 
+pub mod caller;
 pub mod client;
 pub mod guards;
+pub mod inspector;
 pub mod library_client;
 pub mod library_watcher;
 pub mod queueing;
 pub mod readers;
+pub mod requester;
 pub mod watcher;

@@ -139,7 +139,7 @@ impl Watcher {
 }
 
 /// Converts an event of the protocol to the names of the audit log.
-fn to_observed(event: fencepost_proto::v1::WatchEvent) -> ObservedEvent {
+pub(crate) fn to_observed(event: fencepost_proto::v1::WatchEvent) -> ObservedEvent {
     use WatchEventKind as Kind;
     let kind = match event.kind() {
         Kind::Granted => "granted",

@@ -25,14 +25,12 @@ use crate::{
 /// The initial lease of a grant from the queue is the TTL, but at most this.
 const UNCLAIMED_MAX: Duration = Duration::from_secs(2);
 
+/// Leaves out the resources without operations: no response needs an explanation there.
 pub(super) fn by_resource(history: &RunHistory) -> BTreeMap<&str, Vec<TimedAction>> {
     let log = LogIndex::new(&history.applied);
     let mut operations: BTreeMap<&str, Vec<&Operation>> = BTreeMap::new();
     for op in &history.operations {
         operations.entry(&op.resource).or_default().push(op);
-    }
-    for grant in &history.applied.grants {
-        operations.entry(&grant.resource).or_default();
     }
     let actions = operations.into_iter().map(|(resource, operations)| {
         let mut builder = ActionBuilder {

@@ -1,0 +1,89 @@
+//! FAILURE: each failure has the status code and the effect that the protocol lists for its reason. A failure that
+//! says not to retry has a cause in the log. No call waits on after its node has applied the end of the wait.
+
+use std::time::Duration;
+
+use tonic::Code;
+
+use super::{CallHistory, Verdict, key, require, state::RequestStatus};
+use crate::{
+    checks::CheckResult,
+    history::calls::{Call, CallFailure, Request},
+};
+
+/// In the message of a call whose request was queued, and whose node saw no outcome until the deadline.
+pub(super) const DEADLINE_IN_QUEUE: &str = "deadline passed while it waited in the queue";
+
+/// A node answers up to 50 ms before the deadline, on a clock with another rate.
+const DEADLINE_RESERVE: Duration = Duration::from_millis(100);
+
+pub(super) fn check(history: &CallHistory<'_>) -> CheckResult {
+    history.check_calls(|call| {
+        let failure = call.failure().filter(|it| !it.reason.is_empty())?;
+        Some(check_status(failure).and_then(|()| check_cause(history, call, failure)))
+    })
+}
+
+fn check_status(failure: &CallFailure) -> Verdict {
+    let has_no_effect = match (failure.reason.as_str(), failure.code) {
+        // An `asked_at` that is invalid says nothing about other copies.
+        ("INVALID_FIELD", Code::InvalidArgument) => failure.has_no_effect,
+        ("REQUEST_ID_REUSED", Code::InvalidArgument)
+        | ("REFUSED", Code::FailedPrecondition)
+        | ("OVERLOADED", Code::ResourceExhausted)
+        | ("NO_LEADER" | "NOT_LEADER" | "STOPPING", Code::Unavailable)
+        | ("HISTORY_LOST", Code::OutOfRange) => true,
+        ("UNKNOWN_OUTCOME", Code::Unavailable | Code::DeadlineExceeded)
+        | ("TOO_OLD", Code::Aborted) => false,
+        _ => return Err("no call of a run can fail like this".into()),
+    };
+    require(
+        failure.has_no_effect == has_no_effect,
+        "the effect does not fit the reason",
+    )
+}
+
+fn check_cause(history: &CallHistory<'_>, call: &Call, failure: &CallFailure) -> Verdict {
+    let during = history.applied_by(call.sent_at) + 1..=history.applied_at_most(call.closed_at);
+    let has_entry = |result: &str, request: &str| {
+        during.clone().any(|index| {
+            let command = &history.line(index).unwrap().command;
+            history.step(index).result == result && command.request_id == request
+        })
+    };
+    let has_cause = match (failure.reason.as_str(), &call.request) {
+        ("REQUEST_ID_REUSED", Request::Acquire(sent)) => has_entry("parameters_differ", &key(sent)),
+        ("TOO_OLD" | "INVALID_FIELD", Request::Acquire(sent)) => has_entry("too_old", &key(sent)),
+        ("REFUSED", Request::Revoke(_)) => has_entry("other_resource", ""),
+        // The limit depends on the wall clock of the leader.
+        ("INVALID_FIELD", Request::RaiseFloor(_)) => true,
+        ("HISTORY_LOST", Request::Watch(sent)) => sent.after.as_ref().is_some_and(|after| {
+            after.cluster_id != history.cluster_id
+                || after.index >= *during.start()
+                || history.has_skipped(Some(call.node), after.index, call.closed_at)
+        }),
+        (_, Request::Acquire(sent)) if failure.message.contains(DEADLINE_IN_QUEUE) => {
+            return require(
+                !has_missed_outcome(history, call, &key(sent)),
+                "the node had applied the end of the wait",
+            );
+        }
+        ("OVERLOADED" | "NO_LEADER" | "NOT_LEADER" | "STOPPING" | "UNKNOWN_OUTCOME", _) => true,
+        _ => false,
+    };
+    require(has_cause, "the log has no cause for this failure")
+}
+
+fn has_missed_outcome(history: &CallHistory<'_>, call: &Call, request: &str) -> bool {
+    let (Some(deadline), Some((ended, status))) =
+        (call.deadline, history.model.status(request, u64::MAX))
+    else {
+        return false;
+    };
+    let audits = history.audits.iter();
+    let mut lines = audits
+        .filter(|audit| audit.node == call.node)
+        .flat_map(|audit| &audit.lines);
+    status != RequestStatus::Waiting
+        && lines.any(|line| line.index >= ended && line.seen_at + DEADLINE_RESERVE < deadline)
+}

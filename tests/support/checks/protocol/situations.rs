@@ -1,0 +1,206 @@
+//! Counts the hard cases of the protocol, for SOMETIMES.
+
+use std::{collections::BTreeMap, time::Duration};
+
+use fencepost_proto::v1::{
+    LeftHow, WatchEventKind, admit_response, renew_outcome, withdraw_response,
+};
+
+use super::{
+    CallHistory, contact::knows_isolation, failure::DEADLINE_IN_QUEUE, fresh::linearized_at, key,
+    state::RequestStatus,
+};
+use crate::history::{
+    audit::AuditLine,
+    calls::{Call, Request, Response},
+};
+
+/// The reads that need a read barrier, by the names of their variants.
+const READS: [&str; 8] = [
+    "Inspect",
+    "List",
+    "Describe",
+    "ListLocks",
+    "ListContended",
+    "History",
+    "HighWater",
+    "Watch",
+];
+
+/// Longer than the leader keeps a waiter without a call.
+const LONG_WAIT: Duration = Duration::from_millis(2_500);
+
+impl CallHistory<'_> {
+    /// How often each situation occurred, including those that did not.
+    pub fn situations(&self) -> BTreeMap<String, u64> {
+        let mut counts = BTreeMap::new();
+        let mut add = |group: &str, situations: &[(&'static str, bool)]| {
+            for (situation, has_occurred) in situations {
+                *counts.entry((group.to_owned(), *situation)).or_insert(0) +=
+                    u64::from(*has_occurred);
+            }
+        };
+        for line in &self.lines {
+            add("entries", &self.entry_situations(line));
+        }
+        for call in self.calls {
+            add("calls", &self.call_situations(call));
+            add("responses", &response_situations(call));
+            let raced = self
+                .spans_terms(call)
+                .then(|| format!("{:?}", call.request));
+            let is_read = |name: &str| {
+                raced
+                    .as_ref()
+                    .is_some_and(|it| it.split('(').next() == Some(name))
+            };
+            add(
+                "reads across a change of the leader",
+                &READS.map(|name| (name, is_read(name))),
+            );
+        }
+        let named = counts
+            .into_iter()
+            .map(|((group, name), times)| (format!("{group}: {name}"), times));
+        named.collect()
+    }
+
+    fn spans_terms(&self, call: &Call) -> bool {
+        let term = |index| self.line(index).map(|line| line.term);
+        let answered = linearized_at(call).and_then(term);
+        answered.is_some() && answered != term(self.applied_by(call.sent_at))
+    }
+
+    fn entry_situations(&self, line: &AuditLine) -> [(&'static str, bool); 10] {
+        let (step, command) = (self.step(line.index), &line.command);
+        let before = self.model.status(&command.request_id, line.index - 1);
+        let has_tombstone = matches!(before, Some((_, RequestStatus::Tombstone(_))));
+        let is_from_snapshot =
+            before.is_some_and(|(since, _)| self.has_skipped(None, since - 1, line.seen_at));
+        let has = |kind| step.events.iter().any(|event| event.kind() == kind);
+        let has_left = matches!(before, Some((_, RequestStatus::Left(LeftHow::Withdrawn))));
+        [
+            (
+                "a late copy meets a tombstone",
+                has_tombstone && step.result == "left",
+            ),
+            (
+                "a later attempt passes a tombstone",
+                has_tombstone && step.result != "left",
+            ),
+            ("a late copy after a withdrawal", has_left),
+            (
+                "a late copy after the end of its grant",
+                step.is_copy && step.result == "ended",
+            ),
+            (
+                "a late copy after a refusal",
+                step.is_copy && step.result == "held",
+            ),
+            (
+                "a request id from a snapshot",
+                is_from_snapshot && !has_tombstone,
+            ),
+            (
+                "a tombstone from a snapshot",
+                is_from_snapshot && has_tombstone,
+            ),
+            (
+                "a waiter replaces its request",
+                has(WatchEventKind::PlaceSuperseded),
+            ),
+            (
+                "a queue is served after several expiries",
+                command.op == "promote",
+            ),
+            (
+                "an expiry loses to a renewal or a release",
+                command.op == "expire" && step.events.is_empty(),
+            ),
+        ]
+    }
+
+    fn call_situations(&self, call: &Call) -> [(&'static str, bool); 10] {
+        let has_waited_long = match &call.request {
+            Request::Acquire(sent) if call.closed_at - call.sent_at > LONG_WAIT => {
+                let state = self.state(self.applied_by(call.sent_at + LONG_WAIT));
+                state.waiter(&key(sent)).is_some()
+            }
+            _ => false,
+        };
+        let fails = |reason| call.failure().is_some_and(|it| it.reason == reason);
+        let is_later_page = !call.request.page_token().is_empty() && call.response().is_some();
+        let is_queue = matches!(call.request, Request::Describe(_));
+        [
+            ("a waiter stays connected for 2.5 s", has_waited_long),
+            (
+                "a deadline passes in the queue",
+                call.failure()
+                    .is_some_and(|it| it.message.contains(DEADLINE_IN_QUEUE)),
+            ),
+            (
+                "before the first fault",
+                self.circumstances.healthy.contains(&call.sent_at),
+            ),
+            (
+                "at a node that is isolated for 2 s",
+                knows_isolation(self, call, call.sent_at),
+            ),
+            ("a later page of a list", is_later_page && !is_queue),
+            ("a later page of a queue", is_later_page && is_queue),
+            (
+                "a request id with other parameters",
+                fails("REQUEST_ID_REUSED"),
+            ),
+            ("a request that is too old", fails("TOO_OLD")),
+            ("a revocation for another resource", fails("REFUSED")),
+            ("a cursor that a node lacks", fails("HISTORY_LOST")),
+        ]
+    }
+}
+
+fn response_situations(call: &Call) -> [(&'static str, bool); 8] {
+    use renew_outcome::Outcome::Renewed;
+    use withdraw_response::Outcome::{Granted, Stale};
+    let response = call.response();
+    let withdrawal = match response {
+        Some(Response::Withdraw(got)) => got.outcome.as_ref(),
+        _ => None,
+    };
+    let (is_once, admission) = match (&call.request, response) {
+        (Request::Admit(sent), Some(Response::Admit(got))) => (sent.once, got.outcome.as_ref()),
+        _ => (false, None),
+    };
+    let is_used = matches!(admission, Some(admit_response::Outcome::Stale(it)) if it.required == it.presented + 1);
+    let is_mixed = matches!(response, Some(Response::Renew(got)) if {
+        let renewed = got.outcomes.iter().filter(|it| matches!(it.outcome, Some(Renewed(_))));
+        (1..got.outcomes.len()).contains(&renewed.count())
+    });
+    let is_partial =
+        matches!(response, Some(Response::History(got)) if got.complete_since_unix_ms > 0);
+    [
+        (
+            "a withdrawal comes after the grant",
+            matches!(withdrawal, Some(Granted(_))),
+        ),
+        (
+            "a withdrawal comes after a later attempt",
+            matches!(withdrawal, Some(Stale(_))),
+        ),
+        ("only some renewals of a call succeed", is_mixed),
+        ("a token for one use comes again", is_once && is_used),
+        (
+            "a token was never issued",
+            matches!(admission, Some(admit_response::Outcome::Ahead(_))),
+        ),
+        (
+            "a token is reported",
+            matches!(response, Some(Response::Report(_))),
+        ),
+        (
+            "an operator raises the floor",
+            matches!(response, Some(Response::RaiseFloor(_))),
+        ),
+        ("the past grants begin at a snapshot", is_partial),
+    ]
+}
