@@ -10,18 +10,21 @@ use fencepost_testing::{
     rng::Rng,
     test_client::TestClient,
     workload::{
+        caller::Caller,
         client::{self, RunState},
         guards,
+        inspector::Inspector,
         library_client::LibraryClient,
         queueing, readers,
+        requester::Requester,
     },
 };
 use tokio::{runtime::Handle, task::JoinSet};
-use tonic::transport::Endpoint;
+use tonic::transport::{Channel, Endpoint};
 
 use crate::{
-    control::{CLIENT_PORT, Control, address},
-    system,
+    control::{CLIENT_PORT, Control, Host, address},
+    log, system,
 };
 
 #[derive(Clone)]
@@ -36,7 +39,13 @@ impl Clients {
     /// They run until [`RunState::stop`] is set. Each holder has a process of `holders`, so that it can be paused.
     pub(crate) fn start(&mut self, holders: &[Handle]) -> JoinSet<()> {
         let mut tasks = JoinSet::new();
-        for id in 1..=self.control.scenario.clients {
+        let mut clients = self.control.scenario.clients;
+        if self.rng.percent(60) {
+            tasks.spawn(self.requester().run(self.state.clone()));
+            // It writes about as much as they would.
+            clients = clients.div_ceil(2);
+        }
+        for id in 1..=clients {
             tasks.spawn(client::run(self.test_client(id), self.state.clone()));
         }
         if self.rng.percent(50) {
@@ -58,14 +67,18 @@ impl Clients {
             );
             tasks.spawn_on(run, process);
         }
-        let (has_guards, has_readers) = (self.rng.percent(40), self.rng.percent(85));
+        let (has_guards, has_readers) = (self.rng.percent(40), self.rng.percent(90));
+        let only_inspects = self.rng.percent(25);
         for host in self.control.node_hosts() {
             let (id, state) = (u32::from(host), self.state.clone());
             if has_guards {
                 tasks.spawn(guards::run(self.reader(200 + id), id.into(), state.clone()));
             }
-            if has_readers {
+            if has_readers && only_inspects {
                 tasks.spawn(readers::run(self.reader(300 + id), id.into(), state));
+            } else if has_readers {
+                let (caller, rng) = (self.caller(300 + id, host), Rng::new(self.rng.next()));
+                tasks.spawn(Inspector::new(caller, rng, self.read_deadline()).run(state));
             }
         }
         tasks
@@ -84,10 +97,34 @@ impl Clients {
         TestClient::new(id, nodes, self.recorder.clone(), rng)
     }
 
-    /// Most wait longer than a node does for its quorum, so that they also see late responses.
+    fn requester(&mut self) -> Requester {
+        let invents_tokens = self.rng.percent(30);
+        if invents_tokens {
+            log::expect_error("never issued here");
+        }
+        let hosts = self.control.node_hosts().into_iter();
+        let callers = hosts.map(|host| self.caller(500, host)).collect();
+        let (rng, call_time) = (Rng::new(self.rng.next()), self.control.scenario.call_time());
+        Requester::new(callers, rng, call_time, invents_tokens)
+    }
+
+    fn caller(&self, id: u32, host: Host) -> Caller {
+        Caller {
+            id,
+            node: host.into(),
+            channel: channel(host, self.control.scenario.call_time()),
+            recorder: self.recorder.clone(),
+        }
+    }
+
+    /// Most readers wait longer than a node does for its quorum, so that they also see late responses.
+    fn read_deadline(&mut self) -> Duration {
+        self.control.scenario.call_time() * *self.rng.pick(&[1, 6, 6])
+    }
+
     fn reader(&mut self, id: u32) -> TestClient {
         let mut client = self.test_client(id);
-        let deadline = self.control.scenario.call_time() * *self.rng.pick(&[1, 6, 6]);
+        let deadline = self.read_deadline();
         for node in &mut client.nodes {
             *node = node.with_deadline(deadline);
         }
@@ -118,16 +155,22 @@ impl Clients {
 pub(crate) fn node_clients(control: &Control) -> Vec<NodeClient> {
     let deadline: Duration = control.scenario.call_time();
     let connect = |host| {
-        let address = address(host, CLIENT_PORT);
-        let endpoint = Endpoint::from_shared(format!("http://{address}")).unwrap();
-        // Without pings, a connection would stay silent until TCP repeats its packets.
-        let endpoint = endpoint
-            .http2_keep_alive_interval(deadline)
-            .keep_alive_timeout(2 * deadline);
-        let channel = Dialer::new(&endpoint, deadline).connect_lazy(&endpoint);
-        NodeClient::with_channel(address, deadline, channel)
+        NodeClient::with_channel(
+            address(host, CLIENT_PORT),
+            deadline,
+            channel(host, deadline),
+        )
     };
     control.node_hosts().into_iter().map(connect).collect()
+}
+
+fn channel(host: Host, deadline: Duration) -> Channel {
+    let endpoint = Endpoint::from_shared(format!("http://{}", address(host, CLIENT_PORT))).unwrap();
+    // Without pings, a connection would stay silent until TCP repeats its packets.
+    let endpoint = endpoint
+        .http2_keep_alive_interval(deadline)
+        .keep_alive_timeout(2 * deadline);
+    Dialer::new(&endpoint, deadline).connect_lazy(&endpoint)
 }
 
 /// The clock for leases, with its rate in millionths.

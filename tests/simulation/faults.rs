@@ -159,6 +159,11 @@ impl Nemesis {
                 return self.hold(links, |_| Duration::ZERO).await;
             }
             Fault::HoldConnections => vec![Condition::SomeHeld(host, self.rng.byte().into())],
+            // For longer than the node may claim contact, and than the leader keeps its waiters.
+            Fault::Partition if self.rng.percent(30) => {
+                time = self.rng.millis(3_000, 4_500);
+                self.links(host).map(cut).collect()
+            }
             Fault::Partition => self.partition(host).into_iter().map(cut).collect(),
             Fault::ResetConnections => {
                 time = self.rng.millis(10, 300);

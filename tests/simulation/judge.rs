@@ -1,11 +1,16 @@
-//! Applies the checks of the chaos tests to a history, and counts its situations.
+//! Applies the checks to a history, and counts its situations.
+
+use std::{ops::Range, time::Duration};
 
 use fencepost_testing::{
-    checks::{CHECKS, CheckResult, RunCounts, RunHistory},
+    checks::{
+        CHECKS, CheckResult, RunCounts, RunHistory,
+        protocol::{self, CallHistory, Circumstances},
+    },
     history::Invocation,
 };
 
-use crate::log;
+use crate::{log, observer, scenario::Scenario, script::Script};
 
 pub(crate) fn apply_all_checks(history: &RunHistory) {
     let mut invocations = history.operations.iter().map(|op| &op.invocation);
@@ -25,10 +30,59 @@ pub(crate) fn apply_all_checks(history: &RunHistory) {
 
 pub(crate) fn apply_checks<'a>(history: &RunHistory, checks: impl IntoIterator<Item = &'a str>) {
     for name in checks {
-        match history.check(name) {
-            result @ CheckResult::Valid(_) => log::note(format_args!("{name}: {result}")),
-            result => log::fail(format!("{name}: {result}")),
-        }
+        report(name, &history.check(name));
+    }
+}
+
+/// Applies the checks of single calls. There was no fault until the end of `healthy`.
+pub(crate) fn apply_protocol_checks(
+    script: &Script,
+    history: &RunHistory,
+    healthy: Range<Duration>,
+) {
+    let (scenario, calls) = (&script.control.scenario, script.clients.recorder.calls());
+    let circumstances = Circumstances {
+        resolution: scenario.step,
+        impairments: [observer::impairments(), late_notices(scenario, history)].concat(),
+        isolations: observer::isolations(),
+        healthy,
+        call_time: scenario.call_time(),
+    };
+    let Some(history) = CallHistory::new(history, &calls, circumstances) else {
+        let why = "some entries are in no audit log".into();
+        return report("MODEL", &CheckResult::Unknown(why));
+    };
+    for (name, check) in protocol::CHECKS {
+        report(name, &check(&history));
+    }
+    for (situation, times) in history.situations() {
+        log::count(&situation, times);
+    }
+}
+
+/// A deposed leader acknowledges open calls for two election timeouts. With timeouts of a second, its successor may detach
+/// a waiter before the waiter's node has ended the call. So all nodes count as impaired after such an election.
+fn late_notices(scenario: &Scenario, history: &RunHistory) -> Vec<(u64, Range<Duration>)> {
+    if !scenario.flags.contains(&("election-max", "1s")) {
+        return Vec::new();
+    }
+    let mut periods = Vec::new();
+    let lines = || history.audits.iter().flat_map(|audit| &audit.lines);
+    for first in history.applied.terms.values().skip(1) {
+        let times = lines()
+            .filter(|line| line.index == *first)
+            .map(|line| line.seen_at);
+        let elected = times.min().unwrap();
+        let nodes = history.audits.iter().map(|audit| audit.node);
+        periods.extend(nodes.map(|node| (node, elected..elected + Duration::from_secs(1))));
+    }
+    periods
+}
+
+fn report(name: &str, result: &CheckResult) {
+    match result {
+        CheckResult::Valid(_) => log::note(format_args!("{name}: {result}")),
+        _ => log::fail(format!("{name}: {result}")),
     }
 }
 

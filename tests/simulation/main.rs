@@ -16,6 +16,7 @@ mod log;
 mod members;
 mod network;
 mod node;
+mod observer;
 mod process;
 mod random;
 mod run;

@@ -1,6 +1,6 @@
 //! The random runs: clients work during faults, then a majority must grant again, then all nodes must catch up.
 
-use std::{ops::Range, sync::atomic::Ordering};
+use std::{ops::Range, sync::atomic::Ordering, time::Duration};
 
 use fencepost_testing::{
     checks::{RunHistory, RunInfo},
@@ -70,6 +70,7 @@ async fn run(mut script: Script) {
     }
     let formed = script.wait_for_cluster().await;
     let watches = tokio::spawn(watches::follow(script.clients.fork(), formed));
+    let healthy = run_without_faults(&mut script).await;
     let (nemesis, delay) = (new_nemesis(&mut script), script.rng.millis(0, 3_000));
     let member_change = tokio::spawn(async move {
         if let Some(change) = scenario.member_change {
@@ -106,6 +107,7 @@ async fn run(mut script: Script) {
     history.watches = watches.unwrap();
     watches::judge_lost_histories(&history);
     judge::apply_all_checks(&history);
+    judge::apply_protocol_checks(&script, &history, healthy);
     state
         .contradictions
         .lock()
@@ -135,6 +137,22 @@ fn list_situations() {
     {
         log::count(&situation, 0);
     }
+}
+
+/// Some runs with quick disks and links begin without faults, for longer than the leader keeps a waiter without a call.
+/// Returns that time, without the first moments of the cluster.
+async fn run_without_faults(script: &mut Script) -> Range<Duration> {
+    let scenario = &script.control.scenario;
+    let is_quick = scenario.sync_time.max(scenario.latency) < Duration::from_millis(5);
+    // A node that waits to be added fails all calls.
+    let is_whole = !scenario.has_early_faults && scenario.machines() == scenario.nodes;
+    if !is_quick || !is_whole || !script.rng.percent(20) {
+        return Range::default();
+    }
+    sleep(Duration::from_millis(700)).await;
+    let start = script.clients.recorder.now();
+    sleep(Duration::from_secs(5)).await;
+    start..script.clients.recorder.now()
 }
 
 fn new_nemesis(script: &mut Script) -> Nemesis {

@@ -34,7 +34,7 @@ pub(crate) struct Run<F> {
     pub(crate) seed: u64,
     pub(crate) scenario: Scenario,
     pub(crate) script: fn(Script) -> F,
-    /// Where to write the operations and the audit logs.
+    /// Where to write the operations, the calls and the audit logs.
     pub(crate) files: Option<PathBuf>,
 }
 
@@ -96,7 +96,7 @@ fn simulate<F: Future<Output = ()> + Send + 'static>(run: Run<F>, steps: &Atomic
         .holder_hosts()
         .into_iter()
         .map(|host| world.runtime(host));
-    let recorder = Recorder::new();
+    let recorder = Recorder::with_calls();
     let script = Script::new(
         Arc::clone(&control),
         recorder.clone(),
@@ -110,6 +110,11 @@ fn simulate<F: Future<Output = ()> + Send + 'static>(run: Run<F>, steps: &Atomic
     }
     if let Some(dir) = run.files {
         recorder.write_to(&dir.join("operations.txt"));
+        let calls = recorder
+            .calls()
+            .into_iter()
+            .map(|call| format!("{call:?}\n"));
+        fs::write(dir.join("calls.txt"), calls.collect::<String>()).unwrap();
         for (host, machine) in control.machines().iter() {
             let text = machine.audit_log.lock().unwrap();
             fs::write(dir.join(format!("audit-{host}.log")), &*text).unwrap();

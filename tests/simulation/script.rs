@@ -26,7 +26,7 @@ use crate::{
     clients::{Clients, node_clients},
     control::{Control, HTTP_PORT, Host, address},
     faults::Nemesis,
-    log,
+    log, observer,
 };
 
 pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(100);
@@ -171,7 +171,7 @@ impl Script {
             let text = machine.audit_log.lock().unwrap();
             NodeAudit {
                 was_removed: self.control.leaving.get() == Some(host),
-                ..NodeAudit::parse((*host).into(), str::from_utf8(&text).unwrap())
+                ..observer::audit(*host, &text)
             }
         });
         RunHistory::new(self.clients.recorder.history(), audits.collect(), info)

@@ -10,6 +10,7 @@ use crate::{
     log,
     network::{Network, vary},
     node::Node,
+    observer,
     process::Process,
     scenario::Scenario,
     system::{self, Clocks},
@@ -87,6 +88,7 @@ impl World {
         for host in self.control.node_hosts() {
             self.step_node(host, end, &conditions);
         }
+        observer::observe(&self.control, &conditions, self.now..end);
         for (host, process) in &mut self.clients {
             if !conditions.contains(&Condition::Paused(*host)) {
                 log::enter(*host, self.now);

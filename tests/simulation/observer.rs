@@ -1,0 +1,112 @@
+//! Notes when the nodes wrote their audit lines, and when they were impaired or isolated, for the checks of single
+//! calls.
+
+use std::{cell::RefCell, collections::BTreeMap, ops::Range, time::Duration};
+
+use fencepost_testing::history::audit::NodeAudit;
+
+use crate::control::{CLIENT_HOST, Condition, Control, Host};
+
+/// Longer than the packets that a fault has delayed need to arrive.
+const AFTEREFFECT: Duration = Duration::from_secs(1);
+
+thread_local! {
+    /// Each length of an audit log, with the end of the step in which it was reached.
+    static LENGTHS: RefCell<BTreeMap<Host, Vec<(usize, Duration)>>> = RefCell::default();
+    static CONDITIONS: RefCell<Vec<(Condition, Range<Duration>)>> = RefCell::default();
+    static ISOLATIONS: RefCell<Vec<(u64, Range<Duration>)>> = RefCell::default();
+}
+
+/// Must be called after the nodes have run for this step.
+pub(crate) fn observe(control: &Control, conditions: &[Condition], step: Range<Duration>) {
+    LENGTHS.with_borrow_mut(|all| {
+        for (host, machine) in control.machines().iter() {
+            let (lengths, len) = (
+                all.entry(*host).or_default(),
+                machine.audit_log.lock().unwrap().len(),
+            );
+            if lengths.last().map_or(0, |(known, _)| *known) < len {
+                lengths.push((len, step.end));
+            }
+        }
+    });
+    for condition in conditions.iter().filter(|it| impaired_host(it).is_some()) {
+        CONDITIONS.with_borrow_mut(|all| extend(all, *condition, &step));
+    }
+    let hosts = 1..=control.scenario.machines();
+    for to in hosts.clone() {
+        let is_blocked = |from| {
+            conditions.contains(&Condition::Cut(from, to))
+                || conditions.contains(&Condition::Held(from, to))
+        };
+        if hosts.clone().all(|from| from == to || is_blocked(from)) {
+            ISOLATIONS.with_borrow_mut(|all| extend(all, to.into(), &step));
+        }
+    }
+}
+
+/// Adds a step to the last period of `what`, or begins a new one.
+fn extend<T: PartialEq>(periods: &mut Vec<(T, Range<Duration>)>, what: T, step: &Range<Duration>) {
+    match periods.iter_mut().rfind(|(known, _)| *known == what) {
+        Some((_, time)) if time.end >= step.start => time.end = step.end,
+        _ => periods.push((what, step.clone())),
+    }
+}
+
+/// When each node received nothing from the others.
+pub(crate) fn isolations() -> Vec<(u64, Range<Duration>)> {
+    ISOLATIONS.with_borrow(Clone::clone)
+}
+
+/// Parses an audit log, and adds the time to each line.
+pub(crate) fn audit(host: Host, text: &[u8]) -> NodeAudit {
+    let (mut audit, mut start) = (NodeAudit::parse(host.into(), ""), 0);
+    LENGTHS.with_borrow(|all| {
+        for (end, seen_at) in &all[&host] {
+            let part = NodeAudit::parse(audit.node, str::from_utf8(&text[start..*end]).unwrap());
+            for mut line in part.lines {
+                line.seen_at = *seen_at;
+                audit.lines.push(line);
+            }
+            audit.torn_lines += part.torn_lines;
+            start = *end;
+        }
+    });
+    audit
+}
+
+/// When each node did not run, or could not talk to the clients without the library.
+pub(crate) fn impairments() -> Vec<(u64, Range<Duration>)> {
+    let impairment = |(condition, time): &(Condition, Range<Duration>)| {
+        let end = match condition {
+            // TCP doubles the intervals at which it repeats a packet.
+            Condition::Cut(..) | Condition::PoweredOff(_) => {
+                time.end + (time.end - time.start) + AFTEREFFECT
+            }
+            Condition::Delayed(..) => time.end + AFTEREFFECT,
+            _ => time.end,
+        };
+        Some((impaired_host(condition)?.into(), time.start..end))
+    };
+    CONDITIONS.with_borrow(|all| all.iter().filter_map(impairment).collect())
+}
+
+fn impaired_host(condition: &Condition) -> Option<Host> {
+    match *condition {
+        Condition::Killed(host)
+        | Condition::PoweredOff(host)
+        | Condition::Stopped(host)
+        | Condition::Paused(host)
+        | Condition::SomeHeld(host, _)
+        | Condition::Delayed(host, _)
+        | Condition::Resetting(host)
+        | Condition::Held(host, CLIENT_HOST)
+        | Condition::Held(CLIENT_HOST, host)
+        | Condition::Cut(host, CLIENT_HOST)
+        | Condition::Cut(CLIENT_HOST, host) => Some(host),
+        Condition::Held(..)
+        | Condition::Cut(..)
+        | Condition::SlowDisk(..)
+        | Condition::WrongClock(..) => None,
+    }
+}
