@@ -160,7 +160,7 @@ async fn the_named_command_completes_a_move_after_the_loss_of_a_voter() {
     cluster.set_flag("election-min", "1s");
     cluster.set_flag("election-max", "1500ms");
     let [leader, moved, lost] = cluster.start_and_grant().await;
-    let before = cluster.try_grant("r", 3_600_000).await.unwrap();
+    let before = cluster.wait_for_grant(1, "r").await;
     cluster.wait_until_caught_up().await;
     cluster.kill(moved);
     start_moved(&mut cluster, moved, 4).await;
@@ -193,7 +193,7 @@ async fn the_named_command_completes_a_move_after_the_loss_of_a_voter() {
 async fn nodes_that_have_moved_together_need_not_return_to_their_old_addresses() {
     let mut cluster = Cluster::new(3).await;
     cluster.start_and_grant().await;
-    let before = cluster.try_grant("r", 3_600_000).await.unwrap();
+    let before = cluster.wait_for_grant(1, "r").await;
     cluster.kill_all();
     cluster.start(1);
     for node in [2, 3] {

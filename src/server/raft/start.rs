@@ -123,21 +123,21 @@ impl RaftNode {
                 stop,
             }),
         };
-        node.spawn(leader_watch::run(raft.clone(), factory.clone()));
-        node.spawn(transfer::hand_over_on_disk_faults(node.clone(), factory));
         let local = Arc::clone(&node.inner.local);
         node.spawn(read_index::run(raft.clone(), local, read_requests));
         let limits = node.inner.proposal_limits.clone();
         node.spawn(proposal_queue::run(raft.clone(), limits, proposals));
         node.spawn(monitor::watch_leadership(node.clone(), leadership_tx));
         node.spawn(monitor::trigger_snapshots(raft, snapshot_due));
-        node.spawn_monitors();
+        node.spawn_monitors(factory);
         Ok(node)
     }
 
-    /// Starts the tasks that detect a fatal error, watch the members, and form or join the cluster.
-    fn spawn_monitors(&self) {
+    /// Starts the tasks that detect a fatal error, watch the members and the disk, and form or join the cluster.
+    fn spawn_monitors(&self, network: NetworkFactory) {
         let inner = &self.inner;
+        self.spawn(leader_watch::run(inner.raft.clone(), network.clone()));
+        self.spawn(transfer::hand_over_on_disk_faults(self.clone(), network));
         self.spawn(monitor::watch_for_shutdown(
             inner.raft.clone(),
             inner.shutdown_reason.clone(),
