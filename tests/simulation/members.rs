@@ -103,10 +103,8 @@ impl Nemesis {
         self.control.conditions().push(Condition::Killed(old));
         sleep(self.rng.millis(20, 500)).await;
         let mut machines = self.control.machines();
-        let from = machines.get_mut(&old).unwrap();
-        let files = (mem::take(&mut from.disk), mem::take(&mut from.audit_log));
-        let to = machines.get_mut(&new).unwrap();
-        (to.disk, to.audit_log) = files;
+        let disk = mem::take(&mut machines.get_mut(&old).unwrap().disk);
+        machines.get_mut(&new).unwrap().disk = disk;
         self.control.end(Condition::Killed(new));
     }
 

@@ -106,6 +106,7 @@ fn impaired_host(condition: &Condition) -> Option<Host> {
         | Condition::Cut(CLIENT_HOST, host) => Some(host),
         Condition::Held(..)
         | Condition::Cut(..)
+        | Condition::Blocked(..)
         | Condition::SlowDisk(..)
         | Condition::WrongClock(..) => None,
     }

@@ -15,17 +15,23 @@ use crate::{
     scenario::Scenario,
     script::{POLL_INTERVAL, Script, expect},
     search::Test,
-    watches,
+    steps, watches,
 };
 
 /// The seeds of `cargo test`.
 const FIXED_SEEDS: Range<u64> = 0..16;
 
+/// One in this many seeds runs a case of `steps` instead.
+const STEP_CASE_INTERVAL: u64 = 20;
+
 const ALL_DISKS_LOST: &str = "members: all disks lost";
 
 const RANDOM: Test = Test {
     name: "random::no_seed_breaks_a_promise",
-    scenario: Scenario::new,
+    scenario: |seed| match seed % STEP_CASE_INTERVAL == STEP_CASE_INTERVAL - 1 {
+        true => steps::scenario(seed / STEP_CASE_INTERVAL),
+        false => Scenario::new(seed),
+    },
 };
 
 #[test]
@@ -59,6 +65,9 @@ fn a_seed_gives_the_same_trace_in_two_processes() {
 async fn run(mut script: Script) {
     list_situations();
     let scenario = script.control.scenario.clone();
+    if scenario.step_case.is_some() {
+        return steps::run(script).await;
+    }
     let state = script.clients.state.clone();
     let tasks = script.clients.start(&script.holders);
     if scenario.has_early_faults {
