@@ -7,8 +7,8 @@ use fencepost_proto::v1::{
     issuer_client::IssuerClient, locks_client::LocksClient, pipeline_request::Operation,
     pipeline_response::Answer,
 };
-use tokio::time::timeout;
-use tokio_stream::StreamExt as _;
+use tokio::{sync::mpsc, time::timeout};
+use tokio_stream::{StreamExt as _, wrappers::ReceiverStream};
 use tonic::{Code, Status, transport::Channel};
 
 use crate::history::{
@@ -54,7 +54,9 @@ impl Caller {
             timeout_ms: limit.as_millis().try_into().unwrap(),
             operation: Some(to_operation(request).expect("pipelines have this operation")),
         });
-        let messages = tokio_stream::iter(Vec::from_iter(messages)).chain(tokio_stream::pending());
+        // The stream stays open for as long as its requests have not ended, even if the responses are dropped.
+        let (_open, end) = mpsc::channel(1);
+        let messages = tokio_stream::iter(Vec::from_iter(messages)).chain(ReceiverStream::new(end));
         let read_all = async {
             let mut issuer = IssuerClient::new(self.channel.clone());
             let mut stream = issuer.pipeline(messages).await.ok()?.into_inner();
