@@ -22,8 +22,8 @@ const NOTICE_AFTER: Duration = Duration::from_secs(1);
 const WITHDRAWAL_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// What to do if nodes do not return. Replacing one needs a majority.
-pub(crate) const LOST_MAJORITY: &str =
-    "If the disks of a majority are lost, see \"Lost disks\" in docs/repairing-a-cluster.md.";
+pub(crate) const LOST_MAJORITY: &str = "In docs/repairing-a-cluster.md, see \"Without a quorum\" if nodes have moved, and \"Lost disks\" if the disks of a \
+     majority are lost.";
 
 pub(crate) struct NextStep {
     advice: String,

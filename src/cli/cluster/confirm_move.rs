@@ -1,53 +1,71 @@
 //! `fencepost cluster update-node --old-process-gone`.
 
-use std::time::Duration;
+use std::{pin::pin, time::Duration};
 
 use fencepost::{Error, ErrorKind};
 use futures_util::future::join_all;
+use tokio::time::sleep;
 
 use super::super::caller::{Caller, NextStep};
 use super::super::exit::{self, Failure, UNAVAILABLE};
 use super::super::{console, duration};
 use super::answers::Answers;
 
-/// For an election and the change of the members. A longer `--timeout` extends it.
+/// For an election and the change of the members. A call that is running then still gets its `--timeout`.
 const WAIT: Duration = Duration::from_secs(20);
 
 const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 
-/// Confirms the move to all running nodes until a leader has recorded it. A node that restarts forgets the confirmation.
+/// Confirms the move to all running nodes until a leader has recorded it. A node forgets the confirmation when it restarts,
+/// or when the members change. And the client address of the moved node may become known only now.
 pub(super) async fn run(caller: &Caller, id: u64, address: &str) -> exit::CommandResult {
     let again = NextStep::repeat("Repeat the command:");
     let report = |error: Error| caller.report_error(&error, &again);
-    let deadline = caller.client.now().plus(WAIT);
+    let mut confirmed = confirm_to_all(caller, id, address).await.map_err(report)?;
+    let mut recorded = pin!(wait_until_recorded(caller, id, address));
     let mut progress = console::ProgressLine::default();
-    loop {
-        let confirmed = confirm_to_all(caller, id, address).await.map_err(report)?;
+    let error = loop {
         progress.show(format!(
             "{confirmed}; waiting for a leader to record the address"
         ));
-        let error = match caller.client.update_node(id, address).await {
-            Ok(()) => return Ok(()),
-            Err(error) => error,
+        let repeated = async {
+            sleep(RETRY_INTERVAL).await;
+            confirm_to_all(caller, id, address).await
         };
-        // The leader refuses until it has recorded the address.
-        let is_early = matches!(error.kind(), ErrorKind::Refused);
-        if !(is_early || error.may_retry() || error.can_have_had_effect()) {
-            return Err(report(error));
+        tokio::select! {
+            recorded = &mut recorded => match recorded {
+                Ok(()) => return Ok(()),
+                Err(error) => break error,
+            },
+            repeated = repeated => confirmed = repeated.unwrap_or(confirmed),
         }
-        if caller.client.now() >= deadline {
-            let wait = duration::human(WAIT);
-            let message =
-                format!("{confirmed}, but no leader has recorded it within {wait}: {error}");
-            let failure = Failure::new(UNAVAILABLE, message)
-                .hint(
-                    "A majority of the voters must run, and --endpoints must lead to all that do.",
-                )
-                .hint("If other nodes have moved too, run this command for each of them.");
-            return Err(caller.report_failure("unavailable", failure));
-        }
-        tokio::time::sleep(RETRY_INTERVAL).await;
+    };
+    if !is_early(&error) {
+        return Err(report(error));
     }
+    let wait = duration::human(WAIT);
+    let message = format!("{confirmed}, but no leader has recorded it within {wait}: {error}");
+    let failure = Failure::new(UNAVAILABLE, message)
+        .hint("A majority of the voters must run, and --endpoints must lead to all that do, also to the moved node.")
+        .hint("If other nodes have moved too, run this command for each of them.");
+    Err(caller.report_failure("unavailable", failure))
+}
+
+async fn wait_until_recorded(caller: &Caller, id: u64, address: &str) -> Result<(), Error> {
+    let deadline = caller.client.now().plus(WAIT);
+    loop {
+        match caller.client.update_node(id, address).await {
+            Err(error) if is_early(&error) && caller.client.now() < deadline => {
+                sleep(RETRY_INTERVAL).await;
+            }
+            result => return result,
+        }
+    }
+}
+
+/// There is no leader yet, or it refuses because it has not recorded the address yet.
+fn is_early(error: &Error) -> bool {
+    matches!(error.kind(), ErrorKind::Refused) || error.may_retry() || error.can_have_had_effect()
 }
 
 /// Returns which nodes have accepted, as text. Fails if none has.

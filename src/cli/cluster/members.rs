@@ -73,7 +73,7 @@ pub(super) struct RemoveArgs {
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
-First stop the node, and start it at the new address with its data directory. The cluster refuses the change while the \
+First stop the node, and start it with its data directory at the new address, also in its own `peers`. The cluster refuses the change while the \
 node still answers at its old address, or while another voter does not answer. So move one node at a time.
 
 A new client address needs no command. Neither does a new IP address behind a DNS name.
