@@ -61,7 +61,7 @@ impl RaftNode {
             let record = metrics.membership_config.membership().get_node(&id)?;
             let peer = answers.get(&record.peer_address)?;
             let absence = peer.absences.get(&record.instance)?;
-            // Only the heartbeats of this term have told that node all that this leader knows.
+            // That node knows what this leader knows only after a heartbeat of this term.
             let is_current = Some(absence.term) == silences.led_term;
             (is_current && last_contact(&metrics, id).is_none()).then_some(absence.duration)
         };
