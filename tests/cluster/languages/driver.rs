@@ -13,14 +13,27 @@
 //! | `hold_many` {prefix, count, ttl_ms} | `held_many`; later `lost` for each lease |
 //! | `check`, with the id of a hold | `checked` {ok} |
 //! | `release`, with the id of a hold | `released` {lost} |
-//! | `cancel`, with the id of a hold | `cancelled`, after the release if it was granted first |
+//! | `cancel`, with the id of a hold | `cancelled`, when the library returns: the caller cancels, and then ends its work if it has the lock |
+//! | `follow` {resource} | `holder` {token, holder} now and for each change, with nulls if it is free; `cancel` ends it |
 //! | `fork`, with the id of a hold (Python) | `forked` {ok}: the check of a child that then released, closed and exited |
 //! | `inspect` {resource} | `inspected` {token, holder, waiters}, with nulls if it is free |
 //! | `cycle` {prefix, holders, duration_ms} | `cycled` {count, elapsed_ms}: each holder acquired and released in a loop |
 //! | `close` | `closed`, when everything is withdrawn and released |
 //!
+//! `hold`, `hold_slot` and `hold_all` may also have `at_least_ms` and `at_most_ms`.
+//!
 //! A command that fails prints `error` {kind, message}. The kind is `invalid` (with `field`), `closed`, or `failed` (with
-//! `code`, if there is a gRPC status).
+//! `effect`, true if the call can have had one, and `code`, if there is a gRPC status). The library's warnings go to
+//! standard error.
+//!
+//! With the argument `--memory`, the client belongs to a `MemoryCluster` with the issuer `fencepost`. These commands act
+//! on this cluster, also after `close`:
+//!
+//! | `op` and fields | `event` and fields |
+//! |---|---|
+//! | `occupy` {resource} | `occupied` {token} |
+//! | `revoke` {resource} | `revoked` |
+//! | `observe` {resource} | `inspected`, as for `inspect`, from a second client |
 
 use std::{
     env,
