@@ -62,7 +62,7 @@ impl Client {
     ///
     /// **Dropping the future** cancels the request. In the background, the client leaves the queue, or releases
     /// the grant if there is one already ([`finish`](Self::finish) waits for that). If no node can be reached, the
-    /// grant ends with its TTL, or after 2 s if it came from the queue.
+    /// client goes on trying for the TTL plus the wait.
     ///
     /// ```no_run
     /// # use fencepost::{AcquireOutcome, Client};

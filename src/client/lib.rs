@@ -130,6 +130,7 @@ pub use watch::{Change, EventBatch, Watch, WatchEvent, WatchOptions};
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use cluster::KnownCluster;
 use convert::DecodeError;
@@ -235,7 +236,7 @@ impl Client {
             options.read_access_token()?,
         );
         let shared = Shared::new(options, environment.clock, rng, connections, router);
-        let keeper = hold::LeaseKeeper::new(shared.background.clone());
+        let keeper = hold::LeaseKeeper::new(shared.options.timeout);
         Ok(Self {
             shared: Arc::new(shared),
             keeper: Arc::new(keeper),
@@ -276,7 +277,17 @@ impl Client {
         request: M::Request,
         decode: impl FnOnce(M::Response) -> Result<T, DecodeError>,
     ) -> Result<T, Error> {
-        let mut attempts = self.shared.attempts::<M>();
+        let timeout = self.shared.options.timeout;
+        self.call_within::<M, T>(timeout, request, decode).await
+    }
+
+    async fn call_within<M: Method<Request: Clone + Sync>, T>(
+        &self,
+        timeout: Duration,
+        request: M::Request,
+        decode: impl FnOnce(M::Response) -> Result<T, DecodeError>,
+    ) -> Result<T, Error> {
+        let mut attempts = attempts::Attempts::new(M::NAME, M::RETRY_POLICY, self.now(), timeout);
         let prepare = |_| request.clone();
         let answer = self.shared.call::<M>(&mut attempts, prepare).await?;
         decode(answer.response).map_err(|error| self.bad_answer(&attempts, error))

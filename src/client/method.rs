@@ -85,7 +85,7 @@ macro_rules! operations {
 operations! {
     Acquire = Acquire(AcquireRequest) -> AcquireResponse, Idempotent, acquire,
         |request| if request.wait_ms == 0 { OperationClass::Request } else { OperationClass::Wait };
-    Renew = Renew(RenewRequest) -> RenewResponse, Idempotent, renew, |_| OperationClass::Maintenance;
+    Renew = Renew(RenewRequest) -> RenewResponse, Idempotent, renew, |_| OperationClass::Renewal;
     Release = Release(ReleaseRequest) -> ReleaseResponse, Idempotent, release, |_| OperationClass::Maintenance;
     Withdraw = Withdraw(WithdrawRequest) -> WithdrawResponse, Idempotent, withdraw, |_| OperationClass::Maintenance;
     Inspect = Inspect(InspectRequest) -> InspectResponse, ReadOnly, inspect, |_| OperationClass::Request;

@@ -87,11 +87,26 @@ impl Client {
         holder: &Holder,
         token: TokenValue,
     ) -> Result<ReleaseOutcome, Error> {
+        let grant = Renewal {
+            resource: resource.clone(),
+            holder: holder.clone(),
+            token,
+            ttl: None,
+        };
+        self.release_within(&grant, self.shared.options.timeout)
+            .await
+    }
+
+    pub(super) async fn release_within(
+        &self,
+        grant: &Renewal,
+        timeout: Duration,
+    ) -> Result<ReleaseOutcome, Error> {
         use release_response::Outcome;
         let request = v1::ReleaseRequest {
-            resource: resource.to_string(),
-            holder: holder.to_string(),
-            token: token.get(),
+            resource: grant.resource.to_string(),
+            holder: grant.holder.to_string(),
+            token: grant.token.get(),
         };
         let decode = |response: v1::ReleaseResponse| {
             Ok(match convert::required(response.outcome, "outcome")? {
@@ -100,9 +115,11 @@ impl Client {
                 Outcome::Unknown(_) => ReleaseOutcome::Unknown,
             })
         };
-        let outcome = self.call::<Release, _>(request, decode).await?;
+        let outcome = self
+            .call_within::<Release, _>(timeout, request, decode)
+            .await?;
         if outcome != ReleaseOutcome::Unknown {
-            self.keeper.forget_ttls(token);
+            self.keeper.forget_ttls(grant.token);
         }
         Ok(outcome)
     }

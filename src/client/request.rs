@@ -122,6 +122,7 @@ impl AcquireRequest {
         Withdrawal {
             resource: self.resource.clone(),
             holder: self.holder.clone(),
+            lifetime: self.ttl.as_duration().saturating_add(self.wait),
             key: self.key.clone(),
         }
     }
@@ -138,9 +139,12 @@ impl AcquireRequest {
     }
 }
 
+#[derive(Clone)]
 pub(super) struct Withdrawal {
     pub(super) resource: ResourceName,
     pub(super) holder: Holder,
+    /// How long the request can keep the resource locked.
+    pub(super) lifetime: Duration,
     key: RequestKey,
 }
 

@@ -4,7 +4,6 @@ use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use tokio::sync::watch;
-use tokio_util::task::TaskTracker;
 
 use super::attempts::Attempts;
 use super::clock::{BootInstant, Clock};
@@ -26,9 +25,6 @@ pub(crate) struct Shared {
     pub(crate) verified: AtomicBool,
     /// One task verifies the endpoints while the others wait.
     pub(crate) verifying: tokio::sync::Mutex<()>,
-    /// Calls that outlive their caller. The tracker is closed from the start, so that waiting for it returns
-    /// when they are done.
-    pub(crate) background: TaskTracker,
     /// Grants with lower tokens are lost, because their cluster was replaced.
     pub(crate) lowest_token: watch::Sender<u64>,
     view: Mutex<ClusterView>,
@@ -52,8 +48,6 @@ impl Shared {
         connections: Connections,
         router: Router,
     ) -> Self {
-        let background = TaskTracker::new();
-        background.close();
         Self {
             options,
             clock,
@@ -62,7 +56,6 @@ impl Shared {
             resends: AtomicU64::new(0),
             verified: AtomicBool::new(false),
             verifying: tokio::sync::Mutex::new(()),
-            background,
             lowest_token: watch::Sender::new(0),
             view: Mutex::new(ClusterView {
                 router,

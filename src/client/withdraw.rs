@@ -1,19 +1,18 @@
 //! Withdrawing an acquire: explicitly, or when its future is dropped.
 
-use std::sync::Arc;
+use std::time::Duration;
 
 use fencepost_core::grant::LeftHow;
 use fencepost_proto::v1::{self, withdraw_response::Outcome};
 use tokio::runtime::Handle;
-use tracing::debug;
 
 use super::Client;
 use super::convert;
-use super::error::Error;
-use super::method::{Release, Withdraw};
-use super::outcome::WithdrawOutcome;
+use super::error::{Error, ErrorKind};
+use super::hold::LeaseKeeper;
+use super::method::Withdraw;
+use super::outcome::{Renewal, WithdrawOutcome};
 use super::request::{AcquireRequest, Withdrawal};
-use super::shared::Shared;
 
 impl Client {
     /// Withdraws `request`: leaves the queue if it waits there. A grant is not changed; if there is one
@@ -59,9 +58,11 @@ impl Client {
         Ok(outcome)
     }
 
-    /// Waits until every dropped lock is released, and every acquire whose future was dropped is withdrawn, or
-    /// until the [timeout](super::Options::timeout) for that has expired. Call it before the program exits.
-    /// Otherwise, these resources stay locked until their leases expire.
+    /// Waits until every dropped lock is released, and every acquire whose future was dropped is withdrawn. Call it
+    /// before the program exits. Otherwise, these resources stay locked until their leases expire.
+    ///
+    /// It waits at most for the [timeout](super::Options::timeout), and only 2 s for calls that have already failed for
+    /// this long. It then logs a warning for each resource that is left. The client goes on trying while its runtime runs.
     ///
     /// ```no_run
     /// # async fn example(client: fencepost::Client, lock: fencepost::HeldLock) {
@@ -70,20 +71,49 @@ impl Client {
     /// # }
     /// ```
     pub async fn finish(&self) {
-        let finished = self.shared.background.wait();
-        // What is not finished by then expires.
-        let _ = tokio::time::timeout(self.shared.options.timeout, finished).await;
+        self.keeper
+            .finish(self.now(), self.shared.options.timeout)
+            .await;
     }
 
-    /// Withdraws `request` on `runtime`, without waiting for the outcome.
+    /// Withdraws `request` without waiting for the outcome.
     pub(super) fn withdraw_in_background(&self, request: &mut AcquireRequest, runtime: &Handle) {
         let withdrawal = request.withdrawal();
         // The withdrawal uses up the request id, so the next call needs a new one.
         request.reset(self.new_request_id(), None);
         request.outcome_unknown = false;
-        let shared = Arc::clone(&self.shared);
-        let background = &self.shared.background;
-        background.spawn_on(run_withdrawal(shared, withdrawal), runtime);
+        LeaseKeeper::withdraw(self, withdrawal, runtime);
+    }
+
+    /// Leaves the queue, and releases the grant if there is one already. Each of the two calls may take `timeout`.
+    pub(super) async fn withdraw_and_release(
+        &self,
+        withdrawal: &Withdrawal,
+        timeout: Duration,
+    ) -> Result<(), Error> {
+        let decode = |response: v1::WithdrawResponse| match response.outcome {
+            Some(Outcome::Granted(granted)) => {
+                Ok(Some(fencepost_proto::convert::token(granted.token)?))
+            }
+            _ => Ok(None),
+        };
+        match self
+            .call_within::<Withdraw, _>(timeout, withdrawal.to_message(), decode)
+            .await
+        {
+            Ok(Some(token)) => {
+                let grant = Renewal {
+                    resource: withdrawal.resource.clone(),
+                    holder: withdrawal.holder.clone(),
+                    token: token.value(),
+                    ttl: None,
+                };
+                self.release_within(&grant, timeout).await.map(drop)
+            }
+            // The cluster remembers the id of each live grant.
+            Err(error) if *error.kind() == ErrorKind::TooOld => Ok(()),
+            result => result.map(drop),
+        }
     }
 }
 
@@ -134,31 +164,5 @@ impl Drop for WithdrawOnDrop<'_> {
             return;
         }
         self.client.withdraw_in_background(request, &self.runtime);
-    }
-}
-
-/// Leaves the queue and releases the grant if there is one already.
-async fn run_withdrawal(shared: Arc<Shared>, withdrawal: Withdrawal) {
-    let mut attempts = shared.attempts::<Withdraw>();
-    let request = |_| withdrawal.to_message();
-    let answer = shared.call::<Withdraw>(&mut attempts, request).await;
-    let outcome = answer.map(|answer| answer.response.outcome);
-    let error = match outcome {
-        Ok(Some(Outcome::Granted(granted))) => {
-            let mut attempts = shared.attempts::<Release>();
-            let token = granted.token.map_or(0, |token| token.value);
-            let request = |_| v1::ReleaseRequest {
-                resource: withdrawal.resource.to_string(),
-                holder: withdrawal.holder.to_string(),
-                token,
-            };
-            shared.call::<Release>(&mut attempts, request).await.err()
-        }
-        Ok(_) => None,
-        Err(error) => Some(error),
-    };
-    if let Some(error) = error {
-        let (resource, holder) = (&withdrawal.resource, &withdrawal.holder);
-        debug!(%resource, %holder, %error, "could not withdraw an acquire; the cluster ends it");
     }
 }

@@ -12,6 +12,7 @@ use fencepost_core::grant::Ttl;
 use fencepost_core::resource::{Holder, ResourceName};
 use futures_util::future::{join_all, select_all};
 
+use super::cleanup::BRIEF_WAIT;
 use super::{HeldLock, HoldError, HolderChoice, LockLost};
 use crate::{Client, Error, ReleaseOutcome};
 
@@ -105,8 +106,8 @@ impl HoldAll {
         match self.acquire_into(&mut held).await {
             Ok(()) => Ok(held),
             Err(error) => {
-                // After a failed release, the lease expires.
-                let _ = held.release().await;
+                // The releases continue in the background.
+                let _ = tokio::time::timeout(BRIEF_WAIT, held.release()).await;
                 Err(error)
             }
         }
@@ -203,7 +204,7 @@ impl HeldLocks {
     ///
     /// # Errors
     ///
-    /// The first release for which no node answered in time. The others are still sent, and that lease expires.
+    /// The first release for which no node answered in time. The others are still sent, and the client retries it in the background.
     pub async fn release(self) -> Result<Vec<ReleaseOutcome>, Error> {
         // The last one first, so that the next holder of the first usually finds the others free.
         let outcomes = join_all(self.locks.into_iter().rev().map(HeldLock::release)).await;

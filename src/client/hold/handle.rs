@@ -223,14 +223,15 @@ impl HeldLock {
     ///
     /// # Errors
     ///
-    /// If no node answered in time. The lease then expires.
+    /// If no node answered in time. The client then goes on trying in the background, for one TTL.
     pub async fn release(mut self) -> Result<ReleaseOutcome, Error> {
         self.released = true;
         let answer = LeaseKeeper::release(&self.client, self.id, &self.lease);
         match answer.await {
-            Ok(outcome) => outcome,
+            Ok(Ok(Some(outcome))) => Ok(outcome),
+            Ok(Err(error)) => Err(error),
             // The runtime of the background task has shut down.
-            Err(_) => {
+            Ok(Ok(None)) | Err(_) => {
                 let grant = &self.lease.grant;
                 let token = grant.token.value();
                 self.client
@@ -260,7 +261,9 @@ async fn wait_for<T>(
 impl Drop for HeldLock {
     fn drop(&mut self) {
         if !self.released {
-            self.client.keeper.release_in_background(self.id);
+            self.client
+                .keeper
+                .release_in_background(self.client.now(), self.id);
         }
     }
 }

@@ -1,64 +1,93 @@
-//! The background task of a client, which renews all of its leases, up to 400 with one message, and releases
-//! dropped ones.
+//! The background task of a client, which renews all of its leases, up to 400 with one message, and makes the calls of
+//! the [`cleanup`](super::cleanup) queue.
 //!
-//! The task runs while there is work, on the runtime on which the first lock was acquired. If that runtime
-//! shuts down, all leases are marked as lost, so that no lease expires unnoticed.
+//! The task runs while there is work, on the runtime that gave it the first. If that runtime shuts down, all leases are
+//! marked as lost, so that no lease expires unnoticed.
 
+use super::cleanup::{Call, CleanupQueue, CleanupResult, Job, JobId, Request, Warning};
 use super::lease::{Lease, MARGIN_MAX};
 use super::lost::LossReason;
-use super::schedule::{DueWork, LeaseId, RenewalBatch, Schedule};
+use super::schedule::{LeaseId, RenewalBatch, Schedule};
 use crate::clock::BootInstant;
-use crate::{Client, Error, ReleaseOutcome, RenewOutcome, Renewal};
-use std::collections::VecDeque;
+use crate::request::Withdrawal;
+use crate::{Client, Error, RenewOutcome, Renewal};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use fencepost_core::slew::SlewDetector;
 use fencepost_core::token::TokenValue;
+use tokio::runtime::Handle;
 use tokio::sync::{Notify, oneshot};
 use tokio::task::JoinSet;
-use tokio_util::task::TaskTracker;
-use tokio_util::task::task_tracker::TaskTrackerToken;
-
-/// The maximum number of concurrent releases. Further ones wait in a queue.
-const CONCURRENT_RELEASES_MAX: usize = 64;
 
 /// The state that the handles of one client share with its background task.
 pub(crate) struct LeaseKeeper {
     state: Mutex<KeeperState>,
     changed: Notify,
-    /// Counts the releases that are not finished, for [`Client::finish`].
-    background: TaskTracker,
+    /// Notified when the cleanup queue is empty.
+    cleaned_up: Notify,
 }
 
-#[derive(Default)]
 struct KeeperState {
     schedule: Schedule,
-    releases: VecDeque<ReleaseJob>,
+    cleanup: CleanupQueue,
     is_running: bool,
 }
 
-struct ReleaseJob {
-    grant: Renewal,
-    /// How long to wait before the release.
-    delay: Duration,
-    /// Receives the outcome, if a caller waits for it.
-    answer: Option<oneshot::Sender<Result<ReleaseOutcome, Error>>>,
-    /// Dropped when the release is finished.
-    _unfinished: TaskTrackerToken,
+impl KeeperState {
+    /// Releases grants that the holder has lost. It may work until `safe_until`, which is [`MARGIN_MAX`] later.
+    fn release_lost(&mut self, now: BootInstant, grants: Vec<(Renewal, Duration)>) {
+        for (grant, lifetime) in grants {
+            let job = Job {
+                request: Request::Release(grant),
+                lifetime,
+                delay: MARGIN_MAX,
+                caller: None,
+            };
+            self.cleanup.push(now, job);
+        }
+    }
+
+    fn release(
+        &mut self,
+        now: BootInstant,
+        lease: &Lease,
+        caller: Option<oneshot::Sender<CleanupResult>>,
+    ) {
+        lease.mark_lost(LossReason::Released);
+        let job = Job {
+            request: Request::Release(lease.grant.renewal()),
+            lifetime: lease.longest_ttl(),
+            delay: Duration::ZERO,
+            caller,
+        };
+        self.cleanup.push(now, job);
+    }
+}
+
+/// The calls to start, and when the next renewal is due.
+struct Work {
+    batches: Vec<RenewalBatch>,
+    cleanup: Vec<Call>,
+    next: Option<BootInstant>,
 }
 
 enum CompletedCall {
     Renewed(RenewalBatch, Result<Vec<RenewOutcome>, Option<Arc<Error>>>),
-    Released,
+    CleanedUp(JobId, CleanupResult),
 }
 
 impl LeaseKeeper {
-    pub(crate) fn new(background: TaskTracker) -> Self {
+    /// `timeout` is that of the client's calls.
+    pub(crate) fn new(timeout: Duration) -> Self {
         Self {
-            state: Mutex::default(),
+            state: Mutex::new(KeeperState {
+                schedule: Schedule::default(),
+                cleanup: CleanupQueue::new(timeout),
+                is_running: false,
+            }),
             changed: Notify::new(),
-            background,
+            cleaned_up: Notify::new(),
         }
     }
 
@@ -70,7 +99,7 @@ impl LeaseKeeper {
     pub(super) fn keep(client: &Client, lease: Arc<Lease>) -> LeaseId {
         let now = client.now();
         let id = client.keeper.state().schedule.insert(now, lease);
-        Self::wake_task(client);
+        Self::wake_task(client, Handle::current);
         id
     }
 
@@ -105,7 +134,7 @@ impl LeaseKeeper {
     }
 
     /// Starts the background task, or wakes it because there is new work.
-    fn wake_task(client: &Client) {
+    fn wake_task(client: &Client, runtime: impl FnOnce() -> Handle) {
         let was_running = std::mem::replace(&mut client.keeper.state().is_running, true);
         if !was_running {
             // Not under the lock: a runtime that has ended drops the task immediately, and `on_drop` locks.
@@ -113,19 +142,17 @@ impl LeaseKeeper {
                 keeper: Arc::clone(&client.keeper),
                 finished: false,
             };
-            tokio::spawn(run(client.clone(), on_drop));
+            runtime().spawn(run(client.clone(), on_drop));
         }
         client.keeper.changed.notify_one();
     }
 
     /// Releases a lease without waiting for the outcome. If the background task has ended, the lease expires
     /// instead.
-    pub(super) fn release_in_background(&self, id: LeaseId) {
+    pub(super) fn release_in_background(&self, now: BootInstant, id: LeaseId) {
         let mut state = self.state();
         if let Some(lease) = state.schedule.remove(id) {
-            lease.mark_lost(LossReason::Released);
-            let job = self.release_job(lease.grant.renewal(), Duration::ZERO, None);
-            state.releases.push_back(job);
+            state.release(now, &lease, None);
             self.changed.notify_one();
         }
     }
@@ -135,38 +162,76 @@ impl LeaseKeeper {
         client: &Client,
         id: LeaseId,
         lease: &Lease,
-    ) -> oneshot::Receiver<Result<ReleaseOutcome, Error>> {
+    ) -> oneshot::Receiver<CleanupResult> {
         let (sender, receiver) = oneshot::channel();
-        let grant = lease.grant.renewal();
-        let job = client
-            .keeper
-            .release_job(grant, Duration::ZERO, Some(sender));
+        let now = client.now();
         let mut state = client.keeper.state();
         state.schedule.remove(id);
-        lease.mark_lost(LossReason::Released);
-        state.releases.push_back(job);
+        state.release(now, lease, Some(sender));
         drop(state);
-        Self::wake_task(client);
+        Self::wake_task(client, Handle::current);
         receiver
     }
 
-    /// The work that is due at `now`, and when the next is due. Returns `None` if there is nothing left, so
-    /// that the task ends.
-    fn take_due(&self, now: BootInstant, is_idle: bool) -> Option<(DueWork, Option<BootInstant>)> {
+    /// Withdraws a request without waiting for the outcome. If the background task does not run, it starts on `runtime`.
+    pub(crate) fn withdraw(client: &Client, withdrawal: Withdrawal, runtime: &Handle) {
+        let job = Job {
+            lifetime: withdrawal.lifetime,
+            request: Request::Withdraw(withdrawal),
+            delay: Duration::ZERO,
+            caller: None,
+        };
+        let now = client.now();
+        client.keeper.state().cleanup.push(now, job);
+        Self::wake_task(client, || runtime.clone());
+    }
+
+    /// Waits for the cleanup queue, for at most `limit`, and warns about the rest.
+    pub(crate) async fn finish(&self, now: BootInstant, limit: Duration) {
+        let cleaned_up = self.cleaned_up.notified();
+        let wait = {
+            let cleanup = &self.state().cleanup;
+            (!cleanup.is_empty()).then(|| cleanup.final_wait(now).min(limit))
+        };
+        if let Some(wait) = wait
+            && tokio::time::timeout(wait, cleaned_up).await.is_err()
+        {
+            self.change_cleanup(|cleanup| cleanup.report_rest("no node has answered in time"));
+        }
+    }
+
+    fn change_cleanup(&self, change: impl FnOnce(&mut CleanupQueue)) {
+        let mut state = self.state();
+        change(&mut state.cleanup);
+        self.publish(state);
+    }
+
+    /// Logs the warnings of the cleanup queue, and wakes the callers of `finish` if it is empty.
+    fn publish(&self, mut state: MutexGuard<'_, KeeperState>) {
+        let warnings = std::mem::take(&mut state.cleanup.warnings);
+        let is_empty = state.cleanup.is_empty();
+        // A subscriber is code of the application, and may use this client.
+        drop(state);
+        warnings.iter().for_each(Warning::log);
+        if is_empty {
+            self.cleaned_up.notify_waiters();
+        }
+    }
+
+    /// The work that is due at `now`. Returns `None` if there is nothing left, so that the task ends.
+    fn take_due(&self, now: BootInstant, is_idle: bool) -> Option<Work> {
         let mut state = self.state();
         let due = state.schedule.take_due(now);
-        let expired = due.expired.iter().cloned();
-        let jobs = expired.map(|grant| self.release_job(grant, MARGIN_MAX, None));
-        state.releases.extend(jobs);
-        if is_idle && state.schedule.is_empty() && state.releases.is_empty() {
+        state.release_lost(now, due.expired);
+        if is_idle && state.schedule.is_empty() && state.cleanup.is_empty() {
             state.is_running = false;
             return None;
         }
-        Some((due, state.schedule.next()))
-    }
-
-    fn next_release(&self) -> Option<ReleaseJob> {
-        self.state().releases.pop_front()
+        Some(Work {
+            batches: due.batches,
+            cleanup: std::iter::from_fn(|| state.cleanup.next_call(now)).collect(),
+            next: state.schedule.next(),
+        })
     }
 
     fn apply_outcomes(
@@ -177,9 +242,7 @@ impl LeaseKeeper {
     ) {
         let mut state = self.state();
         let late = state.schedule.apply_outcomes(now, batch, outcomes);
-        let late = late.into_iter();
-        let jobs = late.map(|grant| self.release_job(grant, MARGIN_MAX, None));
-        state.releases.extend(jobs);
+        state.release_lost(now, late);
     }
 
     /// Records why a renewal has failed. If one of its leases is lost later, the error contains this cause.
@@ -187,21 +250,6 @@ impl LeaseKeeper {
         self.state()
             .schedule
             .record_failure(batch, &Arc::new(cause));
-    }
-
-    /// A lost lock is released after [`MARGIN_MAX`], because its holder may work until `safe_until`.
-    fn release_job(
-        &self,
-        grant: Renewal,
-        delay: Duration,
-        answer: Option<oneshot::Sender<Result<ReleaseOutcome, Error>>>,
-    ) -> ReleaseJob {
-        ReleaseJob {
-            grant,
-            delay,
-            answer,
-            _unfinished: self.background.token(),
-        }
     }
 }
 
@@ -220,33 +268,29 @@ impl Drop for MarkLostOnDrop {
         let mut state = self.keeper.state();
         state.is_running = false;
         state.schedule.lose_all();
-        // Dropping the jobs tells waiting callers that their release will not happen.
-        state.releases.clear();
+        state.cleanup.clear("the runtime has shut down");
+        self.keeper.publish(state);
     }
 }
 
 async fn run(client: Client, mut on_drop: MarkLostOnDrop) {
     let keeper = Arc::clone(&client.keeper);
     let mut calls = JoinSet::new();
-    let mut releasing: usize = 0;
     let mut lowest_token = client.shared.lowest_token.subscribe();
     let mut slews = SlewDetector::default();
-    while let Some((due, next)) = keeper.take_due(client.now(), calls.is_empty()) {
+    while let Some(work) = keeper.take_due(client.now(), calls.is_empty()) {
         if let Some(slew) = slews.check() {
             tracing::warn!("{slew}");
         }
-        for batch in due.batches {
+        for batch in work.batches {
             calls.spawn(renew(client.clone(), batch));
         }
-        while releasing < CONCURRENT_RELEASES_MAX
-            && let Some(job) = keeper.next_release()
-        {
-            releasing += 1;
-            calls.spawn(release(client.clone(), job));
+        for call in work.cleanup {
+            calls.spawn(clean_up(client.clone(), call));
         }
         let clock = Arc::clone(&client.shared.clock);
         let sleep = async {
-            match next {
+            match work.next {
                 Some(next) => clock.sleep_until(next).await,
                 None => std::future::pending().await,
             }
@@ -267,8 +311,12 @@ async fn run(client: Client, mut on_drop: MarkLostOnDrop) {
             Ok(CompletedCall::Renewed(batch, outcomes)) => {
                 keeper.apply_outcomes(client.now(), &batch, outcomes)
             }
-            // If a call panicked, its leases are not renewed, and are marked as lost when they expire.
-            Ok(CompletedCall::Released) | Err(_) => releasing = releasing.saturating_sub(1),
+            Ok(CompletedCall::CleanedUp(id, result)) => {
+                let now = client.now();
+                keeper.change_cleanup(|cleanup| cleanup.complete(now, id, result));
+            }
+            // A call has panicked, or the runtime is shutting down. No caller may go on waiting for it.
+            Err(_) => return,
         }
     }
     on_drop.finished = true;
@@ -286,23 +334,16 @@ async fn renew(client: Client, batch: RenewalBatch) -> CompletedCall {
     CompletedCall::Renewed(batch, outcomes)
 }
 
-async fn release(client: Client, job: ReleaseJob) -> CompletedCall {
-    let grant = &job.grant;
-    if !job.delay.is_zero() {
-        tokio::time::sleep(job.delay).await;
+async fn clean_up(client: Client, call: Call) -> CompletedCall {
+    if !call.delay.is_zero() {
+        tokio::time::sleep(call.delay).await;
     }
-    let outcome = client
-        .release(&grant.resource, &grant.holder, grant.token)
-        .await;
-    match job.answer {
-        // The caller may have stopped waiting.
-        Some(answer) => drop(answer.send(outcome)),
-        None => {
-            if let Err(error) = outcome {
-                let (resource, token) = (grant.resource.as_str(), grant.token.get());
-                tracing::debug!(resource, token, %error, "a release in the background failed; the lease will expire");
-            }
+    let result = match &call.request {
+        Request::Release(grant) => client.release_within(grant, call.timeout).await.map(Some),
+        Request::Withdraw(withdrawal) => {
+            let withdrawn = client.withdraw_and_release(withdrawal, call.timeout);
+            withdrawn.await.map(|()| None)
         }
-    }
-    CompletedCall::Released
+    };
+    CompletedCall::CleanedUp(call.id, result)
 }

@@ -9,6 +9,7 @@ use crate::{AcquiredGrant, Error};
 use std::sync::Arc;
 use std::time::Duration;
 
+use fencepost_core::limits::{TTL_MS_MAX, UNCLAIMED_LEASE_MS};
 use tokio::sync::watch;
 
 /// A lease counts as lost a twentieth of its duration before its deadline, at most this long, so that the
@@ -101,6 +102,16 @@ impl Lease {
             has_expired
         });
         self.state.borrow().clone()
+    }
+
+    /// How long the cluster may keep the grant without another renewal.
+    pub(super) fn longest_ttl(&self) -> Duration {
+        let ttl = self.state.borrow().lease.max(self.grant.lease);
+        // A grant from the queue does not name its TTL, and a renewal may have claimed it without a response.
+        match self.grant.after_wait && ttl == Duration::from_millis(UNCLAIMED_LEASE_MS) {
+            true => Duration::from_millis(TTL_MS_MAX),
+            false => ttl,
+        }
     }
 
     /// Applies an acknowledged renewal, unless a later one was acknowledged first. Returns false, and changes nothing,

@@ -1,6 +1,7 @@
 //! Locks that the client keeps alive in the background.
 
 mod all;
+mod cleanup;
 mod error;
 mod handle;
 mod holders;
@@ -30,7 +31,8 @@ use tracing::{info, warn};
 
 use super::clock::BootInstant;
 use super::outcome::{AcquireOutcome, AcquiredGrant};
-use super::{Client, Error};
+use super::{Client, Error, ErrorKind};
+use cleanup::BRIEF_WAIT;
 
 /// The shortest remaining wait for which the client rejoins the queue.
 const REQUEUE_WAIT_MIN: Duration = Duration::from_secs(1);
@@ -225,7 +227,7 @@ impl Hold {
         match client.acquire_with(&mut request).await {
             // There is no await between the response and the handle, so a dropped future leaves no lease that
             // would be renewed.
-            Ok(AcquireOutcome::Granted(grant)) => claim(client.keep_alive(grant)).await,
+            Ok(AcquireOutcome::Granted(grant)) => claim(client, client.keep_alive(grant)).await,
             Ok(AcquireOutcome::HeldByOther(by)) => {
                 let by = Box::new(by);
                 Err(HoldError::HeldByOther { resource, by })
@@ -245,9 +247,29 @@ impl Hold {
 
 /// Waits for the first renewal if the start of the lease is not known, because the grant came from the queue or its
 /// response was repeated. Until then, the lease may have expired unnoticed.
-async fn claim(lock: HeldLock) -> Result<HeldLock, HoldError> {
-    lock.claimed().await.map_err(HoldError::ended_early)?;
-    Ok(lock)
+async fn claim(client: &Client, lock: HeldLock) -> Result<HeldLock, HoldError> {
+    let claimed = match lock.safe_until() {
+        Some(_) => return Ok(lock),
+        None => tokio::time::timeout(client.shared.options.timeout, lock.claimed()).await,
+    };
+    let error = match claimed {
+        Ok(Ok(_)) => return Ok(lock),
+        // The cluster has ended the grant, so there is nothing to release.
+        Ok(Err(lost)) if lost.reason != LossReason::NotRenewed => {
+            return Err(HoldError::ended_early(lost));
+        }
+        Ok(Err(lost)) => HoldError::ended_early(lost),
+        Err(_) => {
+            let cause = lock
+                .renewal_error()
+                .and_then(|error| error.last_cause().cloned());
+            let error = Error::new("acquire", ErrorKind::UnknownOutcome).with_effect(true);
+            error.with_cause(cause, client.leader()).into()
+        }
+    };
+    // The program may end with this error. The release continues in the background.
+    let _ = tokio::time::timeout(BRIEF_WAIT, lock.release()).await;
+    Err(error)
 }
 
 impl IntoFuture for Hold {

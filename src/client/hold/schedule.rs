@@ -83,8 +83,8 @@ pub(super) struct RenewalBatch {
 pub(super) struct DueWork {
     pub(super) batches: Vec<RenewalBatch>,
     /// Grants whose lease has expired on this client. The caller releases them, because the cluster may have
-    /// renewed them without the response arriving.
-    pub(super) expired: Vec<Renewal>,
+    /// renewed them without the response arriving. Each has its longest TTL.
+    pub(super) expired: Vec<(Renewal, Duration)>,
 }
 
 impl Schedule {
@@ -205,7 +205,8 @@ impl Schedule {
             };
             let state = entry.lease.state(now);
             if state.lost().is_some() {
-                work.expired.push(entry.lease.grant.renewal());
+                work.expired
+                    .push((entry.lease.grant.renewal(), entry.lease.longest_ttl()));
                 self.remove(id);
             } else if entry.renew_at.since(now) <= state.lease / 12 {
                 is_renewal_due |= entry.renew_at <= now;
@@ -252,13 +253,13 @@ impl Schedule {
     }
 
     /// Applies the outcomes of a batch. Returns the grants that were renewed although this client no longer
-    /// holds their lease. The caller must release them.
+    /// holds their lease, each with its TTL. The caller must release them.
     pub(super) fn apply_outcomes(
         &mut self,
         now: BootInstant,
         batch: &RenewalBatch,
         outcomes: Result<Vec<RenewOutcome>, Option<Arc<Error>>>,
-    ) -> Vec<Renewal> {
+    ) -> Vec<(Renewal, Duration)> {
         let outcomes = match outcomes {
             Ok(outcomes) => outcomes,
             Err(cause) => {
@@ -270,7 +271,10 @@ impl Schedule {
         for ((id, renewal), mut outcome) in batch.ids.iter().zip(&batch.renewals).zip(outcomes) {
             self.sent_ttls.limit(now, renewal.token, &mut outcome);
             let shortest = self.sent_ttls.shortest(renewal.token);
-            let was_renewed = matches!(outcome, RenewOutcome::Renewed { .. });
+            let renewed_for = match outcome {
+                RenewOutcome::Renewed { lease, .. } => Some(lease),
+                RenewOutcome::Ended(_) | RenewOutcome::Unknown => None,
+            };
             let is_alive = self.leases.get_mut(id).is_some_and(|entry| match outcome {
                 RenewOutcome::Renewed { lease, safe_until } => {
                     let lease = shortest.map_or(lease, |ttl| ttl.min(lease));
@@ -293,9 +297,7 @@ impl Schedule {
                 continue;
             }
             self.remove(*id);
-            if was_renewed {
-                late.push(renewal.clone());
-            }
+            late.extend(renewed_for.map(|ttl| (renewal.clone(), ttl)));
         }
         late
     }
@@ -467,7 +469,7 @@ mod tests {
         let batch = take_batch(&mut schedule, 10_000);
         assert_eq!(schedule.take_due(at(29_900)).expired.len(), 1);
         let late = schedule.apply_outcomes(at(29_950), &batch, Ok(vec![renewed(29_000)]));
-        assert_eq!(late, batch.renewals);
+        assert_eq!(late, [(batch.renewals[0].clone(), Duration::from_secs(30))]);
         assert!(schedule.is_empty());
     }
 

@@ -185,11 +185,11 @@ impl SlotSearch {
         let queue = self.wait_for_turn().await?;
         let result = self.poll().await;
         if let Some(queue) = queue {
-            // After a failed release, the lease expires.
+            // The release continues in the background.
             let _ = tokio::time::timeout(QUEUE_RELEASE_WAIT, queue.release()).await;
         }
         // A short lease may have ended meanwhile.
-        claim(result?).await
+        claim(self.client(), result?).await
     }
 
     /// Waits for the queue lock. Returns `None` if it was granted and is already lost, which only affects the order.

@@ -31,7 +31,9 @@ use tonic::{Code, Status};
 pub(crate) enum OperationClass {
     /// Reads, and acquires that do not wait.
     Request,
-    /// Renews or ends what a client already has. New requests never delay it.
+    /// Renewals. No other operation delays them.
+    Renewal,
+    /// Ends what a client already has. New requests never delay it.
     Maintenance,
     /// Acquires that wait in a queue, perhaps for hours.
     Wait,

@@ -24,6 +24,7 @@ use super::{OperationClass, OperationError};
 /// The maximum number of operations of each class in flight on one stream. A node accepts twice as many, so
 /// it never has to stop reading.
 const REQUESTS_MAX: usize = 512;
+const RENEWALS_MAX: usize = 256;
 const MAINTENANCE_MAX: usize = 256;
 const WAITS_MAX: usize = 512;
 
@@ -41,6 +42,7 @@ type Reply = Result<Answer, OperationError>;
 pub(super) struct PipelineStream {
     state: Mutex<StreamState>,
     request_slots: Semaphore,
+    renewal_slots: Semaphore,
     maintenance_slots: Semaphore,
     task: OnceLock<AbortHandle>,
 }
@@ -80,6 +82,7 @@ impl PipelineStream {
         let stream = Arc::new(Self {
             state: Mutex::default(),
             request_slots: Semaphore::new(REQUESTS_MAX),
+            renewal_slots: Semaphore::new(RENEWALS_MAX),
             maintenance_slots: Semaphore::new(MAINTENANCE_MAX),
             task: OnceLock::new(),
         });
@@ -183,6 +186,7 @@ impl PipelineStream {
         drop(state);
         // Callers that wait for a slot continue on another stream.
         self.request_slots.close();
+        self.renewal_slots.close();
         self.maintenance_slots.close();
         if let Some(waker) = waker {
             waker.wake();
@@ -254,6 +258,7 @@ impl PipelineStream {
     fn slots(&self, class: OperationClass) -> Option<&Semaphore> {
         match class {
             OperationClass::Request => Some(&self.request_slots),
+            OperationClass::Renewal => Some(&self.renewal_slots),
             OperationClass::Maintenance => Some(&self.maintenance_slots),
             OperationClass::Wait => None,
         }
@@ -385,6 +390,7 @@ mod tests {
         Arc::new(PipelineStream {
             state: Mutex::default(),
             request_slots: Semaphore::new(REQUESTS_MAX),
+            renewal_slots: Semaphore::new(RENEWALS_MAX),
             maintenance_slots: Semaphore::new(MAINTENANCE_MAX),
             task: OnceLock::new(),
         })

@@ -1,6 +1,7 @@
 //! Held locks: renewed in the background, lost in time, and released.
 
 mod blocking;
+mod cleanup;
 mod lost;
 mod names;
 mod release;

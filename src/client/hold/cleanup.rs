@@ -1,0 +1,379 @@
+//! The queue of releases and withdrawals that their callers cannot repeat. It does no I/O, and callers pass the current
+//! time.
+//!
+//! A request stays here until a node answers it, or until its grant would have expired anyway. Otherwise, an outage of
+//! seconds could block a resource for a TTL of hours. While the cluster does not answer, only one request is retried.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::time::Duration;
+
+use fencepost_core::resource::ResourceName;
+use tokio::sync::oneshot;
+
+use crate::backoff::RETRY_DELAY;
+use crate::clock::BootInstant;
+use crate::request::Withdrawal;
+use crate::{Error, ReleaseOutcome, Renewal};
+
+/// The maximum number of concurrent calls.
+const RUNNING_MAX: usize = 64;
+
+/// The maximum number of failed requests, a few MiB. Those that were not tried yet have replaced a lease or a call.
+const FAILED_MAX: usize = 10_000;
+
+/// How long a program that ends, or a hold that has failed, waits for cleanup that does not succeed.
+pub(super) const BRIEF_WAIT: Duration = Duration::from_secs(2);
+
+/// The shortest time between two warnings that a request is retried.
+const WARNING_INTERVAL: Duration = Duration::from_secs(1);
+
+pub(super) type JobId = u64;
+
+/// The outcome of a release. A withdrawal has none.
+pub(super) type CleanupResult = Result<Option<ReleaseOutcome>, Error>;
+
+#[derive(Clone)]
+pub(super) enum Request {
+    Release(Renewal),
+    /// Also releases the grant, if there is one.
+    Withdraw(Withdrawal),
+}
+
+impl Request {
+    fn resource(&self) -> &ResourceName {
+        match self {
+            Self::Release(grant) => &grant.resource,
+            Self::Withdraw(withdrawal) => &withdrawal.resource,
+        }
+    }
+}
+
+pub(super) struct Job {
+    pub(super) request: Request,
+    /// How long the resource can stay locked if the request never arrives.
+    pub(super) lifetime: Duration,
+    /// How long to wait before the first call.
+    pub(super) delay: Duration,
+    /// Receives the result of the first call.
+    pub(super) caller: Option<oneshot::Sender<CleanupResult>>,
+}
+
+/// A call to make now.
+pub(super) struct Call {
+    pub(super) id: JobId,
+    pub(super) request: Request,
+    pub(super) delay: Duration,
+    /// Zero if the cluster has not answered for as long as a caller may wait.
+    pub(super) timeout: Duration,
+}
+
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum Warning {
+    Retrying(ResourceName, String),
+    GivenUp(ResourceName, String),
+}
+
+impl Warning {
+    pub(super) fn log(&self) {
+        match self {
+            Self::Retrying(resource, error) => {
+                tracing::warn!(%resource, error, "cannot release the resource; retrying in the background");
+            }
+            Self::GivenUp(resource, reason) => {
+                tracing::warn!(%resource, reason, "the resource may stay locked until its lease expires");
+            }
+        }
+    }
+}
+
+struct Entry {
+    job: Job,
+    created: BootInstant,
+    has_failed: bool,
+    /// A warning has said that the resource may stay locked.
+    is_reported: bool,
+}
+
+pub(super) struct CleanupQueue {
+    /// The timeout of the client's calls.
+    timeout: Duration,
+    entries: BTreeMap<JobId, Entry>,
+    untried: VecDeque<JobId>,
+    /// The entries that wait for a retry, by the time at which they are given up.
+    failed: BTreeSet<(BootInstant, JobId)>,
+    last_id: JobId,
+    /// When the cluster last answered a request.
+    answered_at: BootInstant,
+    /// Whether a call has failed since then.
+    is_failing: bool,
+    next_warning: BootInstant,
+    /// The keeper logs them after it has unlocked its state.
+    pub(super) warnings: Vec<Warning>,
+}
+
+impl CleanupQueue {
+    pub(super) fn new(timeout: Duration) -> Self {
+        let never = BootInstant::from_boot(Duration::ZERO);
+        Self {
+            timeout,
+            entries: BTreeMap::new(),
+            untried: VecDeque::new(),
+            failed: BTreeSet::new(),
+            last_id: 0,
+            answered_at: never,
+            is_failing: false,
+            next_warning: never,
+            warnings: Vec::new(),
+        }
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.entries.is_empty()
+    }
+
+    pub(super) fn push(&mut self, now: BootInstant, job: Job) {
+        self.last_id += 1;
+        let entry = Entry {
+            job,
+            created: now,
+            has_failed: false,
+            is_reported: false,
+        };
+        self.entries.insert(self.last_id, entry);
+        self.untried.push_back(self.last_id);
+    }
+
+    /// The next call, if one may start. Report its end to [`complete`](Self::complete).
+    pub(super) fn next_call(&mut self, now: BootInstant) -> Option<Call> {
+        let running = self.entries.len() - self.untried.len() - self.failed.len();
+        if running >= RUNNING_MAX {
+            return None;
+        }
+        let (id, delay, timeout) = if let Some(id) = self.untried.pop_front() {
+            // The time in the queue counts only while the calls ahead get no response.
+            let entry = &self.entries[&id];
+            let silence = now.since(entry.created.max(self.answered_at));
+            let spent = if self.is_failing {
+                silence
+            } else {
+                Duration::ZERO
+            };
+            (id, entry.job.delay, self.timeout.saturating_sub(spent))
+        } else if !self.is_failing {
+            (self.failed.pop_last()?.1, Duration::ZERO, self.timeout)
+        } else if running == 0 {
+            (self.failed.pop_last()?.1, RETRY_DELAY, self.timeout)
+        } else {
+            return None;
+        };
+        Some(Call {
+            id,
+            request: self.entries[&id].job.request.clone(),
+            delay,
+            timeout,
+        })
+    }
+
+    pub(super) fn complete(&mut self, now: BootInstant, id: JobId, result: CleanupResult) {
+        let Some(entry) = self.entries.get_mut(&id) else {
+            return;
+        };
+        let caller = entry.job.caller.take();
+        match &result {
+            Ok(_) => {
+                self.entries.remove(&id);
+                (self.answered_at, self.is_failing) = (now, false);
+            }
+            Err(error) if error.may_retry() => {
+                let end = entry.created.plus(entry.job.lifetime);
+                let is_first = !std::mem::replace(&mut entry.has_failed, true);
+                if is_first && now < end && self.next_warning <= now {
+                    let resource = entry.job.request.resource().clone();
+                    self.warnings
+                        .push(Warning::Retrying(resource, error.to_string()));
+                    self.next_warning = now.plus(WARNING_INTERVAL);
+                }
+                self.is_failing = true;
+                self.failed.insert((end, id));
+                while let Some(&(end, id)) = self.failed.first()
+                    && (end <= now || self.failed.len() > FAILED_MAX)
+                {
+                    self.failed.pop_first();
+                    self.give_up(id, error);
+                }
+            }
+            Err(error) => self.give_up(id, error),
+        }
+        if let Some(caller) = caller {
+            // The caller may have stopped waiting.
+            let _ = caller.send(result);
+        }
+    }
+
+    fn give_up(&mut self, id: JobId, error: &Error) {
+        if let Some(entry) = self.entries.remove(&id) {
+            let resource = entry.job.request.resource().clone();
+            self.warnings
+                .push(Warning::GivenUp(resource, error.to_string()));
+        }
+    }
+
+    /// How long a program that ends waits: until the newest request has had its timeout, and at least briefly.
+    pub(super) fn final_wait(&self, now: BootInstant) -> Duration {
+        let newest = self.entries.values().next_back();
+        let age = newest.map_or(Duration::ZERO, |entry| now.since(entry.created));
+        self.timeout.saturating_sub(age).max(BRIEF_WAIT)
+    }
+
+    /// Warns once about each request that is left, because the program is about to end.
+    pub(super) fn report_rest(&mut self, reason: &str) {
+        for entry in self.entries.values_mut() {
+            if !std::mem::replace(&mut entry.is_reported, true) {
+                let resource = entry.job.request.resource().clone();
+                self.warnings
+                    .push(Warning::GivenUp(resource, reason.to_owned()));
+            }
+        }
+    }
+
+    /// Gives up all requests. Callers that wait get no result.
+    pub(super) fn clear(&mut self, reason: &str) {
+        self.report_rest(reason);
+        self.entries.clear();
+        self.untried.clear();
+        self.failed.clear();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use fencepost_core::token::TokenValue;
+
+    use super::*;
+    use crate::ErrorKind;
+
+    const TIMEOUT: Duration = Duration::from_secs(10);
+
+    fn at(seconds: u64) -> BootInstant {
+        BootInstant::from_boot(Duration::from_secs(1_000 + seconds))
+    }
+
+    /// A queue with one release for each lifetime, in seconds. The resources are numbered from 1, like the jobs.
+    fn queue(lifetimes: impl IntoIterator<Item = u64>) -> CleanupQueue {
+        let mut queue = CleanupQueue::new(TIMEOUT);
+        for (number, seconds) in (1..).zip(lifetimes) {
+            let request = Request::Release(Renewal {
+                resource: number.to_string().parse().unwrap(),
+                holder: "me".parse().unwrap(),
+                token: TokenValue::new(number).unwrap(),
+                ttl: None,
+            });
+            let job = Job {
+                request,
+                lifetime: Duration::from_secs(seconds),
+                delay: Duration::ZERO,
+                caller: None,
+            };
+            queue.push(at(0), job);
+        }
+        queue
+    }
+
+    fn calls(queue: &mut CleanupQueue, now: BootInstant) -> Vec<Call> {
+        std::iter::from_fn(|| queue.next_call(now)).collect()
+    }
+
+    fn fail(queue: &mut CleanupQueue, now: BootInstant, call: &Call) {
+        queue.complete(
+            now,
+            call.id,
+            Err(Error::new("release", ErrorKind::Unavailable)),
+        );
+    }
+
+    fn fail_untried(queue: &mut CleanupQueue, now: BootInstant) {
+        while !queue.untried.is_empty() {
+            let call = queue.next_call(now).unwrap();
+            fail(queue, now, &call);
+        }
+    }
+
+    fn given_up(queue: &CleanupQueue) -> Vec<&str> {
+        let names = queue.warnings.iter().filter_map(|warning| match warning {
+            Warning::GivenUp(resource, _) => Some(resource.as_str()),
+            Warning::Retrying(..) => None,
+        });
+        names.collect()
+    }
+
+    #[test]
+    fn an_outage_retries_one_request_and_its_end_all() {
+        let mut queue = queue([600; 50]);
+        fail_untried(&mut queue, at(10));
+        assert!(matches!(queue.warnings[..], [Warning::Retrying(..)]));
+        let [probe] = &calls(&mut queue, at(10))[..] else {
+            panic!("expected one call")
+        };
+        queue.complete(at(15), probe.id, Ok(None));
+        assert_eq!(calls(&mut queue, at(15)).len(), 49);
+    }
+
+    #[test]
+    fn a_request_is_given_up_by_name_when_its_lease_is_over() {
+        let mut queue = queue([30, 7_200]);
+        fail_untried(&mut queue, at(10));
+        for (seconds, names) in [
+            (29, &[][..]),
+            (30, &["1"]),
+            (7_199, &["1"]),
+            (7_200, &["1", "2"]),
+        ] {
+            let call = queue.next_call(at(seconds)).unwrap();
+            fail(&mut queue, at(seconds), &call);
+            assert_eq!(given_up(&queue), names);
+        }
+        assert!(queue.is_empty());
+    }
+
+    #[test]
+    fn the_limit_gives_up_the_request_that_ends_first() {
+        let mut queue = queue((0..=FAILED_MAX).map(|index| if index == 7 { 60 } else { 600 }));
+        fail_untried(&mut queue, at(10));
+        assert_eq!(given_up(&queue), ["8"]);
+        assert_eq!(queue.entries.len(), FAILED_MAX);
+    }
+
+    #[test]
+    fn a_permanent_error_is_not_retried() {
+        let mut queue = queue([600]);
+        let call = queue.next_call(at(0)).unwrap();
+        queue.complete(
+            at(0),
+            call.id,
+            Err(Error::new("release", ErrorKind::Denied)),
+        );
+        assert_eq!(given_up(&queue), ["1"]);
+        assert!(queue.is_empty());
+    }
+
+    #[test]
+    fn the_time_in_the_queue_counts_only_without_responses() {
+        let mut queue = queue([600; 100]);
+        let first = calls(&mut queue, at(0));
+        assert_eq!(first.len(), RUNNING_MAX);
+        queue.complete(at(9), first[0].id, Ok(None));
+        assert_eq!(queue.next_call(at(9)).unwrap().timeout, TIMEOUT);
+        fail(&mut queue, at(13), &first[1]);
+        assert_eq!(queue.next_call(at(13)).unwrap().timeout.as_secs(), 6);
+    }
+
+    #[test]
+    fn a_program_that_ends_waits_briefly_and_warns_once() {
+        let mut queue = queue([600]);
+        assert_eq!(queue.final_wait(at(1)).as_secs(), 9);
+        assert_eq!(queue.final_wait(at(60)), BRIEF_WAIT);
+        queue.report_rest("the program ends");
+        queue.clear("the runtime has shut down");
+        assert_eq!(given_up(&queue), ["1"]);
+    }
+}
