@@ -5,6 +5,7 @@ use std::pin::pin;
 use std::time::Duration;
 
 use fencepost::{Address, Cause, Client, Error, ErrorKind, SettingsError};
+use fencepost_core::resource::ResourceName;
 use serde::Serialize;
 
 use super::connection::{Options, OutputFormat};
@@ -105,10 +106,24 @@ impl Caller {
         })
     }
 
-    /// Withdraws the requests of an interrupted command. Returns soon, even if no node answers.
-    pub(crate) async fn withdraw_interrupted(&self) {
-        let withdrawn = self.client.finish();
-        let _ = tokio::time::timeout(WITHDRAWAL_TIMEOUT, withdrawn).await;
+    /// Withdraws the requests of an interrupted command. Returns soon, and if no node has answered, adds to the
+    /// `failure` of the command that the `resources` may stay locked.
+    pub(crate) async fn withdraw_interrupted(
+        &self,
+        resources: &[ResourceName],
+        failure: Failure,
+    ) -> Failure {
+        if tokio::time::timeout(WITHDRAWAL_TIMEOUT, self.client.finish())
+            .await
+            .is_ok()
+        {
+            return failure;
+        }
+        let names: Vec<_> = resources.iter().map(|name| quote(name.as_str())).collect();
+        failure.hint(format_args!(
+            "No node has confirmed the withdrawal, so {} may stay locked for one TTL.",
+            names.join(", ")
+        ))
     }
 
     /// Prints the result: `human` as text, or `json` as one object on one line.

@@ -64,11 +64,12 @@ impl QueuedAcquire<'_> {
                     match never {}
                 }
             };
-            // Dropping the future withdraws the request in the background.
-            self.caller.withdraw_interrupted().await;
             let name = quote(self.resource.as_str());
-            let message = format!("interrupted; left the queue for {name}");
-            return Err(Failure::new(exit_code, message));
+            let failure =
+                Failure::new(exit_code, format!("interrupted; left the queue for {name}"));
+            // Dropping the future withdraws the request in the background.
+            let resources = std::slice::from_ref(self.resource);
+            return Err(self.caller.withdraw_interrupted(resources, failure).await);
         }
     }
 

@@ -6,6 +6,7 @@ use fencepost_testing::{
     binary::{self, clean_command, fencepost},
     fake::{Action, FakeNode},
     running::{Running, processes_naming},
+    waiting::wait_until,
 };
 use rustix::process::{Pid, Signal, kill_process};
 
@@ -102,6 +103,49 @@ async fn a_short_job_leaves_the_resource_locked() {
     // A machine without the command must not keep the others from running it.
     assert_eq!(hold(&node, &["--at-least", "10m"], "exit 127").0, Some(127));
     assert_eq!(node.count("release"), 2);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn signals_during_the_last_renewal_release_nothing() {
+    let node = FakeNode::start_with("renew", || Action::NoAnswer).await;
+    let args = [
+        "hold",
+        "jobs",
+        "--at-least",
+        "10m",
+        "--endpoints",
+        &node.address,
+    ];
+    let mut hold = Running::start(fencepost(&args).args(["--", "true"]));
+    wait_until("the last renewal is sent", || node.count("renew") > 0).await;
+    hold.signal(Signal::TERM);
+    hold.signal(Signal::QUIT);
+    hold.end();
+    assert!(
+        hold.printed().contains("interrupted before the release"),
+        "{}",
+        hold.printed()
+    );
+    assert_eq!(node.count("release"), 0);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_unconfirmed_withdrawal_names_the_resource() {
+    let node = FakeNode::start(|call, _| match call {
+        "acquire" | "withdraw" => Action::NoAnswer,
+        _ => Action::Answer,
+    })
+    .await;
+    let args = ["hold", "jobs", "--endpoints", &node.address, "--", "true"];
+    let mut hold = Running::start(&mut fencepost(&args));
+    wait_until("the request is sent", || node.count("acquire") > 0).await;
+    hold.signal(Signal::TERM);
+    hold.end();
+    assert!(
+        hold.printed().contains("jobs may stay locked"),
+        "{}",
+        hold.printed()
+    );
 }
 
 /// A process of another user, as below `sudo`. `hold` may not signal it.

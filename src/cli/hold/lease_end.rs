@@ -28,6 +28,8 @@ pub(super) async fn release(held: HeldLock) {
 
 /// Sets the lease to `rest`, and leaves the resource locked until then.
 pub(super) async fn release_after(rest: Duration, client: &Client, held: HeldLock) {
+    // Dropping the handle would release it, also after a loss, or if a signal cancels this future.
+    let held = ManuallyDrop::new(held);
     if held.check().is_err() {
         return;
     }
@@ -46,7 +48,6 @@ pub(super) async fn release_after(rest: Duration, client: &Client, held: HeldLoc
             duration::human(remaining)
         ));
     }
-    leave(held);
 }
 
 /// Leaves the lease to run out. Dropping the handle would release it. This process exits next, and its renewals

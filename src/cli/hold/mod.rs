@@ -236,12 +236,11 @@ async fn hold(
             Err(refused) => return Ok(Err(refused)),
         },
         Err(signal) => {
-            caller.withdraw_interrupted().await;
             let code = signals::exit_code(signal);
-            return Ok(Err(Failure::new(
-                code,
-                "interrupted before the command started",
-            )));
+            let failure = Failure::new(code, "interrupted before the command started");
+            return Ok(Err(caller
+                .withdraw_interrupted(&args.resources, failure)
+                .await));
         }
     };
     let client = &caller.client;

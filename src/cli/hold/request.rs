@@ -56,12 +56,12 @@ pub(super) async fn acquire(
         }
         Err(ended @ HoldError::Ended { .. }) => Failure::new(NOT_HELD, ended).hint(DID_NOT_RUN),
         Err(HoldError::Failed(error)) => {
-            caller.withdraw_interrupted().await;
             let next = NextStep::repeat(format!(
                 "{DID_NOT_RUN} If the request takes effect after all, the resource is locked for {}. Then try again:",
                 duration::human(args.lease().as_duration())
             ));
-            return Err(caller.report_error(&error, &next));
+            let failure = caller.report_error(&error, &next);
+            return Err(caller.withdraw_interrupted(&args.resources, failure).await);
         }
     };
     Ok(Err(refused))
