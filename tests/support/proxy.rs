@@ -123,6 +123,11 @@ impl Proxy {
         self.change(|faults| faults.disconnects += 1);
     }
 
+    /// Loses all bytes of the open connections without closing them, as a NAT that has forgotten them. New ones work.
+    pub fn forget_connections(&self) {
+        self.change(|faults| faults.forgets += 1);
+    }
+
     /// Begins a partition: closes all connections and forwards no new ones. Connecting still works, as with a stopped
     /// process.
     pub fn cut(&self) {
@@ -172,6 +177,8 @@ struct Faults {
     one_way: Duration,
     /// Connections end when this number increases.
     disconnects: u32,
+    /// Connections fall silent when this number increases.
+    forgets: u32,
 }
 
 #[derive(Default)]
@@ -188,9 +195,15 @@ impl Link {
         let mut connections = JoinSet::new();
         loop {
             let (caller, _) = listener.accept().await.unwrap();
+            let Faults {
+                disconnects,
+                forgets,
+                ..
+            } = *self.faults.borrow();
             let connection = Connection {
                 link: Arc::clone(&self),
-                disconnects: self.faults.borrow().disconnects,
+                disconnects,
+                forgets,
             };
             connections.spawn(connection.run(caller));
             while connections.try_join_next().is_some() {}
@@ -226,6 +239,8 @@ struct Connection {
     link: Arc<Link>,
     /// [`Faults::disconnects`] when the connection was accepted.
     disconnects: u32,
+    /// The same for [`Faults::forgets`].
+    forgets: u32,
 }
 
 /// The bytes of one read. No bytes mean the end of the stream.
@@ -311,7 +326,8 @@ impl Connection {
     async fn wait_for_arrival(&self, direction: Direction, due: Instant) {
         sleep_unless_due(due).await;
         self.wait_for(|faults| {
-            !faults.is_held[direction as usize] && faults.disconnects == self.disconnects
+            !faults.is_held[direction as usize]
+                && (faults.disconnects, faults.forgets) == (self.disconnects, self.forgets)
         })
         .await;
     }

@@ -11,7 +11,7 @@ use tokio::time::sleep;
 
 use super::{
     commands::{LONG, NO_WAIT, token, unique},
-    fixture::Fixture,
+    fixture::{Backend, Fixture},
     language::Language,
     trials::meets_deadline,
 };
@@ -20,16 +20,20 @@ pub(super) async fn basics(language: Language) {
     let mut fixture = Fixture::with_large_tokens(language).await;
     tokens_are_exact(&fixture).await;
     a_hold_is_one_grant_and_one_release(&fixture).await;
-    a_lease_has_fencing_headers(&fixture).await;
-    holds_of_one_client_exclude_each_other(&fixture).await;
-    a_candidate_follows_the_leader(&fixture).await;
-    bad_arguments_name_their_field(&fixture).await;
+    without_a_network(&fixture).await;
     cancelled_waiters_withdraw(&fixture).await;
-    cancelled_requests_leave_no_grant(&fixture).await;
     closing_withdraws_and_releases(&fixture).await;
     let process = &mut fixture.driver.process;
     drop(process.child.stdin.take());
     assert_eq!(process.wait_for_exit(TIMEOUT).await, 0);
+}
+
+pub(super) async fn without_a_network(fixture: &Fixture<impl Backend>) {
+    a_lease_has_fencing_headers(fixture).await;
+    holds_of_one_client_exclude_each_other(fixture).await;
+    a_candidate_follows_the_leader(fixture).await;
+    bad_arguments_name_their_field(fixture).await;
+    cancelled_requests_leave_no_grant(fixture).await;
 }
 
 /// A float cannot represent an odd number above 2^53.
@@ -78,7 +82,7 @@ async fn a_hold_is_one_grant_and_one_release(fixture @ Fixture { driver, .. }: &
     assert_eq!(events, ["granted", "released"]);
 }
 
-async fn a_lease_has_fencing_headers(Fixture { driver, .. }: &Fixture) {
+async fn a_lease_has_fencing_headers(Fixture { driver, .. }: &Fixture<impl Backend>) {
     let held = driver.hold("café/100% new", LONG).await;
     let headers = held["headers"].as_object().unwrap().iter();
     let headers: BTreeMap<String, &Value> = headers
@@ -89,7 +93,9 @@ async fn a_lease_has_fencing_headers(Fixture { driver, .. }: &Fixture) {
     assert_eq!(headers["x-fencing-issuer"], "fencepost");
 }
 
-async fn holds_of_one_client_exclude_each_other(fixture @ Fixture { driver, .. }: &Fixture) {
+async fn holds_of_one_client_exclude_each_other(
+    fixture @ Fixture { driver, .. }: &Fixture<impl Backend>,
+) {
     let resource = "contended";
     driver.request_as("first", resource, LONG, NO_WAIT);
     driver.expect("first", "held").await;
@@ -106,7 +112,7 @@ async fn holds_of_one_client_exclude_each_other(fixture @ Fixture { driver, .. }
     fixture.expect_claimed(resource).await;
 }
 
-async fn a_candidate_follows_the_leader(fixture @ Fixture { driver, .. }: &Fixture) {
+async fn a_candidate_follows_the_leader(fixture @ Fixture { driver, .. }: &Fixture<impl Backend>) {
     driver.elect_as("leader", "election");
     let first = token(&driver.expect("leader", "held").await);
     driver.elect_as("cancelled candidate", "election");
@@ -119,7 +125,7 @@ async fn a_candidate_follows_the_leader(fixture @ Fixture { driver, .. }: &Fixtu
     driver.release_held("candidate").await;
 }
 
-async fn bad_arguments_name_their_field(Fixture { driver, .. }: &Fixture) {
+async fn bad_arguments_name_their_field(Fixture { driver, .. }: &Fixture<impl Backend>) {
     let over_a_day = Duration::from_millis(86_400_001);
     for (field, resource, ttl, wait) in [
         ("resource", "", LONG, NO_WAIT),
@@ -151,7 +157,9 @@ async fn cancelled_waiters_withdraw(fixture @ Fixture { driver, .. }: &Fixture) 
 }
 
 /// The cancellations arrive before, during and after the calls.
-async fn cancelled_requests_leave_no_grant(fixture @ Fixture { driver, .. }: &Fixture) {
+async fn cancelled_requests_leave_no_grant(
+    fixture @ Fixture { driver, .. }: &Fixture<impl Backend>,
+) {
     let mut resources = Vec::new();
     for pause_ms in 0..12 {
         for wait in [NO_WAIT, LONG] {
@@ -172,7 +180,9 @@ async fn cancelled_requests_leave_no_grant(fixture @ Fixture { driver, .. }: &Fi
     }
 }
 
-async fn closing_withdraws_and_releases(fixture @ Fixture { driver, .. }: &Fixture) {
+pub(super) async fn closing_withdraws_and_releases(
+    fixture @ Fixture { driver, .. }: &Fixture<impl Backend>,
+) {
     driver.hold("open", LONG).await;
     let awaited = fixture.enqueue("awaited").await;
     driver.send("close", "close");

@@ -127,11 +127,14 @@ impl Driver {
         error
     }
 
-    /// Requires an error for a field whose name begins with `field`. Languages add units or plurals.
+    /// Requires an error for a field whose name begins with `field`. Languages add units or plurals, and join
+    /// words in their own way.
     pub(super) async fn expect_invalid(&self, id: &str, field: &str) {
         let error = self.expect_error(id, "invalid").await;
         let named = error["field"].as_str().unwrap_or_default();
-        assert!(named.starts_with(field), "expected {field}: {error}");
+        let letters = |name: &str| name.to_lowercase().replace(['_', ' '], "");
+        let matches = letters(named).starts_with(&letters(field));
+        assert!(matches, "expected {field}: {error}");
     }
 
     pub(super) async fn inspect(&self, resource: &str) -> Value {

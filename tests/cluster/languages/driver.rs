@@ -46,7 +46,10 @@ use std::{
 };
 
 use fencepost_testing::{
-    binary::clean_command, process::Process, running::PATIENCE, waiting::eventually,
+    binary::clean_command,
+    process::Process,
+    running::PATIENCE,
+    waiting::{eventually, wait_until},
 };
 use serde_json::{Value, json};
 
@@ -157,6 +160,16 @@ impl Driver {
             .iter()
             .filter(is_loss)
             .count()
+    }
+
+    /// Waits until a line on standard error contains `text`.
+    pub(super) async fn wait_for_warning(&self, text: &str) {
+        wait_until(&format!("a warning names {text}"), || {
+            let transcript = &self.output.lock().unwrap().transcript;
+            let mut lines = transcript.iter();
+            lines.any(|(_, line)| line.starts_with('!') && line.contains(text))
+        })
+        .await;
     }
 
     pub(super) async fn check(&self, id: &str) -> bool {

@@ -28,9 +28,9 @@ use super::{
 /// Unoptimized nodes need milliseconds for a call, so faster polling would load the machine.
 pub(super) const POLL_PAUSE: Duration = Duration::from_millis(50);
 
-pub(super) struct Fixture {
+pub(super) struct Fixture<B = Cluster> {
     pub(super) driver: Driver,
-    pub(super) cluster: Cluster,
+    pub(super) cluster: B,
     /// The nodes that the test has frozen, killed or isolated. Its own calls avoid them.
     pub(super) failed: BTreeSet<u64>,
 }
@@ -98,8 +98,118 @@ impl Fixture {
         .await
     }
 
+    /// Waits until the grant has more than `count` renewals.
+    pub(super) async fn wait_for_renewal(&self, resource: &str, count: u64) {
+        let renewed = |state: InspectResponse| {
+            let grant = state.grant.expect("the lease is renewed before it expires");
+            (grant.renewals > count).then_some(())
+        };
+        self.wait_for(resource, "is renewed", renewed).await;
+    }
+
+    /// Waits in the queue, and returns as soon as the test itself is granted the resource.
+    pub(super) async fn take_over(&self, resource: &str) {
+        let request = AcquireRequest {
+            resource: resource.into(),
+            holder: HOLDER.into(),
+            ttl_ms: 60_000,
+            wait_ms: 60_000,
+            ..AcquireRequest::default()
+        };
+        self.call("the lease expires", async |node| {
+            let response = node.with_deadline(TIMEOUT).acquire(request.clone()).await;
+            matches!(response.ok()?.outcome?, Outcome::Granted(_)).then_some(())
+        })
+        .await;
+    }
+
+    /// The events of a resource in the audit logs.
+    pub(super) fn events(&self, resource: &str) -> Vec<AuditEvent> {
+        let read = |node| NodeAudit::read(node, &self.cluster.layout.audit_log(node)).unwrap();
+        let audits: Vec<_> = self.cluster.initial_members().map(read).collect();
+        let events = AppliedLog::merge(&audits).events.into_iter();
+        events
+            .map(|(_, event)| event)
+            .filter(|event| event.resource == resource)
+            .collect()
+    }
+
+    /// The value of a metric without labels.
+    pub(super) async fn metric(&self, node: u64, name: &str) -> u64 {
+        let address = self.cluster.layout.http_address(node);
+        eventually(name, TIMEOUT, async || {
+            let (_, page) = pages::get(address, "/metrics").await.ok()?;
+            page.lines()
+                .find_map(|line| line.strip_prefix(name)?.trim().parse().ok())
+        })
+        .await
+    }
+}
+
+/// Where the locks are: in real nodes, or in the [memory](super::memory) of the driver.
+pub(super) trait Backend: Sized {
+    async fn inspect(fixture: &Fixture<Self>, resource: &str) -> InspectResponse;
+    async fn occupy(fixture: &Fixture<Self>, resource: &str) -> u64;
+    async fn vacate(fixture: &Fixture<Self>, resource: &str);
+    async fn revoke(fixture: &Fixture<Self>, resource: &str);
+    /// The events of a resource, if there is an audit log.
+    fn audit(fixture: &Fixture<Self>, resource: &str) -> Option<Vec<AuditEvent>>;
+}
+
+impl Backend for Cluster {
+    async fn inspect(fixture: &Fixture, resource: &str) -> InspectResponse {
+        let inspect = async |node: &NodeClient| node.inspect(resource).await.ok();
+        fixture
+            .call(&format!("{resource} is inspected"), inspect)
+            .await
+    }
+
+    async fn occupy(fixture: &Fixture, resource: &str) -> u64 {
+        let node = fixture.healthy_nodes()[0];
+        fixture.cluster.wait_for_grant(node, resource).await
+    }
+
+    async fn vacate(fixture: &Fixture, resource: &str) {
+        let request = ReleaseRequest {
+            resource: resource.into(),
+            holder: HOLDER.into(),
+            token: fixture.wait_for_token(resource).await,
+        };
+        let release = async |node: &NodeClient| node.release(request.clone()).await.ok();
+        fixture.call("a release", release).await;
+    }
+
+    async fn revoke(fixture: &Fixture, resource: &str) {
+        let request = RevokeRequest {
+            token: fixture.wait_for_token(resource).await,
+            resource: resource.into(),
+            reason: String::new(),
+        };
+        let revoke = async |node: &NodeClient| node.revoke(request.clone()).await.ok();
+        fixture.call("a revocation", revoke).await;
+    }
+
+    fn audit(fixture: &Fixture, resource: &str) -> Option<Vec<AuditEvent>> {
+        Some(fixture.events(resource))
+    }
+}
+
+impl<B: Backend> Fixture<B> {
     pub(super) async fn inspect(&self, resource: &str) -> InspectResponse {
-        self.wait_for(resource, "is inspected", Some).await
+        B::inspect(self, resource).await
+    }
+
+    /// Acquires a resource for the test itself, until [`Self::vacate`].
+    pub(super) async fn occupy(&self, resource: &str) -> u64 {
+        B::occupy(self, resource).await
+    }
+
+    pub(super) async fn vacate(&self, resource: &str) {
+        B::vacate(self, resource).await;
+    }
+
+    pub(super) async fn revoke(&self, resource: &str) {
+        B::revoke(self, resource).await;
     }
 
     async fn wait_for<T>(
@@ -109,8 +219,12 @@ impl Fixture {
         select: impl Fn(InspectResponse) -> Option<T>,
     ) -> T {
         let what = format!("{resource} {what}");
-        self.call(&what, async |node| {
-            select(node.inspect(resource).await.ok()?)
+        eventually(&what, TIMEOUT, async || {
+            let value = select(self.inspect(resource).await);
+            if value.is_none() {
+                sleep(POLL_PAUSE).await;
+            }
+            value
         })
         .await
     }
@@ -135,62 +249,6 @@ impl Fixture {
         let what = format!("has {count} waiters");
         self.wait_for(resource, &what, |state| {
             (state.queue == count).then_some(())
-        })
-        .await;
-    }
-
-    /// Waits until the grant has more than `count` renewals.
-    pub(super) async fn wait_for_renewal(&self, resource: &str, count: u64) {
-        let renewed = |state: InspectResponse| {
-            let grant = state.grant.expect("the lease is renewed before it expires");
-            (grant.renewals > count).then_some(())
-        };
-        self.wait_for(resource, "is renewed", renewed).await;
-    }
-
-    /// Acquires a resource for the test itself, until [`Self::vacate`].
-    pub(super) async fn occupy(&self, resource: &str) -> u64 {
-        self.cluster
-            .wait_for_grant(self.healthy_nodes()[0], resource)
-            .await
-    }
-
-    pub(super) async fn vacate(&self, resource: &str) {
-        let request = ReleaseRequest {
-            resource: resource.into(),
-            holder: HOLDER.into(),
-            token: self.wait_for_token(resource).await,
-        };
-        self.call("a release", async |node| {
-            node.release(request.clone()).await.ok()
-        })
-        .await;
-    }
-
-    pub(super) async fn revoke(&self, resource: &str) {
-        let request = RevokeRequest {
-            token: self.wait_for_token(resource).await,
-            resource: resource.into(),
-            reason: String::new(),
-        };
-        self.call("a revocation", async |node| {
-            node.revoke(request.clone()).await.ok()
-        })
-        .await;
-    }
-
-    /// Waits in the queue, and returns as soon as the test itself is granted the resource.
-    pub(super) async fn take_over(&self, resource: &str) {
-        let request = AcquireRequest {
-            resource: resource.into(),
-            holder: HOLDER.into(),
-            ttl_ms: 60_000,
-            wait_ms: 60_000,
-            ..AcquireRequest::default()
-        };
-        self.call("the lease expires", async |node| {
-            let response = node.with_deadline(TIMEOUT).acquire(request.clone()).await;
-            matches!(response.ok()?.outcome?, Outcome::Granted(_)).then_some(())
         })
         .await;
     }
@@ -224,41 +282,21 @@ impl Fixture {
         let held = self.driver.expect(resource, "held").await;
         assert_eq!(token(&held), self.wait_for_token(resource).await);
         // A waiter that has missed its turn starts again, and may find the resource free.
-        let is_unclaimed = self.events(resource).pop().unwrap().after_wait;
+        let last = B::audit(self, resource).map(|mut events| events.pop().unwrap());
+        let is_unclaimed = last.is_some_and(|event| event.after_wait);
         assert!(!is_unclaimed, "{resource} is held without a renewal");
         self.driver.release_held(resource).await;
     }
 
-    /// The events of a resource in the audit logs.
-    pub(super) fn events(&self, resource: &str) -> Vec<AuditEvent> {
-        let read = |node| NodeAudit::read(node, &self.cluster.layout.audit_log(node)).unwrap();
-        let audits: Vec<_> = self.cluster.initial_members().map(read).collect();
-        let events = AppliedLog::merge(&audits).events.into_iter();
-        events
-            .map(|(_, event)| event)
-            .filter(|event| event.resource == resource)
-            .collect()
-    }
-
     /// Fails if a waiter has left the queue, or has not claimed its grant in time.
     pub(super) fn kept_position(&self, resource: &str) -> Trial {
-        self.events(resource)
+        B::audit(self, resource)
+            .unwrap_or_default()
             .iter()
             .try_for_each(|event| match event.event.as_str() {
                 "left" => Err(format!("the waiter lost its position ({})", event.how)),
                 "expired" => Err("the waiter did not claim its grant".into()),
                 _ => Ok(()),
             })
-    }
-
-    /// The value of a metric without labels.
-    pub(super) async fn metric(&self, node: u64, name: &str) -> u64 {
-        let address = self.cluster.layout.http_address(node);
-        eventually(name, TIMEOUT, async || {
-            let (_, page) = pages::get(address, "/metrics").await.ok()?;
-            page.lines()
-                .find_map(|line| line.strip_prefix(name)?.trim().parse().ok())
-        })
-        .await
     }
 }

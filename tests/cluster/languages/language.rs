@@ -1,6 +1,6 @@
 //! The clients under test, and how their drivers start.
 
-use std::{env, process::Command};
+use std::{env, process::Command, time::Duration};
 
 use fencepost_testing::{
     binary::{clean_command, rerun_test},
@@ -28,6 +28,7 @@ pub(super) const BE_DRIVER: &str = "FENCEPOST_TEST_BE_DRIVER";
 pub(super) struct Language {
     pub(super) name: &'static str,
     argument: Option<&'static str>,
+    timeout: Option<Duration>,
 }
 
 impl Language {
@@ -35,12 +36,24 @@ impl Language {
         Self {
             name,
             argument: None,
+            timeout: None,
         }
     }
 
     pub(super) const fn with_argument(mut self, argument: &'static str) -> Self {
         self.argument = Some(argument);
         self
+    }
+
+    /// Sets the timeout of the client's calls.
+    pub(super) const fn with_timeout(mut self, timeout: Duration) -> Self {
+        self.timeout = Some(timeout);
+        self
+    }
+
+    /// Whether a hold can have a minimum and a maximum. In Rust, only `fencepost hold` has a minimum.
+    pub(super) fn has_hold_limits(self) -> bool {
+        self.name != RUST.name
     }
 
     /// The command that starts the driver.
@@ -57,6 +70,9 @@ impl Language {
         command
             .args(self.argument)
             .env("FENCEPOST_ENDPOINTS", endpoints);
+        if let Some(timeout) = self.timeout {
+            command.env("FENCEPOST_TIMEOUT", format!("{}s", timeout.as_secs()));
+        }
         command
     }
 

@@ -17,20 +17,25 @@
 //! order of events. Those whose subject is a deadline of the protocol run as [`trials`].
 
 mod basics;
+mod cleanup;
 mod commands;
 mod contention;
 mod driver;
 mod endpoints;
 mod failover;
 mod fixture;
+mod following;
+mod host;
 mod language;
 mod loss;
+mod memory;
 mod mixed;
 mod names;
 mod network;
 mod outage;
 mod programs;
 mod rust_driver;
+mod scheduled;
 mod security;
 mod several;
 mod slot_marks;
@@ -54,6 +59,7 @@ macro_rules! long_cases {
     ($language:ident, #[$attribute:meta]) => {
         cases! {
             $language, #[$attribute],
+            cleanup::cleanup, following::holders, host::busy_host,
             endpoints::one_endpoint, endpoints::two_clusters,
             failover::failed_nodes, failover::many_leases_on_five_nodes,
             loss::lost_locks, network::bad_network, outage::all_nodes_down, security::tls_and_access,
@@ -71,7 +77,11 @@ macro_rules! long_cases {
 macro_rules! package_cases {
     ($language:ident, #[$attribute:meta] $(, $file:ident::$case:ident)*) => {
         long_cases! { $language, #[$attribute] }
-        cases! { $language, #[$attribute], basics::basics, programs::example, programs::service $(, $file::$case)* }
+        cases! {
+            $language, #[$attribute],
+            basics::basics, memory::in_memory, programs::example, programs::service, scheduled::scheduled_jobs
+            $(, $file::$case)*
+        }
     };
 }
 
@@ -82,7 +92,12 @@ mod rust {
     #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
     async fn basics() {
         match std::env::var_os(BE_DRIVER) {
-            Some(_) => super::rust_driver::run().await,
+            Some(_) => {
+                tracing_subscriber::fmt()
+                    .with_writer(std::io::stderr)
+                    .init();
+                super::rust_driver::run().await;
+            }
             None => super::basics::basics(RUST).await,
         }
     }
@@ -105,7 +120,8 @@ mod python {
 mod python_async {
     cases! {
         PYTHON_ASYNC, #[ignore = "needs .ci/clients/python build"],
-        basics::basics, loss::lost_locks, network::bad_network, several::several_resources, slots::semaphores
+        basics::basics, loss::lost_locks, network::bad_network, several::several_resources, slots::semaphores,
+        cleanup::cleanup, following::holders, host::busy_host, memory::in_memory
     }
 }
 

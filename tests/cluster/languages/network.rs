@@ -29,7 +29,7 @@ pub(super) async fn bad_network(language: Language) {
 }
 
 /// Holds the responses of a connection that is known to work.
-async fn hold_responses(fixture: &Fixture, proxy: &Proxy) {
+pub(super) async fn hold_responses(fixture: &Fixture, proxy: &Proxy) {
     fixture.driver.inspect("connected").await;
     proxy.hold(Direction::Responses);
 }

@@ -68,7 +68,8 @@ pub(super) async fn run() {
         match command.op.as_str() {
             "check" if is_closed => print(&id, json!({"event": "checked", "ok": false})),
             _ if is_closed => print(&id, closed()),
-            "hold" | "hold_slot" | "hold_all" | "elect" | "hold_many" | "inspect" | "cycle" => {
+            "hold" | "hold_slot" | "hold_all" | "elect" | "hold_many" | "inspect" | "cycle"
+            | "follow" => {
                 let (sender, ops) = mpsc::unbounded_channel();
                 senders.insert(id, sender);
                 tasks.spawn(execute(client.clone(), command, ops));
@@ -92,6 +93,7 @@ async fn execute(client: Client, command: Command, ops: UnboundedReceiver<String
     let (Ok(event) | Err(event)) = match command.op.as_str() {
         "inspect" => inspect(&client, &command).await,
         "cycle" => cycle(&client, &command).await,
+        "follow" => follow(&client, &command, ops).await,
         _ => hold(&client, &command, ops).await,
     };
     print(&command.id, event);
@@ -120,7 +122,7 @@ async fn hold(client: &Client, command: &Command, mut ops: UnboundedReceiver<Str
         match op.as_deref() {
             Some("check") => print(&command.id, json!({"event": "checked", "ok": ok})),
             Some("release") => {
-                // After a failed release, the lease expires.
+                // A release that has failed continues in the background.
                 let _ = try_join_all(locks.into_iter().map(HeldLock::release)).await;
                 return Ok(json!({"event": "released", "lost": !ok}));
             }
@@ -191,6 +193,22 @@ async fn inspect(client: &Client, command: &Command) -> Outcome {
     }))
 }
 
+async fn follow(client: &Client, command: &Command, mut ops: UnboundedReceiver<String>) -> Outcome {
+    let mut holders = client.holders(&parse(&command.resource)?);
+    loop {
+        let current = tokio::select! {
+            current = holders.next() => current.map_err(failed)?,
+            op = ops.recv() => return op.map(|_| json!({"event": "cancelled"})).ok_or_else(closed),
+        };
+        let token = current.as_ref().map(|it| it.token.value().to_string());
+        let holder = current.as_ref().map(|it| it.holder.as_str());
+        print(
+            &command.id,
+            json!({"event": "holder", "token": token, "holder": holder}),
+        );
+    }
+}
+
 async fn cycle(client: &Client, command: &Command) -> Outcome {
     let started = Instant::now();
     let holders = (0..command.holders).map(|number| async move {
@@ -229,7 +247,8 @@ fn failed(error: Error) -> Value {
         ErrorKind::Denied => Some(PERMISSION_DENIED),
         _ => None,
     };
-    json!({"event": "error", "kind": "failed", "code": code, "message": error.to_string()})
+    let effect = error.can_have_had_effect();
+    json!({"event": "error", "kind": "failed", "code": code, "effect": effect, "message": error.to_string()})
 }
 
 fn invalid(field: &str, error: impl Display) -> Value {

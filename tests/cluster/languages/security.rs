@@ -43,6 +43,7 @@ pub(super) async fn tls_and_access(language: Language) {
     let error = distrustful
         .expect_error("nightly/untrusted", "failed")
         .await;
+    assert_eq!(error["effect"], false, "{error}");
     let secret = fs::read_to_string(cluster.layout.dir().join(token.1)).unwrap();
     assert!(!error.to_string().contains(secret.trim()), "{error}");
 }
@@ -68,6 +69,7 @@ async fn acts_as(driver: &Driver, caller: &str) {
     for id in ["forbidden", "candidate"] {
         let error = driver.expect_error(id, "failed").await;
         assert_eq!(error["code"], Code::PermissionDenied as i32, "{error}");
+        assert_eq!(error["effect"], false, "{error}");
     }
 }
 

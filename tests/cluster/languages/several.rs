@@ -6,7 +6,7 @@ use tokio::time::sleep;
 
 use super::{
     commands::{LONG, NO_WAIT, token, unique},
-    fixture::Fixture,
+    fixture::{Backend, Fixture},
     language::Language,
     trials::meets_deadline,
 };
@@ -20,11 +20,15 @@ const TTL: Duration = Duration::from_secs(3);
 pub(super) async fn several_resources(language: Language) {
     let fixture = &Fixture::with_nodes(language, 1).await;
     bad_arguments_name_their_field(fixture).await;
+    without_a_network(fixture).await;
+    a_loss_keeps_the_others_until_the_release(fixture).await;
+}
+
+pub(super) async fn without_a_network(fixture: &Fixture<impl Backend>) {
     resources_are_held_once_and_in_order(fixture).await;
     a_failed_hold_leaves_nothing(fixture).await;
     all_resources_share_one_wait(fixture).await;
     a_loss_ends_the_wait_for_a_later_resource(fixture).await;
-    a_loss_keeps_the_others_until_the_release(fixture).await;
 }
 
 /// Three new resources, in order.
@@ -47,7 +51,9 @@ async fn bad_arguments_name_their_field(fixture @ Fixture { driver, .. }: &Fixtu
     assert_eq!(held["leases"].as_array().unwrap().len(), 64);
 }
 
-async fn resources_are_held_once_and_in_order(fixture @ Fixture { driver, .. }: &Fixture) {
+async fn resources_are_held_once_and_in_order(
+    fixture @ Fixture { driver, .. }: &Fixture<impl Backend>,
+) {
     let id = driver.request_all(&[3, 1, 2, 0, 1].map(|at| SORTED[at]), LONG, NO_WAIT);
     let held = driver.expect(&id, "held_all").await;
     let leases = held["leases"].as_array().unwrap();
@@ -63,7 +69,7 @@ async fn resources_are_held_once_and_in_order(fixture @ Fixture { driver, .. }: 
     }
 }
 
-async fn a_failed_hold_leaves_nothing(fixture @ Fixture { driver, .. }: &Fixture) {
+async fn a_failed_hold_leaves_nothing<B: Backend>(fixture @ Fixture { driver, .. }: &Fixture<B>) {
     for wait in [NO_WAIT, Duration::from_millis(300), LONG] {
         let resources @ [a, b, c] = &three();
         fixture.occupy(b).await;
@@ -80,14 +86,17 @@ async fn a_failed_hold_leaves_nothing(fixture @ Fixture { driver, .. }: &Fixture
         assert_eq!(fixture.inspect(a).await.grant, None);
         fixture.wait_for_waiters(b, 0).await;
         // Observers see the grants of a hold that fails later.
-        let events = fixture.events(a).into_iter().map(|event| event.event);
+        let Some(events) = B::audit(fixture, a) else {
+            continue;
+        };
+        let events = events.into_iter().map(|event| event.event);
         let events: Vec<_> = events.filter(|event| event != "renewed").collect();
         assert_eq!(events, ["granted", "released"]);
-        assert!(fixture.events(c).is_empty());
+        assert!(B::audit(fixture, c).unwrap().is_empty());
     }
 }
 
-async fn all_resources_share_one_wait(fixture @ Fixture { driver, .. }: &Fixture) {
+async fn all_resources_share_one_wait(fixture @ Fixture { driver, .. }: &Fixture<impl Backend>) {
     let wait = Duration::from_secs(2);
     meets_deadline("one wait for all resources", async || {
         let resources @ [a, b, _] = &three();
@@ -105,7 +114,9 @@ async fn all_resources_share_one_wait(fixture @ Fixture { driver, .. }: &Fixture
     .await;
 }
 
-async fn a_loss_ends_the_wait_for_a_later_resource(fixture @ Fixture { driver, .. }: &Fixture) {
+async fn a_loss_ends_the_wait_for_a_later_resource(
+    fixture @ Fixture { driver, .. }: &Fixture<impl Backend>,
+) {
     let resources @ [a, b, c] = &three();
     fixture.occupy(c).await;
     let id = driver.request_all(resources, TTL, LONG);

@@ -6,23 +6,27 @@ use tokio::time::sleep;
 
 use super::{
     commands::{LONG, NO_WAIT, queue_lock, token, unique},
-    fixture::Fixture,
+    fixture::{Backend, Fixture},
     language::Language,
     trials::meets_deadline,
 };
 
 pub(super) async fn semaphores(language: Language) {
     let fixture = &Fixture::with_nodes(language, 1).await;
-    bad_arguments_name_their_field(fixture).await;
+    without_a_network(fixture).await;
     each_slot_has_one_holder(fixture).await;
-    waiters_are_served_in_order(fixture).await;
     a_new_client_does_not_pass_a_waiter(fixture).await;
-    other_resources_are_no_slots(fixture).await;
     cancelled_waiters_leave_nothing(fixture).await;
     a_waiter_continues_without_the_queue_lock(fixture).await;
 }
 
-async fn bad_arguments_name_their_field(Fixture { driver, .. }: &Fixture) {
+pub(super) async fn without_a_network(fixture: &Fixture<impl Backend>) {
+    bad_arguments_name_their_field(fixture).await;
+    waiters_are_served_in_order(fixture).await;
+    other_resources_are_no_slots(fixture).await;
+}
+
+async fn bad_arguments_name_their_field(Fixture { driver, .. }: &Fixture<impl Backend>) {
     let longest = "🔒".repeat(148);
     for (field, name, slots, wait) in [
         ("slots", "valid", 0, NO_WAIT),
@@ -68,7 +72,7 @@ async fn each_slot_has_one_holder(fixture @ Fixture { driver, .. }: &Fixture) {
     assert_eq!(held["resource"], format!("{name}/slots/2"));
 }
 
-async fn waiters_are_served_in_order(fixture @ Fixture { driver, .. }: &Fixture) {
+async fn waiters_are_served_in_order(fixture @ Fixture { driver, .. }: &Fixture<impl Backend>) {
     meets_deadline("waiters for a slot", async || {
         let name = unique("ordered");
         let mut holder = driver.request_slot(&name, 1, LONG, NO_WAIT);
@@ -107,7 +111,7 @@ async fn a_new_client_does_not_pass_a_waiter(fixture @ Fixture { driver, .. }: &
     driver.expect(&waiter, "held").await;
 }
 
-async fn other_resources_are_no_slots(fixture @ Fixture { driver, .. }: &Fixture) {
+async fn other_resources_are_no_slots(fixture @ Fixture { driver, .. }: &Fixture<impl Backend>) {
     let name = unique("similar");
     for end in ["", "/slots/00", "/slots/+0", "/slots/0x", "/slots/queue2"] {
         fixture.occupy(&format!("{name}{end}")).await;

@@ -1,0 +1,90 @@
+//! The steps that need no network, against the `MemoryCluster` of a package.
+
+use std::collections::BTreeSet;
+
+use fencepost_proto::v1::{Grant, InspectResponse, Token};
+use fencepost_testing::{fake::unused_address, history::audit::AuditEvent};
+use serde_json::{Value, json};
+
+use super::{
+    basics,
+    commands::{LONG, token, unique},
+    fixture::{Backend, Fixture},
+    following,
+    language::{Language, start_warm},
+    scheduled, several, slots,
+};
+
+pub(super) async fn in_memory(language: Language) {
+    let mut command = language.command(&unused_address());
+    let fixture = &Fixture {
+        driver: start_warm(command.arg("--memory")).await,
+        cluster: Memory,
+        failed: BTreeSet::new(),
+    };
+    a_revocation_is_a_loss_immediately(fixture).await;
+    basics::without_a_network(fixture).await;
+    several::without_a_network(fixture).await;
+    slots::without_a_network(fixture).await;
+    scheduled::without_a_network(fixture).await;
+    following::each_change_is_reported(fixture).await;
+    basics::closing_withdraws_and_releases(fixture).await;
+}
+
+async fn a_revocation_is_a_loss_immediately(fixture @ Fixture { driver, .. }: &Fixture<Memory>) {
+    let first = token(&driver.hold("revoked", LONG).await);
+    fixture.revoke("revoked").await;
+    assert!(!driver.check("revoked").await);
+    let second = fixture.occupy("revoked").await;
+    assert!(second > first);
+    driver.release_lost("revoked").await;
+    assert_eq!(fixture.wait_for_token("revoked").await, second);
+}
+
+/// The cluster is inside the driver.
+struct Memory;
+
+impl Fixture<Memory> {
+    async fn command(&self, op: &str, resource: &str, event: &str) -> Value {
+        let id = unique(op);
+        self.driver
+            .send_with(op, &id, json!({"resource": resource}));
+        self.driver.expect(&id, event).await
+    }
+}
+
+impl Backend for Memory {
+    async fn inspect(fixture: &Fixture<Self>, resource: &str) -> InspectResponse {
+        let state = fixture.command("observe", resource, "inspected").await;
+        let grant = state["holder"].as_str().map(|holder| Grant {
+            resource: resource.into(),
+            holder: holder.into(),
+            token: Some(Token {
+                value: token(&state),
+                ..Token::default()
+            }),
+            ..Grant::default()
+        });
+        InspectResponse {
+            grant,
+            queue: state["waiters"].as_u64().unwrap().try_into().unwrap(),
+            ..InspectResponse::default()
+        }
+    }
+
+    async fn occupy(fixture: &Fixture<Self>, resource: &str) -> u64 {
+        token(&fixture.command("occupy", resource, "occupied").await)
+    }
+
+    async fn vacate(fixture: &Fixture<Self>, resource: &str) {
+        Self::revoke(fixture, resource).await;
+    }
+
+    async fn revoke(fixture: &Fixture<Self>, resource: &str) {
+        fixture.command("revoke", resource, "revoked").await;
+    }
+
+    fn audit(_: &Fixture<Self>, _: &str) -> Option<Vec<AuditEvent>> {
+        None
+    }
+}

@@ -1,0 +1,157 @@
+//! The minimum and the maximum of a hold.
+
+use std::time::{Duration, Instant};
+
+use serde_json::{Value, json};
+
+use super::{
+    commands::{LONG, NO_WAIT, unique},
+    driver::Driver,
+    fixture::{Backend, Fixture},
+    language::Language,
+    trials::meets_deadline,
+};
+
+const SECOND_MS: u64 = 1_000;
+const HOUR_MS: u64 = 3_600_000;
+
+pub(super) async fn scheduled_jobs(language: Language) {
+    let fixture = &Fixture::with_nodes(language, 1).await;
+    without_a_network(fixture).await;
+    the_lease_covers_the_minimum_from_the_start(fixture).await;
+    closing_keeps_the_minimum(fixture).await;
+}
+
+pub(super) async fn without_a_network(fixture: &Fixture<impl Backend>) {
+    bad_limits_name_their_field(&fixture.driver).await;
+    a_late_scheduler_skips_a_short_job(fixture).await;
+    the_next_period_finds_the_lock_free(fixture).await;
+    a_job_that_did_not_start_keeps_nothing(fixture).await;
+    a_hung_job_is_notified_and_then_loses_its_lock(fixture).await;
+}
+
+/// Starts a hold of any kind with these further fields. Returns its id, and the resources that it locks.
+fn request(driver: &Driver, op: &str, mut fields: Value) -> (String, Vec<String>) {
+    let id = unique("job");
+    let resources = match op {
+        "hold_slot" => vec![format!("{id}/slots/0")],
+        "hold_all" => vec![format!("{id}/a"), format!("{id}/b")],
+        _ => vec![id.clone()],
+    };
+    let defaults = json!({"resource": id, "resources": resources, "slots": 1, "ttl_ms": LONG.as_millis(), "wait_ms": 0});
+    for (name, value) in defaults.as_object().unwrap() {
+        let fields = fields.as_object_mut().unwrap();
+        fields.entry(name).or_insert(value.clone());
+    }
+    driver.send_with(op, &id, fields);
+    (id, resources)
+}
+
+async fn hold(driver: &Driver, op: &str, fields: Value) -> (String, Vec<String>) {
+    let (id, resources) = request(driver, op, fields);
+    let event = if op == "hold_all" { "held_all" } else { "held" };
+    driver.expect(&id, event).await;
+    (id, resources)
+}
+
+async fn bad_limits_name_their_field(driver: &Driver) {
+    for (field, limits) in [
+        ("at_least", json!({"at_least_ms": 99})),
+        ("at_least", json!({"at_least_ms": 24 * HOUR_MS + 1})),
+        (
+            "at_",
+            json!({"at_least_ms": HOUR_MS, "at_most_ms": SECOND_MS}),
+        ),
+    ] {
+        let (id, _) = request(driver, "hold", limits);
+        driver.expect_invalid(&id, field).await;
+    }
+}
+
+async fn a_late_scheduler_skips_a_short_job(
+    fixture @ Fixture { driver, .. }: &Fixture<impl Backend>,
+) {
+    for op in ["hold", "hold_slot", "hold_all"] {
+        for (end, event) in [("release", "released"), ("cancel", "cancelled")] {
+            let (id, resources) = hold(driver, op, json!({"at_least_ms": HOUR_MS})).await;
+            driver.send(end, &id);
+            driver.expect(&id, event).await;
+            for resource in resources {
+                let late = unique("late");
+                driver.request_as(&late, &resource, LONG, NO_WAIT);
+                driver.expect(&late, "not_acquired").await;
+                assert!(fixture.inspect(&resource).await.grant.is_some());
+            }
+        }
+    }
+}
+
+/// The TTL is much longer than the minimum.
+async fn the_next_period_finds_the_lock_free(
+    fixture @ Fixture { driver, .. }: &Fixture<impl Backend>,
+) {
+    let started = Instant::now();
+    let (id, _) = hold(driver, "hold", json!({"at_least_ms": SECOND_MS})).await;
+    driver.release_held(&id).await;
+    fixture.wait_until_free(&id).await;
+    assert!(started.elapsed() >= Duration::from_millis(SECOND_MS));
+}
+
+async fn a_job_that_did_not_start_keeps_nothing(
+    fixture @ Fixture { driver, .. }: &Fixture<impl Backend>,
+) {
+    let resources @ [first, second] = &["unstarted/a", "unstarted/b"];
+    fixture.occupy(second).await;
+    let fields = json!({"resources": resources, "at_least_ms": HOUR_MS});
+    let (id, _) = request(driver, "hold_all", fields);
+    driver.expect(&id, "not_acquired").await;
+    fixture.wait_until_free(first).await;
+}
+
+async fn a_hung_job_is_notified_and_then_loses_its_lock(
+    fixture @ Fixture { driver, .. }: &Fixture<impl Backend>,
+) {
+    let limit = Duration::from_millis(500);
+    for op in ["hold", "hold_slot", "hold_all"] {
+        meets_deadline("a hung job", async || {
+            let started = Instant::now();
+            let (id, resources) = request(driver, op, json!({"at_most_ms": limit.as_millis()}));
+            let event = driver.next(&id).await;
+            if !event["event"].as_str().unwrap().starts_with("held") {
+                return Err(format!("the job did not start: {event}"));
+            }
+            fixture.wait_until_free(&resources[0]).await;
+            let (losses, elapsed) = (driver.losses(&id), started.elapsed());
+            assert!(elapsed >= limit, "it lost its lock after {elapsed:?}");
+            assert!(!driver.check(&id).await, "{id} passes its check");
+            fixture.wait_until_free(resources.last().unwrap()).await;
+            driver.release_lost(&id).await;
+            match losses {
+                0 => Err("it was notified only after the release".into()),
+                _ => Ok(()),
+            }
+        })
+        .await;
+    }
+}
+
+/// The holder may crash.
+async fn the_lease_covers_the_minimum_from_the_start(fixture @ Fixture { driver, .. }: &Fixture) {
+    let (id, _) = hold(
+        driver,
+        "hold",
+        json!({"ttl_ms": SECOND_MS, "at_least_ms": HOUR_MS}),
+    )
+    .await;
+    assert_eq!(fixture.wait_for_grant(&id).await.ttl_ms, HOUR_MS);
+}
+
+async fn closing_keeps_the_minimum(fixture @ Fixture { driver, .. }: &Fixture) {
+    let (id, _) = hold(driver, "hold", json!({"at_least_ms": HOUR_MS})).await;
+    driver.send("close", "close");
+    driver.expect("close", "closed").await;
+    driver.wait_for_loss(&id).await;
+    let grant = fixture.inspect(&id).await.grant;
+    let rest = grant.expect("closing keeps the minimum hold").remaining_ms;
+    assert!(rest > HOUR_MS * 9 / 10, "{rest} ms are left");
+}
