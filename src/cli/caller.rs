@@ -5,7 +5,6 @@ use std::pin::pin;
 use std::time::Duration;
 
 use fencepost::{Address, Cause, Client, Error, ErrorKind, SettingsError};
-use fencepost_core::resource::ResourceName;
 use serde::Serialize;
 
 use super::connection::{Options, OutputFormat};
@@ -106,24 +105,19 @@ impl Caller {
         })
     }
 
-    /// Withdraws the requests of an interrupted command. Returns soon, and if no node has answered, adds to the
-    /// `failure` of the command that the `resources` may stay locked.
-    pub(crate) async fn withdraw_interrupted(
-        &self,
-        resources: &[ResourceName],
-        failure: Failure,
-    ) -> Failure {
-        if tokio::time::timeout(WITHDRAWAL_TIMEOUT, self.client.finish())
-            .await
-            .is_ok()
-        {
-            return failure;
+    /// Withdraws the requests of an interrupted command. Returns soon, even if no node answers.
+    pub(crate) async fn withdraw_interrupted(&self) {
+        self.finish(WITHDRAWAL_TIMEOUT).await;
+    }
+
+    /// Waits at most `limit` for releases and withdrawals in the background, and names the resources that are left.
+    pub(crate) async fn finish(&self, limit: Duration) {
+        let _ = tokio::time::timeout(limit, self.client.finish()).await;
+        for resource in self.client.unreleased() {
+            let name = quote(resource.as_str());
+            let notice = format!("no node has answered, so {name} may stay locked for one TTL");
+            let _ = writeln!(console::stderr(), "fencepost: {notice}");
         }
-        let names: Vec<_> = resources.iter().map(|name| quote(name.as_str())).collect();
-        failure.hint(format_args!(
-            "No node has confirmed the withdrawal, so {} may stay locked for one TTL.",
-            names.join(", ")
-        ))
     }
 
     /// Prints the result: `human` as text, or `json` as one object on one line.

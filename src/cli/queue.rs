@@ -64,12 +64,11 @@ impl QueuedAcquire<'_> {
                     match never {}
                 }
             };
-            let name = quote(self.resource.as_str());
-            let failure =
-                Failure::new(exit_code, format!("interrupted; left the queue for {name}"));
             // Dropping the future withdraws the request in the background.
-            let resources = std::slice::from_ref(self.resource);
-            return Err(self.caller.withdraw_interrupted(resources, failure).await);
+            self.caller.withdraw_interrupted().await;
+            let name = quote(self.resource.as_str());
+            let message = format!("interrupted; left the queue for {name}");
+            return Err(Failure::new(exit_code, message));
         }
     }
 

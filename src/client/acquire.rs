@@ -62,7 +62,8 @@ impl Client {
     ///
     /// **Dropping the future** cancels the request. In the background, the client leaves the queue, or releases
     /// the grant if there is one already ([`finish`](Self::finish) waits for that). If no node can be reached, the
-    /// client goes on trying for the TTL plus the wait.
+    /// client goes on trying for the TTL plus the wait. Do not resume a copy of a cancelled request, or its key: the client
+    /// may still release its grant.
     ///
     /// ```no_run
     /// # use fencepost::{AcquireOutcome, Client};
@@ -94,10 +95,9 @@ impl Client {
         let mut attempts = self.shared.attempts::<Acquire>().with_wait(request.wait);
         // The outcome of an earlier call may be unknown, and no failure of this one changes that.
         attempts.outcome_unknown = request.outcome_unknown;
-        let mut on_drop = WithdrawOnDrop::new(self, request);
-        let outcome = self
-            .acquire_attempts(&mut attempts, on_drop.request())
-            .await;
+        let mut on_drop = WithdrawOnDrop::new(self, request, &mut attempts);
+        let (attempts, request) = on_drop.parts();
+        let outcome = self.acquire_attempts(attempts, request).await;
         let request = on_drop.disarm();
         if is_request_id_used_up(&outcome) {
             request.reset(self.new_request_id(), None);

@@ -44,6 +44,8 @@ pub(crate) struct Attempts {
     pub(crate) overloaded_node: Option<Address>,
     /// An attempt may have taken effect. No later failure resets this.
     pub(crate) outcome_unknown: bool,
+    /// An attempt waits for its response.
+    pub(crate) is_in_flight: bool,
     /// The most specific recent failure, and the round in which it happened.
     cause: Option<(u32, Cause)>,
     /// The nodes whose last answer was to refuse a TLS connection, and why.
@@ -75,6 +77,7 @@ impl Attempts {
             tried: Vec::new(),
             overloaded_node: None,
             outcome_unknown: false,
+            is_in_flight: false,
             cause: None,
             tls_refusals: BTreeMap::new(),
             backoff: None,

@@ -53,7 +53,10 @@ impl Shared {
             if attempts.count > 1 {
                 self.resends.fetch_add(1, Ordering::Relaxed);
             }
-            match self.send_once::<M>(&address, prepare(sent), timeout).await {
+            attempts.is_in_flight = true;
+            let response = self.send_once::<M>(&address, prepare(sent), timeout).await;
+            attempts.is_in_flight = false;
+            match response {
                 Ok(response) => {
                     self.refresh_members(&address, sent);
                     return Ok(Answer { response, sent });

@@ -67,6 +67,7 @@ mod attempts;
 mod backoff;
 mod blocking;
 mod call;
+mod cleanup;
 mod clock;
 mod cluster;
 mod connections;
@@ -236,10 +237,9 @@ impl Client {
             options.read_access_token()?,
         );
         let shared = Shared::new(options, environment.clock, rng, connections, router);
-        let keeper = hold::LeaseKeeper::new(shared.options.timeout);
         Ok(Self {
             shared: Arc::new(shared),
-            keeper: Arc::new(keeper),
+            keeper: Arc::default(),
         })
     }
 

@@ -122,7 +122,6 @@ impl AcquireRequest {
         Withdrawal {
             resource: self.resource.clone(),
             holder: self.holder.clone(),
-            lifetime: self.ttl.as_duration().saturating_add(self.wait),
             key: self.key.clone(),
         }
     }
@@ -143,8 +142,6 @@ impl AcquireRequest {
 pub(super) struct Withdrawal {
     pub(super) resource: ResourceName,
     pub(super) holder: Holder,
-    /// How long the request can keep the resource locked.
-    pub(super) lifetime: Duration,
     key: RequestKey,
 }
 

@@ -6,6 +6,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use tokio::sync::watch;
 
 use super::attempts::Attempts;
+use super::cleanup::Cleanup;
 use super::clock::{BootInstant, Clock};
 use super::cluster::{ClusterConflict, KnownCluster};
 use super::connections::Connections;
@@ -25,6 +26,7 @@ pub(crate) struct Shared {
     pub(crate) verified: AtomicBool,
     /// One task verifies the endpoints while the others wait.
     pub(crate) verifying: tokio::sync::Mutex<()>,
+    pub(crate) cleanup: Cleanup,
     /// Grants with lower tokens are lost, because their cluster was replaced.
     pub(crate) lowest_token: watch::Sender<u64>,
     view: Mutex<ClusterView>,
@@ -49,6 +51,7 @@ impl Shared {
         router: Router,
     ) -> Self {
         Self {
+            cleanup: Cleanup::new(options.timeout),
             options,
             clock,
             rng,

@@ -7,9 +7,10 @@ use fencepost_proto::v1::{self, withdraw_response::Outcome};
 use tokio::runtime::Handle;
 
 use super::Client;
+use super::attempts::Attempts;
+use super::cleanup::{Job, Request};
 use super::convert;
 use super::error::{Error, ErrorKind};
-use super::hold::LeaseKeeper;
 use super::method::Withdraw;
 use super::outcome::{Renewal, WithdrawOutcome};
 use super::request::{AcquireRequest, Withdrawal};
@@ -58,31 +59,15 @@ impl Client {
         Ok(outcome)
     }
 
-    /// Waits until every dropped lock is released, and every acquire whose future was dropped is withdrawn. Call it
-    /// before the program exits. Otherwise, these resources stay locked until their leases expire.
-    ///
-    /// It waits at most for the [timeout](super::Options::timeout), and only 2 s for calls that have already failed for
-    /// this long. It then logs a warning for each resource that is left. The client goes on trying while its runtime runs.
-    ///
-    /// ```no_run
-    /// # async fn example(client: fencepost::Client, lock: fencepost::HeldLock) {
-    /// drop(lock);
-    /// client.finish().await;
-    /// # }
-    /// ```
-    pub async fn finish(&self) {
-        self.keeper
-            .finish(self.now(), self.shared.options.timeout)
-            .await;
-    }
-
     /// Withdraws `request` without waiting for the outcome.
     pub(super) fn withdraw_in_background(&self, request: &mut AcquireRequest, runtime: &Handle) {
         let withdrawal = request.withdrawal();
+        let lifetime = request.ttl.as_duration().saturating_add(request.wait);
         // The withdrawal uses up the request id, so the next call needs a new one.
         request.reset(self.new_request_id(), None);
         request.outcome_unknown = false;
-        LeaseKeeper::withdraw(self, withdrawal, runtime);
+        let job = Job::new(Request::Withdraw(withdrawal), lifetime);
+        self.clean_up(job, Some(runtime));
     }
 
     /// Leaves the queue, and releases the grant if there is one already. Each of the two calls may take `timeout`.
@@ -122,8 +107,7 @@ pub(super) struct WithdrawOnDrop<'a> {
     client: &'a Client,
     /// `None` once disarmed.
     request: Option<&'a mut AcquireRequest>,
-    /// The number of attempts before this call.
-    attempts: u32,
+    attempts: &'a mut Attempts,
     /// A future may be dropped outside a runtime, so the withdrawal runs on the one that polled it.
     runtime: Handle,
 }
@@ -132,19 +116,25 @@ impl<'a> WithdrawOnDrop<'a> {
     /// # Panics
     ///
     /// Outside of a tokio runtime.
-    pub(super) fn new(client: &'a Client, request: &'a mut AcquireRequest) -> Self {
+    pub(super) fn new(
+        client: &'a Client,
+        request: &'a mut AcquireRequest,
+        attempts: &'a mut Attempts,
+    ) -> Self {
         Self {
             client,
-            attempts: request.key.attempts,
+            attempts,
             request: Some(request),
             runtime: Handle::current(),
         }
     }
 
-    pub(super) fn request(&mut self) -> &mut AcquireRequest {
-        self.request
-            .as_mut()
-            .expect("only disarm and drop take the request")
+    pub(super) fn parts(&mut self) -> (&mut Attempts, &mut AcquireRequest) {
+        let request = self.request.as_mut();
+        (
+            self.attempts,
+            request.expect("only disarm and drop take the request"),
+        )
     }
 
     /// The call has ended, so there is nothing to withdraw.
@@ -160,9 +150,10 @@ impl Drop for WithdrawOnDrop<'_> {
         let Some(request) = self.request.take() else {
             return;
         };
-        if request.key.attempts == self.attempts {
-            return;
+        // Without an attempt of this call, the caller still decides about an unknown outcome of an earlier one.
+        let attempts = &self.attempts;
+        if attempts.count > 0 && (attempts.is_in_flight || attempts.outcome_unknown) {
+            self.client.withdraw_in_background(request, &self.runtime);
         }
-        self.client.withdraw_in_background(request, &self.runtime);
     }
 }

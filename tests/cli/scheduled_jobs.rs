@@ -148,6 +148,23 @@ async fn an_unconfirmed_withdrawal_names_the_resource() {
     );
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_silent_refusal_still_names_a_resource_that_stays_locked() {
+    let node = FakeNode::start(|call, before| match (call, before) {
+        ("acquire", 1..) => Action::HeldByOther,
+        ("release", _) => Action::NoAnswer,
+        _ => Action::Answer,
+    })
+    .await;
+    let (code, printed) = hold(
+        &node,
+        &["later", "--conflict-exit-code=0", "--timeout=3s"],
+        "true",
+    );
+    assert_eq!(code, Some(0), "{printed}");
+    assert!(printed.contains("jobs may stay locked"), "{printed}");
+}
+
 /// A process of another user, as below `sudo`. `hold` may not signal it.
 const UNKILLABLE: &str =
     "setpriv --reuid 65534 --clear-groups sh -c 'while :; do sleep 1; done' job $1";

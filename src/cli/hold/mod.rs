@@ -236,11 +236,12 @@ async fn hold(
             Err(refused) => return Ok(Err(refused)),
         },
         Err(signal) => {
+            caller.withdraw_interrupted().await;
             let code = signals::exit_code(signal);
-            let failure = Failure::new(code, "interrupted before the command started");
-            return Ok(Err(caller
-                .withdraw_interrupted(&args.resources, failure)
-                .await));
+            return Ok(Err(Failure::new(
+                code,
+                "interrupted before the command started",
+            )));
         }
     };
     let client = &caller.client;

@@ -56,14 +56,16 @@ pub(super) async fn acquire(
         }
         Err(ended @ HoldError::Ended { .. }) => Failure::new(NOT_HELD, ended).hint(DID_NOT_RUN),
         Err(HoldError::Failed(error)) => {
+            caller.withdraw_interrupted().await;
             let next = NextStep::repeat(format!(
                 "{DID_NOT_RUN} If the request takes effect after all, the resource is locked for {}. Then try again:",
                 duration::human(args.lease().as_duration())
             ));
-            let failure = caller.report_error(&error, &next);
-            return Err(caller.withdraw_interrupted(&args.resources, failure).await);
+            return Err(caller.report_error(&error, &next));
         }
     };
+    // A hold of several resources may still be releasing the earlier ones.
+    caller.finish(Duration::MAX).await;
     Ok(Err(refused))
 }
 

@@ -12,8 +12,8 @@ use fencepost_core::grant::Ttl;
 use fencepost_core::resource::{Holder, ResourceName};
 use futures_util::future::{join_all, select_all};
 
-use super::cleanup::BRIEF_WAIT;
 use super::{HeldLock, HoldError, HolderChoice, LockLost};
+use crate::cleanup::BRIEF_WAIT;
 use crate::{Client, Error, ReleaseOutcome};
 
 /// The most resources of one hold. It blocks each of them while it acquires the later ones.

@@ -10,14 +10,16 @@ use std::time::Duration;
 use fencepost_core::resource::{Holder, ResourceName};
 use fencepost_core::sequencer::Sequencer;
 use fencepost_core::token::Token;
-use tokio::sync::watch;
+use tokio::runtime::Handle;
+use tokio::sync::{oneshot, watch};
 
+use crate::cleanup::{CleanupResult, Job, Request};
 use crate::clock::BootInstant;
-use crate::{AcquiredGrant, Client, Error, ReleaseOutcome};
+use crate::{AcquiredGrant, Client, Error, ErrorKind, ReleaseOutcome};
 
 use super::keeper::LeaseKeeper;
 use super::lease::{Lease, LeaseState};
-use super::lost::LockLost;
+use super::lost::{LockLost, LossReason};
 use super::schedule::LeaseId;
 
 /// A held lock. The client renews its lease in the background, after each third of the TTL and then every 100
@@ -226,19 +228,30 @@ impl HeldLock {
     /// If no node answered in time. The client then goes on trying in the background, for one TTL.
     pub async fn release(mut self) -> Result<ReleaseOutcome, Error> {
         self.released = true;
-        let answer = LeaseKeeper::release(&self.client, self.id, &self.lease);
-        match answer.await {
-            Ok(Ok(Some(outcome))) => Ok(outcome),
-            Ok(Err(error)) => Err(error),
-            // The runtime of the background task has shut down.
-            Ok(Ok(None)) | Err(_) => {
-                let grant = &self.lease.grant;
-                let token = grant.token.value();
-                self.client
-                    .release(&grant.resource, &grant.holder, token)
-                    .await
+        self.client.keeper.remove(self.id);
+        // The runtime of the renewals may shut down in the meantime. That of the caller runs.
+        for runtime in [self.client.keeper.runtime(), Handle::try_current().ok()] {
+            let (caller, result) = oneshot::channel();
+            self.start_release(Some(caller), runtime.as_ref());
+            if let Some(result) = result.await.ok().and_then(Result::transpose) {
+                return result;
             }
         }
+        Err(Error::new("release", ErrorKind::UnknownOutcome).with_effect(true))
+    }
+
+    fn start_release(
+        &self,
+        caller: Option<oneshot::Sender<CleanupResult>>,
+        runtime: Option<&Handle>,
+    ) {
+        self.lease.mark_lost(LossReason::Released);
+        let request = Request::Release(self.lease.grant.renewal());
+        let job = Job {
+            caller,
+            ..Job::new(request, self.lease.longest_ttl())
+        };
+        self.client.clean_up(job, runtime);
     }
 }
 
@@ -260,10 +273,13 @@ async fn wait_for<T>(
 
 impl Drop for HeldLock {
     fn drop(&mut self) {
-        if !self.released {
-            self.client
-                .keeper
-                .release_in_background(self.client.now(), self.id);
+        // After any other loss, the grant has ended, or the background task has released it.
+        let is_orphaned = || {
+            self.check()
+                .is_err_and(|lost| lost.reason == LossReason::RuntimeStopped)
+        };
+        if !self.released && (self.client.keeper.remove(self.id) || is_orphaned()) {
+            self.start_release(None, self.client.keeper.runtime().as_ref());
         }
     }
 }

@@ -1,15 +1,12 @@
-//! The background task of a client, which renews all of its leases, up to 400 with one message, and makes the calls of
-//! the [`cleanup`](super::cleanup) queue.
+//! The background task of a client, which renews all of its leases, up to 400 with one message.
 //!
-//! The task runs while there is work, on the runtime that gave it the first. If that runtime shuts down, all leases are
-//! marked as lost, so that no lease expires unnoticed.
+//! The task runs while there are leases, on the runtime on which the first lock was acquired. If that runtime
+//! shuts down, all leases are marked as lost, so that no lease expires unnoticed.
 
-use super::cleanup::{Call, CleanupQueue, CleanupResult, Job, JobId, Request, Warning};
 use super::lease::{Lease, MARGIN_MAX};
-use super::lost::LossReason;
-use super::schedule::{LeaseId, RenewalBatch, Schedule};
+use super::schedule::{DueWork, LeaseId, RenewalBatch, Schedule};
+use crate::cleanup::{Job, Request};
 use crate::clock::BootInstant;
-use crate::request::Withdrawal;
 use crate::{Client, Error, RenewOutcome, Renewal};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -17,80 +14,26 @@ use std::time::Duration;
 use fencepost_core::slew::SlewDetector;
 use fencepost_core::token::TokenValue;
 use tokio::runtime::Handle;
-use tokio::sync::{Notify, oneshot};
+use tokio::sync::Notify;
 use tokio::task::JoinSet;
 
 /// The state that the handles of one client share with its background task.
+#[derive(Default)]
 pub(crate) struct LeaseKeeper {
     state: Mutex<KeeperState>,
     changed: Notify,
-    /// Notified when the cleanup queue is empty.
-    cleaned_up: Notify,
 }
 
+#[derive(Default)]
 struct KeeperState {
     schedule: Schedule,
-    cleanup: CleanupQueue,
-    is_running: bool,
+    /// The runtime of the background task, while it runs.
+    runtime: Option<Handle>,
 }
 
-impl KeeperState {
-    /// Releases grants that the holder has lost. It may work until `safe_until`, which is [`MARGIN_MAX`] later.
-    fn release_lost(&mut self, now: BootInstant, grants: Vec<(Renewal, Duration)>) {
-        for (grant, lifetime) in grants {
-            let job = Job {
-                request: Request::Release(grant),
-                lifetime,
-                delay: MARGIN_MAX,
-                caller: None,
-            };
-            self.cleanup.push(now, job);
-        }
-    }
-
-    fn release(
-        &mut self,
-        now: BootInstant,
-        lease: &Lease,
-        caller: Option<oneshot::Sender<CleanupResult>>,
-    ) {
-        lease.mark_lost(LossReason::Released);
-        let job = Job {
-            request: Request::Release(lease.grant.renewal()),
-            lifetime: lease.longest_ttl(),
-            delay: Duration::ZERO,
-            caller,
-        };
-        self.cleanup.push(now, job);
-    }
-}
-
-/// The calls to start, and when the next renewal is due.
-struct Work {
-    batches: Vec<RenewalBatch>,
-    cleanup: Vec<Call>,
-    next: Option<BootInstant>,
-}
-
-enum CompletedCall {
-    Renewed(RenewalBatch, Result<Vec<RenewOutcome>, Option<Arc<Error>>>),
-    CleanedUp(JobId, CleanupResult),
-}
+type BatchResult = Result<Vec<RenewOutcome>, Option<Arc<Error>>>;
 
 impl LeaseKeeper {
-    /// `timeout` is that of the client's calls.
-    pub(crate) fn new(timeout: Duration) -> Self {
-        Self {
-            state: Mutex::new(KeeperState {
-                schedule: Schedule::default(),
-                cleanup: CleanupQueue::new(timeout),
-                is_running: false,
-            }),
-            changed: Notify::new(),
-            cleaned_up: Notify::new(),
-        }
-    }
-
     fn state(&self) -> MutexGuard<'_, KeeperState> {
         // Each change under the lock is complete, so the state is valid even after a panic in another thread.
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
@@ -99,7 +42,7 @@ impl LeaseKeeper {
     pub(super) fn keep(client: &Client, lease: Arc<Lease>) -> LeaseId {
         let now = client.now();
         let id = client.keeper.state().schedule.insert(now, lease);
-        Self::wake_task(client, Handle::current);
+        Self::wake_task(client);
         id
     }
 
@@ -134,115 +77,46 @@ impl LeaseKeeper {
     }
 
     /// Starts the background task, or wakes it because there is new work.
-    fn wake_task(client: &Client, runtime: impl FnOnce() -> Handle) {
-        let was_running = std::mem::replace(&mut client.keeper.state().is_running, true);
+    fn wake_task(client: &Client) {
+        let runtime = Handle::current();
+        let mut state = client.keeper.state();
+        let was_running = state.runtime.is_some();
+        state.runtime.get_or_insert(runtime);
+        drop(state);
         if !was_running {
             // Not under the lock: a runtime that has ended drops the task immediately, and `on_drop` locks.
             let on_drop = MarkLostOnDrop {
                 keeper: Arc::clone(&client.keeper),
                 finished: false,
             };
-            runtime().spawn(run(client.clone(), on_drop));
+            tokio::spawn(run(client.clone(), on_drop));
         }
         client.keeper.changed.notify_one();
     }
 
-    /// Releases a lease without waiting for the outcome. If the background task has ended, the lease expires
-    /// instead.
-    pub(super) fn release_in_background(&self, now: BootInstant, id: LeaseId) {
-        let mut state = self.state();
-        if let Some(lease) = state.schedule.remove(id) {
-            state.release(now, &lease, None);
-            self.changed.notify_one();
-        }
+    /// Stops renewing a lease. Returns whether it was still renewed.
+    pub(super) fn remove(&self, id: LeaseId) -> bool {
+        let was_kept = self.state().schedule.remove(id).is_some();
+        self.changed.notify_one();
+        was_kept
     }
 
-    /// Releases a lease, even if it was lost, and returns a receiver for the outcome.
-    pub(super) fn release(
-        client: &Client,
-        id: LeaseId,
-        lease: &Lease,
-    ) -> oneshot::Receiver<CleanupResult> {
-        let (sender, receiver) = oneshot::channel();
-        let now = client.now();
-        let mut state = client.keeper.state();
-        state.schedule.remove(id);
-        state.release(now, lease, Some(sender));
-        drop(state);
-        Self::wake_task(client, Handle::current);
-        receiver
+    /// The runtime for the release of a lock. That of the renewals comes first, because the caller's may end with the call.
+    pub(super) fn runtime(&self) -> Option<Handle> {
+        let renewing = self.state().runtime.clone();
+        renewing.or_else(|| Handle::try_current().ok())
     }
 
-    /// Withdraws a request without waiting for the outcome. If the background task does not run, it starts on `runtime`.
-    pub(crate) fn withdraw(client: &Client, withdrawal: Withdrawal, runtime: &Handle) {
-        let job = Job {
-            lifetime: withdrawal.lifetime,
-            request: Request::Withdraw(withdrawal),
-            delay: Duration::ZERO,
-            caller: None,
-        };
-        let now = client.now();
-        client.keeper.state().cleanup.push(now, job);
-        Self::wake_task(client, || runtime.clone());
-    }
-
-    /// Waits for the cleanup queue, for at most `limit`, and warns about the rest.
-    pub(crate) async fn finish(&self, now: BootInstant, limit: Duration) {
-        let cleaned_up = self.cleaned_up.notified();
-        let wait = {
-            let cleanup = &self.state().cleanup;
-            (!cleanup.is_empty()).then(|| cleanup.final_wait(now).min(limit))
-        };
-        if let Some(wait) = wait
-            && tokio::time::timeout(wait, cleaned_up).await.is_err()
-        {
-            self.change_cleanup(|cleanup| cleanup.report_rest("no node has answered in time"));
-        }
-    }
-
-    fn change_cleanup(&self, change: impl FnOnce(&mut CleanupQueue)) {
-        let mut state = self.state();
-        change(&mut state.cleanup);
-        self.publish(state);
-    }
-
-    /// Logs the warnings of the cleanup queue, and wakes the callers of `finish` if it is empty.
-    fn publish(&self, mut state: MutexGuard<'_, KeeperState>) {
-        let warnings = std::mem::take(&mut state.cleanup.warnings);
-        let is_empty = state.cleanup.is_empty();
-        // A subscriber is code of the application, and may use this client.
-        drop(state);
-        warnings.iter().for_each(Warning::log);
-        if is_empty {
-            self.cleaned_up.notify_waiters();
-        }
-    }
-
-    /// The work that is due at `now`. Returns `None` if there is nothing left, so that the task ends.
-    fn take_due(&self, now: BootInstant, is_idle: bool) -> Option<Work> {
+    /// The work that is due at `now`, and when the next is due. Returns `None` if there is nothing left, so
+    /// that the task ends.
+    fn take_due(&self, now: BootInstant, is_idle: bool) -> Option<(DueWork, Option<BootInstant>)> {
         let mut state = self.state();
         let due = state.schedule.take_due(now);
-        state.release_lost(now, due.expired);
-        if is_idle && state.schedule.is_empty() && state.cleanup.is_empty() {
-            state.is_running = false;
+        if is_idle && state.schedule.is_empty() && due.expired.is_empty() {
+            state.runtime = None;
             return None;
         }
-        Some(Work {
-            batches: due.batches,
-            cleanup: std::iter::from_fn(|| state.cleanup.next_call(now)).collect(),
-            next: state.schedule.next(),
-        })
-    }
-
-    fn apply_outcomes(
-        &self,
-        now: BootInstant,
-        batch: &RenewalBatch,
-        outcomes: Result<Vec<RenewOutcome>, Option<Arc<Error>>>,
-    ) {
-        let mut state = self.state();
-        let late = state.schedule.apply_outcomes(now, batch, outcomes);
-        state.release_lost(now, late);
+        Some((due, state.schedule.next()))
     }
 
     /// Records why a renewal has failed. If one of its leases is lost later, the error contains this cause.
@@ -266,10 +140,8 @@ impl Drop for MarkLostOnDrop {
             return;
         }
         let mut state = self.keeper.state();
-        state.is_running = false;
+        state.runtime = None;
         state.schedule.lose_all();
-        state.cleanup.clear("the runtime has shut down");
-        self.keeper.publish(state);
     }
 }
 
@@ -278,19 +150,20 @@ async fn run(client: Client, mut on_drop: MarkLostOnDrop) {
     let mut calls = JoinSet::new();
     let mut lowest_token = client.shared.lowest_token.subscribe();
     let mut slews = SlewDetector::default();
-    while let Some(work) = keeper.take_due(client.now(), calls.is_empty()) {
+    while let Some((due, next)) = keeper.take_due(client.now(), calls.is_empty()) {
         if let Some(slew) = slews.check() {
             tracing::warn!("{slew}");
         }
-        for batch in work.batches {
+        for batch in due.batches {
             calls.spawn(renew(client.clone(), batch));
         }
-        for call in work.cleanup {
-            calls.spawn(clean_up(client.clone(), call));
+        release_lost(&client, due.expired);
+        if next.is_none() && calls.is_empty() {
+            continue;
         }
         let clock = Arc::clone(&client.shared.clock);
         let sleep = async {
-            match work.next {
+            match next {
                 Some(next) => clock.sleep_until(next).await,
                 None => std::future::pending().await,
             }
@@ -307,22 +180,20 @@ async fn run(client: Client, mut on_drop: MarkLostOnDrop) {
             }
             Some(completed) = calls.join_next() => completed,
         };
-        match completed {
-            Ok(CompletedCall::Renewed(batch, outcomes)) => {
-                keeper.apply_outcomes(client.now(), &batch, outcomes)
-            }
-            Ok(CompletedCall::CleanedUp(id, result)) => {
-                let now = client.now();
-                keeper.change_cleanup(|cleanup| cleanup.complete(now, id, result));
-            }
-            // A call has panicked, or the runtime is shutting down. No caller may go on waiting for it.
-            Err(_) => return,
+        // If a call panicked, its leases are renewed again after their resend delay.
+        if let Ok((batch, outcomes)) = completed {
+            let now = client.now();
+            let late = keeper
+                .state()
+                .schedule
+                .apply_outcomes(now, &batch, outcomes);
+            release_lost(&client, late);
         }
     }
     on_drop.finished = true;
 }
 
-async fn renew(client: Client, batch: RenewalBatch) -> CompletedCall {
+async fn renew(client: Client, batch: RenewalBatch) -> (RenewalBatch, BatchResult) {
     let clock = Arc::clone(&client.shared.clock);
     let on_silence = |error| client.keeper.record_failure(&batch, error);
     let renewing = client.renew_once(&batch.renewals, batch.patience, batch.timeout, on_silence);
@@ -331,19 +202,16 @@ async fn renew(client: Client, batch: RenewalBatch) -> CompletedCall {
         // All leases of the batch are lost.
         () = clock.sleep_until(batch.lost_at) => Err(None),
     };
-    CompletedCall::Renewed(batch, outcomes)
+    (batch, outcomes)
 }
 
-async fn clean_up(client: Client, call: Call) -> CompletedCall {
-    if !call.delay.is_zero() {
-        tokio::time::sleep(call.delay).await;
+/// A lost lock is released after [`MARGIN_MAX`], because its holder may work until `safe_until`.
+fn release_lost(client: &Client, grants: Vec<(Renewal, Duration)>) {
+    for (grant, ttl) in grants {
+        let job = Job {
+            delay: MARGIN_MAX,
+            ..Job::new(Request::Release(grant), ttl)
+        };
+        client.clean_up(job, Some(&Handle::current()));
     }
-    let result = match &call.request {
-        Request::Release(grant) => client.release_within(grant, call.timeout).await.map(Some),
-        Request::Withdraw(withdrawal) => {
-            let withdrawn = client.withdraw_and_release(withdrawal, call.timeout);
-            withdrawn.await.map(|()| None)
-        }
-    };
-    CompletedCall::CleanedUp(call.id, result)
 }

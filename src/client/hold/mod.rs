@@ -1,7 +1,6 @@
 //! Locks that the client keeps alive in the background.
 
 mod all;
-mod cleanup;
 mod error;
 mod handle;
 mod holders;
@@ -29,10 +28,10 @@ use fencepost_core::resource::{Holder, ResourceName};
 use tokio::runtime::Handle;
 use tracing::{info, warn};
 
+use super::cleanup::BRIEF_WAIT;
 use super::clock::BootInstant;
 use super::outcome::{AcquireOutcome, AcquiredGrant};
 use super::{Client, Error, ErrorKind};
-use cleanup::BRIEF_WAIT;
 
 /// The shortest remaining wait for which the client rejoins the queue.
 const REQUEUE_WAIT_MIN: Duration = Duration::from_secs(1);

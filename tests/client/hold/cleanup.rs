@@ -134,3 +134,63 @@ fn a_paused_clock_causes_no_hang() {
     fencepost_testing::waiting::block_until("the application ends", || application.is_finished());
     application.join().unwrap();
 }
+
+#[tokio::test]
+async fn a_cancelled_request_that_had_no_effect_is_not_withdrawn() {
+    let overloaded =
+        || Failure::new(Reason::Overloaded, "busy").retry_after(Duration::from_secs(5));
+    let node = FakeNode::start_with("acquire", move || Action::Fail(overloaded())).await;
+    let client = super::client(&node);
+    tokio::select! {
+        _ = client.hold(&"jobs".parse().unwrap()).into_future() => panic!("the node grants nothing"),
+        // The response to this call follows the refusal on the stream.
+        () = async {
+            wait_until("the request is sent", || node.count("acquire") > 0).await;
+            in_time(client.inspect(&"other".parse().unwrap())).await.unwrap();
+            tokio::task::yield_now().await;
+        } => {}
+    }
+    assert_eq!(client.unreleased(), []);
+}
+
+#[test]
+fn a_withdrawal_on_an_idle_runtime_stops_no_later_hold() {
+    let busy = tokio::runtime::Runtime::new().unwrap();
+    let node = busy.block_on(FakeNode::start(|call, before| match (call, before) {
+        ("acquire", 0) => Action::NoAnswer,
+        ("acquire", _) => Action::Replay,
+        _ => Action::Answer,
+    }));
+    let client = super::client(&node);
+    let idle = tokio::runtime::Builder::new_current_thread()
+        .enable_all()
+        .build()
+        .unwrap();
+    idle.block_on(async {
+        tokio::select! {
+            _ = client.hold(&"cancelled".parse().unwrap()).into_future() => panic!("the node does not answer"),
+            () = wait_until("the request is sent", || node.count("acquire") > 0) => {}
+        }
+    });
+    assert_eq!(client.unreleased(), ["cancelled".parse().unwrap()]);
+    busy.block_on(async {
+        // A repeated grant is held only after a renewal.
+        let lock = in_time(hold(&client, "jobs", HOUR_MS)).await;
+        in_time(lock.release()).await.unwrap();
+    });
+}
+
+#[test]
+fn a_lock_that_outlives_its_runtime_is_released_on_another() {
+    let second = tokio::runtime::Runtime::new().unwrap();
+    let node = second.block_on(FakeNode::start(|_, _| Action::Answer));
+    let client = super::client(&node);
+    let first = tokio::runtime::Runtime::new().unwrap();
+    let lock = first.block_on(hold(&client, "jobs", HOUR_MS));
+    drop(first);
+    second.block_on(async {
+        drop(lock);
+        in_time(client.finish()).await;
+    });
+    assert_eq!(node.count("release"), 1);
+}

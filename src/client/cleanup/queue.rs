@@ -15,14 +15,18 @@ use crate::clock::BootInstant;
 use crate::request::Withdrawal;
 use crate::{Error, ReleaseOutcome, Renewal};
 
-/// The maximum number of concurrent calls.
-const RUNNING_MAX: usize = 64;
+/// The maximum number of concurrent calls, as many as a stream carries.
+const RUNNING_MAX: usize = 256;
 
-/// The maximum number of failed requests, a few MiB. Those that were not tried yet have replaced a lease or a call.
+/// The maximum number of failed requests, a few MiB.
 const FAILED_MAX: usize = 10_000;
 
+/// The maximum number of withdrawals that were not tried yet: more than a cluster has waiters. Callers can cancel faster
+/// than a slow cluster answers. Releases need no such limit, because each needs a grant first.
+const WITHDRAWALS_MAX: usize = 100_000;
+
 /// How long a program that ends, or a hold that has failed, waits for cleanup that does not succeed.
-pub(super) const BRIEF_WAIT: Duration = Duration::from_secs(2);
+pub(crate) const BRIEF_WAIT: Duration = Duration::from_secs(2);
 
 /// The shortest time between two warnings that a request is retried.
 const WARNING_INTERVAL: Duration = Duration::from_secs(1);
@@ -30,10 +34,10 @@ const WARNING_INTERVAL: Duration = Duration::from_secs(1);
 pub(super) type JobId = u64;
 
 /// The outcome of a release. A withdrawal has none.
-pub(super) type CleanupResult = Result<Option<ReleaseOutcome>, Error>;
+pub(crate) type CleanupResult = Result<Option<ReleaseOutcome>, Error>;
 
 #[derive(Clone)]
-pub(super) enum Request {
+pub(crate) enum Request {
     Release(Renewal),
     /// Also releases the grant, if there is one.
     Withdraw(Withdrawal),
@@ -48,14 +52,29 @@ impl Request {
     }
 }
 
-pub(super) struct Job {
-    pub(super) request: Request,
+pub(crate) struct Job {
+    pub(crate) request: Request,
     /// How long the resource can stay locked if the request never arrives.
-    pub(super) lifetime: Duration,
+    pub(crate) lifetime: Duration,
     /// How long to wait before the first call.
-    pub(super) delay: Duration,
+    pub(crate) delay: Duration,
     /// Receives the result of the first call.
-    pub(super) caller: Option<oneshot::Sender<CleanupResult>>,
+    pub(crate) caller: Option<oneshot::Sender<CleanupResult>>,
+}
+
+impl Job {
+    pub(crate) fn new(request: Request, lifetime: Duration) -> Self {
+        Self {
+            request,
+            lifetime,
+            delay: Duration::ZERO,
+            caller: None,
+        }
+    }
+
+    pub(super) fn give_up(&self, reason: impl ToString) -> Warning {
+        Warning::GivenUp(self.request.resource().clone(), reason.to_string())
+    }
 }
 
 /// A call to make now.
@@ -98,7 +117,9 @@ pub(super) struct CleanupQueue {
     /// The timeout of the client's calls.
     timeout: Duration,
     entries: BTreeMap<JobId, Entry>,
-    untried: VecDeque<JobId>,
+    /// The entries that were not tried yet. Releases come first, because callers and waiters wait for them.
+    releases: VecDeque<JobId>,
+    withdrawals: VecDeque<JobId>,
     /// The entries that wait for a retry, by the time at which they are given up.
     failed: BTreeSet<(BootInstant, JobId)>,
     last_id: JobId,
@@ -106,8 +127,10 @@ pub(super) struct CleanupQueue {
     answered_at: BootInstant,
     /// Whether a call has failed since then.
     is_failing: bool,
+    /// The one retry that runs while calls fail.
+    probe: Option<JobId>,
     next_warning: BootInstant,
-    /// The keeper logs them after it has unlocked its state.
+    /// The owner logs them after it has unlocked the queue.
     pub(super) warnings: Vec<Warning>,
 }
 
@@ -117,11 +140,13 @@ impl CleanupQueue {
         Self {
             timeout,
             entries: BTreeMap::new(),
-            untried: VecDeque::new(),
+            releases: VecDeque::new(),
+            withdrawals: VecDeque::new(),
             failed: BTreeSet::new(),
             last_id: 0,
             answered_at: never,
             is_failing: false,
+            probe: None,
             next_warning: never,
             warnings: Vec::new(),
         }
@@ -133,6 +158,10 @@ impl CleanupQueue {
 
     pub(super) fn push(&mut self, now: BootInstant, job: Job) {
         self.last_id += 1;
+        match job.request {
+            Request::Release(_) => self.releases.push_back(self.last_id),
+            Request::Withdraw(_) => self.withdrawals.push_back(self.last_id),
+        }
         let entry = Entry {
             job,
             created: now,
@@ -140,16 +169,27 @@ impl CleanupQueue {
             is_reported: false,
         };
         self.entries.insert(self.last_id, entry);
-        self.untried.push_back(self.last_id);
+        if self.withdrawals.len() > WITHDRAWALS_MAX
+            && let Some(oldest) = self.withdrawals.pop_front()
+        {
+            self.give_up(oldest, "too many withdrawals are waiting");
+        }
+    }
+
+    fn running(&self) -> usize {
+        self.entries.len() - self.releases.len() - self.withdrawals.len() - self.failed.len()
     }
 
     /// The next call, if one may start. Report its end to [`complete`](Self::complete).
     pub(super) fn next_call(&mut self, now: BootInstant) -> Option<Call> {
-        let running = self.entries.len() - self.untried.len() - self.failed.len();
-        if running >= RUNNING_MAX {
+        if self.running() >= RUNNING_MAX {
             return None;
         }
-        let (id, delay, timeout) = if let Some(id) = self.untried.pop_front() {
+        let untried = self
+            .releases
+            .pop_front()
+            .or_else(|| self.withdrawals.pop_front());
+        let (id, delay, timeout) = if let Some(id) = untried {
             // The time in the queue counts only while the calls ahead get no response.
             let entry = &self.entries[&id];
             let silence = now.since(entry.created.max(self.answered_at));
@@ -161,8 +201,9 @@ impl CleanupQueue {
             (id, entry.job.delay, self.timeout.saturating_sub(spent))
         } else if !self.is_failing {
             (self.failed.pop_last()?.1, Duration::ZERO, self.timeout)
-        } else if running == 0 {
-            (self.failed.pop_last()?.1, RETRY_DELAY, self.timeout)
+        } else if self.probe.is_none() {
+            let id = self.probe.insert(self.failed.pop_last()?.1);
+            (*id, RETRY_DELAY, self.timeout)
         } else {
             return None;
         };
@@ -175,6 +216,7 @@ impl CleanupQueue {
     }
 
     pub(super) fn complete(&mut self, now: BootInstant, id: JobId, result: CleanupResult) {
+        self.probe.take_if(|probe| *probe == id);
         let Some(entry) = self.entries.get_mut(&id) else {
             return;
         };
@@ -210,47 +252,61 @@ impl CleanupQueue {
         }
     }
 
-    fn give_up(&mut self, id: JobId, error: &Error) {
-        if let Some(entry) = self.entries.remove(&id) {
-            let resource = entry.job.request.resource().clone();
-            self.warnings
-                .push(Warning::GivenUp(resource, error.to_string()));
+    fn give_up(&mut self, id: JobId, reason: impl ToString) {
+        if let Some(entry) = self.entries.remove(&id)
+            && !entry.is_reported
+        {
+            self.warnings.push(entry.job.give_up(reason));
         }
     }
 
-    /// How long a program that ends waits: until the newest request has had its timeout, and at least briefly.
-    pub(super) fn final_wait(&self, now: BootInstant) -> Duration {
-        let newest = self.entries.values().next_back();
-        let age = newest.map_or(Duration::ZERO, |entry| now.since(entry.created));
-        self.timeout.saturating_sub(age).max(BRIEF_WAIT)
+    /// Gives up a call that will never end, and all other requests if no call is left to start them. Callers that wait
+    /// get no result.
+    pub(super) fn abandon(&mut self, id: JobId, reason: &str) {
+        self.probe.take_if(|probe| *probe == id);
+        self.give_up(id, reason);
+        if self.running() == 0 {
+            self.report_rest(reason);
+            self.entries.clear();
+            self.releases.clear();
+            self.withdrawals.clear();
+            self.failed.clear();
+        }
+    }
+
+    pub(super) fn resources(&self) -> Vec<ResourceName> {
+        let requests = self.entries.values().map(|entry| &entry.job.request);
+        let resources: BTreeSet<_> = requests.map(Request::resource).collect();
+        resources.into_iter().cloned().collect()
+    }
+
+    /// How long a program that ends waits: until the newest request has had its timeout, and at least briefly. `None` if
+    /// the queue is empty.
+    pub(super) fn final_wait(&self, now: BootInstant) -> Option<Duration> {
+        let age = now.since(self.entries.values().next_back()?.created);
+        Some(
+            self.timeout
+                .saturating_sub(age)
+                .max(BRIEF_WAIT.min(self.timeout)),
+        )
     }
 
     /// Warns once about each request that is left, because the program is about to end.
     pub(super) fn report_rest(&mut self, reason: &str) {
         for entry in self.entries.values_mut() {
             if !std::mem::replace(&mut entry.is_reported, true) {
-                let resource = entry.job.request.resource().clone();
-                self.warnings
-                    .push(Warning::GivenUp(resource, reason.to_owned()));
+                self.warnings.push(entry.job.give_up(reason));
             }
         }
-    }
-
-    /// Gives up all requests. Callers that wait get no result.
-    pub(super) fn clear(&mut self, reason: &str) {
-        self.report_rest(reason);
-        self.entries.clear();
-        self.untried.clear();
-        self.failed.clear();
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use fencepost_core::token::TokenValue;
+    use fencepost_core::{grant::Ttl, token::TokenValue};
 
     use super::*;
-    use crate::ErrorKind;
+    use crate::{AcquireRequest, ErrorKind};
 
     const TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -268,13 +324,7 @@ mod tests {
                 token: TokenValue::new(number).unwrap(),
                 ttl: None,
             });
-            let job = Job {
-                request,
-                lifetime: Duration::from_secs(seconds),
-                delay: Duration::ZERO,
-                caller: None,
-            };
-            queue.push(at(0), job);
+            queue.push(at(0), Job::new(request, Duration::from_secs(seconds)));
         }
         queue
     }
@@ -292,7 +342,7 @@ mod tests {
     }
 
     fn fail_untried(queue: &mut CleanupQueue, now: BootInstant) {
-        while !queue.untried.is_empty() {
+        while !queue.releases.is_empty() {
             let call = queue.next_call(now).unwrap();
             fail(queue, now, &call);
         }
@@ -358,7 +408,7 @@ mod tests {
 
     #[test]
     fn the_time_in_the_queue_counts_only_without_responses() {
-        let mut queue = queue([600; 100]);
+        let mut queue = queue([600; RUNNING_MAX + 2]);
         let first = calls(&mut queue, at(0));
         assert_eq!(first.len(), RUNNING_MAX);
         queue.complete(at(9), first[0].id, Ok(None));
@@ -370,10 +420,30 @@ mod tests {
     #[test]
     fn a_program_that_ends_waits_briefly_and_warns_once() {
         let mut queue = queue([600]);
-        assert_eq!(queue.final_wait(at(1)).as_secs(), 9);
-        assert_eq!(queue.final_wait(at(60)), BRIEF_WAIT);
+        assert_eq!(queue.final_wait(at(1)).unwrap().as_secs(), 9);
+        assert_eq!(queue.final_wait(at(60)), Some(BRIEF_WAIT));
         queue.report_rest("the program ends");
-        queue.clear("the runtime has shut down");
+        let call = queue.next_call(at(60)).unwrap();
+        queue.abandon(call.id, "the runtime has shut down");
         assert_eq!(given_up(&queue), ["1"]);
+        assert!(queue.is_empty());
+    }
+
+    #[test]
+    fn withdrawals_are_limited_and_delay_no_release() {
+        let mut queue = queue([600]);
+        let release = queue.next_call(at(0)).unwrap().request;
+        let (resource, holder) = ("cancelled".parse().unwrap(), "me".parse().unwrap());
+        let request = AcquireRequest::new(resource, holder, Ttl::default(), [7; 16].into());
+        for _ in 0..=WITHDRAWALS_MAX {
+            queue.push(
+                at(0),
+                Job::new(Request::Withdraw(request.withdrawal()), TIMEOUT),
+            );
+        }
+        assert_eq!(given_up(&queue), ["cancelled"]);
+        queue.push(at(0), Job::new(release, TIMEOUT));
+        let next = queue.next_call(at(0)).unwrap();
+        assert!(matches!(next.request, Request::Release(_)));
     }
 }

@@ -1,0 +1,151 @@
+//! Releases and withdrawals that their callers cannot repeat. They run in the background until a node answers.
+//!
+//! The [`queue`] decides what to call. Each call is a task, which starts the next calls when it ends. No task stays, so
+//! cleanup ties a client to no runtime, and neither a slow log nor a panic here affects the renewals.
+
+mod queue;
+
+pub(crate) use queue::{BRIEF_WAIT, CleanupResult, Job, Request};
+
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use fencepost_core::resource::ResourceName;
+use tokio::runtime::Handle;
+use tokio::sync::Notify;
+
+use super::Client;
+use queue::{Call, CleanupQueue, JobId, Warning};
+
+pub(crate) struct Cleanup {
+    queue: Mutex<CleanupQueue>,
+    emptied: Notify,
+}
+
+impl Cleanup {
+    /// `timeout` is that of the client's calls.
+    pub(crate) fn new(timeout: Duration) -> Self {
+        Self {
+            queue: Mutex::new(CleanupQueue::new(timeout)),
+            emptied: Notify::new(),
+        }
+    }
+
+    fn queue(&self) -> MutexGuard<'_, CleanupQueue> {
+        // Each change under the lock is complete, so the queue is valid even after a panic in another thread.
+        self.queue.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Logs the warnings of the queue, and wakes the callers of `finish` if it is empty.
+    fn publish(&self) {
+        let mut queue = self.queue();
+        let (warnings, is_empty) = (std::mem::take(&mut queue.warnings), queue.is_empty());
+        // A subscriber is code of the application, and may use this client.
+        drop(queue);
+        // If a subscriber has panicked, a second panic would abort the process.
+        if !std::thread::panicking() {
+            warnings.iter().for_each(Warning::log);
+        }
+        if is_empty {
+            self.emptied.notify_waiters();
+        }
+    }
+}
+
+impl Client {
+    /// Waits until every dropped lock is released, and every acquire whose future was dropped is withdrawn. Call it
+    /// before the program exits. Otherwise, these resources stay locked until their leases expire.
+    ///
+    /// It waits at most for the [timeout](super::Options::timeout), and only 2 s for calls that have already failed for
+    /// this long. It then logs a warning for each resource that is left. The client goes on trying while its runtime runs.
+    ///
+    /// ```no_run
+    /// # async fn example(client: fencepost::Client, lock: fencepost::HeldLock) {
+    /// drop(lock);
+    /// client.finish().await;
+    /// # }
+    /// ```
+    pub async fn finish(&self) {
+        let cleanup = &self.shared.cleanup;
+        let emptied = cleanup.emptied.notified();
+        let Some(wait) = cleanup.queue().final_wait(self.now()) else {
+            return;
+        };
+        if tokio::time::timeout(wait, emptied).await.is_err() {
+            cleanup.queue().report_rest("no node has answered in time");
+            cleanup.publish();
+        }
+    }
+
+    /// The resources that the client is still releasing or withdrawing in the background. They may stay locked if the
+    /// program exits now; see [`finish`](Self::finish).
+    #[must_use]
+    pub fn unreleased(&self) -> Vec<ResourceName> {
+        self.shared.cleanup.queue().resources()
+    }
+
+    /// Queues `job`, and starts the calls that are due on `runtime`. Without one, the job is given up.
+    pub(crate) fn clean_up(&self, job: Job, runtime: Option<&Handle>) {
+        let Some(runtime) = runtime else {
+            return job.give_up(NO_RUNTIME).log();
+        };
+        self.shared.cleanup.queue().push(self.now(), job);
+        self.start_cleanup(runtime);
+    }
+
+    fn start_cleanup(&self, runtime: &Handle) {
+        loop {
+            // Not under the lock: a runtime that has ended drops the task immediately, and `RunningCall` locks.
+            let Some(call) = self.shared.cleanup.queue().next_call(self.now()) else {
+                return;
+            };
+            let running = RunningCall {
+                client: self.clone(),
+                id: Some(call.id),
+            };
+            runtime.spawn(running.run(call));
+        }
+    }
+}
+
+const NO_RUNTIME: &str = "the runtime has shut down";
+
+/// Gives its job up if the task is dropped.
+struct RunningCall {
+    client: Client,
+    /// `None` when the call has ended.
+    id: Option<JobId>,
+}
+
+impl RunningCall {
+    async fn run(mut self, call: Call) {
+        let client = &self.client;
+        if !call.delay.is_zero() {
+            tokio::time::sleep(call.delay).await;
+        }
+        let result = match &call.request {
+            Request::Release(grant) => client.release_within(grant, call.timeout).await.map(Some),
+            Request::Withdraw(withdrawal) => {
+                let withdrawn = client.withdraw_and_release(withdrawal, call.timeout);
+                withdrawn.await.map(|()| None)
+            }
+        };
+        self.id = None;
+        client
+            .shared
+            .cleanup
+            .queue()
+            .complete(client.now(), call.id, result);
+        client.start_cleanup(&Handle::current());
+    }
+}
+
+impl Drop for RunningCall {
+    fn drop(&mut self) {
+        let cleanup = &self.client.shared.cleanup;
+        if let Some(id) = self.id {
+            cleanup.queue().abandon(id, NO_RUNTIME);
+        }
+        cleanup.publish();
+    }
+}
