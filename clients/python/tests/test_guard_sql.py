@@ -4,7 +4,7 @@ import sqlite3
 import subprocess
 import sys
 from contextlib import closing
-from unittest.mock import Mock, call
+from unittest.mock import Mock
 
 import pytest
 
@@ -67,6 +67,58 @@ def test_update_of_several_rows_is_an_error(db, update):
     db.execute('INSERT INTO "order" (id) VALUES (1), (1)')
     with pytest.raises(FencepostError, match="not unique: 2 rows"):
         update(5, {})
+    assert db.execute('SELECT fencing_token FROM "order"').fetchall() == [(None,), (None,)]
+
+
+def recreate(db, column_type, mark):
+    db.execute('DROP TABLE "order"')
+    db.execute(f'CREATE TABLE "order" (id INT, fencing_token {column_type})')
+    db.execute('INSERT INTO "order" VALUES (1, ?)', (mark,))
+
+
+@pytest.mark.parametrize(
+    ("column_type", "mark", "token", "cause"),
+    [
+        ("VARCHAR(20)", "10", 9, "integer type"),
+        ("text", None, 9, "integer type"),
+        ("REAL", None, 2**53 + 1, "only up to 9007199254740991"),
+        ("", "10", 11, "holds '10'"),
+        ("BIGINT", "none", 11, "holds 'none'"),
+    ],
+)
+def test_unfit_token_column_is_named(db, update, column_type, mark, token, cause):
+    recreate(db, column_type, mark)
+    with pytest.raises(FencepostError, match=f"fencing_token.*{cause}"):
+        update(token, {})
+    assert db.execute('SELECT fencing_token FROM "order"').fetchone() == (mark,)
+
+
+@pytest.mark.parametrize("column_type", ["", "INT", "NUMERIC(20)", "DOUBLE"])
+def test_column_that_stores_the_token_exactly_is_accepted(db, update, column_type):
+    recreate(db, column_type, 9)
+    update(2**53 - 1, {})
+    with pytest.raises(StaleTokenError, match=f"at least {2**53 - 1}"):
+        update(2**53 - 2, {})
+
+
+@pytest.mark.parametrize("factory", [sqlite3.Row, lambda _, row: row[0], lambda *_: object()])
+def test_row_factory_is_bypassed_and_kept(db, factory):
+    db.row_factory, db.text_factory = factory, bytes
+    cursor = db.cursor()
+    orders.update(cursor, key=1, token=10, values={})
+    with pytest.raises(StaleTokenError):
+        orders.update(cursor, key=1, token=9, values={})
+    assert cursor.row_factory is factory
+
+
+@pytest.mark.parametrize("count", [-1, None])
+def test_unknown_row_count_is_no_proof(count):
+    cursor = Mock(rowcount=count, fetchall=lambda: [(1, 2**63 - 1, "5")])
+    table = GuardedTable("t", dialect="mysql")
+    with pytest.raises(FencepostError, match="row count"):
+        table.update(cursor, key=1, token=5, values={})
+    with pytest.raises(StaleTokenError):
+        table.update(cursor, key=1, token=4, values={})
 
 
 def test_suppressed_update_is_an_error(db, update):
@@ -107,16 +159,21 @@ def test_statement_for_postgresql():
     cursor = Mock(rowcount=1)
     table = GuardedTable("s.T", dialect="postgresql", token_column="f")
     table.update(cursor, key="k", token=5, values={"v": "x"})
-    cursor.execute.assert_called_once_with(
-        'UPDATE "s"."T" SET "v" = %s, "f" = %s WHERE "id" = %s AND ("f" IS NULL OR "f" <= %s)',
-        ("x", 5, "k", 5),
-    )
+    ((statement, parameters),) = (call.args for call in cursor.execute.call_args_list)
+    assert statement.startswith('UPDATE "s"."T" SET "v" = %s, "f" = ')
+    assert parameters == ("x", 5, "k", 5, "k", 5)
 
 
 def test_unchanged_row_in_mysql_is_no_refusal():
-    cursor = Mock(rowcount=0, fetchall=lambda: [{"f": 5}])
+    cursor = Mock(rowcount=0, fetchall=lambda: [{"n": 1, "fits": 2**63 - 1, "mark": "5"}])
     GuardedTable("t", dialect="mysql", token_column="f").update(cursor, key=1, token=5, values={})
-    assert cursor.execute.call_args == call("SELECT `f` FROM `t` WHERE `id` = %s FOR UPDATE", (1,))
+    assert cursor.execute.call_args.args[0].endswith("FROM `t` WHERE `id` = %s FOR UPDATE")
+
+
+def test_fraction_above_the_token_is_no_repeated_write():
+    cursor = Mock(rowcount=0, fetchall=lambda: [(1, 2**63 - 1, "5.5")])
+    with pytest.raises(StaleTokenError, match="at least 6"):
+        GuardedTable("t", dialect="mysql").update(cursor, key=1, token=5, values={})
 
 
 def test_guards_load_no_grpc():

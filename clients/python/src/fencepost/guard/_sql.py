@@ -1,37 +1,20 @@
 """An UPDATE that compares the token in the same statement, for DB-API drivers."""
 
-import inspect
+import math
 import re
 from collections.abc import Mapping
-from typing import Any, Literal, NamedTuple, Protocol
+from decimal import Decimal
+from typing import Literal
 
 from .. import _validate
 from .._errors import FencepostError, InvalidArgumentError
+from ._cursor import Cursor, Session, Steps, arun, run
+from ._dialects import DIALECTS, NAMED_TWICE, TOKEN_MAX
 from ._fence import StaleTokenError
 
 
 class RowNotFoundError(FencepostError, LookupError):
     """The table has no row with this key."""
-
-
-class Cursor(Protocol):
-    @property
-    def rowcount(self) -> int: ...
-    def execute(self, statement: Any, parameters: Any, /) -> Any: ...
-    def fetchall(self) -> Any: ...
-
-
-class _Dialect(NamedTuple):
-    quote: str
-    placeholder: str
-
-
-_DIALECTS = {
-    "postgresql": _Dialect('"', "%s"),
-    "mysql": _Dialect("`", "%s"),
-    # SQLite would take a misspelled column in double quotes for a string.
-    "sqlite": _Dialect("`", "?"),
-}
 
 
 class GuardedTable:
@@ -52,20 +35,36 @@ class GuardedTable:
         key_column: str = "id",
         token_column: str = "fencing_token",
     ) -> None:
-        if not isinstance(dialect, str) or dialect not in _DIALECTS:
-            raise InvalidArgumentError("dialect", f"must be one of {', '.join(_DIALECTS)}")
-        self._dialect = _DIALECTS[dialect]
-        self._is_mysql = dialect == "mysql"
+        if not isinstance(dialect, str) or dialect not in DIALECTS:
+            raise InvalidArgumentError("dialect", f"must be one of {', '.join(DIALECTS)}")
+        self._dialect = DIALECTS[dialect]
+        self._dialect_name = dialect
         parts = table.split(".", 1) if isinstance(table, str) else [table]
         self._table = ".".join(self._quote("table", part) for part in parts)
         self._key = self._quote("key_column", key_column)
         self._mark = self._quote("token_column", token_column)
         if self._key.lower() == self._mark.lower():
             raise InvalidArgumentError("token_column", "must differ from key_column")
-        self._where = f"WHERE {self._key} = {self._dialect.placeholder}"
-        # A plain SELECT in MySQL reads an older snapshot than the UPDATE has compared with.
-        lock = " FOR UPDATE" if self._is_mysql else ""
-        self._select = f"SELECT {self._mark} FROM {self._table} {self._where}{lock}"
+        schema = f"'{parts[0]}'" if len(parts) == 2 else self._dialect.default_schema
+        names = {"schema": schema, "table": f"'{parts[-1]}'", "column": f"'{token_column}'"}
+        mark, highest, token = self._mark, f"MAX({self._mark})", self._dialect.token
+        rows = f"FROM {self._table} WHERE {self._key} = ?{self._dialect.lock}"
+        number = self._dialect.mark_as_number.format(mark=mark)
+        self._condition = f"{self._key} = ? AND ({mark} IS NULL OR {number} <= {token})"
+        # MySQL lets an UPDATE read its own table only through a derived table.
+        self._checks = (
+            f" AND (SELECT n FROM (SELECT COUNT(*) AS n {rows}) AS matches) = 1 AND {token} <= "
+            + self._dialect.limit.format(mark=mark, **names)
+        )
+        self._catalog = self._dialect.catalog.format(**names)
+        cells = {
+            "n": "COUNT(*)",
+            "fits": self._dialect.limit.format(mark=highest, **names),
+            "mark": self._dialect.shown_mark.format(mark=highest),
+        }
+        # As texts, which no conversion in a driver rounds.
+        texts = (f"CAST({sql} AS {self._dialect.text_type}) AS {as_}" for as_, sql in cells.items())
+        self._select = f"SELECT {', '.join(texts)} {rows}"
 
     def update(
         self, cursor: Cursor, *, key: object, token: int, values: Mapping[str, object]
@@ -77,38 +76,48 @@ class GuardedTable:
         Raises:
             StaleTokenError: A higher token has written the row.
             RowNotFoundError: No row has this key.
-            FencepostError: Several rows have this key, and were updated. Roll back.
+            FencepostError: Several rows have this key, or the token column cannot store the token
+                exactly. Or the cursor reports no row count: then roll back.
         """
-        update = self._update(cursor, key, token, values)
-        for is_last in (False, True):
-            if inspect.isawaitable(cursor.execute(*update)):
-                raise InvalidArgumentError("cursor", "is asynchronous; use aupdate")
-            if self._has_written(cursor):
-                return
-            cursor.execute(self._select, (key,))
-            self._raise_refusal(cursor.fetchall(), key, token, is_last)
+        run(self._steps(cursor, key, token, values))
 
     async def aupdate(
         self, cursor: Cursor, *, key: object, token: int, values: Mapping[str, object]
     ) -> None:
         """`update` for a cursor whose methods are async, such as psycopg's `AsyncCursor`."""
-        update = self._update(cursor, key, token, values)
-        for is_last in (False, True):
-            if not inspect.isawaitable(executing := cursor.execute(*update)):
-                raise InvalidArgumentError(
-                    "cursor", "is not asynchronous; roll back, and use update"
-                )
-            await executing
-            if self._has_written(cursor):
+        await arun(self._steps(cursor, key, token, values))
+
+    def _steps(
+        self, cursor: Cursor, key: object, token: int, values: Mapping[str, object]
+    ) -> Steps[None]:
+        update, parameters = self._update(key, token, values)
+        session = Session(cursor, self._dialect_name)
+        # The second UPDATE runs if the SELECT has made the checks, and the row admits the token.
+        # The row may be new, or the token above MySQL's lower bound of the limit.
+        for attempt in ((update + self._checks, (*parameters, key, token)), (update, parameters)):
+            try:
+                count = yield from session.count(*attempt)
+            except Exception as error:
+                if attempt[0] == update or next(iter(error.args), None) not in NAMED_TWICE:
+                    raise
+                count = 0
+            if count == 1:
                 return
-            await cursor.execute(self._select, (key,))
-            self._raise_refusal(await cursor.fetchall(), key, token, is_last)
+            mark = yield from self._admitting_mark(session, key, token)
+            if count != 0:
+                raise FencepostError(
+                    f"the cursor reports no usable row count for {self._table} ({count}), so the"
+                    " update may have been applied; roll back"
+                )
+        # MySQL does not count a row that already had these values.
+        if self._dialect_name != "mysql" or mark != token:
+            raise FencepostError(
+                f"{self._table} ignored an update; check its triggers and policies"
+            )
 
     def _update(
-        self, cursor: Cursor, key: object, token: int, values: Mapping[str, object]
+        self, key: object, token: int, values: Mapping[str, object]
     ) -> tuple[str, tuple[object, ...]]:
-        if not hasattr(cursor, "fetchall"):
-            raise InvalidArgumentError("cursor", "must be a cursor, such as connection.cursor()")
         if isinstance(key, Mapping):
             raise InvalidArgumentError("key", "must be the value of key_column, not a mapping")
         if key is None:
@@ -119,37 +128,37 @@ class GuardedTable:
         columns = [self._quote("values", column) for column in values]
         if {self._key.lower(), self._mark.lower()} & {column.lower() for column in columns}:
             raise InvalidArgumentError("values", "must not set the key column or the token column")
-        placeholder = self._dialect.placeholder
-        assignments = ", ".join(f"{column} = {placeholder}" for column in [*columns, self._mark])
-        statement = (
-            f"UPDATE {self._table} SET {assignments} {self._where}"
-            f" AND ({self._mark} IS NULL OR {self._mark} <= {placeholder})"
-        )
+        assignments = [f"{column} = ?" for column in columns]
+        assignments.append(f"{self._mark} = {self._dialect.token}")
+        statement = f"UPDATE {self._table} SET {', '.join(assignments)} WHERE {self._condition}"
         return statement, (*values.values(), token, key, token)
 
-    def _has_written(self, cursor: Cursor) -> bool:
-        if cursor.rowcount > 1:
+    def _admitting_mark(self, session: Session, key: object, token: int) -> Steps[int]:
+        """Returns the row's mark if it admits the token. Otherwise raises the reason."""
+        row = yield from session.row(self._select, (key,))
+        rows, limit = (int(Decimal(cell or 0)) for cell in row[:2])
+        if token > limit and self._catalog:
+            (declared,) = yield from session.row(self._catalog, ())
+            # Only its own session can write a temporary table, so an exact type is enough.
+            limit = int(Decimal(declared or (TOKEN_MAX if limit else 0)))
+        column = f"the token column {self._mark} of {self._table}"
+        if limit <= 0:
+            raise FencepostError(f"{column} does not have an integer type; declare it BIGINT")
+        if token > limit:
             raise FencepostError(
-                f"the key is not unique: {cursor.rowcount} rows of {self._table} were updated"
+                f"{column} stores tokens exactly only up to {limit}, not {token}; declare it BIGINT"
             )
-        return cursor.rowcount == 1
-
-    def _raise_refusal(self, rows: Any, key: object, token: int, is_last: bool) -> None:
-        """Raises the reason why an UPDATE has changed no row.
-
-        If the row admits the token, it may have been inserted since, and the UPDATE is repeated.
-        """
-        if not rows:
+        if rows == 0:
             raise RowNotFoundError(f"{self._table} has no row with the key {key!r}")
-        (stored,) = rows[0].values() if isinstance(rows[0], Mapping) else rows[0]
-        mark = int(stored or 0)
+        if rows > 1:
+            raise FencepostError(f"the key is not unique: {rows} rows of {self._table} have it")
+        try:
+            mark = math.ceil(Decimal(row[2] or 0))
+        except (ArithmeticError, ValueError):
+            raise FencepostError(f"{column} holds {row[2]:.80}, which is not a token") from None
         if mark > token:
             raise StaleTokenError(token, mark)
-        # MySQL does not count a row that already had these values.
-        if is_last and not (self._is_mysql and mark == token):
-            raise FencepostError(
-                f"{self._table} ignored an update; check its triggers and policies"
-            )
+        return mark
 
     def _quote(self, field: str, name: object) -> str:
         # PostgreSQL cuts names after 63 bytes, so that two longer ones could become one.
