@@ -5,9 +5,10 @@ import (
 	"context"
 	"database/sql"
 	"database/sql/driver"
-	"errors"
 	"fmt"
 	"maps"
+	"math"
+	"math/big"
 	"regexp"
 	"slices"
 	"strconv"
@@ -49,7 +50,8 @@ type Table struct {
 
 // Update stores the values and the token in a row, unless a higher token has written to it. It then
 // returns a [*StaleError], and [ErrNotFound] if there is no such row. A token may write repeatedly.
-// The columns of key must be a unique key of the table.
+// If several rows have the key, or the token column cannot store the token exactly, Update writes
+// nothing and returns an error that says so.
 //
 // Without values, Update stores only the token. Do that before you read what you will write back,
 // so that an earlier holder cannot write in between.
@@ -58,35 +60,83 @@ func (t Table) Update(ctx context.Context, db DB, token int64, key, values Colum
 	if err := t.validate(db, token, key, values); err != nil {
 		return err
 	}
-	update, read := t.updateStatement(token, key, values), t.readStatement(key)
-	// The row may be inserted between the two statements, so a mark that admits the token needs
-	// a second UPDATE.
-	var mark sql.NullInt64
-	for range 2 {
+	// The second UPDATE runs if the SELECT has made the checks, and the row admits the token. The row
+	// may be new, or the token above MySQL's lower bound of the limit.
+	var mark int64
+	for _, withChecks := range []bool{true, false} {
+		update := t.updateStatement(token, key, values, withChecks)
 		result, err := db.ExecContext(ctx, update.text, update.args...)
-		if err != nil {
+		if err != nil && withChecks && t.Dialect == MySQL && namedTwice.MatchString(err.Error()) {
+			result = driver.RowsAffected(0)
+		} else if err != nil {
 			return fmt.Errorf("guard: update %s: %w", t.Name, err)
 		}
-		switch count, err := result.RowsAffected(); {
-		case err != nil || count == 1:
-			return err
-		case count > 1:
-			return fmt.Errorf("guard: the key is not unique: %d rows of %s were updated", count, t.Name)
+		count, countErr := result.RowsAffected()
+		if countErr == nil && count == 1 {
+			return nil
 		}
-		switch err := db.QueryRowContext(ctx, read.text, read.args...).Scan(&mark); {
-		case errors.Is(err, sql.ErrNoRows):
-			return ErrNotFound
-		case err != nil:
-			return fmt.Errorf("guard: read the token in %s: %w", t.Name, err)
-		case mark.Int64 > token:
-			return &StaleError{Presented: token, Required: mark.Int64}
+		if mark, err = t.admittingMark(ctx, db, token, key); err != nil {
+			return err
+		}
+		if countErr != nil || count != 0 {
+			return fmt.Errorf("guard: the driver reports no usable row count for %s, so the update may have been applied; roll back: %w",
+				t.Name, cmp.Or(countErr, fmt.Errorf("%d rows", count)))
 		}
 	}
-	if t.Dialect == MySQL && mark.Int64 == token {
+	if t.Dialect == MySQL && mark == token {
 		return nil // MySQL does not count a row that already has these values.
 	}
 	return fmt.Errorf("guard: %s admits the token, but the update changed no row; look for a trigger or policy that suppresses it", t.Name)
 }
+
+// admittingMark returns the row's mark if it admits the token, and otherwise the reason.
+func (t Table) admittingMark(ctx context.Context, db DB, token int64, key Columns) (int64, error) {
+	var rows int64
+	var limit sql.NullInt64
+	var stored sql.NullString
+	read := t.readStatement(key)
+	if err := db.QueryRowContext(ctx, read.text, read.args...).Scan(&rows, &limit, &stored); err != nil {
+		return 0, fmt.Errorf("guard: read the token in %s: %w", t.Name, err)
+	}
+	if token > limit.Int64 && read.catalog != "" {
+		var declared sql.NullInt64
+		if err := db.QueryRowContext(ctx, read.expand(read.catalog, "")).Scan(&declared); err != nil {
+			return 0, fmt.Errorf("guard: read the columns of %s: %w", t.Name, err)
+		}
+		if declared.Valid {
+			limit = declared
+		} else if limit.Int64 > 0 {
+			limit.Int64 = math.MaxInt64 // Only its own session can write a temporary table.
+		}
+	}
+	column := fmt.Sprintf("guard: the token column %s of %s", t.TokenColumn, t.Name)
+	switch {
+	case limit.Int64 <= 0:
+		return 0, fmt.Errorf("%s does not have an integer type; declare it BIGINT", column)
+	case token > limit.Int64:
+		return 0, fmt.Errorf("%s stores tokens exactly only up to %d, not %d; declare it BIGINT", column, limit.Int64, token)
+	case rows == 0:
+		return 0, ErrNotFound
+	case rows > 1:
+		return 0, fmt.Errorf("guard: the key is not unique: %d rows of %s have it", rows, t.Name)
+	}
+	number, ok := new(big.Float).SetString(cmp.Or(stored.String, "0")) // 64 bits of precision
+	if !ok || number.Cmp(new(big.Float).SetInt64(math.MaxInt64)) > 0 {
+		return 0, fmt.Errorf("%s holds %.80s, which is not a token", column, stored.String)
+	}
+	mark, accuracy := number.Int64()
+	if accuracy == big.Below {
+		mark++ // A fraction above the token must not pass for a repeated write.
+	}
+	if mark > token {
+		return 0, &StaleError{Presented: token, Required: mark}
+	}
+	return mark, nil
+}
+
+// namedTwice matches MySQL's errors for a statement that names a table twice, under LOCK TABLES or
+// if it is temporary.
+var namedTwice = regexp.MustCompile(`\bError (1100|1137)\b`)
 
 var identifier = regexp.MustCompile(`^[A-Za-z_]\w{0,62}$`)
 
@@ -135,42 +185,59 @@ func (t Table) checkColumns(field string, columns Columns) error {
 	return nil
 }
 
-func (t Table) updateStatement(token int64, key, values Columns) statement {
-	s := statement{dialect: t.Dialect}
-	mark := s.quote(t.TokenColumn)
-	assignments := append(s.equalities(values), mark+" = "+s.bind(token))
+func (t Table) updateStatement(token int64, key, values Columns, withChecks bool) statement {
+	s := statement{table: t, syntax: syntaxes[t.Dialect]}
+	mark := s.quoted(t.TokenColumn)
+	assignments := append(s.equalities(values), mark+" = "+s.bindToken(token))
 	s.text = fmt.Sprintf("UPDATE %s SET %s WHERE %s AND (%s IS NULL OR %s <= %s)",
-		s.quote(t.Name), strings.Join(assignments, ", "), strings.Join(s.equalities(key), " AND "), mark, mark, s.bind(token))
+		s.quoted(t.Name), strings.Join(assignments, ", "), strings.Join(s.equalities(key), " AND "),
+		mark, s.expand(s.markAsNumber, mark), s.bindToken(token))
+	if withChecks {
+		// MySQL lets an UPDATE read its own table only through a derived table.
+		s.text += fmt.Sprintf(" AND (SELECT n FROM (SELECT COUNT(*) AS n %s) AS matches) = 1 AND %s <= %s",
+			s.rows(key), s.bindToken(token), s.expand(s.limit, mark))
+	}
 	return s
 }
 
 func (t Table) readStatement(key Columns) statement {
-	s := statement{dialect: t.Dialect}
-	s.text = fmt.Sprintf("SELECT %s FROM %s WHERE %s", s.quote(t.TokenColumn), s.quote(t.Name), strings.Join(s.equalities(key), " AND "))
-	if t.Dialect == MySQL {
-		s.text += " FOR UPDATE" // A plain SELECT reads a snapshot, but the UPDATE saw the newest row.
-	}
+	s := statement{table: t, syntax: syntaxes[t.Dialect]}
+	cells := fmt.Sprintf("COUNT(*), CAST(%[1]s AS %[3]s), CAST(%[2]s AS %[3]s)", s.limit, s.shownMark, s.textType)
+	s.text = "SELECT " + s.expand(cells, "MAX("+s.quoted(t.TokenColumn)+")") + " " + s.rows(key)
 	return s
 }
 
 type statement struct {
-	dialect Dialect
-	text    string
-	args    []any
+	syntax
+	table Table
+	text  string
+	args  []any
 }
 
-func (s *statement) quote(validName string) string {
-	quote := "`" // Also for SQLite, which reads an unknown name in double quotes as a string.
-	if s.dialect == PostgreSQL {
-		quote = `"`
+func (s *statement) quoted(validName string) string {
+	return s.quote + strings.ReplaceAll(validName, ".", s.quote+"."+s.quote) + s.quote
+}
+
+func (s *statement) expand(template, mark string) string {
+	schema, name := s.defaultSchema, s.table.Name
+	if before, after, ok := strings.Cut(name, "."); ok {
+		schema, name = "'"+before+"'", after
 	}
-	return quote + strings.ReplaceAll(validName, ".", quote+"."+quote) + quote
+	return strings.NewReplacer("{mark}", mark, "{schema}", schema, "{table}", "'"+name+"'", "{column}", "'"+s.table.TokenColumn+"'").Replace(template)
+}
+
+func (s *statement) rows(key Columns) string {
+	return "FROM " + s.quoted(s.table.Name) + " WHERE " + strings.Join(s.equalities(key), " AND ") + s.lock
+}
+
+func (s *statement) bindToken(token int64) string {
+	return strings.Replace(s.token, "?", s.bind(token), 1)
 }
 
 // bind adds a parameter, and returns its placeholder.
 func (s *statement) bind(value any) string {
 	s.args = append(s.args, value)
-	if s.dialect == PostgreSQL {
+	if s.table.Dialect == PostgreSQL {
 		return "$" + strconv.Itoa(len(s.args))
 	}
 	return "?"
@@ -180,7 +247,7 @@ func (s *statement) bind(value any) string {
 func (s *statement) equalities(columns Columns) []string {
 	var parts []string
 	for _, column := range slices.Sorted(maps.Keys(columns)) {
-		parts = append(parts, s.quote(column)+" = "+s.bind(columns[column]))
+		parts = append(parts, s.quoted(column)+" = "+s.bind(columns[column]))
 	}
 	return parts
 }

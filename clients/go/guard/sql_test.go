@@ -6,8 +6,7 @@ import (
 	"database/sql/driver"
 	"errors"
 	"fmt"
-	"io"
-	"slices"
+	"math"
 	"strings"
 	"testing"
 )
@@ -17,13 +16,15 @@ type scripted struct {
 	driver.Conn
 	counts []int64        // of each UPDATE
 	marks  []driver.Value // of each SELECT; no row after the last
+	twins  int64          // further rows with the key
+	unfit  int64          // how many of the tokens the column cannot store
 	log    []string
 }
 
 func (s *scripted) Connect(context.Context) (driver.Conn, error) { return s, nil }
 func (s *scripted) Driver() driver.Driver                        { return nil }
 func (s *scripted) Close() error                                 { return nil }
-func (s *scripted) Columns() []string                            { return []string{"mark"} }
+func (s *scripted) Columns() []string                            { return []string{"n", "fits", "mark"} }
 
 func (s *scripted) record(query string, args []driver.NamedValue) {
 	for _, arg := range args {
@@ -48,10 +49,10 @@ func (s *scripted) QueryContext(_ context.Context, query string, args []driver.N
 }
 
 func (s *scripted) Next(row []driver.Value) error {
-	if len(s.marks) == 0 {
-		return io.EOF
+	row[0], row[1], row[2] = int64(0), math.MaxInt64-s.unfit, nil
+	if len(s.marks) > 0 {
+		row[0], row[2], s.marks = 1+s.twins, s.marks[0], s.marks[1:]
 	}
-	row[0], s.marks = s.marks[0], s.marks[1:]
 	return nil
 }
 
@@ -62,19 +63,35 @@ func (s *scripted) update(table Table, token int64, key, values Columns) error {
 }
 
 func TestNamesAreQuotedAndValuesBound(t *testing.T) {
-	const update = "UPDATE `s`.`order` SET `note` = ?, `f` = ? WHERE `a` = ? AND `b` = ? AND (`f` IS NULL OR `f` <= ?) [it's ?] [7] [1] [2] [7]"
-	for dialect, want := range map[Dialect][]string{
+	const update = "UPDATE `s`.`order` SET `note` = ?, `f` = ? WHERE `a` = ? AND `b` = ? AND "
+	for dialect, want := range map[Dialect][2]string{
 		PostgreSQL: {
-			`UPDATE "s"."order" SET "note" = $1, "f" = $2 WHERE "a" = $3 AND "b" = $4 AND ("f" IS NULL OR "f" <= $5) [it's ?] [7] [1] [2] [7]`,
-			`SELECT "f" FROM "s"."order" WHERE "a" = $1 AND "b" = $2 [1] [2]`,
+			`UPDATE "s"."order" SET "note" = $1, "f" = (SELECT CAST($2 AS BIGINT)) WHERE "a" = $3 AND "b" = $4 AND `,
+			`FROM "s"."order" WHERE "a" = $1 AND "b" = $2 [1] [2]`,
 		},
-		MySQL:  {update, "SELECT `f` FROM `s`.`order` WHERE `a` = ? AND `b` = ? FOR UPDATE [1] [2]"},
-		SQLite: {update, "SELECT `f` FROM `s`.`order` WHERE `a` = ? AND `b` = ? [1] [2]"},
+		MySQL:  {update, "FROM `s`.`order` WHERE `a` = ? AND `b` = ? FOR UPDATE [1] [2]"},
+		SQLite: {update, "FROM `s`.`order` WHERE `a` = ? AND `b` = ? [1] [2]"},
 	} {
 		db := scripted{counts: []int64{0}}
 		err := db.update(Table{dialect, "s.order", "f"}, 7, Columns{"b": 2, "a": 1}, Columns{"note": "it's ?"})
-		if err != ErrNotFound || !slices.Equal(db.log, want) {
+		if err != ErrNotFound || !strings.HasPrefix(db.log[0], want[0]) || !strings.HasSuffix(db.log[1], want[1]) ||
+			!strings.HasSuffix(db.log[0], " [it's ?] [7] [1] [2] [7] [1] [2] [7]") {
 			t.Errorf("got %v after %q, want %q", err, db.log, want)
+		}
+	}
+}
+
+func TestUpdateNamesAnUnfitTable(t *testing.T) {
+	for want, db := range map[string]scripted{
+		"not unique: 2 rows":            {twins: 1},
+		"does not have an integer type": {unfit: math.MaxInt64},
+		"only up to 126, not 127":       {unfit: math.MaxInt64 - 126},
+		"holds 'x'":                     {},
+	} {
+		db.counts, db.marks = []int64{0}, []driver.Value{"'x'"}
+		err := db.update(Table{Dialect: SQLite, Name: "t"}, 127, Columns{"id": 1}, nil)
+		if !strings.Contains(fmt.Sprint(err), want) {
+			t.Errorf("got %v, want %s", err, want)
 		}
 	}
 }
@@ -88,12 +105,13 @@ func TestUpdateExplainsAnUnchangedRow(t *testing.T) {
 		want    string
 	}{
 		"written":             {PostgreSQL, []int64{1}, nil, "<nil>"},
-		"ambiguous key":       {PostgreSQL, []int64{2}, nil, "not unique"},
+		"unknown count":       {MySQL, []int64{-1}, []driver.Value{token}, "row count"},
 		"stale":               {PostgreSQL, []int64{0}, []driver.Value{token + 1}, "presented 9007199254740992, required at least 9007199254740993"},
 		"inserted meanwhile":  {PostgreSQL, []int64{0, 1}, []driver.Value{nil}, "<nil>"},
 		"suppressed":          {PostgreSQL, []int64{0, 0}, []driver.Value{token, token}, "trigger"},
 		"repeated in MySQL":   {MySQL, []int64{0, 0}, []driver.Value{token, token}, "<nil>"},
 		"suppressed in MySQL": {MySQL, []int64{0, 0}, []driver.Value{token - 1, token - 1}, "trigger"},
+		"fraction in MySQL":   {MySQL, []int64{0}, []driver.Value{"9007199254740992.5"}, "at least 9007199254740993"},
 		"failed":              {SQLite, nil, nil, "connection lost"},
 	} {
 		db := scripted{counts: c.counts, marks: c.marks}
