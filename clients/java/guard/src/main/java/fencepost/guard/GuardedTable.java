@@ -2,14 +2,14 @@ package fencepost.guard;
 
 import static fencepost.guard.InvalidArgumentException.required;
 
+import java.math.BigDecimal;
+import java.math.RoundingMode;
 import java.sql.Connection;
 import java.sql.PreparedStatement;
 import java.sql.ResultSet;
 import java.sql.SQLException;
 import java.util.ArrayList;
 import java.util.Collection;
-import java.util.LinkedHashMap;
-import java.util.List;
 import java.util.Map;
 import java.util.Objects;
 import java.util.Optional;
@@ -52,33 +52,69 @@ public final class GuardedTable {
    *     {@link Optional}, which {@code Map.of} accepts, are SQL NULL.
    * @throws StaleTokenException if a higher token has written the row
    * @throws RowNotFoundException if the row does not exist
+   * @throws SQLException also if several rows have the key, or the token column cannot store the
+   *     token exactly. Nothing is written then.
    */
   public void update(Connection connection, long token, Map<String, ?> key, Map<String, ?> values)
       throws SQLException {
     checkArguments(token, key, values);
-    Dialect dialect = Dialect.of(required("connection", connection));
-    var assignments = new LinkedHashMap<String, Object>(values);
-    assignments.put(tokenColumn, token);
-    String sql =
-        "UPDATE %1$s SET %2$s WHERE %3$s AND (%4$s IS NULL OR %4$s <= ?)"
-            .formatted(
-                dialect.quoted(table),
-                equations(dialect, assignments, ", "),
-                equations(dialect, key, " AND "),
-                dialect.quoted(tokenColumn));
-    var parameters = new ArrayList<>(assignments.values());
+    var dialect = new Dialect(required("connection", connection), table, tokenColumn);
+    String column = dialect.quoted(tokenColumn);
+    var assignments = new ArrayList<String>();
+    var parameters = new ArrayList<Object>();
+    values.forEach(
+        (name, value) -> {
+          assignments.add(dialect.quoted(name) + " = ?");
+          parameters.add(value);
+        });
+    assignments.add(column + " = " + dialect.token());
+    parameters.add(token);
     parameters.addAll(key.values());
     parameters.add(token);
+    String hasKey =
+        key.keySet().stream()
+            .map(name -> dialect.quoted(name) + " = ?")
+            .collect(Collectors.joining(" AND "));
+    String rows = "FROM " + dialect.quoted(table) + " WHERE " + hasKey + dialect.lock();
+    String sql =
+        "UPDATE %s SET %s WHERE %s AND (%s IS NULL OR %s <= %s)"
+            .formatted(
+                dialect.quoted(table),
+                String.join(", ", assignments),
+                hasKey,
+                column,
+                dialect.markAsNumber(),
+                dialect.token());
+    // MySQL lets an UPDATE read its own table only through a derived table.
+    String checks =
+        " AND (SELECT n FROM (SELECT COUNT(*) AS n %s) counted) = 1 AND %s <= %s"
+            .formatted(rows, dialect.token(), dialect.limit());
+    var withChecks = new ArrayList<>(parameters);
+    withChecks.addAll(key.values());
+    withChecks.add(token);
 
     long mark = 0;
-    // The second attempt finds a row that was inserted between the UPDATE and the SELECT.
-    for (int attempt = 0; attempt < 2; attempt++) {
-      if (changesRow(connection, sql, parameters)) {
+    // The second UPDATE runs if the SELECT has made the checks, and the row admits the token. The
+    // row may be new, or the token above MySQL's lower bound of the limit.
+    for (boolean isFirst : new boolean[] {true, false}) {
+      int count = 0;
+      try (PreparedStatement update = connection.prepareStatement(isFirst ? sql + checks : sql)) {
+        bind(update, isFirst ? withChecks : parameters);
+        count = update.executeUpdate();
+      } catch (SQLException e) {
+        if (!isFirst || !dialect.isNamedTwice(e)) {
+          throw e;
+        }
+      }
+      if (count == 1) {
         return;
       }
-      mark = readMark(connection, dialect, key);
-      if (mark > token) {
-        throw new StaleTokenException(token, mark);
+      String select = "SELECT COUNT(*), " + dialect.limitAndMark() + " " + rows;
+      mark = admittingMark(connection, dialect, select, key, token);
+      if (count != 0) {
+        throw new SQLException(
+            "the driver reports no usable row count (%s), so %s may have been updated: roll back"
+                .formatted(count, table));
       }
     }
     // MySQL may count only changed rows, and a repeated write changes nothing.
@@ -90,38 +126,60 @@ public final class GuardedTable {
     }
   }
 
-  private boolean changesRow(Connection connection, String sql, List<Object> parameters)
+  /** Returns the row's mark if it admits the token. Otherwise throws the reason. */
+  private long admittingMark(
+      Connection connection, Dialect dialect, String sql, Map<String, ?> key, long token)
       throws SQLException {
-    try (PreparedStatement update = connection.prepareStatement(sql)) {
-      bind(update, parameters);
-      int rows = update.executeUpdate();
-      if (rows > 1) {
-        throw new SQLException(
-            "the key is not unique: " + rows + " rows of " + table + " were updated");
-      }
-      return rows == 1;
-    }
-  }
-
-  private long readMark(Connection connection, Dialect dialect, Map<String, ?> key)
-      throws SQLException {
-    // In MySQL, a plain SELECT reads the snapshot, but the UPDATE compared with the newest row.
-    String sql =
-        "SELECT %s FROM %s WHERE %s%s"
-            .formatted(
-                dialect.quoted(tokenColumn),
-                dialect.quoted(table),
-                equations(dialect, key, " AND "),
-                dialect.isMySql() ? " FOR UPDATE" : "");
+    long rows;
+    long limit;
+    String stored;
     try (PreparedStatement select = connection.prepareStatement(sql)) {
       bind(select, key.values());
       try (ResultSet row = select.executeQuery()) {
-        if (!row.next()) {
-          throw new RowNotFoundException(table);
-        }
-        return row.getLong(1);
+        row.next();
+        rows = row.getLong(1);
+        limit = row.getLong(2);
+        stored = row.getString(3);
       }
     }
+    if (token > limit) {
+      checkLimit(dialect.trueLimit(connection, limit), token);
+    }
+    if (rows == 0) {
+      throw new RowNotFoundException(table);
+    }
+    if (rows > 1) {
+      throw new SQLException("the key is not unique: " + rows + " rows of " + table + " have it");
+    }
+    long mark = parseMark(stored);
+    if (mark > token) {
+      throw new StaleTokenException(token, mark);
+    }
+    return mark;
+  }
+
+  private void checkLimit(long limit, long token) throws SQLException {
+    if (limit <= 0) {
+      throw unfitColumn("does not have an integer type: declare it BIGINT");
+    }
+    if (token > limit) {
+      throw unfitColumn(
+          "stores tokens exactly only up to " + limit + ", not " + token + ": declare it BIGINT");
+    }
+  }
+
+  private long parseMark(String stored) throws SQLException {
+    try {
+      // A fraction above the token must not pass for a repeated write.
+      BigDecimal mark = stored == null ? BigDecimal.ZERO : new BigDecimal(stored);
+      return mark.setScale(0, RoundingMode.CEILING).longValueExact();
+    } catch (NumberFormatException | ArithmeticException e) {
+      throw unfitColumn("holds %.80s, which is not a token".formatted(stored));
+    }
+  }
+
+  private SQLException unfitColumn(String reason) {
+    return new SQLException("the token column " + tokenColumn + " of " + table + " " + reason);
   }
 
   private void checkArguments(long token, Map<String, ?> key, Map<String, ?> values) {
@@ -154,12 +212,6 @@ public final class GuardedTable {
           "needs names of 1 to 63 ASCII letters, digits and underscores, with no digit first");
     }
     return name;
-  }
-
-  private static String equations(Dialect dialect, Map<String, ?> columns, String separator) {
-    return columns.keySet().stream()
-        .map(column -> dialect.quoted(column) + " = ?")
-        .collect(Collectors.joining(separator));
   }
 
   private static void bind(PreparedStatement statement, Collection<?> values) throws SQLException {

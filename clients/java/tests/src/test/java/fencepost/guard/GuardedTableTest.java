@@ -2,6 +2,7 @@ package fencepost.guard;
 
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertThrows;
+import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import java.lang.reflect.Proxy;
 import java.sql.Connection;
@@ -10,6 +11,7 @@ import java.sql.DriverManager;
 import java.sql.PreparedStatement;
 import java.sql.ResultSet;
 import java.sql.SQLException;
+import java.sql.Statement;
 import java.util.ArrayList;
 import java.util.Collections;
 import java.util.List;
@@ -78,13 +80,42 @@ class GuardedTableTest {
   }
 
   @Test
-  void reportsAmbiguousKeyAndLeavesTheTransactionOpen() throws SQLException {
-    connection.setAutoCommit(false);
-    assertThrows(
-        SQLException.class,
+  void ambiguousKeyWritesNothing() throws SQLException {
+    TABLE.update(connection, 9, KEY, Map.of());
+    assertFails(
+        "not unique: 2 rows",
         () -> TABLE.update(connection, 1, Map.of("shop", "a"), Map.of("Note", "new")));
+    assertEquals("old|other", notes());
+  }
+
+  @Test
+  void columnThatCannotStoreTheTokenIsNamed() throws SQLException {
+    for (String type : List.of("REAL", "DOUBLE PRECISION", "VARCHAR(20)")) {
+      connection.createStatement().execute("ALTER TABLE \"ORDER\" ALTER fencing_token " + type);
+      assertFails(
+          "token column fencing_token",
+          () -> TABLE.update(connection, 1L << 53, KEY, Map.of("Note", "new")));
+    }
+    assertEquals("old|other", notes());
+  }
+
+  @Test
+  void leavesTheTransactionOpen() throws SQLException {
+    connection.setAutoCommit(false);
+    TABLE.update(connection, 1, KEY, Map.of("Note", "new"));
     connection.rollback();
     assertEquals("old|other", notes());
+  }
+
+  @Test
+  void unknownRowCountIsNoProof() {
+    Connection batching = reporting(Statement.SUCCESS_NO_INFO, "MySQL", new ArrayList<>());
+    assertFails("row count", () -> TABLE.update(batching, 7, KEY, Map.of()));
+  }
+
+  private static void assertFails(String cause, Executable call) {
+    String message = assertThrows(SQLException.class, call).getMessage();
+    assertTrue(message.contains(cause), message);
   }
 
   @Test
@@ -119,21 +150,30 @@ class GuardedTableTest {
   @Test
   void unchangedRowIsSuccessOnlyInMySql() throws SQLException {
     var statements = new ArrayList<Object>();
-    TABLE.update(unchanging("MySQL", statements), 7, Map.of("id", 1), Map.of());
-    assertEquals(
-        "SELECT `fencing_token` FROM `public`.`order` WHERE `id` = ? FOR UPDATE",
-        statements.get(1));
-    assertThrows(
-        SQLException.class, () -> TABLE.update(unchanging("MySQL", statements), 8, KEY, Map.of()));
+    TABLE.update(reporting(0, "MySQL", statements), 7, Map.of("id", 1), Map.of());
+    assertTrue(
+        statements.get(1).toString().endsWith("FROM `public`.`order` WHERE `id` = ? FOR UPDATE"));
     assertThrows(
         SQLException.class,
-        () -> TABLE.update(unchanging("PostgreSQL", statements), 7, KEY, Map.of()));
+        () -> TABLE.update(reporting(0, "MySQL", statements), 8, KEY, Map.of()));
+    assertThrows(
+        SQLException.class,
+        () -> TABLE.update(reporting(0, "PostgreSQL", statements), 7, KEY, Map.of()));
   }
 
-  /** A database in which updates change no row, and the mark is 7. */
-  private Connection unchanging(String product, List<Object> statements) {
+  /** A database in which updates report this count, and the mark is 7. */
+  private Connection reporting(int count, String product, List<Object> statements) {
     Class<?>[] types = {Connection.class, DatabaseMetaData.class};
-    Object row = answering(ResultSet.class, Map.of("next", true, "getLong", 7L));
+    Object row =
+        Proxy.newProxyInstance(
+            getClass().getClassLoader(),
+            new Class<?>[] {ResultSet.class},
+            (self, method, arguments) ->
+                switch (method.getName()) {
+                  case "getLong" -> arguments[0].equals(1) ? 1L : Long.MAX_VALUE;
+                  case "getString" -> "7";
+                  default -> true;
+                });
     return (Connection)
         Proxy.newProxyInstance(
             getClass().getClassLoader(),
@@ -146,7 +186,8 @@ class GuardedTableTest {
                   case "prepareStatement" -> {
                     statements.add(arguments[0]);
                     yield answering(
-                        PreparedStatement.class, Map.of("executeUpdate", 0, "executeQuery", row));
+                        PreparedStatement.class,
+                        Map.of("executeUpdate", count, "executeQuery", row));
                   }
                   default -> self;
                 });
