@@ -1,4 +1,4 @@
-// The statements run on SQLite, which accepts the same syntax. The example service runs them on PostgreSQL.
+// The statements run on SQLite, which accepts the same syntax. The tests in hosts/sql run them on PostgreSQL.
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -11,18 +11,16 @@ import { invalid } from "./support.js";
 const accounts = new GuardedTable("accounts");
 const write = (token: bigint, balance: number, id = 1) => ({ token, key: { id }, set: { balance } });
 
-async function open(sql = "") {
+async function open(sql = "", type = "bigint") {
   const sqlite = new (await initSqlJs()).Database();
+  // SQLite takes the number of arguments from the function's length.
+  sqlite.create_function("pg_typeof", (value: string | null) => value ?? type);
   sqlite.run(`CREATE TABLE accounts (id INT PRIMARY KEY, balance INT, fencing_token BIGINT);
     INSERT INTO accounts VALUES (1, 0, NULL), (2, 0, NULL); ${sql}`);
   return {
     column: (select = "SELECT balance FROM accounts ORDER BY id") => sqlite.exec(select)[0]?.values.flat(),
     query(text: string, values: unknown[]) {
-      // PostgreSQL infers the type of the token from the comparison.
-      const statement = sqlite.prepare(
-        text.replace("<= $1", "<= CAST($1 AS BIGINT)").replace(/\$(?=\d)/g, "?"),
-        values as SqlValue[],
-      );
+      const statement = sqlite.prepare(text.replace(/\$(?=\d)/g, "?"), values as SqlValue[]);
       const rows = statement.step() ? [statement.getAsObject()] : [];
       statement.free();
       return Promise.resolve({ rows, rowCount: sqlite.getRowsModified() });
@@ -45,6 +43,22 @@ for (const method of ["update", "upsert"] as const) {
     });
     assert.deepEqual(database.column(), [4, 0]);
   });
+
+  test(`${method} names a column that cannot store the token, and writes nothing`, async () => {
+    for (const type of ["text", "real"]) {
+      const database = await open("", type);
+      for (const id of [1, 3])
+        await assert.rejects(accounts[method](database, write(2n ** 24n, 7, id)), /fencing_token.*declare it BIGINT/);
+      assert.deepEqual(database.column(), [0, 0]);
+    }
+  });
+
+  test(`${method} takes an unknown row count for no proof`, async () => {
+    const known = await open();
+    const query = async (text: string, values: unknown[]) => ({ ...(await known.query(text, values)), rowCount: null });
+    await assert.rejects(accounts[method]({ query }, write(5n, 7)), /no usable rowCount/);
+    await assert.rejects(accounts[method]({ query }, write(4n, 7)), { name: "StaleTokenError" });
+  });
 }
 
 test("update reports a missing row, and upsert creates it", async () => {
@@ -66,7 +80,9 @@ test("a write that a trigger suppresses is an error", async () => {
 });
 
 test("an update of several rows is an error", async () => {
-  await assert.rejects(accounts.update(await open(), { token: 5n, key: { balance: 0 } }), /not unique: 2 rows/);
+  const database = await open("UPDATE accounts SET fencing_token = 9 WHERE id = 2");
+  await assert.rejects(accounts.update(database, { token: 5n, key: { balance: 0 } }), /not unique: 2 rows/);
+  assert.deepEqual(database.column("SELECT fencing_token FROM accounts ORDER BY id"), [null, 9]);
 });
 
 test("names are quoted, and values stay text", async () => {

@@ -7,6 +7,16 @@ const NAME_BYTES_MAX = 63;
 /** A write is repeated if its row was created between the write and the search for the reason. */
 const WRITES_MAX = 3;
 
+/**
+ * The largest token that each type stores and compares exactly. Other types are unfit: as text, "10" is less than "9".
+ * Each write computes its column's limit, so that the check needs no round trip and no cache.
+ */
+const LIMITS = `WHEN 'bigint' THEN 9223372036854775807 WHEN 'numeric' THEN 9223372036854775807
+  WHEN 'integer' THEN 2147483647 WHEN 'smallint' THEN 32767
+  WHEN 'double precision' THEN 9007199254740991 WHEN 'real' THEN 16777215 ELSE 0`;
+/** The subquery delays the conversion to the column's type until the limit is checked. */
+const TOKEN = "(SELECT CAST($1 AS BIGINT))";
+
 /** A `Pool`, `Client` or `PoolClient` of `pg`. The write is part of a client's open transaction. */
 export interface Queryable {
   query(text: string, values: unknown[]): Promise<{ rowCount: number | null; rows: Record<string, unknown>[] }>;
@@ -27,7 +37,7 @@ export interface RowWrite {
 export class GuardedTable {
   readonly #table: string;
   readonly #mark: string;
-  /** The condition for a write. It is a type error for a text column, in which "10" would be less than "9". */
+  readonly #limit: string;
   readonly #admits: string;
 
   /** `name` is `table` or `schema.table`. Names are case-sensitive. The default column is `fencing_token`. */
@@ -40,14 +50,21 @@ export class GuardedTable {
     if (parts.length > 2) throw new InvalidArgumentError("table", "must be table or schema.table");
     this.#table = `${parts.map((part) => quote("table", part)).join(".")} AS guarded`;
     this.#mark = quote("tokenColumn", options.tokenColumn ?? "fencing_token");
-    this.#admits = `COALESCE(guarded.${this.#mark}, 0) <= $1`;
+    // This needs no row. COALESCE resolves a domain to its base type.
+    const type = `pg_typeof(COALESCE((SELECT guarded.${this.#mark} FROM ${this.#table} WHERE FALSE), NULL))`;
+    this.#limit = `CASE CAST(${type} AS TEXT) ${LIMITS} END`;
+    this.#admits = `${TOKEN} <= ${this.#limit} AND COALESCE(CAST(guarded.${this.#mark} AS BIGINT), 0) <= ${TOKEN}`;
   }
 
-  /** Updates one row. Rejects with `StaleTokenError` or `RowNotFoundError` if it has written nothing. */
+  /**
+   * Updates one row. Rejects with `StaleTokenError` or `RowNotFoundError` if it has written nothing. If several rows
+   * have the key, or the token column cannot store the token exactly, it writes nothing and the error says so.
+   */
   update(database: Queryable, write: RowWrite): Promise<void> {
     return this.#write(database, write, (set, key) => {
-      const where = [...equalities(key, set.length), this.#admits].join(" AND ");
-      return `UPDATE ${this.#table} SET ${equalities(set).join(", ")} WHERE ${where}`;
+      const hasKey = equalities(key, set.length).join(" AND ");
+      return `UPDATE ${this.#table} SET ${assignments(set)}
+        WHERE ${hasKey} AND (SELECT COUNT(*) FROM ${this.#table} WHERE ${hasKey}) = 1 AND ${this.#admits}`;
     });
   }
 
@@ -55,9 +72,10 @@ export class GuardedTable {
   upsert(database: Queryable, write: RowWrite): Promise<void> {
     return this.#write(database, write, (set, key) => {
       const columns = [...set, ...key];
-      const parameters = columns.map((_, index) => `$${index + 1}`);
-      return `INSERT INTO ${this.#table} (${columns.join(", ")}) VALUES (${parameters.join(", ")})
-        ON CONFLICT (${key.join(", ")}) DO UPDATE SET ${equalities(set).join(", ")} WHERE ${this.#admits}`;
+      const parameters = columns.map((_, index) => (index === 0 ? TOKEN : `$${index + 1}`));
+      return `INSERT INTO ${this.#table} (${columns.join(", ")})
+        SELECT ${parameters.join(", ")} WHERE ${TOKEN} <= ${this.#limit}
+        ON CONFLICT (${key.join(", ")}) DO UPDATE SET ${assignments(set)} WHERE ${this.#admits}`;
     });
   }
 
@@ -80,19 +98,42 @@ export class GuardedTable {
       throw new InvalidArgumentError("set", "must not contain a column of the key");
 
     const sql = statement([this.#mark, ...set.names], key.names);
-    // As text, because many programs configure pg to parse BIGINT as a number, which rounds.
-    const readMark = `SELECT CAST(COALESCE(${this.#mark}, 0) AS TEXT) AS mark FROM ${this.#table}
-      WHERE ${equalities(key.names).join(" AND ")}`;
     for (let writes = 0; writes < WRITES_MAX; writes++) {
       const { rowCount } = await database.query(sql, [String(token), ...set.values, ...key.values]);
       if (rowCount === 1) return;
-      if (rowCount) throw new FencepostError(`the key is not unique: ${rowCount} rows of ${this.name} were updated`);
-      const [row] = (await database.query(readMark, key.values)).rows;
-      if (!row) throw new RowNotFoundError(this.name);
-      const mark = BigInt(row.mark as string);
-      if (mark > token) throw new StaleTokenError(token, mark);
+      await this.#throwRefusal(database, token, key);
+      if (rowCount !== 0) {
+        throw new FencepostError(
+          `the driver reports no usable rowCount for ${this.name} (${rowCount}), so the write may have been applied; roll back`,
+        );
+      }
     }
     throw new FencepostError(`${this.name} ignores a write with a valid token; look for a trigger or a row policy`);
+  }
+
+  /** Throws unless the column and the row admit the token. */
+  async #throwRefusal(database: Queryable, token: bigint, key: { names: string[]; values: unknown[] }): Promise<void> {
+    // As text, because many programs configure pg to parse BIGINT as a number, which rounds.
+    const select = `SELECT CAST(COUNT(*) AS TEXT) AS n, CAST(${this.#limit} AS TEXT) AS fits,
+      COALESCE(CAST(MAX(${this.#mark}) AS TEXT), '0') AS mark
+      FROM ${this.#table} WHERE ${equalities(key.names).join(" AND ")}`;
+    const [row] = (await database.query(select, key.values)).rows;
+    // A wrapper may return arrays, or rename the columns.
+    const [rows, limit = "0", stored = ""] = Object.values(row ?? {}).map(String);
+    if (rows === undefined) throw new FencepostError(`the driver returned no row for a count of ${this.name}`);
+    const column = `the token column ${this.#mark} of ${this.name}`;
+    if (limit === "0") throw new FencepostError(`${column} does not have an integer type; declare it BIGINT`);
+    if (token > BigInt(limit)) {
+      throw new FencepostError(`${column} stores tokens exactly only up to ${limit}, not ${token}; declare it BIGINT`);
+    }
+    if (rows === "0") throw new RowNotFoundError(this.name);
+    if (rows !== "1") throw new FencepostError(`the key is not unique: ${rows} rows of ${this.name} have it`);
+    // NUMERIC may have a fraction, and a float an exponent.
+    const whole = /^(-?\d+)(\.\d*)?$/.exec(stored)?.[1] ?? Math.trunc(Number(stored));
+    if (typeof whole === "number" && !Number.isFinite(whole)) {
+      throw new FencepostError(`${column} holds ${stored}, which is not a token`);
+    }
+    if (BigInt(whole) > token) throw new StaleTokenError(token, BigInt(whole));
   }
 
   #columns(field: string, columns: Record<string, unknown>): { names: string[]; values: unknown[] } {
@@ -107,6 +148,11 @@ export class GuardedTable {
       throw new InvalidArgumentError(field, `has no value for ${names[values.indexOf(undefined)]}`);
     return { names, values };
   }
+}
+
+/** The first column is the token column. */
+function assignments([mark, ...columns]: string[]): string {
+  return [`${mark} = ${TOKEN}`, ...equalities(columns, 1)].join(", ");
 }
 
 function equalities(columns: string[], earlierParameters = 0): string[] {
