@@ -58,7 +58,7 @@ func parseSequencer(header http.Header, needsIssuer bool) (s Sequencer, err erro
 	}
 	s.Token = int64(token)
 	s.Resource, err = parseName(header, resourceHeader, name.MaxResource)
-	if err == nil && (needsIssuer || len(header.Values(issuerHeader)) > 0) {
+	if err == nil && (needsIssuer || len(headerValues(header, issuerHeader)) > 0) {
 		s.Issuer, err = parseName(header, issuerHeader, name.MaxIssuer)
 	}
 	return s, err
@@ -79,8 +79,18 @@ func parseName(header http.Header, key string, limit int) (string, error) {
 	return decoded, nil
 }
 
+// headerValues also finds keys that are not canonical, as in a map that an adapter or a test has filled.
+func headerValues(header http.Header, key string) (values []string) {
+	for candidate, more := range header {
+		if strings.EqualFold(candidate, key) {
+			values = append(values, more...)
+		}
+	}
+	return values
+}
+
 func singleValue(header http.Header, key string) (string, error) {
-	switch values := header.Values(key); len(values) {
+	switch values := headerValues(header, key); len(values) {
 	case 0:
 		return "", &InvalidError{key, "the header is missing"}
 	case 1:

@@ -34,7 +34,7 @@ func FromContext(ctx context.Context) (s Sequencer, ok bool) {
 // another issuer or resource. GET, HEAD, OPTIONS and TRACE need no token.
 func (m Middleware) Wrap(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if isSafe(r.Method) && len(r.Header.Values(tokenHeader)) == 0 {
+		if isSafe(r.Method) && len(headerValues(r.Header, tokenHeader)) == 0 {
 			next.ServeHTTP(w, r)
 			return
 		}
@@ -99,6 +99,7 @@ func jsonToken(token int64) any {
 }
 
 func respond(w http.ResponseWriter, status int, body errorBody) {
+	w.Header().Del("Content-Length") // A handler may have set it for another body.
 	w.Header().Set("Content-Type", "application/json")
 	w.WriteHeader(status)
 	_ = json.NewEncoder(w).Encode(body) // Fails only if the caller has gone.

@@ -1,8 +1,11 @@
 package guard
 
 import (
+	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
+	"log/slog"
 	"math"
 	"net/http"
 	"net/http/httptest"
@@ -43,7 +46,7 @@ func TestBadHeadersDoNotReachTheHandler(t *testing.T) {
 		{400, tokenHeader, [][]string{nil, {""}, {"0"}, {"+5"}, {"-5"}, {"1_0"}, {"1.0"}, {"5, 5"}, {"5", "5"}, {"9223372036854775808"}}},
 		{400, resourceHeader, [][]string{nil, {""}, {"%"}, {"%FF"}, {"a%0Ab"}, {"%20r"}, {"é"}, {"r", "r"}, {strings.Repeat("r", 161)}}},
 		{400, issuerHeader, [][]string{nil, {"prod", "prod"}}},
-		{403, resourceHeader, [][]string{{"R"}}},
+		{403, resourceHeader, [][]string{{"R"}, {"r, r"}}},
 		{403, issuerHeader, [][]string{{"staging"}}},
 	} {
 		for _, values := range c.values {
@@ -52,6 +55,51 @@ func TestBadHeadersDoNotReachTheHandler(t *testing.T) {
 			if w, seen := serve(m, "PUT", header, nil); w.Code != c.status || (seen != nil) != (c.status == 200) {
 				t.Errorf("%s %q: got %d %s, want %d", c.name, values, w.Code, w.Body, c.status)
 			}
+		}
+	}
+}
+
+func TestHeaderKeysNeedNotBeCanonical(t *testing.T) {
+	header := http.Header{"x-fencing-token": {"5"}, "X-Resource-ID": {"r"}}
+	if w, seen := serve(Middleware{}, "PUT", header, nil); seen == nil || *seen != (Sequencer{"", "r", 5}) {
+		t.Errorf("got %d %s", w.Code, w.Body)
+	}
+	header.Set(tokenHeader, "6")
+	if w, _ := serve(Middleware{}, "PUT", header, nil); w.Code != 400 {
+		t.Errorf("got %d for two tokens", w.Code)
+	}
+}
+
+func TestANameCanHaveABareComma(t *testing.T) {
+	header := http.Header{tokenHeader: {"5"}, resourceHeader: {"a,b"}}
+	if w, seen := serve(Middleware{}, "PUT", header, nil); seen == nil || seen.Resource != "a,b" {
+		t.Errorf("got %d %s", w.Code, w.Body)
+	}
+}
+
+func TestRefusalReplacesTheLengthOfTheHandlersBody(t *testing.T) {
+	server := httptest.NewServer(HandlerFunc(func(w http.ResponseWriter, _ *http.Request) error {
+		w.Header().Set("Content-Length", "2")
+		return &StaleError{Presented: 1, Required: 2}
+	}))
+	defer server.Close()
+	response, err := server.Client().Get(server.URL)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer response.Body.Close()
+	if body, err := io.ReadAll(response.Body); err != nil || !json.Valid(body) {
+		t.Errorf("got %q, %v", body, err)
+	}
+}
+
+func TestLogsAndJSONHaveExactTokens(t *testing.T) {
+	for _, value := range []any{Sequencer{"prod", "r", math.MaxInt64}, &StaleError{1, math.MaxInt64}} {
+		var out strings.Builder
+		slog.New(slog.NewJSONHandler(&out, nil)).Info("", "value", value)
+		slog.New(slog.NewTextHandler(&out, nil)).Info("", "value", value)
+		if err := json.NewEncoder(&out).Encode(value); err != nil || strings.Count(out.String(), "9223372036854775807") != 3 {
+			t.Errorf("got %s, %v", &out, err)
 		}
 	}
 }

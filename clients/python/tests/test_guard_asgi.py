@@ -1,4 +1,6 @@
 import asyncio
+import copy
+import pickle
 
 import anyio
 import httpx
@@ -6,7 +8,7 @@ import pytest
 from fastapi import FastAPI, Request, Response
 from fastapi.responses import StreamingResponse
 
-from fencepost import InvalidArgumentError
+from fencepost import FencepostError, InvalidArgumentError
 from fencepost.guard import Fence, FencingMiddleware, StaleTokenError, fence_of
 
 OPTIONS = {
@@ -122,6 +124,8 @@ def test_request_without_a_token(app, method, path, status):
         *[("x-fencing-token", [t], 400) for t in ["", "0", "+5", "1_0", str(2**63), "9" * 5000]],
         *[("x-resource-id", [name], 400) for name in ["", "%", "%ff", "%00", b"\xe9", "x" * 161]],
         ("x-fencing-token", ["5", "5"], 400),
+        ("x-resource-id", ["r, r"], 403),
+        ("x-fencing-issuer", ["prod,prod"], 403),
         ("x-resource-id", [], 400),
         ("x-fencing-issuer", [], 400),
         ("x-resource-id", ["other"], 403),
@@ -142,6 +146,38 @@ def test_invalid_or_foreign_headers(header, values, status):
 def test_invalid_argument_names_the_field(field, value):
     with pytest.raises(InvalidArgumentError, match=f"invalid {field}"):
         FencingMiddleware(**{"app": application(), field: value})
+
+
+def test_name_can_have_a_bare_comma():
+    bare = {**headers_for("a,b"), "x-resource-id": "a,b"}
+    assert send(FencingMiddleware(application(), **OPTIONS), "a,b", bare).status_code == 200
+    assert send(FencingMiddleware(application()), "a,b", bare).status_code == 200
+
+
+def test_headers_from_an_iterator_reach_the_application():
+    seen = []
+
+    async def app(scope, receive, send):
+        seen.extend([fence_of(scope), list(scope["headers"])])
+
+    headers = [(b"X-Fencing-Token", b"5"), (b"X-Resource-Id", b"r")]
+    scope = {"type": "http", "method": "PUT", "headers": iter(headers)}
+    asyncio.run(FencingMiddleware(app)(scope, None, None))
+    assert seen == [Fence(token=5, resource="r"), headers]
+
+
+def test_ignore_that_returns_an_awaitable_exempts_nothing():
+    app = FencingMiddleware(application(), ignore=lambda _: asyncio.Future())
+    with pytest.raises(InvalidArgumentError, match="invalid ignore"):
+        send(app, "public", {})
+
+
+def test_errors_and_fences_can_be_copied_and_pickled():
+    with pytest.raises(FencepostError) as no_token:
+        fence_of({"fencepost.fence": None})
+    for value in [no_token.value, StaleTokenError(1, 2**63 - 1), Fence(token=5, resource="r")]:
+        for twin in [copy.deepcopy(value), pickle.loads(pickle.dumps(value))]:
+            assert (type(twin), vars(twin), str(twin)) == (type(value), vars(value), str(value))
 
 
 def test_fence_of_needs_a_request():

@@ -1,6 +1,7 @@
 import assert from "node:assert/strict";
 import { once } from "node:events";
-import { request, type IncomingMessage, type OutgoingHttpHeaders } from "node:http";
+import { request, type IncomingHttpHeaders, type IncomingMessage, type OutgoingHttpHeaders } from "node:http";
+import { connect, createServer, type Http2ServerRequest } from "node:http2";
 import type { AddressInfo } from "node:net";
 import { text } from "node:stream/consumers";
 import { test, type TestContext } from "node:test";
@@ -77,6 +78,55 @@ test("a read needs no token, and a write without the middleware fails", async (t
   const send = await serve(t);
   assert.equal((await send({}, "a", "GET")).status, 200);
   assert.equal((await send(valid, "unguarded")).status, 500);
+});
+
+/** Passes a request that has only `method` and `headers`. Returns its fence, or the status of the refusal. */
+function admit(headers: IncomingHttpHeaders, resource?: () => string) {
+  const request = { method: "PUT", headers };
+  const response = { statusCode: 200, headersSent: false, setHeader() {}, end() {} };
+  fencing<typeof request>({ resource })(request, response, assert.ifError);
+  return response.statusCode === 200 ? fenceOf(request) : response.statusCode;
+}
+
+test("an adapter can pass headers in any case, with spaces, or as lists", () => {
+  const headers = { "X-Fencing-Token": " 7\t", "x-resource-id": ["a"], "x-fencing-issuer": undefined };
+  assert.deepEqual(admit(headers), { token: 7n, resource: "a", issuer: undefined });
+  assert.equal(admit({ ...headers, "x-fencing-token": "7" }), 400);
+});
+
+test("a name can have a bare comma", () => {
+  const headers = { ...valid, "x-resource-id": "a,b" };
+  const fence = { token: MARK, resource: "a,b", issuer: "prod" };
+  assert.deepEqual(admit(headers), fence);
+  assert.deepEqual(
+    admit(headers, () => "a,b"),
+    fence,
+  );
+  assert.deepEqual(admit(fencingHeaders(fence)), fence);
+});
+
+test("Node's HTTP/2 server admits a token, and refuses a stale one", async (t) => {
+  const fenced = fencing<Http2ServerRequest>();
+  const server = createServer((request, response) =>
+    fenced(request, response, (error) => {
+      const refusal = error ?? new StaleTokenError(fenceOf(request).token, MARK + 1n);
+      staleTokenHandler(refusal, request, response, () => response.writeHead(500).end());
+    }),
+  );
+  await once(server.listen(0, "127.0.0.1"), "listening");
+  const session = connect(`http://127.0.0.1:${(server.address() as AddressInfo).port}`);
+  t.after(() => session.close(() => server.close()));
+  const body = await text(session.request({ ":method": "PUT", ...valid }).end());
+  assert.equal(body, `{"error":"stale fencing token","presented":"${MARK}","required":"${MARK + 1n}"}`);
+});
+
+test("a fence and a stale token's error can be serialized with exact tokens", () => {
+  const [fence, error] = [admit(valid), new StaleTokenError(7n, MARK)];
+  assert.deepEqual(structuredClone(fence), fence);
+  assert.deepEqual(JSON.parse(JSON.stringify([fence, error])), [
+    { token: `${MARK}`, resource: "a", issuer: "prod" },
+    { name: "StaleTokenError", message: error.message, presented: "7", required: `${MARK}` },
+  ]);
 });
 
 test("the guards load no other package", async () => {

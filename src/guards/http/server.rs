@@ -83,7 +83,8 @@ impl<G: Guard> GuardLayer<G> {
     }
 
     /// Sets how to find the resource of a request, usually from its path. A token for another resource is
-    /// foreign. If the function returns `None`, every token is foreign.
+    /// foreign. If the function returns `None`, every token is foreign. Inside a nested axum router, the path
+    /// lacks the router's prefix.
     ///
     /// Without this, the layer trusts `X-Resource-Id`, and the handler must write only the resource of the
     /// admitted sequencer.

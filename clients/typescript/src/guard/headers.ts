@@ -1,9 +1,11 @@
 // The fencing token in HTTP headers.
 
+import type { IncomingMessage } from "node:http";
+
 import { InvalidArgumentError } from "../errors.js";
 import { validName, validToken, type NameKind } from "../validate.js";
 
-export const TOKEN = "x-fencing-token";
+const TOKEN = "x-fencing-token";
 export const ISSUER = "x-fencing-issuer";
 const RESOURCE = "x-resource-id";
 
@@ -22,20 +24,34 @@ export function fencingHeaders(fence: Fence): Record<string, string> {
   return issuer === undefined ? headers : { ...headers, [ISSUER]: encodeName("issuer", issuer) };
 }
 
+/** Adapters and test clients fill in only `headers`, where Node joins repetitions. Real servers also have `rawHeaders`. */
+export type HasHeaders = Pick<IncomingMessage, "headers"> & { rawHeaders?: readonly string[] };
+
+/** Returns a header. Some adapters keep the case of a name, or the spaces around a value. */
+function readHeader({ headers, rawHeaders }: HasHeaders, header: string): string | undefined {
+  const matches = (name: string) => name.toLowerCase() === header;
+  const values = Object.entries(headers).flatMap(([name, value]) => (matches(name) ? (value ?? []) : []));
+  const sent = rawHeaders?.filter((name, index) => index % 2 === 0 && matches(name)) ?? [];
+  if (values.length > 1 || sent.length > 1) throw new InvalidArgumentError(header, "is there more than once");
+  return values[0]?.toString().replace(/^[ \t]+|(?<![ \t])[ \t]+$/g, "");
+}
+
+export function hasToken({ headers }: HasHeaders): boolean {
+  return Object.entries(headers).some(([name, value]) => name.toLowerCase() === TOKEN && value !== undefined);
+}
+
 /** Throws an `InvalidArgumentError` for a header that is missing, repeated or malformed. */
-export function parseHeaders(headers: Record<string, string[] | undefined>): Fence {
-  const single = (header: string) => {
-    const [value, repeated] = headers[header] ?? [];
-    if (value === undefined) throw new InvalidArgumentError(header, "is missing");
-    if (repeated !== undefined) throw new InvalidArgumentError(header, "is there more than once");
-    return value;
-  };
-  const digits = single(TOKEN);
-  return {
+export function parseHeaders(request: HasHeaders): Fence {
+  const [digits, resource, issuer] = [TOKEN, RESOURCE, ISSUER].map((header) => readHeader(request, header));
+  if (digits === undefined) throw new InvalidArgumentError(TOKEN, "is missing");
+  if (resource === undefined) throw new InvalidArgumentError(RESOURCE, "is missing");
+  const fence = {
     token: validToken(/^\d+$/.test(digits) ? BigInt(digits) : undefined, TOKEN),
-    resource: decodeName("resource", RESOURCE, single(RESOURCE)),
-    issuer: headers[ISSUER] && decodeName("issuer", ISSUER, single(ISSUER)),
+    resource: decodeName("resource", RESOURCE, resource),
+    issuer: issuer === undefined ? undefined : decodeName("issuer", ISSUER, issuer),
   };
+  // Not enumerable, so that the fence can be cloned, and equals a plain object.
+  return Object.defineProperty(fence, "toJSON", { value: () => ({ ...fence, token: String(fence.token) }) });
 }
 
 /** Encodes all but visible ASCII, and the characters that proxies may treat as syntax. */

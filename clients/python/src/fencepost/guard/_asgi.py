@@ -24,8 +24,12 @@ _DELAYED_BYTES_MAX = 1 << 20
 
 class _RejectedError(FencepostError):
     def __init__(self, status: int, message: str) -> None:
-        super().__init__(message)
+        super().__init__(status, message)
         self.status = status
+        self.message = message
+
+    def __str__(self) -> str:
+        return self.message
 
 
 def fence_of(request: Mapping[str, Any]) -> Fence:
@@ -76,7 +80,10 @@ class FencingMiddleware:
         self._ignore = ignore
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
-        if scope["type"] != "http" or (self._ignore and self._ignore(scope)):
+        if scope["type"] == "http" and not isinstance(scope["headers"], list):
+            # ASGI allows an iterator, and the application needs the headers too.
+            scope["headers"] = list(scope["headers"])
+        if scope["type"] != "http" or self._ignores(scope):
             await self._app(scope, receive, send)
             return
         response = _Response(send)
@@ -92,6 +99,13 @@ class FencingMiddleware:
             await _refuse(scope, send, refusal)
         else:
             await response.flush()
+
+    def _ignores(self, scope: Scope) -> bool:
+        ignored = self._ignore and self._ignore(scope)
+        # The constructor cannot see that a lambda returns a coroutine.
+        if inspect.isawaitable(ignored):
+            raise InvalidArgumentError("ignore", "must not be async")
+        return bool(ignored)
 
     def _read_fence(self, scope: Scope) -> Fence | None:
         try:

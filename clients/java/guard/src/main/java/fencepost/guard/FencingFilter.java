@@ -3,6 +3,7 @@ package fencepost.guard;
 import static fencepost.guard.InvalidArgumentException.required;
 import static java.nio.charset.StandardCharsets.UTF_8;
 
+import jakarta.servlet.DispatcherType;
 import jakarta.servlet.Filter;
 import jakarta.servlet.FilterChain;
 import jakarta.servlet.ServletException;
@@ -12,6 +13,7 @@ import jakarta.servlet.http.HttpServletRequest;
 import jakarta.servlet.http.HttpServletResponse;
 import java.io.IOException;
 import java.util.Collections;
+import java.util.Enumeration;
 import java.util.LinkedHashMap;
 import java.util.List;
 import java.util.Objects;
@@ -27,6 +29,9 @@ import java.util.stream.Stream;
  *
  * <p>The filter does not compare tokens, because a newer holder could write between that check and
  * the handler's write. The handler must pass {@link #sequencer} to a guarded write.
+ *
+ * <p>The filter can be mapped to all dispatcher types. It does not check error pages, and an
+ * admitted request can continue at a target without a resource, such as a view.
  */
 public final class FencingFilter implements Filter {
   private static final String ATTRIBUTE = Sequencer.class.getName();
@@ -91,6 +96,9 @@ public final class FencingFilter implements Filter {
       earlier.keySet().removeIf(response::containsHeader);
       earlier.forEach((name, values) -> values.forEach(value -> response.addHeader(name, value)));
       refuse(response, stale.get());
+      if (request.isAsyncStarted()) {
+        request.getAsyncContext().complete();
+      }
     }
   }
 
@@ -109,8 +117,12 @@ public final class FencingFilter implements Filter {
   /** Returns whether the request may continue. If not, it has sent the response. */
   private boolean admit(HttpServletRequest request, HttpServletResponse response)
       throws IOException {
+    // A refusal of an error page would hide the error, and claim that nothing was written.
+    if (request.getDispatcherType() == DispatcherType.ERROR) {
+      return true;
+    }
     if (SAFE_METHODS.contains(request.getMethod())
-        && request.getHeader(Sequencer.TOKEN_HEADER) == null) {
+        && values(request, Sequencer.TOKEN_HEADER).isEmpty()) {
       return true;
     }
     Sequencer presented;
@@ -119,7 +131,12 @@ public final class FencingFilter implements Filter {
     } catch (InvalidArgumentException e) {
       return reject(response, HttpServletResponse.SC_BAD_REQUEST, e.getMessage());
     }
-    if (!presented.resource().equals(resourceOf.apply(request))) {
+    String target = resourceOf.apply(request);
+    boolean continues =
+        target == null
+            && request.getDispatcherType() != DispatcherType.REQUEST
+            && presented.equals(request.getAttribute(ATTRIBUTE));
+    if (!continues && !presented.resource().equals(target)) {
       return reject(
           response,
           HttpServletResponse.SC_FORBIDDEN,
@@ -136,7 +153,7 @@ public final class FencingFilter implements Filter {
   }
 
   private Sequencer parse(HttpServletRequest request) {
-    boolean readIssuer = issuer.isPresent() || request.getHeader(Sequencer.ISSUER_HEADER) != null;
+    boolean readIssuer = issuer.isPresent() || !values(request, Sequencer.ISSUER_HEADER).isEmpty();
     return new Sequencer(
         token(header(request, Sequencer.TOKEN_HEADER)),
         name(request, Sequencer.RESOURCE_HEADER, Names.RESOURCE_CHARS_MAX),
@@ -163,11 +180,19 @@ public final class FencingFilter implements Filter {
   }
 
   private static String header(HttpServletRequest request, String name) {
-    List<String> values = Collections.list(request.getHeaders(name));
+    List<String> values = values(request, name);
     if (values.size() != 1) {
       throw new InvalidArgumentException(name, values.isEmpty() ? "is missing" : "is repeated");
     }
     return values.get(0).trim();
+  }
+
+  /** Many wrappers and mocks implement only getHeader, and getHeaders may return null. */
+  private static List<String> values(HttpServletRequest request, String name) {
+    Enumeration<String> values = request.getHeaders(name);
+    return values != null && values.hasMoreElements()
+        ? Collections.list(values)
+        : Stream.ofNullable(request.getHeader(name)).toList();
   }
 
   private static Optional<StaleTokenException> staleCause(Throwable error) {
@@ -194,8 +219,14 @@ public final class FencingFilter implements Filter {
 
   private static void send(HttpServletResponse response, int status, String json)
       throws IOException {
+    response.resetBuffer();
     response.setStatus(status);
     response.setContentType("application/json");
-    response.getOutputStream().write(json.getBytes(UTF_8));
+    try {
+      response.getOutputStream().write(json.getBytes(UTF_8));
+    } catch (IllegalStateException e) {
+      // The handler has chosen the writer, and a response cannot have both.
+      response.getWriter().write(json);
+    }
   }
 }

@@ -2,6 +2,7 @@ package fencepost.guard;
 
 import static fencepost.guard.InvalidArgumentException.required;
 
+import java.io.Serializable;
 import java.util.Collections;
 import java.util.LinkedHashMap;
 import java.util.Map;
@@ -14,7 +15,8 @@ import java.util.Optional;
  * @param resource the locked resource
  * @param issuer the name of the lock service, if it is known
  */
-public record Sequencer(long token, String resource, Optional<String> issuer) {
+public record Sequencer(long token, String resource, Optional<String> issuer)
+    implements Serializable {
   static final String TOKEN_HEADER = "X-Fencing-Token";
   static final String RESOURCE_HEADER = "X-Resource-Id";
   static final String ISSUER_HEADER = "X-Fencing-Issuer";
@@ -48,5 +50,16 @@ public record Sequencer(long token, String resource, Optional<String> issuer) {
 
   static InvalidArgumentException invalidToken(String field) {
     return new InvalidArgumentException(field, "must be an integer from 1 to " + Long.MAX_VALUE);
+  }
+
+  private Object writeReplace() {
+    return new SerialForm(token, resource, issuer.orElse(null));
+  }
+
+  /** Takes the place of a sequencer in a stream, because Optional is not serializable. */
+  private record SerialForm(long token, String resource, String issuer) implements Serializable {
+    private Object readResolve() {
+      return new Sequencer(token, resource, Optional.ofNullable(issuer));
+    }
   }
 }

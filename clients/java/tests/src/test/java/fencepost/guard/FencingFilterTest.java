@@ -3,23 +3,32 @@ package fencepost.guard;
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
+import jakarta.servlet.DispatcherType;
 import jakarta.servlet.Filter;
 import jakarta.servlet.ServletException;
 import jakarta.servlet.http.HttpServlet;
 import jakarta.servlet.http.HttpServletRequest;
+import jakarta.servlet.http.HttpServletRequestWrapper;
 import jakarta.servlet.http.HttpServletResponse;
+import java.io.ByteArrayInputStream;
+import java.io.ByteArrayOutputStream;
 import java.io.IOException;
+import java.io.ObjectInputStream;
+import java.io.ObjectOutputStream;
 import java.net.URI;
 import java.net.http.HttpClient;
 import java.net.http.HttpRequest;
 import java.net.http.HttpResponse;
 import java.nio.file.Path;
+import java.util.EnumSet;
+import java.util.Enumeration;
 import java.util.List;
 import java.util.Map;
 import java.util.Optional;
 import java.util.stream.Stream;
 import org.apache.catalina.core.StandardContext;
 import org.apache.catalina.startup.Tomcat;
+import org.apache.tomcat.util.descriptor.web.ErrorPage;
 import org.junit.jupiter.api.AfterAll;
 import org.junit.jupiter.api.BeforeAll;
 import org.junit.jupiter.api.Test;
@@ -40,7 +49,9 @@ class FencingFilterTest {
     Filter earlier =
         (request, response, chain) -> {
           ((HttpServletResponse) response).setHeader("Vary", "Origin");
-          chain.doFilter(request, response);
+          var http = (HttpServletRequest) request;
+          chain.doFilter(
+              http.getServletPath().equals("/wrapped") ? new OnlyGetHeader(http) : http, response);
         };
     TOMCAT.setSilent(true);
     TOMCAT.setBaseDir(directory.toString());
@@ -49,13 +60,19 @@ class FencingFilterTest {
     var application = (StandardContext) TOMCAT.addContext("", null);
     application.setClearReferencesThreadLocals(false);
     application.setClearReferencesRmiTargets(false);
+    var errorPage = new ErrorPage();
+    errorPage.setLocation("/view");
+    application.addErrorPage(errorPage);
     application.addServletContainerInitializer(
         (classes, context) -> {
-          context.addFilter("earlier", earlier).addMappingForUrlPatterns(null, true, "/*");
-          context
-              .addFilter("fencing", new FencingFilter(request -> RESOURCE).withIssuer("prod"))
-              .addMappingForUrlPatterns(null, true, "/*");
-          context.addServlet("handler", new Handler()).addMapping("/*");
+          var first = context.addFilter("earlier", earlier);
+          first.addMappingForUrlPatterns(null, true, "/*");
+          var filter = new FencingFilter(FencingFilterTest::resourceOf).withIssuer("prod");
+          var second = context.addFilter("fencing", filter);
+          second.addMappingForUrlPatterns(EnumSet.allOf(DispatcherType.class), true, "/*");
+          var handler = context.addServlet("handler", new Handler());
+          handler.addMapping("/");
+          Stream.of(first, second, handler).forEach(part -> part.setAsyncSupported(true));
         },
         null);
     TOMCAT.start();
@@ -67,12 +84,25 @@ class FencingFilterTest {
     TOMCAT.destroy();
   }
 
-  /** Sends the valid headers, but with these values for one of them. */
+  private static String resourceOf(HttpServletRequest request) {
+    return switch (request.getServletPath()) {
+      case "/view" -> null;
+      case "/other" -> "a,b";
+      default -> RESOURCE;
+    };
+  }
+
   private static HttpResponse<String> send(String method, String header, String... values)
       throws Exception {
+    return sendTo("/", method, header, values);
+  }
+
+  /** Sends the valid headers, but with these values for one of them. */
+  private static HttpResponse<String> sendTo(
+      String path, String method, String header, String... values) throws Exception {
     var request =
         HttpRequest.newBuilder(
-                URI.create("http://127.0.0.1:" + TOMCAT.getConnector().getLocalPort()))
+                URI.create("http://127.0.0.1:" + TOMCAT.getConnector().getLocalPort() + path))
             .method(method, HttpRequest.BodyPublishers.noBody());
     VALID.keySet().stream()
         .filter(name -> !name.equals(header))
@@ -127,11 +157,90 @@ class FencingFilterTest {
         response.body());
   }
 
+  @Test
+  void admitsABareCommaInTheExpectedName() throws Exception {
+    assertEquals("a,b", sendTo("/other", "PUT", "X-Resource-Id", "a,b").body());
+  }
+
+  @Test
+  void readsAWrapperThatHasOnlyGetHeader() throws Exception {
+    assertEquals(RESOURCE, sendTo("/wrapped", "PUT", "").body());
+  }
+
+  @Test
+  void admittedRequestContinuesAtAViewButNotAtAnotherResource() throws Exception {
+    for (String dispatch : List.of("/forward", "/async")) {
+      assertEquals(RESOURCE, sendTo(dispatch + "?/view", "PUT", "").body());
+      assertEquals(403, sendTo(dispatch + "?/other", "PUT", "").statusCode());
+    }
+    assertEquals(403, sendTo("/view", "PUT", "").statusCode());
+  }
+
+  @Test
+  void errorPageKeepsItsStatus() throws Exception {
+    assertEquals(503, sendTo("/unavailable", "PUT", "").statusCode());
+  }
+
+  @Test
+  void staleWriteGetsConflictWhateverTheHandlerHasBegun() throws Exception {
+    for (String path : List.of("/async?/", "/forward?/", "/started", "/refuse")) {
+      var response = sendTo(path, "PUT", "X-Fencing-Token", "1");
+      assertEquals(409, response.statusCode(), path);
+      assertTrue(response.body().startsWith("{\"error\":\"stale"), response.body());
+    }
+  }
+
+  @Test
+  void sequencersAndErrorsAreSerializable() throws Exception {
+    var values =
+        List.of(
+            new Sequencer(Long.MAX_VALUE, RESOURCE, Optional.of("prod")),
+            new Sequencer(1, RESOURCE, Optional.empty()),
+            new StaleTokenException(1, Long.MAX_VALUE));
+    var bytes = new ByteArrayOutputStream();
+    try (var out = new ObjectOutputStream(bytes)) {
+      out.writeObject(values);
+    }
+    try (var in = new ObjectInputStream(new ByteArrayInputStream(bytes.toByteArray()))) {
+      assertEquals(values.toString(), in.readObject().toString());
+    }
+  }
+
+  private static final class OnlyGetHeader extends HttpServletRequestWrapper {
+    OnlyGetHeader(HttpServletRequest request) {
+      super(request);
+    }
+
+    @Override
+    public Enumeration<String> getHeaders(String name) {
+      return null;
+    }
+  }
+
   private static final class Handler extends HttpServlet {
     private static final long serialVersionUID = 1;
 
     @Override
     protected void service(HttpServletRequest request, HttpServletResponse response)
+        throws IOException, ServletException {
+      String next = request.getQueryString();
+      switch (request.getServletPath()) {
+        case "/forward" -> request.getRequestDispatcher(next).forward(request, response);
+        case "/async" -> request.startAsync().dispatch(next);
+        case "/unavailable" -> response.sendError(503);
+        case "/started" -> {
+          request.startAsync().setTimeout(0);
+          write(request, response);
+        }
+        case "/refuse" -> {
+          response.getWriter().print("begun");
+          FencingFilter.refuse(response, new StaleTokenException(1, 2));
+        }
+        default -> write(request, response);
+      }
+    }
+
+    private static void write(HttpServletRequest request, HttpServletResponse response)
         throws IOException, ServletException {
       Optional<Sequencer> sequencer = FencingFilter.sequencer(request);
       response.setContentType("text/plain;charset=UTF-8");
