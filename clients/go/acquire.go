@@ -5,10 +5,11 @@ import (
 	"crypto/rand"
 	"encoding/hex"
 	"errors"
-	"fmt"
 	"time"
 
+	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/peer"
 	"google.golang.org/grpc/status"
 
 	pb "fencepost.invalid/fencepost/fencepostv1"
@@ -18,13 +19,11 @@ const (
 	holderRandomBytes = 5
 	// A holder name has at most 55 characters, which leaves room for the name of the caller.
 	maxHolderPrefix = 55 - len(":") - 2*holderRandomBytes
-	// withdrawGrace is how long a failed or cancelled Hold waits for its withdrawal.
-	withdrawGrace = 3 * time.Second
 )
 
 // errStartAgain means that a request has ended without a decision about the lock.
 var errStartAgain = &CallError{"Acquire", status.New(codes.DeadlineExceeded,
-	"each request or grant expired before the client could use it; the TTL may be too short for this network")}
+	"each request or grant expired before the client could use it; the TTL may be too short for this network"), true}
 
 func randomBytes(count int) []byte {
 	data := make([]byte, count)
@@ -38,30 +37,40 @@ func (c *Client) newHolder() string {
 }
 
 // campaign is acquire without a time limit.
-func (c *Client) campaign(ctx context.Context, lease *Lease) error {
+func (h *hold) campaign(ctx context.Context, resource string) error {
 	for {
-		err := c.acquire(ctx, lease, maxWait)
-		switch code := status.Code(err); {
+		h.abandoned, h.grace = nil, 0
+		switch err := h.acquire(ctx, resource, maxWait); {
 		case err == nil || errors.Is(err, context.Canceled):
 			return err
 		case errors.Is(err, ErrNotAcquired):
-		case !isRetryable(err) && code != codes.Aborted && code != codes.ResourceExhausted:
+		case !isTemporary(err) && status.Code(err) != codes.Aborted:
 			return err
 		default:
-			c.warn(err)
+			h.client.log.keepsFailing(err)
 		}
 		sleep(ctx, maxPause)
 	}
 }
 
-// acquire gives the lease its token and starts its renewals, or withdraws its request. It runs
-// within [Client.operate]. After a success, the caller must finish the lease.
-func (c *Client) acquire(ctx context.Context, lease *Lease, wait time.Duration) error {
+// acquire adds the lease of a resource to the hold. It runs within [hold.lock].
+func (h *hold) acquire(ctx context.Context, resource string, wait time.Duration) error {
+	lease := h.newLease(resource, h.ttl, h.notify)
+	err := h.obtain(ctx, lease, wait)
+	if err == nil {
+		h.leases = append(h.leases, lease)
+	}
+	return err
+}
+
+// obtain gives the lease its token and starts its renewals, or cleans up after its request. After a
+// success, the caller must release the lease.
+func (h *hold) obtain(ctx context.Context, lease *Lease, wait time.Duration) error {
+	c := h.client
 	waitEnd := time.Now().Add(wait)
 	// The cluster allows for slow clocks, so its waits are 0.2 % longer.
-	deadline := waitEnd.Add(wait/256 + c.timeout)
-	var lastSent *pb.AcquireRequest
-	for {
+	deadline := deadlineIn(wait + wait/256 + c.timeout)
+	for hadEffect := false; ; wait = time.Until(waitEnd) {
 		request := &pb.AcquireRequest{
 			Resource:  lease.resource,
 			Holder:    lease.holder,
@@ -69,51 +78,77 @@ func (c *Client) acquire(ctx context.Context, lease *Lease, wait time.Duration) 
 			WaitMs:    toMillis(wait),
 			RequestId: randomBytes(16),
 		}
-		err := c.request(ctx, lease, request, deadline)
+		lease.token = 0
+		hasEffect, err := c.request(ctx, lease, request, deadline)
 		if err == nil {
-			c.pending.Add(1) // until the release
 			c.renewer.add(lease)
+			if c.memory != nil {
+				c.memory.OnRevocation(lease.resource, lease.token, func() { lease.lose(endReason(&pb.Ended{How: pb.EndedHow_ENDED_HOW_REVOKED})) })
+			}
+			return nil
 		}
-		if err == nil || errors.Is(err, ErrNotAcquired) {
+		if errors.Is(err, ErrNotAcquired) {
 			return err
 		}
-		if request.Attempt > 0 {
-			lastSent = request
+		if lease.token != 0 || hasEffect && err != errStartAgain {
+			h.withdraw(request, lease.token)
 		}
-		if err != errStartAgain || time.Until(deadline) <= minPause {
-			if lastSent != nil {
-				c.withdraw(lastSent)
-			}
+		hadEffect = hadEffect || hasEffect
+		if failure, ok := err.(*CallError); ok && (err != errStartAgain || time.Until(*deadline) <= minPause) {
+			return &CallError{failure.method, failure.status, hadEffect}
+		} else if !ok {
 			return err
 		}
 		sleep(ctx, minPause)
-		wait = time.Until(waitEnd)
 	}
 }
 
-// request sends one request id until it has an outcome.
-func (c *Client) request(ctx context.Context, lease *Lease, request *pb.AcquireRequest, deadline time.Time) error {
-	options := callOptions{method: "Acquire", deadline: deadline}
+// withdraw takes a request out of the queue, or releases its grant. The token is 0 if it is unknown.
+func (h *hold) withdraw(sent *pb.AcquireRequest, token uint64) {
+	job := h.client.cleaner.add(&cleanup{resource: sent.Resource, holder: sent.Holder, token: token, withdrawal: &pb.WithdrawRequest{
+		Resource:  sent.Resource,
+		Holder:    sent.Holder,
+		RequestId: sent.RequestId,
+		Attempt:   sent.Attempt,
+		AskedAt:   sent.AskedAt,
+	}}, fromMillis(sent.TtlMs+sent.WaitMs))
+	h.client.cleaner.start(job)
+	if token != 0 {
+		h.abandon(job, cleanupGrace)
+	} else {
+		h.abandon(job, cancelGrace)
+	}
+}
+
+// request sends one request id until it has an outcome, and reports whether it can have had an
+// effect. After a failure, the lease has a token if a grant may still be live.
+func (c *Client) request(ctx context.Context, lease *Lease, request *pb.AcquireRequest, deadline *time.Time) (hasEffect bool, _ error) {
+	options := callOptions{method: "Acquire", deadline: deadline, limiter: c.limiter}
 	if request.WaitMs > 0 {
 		options.waits, options.timeout = true, urgentTimeout
 	}
 	var firstSent time.Duration
-	result, err := c.call(ctx, options, func(ctx context.Context, n *node) (response, error) {
+	result, err := c.call(ctx, options, func(ctx context.Context, ch *channel) (response, error) {
 		if request.Attempt++; request.Attempt == 1 {
 			request.AskedAt, firstSent = c.cluster.askedAt(), c.now()
 		}
-		return n.Acquire(ctx, request)
+		var receiver peer.Peer // gRPC sets it only if the attempt got a stream.
+		result, err := ch.Acquire(ctx, request, grpc.Peer(&receiver))
+		hasEffect = hasEffect || err == nil || receiver.Addr != nil && errorInfo(err).GetMetadata()["effect"] != "none"
+		return result, err
 	})
 	if status.Code(err) == codes.Aborted { // TOO_OLD. The header of an Inspect has a new asked_at.
-		if _, err = c.inspect(ctx, lease.resource, deadline); err == nil {
-			return errStartAgain
+		if _, err = c.inspect(ctx, lease.resource, callOptions{deadline: deadline}); err == nil {
+			err = errStartAgain
 		}
 	}
 	if err != nil {
-		return err
+		return hasEffect, err
 	}
+	return true, c.accept(ctx, lease, result.(*pb.AcquireResponse), firstSent, deadline)
+}
 
-	outcome := result.(*pb.AcquireResponse)
+func (c *Client) accept(ctx context.Context, lease *Lease, outcome *pb.AcquireResponse, firstSent time.Duration, deadline *time.Time) error {
 	switch granted, left := outcome.GetGranted(), outcome.GetLeft().GetHow(); {
 	case granted != nil:
 		lease.token, lease.issuer = granted.Token.GetValue(), outcome.Header.Issuer
@@ -124,26 +159,27 @@ func (c *Client) request(ctx context.Context, lease *Lease, request *pb.AcquireR
 		lease.confirm(firstSent, granted.LeaseMs)
 		return nil
 	case outcome.GetHeld().GetHolder() != "":
-		return fmt.Errorf("%w: %q is held by %q", ErrNotAcquired, lease.resource, outcome.GetHeld().Holder)
+		return errorf("%w: %q is held by %q", ErrNotAcquired, lease.resource, outcome.GetHeld().Holder)
 	case outcome.GetHeld() != nil || left == pb.LeftHow_LEFT_HOW_WAITED_OUT:
-		return fmt.Errorf("%w: %q did not become free in time", ErrNotAcquired, lease.resource)
+		return errorf("%w: %q did not become free in time", ErrNotAcquired, lease.resource)
 	case left == pb.LeftHow_LEFT_HOW_DETACHED:
 		return errStartAgain
 	case outcome.GetEnded() != nil:
 		return endedBeforeUse(outcome.GetEnded())
 	default:
-		return &CallError{"Acquire", status.Newf(codes.Aborted, "the request ended without a grant (%v)", left)}
+		return &CallError{method: "Acquire", status: status.Newf(codes.Aborted, "the request ended without a grant (%v)", left)}
 	}
 }
 
 // claim renews a grant whose lease began at an unknown time.
-func (c *Client) claim(ctx context.Context, lease *Lease, deadline time.Time) error {
+func (c *Client) claim(ctx context.Context, lease *Lease, deadline *time.Time) error {
 	outcomes, sent, err := c.renew(ctx, callOptions{deadline: deadline, timeout: urgentTimeout}, []*Lease{lease})
 	if err != nil {
 		return err
 	}
 	renewed := outcomes[0].GetRenewed()
 	if renewed == nil {
+		lease.token = 0
 		return endedBeforeUse(outcomes[0].GetEnded())
 	}
 	if lease.confirm(sent, renewed.LeaseMs); c.now() >= lease.deadline {
@@ -156,40 +192,5 @@ func endedBeforeUse(ended *pb.Ended) error {
 	if ended.GetHow() == pb.EndedHow_ENDED_HOW_EXPIRED {
 		return errStartAgain
 	}
-	return &CallError{"Acquire", status.New(codes.Aborted, endReason(ended).Error())}
-}
-
-// withdraw takes a request out of the queue, or releases its grant. During an outage it continues
-// in the background, so that the caller is not delayed by another timeout. If it fails, the cluster
-// drops the waiter and the lease expires.
-func (c *Client) withdraw(sent *pb.AcquireRequest) {
-	request := &pb.WithdrawRequest{
-		Resource:  sent.Resource,
-		Holder:    sent.Holder,
-		RequestId: sent.RequestId,
-		Attempt:   sent.Attempt,
-		AskedAt:   sent.AskedAt,
-	}
-	running, done := context.WithCancel(context.Background())
-	c.pending.Go(func() {
-		defer done()
-		options := callOptions{method: "Withdraw", deadline: time.Now().Add(c.timeout)}
-		result, _ := c.call(running, options, func(ctx context.Context, n *node) (response, error) {
-			return n.Withdraw(ctx, request)
-		})
-		if outcome, _ := result.(*pb.WithdrawResponse); outcome.GetGranted() != nil {
-			c.release(sent.Resource, sent.Holder, outcome.GetGranted().Token.GetValue())
-		}
-	})
-	sleep(running, withdrawGrace)
-}
-
-// release returns nil if the call fails. The lease then expires.
-func (c *Client) release(resource, holder string, token uint64) *pb.ReleaseResponse {
-	options := callOptions{method: "Release", deadline: time.Now().Add(c.timeout)}
-	result, _ := c.call(context.Background(), options, func(ctx context.Context, n *node) (response, error) {
-		return n.Release(ctx, &pb.ReleaseRequest{Resource: resource, Holder: holder, Token: token})
-	})
-	outcome, _ := result.(*pb.ReleaseResponse)
-	return outcome
+	return &CallError{method: "Acquire", status: status.New(codes.Aborted, endReason(ended).Error())}
 }

@@ -3,9 +3,9 @@ package fencepost
 import (
 	"cmp"
 	"context"
-	"log/slog"
 	"time"
 
+	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
 	pb "fencepost.invalid/fencepost/fencepostv1"
@@ -16,21 +16,30 @@ const (
 	// urgentTimeout is for probes and first renewals: the cluster drops a silent waiter after 2 s.
 	urgentTimeout = 500 * time.Millisecond
 	// warnAfter is longer than a failover.
-	warnAfter       = 3 * time.Second
-	warningInterval = 30 * time.Second
+	warnAfter = 3 * time.Second
 )
 
 type response interface{ GetHeader() *pb.ResponseHeader }
 
 // A sendFunc makes one attempt of a call.
-type sendFunc func(context.Context, *node) (response, error)
+type sendFunc func(context.Context, *channel) (response, error)
 
 type callOptions struct {
 	method   string
-	deadline time.Time        // for all attempts together
+	deadline *time.Time       // for all attempts together, or nil; the limiter postpones it
 	timeout  time.Duration    // for each of the first attempts; 0 means attemptTimeout
 	waits    bool             // an attempt stays open, and the timeout applies to its probes
 	retry    func(error) bool // nil means isRetryable
+	limiter  *limiter         // nil for renewals
+}
+
+func deadlineIn(duration time.Duration) *time.Time { return new(time.Now().Add(duration)) }
+
+func (o *callOptions) timeLeft() time.Duration {
+	if o.deadline == nil {
+		return never
+	}
+	return time.Until(*o.deadline)
 }
 
 // call sends attempts until one succeeds. It fails with the error of ctx or with a [CallError].
@@ -38,72 +47,109 @@ func (c *Client) call(ctx context.Context, options callOptions, send sendFunc) (
 	if options.retry == nil {
 		options.retry = isRetryable
 	}
-	initial := backoff{pause: minPause, timeout: cmp.Or(options.timeout, attemptTimeout)}
-	retry, failingSince := initial, time.Now()
-	var n *node
+	a := c.newAttempts(options)
+	initial, failingSince := a.backoff, time.Now()
 	for ctx.Err() == nil {
-		started, roundLength := time.Now(), 1
-		err := c.cluster.verify(ctx, options.deadline, max(retry.timeout, attemptTimeout))
+		started := time.Now()
+		result, err := a.next(ctx, send)
 		if err == nil {
-			n = cmp.Or(n, c.router.current.Load())
-			var result response
-			if result, err = c.attempt(ctx, n, options, retry.timeout, send); err == nil {
-				c.router.answered(n, result.GetHeader().Leader.GetAddress())
-				return result, nil
-			}
-			err = annotate(n.String()+": ", err, "")
+			return result, nil
 		}
 		if ctx.Err() != nil {
 			break
 		}
-		if isRetryable(err) && errorInfo(err) == nil {
-			err = annotate("", err, c.router.advice())
-		}
-		failure := &CallError{options.method, status.Convert(err)}
+		failure := &CallError{method: options.method, status: status.Convert(err)}
 		if !options.retry(err) {
 			return nil, failure
 		}
-		if n != nil {
-			n, roundLength = c.router.failed(n)
-		}
-		c.router.search()
-		if options.waits && time.Since(started) > 4*(probeInterval+retry.timeout) {
+		if options.waits && time.Since(started) > 4*(probeInterval+a.backoff.timeout) {
 			// Probes have succeeded since the last failure, so this is a new outage.
-			retry, failingSince = initial, time.Now()
+			a.backoff, failingSince = initial, time.Now()
 		}
 		if time.Since(failingSince) >= warnAfter {
-			c.warn(failure)
+			c.log.keepsFailing(failure)
 		}
-		sleep(ctx, min(retry.failed(err, roundLength), time.Until(options.deadline)))
-		if time.Until(options.deadline) <= 0 {
+		sleep(ctx, min(a.failed(err), options.timeLeft()))
+		if options.timeLeft() <= 0 {
 			return nil, failure
 		}
 	}
 	return nil, ctx.Err()
 }
 
-// warn logs one failure in each warningInterval, however many calls fail.
-func (c *Client) warn(err error) {
-	last := c.warnedAt.Load()
-	if (last == nil || time.Since(*last) >= warningInterval) && c.warnedAt.CompareAndSwap(last, new(time.Now())) {
-		slog.Warn("fencepost: a call keeps failing; retrying", "error", err)
-	}
+// attempts has the state that one attempt of a call passes to the next.
+type attempts struct {
+	client  *Client
+	options callOptions
+	backoff backoff
+	node    *node // nil before the first attempt
+	urgent  bool  // a waiter may have a position, which it must not lose in the limiter
 }
 
-func (c *Client) attempt(ctx context.Context, n *node, options callOptions, timeout time.Duration, send sendFunc) (result response, err error) {
-	limit := time.Until(options.deadline)
-	if !options.waits {
+func (c *Client) newAttempts(options callOptions) attempts {
+	return attempts{client: c, options: options, backoff: backoff{pause: minPause, timeout: cmp.Or(options.timeout, attemptTimeout)}}
+}
+
+// next makes one attempt.
+func (a *attempts) next(ctx context.Context, send sendFunc) (result response, err error) {
+	c := a.client
+	defer func() {
+		if err != nil && isRetryable(err) && errorInfo(err) == nil {
+			err = annotate("", err, c.router.advice())
+		}
+	}()
+	if err := c.cluster.verify(ctx, a.options.timeLeft(), max(a.backoff.timeout, attemptTimeout)); err != nil {
+		return nil, err
+	}
+	if limiter := a.options.limiter; limiter != nil && !a.urgent {
+		if err := limiter.enter(ctx, a.options.deadline); err != nil {
+			return nil, err
+		}
+		leave := limiter.leave
+		if a.options.waits {
+			leave = limiter.leaveSoon()
+		}
+		defer func() { leave(err == nil) }()
+	}
+	a.node = cmp.Or(a.node, c.router.current.Load())
+	if result, err = a.send(ctx, send); err == nil {
+		err = c.cluster.observe(result.GetHeader())
+	}
+	if err != nil {
+		return nil, annotate(a.node.String()+": ", err, "")
+	}
+	c.router.answered(a.node, result.GetHeader().Leader.GetAddress())
+	return result, nil
+}
+
+func (a *attempts) send(ctx context.Context, send sendFunc) (response, error) {
+	limit, timeout := a.options.timeLeft(), a.backoff.timeout
+	if !a.options.waits {
 		limit = min(limit, timeout)
 	}
-	ctx, cancel := context.WithTimeout(ctx, limit)
-	defer cancel()
-	if options.waits {
-		result, err = n.sendProbed(ctx, timeout, send)
-	} else {
-		result, err = send(ctx, n)
+	if limit != never {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, limit)
+		defer cancel()
 	}
+	ch, err := a.node.use(ctx, timeout)
 	if err != nil {
 		return nil, err
 	}
-	return result, c.cluster.observe(result.GetHeader())
+	defer ch.done()
+	if a.options.waits {
+		return ch.sendProbed(ctx, timeout, send)
+	}
+	return send(ctx, ch)
+}
+
+// failed moves to another node, and returns the pause before the next attempt.
+func (a *attempts) failed(err error) time.Duration {
+	roundLength := 1
+	if a.node != nil {
+		a.node, roundLength = a.client.router.failed(a.node)
+		a.urgent = a.options.waits && status.Code(err) != codes.ResourceExhausted
+	}
+	a.client.router.search()
+	return a.backoff.failed(err, roundLength)
 }

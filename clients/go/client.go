@@ -2,7 +2,8 @@
 //
 // [Client.Hold] runs a function while it holds a lock. A process can be paused at any line and lose
 // the lock, so send [Lease.Token] with each write, and check it with
-// [fencepost.invalid/fencepost/guard].
+// [fencepost.invalid/fencepost/guard]. For tests without a cluster, see
+// [fencepost.invalid/fencepost/fenceposttest].
 package fencepost
 
 import (
@@ -14,9 +15,8 @@ import (
 	"sync"
 	"time"
 
-	"google.golang.org/grpc"
-
 	pb "fencepost.invalid/fencepost/fencepostv1"
+	"fencepost.invalid/fencepost/internal/double"
 	"fencepost.invalid/fencepost/internal/name"
 )
 
@@ -25,23 +25,34 @@ const Version = "0.1.2"
 
 // A Client acquires locks from one cluster. It is safe for concurrent use; a program needs one.
 type Client struct {
+	environment
 	timeout      time.Duration
 	holderPrefix string
-	now          clock
 	router       *router
 	cluster      *cluster
+	limiter      *limiter
 	renewer      *renewer
-	warnedAt     recent
+	cleaner      *cleaner
+	log          logger
 
 	mu      sync.Mutex      // orders the start of an operation and Close
 	open    context.Context // ends with Close
 	close   context.CancelFunc
-	pending sync.WaitGroup // operations that still need the connections
+	pending sync.WaitGroup // operations, which may still add leases and cleanup
+}
+
+// environment is what tests replace.
+type environment struct {
+	now      clock
+	lookup   lookupFunc
+	dial     dialFunc
+	memory   double.Cluster // if set, it replaces dial
+	inBubble bool           // the client belongs to a bubble of testing/synctest
 }
 
 // New returns a client, which connects at its first call. It fails with an [InvalidError].
 func New(config Config) (*Client, error) {
-	return newClient(config, systemClock(), net.DefaultResolver.LookupHost)
+	return newClient(config, environment{now: systemClock(), lookup: net.DefaultResolver.LookupHost, dial: dialTCP})
 }
 
 // FromEnv returns a client with the settings of [ConfigFromEnv].
@@ -53,7 +64,7 @@ func FromEnv() (*Client, error) {
 	return New(config)
 }
 
-func newClient(config Config, now clock, lookup lookupFunc, options ...grpc.DialOption) (*Client, error) {
+func newClient(config Config, env environment) (*Client, error) {
 	if err := config.normalize(); err != nil {
 		return nil, err
 	}
@@ -62,13 +73,18 @@ func newClient(config Config, now clock, lookup lookupFunc, options ...grpc.Dial
 		return nil, err
 	}
 	c := &Client{
+		environment:  env,
 		timeout:      config.Timeout,
 		holderPrefix: fmt.Sprintf("%.*s:", maxHolderPrefix, config.Holder),
-		now:          now,
-		router:       &router{},
+		router:       &router{connect: grpcConnector(env.dial, credentials), epoch: time.Now()},
+		limiter:      newLimiter(),
+	}
+	if env.memory != nil {
+		c.router.connect = func(string, string, func()) (transport, error) { return memoryTransport{env.memory}, nil }
 	}
 	c.open, c.close = context.WithCancel(context.Background())
-	c.renewer = &renewer{client: c, leases: map[*Lease]bool{}, wakeAt: never, wake: make(chan struct{}, 1)}
+	c.renewer = &renewer{client: c, leases: map[*Lease]bool{}, wakeAt: never}
+	c.cleaner = &cleaner{client: c, limiter: newLimiter(), unfinished: map[*cleanup]struct{}{}}
 	c.cluster = &cluster{
 		router:     c.router,
 		pinned:     config.ClusterID,
@@ -77,32 +93,38 @@ func newClient(config Config, now clock, lookup lookupFunc, options ...grpc.Dial
 	}
 	c.router.open, c.router.disconnect = context.WithCancel(context.Background())
 	for _, address := range config.Endpoints {
-		e := &endpoint{address: address, lookup: lookup, options: append(credentials, options...), router: c.router}
-		c.router.endpoints = append(c.router.endpoints, e)
+		c.router.endpoints = append(c.router.endpoints, &endpoint{address: address, lookup: env.lookup, router: c.router})
 	}
-	go c.renewer.run()
 	return c, nil
 }
 
 // Close leaves all queues, releases all locks, and closes the connections. Running work loses its
-// lock, and Close does not wait for it to return.
+// lock, and Close does not wait for it to return. A lock stays for the rest of [WithAtLeast].
 //
-// Close may be called repeatedly and from any goroutine. It returns nil: a lease that cannot be
-// released expires.
+// In an outage, Close waits until the newest release is [Config.Timeout] old, and at least for 2 s.
+// It then logs the resources that stay locked until their leases expire.
+//
+// Close may be called repeatedly and from any goroutine. It returns nil.
 func (c *Client) Close() error {
 	c.mu.Lock()
 	c.close()
 	c.mu.Unlock()
+	c.pending.Wait() // They end promptly, and run no code of the application.
 	for _, lease := range c.renewer.loseAll(ErrClosed) {
-		go lease.release()
+		lease.release()
 	}
-	c.pending.Wait()
+	c.cleaner.close()
 	c.router.close()
+	c.log.flush()
 	return nil
 }
 
 // operate runs an operation that Close cancels and waits for.
 func (c *Client) operate(ctx context.Context, operation func(context.Context) error) error {
+	if isInBubble() != c.inBubble {
+		// A socket stops the fake clock, so a pause would never end. Channels cannot cross a bubble's border.
+		return invalid("clock", "testing/synctest needs a client of a fenceposttest.MemoryCluster, made and used in the same bubble")
+	}
 	c.mu.Lock()
 	if c.open.Err() != nil {
 		c.mu.Unlock()
@@ -143,29 +165,28 @@ func (c *Client) Inspect(ctx context.Context, resource string) (state LockState,
 	if err := checkResource(resource); err != nil {
 		return state, err
 	}
-	err = c.operate(ctx, func(ctx context.Context) (err error) {
-		state, err = c.inspect(ctx, resource, time.Now().Add(c.timeout))
+	err = c.operate(ctx, func(ctx context.Context) error {
+		result, err := c.inspect(ctx, resource, callOptions{deadline: deadlineIn(c.timeout)})
+		grant := result.GetGrant()
+		state = LockState{
+			Token:     int64(grant.GetToken().GetValue()),
+			Holder:    grant.GetHolder(),
+			Remaining: fromMillis(grant.GetRemainingMs()),
+			Waiters:   int(result.GetQueue()),
+		}
 		return err
 	})
 	return state, err
 }
 
-func (c *Client) inspect(ctx context.Context, resource string, deadline time.Time) (LockState, error) {
-	result, err := c.call(ctx, callOptions{method: "Inspect", deadline: deadline}, func(ctx context.Context, n *node) (response, error) {
-		return n.Inspect(ctx, &pb.InspectRequest{Resource: resource})
+func (c *Client) inspect(ctx context.Context, resource string, options callOptions) (*pb.InspectResponse, error) {
+	options.method, options.limiter = "Inspect", c.limiter
+	result, err := c.call(ctx, options, func(ctx context.Context, ch *channel) (response, error) {
+		return ch.Inspect(ctx, &pb.InspectRequest{Resource: resource})
 	})
-	if err != nil {
-		return LockState{}, err
-	}
-	state := result.(*pb.InspectResponse)
-	token := state.Grant.GetToken().GetValue()
-	c.cluster.observeToken(token)
-	return LockState{
-		Token:     int64(token),
-		Holder:    state.Grant.GetHolder(),
-		Remaining: fromMillis(state.Grant.GetRemainingMs()),
-		Waiters:   int(state.Queue),
-	}, nil
+	state, _ := result.(*pb.InspectResponse)
+	c.cluster.observeToken(state.GetGrant().GetToken().GetValue())
+	return state, err
 }
 
 func checkResource(resource string) error {

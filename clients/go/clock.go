@@ -35,12 +35,34 @@ func portableClock(read func() (monotonic, wall time.Duration)) clock {
 	}
 }
 
+// isInBubble reports whether testing/synctest fakes the time of this goroutine. Its times have no
+// monotonic reading, which real ones lack only outside the years 1885 to 2157.
+func isInBubble() bool {
+	now := time.Now()
+	return now == now.Round(0) && now.Year() >= 2000 && now.Year() < 2157
+}
+
 // sleep returns early if ctx ends.
-func sleep(ctx context.Context, duration time.Duration) {
+func sleep(ctx context.Context, duration time.Duration) { await(ctx, nil, duration) }
+
+// await reports whether it received from event before ctx ended and within the limit.
+func await(ctx context.Context, event <-chan struct{}, limit time.Duration) bool {
 	select {
-	case <-ctx.Done():
-	case <-time.After(duration):
+	case <-event:
+		return true
+	default:
 	}
+	var timer <-chan time.Time
+	if limit != never {
+		timer = time.After(limit)
+	}
+	select {
+	case <-event:
+		return true
+	case <-ctx.Done():
+	case <-timer:
+	}
+	return false
 }
 
 func fromMillis(ms uint64) time.Duration { return time.Duration(ms) * time.Millisecond }

@@ -80,11 +80,11 @@ func (c *cluster) state() (id string, verified, disputed bool) {
 
 // verify succeeds if the client knows which cluster to use. It asks the endpoints before the first
 // call, and after another cluster has answered.
-func (c *cluster) verify(ctx context.Context, deadline time.Time, timeout time.Duration) error {
+func (c *cluster) verify(ctx context.Context, limit, timeout time.Duration) error {
 	if _, verified, _ := c.state(); verified {
 		return nil
 	}
-	ctx, cancel := context.WithDeadline(ctx, deadline)
+	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 	select {
 	case c.verifying <- struct{}{}:
@@ -152,7 +152,7 @@ func (c *cluster) survey(timeout time.Duration) <-chan answer {
 	answers := make(chan answer)
 	var group sync.WaitGroup
 	ask := func(n *node) {
-		state, err := n.status(timeout)
+		state, err := n.status(c.router.open, timeout)
 		if err = cmp.Or(err, checkMember(state.GetHeader())); err != nil {
 			err = annotate(n.String()+": ", err, "")
 		}

@@ -24,7 +24,8 @@ type Config struct {
 	// ClusterID is the only cluster to accept. By default, the client accepts the first that answers,
 	// and one that replaces it after a loss of all disks.
 	ClusterID string
-	// Holder is the start of holder names; each hold adds a random end. The default is user@host:pid.
+	// Holder is the start of holder names. Each hold takes its first 44 characters, and adds ":" and a
+	// random end. It can carry an address for [Client.Holders]. The default is user@host:pid.
 	Holder string
 	// CAFile turns on TLS. Nodes must have a certificate from a CA in this PEM file.
 	CAFile string

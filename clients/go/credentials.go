@@ -97,22 +97,23 @@ func isRegular(path string) bool {
 	return err == nil && info.Mode().IsRegular()
 }
 
-type accessToken string
+// An accessToken is a function, so that tools that print values by reflection cannot reach it.
+type accessToken func() string
 
 func readAccessToken(path string) (accessToken, error) {
 	data, err := readFile("AccessTokenFile", path, maxTokenBytes)
 	if err != nil {
-		return "", err
+		return nil, err
 	}
 	token := strings.TrimSpace(string(data))
 	if token == "" || strings.ContainsFunc(token, func(r rune) bool { return r <= ' ' || r > '~' }) {
-		return "", invalid("AccessTokenFile", "must contain one token and nothing else")
+		return nil, invalid("AccessTokenFile", "must contain one token and nothing else")
 	}
-	return accessToken(token), nil
+	return func() string { return token }, nil
 }
 
 func (t accessToken) GetRequestMetadata(context.Context, ...string) (map[string]string, error) {
-	return map[string]string{"authorization": "Bearer " + string(t)}, nil
+	return map[string]string{"authorization": "Bearer " + t()}, nil
 }
 
 func (accessToken) RequireTransportSecurity() bool { return true }

@@ -7,8 +7,6 @@ import (
 	"slices"
 	"sync"
 	"time"
-
-	"google.golang.org/grpc"
 )
 
 // How old the last lookup of a name may be.
@@ -26,7 +24,6 @@ type lookupFunc func(ctx context.Context, host string) ([]string, error)
 type endpoint struct {
 	address string // host:port
 	lookup  lookupFunc
-	options []grpc.DialOption
 	router  *router
 
 	mu      sync.Mutex
@@ -66,13 +63,13 @@ func (e *endpoint) update() {
 		if slices.Contains(addresses, n.address) || (e.router.current.Load() == n && !e.router.isFailing()) {
 			nodes = append(nodes, n)
 		} else {
-			n.close()
+			go n.close()
 		}
 	}
 	for _, address := range addresses {
 		i := slices.IndexFunc(nodes, func(n *node) bool { return n.address == address })
 		if i < 0 {
-			n, err := newNode(e.address, address, e.options)
+			n, err := newNode(e.router, e.address, address)
 			if err != nil {
 				e.failure = err
 				continue

@@ -10,17 +10,35 @@ import (
 // Test for these errors with [errors.Is].
 var (
 	// ErrNotAcquired means that another holder had the lock until the end of the wait.
-	ErrNotAcquired = errors.New("fencepost: lock not acquired")
+	ErrNotAcquired = errorf("fencepost: lock not acquired")
 	// ErrLost means that the lease has ended, and another holder may have the lock.
-	ErrLost = errors.New("fencepost: lock lost")
+	ErrLost = errorf("fencepost: lock lost")
 	// ErrClosed means that [Client.Close] was called.
-	ErrClosed = errors.New("fencepost: client closed")
+	ErrClosed = errorf("fencepost: client closed")
 )
+
+// errorf is [fmt.Errorf] for errors that reach the caller. Encoders such as encoding/json write
+// their message instead of an empty object.
+func errorf(format string, args ...any) error { return &textError{fmt.Errorf(format, args...)} }
+
+type textError struct{ error }
+
+func (e *textError) MarshalText() ([]byte, error) { return []byte(e.Error()), nil }
+
+func (e *textError) Unwrap() error {
+	if wrapper, ok := e.error.(interface{ Unwrap() error }); ok {
+		return wrapper.Unwrap()
+	}
+	if _, ok := e.error.(interface{ Unwrap() []error }); ok {
+		return e.error
+	}
+	return nil
+}
 
 // InvalidError reports a bad argument or setting. Nothing was sent.
 type InvalidError struct {
-	// Field is "resource", "resources", "slots", "work", "options", "ttl", "wait", a field of [Config],
-	// or an environment variable.
+	// Field is "resource", "resources", "slots", "work", "options", "ttl", "wait", "atLeast", "atMost",
+	// "clock", a field of [Config], or an environment variable.
 	Field  string
 	Reason string
 }
@@ -38,11 +56,63 @@ func invalid(field, format string, args ...any) error {
 type CallError struct {
 	method string
 	status *status.Status
+	effect bool
 }
 
 func (e *CallError) Error() string {
 	return fmt.Sprintf("fencepost: %s failed (%s): %s", e.method, e.status.Code(), e.status.Message())
 }
 
+// MarshalText returns the message.
+func (e *CallError) MarshalText() ([]byte, error) { return []byte(e.Error()), nil }
+
 // GRPCStatus returns the status of the last attempt.
 func (e *CallError) GRPCStatus() *status.Status { return e.status }
+
+// CanHaveHadEffect reports whether the cluster may have granted or queued the request. The client
+// then withdraws it in the background, and the resource can seem busy until that succeeds.
+func (e *CallError) CanHaveHadEffect() bool { return e.effect }
+
+// NestedError means that the work of a hold ran, and returned the error of another fencepost call.
+// It hides from [errors.Is] and [errors.As] what would claim that the work did not run:
+// [ErrNotAcquired], [ErrClosed], [CallError] and [InvalidError]. They find everything else in Err.
+type NestedError struct {
+	// Err is what the work returned.
+	Err error
+}
+
+func (e *NestedError) Error() string { return fmt.Sprint("fencepost: the work failed: ", e.Err) }
+
+// MarshalText returns the message.
+func (e *NestedError) MarshalText() ([]byte, error) { return []byte(e.Error()), nil }
+
+// Is supports [errors.Is].
+func (e *NestedError) Is(target error) bool {
+	return target != ErrNotAcquired && target != ErrClosed && errors.Is(e.Err, target)
+}
+
+// As supports [errors.As].
+func (e *NestedError) As(target any) bool {
+	switch target.(type) {
+	case **CallError, **InvalidError:
+		return false
+	}
+	return errors.As(e.Err, target)
+}
+
+// holdError combines the error of the work with the loss of its lock. Both may be nil.
+func holdError(err, loss error) error {
+	if err == nil {
+		return loss
+	}
+	_, isCall := errors.AsType[*CallError](err)
+	_, isInvalid := errors.AsType[*InvalidError](err)
+	isNested := isCall || isInvalid || errors.Is(err, ErrNotAcquired) || errors.Is(err, ErrClosed) && !errors.Is(loss, ErrClosed)
+	if isNested {
+		err = &NestedError{err}
+	}
+	if loss == nil || !isNested && errors.Is(err, loss) {
+		return err
+	}
+	return errorf("%w (%w)", err, loss)
+}

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net"
 	"net/netip"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -69,9 +70,12 @@ type fake struct {
 	start     time.Time
 	suspended atomic.Int64
 	script    func(*exchange)
+	dials     atomic.Int64
+	forgotten atomic.Int64 // connections up to this number lose all bytes
 
-	logMu sync.Mutex
-	log   []*exchange
+	logMu  sync.Mutex
+	log    []*exchange
+	counts map[string]int
 }
 
 type setup struct {
@@ -79,6 +83,43 @@ type setup struct {
 	server []grpc.ServerOption
 	lookup lookupFunc // nil gives every name the address of node 1
 	isOff  func(node int) bool
+	// latency is the time of a round trip. A handshake takes two.
+	latency func() time.Duration
+}
+
+// A link is the client's end of a connection.
+type link struct {
+	net.Conn
+	isForgotten func() bool
+	latency     func() time.Duration
+	delivered   chan struct{} // closed after the last delayed write
+}
+
+func (l *link) Write(data []byte) (int, error) {
+	if l.isForgotten() {
+		return len(data), nil
+	}
+	if l.latency() == 0 {
+		return l.Conn.Write(data)
+	}
+	earlier, delivered, data := l.delivered, make(chan struct{}), slices.Clone(data)
+	l.delivered = delivered
+	time.AfterFunc(l.latency(), func() {
+		if earlier != nil {
+			<-earlier
+		}
+		l.Conn.Write(data)
+		close(delivered)
+	})
+	return len(data), nil
+}
+
+func (l *link) Read(buffer []byte) (int, error) {
+	for {
+		if count, err := l.Conn.Read(buffer); err != nil || !l.isForgotten() {
+			return count, err
+		}
+	}
 }
 
 // addressesOf returns the IP addresses at which nodes have port 1. Above 3, connections are refused.
@@ -95,12 +136,15 @@ func simulate(t *testing.T, script func(*exchange), test func(*fake)) {
 
 func (s setup) simulate(t *testing.T, script func(*exchange), test func(*fake)) {
 	synctest.Test(t, func(t *testing.T) {
-		f := &fake{T: t, start: time.Now(), script: script}
+		f := &fake{T: t, start: time.Now(), script: script, counts: map[string]int{}}
 		if s.config.Endpoints == nil {
 			s.config.Endpoints = []string{"node:1", "node:2", "node:3"}
 		}
 		if s.lookup == nil {
 			s.lookup = func(context.Context, string) ([]string, error) { return addressesOf(1), nil }
+		}
+		if s.latency == nil {
+			s.latency = func() time.Duration { return 0 }
 		}
 		var listeners [3]*bufconn.Listener
 		for i := range listeners {
@@ -113,7 +157,7 @@ func (s setup) simulate(t *testing.T, script func(*exchange), test func(*fake)) 
 		}
 		now := func() time.Duration { return f.elapsed() + time.Duration(f.suspended.Load()) }
 		var err error
-		f.Client, err = newClient(s.config, now, s.lookup, grpc.WithContextDialer(func(ctx context.Context, address string) (net.Conn, error) {
+		f.Client, err = newClient(s.config, environment{now: now, lookup: s.lookup, inBubble: true, dial: func(ctx context.Context, address string) (net.Conn, error) {
 			target := netip.MustParseAddrPort(address)
 			node := int(target.Addr().As4()[3]) * int(target.Port())
 			switch {
@@ -123,8 +167,11 @@ func (s setup) simulate(t *testing.T, script func(*exchange), test func(*fake)) 
 				<-ctx.Done()
 				return nil, ctx.Err()
 			}
-			return listeners[node-1].DialContext(ctx)
-		}))
+			number := f.dials.Add(1)
+			sleep(ctx, 2*s.latency())
+			conn, err := listeners[node-1].DialContext(ctx)
+			return &link{conn, func() bool { return number <= f.forgotten.Load() }, s.latency, nil}, err
+		}})
 		f.wantError(err, nil)
 		defer time.Sleep(time.Minute) // Lets gRPC's goroutines end.
 		defer f.Close()
@@ -135,13 +182,10 @@ func (s setup) simulate(t *testing.T, script func(*exchange), test func(*fake)) 
 func (f *fake) serve(node int) grpc.UnaryServerInterceptor {
 	return func(ctx context.Context, request any, info *grpc.UnaryServerInfo, _ grpc.UnaryHandler) (any, error) {
 		method := info.FullMethod[strings.LastIndex(info.FullMethod, "/")+1:]
-		e := &exchange{ctx: ctx, node: node, method: method, number: 1, at: f.elapsed(), request: request, response: success(request)}
+		e := &exchange{ctx: ctx, node: node, method: method, at: f.elapsed(), request: request, response: success(request)}
 		f.logMu.Lock()
-		for _, earlier := range f.log {
-			if earlier.method == method {
-				e.number++
-			}
-		}
+		f.counts[method]++
+		e.number = f.counts[method]
 		f.log = append(f.log, e)
 		e.header = &pb.ResponseHeader{ClusterId: "old", Issuer: "test", AppliedIndex: uint64(len(f.log)), Leader: &pb.Leader{Address: "node:1"}}
 		f.logMu.Unlock()
@@ -194,6 +238,9 @@ func on(method string, script func(*exchange)) func(*exchange) {
 		}
 	}
 }
+
+// forget acts as a NAT that drops all open connections.
+func (f *fake) forget() { f.forgotten.Store(f.dials.Load()) }
 
 func (f *fake) elapsed() time.Duration { return time.Since(f.start) }
 

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"slices"
-	"sync"
 	"time"
 )
 
@@ -28,24 +27,15 @@ func (g *Group) Lease(resource string) *Lease {
 }
 
 // Check is [Lease.Check] for all leases.
-func (g *Group) Check() error {
-	for _, lease := range g.leases {
+func (g *Group) Check() error { return checkAll(g.leases) }
+
+func checkAll(leases []*Lease) error {
+	for _, lease := range leases {
 		if err := lease.Check(); err != nil {
 			return err
 		}
 	}
 	return nil
-}
-
-// finish releases all leases concurrently, and returns the first loss.
-func (g *Group) finish() error {
-	losses := make([]error, len(g.leases))
-	var releases sync.WaitGroup
-	for i, lease := range g.leases {
-		releases.Go(func() { losses[i] = lease.finish() })
-	}
-	releases.Wait()
-	return cmp.Or(losses...)
 }
 
 // HoldAll is [Client.Hold] for 1 to 64 resources. It ignores duplicates, and acquires the locks in
@@ -56,28 +46,22 @@ func (g *Group) finish() error {
 // The loss of any lease cancels the context of work. The others are renewed until work returns.
 func (c *Client) HoldAll(ctx context.Context, resources []string, work func(context.Context, *Group) error, options ...Option) error {
 	resources = slices.Compact(slices.Sorted(slices.Values(resources)))
-	settings := holdOptions{ttl: defaultTTL}
-	if err := cmp.Or(checkResources(resources), settings.apply(options), checkWork(work)); err != nil {
+	h := c.newHold()
+	if err := cmp.Or(checkResources(resources), h.apply(options), checkWork(work)); err != nil {
 		return err
 	}
-	held, cancel := context.WithCancelCause(ctx)
-	defer cancel(nil)
-	group, holder, waitEnd := &Group{}, c.newHolder(), time.Now().Add(settings.wait)
-	err := c.operate(held, func(ctx context.Context) error {
+	return h.run(ctx, func(inner context.Context) (err error) {
+		inner, cancel := context.WithCancel(inner)
+		defer cancel()
+		defer context.AfterFunc(h.held, cancel)()
+		waitEnd := time.Now().Add(h.wait)
 		for _, resource := range resources {
-			lease := &Lease{client: c, resource: resource, holder: holder, ttl: settings.ttl, notify: cancel}
-			if err := c.acquire(ctx, lease, max(time.Until(waitEnd), 0)); err != nil {
-				return err
+			if err = h.acquire(inner, resource, max(time.Until(waitEnd), 0)); err != nil {
+				break
 			}
-			group.leases = append(group.leases, lease)
 		}
-		return nil
-	})
-	if err = cmp.Or(c.checkAcquired(ctx, group.Check), err); err != nil {
-		group.finish()
-		return err
-	}
-	return finishAfter(group.finish, func() error { return work(held, group) })
+		return cmp.Or(h.checkAcquired(ctx), err)
+	}, func() error { return work(h.held, &Group{h.leases}) })
 }
 
 func checkResources(resources []string) error {

@@ -3,92 +3,37 @@ package fencepost
 import (
 	"cmp"
 	"context"
-	"errors"
-	"fmt"
 	"time"
 )
-
-const (
-	defaultTTL = 30 * time.Second
-	minTTL     = 100 * time.Millisecond
-	maxTTL     = 24 * time.Hour
-	maxWait    = 24 * time.Hour
-)
-
-// An Option changes how [Client.Hold] and its variants acquire a lock.
-type Option func(*holdOptions)
-
-type holdOptions struct {
-	ttl, wait time.Duration
-	election  bool
-}
-
-// WithTTL sets how long the lease lasts without a renewal, and thus how long a crashed holder blocks
-// the resource: 100 ms to 24 h. The default is 30 s.
-func WithTTL(ttl time.Duration) Option { return func(o *holdOptions) { o.ttl = ttl } }
-
-// WithWait sets how long [Client.Hold] waits in the queue: up to 24 h. By default, it does not wait.
-func WithWait(wait time.Duration) Option { return func(o *holdOptions) { o.wait = wait } }
-
-func (o *holdOptions) apply(options []Option) error {
-	for _, option := range options {
-		if option == nil {
-			return invalid("options", "must not contain nil")
-		}
-		option(o)
-	}
-	switch {
-	case o.ttl < minTTL || o.ttl > maxTTL:
-		return invalid("ttl", "must be 100ms to 24h, not %v", o.ttl)
-	case o.wait < 0 || o.wait > maxWait:
-		return invalid("wait", "must be 0 to 24h, not %v", o.wait)
-	case o.wait != 0 && o.election:
-		return invalid("wait", "Lead waits without a limit; use Hold")
-	}
-	return nil
-}
 
 // Hold acquires the lock of a resource, calls work, and releases the lock when work returns or
 // panics. If another holder has the lock, it returns [ErrNotAcquired]. Locks are not reentrant.
 //
 // The client renews the lease while work runs. If it cannot, it cancels the context of work with
 // the cause [ErrLost] before another holder can get the lock. Hold then returns an error that wraps
-// both ErrLost and the error of work. Otherwise it returns the error of work unchanged.
+// both ErrLost and the error of work. Otherwise it returns the error of work unchanged, or in a
+// [NestedError] if it could be mistaken for a failure of Hold itself.
 //
 // If ctx ends during the wait, Hold leaves the queue and returns ctx.Err(). If it ends later, so
-// does the context of work, but the lock is kept until work returns.
+// does the context of work, but the lock is kept until work returns. Once ctx has ended, Hold waits
+// at most 250 ms for the cluster, and the release continues in the background.
 func (c *Client) Hold(ctx context.Context, resource string, work func(context.Context, *Lease) error, options ...Option) error {
-	return c.hold(ctx, resource, work, holdOptions{ttl: defaultTTL}, options)
+	h := c.newHold()
+	if err := cmp.Or(checkResource(resource), h.apply(options), checkWork(work)); err != nil {
+		return err
+	}
+	return h.run(ctx, func(ctx context.Context) error { return h.acquire(ctx, resource, h.wait) }, h.withLease(work))
 }
 
 // Lead runs work as the elected leader, for one term. It is [Client.Hold] with a wait that has no
 // limit and outlasts outages of the cluster. Errors such as a missing permission still end it.
 func (c *Client) Lead(ctx context.Context, resource string, work func(context.Context, *Lease) error, options ...Option) error {
-	return c.hold(ctx, resource, work, holdOptions{ttl: defaultTTL, election: true}, options)
-}
-
-func (c *Client) hold(ctx context.Context, resource string, work func(context.Context, *Lease) error, settings holdOptions, options []Option) error {
-	if err := cmp.Or(checkResource(resource), settings.apply(options), checkWork(work)); err != nil {
+	h := c.newHold()
+	h.election = true
+	if err := cmp.Or(checkResource(resource), h.apply(options), checkWork(work)); err != nil {
 		return err
 	}
-	held, cancel := context.WithCancelCause(ctx)
-	defer cancel(nil)
-	lease := &Lease{client: c, resource: resource, holder: c.newHolder(), ttl: settings.ttl, notify: cancel}
-	err := c.operate(ctx, func(ctx context.Context) error {
-		if settings.election {
-			return c.campaign(ctx, lease)
-		}
-		return c.acquire(ctx, lease, settings.wait)
-	})
-	if err != nil {
-		return err
-	}
-	return finishAfter(lease.finish, func() error {
-		if err := c.checkCancelled(ctx); err != nil {
-			return err
-		}
-		return work(held, lease)
-	})
+	return h.run(ctx, func(ctx context.Context) error { return h.campaign(ctx, resource) }, h.withLease(work))
 }
 
 func checkWork[T any](work func(context.Context, T) error) error {
@@ -98,8 +43,113 @@ func checkWork[T any](work func(context.Context, T) error) error {
 	return nil
 }
 
-// checkCancelled must follow each acquisition: Close may have missed the new lease, and waits for
-// its release.
+// A hold has the leases that one caller acquires and releases together.
+type hold struct {
+	holdOptions
+	client *Client
+	holder string
+	held   context.Context // ends with the first loss, or with the hold
+	notify context.CancelCauseFunc
+	leases []*Lease
+	// abandoned is the cleanup that the hold waits for if it fails, and grace is how long.
+	abandoned []*cleanup
+	grace     time.Duration
+}
+
+func (c *Client) newHold() *hold {
+	return &hold{holdOptions: holdOptions{ttl: defaultTTL}, client: c, holder: c.newHolder()}
+}
+
+func (h *hold) withLease(work func(context.Context, *Lease) error) func() error {
+	return func() error { return work(h.held, h.leases[0]) }
+}
+
+// run calls work between lock and unlock. It also unlocks after a panic or runtime.Goexit.
+func (h *hold) run(ctx context.Context, acquire func(context.Context) error, work func() error) (err error) {
+	if err := h.lock(ctx, ctx, acquire); err != nil {
+		return err
+	}
+	defer func() { err = holdError(err, h.unlock(ctx)) }()
+	return work()
+}
+
+// lock calls acquire, which adds the leases. After a success, the minimum and the maximum count,
+// and the caller must unlock. The context of the work derives from parent.
+func (h *hold) lock(ctx, parent context.Context, acquire func(context.Context) error) error {
+	c := h.client
+	h.held, h.notify = context.WithCancelCause(parent)
+	err := c.operate(ctx, func(inner context.Context) error {
+		if err := cmp.Or(acquire(inner), c.checkCancelled(ctx)); err != nil {
+			return err
+		}
+		// Close waits for this, so it keeps the minimum of all leases or of none.
+		if h.atLeast != 0 || h.atMost != 0 {
+			now := c.now()
+			for _, lease := range h.leases {
+				lease.limit(now, h.atLeast, h.atMost)
+			}
+		}
+		return nil
+	})
+	if err != nil {
+		for _, lease := range h.leases {
+			lease.finish()
+			h.abandon(lease.release(), cleanupGrace)
+		}
+		h.notify(nil)
+		if len(h.abandoned) > 0 {
+			waiting, cancel := c.patience(ctx, h.grace)
+			defer cancel()
+			for _, job := range h.abandoned {
+				await(waiting, job.done, never)
+			}
+		}
+	}
+	return err
+}
+
+func (h *hold) abandon(job *cleanup, grace time.Duration) {
+	h.abandoned, h.grace = append(h.abandoned, job), max(h.grace, grace)
+}
+
+// unlock ends and releases the leases after the work. It returns the first loss, if there was one.
+func (h *hold) unlock(ctx context.Context) (loss error) {
+	c := h.client
+	for _, lease := range h.leases {
+		loss = cmp.Or(loss, lease.finish())
+	}
+	h.notify(nil)
+	waiting, cancel := c.patience(ctx, c.timeout)
+	defer cancel()
+	for _, lease := range h.leases[1:] {
+		lease.release()
+	}
+	// Most holds have one lease, whose release needs no other goroutine.
+	if job, isNew := h.leases[0].end(); isNew {
+		c.cleaner.attempt(waiting, job, attemptTimeout)
+	}
+	for _, lease := range h.leases {
+		// An expiry came after the check above. A revocation may have come at any time since the last renewal.
+		if job := lease.cleanup; await(waiting, job.done, never) && loss == nil && isRevocation(job.ended) {
+			loss = lease.lossError(endReason(job.ended))
+		}
+	}
+	return loss
+}
+
+// patience returns a context that ends when a caller has waited long enough for its cleanup.
+func (c *Client) patience(ctx context.Context, limit time.Duration) (context.Context, context.CancelFunc) {
+	waiting, cancel := context.WithTimeout(c.router.open, limit)
+	stop := context.AfterFunc(ctx, func() {
+		sleep(waiting, cancelGrace)
+		cancel()
+	})
+	return waiting, func() {
+		stop()
+		cancel()
+	}
+}
+
 func (c *Client) checkCancelled(ctx context.Context) error {
 	if c.open.Err() != nil {
 		return ErrClosed
@@ -108,23 +158,10 @@ func (c *Client) checkCancelled(ctx context.Context) error {
 }
 
 // checkAcquired returns why the work must not start, in a hold that made more calls after a grant.
-func (c *Client) checkAcquired(ctx context.Context, check func() error) error {
-	loss := check() // Close also causes a loss, so it is checked afterwards.
-	if err := c.checkCancelled(ctx); err != nil || loss == nil {
+func (h *hold) checkAcquired(ctx context.Context) error {
+	loss := checkAll(h.leases) // Close also causes a loss, so it is checked afterwards.
+	if err := h.client.checkCancelled(ctx); err != nil || loss == nil {
 		return err
 	}
-	return fmt.Errorf("%w: %v", ErrNotAcquired, loss)
-}
-
-// finishAfter calls finish when work returns or panics, and adds a loss to the error of work.
-func finishAfter(finish, work func() error) (err error) {
-	defer func() {
-		switch loss := finish(); {
-		case err == nil:
-			err = loss
-		case loss != nil && !errors.Is(err, loss):
-			err = fmt.Errorf("%w (%w)", err, loss)
-		}
-	}()
-	return work()
+	return errorf("%w: %v", ErrNotAcquired, loss)
 }

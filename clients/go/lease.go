@@ -15,7 +15,10 @@ import (
 	"fencepost.invalid/fencepost/guard"
 )
 
-var errReleased = fmt.Errorf("%w: it was released when the work returned", ErrLost)
+// releaseDelay lets work that has reached its maximum react before another holder gets the lock.
+const releaseDelay = 100 * time.Millisecond
+
+var errReleased = errorf("%w: it was released when the work returned", ErrLost)
 
 // A Lease is a held lock. It is safe for concurrent use.
 type Lease struct {
@@ -27,8 +30,14 @@ type Lease struct {
 
 	mu                sync.Mutex
 	renewAt, deadline time.Duration // on the client's clock
+	keepUntil, loseAt time.Duration // the ends of the minimum and the maximum hold
 	renewalFailure    error         // since the last acknowledged renewal
 	ended             error         // final
+	cleanup           *cleanup      // final
+}
+
+func (h *hold) newLease(resource string, ttl time.Duration, notify context.CancelCauseFunc) *Lease {
+	return &Lease{client: h.client, resource: resource, holder: h.holder, ttl: ttl, notify: notify, loseAt: never}
 }
 
 // Token returns the fencing token. Send it with each write.
@@ -58,6 +67,11 @@ func (l *Lease) Check() error {
 }
 
 func (l *Lease) checkLocked(now time.Duration) error {
+	if now >= l.loseAt {
+		l.loseAt = never
+		l.loseLocked(errors.New("the hold has reached its maximum time"))
+		time.AfterFunc(releaseDelay, func() { l.release() })
+	}
 	if l.ended == nil && now >= l.deadline {
 		reason := "the lease was not renewed in time"
 		if l.renewalFailure != nil {
@@ -68,11 +82,26 @@ func (l *Lease) checkLocked(now time.Duration) error {
 	return l.ended
 }
 
-// schedule returns when the lease needs a renewal and when it is lost, unless it has ended.
-func (l *Lease) schedule(now time.Duration) (renewAt, deadline time.Duration, live bool) {
+// schedule returns when the lease needs a renewal, and when it needs a check.
+func (l *Lease) schedule(now time.Duration) (renewAt, checkAt time.Duration, live bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.renewAt, l.deadline, l.checkLocked(now) == nil
+	if l.checkLocked(now) != nil {
+		return never, l.loseAt, false
+	}
+	return l.renewAt, min(l.deadline, l.loseAt), true
+}
+
+// limit counts the minimum and the maximum hold from the start of the work.
+func (l *Lease) limit(start, atLeast, atMost time.Duration) {
+	loseAt := never
+	if atMost != 0 {
+		loseAt = start + min(atMost, never-start)
+	}
+	l.mu.Lock()
+	l.keepUntil, l.loseAt = start+atLeast, loseAt
+	l.mu.Unlock()
+	l.client.renewer.wake(loseAt)
 }
 
 // confirm counts the lease from the time at which its request was sent. The margin covers clock
@@ -114,34 +143,43 @@ func (l *Lease) loseLocked(reason error) {
 }
 
 func (l *Lease) lossError(reason error) error {
-	return fmt.Errorf("%w: %q with token %d: %w", ErrLost, l.resource, l.token, reason)
+	return errorf("%w: %v: %w", ErrLost, l, reason)
 }
 
-// finish ends and releases the lease after the work. It returns the loss, if there was one.
+// finish marks the lease as ended. It returns the loss, if there was one.
 func (l *Lease) finish() error {
 	l.mu.Lock()
+	defer l.mu.Unlock()
 	loss := l.checkLocked(l.client.now())
-	if loss == nil {
+	l.loseAt = never
+	if loss == nil || loss == errReleased {
 		l.ended = errReleased
-		l.notify(nil)
-	}
-	l.mu.Unlock()
-
-	// An expiry came after the check above. A revocation may have come at any time since the last renewal.
-	if ended := l.release().GetEnded(); loss == nil && ended.GetHow() == pb.EndedHow_ENDED_HOW_REVOKED {
-		return l.lossError(endReason(ended))
+		return nil
 	}
 	return loss
 }
 
-// release gives up a lease that is marked as ended. Of Hold and Close, only the first sends the call.
-func (l *Lease) release() *pb.ReleaseResponse {
-	if !l.client.renewer.remove(l) {
-		return nil
+// end returns the cleanup of a lease that is marked as ended. The caller must start a new one.
+func (l *Lease) end() (_ *cleanup, isNew bool) {
+	defer l.client.renewer.remove(l) // Until then, Close finds the lease; from then on, its cleanup.
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if isNew = l.cleanup == nil; isNew {
+		l.cleanup = l.client.cleaner.add(&cleanup{resource: l.resource, holder: l.holder, token: l.token, keepUntil: l.keepUntil}, l.ttl)
 	}
-	defer l.client.pending.Done()
-	return l.client.release(l.resource, l.holder, l.token)
+	return l.cleanup, isNew
 }
+
+// release starts the cleanup in the background, unless it has started.
+func (l *Lease) release() *cleanup {
+	job, isNew := l.end()
+	if isNew {
+		l.client.cleaner.start(job)
+	}
+	return job
+}
+
+func isRevocation(ended *pb.Ended) bool { return ended.GetHow() == pb.EndedHow_ENDED_HOW_REVOKED }
 
 func endReason(ended *pb.Ended) error {
 	if ended == nil {

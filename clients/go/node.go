@@ -2,67 +2,48 @@ package fencepost
 
 import (
 	"context"
-	"maps"
-	"net/url"
 	"sync"
 	"sync/atomic"
 	"time"
 
-	"google.golang.org/grpc"
-	grpcbackoff "google.golang.org/grpc/backoff"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/connectivity"
-	"google.golang.org/grpc/keepalive"
 	"google.golang.org/grpc/status"
 
 	pb "fencepost.invalid/fencepost/fencepostv1"
 )
 
-const probeInterval = 500 * time.Millisecond
+const (
+	// headStart saves a new connection if the old one works and the node is near.
+	headStart = 10 * time.Millisecond
+	// maxConnectTime is how long a new connection may stay silent before another takes its place.
+	maxConnectTime = 8 * time.Second
+)
 
-// A node is the channel to one address of an endpoint.
+// A node is one address of an endpoint.
 type node struct {
-	pb.IssuerClient
-	pb.ClusterClient
 	endpoint, address string
-	conn              *grpc.ClientConn
 	listedAt          atomic.Pointer[time.Time] // the start of the last lookup that returned the address
 	failedAt          recent
 
 	mu      sync.Mutex
-	waiters map[*waiter]struct{} // nil while no probe is scheduled or running
+	channel *channel
+	racing  chan struct{} // nil unless the channel is suspected; closed when the race is decided
+	closed  bool
 }
 
-// A waiter is an open call that waits in a queue.
-type waiter struct {
-	probeTimeout time.Duration
-	cancel       context.CancelCauseFunc
+func newNode(r *router, endpoint, address string) (*node, error) {
+	ch, err := newChannel(r, endpoint, address)
+	return &node{endpoint: endpoint, address: address, channel: ch}, err
 }
 
-func newNode(endpoint, address string, options []grpc.DialOption) (*node, error) {
-	conn, err := grpc.NewClient("passthrough:///"+url.PathEscape(address), append([]grpc.DialOption{
-		grpc.WithAuthority(endpoint), // the name that TLS verifies
-		grpc.WithDisableRetry(),
-		grpc.WithNoProxy(),
-		grpc.WithUserAgent("fencepost-go/" + Version),
-		grpc.WithConnectParams(grpc.ConnectParams{
-			Backoff:           grpcbackoff.Config{BaseDelay: 50 * time.Millisecond, Multiplier: 2, Jitter: 0.2, MaxDelay: 800 * time.Millisecond},
-			MinConnectTimeout: 10 * time.Second,
-		}),
-		// Too slow for a failover, but it replaces a connection that a firewall has dropped.
-		grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: 10 * time.Second, Timeout: 10 * time.Second}),
-		// With dynamic windows, gRPC sends a ping after nearly every response.
-		grpc.WithStaticStreamWindowSize(1 << 20),
-		grpc.WithStaticConnWindowSize(1 << 20),
-	}, options...)...)
-	if err != nil {
-		return nil, err
-	}
-	return &node{IssuerClient: pb.NewIssuerClient(conn), ClusterClient: pb.NewClusterClient(conn), endpoint: endpoint, address: address, conn: conn}, nil
-}
-
+// close ends the calls on the current channel. It can block for 5 s.
 func (n *node) close() {
-	_ = n.conn.Close() // Fails only if it is closed already.
+	n.mu.Lock()
+	n.closed = true
+	ch := n.channel
+	n.mu.Unlock()
+	_ = ch.Close() // Fails only if it is closed already.
 }
 
 func (n *node) String() string {
@@ -81,75 +62,97 @@ func (n *node) isListedSince(at time.Time) bool {
 
 // isUsable reports whether the node is connected or has not been tried. gRPC keeps connecting to the others.
 func (n *node) isUsable() bool {
-	state := n.conn.GetState()
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	state := n.channel.GetState()
 	return state == connectivity.Ready || state == connectivity.Idle
 }
 
-func (n *node) status(timeout time.Duration) (*pb.StatusResponse, error) {
-	// Several calls share the result, so none may cancel it. Closing the channel does.
-	ctx, cancel := context.WithTimeout(context.Background(), timeout)
-	defer cancel()
-	return n.Status(ctx, &pb.StatusRequest{})
-}
-
-// sendProbed sends a call that stays open, and fails it if the node stops answering. Otherwise a
-// frozen node would cost the waiter its position.
-func (n *node) sendProbed(ctx context.Context, probeTimeout time.Duration, send sendFunc) (response, error) {
-	probed, cancel := context.WithCancelCause(ctx)
-	defer cancel(nil)
-	w := &waiter{probeTimeout, cancel}
+// use returns the channel for an attempt, and waits for a race first. The caller must call done.
+func (n *node) use(ctx context.Context, timeout time.Duration) (*channel, error) {
 	n.mu.Lock()
-	if n.waiters == nil {
-		n.waiters = map[*waiter]struct{}{}
-		time.AfterFunc(probeInterval, n.probe)
-	}
-	n.waiters[w] = struct{}{}
-	n.mu.Unlock()
-
-	result, err := send(probed, n)
-
-	n.mu.Lock()
-	delete(n.waiters, w)
-	n.mu.Unlock()
-	if err != nil && probed.Err() != nil && ctx.Err() == nil {
-		err = context.Cause(probed)
-	}
-	return result, err
-}
-
-// probe checks the node once for all its waiters, and repeats as long as there are any.
-func (n *node) probe() {
-	n.mu.Lock()
-	waiters := maps.Clone(n.waiters)
-	if len(waiters) == 0 {
-		n.waiters = nil
+	if racing := n.racing; racing != nil {
 		n.mu.Unlock()
-		return
+		if !await(ctx, racing, timeout) {
+			return nil, status.Error(codes.DeadlineExceeded, "the node is silent, also on a new connection")
+		}
+		n.mu.Lock()
 	}
-	n.mu.Unlock()
-	defer time.AfterFunc(probeInterval, n.probe)
-
-	var timeout time.Duration
-	for w := range waiters {
-		timeout = max(timeout, w.probeTimeout)
-	}
-	state, err := n.status(timeout)
-	switch {
-	case err == nil && state.InTouch:
-		return
-	case err == nil:
-		err = status.Error(codes.Unavailable, "the node has no contact with its cluster")
-	case status.Code(err) != codes.DeadlineExceeded:
-		err = status.Error(codes.Unavailable, status.Convert(err).Message())
-	}
-	for w := range waiters {
-		w.cancel(err)
-	}
+	defer n.mu.Unlock()
+	n.channel.users.Add(1)
+	return n.channel, nil
 }
 
-// annotate adds text around the message of a status, and keeps its code and details.
-func annotate(before string, err error, after string) error {
-	failure := status.Convert(err).Proto()
-	failure.Message = before + failure.Message + after
-	return status.ErrorProto(failure)
+func (n *node) status(ctx context.Context, timeout time.Duration) (*pb.StatusResponse, error) {
+	started := time.Now()
+	ch, err := n.use(ctx, timeout)
+	if err != nil {
+		return nil, err
+	}
+	defer ch.done()
+	return ch.status(timeout - time.Since(started))
+}
+
+// suspect starts a race if the node's connection has received nothing since a time.
+func (n *node) suspect(since time.Duration) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	old := n.channel
+	if n.racing != nil || !old.isSilentSince(since) || old.GetState() == connectivity.Idle {
+		return
+	}
+	select {
+	case <-old.alive:
+	default:
+	}
+	n.racing = make(chan struct{})
+	go func() {
+		winner := n.race(old)
+		n.mu.Lock()
+		defer n.mu.Unlock()
+		if winner != old {
+			loser := winner
+			if !n.closed {
+				n.channel, loser = winner, old
+			}
+			loser.done() // Calls on the old channel may still finish.
+		}
+		close(n.racing)
+		n.racing = nil
+	}()
+}
+
+// race returns the first to receive anything: the old channel, or a new one. If a NAT has forgotten
+// the old one, only a new one can. If the link is slow, the old one wins, and the next attempt does
+// not pay for a handshake.
+func (n *node) race(old *channel) *channel {
+	open := old.router.open
+	for limit := attemptTimeout; open.Err() == nil; limit = min(2*limit, maxConnectTime) {
+		go func() {
+			ctx, cancel := context.WithTimeout(open, limit)
+			defer cancel()
+			// gRPC itself replaces a connection that fails in another way.
+			if _, err := pb.NewClusterClient(old.transport).Status(ctx, &pb.StatusRequest{}); status.Code(err) != codes.DeadlineExceeded {
+				old.signalAlive()
+			}
+		}()
+		if await(open, old.alive, headStart) {
+			break
+		}
+		fresh, err := newChannel(old.router, n.endpoint, n.address)
+		if err != nil {
+			break
+		}
+		fresh.Connect()
+		select {
+		case <-fresh.alive:
+			return fresh
+		case <-old.alive:
+			fresh.done()
+			return old
+		case <-time.After(limit):
+			fresh.done()
+		}
+	}
+	return old
 }

@@ -25,10 +25,10 @@ const (
 // separate goroutines, so that none delays the notice of a loss.
 type renewer struct {
 	client *Client
-	wake   chan struct{}
 
 	mu     sync.Mutex
 	leases map[*Lease]bool // all that are not released; true during a renewal
+	timer  *time.Timer     // nil before the first lease
 	wakeAt time.Duration
 }
 
@@ -36,17 +36,13 @@ func (r *renewer) add(lease *Lease) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.leases[lease] = false
-	if lease.renewAt < r.wakeAt {
-		r.signal()
-	}
+	r.wakeLocked(lease.renewAt)
 }
 
-func (r *renewer) remove(lease *Lease) bool {
+func (r *renewer) remove(lease *Lease) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	_, found := r.leases[lease]
 	delete(r.leases, lease)
-	return found
 }
 
 func (r *renewer) loseAll(reason error) []*Lease {
@@ -58,43 +54,35 @@ func (r *renewer) loseAll(reason error) []*Lease {
 	return slices.Collect(maps.Keys(r.leases))
 }
 
-func (r *renewer) signal() {
-	select {
-	case r.wake <- struct{}{}:
-	default:
-	}
-}
-
-func (r *renewer) run() {
-	var timer <-chan time.Time
-	for {
-		select {
-		case <-r.client.open.Done():
-			return
-		case <-r.wake:
-			// Keep ticking even if the lease is gone already, or each short hold would wake this goroutine.
-			timer = r.scan(r.client.now() + clockInterval)
-		case <-timer:
-			timer = r.scan(never)
-		}
-	}
-}
-
-// scan ends the leases that are past their deadline, and starts the renewals that are due. It
-// returns the timer for the next scan, which is at the latest at wakeAt.
-func (r *renewer) scan(wakeAt time.Duration) <-chan time.Time {
+func (r *renewer) wake(at time.Duration) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+	r.wakeLocked(at)
+}
+
+// wakeLocked makes sure that a scan runs at that time or earlier.
+func (r *renewer) wakeLocked(at time.Duration) {
 	now := r.client.now()
+	if at = min(at, now+clockInterval); at >= r.wakeAt {
+		return
+	}
+	if r.wakeAt = at; r.timer == nil {
+		r.timer = time.AfterFunc(at-now, r.scan)
+	} else {
+		r.timer.Reset(at - now)
+	}
+}
+
+// scan ends the leases that are past their deadline, and starts the renewals that are due.
+func (r *renewer) scan() {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	now, wakeAt := r.client.now(), never
 	// Leases with the same attempt timeout share a call, and those that are nearly due join it.
 	batches, due := map[time.Duration][]*Lease{}, map[time.Duration]bool{}
 	for lease, renewing := range r.leases {
 		renewAt, deadline, live := lease.schedule(now)
-		if !live {
-			continue
-		}
-		wakeAt = min(wakeAt, deadline, now+clockInterval)
-		if renewing {
+		if wakeAt = min(wakeAt, deadline); renewing || !live {
 			continue
 		}
 		timeout := min(attemptTimeout, lease.ttl/6)
@@ -115,10 +103,9 @@ func (r *renewer) scan(wakeAt time.Duration) <-chan time.Time {
 			go r.renew(batch, timeout)
 		}
 	}
-	if r.wakeAt = wakeAt; wakeAt == never {
-		return nil
+	if r.wakeAt = never; wakeAt != never {
+		r.wakeLocked(wakeAt)
 	}
-	return time.After(wakeAt - r.client.now())
 }
 
 // renew makes one call for a batch. If that fails, the next scan starts another for the leases that
@@ -126,7 +113,7 @@ func (r *renewer) scan(wakeAt time.Duration) <-chan time.Time {
 func (r *renewer) renew(batch []*Lease, timeout time.Duration) {
 	c := r.client
 	options := callOptions{
-		deadline: time.Now().Add(min(batch[0].ttl, 2*maxAttemptTimeout)),
+		deadline: deadlineIn(min(batch[0].ttl, 2*maxAttemptTimeout)),
 		timeout:  timeout,
 		retry: func(err error) bool {
 			for _, lease := range batch {
@@ -135,7 +122,7 @@ func (r *renewer) renew(batch []*Lease, timeout time.Duration) {
 			return !isDeniedInPart(err, batch) && slices.ContainsFunc(batch, func(l *Lease) bool { return l.Check() == nil })
 		},
 	}
-	outcomes, sent, err := c.renew(c.open, options, batch)
+	outcomes, sent, err := c.renew(c.router.open, options, batch)
 	if isDeniedInPart(err, batch) {
 		go r.renew(batch[:len(batch)/2], timeout)
 		go r.renew(batch[len(batch)/2:], timeout)
@@ -151,7 +138,7 @@ func (r *renewer) renew(batch []*Lease, timeout time.Duration) {
 			r.leases[lease] = false
 		}
 	}
-	r.signal()
+	r.wakeLocked(c.now())
 }
 
 // isDeniedInPart reports whether a withdrawn permission for one resource may have failed the others.
@@ -167,9 +154,9 @@ func (c *Client) renew(ctx context.Context, options callOptions, leases []*Lease
 		request.Items = append(request.Items, &pb.RenewItem{Resource: lease.resource, Holder: lease.holder, Token: lease.token})
 	}
 	options.method = "Renew"
-	result, err := c.call(ctx, options, func(ctx context.Context, n *node) (response, error) {
+	result, err := c.call(ctx, options, func(ctx context.Context, ch *channel) (response, error) {
 		sent = c.now()
-		result, err := n.Renew(ctx, request)
+		result, err := ch.Renew(ctx, request)
 		if err == nil && len(result.Outcomes) != len(leases) {
 			err = status.Errorf(codes.Internal, "the response has %d outcomes for %d leases", len(result.Outcomes), len(leases))
 		}

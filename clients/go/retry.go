@@ -75,3 +75,15 @@ func (b *backoff) failed(err error, roundLength int) time.Duration {
 	}
 	return pause
 }
+
+// isTemporary reports whether a caller without a deadline should try again after err.
+func isTemporary(err error) bool {
+	return isRetryable(err) || status.Code(err) == codes.ResourceExhausted
+}
+
+// annotate adds text around the message of a status, and keeps its code and details.
+func annotate(before string, err error, after string) error {
+	failure := status.Convert(err).Proto()
+	failure.Message = before + failure.Message + after
+	return status.ErrorProto(failure)
+}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"slices"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"time"
 )
@@ -25,6 +26,8 @@ func (r *recent) within(duration time.Duration) bool {
 // A router chooses the node for each attempt.
 type router struct {
 	endpoints []*endpoint
+	connect   connectFunc
+	epoch     time.Time
 	current   atomic.Pointer[node] // nil until a node has answered
 	failedAt  recent               // the last failure, unless a node has answered since
 	searching atomic.Bool
@@ -80,6 +83,14 @@ func (r *router) failed(n *node) (next *node, roundLength int) {
 	return nodes[0], len(nodes)
 }
 
+// suspect checks all connections that have been silent since a time. A NAT forgets them together,
+// and a short lease cannot wait for a timeout at each.
+func (r *router) suspect(since time.Duration) {
+	for _, n := range r.nodes() {
+		n.suspect(since)
+	}
+}
+
 // search repeats the lookups until a node answers, also during a long attempt at an old address.
 func (r *router) search() {
 	if r.failedAt.mark(); r.searching.Swap(true) {
@@ -101,20 +112,34 @@ func (r *router) refresh(maxAge time.Duration) {
 	}
 }
 
+// close does not wait for a connection that is stuck.
 func (r *router) close() {
 	r.disconnect()
-	for _, n := range r.nodes() {
-		n.close()
+	closed := make(chan struct{})
+	go func() {
+		var group sync.WaitGroup
+		for _, n := range r.nodes() {
+			group.Go(n.close)
+		}
+		group.Wait()
+		close(closed)
+	}()
+	await(context.Background(), closed, cancelGrace)
+}
+
+func (r *router) addresses() string {
+	var addresses []string
+	for _, e := range r.endpoints {
+		addresses = append(addresses, e.address)
 	}
+	return strings.Join(addresses, ",")
 }
 
 // advice continues the message of an error that no node has explained.
 func (r *router) advice() string {
 	var problems string
-	var addresses []string
 	for _, e := range r.endpoints {
 		problems += e.problem()
-		addresses = append(addresses, e.address)
 	}
-	return problems + "; check that the cluster runs at " + strings.Join(addresses, ",") + ", or set FENCEPOST_ENDPOINTS or Config.Endpoints"
+	return problems + "; check that the cluster runs at " + r.addresses() + ", or set FENCEPOST_ENDPOINTS or Config.Endpoints"
 }

@@ -4,8 +4,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
-	"log/slog"
 	"strconv"
 	"time"
 
@@ -35,22 +33,14 @@ const (
 //
 // A token fences only the earlier holders of its slot, so each slot needs its own mark in a guard.
 func (c *Client) HoldSlot(ctx context.Context, resource string, slots int, work func(context.Context, *Lease) error, options ...Option) error {
-	settings := holdOptions{ttl: defaultTTL}
-	if err := cmp.Or(checkSemaphore(resource, slots), settings.apply(options), checkWork(work)); err != nil {
+	h := c.newHold()
+	if err := cmp.Or(checkSemaphore(resource, slots), h.apply(options), checkWork(work)); err != nil {
 		return err
 	}
-	held, cancel := context.WithCancelCause(ctx)
-	defer cancel(nil)
-	lease := &Lease{client: c, holder: c.newHolder(), ttl: settings.ttl, notify: cancel}
-	search := &slotSearch{client: c, lease: lease, name: resource, slots: slots, wait: settings.wait}
-	if err := c.operate(ctx, search.run); err != nil {
-		return err
-	}
-	if err := c.checkAcquired(ctx, lease.Check); err != nil {
-		lease.finish()
-		return err
-	}
-	return finishAfter(lease.finish, func() error { return work(held, lease) })
+	search := &slotSearch{hold: h, name: resource, slots: slots}
+	return h.run(ctx, func(inner context.Context) error {
+		return cmp.Or(search.find(inner), h.checkAcquired(ctx))
+	}, h.withLease(work))
 }
 
 func checkSemaphore(resource string, slots int) error {
@@ -63,14 +53,12 @@ func checkSemaphore(resource string, slots int) error {
 	return nil
 }
 
-// A slotSearch acquires a free slot for its lease. Waiters queue for a separate lock, and only its
+// A slotSearch acquires a free slot for its hold. Waiters queue for a separate lock, and only its
 // holder polls the slots. That lock only makes the order fair, so its loss is ignored.
 type slotSearch struct {
-	client  *Client
-	lease   *Lease
+	*hold
 	name    string
 	slots   int
-	wait    time.Duration
 	waitEnd time.Time
 	warned  bool
 }
@@ -80,21 +68,21 @@ func (s *slotSearch) queue() string     { return s.prefix() + queueSuffix }
 func (s *slotSearch) slot(n int) string { return s.prefix() + strconv.Itoa(n) }
 
 func (s *slotSearch) notAcquired() error {
-	return fmt.Errorf("%w: %q has no free slot", ErrNotAcquired, s.name)
+	return errorf("%w: %q has no free slot", ErrNotAcquired, s.name)
 }
 
-func (s *slotSearch) run(ctx context.Context) error {
+func (s *slotSearch) find(ctx context.Context) error {
 	s.waitEnd = time.Now().Add(s.wait)
 	if err := s.try(ctx, false); s.wait == 0 || !errors.Is(err, ErrNotAcquired) {
 		return err
 	}
-	queue := &Lease{client: s.client, resource: s.queue(), holder: s.lease.holder, ttl: queueTTL, notify: func(error) {}}
-	if err := s.client.acquire(ctx, queue, max(time.Until(s.waitEnd), 0)); errors.Is(err, ErrNotAcquired) {
+	queue := s.newLease(s.queue(), queueTTL, func(error) {})
+	if err := s.obtain(ctx, queue, max(time.Until(s.waitEnd), 0)); errors.Is(err, ErrNotAcquired) {
 		return s.notAcquired()
 	} else if err != nil {
 		return err
 	}
-	defer releaseQueue(queue)
+	defer s.releaseQueue(ctx, queue)
 	for {
 		if err := s.try(ctx, true); time.Until(s.waitEnd) <= 0 || !errors.Is(err, ErrNotAcquired) {
 			return err
@@ -111,7 +99,7 @@ func (s *slotSearch) try(ctx context.Context, isFirstWaiter bool) error {
 	}
 	for n := s.slots; n < maxSlots && !s.warned; n++ {
 		if s.warned = held[s.slot(n)]; s.warned {
-			slog.Warn("fencepost: another client uses more slots, and the largest number is the limit", "held", s.slot(n), "slots", s.slots)
+			s.client.log.warn("another client uses more slots, and the largest number is the limit", "held", s.slot(n), "slots", s.slots)
 		}
 	}
 	if held[s.queue()] && !isFirstWaiter {
@@ -119,8 +107,7 @@ func (s *slotSearch) try(ctx context.Context, isFirstWaiter bool) error {
 	}
 	for n := range s.slots {
 		if !held[s.slot(n)] {
-			s.lease.resource = s.slot(n)
-			if err := s.client.acquire(ctx, s.lease, 0); !errors.Is(err, ErrNotAcquired) {
+			if err := s.acquire(ctx, s.slot(n), 0); !errors.Is(err, ErrNotAcquired) {
 				return err
 			}
 		}
@@ -133,9 +120,9 @@ func (s *slotSearch) list(ctx context.Context) (map[string]bool, error) {
 	held := map[string]bool{}
 	request := &pb.ListRequest{Prefix: s.prefix(), PageSize: maxListPage}
 	for {
-		options := callOptions{method: "List", deadline: time.Now().Add(max(time.Until(s.waitEnd), s.client.timeout))}
-		result, err := s.client.call(ctx, options, func(ctx context.Context, n *node) (response, error) {
-			return n.List(ctx, request)
+		options := callOptions{method: "List", deadline: deadlineIn(max(time.Until(s.waitEnd), s.client.timeout)), limiter: s.client.limiter}
+		result, err := s.client.call(ctx, options, func(ctx context.Context, ch *channel) (response, error) {
+			return ch.List(ctx, request)
 		})
 		if err != nil {
 			return nil, err
@@ -150,12 +137,10 @@ func (s *slotSearch) list(ctx context.Context) (map[string]bool, error) {
 	}
 }
 
-// releaseQueue lets a slow release continue in the background. Close waits for it.
-func releaseQueue(queue *Lease) {
-	running, done := context.WithCancel(context.Background())
-	go func() {
-		defer done()
-		queue.finish()
-	}()
-	sleep(running, queueReleaseGrace)
+// releaseQueue lets a slow release continue in the background.
+func (s *slotSearch) releaseQueue(ctx context.Context, queue *Lease) {
+	queue.finish()
+	if job := queue.release(); !await(ctx, job.done, queueReleaseGrace) && ctx.Err() != nil {
+		s.abandon(job, cancelGrace)
+	}
 }

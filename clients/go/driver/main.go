@@ -7,6 +7,7 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"flag"
 	"io"
 	"log"
 	"os"
@@ -16,6 +17,7 @@ import (
 	"time"
 
 	"fencepost.invalid/fencepost"
+	"fencepost.invalid/fencepost/fenceposttest"
 )
 
 type command struct {
@@ -24,6 +26,8 @@ type command struct {
 	Count, Holders, Slots    int
 	TTL                      *millis `json:"ttl_ms"`
 	Wait                     millis  `json:"wait_ms"`
+	AtLeast                  millis  `json:"at_least_ms"`
+	AtMost                   millis  `json:"at_most_ms"`
 	Duration                 millis  `json:"duration_ms"`
 }
 
@@ -32,7 +36,11 @@ type millis int64
 func (m millis) duration() time.Duration { return time.Duration(m) * time.Millisecond }
 
 func (c command) options() []fencepost.Option {
-	options := []fencepost.Option{fencepost.WithWait(c.Wait.duration())}
+	options := []fencepost.Option{
+		fencepost.WithWait(c.Wait.duration()),
+		fencepost.WithAtLeast(c.AtLeast.duration()),
+		fencepost.WithAtMost(c.AtMost.duration()),
+	}
 	if c.TTL != nil {
 		options = append(options, fencepost.WithTTL(c.TTL.duration()))
 	}
@@ -53,18 +61,18 @@ func (c command) emit(event string, f fields) {
 }
 
 func (c command) fail(err error) {
-	f := fields{"kind": "failed", "message": err.Error()}
+	f := fields{"kind": "failed", "message": err.Error(), "effect": false}
 	if invalid, ok := errors.AsType[*fencepost.InvalidError](err); ok {
 		f["kind"], f["field"] = "invalid", invalid.Field
 	} else if call, ok := errors.AsType[*fencepost.CallError](err); ok {
-		f["code"] = int(call.GRPCStatus().Code())
+		f["code"], f["effect"] = int(call.GRPCStatus().Code()), call.CanHaveHadEffect()
 	} else if errors.Is(err, fencepost.ErrClosed) {
 		f["kind"] = "closed"
 	}
 	c.emit("error", f)
 }
 
-// A job is a command that holds locks.
+// A job is a command that runs until it is released or cancelled.
 type job struct {
 	command
 	cancelled, released context.Context
@@ -94,6 +102,8 @@ func (j *job) run(client *fencepost.Client) {
 		err = client.HoldAll(j.cancelled, j.Resources, j.workWithAll, j.options()...)
 	case "hold_many":
 		err = j.holdMany(client)
+	case "follow":
+		err = j.follow(client)
 	}
 	switch {
 	case errors.Is(err, context.Canceled):
@@ -107,23 +117,28 @@ func (j *job) run(client *fencepost.Client) {
 	}
 }
 
-// holdMany acquires a few locks at a time. All at once would time out at the suite's unoptimized
-// nodes on a busy machine.
 func (j *job) holdMany(client *fencepost.Client) error {
-	acquiring := make(chan struct{}, 32)
 	return forEach(j.Prefix, j.Count, func(resource string) error {
-		acquiring <- struct{}{}
-		acquired := sync.OnceFunc(func() { <-acquiring })
-		defer acquired()
 		defer j.release()
-		if j.released.Err() != nil {
-			return j.cancelled.Err()
-		}
-		return client.Hold(j.cancelled, resource, func(ctx context.Context, lease *fencepost.Lease) error {
-			acquired()
-			return j.work(ctx, lease)
-		}, j.options()...)
+		return client.Hold(j.cancelled, resource, j.work, j.options()...)
 	})
+}
+
+func (j *job) follow(client *fencepost.Client) error {
+	for current, err := range client.Holders(j.cancelled, j.Resource) {
+		if err != nil {
+			return err
+		}
+		j.emit("holder", holderFields(current.Holder, current.Token))
+	}
+	return nil
+}
+
+func holderFields(holder string, token int64) fields {
+	if token == 0 {
+		return fields{"token": nil, "holder": nil}
+	}
+	return fields{"token": strconv.FormatInt(token, 10), "holder": holder}
 }
 
 func (j *job) work(ctx context.Context, lease *fencepost.Lease) error {
@@ -203,10 +218,8 @@ func (c command) inspect(client *fencepost.Client) {
 		c.fail(err)
 		return
 	}
-	f := fields{"token": nil, "holder": nil, "waiters": state.Waiters}
-	if state.Token != 0 {
-		f["token"], f["holder"] = strconv.FormatInt(state.Token, 10), state.Holder
-	}
+	f := holderFields(state.Holder, state.Token)
+	f["waiters"] = state.Waiters
 	c.emit("inspected", f)
 }
 
@@ -230,10 +243,21 @@ func (c command) cycle(client *fencepost.Client) {
 }
 
 func main() {
-	client, err := fencepost.FromEnv()
+	inMemory := flag.Bool("memory", false, "use a MemoryCluster")
+	flag.Parse()
+	config, err := fencepost.ConfigFromEnv()
 	if err != nil {
 		log.Fatal(err)
 	}
+	memory, newClient := fenceposttest.NewMemoryCluster(), fencepost.New
+	if *inMemory {
+		newClient = memory.NewClient
+	}
+	client, err := newClient(config)
+	if err != nil {
+		log.Fatal(err)
+	}
+	observer := memory.Client()
 	defer client.Close()
 	output.Print(`{"event":"ready"}`)
 
@@ -246,7 +270,7 @@ func main() {
 			log.Fatal(err)
 		}
 		switch c.Op {
-		case "hold", "elect", "hold_slot", "hold_all", "hold_many":
+		case "hold", "elect", "hold_slot", "hold_all", "hold_many", "follow":
 			jobs[c.ID] = newJob(c)
 			go jobs[c.ID].run(client)
 		case "check":
@@ -257,6 +281,13 @@ func main() {
 			jobs[c.ID].cancel()
 		case "inspect":
 			go c.inspect(client)
+		case "occupy":
+			c.emit("occupied", fields{"token": strconv.FormatInt(memory.Occupy(c.Resource), 10)})
+		case "revoke":
+			memory.Revoke(c.Resource)
+			c.emit("revoked", fields{})
+		case "observe":
+			go c.inspect(observer)
 		case "cycle":
 			go c.cycle(client)
 		case "close":

@@ -1,0 +1,195 @@
+package fencepost
+
+import (
+	"context"
+	"maps"
+	"net"
+	"net/url"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"google.golang.org/grpc"
+	grpcbackoff "google.golang.org/grpc/backoff"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/connectivity"
+	"google.golang.org/grpc/status"
+
+	pb "fencepost.invalid/fencepost/fencepostv1"
+)
+
+const probeInterval = 500 * time.Millisecond
+
+// A transport is a [grpc.ClientConn], or its replacement in memory.
+type transport interface {
+	grpc.ClientConnInterface
+	GetState() connectivity.State
+	Connect()
+	Close() error
+}
+
+// A connectFunc returns a transport that calls onRead whenever bytes arrive.
+type connectFunc func(endpoint, address string, onRead func()) (transport, error)
+
+// A dialFunc opens a TCP connection.
+type dialFunc func(ctx context.Context, address string) (net.Conn, error)
+
+func dialTCP(ctx context.Context, address string) (net.Conn, error) {
+	return new(net.Dialer).DialContext(ctx, "tcp", address)
+}
+
+func grpcConnector(dial dialFunc, credentials []grpc.DialOption) connectFunc {
+	return func(endpoint, address string, onRead func()) (transport, error) {
+		return grpc.NewClient("passthrough:///"+url.PathEscape(address), append([]grpc.DialOption{
+			grpc.WithAuthority(endpoint), // the name that TLS verifies
+			grpc.WithDisableRetry(),
+			grpc.WithNoProxy(),
+			grpc.WithUserAgent("fencepost-go/" + Version),
+			grpc.WithConnectParams(grpc.ConnectParams{
+				Backoff:           grpcbackoff.Config{BaseDelay: 50 * time.Millisecond, Multiplier: 2, Jitter: 0.2, MaxDelay: 800 * time.Millisecond},
+				MinConnectTimeout: 10 * time.Second,
+			}),
+			// With dynamic windows, gRPC sends a ping after nearly every response.
+			grpc.WithStaticStreamWindowSize(1 << 20),
+			grpc.WithStaticConnWindowSize(1 << 20),
+			grpc.WithContextDialer(func(ctx context.Context, address string) (net.Conn, error) {
+				conn, err := dial(ctx, address)
+				if err != nil {
+					return nil, err
+				}
+				return &observedConn{conn, onRead}, nil
+			}),
+		}, credentials...)...)
+	}
+}
+
+type observedConn struct {
+	net.Conn
+	onRead func()
+}
+
+func (c *observedConn) Read(buffer []byte) (int, error) {
+	count, err := c.Conn.Read(buffer)
+	if count > 0 {
+		c.onRead()
+	}
+	return count, err
+}
+
+// A channel is one connection to a node. gRPC opens it again if it is closed, but not if it is silent.
+type channel struct {
+	pb.IssuerClient
+	transport
+	router *router
+	users  atomic.Int64 // the calls, and the node until it replaces the channel
+	readAt atomic.Int64 // since the router's epoch
+	alive  chan struct{}
+
+	mu      sync.Mutex
+	waiters map[*waiter]struct{} // nil while no probe is scheduled or running
+}
+
+// A waiter is a call that stays open.
+type waiter struct {
+	probeTimeout time.Duration
+	cancel       context.CancelCauseFunc
+}
+
+func newChannel(r *router, endpoint, address string) (_ *channel, err error) {
+	ch := &channel{router: r, alive: make(chan struct{}, 1)}
+	ch.IssuerClient = pb.NewIssuerClient(ch)
+	ch.users.Store(1)
+	ch.transport, err = r.connect(endpoint, address, func() {
+		ch.readAt.Store(int64(time.Since(r.epoch)))
+		ch.signalAlive()
+	})
+	return ch, err
+}
+
+func (ch *channel) signalAlive() {
+	select {
+	case ch.alive <- struct{}{}:
+	default:
+	}
+}
+
+func (ch *channel) isSilentSince(at time.Duration) bool { return time.Duration(ch.readAt.Load()) <= at }
+
+// done closes the channel after its last user. gRPC can block for 5 s while it closes a stuck connection.
+func (ch *channel) done() {
+	if ch.users.Add(-1) == 0 {
+		go ch.Close()
+	}
+}
+
+// Invoke makes each unary call, and reports a timeout during which nothing arrived.
+func (ch *channel) Invoke(ctx context.Context, method string, request, reply any, options ...grpc.CallOption) error {
+	started := time.Since(ch.router.epoch)
+	err := ch.transport.Invoke(ctx, method, request, reply, options...)
+	if err != nil && status.Code(err) == codes.DeadlineExceeded && ch.isSilentSince(started) {
+		ch.router.suspect(started)
+	}
+	return err
+}
+
+// status is shared by several calls, so none may cancel it.
+func (ch *channel) status(timeout time.Duration) (*pb.StatusResponse, error) {
+	ctx, cancel := context.WithTimeout(ch.router.open, timeout)
+	defer cancel()
+	return pb.NewClusterClient(ch).Status(ctx, &pb.StatusRequest{})
+}
+
+// sendProbed sends a call that stays open, and fails it if the node stops answering. Otherwise a
+// frozen node would cost the waiter its position.
+func (ch *channel) sendProbed(ctx context.Context, probeTimeout time.Duration, send sendFunc) (response, error) {
+	probed, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	w := &waiter{probeTimeout, cancel}
+	ch.mu.Lock()
+	if ch.waiters == nil {
+		ch.waiters = map[*waiter]struct{}{}
+		time.AfterFunc(probeInterval, ch.probe)
+	}
+	ch.waiters[w] = struct{}{}
+	ch.mu.Unlock()
+
+	result, err := send(probed, ch)
+
+	ch.mu.Lock()
+	delete(ch.waiters, w)
+	ch.mu.Unlock()
+	if err != nil && probed.Err() != nil && ctx.Err() == nil {
+		err = context.Cause(probed)
+	}
+	return result, err
+}
+
+// probe checks the node once for all its waiters, and repeats as long as there are any.
+func (ch *channel) probe() {
+	ch.mu.Lock()
+	waiters := maps.Clone(ch.waiters)
+	if len(waiters) == 0 {
+		ch.waiters = nil
+		ch.mu.Unlock()
+		return
+	}
+	ch.mu.Unlock()
+	defer time.AfterFunc(probeInterval, ch.probe)
+
+	var timeout time.Duration
+	for w := range waiters {
+		timeout = max(timeout, w.probeTimeout)
+	}
+	state, err := ch.status(timeout)
+	switch {
+	case err == nil && state.InTouch:
+		return
+	case err == nil:
+		err = status.Error(codes.Unavailable, "the node has no contact with its cluster")
+	case status.Code(err) != codes.DeadlineExceeded:
+		err = status.Error(codes.Unavailable, status.Convert(err).Message())
+	}
+	for w := range waiters {
+		w.cancel(err)
+	}
+}

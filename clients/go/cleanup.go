@@ -1,0 +1,244 @@
+package fencepost
+
+import (
+	"cmp"
+	"context"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	pb "fencepost.invalid/fencepost/fencepostv1"
+)
+
+const (
+	// maxFailedCleanups bounds the memory of a long outage to a few MiB.
+	maxFailedCleanups = 10_000
+	// cleanupInterval is the longest pause between attempts, and the shortest between warnings.
+	cleanupInterval = time.Second
+	// cleanupGrace is how long a failed hold waits for a release, and the least that Close waits.
+	cleanupGrace = 2 * time.Second
+	// cancelGrace is how long a hold waits for its cleanup after its context has ended.
+	cancelGrace = 250 * time.Millisecond
+)
+
+// A cleanup frees a resource: it withdraws a request, or it ends a grant.
+type cleanup struct {
+	resource, holder string
+	withdrawal       *pb.WithdrawRequest // used while the token is unknown
+	token            uint64
+	keepUntil        time.Duration // the end of the minimum hold, on the client's clock
+
+	addedAt, giveUpAt time.Time
+	done              chan struct{}
+
+	// The cleaner's mutex guards these until done is closed.
+	ended   *pb.Ended // how the grant had already ended, if it had
+	failure error     // of the last attempt
+	warned  bool
+}
+
+func (job *cleanup) send(ctx context.Context, ch *channel, now time.Duration) (response, error) {
+	switch {
+	case job.token == 0:
+		return ch.Withdraw(ctx, job.withdrawal)
+	case now < job.keepUntil:
+		item := &pb.RenewItem{Resource: job.resource, Holder: job.holder, Token: job.token, TtlMs: toMillis(max(job.keepUntil-now, minTTL))}
+		return ch.Renew(ctx, &pb.RenewRequest{Items: []*pb.RenewItem{item}})
+	}
+	return ch.Release(ctx, &pb.ReleaseRequest{Resource: job.resource, Holder: job.holder, Token: job.token})
+}
+
+// A cleaner sends all cleanup of a client, which outlives the callers.
+//
+// Each cleanup gets one attempt of its own. Those that fail join a queue and take turns, so an
+// outage costs one call at a time. When the cluster answers one, all others get an attempt again.
+type cleaner struct {
+	client  *Client
+	limiter *limiter // not that of other calls, so that a release passes a burst of requests
+
+	mu                 sync.Mutex
+	unfinished         map[*cleanup]struct{}
+	queue              []*cleanup
+	retrying, watching bool
+}
+
+// add registers a cleanup that is useful for this long. The caller must then start or attempt it.
+func (q *cleaner) add(job *cleanup, useful time.Duration) *cleanup {
+	job.addedAt, job.done = time.Now(), make(chan struct{})
+	job.giveUpAt = job.addedAt.Add(max(useful, q.client.timeout))
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	q.unfinished[job] = struct{}{}
+	return job
+}
+
+func (q *cleaner) start(job *cleanup) { go q.attempt(q.client.router.open, job, attemptTimeout) }
+
+// attempt gives a cleanup its own attempt. If ctx ends first, it starts again in the background.
+func (q *cleaner) attempt(ctx context.Context, job *cleanup, timeout time.Duration) {
+	a := q.client.newAttempts(callOptions{timeout: timeout, limiter: q.limiter})
+	switch err := q.send(ctx, &a, job); {
+	case err == nil || q.client.router.open.Err() != nil:
+	case ctx.Err() != nil:
+		q.start(job)
+	default:
+		a.failed(err)
+		q.enqueue(job, err)
+	}
+}
+
+// send finishes the cleanup, or returns a temporary error.
+func (q *cleaner) send(ctx context.Context, a *attempts, job *cleanup) error {
+	a.options.deadline = deadlineIn(max(q.client.timeout, a.backoff.timeout))
+	result, err := a.next(ctx, func(ctx context.Context, ch *channel) (response, error) {
+		return job.send(ctx, ch, q.client.now())
+	})
+	var ended *pb.Ended
+	switch result := result.(type) {
+	case *pb.WithdrawResponse:
+		if job.token = result.GetGranted().GetToken().GetValue(); job.token != 0 {
+			return q.send(ctx, a, job)
+		}
+	case *pb.RenewResponse:
+		for _, outcome := range result.Outcomes {
+			ended = outcome.GetEnded()
+		}
+	case *pb.ReleaseResponse:
+		ended = result.GetEnded()
+	}
+	if err != nil && isTemporary(err) {
+		return err
+	}
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if err == nil || job.token == 0 && status.Code(err) == codes.Aborted { // TOO_OLD: there is no grant.
+		q.finishLocked(job, ended)
+	} else {
+		job.failure = err
+		q.giveUpLocked(job, "the cluster refused the call")
+	}
+	return nil
+}
+
+func (q *cleaner) isUnfinishedLocked(job *cleanup) bool {
+	_, found := q.unfinished[job]
+	return found
+}
+
+func (q *cleaner) finishLocked(job *cleanup, ended *pb.Ended) {
+	if q.isUnfinishedLocked(job) {
+		delete(q.unfinished, job)
+		job.ended = ended
+		close(job.done)
+	}
+}
+
+func (q *cleaner) giveUpLocked(job *cleanup, reason string) {
+	if q.isUnfinishedLocked(job) {
+		q.client.log.warn("gave up freeing a resource; it may stay locked until its lease expires",
+			"resource", job.resource, "reason", reason, "error", cmp.Or(job.failure, errNoAnswer))
+		q.finishLocked(job, nil)
+	}
+}
+
+func (q *cleaner) enqueue(job *cleanup, failure error) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if !q.isUnfinishedLocked(job) {
+		return
+	}
+	job.failure = failure
+	if q.queue = append(q.queue, job); len(q.queue) > maxFailedCleanups {
+		first := slices.MinFunc(q.queue, func(a, b *cleanup) int { return a.giveUpAt.Compare(b.giveUpAt) })
+		q.queue = slices.DeleteFunc(q.queue, func(job *cleanup) bool { return job == first })
+		q.giveUpLocked(first, "too many are pending")
+	}
+	if !q.retrying {
+		q.retrying = true
+		go q.retry()
+	}
+	if !q.watching {
+		q.watching = true
+		time.AfterFunc(cleanupInterval, q.watch)
+	}
+}
+
+// retry runs until the queue is empty.
+func (q *cleaner) retry() {
+	open := q.client.router.open
+	a := q.client.newAttempts(callOptions{limiter: q.limiter})
+	for pause := minPause; ; {
+		sleep(open, pause)
+		q.mu.Lock()
+		if len(q.queue) == 0 || open.Err() != nil {
+			q.queue, q.retrying = nil, false
+			q.mu.Unlock()
+			return
+		}
+		job := q.queue[0]
+		q.queue = q.queue[1:]
+		q.mu.Unlock()
+
+		if err := q.send(open, &a, job); err != nil {
+			pause = min(a.failed(err), cleanupInterval)
+			q.enqueue(job, err)
+			continue
+		}
+		q.mu.Lock()
+		for _, job := range q.queue {
+			go q.attempt(open, job, a.backoff.timeout) // The cluster may need this long.
+		}
+		q.queue, q.retrying = nil, false
+		q.mu.Unlock()
+		return
+	}
+}
+
+// watch gives up what is too old, and warns about one cleanup. It repeats while any has failed.
+func (q *cleaner) watch() {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	q.watching = false
+	var overdue *cleanup
+	for job := range q.unfinished {
+		switch {
+		case job.failure == nil:
+		case time.Until(job.giveUpAt) <= 0:
+			q.giveUpLocked(job, "the cluster did not answer within the TTL and the wait")
+		default:
+			q.watching = true
+			if !job.warned && time.Since(job.addedAt) >= q.client.timeout {
+				overdue = job
+			}
+		}
+	}
+	q.queue = slices.DeleteFunc(q.queue, func(job *cleanup) bool { return !q.isUnfinishedLocked(job) })
+	if overdue != nil {
+		overdue.warned = true
+		q.client.log.warn("cannot free a resource; retrying in the background",
+			"resource", overdue.resource, "pending", len(q.unfinished), "error", overdue.failure)
+	}
+	if q.watching {
+		time.AfterFunc(cleanupInterval, q.watch)
+	}
+}
+
+// close waits until each cleanup is one timeout old, and then gives up the rest.
+func (q *cleaner) close() {
+	q.mu.Lock()
+	jobs := slices.Collect(maps.Keys(q.unfinished))
+	q.mu.Unlock()
+	graceEnd := time.Now().Add(cleanupGrace)
+	for _, job := range jobs {
+		await(context.Background(), job.done, max(time.Until(graceEnd), q.client.timeout-time.Since(job.addedAt)))
+	}
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	for job := range q.unfinished {
+		q.giveUpLocked(job, "the client was closed")
+	}
+}

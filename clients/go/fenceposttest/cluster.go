@@ -1,0 +1,77 @@
+// Package fenceposttest provides a cluster in memory, for tests of code that uses fencepost.
+package fenceposttest
+
+import (
+	"fmt"
+	"sync"
+
+	"fencepost.invalid/fencepost"
+	"fencepost.invalid/fencepost/internal/double"
+	"fencepost.invalid/fencepost/internal/name"
+)
+
+// A MemoryCluster makes ordinary clients whose calls stay in memory. They share its locks, with
+// queues, expiry and increasing tokens of the issuer "fencepost". It is safe for concurrent use.
+//
+// It follows the fake clock of testing/synctest, if it is made and used in one bubble.
+type MemoryCluster struct {
+	issuer *issuer
+
+	mu      sync.Mutex
+	clients []*fencepost.Client
+}
+
+// NewMemoryCluster returns a cluster in which all resources are free.
+func NewMemoryCluster() *MemoryCluster {
+	return &MemoryCluster{issuer: &issuer{locks: map[string]*lock{}}}
+}
+
+// Client returns a new client with the default settings.
+func (m *MemoryCluster) Client() *fencepost.Client {
+	client, _ := m.NewClient(fencepost.Config{}) // The defaults are valid.
+	return client
+}
+
+// NewClient is [fencepost.New] for this cluster. It uses only Holder and Timeout of the settings.
+func (m *MemoryCluster) NewClient(config fencepost.Config) (*fencepost.Client, error) {
+	made, err := double.NewClient(config, connection{m.issuer})
+	if err != nil {
+		return nil, err
+	}
+	client := made.(*fencepost.Client)
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.clients = append(m.clients, client)
+	return client, nil
+}
+
+// Occupy makes a resource busy until [MemoryCluster.Revoke], and returns the token of this grant. A
+// current holder loses its lease. It panics if the name is invalid.
+func (m *MemoryCluster) Occupy(resource string) int64 {
+	mustBeValid(resource)
+	return int64(m.issuer.occupy(resource))
+}
+
+// Revoke ends the grant of a resource, if it has one, and the first waiter gets the lock. The holder
+// has lost its lease when Revoke returns. It panics if the name is invalid.
+func (m *MemoryCluster) Revoke(resource string) {
+	mustBeValid(resource)
+	m.issuer.revokeFor(resource, nil)
+}
+
+// Close closes all clients that the cluster has made. It returns nil.
+func (m *MemoryCluster) Close() error {
+	m.mu.Lock()
+	clients := m.clients
+	m.mu.Unlock()
+	for _, client := range clients {
+		client.Close()
+	}
+	return nil
+}
+
+func mustBeValid(resource string) {
+	if err := name.Check(resource, name.MaxResource); err != nil {
+		panic(fmt.Sprint("fenceposttest: invalid resource: ", err))
+	}
+}

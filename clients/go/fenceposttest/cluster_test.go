@@ -1,0 +1,91 @@
+package fenceposttest_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"fencepost.invalid/fencepost"
+	"fencepost.invalid/fencepost/fenceposttest"
+)
+
+func ExampleMemoryCluster() {
+	cluster := fenceposttest.NewMemoryCluster()
+	defer cluster.Close()
+	client := cluster.Client()
+	work := func(ctx context.Context, lease *fencepost.Lease) error {
+		cluster.Revoke("reports")
+		return lease.Check()
+	}
+
+	cluster.Occupy("reports")
+	fmt.Println(errors.Is(client.Hold(context.Background(), "reports", work), fencepost.ErrNotAcquired))
+	cluster.Revoke("reports")
+	fmt.Println(errors.Is(client.Hold(context.Background(), "reports", work), fencepost.ErrLost))
+	// Output:
+	// true
+	// true
+}
+
+func TestWaitersGetTheLockInOrderUnlessTheyLeave(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		cluster := fenceposttest.NewMemoryCluster()
+		defer cluster.Close()
+		last := cluster.Occupy("r")
+		var order []int
+		var group sync.WaitGroup
+		for i, wait := range []time.Duration{time.Hour, time.Second, time.Hour, time.Hour} {
+			ctx, cancel := context.WithCancel(t.Context())
+			defer cancel()
+			group.Go(func() {
+				cluster.Client().Hold(ctx, "r", func(_ context.Context, lease *fencepost.Lease) error {
+					time.Sleep(time.Minute)
+					if lease.Token() > last && lease.Check() == nil {
+						order, last = append(order, i), lease.Token()
+					}
+					return nil
+				}, fencepost.WithWait(wait))
+			})
+			if synctest.Wait(); i == 2 {
+				cancel()
+			}
+		}
+		time.Sleep(time.Minute)
+		cluster.Revoke("r")
+		group.Wait()
+		if !slices.Equal(order, []int{0, 3}) {
+			t.Errorf("the order is %v", order)
+		}
+	})
+}
+
+func TestOccupyTakesTheLockFromItsHolder(t *testing.T) {
+	cluster := fenceposttest.NewMemoryCluster()
+	defer cluster.Close()
+	client := cluster.Client()
+	handle, _ := client.Lock(t.Context(), "r")
+	token := cluster.Occupy("r")
+	if handle.Check() == nil || handle.Unlock(t.Context()) == nil {
+		t.Error("the lease is not lost")
+	}
+	if state, err := client.Inspect(t.Context(), "r"); state.Token != token || token <= handle.Token() {
+		t.Errorf("got %v and %v, want the token %d", state, err, token)
+	}
+}
+
+func TestTokensIncreaseAcrossClustersAndBubbles(t *testing.T) {
+	first := fenceposttest.NewMemoryCluster().Occupy("r")
+	if age := time.Since(time.UnixMicro(first)); age.Abs() > time.Hour {
+		t.Errorf("the token is %v from the clock", age)
+	}
+	synctest.Test(t, func(t *testing.T) {
+		if second := fenceposttest.NewMemoryCluster().Occupy("r"); second <= first {
+			t.Errorf("%d follows %d", second, first)
+		}
+	})
+}

@@ -1,0 +1,82 @@
+package fenceposttest
+
+import (
+	"context"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/reflect/protoreflect"
+
+	pb "fencepost.invalid/fencepost/fencepostv1"
+)
+
+// A connection passes the calls of a client to the issuer, in the place of gRPC. A cancelled waiter
+// leaves its queue immediately, so a client never has to withdraw.
+type connection struct{ *issuer }
+
+func (c connection) Invoke(ctx context.Context, method string, request, reply any, _ ...grpc.CallOption) (err error) {
+	var result proto.Message
+	switch request := request.(type) {
+	case *pb.StatusRequest:
+		result = &pb.StatusResponse{InTouch: true}
+	case *pb.AcquireRequest:
+		result, err = c.acquire(ctx, request)
+	case *pb.RenewRequest:
+		result = c.renew(request)
+	case *pb.ReleaseRequest:
+		c.release(request)
+		result = &pb.ReleaseResponse{}
+	case *pb.InspectRequest:
+		result = c.inspect(request.Resource)
+	case *pb.ListRequest:
+		result = c.list(request.Prefix)
+	default:
+		err = status.Errorf(codes.FailedPrecondition, "a MemoryCluster does not have %s", method)
+	}
+	if err != nil {
+		return err
+	}
+	message, header := result.ProtoReflect(), &pb.ResponseHeader{ClusterId: "memory", Issuer: "fencepost"}
+	message.Set(message.Descriptor().Fields().ByName("header"), protoreflect.ValueOfMessage(header.ProtoReflect()))
+	proto.Merge(reply.(proto.Message), result)
+	return nil
+}
+
+func (c connection) NewStream(ctx context.Context, _ *grpc.StreamDesc, _ string, _ ...grpc.CallOption) (grpc.ClientStream, error) {
+	return &watch{ctx: ctx, issuer: c.issuer}, nil
+}
+
+// A watch reports the current holder, first immediately and then after each change. It keeps no
+// history, because a follower needs only the latest state.
+type watch struct {
+	grpc.ClientStream // nil: the client calls only the methods below
+	ctx               context.Context
+	issuer            *issuer
+	resource          string
+	changed           <-chan struct{}
+}
+
+func (w *watch) SendMsg(request any) error {
+	w.resource = request.(*pb.WatchRequest).GetResource()
+	return nil
+}
+
+func (w *watch) CloseSend() error { return nil }
+
+func (w *watch) RecvMsg(reply any) error {
+	if w.changed != nil {
+		select {
+		case <-w.changed:
+		case <-w.ctx.Done():
+			return status.FromContextError(w.ctx.Err()).Err()
+		}
+	}
+	w.changed = w.issuer.nextChange()
+	// For a free resource, this is a grant without a holder and a token.
+	current := w.issuer.inspect(w.resource).Grant
+	event := &pb.WatchEvent{Kind: pb.WatchEventKind_WATCH_EVENT_KIND_GRANTED, Holder: current.GetHolder(), Token: current.GetToken()}
+	reply.(*pb.WatchResponse).Events = []*pb.WatchEvent{event}
+	return nil
+}

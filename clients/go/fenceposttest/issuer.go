@@ -1,0 +1,225 @@
+package fenceposttest
+
+import (
+	"context"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"google.golang.org/grpc/status"
+
+	pb "fencepost.invalid/fencepost/fencepostv1"
+)
+
+// tokens is shared by all clusters, because a test's database may outlive one. It starts at the real
+// time, which a bubble of testing/synctest does not have.
+var tokens = struct {
+	sync.Mutex
+	last int64
+}{last: time.Now().UnixMicro()}
+
+func nextToken() uint64 {
+	tokens.Lock()
+	defer tokens.Unlock()
+	tokens.last++
+	return uint64(tokens.last)
+}
+
+// An issuer has the locking rules. No call to it is lost or repeated, so it needs no request ids.
+type issuer struct {
+	mu      sync.Mutex
+	locks   map[string]*lock // only those that are held
+	changed chan struct{}    // closed at the next change of a holder; nil if no watch waits
+}
+
+type lock struct {
+	grant *grant
+	queue []*grant
+}
+
+// A grant is held, or waits in a queue.
+type grant struct {
+	holder    string
+	token     uint64
+	ttl       time.Duration
+	expiresAt time.Time
+	expiry    *time.Timer // nil for Occupy
+	granted   chan struct{}
+	lose      func() // notifies the client of a revocation
+}
+
+func (s *issuer) acquire(ctx context.Context, request *pb.AcquireRequest) (*pb.AcquireResponse, error) {
+	g := &grant{holder: request.Holder, ttl: millis(request.TtlMs), granted: make(chan struct{})}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	l := s.expire(request.Resource)
+	switch {
+	case l == nil || l.grant.holder == g.holder:
+		s.replace(request.Resource, g)
+	case request.WaitMs == 0:
+		return &pb.AcquireResponse{Outcome: &pb.AcquireResponse_Held{Held: &pb.Held{Holder: l.grant.holder}}}, nil
+	default:
+		l.queue = append(l.queue, g)
+		s.mu.Unlock()
+		select {
+		case <-g.granted:
+		case <-ctx.Done():
+		case <-time.After(millis(request.WaitMs)):
+		}
+		s.mu.Lock()
+		l.queue = slices.DeleteFunc(l.queue, func(other *grant) bool { return other == g })
+	}
+	if g.token != 0 {
+		granted := &pb.Granted{Token: &pb.Token{Value: g.token}, LeaseMs: request.TtlMs}
+		return &pb.AcquireResponse{Outcome: &pb.AcquireResponse_Granted{Granted: granted}}, nil
+	}
+	left := &pb.Left{How: pb.LeftHow_LEFT_HOW_WAITED_OUT}
+	return &pb.AcquireResponse{Outcome: &pb.AcquireResponse_Left{Left: left}}, status.FromContextError(ctx.Err()).Err()
+}
+
+// replace ends the grant of a resource, and gives the lock to next, or else to the first waiter.
+func (s *issuer) replace(resource string, next *grant) {
+	if s.changed != nil {
+		close(s.changed)
+		s.changed = nil
+	}
+	l := s.locks[resource]
+	if l == nil {
+		l = &lock{}
+	} else if l.grant.expiry != nil {
+		l.grant.expiry.Stop()
+	}
+	if next == nil && len(l.queue) > 0 {
+		next, l.queue = l.queue[0], l.queue[1:]
+	}
+	if next == nil {
+		delete(s.locks, resource)
+		return
+	}
+	l.grant, s.locks[resource], next.token = next, l, nextToken()
+	if next.ttl != 0 {
+		s.extend(resource, next)
+		close(next.granted)
+	}
+}
+
+func (s *issuer) extend(resource string, g *grant) {
+	if g.expiry != nil {
+		g.expiry.Stop()
+	}
+	g.expiresAt = time.Now().Add(g.ttl)
+	g.expiry = time.AfterFunc(g.ttl, func() {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		s.expire(resource)
+	})
+}
+
+// expire ends a grant whose time is over, and returns the lock if it is still held. Calls use it as
+// well, so that their result does not depend on the order of two timers.
+func (s *issuer) expire(resource string) *lock {
+	if l := s.locks[resource]; l != nil && l.grant.expiry != nil && time.Until(l.grant.expiresAt) <= 0 {
+		s.replace(resource, nil)
+	}
+	return s.locks[resource]
+}
+
+// find returns the grant with this token, if it is live.
+func (s *issuer) find(resource string, token uint64) *grant {
+	if l := s.expire(resource); l != nil && l.grant.token == token {
+		return l.grant
+	}
+	return nil
+}
+
+func (s *issuer) renew(request *pb.RenewRequest) *pb.RenewResponse {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	result := &pb.RenewResponse{}
+	for _, item := range request.Items {
+		outcome := &pb.RenewOutcome{Outcome: &pb.RenewOutcome_Ended{Ended: &pb.Ended{How: pb.EndedHow_ENDED_HOW_EXPIRED}}}
+		if g := s.find(item.Resource, item.Token); g != nil {
+			if item.TtlMs != 0 {
+				g.ttl = millis(item.TtlMs)
+			}
+			s.extend(item.Resource, g)
+			outcome.Outcome = &pb.RenewOutcome_Renewed{Renewed: &pb.Renewed{LeaseMs: uint64(g.ttl.Milliseconds())}}
+		}
+		result.Outcomes = append(result.Outcomes, outcome)
+	}
+	return result
+}
+
+func (s *issuer) release(request *pb.ReleaseRequest) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.find(request.Resource, request.Token) != nil {
+		s.replace(request.Resource, nil)
+	}
+}
+
+func (s *issuer) inspect(resource string) *pb.InspectResponse {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	l := s.expire(resource)
+	if l == nil {
+		return &pb.InspectResponse{}
+	}
+	remaining := 24 * time.Hour
+	if l.grant.expiry != nil {
+		remaining = max(time.Until(l.grant.expiresAt), 0)
+	}
+	held := &pb.Grant{Holder: l.grant.holder, Token: &pb.Token{Value: l.grant.token}, RemainingMs: uint64(remaining.Milliseconds())}
+	return &pb.InspectResponse{Grant: held, Queue: uint32(len(l.queue))}
+}
+
+func (s *issuer) list(prefix string) *pb.ListResponse {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	result := &pb.ListResponse{}
+	for resource := range s.locks {
+		if strings.HasPrefix(resource, prefix) && s.expire(resource) != nil {
+			result.Grants = append(result.Grants, &pb.Grant{Resource: resource})
+		}
+	}
+	return result
+}
+
+// nextChange returns a channel that is closed when any resource changes its holder.
+func (s *issuer) nextChange() <-chan struct{} {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.changed == nil {
+		s.changed = make(chan struct{})
+	}
+	return s.changed
+}
+
+func (s *issuer) OnRevocation(resource string, token uint64, lose func()) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if g := s.find(resource, token); g != nil {
+		g.lose = lose
+	} else {
+		lose()
+	}
+}
+
+func (s *issuer) occupy(resource string) uint64 {
+	g := &grant{holder: "occupied"}
+	s.revokeFor(resource, g)
+	return g.token
+}
+
+// revokeFor notifies the holder before another gets the lock.
+func (s *issuer) revokeFor(resource string, next *grant) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if l := s.locks[resource]; l != nil && l.grant.lose != nil {
+		l.grant.lose()
+	}
+	s.replace(resource, next)
+}
+
+func millis(ms uint64) time.Duration { return time.Duration(ms) * time.Millisecond }

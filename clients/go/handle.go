@@ -1,0 +1,52 @@
+package fencepost
+
+import (
+	"cmp"
+	"context"
+	"sync/atomic"
+)
+
+// A Handle is a lock from [Client.Lock]. It is safe for concurrent use.
+type Handle struct {
+	*Lease
+	hold      *hold
+	unlocking atomic.Bool
+	unlocked  chan struct{}
+	loss      error // set before unlocked is closed
+}
+
+// Lock is [Client.Hold] for code that locks and unlocks in separate places. It has the same options
+// and errors. ctx limits only the acquisition.
+//
+// The client renews the lease until [Handle.Unlock], [Client.Close] or the time of [WithAtMost],
+// even if the program drops the handle.
+func (c *Client) Lock(ctx context.Context, resource string, options ...Option) (*Handle, error) {
+	h := c.newHold()
+	if err := cmp.Or(checkResource(resource), h.apply(options)); err != nil {
+		return nil, err
+	}
+	err := h.lock(ctx, context.WithoutCancel(ctx), func(ctx context.Context) error { return h.acquire(ctx, resource, h.wait) })
+	if err != nil {
+		return nil, err
+	}
+	return &Handle{Lease: h.leases[0], hold: h, unlocked: make(chan struct{})}, nil
+}
+
+// Context returns a context that ends with the lock. After a loss, its cause wraps [ErrLost]. It has
+// the values of the context of [Client.Lock], but not its deadline.
+func (h *Handle) Context() context.Context { return h.hold.held }
+
+// Unlock releases the lock, even if ctx has ended. It returns nil, or an error that wraps [ErrLost]
+// if the lock was lost before. It may be called repeatedly.
+//
+// Unlock waits for the cluster at most for [Config.Timeout], and for 250 ms after ctx has ended. The
+// release then continues in the background.
+func (h *Handle) Unlock(ctx context.Context) error {
+	if !h.unlocking.Swap(true) {
+		h.loss = h.hold.unlock(ctx)
+		close(h.unlocked)
+	} else if !await(ctx, h.unlocked, never) {
+		return h.finish()
+	}
+	return h.loss
+}

@@ -1,0 +1,230 @@
+package fencepost_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"math"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"fencepost.invalid/fencepost"
+	"fencepost.invalid/fencepost/fenceposttest"
+)
+
+// memory is a client of a MemoryCluster, in a bubble.
+type memory struct {
+	*testing.T
+	*fencepost.Client
+	cluster *fenceposttest.MemoryCluster
+}
+
+func inMemory(t *testing.T, test func(memory)) {
+	synctest.Test(t, func(t *testing.T) {
+		cluster := fenceposttest.NewMemoryCluster()
+		defer cluster.Close()
+		test(memory{t, cluster.Client(), cluster})
+	})
+}
+
+func (m memory) want(condition bool, what ...any) {
+	m.Helper()
+	if !condition {
+		m.Error(what...)
+	}
+}
+
+func (m memory) wantHeld(resource string, want bool) {
+	m.Helper()
+	synctest.Wait()
+	state, err := m.cluster.Client().Inspect(m.Context(), resource)
+	m.want(err == nil && (state.Token != 0) == want, resource, state, err)
+}
+
+func idle(context.Context, *fencepost.Lease) error { return nil }
+
+// eachKind runs a test for each kind of hold, with a resource that it locks.
+func eachKind(t *testing.T, test func(m memory, resource string, hold func(func(context.Context) error, ...fencepost.Option) error)) {
+	for kind, resource := range map[string]string{"Hold": "r", "Lead": "r", "HoldSlot": "r/slots/0", "HoldAll": "r"} {
+		t.Run(kind, func(t *testing.T) {
+			inMemory(t, func(m memory) {
+				test(m, resource, func(work func(context.Context) error, options ...fencepost.Option) error {
+					withLease := func(ctx context.Context, _ *fencepost.Lease) error { return work(ctx) }
+					switch kind {
+					case "Lead":
+						return m.Lead(m.Context(), "r", withLease, options...)
+					case "HoldSlot":
+						return m.HoldSlot(m.Context(), "r", 1, withLease, options...)
+					case "HoldAll":
+						return m.HoldAll(m.Context(), []string{"a", "r"}, func(ctx context.Context, _ *fencepost.Group) error { return work(ctx) }, options...)
+					}
+					return m.Hold(m.Context(), "r", withLease, options...)
+				})
+			})
+		})
+	}
+}
+
+func TestMinimumOutlastsAnErrorAndClose(t *testing.T) {
+	for _, closes := range []bool{false, true} {
+		eachKind(t, func(m memory, resource string, hold func(func(context.Context) error, ...fencepost.Option) error) {
+			start := time.Now()
+			err := hold(func(context.Context) error {
+				if time.Sleep(time.Second); closes {
+					m.Close()
+				}
+				return io.EOF
+			}, fencepost.WithAtLeast(time.Minute), fencepost.WithTTL(time.Hour))
+			m.want(errors.Is(err, io.EOF) && time.Since(start) == time.Second, err)
+			time.Sleep(58999 * time.Millisecond)
+			m.wantHeld(resource, true)
+			time.Sleep(time.Millisecond)
+			m.wantHeld(resource, false)
+		})
+	}
+}
+
+func TestHungWorkIsNotifiedAndThenLosesItsLock(t *testing.T) {
+	eachKind(t, func(m memory, resource string, hold func(func(context.Context) error, ...fencepost.Option) error) {
+		start := time.Now()
+		err := hold(func(ctx context.Context) error {
+			<-ctx.Done()
+			m.want(time.Since(start) == 50050*time.Millisecond && errors.Is(context.Cause(ctx), fencepost.ErrLost), time.Since(start))
+			time.Sleep(99 * time.Millisecond)
+			m.wantHeld(resource, true)
+			time.Sleep(time.Millisecond)
+			m.wantHeld(resource, false)
+			return nil
+		}, fencepost.WithAtLeast(time.Second), fencepost.WithAtMost(50050*time.Millisecond))
+		m.want(errors.Is(err, fencepost.ErrLost), err)
+	})
+}
+
+func TestMinimumCountsOnlyFromTheStartOfTheWork(t *testing.T) {
+	inMemory(t, func(m memory) {
+		m.cluster.Occupy("b")
+		holdAll := func(wait time.Duration) error {
+			work := func(context.Context, *fencepost.Group) error { return nil }
+			return m.HoldAll(m.Context(), []string{"a", "b"}, work, fencepost.WithAtLeast(time.Minute), fencepost.WithWait(wait))
+		}
+		m.want(errors.Is(holdAll(time.Second), fencepost.ErrNotAcquired))
+		m.wantHeld("a", false)
+		time.AfterFunc(2*time.Minute, func() { m.cluster.Revoke("b") })
+		m.want(holdAll(time.Hour) == nil)
+		time.Sleep(59 * time.Second)
+		m.wantHeld("a", true)
+	})
+}
+
+func TestBadLimitsNameTheirField(t *testing.T) {
+	inMemory(t, func(m memory) {
+		for _, c := range []struct {
+			atLeast, atMost time.Duration
+			field           string
+		}{{99 * time.Millisecond, 0, "atLeast"}, {25 * time.Hour, 0, "atLeast"}, {0, -1, "atMost"}, {time.Minute, time.Second, "atMost"}} {
+			_, err := m.Lock(m.Context(), "r", fencepost.WithAtLeast(c.atLeast), fencepost.WithAtMost(c.atMost))
+			invalid, ok := errors.AsType[*fencepost.InvalidError](err)
+			m.want(ok && invalid.Field == c.field, err)
+		}
+		time.Sleep(time.Second)
+		m.want(m.Hold(m.Context(), "r", idle, fencepost.WithAtMost(math.MaxInt64)) == nil)
+	})
+}
+
+func TestNestedFailureDoesNotClaimThatTheWorkDidNotRun(t *testing.T) {
+	eachKind(t, func(m memory, _ string, hold func(func(context.Context) error, ...fencepost.Option) error) {
+		m.cluster.Occupy("inner")
+		closed := m.cluster.Client()
+		closed.Close()
+		for _, inner := range []error{m.Hold(m.Context(), "inner", idle), m.Hold(m.Context(), "", idle), closed.Hold(m.Context(), "inner", idle), &fencepost.CallError{}} {
+			own := &fs.PathError{Err: io.EOF}
+			err := hold(func(context.Context) error { return errors.Join(inner, own) })
+			_, isInvalid := errors.AsType[*fencepost.InvalidError](err)
+			_, isCall := errors.AsType[*fencepost.CallError](err)
+			m.want(!isInvalid && !isCall && !errors.Is(err, fencepost.ErrNotAcquired) && !errors.Is(err, fencepost.ErrClosed), err)
+			nested, ok := errors.AsType[*fencepost.NestedError](err)
+			m.want(ok && errors.Is(nested.Err, inner) && strings.Contains(err.Error(), inner.Error()), err)
+			found, _ := errors.AsType[*fs.PathError](err)
+			m.want(found == own && errors.Is(err, io.EOF), err)
+		}
+		m.want(hold(func(context.Context) error { return io.EOF }) == io.EOF)
+	})
+}
+
+func TestNestedFailureKeepsTheOwnLoss(t *testing.T) {
+	inMemory(t, func(m memory) {
+		m.cluster.Occupy("inner")
+		err := m.Hold(m.Context(), "outer", func(ctx context.Context, lease *fencepost.Lease) error {
+			refusal := m.Hold(ctx, "inner", idle)
+			m.Close()
+			return fmt.Errorf("%w, %w", refusal, lease.Check())
+		})
+		m.want(errors.Is(err, fencepost.ErrLost) && errors.Is(err, fencepost.ErrClosed) && !errors.Is(err, fencepost.ErrNotAcquired), err)
+	})
+}
+
+func TestHandleOutlivesTheContextOfLock(t *testing.T) {
+	inMemory(t, func(m memory) {
+		ctx, cancel := context.WithCancel(m.Context())
+		handle, err := m.Lock(ctx, "r")
+		m.want(err == nil, err)
+		cancel()
+		time.Sleep(time.Minute)
+		m.want(handle.Context().Err() == nil && handle.Check() == nil && handle.Token() > 0)
+		_, err = m.Lock(m.Context(), "r")
+		m.want(errors.Is(err, fencepost.ErrNotAcquired), err)
+		for range 2 {
+			m.want(handle.Unlock(ctx) == nil)
+			m.wantHeld("r", false)
+		}
+		m.want(handle.Context().Err() != nil && errors.Is(handle.Check(), fencepost.ErrLost))
+	})
+}
+
+func TestHandleReportsALoss(t *testing.T) {
+	inMemory(t, func(m memory) {
+		handle, _ := m.Lock(m.Context(), "r")
+		m.cluster.Revoke("r")
+		m.want(errors.Is(context.Cause(handle.Context()), fencepost.ErrLost))
+		for range 2 {
+			m.want(errors.Is(handle.Unlock(m.Context()), fencepost.ErrLost))
+		}
+	})
+}
+
+func TestSlowLoopSeesTheLatestHolderAndMayClose(t *testing.T) {
+	inMemory(t, func(m memory) {
+		leader, _ := m.cluster.NewClient(fencepost.Config{Holder: "10.0.0.7:8080"})
+		var seen []string
+		for current, err := range m.Holders(m.Context(), "r") {
+			switch {
+			case err != nil:
+				m.want(err == fencepost.ErrClosed, err)
+				seen = append(seen, "closed")
+			case current.Token == 0:
+				seen = append(seen, "free")
+				m.want(m.Hold(m.Context(), "r", idle) == nil)
+				leader.Lock(m.Context(), "r")
+				synctest.Wait()
+			default:
+				seen = append(seen, current.Holder[:strings.LastIndex(current.Holder, ":")])
+				m.Close()
+			}
+		}
+		m.want(strings.Join(seen, " ") == "free 10.0.0.7:8080 closed", seen)
+	})
+}
+
+// A goroutine that is left behind would fail the bubble.
+func TestLeavingTheLoopEndsTheWatch(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		for range fenceposttest.NewMemoryCluster().Client().Holders(context.Background(), "r") {
+			return
+		}
+		t.Error("there was no value")
+	})
+}

@@ -1,0 +1,61 @@
+package fencepost
+
+import "time"
+
+const (
+	defaultTTL = 30 * time.Second
+	minTTL     = 100 * time.Millisecond
+	maxTTL     = 24 * time.Hour
+	maxWait    = 24 * time.Hour
+)
+
+// An Option changes how [Client.Hold] and its variants acquire a lock.
+type Option func(*holdOptions)
+
+type holdOptions struct {
+	ttl, wait       time.Duration
+	atLeast, atMost time.Duration
+	election        bool
+}
+
+// WithTTL sets how long the lease lasts without a renewal, and thus how long a crashed holder blocks
+// the resource: 100 ms to 24 h. The default is 30 s.
+func WithTTL(ttl time.Duration) Option { return func(o *holdOptions) { o.ttl = ttl } }
+
+// WithWait sets how long [Client.Hold] waits in the queue: up to 24 h. By default, it does not wait.
+func WithWait(wait time.Duration) Option { return func(o *holdOptions) { o.wait = wait } }
+
+// WithAtLeast keeps the resource locked for this long after the work starts: 100 ms to 24 h, or 0
+// for no minimum. A scheduler whose clock is late then skips a job that has already run.
+//
+// The hold still returns with its work. The minimum also applies after an error, a cancellation or
+// [Client.Close], and it raises the TTL, so that it survives a crash.
+func WithAtLeast(atLeast time.Duration) Option { return func(o *holdOptions) { o.atLeast = atLeast } }
+
+// WithAtMost takes the lock from work that runs for this long: the client cancels its context with
+// the cause [ErrLost], and releases the lock 100 ms later, even if the work still runs. It must not
+// be below the minimum; 0 means no maximum.
+func WithAtMost(atMost time.Duration) Option { return func(o *holdOptions) { o.atMost = atMost } }
+
+func (o *holdOptions) apply(options []Option) error {
+	for _, option := range options {
+		if option == nil {
+			return invalid("options", "must not contain nil")
+		}
+		option(o)
+	}
+	switch {
+	case o.ttl < minTTL || o.ttl > maxTTL:
+		return invalid("ttl", "must be 100ms to 24h, not %v", o.ttl)
+	case o.wait < 0 || o.wait > maxWait:
+		return invalid("wait", "must be 0 to 24h, not %v", o.wait)
+	case o.wait != 0 && o.election:
+		return invalid("wait", "Lead waits without a limit; use Hold")
+	case o.atLeast != 0 && (o.atLeast < minTTL || o.atLeast > maxTTL):
+		return invalid("atLeast", "must be 100ms to 24h, not %v", o.atLeast)
+	case o.atMost != 0 && o.atMost < max(o.atLeast, time.Millisecond):
+		return invalid("atMost", "must be at least %v, not %v", max(o.atLeast, time.Millisecond), o.atMost)
+	}
+	o.ttl = max(o.ttl, o.atLeast)
+	return nil
+}
