@@ -4,10 +4,14 @@ go 1.26.0
 
 require (
 	fencepost.invalid/fencepost v0.1.2
+	github.com/go-co-op/gocron/v2 v2.23.2
+	github.com/jonboulle/clockwork v0.5.0
 	github.com/lib/pq v1.12.3
 )
 
 require (
+	github.com/google/uuid v1.6.0 // indirect
+	github.com/robfig/cron/v3 v3.0.1 // indirect
 	golang.org/x/net v0.60.0 // indirect
 	golang.org/x/sys v0.48.0 // indirect
 	golang.org/x/text v0.42.0 // indirect
