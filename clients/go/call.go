@@ -105,11 +105,12 @@ func (a *attempts) next(ctx context.Context, send sendFunc) (result response, er
 		if err := limiter.enter(ctx, a.options.deadline); err != nil {
 			return nil, err
 		}
-		leave := limiter.leave
 		if a.options.waits {
-			leave = limiter.leaveSoon()
+			leave := limiter.leaveSoon()
+			defer func() { leave(err == nil) }()
+		} else {
+			defer func() { limiter.leave(err == nil) }()
 		}
-		defer func() { leave(err == nil) }()
 	}
 	a.node = cmp.Or(a.node, c.router.current.Load())
 	if result, err = a.send(ctx, send); err == nil {

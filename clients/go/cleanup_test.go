@@ -246,6 +246,15 @@ func TestEndedContextLimitsTheWaitForCleanup(t *testing.T) {
 	}
 }
 
+func TestShortTimeoutLimitsTheWaitForARelease(t *testing.T) {
+	setup{config: Config{Timeout: 300 * ms}}.simulate(t, on("Release", func(e *exchange) { e.delay(700 * ms) }), func(f *fake) {
+		f.wantError(f.run(noWork), nil)
+		equal(f, f.elapsed(), 300*ms)
+		time.Sleep(time.Minute)
+		f.wantCalls("Acquire1 Release1 Release2")
+	})
+}
+
 func TestCloseWaitsBrieflyAndNamesWhatItGivesUp(t *testing.T) {
 	for _, isHeld := range []bool{true, false} {
 		logged := recordLog(t)

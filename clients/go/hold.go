@@ -98,10 +98,11 @@ func (h *hold) lock(ctx, parent context.Context, acquire func(context.Context) e
 		}
 		h.notify(nil)
 		if len(h.abandoned) > 0 {
-			waiting, cancel := c.patience(ctx, h.grace)
+			waiting, cancel := c.patience(ctx)
 			defer cancel()
+			end := time.Now().Add(h.grace)
 			for _, job := range h.abandoned {
-				await(waiting, job.done, never)
+				await(waiting, job.done, time.Until(end))
 			}
 		}
 	}
@@ -119,27 +120,31 @@ func (h *hold) unlock(ctx context.Context) (loss error) {
 		loss = cmp.Or(loss, lease.finish())
 	}
 	h.notify(nil)
-	waiting, cancel := c.patience(ctx, c.timeout)
+	waiting, cancel := c.patience(ctx)
 	defer cancel()
+	end := time.Now().Add(c.timeout)
 	for _, lease := range h.leases[1:] {
 		lease.release()
 	}
 	// Most holds have one lease, whose release needs no other goroutine.
 	if job, isNew := h.leases[0].end(); isNew {
-		c.cleaner.attempt(waiting, job, attemptTimeout)
+		c.cleaner.attempt(waiting, job, min(attemptTimeout, c.timeout))
 	}
 	for _, lease := range h.leases {
 		// An expiry came after the check above. A revocation may have come at any time since the last renewal.
-		if job := lease.cleanup; await(waiting, job.done, never) && loss == nil && isRevocation(job.ended) {
+		if job := lease.cleanup; await(waiting, job.done, time.Until(end)) && loss == nil && isRevocation(job.ended) {
 			loss = lease.lossError(endReason(job.ended))
 		}
 	}
 	return loss
 }
 
-// patience returns a context that ends when a caller has waited long enough for its cleanup.
-func (c *Client) patience(ctx context.Context, limit time.Duration) (context.Context, context.CancelFunc) {
-	waiting, cancel := context.WithTimeout(c.router.open, limit)
+// patience returns a context that ends cancelGrace after ctx, or after now if that is later.
+func (c *Client) patience(ctx context.Context) (context.Context, context.CancelFunc) {
+	if ctx.Done() == nil {
+		return c.router.open, func() {}
+	}
+	waiting, cancel := context.WithCancel(c.router.open)
 	stop := context.AfterFunc(ctx, func() {
 		sleep(waiting, cancelGrace)
 		cancel()
