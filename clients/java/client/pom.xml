@@ -7,6 +7,9 @@
   </parent>
   <artifactId>fencepost-client</artifactId>
   <description>Distributed locks with fencing tokens</description>
+  <properties>
+    <module.name>fencepost.client</module.name>
+  </properties>
   <dependencies>
     <dependency>
       <groupId>fencepost</groupId>
@@ -22,7 +25,13 @@
       <groupId>io.grpc</groupId>
       <artifactId>grpc-netty-shaded</artifactId>
       <version>${grpc.version}</version>
-      <scope>runtime</scope>
+    </dependency>
+    <!-- Only for the compiler. The JVM ignores annotations whose classes are missing. -->
+    <dependency>
+      <groupId>com.fasterxml.jackson.core</groupId>
+      <artifactId>jackson-annotations</artifactId>
+      <version>${jackson.version}</version>
+      <scope>provided</scope>
     </dependency>
   </dependencies>
 </project>

@@ -9,12 +9,16 @@ import com.google.gson.JsonObject;
 import com.google.gson.JsonParser;
 import fencepost.client.CallFailedException;
 import fencepost.client.ClientClosedException;
+import fencepost.client.ClientOptions;
+import fencepost.client.CurrentHolder;
 import fencepost.client.FencepostClient;
 import fencepost.client.HoldOptions;
+import fencepost.client.Holders;
 import fencepost.client.Lease;
 import fencepost.client.LeaseGroup;
 import fencepost.client.LeaseLostException;
 import fencepost.client.LockState;
+import fencepost.client.MemoryCluster;
 import fencepost.client.NotAcquiredException;
 import fencepost.guard.InvalidArgumentException;
 import java.io.BufferedReader;
@@ -26,6 +30,7 @@ import java.util.HashMap;
 import java.util.LinkedHashMap;
 import java.util.List;
 import java.util.Map;
+import java.util.Optional;
 import java.util.concurrent.Callable;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.CopyOnWriteArrayList;
@@ -45,14 +50,22 @@ public final class Driver {
   private final Map<String, Command> running = new ConcurrentHashMap<>();
   private final FencepostClient client;
 
-  private Driver(FencepostClient client) {
+  // These are null without --memory.
+  private final MemoryCluster memory;
+  private final FencepostClient observer;
+
+  private Driver(FencepostClient client, MemoryCluster memory) {
     this.client = client;
+    this.memory = memory;
+    observer = memory == null ? null : memory.client();
   }
 
   /** Runs commands until the input ends. */
   public static void main(String[] arguments) {
-    try (var client = FencepostClient.fromEnv()) {
-      var driver = new Driver(client);
+    var memory = List.of(arguments).contains("--memory") ? new MemoryCluster() : null;
+    var options = ClientOptions.fromEnv();
+    try (var client = memory == null ? FencepostClient.create(options) : memory.client(options)) {
+      var driver = new Driver(client, memory);
       OUT.println(JSON.toJson(new HashMap<>(Map.of("event", "ready"))));
       new BufferedReader(new InputStreamReader(System.in, UTF_8))
           .lines()
@@ -125,7 +138,15 @@ public final class Driver {
           case "hold_all" -> holdAll();
           case "hold_many" -> holdMany();
           case "cycle" -> cycle();
-          case "inspect" -> inspect();
+          case "inspect" -> inspect(client);
+          case "follow" -> follow();
+          case "observe" -> inspect(observer);
+          case "occupy" ->
+              finish("occupied", "token", Long.toString(memory.occupy(text("resource"))));
+          case "revoke" -> {
+            memory.revoke(text("resource"));
+            finish("revoked");
+          }
           case "close" -> {
             client.close();
             finish("closed");
@@ -143,7 +164,16 @@ public final class Driver {
       } catch (ClientClosedException e) {
         finish("error", "kind", "closed", "message", e.getMessage());
       } catch (CallFailedException e) {
-        finish("error", "kind", "failed", "code", e.code().value(), "message", e.getMessage());
+        finish(
+            "error",
+            "kind",
+            "failed",
+            "code",
+            e.code().value(),
+            "effect",
+            e.canHaveHadEffect(),
+            "message",
+            e.getMessage());
       } catch (Exception e) {
         finish("error", "kind", "failed", "message", e.toString());
       }
@@ -163,7 +193,7 @@ public final class Driver {
             "headers",
             lease.headers());
         lease.onLost(loss -> emit("lost"));
-        released.await();
+        awaitRelease();
       }
       finish("released", "lost", false);
     }
@@ -179,7 +209,7 @@ public final class Driver {
                 .map(it -> Map.of("resource", it.resource(), "token", Long.toString(it.token())))
                 .toList());
         group.onLost(loss -> emit("lost"));
-        released.await();
+        awaitRelease();
       }
       finish("released", "lost", false);
     }
@@ -195,8 +225,9 @@ public final class Driver {
               lease.onLost(loss -> emit("lost"));
             });
         emit("held_many");
-        released.await();
+        awaitRelease();
       } finally {
+        Thread.interrupted(); // It would end the wait for the releases.
         inParallel(PARALLEL_CALLS, leases.size(), n -> leases.get(n).close());
       }
       finish("released", "lost", false);
@@ -225,8 +256,31 @@ public final class Driver {
           NANOSECONDS.toMillis(System.nanoTime() - start));
     }
 
-    private void inspect() throws InterruptedException {
-      LockState state = client.inspect(text("resource"));
+    /** Restores the interrupt status, which tells the lease that its caller is cancelled. */
+    private void awaitRelease() throws InterruptedException {
+      try {
+        released.await();
+      } catch (InterruptedException e) {
+        Thread.currentThread().interrupt();
+        throw e;
+      }
+    }
+
+    private void follow() throws InterruptedException {
+      Holders holders = client.holders(text("resource"));
+      while (true) {
+        Optional<CurrentHolder> current = holders.next();
+        emit(
+            "holder",
+            "token",
+            current.map(it -> Long.toString(it.token())).orElse(null),
+            "holder",
+            current.map(CurrentHolder::holder).orElse(null));
+      }
+    }
+
+    private void inspect(FencepostClient inspector) throws InterruptedException {
+      LockState state = inspector.inspect(text("resource"));
       finish(
           "inspected",
           "token",
@@ -248,6 +302,12 @@ public final class Driver {
 
     private HoldOptions options() {
       HoldOptions options = HoldOptions.defaults().withTtl(duration("ttl_ms"));
+      if (fields.has("at_least_ms")) {
+        options = options.withAtLeast(duration("at_least_ms"));
+      }
+      if (fields.has("at_most_ms")) {
+        options = options.withAtMost(duration("at_most_ms"));
+      }
       return fields.has("wait_ms") ? options.withWait(duration("wait_ms")) : options;
     }
 

@@ -7,6 +7,9 @@
   </parent>
   <artifactId>fencepost-guard</artifactId>
   <description>Refuses stale fencing tokens in JDBC and Jakarta Servlet applications</description>
+  <properties>
+    <module.name>fencepost.guard</module.name>
+  </properties>
   <dependencies>
     <dependency>
       <groupId>jakarta.servlet</groupId>

@@ -7,6 +7,9 @@
   </parent>
   <artifactId>fencepost-protocol</artifactId>
   <description>Generated messages and gRPC stubs of fencepost</description>
+  <properties>
+    <module.name>fencepost.protocol</module.name>
+  </properties>
   <dependencies>
     <dependency>
       <groupId>io.grpc</groupId>

@@ -7,6 +7,9 @@
   </parent>
   <artifactId>fencepost-shedlock</artifactId>
   <description>A ShedLock provider with fencing tokens</description>
+  <properties>
+    <module.name>fencepost.shedlock</module.name>
+  </properties>
   <dependencies>
     <dependency>
       <groupId>fencepost</groupId>

@@ -10,7 +10,6 @@ import fencepost.v1.IssuerOuterClass.RenewOutcome;
 import fencepost.v1.IssuerOuterClass.RenewRequest;
 import fencepost.v1.IssuerOuterClass.ResponseHeader;
 import fencepost.v1.IssuerOuterClass.WithdrawRequest;
-import fencepost.v1.IssuerOuterClass.WithdrawResponse;
 import io.grpc.Status;
 import java.util.Optional;
 
@@ -21,11 +20,8 @@ final class Acquisition {
   /** A grant from the queue must be claimed within 2 s, which is time for several attempts. */
   private static final long CLAIM_ATTEMPT_MS = 500;
 
-  /** The caller has given up, and should not wait for another whole timeout. */
-  private static final long WITHDRAW_MS = 5_000;
-
+  private final Hold hold;
   private final Transport transport;
-  private final LeaseKeeper keeper;
   private final HoldOptions options;
   private final Deadline waitEnd;
   private final Deadline deadline;
@@ -34,17 +30,21 @@ final class Acquisition {
   /** When the first attempt of the current request id was sent. Null if a new id is needed. */
   private Moment firstSent;
 
-  Acquisition(
-      Transport transport,
-      LeaseKeeper keeper,
-      String resource,
-      String holder,
-      HoldOptions options) {
-    this.transport = transport;
-    this.keeper = keeper;
+  /** The call for the current request id, while the cluster may have something to give up. */
+  private Call<AcquireRequest, AcquireResponse> call;
+
+  /** The grant of that call, once it is known. */
+  private RenewItem grant;
+
+  Acquisition(Hold hold, String resource, HoldOptions options) {
+    this.hold = hold;
     this.options = options;
+    transport = hold.transport;
     request =
-        AcquireRequest.newBuilder().setResource(resource).setHolder(holder).setTtlMs(options.ttlMs);
+        AcquireRequest.newBuilder()
+            .setResource(resource)
+            .setHolder(hold.holder)
+            .setTtlMs(options.leaseMs());
     waitEnd = Deadline.after(options.waitMs);
     deadline = Deadline.after(Limits.longestWaitMs(options.waitMs) + transport.timeoutMs);
   }
@@ -54,13 +54,13 @@ final class Acquisition {
       do {
         Optional<Lease> lease = acquire();
         if (lease.isPresent()) {
-          keeper.add(lease.get());
+          hold.keep(lease.get());
           return lease.get();
         }
       } while (!deadline.hasPassed());
       throw tooSlow();
-    } catch (InterruptedException | RuntimeException e) {
-      withdraw();
+    } catch (InterruptedException | RuntimeException | Error e) {
+      giveUp();
       throw e;
     }
   }
@@ -68,23 +68,26 @@ final class Acquisition {
   /** Follows one request id to its outcome. An empty result means to start again. */
   private Optional<Lease> acquire() throws NotAcquiredException, InterruptedException {
     firstSent = null;
+    grant = null;
+    call = new Call<>(Rpc.ACQUIRE, this::nextAttempt, deadline);
     AcquireResponse response;
     try {
-      response =
-          transport.call(Rpc.ACQUIRE, this::nextAttempt, Transport.ATTEMPT_MS, deadline).response();
+      response = transport.run(call).response();
     } catch (CallFailedException e) {
       if (e.code() != Status.Code.ABORTED) {
         throw e;
       }
       // TOO_OLD: the next request needs a newer log position.
+      call = null;
       transport.inspect(request.getResource(), deadline);
       return Optional.empty();
     }
     if (response.hasGranted()) {
       return claim(response.getHeader(), response.getGranted());
     }
+    call = null;
     if (response.hasHeld() || response.getLeft().getHow() == LeftHow.LEFT_HOW_WAITED_OUT) {
-      throw new NotAcquiredException(request.getResource(), response.getHeld().getHolder());
+      throw NotAcquiredException.held(request.getResource(), response.getHeld().getHolder());
     }
     if (response.getLeft().getHow() == LeftHow.LEFT_HOW_DETACHED
         || response.getEnded().getHow() == EndedHow.ENDED_HOW_EXPIRED) {
@@ -106,38 +109,34 @@ final class Acquisition {
           .setAttempt(0);
       firstSent = transport.now();
     }
+    if (request.getWaitMs() > 0) {
+      // A retry has 2 s to keep the position in the queue.
+      call.priority = Call.Priority.URGENT;
+    }
     return request.setAttempt(request.getAttempt() + 1).build();
   }
 
   /** Turns a grant into a lease. It renews first if the grant is old or its age is unknown. */
   private Optional<Lease> claim(ResponseHeader header, Granted granted)
       throws InterruptedException {
-    RenewItem grant = item(granted);
+    grant = item(request.getResource(), request.getHolder(), granted);
     transport.cluster.sawToken(grant.getToken());
     // The age is read afterwards, because loading the classes of the first lease takes time.
     var lease =
-        new Lease(
-            transport,
-            keeper,
-            header,
-            grant,
-            options,
-            new Interval(firstSent, granted.getLeaseMs()));
+        new Lease(hold, header, grant, options, new Interval(firstSent, granted.getLeaseMs()));
     if (!granted.getAfterWait()
         && !granted.getReplayed()
-        && firstSent.elapsedMs() < options.ttlMs / 3) {
+        && firstSent.elapsedMs() < options.leaseMs() / 3) {
       return Optional.of(lease);
     }
     do {
-      var reply =
-          transport.call(
-              Rpc.RENEW,
-              RenewRequest.newBuilder().addItems(grant)::build,
-              CLAIM_ATTEMPT_MS,
-              deadline);
+      var renewal =
+          new Call<>(Rpc.RENEW, RenewRequest.newBuilder().addItems(grant)::build, deadline);
+      var reply = transport.run(renewal.urgent(CLAIM_ATTEMPT_MS));
       RenewOutcome outcome = LeaseKeeper.outcome(reply.response(), 0);
       if (outcome.getEnded().getHow() == EndedHow.ENDED_HOW_EXPIRED
           || !header.getClusterId().equals(transport.cluster.id())) {
+        call = null;
         return Optional.empty();
       }
       if (!outcome.hasRenewed()) {
@@ -145,14 +144,19 @@ final class Acquisition {
       }
       var validity = new Interval(reply.sent(), outcome.getRenewed().getLeaseMs());
       if (validity.safeMs() > 0) {
-        return Optional.of(new Lease(transport, keeper, header, grant, options, validity));
+        return Optional.of(new Lease(hold, header, grant, options, validity));
       }
     } while (!deadline.hasPassed());
     throw tooSlow();
   }
 
-  private void withdraw() {
-    if (request.getAttempt() == 0) {
+  private void giveUp() {
+    if (call == null || !call.canHaveHadEffect) {
+      return;
+    }
+    long retryMs = hold.cleanup.retryMs(options);
+    if (grant != null) {
+      hold.giveUp(CleanupJob.release(grant, Deadline.after(0), retryMs));
       return;
     }
     var withdrawal =
@@ -162,23 +166,14 @@ final class Acquisition {
             .setRequestId(request.getRequestId())
             .setAttempt(request.getAttempt())
             .setAskedAt(request.getAskedAt());
-    transport
-        .cleanUp(
-            Rpc.WITHDRAW,
-            withdrawal::build,
-            Deadline.after(Math.min(WITHDRAW_MS, transport.timeoutMs)))
-        .filter(WithdrawResponse::hasGranted)
-        .ifPresent(
-            response ->
-                transport.release(
-                    item(response.getGranted()), Deadline.after(transport.timeoutMs)));
+    hold.giveUp(CleanupJob.withdraw(withdrawal.build(), retryMs));
   }
 
   /** The item has no TTL: renewals have no order, so a delayed one must not change it. */
-  private RenewItem item(Granted granted) {
+  static RenewItem item(String resource, String holder, Granted granted) {
     return RenewItem.newBuilder()
-        .setResource(request.getResource())
-        .setHolder(request.getHolder())
+        .setResource(resource)
+        .setHolder(holder)
         .setToken(granted.getToken().getValue())
         .build();
   }

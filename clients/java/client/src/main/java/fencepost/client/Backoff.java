@@ -11,22 +11,34 @@ final class Backoff {
   /** Lets a call that has no other limit leave a frozen node after a long outage. */
   static final long ATTEMPT_MAX_MS = 16_000;
 
+  private final long firstAttemptMs;
   private long attemptMs;
-  private long pauseMs = PAUSE_MIN_MS;
+  private long pauseMs;
   private int failures;
   private boolean timedOut;
   private boolean refused;
+  private boolean excused;
 
   Backoff(long attemptMs) {
-    this.attemptMs = attemptMs;
+    firstAttemptMs = attemptMs;
+    reset();
   }
 
-  long attemptMs() {
+  synchronized void reset() {
+    attemptMs = firstAttemptMs;
+    pauseMs = PAUSE_MIN_MS;
+    failures = 0;
+    timedOut = false;
+    refused = false;
+    excused = false;
+  }
+
+  synchronized long attemptMs() {
     return attemptMs;
   }
 
   /** Counts a failure, and returns the pause before the next attempt. */
-  long pauseAfter(CallFailedException failure, int roundLength) {
+  synchronized long pauseAfter(CallFailedException failure, int roundLength) {
     long jittered = ThreadLocalRandom.current().nextLong(pauseMs * 3 / 4, pauseMs + 1);
     if (failure.code() == Status.Code.DEADLINE_EXCEEDED) {
       timedOut = true;
@@ -35,11 +47,12 @@ final class Backoff {
     }
     if (++failures >= roundLength) {
       pauseMs = Math.min(2 * pauseMs, PAUSE_MAX_MS);
-      // A refusal that arrives in time shows that the link is fast enough. A node that is down
-      // shows nothing, and must not keep the timeouts too short for the others.
-      if (timedOut && !refused) {
+      // Timeouts beside refusals are usual during an election, so the first such round is excused.
+      // If they continue, the refusing node may be isolated, and the others slow.
+      if (timedOut && (!refused || excused)) {
         attemptMs = Math.min(2 * attemptMs, ATTEMPT_MAX_MS);
       }
+      excused |= timedOut;
       failures = 0;
       timedOut = false;
       refused = false;

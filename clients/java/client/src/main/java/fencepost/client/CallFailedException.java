@@ -1,5 +1,7 @@
 package fencepost.client;
 
+import com.fasterxml.jackson.annotation.JsonIgnore;
+import com.fasterxml.jackson.annotation.JsonProperty;
 import com.google.protobuf.Any;
 import com.google.protobuf.InvalidProtocolBufferException;
 import com.google.rpc.ErrorInfo;
@@ -11,10 +13,13 @@ import java.util.Map;
 /** The cluster refused a call, or did not answer within the timeout. */
 public final class CallFailedException extends FencepostException {
   private static final long serialVersionUID = 1;
-  private final Status.Code code;
+  @JsonProperty private final Status.Code code;
   private final boolean retryable;
   private final boolean fromNode;
   private final long retryAfterMs;
+
+  /** The exceptions of gRPC cannot be serialized. The message repeats what this one says. */
+  private final transient Throwable grpcError;
 
   /** A failure that the client has detected. */
   CallFailedException(Status status, String message) {
@@ -23,7 +28,8 @@ public final class CallFailedException extends FencepostException {
 
   private CallFailedException(
       String message, Status.Code code, Throwable cause, Map<String, String> details) {
-    super(message, cause);
+    super(message, !"none".equals(details.get("effect")));
+    grpcError = cause;
     this.code = code;
     fromNode = !details.isEmpty();
     String retryAfter = details.getOrDefault("retry_after_ms", "");
@@ -37,6 +43,15 @@ public final class CallFailedException extends FencepostException {
           case CANCELLED, INTERNAL, UNKNOWN, UNIMPLEMENTED -> !fromNode;
           default -> false;
         };
+  }
+
+  private CallFailedException(CallFailedException original, String advice) {
+    super(original.getMessage() + advice, original.canHaveHadEffect());
+    code = original.code;
+    retryable = original.retryable;
+    fromNode = original.fromNode;
+    retryAfterMs = original.retryAfterMs;
+    grpcError = original.grpcError;
   }
 
   /** Converts the error of an attempt at a node. */
@@ -55,9 +70,16 @@ public final class CallFailedException extends FencepostException {
     return code;
   }
 
-  /** Returns this failure with a longer message. It must not be from a node. */
+  /** Returns the error of gRPC, if there is one. Serialization leaves it out. */
+  @JsonIgnore
+  @Override
+  public Throwable getCause() {
+    return grpcError;
+  }
+
+  /** Returns a copy with a longer message. Concurrent calls may share the original. */
   CallFailedException withAdvice(String advice) {
-    return new CallFailedException(getMessage() + advice, code, getCause(), Map.of());
+    return new CallFailedException(this, advice);
   }
 
   boolean isRetryable() {

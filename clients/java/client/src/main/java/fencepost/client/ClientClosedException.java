@@ -5,6 +5,6 @@ public final class ClientClosedException extends FencepostException {
   private static final long serialVersionUID = 1;
 
   ClientClosedException() {
-    super("the client is closed", null);
+    super("the client is closed", false);
   }
 }

@@ -11,6 +11,7 @@ import java.util.List;
 import java.util.Locale;
 import java.util.Map;
 import java.util.Optional;
+import java.util.concurrent.ThreadFactory;
 import java.util.function.Function;
 import java.util.regex.Matcher;
 import java.util.regex.Pattern;
@@ -28,6 +29,8 @@ public final class ClientOptions {
   long timeoutMs = 10_000;
   InstantSource wallClock = InstantSource.system();
   Endpoint.Resolver resolver = InetAddress::getAllByName;
+  ThreadFactory threadFactory = Thread::new;
+  int failedCleanupMax = Cleanup.FAILED_MAX;
 
   // These are null unless they are set.
   String clusterId;
@@ -102,7 +105,8 @@ public final class ClientOptions {
   }
 
   /**
-   * Sets the start of holder names, instead of {@code user@host:pid}. Each hold adds a random end.
+   * Sets the start of holder names, instead of {@code user@host:pid}. Each hold keeps the first 44
+   * characters, and adds a colon and 10 random hexadecimal digits.
    */
   public ClientOptions holder(String name) {
     if (name == null || !name.matches("(?!\\p{Z})[^\\p{Cc}\\p{Cs}]{1,80}(?<!\\p{Z})")) {

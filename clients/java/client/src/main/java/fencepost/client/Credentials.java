@@ -4,14 +4,14 @@ import static java.nio.charset.StandardCharsets.UTF_8;
 
 import fencepost.guard.InvalidArgumentException;
 import io.grpc.ChannelCredentials;
-import io.grpc.Grpc;
 import io.grpc.InsecureChannelCredentials;
-import io.grpc.ManagedChannelBuilder;
 import io.grpc.Metadata;
 import io.grpc.TlsChannelCredentials;
+import io.grpc.netty.shaded.io.grpc.netty.NettyChannelBuilder;
 import java.io.ByteArrayInputStream;
 import java.io.IOException;
 import java.io.InputStream;
+import java.net.InetSocketAddress;
 import java.nio.file.FileSystemException;
 import java.nio.file.Files;
 import java.nio.file.Path;
@@ -55,10 +55,8 @@ final class Credentials {
     channel = ca == null ? InsecureChannelCredentials.create() : tls();
   }
 
-  /** The address is an IP address and a port. */
-  ManagedChannelBuilder<?> channelTo(String address) {
-    return Grpc.newChannelBuilder(
-        "dns:///" + address.replace("%", "%25").replace("[", "%5B").replace("]", "%5D"), channel);
+  ChannelCredentials channel() {
+    return channel;
   }
 
   /** Reads the PEM files again, unless one is a pipe, which can be read only once. */
@@ -75,7 +73,7 @@ final class Credentials {
     }
   }
 
-  /** Returns new headers for one call. */
+  /** Returns the headers for each call. */
   Metadata headers() {
     var headers = new Metadata();
     if (accessToken != null) {
@@ -98,7 +96,7 @@ final class Credentials {
     ChannelCredentials tls = builder.build();
     try {
       // gRPC parses the PEM files here, without a connection, and does not say which it refuses.
-      Grpc.newChannelBuilder("dns:///localhost", tls);
+      NettyChannelBuilder.forAddress(InetSocketAddress.createUnresolved("localhost", 1), tls);
     } catch (RuntimeException e) {
       throw new InvalidArgumentException(
           "ca", "or the certificate or key is damaged: " + e.getMessage());

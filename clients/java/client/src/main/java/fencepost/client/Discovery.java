@@ -31,11 +31,13 @@ final class Discovery {
 
   private final KnownCluster cluster;
   private final Router router;
+  private final Threads threads;
   private CompletableFuture<Void> survey = CompletableFuture.completedFuture(null);
 
-  Discovery(KnownCluster cluster, Router router) {
+  Discovery(KnownCluster cluster, Router router, Threads threads) {
     this.cluster = cluster;
     this.router = router;
+    this.threads = threads;
   }
 
   /**
@@ -53,19 +55,38 @@ final class Discovery {
     } catch (TimeoutException e) {
       throw new CallFailedException(Status.DEADLINE_EXCEEDED, "no endpoint has answered");
     } catch (ExecutionException e) {
-      throw e.getCause() instanceof RuntimeException cause ? cause : new IllegalStateException(e);
+      throw e.getCause() instanceof FencepostException cause ? cause : incomplete(e.getCause());
     } finally {
       context.removeListener(stop);
     }
+    if (router.current() == null) {
+      throw incomplete("out of memory");
+    }
+  }
+
+  private static CallFailedException incomplete(Object reason) {
+    return new CallFailedException(Status.UNAVAILABLE, "cannot ask the endpoints: " + reason);
   }
 
   private synchronized CompletableFuture<Void> start(long timeoutMs) {
     if (survey.isDone()) {
-      survey =
-          CompletableFuture.runAsync(
-              () -> Threads.uninterruptibly(() -> decide(timeoutMs)), Threads.POOL);
+      var next = new CompletableFuture<Void>();
+      if (!threads.tryWork(() -> survey(timeoutMs, next))) {
+        throw incomplete("no thread can be started");
+      }
+      survey = next;
     }
     return survey;
+  }
+
+  private void survey(long timeoutMs, CompletableFuture<Void> result) {
+    try {
+      decide(timeoutMs);
+    } catch (InterruptedException | RuntimeException | Error e) {
+      result.completeExceptionally(e);
+    } finally {
+      result.complete(null); // needs no memory
+    }
   }
 
   private void decide(long timeoutMs) throws InterruptedException {
@@ -87,7 +108,8 @@ final class Discovery {
         .whenComplete((done, error) -> replies.add(LAST));
     var members = new LinkedHashMap<Node, StatusResponse>();
     var failures = new ArrayList<CallFailedException>();
-    Deadline end = Deadline.after(Limits.FOREVER_MS);
+    // A lookup and a call take one timeout each. The rest is for replies that an Error has lost.
+    Deadline end = Deadline.after(2 * timeoutMs + Backoff.ATTEMPT_MAX_MS);
     Reply reply;
     while ((reply = replies.poll(end.remainingMs(), MILLISECONDS)) != null && reply != LAST) {
       if (reply.failure != null) {
@@ -136,7 +158,7 @@ final class Discovery {
   }
 
   private static CompletableFuture<Reply> ask(Node node, long timeoutMs) {
-    return node.status(Context.ROOT, timeoutMs)
+    return node.status(timeoutMs)
         .handle(
             (status, error) -> {
               if (error != null) {

@@ -25,7 +25,8 @@ final class Endpoint {
   }
 
   final String address;
-  private final Credentials credentials;
+  private final Channels channels;
+  private final Threads threads;
   private final Resolver resolver;
   private final Predicate<Node> inUse;
   private final boolean isIpAddress;
@@ -38,14 +39,20 @@ final class Endpoint {
   private volatile boolean ignoresCase;
   private boolean closed;
 
-  Endpoint(String address, Credentials credentials, Resolver resolver, Predicate<Node> inUse) {
+  Endpoint(
+      String address,
+      Channels channels,
+      Resolver resolver,
+      Threads threads,
+      Predicate<Node> inUse) {
     this.address = address;
-    this.credentials = credentials;
+    this.channels = channels;
+    this.threads = threads;
     this.resolver = resolver;
     this.inUse = inUse;
-    isIpAddress = address.matches("[\\d.:]+|\\[.*");
+    isIpAddress = address.matches("((25[0-5]|(2[0-4]|1\\d|[1-9])?\\d)[.:]){4}\\d+|\\[.*");
     if (isIpAddress) {
-      nodes = List.of(new Node(address, address, credentials));
+      nodes = List.of(new Node(address, address, channels));
     }
   }
 
@@ -58,7 +65,10 @@ final class Endpoint {
     if (!isIpAddress && lookup.isDone() && (started == null || started.elapsedMs() >= maxAgeMs)) {
       int number = ++lookups;
       started = Deadline.after(SLOW_LOOKUP_MS);
-      lookup = CompletableFuture.runAsync(() -> lookUp(number), Threads.POOL);
+      var next = new CompletableFuture<Void>();
+      if (threads.tryWork(() -> lookUp(number, next))) {
+        lookup = next;
+      }
     }
     return lookup;
   }
@@ -77,7 +87,7 @@ final class Endpoint {
     nodes.forEach(Node::close);
   }
 
-  private void lookUp(int number) {
+  private void lookUp(int number, CompletableFuture<Void> done) {
     long startNanos = System.nanoTime();
     int colon = address.lastIndexOf(':');
     try {
@@ -91,6 +101,8 @@ final class Endpoint {
       failure = null;
     } catch (UnknownHostException | RuntimeException e) {
       failure = e;
+    } finally {
+      done.complete(null);
     }
   }
 
@@ -128,7 +140,7 @@ final class Endpoint {
       // The answer may be out of date, so it does not end the use of a node that works.
       (added.remove(node.address) || inUse.test(node) ? next : gone).add(node);
     }
-    added.forEach(each -> next.add(new Node(address, each, credentials)));
+    added.forEach(each -> next.add(new Node(address, each, channels)));
     next.stream()
         .filter(node -> addresses.contains(node.address))
         .forEach(node -> node.listedNanos = startNanos);

@@ -1,6 +1,7 @@
 package fencepost.client;
 
 import static fencepost.guard.InvalidArgumentException.required;
+import static java.util.concurrent.TimeUnit.MILLISECONDS;
 
 import fencepost.guard.InvalidArgumentException;
 import fencepost.guard.Sequencer;
@@ -8,7 +9,6 @@ import java.time.Duration;
 import java.util.Collection;
 import java.util.List;
 import java.util.Set;
-import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ConcurrentHashMap;
 
 /**
@@ -24,22 +24,32 @@ import java.util.concurrent.ConcurrentHashMap;
  * {@link CallFailedException} and {@link ClientClosedException}.
  */
 public final class FencepostClient implements AutoCloseable {
+  final LeaseKeeper keeper;
   private final Transport transport;
-  private final LeaseKeeper keeper;
+  private final Cleanup cleanup;
   private final String holderStart;
 
-  /** One future for each hold that is still acquiring or withdrawing. */
-  private final Set<CompletableFuture<Void>> acquiring = ConcurrentHashMap.newKeySet();
+  /** The holds that are still acquiring. */
+  private final Set<Hold> acquiring = ConcurrentHashMap.newKeySet();
 
-  private FencepostClient(ClientOptions options) {
+  FencepostClient(ClientOptions options, List<String> endpoints, Channels channels) {
     holderStart = options.holder == null ? Identities.process() : options.holder;
-    transport = new Transport(options);
-    keeper = new LeaseKeeper(transport);
+    transport = new Transport(options, endpoints, channels);
+    cleanup = new Cleanup(transport, options.failedCleanupMax);
+    keeper = new LeaseKeeper(transport, cleanup);
+    try {
+      transport.threads.startReserve();
+      keeper.start();
+    } catch (RuntimeException | Error e) {
+      transport.close();
+      throw e;
+    }
   }
 
   /** Creates a client, which contacts the cluster at its first call. */
   public static FencepostClient create(ClientOptions options) {
-    return new FencepostClient(required("options", options));
+    required("options", options);
+    return new FencepostClient(options, options.endpoints, new NettyChannels(options));
   }
 
   /**
@@ -64,13 +74,20 @@ public final class FencepostClient implements AutoCloseable {
    * Acquires a lock. Locks are not reentrant: each call is a new holder.
    *
    * @throws NotAcquiredException if another holder has the lock until the wait ends
-   * @throws InterruptedException after the request was withdrawn, and any grant released
+   * @throws InterruptedException on an interrupt; the client withdraws the request
    */
   public Lease hold(String resource, HoldOptions options)
       throws NotAcquiredException, InterruptedException {
     Sequencer.checkResource(resource);
-    required("options", options);
-    return acquire(holder -> new Acquisition(transport, keeper, resource, holder, options).run());
+    return acquire(
+        options,
+        hold -> {
+          Lease lease = new Acquisition(hold, resource, options).run();
+          // If the TTL covers the maximum, the lease needs no renewal, and a crash cannot extend
+          // it.
+          hold.begin(List.of(lease), options, lease.renewedAt());
+          return lease;
+        });
   }
 
   /** Acquires a slot of a semaphore if one is free. */
@@ -94,14 +111,12 @@ public final class FencepostClient implements AutoCloseable {
    * slot, so each slot needs its own mark in a guard.
    *
    * @throws NotAcquiredException if no slot is free until the wait ends
-   * @throws InterruptedException after the request was withdrawn, and any grant released
+   * @throws InterruptedException on an interrupt; the client withdraws the request
    */
   public Lease holdSlot(String resource, int slots, HoldOptions options)
       throws NotAcquiredException, InterruptedException {
     SlotSearch.check(resource, slots);
-    required("options", options);
-    return acquire(
-        holder -> new SlotSearch(transport, keeper, resource, slots, holder, options).run());
+    return acquire(options, hold -> new SlotSearch(hold, resource, slots, options).run());
   }
 
   /** Acquires the locks of several resources if all are free. */
@@ -119,31 +134,34 @@ public final class FencepostClient implements AutoCloseable {
   /**
    * Acquires the locks of 1 to 64 resources. It ignores duplicates, and acquires the locks in
    * sorted order, so that two calls cannot deadlock. They share one wait, during which the earlier
-   * locks are held. If it fails, it has released them all.
+   * locks are held. If it fails, it releases them all.
    *
    * @throws NotAcquiredException if one lock is not free in time, or is lost during the call
    */
   public LeaseGroup holdAll(Collection<String> resources, HoldOptions options)
       throws NotAcquiredException, InterruptedException {
     List<String> sorted = GroupAcquisition.sorted(resources);
-    required("options", options);
-    return acquire(
-        holder -> new GroupAcquisition(transport, keeper, sorted, holder, options).run());
+    return acquire(options, hold -> new GroupAcquisition(hold, sorted, options).run());
   }
 
   private interface Acquirer<T> {
-    T run(String holder) throws NotAcquiredException, InterruptedException;
+    T run(Hold hold) throws NotAcquiredException, InterruptedException;
   }
 
   /** Runs one hold under a new holder name. Closing the client waits for it. */
-  private <T> T acquire(Acquirer<T> acquirer) throws NotAcquiredException, InterruptedException {
-    var done = new CompletableFuture<Void>();
-    acquiring.add(done);
+  private <T> T acquire(HoldOptions options, Acquirer<T> acquirer)
+      throws NotAcquiredException, InterruptedException {
+    required("options", options).check();
+    var hold = new Hold(transport, keeper, cleanup, Identities.holder(holderStart));
+    acquiring.add(hold);
     try {
-      return acquirer.run(Identities.holder(holderStart));
+      return acquirer.run(hold);
+    } catch (NotAcquiredException | InterruptedException | RuntimeException | Error e) {
+      hold.abandon(e);
+      throw e;
     } finally {
-      acquiring.remove(done);
-      done.complete(null);
+      acquiring.remove(hold);
+      hold.done.countDown();
     }
   }
 
@@ -177,17 +195,34 @@ public final class FencepostClient implements AutoCloseable {
     return new LockState(transport.inspect(resource, Deadline.after(transport.timeoutMs)));
   }
 
+  /** Follows the holder of a resource, for example the leader of an election. It makes no call. */
+  public Holders holders(String resource) {
+    Sequencer.checkResource(resource);
+    return new Holders(transport, resource);
+  }
+
   /**
-   * Withdraws all waiting holds, reports all open leases as lost, and releases them. It returns
-   * when this is done or has timed out. Stop your work first.
+   * Withdraws all waiting holds, reports all open leases as lost, and releases them, apart from a
+   * minimum hold. Stop your work first.
+   *
+   * <p>It waits for about one timeout at most, also on an interrupted thread. It then logs a
+   * warning for each resource that may still be locked.
    */
   @Override
-  public synchronized void close() {
-    transport.beginClosing();
-    keeper.stop();
-    // Waiters go first, or the releases would pass locks to them.
-    List.copyOf(acquiring).forEach(CompletableFuture::join);
-    keeper.releaseAll();
-    transport.close();
+  public void close() {
+    synchronized (this) {
+      transport.beginClosing();
+      keeper.stop();
+      // Waiters go first, or the releases would pass locks to them.
+      Deadline end = Deadline.after(Math.max(transport.timeoutMs, Cleanup.BRIEF_WAIT_MS));
+      for (Hold hold : List.copyOf(acquiring)) {
+        Threads.uninterruptibly(() -> hold.done.await(end.remainingMs(), MILLISECONDS));
+      }
+      keeper.giveUpAll();
+      cleanup.close();
+      transport.close();
+      keeper.close();
+    }
+    transport.warnings.flush();
   }
 }

@@ -1,10 +1,27 @@
 package fencepost.client;
 
+import com.fasterxml.jackson.annotation.JsonProperty;
+
 /** A lease was lost, a call failed, or the client is closed. */
 public abstract class FencepostException extends RuntimeException {
   private static final long serialVersionUID = 1;
 
-  FencepostException(String message, Throwable cause) {
-    super(message, cause);
+  @JsonProperty private boolean canHaveHadEffect;
+
+  FencepostException(String message, boolean canHaveHadEffect) {
+    super(message, null);
+    this.canHaveHadEffect = canHaveHadEffect;
+  }
+
+  /**
+   * Returns false if the call has certainly changed nothing in the cluster. If a failed hold can
+   * have been granted, the client releases its lock in the background.
+   */
+  public boolean canHaveHadEffect() {
+    return canHaveHadEffect;
+  }
+
+  void setEffect(boolean possible) {
+    canHaveHadEffect = possible;
   }
 }

@@ -28,24 +28,15 @@ final class GroupAcquisition {
   private static final Comparator<String> BY_UTF_8 =
       Comparator.comparing(name -> name.getBytes(UTF_8), Arrays::compareUnsigned);
 
-  private final Transport transport;
-  private final LeaseKeeper keeper;
+  private final Hold hold;
   private final List<String> resources;
-  private final String holder;
   private final HoldOptions options;
   private final List<Lease> leases = new CopyOnWriteArrayList<>();
   private final FutureTask<Void> task = new FutureTask<>(this::acquireEach);
 
-  GroupAcquisition(
-      Transport transport,
-      LeaseKeeper keeper,
-      List<String> resources,
-      String holder,
-      HoldOptions options) {
-    this.transport = transport;
-    this.keeper = keeper;
+  GroupAcquisition(Hold hold, List<String> resources, HoldOptions options) {
+    this.hold = hold;
     this.resources = resources;
-    this.holder = holder;
     this.options = options;
   }
 
@@ -66,15 +57,11 @@ final class GroupAcquisition {
     }
     Thread worker = Threads.daemon("fencepost-group", task);
     worker.start();
-    LeaseGroup group = null;
     try {
-      group = awaitGroup();
-      return group;
+      return awaitGroup();
     } finally {
-      if (group == null) {
-        task.cancel(true);
+      if (task.cancel(true) || task.isCancelled()) {
         Threads.uninterruptibly(worker::join);
-        LeaseGroup.closeAll(leases).join();
       }
     }
   }
@@ -88,6 +75,9 @@ final class GroupAcquisition {
       if (e.getCause() instanceof NotAcquiredException refusal) {
         throw refusal;
       }
+      if (e.getCause() instanceof Error error) {
+        throw error;
+      }
       throw e.getCause() instanceof RuntimeException failure
           ? failure
           : new IllegalStateException(e.getCause());
@@ -95,10 +85,11 @@ final class GroupAcquisition {
     var group = new LeaseGroup(leases);
     try {
       group.check();
+      hold.begin(leases, options, hold.transport.now());
       return group;
     } catch (LeaseLostException loss) {
-      transport.checkOpen();
-      throw new NotAcquiredException(loss);
+      hold.transport.checkOpen();
+      throw NotAcquiredException.lost(loss.resource, loss);
     }
   }
 
@@ -106,7 +97,7 @@ final class GroupAcquisition {
     Deadline waitEnd = Deadline.after(options.waitMs);
     for (String resource : resources) {
       HoldOptions rest = options.withWait(Duration.ofMillis(waitEnd.remainingMs()));
-      Lease lease = new Acquisition(transport, keeper, resource, holder, rest).run();
+      Lease lease = new Acquisition(hold, resource, rest).run();
       leases.add(lease);
       lease.onLost(loss -> task.cancel(true));
     }

@@ -3,21 +3,20 @@ package fencepost.client;
 import static fencepost.guard.InvalidArgumentException.required;
 import static java.util.concurrent.TimeUnit.MILLISECONDS;
 
+import com.fasterxml.jackson.annotation.JsonProperty;
 import fencepost.guard.Sequencer;
 import fencepost.v1.IssuerOuterClass.Ended;
 import fencepost.v1.IssuerOuterClass.EndedHow;
-import fencepost.v1.IssuerOuterClass.ReleaseResponse;
 import fencepost.v1.IssuerOuterClass.RenewItem;
 import fencepost.v1.IssuerOuterClass.RenewOutcome;
 import fencepost.v1.IssuerOuterClass.RenewRequest;
 import fencepost.v1.IssuerOuterClass.ResponseHeader;
 import java.time.Duration;
 import java.util.ArrayList;
+import java.util.BitSet;
 import java.util.List;
 import java.util.Map;
 import java.util.Optional;
-import java.util.concurrent.locks.Lock;
-import java.util.concurrent.locks.ReentrantLock;
 import java.util.function.Consumer;
 import java.util.function.Supplier;
 
@@ -28,56 +27,63 @@ import java.util.function.Supplier;
  * that a guard can refuse a late one.
  */
 public final class Lease implements AutoCloseable {
-  final RenewItem grant;
-  final long ttlMs;
+  /** The time between the notice of the maximum and the release. */
+  private static final long NOTICE_MS = 100;
+
+  // Serializers see only these three fields. JSON numbers are too short for a token.
+  @JsonProperty private final String resource;
+  @JsonProperty private final String token;
+  @JsonProperty private final String holder;
+
+  final transient RenewItem grant;
+  final transient long ttlMs;
 
   /** Whether the keeper has a renewal in progress. */
-  volatile boolean renewing;
+  transient volatile boolean renewing;
 
   /** Why renewals have failed since the last success, or null. */
-  volatile CallFailedException renewalFailure;
+  transient volatile CallFailedException renewalFailure;
 
-  /** Whether the keeper has begun the release at the time limit. */
-  volatile boolean releasing;
-
-  /** How long the resource stays locked, whichever thread makes the last call. */
-  private volatile Deadline keepUntil = Deadline.after(0);
-
-  private final Transport transport;
-  private final LeaseKeeper keeper;
-  private final String clusterId;
-  private final Sequencer sequencer;
-
-  /** Held during the last call, so that closing the client waits for it. */
-  private final Lock lastCall = new ReentrantLock();
-
-  private boolean givenUp;
+  private final transient Transport transport;
+  private final transient LeaseKeeper keeper;
+  private final transient Cleanup cleanup;
+  private final transient long cleanupMs;
+  private final transient String clusterId;
+  private final transient Sequencer sequencer;
 
   /** Guards the fields below. It is never held during a call or a callback. */
-  private final Object state = new Object();
+  private final transient Object state = new Object();
 
-  private final List<Consumer<? super LeaseLostException>> callbacks = new ArrayList<>();
-  private Interval validity;
-  private Interval limit;
-  private String lossReason;
-  private boolean closed;
+  /** After a loss, these are the callbacks that have not found a thread yet. */
+  private final transient List<Consumer<? super LeaseLostException>> callbacks = new ArrayList<>();
 
-  Lease(
-      Transport transport,
-      LeaseKeeper keeper,
-      ResponseHeader header,
-      RenewItem grant,
-      HoldOptions options,
-      Interval validity) {
-    this.transport = transport;
-    this.keeper = keeper;
+  private transient Interval validity;
+  private transient Interval limit;
+
+  /** The end of the minimum hold. A step of the wall clock must not shorten it. */
+  private transient Deadline keepUntil = Deadline.after(0);
+
+  /** When the keeper begins the cleanup, or null. */
+  private transient Deadline giveUpAt;
+
+  private transient CleanupJob job;
+  private transient String lossReason;
+  private transient boolean closed;
+
+  Lease(Hold hold, ResponseHeader header, RenewItem grant, HoldOptions options, Interval validity) {
+    transport = hold.transport;
+    keeper = hold.keeper;
+    cleanup = hold.cleanup;
     this.grant = grant;
     this.validity = validity;
-    ttlMs = options.ttlMs;
-    limit = new Interval(validity.start(), options.atMostMs);
+    resource = grant.getResource();
+    token = Long.toString(grant.getToken());
+    holder = grant.getHolder();
+    ttlMs = options.leaseMs();
+    cleanupMs = cleanup.retryMs(options);
+    limit = new Interval(validity.start(), Limits.FOREVER_MS);
     clusterId = header.getClusterId();
-    sequencer =
-        new Sequencer(grant.getToken(), grant.getResource(), Optional.of(header.getIssuer()));
+    sequencer = new Sequencer(grant.getToken(), resource, Optional.of(header.getIssuer()));
   }
 
   /** Returns the fencing token, which is higher than that of every earlier grant. */
@@ -87,7 +93,7 @@ public final class Lease implements AutoCloseable {
 
   /** Returns the name of the locked resource. */
   public String resource() {
-    return grant.getResource();
+    return resource;
   }
 
   /**
@@ -95,7 +101,7 @@ public final class Lease implements AutoCloseable {
    * it.
    */
   public String holder() {
-    return grant.getHolder();
+    return holder;
   }
 
   /** Returns the token with the names of its resource and issuer. */
@@ -127,12 +133,16 @@ public final class Lease implements AutoCloseable {
    */
   public void onLost(Consumer<? super LeaseLostException> callback) {
     required("callback", callback);
+    String reason;
     synchronized (state) {
       if (isHeld()) {
         callbacks.add(callback);
-      } else if (lossReason != null) {
-        report(callback);
+        return;
       }
+      reason = lossReason;
+    }
+    if (reason != null && !report(callback, reason)) {
+      callback.accept(new LeaseLostException(resource, reason));
     }
   }
 
@@ -150,9 +160,8 @@ public final class Lease implements AutoCloseable {
           check();
           return RenewRequest.newBuilder().addItems(grant).build();
         };
-    var reply =
-        transport.call(
-            Rpc.RENEW, request, LeaseKeeper.attemptMs(ttlMs), Deadline.after(transport.timeoutMs));
+    var call = new Call<>(Rpc.RENEW, request, Deadline.after(transport.timeoutMs));
+    var reply = transport.run(call.urgent(LeaseKeeper.attemptMs(ttlMs)));
     synchronized (state) {
       renewed(LeaseKeeper.outcome(reply.response(), 0), reply.sent());
       check();
@@ -162,14 +171,46 @@ public final class Lease implements AutoCloseable {
   }
 
   /**
-   * Releases the lock, also on an interrupted thread. If no node answers, the lease expires
-   * instead. Further calls do nothing.
+   * Like {@link #extend}, but makes no call, and so works during an outage. The client renews the
+   * lease in the background.
+   *
+   * @throws LeaseLostException if the lease is lost
+   */
+  public void moveAtMost(Duration atMost) {
+    long atMostMs = Limits.check("atMost", atMost, 0, Limits.FOREVER_MS);
+    synchronized (state) {
+      check();
+      limit = new Interval(transport.now(), atMostMs);
+    }
+    keeper.wake();
+  }
+
+  /**
+   * Moves the end of {@link HoldOptions#withAtLeast} to this long from now: 0 to 24 h. It makes no
+   * call and keeps the TTL, so after a crash, the lock ends within one TTL.
+   */
+  public void moveAtLeast(Duration atLeast) {
+    Deadline end = Deadline.after(Limits.check("atLeast", atLeast, 0, Limits.DAY_MS));
+    synchronized (state) {
+      if (!closed) {
+        keepUntil = end;
+      }
+    }
+  }
+
+  /**
+   * Releases the lock, or leaves it to the end of its minimum hold. Further calls do nothing.
+   *
+   * <p>It waits for up to the client's timeout, but only 250 ms on an interrupted thread or in a
+   * cancelled gRPC context. If no node has answered by then, the client retries in the background.
    *
    * @throws LeaseLostException if the lease was lost or revoked before this call
    */
   @Override
   public void close() {
-    closeAfter(Duration.ZERO);
+    if (markClosed(0)) {
+      finishClosing(List.of(this));
+    }
   }
 
   /**
@@ -177,78 +218,145 @@ public final class Lease implements AutoCloseable {
    * this process exits. For less than 100 ms, this method sleeps.
    */
   public void closeAfter(Duration rest) {
-    Deadline end = Deadline.after(Limits.check("rest", rest, 0, Limits.DAY_MS));
-    String reason;
-    synchronized (state) {
-      if (closed) {
-        return;
+    long restMs = Limits.check("rest", rest, 0, Limits.DAY_MS);
+    Deadline end = Deadline.after(restMs);
+    if (markClosed(restMs)) {
+      if (restMs < Limits.TTL_MIN_MS) {
+        Threads.uninterruptibly(() -> MILLISECONDS.sleep(restMs == 0 ? 0 : end.remainingMs() + 1));
       }
-      reason = isHeld() ? null : lossReason;
-      closed = true;
-      keepUntil = end;
+      finishClosing(List.of(this));
     }
-    Optional<Ended> ended = giveUp(Deadline.after(transport.timeoutMs));
-    // An expiry came after the check above. A revocation may have come at any time since the last
-    // renewal.
-    if (reason == null) {
-      reason =
-          ended
-              .filter(it -> it.getHow() == EndedHow.ENDED_HOW_REVOKED)
-              .map(Lease::describe)
-              .orElse(null);
+  }
+
+  /** Closes leases of one client concurrently, and throws the first loss. */
+  static void closeAll(List<Lease> leases) {
+    // The bits and the index need no memory. A group has at most 64 leases.
+    long open = 0;
+    for (int i = 0; i < leases.size(); i++) {
+      open |= leases.get(i).markClosed(0) ? 1L << i : 0;
     }
-    if (reason != null) {
-      throw new LeaseLostException(resource(), reason);
+    if (open != 0) {
+      finishClosing(BitSet.valueOf(new long[] {open}).stream().mapToObj(leases::get).toList());
     }
   }
 
   /**
-   * Makes the last call for a lease that has ended, unless another thread has made it. Returns what
-   * the cluster says about an earlier end.
+   * Ends the renewals, and returns false if the lease was closed before. This works with a full
+   * heap, which may be why the caller's block has ended; the keeper then does the rest.
    */
-  Optional<Ended> giveUp(Deadline deadline) {
-    lastCall.lock();
-    try {
-      if (givenUp) {
-        return Optional.empty();
+  boolean markClosed(long restMs) {
+    synchronized (state) {
+      if (closed) {
+        return false;
       }
-      givenUp = true;
-      if (keepUntil.remainingMs() >= Limits.TTL_MIN_MS) {
-        return transport
-            .cleanUp(Rpc.RENEW, this::lastRenewal, deadline)
-            .map(response -> LeaseKeeper.outcome(response, 0).getEnded());
+      try {
+        if (isHeld()) {
+          callbacks.clear();
+        }
+        if (restMs > keepUntil.remainingMs()) {
+          keepUntil = Deadline.after(restMs);
+        }
+        if (restMs > 0 && restMs < Limits.TTL_MIN_MS) {
+          giveUpAt = Deadline.after(restMs + 1);
+        }
+      } finally {
+        closed = true;
       }
-      Threads.uninterruptibly(() -> MILLISECONDS.sleep(keepUntil.remainingMs()));
-      return transport.release(grant, deadline).map(ReleaseResponse::getEnded);
-    } finally {
-      keeper.remove(this);
-      lastCall.unlock();
+      return true;
     }
   }
 
-  private RenewRequest lastRenewal() {
-    long restMs = Math.max(keepUntil.remainingMs(), Limits.TTL_MIN_MS);
-    return RenewRequest.newBuilder().addItems(grant.toBuilder().setTtlMs(restMs)).build();
+  private static void finishClosing(List<Lease> leases) {
+    Lease first = leases.get(0);
+    first.cleanup.await(leases.stream().map(Lease::giveUp).toList(), first.transport.timeoutMs);
+    leases.forEach(Lease::checkEnd);
+  }
+
+  private void checkEnd() {
+    synchronized (state) {
+      // An expiry came after the lease was closed. A revocation may have come at any time since the
+      // last renewal.
+      if (lossReason != null || job.ended.getHow() == EndedHow.ENDED_HOW_REVOKED) {
+        throw new LeaseLostException(
+            resource, lossReason == null ? describe(job.ended) : lossReason);
+      }
+    }
+  }
+
+  /** Returns the resource, the token and the holder. */
+  @Override
+  public String toString() {
+    return "Lease[resource=" + resource + ", token=" + token + ", holder=" + holder + "]";
+  }
+
+  /** Starts the minimum and the maximum, just before the caller gets the lease. */
+  void begin(Deadline minimum, Interval maximum) {
+    synchronized (state) {
+      keepUntil = minimum;
+      limit = maximum;
+    }
+  }
+
+  /** Returns when the request that granted or last renewed the lease was sent. */
+  Moment renewedAt() {
+    synchronized (state) {
+      return validity.start();
+    }
+  }
+
+  /** Returns the cleanup of a lease that has ended. Only the first call adds it to the queue. */
+  CleanupJob giveUp() {
+    synchronized (state) {
+      if (job == null) {
+        job = cleanup.add(CleanupJob.release(grant, keepUntil, cleanupMs));
+      }
+      if (callbacks.isEmpty()) {
+        keeper.remove(this);
+      }
+      return job;
+    }
+  }
+
+  /**
+   * Reports a loss, and gives up a lease that is closed or past its maximum. Returns the time until
+   * its next event. It works from the state alone, so the next tick repeats a step that has failed.
+   */
+  long tick() {
+    synchronized (state) {
+      if (isHeld()) {
+        return Math.min(limit.remainingMs(), Math.min(validity.safeMs(), untilRenewalMs()));
+      }
+      notifyHolder();
+      if (!closed && giveUpAt == null) {
+        if (limit.remainingMs() > 0 || !callbacks.isEmpty()) {
+          return callbacks.isEmpty() ? limit.remainingMs() : Limits.FOREVER_MS;
+        }
+        giveUpAt = Deadline.after(NOTICE_MS);
+      }
+      if (giveUpAt != null && !giveUpAt.hasPassed()) {
+        return giveUpAt.remainingMs();
+      }
+      giveUp();
+      return Limits.FOREVER_MS;
+    }
   }
 
   /** Reads the clock, and records a loss if it finds one. */
   boolean isHeld() {
     synchronized (state) {
-      if (limit.remainingMs() <= 0) {
+      if (closed || lossReason != null) {
+        return false;
+      }
+      boolean expiring = validity.safeMs() <= 0;
+      if (limit.remainingMs() <= 0 || (expiring && !validity.endsBefore(limit))) {
         lose("its time limit has passed");
-      } else if (validity.safeMs() <= 0) {
+      } else if (expiring) {
         CallFailedException failure = renewalFailure;
         lose("it was not renewed in time" + (failure == null ? "" : ": " + failure.getMessage()));
       } else if (!clusterId.equals(transport.cluster.id())) {
         lose("the cluster was formed anew");
       }
-      return !closed && lossReason == null;
-    }
-  }
-
-  long untilLimitMs() {
-    synchronized (state) {
-      return closed || releasing ? Limits.FOREVER_MS : limit.remainingMs();
+      return lossReason == null;
     }
   }
 
@@ -282,15 +390,20 @@ public final class Lease implements AutoCloseable {
     synchronized (state) {
       if (!closed && lossReason == null) {
         lossReason = reason;
-        callbacks.forEach(this::report);
-        callbacks.clear();
+        notifyHolder();
       }
     }
   }
 
-  private void report(Consumer<? super LeaseLostException> callback) {
-    String reason = lossReason;
-    Threads.POOL.execute(() -> callback.accept(new LeaseLostException(resource(), reason)));
+  private void notifyHolder() {
+    while (lossReason != null && !callbacks.isEmpty() && report(callbacks.get(0), lossReason)) {
+      callbacks.remove(0);
+    }
+  }
+
+  private boolean report(Consumer<? super LeaseLostException> callback, String reason) {
+    var loss = new LeaseLostException(resource, reason);
+    return transport.threads.tryCallback(() -> callback.accept(loss));
   }
 
   static String describe(Ended ended) {

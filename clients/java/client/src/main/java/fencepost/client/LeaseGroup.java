@@ -2,10 +2,9 @@ package fencepost.client;
 
 import static fencepost.guard.InvalidArgumentException.required;
 
+import com.fasterxml.jackson.annotation.JsonProperty;
 import fencepost.guard.InvalidArgumentException;
 import java.util.List;
-import java.util.Optional;
-import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.function.Consumer;
 
@@ -14,7 +13,7 @@ import java.util.function.Consumer;
  * until it is closed. All methods are thread-safe.
  */
 public final class LeaseGroup implements AutoCloseable {
-  private final List<Lease> leases;
+  @JsonProperty private final List<Lease> leases;
 
   LeaseGroup(List<Lease> leases) {
     this.leases = List.copyOf(leases);
@@ -63,29 +62,11 @@ public final class LeaseGroup implements AutoCloseable {
    */
   @Override
   public void close() {
-    Optional<LeaseLostException> loss = closeAll(leases).join();
-    if (loss.isPresent()) {
-      loss.get().fillInStackTrace();
-      throw loss.get();
-    }
+    Lease.closeAll(leases);
   }
 
-  /** Closes leases concurrently, on other threads. The result is the first loss. */
-  static CompletableFuture<Optional<LeaseLostException>> closeAll(List<Lease> leases) {
-    var all = CompletableFuture.completedFuture(Optional.<LeaseLostException>empty());
-    for (Lease lease : leases) {
-      var one = CompletableFuture.supplyAsync(() -> closeOne(lease), Threads.POOL);
-      all = all.thenCombine(one, (first, next) -> first.or(() -> next));
-    }
-    return all;
-  }
-
-  private static Optional<LeaseLostException> closeOne(Lease lease) {
-    try {
-      lease.close();
-      return Optional.empty();
-    } catch (LeaseLostException loss) {
-      return Optional.of(loss);
-    }
+  @Override
+  public String toString() {
+    return leases.toString();
   }
 }

@@ -7,37 +7,50 @@ import fencepost.v1.IssuerOuterClass.RenewRequest;
 import fencepost.v1.IssuerOuterClass.RenewResponse;
 import io.grpc.Status;
 import java.util.ArrayList;
+import java.util.HashSet;
 import java.util.List;
-import java.util.Objects;
-import java.util.Queue;
 import java.util.Set;
 import java.util.concurrent.CancellationException;
-import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ConcurrentHashMap;
-import java.util.concurrent.ConcurrentLinkedQueue;
 import java.util.concurrent.locks.LockSupport;
-import java.util.stream.Stream;
 
 /**
  * Renews the leases of a client, and notices when they end.
  *
- * <p>One timer thread reads the clock and makes no calls, so a node that hangs cannot delay the
+ * <p>One timer thread reads the clock and waits for no call, so a node that hangs cannot delay the
  * notice of a loss. Each batch of renewals runs on a pool thread.
+ *
+ * <p>The timer also drives the transport and the cleanup queue. Each tick derives its work from the
+ * current state, so after an OutOfMemoryError, the next one does what is left.
  */
 final class LeaseKeeper {
   /** Timers do not count a suspend, so the thread reads the clock at least this often. */
-  private static final long TICK_MS = 100;
+  static final long TICK_MS = 100;
 
+  /** When to look again at a lease whose renewal may not have found a thread. */
+  private static final long RETRY_MS = 20;
+
+  private static final String REVOKED = "it was revoked";
   private static final int RENEW_ITEMS_MAX = 400;
-  private static final int PARALLEL_RELEASES = 32;
 
   private final Transport transport;
+  private final Cleanup cleanup;
   private final Set<Lease> leases = ConcurrentHashMap.newKeySet();
-  private final Thread timer = Threads.daemon("fencepost-timer", this::run);
-  private volatile boolean stopped;
 
-  LeaseKeeper(Transport transport) {
+  /** The tokens that a {@link MemoryCluster} has revoked before their leases arrived here. */
+  private final Set<Long> revoked = new HashSet<>();
+
+  private final Thread timer = Threads.daemon("fencepost-timer", this::run);
+  private Deadline nextTick = Deadline.after(0);
+  private boolean stopped;
+  private volatile boolean closed;
+
+  LeaseKeeper(Transport transport, Cleanup cleanup) {
     this.transport = transport;
+    this.cleanup = cleanup;
+  }
+
+  void start() {
     timer.start();
   }
 
@@ -57,9 +70,20 @@ final class LeaseKeeper {
       throw new ClientClosedException();
     }
     leases.add(lease);
-    if (untilEventMs(lease) < TICK_MS) {
+    if (revoked.remove(lease.token())) {
+      lease.lose(REVOKED);
+    }
+    if (lease.untilRenewalMs() < TICK_MS) {
       wake();
     }
+  }
+
+  /** Ends the lease with this token now, instead of at its next renewal. */
+  synchronized void revoke(long token) {
+    leases.stream()
+        .filter(lease -> lease.token() == token)
+        .findAny()
+        .ifPresentOrElse(lease -> lease.lose(REVOKED), () -> revoked.add(token));
   }
 
   void remove(Lease lease) {
@@ -77,86 +101,112 @@ final class LeaseKeeper {
     wake();
   }
 
-  /** Releases all leases within one timeout. */
-  void releaseAll() {
-    Deadline deadline = Deadline.after(transport.timeoutMs);
-    Queue<Lease> queue = new ConcurrentLinkedQueue<>(leases);
-    Runnable drain =
-        () ->
-            Stream.generate(queue::poll)
-                .takeWhile(Objects::nonNull)
-                .forEach(lease -> lease.giveUp(deadline));
-    Stream.generate(() -> CompletableFuture.runAsync(drain, Threads.POOL))
-        .limit(Math.min(PARALLEL_RELEASES, queue.size()))
-        .toList()
-        .forEach(CompletableFuture::join);
+  void giveUpAll() {
+    leases.forEach(Lease::giveUp);
+  }
+
+  /** Ends the timer once it has notified all holders. */
+  void close() {
+    closed = true;
+    wake();
   }
 
   private void run() {
-    while (!stopped) {
-      if (leases.stream().anyMatch(lease -> lease.untilRenewalMs() <= 0)) {
-        startRenewals();
-      }
+    while (!closed || !leases.isEmpty()) {
       long sleepMs = TICK_MS;
-      for (Lease lease : leases) {
-        if (lease.untilLimitMs() <= 0 && !lease.isHeld()) {
-          lease.releasing = true;
-          Threads.POOL.execute(() -> lease.giveUp(Deadline.after(transport.timeoutMs)));
-        } else {
-          sleepMs = Math.min(sleepMs, untilEventMs(lease));
-        }
+      try {
+        sleepMs = tickLeases();
+      } catch (RuntimeException | Error e) {
+        // A report would need memory too. A lease that is not renewed in time is reported as lost.
       }
-      LockSupport.parkNanos(MILLISECONDS.toNanos(sleepMs));
+      try {
+        if (nextTick.hasPassed()) {
+          nextTick = Deadline.after(TICK_MS / 2);
+          cleanup.tick();
+          transport.tick();
+        }
+      } catch (RuntimeException | Error e) {
+        // The next tick tries again.
+      }
+      Thread.interrupted(); // An interrupt by the application would end each sleep.
+      LockSupport.parkNanos(MILLISECONDS.toNanos(Math.max(sleepMs, 1)));
     }
   }
 
-  private static long untilEventMs(Lease lease) {
-    return Math.min(lease.untilLimitMs(), Math.min(lease.untilExpiryMs(), lease.untilRenewalMs()));
+  /** Returns the time until the next event. */
+  private long tickLeases() {
+    long sleepMs = TICK_MS;
+    boolean due = false;
+    for (Lease lease : leases) {
+      long untilMs = lease.tick();
+      due |= untilMs <= 0;
+      sleepMs = Math.min(sleepMs, untilMs <= 0 ? RETRY_MS : untilMs);
+    }
+    if (due) {
+      startRenewals();
+    }
+    return sleepMs;
   }
 
   /** Also renews the leases that are nearly due, so that many leases form few batches. */
   private void startRenewals() {
     List<Lease> due =
         leases.stream().filter(lease -> lease.untilRenewalMs() <= lease.ttlMs / 12).toList();
-    due.forEach(lease -> lease.renewing = true);
     for (int from = 0; from < due.size(); from += RENEW_ITEMS_MAX) {
       start(due.subList(from, Math.min(from + RENEW_ITEMS_MAX, due.size())));
     }
   }
 
-  private void start(List<Lease> batch) {
-    var own = new ArrayList<>(batch);
-    Threads.POOL.execute(() -> renew(own));
+  private void start(List<Lease> leasesDue) {
+    var batch = new ArrayList<>(leasesDue);
+    Runnable task = () -> renew(batch);
+    setRenewing(batch, true);
+    if (!transport.threads.tryWork(task)) {
+      setRenewing(batch, false);
+    }
+  }
+
+  /** Needs no memory. A lease that stays marked would never be renewed again. */
+  private static void setRenewing(List<Lease> batch, boolean renewing) {
+    for (int i = 0; i < batch.size(); i++) {
+      batch.get(i).renewing = renewing;
+    }
   }
 
   /** Tries until a node answers or all leases of the batch have ended. */
   private void renew(List<Lease> batch) {
-    long shortestTtlMs = batch.stream().mapToLong(lease -> lease.ttlMs).min().orElseThrow();
     try {
-      var reply =
-          transport.call(
-              Rpc.RENEW,
-              () -> request(batch),
-              attemptMs(shortestTtlMs),
-              Deadline.after(batch.stream().mapToLong(lease -> lease.ttlMs).max().orElseThrow()),
-              failure -> {
-                batch.forEach(lease -> lease.renewalFailure = failure);
-                return !isDeniedInPart(failure, batch);
-              });
+      renewOrSplit(batch);
+      setRenewing(batch, false);
+      wake();
+    } catch (InterruptedException | RuntimeException | Error e) {
+      // The timer reports each lease that has ended, and renews any other again.
+      setRenewing(batch, false);
+    }
+  }
+
+  private void renewOrSplit(List<Lease> batch) throws InterruptedException {
+    var ttls = batch.stream().mapToLong(lease -> lease.ttlMs).summaryStatistics();
+    var call = new Call<>(Rpc.RENEW, () -> request(batch), Deadline.after(ttls.getMax()));
+    call.retry =
+        failure -> {
+          batch.forEach(lease -> lease.renewalFailure = failure);
+          return !isDeniedInPart(failure, batch);
+        };
+    try {
+      var reply = transport.run(call.urgent(attemptMs(ttls.getMin())));
       for (int i = 0; i < batch.size(); i++) {
         batch.get(i).renewed(outcome(reply.response(), i), reply.sent());
       }
-    } catch (RuntimeException | InterruptedException e) {
-      if (e instanceof CallFailedException failure && isDeniedInPart(failure, batch)) {
-        int half = batch.size() / 2;
-        start(batch.subList(0, half));
-        start(batch.subList(half, batch.size()));
-        return;
+    } catch (CallFailedException failure) {
+      if (!isDeniedInPart(failure, batch)) {
+        throw failure;
       }
-      // The timer reports each lease that has ended, and renews any other again.
+      int half = batch.size() / 2;
+      start(batch.subList(0, half));
+      start(batch.subList(half, batch.size()));
+      batch.clear();
     }
-    batch.forEach(lease -> lease.renewing = false);
-    wake();
   }
 
   /** Returns whether a withdrawn permission for one resource may have failed the others. */

@@ -1,29 +1,16 @@
 package fencepost.client;
 
-import static java.util.concurrent.TimeUnit.MILLISECONDS;
-import static java.util.concurrent.TimeUnit.SECONDS;
-
 import fencepost.v1.ClusterOuterClass.StatusRequest;
 import fencepost.v1.ClusterOuterClass.StatusResponse;
-import io.grpc.CallOptions;
-import io.grpc.ClientCall;
 import io.grpc.ConnectivityState;
 import io.grpc.Context;
-import io.grpc.ManagedChannel;
-import io.grpc.Metadata;
-import io.grpc.Status;
-import java.util.Collections;
-import java.util.HashMap;
-import java.util.Map;
+import java.util.List;
 import java.util.concurrent.CompletableFuture;
-import java.util.concurrent.ConcurrentHashMap;
-import java.util.concurrent.Executor;
+import java.util.concurrent.CopyOnWriteArrayList;
 
-/** The channel to one address of an endpoint, and the probe that its waiting calls share. */
+/** One address of an endpoint, and the connections to it. */
 final class Node {
   private static final long RECONNECT_MS = 500;
-  private static final Executor AFTER_PROBE_PAUSE =
-      CompletableFuture.delayedExecutor(500, MILLISECONDS, Threads.POOL);
 
   final String address;
 
@@ -34,49 +21,40 @@ final class Node {
   volatile long listedNanos;
 
   private final String endpoint;
-  private final Credentials credentials;
+  private final Channels channels;
 
-  /** The waiting calls, each with the time that it allows a probe. */
-  private final Map<CompletableFuture<?>, Long> waiting = new ConcurrentHashMap<>();
+  /** Replaced connections stay open until their attempts end, because the node may only be slow. */
+  private final List<Connection> replaced = new CopyOnWriteArrayList<>();
 
-  private boolean probing;
-  private ManagedChannel channel;
+  private volatile Connection current;
   private Deadline reconnect = Deadline.after(0);
+  private boolean closed;
 
-  Node(String endpoint, String address, Credentials credentials) {
+  Node(String endpoint, String address, Channels channels) {
     this.endpoint = endpoint;
     this.address = address;
-    this.credentials = credentials;
-    channel = newChannel();
-  }
-
-  private ManagedChannel newChannel() {
-    return credentials
-        .channelTo(address)
-        .overrideAuthority(endpoint) // the name that TLS verifies
-        .proxyDetector(target -> null)
-        .disableRetry()
-        .disableServiceConfigLookUp()
-        .keepAliveTime(10, SECONDS) // too slow for a failover, but it replaces dead connections
-        .directExecutor()
-        .build();
+    this.channels = channels;
+    current = new Connection(channels, endpoint, address);
   }
 
   /**
-   * Replaces a channel that cannot connect. It would back off for up to two minutes, and keep a
-   * certificate that has expired.
+   * Replaces a connection that is suspect or has failed. gRPC would back off for up to two minutes,
+   * keep a certificate that has expired, and never leave its panic mode.
    */
-  private synchronized ManagedChannel channel() {
-    if (channel.getState(false) == ConnectivityState.TRANSIENT_FAILURE
-        && !channel.isShutdown()
-        && reconnect.hasPassed()) {
+  private synchronized Connection connection() {
+    boolean failed = current.state() == ConnectivityState.TRANSIENT_FAILURE;
+    if (!closed && (failed || current.isSuspect()) && reconnect.hasPassed()) {
       reconnect = Deadline.after(RECONNECT_MS);
-      credentials.reload();
-      channel.shutdown();
-      channel = newChannel();
-      channel.getState(true);
+      if (failed) {
+        channels.reloadCredentials();
+      }
+      Connection old = current;
+      var next = new Connection(channels, endpoint, address);
+      replaced.add(old);
+      current = next;
+      next.connect();
     }
-    return channel;
+    return current;
   }
 
   boolean isAt(String hostAndPort) {
@@ -90,7 +68,7 @@ final class Node {
 
   /** Returns whether the node is connected or has not been tried. If not, it keeps connecting. */
   boolean isUsable() {
-    ConnectivityState state = channel().getState(false);
+    ConnectivityState state = connection().state();
     return state == ConnectivityState.READY || state == ConnectivityState.IDLE;
   }
 
@@ -99,88 +77,35 @@ final class Node {
     return address.equals(endpoint) ? address : endpoint + " (" + address + ")";
   }
 
-  /** Starts one attempt. Cancelling the context or the future cancels it. */
-  <Q, R> CompletableFuture<R> send(Context context, Rpc<Q, R> rpc, Q request, long timeoutMs) {
-    var response = new CompletableFuture<R>();
-    // The thread's own context may belong to a cancelled request of the application.
-    context.run(
-        () -> {
-          ClientCall<Q, R> call =
-              channel()
-                  .newCall(
-                      rpc.method(), CallOptions.DEFAULT.withDeadlineAfter(timeoutMs, MILLISECONDS));
-          call.start(new ResponseListener<>(response), credentials.headers());
-          call.request(1);
-          call.sendMessage(request);
-          call.halfClose();
-          response.exceptionally(
-              error -> {
-                call.cancel("the attempt has ended", null);
-                return null;
-              });
-        });
-    return response;
+  void send(Attempt<?, ?> attempt) {
+    connection().send(attempt);
   }
 
-  CompletableFuture<StatusResponse> status(Context context, long timeoutMs) {
-    return send(context, Rpc.STATUS, StatusRequest.getDefaultInstance(), timeoutMs);
+  CompletableFuture<StatusResponse> status(long timeoutMs) {
+    var attempt = statusAttempt(timeoutMs);
+    send(attempt);
+    return attempt.response;
   }
 
-  /**
-   * Fails a waiting call if this node stops answering. A frozen node keeps its connections open.
-   */
-  synchronized void probeDuring(CompletableFuture<?> call, long timeoutMs) {
-    waiting.put(call, timeoutMs);
-    call.whenComplete((response, error) -> waiting.remove(call));
-    if (!probing) {
-      probing = true;
-      AFTER_PROBE_PAUSE.execute(this::probe);
-    }
+  static Attempt<StatusRequest, StatusResponse> statusAttempt(long timeoutMs) {
+    return new Attempt<>(
+        Context.ROOT, Rpc.STATUS, StatusRequest.getDefaultInstance(), any -> true, timeoutMs, 0);
   }
 
-  private void probe() {
-    Map<CompletableFuture<?>, Long> calls;
-    synchronized (this) {
-      calls = new HashMap<>(waiting);
-      if (calls.isEmpty()) {
-        probing = false;
-        return;
+  void tick() {
+    current.tick();
+    for (Connection old : replaced) {
+      old.tick();
+      if (old != current && old.isIdle()) {
+        replaced.remove(old);
+        old.close();
       }
     }
-    status(Context.ROOT, Collections.max(calls.values()))
-        .whenComplete(
-            (response, error) -> {
-              AFTER_PROBE_PAUSE.execute(this::probe);
-              // A node that refuses the probe because of its load is alive.
-              if (error != null
-                  && Status.fromThrowable(error).getCode() != Status.Code.RESOURCE_EXHAUSTED) {
-                calls.keySet().forEach(call -> call.completeExceptionally(error));
-              }
-            });
   }
 
   synchronized void close() {
-    channel.shutdownNow();
-  }
-
-  private static final class ResponseListener<R> extends ClientCall.Listener<R> {
-    private final CompletableFuture<R> response;
-
-    ResponseListener(CompletableFuture<R> response) {
-      this.response = response;
-    }
-
-    @Override
-    public void onMessage(R message) {
-      response.complete(message);
-    }
-
-    @Override
-    public void onClose(Status status, Metadata trailers) {
-      if (!response.isDone()) {
-        response.completeExceptionally(
-            (status.isOk() ? Status.INTERNAL : status).asRuntimeException(trailers));
-      }
-    }
+    closed = true;
+    current.close();
+    replaced.forEach(Connection::close);
   }
 }

@@ -1,19 +1,43 @@
 package fencepost.client;
 
-/** Another holder had the lock until the wait ended. */
+import com.fasterxml.jackson.annotation.JsonProperty;
+
+/**
+ * Another holder had the lock until the wait ended.
+ *
+ * <p>If holds are nested, one catch block can receive this from either. {@link #resource} says
+ * which hold has failed; the work of the outer one may have begun.
+ */
 public final class NotAcquiredException extends Exception {
   private static final long serialVersionUID = 1;
+  @JsonProperty private final String resource;
 
-  NotAcquiredException(String resource, String holder) {
-    super(resource + " is held by " + (holder.isEmpty() ? "another holder" : holder));
+  private NotAcquiredException(String resource, String message) {
+    super(message);
+    this.resource = resource;
   }
 
-  NotAcquiredException(String message) {
-    super(message);
+  static NotAcquiredException held(String resource, String holder) {
+    return new NotAcquiredException(
+        resource, resource + " is held by " + (holder.isEmpty() ? "another holder" : holder));
+  }
+
+  static NotAcquiredException noSlot(String semaphore) {
+    return new NotAcquiredException(semaphore, semaphore + " has no free slot");
   }
 
   /** A lease was lost before the caller could get it. */
-  NotAcquiredException(LeaseLostException loss) {
-    super(loss.getMessage() + "; this happened before the hold was complete", loss);
+  static NotAcquiredException lost(String resource, LeaseLostException loss) {
+    String message = loss.getMessage() + "; this happened before the hold was complete";
+    var refusal = new NotAcquiredException(resource, message);
+    refusal.initCause(loss);
+    return refusal;
+  }
+
+  /**
+   * Returns the lock or the semaphore that was not acquired. For a group, it is one of its locks.
+   */
+  public String resource() {
+    return resource;
   }
 }

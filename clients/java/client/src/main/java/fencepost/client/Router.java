@@ -1,6 +1,5 @@
 package fencepost.client;
 
-import static java.util.concurrent.TimeUnit.MILLISECONDS;
 import static java.util.stream.Collectors.joining;
 
 import fencepost.v1.IssuerOuterClass.ResponseHeader;
@@ -8,8 +7,6 @@ import java.util.ArrayList;
 import java.util.Collections;
 import java.util.Comparator;
 import java.util.List;
-import java.util.concurrent.CompletableFuture;
-import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.concurrent.atomic.AtomicReference;
 
 /** Chooses the node for the next attempt. */
@@ -29,14 +26,14 @@ final class Router {
   /** Null until a node has answered. */
   private final AtomicReference<Node> current = new AtomicReference<>();
 
-  private final AtomicBoolean searching = new AtomicBoolean();
+  private final Channels channels;
   private volatile Deadline failing = PASSED;
 
-  Router(ClientOptions options) {
-    var credentials = new Credentials(options);
+  Router(List<String> addresses, Channels channels, Endpoint.Resolver resolver, Threads threads) {
+    this.channels = channels;
     endpoints =
-        options.endpoints.stream()
-            .map(address -> new Endpoint(address, credentials, options.resolver, this::isInUse))
+        addresses.stream()
+            .map(address -> new Endpoint(address, channels, resolver, threads, this::isInUse))
             .toList();
   }
 
@@ -78,25 +75,22 @@ final class Router {
     List<Node> usable = ring.stream().filter(Node::isUsable).toList();
     List<Node> turns = usable.isEmpty() ? ring : usable;
     current.compareAndSet(node, turns.get(0));
-    return turns.size();
+    return turns.size() + (turns.contains(node) ? 0 : 1);
   }
 
   /** Repeats the lookups until a node answers, also during a long attempt at an old address. */
   void search() {
     failing = Deadline.after(Backoff.ATTEMPT_MAX_MS);
-    if (!searching.getAndSet(true)) {
-      searchAgain();
-    }
+    endpoints.forEach(endpoint -> endpoint.refresh(LOOKUP_AGE_FAILING_MS));
   }
 
-  private void searchAgain() {
-    if (failing.hasPassed()) {
-      searching.set(false);
-      return;
+  void tick() {
+    for (Endpoint endpoint : endpoints) {
+      endpoint.nodes().forEach(Node::tick);
+      if (!failing.hasPassed()) {
+        endpoint.refresh(LOOKUP_AGE_FAILING_MS);
+      }
     }
-    endpoints.forEach(endpoint -> endpoint.refresh(LOOKUP_AGE_FAILING_MS));
-    CompletableFuture.delayedExecutor(LOOKUP_AGE_FAILING_MS / 4, MILLISECONDS, Threads.POOL)
-        .execute(this::searchAgain);
   }
 
   /** Continues the message of an error that no node has explained. */
@@ -110,6 +104,7 @@ final class Router {
   void close() {
     failing = PASSED;
     endpoints.forEach(Endpoint::close);
+    channels.close();
   }
 
   private boolean isInUse(Node node) {

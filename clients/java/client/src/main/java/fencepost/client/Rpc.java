@@ -23,6 +23,8 @@ import fencepost.v1.IssuerOuterClass.RenewResponse;
 import fencepost.v1.IssuerOuterClass.Renewed;
 import fencepost.v1.IssuerOuterClass.ResponseHeader;
 import fencepost.v1.IssuerOuterClass.Token;
+import fencepost.v1.IssuerOuterClass.WatchRequest;
+import fencepost.v1.IssuerOuterClass.WatchResponse;
 import fencepost.v1.IssuerOuterClass.WithdrawRequest;
 import fencepost.v1.IssuerOuterClass.WithdrawResponse;
 import io.grpc.MethodDescriptor;
@@ -45,9 +47,16 @@ record Rpc<Q, R>(MethodDescriptor<Q, R> method, Function<R, ResponseHeader> head
       new Rpc<>(IssuerGrpc.getInspectMethod(), InspectResponse::getHeader);
   static final Rpc<ListRequest, ListResponse> LIST =
       new Rpc<>(IssuerGrpc.getListMethod(), ListResponse::getHeader);
+  static final Rpc<WatchRequest, WatchResponse> WATCH =
+      new Rpc<>(IssuerGrpc.getWatchMethod(), WatchResponse::getHeader);
+
+  boolean changesState() {
+    return this == ACQUIRE || this == RENEW || this == RELEASE || this == WITHDRAW;
+  }
 
   /**
    * Loads the classes for renewals and errors now. Later, this would take its time from a lease.
+   * Also, a class whose initializer meets a full heap stays unusable.
    */
   static void warmUp() {
     roundTrip(
@@ -64,9 +73,11 @@ record Rpc<Q, R>(MethodDescriptor<Q, R> method, Function<R, ResponseHeader> head
             .setGranted(Granted.newBuilder().setToken(Token.newBuilder()))
             .build());
     var details = Any.pack(ErrorInfo.newBuilder().putMetadata("effect", "none").build());
-    StatusProto.fromThrowable(
+    CallFailedException.of(
+        null,
         StatusProto.toStatusRuntimeException(
             com.google.rpc.Status.newBuilder().addDetails(details).build()));
+    Lease.describe(RenewOutcome.getDefaultInstance().getEnded());
   }
 
   private static <M extends Message> void roundTrip(

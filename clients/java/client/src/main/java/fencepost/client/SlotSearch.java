@@ -1,7 +1,5 @@
 package fencepost.client;
 
-import static java.util.concurrent.TimeUnit.MILLISECONDS;
-
 import fencepost.guard.InvalidArgumentException;
 import fencepost.guard.Sequencer;
 import fencepost.v1.IssuerOuterClass.ListRequest;
@@ -12,7 +10,6 @@ import java.util.HashSet;
 import java.util.List;
 import java.util.Optional;
 import java.util.Set;
-import java.util.concurrent.CompletableFuture;
 
 /**
  * One hold of a semaphore, whose slots are ordinary locks.
@@ -36,28 +33,20 @@ final class SlotSearch {
   private static final long QUEUE_RELEASE_MS = 1_000;
 
   private final Transport transport;
-  private final LeaseKeeper keeper;
+  private final Hold hold;
   private final String name;
   private final String prefix;
   private final String queue;
   private final int slots;
-  private final String holder;
   private final HoldOptions options;
   private final Deadline waitEnd;
   private boolean warned;
 
-  SlotSearch(
-      Transport transport,
-      LeaseKeeper keeper,
-      String name,
-      int slots,
-      String holder,
-      HoldOptions options) {
-    this.transport = transport;
-    this.keeper = keeper;
+  SlotSearch(Hold hold, String name, int slots, HoldOptions options) {
+    this.hold = hold;
+    transport = hold.transport;
     this.name = name;
     this.slots = slots;
-    this.holder = holder;
     this.options = options;
     prefix = name + "/slots/";
     queue = prefix + "queue";
@@ -82,14 +71,14 @@ final class SlotSearch {
     if (slot.isEmpty() && options.waitMs > 0) {
       slot = waitForSlot();
     }
-    Lease lease = slot.orElseThrow(() -> new NotAcquiredException(name + " has no free slot"));
+    Lease lease = slot.orElseThrow(() -> NotAcquiredException.noSlot(name));
     try {
       lease.check();
+      hold.begin(List.of(lease), options, transport.now());
       return lease;
     } catch (LeaseLostException loss) {
-      LeaseGroup.closeAll(List.of(lease)).join();
       transport.checkOpen();
-      throw new NotAcquiredException(loss);
+      throw NotAcquiredException.lost(name, loss);
     }
   }
 
@@ -98,18 +87,13 @@ final class SlotSearch {
     if (turn.isEmpty()) {
       return Optional.empty();
     }
-    try {
-      while (true) {
-        Optional<Lease> slot = trySlots(list());
-        if (slot.isPresent() || waitEnd.hasPassed()) {
-          return slot;
-        }
-        transport.pause(Math.min(LIST_INTERVAL_MS, waitEnd.remainingMs()));
+    while (true) {
+      Optional<Lease> slot = trySlots(list());
+      if (slot.isPresent() || waitEnd.hasPassed()) {
+        hold.release(turn.get(), QUEUE_RELEASE_MS);
+        return slot;
       }
-    } finally {
-      // A slow release continues in the background.
-      CompletableFuture<?> release = LeaseGroup.closeAll(List.of(turn.get()));
-      release.completeOnTimeout(null, QUEUE_RELEASE_MS, MILLISECONDS).join();
+      transport.pause(Math.min(LIST_INTERVAL_MS, waitEnd.remainingMs()));
     }
   }
 
@@ -126,7 +110,7 @@ final class SlotSearch {
 
   private Optional<Lease> acquire(String resource, HoldOptions how) throws InterruptedException {
     try {
-      return Optional.of(new Acquisition(transport, keeper, resource, holder, how).run());
+      return Optional.of(new Acquisition(hold, resource, how).run());
     } catch (NotAcquiredException e) {
       return Optional.empty();
     }
@@ -138,8 +122,7 @@ final class SlotSearch {
     var request = ListRequest.newBuilder().setPrefix(prefix).setPageSize(PAGE_SIZE);
     do {
       Deadline deadline = Deadline.after(Math.max(waitEnd.remainingMs(), transport.timeoutMs));
-      ListResponse page =
-          transport.call(Rpc.LIST, request::build, Transport.ATTEMPT_MS, deadline).response();
+      ListResponse page = transport.run(new Call<>(Rpc.LIST, request::build, deadline)).response();
       page.getGrantsList().forEach(grant -> held.add(grant.getResource()));
       request.setPageToken(page.getNextPageToken());
     } while (!request.getPageToken().isEmpty());
@@ -147,7 +130,7 @@ final class SlotSearch {
     for (int n = slots; n < SLOTS_MAX && !warned; n++) {
       if (held.contains(prefix + n)) {
         warned = true;
-        Transport.LOG.log(
+        Warnings.LOG.log(
             Level.WARNING,
             "{0} is held, but this client uses {1} slots; the largest number is the limit",
             prefix + n,

@@ -2,30 +2,87 @@ package fencepost.client;
 
 import static java.util.concurrent.TimeUnit.SECONDS;
 
-import java.util.concurrent.Executor;
 import java.util.concurrent.SynchronousQueue;
+import java.util.concurrent.ThreadFactory;
 import java.util.concurrent.ThreadPoolExecutor;
 
-/** The background threads of all clients. They do not keep the JVM alive. */
+/**
+ * The background threads of a client. They do not keep the JVM alive.
+ *
+ * <p>The pools have no queue, so a task that blocks delays no other. They keep a few threads in
+ * reserve for a time when the process cannot start any. If a task still finds none, its owner tries
+ * again at the next tick of the {@link LeaseKeeper}.
+ */
 final class Threads {
-  /** Runs renewals and callbacks. It has no queue, so that a task that blocks delays no other. */
-  static final Executor POOL =
-      new ThreadPoolExecutor(
-          0,
-          Integer.MAX_VALUE,
-          15,
-          SECONDS,
-          new SynchronousQueue<>(),
-          task -> daemon("fencepost-worker", task));
+  private final ThreadPoolExecutor workers;
+  private final ThreadPoolExecutor callbacks;
 
   interface Interruptible {
     void run() throws InterruptedException;
   }
 
-  private Threads() {}
+  Threads(ThreadFactory factory) {
+    workers = pool(factory, "fencepost-worker", 2);
+    callbacks = pool(factory, "fencepost-callback", 1);
+  }
+
+  private static ThreadPoolExecutor pool(ThreadFactory factory, String name, int reserve) {
+    return new ThreadPoolExecutor(
+        reserve,
+        Integer.MAX_VALUE,
+        15,
+        SECONDS,
+        new SynchronousQueue<>(),
+        task -> daemon(name, factory.newThread(task)));
+  }
+
+  void startReserve() {
+    workers.prestartAllCoreThreads();
+    callbacks.prestartAllCoreThreads();
+  }
+
+  /** Starts a task of the client. Returns false if there is no thread or no memory for it. */
+  boolean tryWork(Runnable task) {
+    return tryRun(workers, task);
+  }
+
+  /** Like {@link #tryWork}, for code of the application, which includes log handlers. */
+  boolean tryCallback(Runnable task) {
+    return tryRun(callbacks, task);
+  }
+
+  private static boolean tryRun(ThreadPoolExecutor pool, Runnable task) {
+    try {
+      pool.execute(() -> keepThread(task));
+      return true;
+    } catch (RuntimeException | Error e) {
+      return false;
+    }
+  }
+
+  private static void keepThread(Runnable task) {
+    try {
+      task.run();
+    } catch (RuntimeException | Error e) {
+      Thread thread = Thread.currentThread();
+      thread.getUncaughtExceptionHandler().uncaughtException(thread, e);
+    }
+  }
+
+  /** Ends the threads when they are idle. Late tasks still run. */
+  void close() {
+    for (var pool : new ThreadPoolExecutor[] {workers, callbacks}) {
+      pool.setKeepAliveTime(1, SECONDS);
+      pool.allowCoreThreadTimeOut(true);
+    }
+  }
 
   static Thread daemon(String name, Runnable task) {
-    var thread = new Thread(task, name);
+    return daemon(name, new Thread(task));
+  }
+
+  private static Thread daemon(String name, Thread thread) {
+    thread.setName(name);
     thread.setDaemon(true);
     return thread;
   }

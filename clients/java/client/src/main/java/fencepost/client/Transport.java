@@ -2,53 +2,56 @@ package fencepost.client;
 
 import static java.util.concurrent.TimeUnit.MILLISECONDS;
 
+import fencepost.client.Call.Priority;
 import fencepost.v1.IssuerOuterClass.AcquireRequest;
 import fencepost.v1.IssuerOuterClass.InspectRequest;
 import fencepost.v1.IssuerOuterClass.InspectResponse;
-import fencepost.v1.IssuerOuterClass.ReleaseRequest;
-import fencepost.v1.IssuerOuterClass.ReleaseResponse;
-import fencepost.v1.IssuerOuterClass.RenewItem;
 import fencepost.v1.IssuerOuterClass.ResponseHeader;
+import fencepost.v1.IssuerOuterClass.WatchRequest;
 import io.grpc.Context;
 import io.grpc.Status;
-import java.lang.System.Logger.Level;
 import java.time.InstantSource;
-import java.util.Optional;
-import java.util.concurrent.CompletableFuture;
+import java.util.List;
 import java.util.concurrent.CountDownLatch;
 import java.util.concurrent.ExecutionException;
-import java.util.concurrent.atomic.AtomicReference;
-import java.util.function.Predicate;
-import java.util.function.Supplier;
+import java.util.concurrent.TimeoutException;
 
 /** Makes calls to the cluster, with retries and failover. Each call blocks its thread. */
 final class Transport {
   static final long ATTEMPT_MS = 1_000;
-  static final System.Logger LOG = System.getLogger("fencepost.client");
 
   /** Longer than a failover. */
-  private static final long WARN_AFTER_MS = 3_000;
+  static final long WARN_AFTER_MS = 3_000;
 
   private static final long WARNING_INTERVAL_MS = 30_000;
+
+  /** After this time, an attempt that may wait no longer counts towards the {@link CallLimit}. */
+  private static final long WAITING_AFTER_MS = 100;
 
   /** A response, and when the attempt that received it was sent. */
   record Reply<R>(R response, Moment sent) {}
 
   final KnownCluster cluster;
   final long timeoutMs;
+  final Threads threads;
+  final Warnings warnings;
   private final InstantSource wallClock;
   private final Router router;
   private final Discovery discovery;
+  private final CallLimit ordinaryLimit = new CallLimit();
+  private final CallLimit cleanupLimit = new CallLimit();
   private final Context.CancellableContext untilClosing = Context.ROOT.withCancellation();
   private final CountDownLatch closing = new CountDownLatch(1);
   private Deadline nextWarning = Deadline.after(0);
 
-  Transport(ClientOptions options) {
+  Transport(ClientOptions options, List<String> endpoints, Channels channels) {
     timeoutMs = options.timeoutMs;
     wallClock = options.wallClock;
+    threads = new Threads(options.threadFactory);
+    warnings = new Warnings(threads);
     cluster = new KnownCluster(options.clusterId);
-    router = new Router(options);
-    discovery = new Discovery(cluster, router);
+    router = new Router(endpoints, channels, options.resolver, threads);
+    discovery = new Discovery(cluster, router, threads);
     Rpc.warmUp();
   }
 
@@ -56,68 +59,73 @@ final class Transport {
     return Moment.now(wallClock);
   }
 
-  /** Makes a call. It asks for the request just before each attempt, when the cluster is known. */
-  <Q, R> Reply<R> call(Rpc<Q, R> rpc, Supplier<Q> request, long attemptMs, Deadline deadline)
-      throws InterruptedException {
-    return call(rpc, request, attemptMs, deadline, CallFailedException::isRetryable);
-  }
-
-  <Q, R> Reply<R> call(
-      Rpc<Q, R> rpc,
-      Supplier<Q> request,
-      long attemptMs,
-      Deadline deadline,
-      Predicate<CallFailedException> retry)
-      throws InterruptedException {
-    return call(untilClosing, rpc, request, attemptMs, deadline, retry);
-  }
-
-  private <Q, R> Reply<R> call(
-      Context context,
-      Rpc<Q, R> rpc,
-      Supplier<Q> request,
-      long attemptMs,
-      Deadline deadline,
-      Predicate<CallFailedException> retry)
-      throws InterruptedException {
-    var backoff = new Backoff(attemptMs);
-    Deadline warning = Deadline.after(WARN_AFTER_MS);
-    while (true) {
-      if (Thread.interrupted()) {
-        throw new InterruptedException();
+  /** Makes attempts until one succeeds, a failure is final, or the deadline has passed. */
+  <Q, R> Reply<R> run(Call<Q, R> call) throws InterruptedException {
+    try {
+      while (true) {
+        try {
+          return attempt(call);
+        } catch (CallFailedException failure) {
+          if (call.pauseMs < 0) {
+            throw failure;
+          }
+          pause(Math.min(call.pauseMs, call.deadline.remainingMs()));
+          if (call.deadline.hasPassed()) {
+            throw failure;
+          }
+          if (call.warning.hasPassed() && mayWarn()) {
+            warnings.add("a call keeps failing; retrying: " + failure.getMessage());
+          }
+        }
       }
+    } catch (FencepostException e) {
+      e.setEffect(call.canHaveHadEffect);
+      throw e;
+    }
+  }
+
+  /** Makes one attempt. After a failure, the call says how long to pause before the next. */
+  <Q, R> Reply<R> attempt(Call<Q, R> call) throws InterruptedException {
+    if (Thread.interrupted()) {
+      throw new InterruptedException();
+    }
+    Context context = call.priority == Priority.CLEANUP ? Context.ROOT : untilClosing;
+    checkOpen(context);
+    long surveyMs = Math.max(call.backoff.attemptMs(), ATTEMPT_MS);
+    Deadline settled = Deadline.after(3 * surveyMs);
+    Node node = null;
+    try {
+      if (!cluster.isVerified()) {
+        discovery.verify(context, surveyMs, call.deadline);
+        // A slow start of the JVM must not slow down the probes of a long wait.
+        call.backoff.reset();
+      }
+      CallLimit limit =
+          switch (call.priority) {
+            case ORDINARY -> ordinaryLimit;
+            case CLEANUP -> cleanupLimit;
+            case URGENT -> null;
+          };
+      if (limit != null) {
+        limit.enter(call.deadline);
+      }
+      node = router.current();
+      return send(context, node, call, limit);
+    } catch (CallFailedException e) {
       checkOpen(context);
-      Deadline settled = Deadline.after(3 * Math.max(backoff.attemptMs(), ATTEMPT_MS));
-      Node node = null;
-      try {
-        if (!cluster.isVerified()) {
-          discovery.verify(context, Math.max(backoff.attemptMs(), ATTEMPT_MS), deadline);
-          // A slow start of the JVM must not slow down the probes of a long wait.
-          backoff = new Backoff(attemptMs);
-        }
-        node = router.current();
-        return attempt(context, node, rpc, request.get(), backoff.attemptMs(), deadline);
-      } catch (CallFailedException e) {
-        checkOpen(context);
-        var failure = e.isRetryable() && !e.isFromNode() ? e.withAdvice(router.advice()) : e;
-        if (!retry.test(failure)) {
-          throw failure;
-        }
+      var failure = e.withAdvice(e.isRetryable() && !e.isFromNode() ? router.advice() : "");
+      call.pauseMs = -1;
+      if (call.retry.test(failure)) {
         int roundLength = node == null ? 1 : router.failed(node);
         router.search();
         if (node != null && settled.hasPassed()) {
           // The attempt has waited at a healthy node, so this is a new outage.
-          backoff = new Backoff(attemptMs);
-          warning = Deadline.after(WARN_AFTER_MS);
+          call.backoff.reset();
+          call.warning = Deadline.after(WARN_AFTER_MS);
         }
-        pause(context, Math.min(backoff.pauseAfter(failure, roundLength), deadline.remainingMs()));
-        if (deadline.hasPassed()) {
-          throw failure;
-        }
-        if (warning.hasPassed() && mayWarn()) {
-          LOG.log(Level.WARNING, "a call keeps failing; retrying: {0}", failure.getMessage());
-        }
+        call.pauseMs = call.backoff.pauseAfter(failure, roundLength);
       }
+      throw failure;
     }
   }
 
@@ -130,19 +138,29 @@ final class Transport {
     return due;
   }
 
-  private <Q, R> Reply<R> attempt(
-      Context context, Node node, Rpc<Q, R> rpc, Q request, long attemptMs, Deadline deadline)
+  /** Sends the request, and leaves the limit, if the call has entered one. */
+  private <Q, R> Reply<R> send(Context context, Node node, Call<Q, R> call, CallLimit limit)
       throws InterruptedException {
-    long waitMs = request instanceof AcquireRequest acquire ? acquire.getWaitMs() : 0;
-    Moment sent = now();
-    long limitMs = Math.min(Limits.longestWaitMs(waitMs) + attemptMs, deadline.remainingMs());
-    CompletableFuture<R> pending = node.send(context, rpc, request, limitMs);
-    if (waitMs > 0) {
-      node.probeDuring(pending, attemptMs / 2);
-    }
+    boolean hadEffect = call.canHaveHadEffect;
+    Attempt<Q, R> attempt = null;
     try {
-      R response = pending.get();
-      ResponseHeader header = rpc.header().apply(response);
+      Moment sent;
+      boolean succeeded = false;
+      try {
+        checkOpen(context);
+        attempt = prepare(context, call);
+        sent = now();
+        call.canHaveHadEffect = call.rpc.changesState();
+        node.send(attempt);
+        awaitAnswerOrWait(attempt);
+        succeeded = true;
+      } finally {
+        if (limit != null) {
+          limit.leave(succeeded);
+        }
+      }
+      R response = attempt.response.get();
+      ResponseHeader header = call.rpc.header().apply(response);
       if (!cluster.accept(header)) {
         throw new CallFailedException(
             Status.UNAVAILABLE, node + " is not part of cluster " + cluster.id());
@@ -150,52 +168,52 @@ final class Transport {
       router.answered(node, header);
       return new Reply<>(response, sent);
     } catch (ExecutionException e) {
-      throw CallFailedException.of(node, e.getCause());
+      var failure = CallFailedException.of(node, e.getCause());
+      if (!attempt.canHaveBeenSent() || (attempt.wasRefused() && !failure.canHaveHadEffect())) {
+        call.canHaveHadEffect = hadEffect;
+      }
+      throw failure;
     } finally {
-      pending.cancel(false);
+      if (attempt != null) {
+        attempt.response.cancel(false);
+      }
+    }
+  }
+
+  private static <Q, R> Attempt<Q, R> prepare(Context context, Call<Q, R> call) {
+    Q request = call.request.get();
+    long waitMs = request instanceof WatchRequest ? Limits.FOREVER_MS : 0;
+    if (request instanceof AcquireRequest acquire) {
+      waitMs = Limits.longestWaitMs(acquire.getWaitMs());
+    }
+    long attemptMs = call.backoff.attemptMs();
+    long limitMs = Math.min(waitMs + attemptMs, call.deadline.remainingMs());
+    return new Attempt<>(
+        context, call.rpc, request, call.isAwaited, limitMs, waitMs > 0 ? attemptMs / 2 : 0);
+  }
+
+  private static void awaitAnswerOrWait(Attempt<?, ?> attempt)
+      throws InterruptedException, ExecutionException {
+    if (attempt.probeMs == 0) {
+      attempt.response.get();
+      return;
+    }
+    try {
+      attempt.response.get(WAITING_AFTER_MS, MILLISECONDS);
+    } catch (TimeoutException e) {
+      // It waits in a queue of the cluster.
     }
   }
 
   InspectResponse inspect(String resource, Deadline deadline) throws InterruptedException {
-    return call(
-            Rpc.INSPECT,
-            InspectRequest.newBuilder().setResource(resource)::build,
-            ATTEMPT_MS,
-            deadline)
-        .response();
+    var request = InspectRequest.newBuilder().setResource(resource);
+    return run(new Call<>(Rpc.INSPECT, request::build, deadline)).response();
   }
 
-  /**
-   * Makes a call that gives something up. It ignores interrupts and the closing of the client, and
-   * only logs a failure, because leases and waiters expire.
-   */
-  <Q, R> Optional<R> cleanUp(Rpc<Q, R> rpc, Supplier<Q> request, Deadline deadline) {
-    var response = new AtomicReference<R>();
-    try {
-      Threads.uninterruptibly(
-          () ->
-              response.set(
-                  call(
-                          Context.ROOT,
-                          rpc,
-                          request,
-                          ATTEMPT_MS,
-                          deadline,
-                          CallFailedException::isRetryable)
-                      .response()));
-    } catch (CallFailedException e) {
-      LOG.log(Level.DEBUG, "{0} failed: {1}", rpc.method().getBareMethodName(), e.getMessage());
-    }
-    return Optional.ofNullable(response.get());
-  }
-
-  Optional<ReleaseResponse> release(RenewItem grant, Deadline deadline) {
-    var request =
-        ReleaseRequest.newBuilder()
-            .setResource(grant.getResource())
-            .setHolder(grant.getHolder())
-            .setToken(grant.getToken());
-    return cleanUp(Rpc.RELEASE, request::build, deadline);
+  /** Does what is due: timeouts, probes, lookups and warnings. It does not block. */
+  void tick() {
+    warnings.tick();
+    router.tick();
   }
 
   /** Ends all present and future calls, except those that clean up. */
@@ -206,24 +224,19 @@ final class Transport {
 
   void close() {
     router.close();
+    threads.close();
   }
 
   /** Sleeps, unless the client closes. */
   void pause(long ms) throws InterruptedException {
-    pause(untilClosing, ms);
+    if (closing.await(ms, MILLISECONDS)) {
+      throw new ClientClosedException();
+    }
   }
 
   /** Throws if the client has begun to close. */
   void checkOpen() {
     checkOpen(untilClosing);
-  }
-
-  private void pause(Context context, long ms) throws InterruptedException {
-    if (context != untilClosing) {
-      Thread.sleep(ms);
-    } else if (closing.await(ms, MILLISECONDS)) {
-      throw new ClientClosedException();
-    }
   }
 
   private static void checkOpen(Context context) {

@@ -2,6 +2,7 @@ package fencepost.shedlock;
 
 import static fencepost.guard.InvalidArgumentException.required;
 
+import fencepost.client.CallFailedException;
 import fencepost.client.FencepostClient;
 import fencepost.client.FencepostException;
 import fencepost.client.HoldOptions;
@@ -18,6 +19,7 @@ import java.util.Deque;
 import java.util.List;
 import java.util.Optional;
 import java.util.concurrent.ConcurrentLinkedDeque;
+import java.util.concurrent.atomic.AtomicBoolean;
 import net.javacrumbs.shedlock.core.AbstractSimpleLock;
 import net.javacrumbs.shedlock.core.ClockProvider;
 import net.javacrumbs.shedlock.core.ExtensibleLockProvider;
@@ -32,6 +34,7 @@ import net.javacrumbs.shedlock.support.LockException;
  * a loss, so with a shorter one, an outage could start a second run.
  */
 public final class FencepostLockProvider implements ExtensibleLockProvider {
+  private static final System.Logger LOG = System.getLogger("fencepost.shedlock");
   private static final Duration TTL_MIN = Duration.ofMillis(100);
   private static final Duration TTL_MAX = Duration.ofHours(24);
 
@@ -67,12 +70,23 @@ public final class FencepostLockProvider implements ExtensibleLockProvider {
     Duration ttl =
         Collections.min(
             List.of(TTL_MAX, Collections.max(List.of(TTL_MIN, configuration.getLockAtMostFor()))));
-    var options =
-        HoldOptions.defaults().withTtl(ttl).withAtMost(until(configuration.getLockAtMostUntil()));
+    Instant now = ClockProvider.now();
+    Duration atLeast = restAtLeast(configuration, now);
+    Duration atMost =
+        rest(now, configuration.getLockAtMostUntil(), configuration.getLockAtMostFor());
+    var options = HoldOptions.defaults().withTtl(ttl).withAtMost(atMost);
     try {
-      Lease lease = client.hold(configuration.getName(), options);
+      Lease lease =
+          client.hold(
+              configuration.getName(),
+              atLeast.compareTo(TTL_MIN) < 0 ? options : options.withAtLeast(atLeast));
+      if (atLeast.compareTo(TTL_MIN) < 0) {
+        lease.moveAtLeast(atLeast);
+      }
+      var task = new Task(lease, ACTIVE.get(), new AtomicBoolean());
+      lease.onLost(task::warn);
       ACTIVE.get().push(lease);
-      return Optional.of(new HeldLock(configuration, lease, ACTIVE.get()));
+      return Optional.of(new HeldLock(configuration, task));
     } catch (NotAcquiredException e) {
       return Optional.empty();
     } catch (FencepostException | InterruptedException e) {
@@ -90,8 +104,13 @@ public final class FencepostLockProvider implements ExtensibleLockProvider {
     }
   }
 
-  private static Duration until(Instant end) {
-    Duration rest = Duration.between(ClockProvider.now(), end);
+  private static Duration restAtLeast(LockConfiguration configuration, Instant now) {
+    return rest(now, configuration.getLockAtLeastUntil(), configuration.getLockAtLeastFor());
+  }
+
+  /** Never exceeds the whole duration, even if ShedLock's clock is faked or has stepped back. */
+  private static Duration rest(Instant now, Instant end, Duration whole) {
+    Duration rest = Collections.min(List.of(whole, Duration.between(now, end)));
     return rest.isNegative() ? Duration.ZERO : rest;
   }
 
@@ -103,45 +122,72 @@ public final class FencepostLockProvider implements ExtensibleLockProvider {
     return new LockException("cannot " + action + " the lock " + configuration.getName(), cause);
   }
 
+  /** What all extensions of a lock share. */
+  private record Task(Lease lease, Deque<Lease> active, AtomicBoolean warned) {
+    void warn(LeaseLostException loss) {
+      if (!warned.getAndSet(true)) {
+        LOG.log(Level.WARNING, "a task has outlasted its lock: {0}", loss.getMessage());
+      }
+    }
+
+    void end(LockConfiguration configuration) {
+      active.remove(lease);
+      // ShedLock's clock decides how much of the minimum is left.
+      Duration rest = restAtLeast(configuration, ClockProvider.now());
+      lease.moveAtLeast(rest);
+      try {
+        lease.closeAfter(rest);
+      } catch (LeaseLostException e) {
+        // ShedLock unlocks in a finally block, where an exception would replace the task's result.
+        warn(e);
+      }
+    }
+  }
+
   private static final class HeldLock extends AbstractSimpleLock {
-    private static final System.Logger LOG = System.getLogger("fencepost.shedlock");
+    private final Task task;
 
-    private final Lease lease;
-    private final Deque<Lease> active;
-
-    HeldLock(LockConfiguration configuration, Lease lease, Deque<Lease> active) {
+    HeldLock(LockConfiguration configuration, Task task) {
       super(configuration);
-      this.lease = lease;
-      this.active = active;
+      this.task = task;
     }
 
     @Override
     protected void doUnlock() {
-      end(Collections.min(List.of(TTL_MAX, until(lockConfiguration.getLockAtLeastUntil()))));
+      task.end(lockConfiguration);
     }
 
+    /**
+     * Succeeds during an outage, while the lease lasts. After one exception, KeepAliveLockProvider
+     * would silently stop extending.
+     */
     @Override
     protected Optional<SimpleLock> doExtend(LockConfiguration extended) {
       checkAtLeast(extended);
       try {
-        lease.extend(extended.getLockAtMostFor());
-        return Optional.of(new HeldLock(extended, lease, active));
+        task.lease.moveAtMost(extended.getLockAtMostFor());
+        renew(extended);
+        task.lease.check();
+        task.lease.moveAtLeast(restAtLeast(extended, ClockProvider.now()));
+        return Optional.of(new HeldLock(extended, task));
       } catch (LeaseLostException e) {
         // ShedLock now treats this lock as invalid, and will never call doUnlock.
-        end(Duration.ZERO);
+        task.end(lockConfiguration);
         return Optional.empty();
       } catch (FencepostException | InterruptedException e) {
         throw failure("extend", extended, e);
       }
     }
 
-    private void end(Duration rest) {
-      active.remove(lease);
+    private void renew(LockConfiguration extended) throws InterruptedException {
       try {
-        lease.closeAfter(rest);
-      } catch (LeaseLostException e) {
-        // ShedLock unlocks in a finally block, where an exception would replace the task's result.
-        LOG.log(Level.WARNING, "a task has outlasted its lock: {0}", e.getMessage());
+        task.lease.extend(extended.getLockAtMostFor());
+      } catch (CallFailedException e) {
+        LOG.log(
+            Level.WARNING,
+            "cannot renew the lock {0} yet; retrying in the background: {1}",
+            extended.getName(),
+            e.getMessage());
       }
     }
   }

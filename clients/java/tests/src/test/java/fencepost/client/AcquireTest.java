@@ -173,7 +173,7 @@ class AcquireTest {
     thread.interrupt();
     assertInstanceOf(
         InterruptedException.class, assertThrows(ExecutionException.class, hold::get).getCause());
-    assertFalse(cluster.isLocked("r"));
+    eventually(() -> !cluster.isLocked("r"));
   }
 
   @Test

@@ -147,10 +147,12 @@ class EndpointTest {
           answer.join();
           return InetAddress.getAllByName(cluster.ip(zone.get(0)));
         };
-    var router = new Router(options);
+    var threads = new Threads(Thread::new);
+    var router =
+        new Router(options.endpoints, new NettyChannels(options), options.resolver, threads);
     try {
       var known = new KnownCluster(null);
-      var discovery = new Discovery(known, router);
+      var discovery = new Discovery(known, router, threads);
       discovery.verify(Context.ROOT, 60_000, Deadline.after(60_000));
       cluster.ids.set(0, "b".repeat(32));
       for (Endpoint endpoint : router.endpoints) {
@@ -167,19 +169,23 @@ class EndpointTest {
       assertEquals(cluster.ids.get(1), known.id());
     } finally {
       router.close();
+      threads.close();
     }
   }
 
   @Test
   void resolverMayCompareTheCase() throws Exception {
     comparesCase = true;
-    var credentials = new Credentials(ClientOptions.defaults());
-    var endpoint = new Endpoint(NAME + ":1", credentials, this::lookUp, node -> false);
+    var threads = new Threads(Thread::new);
+    var channels = new NettyChannels(ClientOptions.defaults());
+    var endpoint = new Endpoint(NAME + ":1", channels, this::lookUp, threads, node -> false);
     endpoint.refresh(0).get();
     endpoint.refresh(0).get();
     assertEquals("", endpoint.problem());
     assertEquals(2, endpoint.nodes().size());
     endpoint.close();
+    channels.close();
+    threads.close();
   }
 
   @Test
@@ -204,6 +210,8 @@ class EndpointTest {
       var client = client(options -> options.timeout(Duration.ofSeconds(5)));
       String message = failure(client);
       assertTrue(message.contains("FENCEPOST_ENDPOINTS") && !message.contains("DNS"), message);
+      client.close();
+      eventually(() -> warnings.stream().anyMatch(text -> text.contains(NAME)));
       assertEquals(1, warnings.stream().filter(text -> text.contains(NAME)).count());
     } finally {
       logger.setFilter(null);

@@ -25,9 +25,16 @@ import fencepost.v1.IssuerOuterClass.RenewResponse;
 import fencepost.v1.IssuerOuterClass.ResponseHeader;
 import fencepost.v1.IssuerOuterClass.WithdrawRequest;
 import fencepost.v1.IssuerOuterClass.WithdrawResponse;
+import io.grpc.Context;
+import io.grpc.Contexts;
+import io.grpc.Grpc;
 import io.grpc.InsecureServerCredentials;
+import io.grpc.Metadata;
 import io.grpc.Server;
+import io.grpc.ServerCall;
+import io.grpc.ServerCallHandler;
 import io.grpc.ServerCredentials;
+import io.grpc.ServerInterceptor;
 import io.grpc.ServerServiceDefinition;
 import io.grpc.Status;
 import io.grpc.StatusRuntimeException;
@@ -36,6 +43,7 @@ import io.grpc.protobuf.StatusProto;
 import io.grpc.stub.ServerCalls;
 import java.io.IOException;
 import java.net.InetSocketAddress;
+import java.net.SocketAddress;
 import java.time.Duration;
 import java.time.Instant;
 import java.time.InstantSource;
@@ -63,6 +71,9 @@ public final class FakeCluster implements AutoCloseable {
   static final Object SILENCE = new Object();
 
   record Call(int node, Object request) {}
+
+  /** The client's end of the connection, during a script. */
+  static final Context.Key<SocketAddress> PEER = Context.key("peer");
 
   private record Entry(AcquireRequest request, long token, long ttlMs, long sinceMs) {}
 
@@ -108,7 +119,8 @@ public final class FakeCluster implements AutoCloseable {
     return client(options -> options);
   }
 
-  FencepostClient client(UnaryOperator<ClientOptions> change) {
+  /** Returns a new client with other options. */
+  public FencepostClient client(UnaryOperator<ClientOptions> change) {
     var options =
         ClientOptions.defaults().endpoints(address(0), address(1)).timeout(Duration.ofMinutes(1));
     options.wallClock = clock();
@@ -131,6 +143,12 @@ public final class FakeCluster implements AutoCloseable {
   public synchronized boolean isLocked(String resource) {
     Entry entry = locks.get(resource);
     return entry != null && nowMs.get() < entry.sinceMs + entry.ttlMs;
+  }
+
+  /** Returns how long the grant of a resource lasts without a renewal. */
+  public synchronized long remainingMinutes(String resource) {
+    Entry entry = locks.get(resource);
+    return (entry.sinceMs + entry.ttlMs - nowMs.get()) / 60_000;
   }
 
   /** Returns the requests of a type that the nodes have received. */
@@ -157,6 +175,11 @@ public final class FakeCluster implements AutoCloseable {
 
   String ip(int node) {
     return onePort ? "127.0.0." + (node + 1) : "127.0.0.1";
+  }
+
+  /** Makes both nodes refuse all calls, or serve them again. */
+  public void setOutage(boolean outage) {
+    script = call -> outage ? error(Status.UNAVAILABLE, Map.of()) : null;
   }
 
   /** Replaces the script by one for a single type of request. */
@@ -261,6 +284,7 @@ public final class FakeCluster implements AutoCloseable {
     serve(issuer, node, Rpc.WITHDRAW, this::withdraw);
     serve(issuer, node, Rpc.INSPECT, this::inspect);
     serve(issuer, node, Rpc.LIST, this::list);
+    serve(issuer, node, Rpc.WATCH, request -> SILENCE);
     serve(
         cluster,
         node,
@@ -269,6 +293,7 @@ public final class FakeCluster implements AutoCloseable {
     try {
       return NettyServerBuilder.forAddress(new InetSocketAddress(ip(node), port), credentials)
           .directExecutor()
+          .intercept(new PeerRecorder())
           .addService(issuer.build())
           .addService(cluster.build())
           .build()
@@ -305,5 +330,14 @@ public final class FakeCluster implements AutoCloseable {
     script = call -> null;
     clients.forEach(FencepostClient::close);
     servers.forEach(Server::shutdownNow);
+  }
+
+  private static final class PeerRecorder implements ServerInterceptor {
+    @Override
+    public <Q, R> ServerCall.Listener<Q> interceptCall(
+        ServerCall<Q, R> call, Metadata headers, ServerCallHandler<Q, R> next) {
+      SocketAddress peer = call.getAttributes().get(Grpc.TRANSPORT_ATTR_REMOTE_ADDR);
+      return Contexts.interceptCall(Context.current().withValue(PEER, peer), call, headers, next);
+    }
   }
 }

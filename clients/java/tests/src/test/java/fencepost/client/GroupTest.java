@@ -54,8 +54,8 @@ class GroupTest {
                 .anyMatch(it -> it.getResource().equals("b")));
     event.accept(thread);
     assertInstanceOf(expected, assertThrows(ExecutionException.class, hold::get).getCause());
+    eventually(() -> !cluster.isLocked("a") && !cluster.requests(WithdrawRequest.class).isEmpty());
     assertEquals("b", cluster.requests(WithdrawRequest.class).get(0).getResource());
-    assertFalse(cluster.isLocked("a"));
   }
 
   @Test

@@ -196,6 +196,6 @@ class LeaseTest {
     Thread.currentThread().interrupt();
     context.run(lease::close);
     assertTrue(Thread.interrupted());
-    assertFalse(cluster.isLocked("r"));
+    eventually(() -> !cluster.isLocked("r"));
   }
 }

@@ -160,9 +160,10 @@ class SlotTest {
     afterQueue(
         request ->
             request instanceof AcquireRequest acquire && !acquire.getResource().equals(QUEUE)
-                ? FakeCluster.error(Status.PERMISSION_DENIED, Map.of())
+                ? FakeCluster.error(Status.FAILED_PRECONDITION, Map.of("effect", "unknown"))
                 : null);
     assertThrows(CallFailedException.class, () -> client.holdSlot("s", 2, LONG));
+    eventually(() -> !cluster.requests(WithdrawRequest.class).isEmpty());
     assertEquals("s/slots/0", cluster.requests(WithdrawRequest.class).get(0).getResource());
     eventually(() -> !cluster.isLocked(QUEUE));
   }

@@ -91,6 +91,17 @@ class TransportTest {
   }
 
   @Test
+  void refusalsOfAnIsolatedNodeDoNotKeepTheTimeoutShort() {
+    var backoff = new Backoff(500);
+    var refusal = CallFailedException.of(null, FakeCluster.error(Status.UNAVAILABLE, Map.of()));
+    for (long expected : new long[] {500, 1_000, 2_000}) {
+      backoff.pauseAfter(refusal, 2);
+      backoff.pauseAfter(new CallFailedException(Status.DEADLINE_EXCEEDED, ""), 2);
+      assertEquals(expected, backoff.attemptMs());
+    }
+  }
+
+  @Test
   void followsLeaderHints() throws Exception {
     for (int node : new int[] {1, 0}) {
       cluster.leader = cluster.address(node);

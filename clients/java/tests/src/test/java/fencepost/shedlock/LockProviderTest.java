@@ -9,6 +9,8 @@ import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import fencepost.client.FakeCluster;
 import fencepost.client.FencepostClient;
+import fencepost.client.Log;
+import fencepost.client.MemoryCluster;
 import fencepost.guard.InvalidArgumentException;
 import fencepost.v1.IssuerOuterClass.AcquireRequest;
 import fencepost.v1.IssuerOuterClass.ReleaseRequest;
@@ -16,6 +18,7 @@ import fencepost.v1.IssuerOuterClass.RenewItem;
 import fencepost.v1.IssuerOuterClass.RenewRequest;
 import java.time.Clock;
 import java.time.Duration;
+import java.time.Instant;
 import java.time.ZoneOffset;
 import java.util.ArrayList;
 import java.util.Collections;
@@ -190,6 +193,74 @@ class LockProviderTest {
     lock(HOUR, HOUR).unlock();
     client.close();
     assertTrue(cluster.isLocked("r"));
+  }
+
+  @Test
+  void closingTheClientKeepsTheMinimumOfARunningTask() {
+    SimpleLock lock = lock(HOUR, Duration.ofMinutes(5));
+    client.close();
+    lock.unlock();
+    cluster.advanceMinutes(4);
+    assertTrue(cluster.isLocked("r"));
+    cluster.advanceMinutes(1);
+    assertFalse(cluster.isLocked("r"));
+  }
+
+  @Test
+  void closingTheClientKeepsTheMinimumOfAnExtension() {
+    SimpleLock lock = tryLock().orElseThrow().extend(HOUR, Duration.ofMinutes(9)).orElseThrow();
+    client.close();
+    lock.unlock();
+    assertTrue(cluster.isLocked("r"));
+  }
+
+  @Test
+  void extensionAndUnlockOutlastAnOutage() throws Exception {
+    var hasty = cluster.client(options -> options.timeout(Duration.ofSeconds(1)));
+    hasty.elect("warm").close();
+    SimpleLock lock =
+        new FencepostLockProvider(hasty).lock(configuration("r", HOUR, Duration.ZERO)).get();
+    cluster.advanceMinutes(30);
+    cluster.setOutage(true);
+    SimpleLock extended = lock.extend(HOUR, Duration.ZERO).orElseThrow();
+    cluster.setOutage(false);
+    eventually(() -> cluster.remainingMinutes("r") == 60);
+    cluster.advanceMinutes(40);
+    assertTrue(cluster.isLocked("r"));
+
+    cluster.setOutage(true);
+    extended.unlock();
+    cluster.setOutage(false);
+    eventually(() -> !cluster.isLocked("r"));
+  }
+
+  @Test
+  void lossIsLoggedOnceWhenItHappens() throws Exception {
+    try (var log = new Log("fencepost.shedlock")) {
+      SimpleLock lock = provider.lock(configuration("hung", HOUR, Duration.ZERO)).orElseThrow();
+      cluster.advanceMinutes(60);
+      log.await("the lock on hung is lost");
+      lock.unlock();
+      assertEquals(1, log.count("hung"));
+    }
+  }
+
+  @Test
+  void fakedClockInThePastAddsNoMinimum() {
+    provider.lock(new LockConfiguration(Instant.now(), "r", HOUR, Duration.ZERO)).get().unlock();
+    assertFalse(cluster.isLocked("r"));
+  }
+
+  @Test
+  void fakedClockEndsTheMinimumInMemory() throws Exception {
+    try (var memory = new MemoryCluster()) {
+      var own = new FencepostLockProvider(memory.client());
+      SimpleLock lock = own.lock(configuration("r", HOUR, Duration.ofMinutes(5))).orElseThrow();
+      assertTrue(own.lock(configuration("r", HOUR, Duration.ZERO)).isEmpty());
+      cluster.advanceMinutes(5);
+      lock.unlock();
+      own.lock(configuration("r", HOUR, Duration.ZERO)).orElseThrow().unlock();
+    }
   }
 
   @Test

@@ -1,0 +1,52 @@
+package fencepost.client;
+
+import java.util.function.Predicate;
+import java.util.function.Supplier;
+
+/** A call with all its attempts. Its maker may change the defaults before it runs. */
+final class Call<Q, R> {
+  /** How a call competes with the others of its client. */
+  enum Priority {
+    /** Waits for its turn in a burst, and ends when the client closes. */
+    ORDINARY,
+    /** Never waits for a turn, because a lease or a position in a queue depends on it. */
+    URGENT,
+    /** Waits only for other cleanup, and continues while the client closes. */
+    CLEANUP
+  }
+
+  final Rpc<Q, R> rpc;
+
+  /** Runs just before each attempt, when the cluster is known. */
+  final Supplier<Q> request;
+
+  final Deadline deadline;
+  Priority priority = Priority.ORDINARY;
+  Backoff backoff = new Backoff(Transport.ATTEMPT_MS);
+  Predicate<CallFailedException> retry = CallFailedException::isRetryable;
+
+  /** Selects the message of a stream that ends the call. */
+  Predicate<R> isAwaited = any -> true;
+
+  /** Whether an attempt can have changed anything in the cluster, or may still do so. */
+  boolean canHaveHadEffect;
+
+  /** The pause after the last attempt, or -1 if its failure is final. */
+  long pauseMs;
+
+  /** When to warn about a call that keeps failing. */
+  Deadline warning = Deadline.after(Transport.WARN_AFTER_MS);
+
+  Call(Rpc<Q, R> rpc, Supplier<Q> request, Deadline deadline) {
+    this.rpc = rpc;
+    this.request = request;
+    this.deadline = deadline;
+  }
+
+  /** Makes the call urgent, with this timeout for its first attempts. */
+  Call<Q, R> urgent(long attemptMs) {
+    priority = Priority.URGENT;
+    backoff = new Backoff(attemptMs);
+    return this;
+  }
+}

@@ -1,0 +1,242 @@
+package fencepost.client;
+
+import static java.util.concurrent.TimeUnit.MILLISECONDS;
+
+import io.grpc.Context;
+import java.util.Comparator;
+import java.util.LinkedHashSet;
+import java.util.List;
+import java.util.Set;
+
+/**
+ * The queue of all withdrawals, releases and last renewals. It retries each until its lock has
+ * expired anyway, because the caller cannot repeat it.
+ *
+ * <p>Each job gets its first attempt immediately. After a failure, one job at a time probes the
+ * cluster, and the first success starts the others.
+ *
+ * <p>A job stays in one set until it ends, so an Error between two steps cannot lose it.
+ */
+final class Cleanup {
+  /** A job takes about 1 kB. */
+  static final int FAILED_MAX = 10_000;
+
+  /** How long a caller that has been cancelled waits for its cleanup. */
+  static final long CANCELLED_WAIT_MS = 250;
+
+  /** How long a failed hold that knows a token waits, and the least that closing does. */
+  static final long BRIEF_WAIT_MS = 2_000;
+
+  private static final int THREADS_MAX = 32;
+  private static final long PAUSE_MAX_MS = 1_000;
+  private static final long WARNING_INTERVAL_MS = 1_000;
+
+  private final Transport transport;
+  private final int failedMax;
+  private final Set<CleanupJob> jobs = new LinkedHashSet<>();
+
+  /** Shared by the probing jobs, so that the timeout grows for a slow node. */
+  private final Backoff outageBackoff = new Backoff(Transport.ATTEMPT_MS);
+
+  private Deadline nextWarning = Deadline.after(0);
+  private int threads;
+  private int failed;
+  private boolean inOutage;
+  private boolean probing;
+  private boolean closed;
+
+  Cleanup(Transport transport, int failedMax) {
+    this.transport = transport;
+    this.failedMax = failedMax;
+  }
+
+  /** Returns how long to retry the cleanup of a hold. */
+  long retryMs(HoldOptions options) {
+    return Math.max(options.leaseMs() + options.waitMs, transport.timeoutMs);
+  }
+
+  /** Adds a job, which starts with {@link #await} or the next {@link #tick}. */
+  synchronized CleanupJob add(CleanupJob job) {
+    jobs.add(job);
+    if (closed) {
+      giveUp(job, "the client is closed");
+    }
+    return job;
+  }
+
+  /**
+   * Waits for jobs for a limited time, which an interrupt or a cancelled gRPC context shortens. It
+   * keeps the interrupt status.
+   */
+  void await(List<CleanupJob> awaited, long waitMs) {
+    Deadline deadline = Deadline.after(waitMs);
+    if (!Context.current().isCancelled()) {
+      try {
+        // The usual release needs no second thread. A short wait would cut its attempt off.
+        if (awaited.size() == 1 && waitMs > BRIEF_WAIT_MS && claim(awaited.get(0))) {
+          run(awaited.get(0), new Backoff(Transport.ATTEMPT_MS), deadline);
+        }
+        awaitUntil(awaited, deadline);
+        return;
+      } catch (InterruptedException e) {
+        Thread.currentThread().interrupt();
+      }
+    }
+    Deadline soon = Deadline.after(Math.min(CANCELLED_WAIT_MS, deadline.remainingMs()));
+    Threads.uninterruptibly(() -> awaitUntil(awaited, soon));
+  }
+
+  private void awaitUntil(List<CleanupJob> awaited, Deadline deadline) throws InterruptedException {
+    if (awaited.stream().anyMatch(job -> job.done.getCount() > 0)) {
+      dispatch();
+      for (CleanupJob job : awaited) {
+        job.done.await(deadline.remainingMs(), MILLISECONDS);
+      }
+    }
+  }
+
+  private synchronized boolean claim(CleanupJob job) {
+    if (job.running || job.failure != null || !jobs.contains(job)) {
+      return false;
+    }
+    job.running = true;
+    return true;
+  }
+
+  /** Starts the jobs that may run now. */
+  private synchronized void dispatch() {
+    if (inOutage && !probing && failed > 0) {
+      jobs.stream()
+          .filter(job -> !job.running && job.failure != null)
+          .min((a, b) -> Long.signum(a.failedNanos - b.failedNanos))
+          .ifPresent(job -> probing = start(job, true));
+    }
+    for (CleanupJob job : jobs) {
+      boolean ready = !job.running && (job.failure == null || !inOutage);
+      if (threads >= THREADS_MAX || (ready && !start(job, false))) {
+        return;
+      }
+    }
+  }
+
+  private boolean start(CleanupJob job, boolean isProbe) {
+    long attemptMs = job.failure == null ? Transport.ATTEMPT_MS : outageBackoff.attemptMs();
+    Backoff backoff = isProbe ? outageBackoff : new Backoff(attemptMs);
+    job.running = transport.threads.tryWork(() -> work(job, backoff, isProbe));
+    threads += job.running ? 1 : 0;
+    return job.running;
+  }
+
+  private void work(CleanupJob job, Backoff backoff, boolean isProbe) {
+    try {
+      long pauseMs = run(job, backoff, job.end);
+      if (isProbe) {
+        Thread.sleep(Math.min(pauseMs, PAUSE_MAX_MS));
+      }
+    } catch (InterruptedException e) {
+      // The job is still in the queue.
+    } finally {
+      synchronized (this) {
+        threads--;
+        probing &= !isProbe;
+      }
+    }
+    dispatch();
+  }
+
+  /** Makes one attempt at a job that is marked as running. Returns the pause before the next. */
+  private long run(CleanupJob job, Backoff backoff, Deadline deadline) throws InterruptedException {
+    try {
+      job.attempt(transport, backoff, deadline);
+      synchronized (this) {
+        inOutage = false;
+        remove(job);
+      }
+      return 0;
+    } catch (CallFailedException e) {
+      return recordFailure(job, e);
+    } finally {
+      synchronized (this) {
+        job.running = false;
+      }
+    }
+  }
+
+  private synchronized long recordFailure(CleanupJob job, CallFailedException failure) {
+    if (job.pauseMs < 0) {
+      giveUp(job, failure.getMessage());
+    } else if (jobs.contains(job)) {
+      inOutage = true;
+      failed += job.failure == null ? 1 : 0;
+      job.failure = failure.getMessage();
+      job.failedNanos = System.nanoTime();
+      if (failed > failedMax) {
+        jobs.stream()
+            .filter(other -> other.failure != null)
+            .min(Comparator.comparingLong(other -> other.end.remainingMs()))
+            .ifPresent(first -> giveUp(first, "more than " + failedMax + " releases are failing"));
+      }
+    }
+    return Math.max(job.pauseMs, 0);
+  }
+
+  private boolean remove(CleanupJob job) {
+    if (!jobs.remove(job)) {
+      return false;
+    }
+    if (job.failure != null && --failed == 0) {
+      outageBackoff.reset();
+    }
+    job.done.countDown();
+    notifyAll();
+    return true;
+  }
+
+  private void giveUp(CleanupJob job, String reason) {
+    if (remove(job)) {
+      transport.warnings.add(
+          "gave up releasing "
+              + job.resource
+              + ", which may be locked until it expires: "
+              + reason);
+    }
+  }
+
+  /** Starts jobs, and warns about those that are late. It does not block. */
+  synchronized void tick() {
+    for (CleanupJob job : failed == 0 ? List.<CleanupJob>of() : List.copyOf(jobs)) {
+      if (job.failure == null) {
+        continue;
+      }
+      if (job.end.hasPassed()) {
+        giveUp(job, job.failure);
+      } else if (!job.warned
+          && job.end.elapsedMs() >= transport.timeoutMs
+          && nextWarning.hasPassed()) {
+        nextWarning = Deadline.after(WARNING_INTERVAL_MS);
+        transport.warnings.add(
+            "cannot release " + job.resource + " yet; retrying in the background: " + job.failure);
+        job.warned = true;
+      }
+    }
+    dispatch();
+  }
+
+  /** Waits until the newest job is one timeout old, or briefly, and then gives the rest up. */
+  synchronized void close() {
+    dispatch();
+    long newestMs =
+        jobs.stream().mapToLong(job -> job.end.elapsedMs()).min().orElse(transport.timeoutMs);
+    Deadline end = Deadline.after(Math.max(transport.timeoutMs - newestMs, BRIEF_WAIT_MS));
+    Threads.uninterruptibly(
+        () -> {
+          while (!jobs.isEmpty() && !end.hasPassed()) {
+            MILLISECONDS.timedWait(this, end.remainingMs());
+          }
+        });
+    closed = true;
+    for (CleanupJob job : List.copyOf(jobs)) {
+      giveUp(job, "the client is closed" + (job.failure == null ? "" : "; " + job.failure));
+    }
+  }
+}

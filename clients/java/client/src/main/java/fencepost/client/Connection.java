@@ -1,0 +1,111 @@
+package fencepost.client;
+
+import io.grpc.ConnectivityState;
+import io.grpc.ManagedChannel;
+import io.grpc.Status;
+import java.util.List;
+import java.util.Set;
+import java.util.concurrent.ConcurrentHashMap;
+
+/** A channel, its attempts in progress, and the probe that the waiting ones share. */
+final class Connection {
+  /** With the wait for the next tick, this makes 500 ms. */
+  private static final long PROBE_PAUSE_MS = 450;
+
+  /** How long a handshake may outlast its attempts. A busy machine needs seconds for the first. */
+  private static final long HANDSHAKE_MS = 4_000;
+
+  private final Channels channels;
+  private final int generation;
+  private final ManagedChannel channel;
+  private final Set<Attempt<?, ?>> attempts = ConcurrentHashMap.newKeySet();
+  private final Deadline handshake = Deadline.after(HANDSHAKE_MS);
+  private volatile long receivedNanos = System.nanoTime();
+  private volatile boolean hasReceived;
+  private volatile boolean silent;
+  private volatile Deadline nextProbe = Deadline.after(0);
+
+  Connection(Channels channels, String endpoint, String address) {
+    this.channels = channels;
+    generation = channels.generation();
+    channel = channels.open(endpoint, address);
+  }
+
+  ConnectivityState state() {
+    return channel.getState(false);
+  }
+
+  void connect() {
+    channel.getState(true);
+  }
+
+  /** Returns whether a NAT may have forgotten the connection, or an Error has damaged it. */
+  boolean isSuspect() {
+    return silent || generation != channels.generation();
+  }
+
+  void send(Attempt<?, ?> attempt) {
+    attempts.add(attempt);
+    attempt.start(this, channel);
+  }
+
+  void remove(Attempt<?, ?> attempt) {
+    attempts.remove(attempt);
+  }
+
+  void received() {
+    receivedNanos = System.nanoTime();
+    hasReceived = true;
+    silent = false;
+  }
+
+  void failed(Attempt<?, ?> attempt, Status.Code code) {
+    boolean unexplained =
+        code == Status.Code.DEADLINE_EXCEEDED
+            || code == Status.Code.INTERNAL
+            || code == Status.Code.UNKNOWN;
+    if (unexplained
+        && receivedNanos - attempt.startNanos <= 0
+        && (hasReceived || handshake.hasPassed())) {
+      silent = true;
+    }
+  }
+
+  boolean isIdle() {
+    return attempts.isEmpty();
+  }
+
+  void tick() {
+    attempts.removeIf(attempt -> attempt.response.isDone());
+    attempts.forEach(Attempt::enforceLimits);
+    if (nextProbe.hasPassed()) {
+      List<Attempt<?, ?>> waiting = attempts.stream().filter(it -> it.probeMs > 0).toList();
+      if (waiting.stream().anyMatch(it -> it.limit.elapsedMs() >= PROBE_PAUSE_MS)) {
+        probe(waiting);
+      }
+    }
+  }
+
+  /** Fails the waiting attempts if the node does not answer. A frozen one keeps its connections. */
+  private void probe(List<Attempt<?, ?>> waiting) {
+    long timeoutMs = waiting.stream().mapToLong(it -> it.probeMs).max().orElseThrow();
+    nextProbe = Deadline.after(timeoutMs + PROBE_PAUSE_MS);
+    var probe = Node.statusAttempt(timeoutMs);
+    probe.response.whenComplete(
+        (response, error) -> {
+          nextProbe = Deadline.after(PROBE_PAUSE_MS);
+          // A node that refuses the probe because of its load is alive.
+          if (error != null
+              && Status.fromThrowable(error).getCode() != Status.Code.RESOURCE_EXHAUSTED) {
+            waiting.forEach(attempt -> attempt.fail(error));
+          }
+        });
+    send(probe);
+  }
+
+  void close() {
+    var error = Status.UNAVAILABLE.withDescription("the connection was closed");
+    attempts.forEach(attempt -> attempt.fail(error.asRuntimeException()));
+    channel.shutdownNow();
+  }
+}

@@ -1,0 +1,72 @@
+package fencepost.client;
+
+import java.util.List;
+import java.util.concurrent.CopyOnWriteArrayList;
+import java.util.concurrent.CountDownLatch;
+
+/** One call for a lock, a slot or a group, with all that it must give up if it fails. */
+final class Hold {
+  final Transport transport;
+  final LeaseKeeper keeper;
+  final Cleanup cleanup;
+  final String holder;
+  final CountDownLatch done = new CountDownLatch(1);
+  private final List<Lease> leases = new CopyOnWriteArrayList<>();
+  private final List<CleanupJob> jobs = new CopyOnWriteArrayList<>();
+
+  Hold(Transport transport, LeaseKeeper keeper, Cleanup cleanup, String holder) {
+    this.transport = transport;
+    this.keeper = keeper;
+    this.cleanup = cleanup;
+    this.holder = holder;
+  }
+
+  /** Has the keeper renew a lease. */
+  void keep(Lease lease) {
+    leases.add(lease);
+    try {
+      keeper.add(lease);
+    } catch (ClientClosedException e) {
+      leases.remove(lease); // The acquisition releases the grant.
+      throw e;
+    }
+  }
+
+  void giveUp(CleanupJob job) {
+    jobs.add(cleanup.add(job));
+  }
+
+  /** Releases a lease that the hold no longer needs. */
+  void release(Lease lease, long waitMs) {
+    lease.markClosed(0);
+    leases.remove(lease);
+    cleanup.await(List.of(lease.giveUp()), waitMs);
+  }
+
+  /** Starts the minimum now, and the maximum at the given time. This is a hold's last step. */
+  void begin(List<Lease> result, HoldOptions options, Moment start) {
+    Deadline minimum = Deadline.after(options.atLeastMs);
+    var maximum = new Interval(start, options.atMostMs);
+    result.forEach(lease -> lease.begin(minimum, maximum));
+    if (maximum.remainingMs() < LeaseKeeper.TICK_MS) {
+      keeper.wake();
+    }
+  }
+
+  /** Releases all leases after a failure, and waits briefly for the cleanup. */
+  void abandon(Throwable failure) {
+    // This loop needs no memory. If the rest fails, the keeper releases the leases.
+    for (int i = 0; i < leases.size(); i++) {
+      leases.get(i).markClosed(0);
+    }
+    leases.forEach(lease -> jobs.add(lease.giveUp()));
+    if (failure instanceof FencepostException error) {
+      error.setEffect(!jobs.isEmpty());
+    }
+    long waitMs = jobs.stream().anyMatch(CleanupJob::knowsToken) ? Cleanup.BRIEF_WAIT_MS : 0;
+    if (failure instanceof InterruptedException || failure instanceof ClientClosedException) {
+      waitMs = Cleanup.CANCELLED_WAIT_MS;
+    }
+    cleanup.await(jobs, waitMs);
+  }
+}

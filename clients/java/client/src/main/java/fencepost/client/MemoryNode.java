@@ -1,0 +1,295 @@
+package fencepost.client;
+
+import static java.util.concurrent.TimeUnit.MILLISECONDS;
+
+import fencepost.v1.ClusterOuterClass.StatusResponse;
+import fencepost.v1.IssuerOuterClass.AcquireRequest;
+import fencepost.v1.IssuerOuterClass.AcquireResponse;
+import fencepost.v1.IssuerOuterClass.Ended;
+import fencepost.v1.IssuerOuterClass.EndedHow;
+import fencepost.v1.IssuerOuterClass.Grant;
+import fencepost.v1.IssuerOuterClass.Granted;
+import fencepost.v1.IssuerOuterClass.InspectRequest;
+import fencepost.v1.IssuerOuterClass.InspectResponse;
+import fencepost.v1.IssuerOuterClass.LeftHow;
+import fencepost.v1.IssuerOuterClass.ListRequest;
+import fencepost.v1.IssuerOuterClass.ListResponse;
+import fencepost.v1.IssuerOuterClass.ReleaseRequest;
+import fencepost.v1.IssuerOuterClass.ReleaseResponse;
+import fencepost.v1.IssuerOuterClass.RenewItem;
+import fencepost.v1.IssuerOuterClass.RenewRequest;
+import fencepost.v1.IssuerOuterClass.RenewResponse;
+import fencepost.v1.IssuerOuterClass.ResponseHeader;
+import fencepost.v1.IssuerOuterClass.Token;
+import fencepost.v1.IssuerOuterClass.WatchEventKind;
+import fencepost.v1.IssuerOuterClass.WatchRequest;
+import fencepost.v1.IssuerOuterClass.WatchResponse;
+import fencepost.v1.IssuerOuterClass.WithdrawRequest;
+import fencepost.v1.IssuerOuterClass.WithdrawResponse;
+import java.util.ArrayList;
+import java.util.HashMap;
+import java.util.HashSet;
+import java.util.HexFormat;
+import java.util.List;
+import java.util.Map;
+import java.util.OptionalLong;
+import java.util.Set;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.atomic.AtomicLong;
+import java.util.function.Consumer;
+
+/** The locking rules of a {@link MemoryCluster}, for the requests that this client makes. */
+final class MemoryNode {
+  /** Shared, so that a test database accepts the tokens of each later cluster. */
+  private static final AtomicLong LAST_TOKEN = new AtomicLong();
+
+  /** How often to look for expired leases and waits while a call is open. */
+  private static final long TICK_MS = 10;
+
+  private record Waiter(AcquireRequest request, Deadline end, Consumer<Object> reply) {}
+
+  /** A resource that is held. */
+  private static final class Lock {
+    private final List<Waiter> queue = new ArrayList<>();
+    private AcquireRequest request;
+    private Grant grant;
+    private Deadline expiry;
+  }
+
+  private final ResponseHeader header;
+  private final Map<String, Lock> locks = new HashMap<>();
+  private final Map<Consumer<Object>, String> watches = new HashMap<>();
+  private final Set<Long> revoked = new HashSet<>();
+  private boolean ticking;
+
+  MemoryNode(String issuer) {
+    String id = HexFormat.of().formatHex(Identities.requestId().toByteArray());
+    header = ResponseHeader.newBuilder().setClusterId(id).setIssuer(issuer).build();
+  }
+
+  synchronized void handle(Object message, Consumer<Object> reply) {
+    if (message instanceof AcquireRequest request) {
+      acquire(request, reply);
+    } else if (message instanceof WithdrawRequest request) {
+      reply.accept(withdraw(request));
+    } else if (message instanceof RenewRequest request) {
+      reply.accept(renew(request));
+    } else if (message instanceof ReleaseRequest request) {
+      reply.accept(release(request));
+    } else if (message instanceof InspectRequest request) {
+      reply.accept(inspect(request));
+    } else if (message instanceof ListRequest request) {
+      reply.accept(list(request));
+    } else if (message instanceof WatchRequest request) {
+      // There is no history. The client ignores an event that changes nothing.
+      find(request.getResource());
+      watches.put(reply, request.getResource());
+      reply.accept(event(request.getResource()));
+      startTicking();
+    } else {
+      reply.accept(StatusResponse.newBuilder().setHeader(header).build());
+    }
+  }
+
+  /** Ends a watch. A waiter stays in its queue until it is withdrawn. */
+  synchronized void cancel(Consumer<Object> reply) {
+    watches.remove(reply);
+  }
+
+  synchronized long occupy(String resource) {
+    Lock lock = find(resource);
+    if (lock != null) {
+      throw new IllegalStateException(
+          resource + " is held by " + lock.grant.getHolder() + ": revoke it first");
+    }
+    var request = AcquireRequest.newBuilder().setResource(resource).setHolder("occupant");
+    return grant(new Lock(), request.setTtlMs(Limits.FOREVER_MS).build()).getToken().getValue();
+  }
+
+  synchronized OptionalLong token(String resource) {
+    Lock lock = find(resource);
+    return lock == null ? OptionalLong.empty() : OptionalLong.of(lock.grant.getToken().getValue());
+  }
+
+  synchronized void revoke(String resource, long token) {
+    Lock lock = find(resource, token);
+    if (lock != null) {
+      revoked.add(token);
+      passOn(lock);
+    }
+  }
+
+  private void acquire(AcquireRequest request, Consumer<Object> reply) {
+    Lock lock = find(request.getResource());
+    var response = AcquireResponse.newBuilder().setHeader(header);
+    if (lock == null) {
+      response.setGranted(grant(new Lock(), request));
+    } else if (lock.request.getRequestId().equals(request.getRequestId())) {
+      response.setGranted(granted(lock).setReplayed(true));
+    } else if (request.getWaitMs() == 0) {
+      response.getHeldBuilder().setHolder(lock.grant.getHolder());
+    } else {
+      lock.queue.removeIf(waiter -> waiter.request.getHolder().equals(request.getHolder()));
+      lock.queue.add(new Waiter(request, Deadline.after(request.getWaitMs()), reply));
+      startTicking();
+      return;
+    }
+    reply.accept(response.build());
+  }
+
+  private WithdrawResponse withdraw(WithdrawRequest request) {
+    Lock lock = find(request.getResource());
+    var response = WithdrawResponse.newBuilder().setHeader(header);
+    if (lock != null) {
+      lock.queue.removeIf(waiter -> waiter.request.getRequestId().equals(request.getRequestId()));
+      if (lock.request.getRequestId().equals(request.getRequestId())) {
+        response.setGranted(granted(lock));
+      }
+    }
+    return response.build();
+  }
+
+  private RenewResponse renew(RenewRequest request) {
+    var response = RenewResponse.newBuilder().setHeader(header);
+    for (RenewItem item : request.getItemsList()) {
+      Lock lock = find(item.getResource(), item.getToken());
+      if (lock == null) {
+        response.addOutcomesBuilder().setEnded(ended(item.getToken()));
+      } else {
+        long ttlMs = item.getTtlMs() == 0 ? lock.grant.getTtlMs() : item.getTtlMs();
+        lock.grant = lock.grant.toBuilder().setTtlMs(ttlMs).build();
+        lock.expiry = Deadline.after(ttlMs);
+        response.addOutcomesBuilder().getRenewedBuilder().setLeaseMs(ttlMs);
+      }
+    }
+    return response.build();
+  }
+
+  private ReleaseResponse release(ReleaseRequest request) {
+    Lock lock = find(request.getResource(), request.getToken());
+    var response = ReleaseResponse.newBuilder().setHeader(header);
+    if (lock == null) {
+      response.setEnded(ended(request.getToken()));
+    } else {
+      passOn(lock);
+    }
+    return response.build();
+  }
+
+  private InspectResponse inspect(InspectRequest request) {
+    Lock lock = find(request.getResource());
+    var response = InspectResponse.newBuilder().setHeader(header);
+    return (lock == null ? response : response.setGrant(lock.grant).setQueue(lock.queue.size()))
+        .build();
+  }
+
+  private ListResponse list(ListRequest request) {
+    var response = ListResponse.newBuilder().setHeader(header);
+    for (String resource : List.copyOf(locks.keySet())) {
+      Lock lock = resource.startsWith(request.getPrefix()) ? find(resource) : null;
+      if (lock != null) {
+        response.addGrants(lock.grant);
+      }
+    }
+    return response.build();
+  }
+
+  /** Applies the expiries that are due. Returns null if the resource is free. */
+  private Lock find(String resource) {
+    Lock lock = locks.get(resource);
+    if (lock == null) {
+      return null;
+    }
+    for (Waiter waiter : lock.queue.stream().filter(it -> it.end.hasPassed()).toList()) {
+      lock.queue.remove(waiter);
+      var response = AcquireResponse.newBuilder().setHeader(header);
+      response.getLeftBuilder().setHow(LeftHow.LEFT_HOW_WAITED_OUT);
+      waiter.reply.accept(response.build());
+    }
+    if (lock.expiry.hasPassed()) {
+      passOn(lock);
+    }
+    return locks.get(resource);
+  }
+
+  private Lock find(String resource, long token) {
+    Lock lock = find(resource);
+    return lock != null && lock.grant.getToken().getValue() == token ? lock : null;
+  }
+
+  private void passOn(Lock lock) {
+    if (lock.queue.isEmpty()) {
+      locks.remove(lock.grant.getResource());
+      publish(lock.grant.getResource());
+    } else {
+      Waiter next = lock.queue.remove(0);
+      Granted.Builder granted = grant(lock, next.request).setAfterWait(true);
+      next.reply.accept(AcquireResponse.newBuilder().setHeader(header).setGranted(granted).build());
+    }
+  }
+
+  private Granted.Builder grant(Lock lock, AcquireRequest request) {
+    long clockMicros = MILLISECONDS.toMicros(System.currentTimeMillis());
+    long token = LAST_TOKEN.updateAndGet(last -> Math.max(last + 1, clockMicros));
+    lock.request = request;
+    lock.grant =
+        Grant.newBuilder()
+            .setResource(request.getResource())
+            .setHolder(request.getHolder())
+            .setToken(Token.newBuilder().setValue(token))
+            .setTtlMs(request.getTtlMs())
+            .build();
+    lock.expiry = Deadline.after(request.getTtlMs());
+    locks.put(request.getResource(), lock);
+    publish(request.getResource());
+    return granted(lock);
+  }
+
+  private static Granted.Builder granted(Lock lock) {
+    return Granted.newBuilder().setToken(lock.grant.getToken()).setLeaseMs(lock.grant.getTtlMs());
+  }
+
+  private Ended.Builder ended(long token) {
+    return Ended.newBuilder()
+        .setHow(revoked.contains(token) ? EndedHow.ENDED_HOW_REVOKED : EndedHow.ENDED_HOW_EXPIRED);
+  }
+
+  private void publish(String resource) {
+    // A reply can cancel its watch.
+    Map.copyOf(watches)
+        .forEach(
+            (reply, watched) -> {
+              if (watched.equals(resource)) {
+                reply.accept(event(resource));
+              }
+            });
+  }
+
+  private WatchResponse event(String resource) {
+    Lock lock = locks.get(resource);
+    var response = WatchResponse.newBuilder().setHeader(header);
+    var event = response.addEventsBuilder().setKind(WatchEventKind.WATCH_EVENT_KIND_RELEASED);
+    if (lock != null) {
+      event
+          .setKind(WatchEventKind.WATCH_EVENT_KIND_GRANTED)
+          .setHolder(lock.grant.getHolder())
+          .setToken(lock.grant.getToken());
+    }
+    return response.build();
+  }
+
+  private void startTicking() {
+    if (!ticking) {
+      CompletableFuture.delayedExecutor(TICK_MS, MILLISECONDS, Runnable::run).execute(this::tick);
+      ticking = true;
+    }
+  }
+
+  private synchronized void tick() {
+    ticking = false;
+    List.copyOf(locks.keySet()).forEach(this::find);
+    if (!watches.isEmpty() || locks.values().stream().anyMatch(lock -> !lock.queue.isEmpty())) {
+      startTicking();
+    }
+  }
+}

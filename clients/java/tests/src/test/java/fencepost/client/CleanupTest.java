@@ -1,0 +1,188 @@
+package fencepost.client;
+
+import static fencepost.client.FakeCluster.eventually;
+import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertFalse;
+import static org.junit.jupiter.api.Assertions.assertThrows;
+import static org.junit.jupiter.api.Assertions.assertTrue;
+
+import fencepost.v1.IssuerOuterClass.AcquireRequest;
+import fencepost.v1.IssuerOuterClass.InspectRequest;
+import fencepost.v1.IssuerOuterClass.ReleaseRequest;
+import fencepost.v1.IssuerOuterClass.RenewRequest;
+import fencepost.v1.IssuerOuterClass.WithdrawRequest;
+import io.grpc.Context;
+import io.grpc.Status;
+import java.time.Duration;
+import java.util.List;
+import java.util.Map;
+import java.util.stream.IntStream;
+import org.junit.jupiter.api.AfterEach;
+import org.junit.jupiter.api.Test;
+import org.junit.jupiter.api.Timeout;
+
+@Timeout(120)
+class CleanupTest {
+  private static final HoldOptions HOUR = HoldOptions.defaults().withTtl(Duration.ofHours(1));
+  private final FakeCluster cluster = new FakeCluster();
+  private final FencepostClient client = cluster.client();
+  private final Log log = new Log("fencepost.client");
+
+  @AfterEach
+  void stop() {
+    cluster.close();
+    log.close();
+  }
+
+  /** Use it with elect, which outlasts the timeout on a slow machine. */
+  private FencepostClient hastyClient(int failedMax) {
+    return cluster.client(
+        options -> {
+          options.failedCleanupMax = failedMax;
+          return options.timeout(Duration.ofMillis(200));
+        });
+  }
+
+  private static void closeWithoutWaiting(AutoCloseable lease) throws Exception {
+    Thread.currentThread().interrupt();
+    lease.close();
+    assertTrue(Thread.interrupted());
+  }
+
+  @Test
+  void releaseOutlastsAnOutageAndWarnsWithTheName() throws Exception {
+    Lease lease = hastyClient(10).elect("invoices", HOUR);
+    cluster.setOutage(true);
+    lease.close();
+    log.await("cannot release invoices yet");
+    cluster.setOutage(false);
+    eventually(() -> !cluster.isLocked("invoices"));
+  }
+
+  @Test
+  void outageRetriesOneRequestAtATime() throws Exception {
+    var names = IntStream.range(0, 20).mapToObj(n -> "r" + n).toList();
+    LeaseGroup group = client.holdAll(names, HOUR);
+    cluster.on(ReleaseRequest.class, request -> FakeCluster.error(Status.UNAVAILABLE, Map.of()));
+    Deadline start = Deadline.after(0);
+    closeWithoutWaiting(group);
+    eventually(() -> cluster.requests(ReleaseRequest.class).size() >= names.size() + 5);
+    // A pause lasts at least 22 ms.
+    long retries = cluster.requests(ReleaseRequest.class).size() - names.size();
+    assertTrue(retries <= 1 + start.elapsedMs() / 22, retries + " retries");
+    cluster.setOutage(false);
+    eventually(() -> names.stream().noneMatch(cluster::isLocked));
+  }
+
+  @Test
+  void fullQueueGivesUpTheLockThatExpiresFirst() throws Exception {
+    var hasty = hastyClient(1);
+    Lease later = hasty.elect("later", HOUR);
+    Lease sooner = hasty.hold("sooner", HOUR.withWait(Duration.ofMinutes(1)));
+    cluster.setOutage(true);
+    sooner.close();
+    later.close();
+    log.await("gave up releasing sooner");
+    cluster.setOutage(false);
+    eventually(() -> !cluster.isLocked("later"));
+    assertEquals(0, log.count("gave up releasing later"));
+  }
+
+  @Test
+  void retriesEndWhenTheLockHasExpired() throws Exception {
+    var options = HoldOptions.defaults().withTtl(Duration.ofMillis(100));
+    var hasty = hastyClient(10);
+    hasty.elect("warm").close();
+    cluster.script = call -> FakeCluster.error(Status.UNAVAILABLE, Map.of("effect", "unknown"));
+    assertThrows(
+        CallFailedException.class,
+        () -> hasty.hold("brief", options.withWait(Duration.ofMillis(300))));
+    log.await("gave up releasing brief");
+  }
+
+  @Test
+  void closingDuringAnOutageNamesTheResource() throws Exception {
+    var hasty = hastyClient(10);
+    hasty.elect("left/behind", HOUR);
+    cluster.setOutage(true);
+    Thread.currentThread().interrupt();
+    hasty.close();
+    assertTrue(Thread.interrupted());
+    log.await("gave up releasing left/behind");
+  }
+
+  @Test
+  @Timeout(50)
+  void cancelledCallerDoesNotWaitForTheTimeout() throws Exception {
+    Lease interrupted = client.hold("a", HOUR);
+    Lease expired = client.hold("b", HOUR);
+    cluster.setOutage(true);
+    closeWithoutWaiting(interrupted);
+    var context = Context.ROOT.withCancellation();
+    context.cancel(null);
+    context.run(expired::close);
+    cluster.setOutage(false);
+    eventually(() -> !cluster.isLocked("a") && !cluster.isLocked("b"));
+  }
+
+  @Test
+  void grantThatCannotBeClaimedIsReleased() throws Exception {
+    cluster.script =
+        call -> {
+          if (call.request() instanceof AcquireRequest request) {
+            var response = cluster.acquire(request);
+            response.getGrantedBuilder().setReplayed(true);
+            return response;
+          }
+          return call.request() instanceof RenewRequest
+              ? FakeCluster.error(Status.PERMISSION_DENIED, Map.of())
+              : null;
+        };
+    var error = assertThrows(CallFailedException.class, () -> client.hold("r", HOUR));
+    assertTrue(error.canHaveHadEffect());
+    eventually(() -> !cluster.isLocked("r"));
+    assertEquals(List.of(), cluster.requests(WithdrawRequest.class));
+  }
+
+  @Test
+  void unknownOutcomeIsWithdrawnEvenAfterALaterRefusal() throws Exception {
+    cluster.on(
+        AcquireRequest.class,
+        request -> {
+          cluster.acquire(request);
+          return request.getAttempt() == 1
+              ? Status.UNAVAILABLE.asException()
+              : FakeCluster.error(Status.PERMISSION_DENIED, Map.of());
+        });
+    assertTrue(
+        assertThrows(CallFailedException.class, () -> client.hold("r", HOUR)).canHaveHadEffect());
+    eventually(() -> !cluster.isLocked("r"));
+  }
+
+  @Test
+  void callWithoutEffectNeedsNoCleanup() throws Exception {
+    client.inspect("r");
+    cluster.on(
+        AcquireRequest.class, request -> FakeCluster.error(Status.PERMISSION_DENIED, Map.of()));
+    assertFalse(assertThrows(CallFailedException.class, () -> client.hold("r")).canHaveHadEffect());
+    cluster.on(InspectRequest.class, request -> Status.DATA_LOSS.asException());
+    assertFalse(
+        assertThrows(CallFailedException.class, () -> client.inspect("r")).canHaveHadEffect());
+    client.close();
+    assertFalse(
+        assertThrows(ClientClosedException.class, () -> client.hold("r")).canHaveHadEffect());
+    assertEquals(List.of(), cluster.requests(WithdrawRequest.class));
+  }
+
+  @Test
+  void requestToAStoppedClusterHasNoEffect() throws Exception {
+    var options = ClientOptions.defaults().endpoints(cluster.address(0));
+    try (var own = FencepostClient.create(options.timeout(Duration.ofMillis(200)))) {
+      own.elect("r").close();
+      cluster.close();
+      // The first attempts may still find the old connection.
+      eventually(
+          () -> !assertThrows(CallFailedException.class, () -> own.hold("r")).canHaveHadEffect());
+    }
+  }
+}

@@ -1,0 +1,80 @@
+package fencepost.client;
+
+import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertThrows;
+import static org.junit.jupiter.api.Assertions.assertTrue;
+
+import java.time.Duration;
+import java.util.Optional;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.FutureTask;
+import org.junit.jupiter.api.AfterEach;
+import org.junit.jupiter.api.Test;
+import org.junit.jupiter.api.Timeout;
+
+@Timeout(120)
+class MemoryClusterTest {
+  private final MemoryCluster cluster = new MemoryCluster("test");
+  private final FencepostClient client = cluster.client();
+
+  @AfterEach
+  void stop() {
+    cluster.close();
+  }
+
+  @Test
+  void occupiedResourceIsBusyUntilItIsRevoked() throws Exception {
+    long token = cluster.occupy("r");
+    assertThrows(IllegalStateException.class, () -> cluster.occupy("r"));
+    assertThrows(NotAcquiredException.class, () -> client.hold("r"));
+    assertThrows(NotAcquiredException.class, () -> client.hold("r", Duration.ofMillis(20)));
+    var waiter = new FutureTask<>(() -> client.elect("r"));
+    Threads.daemon("waiter", waiter).start();
+    while (client.inspect("r").waiters() == 0) {
+      Thread.sleep(1);
+    }
+    cluster.revoke("r");
+    assertTrue(waiter.get().token() > token);
+    assertEquals(Optional.of("test"), waiter.get().sequencer().issuer());
+  }
+
+  @Test
+  void revokedLeaseIsLostImmediately() throws Exception {
+    Lease lease = client.holdSlot("s", 1);
+    var lost = new CompletableFuture<LeaseLostException>();
+    lease.onLost(lost::complete);
+    cluster.revoke("s/slots/0");
+    assertThrows(LeaseLostException.class, lease::check);
+    assertEquals("the lock on s/slots/0 is lost: it was revoked", lost.get().getMessage());
+    cluster.client().holdSlot("s", 1).close();
+  }
+
+  @Test
+  void waiterGetsTheLockAfterTheMinimum() throws Exception {
+    Deadline minimum = Deadline.after(150);
+    client.hold("r", HoldOptions.defaults().withAtLeast(Duration.ofMillis(151))).close();
+    cluster.client().elect("r").close();
+    assertTrue(minimum.hasPassed());
+  }
+
+  @Test
+  void tokensStartAtTheClockAndIncreaseAcrossClusters() {
+    long micros = System.currentTimeMillis() * 1_000;
+    long first = cluster.occupy("r");
+    assertTrue(first >= micros && new MemoryCluster().occupy("r") > first);
+  }
+
+  @Test
+  void followerReadsTheAddressOfTheLeader() throws Exception {
+    Holders holders = client.holders("leader");
+    assertEquals(Optional.empty(), holders.next());
+    var next = new FutureTask<>(holders::next);
+    Threads.daemon("follower", next).start();
+    Lease lease = cluster.client(ClientOptions.defaults().holder("10.0.0.7:8080")).elect("leader");
+    CurrentHolder leader = next.get().orElseThrow();
+    assertEquals(lease.token(), leader.token());
+    assertEquals("10.0.0.7:8080", leader.holder().substring(0, leader.holder().lastIndexOf(':')));
+    lease.close();
+    assertEquals(Optional.empty(), holders.next());
+  }
+}

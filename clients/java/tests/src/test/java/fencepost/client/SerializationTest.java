@@ -1,0 +1,78 @@
+package fencepost.client;
+
+import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertThrows;
+import static org.junit.jupiter.api.Assertions.assertTrue;
+
+import com.fasterxml.jackson.databind.ObjectMapper;
+import com.google.gson.Gson;
+import fencepost.guard.InvalidArgumentException;
+import fencepost.v1.IssuerOuterClass.AcquireRequest;
+import io.grpc.Status;
+import java.io.ByteArrayInputStream;
+import java.io.ByteArrayOutputStream;
+import java.io.ObjectInputStream;
+import java.io.ObjectOutputStream;
+import java.util.List;
+import java.util.Map;
+import org.junit.jupiter.api.AfterEach;
+import org.junit.jupiter.api.Test;
+import org.junit.jupiter.api.Timeout;
+import org.junit.jupiter.api.function.Executable;
+
+@Timeout(120)
+class SerializationTest {
+  private static final String TOKEN = "\"token\":\"9007199254740993\"";
+  private final FakeCluster cluster = new FakeCluster();
+  private final FencepostClient client = cluster.client();
+  private final ObjectMapper jackson = new ObjectMapper();
+
+  @AfterEach
+  void stop() {
+    cluster.close();
+  }
+
+  /** Also checks that Jackson can write the exception. */
+  private <E extends Exception> E copy(Class<E> type, Executable call) throws Exception {
+    E error = assertThrows(type, call);
+    String json = jackson.writeValueAsString(new IllegalStateException(error));
+    assertEquals(error.getMessage(), jackson.readTree(json).at("/cause/message").asText());
+    var bytes = new ByteArrayOutputStream();
+    try (var out = new ObjectOutputStream(bytes)) {
+      out.writeObject(error);
+    }
+    var in = new ObjectInputStream(new ByteArrayInputStream(bytes.toByteArray()));
+    E copy = type.cast(in.readObject());
+    assertEquals(error.toString(), copy.toString());
+    return copy;
+  }
+
+  @Test
+  void leasesAndStatesHaveExactTokens() throws Exception {
+    LeaseGroup group = client.holdAll(List.of("r"));
+    for (Object value : List.of(group, group.lease("r"), client.inspect("r"))) {
+      String json = jackson.writeValueAsString(value);
+      assertTrue(json.contains(TOKEN), json);
+      assertEquals(jackson.readTree(json), jackson.readTree(new Gson().toJson(value)));
+      assertTrue(value.toString().contains("9007199254740993"), value::toString);
+    }
+  }
+
+  @Test
+  void exceptionsCanBeCopied() throws Exception {
+    Lease lease = client.hold("r");
+    assertEquals("r", copy(NotAcquiredException.class, () -> client.hold("r")).resource());
+    cluster.on(
+        AcquireRequest.class,
+        request -> FakeCluster.error(Status.FAILED_PRECONDITION, Map.of("effect", "unknown")));
+    CallFailedException failure = copy(CallFailedException.class, () -> client.hold("s"));
+    assertEquals(Status.Code.FAILED_PRECONDITION, failure.code());
+    assertTrue(failure.canHaveHadEffect());
+    var original = assertThrows(CallFailedException.class, () -> client.hold("s"));
+    assertEquals(failure.code(), Status.fromThrowable(original).getCode());
+    assertEquals("resource", copy(InvalidArgumentException.class, () -> client.hold("")).field());
+    client.close();
+    copy(LeaseLostException.class, lease::check);
+    copy(ClientClosedException.class, () -> client.hold("r"));
+  }
+}
