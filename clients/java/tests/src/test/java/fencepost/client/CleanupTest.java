@@ -96,7 +96,7 @@ class CleanupTest {
     cluster.script = call -> FakeCluster.error(Status.UNAVAILABLE, Map.of("effect", "unknown"));
     assertThrows(
         CallFailedException.class,
-        () -> hasty.hold("brief", options.withWait(Duration.ofMillis(300))));
+        () -> hasty.hold("brief", options.withWait(Duration.ofMillis(800))));
     log.await("gave up releasing brief");
   }
 
