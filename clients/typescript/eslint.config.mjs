@@ -2,15 +2,35 @@ import js from "@eslint/js";
 import { defineConfig, globalIgnores } from "eslint/config";
 import ts from "typescript-eslint";
 
-export default defineConfig(globalIgnores(["build", "dist", "src/gen"]), js.configs.recommended, {
-  files: ["**/*.ts"],
-  extends: [ts.configs.recommendedTypeChecked],
-  languageOptions: { parserOptions: { projectService: true } },
-  rules: {
-    // The test runner awaits its tests.
-    "@typescript-eslint/no-floating-promises": [
-      "error",
-      { allowForKnownSafeCalls: [{ from: "package", package: "node:test", name: "test" }] },
-    ],
+export default defineConfig(
+  globalIgnores(["build", "dist", "src/gen"]),
+  js.configs.recommended,
+  {
+    files: ["**/*.ts"],
+    extends: [ts.configs.recommendedTypeChecked],
+    languageOptions: { parserOptions: { projectService: true } },
+    rules: {
+      // The test runner awaits its tests.
+      "@typescript-eslint/no-floating-promises": [
+        "error",
+        { allowForKnownSafeCalls: [{ from: "package", package: "node:test", name: "test" }] },
+      ],
+    },
   },
-});
+  {
+    files: ["src/**/*.ts"],
+    ignores: ["src/time.ts", "src/guard/**"],
+    // Test libraries replace these. src/time.ts has the real ones.
+    rules: {
+      "no-restricted-globals": [
+        "error",
+        "Date",
+        "performance",
+        "queueMicrotask",
+        "setImmediate",
+        "setInterval",
+        "setTimeout",
+      ],
+    },
+  },
+);

@@ -11,6 +11,7 @@ import {
   NotAcquiredError,
 } from "fencepost";
 import type { Lease, LeaseGroup } from "fencepost";
+import { MemoryCluster } from "fencepost/testing";
 
 /** Each operation has only some of these fields. */
 interface Command {
@@ -22,12 +23,15 @@ interface Command {
   prefix: string;
   ttl_ms?: number;
   wait_ms?: number;
+  at_least_ms?: number;
+  at_most_ms?: number;
   count: number;
   holders: number;
   duration_ms: number;
 }
 
-const client = new Client();
+const memory = process.argv.includes("--memory") ? new MemoryCluster() : undefined;
+const client = memory?.client() ?? new Client();
 const blocks = new Map<string, Block>();
 
 function emit(event: string, id?: string, fields: object = {}): void {
@@ -35,6 +39,11 @@ function emit(event: string, id?: string, fields: object = {}): void {
 }
 
 const nameOf = ({ resource, token }: Lease) => ({ resource, token: String(token) });
+const timesOf = (command: Command) => ({
+  ttlMs: command.ttl_ms,
+  atLeastMs: command.at_least_ms,
+  atMostMs: command.at_most_ms,
+});
 
 /** Keeps the leases of one command until `release` or `cancel`. */
 class Block {
@@ -79,25 +88,28 @@ class Block {
   }
 }
 
-function hold({ op, id, resource, slots, ttl_ms: ttlMs, wait_ms: waitMs }: Command): Promise<void> {
+function hold(command: Command): Promise<void> {
+  const { op, id, resource, slots, wait_ms: waitMs } = command;
   const block = new Block(id);
-  const { signal } = block.cancellation;
+  const options = { ...timesOf(command), signal: block.cancellation.signal };
   const work = (lease: Lease) => {
     emit("held", id, { ...nameOf(lease), holder: lease.holder, headers: lease.headers() });
     return block.keep(lease);
   };
-  if (op === "elect") return block.finish([client.elect(resource, { ttlMs, signal }, work)]);
-  if (op === "hold_slot") return block.finish([client.holdSlot(resource, slots, { ttlMs, waitMs, signal }, work)]);
-  return block.finish([client.hold(resource, { ttlMs, waitMs, signal }, work)]);
+  if (op === "elect") return block.finish([client.elect(resource, options, work)]);
+  if (op === "hold_slot") return block.finish([client.holdSlot(resource, slots, { ...options, waitMs }, work)]);
+  return block.finish([client.hold(resource, { ...options, waitMs }, work)]);
 }
 
-function holdAll({ id, resources, ttl_ms: ttlMs, wait_ms: waitMs }: Command): Promise<void> {
+function holdAll(command: Command): Promise<void> {
+  const { id, resources, wait_ms: waitMs } = command;
   const block = new Block(id);
   const work = (group: LeaseGroup) => {
     emit("held_all", id, { leases: group.leases.map(nameOf) });
     return block.keep(group);
   };
-  return block.finish([client.holdAll(resources, { ttlMs, waitMs, signal: block.cancellation.signal }, work)]);
+  const options = { ...timesOf(command), waitMs, signal: block.cancellation.signal };
+  return block.finish([client.holdAll(resources, options, work)]);
 }
 
 function holdMany({ id, prefix, count, ttl_ms: ttlMs }: Command): Promise<void> {
@@ -119,8 +131,18 @@ async function cycle({ id, prefix, holders, duration_ms: durationMs }: Command):
   emit("cycled", id, { count, elapsed_ms: Math.round(performance.now() - started) });
 }
 
-async function inspect({ id, resource }: Command): Promise<void> {
-  const { grant, waiters } = await client.inspect(resource);
+function follow({ id, resource }: Command): Promise<void> {
+  const block = new Block(id);
+  const read = async () => {
+    for await (const current of client.holders(resource, { signal: block.cancellation.signal })) {
+      emit("holder", id, { token: current?.token.toString() ?? null, holder: current?.holder ?? null });
+    }
+  };
+  return block.finish([read()]);
+}
+
+async function inspect({ id, resource }: Command, reader = client): Promise<void> {
+  const { grant, waiters } = await reader.inspect(resource);
   emit("inspected", id, { token: grant?.token.toString() ?? null, holder: grant?.holder ?? null, waiters });
 }
 
@@ -140,6 +162,15 @@ async function run(command: Command): Promise<void> {
       return cycle(command);
     case "inspect":
       return inspect(command);
+    case "follow":
+      return follow(command);
+    case "observe":
+      return inspect(command, memory!.client());
+    case "occupy":
+      return emit("occupied", id, { token: String(memory!.occupy(command.resource)) });
+    case "revoke":
+      memory!.revoke(command.resource);
+      return emit("revoked", id);
     case "check":
       return emit("checked", id, { ok: block?.check() ?? false });
     case "release":
@@ -160,7 +191,9 @@ function report({ op, id }: Command, error: Error): void {
   if (error instanceof NotAcquiredError && ["hold", "hold_slot", "hold_all"].includes(op)) emit("not_acquired", id);
   else if (error instanceof InvalidArgumentError) emit("error", id, { kind: "invalid", message, field: error.field });
   else if (error instanceof ClientClosedError) emit("error", id, { kind: "closed", message });
-  else emit("error", id, { kind: "failed", message, code: error instanceof CallFailedError ? error.code : undefined });
+  else if (error instanceof CallFailedError)
+    emit("error", id, { kind: "failed", message, code: error.code, effect: error.canHaveHadEffect });
+  else emit("error", id, { kind: "failed", message, effect: true });
 }
 
 createInterface({ input: process.stdin })

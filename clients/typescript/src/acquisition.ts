@@ -2,13 +2,14 @@ import { randomBytes } from "node:crypto";
 
 import { status } from "@grpc/grpc-js";
 
+import type { RequestKey } from "./cleanup.js";
 import { CallFailedError, NotAcquiredError } from "./errors.js";
 import { EndedHow, Issuer, LeftHow } from "./gen/fencepost/v1/issuer_pb.js";
 import type { AcquireResponse, Granted, RenewOutcome } from "./gen/fencepost/v1/issuer_pb.js";
 import { Grant, type GrantKey } from "./lease.js";
-import type { Router } from "./router.js";
 import { isRetryable, StatusError } from "./status.js";
-import { Instant, sleep } from "./time.js";
+import { Instant, nowMs, sleep } from "./time.js";
+import type { Transport } from "./transport.js";
 import { DAY_MS } from "./validate.js";
 
 /** A grant from the queue lasts 2 s until its first renewal, which must be enough to try several nodes. */
@@ -23,35 +24,28 @@ export interface LockRequest {
   waitMs: number;
 }
 
-/** Identifies an Acquire in Withdraw. */
-interface RequestKey {
-  requestId: Uint8Array;
-  askedAt: { clusterId: string; appliedIndex: bigint };
-  attempt: number;
-}
-
 /** Acquires one lock, and remembers what it must withdraw or release afterwards. */
 export class Acquisition {
-  /** Whether the release has found that an operator had revoked the grant. */
-  revoked = false;
+  /** How long a request can keep the resource locked without this client. */
+  readonly lifeMs: number;
   readonly #names: { resource: string; holder: string };
   readonly #ttlMs: number;
   readonly #waitEnd: number;
-  /** The request that may be queued or granted. */
-  #unresolved?: RequestKey;
+  /** The requests that may be queued or granted. */
+  readonly #unresolved = new Set<RequestKey>();
   #granted?: GrantKey;
-  #cleanup?: Promise<void>;
 
   constructor(
-    private readonly router: Router,
+    private readonly transport: Transport,
     { resource, holder, ttlMs, waitMs }: LockRequest,
   ) {
     this.#names = { resource, holder };
     this.#ttlMs = ttlMs;
-    this.#waitEnd = performance.now() + waitMs;
+    this.lifeMs = ttlMs + Math.min(waitMs, DAY_MS);
+    this.#waitEnd = nowMs() + waitMs;
   }
 
-  /** Returns a live grant. Whether it succeeds or not, `cleanUp` must follow. */
+  /** Returns a live grant. Whether it succeeds or not, the caller must clean up what `remains`. */
   async run(signal: AbortSignal): Promise<Grant> {
     do {
       try {
@@ -62,55 +56,45 @@ export class Acquisition {
         if (!mayPass || this.#waitEnd !== Infinity) throw error;
       }
       await sleep(RESTART_PAUSE_MS, signal);
-    } while (performance.now() < this.#waitEnd + this.router.timeoutMs);
+    } while (nowMs() < this.#waitEnd + this.transport.timeoutMs);
     throw new CallFailedError(`all requests for ${this.#names.resource} expired before use; try a longer TTL`);
   }
 
-  /** Leaves the queue and releases the grant, once. Ignores failures, because positions and leases expire. */
-  cleanUp(timeoutMs?: number): Promise<void> {
-    this.#cleanup ??= this.#withdrawAndRelease(timeoutMs).catch(() => {});
-    return this.#cleanup;
-  }
-
-  async #withdrawAndRelease(timeoutMs?: number): Promise<void> {
-    if (this.#unresolved) {
-      const request = { ...this.#names, ...this.#unresolved };
-      const { outcome } = await this.router.call(Issuer.method.withdraw, () => request, { timeoutMs });
-      if (outcome.case === "granted") this.#record(outcome.value);
-    }
-    const key = this.#granted;
-    if (!key) return;
-    const { outcome } = await this.router.call(Issuer.method.release, () => key, { timeoutMs });
-    this.revoked = outcome.case === "ended" && outcome.value.how === EndedHow.REVOKED;
+  /** Returns the requests to withdraw, and the grant to release. */
+  remains(): (RequestKey | GrantKey)[] {
+    return this.#granted ? [...this.#unresolved, this.#granted] : [...this.#unresolved];
   }
 
   /** Uses one request id. Returns nothing if the acquisition must start again. */
   async #request(signal: AbortSignal): Promise<Grant | undefined> {
-    const { cluster } = this.router;
+    const { cluster } = this.transport;
     let key: RequestKey | undefined;
     let firstSent = new Instant();
     let waitMs = this.#remainingWaitMs();
     const request = () => {
       if (!key) {
         const askedAt = { clusterId: cluster.id, appliedIndex: cluster.appliedIndex };
-        key = this.#unresolved = { requestId: randomBytes(16), askedAt, attempt: 0 };
+        key = { ...this.#names, requestId: randomBytes(16), askedAt, attempt: 0 };
         firstSent = new Instant();
         waitMs = this.#remainingWaitMs();
       }
       key.attempt += 1;
-      return { ...this.#names, ...key, ttlMs: BigInt(this.#ttlMs), waitMs: BigInt(waitMs) };
+      return { ...key, ttlMs: BigInt(this.#ttlMs), waitMs: BigInt(waitMs) };
     };
+    const onUnknownEffect = () => this.#unresolved.add(key!);
 
     let outcome: AcquireResponse["outcome"];
     try {
-      ({ outcome } = await this.router.call(Issuer.method.acquire, request, { signal, waitMs }));
+      ({ outcome } = await this.transport.call(Issuer.method.acquire, request, { signal, waitMs, onUnknownEffect }));
     } catch (error) {
-      if (!(error instanceof StatusError && error.code === status.ABORTED)) throw error;
-      // TOO_OLD. The header of this response has a current log position for the next request.
-      await this.router.call(Issuer.method.inspect, () => ({ resource: this.#names.resource }), { signal });
+      if (!(error instanceof StatusError && error.code === status.ABORTED) || signal.aborted) throw error;
+      // TOO_OLD, so there is no grant. The header of this response has a current log position for the next request.
+      this.#unresolved.delete(key!);
+      await this.transport.call(Issuer.method.inspect, () => ({ resource: this.#names.resource }), { signal });
       return undefined;
     }
-    if (outcome.case) this.#unresolved = undefined;
+    if (outcome.case) this.#unresolved.delete(key!);
+    else onUnknownEffect();
     if (outcome.case === "granted") return this.#claim(outcome.value, firstSent, signal);
     this.#throwIfFinal(outcome);
     return undefined;
@@ -129,16 +113,16 @@ export class Acquisition {
       const limits = {
         signal,
         attemptMs: CLAIM_ATTEMPT_MS,
-        timeoutMs: this.router.timeoutMs + this.#remainingWaitMs(),
+        timeoutMs: this.transport.timeoutMs + this.#remainingWaitMs(),
       };
-      const outcome = (await this.router.call(Issuer.method.renew, request, limits)).outcomes[0]?.outcome;
+      const outcome = (await this.transport.call(Issuer.method.renew, request, limits)).outcomes[0]?.outcome;
       if (outcome?.case !== "renewed") {
         this.#throwIfFinal(outcome);
         return undefined;
       }
       leaseMs = outcome.value.leaseMs;
     }
-    return new Grant(key, this.router.cluster.issuer, this.#ttlMs, { sent, leaseMs: Number(leaseMs) });
+    return new Grant(key, this.transport.cluster.issuer, this.#ttlMs, { sent, leaseMs: Number(leaseMs) });
   }
 
   /** Returns only if this holder has merely missed its turn. */
@@ -163,12 +147,12 @@ export class Acquisition {
 
   #record({ token }: Granted): GrantKey {
     if (!token?.value) throw new CallFailedError(`the grant of ${this.#names.resource} has no token`);
-    this.router.cluster.observeToken(token.value);
+    this.transport.cluster.observeToken(token.value);
     this.#granted = { ...this.#names, token: token.value };
     return this.#granted;
   }
 
   #remainingWaitMs(): number {
-    return Math.min(DAY_MS, Math.max(0, Math.ceil(this.#waitEnd - performance.now())));
+    return Math.min(DAY_MS, Math.max(0, Math.ceil(this.#waitEnd - nowMs())));
   }
 }

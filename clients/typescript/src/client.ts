@@ -1,26 +1,38 @@
-import type { Acquisition } from "./acquisition.js";
+import { Cleanup } from "./cleanup.js";
 import { CallFailedError, ClientClosedError, InvalidArgumentError, LeaseLostError } from "./errors.js";
 import { Issuer } from "./gen/fencepost/v1/issuer_pb.js";
 import { acquireAll, sortedResources, type LeaseGroup } from "./group.js";
+import { toHandle, type Hold, type LeaseGroupHandle, type LeaseHandle } from "./handle.js";
+import { changes, follow, type CurrentHolder } from "./holders.js";
+import { withJson } from "./json.js";
 import type { Lease } from "./lease.js";
-import { Locks } from "./locks.js";
+import { Locks, type HoldTimes, type Session } from "./locks.js";
 import { Renewer } from "./renewer.js";
 import { Router } from "./router.js";
 import { resolveSettings, type ClientOptions } from "./settings.js";
 import { SlotSearch, validSemaphore } from "./slots.js";
-import { checkOptions, validDuration, validName } from "./validate.js";
+import { withEffect } from "./status.js";
+import { onAbort } from "./time.js";
+import { TRANSPORT, type Transport } from "./transport.js";
+import { checkOptions, TTL_MS_MIN, validDuration, validName } from "./validate.js";
 
 const TTL_MS_DEFAULT = 30_000;
-const TTL_MS_MIN = 100;
+/** How long a hold that has failed, or has lost its lease, waits for its release. */
+const FAILED_WAIT_MS = 2000;
+const ELECT_OPTIONS = ["ttlMs", "atLeastMs", "atMostMs", "signal"] as const;
 
 export interface CallOptions {
-  /** Cancels the call, which then rejects with the signal's reason. It does not affect work that has begun. */
+  /** Cancels the call, which then rejects with the signal's reason. It never releases the lock of running work. */
   signal?: AbortSignal | undefined;
 }
 
 export interface ElectOptions extends CallOptions {
   /** How long the lock outlasts a crash of this process: 100 ms to 24 h, by default 30 s. */
   ttlMs?: number | undefined;
+  /** Keeps the lock for so long after the work has started, even if it ends earlier or crashes: 100 ms to 24 h. */
+  atLeastMs?: number | undefined;
+  /** Ends the lease so long after the work has started, and releases the lock 100 ms later: 100 ms to 24 h. */
+  atMostMs?: number | undefined;
 }
 
 export interface HoldOptions extends ElectOptions {
@@ -40,31 +52,30 @@ type Work<T, H extends Held = Lease> = (held: H) => T | PromiseLike<T>;
 
 /** A client of one cluster. It connects at its first call, and does not keep the process alive while it is idle. */
 export class Client {
-  readonly #router: Router;
-  readonly #renewer: Renewer;
-  readonly #holderStart: string;
+  readonly #session: Session;
   readonly #calls = new Map<AbortController, Promise<unknown>>();
-  readonly #acquisitions = new Set<Acquisition>();
   #closing?: Promise<void>;
 
   constructor(options: ClientOptions = {}) {
-    const settings = resolveSettings(options, process.env);
-    this.#holderStart = settings.holder;
-    this.#router = new Router(settings, () => this.#renewer.endAll("the cluster was formed anew"));
-    this.#renewer = new Renewer(this.#router);
+    const given = (options as { [TRANSPORT]?: Transport } | null)?.[TRANSPORT];
+    const settings = resolveSettings(options, given ? {} : process.env);
+    const transport = given ?? new Router(settings, () => renewer.endAll("the cluster was formed anew"));
+    const renewer: Renewer = new Renewer(transport);
+    const cleanup = new Cleanup(transport);
+    this.#session = { transport, renewer, cleanup, holderStart: settings.holder, unreleased: new Set() };
   }
 
   /**
    * Acquires `resource`, renews its lease while `work` runs, releases it, and returns the result of `work`.
    *
    * Rejects with `NotAcquiredError` if another holder has the lock, and with `LeaseLostError` if the lock was lost
-   * before `work` ended. An error of `work` takes precedence over a loss.
+   * before `work` ended. An error of `work`, such as that of a nested hold, takes precedence over a loss.
    */
   hold<T>(resource: string, work: Work<T>): Promise<T>;
   hold<T>(resource: string, options: HoldOptions, work: Work<T>): Promise<T>;
   async hold<T>(resource: string, options: HoldOptions | Work<T> = {}, work?: Work<T>): Promise<T> {
     if (typeof options === "function") return this.hold(resource, noOptions(work), options);
-    return this.#holdOne(resource, waitOf(options), options, work);
+    return runWork(work, () => this.#holdOne(resource, waitOf(options), options));
   }
 
   /**
@@ -78,8 +89,7 @@ export class Client {
   holdSlot<T>(resource: string, slots: number, options: HoldOptions, work: Work<T>): Promise<T>;
   async holdSlot<T>(resource: string, slots: number, options: HoldOptions | Work<T> = {}, work?: Work<T>): Promise<T> {
     if (typeof options === "function") return this.holdSlot(resource, slots, noOptions(work), options);
-    const request = { ...validSemaphore(resource, slots), waitMs: waitOf(options) };
-    return this.#hold(options, work, (locks, signal) => new SlotSearch(this.#router, locks, request, signal).run());
+    return runWork(work, () => this.#holdSlot(resource, slots, options));
   }
 
   /**
@@ -96,9 +106,7 @@ export class Client {
     work?: Work<T, LeaseGroup>,
   ): Promise<T> {
     if (typeof options === "function") return this.holdAll(resources, noOptions(work), options);
-    const sorted = sortedResources(resources);
-    const waitMs = waitOf(options);
-    return this.#hold(options, work, (locks, signal) => acquireAll(locks, sorted, waitMs, signal));
+    return runWork(work, () => this.#holdAll(resources, options));
   }
 
   /** Runs `work` as the leader, for one term: like `hold`, but waits without a limit, also through outages. */
@@ -106,114 +114,192 @@ export class Client {
   elect<T>(resource: string, options: ElectOptions, work: Work<T>): Promise<T>;
   async elect<T>(resource: string, options: ElectOptions | Work<T> = {}, work?: Work<T>): Promise<T> {
     if (typeof options === "function") return this.elect(resource, noOptions(work), options);
-    checkOptions(options, ["ttlMs", "signal"]);
-    return this.#holdOne(resource, Infinity, options, work);
+    checkOptions(options, [...ELECT_OPTIONS]);
+    return runWork(work, () => this.#holdOne(resource, Infinity, options));
+  }
+
+  /** Like `hold`, but returns the lease, which is renewed until you release it: `await using lease = await ...`. */
+  async acquire(resource: string, options: HoldOptions = {}): Promise<LeaseHandle> {
+    return toHandle(await this.#holdOne(resource, waitOf(options), options));
+  }
+
+  /** Like `holdSlot`, but returns a handle as `acquire` does. */
+  async acquireSlot(resource: string, slots: number, options: HoldOptions = {}): Promise<LeaseHandle> {
+    return toHandle(await this.#holdSlot(resource, slots, options));
+  }
+
+  /** Like `holdAll`, but returns a handle as `acquire` does. */
+  async acquireAll(resources: readonly string[], options: HoldOptions = {}): Promise<LeaseGroupHandle> {
+    return toHandle(await this.#holdAll(resources, options));
   }
 
   /** Returns who holds `resource`, and how many wait for it. */
   async inspect(resource: string, options: CallOptions = {}): Promise<LockState> {
     checkOptions(options, ["signal"]);
     const request = { resource: validName("resource", resource) };
-    const call = (signal: AbortSignal) => this.#router.call(Issuer.method.inspect, () => request, { signal });
-    const { grant, queue } = await this.#cancellable(options.signal, call);
+    const call = (signal: AbortSignal) =>
+      this.#session.transport.call(Issuer.method.inspect, () => request, { signal });
+    const { grant, queue } = await this.#cancellable([options.signal], call);
     return {
-      grant: grant?.token && { token: grant.token.value, holder: grant.holder, remainingMs: Number(grant.remainingMs) },
+      grant:
+        grant?.token &&
+        withJson({ token: grant.token.value, holder: grant.holder, remainingMs: Number(grant.remainingMs) }),
       waiters: queue,
     };
   }
 
-  /** Leaves all queues and releases all locks. It does not wait for running work, which loses its lease. */
+  /**
+   * Yields the holder of `resource`, or `undefined` if it is free: now, and after each change. A slow reader gets only
+   * the last one. Once the cluster has answered, it continues through outages, until you leave the loop or cancel it.
+   */
+  async *holders(
+    resource: string,
+    options: CallOptions = {},
+  ): AsyncGenerator<CurrentHolder | undefined, void, undefined> {
+    checkOptions(options, ["signal"]);
+    validName("resource", resource);
+    yield* changes((report, stop) =>
+      this.#cancellable([options.signal, stop], (signal) => follow(this.#session.transport, resource, signal, report)),
+    );
+  }
+
+  /**
+   * Leaves all queues and releases all locks, except within their minimum hold. It does not wait for running work, which
+   * loses its lease. In an outage, it gives up after the client's timeout, and warns of what may stay locked.
+   */
   close(): Promise<void> {
     // Listeners of the leases may use the client, so they must run after this assignment.
     this.#closing ??= Promise.resolve().then(async () => {
+      const { transport, renewer, cleanup, unreleased } = this.#session;
       for (const call of this.#calls.keys()) call.abort(new ClientClosedError());
-      this.#renewer.endAll("the client was closed");
+      renewer.endAll("the client was closed");
       await Promise.allSettled(this.#calls.values());
-      await Promise.all([...this.#acquisitions].map((acquisition) => acquisition.cleanUp()));
-      this.#router.close();
+      for (const locks of unreleased) void locks.releaseAll();
+      await cleanup.close();
+      transport.close();
     });
     return this.#closing;
   }
 
-  #holdOne<T>(resource: string, waitMs: number, options: ElectOptions, work: Work<T> | undefined): Promise<T> {
+  #holdOne(resource: string, waitMs: number, options: ElectOptions): Promise<Hold<Lease>> {
     validName("resource", resource);
-    return this.#hold(options, work, async (locks, signal) =>
-      (await locks.acquire(resource, waitMs, signal)).toLease(),
+    return this.#hold(options, async (locks, signal) => (await locks.acquire(resource, waitMs, signal)).toLease());
+  }
+
+  #holdSlot(resource: string, slots: number, options: HoldOptions): Promise<Hold<Lease>> {
+    const request = { ...validSemaphore(resource, slots), waitMs: waitOf(options) };
+    return this.#hold(options, (locks, signal) =>
+      new SlotSearch(this.#session.transport, locks, request, signal).run(),
     );
   }
 
-  /** Runs `work` with the result of `acquire`, and releases everything that `acquire` has left in `locks`. */
-  async #hold<T, H extends Held>(
-    options: ElectOptions,
-    work: Work<T, H> | undefined,
-    acquire: (locks: Locks, signal: AbortSignal) => Promise<H>,
-  ): Promise<T> {
-    const ttlMs = validDuration("ttlMs", options.ttlMs ?? TTL_MS_DEFAULT, TTL_MS_MIN);
-    if (typeof work !== "function") throw new InvalidArgumentError("work", "must be a function");
-    const locks = new Locks(this.#router, this.#renewer, this.#acquisitions, this.#holderStart, ttlMs);
-
-    let held: H;
-    try {
-      held = await this.#cancellable(options.signal, (signal) => acquire(locks, signal));
-      this.#throwIfCancelled(options.signal);
-    } catch (error) {
-      // After a failure, the withdrawal will probably take its whole timeout too. Only `close` waits for that.
-      const waits = locks.hasGrants() || !(error instanceof CallFailedError);
-      const cleanup = locks.releaseAll(Boolean(this.#closing));
-      if (waits) await cleanup;
-      throw error;
-    }
-
-    let result: T;
-    let revoked: string | undefined;
-    try {
-      result = await runWork(work, held);
-    } finally {
-      revoked = await locks.releaseAll(Boolean(this.#closing));
-    }
-    if (revoked) throw new LeaseLostError(revoked, "the cluster reports it as revoked");
-    return result;
+  #holdAll(resources: readonly string[], options: HoldOptions): Promise<Hold<LeaseGroup>> {
+    const sorted = sortedResources(resources);
+    const waitMs = waitOf(options);
+    return this.#hold(options, (locks, signal) => acquireAll(locks, sorted, waitMs, signal));
   }
 
-  /** Runs `call` with a signal that aborts when the caller cancels or the client closes. */
-  async #cancellable<T>(signal: AbortSignal | undefined, call: (signal: AbortSignal) => Promise<T>): Promise<T> {
-    if (signal && typeof signal.throwIfAborted !== "function")
-      throw new InvalidArgumentError("signal", "must be an AbortSignal");
+  /** Starts a hold with the result of `acquire`. If that fails, it releases everything that is left in `locks`. */
+  async #hold<H extends Held>(
+    options: ElectOptions,
+    acquire: (locks: Locks, signal: AbortSignal) => Promise<H>,
+  ): Promise<Hold<H>> {
+    const times = timesOf(options);
+    const { signal } = options;
     this.#throwIfCancelled(signal);
+    const locks = new Locks(this.#session, times);
+    let held: H;
+    try {
+      held = await this.#cancellable([signal], (signal) => acquire(locks, signal), locks);
+      this.#throwIfCancelled(signal);
+    } catch (error) {
+      // After a call has failed, its withdrawal will probably take long too.
+      const waits = locks.knowsToken() || !(error instanceof CallFailedError);
+      await (waits ? locks.releaseWithin(FAILED_WAIT_MS, signal) : void locks.releaseAll());
+      throw error;
+    }
+    locks.startWork();
+
+    const end = async () => {
+      const loss = lossOf(held);
+      const waitMs = Math.min(this.#session.transport.timeoutMs, loss ? FAILED_WAIT_MS : Infinity);
+      const revoked = await locks.releaseWithin(waitMs, signal);
+      return loss ?? (revoked ? new LeaseLostError(revoked, "the cluster reports it as revoked") : undefined);
+    };
+    return { held, end };
+  }
+
+  /** Runs `call` with a signal that aborts with any of `signals`, or when the client closes. A read has no `locks`. */
+  async #cancellable<T>(
+    signals: (AbortSignal | undefined)[],
+    call: (signal: AbortSignal) => Promise<T>,
+    locks?: Locks,
+  ): Promise<T> {
+    for (const signal of signals) this.#throwIfCancelled(signal);
     const controller = new AbortController();
-    const abort = () => controller.abort(signal?.reason);
-    signal?.addEventListener("abort", abort);
+    const stops = signals.map((signal) => onAbort(signal, () => controller.abort(signal?.reason)));
     const result = call(controller.signal);
     this.#calls.set(controller, result);
     try {
       return await result;
+    } catch (error) {
+      throw error === controller.signal.reason ? error : withEffect(error, locks?.canHaveHadEffect ?? false);
     } finally {
       this.#calls.delete(controller);
-      signal?.removeEventListener("abort", abort);
+      for (const stop of stops) stop();
     }
   }
 
   #throwIfCancelled(signal: AbortSignal | undefined): void {
+    if (signal && typeof signal.throwIfAborted !== "function")
+      throw new InvalidArgumentError("signal", "must be an AbortSignal");
     if (this.#closing) throw new ClientClosedError();
     signal?.throwIfAborted();
   }
 }
 
-async function runWork<T, H extends Held>(work: Work<T, H>, held: H): Promise<T> {
+/** Runs `work` in the hold that `start` returns, and ends the hold. */
+async function runWork<T, H extends Held>(work: Work<T, H> | undefined, start: () => Promise<Hold<H>>): Promise<T> {
+  if (typeof work !== "function") throw new InvalidArgumentError("work", "must be a function");
+  const hold = await start();
+  let result: T;
   try {
-    const result = await work(held);
-    held.check();
-    return result;
+    result = await work(hold.held);
   } catch (error) {
-    // Node's functions wrap the reason of a signal in an AbortError. Callers should see the loss itself.
-    if (error instanceof Error && error.name === "AbortError" && error.cause === held.signal.reason)
-      held.signal.throwIfAborted();
-    throw error;
+    // Node's functions wrap the reason of a signal in an AbortError. Callers should see the loss itself. In Jest, their
+    // errors are no instances of `Error`.
+    const { name, cause } = Object(error) as Partial<Error>;
+    const isLoss = name === "AbortError" && hold.held.signal.aborted && cause === hold.held.signal.reason;
+    await hold.end();
+    throw isLoss ? cause : error;
+  }
+  const loss = await hold.end();
+  if (loss) throw loss;
+  return result;
+}
+
+function lossOf(held: Held): Error | undefined {
+  try {
+    held.check();
+    return undefined;
+  } catch (error) {
+    return error as Error;
   }
 }
 
+function timesOf({ ttlMs, atLeastMs, atMostMs }: ElectOptions): HoldTimes {
+  const optional = (field: string, ms: unknown, min: number) =>
+    ms === undefined ? undefined : validDuration(field, ms, min);
+  const least = optional("atLeastMs", atLeastMs, TTL_MS_MIN);
+  return {
+    ttlMs: Math.max(validDuration("ttlMs", ttlMs ?? TTL_MS_DEFAULT, TTL_MS_MIN), least ?? 0),
+    atLeastMs: least,
+    atMostMs: optional("atMostMs", atMostMs, atLeastMs ?? TTL_MS_MIN),
+  };
+}
+
 function waitOf(options: HoldOptions): number {
-  checkOptions(options, ["ttlMs", "waitMs", "signal"]);
+  checkOptions(options, ["waitMs", ...ELECT_OPTIONS]);
   return validDuration("waitMs", options.waitMs ?? 0, 0);
 }
 

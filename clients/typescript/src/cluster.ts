@@ -1,5 +1,3 @@
-import { setMaxListeners } from "node:events";
-
 import { status } from "@grpc/grpc-js";
 
 import type { Directory } from "./directory.js";
@@ -8,7 +6,7 @@ import { CallFailedError, ClientClosedError } from "./errors.js";
 import { Cluster, type StatusResponse } from "./gen/fencepost/v1/cluster_pb.js";
 import type { ResponseHeader } from "./gen/fencepost/v1/issuer_pb.js";
 import { isRetryable, StatusError } from "./status.js";
-import { sleep } from "./time.js";
+import { after, sleep } from "./time.js";
 
 /** How long the other endpoints may take after the first has answered. */
 const GRACE_MS = 200;
@@ -107,17 +105,16 @@ export class KnownCluster {
   /** Returns at least one response. */
   async #askAll(timeoutMs: number, expected: string | undefined): Promise<NodeStatus[]> {
     const survey = (this.#survey = new AbortController());
-    setMaxListeners(0, survey.signal);
     const nodes: NodeStatus[] = [];
     const errors: unknown[] = [];
-    let grace: NodeJS.Timeout | undefined;
+    let cancelGrace: (() => void) | undefined;
     const ask = async (endpoint: Endpoint) => {
       try {
         const response = await endpoint.attempt(Cluster.method.status, {}, { timeoutMs, signal: survey.signal });
         assertMember(endpoint, response.header);
         nodes.push({ ...response, header: response.header, endpoint });
         // Before the client leaves a cluster, its nodes get the full timeout.
-        if (!expected || response.header.clusterId === expected) grace ??= setTimeout(() => survey.abort(), GRACE_MS);
+        if (!expected || response.header.clusterId === expected) cancelGrace ??= after(GRACE_MS, () => survey.abort());
       } catch (error) {
         this.directory.avoid(endpoint);
         errors.push(error);
@@ -128,7 +125,7 @@ export class KnownCluster {
       await Promise.all(((await Promise.race([lookup, timeout])) ?? []).map(ask));
     };
     await Promise.all([...this.directory.endpoints.map(ask), ...[...this.directory.lookups.values()].map(askAdded)]);
-    clearTimeout(grace);
+    cancelGrace?.();
     survey.abort();
     if (nodes.length > 0) return nodes;
     errors.unshift(new StatusError("no endpoint has an address", status.UNAVAILABLE));

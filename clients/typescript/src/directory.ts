@@ -6,6 +6,7 @@ import { Endpoint, hostOf } from "./endpoint.js";
 import type { ResponseHeader } from "./gen/fencepost/v1/issuer_pb.js";
 import type { Settings } from "./settings.js";
 import type { StatusError } from "./status.js";
+import { after, nowMs } from "./time.js";
 
 /** How long a node that has failed is not preferred, although others still name it as the leader. */
 const AVOID_MS = 5000;
@@ -31,7 +32,7 @@ export class Directory {
   #preferred?: Endpoint;
   #answering?: Endpoint;
   #refreshUntil = -Infinity;
-  #timer?: NodeJS.Timeout;
+  #isTickDue = false;
   #closed = false;
 
   constructor(private readonly settings: Settings) {
@@ -52,11 +53,11 @@ export class Directory {
     const hint = header?.leader?.address;
     const leaders = this.endpoints.filter(({ name, address }) => name === hint || address === hint);
     const leader = leaders.includes(answering) ? undefined : healthiest(leaders);
-    if (leader && performance.now() - leader.failedAt > AVOID_MS) this.#preferred = leader;
+    if (leader && nowMs() - leader.failedAt > AVOID_MS) this.#preferred = leader;
   }
 
   avoid(failed: Endpoint): void {
-    failed.failedAt = performance.now();
+    failed.failedAt = nowMs();
     if (this.#preferred === failed) this.#preferred = undefined;
     if (this.#answering === failed) this.#answering = undefined;
     this.refresh();
@@ -80,8 +81,8 @@ export class Directory {
 
   /** Looks up the names and reads the credentials, repeatedly until a node answers. */
   refresh(): void {
-    this.#refreshUntil = performance.now() + REFRESH_MS;
-    if (!this.#timer) this.#tick();
+    this.#refreshUntil = nowMs() + REFRESH_MS;
+    if (!this.#isTickDue) this.#tick();
   }
 
   close(): void {
@@ -90,9 +91,9 @@ export class Directory {
   }
 
   #tick(): void {
-    this.#timer = undefined;
-    if (this.#closed || performance.now() >= this.#refreshUntil) return;
-    this.#timer = setTimeout(() => this.#tick(), REFRESH_INTERVAL_MS).unref();
+    this.#isTickDue = !this.#closed && nowMs() < this.#refreshUntil;
+    if (!this.#isTickDue) return;
+    after(REFRESH_INTERVAL_MS, () => this.#tick(), true);
     try {
       this.#credentials = readCredentials(this.settings, this.#credentials);
     } catch {
@@ -108,7 +109,7 @@ export class Directory {
   }
 
   async #lookUp(name: string): Promise<Endpoint[]> {
-    const slow = setTimeout(() => this.#dnsErrors.set(name, "no answer yet"), SLOW_LOOKUP_MS).unref();
+    const cancelSlow = after(SLOW_LOOKUP_MS, () => this.#dnsErrors.set(name, "no answer yet"), true);
     try {
       const found = await dns.lookup(hostOf(name), { all: true });
       const port = name.slice(name.lastIndexOf(":"));
@@ -120,7 +121,7 @@ export class Directory {
       this.#dnsErrors.set(name, (error as Error).message);
       return [];
     } finally {
-      clearTimeout(slow);
+      cancelSlow();
     }
   }
 

@@ -1,14 +1,15 @@
 import { isIP } from "node:net";
 import { checkServerIdentity } from "node:tls";
 
-import { create, fromBinary, toBinary } from "@bufbuild/protobuf";
-import type { DescMessage, DescMethodUnary, MessageInitShape, MessageShape } from "@bufbuild/protobuf";
-import { ChannelCredentials, Client, Metadata, status, type ChannelOptions } from "@grpc/grpc-js";
+import type { DescMessage, MessageInitShape, MessageShape } from "@bufbuild/protobuf";
+import { ChannelCredentials, status, type ChannelOptions } from "@grpc/grpc-js";
 
+import { Connection, type SendOptions } from "./connection.js";
 import type { Credentials } from "./credentials.js";
 import { Cluster } from "./gen/fencepost/v1/cluster_pb.js";
-import { isRetryable, StatusError } from "./status.js";
+import { isRetryable, StatusError, withEffect } from "./status.js";
 import { sleep } from "./time.js";
+import type { Method } from "./transport.js";
 
 const PROBE_PAUSE_MS = 500;
 const CHANNEL_OPTIONS: ChannelOptions = {
@@ -20,20 +21,19 @@ const CHANNEL_OPTIONS: ChannelOptions = {
   "grpc.initial_reconnect_backoff_ms": 100,
   "grpc.max_reconnect_backoff_ms": 1000,
   "grpc.client_idle_timeout_ms": 60_000,
-  // Replaces connections that a firewall has dropped. Failover does not depend on it.
-  "grpc.keepalive_time_ms": 10_000,
-  "grpc.keepalive_timeout_ms": 10_000,
 };
 
-interface AttemptOptions {
-  timeoutMs: number;
+interface AttemptOptions<Response> extends SendOptions<Response> {
   /** If set, the attempt fails when the node does not answer a probe within this time. */
   probeMs?: number;
-  signal?: AbortSignal;
+  /** By default the newest one. */
+  connection?: Connection;
 }
 
-/** One series of probes, shared by the waiting calls that use the same timeout. */
+/** One series of probes, shared by the waiting calls that use the same connection and timeout. */
 interface Probe {
+  connection: Connection;
+  timeoutMs: number;
   waiters: Set<(error: Error) => void>;
   stop: AbortController;
 }
@@ -41,18 +41,17 @@ interface Probe {
 /** Returns the host of `host:port`, without the brackets of IPv6. */
 export const hostOf = (name: string) => name.replace(/^\[|\]?:\d+$/g, "");
 
-/** The channel to one node: one IP `address` of a configured `name`. Both have a port. */
+/** One node: one IP `address` of a configured `name`. Both have a port. */
 export class Endpoint {
-  /** When an attempt last failed here, by `performance.now()`. */
+  /** When an attempt last failed here, by `nowMs`. */
   failedAt = -Infinity;
   closed = false;
   /** For messages. */
   readonly label: string;
-  readonly #channel: Client;
-  /** The function that fails each open call. */
-  readonly #calls = new Set<(error: Error) => void>();
-  readonly #metadata = new Metadata();
-  readonly #probes = new Map<number, Probe>();
+  readonly #connect: () => Connection;
+  /** The last is the newest. The others are retired, but may still have calls. */
+  #connections: Connection[] = [];
+  readonly #probes = new Set<Probe>();
 
   constructor(
     readonly name: string,
@@ -71,81 +70,69 @@ export class Endpoint {
           checkServerIdentity: (_, certificate) => checkServerIdentity(host, certificate),
         })
       : ChannelCredentials.createInsecure();
-    this.#channel = new Client(`dns:${address}`, security, options);
-    if (accessToken) this.#metadata.set("authorization", `Bearer ${accessToken}`);
+    this.#connect = () => new Connection(this.label, address, security, options, accessToken);
   }
 
-  /** Sends a request once. Rejects with a `StatusError`, or with the reason of `signal`. */
-  attempt<I extends DescMessage, O extends DescMessage>(
-    method: DescMethodUnary<I, O>,
+  /** Sends a request once. Rejects with a `CallFailedError`, or with the reason of `signal`. */
+  async attempt<I extends DescMessage, O extends DescMessage>(
+    method: Method<I, O>,
     request: MessageInitShape<I>,
-    { timeoutMs, probeMs, signal }: AttemptOptions,
+    options: AttemptOptions<MessageShape<O>>,
   ): Promise<MessageShape<O>> {
-    return new Promise((resolve, reject) => {
-      signal?.throwIfAborted();
-      if (this.closed) throw this.#closedError();
-      const call = this.#channel.makeUnaryRequest(
-        `/${method.parent.typeName}/${method.name}`,
-        (bytes) => Buffer.from(bytes),
-        (bytes) => fromBinary<O>(method.output, bytes),
-        toBinary<I>(method.input, create<I>(method.input, request)),
-        this.#metadata,
-        { deadline: Date.now() + Math.ceil(timeoutMs) },
-        (error, response) => {
-          signal?.removeEventListener("abort", abort);
-          stopProbing?.();
-          this.#calls.delete(fail);
-          if (error) reject(StatusError.from(this.label, error));
-          else resolve(response!);
-        },
-      );
-      const fail = (error: Error) => {
-        reject(error);
-        call.cancel();
-      };
-      const abort = () => fail(signal?.reason as Error);
-      const stopProbing = probeMs ? this.#joinProbe(probeMs, fail) : undefined;
-      signal?.addEventListener("abort", abort);
-      this.#calls.add(fail);
-    });
+    options.signal?.throwIfAborted();
+    if (this.closed) throw this.#closedError(false);
+    const { probeMs, connection = this.#currentConnection() } = options;
+    const probe = probeMs ? (fail: (error: Error) => void) => this.#joinProbe(connection, probeMs, fail) : undefined;
+    return connection.send(method, request, options, probe);
   }
 
-  /** Also fails the open calls, which grpc-js would leave running. */
   close(): void {
     this.closed = true;
-    for (const fail of this.#calls) fail(this.#closedError());
-    this.#channel.close();
+    for (const connection of this.#connections) connection.close(() => this.#closedError(true));
   }
 
-  #closedError(): StatusError {
-    return new StatusError(`${this.label}: the address or the credentials have changed`, status.UNAVAILABLE);
+  #currentConnection(): Connection {
+    if (this.#connections.at(-1)?.isRetired ?? true) {
+      this.#connections = [...this.#connections.filter(({ isClosed }) => !isClosed), this.#connect()];
+    }
+    return this.#connections.at(-1)!;
+  }
+
+  #closedError(wasSent: boolean): StatusError {
+    const message = `${this.label}: the address or the credentials have changed`;
+    return new StatusError(message, status.UNAVAILABLE, undefined, wasSent);
   }
 
   /** Calls `fail` if the node stops answering. Returns the function that ends this. */
-  #joinProbe(timeoutMs: number, fail: (error: Error) => void): () => void {
-    const probe: Probe = this.#probes.get(timeoutMs) ?? { waiters: new Set(), stop: new AbortController() };
-    if (probe.waiters.size === 0) {
-      this.#probes.set(timeoutMs, probe);
-      void this.#runProbe(probe, timeoutMs);
+  #joinProbe(connection: Connection, timeoutMs: number, fail: (error: Error) => void): () => void {
+    const running = [...this.#probes].find((probe) => probe.connection === connection && probe.timeoutMs === timeoutMs);
+    const probe: Probe = running ?? { connection, timeoutMs, waiters: new Set(), stop: new AbortController() };
+    if (!running) {
+      this.#probes.add(probe);
+      void this.#runProbe(probe);
     }
     probe.waiters.add(fail);
     return () => {
       probe.waiters.delete(fail);
       if (probe.waiters.size > 0) return;
-      this.#probes.delete(timeoutMs);
+      this.#probes.delete(probe);
       probe.stop.abort();
     };
   }
 
   /** A frozen node keeps its connections open, so only a second call distinguishes it from a long wait. */
-  async #runProbe({ waiters, stop: { signal } }: Probe, timeoutMs: number): Promise<void> {
+  async #runProbe({ connection, timeoutMs, waiters, stop: { signal } }: Probe): Promise<void> {
     while (!signal.aborted) {
       try {
         await sleep(PROBE_PAUSE_MS, signal);
-        await this.attempt(Cluster.method.status, {}, { timeoutMs, signal });
+        await this.attempt(Cluster.method.status, {}, { timeoutMs, signal, connection });
       } catch (error) {
         // A node that refuses the probe is alive, and still reports its waiters.
-        if (isRetryable(error) && error.code !== status.RESOURCE_EXHAUSTED) waiters.forEach((fail) => fail(error));
+        const isRefusal =
+          error instanceof StatusError && (error.code === status.RESOURCE_EXHAUSTED || !isRetryable(error));
+        if (isRefusal) continue;
+        const failure = withEffect(error, true) as Error;
+        for (const fail of waiters) fail(failure);
       }
     }
   }

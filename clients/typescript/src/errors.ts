@@ -1,7 +1,11 @@
-/** The base class of the errors of this package. */
+import { withJson } from "./json.js";
+
+/** The base class of the errors of this package. Their JSON has their fields and their message. */
 export class FencepostError extends Error {
   override name = "FencepostError";
 }
+
+withJson(FencepostError.prototype);
 
 /** An argument or a setting is invalid. */
 export class InvalidArgumentError extends FencepostError {
@@ -15,7 +19,11 @@ export class InvalidArgumentError extends FencepostError {
   }
 }
 
-/** Another holder has the lock. `holder` is unknown after a wait. */
+/**
+ * Another holder has `resource`. `holder` is unknown after a wait.
+ *
+ * Like any error, it passes from a nested hold through the work of the outer one. `resource` shows which hold failed.
+ */
 export class NotAcquiredError extends FencepostError {
   override name = "NotAcquiredError";
 
@@ -48,6 +56,8 @@ export class CallFailedError extends FencepostError {
   constructor(
     message: string,
     readonly code?: number,
+    /** False only if the call certainly changed nothing. The client withdraws or releases what it may have got. */
+    readonly canHaveHadEffect: boolean = true,
   ) {
     super(message);
   }

@@ -1,8 +1,10 @@
 // The hold of several resources, which are acquired one after the other.
 
 import { InvalidArgumentError } from "./errors.js";
+import { withJson } from "./json.js";
 import type { Grant, Lease } from "./lease.js";
 import { lostBeforeUse, type Locks } from "./locks.js";
+import { nowMs, onAbort } from "./time.js";
 import { validName } from "./validate.js";
 
 const RESOURCES_MAX = 64;
@@ -35,15 +37,15 @@ export async function acquireAll(
   waitMs: number,
   signal: AbortSignal,
 ): Promise<LeaseGroup> {
-  const waitEnd = performance.now() + waitMs;
+  const waitEnd = nowMs() + waitMs;
   const ended = new AbortController();
   const waiting = new AbortController();
-  signal.addEventListener("abort", () => waiting.abort(signal.reason));
+  onAbort(signal, () => waiting.abort(signal.reason));
   const grants: Grant[] = [];
   for (const resource of resources) {
-    const grant = await locks.acquire(resource, Math.max(0, waitEnd - performance.now()), waiting.signal);
+    const grant = await locks.acquire(resource, Math.max(0, waitEnd - nowMs()), waiting.signal);
     grants.push(grant);
-    grant.signal.addEventListener("abort", () => {
+    onAbort(grant.signal, () => {
       waiting.abort(lostBeforeUse(grant));
       ended.abort(grant.signal.reason);
     });
@@ -52,7 +54,7 @@ export async function acquireAll(
   if (lost) throw signal.reason ?? lostBeforeUse(lost);
 
   const leases = Object.freeze(grants.map((grant) => grant.toLease()));
-  return {
+  return withJson<LeaseGroup>({
     leases,
     signal: ended.signal,
     lease(resource) {
@@ -61,5 +63,5 @@ export async function acquireAll(
       return lease;
     },
     check: () => leases.forEach((lease) => lease.check()),
-  };
+  });
 }

@@ -1,5 +1,7 @@
 // Distributed locks with fencing tokens. The guards that check the tokens are in "fencepost/guard".
 
+import { endLoading } from "./bundling.js";
+
 export { Client } from "./client.js";
 export type { CallOptions, ElectOptions, HoldOptions, LockState } from "./client.js";
 export {
@@ -11,5 +13,9 @@ export {
   NotAcquiredError,
 } from "./errors.js";
 export type { LeaseGroup } from "./group.js";
+export type { LeaseGroupHandle, LeaseHandle } from "./handle.js";
+export type { CurrentHolder } from "./holders.js";
 export type { Lease } from "./lease.js";
 export type { ClientOptions } from "./settings.js";
+
+endLoading();

@@ -1,5 +1,6 @@
 import { LeaseLostError } from "./errors.js";
 import { fencingHeaders } from "./guard/headers.js";
+import { withJson } from "./json.js";
 import type { Instant } from "./time.js";
 
 /** A lock that this process holds. */
@@ -32,6 +33,8 @@ export interface Acknowledgement {
 export class Grant {
   /** Why renewals have failed since the last acknowledgement. */
   renewalError: unknown;
+  /** The maximum hold, once the work has started. */
+  maximum?: { since: Instant; ms: number };
   readonly #ended = new AbortController();
   readonly signal: AbortSignal = this.#ended.signal;
 
@@ -47,7 +50,7 @@ export class Grant {
     const check = () => {
       if (!this.isLive()) this.signal.throwIfAborted();
     };
-    return { ...fence, signal: this.signal, check, headers: () => fencingHeaders(fence) };
+    return withJson({ ...fence, signal: this.signal, check, headers: () => fencingHeaders(fence) });
   }
 
   /** The time until the deadline, which leaves a margin for late timers. */
@@ -61,6 +64,7 @@ export class Grant {
 
   /** Ends the lease if its deadline has passed, and returns whether it continues. */
   isLive(): boolean {
+    if (this.maximum && this.maximum.since.elapsedMs() >= this.maximum.ms) this.endAtMaximum();
     if (this.remainingMs() <= 0) this.end("its lease was not renewed in time", this.renewalError);
     return !this.signal.aborted;
   }
@@ -70,6 +74,10 @@ export class Grant {
     if (!this.isLive()) return;
     this.last = acknowledgement;
     this.renewalError = undefined;
+  }
+
+  endAtMaximum(): void {
+    this.end(`the maximum hold of ${this.maximum?.ms} ms is over`);
   }
 
   end(why: string, cause?: unknown): void {

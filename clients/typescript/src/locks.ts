@@ -1,65 +1,123 @@
 import { randomBytes } from "node:crypto";
 
 import { Acquisition } from "./acquisition.js";
+import type { Cleanup } from "./cleanup.js";
 import { NotAcquiredError, type LeaseLostError } from "./errors.js";
 import type { Grant } from "./lease.js";
 import type { Renewer } from "./renewer.js";
-import type { Router } from "./router.js";
+import { after, Instant, nowMs, onAbort } from "./time.js";
+import type { Transport } from "./transport.js";
 
 /** With the random end, a name has 55 characters. This leaves room for the caller's name, which the cluster may add. */
 const HOLDER_START_CHARS = 44;
-/** A lost lease has expired or soon will, so its Release need not outlast an outage. */
-const LOST_RELEASE_MS = 2000;
+/** The time between the notification at the maximum hold and the release. */
+const NOTICE_MS = 100;
+/** How long a caller that has cancelled still waits for a release. */
+const CANCELLED_WAIT_MS = 250;
+
+/** What the holds of one client share. */
+export interface Session {
+  transport: Transport;
+  renewer: Renewer;
+  cleanup: Cleanup;
+  holderStart: string;
+  /** The holds that a closing client must release. */
+  unreleased: Set<Locks>;
+}
+
+export interface HoldTimes {
+  ttlMs: number;
+  atLeastMs?: number;
+  atMostMs?: number;
+}
 
 /** The locks of one hold, which share a holder name. There is at most one for each resource. */
 export class Locks {
+  /** Whether any request was granted, or may still be. */
+  canHaveHadEffect = false;
   readonly #holder: string;
   readonly #locks = new Map<string, { acquisition: Acquisition; grant?: Grant }>();
+  #keepUntil = -Infinity;
+  #cancelMaximum?: () => void;
+  #released?: Promise<string | undefined>;
 
-  /** `unreleased` has the acquisitions of all holds, for which a closing client must wait. */
   constructor(
-    private readonly router: Router,
-    private readonly renewer: Renewer,
-    private readonly unreleased: Set<Acquisition>,
-    holderStart: string,
-    private readonly ttlMs: number,
+    private readonly session: Session,
+    private readonly times: HoldTimes,
   ) {
     // Two holds with the same name would take the lock from each other.
-    this.#holder = `${[...holderStart].slice(0, HOLDER_START_CHARS).join("")}:${randomBytes(5).toString("hex")}`;
+    const start = [...session.holderStart].slice(0, HOLDER_START_CHARS).join("");
+    this.#holder = `${start}:${randomBytes(5).toString("hex")}`;
+    session.unreleased.add(this);
   }
 
   /** Returns a grant that is renewed until its release. Whether it succeeds or not, a release must follow. */
-  async acquire(resource: string, waitMs: number, signal: AbortSignal, ttlMs = this.ttlMs): Promise<Grant> {
-    const acquisition = new Acquisition(this.router, { resource, holder: this.#holder, ttlMs, waitMs });
-    this.unreleased.add(acquisition);
+  async acquire(resource: string, waitMs: number, signal: AbortSignal, ttlMs = this.times.ttlMs): Promise<Grant> {
+    const acquisition = new Acquisition(this.session.transport, { resource, holder: this.#holder, ttlMs, waitMs });
     this.#locks.set(resource, { acquisition });
-    const grant = await acquisition.run(signal);
-    this.#locks.set(resource, { acquisition, grant });
-    this.renewer.add(grant);
-    return grant;
+    try {
+      const grant = await acquisition.run(signal);
+      this.#locks.set(resource, { acquisition, grant });
+      this.session.renewer.add(grant);
+      this.session.transport.track?.(grant);
+      return grant;
+    } finally {
+      this.canHaveHadEffect ||= acquisition.remains().length > 0;
+    }
   }
 
-  hasGrants(): boolean {
-    return [...this.#locks.values()].some(({ grant }) => grant);
+  knowsToken(): boolean {
+    return [...this.#locks.values()].some(({ acquisition }) => acquisition.remains().some((key) => "token" in key));
   }
 
-  /** Withdraws or releases one lock. Returns the resource if an operator had revoked its grant. */
-  async release(resource: string, timeoutMs?: number): Promise<string | undefined> {
+  /** Starts the minimum and the maximum hold. */
+  startWork(): void {
+    const { atLeastMs, atMostMs } = this.times;
+    if (atLeastMs) this.#keepUntil = nowMs() + atLeastMs;
+    if (!atMostMs) return;
+    const grants = [...this.#locks.values()].flatMap(({ grant }) => grant ?? []);
+    for (const grant of grants) grant.maximum = { since: new Instant(), ms: atMostMs };
+    const notify = () => {
+      this.#cancelMaximum = after(NOTICE_MS, () => void this.releaseAll());
+      for (const grant of grants) grant.endAtMaximum();
+    };
+    this.#cancelMaximum = after(atMostMs, notify, true);
+  }
+
+  /** Hands one lock to the cleanup. Returns the resource if an operator had revoked its grant. */
+  async release(resource: string): Promise<string | undefined> {
     const lock = this.#locks.get(resource);
     if (!lock) return undefined;
     this.#locks.delete(resource);
-    lock.grant?.end("it was released");
-    await lock.acquisition.cleanUp(timeoutMs);
-    this.unreleased.delete(lock.acquisition);
-    return lock.acquisition.revoked ? resource : undefined;
+    const { acquisition, grant } = lock;
+    grant?.end("it was released");
+    const tasks = acquisition
+      .remains()
+      .map((key) => this.session.cleanup.add(key, acquisition.lifeMs, this.#keepUntil));
+    return (await Promise.all(tasks)).includes(true) ? resource : undefined;
   }
 
-  /** Releases all locks concurrently. Returns the first resource whose grant an operator had revoked. */
-  async releaseAll(isClosing: boolean): Promise<string | undefined> {
-    const releases = [...this.#locks].map(([resource, { grant }]) =>
-      this.release(resource, !grant || grant.isLive() || isClosing ? undefined : LOST_RELEASE_MS),
+  /** Releases all locks, once. Returns the first resource whose grant an operator had revoked. */
+  releaseAll(): Promise<string | undefined> {
+    this.#cancelMaximum?.();
+    this.session.unreleased.delete(this);
+    this.#released ??= Promise.all([...this.#locks.keys()].map((resource) => this.release(resource))).then((revoked) =>
+      revoked.find(Boolean),
     );
-    return (await Promise.all(releases)).find(Boolean);
+    return this.#released;
+  }
+
+  /** Like `releaseAll`, but waits for at most `ms`, and only briefly once `signal` has aborted. */
+  releaseWithin(ms: number, signal: AbortSignal | undefined): Promise<string | undefined> {
+    return new Promise((resolve) => {
+      const end = (revoked?: string) => {
+        for (const stop of stops) stop();
+        resolve(revoked);
+      };
+      const stops = [after(ms, end)];
+      stops.push(onAbort(signal, () => stops.push(after(CANCELLED_WAIT_MS, end))));
+      void this.releaseAll().then(end);
+    });
   }
 }
 

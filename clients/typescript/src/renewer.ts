@@ -3,8 +3,9 @@ import { status } from "@grpc/grpc-js";
 import { CallFailedError } from "./errors.js";
 import { EndedHow, Issuer } from "./gen/fencepost/v1/issuer_pb.js";
 import type { Grant } from "./lease.js";
-import { ATTEMPT_MS, type Router } from "./router.js";
-import { Instant, sleep } from "./time.js";
+import { ATTEMPT_MS } from "./router.js";
+import { after, Instant, nowMs, sleep } from "./time.js";
+import type { Transport } from "./transport.js";
 
 /** The protocol's limit for one Renew. */
 const BATCH_MAX = 400;
@@ -21,10 +22,10 @@ interface Batch {
 export class Renewer {
   readonly #grants = new Set<Grant>();
   readonly #renewing = new Map<Grant, Batch>();
-  #timer?: NodeJS.Timeout;
+  #cancelTick?: () => void;
   #nextTick = Infinity;
 
-  constructor(private readonly router: Router) {}
+  constructor(private readonly transport: Transport) {}
 
   /** Renews `grant` until it ends. */
   add(grant: Grant): void {
@@ -41,7 +42,7 @@ export class Renewer {
     this.#grants.delete(grant);
     this.#leaveBatch(grant);
     if (this.#grants.size > 0) return;
-    clearTimeout(this.#timer);
+    this.#cancelTick?.();
     this.#nextTick = Infinity;
   }
 
@@ -54,10 +55,10 @@ export class Renewer {
 
   #tickWithin(ms: number): void {
     const delayMs = Math.max(0, Math.min(ms, TICK_MS));
-    if (this.#grants.size === 0 || performance.now() + delayMs >= this.#nextTick) return;
-    clearTimeout(this.#timer);
-    this.#nextTick = performance.now() + delayMs;
-    this.#timer = setTimeout(() => this.#tick(), delayMs);
+    if (this.#grants.size === 0 || nowMs() + delayMs >= this.#nextTick) return;
+    this.#cancelTick?.();
+    this.#nextTick = nowMs() + delayMs;
+    this.#cancelTick = after(delayMs, () => this.#tick());
   }
 
   #tick(): void {
@@ -111,7 +112,7 @@ export class Renewer {
     const timeoutMs = Math.min(...grants.map((grant) => grant.remainingMs()));
     const onFailure = (error: Error) => grants.forEach((grant) => (grant.renewalError = error));
     const limits = { attemptMs, timeoutMs, onFailure, signal: batch.stop.signal };
-    const { outcomes } = await this.router.call(Issuer.method.renew, request, limits);
+    const { outcomes } = await this.transport.call(Issuer.method.renew, request, limits);
     for (const [index, grant] of grants.entries()) {
       const outcome = outcomes[index]?.outcome;
       if (outcome?.case === "renewed") {

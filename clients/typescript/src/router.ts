@@ -1,45 +1,43 @@
-import type { DescMessage, DescMethodUnary, MessageInitShape, MessageShape } from "@bufbuild/protobuf";
+import type { DescMessage, MessageInitShape, MessageShape } from "@bufbuild/protobuf";
 import { status } from "@grpc/grpc-js";
 
 import { Backoff } from "./backoff.js";
 import { KnownCluster } from "./cluster.js";
 import { Directory } from "./directory.js";
 import type { Endpoint } from "./endpoint.js";
+import { CallFailedError } from "./errors.js";
 import { Issuer, type ResponseHeader } from "./gen/fencepost/v1/issuer_pb.js";
 import { Semaphore } from "./semaphore.js";
 import type { Settings } from "./settings.js";
 import { isRetryable, StatusError } from "./status.js";
-import { abortable, sleep, within } from "./time.js";
+import { abortable, after, nowMs, sleep, within } from "./time.js";
+import type { CallLimits, Method, Transport } from "./transport.js";
+import { warn } from "./warning.js";
 
 export const ATTEMPT_MS = 1000;
 const PROBE_MS = 500;
 /** In a larger burst, all attempts could time out while they wait for each other, and so could their retries. */
 const CONCURRENT_CALLS_MAX = 64;
+/** How many waiting attempts start in one turn of the event loop. Thousands would block it for seconds. */
+const STARTS_PER_TURN = 64;
+/** Cleanup must notice soon that a node accepts calls again. */
+const BACKGROUND_PAUSE_MS_MAX = 1000;
 /** A waiting attempt that stayed open for so long was healthy, so its failure begins a new outage. */
 const HEALTHY_MS = 10_000;
 /** Longer than an election. */
 const WARNING_DELAY_MS = 3000;
 const WARNING_INTERVAL_MS = 60_000;
 
-export interface CallLimits {
-  signal?: AbortSignal;
-  /** The time for all attempts; by default that of the client. */
-  timeoutMs?: number;
-  /** The time for the first attempt. */
-  attemptMs?: number;
-  /** The time that the call may also spend in a queue. */
-  waitMs?: number;
-  /** Learns of each attempt that has failed and may be retried. */
-  onFailure?: (error: StatusError) => void;
-}
-
 /** Chooses a node for each call, and retries at the others. */
-export class Router {
+export class Router implements Transport {
   readonly cluster: KnownCluster;
   readonly timeoutMs: number;
+  answeredAt = -Infinity;
   readonly #directory: Directory;
   readonly #ordinaryCalls = new Semaphore(CONCURRENT_CALLS_MAX);
-  #verifying?: Promise<void>;
+  readonly #waitingStarts = new Semaphore(STARTS_PER_TURN);
+  #verifying?: Promise<true>;
+  #lastFailure?: StatusError;
   #warnedAt = -Infinity;
 
   constructor(settings: Settings, onClusterReplaced: () => void) {
@@ -48,23 +46,23 @@ export class Router {
     this.cluster = new KnownCluster(this.#directory, settings.clusterId, onClusterReplaced);
   }
 
-  /** Returns the first response of the known cluster. `request` runs just before each attempt is sent. */
   call<I extends DescMessage, O extends DescMessage>(
-    method: DescMethodUnary<I, O>,
+    method: Method<I, O>,
     request: () => MessageInitShape<I>,
-    limits: CallLimits = {},
+    limits: CallLimits<MessageShape<O>> = {},
   ): Promise<MessageShape<O>> {
-    const begun = performance.now();
+    const queued = nowMs();
     // A waiter has 1.5 s to reach another node, and a renewal has the rest of its lease.
     const isUrgent = Boolean(limits.waitMs) || method.name === Issuer.method.renew.name;
-    const retry = () => this.#retry(method, request, { ...limits, begun, isUrgent });
-    return isUrgent ? retry() : this.#ordinaryCalls.run(retry, limits.signal);
+    // The time behind other calls does not count while the cluster answers them.
+    const retry = () => this.#retry(method, request, { ...limits, begun: Math.max(queued, this.answeredAt), isUrgent });
+    return isUrgent || limits.isBackground ? retry() : this.#ordinaryCalls.run(retry, limits.signal);
   }
 
   async #retry<I extends DescMessage, O extends DescMessage>(
-    method: DescMethodUnary<I, O>,
+    method: Method<I, O>,
     request: () => MessageInitShape<I>,
-    limits: CallLimits & { begun: number; isUrgent: boolean },
+    limits: CallLimits<MessageShape<O>> & { begun: number; isUrgent: boolean },
   ): Promise<MessageShape<O>> {
     const {
       begun,
@@ -73,43 +71,62 @@ export class Router {
       timeoutMs = this.timeoutMs,
       attemptMs = ATTEMPT_MS,
       waitMs = 0,
+      isBackground,
       onFailure,
+      onUnknownEffect,
+      onMessage,
     } = limits;
     let failingSince = begun;
     // The cluster allows for slow clocks, so its waits are slightly longer.
     const waitEnd = begun + waitMs + waitMs / 256;
-    const remainingMs = () => waitEnd + timeoutMs - performance.now();
+    const remainingMs = () => waitEnd + timeoutMs - nowMs();
     let backoff = new Backoff<Endpoint>(isUrgent);
     let lastError: StatusError | undefined;
+    const silence = () => new StatusError("no endpoint has answered", status.DEADLINE_EXCEEDED);
+    const timeoutError = (cause: StatusError) => {
+      const failure = `${method.name} did not succeed within ${Math.round(waitMs + timeoutMs)} ms`;
+      return new StatusError(`${failure}: ${this.#directory.explain(cause)}`, cause.code, cause.info);
+    };
+    // The calls ahead have used up the time. An attempt without any would only need cleanup.
+    if (!isUrgent && remainingMs() <= 0) throw timeoutError(this.#lastFailure ?? silence());
 
     for (;;) {
       signal?.throwIfAborted();
-      const started = performance.now();
+      let started = nowMs();
       const factor = backoff.timeoutFactor;
       const limitMs = attemptMs * factor + Math.max(0, waitEnd - started);
       let endpoint: Endpoint | undefined;
       try {
         if (!this.cluster.verified) {
           // Only the wait ends with the call. In a shorter survey, a slow cluster would seem replaced.
-          const late = lastError ?? new StatusError("no endpoint has answered", status.DEADLINE_EXCEEDED);
-          await within(remainingMs(), late, abortable(this.#verify(ATTEMPT_MS * factor), signal));
+          const verified = abortable(this.#verify(ATTEMPT_MS * factor), signal);
+          if (!(await within(remainingMs(), verified, isBackground))) throw lastError ?? silence();
         }
-        endpoint = this.#directory.choose(backoff.tried);
-        const response = await endpoint.attempt(method, request(), {
+        if (waitMs > 0) {
+          await this.#waitingStarts.acquire(signal);
+          after(0, () => this.#waitingStarts.release());
+          started = nowMs();
+        }
+        signal?.throwIfAborted();
+        const node = (endpoint = this.#directory.choose(backoff.tried));
+        const response = await node.attempt(method, request(), {
           timeoutMs: Math.min(limitMs, remainingMs()),
           probeMs: waitMs > 0 ? PROBE_MS * factor : undefined,
           signal,
+          isBackground,
+          onMessage: onMessage && ((message) => onMessage(this.#accept(node, message))),
         });
-        const { header } = response as { header?: ResponseHeader };
-        this.cluster.observe(endpoint, header);
-        this.#directory.prefer(endpoint, header);
-        return response;
+        return this.#accept(node, response);
       } catch (error) {
+        const hadNoEffect = error instanceof CallFailedError && !error.canHaveHadEffect && !signal?.aborted;
+        if (endpoint && !hadNoEffect) onUnknownEffect?.();
+        // The reason of a signal can be any error, even that of another call.
+        signal?.throwIfAborted();
         if (endpoint && error instanceof StatusError) this.#directory.avoid(endpoint);
         if (!isRetryable(error)) throw error;
-        lastError = error;
+        lastError = this.#lastFailure = error;
         onFailure?.(new StatusError(this.#directory.explain(error), error.code, error.info));
-        const now = performance.now();
+        const now = nowMs();
         if (endpoint && waitMs > 0 && now - started > HEALTHY_MS) {
           backoff = new Backoff(isUrgent);
           failingSince = now;
@@ -120,13 +137,11 @@ export class Router {
         const timedOut = error.code === status.DEADLINE_EXCEEDED || now - started > limitMs / 2;
         const { endpoints } = this.#directory;
         const backoffMs = backoff.next(endpoint ? [endpoint] : endpoints, timedOut, endpoints);
-        const pauseMs = Math.max(backoffMs, Number(error.info?.retry_after_ms) || 0);
+        const askedMs = Number(error.info?.retry_after_ms) || 0;
+        const pauseMs = Math.max(backoffMs, isBackground ? Math.min(askedMs, BACKGROUND_PAUSE_MS_MAX) : askedMs);
         const isLast = pauseMs >= remainingMs();
-        await sleep(Math.min(pauseMs, remainingMs()), signal);
-        if (isLast || remainingMs() <= 0) {
-          const failure = `${method.name} did not succeed within ${Math.round(waitMs + timeoutMs)} ms`;
-          throw new StatusError(`${failure}: ${this.#directory.explain(error)}`, error.code, error.info);
-        }
+        await sleep(Math.min(pauseMs, remainingMs()), signal, isBackground);
+        if (isLast || remainingMs() <= 0) throw timeoutError(error);
       }
     }
   }
@@ -136,22 +151,32 @@ export class Router {
     this.#directory.close();
   }
 
+  /** Learns from a response. Throws a retryable error if it does not come from the known cluster. */
+  #accept<Response>(endpoint: Endpoint, response: Response): Response {
+    const { header } = response as { header?: ResponseHeader };
+    this.cluster.observe(endpoint, header);
+    this.#directory.prefer(endpoint, header);
+    this.answeredAt = nowMs();
+    this.#lastFailure = undefined;
+    return response;
+  }
+
   /** Concurrent calls share one verification. */
-  #verify(timeoutMs: number): Promise<void> {
+  #verify(timeoutMs: number): Promise<true> {
     this.#verifying ??= this.cluster
       .verify(timeoutMs)
-      .then(({ endpoint, header }) => this.#directory.prefer(endpoint, header))
+      .then(({ endpoint, header }) => {
+        this.#directory.prefer(endpoint, header);
+        return true as const;
+      })
       .finally(() => (this.#verifying = undefined));
     return this.#verifying;
   }
 
   /** Without a warning, a wrong address would look like a long queue. */
   warn(error: StatusError): void {
-    if (performance.now() - this.#warnedAt < WARNING_INTERVAL_MS) return;
-    this.#warnedAt = performance.now();
-    process.emitWarning(
-      `still waiting for a lock, but the cluster is unavailable: ${this.#directory.explain(error)}`,
-      "FencepostWarning",
-    );
+    if (nowMs() - this.#warnedAt < WARNING_INTERVAL_MS) return;
+    this.#warnedAt = nowMs();
+    warn(`still waiting for a lock, but the cluster is unavailable: ${this.#directory.explain(error)}`);
   }
 }

@@ -8,18 +8,28 @@ export class Semaphore {
 
   /** Runs `task` when its turn comes, unless `signal` aborts first. */
   async run<T>(task: () => Promise<T>, signal?: AbortSignal): Promise<T> {
+    await this.acquire(signal);
+    try {
+      return await task();
+    } finally {
+      this.release();
+    }
+  }
+
+  /** Waits for a permit, unless `signal` aborts first. */
+  async acquire(signal?: AbortSignal): Promise<void> {
     let admit = () => {};
     try {
       if (this.free > 0) this.free -= 1;
       else await abortable(new Promise<void>((resolve) => this.#waiting.add((admit = resolve))), signal);
-      return await task();
-    } finally {
-      // A task that was cancelled in the queue has no permit to pass on.
-      if (!this.#waiting.delete(admit)) this.#release();
+    } catch (error) {
+      // The permit may have come just after the cancellation.
+      if (!this.#waiting.delete(admit)) this.release();
+      throw error;
     }
   }
 
-  #release(): void {
+  release(): void {
     const [next] = this.#waiting;
     if (next) {
       this.#waiting.delete(next);

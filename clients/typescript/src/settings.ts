@@ -14,7 +14,7 @@ export interface ClientOptions {
   timeoutMs?: number | undefined;
   /** The only cluster to accept. `FENCEPOST_CLUSTER_ID`. */
   clusterId?: string | undefined;
-  /** The start of holder names; each hold adds a random end. `FENCEPOST_HOLDER`; by default `user@host:pid`. */
+  /** Holder names are its first 44 characters, ":" and a random end. `FENCEPOST_HOLDER`; by default `user@host:pid`. */
   holder?: string | undefined;
   /** Turns on TLS, and trusts only the CAs in this PEM file. `FENCEPOST_CA`. */
   caFile?: string | undefined;
@@ -102,8 +102,9 @@ function parseEndpoints(list: string | readonly string[], hasCa: boolean): strin
 }
 
 function parseEndpoint(text: string, hasCa: boolean): string {
-  const refusal = (advice: string) =>
-    new InvalidArgumentError("endpoints", `contains "${text.slice(0, 300)}": ${advice}`);
+  // A URL may have a password before its host.
+  const shown = text.slice(text.lastIndexOf("@") + 1).slice(0, 300);
+  const refusal = (advice: string) => new InvalidArgumentError("endpoints", `contains "${shown}": ${advice}`);
   if (text.startsWith("https://") && !hasCa) throw refusal("this needs TLS, so set caFile or FENCEPOST_CA");
   const [, host, ipv6, digits] = /^(?:https?:\/\/)?([\w.-]{1,253}|\[(.+)\]):(\d+)\/?$/.exec(text) ?? [];
   const port = Number(digits);

@@ -7,10 +7,11 @@ import { InvalidArgumentError, NotAcquiredError } from "./errors.js";
 import { Issuer, type ListRequestSchema, type ListResponse } from "./gen/fencepost/v1/issuer_pb.js";
 import type { Grant, Lease } from "./lease.js";
 import { lostBeforeUse, type Locks } from "./locks.js";
-import type { Router } from "./router.js";
 import { isRetryable } from "./status.js";
-import { sleep, within } from "./time.js";
+import { abortable, nowMs, sleep, within } from "./time.js";
+import type { Transport } from "./transport.js";
 import { validName } from "./validate.js";
+import { warn } from "./warning.js";
 
 const SLOTS_MAX = 64;
 /** Leaves room for "/slots/queue". */
@@ -48,7 +49,7 @@ export class SlotSearch {
   #warned = false;
 
   constructor(
-    private readonly router: Router,
+    private readonly transport: Transport,
     private readonly locks: Locks,
     private readonly request: SlotRequest,
     private readonly signal: AbortSignal,
@@ -56,7 +57,7 @@ export class SlotSearch {
     this.#prefix = `${request.name}/slots/`;
     this.#queue = `${this.#prefix}queue`;
     this.#slots = Array.from({ length: SLOTS_MAX }, (_, n) => `${this.#prefix}${n}`);
-    this.#waitEnd = performance.now() + request.waitMs;
+    this.#waitEnd = nowMs() + request.waitMs;
   }
 
   async run(): Promise<Lease> {
@@ -79,8 +80,8 @@ export class SlotSearch {
         await sleep(Math.min(LIST_INTERVAL_MS, this.#remainingWaitMs()), this.signal);
       }
     } finally {
-      // A slow release continues in the background.
-      await within(QUEUE_RELEASE_MS, new Error("slow release"), this.locks.release(this.#queue)).catch(() => {});
+      // A slow release continues in the background. A cancelled hold releases this lock with the others.
+      if (!this.signal.aborted) await within(QUEUE_RELEASE_MS, abortable(this.locks.release(this.#queue), this.signal));
     }
   }
 
@@ -98,8 +99,8 @@ export class SlotSearch {
     try {
       return await this.locks.acquire(resource, waitMs, this.signal, ttlMs);
     } catch (error) {
-      if (!(error instanceof NotAcquiredError)) throw error;
-      await this.locks.release(resource);
+      if (!(error instanceof NotAcquiredError) || this.signal.aborted) throw error;
+      void this.locks.release(resource);
       return undefined;
     }
   }
@@ -118,8 +119,7 @@ export class SlotSearch {
     const beyond = this.#slots.slice(slots).find((slot) => held.has(slot));
     if (beyond && !this.#warned) {
       this.#warned = true;
-      const warning = `${beyond} is held, but this client uses ${slots} slots; the largest number is the limit`;
-      process.emitWarning(warning, "FencepostWarning");
+      warn(`${beyond} is held, but this client uses ${slots} slots; the largest number is the limit`);
     }
     return held;
   }
@@ -128,15 +128,15 @@ export class SlotSearch {
   async #callList(request: MessageInitShape<typeof ListRequestSchema>): Promise<ListResponse> {
     for (;;) {
       try {
-        return await this.router.call(Issuer.method.list, () => request, { signal: this.signal });
+        return await this.transport.call(Issuer.method.list, () => request, { signal: this.signal });
       } catch (error) {
-        if (!isRetryable(error) || this.#remainingWaitMs() === 0) throw error;
-        this.router.warn(error);
+        if (!isRetryable(error) || this.signal.aborted || this.#remainingWaitMs() === 0) throw error;
+        this.transport.warn?.(error);
       }
     }
   }
 
   #remainingWaitMs(): number {
-    return Math.max(0, this.#waitEnd - performance.now());
+    return Math.max(0, this.#waitEnd - nowMs());
   }
 }

@@ -14,13 +14,22 @@ export class StatusError extends CallFailedError {
     message: string,
     override readonly code: status,
     readonly info?: Record<string, string>,
+    canHaveHadEffect = true,
   ) {
-    super(message, code);
+    super(message, code, canHaveHadEffect);
   }
 
-  static from(address: string, error: ServiceError): StatusError {
-    return new StatusError(`${address}: ${status[error.code]}: ${error.details}`, error.code, errorInfo(error));
+  static from(address: string, error: ServiceError, wasSent: boolean): StatusError {
+    const info = errorInfo(error);
+    const message = `${address}: ${status[error.code]}: ${error.details}`;
+    return new StatusError(message, error.code, info, wasSent && info?.effect !== "none");
   }
+}
+
+/** Returns the error of one attempt as that of a whole operation. It makes a copy, because calls can share an error. */
+export function withEffect(error: unknown, canHaveHadEffect: boolean): unknown {
+  if (error instanceof StatusError) return new StatusError(error.message, error.code, error.info, canHaveHadEffect);
+  return error instanceof CallFailedError ? new CallFailedError(error.message, error.code, canHaveHadEffect) : error;
 }
 
 export function isRetryable(error: unknown): error is StatusError {

@@ -1,7 +1,21 @@
-import { setTimeout } from "node:timers/promises";
+// Clocks and timers. They are the real ones, also if a test library has replaced the global ones: leases expire in real
+// time.
 
-/** Node fires a longer timer at once. */
-const TIMER_MS_MAX = 2 ** 31 - 1;
+import { Socket } from "node:net";
+import { performance } from "node:perf_hooks";
+import * as timers from "node:timers";
+import { deserialize, serialize } from "node:v8";
+import { MessageChannel } from "node:worker_threads";
+
+const { setTimeout, clearTimeout } = timers;
+/** Sinon, Vitest and node:test also patch the module, and may have done so before this one was loaded. */
+const hasRealTimers = setTimeout.name === "setTimeout" && !("clock" in setTimeout);
+/** V8 makes the copy with its own class. */
+const RealDate = (deserialize(serialize(new Date())) as object).constructor as DateConstructor;
+
+/** Reads the monotonic clock. */
+export const nowMs = () => performance.now();
+export const wallMs = () => RealDate.now();
 
 /**
  * A moment from which a lease counts.
@@ -10,32 +24,83 @@ const TIMER_MS_MAX = 2 ** 31 - 1;
  * elapsed times covers both. A forward step of the wall clock can end a lease early, which is safe.
  */
 export class Instant {
-  readonly #monotonic = performance.now();
-  readonly #wall = Date.now();
+  readonly #monotonic = nowMs();
+  readonly #wall = wallMs();
 
   elapsedMs(): number {
-    return Math.max(performance.now() - this.#monotonic, Date.now() - this.#wall);
+    return Math.max(nowMs() - this.#monotonic, wallMs() - this.#wall);
   }
 }
 
+/** Runs `action` after `ms`, and returns the function that cancels it. A background timer lets the process exit. */
+export function after(ms: number, action: () => void, isBackground = false): () => void {
+  const delayMs = Math.max(1, ms);
+  if (!hasRealTimers) return afterWithoutTimers(delayMs, action, isBackground);
+  const timer = setTimeout(action, delayMs);
+  if (isBackground) timer.unref();
+  return () => clearTimeout(timer);
+}
+
+/** The idle timeout of a socket that never connects is a timer that no library replaces. A port keeps Node running. */
+function afterWithoutTimers(ms: number, action: () => void, isBackground: boolean): () => void {
+  const port = isBackground ? undefined : new MessageChannel().port1;
+  port?.ref();
+  const socket = new Socket();
+  const cancel = () => {
+    socket.removeAllListeners("timeout");
+    port?.close();
+  };
+  socket.setTimeout(ms, () => {
+    cancel();
+    action();
+  });
+  return cancel;
+}
+
 /** Sleeps, or throws the reason of `signal`. */
-export async function sleep(ms: number, signal?: AbortSignal): Promise<void> {
-  await setTimeout(Math.max(0, ms), undefined, { signal }).catch(() => signal?.throwIfAborted());
+export async function sleep(ms: number, signal?: AbortSignal, isBackground = false): Promise<void> {
+  let cancel = () => {};
+  await abortable(new Promise<void>((resolve) => (cancel = after(ms, resolve, isBackground))), signal).finally(cancel);
 }
 
 /** Awaits a promise that other callers share, or throws the reason of `signal`. */
 export function abortable<T>(shared: Promise<T>, signal?: AbortSignal): Promise<T> {
   return new Promise((resolve, reject) => {
-    const abort = () => reject(signal?.reason as Error);
-    if (signal?.aborted) abort();
-    signal?.addEventListener("abort", abort);
-    shared.finally(() => signal?.removeEventListener("abort", abort)).then(resolve, reject);
+    const stopListening = onAbort(signal, () => reject(signal?.reason as Error));
+    shared.finally(stopListening).then(resolve, reject);
   });
 }
 
-/** Awaits a promise for at most `ms`, and then throws `late`. The work behind the promise continues. */
-export function within<T>(ms: number, late: Error, promise: Promise<T>): Promise<T> {
-  const timer = new AbortController();
-  const timeout = sleep(Math.min(ms, TIMER_MS_MAX), timer.signal).then(() => Promise.reject(late));
-  return Promise.race([promise, timeout]).finally(() => timer.abort());
+/** Awaits a promise for at most `ms`, and then returns nothing. The work behind the promise continues. */
+export function within<T>(ms: number, promise: Promise<T>, isBackground = false): Promise<T | undefined> {
+  return new Promise((resolve, reject) => {
+    const cancel = after(ms, () => resolve(undefined), isBackground);
+    promise.finally(cancel).then(resolve, reject);
+  });
+}
+
+const abortActions = new WeakMap<AbortSignal, Set<() => void>>();
+
+/**
+ * Runs `action` when `signal` aborts, or now if it has. Returns the function that cancels this.
+ *
+ * Thousands of holds may share a signal. They share one listener, because Node warns of more than ten, and walks through
+ * all of them to add one.
+ */
+export function onAbort(signal: AbortSignal | undefined, action: () => void): () => void {
+  if (signal?.aborted) action();
+  if (!signal || signal.aborted) return () => {};
+  const actions = abortActions.get(signal) ?? new Set();
+  if (actions.size === 0) {
+    abortActions.set(signal, actions);
+    signal.addEventListener("abort", runAbortActions);
+  }
+  actions.add(action);
+  return () => {
+    if (actions.delete(action) && actions.size === 0) signal.removeEventListener("abort", runAbortActions);
+  };
+}
+
+function runAbortActions(this: AbortSignal): void {
+  for (const action of abortActions.get(this) ?? []) action();
 }

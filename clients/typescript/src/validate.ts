@@ -4,6 +4,7 @@ import { InvalidArgumentError } from "./errors.js";
 
 /** The longest TTL, and the longest wait of one request. */
 export const DAY_MS = 86_400_000;
+export const TTL_MS_MIN = 100;
 const NAME_CHARS_MAX = { resource: 160, holder: 80, issuer: 80 };
 const TOKEN_MAX = 2n ** 63n - 1n;
 

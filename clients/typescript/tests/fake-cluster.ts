@@ -6,11 +6,12 @@ import { promisify } from "node:util";
 import { create, fromBinary, toBinary } from "@bufbuild/protobuf";
 import type { DescMessage, DescMethodUnary, MessageInitShape, MessageShape } from "@bufbuild/protobuf";
 import { BinaryWriter, WireType } from "@bufbuild/protobuf/wire";
-import { Metadata, Server, ServerCredentials, type handleUnaryCall, type status } from "@grpc/grpc-js";
+import { Metadata, Server, ServerCredentials } from "@grpc/grpc-js";
+import type { handleUnaryCall, ServerWritableStream, status } from "@grpc/grpc-js";
 
 import { Endpoint } from "../src/endpoint.js";
 import { Cluster } from "../src/gen/fencepost/v1/cluster_pb.js";
-import { Issuer } from "../src/gen/fencepost/v1/issuer_pb.js";
+import { Issuer, type WatchRequest, type WatchResponseSchema } from "../src/gen/fencepost/v1/issuer_pb.js";
 import { Client, type ClientOptions } from "../src/index.js";
 import "./support.js";
 
@@ -83,6 +84,29 @@ function serve<I extends DescMessage, O extends DescMessage>(
   return fake;
 }
 
+interface FakeWatch {
+  request: WatchRequest;
+  node: FakeNode;
+  call: ServerWritableStream<Buffer, Buffer>;
+  send(response: MessageInitShape<typeof WatchResponseSchema>): void;
+}
+
+/** Serves Watch at all nodes. Returns the list of all watches, which stay silent until the test sends to them. */
+function serveWatch(nodes: FakeNode[]): FakeWatch[] {
+  const { parent, name, input, output } = Issuer.method.watch;
+  const watches: FakeWatch[] = [];
+  for (const node of nodes) {
+    const handler = (call: FakeWatch["call"]) => {
+      const send: FakeWatch["send"] = ({ cursor, events }) =>
+        call.write(Buffer.from(toBinary(output, create(output, { cursor, events, header: node.header }))));
+      watches.push({ request: fromBinary(input, call.request), node, call, send });
+    };
+    const unchanged = (bytes: Buffer) => bytes;
+    node.server.register(`/${parent.typeName}/${name}`, handler, unchanged, unchanged, "serverStream");
+  }
+  return watches;
+}
+
 /** Attempts time out only at frozen nodes, so that a stalled machine causes no retries that a test would count. */
 function extendTimeouts(t: TestContext, nodes: FakeNode[]): void {
   // eslint-disable-next-line @typescript-eslint/unbound-method -- called with its `this` below
@@ -105,6 +129,7 @@ export async function fakeCluster(t: TestContext, size = 1, options: ClientOptio
     withdraw: serve(nodes, Issuer.method.withdraw, () => outcome("left", {})),
     inspect: serve(nodes, Issuer.method.inspect, () => ({})),
     list: serve(nodes, Issuer.method.list, () => ({})),
+    watches: serveWatch(nodes),
   };
   let port = 0;
   for (const [index, node] of nodes.entries()) {

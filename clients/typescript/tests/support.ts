@@ -40,3 +40,10 @@ export async function runScript(script: string): Promise<string> {
   const { stdout } = await promisify(execFile)(process.execPath, ["-e", script], { cwd: __dirname, timeout: 50_000 });
   return stdout.trim();
 }
+
+/** Returns the list that receives the process warnings of this test. */
+export function collectWarnings(t: TestContext): string[] {
+  const warnings: string[] = [];
+  t.mock.method(process, "emitWarning", (warning: string) => warnings.push(warning));
+  return warnings;
+}

@@ -1,0 +1,201 @@
+import { subscribe, unsubscribe } from "node:diagnostics_channel";
+import { isIPv6, type Socket } from "node:net";
+
+import { create, fromBinary, toBinary } from "@bufbuild/protobuf";
+import type { DescMessage, MessageInitShape, MessageShape } from "@bufbuild/protobuf";
+import { Client, connectivityState, Metadata, status } from "@grpc/grpc-js";
+import type { ChannelCredentials, ChannelOptions, ClientUnaryCall, ServiceError } from "@grpc/grpc-js";
+
+import { CallFailedError } from "./errors.js";
+import { StatusError } from "./status.js";
+import { after, nowMs, onAbort } from "./time.js";
+import type { CallLimits, Method } from "./transport.js";
+
+/** grpc-js has no limit for a handshake. Calls that wait for a slower one keep it going. */
+const CONNECT_MS = 5000;
+/** A timer that is so late shows a blocked event loop. The response may have arrived, so it gets this time again. */
+const STALL_MS = 50;
+const NEW_SOCKETS = "net.client.socket";
+const trackedSockets = new WeakSet<Socket>();
+
+export interface SendOptions<Response> extends Pick<CallLimits<Response>, "signal" | "isBackground" | "onMessage"> {
+  timeoutMs: number;
+}
+
+/**
+ * One connection to a node, as a channel of gRPC.
+ *
+ * A connection that has ended, or may be dead, is retired: it gets no new calls, and closes after its last one. The
+ * timers of grpc-js decide nothing here, because test libraries replace them.
+ */
+export class Connection {
+  isRetired = false;
+  isClosed = false;
+  readonly #client: Client;
+  /** The function that fails each open call. */
+  readonly #calls = new Set<(error: Error) => void>();
+  readonly #endHandshake: (abandon: boolean) => void;
+  #wasReady = false;
+  /** Counts the signs of life from the node. */
+  #received = 0;
+
+  constructor(
+    private readonly label: string,
+    address: string,
+    security: ChannelCredentials,
+    options: ChannelOptions,
+    private readonly accessToken: string | undefined,
+  ) {
+    this.#client = new Client(`${address.startsWith("[") ? "ipv6" : "ipv4"}:${address}`, security, options);
+    const cancelTimeout = after(CONNECT_MS, () => this.#retire(), true);
+    const stopTracking = trackSocket(address);
+    this.#endHandshake = (abandon) => {
+      cancelTimeout();
+      stopTracking(abandon);
+    };
+    this.#followState();
+  }
+
+  /** Sends a request once. `whileOpen` gets the function that fails the call, and returns one to run at its end. */
+  send<I extends DescMessage, O extends DescMessage>(
+    method: Method<I, O>,
+    request: MessageInitShape<I>,
+    { timeoutMs, signal, isBackground, onMessage }: SendOptions<MessageShape<O>>,
+    whileOpen?: (fail: (error: Error) => void) => () => void,
+  ): Promise<MessageShape<O>> {
+    return new Promise((resolve, reject) => {
+      assertRealNextTick();
+      const finish = () => {
+        if (!this.#calls.delete(fail)) return;
+        for (const stop of stops) stop?.();
+        if (this.isRetired) this.#retire();
+      };
+      const fail = (error: Error) => {
+        reject(error);
+        call.cancel();
+        finish();
+      };
+      const onStatus = (error: ServiceError) => {
+        // A call has a peer as soon as it has a stream.
+        const failure = StatusError.from(this.label, error, call.getPeer() !== this.#client.getChannel().getTarget());
+        if (failure.info) this.#received += 1;
+        reject(failure);
+        finish();
+      };
+
+      const metadata = new Metadata();
+      if (this.accessToken) metadata.set("authorization", `Bearer ${this.accessToken}`);
+      const path = `/${method.parent.typeName}/${method.name}`;
+      const bytes = toBinary<I>(method.input, create<I>(method.input, request));
+      const encode = (bytes: Uint8Array) => Buffer.from(bytes);
+      const decode = (bytes: Buffer) => {
+        this.#received += 1;
+        return fromBinary<O>(method.output, bytes);
+      };
+      let call: Pick<ClientUnaryCall, "cancel" | "getPeer">;
+      if (onMessage) {
+        call = this.#client
+          .makeServerStreamRequest(path, encode, decode, bytes, metadata)
+          .on("error", onStatus)
+          .on("end", () => fail(new StatusError(`${this.label}: the stream has ended`, status.UNAVAILABLE)))
+          .on("data", (response: MessageShape<O>) => {
+            try {
+              if (this.#calls.has(fail)) onMessage(response);
+            } catch (error) {
+              fail(error as Error);
+            }
+          });
+      } else {
+        metadata.set("grpc-timeout", `${Math.max(1, Math.ceil(timeoutMs))}m`);
+        call = this.#client.makeUnaryRequest(path, encode, decode, bytes, metadata, (error, response) => {
+          if (error) return onStatus(error);
+          resolve(response!);
+          finish();
+        });
+      }
+
+      const received = this.#received;
+      const timeOut = () => {
+        // A NAT may have forgotten the connection. A handshake keeps the process alive, which cleanup must not do.
+        if (this.#wasReady ? this.#received === received : isBackground) this.isRetired = true;
+        const message = `${this.label}: DEADLINE_EXCEEDED: no response within ${Math.round(timeoutMs)} ms`;
+        fail(new StatusError(message, status.DEADLINE_EXCEEDED));
+      };
+      this.#calls.add(fail);
+      const stops = [
+        afterReading(timeoutMs, timeOut),
+        whileOpen?.(fail),
+        onAbort(signal, () => fail(signal?.reason as Error)),
+      ];
+    });
+  }
+
+  /** Also fails the open calls, which grpc-js would leave running. */
+  close(error: () => Error): void {
+    for (const fail of this.#calls) fail(error());
+    this.#retire();
+  }
+
+  #retire(): void {
+    this.isRetired = true;
+    if (this.#calls.size > 0 || this.isClosed) return;
+    this.isClosed = true;
+    this.#client.close();
+    this.#endHandshake(!this.#wasReady);
+  }
+
+  #followState(): void {
+    if (this.isClosed) return;
+    const channel = this.#client.getChannel();
+    const state = channel.getConnectivityState(false);
+    if (state === connectivityState.READY) {
+      this.#wasReady = true;
+      this.#received += 1;
+      this.#endHandshake(false);
+    } else if (this.#wasReady) {
+      return this.#retire();
+    }
+    // grpc-js calls this in the middle of its update, where the channel must not be closed.
+    channel.watchConnectivityState(state, Infinity, () => void Promise.resolve().then(() => this.#followState()));
+  }
+}
+
+/** Like `after`, but lets Node read its sockets first if the event loop was blocked. */
+function afterReading(ms: number, action: () => void): () => void {
+  const due = nowMs() + ms;
+  let cancel = after(ms, () => (nowMs() - due > STALL_MS ? (cancel = after(STALL_MS, action)) : action()));
+  return () => cancel();
+}
+
+/**
+ * Finds the socket that grpc-js opens to `address`, until the returned function is called, which can also abandon it.
+ *
+ * grpc-js cannot cancel a handshake, and its socket would keep the process alive: for minutes if a machine drops
+ * packets, and for ever if a node is frozen during TLS. A socket that has received anything is never destroyed.
+ */
+function trackSocket(address: string): (abandon: boolean) => void {
+  let own: Socket | undefined;
+  const onSocket = (message: unknown) => {
+    const { socket } = message as { socket: Socket };
+    socket.once("connectionAttempt", (ip: string, port: number) => {
+      if (address !== `${isIPv6(ip) ? `[${ip}]` : ip}:${port}` || trackedSockets.has(socket)) return;
+      if (!own || own.destroyed) trackedSockets.add((own = socket));
+    });
+  };
+  subscribe(NEW_SOCKETS, onSocket);
+  return (abandon) => {
+    unsubscribe(NEW_SOCKETS, onSocket);
+    if (abandon && own?.bytesRead === 0) own.destroy();
+  };
+}
+
+/** Sinon and Jest mark their replacement with one of these properties. */
+function assertRealNextTick(): void {
+  if (!("clock" in process.nextTick || "_isMockFunction" in process.nextTick)) return;
+  throw new CallFailedError(
+    "fake timers have replaced process.nextTick, without which gRPC cannot make a call; " +
+      'do not fake "nextTick", or use the MemoryCluster of "fencepost/testing"',
+    undefined,
+    false,
+  );
+}

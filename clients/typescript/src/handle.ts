@@ -1,0 +1,50 @@
+// Holds that the caller ends, with `await using` or `release`.
+
+import type { LeaseGroup } from "./group.js";
+import { withJson } from "./json.js";
+import type { Lease } from "./lease.js";
+
+/** `AsyncDisposable`, in a form that also compiles where the compiler's `lib` lacks it. */
+type Disposer = SymbolConstructor extends { readonly asyncDispose: infer Key extends symbol }
+  ? { [_ in Key]: () => Promise<void> }
+  : unknown;
+
+interface Releaser {
+  /** Releases the lock. Rejects with `LeaseLostError` if it was lost before. Further calls only wait for the first. */
+  release(): Promise<void>;
+}
+
+/** A lease that is renewed until `release`, or until the end of its `await using` block. */
+export type LeaseHandle = Lease & Releaser & Disposer;
+/** Like `LeaseHandle`, for several resources. */
+export type LeaseGroupHandle = LeaseGroup & Releaser & Disposer;
+
+/** A hold whose work may start. */
+export interface Hold<H extends Lease | LeaseGroup> {
+  held: H;
+  /** Releases the locks, and returns the error of a loss. */
+  end(): Promise<Error | undefined>;
+}
+
+export function toHandle<H extends Lease | LeaseGroup>(hold: Hold<H>): H & Releaser & Disposer {
+  let ending: Promise<Error | undefined> | undefined;
+  let hasThrown = false;
+  const check = () => {
+    try {
+      hold.held.check();
+    } catch (error) {
+      hasThrown = true;
+      throw error;
+    }
+  };
+  const release = async () => {
+    const isFirst = !ending;
+    const loss = await (ending ??= hold.end());
+    if (loss && isFirst) throw loss;
+  };
+  // A second error would wrap that of `check` in a SuppressedError.
+  const dispose = () => (hasThrown ? release().catch(() => {}) : release());
+  // Before Node 20.5, compilers use this name.
+  const key: symbol = Symbol.asyncDispose ?? Symbol.for("Symbol.asyncDispose");
+  return withJson({ ...hold.held, check, release, [key]: dispose }) as unknown as H & Releaser & Disposer;
+}

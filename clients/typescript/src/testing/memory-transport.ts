@@ -1,0 +1,75 @@
+import { create, type DescMessage, type MessageInitShape, type MessageShape } from "@bufbuild/protobuf";
+import { status } from "@grpc/grpc-js";
+
+import { Issuer } from "../gen/fencepost/v1/issuer_pb.js";
+import type * as v1 from "../gen/fencepost/v1/issuer_pb.js";
+import type { Grant } from "../lease.js";
+import { StatusError } from "../status.js";
+import { abortable, sleep } from "../time.js";
+import type { CallLimits, Method, Transport } from "../transport.js";
+import type { MemoryIssuer } from "./memory-issuer.js";
+
+/** After so many calls, one lets the event loop run. A loop of holds would otherwise starve all timers. */
+const CALLS_PER_TURN = 256;
+
+/** Passes the calls of one client to a `MemoryIssuer`. */
+export class MemoryTransport implements Transport {
+  readonly cluster: Transport["cluster"];
+  readonly answeredAt = Infinity;
+  #calls = 0;
+
+  constructor(
+    private readonly issuer: MemoryIssuer,
+    readonly timeoutMs: number,
+  ) {
+    this.cluster = { id: "", issuer: issuer.name, appliedIndex: 0n, observeToken() {} };
+  }
+
+  async call<I extends DescMessage, O extends DescMessage>(
+    method: Method<I, O>,
+    request: () => MessageInitShape<I>,
+    { signal, onMessage, onUnknownEffect }: CallLimits<MessageShape<O>> = {},
+  ): Promise<MessageShape<O>> {
+    if (++this.#calls % CALLS_PER_TURN === 0) await sleep(0, signal);
+    signal?.throwIfAborted();
+    const message: unknown = create<I>(method.input, request());
+    const toResponse = (fields: object) => create<O>(method.output, fields as MessageInitShape<O>);
+    if (onMessage) {
+      const { what, after } = message as v1.WatchRequest;
+      const stop = this.issuer.watch(what.value!, after?.index, (events) => onMessage(toResponse({ events })));
+      if (!stop) throw new StatusError("a MemoryCluster keeps no history", status.OUT_OF_RANGE);
+      return abortable(new Promise<never>(() => {}), signal).finally(stop);
+    }
+    try {
+      return toResponse(await abortable(Promise.resolve(this.#apply(method.name, message)), signal));
+    } catch (error) {
+      onUnknownEffect?.();
+      throw error;
+    }
+  }
+
+  track(grant: Grant): void {
+    this.issuer.onRevoked(grant.key, () => grant.end("the cluster reports it as revoked"));
+  }
+
+  close(): void {}
+
+  #apply(method: string, request: unknown): object | Promise<object> {
+    switch (method) {
+      case Issuer.method.acquire.name:
+        return this.issuer.acquire(request as v1.AcquireRequest);
+      case Issuer.method.withdraw.name:
+        return this.issuer.withdraw(request as v1.WithdrawRequest);
+      case Issuer.method.renew.name:
+        return { outcomes: (request as v1.RenewRequest).items.map((item) => this.issuer.renew(item)) };
+      case Issuer.method.release.name:
+        return this.issuer.release(request as v1.ReleaseRequest);
+      case Issuer.method.inspect.name:
+        return this.issuer.inspect((request as v1.InspectRequest).resource);
+      case Issuer.method.list.name:
+        return this.issuer.list((request as v1.ListRequest).prefix);
+      default:
+        throw new Error(`a MemoryCluster has no method ${method}`);
+    }
+  }
+}

@@ -1,0 +1,50 @@
+// How a client reaches its cluster: through the `Router`, or in memory.
+
+import type { DescMessage, DescMethodServerStreaming, DescMethodUnary } from "@bufbuild/protobuf";
+import type { MessageInitShape, MessageShape } from "@bufbuild/protobuf";
+
+import type { KnownCluster } from "./cluster.js";
+import type { Grant } from "./lease.js";
+import type { StatusError } from "./status.js";
+
+/** The key of a client's option that replaces the `Router`. */
+export const TRANSPORT = Symbol("transport");
+
+export type Method<I extends DescMessage, O extends DescMessage> =
+  DescMethodUnary<I, O> | DescMethodServerStreaming<I, O>;
+
+export interface CallLimits<Response = never> {
+  signal?: AbortSignal;
+  /** The time for all attempts; by default that of the client. */
+  timeoutMs?: number;
+  /** The time for the first attempt. */
+  attemptMs?: number;
+  /** The time that the call may also spend in a queue, or as an open stream. */
+  waitMs?: number;
+  /** Set for cleanup, which limits its own calls, and lets the process exit between attempts. */
+  isBackground?: boolean;
+  /** Learns of each attempt that has failed and may be retried. It can throw to end the call. */
+  onFailure?: (error: StatusError) => void;
+  /** Learns of each attempt that has failed or was cancelled, but can have had an effect. */
+  onUnknownEffect?: () => void;
+  /** Receives the messages of a stream. Such a call ends only with an error. */
+  onMessage?: (response: Response) => void;
+}
+
+export interface Transport {
+  readonly cluster: Pick<KnownCluster, "id" | "issuer" | "appliedIndex" | "observeToken">;
+  readonly timeoutMs: number;
+  /** When the cluster last answered a call, by `nowMs`. */
+  readonly answeredAt: number;
+  /** Returns the first response of the known cluster. `request` runs just before each attempt is sent. */
+  call<I extends DescMessage, O extends DescMessage>(
+    method: Method<I, O>,
+    request: () => MessageInitShape<I>,
+    limits?: CallLimits<MessageShape<O>>,
+  ): Promise<MessageShape<O>>;
+  /** Reports that a wait continues in an outage. */
+  warn?(error: StatusError): void;
+  /** Learns of each new lease, so that it can end it without a call. */
+  track?(grant: Grant): void;
+  close(): void;
+}

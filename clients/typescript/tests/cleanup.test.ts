@@ -1,0 +1,147 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+
+import { status } from "@grpc/grpc-js";
+
+import { Cleanup } from "../src/cleanup.js";
+import { Router } from "../src/router.js";
+import { resolveSettings } from "../src/settings.js";
+import { failure, fakeCluster, granted, noResponse, outcome, resourcesOf, TOKEN, TTL_MS } from "./fake-cluster.js";
+import { collectWarnings, runScript, steppable, until } from "./support.js";
+
+const BOUNDED = { timeout: 50_000 };
+const mustNotRun = () => assert.fail("the work ran without the lock");
+const outage = failure(status.UNAVAILABLE);
+const released = () => outcome("released", {});
+
+test("a Release outlasts the timeout, with a warning, until the TTL has passed", async (t) => {
+  const { client, release } = await fakeCluster(t);
+  const warnings = collectWarnings(t);
+  const step = steppable(t, performance);
+  release.usually = outage;
+  const cancellation = new AbortController();
+  await client.hold("job", { ttlMs: TTL_MS, signal: cancellation.signal }, () => cancellation.abort());
+  step(TTL_MS / 2);
+  await until(() => warnings.length);
+  assert.match(warnings[0]!, /^job may still be locked.*refused by the test/);
+  const attempts = release.requests.length;
+  await until(() => release.requests.length > attempts + 1);
+  step(TTL_MS / 2);
+  await until(() => warnings.length === 2);
+  assert.match(warnings[1]!, /^job may stay locked.*given up/);
+});
+
+test("an outage retries one request, and keeps a limited number", async (t) => {
+  const { node, release } = await fakeCluster(t);
+  const warnings = collectWarnings(t);
+  const router = new Router(resolveSettings({ endpoints: node.address, timeoutMs: 60_000 }, {}), () => {});
+  t.after(() => router.close());
+  const cleanup = new Cleanup(router, 3);
+  const add = (resource: string, ms: number) => cleanup.add({ resource, holder: "h", token: TOKEN }, ms);
+  release.usually = outage;
+  const tasks = [add("first", TTL_MS)];
+  await until(() => release.requests.length >= 2);
+  tasks.push(add("b", TTL_MS), add("short", TTL_MS / 2), add("c", TTL_MS));
+  assert.match(warnings.join(), /^short may stay locked.*more than 3/);
+  await until(() => release.requests.length >= 4);
+  assert.deepEqual(new Set(resourcesOf(release)), new Set(["first"]));
+  release.usually = released;
+  await Promise.all(tasks);
+  assert.deepEqual(resourcesOf(release).slice(-2).sort(), ["b", "c"]);
+});
+
+test("a request that is refused for now delays no other", BOUNDED, async (t) => {
+  const { client, release } = await fakeCluster(t);
+  const refusal = failure(status.RESOURCE_EXHAUSTED, { retry_after_ms: "3600000" });
+  const [a, b] = [await client.acquire("a"), await client.acquire("b")];
+  release.usually = ({ resource }) => (resource === "a" ? refusal() : released());
+  const refused = a.release();
+  await until(() => release.requests.length >= 2);
+  await b.release();
+  release.usually = released;
+  await refused;
+});
+
+test("a failed hold that knows its token waits for its Release", async (t) => {
+  const { client, acquire, renew, release } = await fakeCluster(t);
+  acquire.next.push(() => granted({ replayed: true }));
+  renew.next.push(failure(status.PERMISSION_DENIED, { effect: "none" }));
+  await assert.rejects(client.hold("a", mustNotRun), { canHaveHadEffect: true });
+  assert.deepEqual(resourcesOf(release), ["a"]);
+});
+
+test("a request without an effect says so, and is not withdrawn", async (t) => {
+  const { client, acquire, inspect, withdraw } = await fakeCluster(t);
+  const denied = failure(status.PERMISSION_DENIED, { effect: "none" });
+  acquire.next.push(failure(status.UNAVAILABLE, { effect: "none" }), denied);
+  await assert.rejects(client.hold("none", mustNotRun), { canHaveHadEffect: false });
+  acquire.next.push(failure(status.UNAVAILABLE, { effect: "unknown" }), denied);
+  await assert.rejects(client.hold("unknown", mustNotRun), { canHaveHadEffect: true });
+  inspect.next.push(failure(status.INTERNAL));
+  await assert.rejects(client.inspect("a"), { canHaveHadEffect: false });
+  await client.close();
+  assert.deepEqual(resourcesOf(withdraw), ["unknown"]);
+});
+
+test("a Withdraw that is too old ends without a warning", async (t) => {
+  const { client, acquire, withdraw } = await fakeCluster(t);
+  const warnings = collectWarnings(t);
+  acquire.next.push(failure(status.INTERNAL));
+  withdraw.usually = failure(status.ABORTED);
+  await assert.rejects(client.hold("a", mustNotRun));
+  await client.close();
+  assert.deepEqual([withdraw.requests.length, warnings], [1, []]);
+});
+
+test("a cancellation ends the wait for a Release, but releases no running work", BOUNDED, async (t) => {
+  const { client, release } = await fakeCluster(t);
+  let respond = () => {};
+  const response = new Promise<object>((resolve) => (respond = () => resolve({})));
+  release.usually = () => response;
+  const [during, later] = [new AbortController(), new AbortController()];
+  await client.hold("a", { signal: during.signal }, async (lease) => {
+    during.abort();
+    await client.inspect("a");
+    lease.check();
+    assert.equal(release.requests.length, 0);
+  });
+  const hold = client.hold("b", { signal: later.signal }, () => "done");
+  await until(() => release.requests.length === 2);
+  later.abort();
+  assert.equal(await hold, "done");
+  respond();
+});
+
+test("closing gives up after the timeout, and names the resource", BOUNDED, async (t) => {
+  const { client, release } = await fakeCluster(t);
+  const warnings = collectWarnings(t);
+  release.usually = noResponse;
+  void (await client.acquire("left/behind")).release();
+  await until(() => release.requests.length);
+  steppable(t, performance)(60_000);
+  await client.close();
+  assert.match(warnings.join(), /left\/behind may stay locked.*closed/);
+});
+
+test("a logger that throws ends no wait and no cleanup", BOUNDED, async (t) => {
+  const { client, acquire, release } = await fakeCluster(t);
+  const logger = t.mock.method(process, "emitWarning", () => assert.fail("the logger is broken"));
+  const step = steppable(t, performance);
+  acquire.next.push(() => (step(5000), outage()));
+  release.next.push(failure(status.PERMISSION_DENIED));
+  assert.equal(await client.hold("a", { waitMs: TTL_MS }, () => "done"), "done");
+  assert.equal(logger.mock.callCount(), 2);
+});
+
+test("cleanup lets the process exit, with a warning, but the wait for it does not", async (t) => {
+  const { node, release } = await fakeCluster(t);
+  release.usually = outage;
+  const output = await runScript(`
+    const { Client } = require("../src");
+    process.on("warning", ({ message }) => console.log(message));
+    const cancellation = new AbortController();
+    new Client({ endpoints: "${node.address}", timeoutMs: 3600000 })
+      .hold("job", { signal: cancellation.signal }, () => cancellation.abort())
+      .then(() => console.log("returned"));`);
+  assert.match(output, /^returned\njob may stay locked.*the process ends/);
+});

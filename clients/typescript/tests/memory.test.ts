@@ -1,0 +1,122 @@
+// The MemoryCluster, and what needs no more than it: handles, nested holds and the output of leases.
+
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { inspect } from "node:util";
+
+import { Client, LeaseLostError, NotAcquiredError } from "../src/index.js";
+import { MemoryCluster } from "../src/testing/index.js";
+import { invalid, runScript, until } from "./support.js";
+
+const WAIT = { waitMs: 50_000 };
+
+function memory() {
+  const cluster = new MemoryCluster();
+  const client = cluster.client();
+  return { cluster, client, isFree: async (resource: string) => !(await client.inspect(resource)).grant };
+}
+
+test("clients of a MemoryCluster wait in order, and tokens increase across clusters", async () => {
+  const { cluster, client } = memory();
+  assert.ok(client instanceof Client);
+  const tokens = [BigInt(Date.now() - 1) * 1000n, cluster.occupy("a", "other")];
+  await assert.rejects(client.acquire("a"), { name: "NotAcquiredError", holder: "other" });
+  await assert.rejects(client.acquire("a", { waitMs: 1 }), NotAcquiredError);
+  const holds = [client, cluster.client()].map((each) => each.hold("a", WAIT, ({ token }) => token));
+  await until(async () => (await client.inspect("a")).waiters === 2);
+  cluster.revoke("a");
+  tokens.push(...(await Promise.all(holds)), new MemoryCluster().occupy("a"));
+  assert.ok(tokens.slice(1).every((token, index) => token > tokens[index]!));
+  assert.throws(() => cluster.occupy(""), invalid("resource"));
+});
+
+for (const end of ["revoke", "occupy"] as const) {
+  test(`a holder has lost its lease when ${end} returns`, async () => {
+    const { cluster, client } = memory();
+    const hold = client.hold("a", (lease) => {
+      cluster[end]("a");
+      assert.ok(lease.signal.aborted);
+    });
+    await assert.rejects(hold, /LeaseLostError.*revoked/);
+  });
+}
+
+test("a loop of holds in memory lets timers run", async () => {
+  const { client } = memory();
+  let hasFired = false;
+  setTimeout(() => (hasFired = true));
+  for (let holds = 0; !hasFired; holds++) await client.hold("a", () => assert.ok(holds < 10_000));
+});
+
+test("a handle is released at the end of its block, or once by release", async () => {
+  const { client, isFree } = memory();
+  {
+    await using lease = await client.acquire("a");
+    await using group = await client.acquireAll(["b", "c"]);
+    await using slot = await client.acquireSlot("s", 1);
+    assert.deepEqual([lease.resource, group.leases.length, slot.resource], ["a", 2, "s/slots/0"]);
+    await lease.release();
+    assert.deepEqual([await isFree("a"), await isFree("b")], [true, false]);
+  }
+  assert.deepEqual([await isFree("b"), await isFree("s/slots/0")], [true, true]);
+});
+
+for (const checks of [false, true]) {
+  test(`a block that ${checks ? "checks" : "ignores"} its lost lease throws the loss itself`, async () => {
+    const { cluster, client } = memory();
+    await assert.rejects(async () => {
+      await using lease = await client.acquire("a");
+      cluster.revoke("a");
+      if (checks) lease.check();
+    }, LeaseLostError);
+  });
+}
+
+test("the refusal of a nested hold names its resource, and repeats no outer work", async () => {
+  const { cluster, client } = memory();
+  cluster.occupy("inner");
+  let runs = 0;
+  const work = () => (runs++, client.hold("inner", () => {}));
+  const expected = { name: "NotAcquiredError", resource: "inner" };
+  await assert.rejects(client.elect("outer", work), expected);
+  await assert.rejects(client.holdSlot("outer", 2, WAIT, work), expected);
+  await assert.rejects(client.holdAll(["outer"], WAIT, work), expected);
+  assert.equal(runs, 3);
+});
+
+test("JSON and inspect show exact tokens, and errors keep their message", async () => {
+  const { cluster, client } = memory();
+  const json = (value: unknown) => JSON.parse(JSON.stringify(value)) as unknown;
+  await using group = await client.acquireAll(["a"]);
+  const { resource, holder, token, issuer } = group.lease("a");
+  assert.deepEqual(json(group), { leases: [{ resource, holder, token: String(token), issuer }] });
+  for await (const current of client.holders("a")) {
+    for (const text of [inspect(group), JSON.stringify(current), JSON.stringify(await client.inspect("a"))]) {
+      assert.ok(text.includes(String(token)), text);
+    }
+    break;
+  }
+  cluster.occupy("b", "h");
+  const error = (await client.acquire("b").catch((error: unknown) => error)) as Error;
+  assert.deepEqual(json(error), { name: "NotAcquiredError", message: "b is held by h", resource: "b", holder: "h" });
+  assert.equal(structuredClone(error).message, error.message);
+});
+
+test("the error for an endpoint omits its password", () => {
+  assert.throws(() => new Client({ endpoints: "http://user:secret@host" }), /contains "host"/);
+});
+
+test("a listener that throws stops no renewal", async () => {
+  const output = await runScript(`
+    const client = new (require("../src/testing").MemoryCluster)().client();
+    const renewals = require("node:test").mock.method(require("../src/lease").Grant.prototype, "renewed");
+    process.on("uncaughtException", ({ message }) => console.log(message));
+    client.hold("a", { ttlMs: 600000 }, async () => {
+      const lost = await client.acquire("b", { ttlMs: 60000 });
+      lost.signal.addEventListener("abort", () => { throw new Error("thrown"); });
+      const later = Date.now() + 300000;
+      Date.now = () => later;
+      while (!renewals.mock.callCount()) await require("timers/promises").setTimeout(5);
+    }).then(() => console.log("held"));`);
+  assert.equal(output, "thrown\nheld");
+});

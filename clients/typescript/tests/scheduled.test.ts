@@ -1,0 +1,89 @@
+import assert from "node:assert/strict";
+import { once } from "node:events";
+import { test } from "node:test";
+
+import { status } from "@grpc/grpc-js";
+
+import { LeaseLostError, NotAcquiredError } from "../src/index.js";
+import { MemoryCluster } from "../src/testing/index.js";
+import { failure, fakeCluster, granted, outcome, resourcesOf, TTL_MS } from "./fake-cluster.js";
+import { invalid, steppable, until } from "./support.js";
+
+const AT_LEAST = { atLeastMs: TTL_MS };
+
+test("bad limits name their field", async () => {
+  const client = new MemoryCluster().client();
+  for (const field of ["atLeastMs", "atMostMs"]) {
+    for (const ms of [0, 99, NaN, 86_400_001, "500", null]) {
+      await assert.rejects(client.acquire("a", { [field]: ms }), invalid(field));
+    }
+  }
+  await assert.rejects(client.acquire("a", { atLeastMs: 501, atMostMs: 500 }), invalid("atMostMs"));
+});
+
+test("within the minimum, an error, a loss and closing send a last renewal and no Release", async (t) => {
+  const { client, acquire, renew, release } = await fakeCluster(t);
+  await assert.rejects(
+    client.elect("error", AT_LEAST, () => Promise.reject(new RangeError())),
+    RangeError,
+  );
+  const suspend = steppable(t, Date);
+  await assert.rejects(
+    client.holdSlot("loss", 1, AT_LEAST, () => suspend(TTL_MS)),
+    LeaseLostError,
+  );
+  await client.acquireAll(["closed"], AT_LEAST);
+  await client.close();
+  const items = renew.requests.flatMap(({ items }) => items);
+  assert.deepEqual(resourcesOf({ requests: items }), ["error", "loss/slots/0", "closed"]);
+  assert.ok(items.every(({ ttlMs }) => ttlMs > TTL_MS * 0.9 && ttlMs <= TTL_MS));
+  assert.ok(acquire.requests.every(({ ttlMs }) => ttlMs === BigInt(TTL_MS)));
+  assert.equal(release.requests.length, 0);
+});
+
+test("each attempt of a last renewal has the rest of the minimum, and a Release follows its end", async (t) => {
+  const { client, renew, release } = await fakeCluster(t);
+  const step = steppable(t, performance);
+  const outage = () => (step(TTL_MS * 0.6), failure(status.UNAVAILABLE)());
+  renew.next.push(outage, outage);
+  await client.hold("a", { ...AT_LEAST, ttlMs: 2 * TTL_MS }, () => {});
+  const [first, second] = renew.requests.map(({ items }) => items[0]!.ttlMs);
+  assert.ok(first! > TTL_MS * 0.9 && second! <= TTL_MS * 0.4, `${first} and ${second}`);
+  assert.deepEqual([renew.requests.length, release.requests.length], [2, 1]);
+});
+
+test("a hold that fails before its work starts keeps nothing", async (t) => {
+  const { client, acquire, release } = await fakeCluster(t);
+  acquire.next.push(
+    () => granted(),
+    () => outcome("held", {}),
+  );
+  await assert.rejects(client.acquireAll(["a", "b"], AT_LEAST), NotAcquiredError);
+  assert.deepEqual(resourcesOf(release), ["a"]);
+});
+
+test("a hung job is notified at the maximum, and then loses its locks", async () => {
+  const client = new MemoryCluster().client();
+  const hold = client.holdAll(["a", "b"], { atMostMs: 100 }, async ({ signal }) => {
+    if (!signal.aborted) await once(signal, "abort");
+    assert.ok((await client.inspect("a")).grant);
+    await client.holdAll(["a", "b"], { waitMs: 50_000 }, () => {});
+  });
+  await assert.rejects(hold, /LeaseLostError.*maximum hold of 100 ms/);
+});
+
+test("check notices the maximum before any timer", async (t) => {
+  const client = new MemoryCluster().client();
+  const lease = await client.acquire("a", { ttlMs: TTL_MS, atMostMs: 60_000 });
+  steppable(t, Date)(60_000);
+  assert.throws(() => lease.check(), /maximum/);
+  await client.close();
+});
+
+test("the next period finds the lock free, although the TTL is longer", async () => {
+  const client = new MemoryCluster().client();
+  const started = performance.now();
+  await client.hold("a", { ttlMs: TTL_MS, atLeastMs: 200 }, () => {});
+  await until(async () => !(await client.inspect("a")).grant);
+  assert.ok(performance.now() - started >= 195);
+});
