@@ -3,7 +3,7 @@ import { defineConfig, globalIgnores } from "eslint/config";
 import ts from "typescript-eslint";
 
 export default defineConfig(
-  globalIgnores(["build", "dist", "src/gen"]),
+  globalIgnores(["build", "dist", "src/gen", "applications/programs/*.ts"]),
   js.configs.recommended,
   {
     files: ["**/*.ts"],
@@ -32,5 +32,9 @@ export default defineConfig(
         "setTimeout",
       ],
     },
+  },
+  {
+    files: ["applications/**"],
+    languageOptions: { globals: { console: "readonly", process: "readonly", URL: "readonly" } },
   },
 );

@@ -191,7 +191,8 @@ function trackSocket(address: string): (abandon: boolean) => void {
 
 /** Sinon and Jest mark their replacement with one of these properties. */
 function assertRealNextTick(): void {
-  if (!("clock" in process.nextTick || "_isMockFunction" in process.nextTick)) return;
+  const { nextTick } = process as { nextTick: object };
+  if (!("clock" in nextTick || "_isMockFunction" in nextTick)) return;
   throw new CallFailedError(
     "fake timers have replaced process.nextTick, without which gRPC cannot make a call; " +
       'do not fake "nextTick", or use the MemoryCluster of "fencepost/testing"',

@@ -4,20 +4,24 @@ import type { LeaseGroup } from "./group.js";
 import { withJson } from "./json.js";
 import type { Lease } from "./lease.js";
 
-/** `AsyncDisposable`, in a form that also compiles where the compiler's `lib` lacks it. */
-type Disposer = SymbolConstructor extends { readonly asyncDispose: infer Key extends symbol }
-  ? { [_ in Key]: () => Promise<void> }
-  : unknown;
+declare global {
+  // For programs whose `lib` lacks "esnext.disposable". Where it has that, the declarations merge.
+  interface SymbolConstructor {
+    readonly asyncDispose: unique symbol;
+  }
+}
 
 interface Releaser {
   /** Releases the lock. Rejects with `LeaseLostError` if it was lost before. Further calls only wait for the first. */
   release(): Promise<void>;
+  [Symbol.asyncDispose](): Promise<void>;
 }
 
 /** A lease that is renewed until `release`, or until the end of its `await using` block. */
-export type LeaseHandle = Lease & Releaser & Disposer;
+export interface LeaseHandle extends Lease, Releaser {}
+
 /** Like `LeaseHandle`, for several resources. */
-export type LeaseGroupHandle = LeaseGroup & Releaser & Disposer;
+export interface LeaseGroupHandle extends LeaseGroup, Releaser {}
 
 /** A hold whose work may start. */
 export interface Hold<H extends Lease | LeaseGroup> {
@@ -26,7 +30,7 @@ export interface Hold<H extends Lease | LeaseGroup> {
   end(): Promise<Error | undefined>;
 }
 
-export function toHandle<H extends Lease | LeaseGroup>(hold: Hold<H>): H & Releaser & Disposer {
+export function toHandle<H extends Lease | LeaseGroup>(hold: Hold<H>): H & Releaser {
   let ending: Promise<Error | undefined> | undefined;
   let hasThrown = false;
   const check = () => {
@@ -46,5 +50,5 @@ export function toHandle<H extends Lease | LeaseGroup>(hold: Hold<H>): H & Relea
   const dispose = () => (hasThrown ? release().catch(() => {}) : release());
   // Before Node 20.5, compilers use this name.
   const key: symbol = Symbol.asyncDispose ?? Symbol.for("Symbol.asyncDispose");
-  return withJson({ ...hold.held, check, release, [key]: dispose }) as unknown as H & Releaser & Disposer;
+  return withJson({ ...hold.held, check, release, [key]: dispose }) as unknown as H & Releaser;
 }

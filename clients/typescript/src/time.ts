@@ -2,7 +2,6 @@
 // time.
 
 import { Socket } from "node:net";
-import { performance } from "node:perf_hooks";
 import * as timers from "node:timers";
 import { deserialize, serialize } from "node:v8";
 import { MessageChannel } from "node:worker_threads";
@@ -13,8 +12,9 @@ const hasRealTimers = setTimeout.name === "setTimeout" && !("clock" in setTimeou
 /** V8 makes the copy with its own class. */
 const RealDate = (deserialize(serialize(new Date())) as object).constructor as DateConstructor;
 
-/** Reads the monotonic clock. */
-export const nowMs = () => performance.now();
+/** The monotonic clock. Test libraries replace `performance.now` and `process.hrtime`. */
+export const monotonic = { now: () => process.uptime() * 1000 };
+export const nowMs = () => monotonic.now();
 export const wallMs = () => RealDate.now();
 
 /**

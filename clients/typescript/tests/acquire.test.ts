@@ -5,6 +5,7 @@ import { status } from "@grpc/grpc-js";
 
 import { EndedHow, LeftHow } from "../src/gen/fencepost/v1/issuer_pb.js";
 import { ClientClosedError, LeaseLostError, NotAcquiredError, type Lease } from "../src/index.js";
+import { monotonic } from "../src/time.js";
 import { failure, fakeCluster, granted, noResponse, outcome, TOKEN, TTL_MS } from "./fake-cluster.js";
 import { invalid, steppable, until } from "./support.js";
 
@@ -125,7 +126,7 @@ test("a failed Acquire is withdrawn before close returns", async (t) => {
 
 test("an election outlasts the longest wait and an outage, but not a refusal", async (t) => {
   const { client, acquire } = await fakeCluster(t);
-  const step = steppable(t, performance);
+  const step = steppable(t, monotonic);
   acquire.next.push(
     () => outcome("left", { how: LeftHow.WAITED_OUT }),
     () => {

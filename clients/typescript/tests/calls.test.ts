@@ -6,6 +6,7 @@ import { status } from "@grpc/grpc-js";
 import { Backoff } from "../src/backoff.js";
 import { KnownCluster } from "../src/cluster.js";
 import { ATTEMPT_MS } from "../src/router.js";
+import { monotonic } from "../src/time.js";
 import { failure, fakeCluster, TOKEN } from "./fake-cluster.js";
 import { runScript, until } from "./support.js";
 
@@ -91,8 +92,8 @@ test("calls go to the leader, unless it has just failed", async (t) => {
     for (const node of nodes) node.header.leader.address = leader.address;
     await until(async () => (await answering()) === leader);
   }
-  const now = performance.now();
-  t.mock.method(performance, "now", () => now);
+  const now = monotonic.now();
+  t.mock.method(monotonic, "now", () => now);
   inspect.next.push(failure(status.UNAVAILABLE));
   assert.equal(await answering(), nodes[0]);
   assert.equal(await answering(), nodes[0]);

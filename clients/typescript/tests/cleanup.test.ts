@@ -6,6 +6,7 @@ import { status } from "@grpc/grpc-js";
 import { Cleanup } from "../src/cleanup.js";
 import { Router } from "../src/router.js";
 import { resolveSettings } from "../src/settings.js";
+import { monotonic } from "../src/time.js";
 import { failure, fakeCluster, granted, noResponse, outcome, resourcesOf, TOKEN, TTL_MS } from "./fake-cluster.js";
 import { collectWarnings, runScript, steppable, until } from "./support.js";
 
@@ -17,7 +18,7 @@ const released = () => outcome("released", {});
 test("a Release outlasts the timeout, with a warning, until the TTL has passed", async (t) => {
   const { client, release } = await fakeCluster(t);
   const warnings = collectWarnings(t);
-  const step = steppable(t, performance);
+  const step = steppable(t, monotonic);
   release.usually = outage;
   const cancellation = new AbortController();
   await client.hold("job", { ttlMs: TTL_MS, signal: cancellation.signal }, () => cancellation.abort());
@@ -118,7 +119,7 @@ test("closing gives up after the timeout, and names the resource", BOUNDED, asyn
   release.usually = noResponse;
   void (await client.acquire("left/behind")).release();
   await until(() => release.requests.length);
-  steppable(t, performance)(60_000);
+  steppable(t, monotonic)(60_000);
   await client.close();
   assert.match(warnings.join(), /left\/behind may stay locked.*closed/);
 });
@@ -126,7 +127,7 @@ test("closing gives up after the timeout, and names the resource", BOUNDED, asyn
 test("a logger that throws ends no wait and no cleanup", BOUNDED, async (t) => {
   const { client, acquire, release } = await fakeCluster(t);
   const logger = t.mock.method(process, "emitWarning", () => assert.fail("the logger is broken"));
-  const step = steppable(t, performance);
+  const step = steppable(t, monotonic);
   acquire.next.push(() => (step(5000), outage()));
   release.next.push(failure(status.PERMISSION_DENIED));
   assert.equal(await client.hold("a", { waitMs: TTL_MS }, () => "done"), "done");

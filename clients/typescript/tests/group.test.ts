@@ -5,6 +5,7 @@ import { status } from "@grpc/grpc-js";
 
 import { EndedHow } from "../src/gen/fencepost/v1/issuer_pb.js";
 import { ClientClosedError, LeaseLostError, NotAcquiredError } from "../src/index.js";
+import { monotonic } from "../src/time.js";
 import { failure, fakeCluster, granted, noResponse, outcome, resourcesOf, TTL_MS } from "./fake-cluster.js";
 import { invalid, steppable, until } from "./support.js";
 
@@ -22,7 +23,7 @@ test("a bad group sends nothing", async (t) => {
 
 test("a group is sorted by UTF-8 bytes, and shares one wait", async (t) => {
   const { client, acquire, release } = await fakeCluster(t);
-  const step = steppable(t, performance);
+  const step = steppable(t, monotonic);
   acquire.next.push(() => (step(60_000), granted()));
   const resources = Array.from({ length: 30 }, () => ["🦀", "\uff5e", "a"]).flat();
   const group = await client.holdAll(resources, { ...WAIT, waitMs: 60_000 }, (group) => group);

@@ -10,6 +10,7 @@ import { status } from "@grpc/grpc-js";
 import { Endpoint } from "../src/endpoint.js";
 import { Cluster } from "../src/gen/fencepost/v1/cluster_pb.js";
 import { Issuer } from "../src/gen/fencepost/v1/issuer_pb.js";
+import { monotonic } from "../src/time.js";
 import { failure, fakeCluster, noResponse, TTL_MS } from "./fake-cluster.js";
 import { collectWarnings, runScript, steppable, until } from "./support.js";
 
@@ -105,7 +106,7 @@ test("a node that is frozen in the TLS handshake does not keep the process alive
 for (const answers of [true, false]) {
   test(`the time behind a burst ${answers ? "does not count" : "counts in an outage"}`, BOUNDED, async (t) => {
     const { client, inspect, acquire } = await fakeCluster(t);
-    const step = steppable(t, performance);
+    const step = steppable(t, monotonic);
     let respond = () => {};
     const response = new Promise<void>((resolve) => (respond = resolve));
     inspect.usually = () => response.then(answers ? () => ({}) : failure(status.UNAVAILABLE));
@@ -141,9 +142,9 @@ test("a burst of waiters starts over many turns of the event loop, and may share
 test("a signal whose reason is the error of another call ends a wait", BOUNDED, async (t) => {
   const { client, list } = await fakeCluster(t);
   let reason: unknown;
-  const step = steppable(t, performance);
+  const step = steppable(t, monotonic);
   list.next.push(() => (step(61_000), failure(status.UNAVAILABLE)()), noResponse);
-  await client.acquireSlot("s", 1).catch((error) => (reason = error));
+  await client.acquireSlot("s", 1).catch((error: unknown) => (reason = error));
   const cancellation = new AbortController();
   const hold = client.acquireSlot("s", 1, { waitMs: TTL_MS, signal: cancellation.signal });
   await until(() => list.requests.length === 2);

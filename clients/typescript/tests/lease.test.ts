@@ -9,7 +9,7 @@ import { EndedHow } from "../src/gen/fencepost/v1/issuer_pb.js";
 import { LeaseLostError, type Client, type Lease } from "../src/index.js";
 import { Grant } from "../src/lease.js";
 import { StatusError } from "../src/status.js";
-import { Instant } from "../src/time.js";
+import { Instant, monotonic } from "../src/time.js";
 import { failure, fakeCluster, granted, noResponse, outcome, renewed, TTL_MS } from "./fake-cluster.js";
 import { steppable, until } from "./support.js";
 
@@ -41,7 +41,7 @@ test("a lease counts from the first attempt, and check notices a suspend at once
 test("a wall clock that steps back does not extend a lease", async (t) => {
   const lease = await keep((await fakeCluster(t)).client);
   steppable(t, Date)(-TTL_MS);
-  steppable(t, performance)(TTL_MS);
+  steppable(t, monotonic)(TTL_MS);
   assert.throws(() => lease.check(), LeaseLostError);
 });
 
@@ -89,7 +89,7 @@ test("leases share renewals of up to 400 items without a TTL, and each has its o
 
 test("a lease outlives one in its batch whose TTL is too short for the network", async (t) => {
   const { client, acquire, renew } = await fakeCluster(t);
-  const clocks = [steppable(t, Date), steppable(t, performance)];
+  const clocks = [steppable(t, Date), steppable(t, monotonic)];
   acquire.next.push(() => granted({ replayed: true }));
   renew.next.push(() => ({ outcomes: [outcome("renewed", { leaseMs: BigInt(TTL_MS / 2) })] }));
   const short = await keep(client, "short", 100);

@@ -6,6 +6,7 @@ import { status } from "@grpc/grpc-js";
 
 import { LeaseLostError, NotAcquiredError } from "../src/index.js";
 import { MemoryCluster } from "../src/testing/index.js";
+import { monotonic } from "../src/time.js";
 import { failure, fakeCluster, granted, outcome, resourcesOf, TTL_MS } from "./fake-cluster.js";
 import { invalid, steppable, until } from "./support.js";
 
@@ -43,7 +44,7 @@ test("within the minimum, an error, a loss and closing send a last renewal and n
 
 test("each attempt of a last renewal has the rest of the minimum, and a Release follows its end", async (t) => {
   const { client, renew, release } = await fakeCluster(t);
-  const step = steppable(t, performance);
+  const step = steppable(t, monotonic);
   const outage = () => (step(TTL_MS * 0.6), failure(status.UNAVAILABLE)());
   renew.next.push(outage, outage);
   await client.hold("a", { ...AT_LEAST, ttlMs: 2 * TTL_MS }, () => {});

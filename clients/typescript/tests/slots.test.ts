@@ -4,6 +4,7 @@ import { test } from "node:test";
 import { status } from "@grpc/grpc-js";
 
 import { ClientClosedError, NotAcquiredError, type Lease } from "../src/index.js";
+import { monotonic } from "../src/time.js";
 import { failure, fakeCluster, granted, outcome, resourcesOf, TTL_MS } from "./fake-cluster.js";
 import { invalid, steppable, until } from "./support.js";
 
@@ -113,7 +114,7 @@ test("a slot that is lost during the release of the queue lock is not acquired",
 
 test("List outlasts the timeout during a wait, but not a refusal", async (t) => {
   const { client, list } = await fakeCluster(t);
-  const step = steppable(t, performance);
+  const step = steppable(t, monotonic);
   t.mock.method(process, "emitWarning", () => {});
   const outage = () => (step(61_000), failure(status.UNAVAILABLE)());
   list.next.push(outage, outage, failure(status.PERMISSION_DENIED));

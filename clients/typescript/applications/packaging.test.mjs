@@ -1,0 +1,84 @@
+import assert from "node:assert/strict";
+import { cpSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
+import { test } from "node:test";
+import { promisify } from "node:util";
+
+import commonjs from "@rollup/plugin-commonjs";
+import json from "@rollup/plugin-json";
+import { nodeResolve } from "@rollup/plugin-node-resolve";
+import { build } from "esbuild";
+import { rollup } from "rollup";
+import webpack from "webpack";
+
+import { here, run, startNode, temporaryDirectory, tool } from "./support.mjs";
+
+const PROGRAM = here("programs/bundled.mjs");
+const esbuild = (options) => (outfile) =>
+  build({ entryPoints: [PROGRAM], bundle: true, platform: "node", outfile, ...options });
+const BUNDLERS = {
+  "esbuild.cjs": esbuild({}),
+  "esbuild.mjs": esbuild({ format: "esm" }),
+  "esbuild-minified.mjs": esbuild({ format: "esm", minify: true }),
+  "esbuild-banner.mjs": esbuild({
+    format: "esm",
+    banner: { js: "import { createRequire } from 'node:module'; const require = createRequire(import.meta.url);" },
+  }),
+  "rollup.mjs": async (file) => {
+    const bundle = await rollup({ input: PROGRAM, plugins: [nodeResolve(), commonjs(), json()], logLevel: "silent" });
+    await bundle.write({ file });
+  },
+  "webpack.cjs": (file) =>
+    promisify(webpack)({
+      entry: PROGRAM,
+      target: "node",
+      mode: "production",
+      output: { path: join(file, ".."), filename: "webpack.cjs" },
+    }),
+};
+
+for (const [name, bundle] of Object.entries(BUNDLERS)) {
+  test(`the bundle ${name} holds a lock`, async (t) => {
+    const env = await startNode(t);
+    const cwd = temporaryDirectory(t);
+    await bundle(join(cwd, name));
+    assert.equal(await run(process.execPath, [name], { cwd, env }), "bigint,bigint true false");
+  });
+}
+
+test("the oldest TypeScript compiles await using, and an explicit release without its lib", async () => {
+  const options = ["--strict", "--skipLibCheck", "--module", "node16", "--target", "es2022", "--outDir", "build"];
+  await run(tool("tsc"), [...options, "--lib", "es2022,esnext.disposable", "--types", "node", "programs/using.ts"]);
+  assert.equal(await run(process.execPath, ["build/using.js"]), "a\nundefined");
+  await run(tool("tsc"), [...options, "--lib", "es2022", "--types", "node", "programs/releasing.ts"]);
+  // Node's types declare the symbol too, so this checks the declaration alone.
+  const errors = await run(tool("tsc"), [
+    "--noEmit",
+    "--lib",
+    "es2022,dom",
+    "--typeRoots",
+    "none",
+    "--module",
+    "node16",
+    "--target",
+    "es2022",
+    "node_modules/fencepost/dist/handle.d.ts",
+  ]).catch(String);
+  assert.doesNotMatch(errors, /handle\.d\.ts\(/);
+});
+
+test("pnpm installs from a git URL", async (t) => {
+  const [repository, cwd] = [temporaryDirectory(t), temporaryDirectory(t)];
+  const filter = (path) => !/\/(node_modules|build|dist)$/.test(path);
+  cpSync(process.env.PACKAGE_SOURCE, join(repository, "clients/typescript"), { recursive: true, filter });
+  const git = (...args) =>
+    run("git", ["-c", "user.name=test", "-c", "user.email=test@example.com", ...args], { cwd: repository });
+  await git("init", "--initial-branch=main");
+  await git("add", ".");
+  await git("commit", "--message=Add the client");
+  writeFileSync(join(cwd, "package.json"), "{}");
+  const source = `fencepost@git+file://${repository}#${await git("rev-parse", "HEAD")}&path:clients/typescript`;
+  await run(tool("pnpm"), ["add", `--allow-build=${source}`, source], { cwd });
+  cpSync(PROGRAM, join(cwd, "main.mjs"));
+  assert.equal(await run(process.execPath, ["main.mjs"], { cwd, env: await startNode(t) }), "bigint,bigint true false");
+});

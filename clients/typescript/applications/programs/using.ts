@@ -1,0 +1,12 @@
+import { MemoryCluster } from "fencepost/testing";
+
+async function main() {
+  const client = new MemoryCluster().client();
+  {
+    await using lease = await client.acquire("a");
+    console.log(lease.resource);
+  }
+  console.log((await client.inspect("a")).grant);
+}
+
+void main();

@@ -1,0 +1,1 @@
+export default { test: { include: ["programs/*.vitest.mjs"], testTimeout: 60_000 } };
