@@ -1,5 +1,3 @@
-import { randomBytes } from "node:crypto";
-
 import { status } from "@grpc/grpc-js";
 
 import type { RequestKey } from "./cleanup.js";
@@ -7,6 +5,7 @@ import { CallFailedError, NotAcquiredError } from "./errors.js";
 import { EndedHow, Issuer, LeftHow } from "./gen/fencepost/v1/issuer_pb.js";
 import type { AcquireResponse, Granted, RenewOutcome } from "./gen/fencepost/v1/issuer_pb.js";
 import { Grant, type GrantKey } from "./lease.js";
+import { randomId } from "./random.js";
 import { isRetryable, StatusError } from "./status.js";
 import { Instant, nowMs, sleep } from "./time.js";
 import type { Transport } from "./transport.js";
@@ -74,7 +73,7 @@ export class Acquisition {
     const request = () => {
       if (!key) {
         const askedAt = { clusterId: cluster.id, appliedIndex: cluster.appliedIndex };
-        key = { ...this.#names, requestId: randomBytes(16), askedAt, attempt: 0 };
+        key = { ...this.#names, requestId: randomId(16), askedAt, attempt: 0 };
         firstSent = new Instant();
         waitMs = this.#remainingWaitMs();
       }

@@ -4,7 +4,7 @@ import { ClientClosedError } from "./errors.js";
 import { EndedHow, Issuer } from "./gen/fencepost/v1/issuer_pb.js";
 import type { GrantKey } from "./lease.js";
 import { isRetryable, StatusError } from "./status.js";
-import { after, nowMs, within } from "./time.js";
+import { after, nowMs, onAbort, within } from "./time.js";
 import type { CallLimits, Transport } from "./transport.js";
 import { TTL_MS_MIN } from "./validate.js";
 import { beforeExit, warn } from "./warning.js";
@@ -58,7 +58,10 @@ export class Cleanup {
   constructor(
     private readonly transport: Transport,
     private readonly failedMax = FAILED_MAX,
-  ) {}
+  ) {
+    // Keeps the shared listener in place, so that no release pays for adding it.
+    onAbort(this.#closed.signal, () => {});
+  }
 
   /** Tries for `retryMs`, and never rejects. Returns whether an operator had revoked the grant. */
   add(key: RequestKey | GrantKey, retryMs: number, keepUntil = -Infinity): Promise<boolean> {

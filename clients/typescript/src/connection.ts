@@ -35,6 +35,7 @@ export class Connection {
   /** The function that fails each open call. */
   readonly #calls = new Set<(error: Error) => void>();
   readonly #endHandshake: (abandon: boolean) => void;
+  #lastMetadata?: { timeoutMs: number | undefined; metadata: Metadata };
   #wasReady = false;
   /** Counts the signs of life from the node. */
   #received = 0;
@@ -83,8 +84,7 @@ export class Connection {
         finish();
       };
 
-      const metadata = new Metadata();
-      if (this.accessToken) metadata.set("authorization", `Bearer ${this.accessToken}`);
+      const metadata = this.#metadata(onMessage ? undefined : Math.max(1, Math.ceil(timeoutMs)));
       const path = `/${method.parent.typeName}/${method.name}`;
       const bytes = toBinary<I>(method.input, create<I>(method.input, request));
       const encode = (bytes: Uint8Array) => Buffer.from(bytes);
@@ -106,7 +106,6 @@ export class Connection {
             }
           });
       } else {
-        metadata.set("grpc-timeout", `${Math.max(1, Math.ceil(timeoutMs))}m`);
         call = this.#client.makeUnaryRequest(path, encode, decode, bytes, metadata, (error, response) => {
           if (error) return onStatus(error);
           resolve(response!);
@@ -134,6 +133,16 @@ export class Connection {
   close(error: () => Error): void {
     for (const fail of this.#calls) fail(error());
     this.#retire();
+  }
+
+  /** Tells the node the timeout, without starting a timer in grpc-js. Most calls have the same one. */
+  #metadata(timeoutMs: number | undefined): Metadata {
+    if (this.#lastMetadata && this.#lastMetadata.timeoutMs === timeoutMs) return this.#lastMetadata.metadata;
+    const metadata = new Metadata();
+    if (this.accessToken) metadata.set("authorization", `Bearer ${this.accessToken}`);
+    if (timeoutMs) metadata.set("grpc-timeout", `${timeoutMs}m`);
+    this.#lastMetadata = { timeoutMs, metadata };
+    return metadata;
   }
 
   #retire(): void {

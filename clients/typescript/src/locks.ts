@@ -1,9 +1,8 @@
-import { randomBytes } from "node:crypto";
-
 import { Acquisition } from "./acquisition.js";
 import type { Cleanup } from "./cleanup.js";
 import { NotAcquiredError, type LeaseLostError } from "./errors.js";
 import type { Grant } from "./lease.js";
+import { randomId } from "./random.js";
 import type { Renewer } from "./renewer.js";
 import { after, Instant, nowMs, onAbort } from "./time.js";
 import type { Transport } from "./transport.js";
@@ -47,7 +46,7 @@ export class Locks {
   ) {
     // Two holds with the same name would take the lock from each other.
     const start = [...session.holderStart].slice(0, HOLDER_START_CHARS).join("");
-    this.#holder = `${start}:${randomBytes(5).toString("hex")}`;
+    this.#holder = `${start}:${randomId(5).toString("hex")}`;
     session.unreleased.add(this);
   }
 

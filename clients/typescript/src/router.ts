@@ -55,18 +55,18 @@ export class Router implements Transport {
     // A waiter has 1.5 s to reach another node, and a renewal has the rest of its lease.
     const isUrgent = Boolean(limits.waitMs) || method.name === Issuer.method.renew.name;
     // The time behind other calls does not count while the cluster answers them.
-    const retry = () => this.#retry(method, request, { ...limits, begun: Math.max(queued, this.answeredAt), isUrgent });
+    const retry = () => this.#retry(method, request, limits, Math.max(queued, this.answeredAt), isUrgent);
     return isUrgent || limits.isBackground ? retry() : this.#ordinaryCalls.run(retry, limits.signal);
   }
 
   async #retry<I extends DescMessage, O extends DescMessage>(
     method: Method<I, O>,
     request: () => MessageInitShape<I>,
-    limits: CallLimits<MessageShape<O>> & { begun: number; isUrgent: boolean },
+    limits: CallLimits<MessageShape<O>>,
+    begun: number,
+    isUrgent: boolean,
   ): Promise<MessageShape<O>> {
     const {
-      begun,
-      isUrgent,
       signal,
       timeoutMs = this.timeoutMs,
       attemptMs = ATTEMPT_MS,
@@ -131,7 +131,8 @@ export class Router implements Transport {
           backoff = new Backoff(isUrgent);
           failingSince = now;
         }
-        if (now < waitEnd && now - failingSince > Math.min(timeoutMs, WARNING_DELAY_MS)) this.warn(error);
+        if (now < waitEnd && now - failingSince > Math.min(timeoutMs, WARNING_DELAY_MS))
+          this.warn(error, onMessage && "a change of holder");
 
         // A node that runs out of time reports this just before the deadline, possibly as UNAVAILABLE.
         const timedOut = error.code === status.DEADLINE_EXCEEDED || now - started > limitMs / 2;
@@ -174,9 +175,9 @@ export class Router implements Transport {
   }
 
   /** Without a warning, a wrong address would look like a long queue. */
-  warn(error: StatusError): void {
+  warn(error: StatusError, awaited = "a lock"): void {
     if (nowMs() - this.#warnedAt < WARNING_INTERVAL_MS) return;
     this.#warnedAt = nowMs();
-    warn(`still waiting for a lock, but the cluster is unavailable: ${this.#directory.explain(error)}`);
+    warn(`still waiting for ${awaited}, but the cluster is unavailable: ${this.#directory.explain(error)}`);
   }
 }

@@ -8,7 +8,8 @@ export class Semaphore {
 
   /** Runs `task` when its turn comes, unless `signal` aborts first. */
   async run<T>(task: () => Promise<T>, signal?: AbortSignal): Promise<T> {
-    await this.acquire(signal);
+    if (this.free > 0) this.free -= 1;
+    else await this.acquire(signal);
     try {
       return await task();
     } finally {
