@@ -61,7 +61,7 @@ func (t Table) Update(ctx context.Context, db DB, token int64, key, values Colum
 		return err
 	}
 	// The second UPDATE runs if the SELECT has made the checks, and the row admits the token. The row
-	// may be new, or the token above MySQL's lower bound of the limit.
+	// may be new, or the token above a lower bound of the limit.
 	var mark int64
 	for _, withChecks := range []bool{true, false} {
 		update := t.updateStatement(token, key, values, withChecks)
@@ -106,7 +106,7 @@ func (t Table) admittingMark(ctx context.Context, db DB, token int64, key Column
 		if declared.Valid {
 			limit = declared
 		} else if limit.Int64 > 0 {
-			limit.Int64 = math.MaxInt64 // Only its own session can write a temporary table.
+			limit.Int64 = math.MaxInt64 // MySQL's catalog omits a temporary table, which only its own session can write.
 		}
 	}
 	column := fmt.Sprintf("guard: the token column %s of %s", t.TokenColumn, t.Name)

@@ -7,8 +7,7 @@ type syntax struct {
 	// limit is the largest token that the column stores and compares exactly, or 0 if it is not a
 	// number. The UPDATE itself computes it, so that the check needs no round trip and no cache.
 	limit string
-	// catalog is the query for the true limit, if limit is only a lower bound. It finds no
-	// temporary table.
+	// catalog is the query for the true limit, if limit is only a lower bound.
 	catalog       string
 	defaultSchema string
 	token         string // ? is its placeholder
@@ -68,12 +67,16 @@ var syntaxes = map[Dialect]syntax{
 	},
 	SQLite: {
 		quote: "`", // SQLite reads an unknown name in double quotes as a string.
+		// A column that would convert a token would have converted its mark, too.
+		limit: "CASE typeof({mark}) WHEN 'integer' THEN " + tokenMax + " WHEN 'real' THEN " + doubleMax + " ELSE 0 END",
 		// The rules for a column's affinity: https://sqlite.org/datatype3.html, section 3.1.
-		limit: "(SELECT CASE WHEN instr(t, 'INT') THEN " + tokenMax +
+		// Without a schema, the pragma locks all attached databases, so that search comes last.
+		catalog: "SELECT (SELECT CASE WHEN instr(t, 'INT') THEN " + tokenMax +
 			" WHEN instr(t, 'CHAR') OR instr(t, 'CLOB') OR instr(t, 'TEXT') THEN 0" +
 			" WHEN instr(t, 'REAL') OR instr(t, 'FLOA') OR instr(t, 'DOUB') THEN " + doubleMax +
-			" ELSE " + tokenMax + " END FROM (SELECT upper(type) AS t" +
-			" FROM pragma_table_info({table}, {schema}) WHERE name = {column} COLLATE NOCASE))",
+			" ELSE " + tokenMax + " END FROM (SELECT upper(type) AS t FROM (VALUES ('temp'), ('main'), (NULL))" +
+			" CROSS JOIN pragma_table_info({table}, COALESCE({schema}, column1))" +
+			" WHERE name = {column} COLLATE NOCASE LIMIT 1))",
 		defaultSchema: "NULL",
 		token:         "?",
 		markAsNumber:  "{mark}",

@@ -89,7 +89,7 @@ func TestUpdateNamesAnUnfitTable(t *testing.T) {
 		"holds 'x'":                     {},
 	} {
 		db.counts, db.marks = []int64{0}, []driver.Value{"'x'"}
-		err := db.update(Table{Dialect: SQLite, Name: "t"}, 127, Columns{"id": 1}, nil)
+		err := db.update(Table{Dialect: PostgreSQL, Name: "t"}, 127, Columns{"id": 1}, nil)
 		if !strings.Contains(fmt.Sprint(err), want) {
 			t.Errorf("got %v, want %s", err, want)
 		}

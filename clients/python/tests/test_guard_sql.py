@@ -101,6 +101,31 @@ def test_column_that_stores_the_token_exactly_is_accepted(db, update, column_typ
         update(2**53 - 2, {})
 
 
+def test_write_locks_no_attached_database(db, update, tmp_path):
+    db.commit()
+    db.execute("ATTACH ? AS other", (str(tmp_path / "other"),))
+    db.execute("PRAGMA busy_timeout = 0")
+    with closing(sqlite3.connect(tmp_path / "other")) as other:
+        other.execute("BEGIN EXCLUSIVE")
+        update(5, {})
+        update(6, {})
+    assert db.execute('SELECT MAX(fencing_token) FROM "order"').fetchone() == (6,)
+
+
+@pytest.mark.parametrize("schema", ["temp", "main", "other"])
+@pytest.mark.parametrize("default", ["NULL", "0"])
+def test_column_is_that_of_the_table_that_the_name_means(schema, default):
+    with closing(sqlite3.connect(":memory:")) as db:
+        db.execute("ATTACH ':memory:' AS other")
+        db.execute("ATTACH ':memory:' AS last")
+        for name, column_type in {"last": "BIGINT", schema: "TEXT"}.items():
+            db.execute(f"CREATE TABLE {name}.t AS SELECT 1 AS id")
+            db.execute(f"ALTER TABLE {name}.t ADD fencing_token {column_type} DEFAULT {default}")
+        GuardedTable("last.t", dialect="sqlite").update(db.cursor(), key=1, token=5, values={})
+        with pytest.raises(FencepostError, match="integer type"):
+            GuardedTable("t", dialect="sqlite").update(db.cursor(), key=1, token=5, values={})
+
+
 @pytest.mark.parametrize("factory", [sqlite3.Row, lambda _, row: row[0], lambda *_: object()])
 def test_row_factory_is_bypassed_and_kept(db, factory):
     db.row_factory, db.text_factory = factory, bytes

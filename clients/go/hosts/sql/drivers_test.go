@@ -128,3 +128,25 @@ func TestLockedTable(t *testing.T) {
 		a.expect(a.write(5, 1, 2), "stale", 1)
 	})
 }
+
+func TestWriteLocksNoAttachedDatabase(t *testing.T) {
+	open := func(file string, statements ...string) *sql.DB {
+		db, err := sql.Open("sqlite", file)
+		if err != nil {
+			t.Fatal(err)
+		}
+		t.Cleanup(func() { db.Close() })
+		for _, statement := range statements {
+			if _, err := db.Exec(statement); err != nil {
+				t.Fatal(err)
+			}
+		}
+		return db
+	}
+	other := t.TempDir() + "/other"
+	a := accounts{t, open(":memory:", "ATTACH '"+other+"' AS other"), guard.Table{Dialect: guard.SQLite, Name: "accounts"}}
+	a.create("BIGINT", "(1, 0, NULL)")
+	open(other, "BEGIN EXCLUSIVE")
+	a.expect(a.write(5, 1, 1), "<nil>", 1)
+	a.expect(a.write(6, 1, 2), "<nil>", 2)
+}

@@ -8,7 +8,9 @@ import com.zaxxer.hikari.HikariDataSource;
 import fencepost.guard.GuardedTable;
 import fencepost.guard.RowNotFoundException;
 import fencepost.guard.StaleTokenException;
+import java.nio.file.Path;
 import java.sql.Connection;
+import java.sql.DriverManager;
 import java.sql.ResultSet;
 import java.sql.SQLException;
 import java.sql.Statement;
@@ -16,7 +18,9 @@ import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
 import org.junit.jupiter.api.AfterEach;
+import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.function.Executable;
+import org.junit.jupiter.api.io.TempDir;
 import org.junit.jupiter.params.ParameterizedTest;
 import org.junit.jupiter.params.provider.MethodSource;
 
@@ -99,6 +103,20 @@ class GuardedTableDriversTest {
     write(6, 1, 1);
     assertThrows(StaleTokenException.class, () -> write(5, 1, 2));
     assertEquals(1, sum());
+  }
+
+  @Test
+  void writeLocksNoAttachedDatabase(@TempDir Path directory) throws SQLException {
+    connect("jdbc:sqlite::memory:");
+    create("BIGINT", "(1, 0, NULL)");
+    Path file = directory.resolve("other");
+    connection.createStatement().execute("ATTACH '" + file + "' AS other");
+    try (Connection other = DriverManager.getConnection("jdbc:sqlite:" + file)) {
+      other.createStatement().execute("BEGIN EXCLUSIVE");
+      write(5, 1, 1);
+      write(6, 1, 2);
+    }
+    assertEquals(2, sum());
   }
 
   private void connect(String url) throws SQLException {

@@ -16,7 +16,7 @@ class Dialect(NamedTuple):
 
     quote: str
     limit: str
-    # If `limit` is only a lower bound, the query for the true one. It finds no temporary table.
+    # If `limit` is only a lower bound, the query for the true one.
     catalog: str = ""
     # The name of the schema if the table's name has none.
     default_schema: str = "NULL"
@@ -76,12 +76,18 @@ DIALECTS = {
     "sqlite": Dialect(
         # SQLite would take a misspelled column in double quotes for a string.
         quote="`",
+        # A column that would convert a token would have converted its mark, too.
+        limit=f"CASE typeof({{mark}}) WHEN 'integer' THEN {TOKEN_MAX}"
+        f" WHEN 'real' THEN {_DOUBLE} ELSE 0 END",
         # The rules for a column's affinity: https://sqlite.org/datatype3.html, section 3.1.
-        limit=f"(SELECT CASE WHEN instr(t, 'INT') THEN {TOKEN_MAX}"
+        # Without a schema, the pragma locks all attached databases, so that search comes last.
+        catalog=f"SELECT (SELECT CASE WHEN instr(t, 'INT') THEN {TOKEN_MAX}"
         " WHEN instr(t, 'CHAR') OR instr(t, 'CLOB') OR instr(t, 'TEXT') THEN 0"
         f" WHEN instr(t, 'REAL') OR instr(t, 'FLOA') OR instr(t, 'DOUB') THEN {_DOUBLE}"
         f" ELSE {TOKEN_MAX} END FROM (SELECT upper(type) AS t"
-        " FROM pragma_table_info({table}, {schema}) WHERE name = {column} COLLATE NOCASE))",
+        " FROM (VALUES ('temp'), ('main'), (NULL))"
+        " CROSS JOIN pragma_table_info({table}, COALESCE({schema}, column1))"
+        " WHERE name = {column} COLLATE NOCASE LIMIT 1))",
         # Any column can hold a text, which is above all numbers. Its quotes keep it from parsing.
         shown_mark="quote(CASE typeof({mark}) WHEN 'real' THEN CAST({mark} AS INTEGER)"
         " ELSE COALESCE({mark}, 0) END)",

@@ -93,7 +93,7 @@ class GuardedTable:
         update, parameters = self._update(key, token, values)
         session = Session(cursor, self._dialect_name)
         # The second UPDATE runs if the SELECT has made the checks, and the row admits the token.
-        # The row may be new, or the token above MySQL's lower bound of the limit.
+        # The row may be new, or the token above a lower bound of the limit.
         for attempt in ((update + self._checks, (*parameters, key, token)), (update, parameters)):
             try:
                 count = yield from session.count(*attempt)
@@ -139,7 +139,7 @@ class GuardedTable:
         rows, limit = (int(Decimal(cell or 0)) for cell in row[:2])
         if token > limit and self._catalog:
             (declared,) = yield from session.row(self._catalog, ())
-            # Only its own session can write a temporary table, so an exact type is enough.
+            # MySQL's catalog omits a temporary table, which only its own session can write.
             limit = int(Decimal(declared or (TOKEN_MAX if limit else 0)))
         column = f"the token column {self._mark} of {self._table}"
         if limit <= 0:

@@ -64,14 +64,23 @@ final class Dialect {
       """
           .formatted(ALL, ALL - 1);
 
-  /** The rules for a column's affinity: https://sqlite.org/datatype3.html, section 3.1. */
+  /** A lower bound. A column that would convert a token would have converted its mark, too. */
   private static final String SQLITE_LIMIT =
+      "CASE typeof({mark}) WHEN 'integer' THEN %s WHEN 'real' THEN %s ELSE 0 END"
+          .formatted(ALL, DOUBLE);
+
+  /**
+   * The rules for a column's affinity: https://sqlite.org/datatype3.html, section 3.1. Without a
+   * schema, the pragma locks all attached databases, so that search comes last.
+   */
+  private static final String SQLITE_CATALOG =
       """
-      (SELECT CASE WHEN instr(t, 'INT') THEN %1$s
+      SELECT (SELECT CASE WHEN instr(t, 'INT') THEN %1$s
       WHEN instr(t, 'CHAR') OR instr(t, 'CLOB') OR instr(t, 'TEXT') THEN 0
       WHEN instr(t, 'REAL') OR instr(t, 'FLOA') OR instr(t, 'DOUB') THEN %2$s ELSE %1$s END
-      FROM (SELECT upper(type) AS t FROM pragma_table_info({table}, {schema})
-        WHERE name = {column} COLLATE NOCASE))
+      FROM (SELECT upper(type) AS t FROM (VALUES ('temp'), ('main'), (NULL))
+        CROSS JOIN pragma_table_info({table}, COALESCE({schema}, column1))
+        WHERE name = {column} COLLATE NOCASE LIMIT 1))
       """
           .formatted(ALL, DOUBLE);
 
@@ -141,21 +150,22 @@ final class Dialect {
     return isMySql() ? " FOR UPDATE" : "";
   }
 
-  /** The limit, or in MySQL a lower bound of it. */
+  /** The limit, or in MySQL and SQLite a lower bound of it. */
   String limit() {
     return expand(limit, quoted(column));
   }
 
   /** Returns the true limit, given the value of {@link #limit()}. */
   long trueLimit(Connection connection, long bound) throws SQLException {
-    if (!isMySql()) {
+    if (!isMySql() && !product.equals("SQLite")) {
       return bound;
     }
-    try (PreparedStatement select = connection.prepareStatement(expand(MYSQL_CATALOG, ""));
+    String catalog = isMySql() ? MYSQL_CATALOG : SQLITE_CATALOG;
+    try (PreparedStatement select = connection.prepareStatement(expand(catalog, ""));
         ResultSet row = select.executeQuery()) {
       row.next();
       long declared = row.getLong(1);
-      // The catalog omits a temporary table, which only its own session can write.
+      // MySQL's catalog omits a temporary table, which only its own session can write.
       return row.wasNull() && bound > 0 ? ALL : declared;
     }
   }

@@ -95,7 +95,7 @@ public final class GuardedTable {
 
     long mark = 0;
     // The second UPDATE runs if the SELECT has made the checks, and the row admits the token. The
-    // row may be new, or the token above MySQL's lower bound of the limit.
+    // row may be new, or the token above a lower bound of the limit.
     for (boolean isFirst : new boolean[] {true, false}) {
       int count = 0;
       try (PreparedStatement update = connection.prepareStatement(isFirst ? sql + checks : sql)) {
