@@ -194,8 +194,9 @@ func (t Table) updateStatement(token int64, key, values Columns, withChecks bool
 		mark, s.expand(s.markAsNumber, mark), s.bindToken(token))
 	if withChecks {
 		// MySQL lets an UPDATE read its own table only through a derived table.
-		s.text += fmt.Sprintf(" AND (SELECT n FROM (SELECT COUNT(*) AS n %s) AS matches) = 1 AND %s <= %s",
-			s.rows(key), s.bindToken(token), s.expand(s.limit, mark))
+		// The count reads the mark: at SERIALIZABLE, PostgreSQL's index-only scans lock whole pages.
+		s.text += fmt.Sprintf(" AND (SELECT n FROM (SELECT COUNT(%s IS NULL) AS n %s) AS matches) = 1 AND %s <= %s",
+			mark, s.rows(key), s.bindToken(token), s.expand(s.limit, mark))
 	}
 	return s
 }

@@ -26,6 +26,8 @@ var limits = map[guard.Dialect]map[string]int64{
 
 var commonLimits = map[string]int64{"BIGINT": math.MaxInt64, "NUMERIC(20)": math.MaxInt64, "DOUBLE PRECISION": 1<<53 - 1, "VARCHAR(20)": 0}
 
+var postgres = "postgres://postgres@127.0.0.1:" + os.Getenv("POSTGRES_PORT") + "/postgres?sslmode=disable"
+
 type accounts struct {
 	*testing.T
 	db    *sql.DB
@@ -33,7 +35,6 @@ type accounts struct {
 }
 
 func eachDriver(t *testing.T, test func(accounts)) {
-	postgres := "postgres://postgres@127.0.0.1:" + os.Getenv("POSTGRES_PORT") + "/postgres?sslmode=disable"
 	mysql := "root@tcp(127.0.0.1:" + os.Getenv("MYSQL_PORT") + ")/guards?sql_mode=''"
 	for name, c := range map[string]struct {
 		dialect        guard.Dialect
@@ -127,6 +128,37 @@ func TestLockedTable(t *testing.T) {
 		a.expect(a.write(6, 1, 1), "<nil>", 1)
 		a.expect(a.write(5, 1, 2), "stale", 1)
 	})
+}
+
+func TestSerializableWritersOfDifferentRowsDoNotConflict(t *testing.T) {
+	db, err := sql.Open("pgx", postgres)
+	check := func(err error) {
+		t.Helper()
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	check(err)
+	defer db.Close()
+	a := accounts{t, db, guard.Table{Dialect: guard.PostgreSQL, Name: "accounts"}}
+	a.create("BIGINT", "(1, 0, 0)")
+	for _, statement := range []string{
+		"ALTER TABLE accounts ADD PRIMARY KEY (id), SET (fillfactor = 50)",
+		"INSERT INTO accounts SELECT generate_series(2, 5000), 0, 0",
+		"VACUUM ANALYZE accounts",
+	} {
+		_, err := db.Exec(statement)
+		check(err)
+	}
+	var writers [2]*sql.Tx
+	for i := range writers {
+		writers[i], err = db.BeginTx(t.Context(), &sql.TxOptions{Isolation: sql.LevelSerializable})
+		check(err)
+	}
+	for turn, id := range []int{1000, 3000, 3001, 1001} {
+		check(a.table.Update(t.Context(), writers[turn%2], 5, guard.Columns{"id": id}, guard.Columns{"balance": 1}))
+	}
+	a.expect(errors.Join(writers[0].Commit(), writers[1].Commit()), "<nil>", 4)
 }
 
 func TestWriteLocksNoAttachedDatabase(t *testing.T) {

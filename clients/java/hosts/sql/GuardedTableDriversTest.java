@@ -119,6 +119,32 @@ class GuardedTableDriversTest {
     assertEquals(2, sum());
   }
 
+  @Test
+  void serializableWritersOfDifferentRowsDoNotConflict() throws SQLException {
+    String postgres = urls().get(0);
+    connect(postgres);
+    create("BIGINT", "(1, 0, 0)");
+    try (Statement statement = connection.createStatement();
+        Connection first = DriverManager.getConnection(postgres);
+        Connection second = DriverManager.getConnection(postgres)) {
+      statement.execute("ALTER TABLE accounts ADD PRIMARY KEY (id), SET (fillfactor = 50)");
+      statement.execute("INSERT INTO accounts SELECT generate_series(2, 5000), 0, 0");
+      statement.execute("VACUUM ANALYZE accounts");
+      List<Connection> writers = List.of(first, second);
+      for (Connection writer : writers) {
+        writer.setTransactionIsolation(Connection.TRANSACTION_SERIALIZABLE);
+        writer.setAutoCommit(false);
+      }
+      int turn = 0;
+      for (int id : List.of(1000, 3000, 3001, 1001)) {
+        TABLE.update(writers.get(turn++ % 2), 5, Map.of("id", id), Map.of("balance", 1));
+      }
+      first.commit();
+      second.commit();
+    }
+    assertEquals(4, sum());
+  }
+
   private void connect(String url) throws SQLException {
     pool.setJdbcUrl(url);
     pool.setMaximumPoolSize(1);

@@ -199,6 +199,21 @@ def test_concurrent_writers_do_not_deadlock(db):
 
 
 @pytest.mark.parametrize("dialect", ["postgresql"])
+def test_serializable_writers_of_different_rows_do_not_conflict(db):
+    db.run(
+        "ALTER TABLE accounts SET (fillfactor = 50)",
+        "INSERT INTO accounts SELECT generate_series(2, 5000), 0, 0",
+        "VACUUM ANALYZE accounts",
+    )
+    with db.connect() as first, db.connect() as second:
+        for connection in (first, second):
+            connection.execute("BEGIN ISOLATION LEVEL SERIALIZABLE")
+        for connection, key in ((first, 1000), (second, 3000), (first, 3001), (second, 1001)):
+            db.write(connection.cursor(), 5, 1, key)
+    assert sum(db.balances()) == 4
+
+
+@pytest.mark.parametrize("dialect", ["postgresql"])
 @pytest.mark.parametrize("kind", [psycopg.Cursor, psycopg.ClientCursor, psycopg.RawCursor])
 @pytest.mark.parametrize(
     "factory", [rows.dict_row, rows.namedtuple_row, rows.scalar_row, rows.class_row(Account)]

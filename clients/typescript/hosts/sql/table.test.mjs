@@ -82,3 +82,17 @@ test("the highest of concurrent tokens wins", async () => {
   await Promise.all(tokens.map((n) => accounts[n % 2 ? "update" : "upsert"](pool, write(BigInt(n), n)).catch(stale)));
   assert.deepEqual(await balances(), [101]);
 });
+
+test("serializable writers of different rows do not conflict", async (t) => {
+  await create("id INT PRIMARY KEY, balance INT, fencing_token BIGINT", "(1, 0, 0)");
+  await pool.query("ALTER TABLE accounts SET (fillfactor = 50)");
+  await pool.query("INSERT INTO accounts SELECT generate_series(2, 5000), 0, 0");
+  await pool.query("VACUUM ANALYZE accounts");
+  const clients = [await pool.connect(), await pool.connect()];
+  t.after(() => clients.forEach((client) => client.release(true)));
+  for (const client of clients) await client.query("BEGIN ISOLATION LEVEL SERIALIZABLE");
+  for (const [turn, id] of [1000, 3000, 3001, 1001].entries())
+    await accounts.update(clients[turn % 2], write(5n, 1, id));
+  for (const client of clients) await client.query("COMMIT");
+  assert.equal((await balances()).filter(Boolean).length, 4);
+});

@@ -63,8 +63,10 @@ export class GuardedTable {
   update(database: Queryable, write: RowWrite): Promise<void> {
     return this.#write(database, write, (set, key) => {
       const hasKey = equalities(key, set.length).join(" AND ");
+      // The count reads the mark: at SERIALIZABLE, an index-only scan locks whole pages.
+      const matches = `(SELECT COUNT(${this.#mark} IS NULL) FROM ${this.#table} WHERE ${hasKey})`;
       return `UPDATE ${this.#table} SET ${assignments(set)}
-        WHERE ${hasKey} AND (SELECT COUNT(*) FROM ${this.#table} WHERE ${hasKey}) = 1 AND ${this.#admits}`;
+        WHERE ${hasKey} AND ${matches} = 1 AND ${this.#admits}`;
     });
   }
 

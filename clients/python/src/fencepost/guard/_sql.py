@@ -52,9 +52,10 @@ class GuardedTable:
         number = self._dialect.mark_as_number.format(mark=mark)
         self._condition = f"{self._key} = ? AND ({mark} IS NULL OR {number} <= {token})"
         # MySQL lets an UPDATE read its own table only through a derived table.
-        self._checks = (
-            f" AND (SELECT n FROM (SELECT COUNT(*) AS n {rows}) AS matches) = 1 AND {token} <= "
-            + self._dialect.limit.format(mark=mark, **names)
+        # The count reads the mark: at SERIALIZABLE, PostgreSQL's index-only scans lock whole pages.
+        matches = f"(SELECT n FROM (SELECT COUNT({mark} IS NULL) AS n {rows}) AS matches)"
+        self._checks = f" AND {matches} = 1 AND {token} <= " + self._dialect.limit.format(
+            mark=mark, **names
         )
         self._catalog = self._dialect.catalog.format(**names)
         cells = {

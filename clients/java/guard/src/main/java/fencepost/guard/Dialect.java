@@ -142,6 +142,11 @@ final class Dialect {
     return product.equals("PostgreSQL") ? "CAST(" + quoted(column) + " AS BIGINT)" : quoted(column);
   }
 
+  /** Counts rows. It reads the mark: at SERIALIZABLE, an index-only scan locks whole pages. */
+  String count() {
+    return product.equals("PostgreSQL") ? "COUNT(" + quoted(column) + " IS NULL)" : "COUNT(*)";
+  }
+
   /**
    * In MySQL, a plain SELECT reads an older snapshot than the UPDATE compares with. Inside the
    * UPDATE, it takes a shared lock, with which two writers would deadlock.

@@ -87,8 +87,8 @@ public final class GuardedTable {
                 dialect.token());
     // MySQL lets an UPDATE read its own table only through a derived table.
     String checks =
-        " AND (SELECT n FROM (SELECT COUNT(*) AS n %s) counted) = 1 AND %s <= %s"
-            .formatted(rows, dialect.token(), dialect.limit());
+        " AND (SELECT n FROM (SELECT %s AS n %s) counted) = 1 AND %s <= %s"
+            .formatted(dialect.count(), rows, dialect.token(), dialect.limit());
     var withChecks = new ArrayList<>(parameters);
     withChecks.addAll(key.values());
     withChecks.add(token);
