@@ -6,8 +6,10 @@ import java.sql.PreparedStatement;
 import java.sql.ResultSet;
 import java.sql.ResultSetMetaData;
 import java.sql.SQLException;
+import java.sql.SQLFeatureNotSupportedException;
 import java.sql.Types;
 import java.util.Locale;
+import java.util.Set;
 
 /**
  * The SQL for one token column that differs between databases.
@@ -95,6 +97,7 @@ final class Dialect {
   private final String table;
   private final String column;
   private final String limit;
+  private final boolean countsAfterwards;
 
   Dialect(Connection connection, String table, String column) throws SQLException {
     DatabaseMetaData database = connection.getMetaData();
@@ -111,6 +114,17 @@ final class Dialect {
           case "SQLite" -> SQLITE_LIMIT;
           default -> Long.toString(queryLimit(connection));
         };
+    this.countsAfterwards =
+        !Set.of("PostgreSQL", "MySQL", "SQLite").contains(product)
+            && connection.getTransactionIsolation() > Connection.TRANSACTION_READ_COMMITTED;
+  }
+
+  /**
+   * Whether the rows with the key must be counted after the UPDATE. Above READ COMMITTED, many
+   * databases keep the shared lock of a read, so two writers that read first would deadlock.
+   */
+  boolean countsAfterwards() {
+    return countsAfterwards;
   }
 
   boolean isMySql() {
@@ -199,9 +213,8 @@ final class Dialect {
   /** Asks the driver of another database. Standard SQL refuses an integer that does not fit. */
   private long queryLimit(Connection connection) throws SQLException {
     String sql = "SELECT " + quoted(column) + " FROM " + quoted(table) + " WHERE 1 = 0";
-    try (PreparedStatement select = connection.prepareStatement(sql);
-        ResultSet none = select.executeQuery()) {
-      ResultSetMetaData type = none.getMetaData();
+    try (PreparedStatement select = connection.prepareStatement(sql)) {
+      ResultSetMetaData type = describe(select);
       return switch (type.getColumnType(1)) {
         case Types.BIGINT, Types.INTEGER, Types.SMALLINT, Types.TINYINT -> ALL;
         case Types.NUMERIC, Types.DECIMAL -> ALL;
@@ -211,5 +224,16 @@ final class Dialect {
         default -> 0;
       };
     }
+  }
+
+  /** Runs the query only if the driver needs that, because it may lock the table. */
+  private static ResultSetMetaData describe(PreparedStatement select) throws SQLException {
+    ResultSetMetaData type;
+    try {
+      type = select.getMetaData();
+    } catch (SQLFeatureNotSupportedException e) {
+      type = null;
+    }
+    return type != null ? type : select.executeQuery().getMetaData();
   }
 }

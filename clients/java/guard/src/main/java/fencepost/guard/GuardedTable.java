@@ -53,7 +53,7 @@ public final class GuardedTable {
    * @throws StaleTokenException if a higher token has written the row
    * @throws RowNotFoundException if the row does not exist
    * @throws SQLException also if several rows have the key, or the token column cannot store the
-   *     token exactly. Nothing is written then.
+   *     token exactly. Nothing is written then, unless the message asks you to roll back.
    */
   public void update(Connection connection, long token, Map<String, ?> key, Map<String, ?> values)
       throws SQLException {
@@ -85,13 +85,15 @@ public final class GuardedTable {
                 column,
                 dialect.markAsNumber(),
                 dialect.token());
-    // MySQL lets an UPDATE read its own table only through a derived table.
-    String checks =
-        " AND (SELECT n FROM (SELECT %s AS n %s) counted) = 1 AND %s <= %s"
-            .formatted(dialect.count(), rows, dialect.token(), dialect.limit());
+    String checks = " AND " + dialect.token() + " <= " + dialect.limit();
     var withChecks = new ArrayList<>(parameters);
-    withChecks.addAll(key.values());
     withChecks.add(token);
+    if (!dialect.countsAfterwards()) {
+      // MySQL lets an UPDATE read its own table only through a derived table.
+      checks +=
+          " AND (SELECT n FROM (SELECT %s AS n %s) counted) = 1".formatted(dialect.count(), rows);
+      withChecks.addAll(key.values());
+    }
 
     long mark = 0;
     // The second UPDATE runs if the SELECT has made the checks, and the row admits the token. The
@@ -105,6 +107,9 @@ public final class GuardedTable {
         if (!isFirst || !dialect.isNamedTwice(e)) {
           throw e;
         }
+      }
+      if (count > 0 && dialect.countsAfterwards()) {
+        checkWasUnique(connection, rows, key);
       }
       if (count == 1) {
         return;
@@ -123,6 +128,22 @@ public final class GuardedTable {
           "the update of "
               + table
               + " had no effect: look for a trigger or a policy that suppresses it");
+    }
+  }
+
+  private void checkWasUnique(Connection connection, String rows, Map<String, ?> key)
+      throws SQLException {
+    try (PreparedStatement select = connection.prepareStatement("SELECT COUNT(*) " + rows)) {
+      bind(select, key.values());
+      try (ResultSet row = select.executeQuery()) {
+        row.next();
+        long count = row.getLong(1);
+        if (count > 1) {
+          throw new SQLException(
+              "the key is not unique: %s rows of %s have it, and some were updated: roll back"
+                  .formatted(count, table));
+        }
+      }
     }
   }
 

@@ -89,6 +89,26 @@ class GuardedTableTest {
   }
 
   @Test
+  void writerReadsNothingBeforeItsUpdateAboveReadCommitted() throws SQLException {
+    connection.setTransactionIsolation(Connection.TRANSACTION_REPEATABLE_READ);
+    connection.createStatement().execute("SET QUERY_STATISTICS TRUE");
+    TABLE.update(connection, 9, KEY, Map.of());
+    ResultSet run =
+        connection
+            .createStatement()
+            .executeQuery("SELECT sql_statement FROM information_schema.query_statistics");
+    var statements = new ArrayList<String>();
+    while (run.next()) {
+      statements.add(run.getString(1));
+    }
+    assertTrue(statements.removeIf(sql -> sql.startsWith("SELECT COUNT(*)")), statements::toString);
+    assertTrue(statements.stream().noneMatch(sql -> sql.matches("(?s).*SELECT.*ORDER.*")));
+    assertFails(
+        "not unique: 2 rows of public.order have it, and some were updated",
+        () -> TABLE.update(connection, 1, Map.of("shop", "a"), Map.of()));
+  }
+
+  @Test
   void columnThatCannotStoreTheTokenIsNamed() throws SQLException {
     for (String type : List.of("REAL", "DOUBLE PRECISION", "VARCHAR(20)")) {
       connection.createStatement().execute("ALTER TABLE \"ORDER\" ALTER fencing_token " + type);
