@@ -3,6 +3,7 @@
 import argparse
 import asyncio
 import json
+import logging
 import os
 import sys
 import threading
@@ -14,6 +15,7 @@ from dataclasses import dataclass, field
 from wrong import FAULTS
 
 import fencepost
+from fencepost.testing import MemoryCluster
 
 # How many locks of `hold_many` are acquired at a time.
 LANES = 8
@@ -36,6 +38,14 @@ def announce(id: str, held: fencepost.Lease | fencepost.LeaseGroup) -> None:
         emit("held", id=id, holder=held.holder, headers=held.headers(), **name(held))
 
 
+def options(ttl_ms, **fields):
+    """Returns the arguments of a hold. A command may have fields for other kinds of hold."""
+    names = [
+        name for name in ("wait", "at_least", "at_most") if fields.get(f"{name}_ms") is not None
+    ]
+    return {"ttl": ttl_ms / 1000} | {name: fields[f"{name}_ms"] / 1000 for name in names}
+
+
 def is_valid(lease):
     try:
         lease.check()
@@ -52,6 +62,7 @@ class Block:
     holds: list = field(default_factory=list)
     leases: list = field(default_factory=list)
     end: asyncio.Event = field(default_factory=asyncio.Event)
+    holders: fencepost.Holders | None = None
     cancelled: bool = False
 
 
@@ -73,10 +84,21 @@ class Threads:
     def cancel(self, block):
         for hold in block.holds:
             hold.cancel()
+        if block.holders:
+            block.holders.close()
         block.end.set()
 
     async def inspect(self, resource):
         return await asyncio.to_thread(self.client.inspect, resource)
+
+    async def follow(self, block, resource, report):
+        def run(holders):
+            for current in holders:
+                report(current)
+
+        with self.client.holders(resource) as holders:
+            block.holders = holders
+            await asyncio.to_thread(run, holders)
 
     async def close(self):
         await asyncio.to_thread(self.client.close)
@@ -110,6 +132,10 @@ class Tasks:
     def cancel(self, block):
         block.task.cancel()
 
+    async def follow(self, block, resource, report):
+        async for current in self.client.holders(resource):
+            report(current)
+
     async def cycle(self, resource, until):
         count = 0
         while time.monotonic() < until:
@@ -125,8 +151,10 @@ class Tasks:
 class Driver:
     """Has one method for each command."""
 
-    def __init__(self, style):
+    def __init__(self, style, memory):
         self.style = style
+        self.memory = memory
+        self.observer = memory and memory.client()
         self.client = style.client
         self.blocks = {}
 
@@ -145,23 +173,26 @@ class Driver:
             emit("error", id=id, kind="closed", message=str(error))
         except fencepost.CallFailedError as error:
             code = {} if error.code is None else {"code": error.code}
-            emit("error", id=id, kind="failed", message=str(error), **code)
+            emit(
+                "error",
+                id=id,
+                kind="failed",
+                message=str(error),
+                effect=error.can_have_had_effect,
+                **code,
+            )
 
-    async def hold(self, id, resource, ttl_ms, wait_ms):
-        await self._hold(id, self.client.hold(resource, ttl=ttl_ms / 1000, wait=wait_ms / 1000))
+    async def hold(self, id, resource, **fields):
+        await self._hold(id, self.client.hold(resource, **options(**fields)))
 
-    async def elect(self, id, resource, ttl_ms):
-        await self._hold(id, self.client.elect(resource, ttl=ttl_ms / 1000))
+    async def elect(self, id, resource, **fields):
+        await self._hold(id, self.client.elect(resource, **options(**fields)))
 
-    async def hold_slot(
-        self, id: str, resource: str, slots: int, ttl_ms: int, wait_ms: int
-    ) -> None:
-        hold = self.client.hold_slot(resource, slots, ttl=ttl_ms / 1000, wait=wait_ms / 1000)
-        await self._hold(id, hold)
+    async def hold_slot(self, id, resource, slots, **fields):
+        await self._hold(id, self.client.hold_slot(resource, slots, **options(**fields)))
 
-    async def hold_all(self, id: str, resources: list[str], ttl_ms: int, wait_ms: int) -> None:
-        hold = self.client.hold_all(resources, ttl=ttl_ms / 1000, wait=wait_ms / 1000)
-        await self._hold(id, hold)
+    async def hold_all(self, id, resources, **fields):
+        await self._hold(id, self.client.hold_all(resources, **options(**fields)))
 
     async def _hold(self, id, hold):
         block = self.blocks[id] = Block(asyncio.current_task(), [hold])
@@ -209,7 +240,28 @@ class Driver:
         self.style.cancel(self.blocks[id])
 
     async def inspect(self, id, resource):
-        state = await self.style.inspect(resource)
+        self._describe(id, await self.style.inspect(resource))
+
+    async def observe(self, id, resource):
+        self._describe(id, await self.observer.ainspect(resource))
+
+    async def occupy(self, id, resource):
+        emit("occupied", id=id, token=str(self.memory.occupy(resource)))
+
+    async def revoke(self, id, resource):
+        self.memory.revoke(resource)
+        emit("revoked", id=id)
+
+    async def follow(self, id, resource):
+        def report(current):
+            token, holder = current and str(current.token), current and current.holder
+            emit("holder", id=id, token=token, holder=holder)
+
+        block = self.blocks[id] = Block(asyncio.current_task())
+        await self.style.follow(block, resource, report)
+        emit("cancelled", id=id)
+
+    def _describe(self, id, state):
         token = state.token and str(state.token)
         emit("inspected", id=id, token=token, holder=state.holder, waiters=state.waiters)
 
@@ -258,10 +310,14 @@ def main():
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--async", dest="style", action="store_const", const=Tasks, default=Threads)
     parser.add_argument("--wrong", choices=FAULTS)
+    parser.add_argument("--memory", action="store_true")
     arguments = parser.parse_args()
+    logging.basicConfig()
     if arguments.wrong:
         FAULTS[arguments.wrong]()
-    asyncio.run(serve(Driver(arguments.style(fencepost.Client()))))
+    memory = MemoryCluster() if arguments.memory else None
+    client = memory.client() if memory else fencepost.Client()
+    asyncio.run(serve(Driver(arguments.style(client), memory)))
 
 
 if __name__ == "__main__":

@@ -19,7 +19,7 @@ def lease_from_response():
 
 
 def no_probe():
-    _node.Node.probe = lambda _node, _timeout: asyncio.Future()
+    _node.Connection.probe = lambda _connection, _timeout: asyncio.Future()
 
 
 def float_token():

@@ -4,7 +4,7 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 from fake_cluster import PATIENCE, FakeCluster
 
-from fencepost import Client, _clock, _identity, _node
+from fencepost import Client, _channel, _clock, _identity, _operation
 
 
 class Clock:
@@ -33,15 +33,18 @@ def clock(monkeypatch):
 @pytest.fixture
 def cluster(monkeypatch, clock):
     cluster = FakeCluster()
-    send = _node.Node.send
+    send = _channel.Channel.send
 
-    def send_patiently(node, request, timeout):
+    def send_patiently(channel, request, timeout):
         # Only frozen nodes time out, so that a stall of this process causes no extra attempts.
-        frozen = any(fake.frozen and fake.address == node.address for fake in cluster.nodes)
-        return send(node, request, timeout if frozen else 2 * PATIENCE)
+        address = channel._node.address
+        frozen = any(fake.frozen and fake.address == address for fake in cluster.nodes)
+        return send(channel, request, timeout if frozen else 2 * PATIENCE)
 
-    monkeypatch.setattr(_node.Node, "send", send_patiently)
+    monkeypatch.setattr(_channel.Channel, "send", send_patiently)
     monkeypatch.setattr(_identity, "_GRACE", PATIENCE)
+    monkeypatch.setattr(_operation, "CANCELLED_SECONDS", PATIENCE)
+    monkeypatch.setattr(_operation, "FAILED_SECONDS", PATIENCE)
     yield cluster
     for node in cluster.nodes:
         node.server.stop(None)

@@ -26,7 +26,7 @@ import gc, threading, fencepost
 start = threading.Thread.start
 
 def fail_once(thread):
-    if threading.current_thread().name != "fencepost":
+    if thread.name.startswith("fencepost"):
         return start(thread)
     threading.Thread.start = start
     raise RuntimeError("can't start new thread")

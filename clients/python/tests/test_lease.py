@@ -63,6 +63,7 @@ def test_late_renewal_does_not_revive_a_lease(clock):
 @pytest.mark.parametrize(("step", "least"), [(3600, 3600), (-3600, 0)])
 def test_without_boottime_the_faster_clock_counts(monkeypatch, step, least):
     monkeypatch.setattr(_clock, "_BOOTTIME", None)
+    monkeypatch.setattr(_clock, "is_wall_clock_faked", lambda: False)
     monkeypatch.setattr(time, "time", lambda: 10_000)
     start = _clock.now()
     monkeypatch.setattr(time, "time", lambda: 10_000 + step)
@@ -107,7 +108,7 @@ def test_unexpected_error_does_not_strand_a_batch(client, clock, monkeypatch, ca
     monkeypatch.setattr(Grant, "extend", fail_once)
     clock.advance(10)
     eventually(lambda: all(lease._grant.sent == _clock.now() for lease in leases))
-    assert "KeyError" in caplog.text
+    eventually(lambda: "KeyError" in caplog.text)
 
 
 def test_client_does_not_use_the_loop_of_the_application_policy(client, monkeypatch):
@@ -130,7 +131,7 @@ def test_signal_handler_can_close_the_client_during_a_check(client, monkeypatch)
 
     def interrupted():
         if threading.current_thread() is threading.main_thread():
-            client._runtime.close().result(PATIENCE)
+            client.close()
         return now()
 
     monkeypatch.setattr(_clock, "now", interrupted)

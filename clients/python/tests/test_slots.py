@@ -83,6 +83,7 @@ def test_wait_ends_with_one_warning_about_a_slot_beyond(
     with pytest.raises(NotAcquiredError), client.hold_slot("s", 2, wait=0.001):
         pass
     assert len(cluster.requests("List")) >= 2
+    client.close()
     assert [message.split()[0] for message in caplog.messages] == ["s/slots/2"]
     eventually(lambda: cluster.resources("Release") == [QUEUE])
 

@@ -144,18 +144,16 @@ def test_forked_child_leaves_the_lease_of_its_parent_alone(cluster, program):
     assert not cluster.calls["Release"]
 
 
-def test_fork_interrupts_a_waiting_call_and_the_child_can_use_a_fresh_client(cluster, program):
+def test_fork_interrupts_a_waiting_call_and_the_child_can_use_any_client(cluster, program):
     cluster.script("Acquire", *[hang] * 100)
     process = program("""
         threading.Thread(target=client.elect("r").__enter__, daemon=True).start()
         unused = fencepost.Client()
         input()
         if os.fork() == 0:
-            try:
+            with client:
                 client.inspect("r")
-            except fencepost.ClientClosedError:
-                os._exit(unused.inspect("r").waiters)
-            os._exit(1)
+            os._exit(unused.inspect("r").waiters)
         assert os.wait()[1] == 0
         input()
         client.close()

@@ -1,6 +1,7 @@
 """Distributed locks with fencing tokens.
 
-Start with `Client`. The package `fencepost.guard` refuses writes with stale tokens.
+Start with `Client`. The package `fencepost.guard` refuses writes with stale tokens, and
+`fencepost.testing` has a cluster in memory.
 """
 
 from typing import TYPE_CHECKING
@@ -21,22 +22,27 @@ __all__ = [
     "CallFailedError",
     "Client",
     "ClientClosedError",
+    "CurrentHolder",
     "FencepostError",
     "GroupHold",
     "Hold",
     "HoldCancelledError",
+    "Holders",
     "Inspection",
     "InvalidArgumentError",
     "Lease",
     "LeaseGroup",
     "LeaseLostError",
     "NotAcquiredError",
+    "current_lease",
 ]
 
 if TYPE_CHECKING:
     from ._client import Client, Inspection
+    from ._decorator import current_lease
     from ._group import GroupHold
     from ._hold import Hold
+    from ._holders import CurrentHolder, Holders
 else:
 
     def __getattr__(name):

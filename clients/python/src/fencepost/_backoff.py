@@ -2,9 +2,9 @@
 
 import math
 import random
-import time
 from collections.abc import Iterable
 
+from . import _clock
 from ._node import AttemptError, Node
 
 _PAUSE_FIRST = 0.03
@@ -30,7 +30,7 @@ class Backoff:
     def record(self, failed: Iterable[Node], error: AttemptError, nodes: Iterable[Node]) -> float:
         """Records a failure at some of the nodes, and returns the pause before the next attempt."""
         pause = self._pause * _random.uniform(0.75, 1)
-        self.failing_since = min(self.failing_since, time.monotonic())
+        self.failing_since = min(self.failing_since, _clock.monotonic())
         self.tried.update(failed)
         self._timed_out |= error.timed_out
         if self.tried.issuperset(nodes):

@@ -1,21 +1,33 @@
 """The public client: waits in the application's threads and tasks for the client's thread."""
 
-import asyncio
 import math
 import weakref
-from collections.abc import Iterable
-from concurrent.futures import Future
+from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from datetime import timedelta
+from typing import Any, Literal, NoReturn, ParamSpec, TypeVar, overload
 
 from . import _settings, _validate
-from ._cluster import Cluster
+from ._decorator import current_lease, decorate
 from ._group import GroupHold
 from ._hold import Hold, finish
-from ._renewer import Renewer
-from ._runtime import Operation, Runtime
+from ._holders import CurrentHolder, Holders
+from ._limits import Duration, Limits
+from ._operation import Operation, Services
+from ._promise import Promise
+from ._runtime import Runtime, Transport
 from ._slots import SlotHold
+from ._threads import require_waiting
 from .v1.issuer_pb2 import InspectRequest
+
+# The package loads these names from here, at their first use.
+__all__ = ["Client", "CurrentHolder", "GroupHold", "Hold", "Holders", "Inspection", "current_lease"]
+
+P = ParamSpec("P")
+R = TypeVar("R")
+
+# The client's thread limits the time of closing. This only covers a thread that is blocked.
+_CLOSE_MARGIN = 10.0
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -63,13 +75,22 @@ class Client:
             _settings.cluster_id(cluster_id),
             credentials,
         )
-        self._holder = _settings.holder(holder)
-        self._runtime = Runtime(settings)
+        self._open(settings, _settings.holder(holder), Transport())
+
+    def _open(self, settings: _settings.Settings, holder: str | None, transport: Transport) -> None:
+        self._holder = holder
+        self._runtime = Runtime(settings, transport)
         # An unreachable client is closed, but not at exit: daemon threads may still use its locks.
-        weakref.finalize(self, self._runtime.close).atexit = False
+        weakref.finalize(self, self._runtime.close, is_patient=True).atexit = False
 
     def hold(
-        self, resource: str, *, ttl: float | timedelta = 30, wait: float | timedelta = 0
+        self,
+        resource: str,
+        *,
+        ttl: Duration = 30,
+        wait: Duration = 0,
+        at_least: Duration | None = None,
+        at_most: Duration | None = None,
     ) -> Hold:
         """Holds a lock during a `with` or `async with` block, and renews its lease.
 
@@ -77,11 +98,23 @@ class Client:
             resource: What to lock: a name of 1 to 160 characters.
             ttl: The seconds that the lease lasts without a renewal: 0.1 to 86,400.
             wait: The seconds to wait in the queue if the lock is not free: up to 86,400.
+            at_least: The seconds that the lock stays held after the block has started, even if it
+                ends earlier or the process crashes: 0.1 to 86,400. It raises a lower `ttl`.
+            at_most: The seconds after which the lease is lost. The lock is released 0.1 s later,
+                even if the block still runs.
         """
-        return Hold(self, resource, ttl, _validate.seconds("wait", wait, 0))
+        wait = _validate.seconds("wait", wait, 0)
+        return Hold(self, resource, ttl, wait, Limits.parse(at_least, at_most))
 
     def hold_slot(
-        self, resource: str, slots: int, *, ttl: float | timedelta = 30, wait: float | timedelta = 0
+        self,
+        resource: str,
+        slots: int,
+        *,
+        ttl: Duration = 30,
+        wait: Duration = 0,
+        at_least: Duration | None = None,
+        at_most: Duration | None = None,
     ) -> Hold:
         """Like `hold`, but for a semaphore: at most `slots` blocks (1 to 64) run at once.
 
@@ -89,33 +122,118 @@ class Client:
         name has at most 148 characters. Waiters are served in order. A token fences only the
         earlier holders of its slot, so each slot needs its own mark in a guard.
         """
-        return SlotHold(self, resource, slots, ttl, _validate.seconds("wait", wait, 0))
+        wait = _validate.seconds("wait", wait, 0)
+        return SlotHold(self, resource, slots, ttl, wait, Limits.parse(at_least, at_most))
 
     def hold_all(
-        self, resources: Iterable[str], *, ttl: float | timedelta = 30, wait: float | timedelta = 0
+        self,
+        resources: Iterable[str],
+        *,
+        ttl: Duration = 30,
+        wait: Duration = 0,
+        at_least: Duration | None = None,
+        at_most: Duration | None = None,
     ) -> GroupHold:
         """Like `hold`, but for 1 to 64 resources. The block gets a `LeaseGroup`.
 
         It ignores duplicates, and acquires the locks in sorted order, so that two calls cannot
         deadlock. They share one wait, during which the earlier locks are held.
         """
-        return GroupHold(self, resources, ttl, _validate.seconds("wait", wait, 0))
+        wait = _validate.seconds("wait", wait, 0)
+        return GroupHold(self, resources, ttl, wait, Limits.parse(at_least, at_most))
 
-    def elect(self, resource: str, *, ttl: float | timedelta = 30) -> Hold:
+    def elect(
+        self,
+        resource: str,
+        *,
+        ttl: Duration = 30,
+        at_least: Duration | None = None,
+        at_most: Duration | None = None,
+    ) -> Hold:
         """Like `hold`, but waits without a limit, also through outages. The block is the term."""
-        return Hold(self, resource, ttl, math.inf)
+        return Hold(self, resource, ttl, math.inf, Limits.parse(at_least, at_most))
+
+    @overload
+    def locked(
+        self,
+        resource: str | Callable[..., str],
+        *,
+        ttl: Duration = 30,
+        wait: Duration = 0,
+        at_least: Duration | None = None,
+        at_most: Duration | None = None,
+        skip_if_busy: Literal[False] = False,
+    ) -> Callable[[Callable[P, R]], Callable[P, R]]: ...
+
+    @overload
+    def locked(
+        self,
+        resource: str | Callable[..., str],
+        *,
+        ttl: Duration = 30,
+        wait: Duration = 0,
+        at_least: Duration | None = None,
+        at_most: Duration | None = None,
+        skip_if_busy: bool,
+    ) -> Callable[[Callable[P, Any]], Callable[P, Any]]: ...
+
+    def locked(
+        self,
+        resource: str | Callable[..., str],
+        *,
+        ttl: Duration = 30,
+        wait: Duration = 0,
+        at_least: Duration | None = None,
+        at_most: Duration | None = None,
+        skip_if_busy: bool = False,
+    ) -> Callable[[Any], Any]:
+        """Returns a decorator that runs each call of a function, sync or async, in a new `hold`.
+
+        The function gets its lease from `fencepost.current_lease()`.
+
+        Args:
+            resource: What to lock, or a function that gets the arguments of a call and returns it.
+            skip_if_busy: Return None instead of raising `NotAcquiredError` for this lock. The error
+                of a hold inside the function is still raised.
+        """
+
+        def hold(name: str) -> Hold:
+            return self.hold(name, ttl=ttl, wait=wait, at_least=at_least, at_most=at_most)
+
+        def new_hold(*args: Any, **kwargs: Any) -> Hold:
+            return hold(resource(*args, **kwargs) if callable(resource) else resource)
+
+        # Invalid arguments fail now, not at the first call.
+        hold("any" if callable(resource) else resource)
+        return lambda function: decorate(function, new_hold, skip_if_busy)
+
+    def holders(self, resource: str) -> Holders:
+        """Iterates over the holders of a resource: the current one, and then each change.
+
+        It yields a `CurrentHolder`, or None if the resource is free. It never goes back in time,
+        and a slow reader gets only the last change. After its first value, it outlasts outages.
+        """
+        return Holders(self, resource)
 
     def inspect(self, resource: str) -> Inspection:
         """Returns who holds a resource. This may change before the caller uses it."""
-        return self._inspect(resource).result()
+        require_waiting()
+        result = self._inspect(resource)
+        result.wait()
+        return result.get()
 
     async def ainspect(self, resource: str) -> Inspection:
         """`inspect` for asyncio."""
-        return await asyncio.wrap_future(self._inspect(resource))
+        result = self._inspect(resource)
+        await result.await_done()
+        return result.get()
 
     def close(self) -> None:
-        """Withdraws all requests and releases all locks. Open blocks lose their leases."""
-        self._runtime.close().result()
+        """Withdraws all requests and releases all locks. Open blocks lose their leases.
+
+        Minimum holds stay. In an outage, it waits for about `timeout`, and logs what is left.
+        """
+        self._runtime.close().wait(self._runtime.timeout + _CLOSE_MARGIN)
 
     async def aclose(self) -> None:
         """`close` for asyncio."""
@@ -133,7 +251,16 @@ class Client:
     async def __aexit__(self, *_: object) -> None:
         await self.aclose()
 
-    def _inspect(self, resource: str) -> Future[Inspection]:
+    def __copy__(self) -> "Client":
+        return self
+
+    def __deepcopy__(self, _: object) -> "Client":
+        return self
+
+    def __reduce__(self) -> NoReturn:
+        raise TypeError("a Client cannot be pickled; create one in the other process")
+
+    def _inspect(self, resource: str) -> Promise[Inspection]:
         operation = _Inspect(_validate.name("resource", resource))
         self._runtime.start(operation)
         return operation.result
@@ -144,7 +271,7 @@ class _Inspect(Operation[Inspection]):
         super().__init__()
         self._request = InspectRequest(resource=resource)
 
-    async def work(self, cluster: Cluster, renewer: Renewer) -> None:
-        response, _ = await cluster.call(lambda: self._request)
+    async def work(self, services: Services) -> None:
+        response, _ = await services.cluster.call(lambda: self._request)
         token, holder = response.grant.token.value or None, response.grant.holder or None
-        self.result.set_result(Inspection(token=token, holder=holder, waiters=response.queue))
+        self.result.set(Inspection(token=token, holder=holder, waiters=response.queue))

@@ -1,27 +1,28 @@
 """Calls to the cluster: chooses a node for each attempt, and retries."""
 
 import asyncio
-import logging
-import time
-from collections.abc import Callable
+from collections.abc import Callable, Coroutine
 from typing import Any, NamedTuple
 
 from google.protobuf.message import Message
 
 from . import _clock
+from ._admission import Admission, Budget
 from ._backoff import Backoff
 from ._errors import CallFailedError
 from ._identity import Identity
-from ._node import PROBE_SECONDS, AttemptError, Code, Node
+from ._node import PROBE_SECONDS, AttemptError, Code, Connection, Node
 from ._nodes import Nodes
 from ._settings import Settings
-
-log = logging.getLogger("fencepost")
+from ._threads import warn
+from .v1.issuer_pb2 import AcquireRequest, WatchRequest, WatchResponse
 
 ATTEMPT_SECONDS = 1.0
 # Longer than an election. Without a warning, a wrong address would look like a long queue.
 _WARNING_DELAY = 3.0
 _WARNING_INTERVAL = 60.0
+# How long a waiting Acquire counts as a call in progress. This paces a burst of them.
+_SENDING_SECONDS = 0.01
 
 
 class Reply(NamedTuple):
@@ -30,65 +31,145 @@ class Reply(NamedTuple):
 
 
 class Cluster:
-    def __init__(self, settings: Settings, on_replaced: Callable[[], None]) -> None:
+    def __init__(
+        self,
+        settings: Settings,
+        connect: Callable[[Node], Connection],
+        on_replaced: Callable[[], None],
+    ) -> None:
         self.timeout = settings.timeout
         self.identity = Identity(settings.cluster_id, on_replaced)
-        self._nodes = Nodes(settings)
+        self._nodes = Nodes(settings, connect)
+        self._admission = Admission()
         self._verification: asyncio.Task[Exception | None] | None = None
+        self._last_error = AttemptError("no response", Code.DEADLINE_EXCEEDED)
         self._warn_at = 0.0
 
-    def close(self) -> None:
-        self._nodes.close()
+    async def close(self) -> None:
+        await self._nodes.close()
 
     async def call(
+        self, request: Callable[[], Message], budget: Budget | None = None, *, wait: float = 0
+    ) -> Reply:
+        """Like `call_now`, but after the earlier calls of a burst."""
+        budget = budget or Budget(self.timeout)
+        if not await self._admission.enter(budget):
+            raise self._failure(self._last_error, budget)
+        if wait:
+            asyncio.get_running_loop().call_later(_SENDING_SECONDS, self._admission.leave, False)
+            return await self.call_now(request, budget, wait=wait)
+        was_answered = False
+
+        def retry(error: AttemptError) -> bool:
+            nonlocal was_answered
+            was_answered = not error.retryable
+            return error.retryable
+
+        try:
+            reply = await self.call_now(request, budget, retry=retry)
+            was_answered = True
+            return reply
+        finally:
+            self._admission.leave(was_answered)
+
+    async def call_now(
         self,
         request: Callable[[], Message],
+        budget: Budget,
         *,
-        deadline: float | None = None,
         attempt_timeout: float = ATTEMPT_SECONDS,
         wait: float = 0,
         retry: Callable[[AttemptError], bool] = lambda error: error.retryable,
     ) -> Reply:
-        """Sends `request()` until a node answers, or `time.monotonic()` reaches the deadline.
+        """Sends `request()` until a node answers, or the budget ends.
 
         With a `wait`, an attempt stays open for that long if its node answers probes.
         """
-        deadline = time.monotonic() + self.timeout if deadline is None else deadline
-        backoff = Backoff()
-        while True:
-            node = None
+
+        async def attempt(node: Node, backoff: Backoff) -> Reply:
+            connection, sent, message = node.connection(), _clock.now(), request()
+            timeout = attempt_timeout * backoff.timeout_scale
+            if wait:
+                timeout = longest_wait(wait) + self.timeout
+            had_effect = budget.can_have_had_effect
+            budget.can_have_had_effect |= isinstance(message, AcquireRequest)
+            call = connection.send(message, min(timeout, budget.remaining()))
             try:
-                if not self.identity.verified:
-                    await self._verify(ATTEMPT_SECONDS * backoff.timeout_scale, deadline)
-                node = self._nodes.choose(backoff.tried)
-                timeout = attempt_timeout * backoff.timeout_scale
-                if wait:
-                    timeout = longest_wait(wait) + self.timeout
-                sent = _clock.now()
-                attempt = node.send(request(), min(timeout, deadline - time.monotonic()))
-                response = await (
-                    _while_alive(node, asyncio.create_task(attempt), backoff) if wait else attempt
-                )
-                if not self.identity.accepts(node, response.header):
-                    raise AttemptError(f"{node} belongs to another cluster")
-                self._nodes.prefer(node, response.header)
-                return Reply(response, sent)
+                response = await (_while_alive(connection, call, backoff) if wait else call)
             except AttemptError as error:
-                if node:
-                    self._nodes.avoid(node)
-                pause = backoff.record([node] if node else self._nodes.all, error, self._nodes.all)
-                now = time.monotonic()
-                if not retry(error) or now + pause >= deadline:
-                    raise CallFailedError(self.explain(error), int(error.code.value[0])) from None
-                if now > max(backoff.failing_since + _WARNING_DELAY, self._warn_at):
-                    self._warn_at = now + _WARNING_INTERVAL
-                    log.warning("the cluster is unavailable; retrying: %s", self.explain(error))
-            await asyncio.sleep(pause)
+                if not error.can_have_had_effect:
+                    budget.can_have_had_effect = had_effect
+                raise
+            self._accept(node, response)
+            return Reply(response, sent)
+
+        return await self._retry(attempt, budget, retry)
+
+    async def watch(
+        self, request: WatchRequest, receive: Callable[[WatchResponse], None], budget: Budget
+    ) -> None:
+        """Passes on the messages of a watch, and resumes it after failures. It ends by an error."""
+
+        async def attempt(node: Node, backoff: Backoff) -> Any:
+            def advance(response: WatchResponse) -> None:
+                self._accept(node, response)
+                receive(response)
+                request.after.CopyFrom(response.cursor)
+
+            connection = node.connection()
+            await _while_alive(connection, connection.watch(request, advance), backoff)
+
+        # Another node may have room for a watch.
+        await self._retry(
+            attempt, budget, lambda e: e.retryable or e.code is Code.RESOURCE_EXHAUSTED
+        )
 
     def explain(self, error: AttemptError) -> str:
         return self._nodes.explain(error)
 
-    async def _verify(self, timeout: float, deadline: float) -> None:
+    async def _retry(
+        self,
+        attempt: Callable[[Node, Backoff], Coroutine[Any, Any, Reply]],
+        budget: Budget,
+        retry: Callable[[AttemptError], bool],
+    ) -> Reply:
+        backoff, began, timeouts = Backoff(), _clock.monotonic(), 0
+        while True:
+            node = None
+            try:
+                if not self.identity.verified:
+                    await self._verify(ATTEMPT_SECONDS * backoff.timeout_scale, budget)
+                node = self._nodes.choose(backoff.tried)
+                return await attempt(node, backoff)
+            except AttemptError as error:
+                if error.retryable:
+                    self._last_error = error
+                if node:
+                    self._nodes.avoid(node)
+                timeouts += error.timed_out
+                # A NAT forgets all connections. Trying each of five would outlast a lease.
+                if error.timed_out and timeouts == 2:
+                    for each in self._nodes.all:
+                        each.connections[-1].retire_if_silent(began)
+                pause = backoff.record([node] if node else self._nodes.all, error, self._nodes.all)
+                if not retry(error) or pause >= budget.remaining():
+                    raise self._failure(error, budget) from None
+                now = _clock.monotonic()
+                if now > max(backoff.failing_since + _WARNING_DELAY, self._warn_at):
+                    self._warn_at = now + _WARNING_INTERVAL
+                    warn("the cluster is unavailable; retrying: %s", self.explain(error))
+            await asyncio.sleep(pause)
+
+    def _accept(self, node: Node, response: Any) -> None:
+        if not self.identity.accepts(node, response.header):
+            raise AttemptError(f"{node} belongs to another cluster")
+        self._nodes.prefer(node, response.header)
+
+    def _failure(self, error: AttemptError, budget: Budget) -> CallFailedError:
+        code = int(error.code.value[0])
+        return CallFailedError(self.explain(error), code, budget.can_have_had_effect)
+
+    async def _verify(self, timeout: float, budget: Budget) -> None:
         """Verifies the cluster, in a task that concurrent calls share."""
 
         async def verify() -> Exception | None:
@@ -100,7 +181,7 @@ class Cluster:
 
         if self._verification is None or self._verification.done():
             self._verification = asyncio.create_task(verify())
-        done, _ = await asyncio.wait([self._verification], timeout=deadline - time.monotonic())
+        done, _ = await asyncio.wait([self._verification], timeout=budget.remaining())
         if not done:
             raise AttemptError("no response", Code.DEADLINE_EXCEEDED)
         if error := done.pop().result():
@@ -112,11 +193,14 @@ def longest_wait(wait: float) -> float:
     return wait + wait / 256
 
 
-async def _while_alive(node: Node, attempt: asyncio.Task[Any], backoff: Backoff) -> Any:
+async def _while_alive(
+    connection: Connection, call: Coroutine[Any, Any, Any], backoff: Backoff
+) -> Any:
     """Awaits an open call, and cancels it if a probe fails. A frozen node would never end it."""
+    attempt = asyncio.create_task(call)
     try:
         while True:
-            probe = node.probe(PROBE_SECONDS * backoff.timeout_scale)
+            probe = connection.probe(PROBE_SECONDS * backoff.timeout_scale)
             await asyncio.wait([attempt, probe], return_when=asyncio.FIRST_COMPLETED)
             if attempt.done():
                 return attempt.result()

@@ -1,8 +1,16 @@
-"""The errors of the client. Each keeps its arguments in `args`, so that it can be pickled."""
+"""The errors of the client. Each keeps its arguments in `args`, for pickle and Celery."""
+
+import copy
 
 
 class FencepostError(Exception):
-    """The base of all errors of this package."""
+    """The base of all errors of this package.
+
+    `can_have_had_effect` is true if the failed call may have acquired a lock or joined a queue. The
+    client undoes that in the background.
+    """
+
+    can_have_had_effect = False
 
 
 class InvalidArgumentError(FencepostError, ValueError):
@@ -18,7 +26,10 @@ class InvalidArgumentError(FencepostError, ValueError):
 
 
 class NotAcquiredError(FencepostError):
-    """Another holder has the resource. `holder` is its name, or None after a wait."""
+    """Another holder has `resource`. `holder` is its name, or None after a wait.
+
+    The error of a nested hold passes through the outer blocks, so compare `resource` with yours.
+    """
 
     def __init__(self, resource: str, holder: str | None, *, message: str = "") -> None:
         super().__init__(resource, holder)
@@ -45,14 +56,34 @@ class LeaseLostError(FencepostError):
 class CallFailedError(FencepostError):
     """A call to the cluster failed. `code` is the number of its last gRPC status, if it has one."""
 
-    def __init__(self, message: str, code: int | None = None) -> None:
-        super().__init__(message)
+    def __init__(
+        self, message: str, code: int | None = None, can_have_had_effect: bool = True
+    ) -> None:
+        super().__init__(message, code, can_have_had_effect)
         self.code = code
+        self.can_have_had_effect = can_have_had_effect
+
+    def __str__(self) -> str:
+        return str(self.args[0]) if self.args else ""
 
 
 class HoldCancelledError(FencepostError):
     """`Hold.cancel` was called before the lock was acquired."""
 
+    can_have_had_effect = True
+
 
 class ClientClosedError(FencepostError):
-    """The client is closed, or belongs to the process from which this one was forked."""
+    """The client is closed."""
+
+    can_have_had_effect = True
+
+
+def with_effect(error: Exception, can_have_had_effect: bool) -> Exception:
+    """Returns the error for one caller. Several may share its cause, but not its effect."""
+    if isinstance(error, CallFailedError):
+        return CallFailedError(str(error), error.code, can_have_had_effect)
+    if isinstance(error, HoldCancelledError | ClientClosedError):
+        error = copy.copy(error)
+        error.can_have_had_effect = can_have_had_effect
+    return error

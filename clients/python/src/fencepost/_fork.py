@@ -6,16 +6,25 @@ in progress, and cancels those that stay open. The client repeats them after the
 """
 
 import asyncio
+import ctypes
 import os
 import threading
 from collections.abc import Callable
 from typing import Any
+
+from ._threads import essential
 
 # How long calls may take before a fork cancels them. New calls, also renewals, wait meanwhile.
 _FINISH_SECONDS = 0.25
 # Cancelling needs no network. This only keeps a fork from hanging.
 _CANCEL_SECONDS = 5.0
 _POLL_SECONDS = 0.002
+
+# The channels and threads in use. Their finalizers would wait for threads that a forked child does
+# not have, and close connections that it shares with its parent. The extra reference outlasts the
+# modules, which Python clears at its exit.
+never_finalized: set[object] = set()
+ctypes.pythonapi.Py_IncRef(ctypes.py_object(never_finalized))
 
 
 class ForkGate:
@@ -52,7 +61,7 @@ class ForkGate:
             self._changed.notify_all()
 
     def close(self) -> None:
-        with self._changed:
+        with essential(), self._changed:
             # Calls that the last fork has delayed go first, or a series of forks would starve them.
             self._changed.wait_for(lambda: not self._starting, _FINISH_SECONDS)
             self._forking_threads.add(threading.get_ident())

@@ -6,14 +6,13 @@ from datetime import timedelta
 from typing import TYPE_CHECKING
 
 from . import _validate
-from ._acquire import Acquisition, Holding
-from ._cluster import Cluster
-from ._composite import Composite
-from ._errors import FencepostError, InvalidArgumentError, LeaseLostError
+from ._errors import InvalidArgumentError, LeaseLostError
 from ._hold import BaseHold
+from ._holding import Holding, Terms, incomplete
 from ._lease import Lease
 from ._lease_group import LeaseGroup
-from ._renewer import Renewer
+from ._limits import Limits
+from ._operation import Services
 
 if TYPE_CHECKING:
     from ._client import Client
@@ -29,7 +28,12 @@ class GroupHold(BaseHold[LeaseGroup]):
     """
 
     def __init__(
-        self, client: "Client", resources: Iterable[str], ttl: float | timedelta, wait: float
+        self,
+        client: "Client",
+        resources: Iterable[str],
+        ttl: float | timedelta,
+        wait: float,
+        limits: Limits | None = None,
     ) -> None:
         if isinstance(resources, str | bytes) or not isinstance(resources, Iterable):
             reason = f"must be a list of names, not {type(resources).__name__}"
@@ -39,35 +43,35 @@ class GroupHold(BaseHold[LeaseGroup]):
         if not 1 <= len(self._resources) <= _RESOURCES_MAX:
             reason = f"must be 1 to {_RESOURCES_MAX} different names, not {len(self._resources)}"
             raise InvalidArgumentError("resources", reason)
-        super().__init__(client, ", ".join(self._resources), ttl, wait)
+        super().__init__(client, ", ".join(self._resources), ttl, wait, limits)
 
-    def _operation(self, holder: str) -> Holding:
-        return _GroupAcquisition(self._resources, holder, self._ttl, self._wait)
+    def _holding(self, terms: Terms) -> Holding:
+        return _GroupHolding(self._resources, terms)
 
     def _value(self, leases: list[Lease]) -> LeaseGroup:
         return LeaseGroup(leases)
 
 
-class _GroupAcquisition(Composite):
-    def __init__(self, resources: list[str], holder: str, ttl: float, wait: float) -> None:
-        super().__init__(holder, ttl, wait)
+class _GroupHolding(Holding):
+    def __init__(self, resources: list[str], terms: Terms) -> None:
+        super().__init__(terms)
         self._resources = resources
 
-    async def work(self, cluster: Cluster, renewer: Renewer) -> None:
+    async def work(self, services: Services) -> None:
         loop = asyncio.get_running_loop()
 
-        def on_lost(loss: LeaseLostError) -> None:
-            # Until there is a result, this runs in the loop. A closing client ends the leases just
-            # before it stops its operations, and its reason must come first.
-            if not self.result.done():
-                loop.call_soon(self._give_up, loss)
+        def give_up(loss: LeaseLostError) -> None:
+            if not self.result.is_done():
+                self.stop(incomplete(loss))
 
-        try:
-            for resource in self._resources:
-                part = Acquisition(resource, self._holder, self._ttl, self._remaining_wait())
-                self._held[part] = await self._acquire(part, cluster, renewer)
-                self._held[part].listen(on_lost)
-        except FencepostError as error:
-            # Unlike a raised error, this reaches the caller only after the releases.
-            self.stop(error)
+        def on_lost(loss: LeaseLostError) -> None:
+            # A closing client ends the leases just before it stops its operations, and its reason
+            # must come first.
+            if not self.result.is_done():
+                loop.call_soon_threadsafe(give_up, loss)
+
+        for resource in self._resources:
+            grant = await self._take(services, resource, self._remaining_wait())
+            grant.listen(on_lost)
+        self._require_leases()
         await self._hold()

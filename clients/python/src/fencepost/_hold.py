@@ -2,14 +2,18 @@
 
 import asyncio
 from abc import ABC, abstractmethod
-from concurrent.futures import Future
+from contextlib import suppress
+from dataclasses import replace
 from datetime import timedelta
 from typing import TYPE_CHECKING, Generic, TypeVar
 
-from . import _settings, _validate
-from ._acquire import Acquisition, Holding
-from ._errors import FencepostError, HoldCancelledError, LeaseLostError
+from . import _clock, _operation, _settings, _validate
+from ._errors import HoldCancelledError, LeaseLostError, with_effect
+from ._holding import Holding, SingleHolding, Terms
 from ._lease import Grant, Lease
+from ._limits import Limits
+from ._promise import Promise
+from ._threads import can_wait, require_waiting
 
 if TYPE_CHECKING:
     from ._client import Client
@@ -22,17 +26,26 @@ class BaseHold(ABC, Generic[T]):
 
     _grants: list[Grant]
 
-    def __init__(self, client: "Client", name: str, ttl: float | timedelta, wait: float) -> None:
+    def __init__(
+        self,
+        client: "Client",
+        name: str,
+        ttl: float | timedelta,
+        wait: float,
+        limits: Limits | None = None,
+    ) -> None:
         self._client = client  # keeps it from being closed as unreachable
         self._runtime = client._runtime
         self._name = name
-        self._ttl = _validate.seconds("ttl", ttl, 0.1)
+        self._limits = limits or Limits()
+        # The minimum hold must survive a crash.
+        self._ttl = max(_validate.seconds("ttl", ttl, 0.1), self._limits.at_least)
         self._wait = wait
         self._acquisition: Holding | None = None
         self._cancelled = False
 
     @abstractmethod
-    def _operation(self, holder: str) -> Holding:
+    def _holding(self, terms: Terms) -> Holding:
         """Returns what acquires the locks."""
 
     @abstractmethod
@@ -43,82 +56,98 @@ class BaseHold(ABC, Generic[T]):
         """Makes `with` raise `HoldCancelledError`, unless it has the lock. For other threads."""
 
         def stop_waiting() -> None:
-            if self._acquisition and not self._acquisition.result.done():
-                self._acquisition.stop(self._cancellation())
+            if acquisition := self._acquisition:
+                if acquisition.result.is_done():
+                    acquisition.hurry(_operation.CANCELLED_SECONDS)
+                else:
+                    acquisition.stop(self._cancellation(), _operation.CANCELLED_SECONDS)
 
         self._cancelled = True
         self._runtime.call(stop_waiting)
 
     def __enter__(self) -> T:
+        require_waiting()
         acquisition = self._prepare()
         try:
-            self._grants = self._start(acquisition).result()
-            return self._value([Lease(grant, None) for grant in self._grants])
-        except BaseException as error:
-            stopped = self._stop()
-            if not isinstance(error, FencepostError):
-                stopped.result()
+            self._start(acquisition).wait()
+            return self._begin(acquisition, None)
+        except BaseException:
+            self._abandon(acquisition).wait(_operation.CANCELLED_SECONDS)
             raise
 
     async def __aenter__(self) -> T:
         acquisition = self._prepare()
         try:
-            self._grants = await asyncio.wrap_future(self._start(acquisition))
-            loop = asyncio.get_running_loop()
-            return self._value([Lease(grant, loop) for grant in self._grants])
+            await self._start(acquisition).await_done()
+            return self._begin(acquisition, asyncio.get_running_loop())
         except BaseException as error:
-            stopped = self._stop()
+            stopped = self._abandon(acquisition)
             if isinstance(error, asyncio.CancelledError):
                 await finish(stopped)
             raise
 
     def __exit__(self, error_type: type[BaseException] | None, *_: object) -> None:
-        loss, released = self._release()
-        released.result()
+        patience = self._patience(error_type)
+        loss, released = self._release(patience)
+        released.wait(patience)
         if error_type is None:
             self._raise_loss(loss)
 
     async def __aexit__(self, error_type: type[BaseException] | None, *_: object) -> None:
-        loss, released = self._release()
+        loss, released = self._release(self._patience(error_type))
         await finish(released)
         if error_type is None:
             self._raise_loss(loss)
 
+    def _patience(self, error_type: type[BaseException] | None) -> float:
+        """Returns how long the end of the block waits for the release."""
+        if self._cancelled or error_type in (asyncio.CancelledError, KeyboardInterrupt):
+            return _operation.CANCELLED_SECONDS
+        if error_type is GeneratorExit:  # The garbage collector may have interrupted other work.
+            return min(_operation.FAILED_SECONDS, self._runtime.timeout)
+        return self._runtime.timeout
+
     def _raise_loss(self, loss: LeaseLostError | None) -> None:
-        if loss:
+        if loss := loss or (self._acquisition.revocation() if self._acquisition else None):
             raise loss
-        if self._acquisition and self._acquisition.revocation:
-            raise self._acquisition.revocation
 
     def _prepare(self) -> Holding:
         if self._acquisition:
             raise RuntimeError("a Hold can be entered only once; call Client.hold again")
         if self._cancelled:
-            raise self._cancellation()
+            raise with_effect(self._cancellation(), False)
         # The name is made only now: forked copies of this object must not share it.
         holder = _settings.unique_holder(self._client._holder)
-        self._acquisition = self._operation(holder)
+        terms = Terms(holder, self._ttl, self._wait, replace(self._limits))
+        self._acquisition = self._holding(terms)
         return self._acquisition
 
-    def _start(self, acquisition: Holding) -> Future[list[Grant]]:
+    def _start(self, acquisition: Holding) -> Promise[list[Grant]]:
         self._runtime.start(acquisition)
         if self._cancelled:  # A concurrent `cancel` may have found nothing to stop.
             self.cancel()
         return acquisition.result
 
-    def _release(self) -> tuple[LeaseLostError | None, Future[None]]:
+    def _begin(self, acquisition: Holding, loop: asyncio.AbstractEventLoop | None) -> T:
+        self._grants = acquisition.result.get()
+        acquisition.terms.limits.started = _clock.now()
+        return self._value([Lease(grant, loop) for grant in self._grants])
+
+    def _abandon(self, acquisition: Holding) -> Promise[None]:
+        """Stops a hold whose block does not run, and which therefore has no minimum."""
+        acquisition.terms.limits.at_least = 0
+        return self._runtime.stop(acquisition, self._cancellation(), _operation.CANCELLED_SECONDS)
+
+    def _release(self, patience: float) -> tuple[LeaseLostError | None, Promise[None]]:
+        assert self._acquisition
         try:
             losses = [grant.loss() for grant in self._grants]
             for grant, loss in zip(self._grants, losses, strict=True):
                 if not loss:
                     grant.end()
         finally:
-            released = self._stop()
+            released = self._runtime.stop(self._acquisition, self._cancellation(), patience)
         return next(filter(None, losses), None), released
-
-    def _stop(self) -> Future[None]:
-        assert self._acquisition
-        return self._runtime.stop(self._acquisition, self._cancellation())
 
     def _cancellation(self) -> HoldCancelledError:
         return HoldCancelledError(f"the hold of {self._name} was cancelled")
@@ -133,18 +162,24 @@ class Hold(BaseHold[Lease]):
     """
 
     def __init__(
-        self, client: "Client", resource: str, ttl: float | timedelta, wait: float
+        self,
+        client: "Client",
+        resource: str,
+        ttl: float | timedelta,
+        wait: float,
+        limits: Limits | None = None,
     ) -> None:
-        super().__init__(client, _validate.name("resource", resource), ttl, wait)
+        super().__init__(client, _validate.name("resource", resource), ttl, wait, limits)
 
-    def _operation(self, holder: str) -> Holding:
-        return Acquisition(self._name, holder, self._ttl, self._wait)
+    def _holding(self, terms: Terms) -> Holding:
+        return SingleHolding(self._name, terms)
 
     def _value(self, leases: list[Lease]) -> Lease:
         return leases[0]
 
 
-async def finish(future: Future[None]) -> None:
-    # A forked child has no running event loop, and nothing to wait for.
-    if not future.done():
-        await asyncio.wrap_future(future)
+async def finish(cleanup: Promise[None]) -> None:
+    """Waits for a cleanup. The client's thread limits this, because tests freeze other loops."""
+    if not cleanup.is_done() and can_wait():
+        with suppress(RuntimeError):  # The garbage collector ends a coroutine without its loop.
+            await cleanup.await_done()

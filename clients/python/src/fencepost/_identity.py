@@ -4,9 +4,9 @@ Otherwise, two clients could acquire "the same" lock from different clusters.
 """
 
 import asyncio
-import time
 from collections.abc import Callable
 
+from . import _clock
 from ._errors import CallFailedError
 from ._node import AttemptError, Node
 from ._nodes import Nodes
@@ -77,7 +77,7 @@ class Identity:
         self.last_token = max(self.last_token, *(s.last_token for s in own.values()))
         for each in nodes.all:
             if each not in own:
-                each.failed_at = time.monotonic()
+                each.failed_at = _clock.monotonic()
         self._strangers, self.verified = {}, True
         return node, status.header
 
@@ -103,7 +103,7 @@ class Identity:
 
         async def read(node: Node) -> None:
             try:
-                statuses[node] = await node.send(StatusRequest(), timeout)
+                statuses[node] = await node.connection().send(StatusRequest(), timeout)
             except AttemptError as error:
                 nodes.avoid(node)
                 errors.append(error)

@@ -8,69 +8,72 @@ from contextlib import suppress
 
 from . import _clock, _validate
 from ._errors import LeaseLostError
+from ._limits import Limits
+from ._promise import Promise
+from ._threads import defer
 from .guard._fence import Fence
 
 _RELEASED = "it was released"
 
 
 class Grant:
-    """The state of a lease, which the application's threads share with the client's thread."""
+    """The state of a lease, which all threads share without a mutex; see `Promise`."""
 
     def __init__(self, fence: Fence, holder: str, sent: _clock.Instant, lease_ms: int) -> None:
         self.fence = fence
         self.holder = holder
         self.sent = sent  # of the last acknowledged request
         self.ttl = lease_ms / 1000
+        self.limits = Limits()
         self.failure = ""  # of the last attempt to renew
         self._pid = os.getpid()
-        self._lock = threading.RLock()
-        self._end_reason: str | None = None
-        self._listeners: list[Callable[[LeaseLostError], None]] = []
+        self._end_reason: Promise[str] = Promise()
 
     def remaining(self, now: _clock.Instant) -> float:
-        """Returns the seconds until the deadline, which is shortly before the lease expires."""
-        return self.ttl - min(self.ttl / 20, 0.1) - now.since(self.sent)
+        """Returns the seconds until the deadline: shortly before the expiry, or the maximum."""
+        until_expiry = self.ttl - min(self.ttl / 20, 0.1) - now.since(self.sent)
+        return min(until_expiry, self.limits.until_maximum(now))
 
     def loss(self) -> LeaseLostError | None:
         """Reads the clock, and returns an error if the lease has ended."""
-        # This comes first, because a forked child may have inherited the lock in a locked state.
         if os.getpid() != self._pid:
             return LeaseLostError(self.fence.resource, "it belongs to the parent process")
-        # A live lease needs no lock: a signal handler that interrupts `check` may wait for `close`.
-        if not self._end_reason and self.remaining(_clock.now()) <= 0:
-            with self._lock:
-                if self.remaining(_clock.now()) <= 0:
-                    cause = self.failure and f": {self.failure}"
-                    self.end(f"no renewal was acknowledged in time{cause}")
-        reason = self._end_reason
-        return LeaseLostError(self.fence.resource, reason) if reason else None
+        if not self._end_reason.is_done() and self.remaining(now := _clock.now()) <= 0:
+            if self.limits.until_maximum(now) <= 0:
+                self.end(self.limits.maximum_reason())
+            else:
+                cause = self.failure and f": {self.failure}"
+                self.end(f"no renewal was acknowledged in time{cause}")
+        if self._end_reason.is_done():
+            return LeaseLostError(self.fence.resource, self._end_reason.get())
+        return None
 
     def extend(self, sent: _clock.Instant, lease_ms: int) -> None:
-        with self._lock:
-            if not self.loss():
-                self.sent, self.ttl, self.failure = sent, lease_ms / 1000, ""
+        if not self.loss():
+            self.ttl, self.sent, self.failure = lease_ms / 1000, sent, ""
 
     def end(self, reason: str = _RELEASED) -> None:
         """Ends the lease. The first reason is final."""
-        with self._lock:
-            self._end_reason = self._end_reason or reason
-            listeners, self._listeners = self._listeners, []
-        if reason != _RELEASED:
-            for listener in listeners:
-                listener(LeaseLostError(self.fence.resource, reason))
+        self._end_reason.set(reason)
 
     def listen(self, listener: Callable[[LeaseLostError], None]) -> None:
         """Calls `listener`, which must not block, once the lease is lost."""
-        if not (loss := self.loss()):
-            with self._lock:
-                if not (loss := self.loss()):
-                    self._listeners.append(listener)
-        if loss and loss.reason != _RELEASED:
-            listener(loss)
+
+        def notify() -> None:
+            if (loss := self.loss()) and loss.reason != _RELEASED:
+                listener(loss)
+
+        if self.loss():
+            notify()
+        else:
+            self._end_reason.listen(notify)
 
 
 class Lease:
-    """A lock that is held. Entering a `Hold` returns it; any thread may use it."""
+    """A lock that is held. Entering a `Hold` returns it; any thread may use it.
+
+    A copy is the same lease. An unpickled one has the token and the headers, but fails its check.
+    """
 
     def __init__(self, grant: Grant, loop: asyncio.AbstractEventLoop | None) -> None:
         self._grant = grant
@@ -120,8 +123,7 @@ class Lease:
                 try:
                     threading.Thread(target=callback, args=[loss], daemon=True).start()
                 except RuntimeError:  # No thread can start, and the holder must still stop.
-                    with suppress(Exception):
-                        callback(loss)
+                    defer(lambda: callback(loss))
             else:
                 with suppress(RuntimeError):  # The loop is closed, so the block has stopped.
                     self._loop.call_soon_threadsafe(callback, loss)
@@ -130,3 +132,18 @@ class Lease:
 
     def __repr__(self) -> str:
         return f"<Lease of {self.resource!r} with token {self.token}>"
+
+    def __copy__(self) -> "Lease":
+        return self
+
+    def __deepcopy__(self, _: object) -> "Lease":
+        return self
+
+    def __reduce__(self) -> tuple[object, ...]:
+        return _unpickle, (self._grant.fence, self.holder)
+
+
+def _unpickle(fence: Fence, holder: str) -> Lease:
+    grant = Grant(fence, holder, _clock.now(), 0)
+    grant.end("this is an unpickled copy, which is not renewed")
+    return Lease(grant, None)

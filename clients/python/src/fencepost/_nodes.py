@@ -7,14 +7,14 @@ address, and make calls wait for DNS. Here, calls use the known addresses during
 import asyncio
 import math
 import socket
-import threading
-import time
-from collections.abc import Collection
+from collections.abc import Callable, Collection
 from contextlib import suppress
 from ipaddress import ip_address
 
-from ._node import AttemptError, Node
+from . import _clock
+from ._node import AttemptError, Connection, Node
 from ._settings import Settings
+from ._threads import spawn
 from .v1.issuer_pb2 import ResponseHeader
 
 # Followers name a failed leader until they have elected another one.
@@ -24,10 +24,13 @@ _REFRESH_INTERVAL = 1.0
 _REFRESH_SECONDS = 20.0
 # Errors mention a lookup that has taken so long.
 _SLOW_SECONDS = 0.25
+# How long closing waits until gRPC has ended the cancelled calls, which needs no network.
+_CLOSE_SECONDS = 1.0
 
 
 class Nodes:
-    def __init__(self, settings: Settings) -> None:
+    def __init__(self, settings: Settings, connect: Callable[[Node], Connection]) -> None:
+        self._connect = connect
         self.all: list[Node] = []
         # The lookups in progress. Each returns the nodes that it has added.
         self.lookups: dict[str, asyncio.Task[list[Node]]] = {}
@@ -44,9 +47,14 @@ class Nodes:
         self._timer: asyncio.TimerHandle | None = None
         self._update()
 
-    def close(self) -> None:
+    async def close(self) -> None:
+        self._refresh_until = -math.inf
         for node in self.all:
             node.close()
+        deadline = _clock.monotonic() + _CLOSE_SECONDS
+        for connection in [each for node in self.all for each in node.connections]:
+            while not connection.is_closed and _clock.monotonic() < deadline:  # noqa: ASYNC110
+                await asyncio.sleep(0.001)
 
     def choose(self, tried: Collection[Node]) -> Node:
         untried = [node for node in self.all if node not in tried] or self.all
@@ -60,11 +68,11 @@ class Nodes:
         leaders = [n for n in self.all if header.leader.address in (n.endpoint, n.address)]
         if leaders and answered not in leaders:
             leader = min(leaders, key=lambda node: node.failed_at)
-            if leader.failed_at < time.monotonic() - _AVOID_SECONDS:
+            if leader.failed_at < _clock.monotonic() - _AVOID_SECONDS:
                 self._preferred = leader
 
     def avoid(self, failed: Node) -> None:
-        failed.failed_at = time.monotonic()
+        failed.failed_at = _clock.monotonic()
         if self._preferred is failed:
             self._preferred = None
         if self._answering is failed:
@@ -92,13 +100,13 @@ class Nodes:
 
     def refresh(self) -> None:
         """Looks up the names and reads the credentials, repeatedly until a node answers."""
-        self._refresh_until = time.monotonic() + _REFRESH_SECONDS
+        self._refresh_until = _clock.monotonic() + _REFRESH_SECONDS
         if self._timer is None:
             self._tick()
 
     def _tick(self) -> None:
         self._timer = None
-        if time.monotonic() < self._refresh_until:
+        if _clock.monotonic() < self._refresh_until:
             self._timer = asyncio.get_running_loop().call_later(_REFRESH_INTERVAL, self._tick)
             self._credentials = self._credentials and self._credentials.reread()
             self._update()
@@ -109,9 +117,11 @@ class Nodes:
     async def _look_up(self, name: str) -> list[Node]:
         loop = asyncio.get_running_loop()
         slow = loop.call_later(_SLOW_SECONDS, self._dns_errors.setdefault, name, "no answer yet")
-        result = await _resolve(name)
-        slow.cancel()
-        del self.lookups[name]
+        try:
+            result = await _resolve(name)
+        finally:
+            slow.cancel()
+            del self.lookups[name]
         if isinstance(result, OSError):
             self._dns_errors[name] = result.strerror or str(result)
             return []
@@ -128,7 +138,7 @@ class Nodes:
                 node.close()
         kept = {(node.endpoint, node.address): node for node in self.all if not node.closed}
         added = [
-            Node(endpoint, address, self._credentials)
+            Node(endpoint, address, self._credentials, self._connect)
             for endpoint, addresses in self._addresses.items()
             for address in addresses
             if (endpoint, address) not in kept
@@ -160,11 +170,13 @@ async def _resolve(name: str) -> list[str] | OSError:
             result = [f"[{ip}]:{port}" if ":" in ip else f"{ip}:{port}" for ip in ips]
         except OSError as error:
             result = error
+        except Exception as error:
+            result = OSError(repr(error))
         with suppress(RuntimeError):  # A lookup can outlast the loop.
             loop.call_soon_threadsafe(results.put_nowait, result)
 
     try:
-        threading.Thread(target=resolve, name="fencepost-dns", daemon=True).start()
+        spawn("fencepost-dns", resolve)
     except RuntimeError as error:
         return OSError(str(error))
     return await results.get()

@@ -5,10 +5,12 @@ import math
 from collections import defaultdict
 
 from . import _clock
-from ._cluster import ATTEMPT_SECONDS, Cluster, log
+from ._admission import Budget
+from ._cluster import ATTEMPT_SECONDS, Cluster
 from ._errors import CallFailedError
 from ._lease import Grant
 from ._node import AttemptError, Code
+from ._threads import log_error, warn
 from .v1 import issuer_pb2 as pb
 
 # The limit of a RenewRequest.
@@ -55,6 +57,10 @@ class Renewer:
     def remove(self, grant: Grant) -> None:
         self._grants.pop(grant, None)
 
+    def resume(self) -> None:
+        """Restarts the timer, in case an error has stopped it."""
+        self._tick_within(_TICK_MAX)
+
     def lose_all(self, reason: str) -> None:
         while self._grants:
             grant, _ = self._grants.popitem()
@@ -64,9 +70,9 @@ class Renewer:
         loop = asyncio.get_running_loop()
         when = loop.time() + min(delay, _TICK_MAX)
         if self._timer is None or when < self._timer.when():
-            if self._timer:
-                self._timer.cancel()
-            self._timer = loop.call_at(when, self._tick)
+            later, self._timer = self._timer, loop.call_at(when, self._tick)
+            if later:
+                later.cancel()
 
     def _tick(self) -> None:
         self._timer = None
@@ -101,8 +107,8 @@ class Renewer:
         pause = min(ATTEMPT_SECONDS, batch[0].ttl / 10)
         try:
             await self._send(batch)
-        except Exception:
-            log.exception("a renewal failed unexpectedly; retrying")
+        except Exception as error:
+            log_error("a renewal failed unexpectedly; retrying", error=error)
             await asyncio.sleep(pause)
             for grant in batch:
                 if self._grants.get(grant) is asyncio.current_task():
@@ -124,15 +130,15 @@ class Renewer:
             return len(batch) == 1 or error.code is not Code.PERMISSION_DENIED
 
         try:
-            response, sent = await self._cluster.call(
+            response, sent = await self._cluster.call_now(
                 request,
-                deadline=math.inf,
+                Budget(math.inf),
                 attempt_timeout=min(ATTEMPT_SECONDS, batch[0].ttl / 6),
                 retry=retry,
             )
         except CallFailedError as error:
             if error.code is None:
-                log.warning("%d leases cannot be renewed: %s", len(batch), error)
+                warn("%d leases cannot be renewed: %s", len(batch), error)
             else:
                 # A permission that was withdrawn for one resource fails the whole call.
                 for half in filter(None, (batch[::2], batch[1::2])):

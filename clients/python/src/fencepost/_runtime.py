@@ -1,168 +1,217 @@
-"""The client's thread, and the operations that other threads start in it.
+"""The client's thread, in which other threads start operations.
 
 All calls, retries and timers run in one private event loop. Application threads and tasks only wait
 for results. So KeyboardInterrupt and task cancellation never interrupt the protocol halfway, and a
 blocked application loop does not stop the renewals.
+
+Finalizers and signal handlers can call the client in the middle of another call. So the threads
+share no mutex, only single operations on dictionaries and sets, which are atomic.
 """
 
 import asyncio
+import atexit
 import os
-import threading
-from abc import ABC, abstractmethod
+import time
 from collections.abc import Callable
-from concurrent.futures import Future
-from typing import Any, Generic, TypeVar
+from contextlib import suppress
+from typing import Any
 
+from . import _clock, _threads
+from ._channel import Channel
+from ._cleanup import Cleanup
 from ._cluster import Cluster
-from ._errors import ClientClosedError, FencepostError
+from ._errors import CallFailedError, ClientClosedError, FencepostError, with_effect
+from ._fork import never_finalized
+from ._lease import Grant
+from ._loop import Loop
+from ._node import Connection, Node
+from ._operation import Operation, Services
+from ._promise import Promise
 from ._renewer import Renewer
 from ._settings import Settings
 
-T = TypeVar("T")
-
 _CLOSED = "the client is closed"
-_DONE: Future[None] = Future()
-_DONE.set_result(None)
+_DONE: Promise[None] = Promise()
+_DONE.set(None)
+
+# The thread gives up if its loop fails so often, without a second of success in between.
+_FAILURES_MAX = 100
+_FAILURE_PAUSE = 0.02
 
 
-def _uncancellable() -> Future[Any]:
-    """Returns a future that continues if a task that awaits it is cancelled."""
-    future: Future[Any] = Future()
-    future.set_running_or_notify_cancel()
-    return future
+class Transport:
+    """How a client reaches its cluster. `MemoryCluster` has another one."""
 
+    def connect(self, node: Node) -> Connection:
+        return Channel(node)
 
-class Operation(ABC, Generic[T]):
-    """Work that can be stopped, followed by a cleanup that cannot. Its methods run in the loop."""
-
-    def __init__(self) -> None:
-        self.result: Future[T] = _uncancellable()
-        self.finished: Future[None] = _uncancellable()
-        self._stopped_by: FencepostError | None = None
-        self._working: asyncio.Task[Any] | None = None
-
-    @abstractmethod
-    async def work(self, cluster: Cluster, renewer: Renewer) -> None:
-        """Sets `result`, and may continue until it is stopped."""
-
-    async def clean_up(self, cluster: Cluster) -> None:
-        """Undoes what `work` has left in the cluster."""
-
-    def stop(self, reason: FencepostError) -> None:
-        if self._stopped_by is None:
-            self._stopped_by = reason
-            if self._working:
-                self._working.cancel()
-
-    async def run(self, cluster: Cluster, renewer: Renewer) -> None:
-        self._working = asyncio.current_task()
-        try:
-            if self._stopped_by is None:
-                await self.work(cluster, renewer)
-        except asyncio.CancelledError:
-            pass
-        except Exception as error:
-            # The caller does not wait for the cleanup, which could take a second timeout.
-            self.result.set_exception(error)
-        self._working = None
-        try:
-            await self.clean_up(cluster)
-        finally:
-            if not self.result.done():
-                self.result.set_exception(self._stopped_by)
-            self.finished.set_result(None)
+    def on_grant(self, grant: Grant) -> None:
+        """Sees each grant before its holder does."""
 
 
 class Runtime:
-    """Starts the thread at the first operation, so that an unused client survives a fork."""
+    """Starts a thread at the first operation of each process. A forked child has its own."""
 
-    def __init__(self, settings: Settings) -> None:
+    def __init__(self, settings: Settings, transport: Transport) -> None:
+        self.timeout = settings.timeout
         self._settings = settings
-        # Reentrant, because a signal handler may close the client.
-        self._lock = threading.RLock()
-        self._worker: _Worker | None = None
+        self._transport = transport
+        self._workers: dict[int, _Worker] = {}
         self._closed = False
 
-    @property
-    def forked(self) -> bool:
-        return self._worker is not None and self._worker.pid != os.getpid()
-
     def start(self, operation: Operation[Any]) -> None:
-        if self.forked:
-            raise ClientClosedError("the client was used before this process was forked")
-        with self._lock:
-            if self._closed:
-                raise ClientClosedError(_CLOSED)
-            if self._worker is None:
-                self._worker = _Worker(self._settings)
-            self._worker.loop.call_soon_threadsafe(self._worker.start, operation)
+        _threads.require_real_threads()
+        if self._closed:
+            raise with_effect(ClientClosedError(_CLOSED), False)
+        worker = self._workers.get(os.getpid()) or self._start_worker()
+        # A worker that ends sets `end` first, and then finishes the operations that it finds.
+        worker.operations[operation] = None
+        if worker.end:
+            worker.operations.pop(operation, None)
+            raise with_effect(worker.end, False)
+        worker.call(worker.start, operation)
 
     def call(self, function: Callable[[], None]) -> None:
         """Calls `function` in the loop, if that is running."""
-        if not self.forked:
-            with self._lock:
-                if self._worker and not self._closed:
-                    self._worker.loop.call_soon_threadsafe(function)
+        if worker := self._workers.get(os.getpid()):
+            worker.call(function)
 
-    def stop(self, operation: Operation[Any], reason: FencepostError) -> Future[None]:
-        """Stops an operation, which need not have started. The future waits for its cleanup."""
-        if self.forked or (worker := self._worker) is None:
+    def stop(
+        self, operation: Operation[Any], reason: FencepostError, patience: float
+    ) -> Promise[None]:
+        """Stops an operation, which need not have started. The promise waits for its cleanup."""
+        worker = self._workers.get(os.getpid())
+        if not worker or operation not in worker.operations:
             return _DONE
-        self.call(lambda: worker.stop(operation, reason))
-        return worker.finished if self._closed else operation.finished
+        worker.call(operation.stop, reason, patience)
+        return operation.finished
 
-    def close(self) -> Future[None]:
-        """Stops all operations. The future waits for their cleanup."""
-        if self.forked:
-            return _DONE
-        with self._lock:
-            if self._worker:
-                self.call(self._worker.closing.set)
-            self._closed = True
-        return self._worker.finished if self._worker else _DONE
+    def close(self, is_patient: bool = False) -> Promise[None]:
+        """Stops all operations. The promise waits for their cleanup."""
+        self._closed = True
+        if worker := self._workers.get(os.getpid()):
+            worker.call(worker.closing.set, is_patient)
+            return worker.finished
+        return _DONE
+
+    def _start_worker(self) -> "_Worker":
+        try:
+            started = _Worker(self._settings, self._transport)
+        except RuntimeError as error:
+            raise CallFailedError(
+                f"the client's thread cannot start: {error}", None, False
+            ) from None
+        worker = self._workers.setdefault(os.getpid(), started)
+        if worker is not started or self._closed:
+            started.call(started.closing.set, False)
+        return worker
 
 
 class _Worker:
-    def __init__(self, settings: Settings) -> None:
+    def __init__(self, settings: Settings, transport: Transport) -> None:
         self.pid = os.getpid()
-        # Not the loop of the application's policy: the timers of uvloop have another interface.
-        self.loop = asyncio.SelectorEventLoop()
-        self.closing = asyncio.Event()
-        self.finished: Future[None] = _uncancellable()
-        self._cluster = Cluster(settings, self._on_replaced)
-        self._renewer = Renewer(self._cluster)
-        self._tasks: dict[Operation[Any], asyncio.Task[None]] = {}
-        threading.Thread(target=self._run, name="fencepost", daemon=True).start()
+        # The unfinished operations, with their tasks once they have started.
+        self.operations: dict[Operation[Any], asyncio.Task[None] | None] = {}
+        # Its value says whether the cleanup may take all its time.
+        self.closing: Promise[bool] = Promise()
+        self.finished: Promise[None] = Promise()
+        self.end: FencepostError | None = None
+        cluster = Cluster(settings, transport.connect, self._on_replaced)
+        self.services = Services(cluster, Renewer(cluster), Cleanup(cluster), transport.on_grant)
+        self._notifier = _threads.Notifier()
+        self._loop = Loop()
+        self._loop.set_exception_handler(self._on_error)
+        never_finalized.add(self)
+        try:
+            _threads.spawn("fencepost", self._run)
+        except Exception:
+            never_finalized.discard(self)
+            self._loop.close()
+            self._notifier.close()
+            raise
+
+    def call(self, function: Callable[..., object], *arguments: object) -> None:
+        with suppress(RuntimeError):  # The loop is closed, and all operations have finished.
+            self._loop.call_soon_threadsafe(function, *arguments)
 
     def start(self, operation: Operation[Any]) -> None:
-        task = asyncio.create_task(operation.run(self._cluster, self._renewer))
-        self._tasks[operation] = task
-        task.add_done_callback(lambda _: self._tasks.pop(operation))
-
-    def stop(self, operation: Operation[Any], reason: FencepostError) -> None:
-        operation.stop(reason)
-        # KeyboardInterrupt may have come before the start.
-        if operation not in self._tasks and not operation.finished.done():
-            operation.finished.set_result(None)
+        try:
+            operation.finished.listen(lambda: self.operations.pop(operation, None))
+            if self.closing.is_done():
+                operation.finish(ClientClosedError(_CLOSED))
+            else:
+                self.operations[operation] = asyncio.create_task(operation.run(self.services))
+        except Exception as error:
+            operation.finish(error)
 
     def _on_replaced(self) -> None:
-        self._renewer.lose_all("the cluster was replaced by a new one")
+        self.services.renewer.lose_all("the cluster was replaced by a new one")
+
+    def _on_error(self, _: asyncio.AbstractEventLoop, context: dict[str, Any]) -> None:
+        """Restarts the timers after a callback has failed, as any can without memory."""
+        _threads.log_error(
+            "unexpected error: %s", context["message"], error=context.get("exception")
+        )
+        self.call(self.services.renewer.resume)
+        self.call(self.services.cleanup.resume)
 
     def _run(self) -> None:
+        reason = "the client's thread has failed"
         try:
-            self.loop.run_until_complete(self._serve())
-            self._cluster.close()
-            self.loop.close()
+            self._notifier.serve_this_thread()
+            self._run_loop()
+            reason = _CLOSED
+        except BaseException as error:
+            _threads.log_error(reason, error=error)
         finally:
-            self.finished.set_result(None)
+            try:
+                self._abort(reason)
+                self._notifier.close()
+            finally:
+                self.finished.set(None)
+                never_finalized.discard(self)
+                self._loop.close()
+
+    def _run_loop(self) -> None:
+        serving = self._loop.create_task(self._serve())
+        failures, failed_at = 0, 0.0
+        while not serving.done():
+            try:
+                self._loop.run_until_complete(serving)
+            except Exception:
+                failures = failures + 1 if _clock.monotonic() < failed_at + 1 else 1
+                failed_at = _clock.monotonic()
+                if failures == _FAILURES_MAX:
+                    raise
+                time.sleep(_FAILURE_PAUSE)
+        serving.result()
 
     async def _serve(self) -> None:
-        await self.closing.wait()
-        self._renewer.lose_all(_CLOSED)
-        for operation in self._tasks:
+        await self.closing.await_done()
+        self.services.renewer.lose_all(_CLOSED)
+        started = {operation: task for operation, task in self.operations.copy().items() if task}
+        for operation in started:
             operation.stop(ClientClosedError(_CLOSED))
-        await asyncio.gather(*self._tasks.values())
+        await asyncio.gather(*started.values(), return_exceptions=True)
+        await self.services.cleanup.drain(self.closing.get())
+        self.services.cleanup.give_up_all(_CLOSED)
         others = asyncio.all_tasks() - {asyncio.current_task()}
         for task in others:
             task.cancel()
         await asyncio.gather(*others, return_exceptions=True)
+        await self.services.cluster.close()
+
+    def _abort(self, reason: str) -> None:
+        """Ends all leases and operations that are left. It does not need the loop."""
+        self.end = ClientClosedError(reason) if reason == _CLOSED else CallFailedError(reason)
+        self.services.renewer.lose_all(reason)
+        self.services.cleanup.give_up_all(reason)
+        for operation in self.operations.copy():
+            operation.finish(self.end)
+
+
+@atexit.register
+def _report_unfinished_cleanup() -> None:
+    for each in never_finalized.copy():
+        if isinstance(each, _Worker) and each.pid == os.getpid():
+            each.services.cleanup.report("the process exits")

@@ -5,18 +5,20 @@ order fair, so its loss is ignored. Clients in all languages follow the same ste
 """
 
 import asyncio
-import time
 from contextlib import suppress
 from datetime import timedelta
 from typing import TYPE_CHECKING
 
 from . import _validate
-from ._acquire import Acquisition, Holding
-from ._cluster import Cluster, log
-from ._composite import Composite
+from ._acquire import Acquisition
+from ._admission import Budget
+from ._cluster import Cluster
 from ._errors import InvalidArgumentError, NotAcquiredError
 from ._hold import Hold
-from ._renewer import Renewer
+from ._holding import Holding, Terms
+from ._limits import Limits
+from ._operation import Services
+from ._threads import warn
 from .v1.issuer_pb2 import ListRequest
 
 if TYPE_CHECKING:
@@ -34,59 +36,67 @@ _QUEUE_RELEASE_SECONDS = 1.0
 
 class SlotHold(Hold):
     def __init__(
-        self, client: "Client", resource: str, slots: int, ttl: float | timedelta, wait: float
+        self,
+        client: "Client",
+        resource: str,
+        slots: int,
+        ttl: float | timedelta,
+        wait: float,
+        limits: Limits | None = None,
     ) -> None:
-        super().__init__(client, _validate.name("resource", resource, _NAME_CHARS_MAX), ttl, wait)
+        name = _validate.name("resource", resource, _NAME_CHARS_MAX)
+        super().__init__(client, name, ttl, wait, limits)
         if isinstance(slots, bool) or not isinstance(slots, int) or not 1 <= slots <= _SLOTS_MAX:
             reason = f"must be an integer from 1 to {_SLOTS_MAX}, not {slots!r}"
             raise InvalidArgumentError("slots", reason)
         self._slots = slots
 
-    def _operation(self, holder: str) -> Holding:
-        return _SlotSearch(self._name, self._slots, holder, self._ttl, self._wait)
+    def _holding(self, terms: Terms) -> Holding:
+        return _SlotSearch(self._name, self._slots, terms)
 
 
-class _SlotSearch(Composite):
-    def __init__(self, name: str, slots: int, holder: str, ttl: float, wait: float) -> None:
-        super().__init__(holder, ttl, wait)
+class _SlotSearch(Holding):
+    def __init__(self, name: str, slots: int, terms: Terms) -> None:
+        super().__init__(terms)
         self._name = name
         self._prefix = f"{name}/slots/"
         self._queue = f"{self._prefix}queue"
         resources = [f"{self._prefix}{n}" for n in range(_SLOTS_MAX)]
         self._slots, self._beyond = resources[:slots], resources[slots:]
-        self._waits = wait > 0
         self._warned = False
 
-    async def work(self, cluster: Cluster, renewer: Renewer) -> None:
-        held = await self._list(cluster)
+    async def work(self, services: Services) -> None:
+        held = await self._list(services.cluster)
         if self._queue not in held:
-            await self._try_slots(held, cluster, renewer)
-        if not self._held and self._waits:
+            await self._try_slots(held, services)
+        if not self._grants and self.terms.wait:
             with suppress(NotAcquiredError):
-                await self._wait(cluster, renewer)
-        if not self._held:
+                await self._wait(services)
+        if not self._grants:
             raise NotAcquiredError(self._name, None, message=f"{self._name} has no free slot")
+        self._require_leases()
         await self._hold()
 
-    async def _wait(self, cluster: Cluster, renewer: Renewer) -> None:
-        queue = Acquisition(self._queue, self._holder, _QUEUE_TTL, self._remaining_wait())
-        await self._acquire(queue, cluster, renewer)
-        try:
-            while True:
-                await self._try_slots(await self._list(cluster), cluster, renewer)
-                if self._held or not self._remaining_wait():
-                    return
-                await asyncio.sleep(min(_LIST_INTERVAL, self._remaining_wait()))
-        finally:
-            await self._release([queue], _QUEUE_RELEASE_SECONDS)
+    async def _wait(self, services: Services) -> None:
+        """After an error or a cancellation, the cleanup of the hold releases the queue lock."""
+        holder, wait = self.terms.holder, self._remaining_wait()
+        queue = Acquisition(services, self._queue, holder, _QUEUE_TTL, wait, Limits())
+        await self._acquire(queue)
+        while True:
+            await self._try_slots(await self._list(services.cluster), services)
+            if self._grants or not self._remaining_wait():
+                break
+            await asyncio.sleep(min(_LIST_INTERVAL, self._remaining_wait()))
+        if release := queue.clean_up():
+            await release.done.await_within(_QUEUE_RELEASE_SECONDS)
+        self._parts.remove(queue)
 
-    async def _try_slots(self, held: set[str], cluster: Cluster, renewer: Renewer) -> None:
+    async def _try_slots(self, held: set[str], services: Services) -> None:
         """Acquires the lowest free slot, if there is one."""
         for slot in self._slots:
             if slot not in held:
-                part = Acquisition(slot, self._holder, self._ttl, 0)
                 with suppress(NotAcquiredError):
-                    self._held[part] = await self._acquire(part, cluster, renewer)
+                    await self._take(services, slot, 0)
                     return
 
     async def _list(self, cluster: Cluster) -> set[str]:
@@ -94,15 +104,15 @@ class _SlotSearch(Composite):
         held: set[str] = set()
         request = ListRequest(prefix=self._prefix, page_size=_PAGE_SIZE)
         while True:
-            deadline = max(self._wait_end, time.monotonic() + cluster.timeout)
-            page, _ = await cluster.call(lambda: request, deadline=deadline)
+            budget = Budget(max(self._remaining_wait(), cluster.timeout))
+            page, _ = await cluster.call(lambda: request, budget)
             held.update(grant.resource for grant in page.grants)
             if not page.next_page_token:
                 break
             request.page_token = page.next_page_token
         if not self._warned and (beyond := held.intersection(self._beyond)):
             self._warned = True
-            log.warning(
+            warn(
                 "%s is held, but this client uses %d slots; the largest number is the limit",
                 min(beyond),
                 len(self._slots),

@@ -34,13 +34,13 @@ def token(field: str, value: object) -> int:
     return value
 
 
-def seconds(field: str, value: object, least: float) -> float:
+def seconds(field: str, value: object, least: float, most: float = SECONDS_MAX) -> float:
     if isinstance(value, timedelta):
         value = value.total_seconds()
     if isinstance(value, bool) or not isinstance(value, int | float):
         raise InvalidArgumentError(field, f"must be seconds or a timedelta, not {value!r}")
-    if not least <= value <= SECONDS_MAX:
-        raise InvalidArgumentError(field, f"must be {least} to {SECONDS_MAX} seconds, not {value}")
+    if not least <= value <= most:
+        raise InvalidArgumentError(field, f"must be {least} to {most} seconds, not {value}")
     return value
 
 

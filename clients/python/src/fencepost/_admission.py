@@ -1,0 +1,59 @@
+"""Limits the calls in progress, so that a burst delays no renewal."""
+
+import asyncio
+import math
+from collections import deque
+
+from . import _clock
+
+# The client's thread handles so many responses in a few milliseconds.
+CALLS_MAX = 32
+
+
+class Budget:
+    """The time that consecutive calls may take, and what their attempts may have done."""
+
+    def __init__(self, seconds: float) -> None:
+        self.deadline = _clock.monotonic() + seconds
+        self.can_have_had_effect = False
+
+    def remaining(self) -> float:
+        return self.deadline - _clock.monotonic()
+
+
+class Admission:
+    """Admits calls in order. Their time stands still while the calls ahead of them are answered."""
+
+    def __init__(self) -> None:
+        self._free = CALLS_MAX
+        self._queue: deque[asyncio.Future[None]] = deque()
+        self._answered_at = -math.inf
+
+    async def enter(self, budget: Budget) -> bool:
+        """Returns False if the time has run out. Otherwise, the caller must `leave`."""
+        if self._free:
+            self._free -= 1
+            return True
+        turn: asyncio.Future[None] = asyncio.Future()
+        self._queue.append(turn)
+        counted_from, is_admitted = _clock.monotonic(), False
+        try:
+            while not turn.done() and budget.remaining() > 0:
+                await asyncio.wait([turn], timeout=budget.remaining())
+                if self._answered_at > counted_from:
+                    budget.deadline += self._answered_at - counted_from
+                    counted_from = self._answered_at
+            is_admitted = budget.remaining() > 0
+            return is_admitted
+        finally:
+            if not is_admitted and not turn.cancel():
+                self.leave(was_answered=False)
+
+    def leave(self, was_answered: bool) -> None:
+        if was_answered:
+            self._answered_at = _clock.monotonic()
+        while self._queue:
+            if not (turn := self._queue.popleft()).done():
+                turn.set_result(None)
+                return
+        self._free += 1

@@ -1,0 +1,219 @@
+"""Single attempts on one gRPC channel.
+
+This uses the futures of gRPC's threaded API. `grpc.aio` has one poller for the whole process, which
+the client's event loop would have to share with that of the application.
+
+gRPC completes the calls of a channel in a thread that it starts on demand. If that thread cannot
+start, or dies of a MemoryError, these calls never end, and closing the channel blocks for ever. So
+each attempt has a timer of its own, and a channel is closed only after its last call.
+"""
+
+import asyncio
+from collections.abc import Callable, Mapping
+from contextlib import suppress
+from typing import Any
+
+import grpc
+from google.protobuf.message import DecodeError, Message
+from google.rpc import error_details_pb2, status_pb2
+
+from . import _clock
+from ._fork import gate, never_finalized
+from ._node import AttemptError, Code, Connection, Node
+from ._threads import require_real_threads, spawn
+from .v1.cluster_pb2_grpc import ClusterStub
+from .v1.issuer_pb2 import AcquireRequest, WatchRequest, WatchResponse
+from .v1.issuer_pb2_grpc import IssuerStub
+
+_OPTIONS = (
+    ("grpc.enable_retries", 0),
+    ("grpc.enable_http_proxy", 0),
+    ("grpc.use_local_subchannel_pool", 1),
+    ("grpc.initial_reconnect_backoff_ms", 100),
+    ("grpc.max_reconnect_backoff_ms", 1000),
+    # Keeps the entry of a NAT alive during a call. Failover does not wait for this.
+    ("grpc.keepalive_time_ms", 10_000),
+    ("grpc.http2.ping_timeout_ms", 20_000),
+)
+# How long after its deadline gRPC may report the end of a call. On a busy machine, a response that
+# came in time may still wait for the GIL.
+_LATE_SECONDS = 1.0
+# gRPC has no other sign that a request has not left the process.
+_NOT_CONNECTED = "failed to connect to all addresses"
+
+
+class Channel(Connection):
+    def __init__(self, node: Node) -> None:
+        super().__init__()
+        self._node = node
+        self._channel: grpc.Channel | None = None
+        self._methods: dict[str, Any] = {}
+        token = node.credentials and node.credentials.access_token
+        self._metadata = [("authorization", f"Bearer {token}")] if token else []
+        # The calls whose end gRPC has not reported yet.
+        self._calls: set[Any] = set()
+
+    def retire(self) -> None:
+        self.is_retired = True
+        if not self._calls and not self.is_closed:
+            self.is_closed = True
+            if self._channel:
+                self._channel.close()
+                never_finalized.discard(self._channel)
+
+    def close(self) -> None:
+        for call in self._calls:
+            call.cancel()
+        self.retire()
+
+    async def send(self, request: Message, timeout: float) -> Any:
+        began = _clock.monotonic()
+        is_acquire = isinstance(request, AcquireRequest)
+        stays_open = isinstance(request, AcquireRequest) and request.wait_ms > 0
+        was_sent = False
+        try:
+            while True:
+                call = await self._attempt(request, began + timeout, stays_open)
+                if not call.cancelled():
+                    break
+                # A fork has cancelled the call. That says nothing about the node.
+                was_sent = True
+                if is_acquire:
+                    request.attempt += 1  # type: ignore[attr-defined]
+            if call.code() is not Code.OK:
+                raise self._error(call)
+        except AttemptError as error:
+            error.can_have_had_effect |= was_sent
+            if error.timed_out:
+                self.retire_if_silent(began)
+            raise
+        self._received_at = _clock.monotonic()
+        response = call.result()
+        if not response.header.cluster_id:
+            raise AttemptError(f"{self._node} is in no cluster: {response.header.why_no_part}")
+        return response
+
+    async def _attempt(self, request: Message, deadline: float, stays_open: bool) -> Any:
+        """Returns a call that has ended."""
+        # gRPC adds a timeout to `time.time()`. If that is faked, only the timer ends the call.
+        has_deadline = not _clock.is_wall_clock_faked()
+        loop, done = asyncio.get_running_loop(), asyncio.Event()
+        call = await self._start(request, deadline if has_deadline else None, stays_open, done.set)
+        try:
+            timer = loop.call_at(deadline + has_deadline * _LATE_SECONDS, done.set)
+            try:
+                await done.wait()
+            finally:
+                timer.cancel()
+        finally:
+            was_open = call.cancel()
+        if was_open:
+            raise AttemptError(f"{self._node}: no response", Code.DEADLINE_EXCEEDED)
+        return call
+
+    async def watch(self, request: WatchRequest, receive: Callable[[WatchResponse], None]) -> Any:
+        while True:
+            call = await self._start(request, None, True, lambda: None)
+            try:
+                await self._read(call, receive)
+            finally:
+                was_open = call.cancel()
+            if was_open or not call.cancelled():
+                raise self._error(call)
+
+    async def _read(self, call: Any, receive: Callable[[WatchResponse], None]) -> None:
+        """Reads a stream to its end. This needs a thread, because gRPC's iterator blocks."""
+        loop = asyncio.get_running_loop()
+        messages: asyncio.Queue[WatchResponse | None] = asyncio.Queue()
+
+        def read() -> None:
+            with suppress(Exception):  # The call has its status.
+                for message in call:
+                    loop.call_soon_threadsafe(messages.put_nowait, message)
+            with suppress(RuntimeError):  # A cancelled call can outlast the loop.
+                loop.call_soon_threadsafe(messages.put_nowait, None)
+
+        try:
+            spawn("fencepost-watch", read)
+        except RuntimeError as error:
+            raise AttemptError(f"{self._node}: {error}") from None
+        while message := await messages.get():
+            self._received_at = _clock.monotonic()
+            receive(message)
+
+    async def _start(
+        self, request: Message, deadline: float | None, stays_open: bool, on_end: Callable[[], None]
+    ) -> Any:
+        loop = asyncio.get_running_loop()
+        if stays_open:  # On a green thread, gRPC would block the loop until the call ends.
+            require_real_threads()
+
+        def start() -> Any:
+            if self.is_closed or self._node.closed:
+                raise AttemptError(f"{self._node}: the channel is being replaced", was_sent=False)
+            method = self._method(request.DESCRIPTOR.name.removesuffix("Request"))
+            timeout = None if deadline is None else deadline - _clock.monotonic()
+            try:
+                begin = method if isinstance(request, WatchRequest) else method.future
+                return begin(request, timeout, self._metadata, wait_for_ready=False)
+            except (RuntimeError, MemoryError) as error:
+                # The thread may not have started. Such a channel stays in `never_finalized`.
+                self.is_retired = self.is_closed = True
+                raise AttemptError(f"{self._node}: {error!r}") from None
+
+        def end(call: Any) -> None:
+            on_end()
+            self._calls.discard(call)
+            if self.is_retired:
+                self.retire()
+
+        def wake(call: Any) -> None:
+            with suppress(RuntimeError):  # A cancelled call can outlast the loop.
+                loop.call_soon_threadsafe(end, call)
+
+        call = await gate.start(start, stays_open=stays_open)
+        self._calls.add(call)
+        call.add_done_callback(wake)
+        return call
+
+    def _method(self, name: str) -> Any:
+        if not self._methods:
+            # While no thread can start, each attempt would otherwise leave a channel behind.
+            try:
+                spawn("fencepost-check", lambda: None)
+            except RuntimeError as error:
+                raise AttemptError(f"{self._node}: {error}", was_sent=False) from None
+            target, credentials = f"dns:///{self._node.address}", self._node.credentials
+            # TLS checks the certificate against the authority.
+            options = [*_OPTIONS, ("grpc.default_authority", self._node.endpoint)]
+            if credentials is None:
+                channel = grpc.insecure_channel(target, options)
+            else:
+                tls = grpc.ssl_channel_credentials(
+                    credentials.ca, credentials.key, credentials.cert
+                )
+                channel = grpc.secure_channel(target, tls, options)
+            self._channel = channel
+            never_finalized.add(channel)
+            self._methods = vars(IssuerStub(channel)) | vars(ClusterStub(channel))
+        return self._methods[name]
+
+    def _error(self, call: Any) -> AttemptError:
+        code, details, info = call.code(), call.details(), _error_info(call)
+        if info is not None:
+            self._received_at = _clock.monotonic()
+        was_sent = info is not None or not details.startswith(_NOT_CONNECTED)
+        message = f"{self._node}: {code.name}: {details}"
+        # A stream must not end, not even with OK.
+        code = Code.UNAVAILABLE if code is Code.OK else code
+        return AttemptError(message, code, info, was_sent=was_sent)
+
+
+def _error_info(call: Any) -> Mapping[str, str] | None:
+    details = dict(call.trailing_metadata() or ()).get("grpc-status-details-bin", b"")
+    info = error_details_pb2.ErrorInfo()
+    with suppress(DecodeError):
+        for detail in status_pb2.Status.FromString(details).details:
+            if detail.Unpack(info) and info.domain == "fencepost":
+                return dict(info.metadata)
+    return None

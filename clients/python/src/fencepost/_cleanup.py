@@ -1,0 +1,221 @@
+"""The queue of all withdrawals, releases and last renewals, which no caller can repeat.
+
+Each job gets one attempt of its own. While the cluster does not answer, a single task retries the
+failed jobs in turn. The first response lets all of them go again.
+"""
+
+import asyncio
+import math
+from collections import deque
+from dataclasses import dataclass, field
+
+from google.protobuf.message import Message
+
+from . import _clock
+from ._admission import CALLS_MAX, Budget
+from ._cluster import ATTEMPT_SECONDS, Cluster
+from ._errors import CallFailedError
+from ._limits import Limits
+from ._node import AttemptError, Code
+from ._promise import Promise
+from ._threads import warn
+from .v1 import issuer_pb2 as pb
+
+# A job takes about 2 kB.
+_FAILED_MAX = 10_000
+_SWEEP_INTERVAL = 1.0
+_CLOSE_SECONDS_MIN = 2.0
+_TTL_MS_MIN = 100
+_ATTEMPT_SECONDS_MAX = 8.0
+_UNEXPECTED_PAUSE = 0.1
+
+
+@dataclass(eq=False)
+class Job:
+    """Ends one request or grant. It withdraws `request` unless it has a token."""
+
+    request: pb.AcquireRequest
+    token: int
+    limits: Limits
+    created: float = field(default_factory=_clock.monotonic)
+    expires: float = math.inf
+    failure: str = "no response"
+    was_reported: bool = False
+    was_revoked: bool = False
+    done: Promise[None] = field(default_factory=Promise)
+
+    def next_request(self) -> Message:
+        acquire = self.request
+        if not self.token:
+            return pb.WithdrawRequest(
+                resource=acquire.resource,
+                holder=acquire.holder,
+                request_id=acquire.request_id,
+                attempt=acquire.attempt,
+                asked_at=acquire.asked_at,
+            )
+        if (rest := self.limits.until_minimum(_clock.now())) > 0:
+            item = pb.RenewItem(resource=acquire.resource, holder=acquire.holder, token=self.token)
+            item.ttl_ms = max(math.ceil(rest * 1000), _TTL_MS_MIN)
+            return pb.RenewRequest(items=[item])
+        return pb.ReleaseRequest(resource=acquire.resource, holder=acquire.holder, token=self.token)
+
+    def completes_with(
+        self, response: pb.WithdrawResponse | pb.ReleaseResponse | pb.RenewResponse
+    ) -> bool:
+        if isinstance(response, pb.WithdrawResponse):
+            self.token = response.granted.token.value
+            return not self.token
+        outcome = response.outcomes[0] if isinstance(response, pb.RenewResponse) else response
+        self.was_revoked = outcome.ended.how == pb.ENDED_HOW_REVOKED
+        return True
+
+
+class Cleanup:
+    def __init__(self, cluster: Cluster) -> None:
+        self._cluster = cluster
+        # All unfinished jobs, the oldest first. Each is in one of the queues, or in a task.
+        self._jobs: dict[Job, None] = {}
+        self._new: deque[Job] = deque()
+        self._failed: dict[Job, None] = {}
+        self._tasks: set[asyncio.Task[None]] = set()
+        self._retrying: asyncio.Task[None] | None = None
+        self._is_failing = False
+        # Follows a slow cluster, so that not each job has to find that out.
+        self._attempt_timeout = ATTEMPT_SECONDS
+        self._timer: asyncio.TimerHandle | None = None
+
+    def add(self, job: Job) -> None:
+        lifetime = (job.request.ttl_ms + job.request.wait_ms) / 1000
+        job.expires = job.created + max(lifetime, self._cluster.timeout)
+        self._jobs[job] = None
+        if self._is_failing and len(self._tasks) >= CALLS_MAX:
+            self._park(job)
+        else:
+            self._new.append(job)
+        self.resume()
+
+    def resume(self) -> None:
+        """Starts what can start. It is safe to call at any time."""
+        if self._jobs and not self._timer:
+            self._timer = asyncio.get_running_loop().call_later(_SWEEP_INTERVAL, self._sweep)
+        # A job leaves its queue only when it has a task, whose creation can fail.
+        while self._new and len(self._tasks) < CALLS_MAX:
+            self._tasks.add(asyncio.create_task(self._send(self._new[0])))
+            self._new.popleft()
+        while self._failed and not self._is_failing and len(self._tasks) < CALLS_MAX:
+            self._tasks.add(asyncio.create_task(self._send(next(iter(self._failed)))))
+            self._take_failed()
+        if self._failed and self._is_failing and not self._retrying:
+            self._retrying = asyncio.create_task(self._send(next(iter(self._failed))))
+            self._take_failed()
+
+    async def drain(self, is_patient: bool) -> None:
+        """Waits for the jobs: briefly, or for as long as they are retried."""
+        newest = max((job.created for job in self._jobs), default=0)
+        seconds = max(newest + self._cluster.timeout - _clock.monotonic(), _CLOSE_SECONDS_MIN)
+        budget = Budget(math.inf if is_patient else seconds)
+        while self._jobs and budget.remaining() > 0:
+            await next(reversed(self._jobs)).done.await_within(budget.remaining())
+
+    def give_up_all(self, reason: str) -> None:
+        self._new.clear()
+        for job in list(self._jobs):
+            self._give_up(job, reason)
+
+    def report(self, reason: str) -> None:
+        """Warns about all jobs. Any thread may call it."""
+        for job in list(self._jobs):
+            _warn_of(job, reason)
+
+    async def _send(self, job: Job) -> None:
+        """Makes one attempt, or as the retrying task, as many as it takes to get a response."""
+        task = asyncio.current_task()
+        is_retrying, is_refused = task is self._retrying, False
+
+        def request() -> Message:
+            if job.done.is_done():
+                raise asyncio.CancelledError
+            return job.next_request()
+
+        def retry(error: AttemptError) -> bool:
+            nonlocal job, is_refused
+            job.failure, is_refused = self._cluster.explain(error), not error.retryable
+            if is_refused or not is_retrying:
+                return False
+            self._park(job)
+            if not self._failed:
+                return False
+            job = self._take_failed()
+            return True
+
+        try:
+            response, sent = await self._cluster.call_now(
+                request, Budget(math.inf), attempt_timeout=self._attempt_timeout, retry=retry
+            )
+            self._is_failing = False
+            round_trip = _clock.now().since(sent)
+            self._attempt_timeout = min(max(ATTEMPT_SECONDS, 2 * round_trip), _ATTEMPT_SECONDS_MAX)
+            if job.completes_with(response):
+                self._finish(job)
+            elif not job.done.is_done():
+                self._new.appendleft(job)
+        except CallFailedError as error:
+            if error.code == Code.ABORTED.value[0]:  # TOO_OLD: there is no grant.
+                self._finish(job)
+            elif is_refused or error.code is None:
+                job.failure = str(error)
+                self._give_up(job, "the cleanup was refused")
+            else:
+                self._is_failing = True
+                self._park(job)
+        except Exception as error:
+            self._is_failing, job.failure = True, repr(error)
+            self._park(job)
+            await asyncio.sleep(_UNEXPECTED_PAUSE)
+        finally:
+            if is_retrying:
+                self._retrying = None
+            elif task:
+                self._tasks.discard(task)
+            self.resume()
+
+    def _take_failed(self) -> Job:
+        job = next(iter(self._failed))
+        del self._failed[job]
+        return job
+
+    def _park(self, job: Job) -> None:
+        if not job.done.is_done():
+            self._failed[job] = None
+        if len(self._failed) + bool(self._retrying) > _FAILED_MAX:
+            first = min(self._failed, key=lambda each: each.expires)
+            self._give_up(first, f"more than {_FAILED_MAX} requests wait for the cluster")
+
+    def _sweep(self) -> None:
+        self._timer = None
+        self.resume()
+        now, has_warned = _clock.monotonic(), False
+        for job in list(self._jobs):
+            if now >= job.expires:
+                self._give_up(job, "the cleanup has run out of time")
+            elif now - job.created >= self._cluster.timeout and not (
+                job.was_reported or has_warned
+            ):
+                job.was_reported = has_warned = True
+                warn("%s may still be locked; retrying: %s", job.request.resource, job.failure)
+
+    def _give_up(self, job: Job, reason: str) -> None:
+        if not job.done.is_done():
+            _warn_of(job, reason)
+            self._finish(job)
+
+    def _finish(self, job: Job) -> None:
+        self._jobs.pop(job, None)
+        self._failed.pop(job, None)
+        job.done.set(None)
+
+
+def _warn_of(job: Job, reason: str) -> None:
+    message = "%s may stay locked until its lease expires, because %s: %s"
+    warn(message, job.request.resource, reason, job.failure)

@@ -1,0 +1,105 @@
+"""The base of all holds in the client's thread: one or more acquisitions with one holder name."""
+
+import asyncio
+from typing import NamedTuple
+
+from . import _clock
+from ._acquire import Acquisition
+from ._cleanup import Job
+from ._errors import LeaseLostError, NotAcquiredError
+from ._lease import Grant
+from ._limits import Limits
+from ._operation import Operation, Services
+from ._renewer import REVOKED
+
+# Between the notification of a holder that has reached its maximum, and the release.
+_NOTICE_SECONDS = 0.1
+# Timers stand still during a suspend. The loss itself is reported by the renewer's faster timer.
+_TICK_SECONDS = 1.0
+
+
+class Terms(NamedTuple):
+    """What the caller asks for. An election has an infinite `wait`."""
+
+    holder: str
+    ttl: float
+    wait: float
+    limits: Limits
+
+
+class Holding(Operation[list[Grant]]):
+    """Holds locks until it is stopped, or reaches its maximum."""
+
+    def __init__(self, terms: Terms) -> None:
+        super().__init__()
+        self.terms = terms
+        self._wait_end = _clock.monotonic() + terms.wait
+        # All that may need a cleanup.
+        self._parts: list[Acquisition] = []
+        # The grants for the caller.
+        self._grants: list[Grant] = []
+
+    def revocation(self) -> LeaseLostError | None:
+        """Returns an error if a release has found that an operator had revoked the grant."""
+        for part in self._parts:
+            if part.job and part.job.was_revoked:
+                return LeaseLostError(part.resource, REVOKED)
+        return None
+
+    def can_have_had_effect(self) -> bool:
+        return any(part.budget.can_have_had_effect for part in self._parts)
+
+    def clean_up(self, services: Services) -> list[Job]:
+        return [job for part in self._parts if (job := part.clean_up())]
+
+    def _remaining_wait(self) -> float:
+        return max(0, self._wait_end - _clock.monotonic())
+
+    async def _acquire(self, part: Acquisition) -> Grant:
+        self._parts.append(part)
+        try:
+            return await part.acquire()
+        except NotAcquiredError:
+            self._parts.remove(part)
+            raise
+
+    async def _take(self, services: Services, resource: str, wait: float) -> Grant:
+        """Acquires a lock for the caller."""
+        holder, ttl, _, limits = self.terms
+        grant = await self._acquire(Acquisition(services, resource, holder, ttl, wait, limits))
+        self._grants.append(grant)
+        return grant
+
+    def _require_leases(self) -> None:
+        for grant in self._grants:
+            if loss := grant.loss():
+                raise incomplete(loss)
+
+    async def _hold(self) -> None:
+        """Passes the grants to the caller. Returns when they must be released."""
+        limits = self.terms.limits
+        # The caller corrects this. Until then, closing the client must keep the minimum hold.
+        limits.started = _clock.now()
+        self.result.set(self._grants)
+        if not limits.has_maximum():
+            await asyncio.Future()
+        while (rest := limits.until_maximum(_clock.now())) > 0:  # noqa: ASYNC110
+            await asyncio.sleep(min(rest, _TICK_SECONDS))
+        for grant in self._grants:
+            grant.end(limits.maximum_reason())
+        await asyncio.sleep(_NOTICE_SECONDS)
+
+
+class SingleHolding(Holding):
+    def __init__(self, resource: str, terms: Terms) -> None:
+        super().__init__(terms)
+        self._resource = resource
+
+    async def work(self, services: Services) -> None:
+        await self._take(services, self._resource, self.terms.wait)
+        await self._hold()
+
+
+def incomplete(loss: LeaseLostError) -> NotAcquiredError:
+    message = f"{loss}; this happened before the hold was complete"
+    return NotAcquiredError(loss.resource, None, message=message)

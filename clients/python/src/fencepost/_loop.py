@@ -1,0 +1,37 @@
+"""The event loop of the client's thread."""
+
+import asyncio
+from contextlib import suppress
+from queue import Empty, SimpleQueue
+
+from . import _clock
+
+
+class Loop(asyncio.BaseEventLoop):
+    """Has tasks and timers on the real clock, but no I/O, which gRPC does.
+
+    The standard loop wakes up through a socket. Test libraries forbid that, libraries for green
+    threads replace it, and a forked child shares it with its parent.
+    """
+
+    def __init__(self) -> None:
+        super().__init__()
+        # In debug mode, asyncio would call log handlers in this thread.
+        self.set_debug(False)
+        self._wakeups: SimpleQueue[None] = SimpleQueue()
+        self._selector = self
+
+    def time(self) -> float:
+        return _clock.monotonic()
+
+    def select(self, timeout: float | None) -> list[object]:
+        with suppress(Empty):
+            self._wakeups.get(timeout=timeout)
+        return []
+
+    def _process_events(self, events: list[object]) -> None:
+        """`select` returns no events."""
+
+    def _write_to_self(self) -> None:
+        if self._wakeups.empty():
+            self._wakeups.put(None)

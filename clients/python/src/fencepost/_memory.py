@@ -1,0 +1,208 @@
+"""The locking rules of a cluster, in memory. No call is lost, so none is repeated."""
+
+import itertools
+import math
+import secrets
+import threading
+import time
+from collections import defaultdict
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from dataclasses import dataclass, field
+from typing import Any
+
+from google.protobuf.message import Message
+
+from . import _clock
+from ._lease import Grant
+from ._node import Connection, Node
+from ._promise import Promise
+from ._renewer import REVOKED
+from ._runtime import Transport
+from ._threads import essential
+from .v1 import issuer_pb2 as pb
+from .v1.cluster_pb2 import StatusRequest, StatusResponse
+
+# Shared by all clusters. `next` is atomic.
+_tokens = itertools.count(time.time_ns() // 1000)
+
+
+@dataclass(eq=False)
+class _Claim:
+    """A request, which waits or has a token."""
+
+    request: pb.AcquireRequest
+    token: int = 0
+    expires: float = math.inf
+    lease: Grant | None = None
+
+
+@dataclass
+class _Resource:
+    owner: _Claim | None = None
+    queue: list[_Claim] = field(default_factory=list)
+    last_token: int = 0
+    change: Promise[None] = field(default_factory=Promise)
+
+    def pass_on(self) -> None:
+        """Ends the grant, and gives the resource to the first waiter."""
+        self.owner = self.queue.pop(0) if self.queue else None
+        if self.owner:
+            self.owner.token = self.last_token = next(_tokens)
+            self.renew(self.owner, 0)
+        else:
+            self.announce()
+
+    def renew(self, owner: _Claim, ttl_ms: int) -> None:
+        owner.request.ttl_ms = ttl_ms or owner.request.ttl_ms
+        owner.expires = _clock.monotonic() + (owner.request.ttl_ms / 1000 or math.inf)
+        self.announce()
+
+    def announce(self) -> None:
+        change, self.change = self.change, Promise()
+        change.set(None)
+
+    def until_expiry(self) -> float:
+        return self.owner.expires - _clock.monotonic() if self.owner else math.inf
+
+    def revoke(self) -> None:
+        if self.owner and self.owner.lease:
+            self.owner.lease.end(REVOKED)
+        self.pass_on()
+
+
+class MemoryTransport(Transport):
+    def __init__(self) -> None:
+        self.header = pb.ResponseHeader(cluster_id=secrets.token_hex(16), issuer="fencepost")
+        self.resources: defaultdict[str, _Resource] = defaultdict(_Resource)
+        self._mutex = threading.RLock()
+
+    def connect(self, node: Node) -> Connection:
+        return _MemoryConnection(self)
+
+    def on_grant(self, grant: Grant) -> None:
+        with self.resource(grant.fence.resource) as resource:
+            if resource.owner and resource.owner.token == grant.fence.token:
+                resource.owner.lease = grant
+            else:
+                grant.end(REVOKED)
+
+    def occupy(self, name: str, holder: str) -> int:
+        with self.resource(name) as resource:
+            resource.queue.insert(0, _Claim(pb.AcquireRequest(resource=name, holder=holder)))
+            resource.revoke()
+            return resource.last_token
+
+    def revoke(self, name: str) -> None:
+        with self.resource(name) as resource:
+            resource.revoke()
+
+    @contextmanager
+    def resource(self, name: str) -> Iterator[_Resource]:
+        """Locks the state, and ends an expired grant."""
+        with essential(), self._mutex:
+            resource = self.resources[name]
+            if resource.until_expiry() <= 0:
+                resource.pass_on()
+            yield resource
+
+
+class _MemoryConnection(Connection):
+    def __init__(self, cluster: MemoryTransport) -> None:
+        super().__init__()
+        self._cluster = cluster
+
+    async def send(self, request: Message, timeout: float) -> Any:
+        response: Any
+        match request:
+            case pb.AcquireRequest():
+                response = await self._acquire(request)
+            case pb.WithdrawRequest():
+                response = self._withdraw(request)
+            case pb.RenewRequest():
+                response = pb.RenewResponse(outcomes=map(self._renew, request.items))
+            case pb.ReleaseRequest():
+                response = self._release(request)
+            case pb.InspectRequest():
+                response = self._inspect(request.resource)
+            case pb.ListRequest():
+                names = sorted(
+                    n for n in list(self._cluster.resources) if n.startswith(request.prefix)
+                )
+                states = map(self._inspect, names)
+                response = pb.ListResponse(grants=[s.grant for s in states if s.HasField("grant")])
+            case _:
+                assert isinstance(request, StatusRequest)
+                response = StatusResponse(floor=1)
+        response.header.CopyFrom(self._cluster.header)
+        return response
+
+    async def watch(
+        self, request: pb.WatchRequest, receive: Callable[[pb.WatchResponse], None]
+    ) -> Any:
+        """Reports the current state after each change, which is all that a follower needs."""
+        while True:
+            with self._cluster.resource(request.resource) as resource:
+                change, rest, owner = resource.change, resource.until_expiry(), resource.owner
+                event = pb.WatchEvent(
+                    kind=pb.WATCH_EVENT_KIND_GRANTED if owner else pb.WATCH_EVENT_KIND_RELEASED,
+                    holder=owner.request.holder if owner else "",
+                    token=pb.Token(value=resource.last_token),
+                )
+            receive(pb.WatchResponse(header=self._cluster.header, events=[event]))
+            await change.await_within(rest)
+
+    async def _acquire(self, request: pb.AcquireRequest) -> pb.AcquireResponse:
+        claim = _Claim(pb.AcquireRequest.FromString(request.SerializeToString()))
+        wait_end = _clock.monotonic() + request.wait_ms / 1000
+        with self._cluster.resource(request.resource) as resource:
+            if resource.owner and not request.wait_ms:
+                return pb.AcquireResponse(held=pb.Held(holder=resource.owner.request.holder))
+            resource.queue.append(claim)
+            if not resource.owner:
+                resource.pass_on()
+                return pb.AcquireResponse(granted=_granted(claim, after_wait=False))
+        while True:
+            with self._cluster.resource(request.resource) as resource:
+                if claim.token:
+                    return pb.AcquireResponse(granted=_granted(claim, after_wait=True))
+                if (rest := wait_end - _clock.monotonic()) <= 0:
+                    resource.queue.remove(claim)
+                    return pb.AcquireResponse(left=pb.Left(how=pb.LEFT_HOW_WAITED_OUT))
+                change, rest = resource.change, min(rest, resource.until_expiry())
+            await change.await_within(rest)
+
+    def _withdraw(self, request: pb.WithdrawRequest) -> pb.WithdrawResponse:
+        with self._cluster.resource(request.resource) as resource:
+            if resource.owner and resource.owner.request.request_id == request.request_id:
+                return pb.WithdrawResponse(granted=_granted(resource.owner, after_wait=True))
+            resource.queue = [
+                c for c in resource.queue if c.request.request_id != request.request_id
+            ]
+            return pb.WithdrawResponse(left=pb.Left(how=pb.LEFT_HOW_WITHDRAWN))
+
+    def _renew(self, item: pb.RenewItem) -> pb.RenewOutcome:
+        with self._cluster.resource(item.resource) as resource:
+            if not resource.owner or resource.owner.token != item.token:
+                return pb.RenewOutcome(unknown=pb.Unknown())
+            resource.renew(resource.owner, item.ttl_ms)
+            return pb.RenewOutcome(renewed=pb.Renewed(lease_ms=resource.owner.request.ttl_ms))
+
+    def _release(self, request: pb.ReleaseRequest) -> pb.ReleaseResponse:
+        with self._cluster.resource(request.resource) as resource:
+            if resource.owner and resource.owner.token == request.token:
+                resource.pass_on()
+            return pb.ReleaseResponse(released=pb.Released())
+
+    def _inspect(self, name: str) -> pb.InspectResponse:
+        with self._cluster.resource(name) as resource:
+            response = pb.InspectResponse(queue=len(resource.queue))
+            if owner := resource.owner:
+                response.grant.resource, response.grant.holder = name, owner.request.holder
+                response.grant.token.value = owner.token
+            return response
+
+
+def _granted(claim: _Claim, after_wait: bool) -> pb.Granted:
+    token = pb.Token(value=claim.token)
+    return pb.Granted(token=token, lease_ms=claim.request.ttl_ms, after_wait=after_wait)

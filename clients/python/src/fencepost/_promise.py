@@ -1,0 +1,106 @@
+"""A result that one thread sets, and that threads and event loops wait for.
+
+It has no mutex, unlike `concurrent.futures.Future`. A finalizer or a signal handler can interrupt
+its thread anywhere, and then wait for the client, which must not need a mutex of that thread.
+"""
+
+import asyncio
+import threading
+import time
+from collections import deque
+from collections.abc import Callable
+from contextlib import suppress
+from typing import Any, Generic, TypeVar
+
+from ._threads import can_wait, log_error
+
+T = TypeVar("T")
+
+# A waiter that misses its notification would hang, so that outlasts a short lack of memory.
+_NOTIFY_ATTEMPTS = 50
+_NOTIFY_PAUSE = 0.02
+
+
+class Promise(Generic[T]):
+    """The first call of `set` or `fail` is final."""
+
+    __slots__ = ("_listeners", "_state")
+
+    def __init__(self) -> None:
+        # `setdefault` is atomic.
+        self._state: dict[None, tuple[Any, BaseException | None]] = {}
+        self._listeners: deque[Callable[[], object]] = deque()
+
+    def is_done(self) -> bool:
+        return bool(self._state)
+
+    def set(self, value: T) -> None:
+        self._state.setdefault(None, (value, None))
+        self._notify()
+
+    def fail(self, error: BaseException) -> None:
+        self._state.setdefault(None, (None, error))
+        self._notify()
+
+    def get(self) -> T:
+        """Returns the value, or raises the error, of a promise that is done."""
+        value: T
+        value, error = self._state[None]
+        if error is not None:
+            raise error
+        return value
+
+    def listen(self, listener: Callable[[], object]) -> None:
+        """Calls `listener` once when this is done, in any thread. It must not block."""
+        self._listeners.append(listener)
+        if self._state:
+            self._notify()
+
+    def wait(self, timeout: float = -1) -> None:
+        """Waits until this is done, unless this thread cannot wait."""
+        if not self._state and can_wait():
+            signal = threading.Lock()
+            signal.acquire()
+            self.listen(signal.release)
+            signal.acquire(timeout=timeout)
+
+    async def await_done(self) -> None:
+        """Waits in any event loop. A cancellation does not affect the promise."""
+        if self._state:
+            return
+        loop, done = asyncio.get_running_loop(), asyncio.Event()
+
+        def wake() -> None:
+            with suppress(RuntimeError):  # The loop is closed.
+                loop.call_soon_threadsafe(done.set)
+
+        self.listen(wake)
+        try:
+            await done.wait()
+        finally:
+            if not self._state:
+                with suppress(ValueError, IndexError):  # Another thread is notifying.
+                    self._listeners.remove(wake)
+
+    async def await_within(self, timeout: float) -> None:
+        waiting = asyncio.ensure_future(self.await_done())
+        try:
+            await asyncio.wait([waiting], timeout=timeout)
+        finally:
+            waiting.cancel()
+
+    def _notify(self) -> None:
+        while self._listeners:
+            try:
+                listener = self._listeners.popleft()
+            except IndexError:
+                return
+            for _ in range(_NOTIFY_ATTEMPTS):
+                try:
+                    listener()
+                except MemoryError:
+                    time.sleep(_NOTIFY_PAUSE)
+                    continue
+                except Exception as error:
+                    log_error("a notification failed unexpectedly", error=error)
+                break

@@ -1,0 +1,130 @@
+"""Keeps the client's threads and the application's code apart.
+
+Log handlers and callbacks run in other threads than renewals. Finalizers cannot be moved: the
+garbage collector runs them in any thread. So code that is about to wait asks `can_wait` first.
+"""
+
+import logging
+import sys
+import threading
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager, suppress
+from functools import partial
+from queue import SimpleQueue
+from types import FrameType
+
+from ._errors import FencepostError
+
+logger = logging.getLogger("fencepost")
+
+# Bounds the memory behind a blocked log handler. A full cleanup queue can still be reported.
+_DEFERRED_MAX = 20_000
+# How long closing waits for log handlers.
+_FLUSH_SECONDS = 1.0
+
+
+class _ThreadState(threading.local):
+    is_essential = False
+    notifier: "Notifier | None" = None
+
+
+_current = _ThreadState()
+
+
+@contextmanager
+def essential() -> Iterator[None]:
+    """Marks code without which the client makes no progress, so that nothing in it waits."""
+    before, _current.is_essential = _current.is_essential, True
+    try:
+        yield
+    finally:
+        _current.is_essential = before
+
+
+def spawn(name: str, function: Callable[[], None]) -> None:
+    """Starts an essential thread that does not keep the process alive."""
+    threading.Thread(target=essential()(function), name=name, daemon=True).start()
+
+
+def can_wait() -> bool:
+    """Returns whether the client continues while this thread waits for it."""
+    # Daemon threads have stopped when the interpreter finalizes.
+    if _current.is_essential or sys.is_finalizing():
+        return False
+    frame: FrameType | None = sys._getframe()
+    while frame:
+        name = frame.f_code.co_name
+        # gRPC completes calls in threads of its own. The client's thread waits while one starts.
+        if name == "channel_spin" or (name == "_bootstrap_inner" and _is_starting(frame)):
+            return False
+        frame = frame.f_back
+    return True
+
+
+def _is_starting(bootstrap: FrameType) -> bool:
+    thread = bootstrap.f_locals.get("self")
+    return isinstance(thread, threading.Thread) and not thread.is_alive()
+
+
+def require_waiting() -> None:
+    if not can_wait():
+        raise FencepostError(
+            "this thread cannot wait for the client; a finalizer may end a hold, but not start one"
+        )
+
+
+def require_real_threads() -> None:
+    """Refuses green threads. gRPC would block all of them, and the renewals too."""
+    gevent, eventlet = sys.modules.get("gevent.monkey"), sys.modules.get("eventlet.patcher")
+    if gevent and gevent.is_module_patched("threading"):
+        library = "gevent"
+    elif eventlet and eventlet.is_monkey_patched("thread"):
+        library = "eventlet"
+    else:
+        return
+    raise FencepostError(
+        f"{library} has replaced the threads that renew leases; use workers with real threads or"
+        " processes, such as `gunicorn -k gthread` or `celery worker -P prefork`"
+    )
+
+
+class Notifier:
+    """A thread that runs the application's code for the client's thread."""
+
+    def __init__(self) -> None:
+        self._queue: SimpleQueue[Callable[[], object] | None] = SimpleQueue()
+        self._thread = threading.Thread(target=self._run, name="fencepost-log", daemon=True)
+        self._thread.start()
+
+    def serve_this_thread(self) -> None:
+        _current.notifier = self
+
+    def close(self) -> None:
+        self._queue.put(None)
+        self._thread.join(_FLUSH_SECONDS)
+
+    def _run(self) -> None:
+        while function := self._queue.get():
+            with suppress(BaseException):
+                function()
+            del function
+
+
+def defer(function: Callable[[], object]) -> None:
+    """Calls `function`, but not in a thread that renews."""
+    if notifier := _current.notifier:
+        notifier._queue.put(function)
+    else:
+        with suppress(Exception):
+            function()
+
+
+def log(level: int, message: str, *values: object, error: BaseException | None = None) -> None:
+    """Logs without blocking or failing."""
+    with suppress(MemoryError):
+        if not _current.notifier or _current.notifier._queue.qsize() < _DEFERRED_MAX:
+            defer(partial(logger.log, level, message, *values, exc_info=error))
+
+
+warn = partial(log, logging.WARNING)
+log_error = partial(log, logging.ERROR)
