@@ -133,3 +133,6 @@ class FakeNode(issuer_pb2_grpc.IssuerServicer, cluster_pb2_grpc.ClusterServicer)
     def List(self, request: pb.ListRequest, context: grpc.ServicerContext) -> pb.ListResponse:
         grants = [{"resource": resource} for resource in self.cluster.listed]
         return self._answer(request, context, pb.ListResponse, grants=grants)
+
+    def Watch(self, request, context):
+        yield self._answer(request, context, pb.WatchResponse)

@@ -5,8 +5,8 @@ its thread anywhere, and then wait for the client, which must not need a mutex o
 """
 
 import asyncio
-import threading
 import time
+from _thread import allocate_lock  # Stays real if gevent or eventlet patch `threading` later.
 from collections import deque
 from collections.abc import Callable
 from contextlib import suppress
@@ -59,7 +59,7 @@ class Promise(Generic[T]):
     def wait(self, timeout: float = -1) -> None:
         """Waits until this is done, unless this thread cannot wait."""
         if not self._state and can_wait():
-            signal = threading.Lock()
+            signal = allocate_lock()
             signal.acquire()
             self.listen(signal.release)
             signal.acquire(timeout=timeout)

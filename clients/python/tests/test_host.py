@@ -1,0 +1,244 @@
+"""What happens inside an application: finalizers, log handlers, bursts and lack of memory."""
+
+import asyncio
+import copy
+import json
+import logging
+import pickle
+import sys
+import threading
+import time
+import types
+from queue import Queue
+
+import pytest
+from fake_cluster import PATIENCE, TOKEN, eventually, fail, hang
+
+from fencepost import (
+    CallFailedError,
+    Client,
+    ClientClosedError,
+    FencepostError,
+    HoldCancelledError,
+    InvalidArgumentError,
+    LeaseLostError,
+    NotAcquiredError,
+    _admission,
+    _channel,
+    _clock,
+    _fork,
+    _loop,
+    _runtime,
+)
+from fencepost._lease import Grant
+from fencepost.guard import Fence, RowNotFoundError, StaleTokenError
+
+
+def once(monkeypatch, owner, name, action):
+    """Runs `action` at the next call of a method in another thread."""
+    original, turn = getattr(owner, name), threading.Lock()
+
+    def method(*arguments):
+        if threading.current_thread() is not threading.main_thread() and turn.acquire(False):
+            action()
+        return original(*arguments)
+
+    monkeypatch.setattr(owner, name, method)
+
+
+def run_out_of_memory(*_):
+    raise MemoryError
+
+
+@pytest.mark.parametrize(
+    "place", [(_loop.Loop, "select"), (_fork.gate, "_remove")], ids=["client", "gRPC"]
+)
+def test_finalizer_in_a_thread_of_the_client_ends_a_hold(cluster, client, monkeypatch, place):
+    hold, results = client.hold("r"), Queue()
+    hold.__enter__()
+
+    def finalize():
+        hold.__exit__(None, None, None)
+        try:
+            client.inspect("r")
+        except FencepostError as error:
+            results.put(error)
+
+    cluster.script("Inspect", lambda _: time.sleep(0.1))
+    once(monkeypatch, *place, finalize)
+    client.inspect("r")
+    assert "finalizer" in str(results.get(timeout=PATIENCE / 4))
+    cluster.await_calls("Release")
+
+
+def test_block_that_ends_with_the_interpreter_does_not_wait(cluster, client, monkeypatch):
+    proceed = threading.Event()
+    cluster.script("Release", lambda _: proceed.wait(PATIENCE) and None)
+    started = time.monotonic()
+    with monkeypatch.context() as patch, client.hold("r"):
+        patch.setattr(sys, "is_finalizing", lambda: True)
+    proceed.set()
+    assert time.monotonic() - started < PATIENCE / 2
+
+
+def test_log_handler_can_block_and_use_the_client(cluster, client, clock):
+    entered, proceed = threading.Event(), threading.Event()
+
+    class Handler(logging.Handler):
+        def emit(self, record):
+            with client.hold("log"):
+                entered.set()
+            proceed.wait(PATIENCE)
+
+    logging.getLogger("fencepost").addHandler(handler := Handler())
+    try:
+        with client.hold("kept"):
+            cluster.script("Release", fail("PERMISSION_DENIED"))
+            with client.hold("r"):
+                pass
+            assert entered.wait(PATIENCE / 2)
+            clock.advance(10)
+            cluster.await_calls("Renew")
+    finally:
+        proceed.set()
+        logging.getLogger("fencepost").removeHandler(handler)
+
+
+@pytest.mark.parametrize(
+    "place",
+    [(_loop.Loop, "select"), (_loop.Loop, "call_at"), (Grant, "remaining")],
+    ids=lambda place: place[1],
+)
+def test_renewals_survive_a_memory_error(client, clock, monkeypatch, place):
+    with client.hold("r") as lease:
+        once(monkeypatch, *place, run_out_of_memory)
+        clock.advance(10)
+        eventually(lambda: lease._grant.sent == _clock.now())
+
+
+def test_thread_that_cannot_continue_reports_its_leases(client, monkeypatch):
+    monkeypatch.setattr(_runtime, "_FAILURE_PAUSE", 0)
+    losses = Queue()
+    client.hold("r").__enter__().on_lost(losses.put)
+    monkeypatch.setattr(_loop.Loop, "select", run_out_of_memory)
+    assert "has failed" in losses.get(timeout=PATIENCE).reason
+    with pytest.raises(CallFailedError, match="has failed"):
+        client.inspect("r")
+
+
+def test_call_survives_the_death_of_the_thread_of_grpc(cluster, monkeypatch):
+    monkeypatch.undo()  # Attempts have their real timeouts.
+    monkeypatch.setattr(_channel, "_LATE_SECONDS", 0)
+    monkeypatch.setattr(threading, "excepthook", lambda _: None)
+    monkeypatch.setattr(_channel, "gate", _fork.ForkGate())
+    with Client(cluster.endpoints[:1], timeout=PATIENCE) as client:
+        client.inspect("r")
+        once(monkeypatch, sys.modules["grpc._channel"], "_handle_event", run_out_of_memory)
+        client.inspect("r")
+    assert len(cluster.calls["Inspect"]) >= 3
+
+
+def test_client_starts_once_threads_can(client, monkeypatch):
+    def refuse(_):
+        raise RuntimeError("can't start new thread")
+
+    with monkeypatch.context() as patch:
+        patch.setattr(threading.Thread, "start", refuse)
+        with pytest.raises(CallFailedError, match="cannot start"):
+            client.inspect("r")
+    client.inspect("r")
+
+
+def test_green_threads_are_refused(client, monkeypatch):
+    monkey = types.SimpleNamespace(is_module_patched=lambda name: name == "threading")
+    monkeypatch.setitem(sys.modules, "gevent.monkey", monkey)
+    with pytest.raises(FencepostError, match="gevent"), client.hold("r"):
+        pass
+
+
+def test_timeouts_work_while_time_is_frozen(cluster, client, monkeypatch):
+    cluster.script("Inspect", fail("UNAVAILABLE"))
+    monkeypatch.setattr(time, "time", lambda: 0.0)
+    monkeypatch.setattr(time, "monotonic", lambda: 0.0)
+    client.inspect("r")
+
+
+def test_renewal_passes_a_burst(cluster, clock, monkeypatch):
+    monkeypatch.setattr(_admission, "CALLS_MAX", 2)
+    proceed = threading.Event()
+    cluster.script("Inspect", *[lambda _: proceed.wait(PATIENCE) and None] * 20)
+
+    async def burst(client):
+        calls = asyncio.gather(*(client.ainspect("r") for _ in range(20)))
+        await asyncio.to_thread(cluster.await_calls, "Inspect", 2)
+        clock.advance(10)
+        await asyncio.to_thread(cluster.await_calls, "Renew")
+        assert len(cluster.calls["Inspect"]) == 2
+        proceed.set()
+        await calls
+
+    with Client(cluster.endpoints, timeout=PATIENCE) as client, client.hold("r"):
+        asyncio.run(burst(client))
+
+
+@pytest.mark.parametrize("is_answered", [True, False])
+def test_time_in_the_queue_counts_only_without_answers(monkeypatch, is_answered):
+    monkeypatch.setattr(_admission, "CALLS_MAX", 1)
+    now = [0]
+    monkeypatch.setattr(_clock, "monotonic", lambda: now[0])
+
+    async def queue():
+        admission = _admission.Admission()
+        assert await admission.enter(_admission.Budget(10))
+        second = asyncio.create_task(admission.enter(_admission.Budget(10)))
+        await asyncio.sleep(0)
+        now[0] = 11
+        admission.leave(is_answered)
+        return await second
+
+    assert asyncio.run(queue()) == is_answered
+
+
+def test_silent_connection_is_replaced(cluster, monkeypatch):
+    monkeypatch.undo()
+    peers = []
+    cluster.script("Inspect", lambda call: peers.append(call.peer()) or hang(call))
+    cluster.script("Inspect", lambda call: peers.append(call.peer()))
+    with Client(cluster.endpoints[:1], timeout=PATIENCE) as client:
+        client.inspect("r")
+    assert peers[0] != peers[1]
+
+
+@pytest.mark.parametrize(
+    "error",
+    [
+        CallFailedError("down", 14, False),
+        ClientClosedError("closed"),
+        HoldCancelledError("cancelled"),
+        InvalidArgumentError("ttl", "too short"),
+        LeaseLostError("r", "it expired"),
+        NotAcquiredError("r", None, message="r has no free slot"),
+        RowNotFoundError("no row"),
+        StaleTokenError(TOKEN, TOKEN + 2),
+    ],
+    ids=repr,
+)
+def test_error_can_be_copied(error):
+    for same in (pickle.loads(pickle.dumps(error)), copy.copy(error), copy.deepcopy(error)):
+        assert (type(same), str(same), vars(same)) == (type(error), str(error), vars(error))
+
+
+def test_leases_can_be_copied_and_logged(client):
+    with client.hold_all(["a"]) as group:
+        lease = group["a"]
+        assert copy.copy(lease) is copy.deepcopy(group)["a"] is lease
+        assert json.dumps([lease, group], default=str).count(str(TOKEN)) == 2
+        sent = pickle.loads(pickle.dumps(group))
+        assert (sent["a"].headers(), sent["a"].holder) == (lease.headers(), lease.holder)
+        with pytest.raises(LeaseLostError, match="copy"):
+            sent.check()
+        assert pickle.loads(pickle.dumps(lease._grant.fence)) == Fence(
+            token=TOKEN, resource="a", issuer="test"
+        )
+    with pytest.raises(TypeError, match="cannot be pickled"):
+        pickle.dumps(Client())

@@ -1,0 +1,143 @@
+"""`MemoryCluster`, and with it the decorator and `holders`."""
+
+import asyncio
+import contextlib
+import gc
+import inspect
+import socket
+
+import pytest
+from fake_cluster import PATIENCE, eventually
+
+from fencepost import (
+    ClientClosedError,
+    CurrentHolder,
+    FencepostError,
+    InvalidArgumentError,
+    LeaseLostError,
+    NotAcquiredError,
+    current_lease,
+)
+from fencepost.testing import MemoryCluster
+
+
+@pytest.fixture
+def memory():
+    return MemoryCluster()
+
+
+@pytest.fixture
+def client(memory):
+    with memory.client(timeout=PATIENCE) as client:
+        yield client
+
+
+def test_client_needs_neither_sockets_nor_variables(memory, monkeypatch):
+    monkeypatch.setenv("FENCEPOST_CA", "missing")
+    monkeypatch.setattr(socket, "socket", None)
+    with memory.client() as client, client.hold("r") as lease:
+        assert lease.token < MemoryCluster().occupy("r")
+
+
+def test_occupy_takes_a_lock_and_revoke_passes_it_to_the_waiter(memory, client, background):
+    lease = client.hold("r").__enter__()
+    token = memory.occupy("r")
+    with pytest.raises(LeaseLostError, match="revoked"):
+        lease.check()
+    waiting = background(client.elect("r").__enter__)
+    eventually(lambda: client.inspect("r").waiters == 1)
+    memory.revoke("r")
+    assert waiting.result(PATIENCE).token > token > lease.token
+
+
+def test_waiter_gets_the_lock_when_a_minimum_hold_expires(client):
+    with client.hold("r", at_least=0.2) as first:
+        pass
+    with client.hold("r", wait=PATIENCE) as second:
+        assert second.token > first.token
+
+
+def test_holders_yields_the_current_holder_and_each_change(memory, client):
+    with client.holders("r") as holders:
+        assert next(holders) is None
+        token = memory.occupy("r", holder="a")
+        assert next(holders) == CurrentHolder(holder="a", token=token)
+        memory.revoke("r")
+        assert asyncio.run(asyncio.wait_for(anext(holders), PATIENCE)) is None
+    assert list(holders) == []
+
+
+def test_holders_ends_when_it_is_dropped_or_the_client_closes(client, background):
+    for _ in client.holders("r"):
+        break
+    gc.collect()
+    (worker,) = client._runtime._workers.values()
+    eventually(lambda: not worker.operations)
+    next(holders := client.holders("r"))
+    waiting = background(next, holders)
+    client.close()
+    assert isinstance(waiting.exception(PATIENCE), ClientClosedError)
+
+
+def test_name_of_a_holder_carries_its_address(memory):
+    with memory.client(holder="10.0.0.7:8080") as client, client.elect("leader"):
+        assert next(client.holders("leader")).holder.rpartition(":")[0] == "10.0.0.7:8080"
+
+
+@pytest.fixture(params=["sync", "async"])
+def decorated(request):
+    """Applies a decorator to a function or to its async form, and returns a plain function."""
+
+    def apply(decorator, function):
+        async def coroutine(*args, **kwargs):
+            return function(*args, **kwargs)
+
+        if request.param == "sync":
+            return decorator(function)
+        wrapper = decorator(coroutine)
+        assert inspect.iscoroutinefunction(wrapper)
+        return lambda *args, **kwargs: asyncio.run(wrapper(*args, **kwargs))
+
+    return apply
+
+
+def test_each_call_has_a_new_hold(client, decorated):
+    job = decorated(client.locked(lambda n: f"jobs/{n}"), lambda n: current_lease())
+    first, second = job(1), job(n=1)
+    assert (first.resource, second.token > first.token) == ("jobs/1", True)
+    with pytest.raises(FencepostError, match="no current lease"):
+        current_lease()
+
+
+def test_only_the_own_busy_lock_skips_a_call(memory, client, decorated):
+    def nest(resource):
+        with client.hold(resource):
+            return "ran"
+
+    job = decorated(client.locked("job", skip_if_busy=True), nest)
+    assert job("free") == "ran"
+    with pytest.raises(NotAcquiredError, match="job is held"):
+        job("job")
+    memory.occupy("job")
+    assert job("free") is None
+    with pytest.raises(NotAcquiredError):
+        decorated(client.locked("job"), nest)("free")
+
+
+def test_loss_during_a_call_is_raised(memory, client, decorated):
+    with pytest.raises(LeaseLostError):
+        decorated(client.locked("job", skip_if_busy=True), lambda: memory.revoke("job"))()
+
+
+def test_function_that_would_run_after_its_hold_is_refused(client):
+    def generator():
+        yield
+
+    async def async_generator():
+        yield
+
+    for function in (generator, async_generator, contextlib.contextmanager(generator), None):
+        with pytest.raises(InvalidArgumentError, match="invalid function"):
+            client.locked("r")(function)
+    with pytest.raises(InvalidArgumentError, match="coroutine"):
+        client.locked("r")(lambda: asyncio.sleep(0))()

@@ -1,0 +1,102 @@
+import json
+import textwrap
+import time
+from collections import defaultdict
+
+import pytest
+from celery import Celery
+from conftest import eventually
+
+import fencepost
+from fencepost.guard import RowNotFoundError, StaleTokenError
+from fencepost.testing import MemoryCluster
+
+# The schedulers' clocks run so fast that a minute takes this many seconds.
+PERIOD = 6
+
+SITE = f"""
+    import datetime, json, os, time
+    from celery.signals import task_postrun
+    from celery_job import app, client
+
+    folders = dict.fromkeys(["data_folder_in", "data_folder_out"], "broker")
+    app.conf.broker_url = "filesystem://"
+    app.conf.broker_transport_options = folders | {{"polling_interval": 0.05}}
+    app.conf.beat_max_loop_interval = 0.05
+    client.inspect("before the fork")
+
+    if "LAG" in os.environ:
+        def now():
+            start = float(os.environ["START"])
+            elapsed = time.time() - start - float(os.environ["LAG"])
+            seconds = start // 60 * 60 + elapsed * 60 / {PERIOD}
+            return datetime.datetime.fromtimestamp(seconds, datetime.timezone.utc)
+
+        app.now = now
+
+    @task_postrun.connect
+    def record(retval, **_):
+        with open("calls", "a") as calls:
+            print(json.dumps([time.time(), retval], default=repr), file=calls)
+"""
+
+
+def test_two_schedulers_whose_clocks_differ_run_the_example_once_a_period(start, tmp_path):
+    (tmp_path / "site_app.py").write_text(textwrap.dedent(SITE))
+    (tmp_path / "broker").mkdir()
+    (calls := tmp_path / "calls").touch()
+    celery = ["-m", "celery", "--quiet", "-A", "site_app"]
+    start(*celery, "worker", "--concurrency=2", AT_LEAST=str(PERIOD / 2))
+    # The worker has declared its queue.
+    eventually(lambda: list(tmp_path.glob("control/*.exchange")))
+    began = time.time()
+    for lag in (0, PERIOD / 8):
+        start(*celery, "beat", "--scheduler=celery.beat.Scheduler", START=str(began), LAG=str(lag))
+
+    def complete_periods():
+        results = defaultdict(list)
+        for line in calls.read_text().splitlines():
+            ended, token = json.loads(line)
+            results[(ended - began) // PERIOD].append(token)
+        periods = [tokens for tokens in results.values() if len(tokens) == 2]
+        return len(periods) >= 3 and results
+
+    for tokens in eventually(complete_periods).values():
+        assert [type(token) for token in tokens if token is not None] == [int]
+
+
+def test_decorated_task_keeps_its_name_and_signature():
+    app, client = Celery(broker="memory://"), MemoryCluster().client()
+
+    @app.task(bind=True)
+    @client.locked(lambda task, account: f"accounts/{account}")
+    def settle(task, account):
+        return task.name, fencepost.current_lease().resource
+
+    assert settle.apply([7]).get() == ("test_celery.settle", "accounts/7")
+    with pytest.raises(TypeError, match="account"):
+        settle.delay()
+
+
+@pytest.mark.parametrize("serializer", ["json", "pickle"])
+@pytest.mark.parametrize(
+    "error",
+    [
+        fencepost.CallFailedError("down", 14, False),
+        fencepost.ClientClosedError("closed"),
+        fencepost.HoldCancelledError("cancelled"),
+        fencepost.InvalidArgumentError("ttl", "too short"),
+        fencepost.LeaseLostError("r", "it expired"),
+        fencepost.NotAcquiredError("r", "other"),
+        RowNotFoundError("no row"),
+        StaleTokenError(2**53 + 1, 2**53 + 3),
+    ],
+    ids=repr,
+)
+def test_error_survives_a_result_backend(error, serializer):
+    app = Celery(backend="cache+memory://")
+    app.conf.update(result_serializer=serializer, accept_content=[serializer])
+    app.backend.mark_as_failure(serializer, error)
+    received = app.AsyncResult(serializer).result
+    assert received is not error
+    assert (type(received), str(received), vars(received)) == (type(error), str(error), vars(error))

@@ -1,0 +1,76 @@
+"""Libraries that replace threads and clocks."""
+
+import pytest
+
+PATCHES = {
+    "gevent": "import gevent.monkey; gevent.monkey.patch_all()",
+    "eventlet": "import eventlet; eventlet.monkey_patch()",
+}
+FREEZERS = {
+    "freezegun": "import freezegun; move = freezegun.freeze_time({!r}).start().tick",
+    "time-machine": "import time_machine as t; move = t.travel({!r}, tick=False).start().shift",
+}
+
+
+@pytest.mark.parametrize("library", PATCHES)
+@pytest.mark.parametrize("position", range(3), ids=["first", "after import", "after use"])
+def test_green_threads_are_refused(run, library, position):
+    steps = ["import fencepost; client = fencepost.Client()", "client.inspect('r')"][:position]
+    run(f"""
+        {"; ".join(steps)}
+        {PATCHES[library]}
+        import fencepost, pytest
+        client = globals().get("client") or fencepost.Client()
+        with pytest.raises(fencepost.FencepostError, match="{library}"), client.hold("r"):
+            pass
+        client.close()
+    """)
+
+
+@pytest.mark.parametrize("library", PATCHES)
+def test_hold_from_before_the_patch_ends_normally(run, library):
+    run(f"""
+        import time, fencepost
+        with fencepost.Client() as client, client.hold("{library}", ttl=6):
+            {PATCHES[library]}
+            time.sleep(6.5)
+            ending = time.monotonic()
+        assert time.monotonic() - ending < 30
+    """)
+
+
+def test_gevent_without_green_threads_works(run):
+    run("""
+        import gevent.monkey; gevent.monkey.patch_all(thread=False)
+        import time, fencepost
+        with fencepost.Client() as client, client.hold("sockets only", ttl=3):
+            time.sleep(3.5)
+    """)
+
+
+@pytest.mark.parametrize("library", FREEZERS)
+@pytest.mark.parametrize(("date", "is_first"), [("2001-01-01", True), ("2101-01-01", False)])
+def test_frozen_time_stops_neither_renewals_nor_timeouts(run, library, date, is_first):
+    run(f"""
+        {"" if is_first else "from fencepost import Client"}
+        {FREEZERS[library].format(date)}
+        import asyncio, socket, time, fencepost, pytest
+        from fencepost.testing import MemoryCluster
+
+        async def wait_in_vain(client):
+            async with client.hold("frozen", wait=0.2):
+                pass
+
+        real, memory = fencepost.Client(), MemoryCluster().client()
+        with real, memory, real.hold("frozen", ttl=3), memory.hold("frozen", ttl=3):
+            move(86_400)
+            time.sleep(3.5)
+            for client in (real, memory):
+                with pytest.raises(fencepost.NotAcquiredError):
+                    asyncio.run(wait_in_vain(client))
+
+        silent = socket.create_server(("127.0.0.1", 0))
+        with fencepost.Client(f"127.0.0.1:{{silent.getsockname()[1]}}", timeout=0.3) as client:
+            with pytest.raises(fencepost.CallFailedError):
+                client.inspect("r")
+    """)
