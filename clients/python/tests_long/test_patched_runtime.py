@@ -28,14 +28,16 @@ def test_green_threads_are_refused(run, library, position):
 
 
 @pytest.mark.parametrize("library", PATCHES)
-def test_hold_from_before_the_patch_ends_normally(run, library):
+def test_lease_from_before_the_patch_is_reported_as_lost(run, library):
     run(f"""
-        import time, fencepost
-        with fencepost.Client() as client, client.hold("{library}", ttl=6):
-            {PATCHES[library]}
-            time.sleep(6.5)
-            ending = time.monotonic()
-        assert time.monotonic() - ending < 30
+        import time, fencepost, pytest
+        losses = []
+        with pytest.raises(fencepost.LeaseLostError, match="{library} has replaced"):
+            with fencepost.Client() as client, client.hold("{library}", ttl=6) as lease:
+                lease.on_lost(losses.append)
+                {PATCHES[library]}
+                while not losses:
+                    time.sleep(0.05)
     """)
 
 

@@ -18,6 +18,7 @@ from google.protobuf.message import DecodeError, Message
 from google.rpc import error_details_pb2, status_pb2
 
 from . import _clock
+from ._errors import FencepostError
 from ._fork import gate, never_finalized
 from ._node import AttemptError, Code, Connection, Node
 from ._threads import require_real_threads, spawn
@@ -68,7 +69,6 @@ class Channel(Connection):
 
     async def send(self, request: Message, timeout: float) -> Any:
         began = _clock.monotonic()
-        is_acquire = isinstance(request, AcquireRequest)
         stays_open = isinstance(request, AcquireRequest) and request.wait_ms > 0
         was_sent = False
         try:
@@ -78,8 +78,8 @@ class Channel(Connection):
                     break
                 # A fork has cancelled the call. That says nothing about the node.
                 was_sent = True
-                if is_acquire:
-                    request.attempt += 1  # type: ignore[attr-defined]
+                if isinstance(request, AcquireRequest):
+                    request.attempt += 1
             if call.code() is not Code.OK:
                 raise self._error(call)
         except AttemptError as error:
@@ -145,8 +145,10 @@ class Channel(Connection):
         self, request: Message, deadline: float | None, stays_open: bool, on_end: Callable[[], None]
     ) -> Any:
         loop = asyncio.get_running_loop()
-        if stays_open:  # On a green thread, gRPC would block the loop until the call ends.
+        try:  # Threads can be patched at any time, and gRPC would then block the loop for ever.
             require_real_threads()
+        except FencepostError as error:
+            raise AttemptError(str(error), Code.FAILED_PRECONDITION, was_sent=False) from None
 
         def start() -> Any:
             if self.is_closed or self._node.closed:

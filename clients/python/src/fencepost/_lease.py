@@ -7,10 +7,10 @@ from collections.abc import Callable
 from contextlib import suppress
 
 from . import _clock, _validate
-from ._errors import LeaseLostError
+from ._errors import FencepostError, LeaseLostError
 from ._limits import Limits
 from ._promise import Promise
-from ._threads import defer
+from ._threads import defer, require_real_threads
 from .guard._fence import Fence
 
 _RELEASED = "it was released"
@@ -121,8 +121,9 @@ class Lease:
         def notify(loss: LeaseLostError) -> None:
             if self._loop is None:
                 try:
+                    require_real_threads()
                     threading.Thread(target=callback, args=[loss], daemon=True).start()
-                except RuntimeError:  # No thread can start, and the holder must still stop.
+                except (RuntimeError, FencepostError):  # The holder must still stop.
                     defer(lambda: callback(loss))
             else:
                 with suppress(RuntimeError):  # The loop is closed, so the block has stopped.
