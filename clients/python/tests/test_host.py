@@ -11,6 +11,7 @@ import time
 import types
 from queue import Queue
 
+import grpc
 import pytest
 from fake_cluster import PATIENCE, TOKEN, eventually, fail, hang
 
@@ -32,14 +33,18 @@ from fencepost import (
 )
 from fencepost._lease import Grant
 from fencepost.guard import Fence, RowNotFoundError, StaleTokenError
+from fencepost.v1.issuer_pb2 import InspectRequest
+from fencepost.v1.issuer_pb2_grpc import IssuerStub
 
 
 def once(monkeypatch, owner, name, action):
-    """Runs `action` at the next call of a method in another thread."""
+    """Runs `action` at the next call of a method in a thread of the client or of gRPC."""
     original, turn = getattr(owner, name), threading.Lock()
 
     def method(*arguments):
-        if threading.current_thread() is not threading.main_thread() and turn.acquire(False):
+        thread = threading.current_thread()
+        is_other = thread is not threading.main_thread() and "Executor" not in thread.name
+        if is_other and turn.acquire(False):
             action()
         return original(*arguments)
 
@@ -51,7 +56,9 @@ def run_out_of_memory(*_):
 
 
 @pytest.mark.parametrize(
-    "place", [(_loop.Loop, "select"), (_fork.gate, "_remove")], ids=["client", "gRPC"]
+    "place",
+    [(_loop.Loop, "select"), (_fork.gate, "_remove"), (threading.Thread, "run")],
+    ids=["client", "gRPC", "start of gRPC's thread"],
 )
 def test_finalizer_in_a_thread_of_the_client_ends_a_hold(cluster, client, monkeypatch, place):
     hold, results = client.hold("r"), Queue()
@@ -66,9 +73,20 @@ def test_finalizer_in_a_thread_of_the_client_ends_a_hold(cluster, client, monkey
 
     cluster.script("Inspect", lambda _: time.sleep(0.1))
     once(monkeypatch, *place, finalize)
-    client.inspect("r")
+    # An earlier thread of gRPC may serve the first calls.
+    eventually(lambda: client.inspect("r") and not results.empty())
     assert "finalizer" in str(results.get(timeout=PATIENCE / 4))
     cluster.await_calls("Release")
+
+
+def test_callback_of_another_grpc_channel_can_use_the_client(cluster, client):
+    results, proceed = Queue(), threading.Event()
+    cluster.script("Inspect", lambda _: proceed.wait(PATIENCE) and None)
+    with grpc.insecure_channel(cluster.endpoints[0]) as channel:
+        call = IssuerStub(channel).Inspect.future(InspectRequest())
+        call.add_done_callback(lambda _: results.put(client.inspect("r")))
+        proceed.set()
+        assert results.get(timeout=PATIENCE).token is None
 
 
 def test_block_that_ends_with_the_interpreter_does_not_wait(cluster, client, monkeypatch):

@@ -21,7 +21,7 @@ from . import _clock
 from ._errors import FencepostError
 from ._fork import gate, never_finalized
 from ._node import AttemptError, Code, Connection, Node
-from ._threads import require_real_threads, spawn
+from ._threads import is_client_call, require_real_threads, spawn
 from .v1.cluster_pb2_grpc import ClusterStub
 from .v1.issuer_pb2 import AcquireRequest, WatchRequest, WatchResponse
 from .v1.issuer_pb2_grpc import IssuerStub
@@ -155,6 +155,7 @@ class Channel(Connection):
                 raise AttemptError(f"{self._node}: the channel is being replaced", was_sent=False)
             method = self._method(request.DESCRIPTOR.name.removesuffix("Request"))
             timeout = None if deadline is None else deadline - _clock.monotonic()
+            is_client_call.set(True)
             try:
                 begin = method if isinstance(request, WatchRequest) else method.future
                 return begin(request, timeout, self._metadata, wait_for_ready=False)

@@ -9,6 +9,7 @@ import sys
 import threading
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
+from contextvars import ContextVar
 from functools import partial
 from queue import SimpleQueue
 from types import FrameType
@@ -29,6 +30,8 @@ class _ThreadState(threading.local):
 
 
 _current = _ThreadState()
+# gRPC copies the context of the call that starts one of its threads.
+is_client_call = ContextVar("fencepost.is_client_call", default=False)
 
 
 @contextmanager
@@ -54,16 +57,22 @@ def can_wait() -> bool:
     frame: FrameType | None = sys._getframe()
     while frame:
         name = frame.f_code.co_name
-        # gRPC completes calls in threads of its own. The client's thread waits while one starts.
-        if name == "channel_spin" or (name == "_bootstrap_inner" and _is_starting(frame)):
+        # gRPC completes calls in threads of its own, also those of the application's channels.
+        if name == "channel_spin":
+            return not is_client_call.get()
+        if name == "_bootstrap_inner" and _is_starting(frame):
             return False
         frame = frame.f_back
     return True
 
 
 def _is_starting(bootstrap: FrameType) -> bool:
+    """Returns whether a thread has not reached its work yet. The client may wait for that."""
     thread = bootstrap.f_locals.get("self")
-    return isinstance(thread, threading.Thread) and not thread.is_alive()
+    is_of_grpc = (
+        getattr(getattr(thread, "_target", None), "__module__", "") == "grpc._cython.cygrpc"
+    )
+    return is_of_grpc or (isinstance(thread, threading.Thread) and not thread.is_alive())
 
 
 def require_waiting() -> None:
