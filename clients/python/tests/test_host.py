@@ -9,6 +9,7 @@ import sys
 import threading
 import time
 import types
+from contextlib import closing
 from queue import Queue
 
 import grpc
@@ -165,6 +166,17 @@ def test_client_starts_once_threads_can(client, monkeypatch):
         with pytest.raises(CallFailedError, match="cannot start"):
             client.inspect("r")
     client.inspect("r")
+
+
+def test_loop_wakes_up_after_the_shortest_timeouts(background):
+    def spin():
+        with closing(_loop.Loop()) as loop:
+            for n in range(5000):
+                loop._write_to_self()
+                for _ in range(2):
+                    loop.select(n % 2 * 1e-6)
+
+    background(spin).result(PATIENCE)
 
 
 def test_green_threads_are_refused(client, monkeypatch):

@@ -1,8 +1,8 @@
 """The event loop of the client's thread."""
 
 import asyncio
+from _thread import allocate_lock
 from contextlib import suppress
-from queue import Empty, SimpleQueue
 
 from . import _clock
 
@@ -18,20 +18,20 @@ class Loop(asyncio.BaseEventLoop):
         super().__init__()
         # In debug mode, asyncio would call log handlers in this thread.
         self.set_debug(False)
-        self._wakeups: SimpleQueue[None] = SimpleQueue()
+        # Unlocked means "wake up". `SimpleQueue.get` can block for ever after a short timeout.
+        self._wakeup = allocate_lock()
         self._selector = self
 
     def time(self) -> float:
         return _clock.monotonic()
 
     def select(self, timeout: float | None) -> list[object]:
-        with suppress(Empty):
-            self._wakeups.get(timeout=timeout)
+        self._wakeup.acquire(timeout=-1 if timeout is None else timeout)
         return []
 
     def _process_events(self, events: list[object]) -> None:
         """`select` returns no events."""
 
     def _write_to_self(self) -> None:
-        if self._wakeups.empty():
-            self._wakeups.put(None)
+        with suppress(RuntimeError):  # Another thread was first.
+            self._wakeup.release()
