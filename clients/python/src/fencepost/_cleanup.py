@@ -80,6 +80,7 @@ class Cleanup:
         self._failed: dict[Job, None] = {}
         self._tasks: set[asyncio.Task[None]] = set()
         self._retrying: asyncio.Task[None] | None = None
+        self._retried: Job | None = None  # the job of that task
         self._is_failing = False
         # Follows a slow cluster, so that not each job has to find that out.
         self._attempt_timeout = ATTEMPT_SECONDS
@@ -108,7 +109,7 @@ class Cleanup:
             self._take_failed()
         if self._failed and self._is_failing and not self._retrying:
             self._retrying = asyncio.create_task(self._send(next(iter(self._failed))))
-            self._take_failed()
+            self._retried = self._take_failed()
 
     async def drain(self, is_patient: bool) -> None:
         """Waits for the jobs: briefly, or for as long as they are retried."""
@@ -146,7 +147,7 @@ class Cleanup:
             self._park(job)
             if not self._failed:
                 return False
-            job = self._take_failed()
+            job = self._retried = self._take_failed()
             return True
 
         try:
@@ -175,7 +176,7 @@ class Cleanup:
             await asyncio.sleep(_UNEXPECTED_PAUSE)
         finally:
             if is_retrying:
-                self._retrying = None
+                self._retrying = self._retried = None
             elif task:
                 self._tasks.discard(task)
             self.resume()
@@ -188,8 +189,12 @@ class Cleanup:
     def _park(self, job: Job) -> None:
         if not job.done.is_done():
             self._failed[job] = None
-        if len(self._failed) + bool(self._retrying) > _FAILED_MAX:
-            first = min(self._failed, key=lambda each: each.expires)
+        retried = self._retried
+        others = (
+            [retried] if retried and retried in self._jobs and retried not in self._failed else []
+        )
+        if len(self._failed) + len(others) > _FAILED_MAX:
+            first = min([*self._failed, *others], key=lambda each: each.expires)
             self._give_up(first, f"more than {_FAILED_MAX} requests wait for the cluster")
 
     def _sweep(self) -> None:
