@@ -7,11 +7,9 @@ import io.grpc.ChannelCredentials;
 import io.grpc.InsecureChannelCredentials;
 import io.grpc.Metadata;
 import io.grpc.TlsChannelCredentials;
-import io.grpc.netty.shaded.io.grpc.netty.NettyChannelBuilder;
 import java.io.ByteArrayInputStream;
 import java.io.IOException;
 import java.io.InputStream;
-import java.net.InetSocketAddress;
 import java.nio.file.FileSystemException;
 import java.nio.file.Files;
 import java.nio.file.Path;
@@ -95,9 +93,9 @@ final class Credentials {
     }
     ChannelCredentials tls = builder.build();
     try {
-      // gRPC parses the PEM files here, without a connection, and does not say which it refuses.
-      NettyChannelBuilder.forAddress(InetSocketAddress.createUnresolved("localhost", 1), tls);
+      NetworkChannels.parse(tls);
     } catch (RuntimeException e) {
+      // gRPC does not say which file it refuses.
       throw new InvalidArgumentException(
           "ca", "or the certificate or key is damaged: " + e.getMessage());
     }

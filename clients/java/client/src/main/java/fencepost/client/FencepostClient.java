@@ -49,7 +49,7 @@ public final class FencepostClient implements AutoCloseable {
   /** Creates a client, which contacts the cluster at its first call. */
   public static FencepostClient create(ClientOptions options) {
     required("options", options);
-    return new FencepostClient(options, options.endpoints, new NettyChannels(options));
+    return new FencepostClient(options, options.endpoints, NetworkChannels.create(options));
   }
 
   /**
@@ -83,8 +83,7 @@ public final class FencepostClient implements AutoCloseable {
         options,
         hold -> {
           Lease lease = new Acquisition(hold, resource, options).run();
-          // If the TTL covers the maximum, the lease needs no renewal, and a crash cannot extend
-          // it.
+          // Counting from the request lets a TTL that equals the maximum do without renewals.
           hold.begin(List.of(lease), options, lease.renewedAt());
           return lease;
         });

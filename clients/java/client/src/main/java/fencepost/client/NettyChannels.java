@@ -2,18 +2,16 @@ package fencepost.client;
 
 import static java.util.concurrent.TimeUnit.SECONDS;
 
-import io.grpc.LoadBalancerProvider;
-import io.grpc.LoadBalancerRegistry;
-import io.grpc.ManagedChannel;
+import io.grpc.ChannelCredentials;
+import io.grpc.ManagedChannelBuilder;
 import io.grpc.netty.shaded.io.grpc.netty.NettyChannelBuilder;
 import io.grpc.netty.shaded.io.netty.channel.EventLoopGroup;
 import io.grpc.netty.shaded.io.netty.channel.socket.nio.NioSocketChannel;
 import io.grpc.netty.shaded.io.netty.util.concurrent.DefaultThreadFactory;
-import io.grpc.stub.MetadataUtils;
 import java.net.InetSocketAddress;
 
 /**
- * Opens channels to nodes.
+ * Opens channels with grpc-netty-shaded.
  *
  * <p>It does not rely on the files in META-INF/services. Several jars of gRPC have files of the
  * same name there, and a tool that merges jars keeps only one.
@@ -21,33 +19,18 @@ import java.net.InetSocketAddress;
  * <p>The client has its own event loop. An OutOfMemoryError can end a loop, and gRPC never replaces
  * one of its shared loops. They also run code of the application, which may block.
  */
-final class NettyChannels implements Channels {
-  private final Credentials credentials;
+final class NettyChannels extends NetworkChannels {
   volatile EventLoopGroup loop;
   private volatile int generation;
   private boolean closed;
 
   NettyChannels(ClientOptions options) {
-    credentials = new Credentials(options);
-    registerPickFirst();
+    super(options);
     loop = newLoop();
-    // Loads the classes now. For a DNS name, this would count towards the first call's timeout.
-    open("localhost:1", "127.0.0.1:1").shutdownNow();
   }
 
-  private static void registerPickFirst() {
-    LoadBalancerRegistry registry = LoadBalancerRegistry.getDefaultRegistry();
-    if (registry.getProvider("pick_first") == null) {
-      try {
-        registry.register(
-            Class.forName("io.grpc.internal.PickFirstLoadBalancerProvider")
-                .asSubclass(LoadBalancerProvider.class)
-                .getConstructor()
-                .newInstance());
-      } catch (ReflectiveOperationException e) {
-        throw new IllegalStateException("the class path lacks a part of grpc-core", e);
-      }
-    }
+  static void parseTls(ChannelCredentials tls) {
+    NettyChannelBuilder.forAddress(InetSocketAddress.createUnresolved("localhost", 1), tls);
   }
 
   // The successor of this class is missing if the application uses an older gRPC.
@@ -66,21 +49,14 @@ final class NettyChannels implements Channels {
   }
 
   @Override
-  public ManagedChannel open(String endpoint, String address) {
+  ManagedChannelBuilder<?> builder(String address, ChannelCredentials security) {
     int colon = address.lastIndexOf(':');
     var socket =
         new InetSocketAddress(
             address.substring(0, colon), Integer.parseInt(address.substring(colon + 1)));
-    return NettyChannelBuilder.forAddress(socket, credentials.channel())
+    return NettyChannelBuilder.forAddress(socket, security)
         .eventLoopGroup(loop)
-        .channelType(NioSocketChannel.class, InetSocketAddress.class)
-        .overrideAuthority(endpoint)
-        .intercept(MetadataUtils.newAttachHeadersInterceptor(credentials.headers()))
-        .disableRetry()
-        .disableServiceConfigLookUp()
-        .keepAliveTime(10, SECONDS) // too slow for a failover, but it replaces dead connections
-        .directExecutor()
-        .build();
+        .channelType(NioSocketChannel.class);
   }
 
   @Override
@@ -96,11 +72,6 @@ final class NettyChannels implements Channels {
       loop = newLoop();
       generation++;
     }
-  }
-
-  @Override
-  public void reloadCredentials() {
-    credentials.reload();
   }
 
   @Override

@@ -110,6 +110,16 @@ class BusyHostTest {
   }
 
   @Test
+  void transportThatGrpcChoosesWorksToo() throws Exception {
+    var options = ClientOptions.defaults().endpoints(cluster.address(0));
+    options.wallClock = cluster.clock();
+    try (var client =
+        new FencepostClient(options, options.endpoints, new NetworkChannels(options))) {
+      assertRenewed(client.elect("r", HOUR));
+    }
+  }
+
+  @Test
   void channelInPanicModeIsReplaced() throws Exception {
     var options = ClientOptions.defaults().endpoints(cluster.address(0));
     options.wallClock = cluster.clock();
