@@ -5,7 +5,6 @@ import static fencepost.guard.InvalidArgumentException.required;
 import fencepost.guard.Sequencer;
 import java.util.List;
 import java.util.Optional;
-import java.util.OptionalLong;
 import java.util.concurrent.CopyOnWriteArrayList;
 
 /**
@@ -54,13 +53,12 @@ public final class MemoryCluster implements AutoCloseable {
   }
 
   /**
-   * Gives a free resource to another holder until {@link #revoke}, and returns its token.
-   *
-   * @throws IllegalStateException if the resource is held
+   * Gives a resource to another holder until {@link #revoke}, and returns its token. If the
+   * resource was held, that lease is lost when this returns. Waiters keep waiting.
    */
   public long occupy(String resource) {
     Sequencer.checkResource(resource);
-    return node.occupy(resource);
+    return node.occupy(resource, this::loseLease);
   }
 
   /**
@@ -69,13 +67,11 @@ public final class MemoryCluster implements AutoCloseable {
    */
   public void revoke(String resource) {
     Sequencer.checkResource(resource);
-    // The holder learns of the loss before a waiter gets the lock.
-    OptionalLong token = node.token(resource);
-    token.ifPresent(
-        value -> {
-          clients.forEach(client -> client.keeper.revoke(value));
-          node.revoke(resource, value);
-        });
+    node.revoke(resource, this::loseLease);
+  }
+
+  private void loseLease(long token) {
+    clients.forEach(client -> client.keeper.revoke(token));
   }
 
   /** Closes the clients of this cluster. */

@@ -32,11 +32,11 @@ import java.util.HashSet;
 import java.util.HexFormat;
 import java.util.List;
 import java.util.Map;
-import java.util.OptionalLong;
 import java.util.Set;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.atomic.AtomicLong;
 import java.util.function.Consumer;
+import java.util.function.LongConsumer;
 
 /** The locking rules of a {@link MemoryCluster}, for the requests that this client makes. */
 final class MemoryNode {
@@ -96,27 +96,30 @@ final class MemoryNode {
     watches.remove(reply);
   }
 
-  synchronized long occupy(String resource) {
-    Lock lock = find(resource);
-    if (lock != null) {
-      throw new IllegalStateException(
-          resource + " is held by " + lock.grant.getHolder() + ": revoke it first");
-    }
+  /** Replaces the grant of a resource, and keeps its queue. */
+  synchronized long occupy(String resource, LongConsumer notifyHolder) {
+    Lock lock = markRevoked(resource, notifyHolder);
     var request = AcquireRequest.newBuilder().setResource(resource).setHolder("occupant");
-    return grant(new Lock(), request.setTtlMs(Limits.FOREVER_MS).build()).getToken().getValue();
+    request.setTtlMs(Limits.FOREVER_MS);
+    return grant(lock == null ? new Lock() : lock, request.build()).getToken().getValue();
   }
 
-  synchronized OptionalLong token(String resource) {
-    Lock lock = find(resource);
-    return lock == null ? OptionalLong.empty() : OptionalLong.of(lock.grant.getToken().getValue());
-  }
-
-  synchronized void revoke(String resource, long token) {
-    Lock lock = find(resource, token);
+  synchronized void revoke(String resource, LongConsumer notifyHolder) {
+    Lock lock = markRevoked(resource, notifyHolder);
     if (lock != null) {
-      revoked.add(token);
       passOn(lock);
     }
+  }
+
+  /** Reports the token before another holder gets the lock. Returns null for a free resource. */
+  private Lock markRevoked(String resource, LongConsumer notifyHolder) {
+    Lock lock = find(resource);
+    if (lock != null) {
+      long token = lock.grant.getToken().getValue();
+      revoked.add(token);
+      notifyHolder.accept(token);
+    }
+    return lock;
   }
 
   private void acquire(AcquireRequest request, Consumer<Object> reply) {

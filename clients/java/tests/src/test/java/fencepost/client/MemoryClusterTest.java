@@ -25,7 +25,6 @@ class MemoryClusterTest {
   @Test
   void occupiedResourceIsBusyUntilItIsRevoked() throws Exception {
     long token = cluster.occupy("r");
-    assertThrows(IllegalStateException.class, () -> cluster.occupy("r"));
     assertThrows(NotAcquiredException.class, () -> client.hold("r"));
     assertThrows(NotAcquiredException.class, () -> client.hold("r", Duration.ofMillis(20)));
     var waiter = new FutureTask<>(() -> client.elect("r"));
@@ -36,6 +35,25 @@ class MemoryClusterTest {
     cluster.revoke("r");
     assertTrue(waiter.get().token() > token);
     assertEquals(Optional.of("test"), waiter.get().sequencer().issuer());
+  }
+
+  @Test
+  void occupyTakesAHeldResourceAheadOfItsWaiters() throws Exception {
+    Lease lease = client.hold("r");
+    var waiter = new FutureTask<>(() -> client.elect("r"));
+    Threads.daemon("waiter", waiter).start();
+    while (client.inspect("r").waiters() == 0) {
+      Thread.sleep(1);
+    }
+    long first = cluster.occupy("r");
+    assertThrows(LeaseLostException.class, lease::check);
+    assertThrows(LeaseLostException.class, lease::close);
+    long second = cluster.occupy("r");
+    assertTrue(lease.token() < first && first < second);
+    assertEquals(Optional.of(second), client.inspect("r").token());
+    assertEquals(1, client.inspect("r").waiters());
+    cluster.revoke("r");
+    assertTrue(waiter.get().token() > second);
   }
 
   @Test
