@@ -17,5 +17,12 @@
       <version>6.0.0</version>
       <scope>provided</scope>
     </dependency>
+    <!-- Only for the compiler. The JVM ignores annotations whose classes are missing. -->
+    <dependency>
+      <groupId>com.fasterxml.jackson.core</groupId>
+      <artifactId>jackson-annotations</artifactId>
+      <version>${jackson.version}</version>
+      <scope>provided</scope>
+    </dependency>
   </dependencies>
 </project>

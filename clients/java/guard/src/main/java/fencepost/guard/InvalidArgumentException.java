@@ -1,9 +1,11 @@
 package fencepost.guard;
 
+import com.fasterxml.jackson.annotation.JsonProperty;
+
 /** An argument, a setting or a header is invalid. Nothing was sent or written. */
 public final class InvalidArgumentException extends IllegalArgumentException {
   private static final long serialVersionUID = 1;
-  private final String field;
+  @JsonProperty private final String field;
 
   /** Creates the exception. The problem continues a sentence that begins with the field. */
   public InvalidArgumentException(String field, String problem) {

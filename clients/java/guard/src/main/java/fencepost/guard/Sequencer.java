@@ -2,6 +2,8 @@ package fencepost.guard;
 
 import static fencepost.guard.InvalidArgumentException.required;
 
+import com.fasterxml.jackson.annotation.JsonCreator;
+import com.fasterxml.jackson.annotation.JsonValue;
 import java.io.Serializable;
 import java.util.Collections;
 import java.util.LinkedHashMap;
@@ -53,13 +55,25 @@ public record Sequencer(long token, String resource, Optional<String> issuer)
   }
 
   private Object writeReplace() {
+    return toSerialForm();
+  }
+
+  @JsonValue
+  private SerialForm toSerialForm() {
     return new SerialForm(token, resource, issuer.orElse(null));
   }
 
-  /** Takes the place of a sequencer in a stream, because Optional is not serializable. */
+  @JsonCreator
+  private static Sequencer of(SerialForm form) {
+    return new Sequencer(form.token, form.resource, Optional.ofNullable(form.issuer));
+  }
+
+  /**
+   * Takes the place of a sequencer for Java serialization and Jackson, which refuse an Optional.
+   */
   private record SerialForm(long token, String resource, String issuer) implements Serializable {
     private Object readResolve() {
-      return new Sequencer(token, resource, Optional.ofNullable(issuer));
+      return of(this);
     }
   }
 }

@@ -1,10 +1,12 @@
 package fencepost.guard;
 
+import com.fasterxml.jackson.annotation.JsonProperty;
+
 /** A newer holder has written, so this write was refused. Stop: a retry cannot succeed. */
 public final class StaleTokenException extends RuntimeException {
   private static final long serialVersionUID = 1;
-  private final long presented;
-  private final long required;
+  @JsonProperty private final long presented;
+  @JsonProperty private final long required;
 
   /** Creates the exception. Throw it from your own guard to make {@link FencingFilter} send 409. */
   public StaleTokenException(long presented, long required) {

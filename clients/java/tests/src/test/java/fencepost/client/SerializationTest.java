@@ -7,6 +7,8 @@ import static org.junit.jupiter.api.Assertions.assertTrue;
 import com.fasterxml.jackson.databind.ObjectMapper;
 import com.google.gson.Gson;
 import fencepost.guard.InvalidArgumentException;
+import fencepost.guard.Sequencer;
+import fencepost.guard.StaleTokenException;
 import fencepost.v1.IssuerOuterClass.AcquireRequest;
 import io.grpc.Status;
 import java.io.ByteArrayInputStream;
@@ -15,6 +17,7 @@ import java.io.ObjectInputStream;
 import java.io.ObjectOutputStream;
 import java.util.List;
 import java.util.Map;
+import java.util.Optional;
 import org.junit.jupiter.api.AfterEach;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.Timeout;
@@ -56,6 +59,26 @@ class SerializationTest {
       assertEquals(jackson.readTree(json), jackson.readTree(new Gson().toJson(value)));
       assertTrue(value.toString().contains("9007199254740993"), value::toString);
     }
+  }
+
+  @Test
+  void sequencerNeedsNoJacksonModule() throws Exception {
+    var named = new Sequencer(9007199254740993L, "r", Optional.of("prod"));
+    assertEquals(
+        "{\"token\":9007199254740993,\"resource\":\"r\",\"issuer\":\"prod\"}",
+        jackson.writeValueAsString(named));
+    for (Sequencer value : List.of(named, new Sequencer(1, "r", Optional.empty()))) {
+      assertEquals(value, jackson.readValue(jackson.writeValueAsString(value), Sequencer.class));
+    }
+  }
+
+  @Test
+  void jsonOfGuardExceptionsHasTheirFields() {
+    var stale = jackson.valueToTree(new StaleTokenException(9007199254740993L, Long.MAX_VALUE));
+    assertEquals(9007199254740993L, stale.path("presented").longValue());
+    assertEquals(Long.MAX_VALUE, stale.path("required").longValue());
+    var invalid = jackson.valueToTree(new InvalidArgumentException("ttl", "is bad"));
+    assertEquals("ttl", invalid.path("field").asText());
   }
 
   @Test
