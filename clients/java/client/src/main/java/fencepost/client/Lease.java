@@ -171,8 +171,9 @@ public final class Lease implements AutoCloseable {
   }
 
   /**
-   * Like {@link #extend}, but makes no call, and so works during an outage. The client renews the
-   * lease in the background.
+   * Moves the limit of {@link HoldOptions#withAtMost} to this long from now. Unlike {@link
+   * #extend}, it makes no call, so an outage can still end the lease earlier. It does not shorten a
+   * minimum.
    *
    * @throws LeaseLostException if the lease is lost
    */
@@ -187,7 +188,8 @@ public final class Lease implements AutoCloseable {
 
   /**
    * Moves the end of {@link HoldOptions#withAtLeast} to this long from now: 0 to 24 h. It makes no
-   * call and keeps the TTL, so after a crash, the lock ends within one TTL.
+   * call and keeps the TTL, so after a crash, the lock ends within one TTL. It does nothing once
+   * the lease or the client is closed, or the lock was given up at its maximum.
    */
   public void moveAtLeast(Duration atLeast) {
     Deadline end = Deadline.after(Limits.check("atLeast", atLeast, 0, Limits.DAY_MS));
