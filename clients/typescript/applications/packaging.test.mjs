@@ -82,3 +82,14 @@ test("pnpm installs from a git URL", async (t) => {
   cpSync(PROGRAM, join(cwd, "main.mjs"));
   assert.equal(await run(process.execPath, ["main.mjs"], { cwd, env: await startNode(t) }), "bigint,bigint true false");
 });
+
+test("npm installs a built directory without its compiler", async (t) => {
+  const [directory, cwd] = [temporaryDirectory(t), temporaryDirectory(t)];
+  for (const name of ["package.json", "package-lock.json", "dist"]) {
+    cpSync(join(process.env.PACKAGE_SOURCE, name), join(directory, name), { recursive: true });
+  }
+  await run("npm", ["ci", "--omit=dev", "--prefer-offline"], { cwd: directory });
+  writeFileSync(join(cwd, "package.json"), "{}");
+  await run("npm", ["install", "--prefer-offline", directory], { cwd });
+  assert.equal(await run(process.execPath, ["-p", 'require("fencepost").Client.name'], { cwd }), "Client");
+});
