@@ -3,6 +3,7 @@ import { status } from "@grpc/grpc-js";
 import { ClientClosedError } from "./errors.js";
 import { EndedHow, Issuer } from "./gen/fencepost/v1/issuer_pb.js";
 import type { GrantKey } from "./lease.js";
+import { ATTEMPT_MS } from "./router.js";
 import { isRetryable, StatusError } from "./status.js";
 import { after, nowMs, onAbort, within } from "./time.js";
 import type { CallLimits, Transport } from "./transport.js";
@@ -33,6 +34,8 @@ interface Task {
   keepUntil: number;
   addedAt: number;
   giveUpAt: number;
+  /** The time for the first attempt of its next turn. */
+  attemptMs: number;
   hasWarned: boolean;
   resolve(wasRevoked: boolean): void;
 }
@@ -68,7 +71,7 @@ export class Cleanup {
     return new Promise((resolve) => {
       const addedAt = nowMs();
       const giveUpAt = addedAt + Math.max(retryMs, this.transport.timeoutMs);
-      const task = { key, keepUntil, addedAt, giveUpAt, hasWarned: false, resolve };
+      const task = { key, keepUntil, addedAt, giveUpAt, attemptMs: ATTEMPT_MS, hasWarned: false, resolve };
       this.#tasks.add(task);
       this.#ready.add(task);
       this.#dispatch();
@@ -121,6 +124,7 @@ export class Cleanup {
     const limits: CallLimits<unknown> = {
       signal: this.#closed.signal,
       timeoutMs: Math.max(TURN_MS, this.transport.timeoutMs),
+      attemptMs: task.attemptMs,
       isBackground: true,
       onFailure: (error) => {
         this.#cause = error.message;
@@ -128,7 +132,10 @@ export class Cleanup {
         if (error.code !== status.RESOURCE_EXHAUSTED) this.#unansweredAt = nowMs();
         this.#reviewLater();
         const isOutdated = !this.#tasks.has(task) || (keepsLock && restMs() <= 0);
-        if ((this.#retrying ??= task) !== task || isOutdated) throw error;
+        if ((this.#retrying ??= task) === task && !isOutdated) return;
+        // The node may only be slow. With the same time again, only the task that retries would ever succeed.
+        if (error.code === status.DEADLINE_EXCEEDED) task.attemptMs = Math.min(2 * task.attemptMs, TURN_MS);
+        throw error;
       },
     };
     if ("requestId" in task.key) {

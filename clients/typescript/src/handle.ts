@@ -42,9 +42,13 @@ export function toHandle<H extends Lease | LeaseGroup>(hold: Hold<H>): H & Relea
     }
   };
   const release = async () => {
-    const isFirst = !ending;
-    const loss = await (ending ??= hold.end());
-    if (loss && isFirst) throw loss;
+    if (ending) return void (await ending);
+    // Listeners of the signal may release too, so `ending` must be set before they run.
+    let settle!: (end: Promise<Error | undefined>) => void;
+    ending = new Promise((resolve) => (settle = resolve));
+    settle(hold.end());
+    const loss = await ending;
+    if (loss) throw loss;
   };
   // A second error would wrap that of `check` in a SuppressedError.
   const dispose = () => (hasThrown ? release().catch(() => {}) : release());

@@ -4,8 +4,10 @@ import { test } from "node:test";
 import { status } from "@grpc/grpc-js";
 
 import { Cleanup } from "../src/cleanup.js";
+import { Endpoint } from "../src/endpoint.js";
 import { Router } from "../src/router.js";
 import { resolveSettings } from "../src/settings.js";
+import { StatusError } from "../src/status.js";
 import { monotonic } from "../src/time.js";
 import { failure, fakeCluster, granted, noResponse, outcome, resourcesOf, TOKEN, TTL_MS } from "./fake-cluster.js";
 import { collectWarnings, runScript, steppable, until } from "./support.js";
@@ -49,6 +51,31 @@ test("an outage retries one request, and keeps a limited number", async (t) => {
   release.usually = released;
   await Promise.all(tasks);
   assert.deepEqual(resourcesOf(release).slice(-2).sort(), ["b", "c"]);
+});
+
+test("releases at a slow node get more time together, not one after the other", BOUNDED, async (t) => {
+  const { client } = await fakeCluster(t);
+  const leases = await Promise.all(Array.from({ length: 20 }, (_, n) => client.acquire(`r${n}`)));
+  // eslint-disable-next-line @typescript-eslint/unbound-method -- bound below; the fake cluster restores it
+  const { attempt } = Endpoint.prototype;
+  let timeouts = 0;
+  Endpoint.prototype.attempt = function (method, request, options) {
+    if (options.timeoutMs > 1500) return attempt.bind(this)(method, request, options);
+    timeouts += 1;
+    return Promise.reject(new StatusError("too slow", status.DEADLINE_EXCEEDED));
+  };
+  await Promise.all(leases.map((lease) => lease.release()));
+  assert.equal(timeouts, leases.length);
+});
+
+test("a listener of the signal may release the handle again", async (t) => {
+  const { client, release } = await fakeCluster(t);
+  const lease = await client.acquire("a");
+  let again: Promise<void> | undefined;
+  lease.signal.addEventListener("abort", () => void (again = lease.release()));
+  await lease.release();
+  await again;
+  assert.equal(release.requests.length, 1);
 });
 
 test("a request that is refused for now delays no other", BOUNDED, async (t) => {
