@@ -10,11 +10,6 @@ export class StaleTokenError extends FencepostError {
   ) {
     super(`stale fencing token: presented ${presented}, required at least ${required}`);
   }
-
-  /** Writes the tokens as strings, because JSON has no `bigint`. Keeps the fields that a logger has added. */
-  toJSON(): object {
-    return { ...this, message: this.message, presented: String(this.presented), required: String(this.required) };
-  }
 }
 
 /** The row to update does not exist. */

@@ -3,6 +3,7 @@
 import type { IncomingMessage } from "node:http";
 
 import { InvalidArgumentError } from "../errors.js";
+import { withJson } from "../json.js";
 import { validName, validToken, type NameKind } from "../validate.js";
 
 const TOKEN = "x-fencing-token";
@@ -45,13 +46,11 @@ export function parseHeaders(request: HasHeaders): Fence {
   const [digits, resource, issuer] = [TOKEN, RESOURCE, ISSUER].map((header) => readHeader(request, header));
   if (digits === undefined) throw new InvalidArgumentError(TOKEN, "is missing");
   if (resource === undefined) throw new InvalidArgumentError(RESOURCE, "is missing");
-  const fence = {
+  return withJson({
     token: validToken(/^\d+$/.test(digits) ? BigInt(digits) : undefined, TOKEN),
     resource: decodeName("resource", RESOURCE, resource),
     issuer: issuer === undefined ? undefined : decodeName("issuer", ISSUER, issuer),
-  };
-  // Not enumerable, so that the fence can be cloned, and equals a plain object.
-  return Object.defineProperty(fence, "toJSON", { value: () => ({ ...fence, token: String(fence.token) }) });
+  });
 }
 
 /** Encodes all but visible ASCII, and the characters that proxies may treat as syntax. */
