@@ -6,7 +6,7 @@ import { here, run, startNode, tool } from "./support.mjs";
 test("Sinon's fake timers cause no hang", async (t) => {
   const env = await startNode(t);
   for (const order of ["before", "after"]) {
-    for (const nextTick of ["fake", "real"]) {
+    for (const nextTick of ["fake", "real", "advancing"]) {
       assert.equal(await run(process.execPath, ["programs/sinon.cjs", order, nextTick], { env }), "done");
     }
   }

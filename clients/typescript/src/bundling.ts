@@ -10,8 +10,10 @@ try {
   // eslint-disable-next-line @typescript-eslint/no-require-imports -- an import could not be caught
   require("node:os");
 } catch {
-  globals.require = (name: string) => process.getBuiltinModule(name);
-  isProvided = true;
+  isProvided = !globals.require;
+  if (isProvided) globals.require = (name: string) => process.getBuiltinModule(name);
+  // An entry point that fails to load does not reach its own call.
+  void Promise.resolve().then(endLoading);
 }
 
 export function endLoading(): void {

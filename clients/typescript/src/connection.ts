@@ -15,6 +15,8 @@ import type { CallLimits, Method } from "./transport.js";
 const CONNECT_MS = 5000;
 /** A timer that is so late shows a blocked event loop. The response may have arrived, so it gets this time again. */
 const STALL_MS = 50;
+/** Fake clocks that advance by themselves do so every 20 ms. */
+const FAKE_TICK_MS = 500;
 const NEW_SOCKETS = "net.client.socket";
 const trackedSockets = new WeakSet<Socket>();
 
@@ -65,7 +67,6 @@ export class Connection {
     whileOpen?: (fail: (error: Error) => void) => () => void,
   ): Promise<MessageShape<O>> {
     return new Promise((resolve, reject) => {
-      assertRealNextTick();
       const finish = () => {
         if (!this.#calls.delete(fail)) return;
         for (const stop of stops) stop?.();
@@ -199,13 +200,21 @@ function trackSocket(address: string): (abandon: boolean) => void {
 }
 
 /** Sinon and Jest mark their replacement with one of these properties. */
-function assertRealNextTick(): void {
+export function isNextTickFake(): boolean {
   const { nextTick } = process as { nextTick: object };
-  if (!("clock" in nextTick || "_isMockFunction" in nextTick)) return;
-  throw new CallFailedError(
+  return "clock" in nextTick || "_isMockFunction" in nextTick;
+}
+
+/** Rejects unless `process.nextTick` runs its callbacks. A spy does, and so does a fake clock that advances. */
+export function checkNextTick(): Promise<void> {
+  const message =
     "fake timers have replaced process.nextTick, without which gRPC cannot make a call; " +
-      'do not fake "nextTick", or use the MemoryCluster of "fencepost/testing"',
-    undefined,
-    false,
-  );
+    'do not fake "nextTick", or use the MemoryCluster of "fencepost/testing"';
+  return new Promise((resolve, reject) => {
+    const cancel = afterReading(FAKE_TICK_MS, () => reject(new CallFailedError(message, undefined, false)));
+    process.nextTick(() => {
+      cancel();
+      resolve();
+    });
+  });
 }

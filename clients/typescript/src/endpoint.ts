@@ -4,11 +4,11 @@ import { checkServerIdentity } from "node:tls";
 import type { DescMessage, MessageInitShape, MessageShape } from "@bufbuild/protobuf";
 import { ChannelCredentials, status, type ChannelOptions } from "@grpc/grpc-js";
 
-import { Connection, type SendOptions } from "./connection.js";
+import { checkNextTick, Connection, isNextTickFake, type SendOptions } from "./connection.js";
 import type { Credentials } from "./credentials.js";
 import { Cluster } from "./gen/fencepost/v1/cluster_pb.js";
 import { isRetryable, StatusError, withEffect } from "./status.js";
-import { sleep } from "./time.js";
+import { abortable, sleep } from "./time.js";
 import type { Method } from "./transport.js";
 
 const PROBE_PAUSE_MS = 500;
@@ -79,6 +79,7 @@ export class Endpoint {
     request: MessageInitShape<I>,
     options: AttemptOptions<MessageShape<O>>,
   ): Promise<MessageShape<O>> {
+    if (isNextTickFake()) await abortable(checkNextTick(), options.signal);
     options.signal?.throwIfAborted();
     if (this.closed) throw this.#closedError(false);
     const { probeMs, connection = this.#currentConnection() } = options;

@@ -171,3 +171,36 @@ for (const order of ["before", "after"]) {
     assert.match(output, /^(.*maximum hold.*\n?){2}$/);
   });
 }
+
+test("a fake process.nextTick fails a call only if it runs nothing", async (t) => {
+  const { node } = await fakeCluster(t);
+  const output = await runScript(`
+    const client = new (require("../src").Client)({ endpoints: "${node.address}", timeoutMs: 60000 });
+    const { nextTick } = process;
+    async function holdWith(fake) {
+      process.nextTick = Object.assign(fake, { clock: {} });
+      const result = await client.hold("a", () => "held").catch(String);
+      process.nextTick = nextTick;
+      console.log(result);
+    }
+    holdWith(() => {}).then(() => holdWith((...args) => nextTick(...args)));`);
+  assert.match(output, /^CallFailedError: fake timers have replaced process.nextTick.*\nheld$/);
+});
+
+test("a bundle that fails to load leaves the global require as it was", async () => {
+  const output = await runScript(`
+    const source = require("fs").readFileSync(require.resolve("../src/bundling"), "utf8");
+    const load = () => new Function("exports", "require", source)({}, () => { throw new Error("not supported"); });
+    (async () => {
+      const own = (globalThis.require = () => {});
+      load();
+      await null;
+      console.log(globalThis.require === own);
+      delete globalThis.require;
+      load();
+      console.log(typeof globalThis.require);
+      await null;
+      console.log("require" in globalThis);
+    })();`);
+  assert.equal(output, "true\nfunction\nfalse");
+});

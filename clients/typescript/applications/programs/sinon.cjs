@@ -1,6 +1,7 @@
 const [order, nextTick] = process.argv.slice(2);
 const fakesNextTick = nextTick === "fake";
-const install = () => require("@sinonjs/fake-timers").install(fakesNextTick ? {} : { toNotFake: ["nextTick"] });
+const options = { fake: {}, real: { toNotFake: ["nextTick"] }, advancing: { shouldAdvanceTime: true } }[nextTick];
+const install = () => require("@sinonjs/fake-timers").install(options);
 
 let clock = order === "before" && install();
 const library = { ...require("fencepost"), ...require("fencepost/testing") };
