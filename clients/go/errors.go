@@ -73,9 +73,9 @@ func (e *CallError) GRPCStatus() *status.Status { return e.status }
 // then withdraws it in the background, and the resource can seem busy until that succeeds.
 func (e *CallError) CanHaveHadEffect() bool { return e.effect }
 
-// NestedError means that the work of a hold ran, and returned the error of another fencepost call.
-// It hides from [errors.Is] and [errors.As] what would claim that the work did not run:
-// [ErrNotAcquired], [ErrClosed], [CallError] and [InvalidError]. They find everything else in Err.
+// NestedError means that the work of a hold ran, and returned the [ErrNotAcquired] of another hold.
+// It hides ErrNotAcquired from [errors.Is], because that would claim that the work did not run.
+// errors.Is and [errors.As] find everything else in Err.
 type NestedError struct {
 	// Err is what the work returned.
 	Err error
@@ -88,30 +88,21 @@ func (e *NestedError) MarshalText() ([]byte, error) { return []byte(e.Error()), 
 
 // Is supports [errors.Is].
 func (e *NestedError) Is(target error) bool {
-	return target != ErrNotAcquired && target != ErrClosed && errors.Is(e.Err, target)
+	return target != ErrNotAcquired && errors.Is(e.Err, target)
 }
 
 // As supports [errors.As].
-func (e *NestedError) As(target any) bool {
-	switch target.(type) {
-	case **CallError, **InvalidError:
-		return false
-	}
-	return errors.As(e.Err, target)
-}
+func (e *NestedError) As(target any) bool { return errors.As(e.Err, target) }
 
 // holdError combines the error of the work with the loss of its lock. Both may be nil.
 func holdError(err, loss error) error {
 	if err == nil {
 		return loss
 	}
-	_, isCall := errors.AsType[*CallError](err)
-	_, isInvalid := errors.AsType[*InvalidError](err)
-	isNested := isCall || isInvalid || errors.Is(err, ErrNotAcquired) || errors.Is(err, ErrClosed) && !errors.Is(loss, ErrClosed)
-	if isNested {
+	if errors.Is(err, ErrNotAcquired) {
 		err = &NestedError{err}
 	}
-	if loss == nil || !isNested && errors.Is(err, loss) {
+	if loss == nil || errors.Is(err, loss) {
 		return err
 	}
 	return errorf("%w (%w)", err, loss)

@@ -12,7 +12,7 @@ import (
 // The client renews the lease while work runs. If it cannot, it cancels the context of work with
 // the cause [ErrLost] before another holder can get the lock. Hold then returns an error that wraps
 // both ErrLost and the error of work. Otherwise it returns the error of work unchanged, or in a
-// [NestedError] if it could be mistaken for a failure of Hold itself.
+// [NestedError] if it is the ErrNotAcquired of another hold.
 //
 // If ctx ends during the wait, Hold leaves the queue and returns ctx.Err(). If it ends later, so
 // does the context of work, but the lock is kept until work returns. Once ctx has ended, Hold waits

@@ -135,23 +135,26 @@ func TestBadLimitsNameTheirField(t *testing.T) {
 	})
 }
 
-func TestNestedFailureDoesNotClaimThatTheWorkDidNotRun(t *testing.T) {
+func TestNestedRefusalDoesNotClaimThatTheWorkDidNotRun(t *testing.T) {
 	eachKind(t, func(m memory, _ string, hold func(func(context.Context) error, ...fencepost.Option) error) {
 		m.cluster.Occupy("inner")
-		closed := m.cluster.Client()
-		closed.Close()
-		for _, inner := range []error{m.Hold(m.Context(), "inner", idle), m.Hold(m.Context(), "", idle), closed.Hold(m.Context(), "inner", idle), &fencepost.CallError{}} {
-			own := &fs.PathError{Err: io.EOF}
-			err := hold(func(context.Context) error { return errors.Join(inner, own) })
-			_, isInvalid := errors.AsType[*fencepost.InvalidError](err)
-			_, isCall := errors.AsType[*fencepost.CallError](err)
-			m.want(!isInvalid && !isCall && !errors.Is(err, fencepost.ErrNotAcquired) && !errors.Is(err, fencepost.ErrClosed), err)
-			nested, ok := errors.AsType[*fencepost.NestedError](err)
-			m.want(ok && errors.Is(nested.Err, inner) && strings.Contains(err.Error(), inner.Error()), err)
-			found, _ := errors.AsType[*fs.PathError](err)
-			m.want(found == own && errors.Is(err, io.EOF), err)
+		own, invalid := &fs.PathError{Err: m.Hold(m.Context(), "inner", idle)}, m.Hold(m.Context(), "", idle)
+		err := hold(func(context.Context) error { return errors.Join(own, invalid, fencepost.ErrClosed) })
+		m.want(!errors.Is(err, fencepost.ErrNotAcquired) && strings.Contains(err.Error(), own.Error()), err)
+		nested, ok := errors.AsType[*fencepost.NestedError](err)
+		m.want(ok && errors.Is(nested.Err, fencepost.ErrNotAcquired), err)
+		foundOwn, _ := errors.AsType[*fs.PathError](err)
+		foundInvalid, _ := errors.AsType[*fencepost.InvalidError](err)
+		m.want(foundOwn == own && foundInvalid == invalid && errors.Is(err, own) && errors.Is(err, fencepost.ErrClosed), err)
+	})
+}
+
+func TestOtherErrorsOfTheWorkAreUnchanged(t *testing.T) {
+	eachKind(t, func(m memory, _ string, hold func(func(context.Context) error, ...fencepost.Option) error) {
+		for _, want := range []error{io.EOF, fencepost.ErrClosed, &fencepost.InvalidError{}, &fencepost.CallError{}} {
+			err := hold(func(context.Context) error { return want })
+			m.want(err == want, err)
 		}
-		m.want(hold(func(context.Context) error { return io.EOF }) == io.EOF)
 	})
 }
 
