@@ -13,6 +13,7 @@ import (
 	grpcbackoff "google.golang.org/grpc/backoff"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/connectivity"
+	"google.golang.org/grpc/keepalive"
 	"google.golang.org/grpc/status"
 
 	pb "fencepost.invalid/fencepost/fencepostv1"
@@ -49,6 +50,8 @@ func grpcConnector(dial dialFunc, credentials []grpc.DialOption) connectFunc {
 				Backoff:           grpcbackoff.Config{BaseDelay: 50 * time.Millisecond, Multiplier: 2, Jitter: 0.2, MaxDelay: 800 * time.Millisecond},
 				MinConnectTimeout: 10 * time.Second,
 			}),
+			// Replaces a forgotten connection if callers cancel every attempt before it times out.
+			grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: 10 * time.Second, Timeout: 10 * time.Second}),
 			// With dynamic windows, gRPC sends a ping after nearly every response.
 			grpc.WithStaticStreamWindowSize(1 << 20),
 			grpc.WithStaticConnWindowSize(1 << 20),

@@ -101,6 +101,22 @@ func TestWaiterKeepsItsPositionOnForgottenConnections(t *testing.T) {
 	})
 }
 
+// No attempt lasts until its timeout, so none starts a race.
+func TestImpatientCallerRecoversFromForgottenConnections(t *testing.T) {
+	setup{config: Config{Endpoints: []string{"node:1"}}}.simulate(t, nil, func(f *fake) {
+		f.inspectCode()
+		time.Sleep(ms)
+		f.forget()
+		var err error
+		for range 50 {
+			ctx, cancel := context.WithTimeout(f.Context(), 500*ms)
+			_, err = f.Inspect(ctx, "r")
+			cancel()
+		}
+		f.wantError(err, nil)
+	})
+}
+
 // A handshake would take longer than the rest of the lease.
 func TestSlowLinkKeepsItsConnection(t *testing.T) {
 	var latency atomic.Int64
