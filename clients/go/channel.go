@@ -36,7 +36,20 @@ type connectFunc func(endpoint, address string, onRead func()) (transport, error
 type dialFunc func(ctx context.Context, address string) (net.Conn, error)
 
 func dialTCP(ctx context.Context, address string) (net.Conn, error) {
-	return new(net.Dialer).DialContext(ctx, "tcp", address)
+	conn, err := new(net.Dialer).DialContext(ctx, "tcp", address)
+	if err == nil && isInBubble() {
+		conn = bubbleConn{conn}
+	}
+	return conn, err
+}
+
+// A bubbleConn fails when it is silent. A read from a socket stops the fake clock of
+// testing/synctest, so no pause or timeout would end. The deadline of a socket uses real time.
+type bubbleConn struct{ net.Conn }
+
+func (c bubbleConn) Read(buffer []byte) (int, error) {
+	_ = c.SetReadDeadline(time.Now().Add(attemptTimeout)) // If it fails, so does Read.
+	return c.Conn.Read(buffer)
 }
 
 func grpcConnector(dial dialFunc, credentials []grpc.DialOption) connectFunc {

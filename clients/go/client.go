@@ -34,6 +34,7 @@ type Client struct {
 	renewer      *renewer
 	cleaner      *cleaner
 	log          logger
+	inBubble     bool // the client belongs to a bubble of testing/synctest
 
 	mu      sync.Mutex      // orders the start of an operation and Close
 	open    context.Context // ends with Close
@@ -43,11 +44,10 @@ type Client struct {
 
 // environment is what tests replace.
 type environment struct {
-	now      clock
-	lookup   lookupFunc
-	dial     dialFunc
-	memory   double.Cluster // if set, it replaces dial
-	inBubble bool           // the client belongs to a bubble of testing/synctest
+	now    clock
+	lookup lookupFunc
+	dial   dialFunc
+	memory double.Cluster // if set, it replaces dial
 }
 
 // New returns a client, which connects at its first call. It fails with an [InvalidError].
@@ -78,6 +78,7 @@ func newClient(config Config, env environment) (*Client, error) {
 		holderPrefix: fmt.Sprintf("%.*s:", maxHolderPrefix, config.Holder),
 		router:       &router{connect: grpcConnector(env.dial, credentials), epoch: time.Now()},
 		limiter:      newLimiter(),
+		inBubble:     isInBubble(),
 	}
 	if env.memory != nil {
 		c.router.connect = func(string, string, func()) (transport, error) { return memoryTransport{env.memory}, nil }
@@ -122,8 +123,8 @@ func (c *Client) Close() error {
 // operate runs an operation that Close cancels and waits for.
 func (c *Client) operate(ctx context.Context, operation func(context.Context) error) error {
 	if isInBubble() != c.inBubble {
-		// A socket stops the fake clock, so a pause would never end. Channels cannot cross a bubble's border.
-		return invalid("clock", "testing/synctest needs a client of a fenceposttest.MemoryCluster, made and used in the same bubble")
+		// Channels and timers that cross the border of a bubble hang or crash the program.
+		return invalid("clock", "with testing/synctest, make and use the client in the same bubble")
 	}
 	c.mu.Lock()
 	if c.open.Err() != nil {

@@ -13,10 +13,9 @@ func init() {
 	double.NewClient = func(settings any, cluster double.Cluster) (any, error) {
 		config, start := settings.(Config), time.Now()
 		return newClient(Config{Endpoints: []string{"memory:1"}, Holder: config.Holder, Timeout: config.Timeout}, environment{
-			now:      func() time.Duration { return time.Since(start) },
-			lookup:   func(_ context.Context, host string) ([]string, error) { return []string{host}, nil },
-			memory:   cluster,
-			inBubble: isInBubble(),
+			now:    func() time.Duration { return time.Since(start) },
+			lookup: func(_ context.Context, host string) ([]string, error) { return []string{host}, nil },
+			memory: cluster,
 		})
 	}
 }

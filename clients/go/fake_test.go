@@ -157,7 +157,7 @@ func (s setup) simulate(t *testing.T, script func(*exchange), test func(*fake)) 
 		}
 		now := func() time.Duration { return f.elapsed() + time.Duration(f.suspended.Load()) }
 		var err error
-		f.Client, err = newClient(s.config, environment{now: now, lookup: s.lookup, inBubble: true, dial: func(ctx context.Context, address string) (net.Conn, error) {
+		f.Client, err = newClient(s.config, environment{now: now, lookup: s.lookup, dial: func(ctx context.Context, address string) (net.Conn, error) {
 			target := netip.MustParseAddrPort(address)
 			node := int(target.Addr().As4()[3]) * int(target.Port())
 			switch {

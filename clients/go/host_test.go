@@ -3,6 +3,7 @@ package fencepost
 import (
 	"context"
 	"log/slog"
+	"net"
 	"runtime"
 	"sync"
 	"sync/atomic"
@@ -234,16 +235,40 @@ func TestLogHandlerMayCloseTheClient(t *testing.T) {
 	})
 }
 
-func TestClientWithSocketsRefusesAFakeClock(t *testing.T) {
-	outside, err := newClient(Config{Endpoints: []string{"node:1"}}, environment{now: systemClock()})
-	equal(t, err, nil)
-	defer outside.Close()
-	synctest.Test(t, func(t *testing.T) {
-		inside, err := newClient(Config{Endpoints: []string{"node:1"}}, environment{now: systemClock()})
-		equal(t, err, nil)
-		defer inside.Close()
-		for _, client := range []*Client{inside, outside} {
-			wantInvalid(t, client.Hold(t.Context(), "r", noWork), "clock")
+// clientOfARealSocket returns a function that makes clients of a fake node outside all bubbles.
+func clientOfARealSocket(t *testing.T, script func(*exchange)) func() *Client {
+	listener, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	f := &fake{script: script, counts: map[string]int{}}
+	server := grpc.NewServer(grpc.UnaryInterceptor(f.serve(1)))
+	pb.RegisterIssuerServer(server, pb.UnimplementedIssuerServer{})
+	pb.RegisterClusterServer(server, pb.UnimplementedClusterServer{})
+	go server.Serve(listener)
+	t.Cleanup(server.Stop)
+	return func() *Client {
+		client, _ := New(Config{Endpoints: []string{listener.Addr().String()}})
+		return client
+	}
+}
+
+// The retry and the work both need the fake clock, which an open socket stops.
+func TestClientWithSocketsWorksInItsBubble(t *testing.T) {
+	connect := clientOfARealSocket(t, func(e *exchange) {
+		if e.is("Acquire", 1) {
+			e.fail(codes.Unavailable, nil)
 		}
 	})
+	synctest.Test(t, func(t *testing.T) {
+		client := connect()
+		defer client.Close()
+		equal(t, client.Hold(t.Context(), "r", workFor(time.Minute), WithTTL(time.Hour)), nil)
+	})
+}
+
+func TestClientFromOutsideIsRefusedInABubble(t *testing.T) {
+	client := clientOfARealSocket(t, nil)()
+	defer client.Close()
+	synctest.Test(t, func(t *testing.T) { wantInvalid(t, client.Hold(t.Context(), "r", noWork), "clock") })
 }

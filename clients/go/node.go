@@ -151,8 +151,9 @@ func (n *node) race(old *channel) *channel {
 			fresh.done()
 			return old
 		case <-time.After(limit):
-			fresh.done()
+		case <-open.Done():
 		}
+		fresh.done()
 	}
 	return old
 }
