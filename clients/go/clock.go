@@ -52,6 +52,9 @@ func await(ctx context.Context, event <-chan struct{}, limit time.Duration) bool
 		return true
 	default:
 	}
+	if limit <= 0 {
+		return false // See [renewer.wakeLocked] for timers that are already due.
+	}
 	var timer <-chan time.Time
 	if limit != never {
 		timer = time.After(limit)

@@ -28,7 +28,7 @@ type renewer struct {
 
 	mu     sync.Mutex
 	leases map[*Lease]bool // all that are not released; true during a renewal
-	timer  *time.Timer     // nil before the first lease
+	timer  *time.Timer     // nil until it is needed
 	wakeAt time.Duration
 }
 
@@ -66,9 +66,12 @@ func (r *renewer) wakeLocked(at time.Duration) {
 	if at = min(at, now+clockInterval); at >= r.wakeAt {
 		return
 	}
-	if r.wakeAt = at; r.timer == nil {
+	switch r.wakeAt = at; {
+	case at <= now:
+		go r.scan() // In a bubble of testing/synctest, a timer that is already due can crash the race detector.
+	case r.timer == nil:
 		r.timer = time.AfterFunc(at-now, r.scan)
-	} else {
+	default:
 		r.timer.Reset(at - now)
 	}
 }
