@@ -258,6 +258,10 @@ def test_error_can_be_copied(error):
         assert (type(same), str(same), vars(same)) == (type(error), str(error), vars(error))
 
 
+def test_failed_call_has_only_its_message_in_args():
+    assert CallFailedError("down", 14, False).args == ("down",)
+
+
 def test_leases_can_be_copied_and_logged(client):
     with client.hold_all(["a"]) as group:
         lease = group["a"]

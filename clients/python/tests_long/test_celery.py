@@ -82,7 +82,7 @@ def test_decorated_task_keeps_its_name_and_signature():
 @pytest.mark.parametrize(
     "error",
     [
-        fencepost.CallFailedError("down", 14, False),
+        fencepost.CallFailedError("down"),
         fencepost.ClientClosedError("closed"),
         fencepost.HoldCancelledError("cancelled"),
         fencepost.InvalidArgumentError("ttl", "too short"),

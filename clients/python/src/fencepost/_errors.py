@@ -1,4 +1,4 @@
-"""The errors of the client. Each keeps its arguments in `args`, for pickle and Celery."""
+"""The errors of the client. Pickle and Celery make each one again from its `args`."""
 
 import copy
 
@@ -59,12 +59,9 @@ class CallFailedError(FencepostError):
     def __init__(
         self, message: str, code: int | None = None, can_have_had_effect: bool = True
     ) -> None:
-        super().__init__(message, code, can_have_had_effect)
+        super().__init__(message)
         self.code = code
         self.can_have_had_effect = can_have_had_effect
-
-    def __str__(self) -> str:
-        return str(self.args[0]) if self.args else ""
 
 
 class HoldCancelledError(FencepostError):
