@@ -31,6 +31,7 @@ from fencepost import (
     _fork,
     _loop,
     _runtime,
+    _threads,
 )
 from fencepost._lease import Grant
 from fencepost.guard import Fence, RowNotFoundError, StaleTokenError
@@ -88,6 +89,38 @@ def test_callback_of_another_grpc_channel_can_use_the_client(cluster, client):
         call.add_done_callback(lambda _: results.put(client.inspect("r")))
         proceed.set()
         assert results.get(timeout=PATIENCE).token is None
+
+
+def test_request_stream_of_another_grpc_channel_can_use_the_client(cluster, client):
+    results = Queue()
+
+    def requests():
+        try:
+            with client.hold("r") as lease:
+                results.put(lease.token)
+        except FencepostError as error:
+            results.put(error)
+        yield b""
+
+    # The server must keep the stream open until gRPC has asked for the first request.
+    proceed = threading.Event()
+    cluster.script("Inspect", lambda _: proceed.wait(PATIENCE) and None)
+    with grpc.insecure_channel(cluster.endpoints[0]) as channel:
+        call = channel.stream_unary("/fencepost.v1.Issuer/Inspect").future(requests())
+        result = results.get(timeout=PATIENCE)
+        proceed.set()
+        call.cancel()
+    assert result == TOKEN
+
+
+def test_thread_cannot_wait_while_another_waits_for_its_start():
+    results = []
+    thread = threading.Thread(target=lambda: results.append(_threads.can_wait()))
+    report = thread._started.set
+    thread._started.set = lambda: results.append(_threads.can_wait()) or report()
+    thread.start()
+    thread.join(PATIENCE)
+    assert results == [False, True]
 
 
 def test_block_that_ends_with_the_interpreter_does_not_wait(cluster, client, monkeypatch):

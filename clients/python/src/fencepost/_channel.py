@@ -155,7 +155,7 @@ class Channel(Connection):
                 raise AttemptError(f"{self._node}: the channel is being replaced", was_sent=False)
             method = self._method(request.DESCRIPTOR.name.removesuffix("Request"))
             timeout = None if deadline is None else deadline - _clock.monotonic()
-            is_client_call.set(True)
+            before = is_client_call.set(True)
             try:
                 begin = method if isinstance(request, WatchRequest) else method.future
                 return begin(request, timeout, self._metadata, wait_for_ready=False)
@@ -163,6 +163,8 @@ class Channel(Connection):
                 # The thread may not have started. Such a channel stays in `never_finalized`.
                 self.is_retired = self.is_closed = True
                 raise AttemptError(f"{self._node}: {error!r}") from None
+            finally:
+                is_client_call.reset(before)
 
         def end(call: Any) -> None:
             on_end()

@@ -4,6 +4,7 @@ Log handlers and callbacks run in other threads than renewals. Finalizers cannot
 garbage collector runs them in any thread. So code that is about to wait asks `can_wait` first.
 """
 
+import inspect
 import logging
 import sys
 import threading
@@ -54,20 +55,23 @@ def can_wait() -> bool:
     # Daemon threads have stopped when the interpreter finalizes.
     if _current.is_essential or sys.is_finalizing():
         return False
-    frame: FrameType | None = sys._getframe()
+    frame = inspect.currentframe()
     while frame:
-        name = frame.f_code.co_name
-        # gRPC completes calls in threads of its own, also those of the application's channels.
-        if name == "channel_spin":
+        # gRPC has threads for the client's channels, and for those of the application.
+        if frame.f_globals.get("__package__") == "grpc":
             return not is_client_call.get()
-        if name == "_bootstrap_inner" and _is_starting(frame):
+        if frame.f_code.co_name == "_bootstrap_inner" and _is_starting(frame):
             return False
         frame = frame.f_back
     return True
 
 
 def _is_starting(bootstrap: FrameType) -> bool:
-    """Returns whether a thread has not reached its work yet. The client may wait for that."""
+    """Returns whether a thread has not reached its work yet. The client may wait for that.
+
+    No public interface tells this. If these private names change, tests fail, and a finalizer in
+    such a thread delays the client until its own wait ends.
+    """
     thread = bootstrap.f_locals.get("self")
     is_of_grpc = (
         getattr(getattr(thread, "_target", None), "__module__", "") == "grpc._cython.cygrpc"
