@@ -212,6 +212,13 @@ def test_loop_wakes_up_after_the_shortest_timeouts(background):
     background(spin).result(PATIENCE)
 
 
+@pytest.mark.parametrize("wake", [lambda _: None, asyncio.BaseEventLoop._write_to_self])
+def test_asyncio_that_does_not_wake_the_loop_is_refused(client, monkeypatch, wake):
+    monkeypatch.setattr(_loop.Loop, "_write_to_self", wake)
+    with pytest.raises(CallFailedError, match="version of asyncio"):
+        client._runtime._start_worker()
+
+
 def test_green_threads_are_refused(client, monkeypatch):
     monkey = types.SimpleNamespace(is_module_patched=lambda name: name == "threading")
     monkeypatch.setitem(sys.modules, "gevent.monkey", monkey)

@@ -12,6 +12,10 @@ class Loop(asyncio.BaseEventLoop):
 
     The standard loop wakes up through a socket. Test libraries forbid that, libraries for green
     threads replace it, and a forked child shares it with its parent.
+
+    `_selector`, `_process_events` and `_write_to_self` are private hooks of asyncio, and the same
+    in Python 3.10 to 3.14. Without the first two, the loop raises an error. Without the last, it
+    would hang, so the constructor tests it.
     """
 
     def __init__(self) -> None:
@@ -20,7 +24,13 @@ class Loop(asyncio.BaseEventLoop):
         self.set_debug(False)
         # Unlocked means "wake up". `SimpleQueue.get` can block for ever after a short timeout.
         self._wakeup = allocate_lock()
+        self._wakeup.acquire()
         self._selector = self
+        with suppress(NotImplementedError):
+            self.call_soon_threadsafe(lambda: None)
+        if self._wakeup.locked():
+            self.close()
+            raise RuntimeError("this version of asyncio is not supported; upgrade fencepost")
 
     def time(self) -> float:
         return _clock.monotonic()

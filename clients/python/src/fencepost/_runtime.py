@@ -118,9 +118,9 @@ class _Worker:
         self.end: FencepostError | None = None
         cluster = Cluster(settings, transport.connect, self._on_replaced)
         self.services = Services(cluster, Renewer(cluster), Cleanup(cluster), transport.on_grant)
-        self._notifier = _threads.Notifier()
         self._loop = Loop()
         self._loop.set_exception_handler(self._on_error)
+        self._notifier = _threads.Notifier()
         never_finalized.add(self)
         try:
             _threads.spawn("fencepost", self._run)
