@@ -11,6 +11,7 @@ import time
 import types
 from contextlib import closing
 from queue import Queue
+from unittest.mock import AsyncMock
 
 import grpc
 import pytest
@@ -231,6 +232,14 @@ def test_timeouts_work_while_time_is_frozen(cluster, client, monkeypatch):
     monkeypatch.setattr(time, "time", lambda: 0.0)
     monkeypatch.setattr(time, "monotonic", lambda: 0.0)
     client.inspect("r")
+
+
+def test_mock_of_sleep_does_not_reach_the_client(cluster, client, monkeypatch):
+    monkeypatch.setattr(asyncio, "sleep", sleep := AsyncMock(side_effect=AssertionError))
+    cluster.script("Acquire", fail("UNAVAILABLE"))
+    with client.hold("r", at_most=600):
+        client.inspect("r")
+    sleep.assert_not_called()
 
 
 def test_renewal_passes_a_burst(cluster, clock, monkeypatch):

@@ -173,7 +173,7 @@ class Cleanup:
         except Exception as error:
             self._is_failing, job.failure = True, repr(error)
             self._park(job)
-            await asyncio.sleep(_UNEXPECTED_PAUSE)
+            await _clock.sleep(_UNEXPECTED_PAUSE)
         finally:
             if is_retrying:
                 self._retrying = self._retried = None

@@ -1,5 +1,6 @@
 """The real clocks, also while a test library such as freezegun or time-machine fakes `time`."""
 
+import asyncio
 import math
 import sys
 import time
@@ -20,6 +21,11 @@ def _real_monotonic() -> Callable[[], float]:
 
 # The clock of timeouts and pauses.
 monotonic = _real_monotonic()
+
+
+async def sleep(seconds: float) -> None:
+    """Replaces `asyncio.sleep`. Tests mock that, and a mock would turn pauses into busy loops."""
+    await asyncio.wait([asyncio.Future[None]()], timeout=seconds)
 
 
 def is_wall_clock_faked() -> bool:

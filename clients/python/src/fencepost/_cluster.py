@@ -158,7 +158,7 @@ class Cluster:
                 if now > max(backoff.failing_since + _WARNING_DELAY, self._warn_at):
                     self._warn_at = now + _WARNING_INTERVAL
                     warn("the cluster is unavailable; retrying: %s", self.explain(error))
-            await asyncio.sleep(pause)
+            await _clock.sleep(pause)
 
     def _accept(self, node: Node, response: Any) -> None:
         if not self.identity.accepts(node, response.header):

@@ -5,13 +5,13 @@ application cannot avoid this, because renewals run in the background. So a fork
 in progress, and cancels those that stay open. The client repeats them after the fork.
 """
 
-import asyncio
 import ctypes
 import os
 import threading
 from collections.abc import Callable
 from typing import Any
 
+from . import _clock
 from ._threads import essential
 
 # How long calls may take before a fork cancels them. New calls, also renewals, wait meanwhile.
@@ -49,7 +49,7 @@ class ForkGate:
                         self._calls[call] = stays_open
                         call.add_done_callback(self._remove)
                         return call
-                await asyncio.sleep(_POLL_SECONDS)
+                await _clock.sleep(_POLL_SECONDS)
         finally:
             with self._changed:
                 self._starting -= 1

@@ -1,13 +1,12 @@
 """Follows the holder of a resource."""
 
-import asyncio
 import math
 import os
 import weakref
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
-from . import _validate
+from . import _clock, _validate
 from ._admission import Budget
 from ._errors import CallFailedError, HoldCancelledError
 from ._node import Code
@@ -140,7 +139,7 @@ class _Following(Operation[None]):
             except CallFailedError as error:
                 if error.code != Code.OUT_OF_RANGE.value[0]:  # HISTORY_LOST
                     raise
-            await asyncio.sleep(_RESTART_PAUSE)
+            await _clock.sleep(_RESTART_PAUSE)
 
     def _receive(self, response: pb.WatchResponse) -> None:
         (current,) = self.seen

@@ -83,11 +83,11 @@ class Holding(Operation[list[Grant]]):
         self.result.set(self._grants)
         if not limits.has_maximum():
             await asyncio.Future()
-        while (rest := limits.until_maximum(_clock.now())) > 0:  # noqa: ASYNC110
-            await asyncio.sleep(min(rest, _TICK_SECONDS))
+        while (rest := limits.until_maximum(_clock.now())) > 0:
+            await _clock.sleep(min(rest, _TICK_SECONDS))
         for grant in self._grants:
             grant.end(limits.maximum_reason())
-        await asyncio.sleep(_NOTICE_SECONDS)
+        await _clock.sleep(_NOTICE_SECONDS)
 
 
 class SingleHolding(Holding):

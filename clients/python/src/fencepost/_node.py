@@ -83,7 +83,7 @@ class Connection(ABC):
         return self._probes[timeout]
 
     async def _probe(self, timeout: float) -> float | AttemptError:
-        await asyncio.sleep(PROBE_SECONDS)
+        await _clock.sleep(PROBE_SECONDS)
         start = _clock.monotonic()
         try:
             await self.send(StatusRequest(), timeout)

@@ -53,8 +53,8 @@ class Nodes:
             node.close()
         deadline = _clock.monotonic() + _CLOSE_SECONDS
         for connection in [each for node in self.all for each in node.connections]:
-            while not connection.is_closed and _clock.monotonic() < deadline:  # noqa: ASYNC110
-                await asyncio.sleep(0.001)
+            while not connection.is_closed and _clock.monotonic() < deadline:
+                await _clock.sleep(0.001)
 
     def choose(self, tried: Collection[Node]) -> Node:
         untried = [node for node in self.all if node not in tried] or self.all

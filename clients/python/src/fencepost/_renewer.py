@@ -109,7 +109,7 @@ class Renewer:
             await self._send(batch)
         except Exception as error:
             log_error("a renewal failed unexpectedly; retrying", error=error)
-            await asyncio.sleep(pause)
+            await _clock.sleep(pause)
             for grant in batch:
                 if self._grants.get(grant) is asyncio.current_task():
                     self._grants[grant] = None

@@ -4,12 +4,11 @@ Waiters queue for a separate lock, and only its holder polls the slots. That loc
 order fair, so its loss is ignored. Clients in all languages follow the same steps.
 """
 
-import asyncio
 from contextlib import suppress
 from datetime import timedelta
 from typing import TYPE_CHECKING
 
-from . import _validate
+from . import _clock, _validate
 from ._acquire import Acquisition
 from ._admission import Budget
 from ._cluster import Cluster
@@ -86,7 +85,7 @@ class _SlotSearch(Holding):
             await self._try_slots(await self._list(services.cluster), services)
             if self._grants or not self._remaining_wait():
                 break
-            await asyncio.sleep(min(_LIST_INTERVAL, self._remaining_wait()))
+            await _clock.sleep(min(_LIST_INTERVAL, self._remaining_wait()))
         if release := queue.clean_up():
             await release.done.await_within(_QUEUE_RELEASE_SECONDS)
         self._parts.remove(queue)
