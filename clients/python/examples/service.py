@@ -12,6 +12,7 @@ import sys
 import uvicorn
 from fastapi import FastAPI, HTTPException, Request, Response
 from psycopg_pool import AsyncConnectionPool
+from starlette.types import Scope
 
 from fencepost.guard import FencingMiddleware, GuardedTable, fence_of
 
@@ -27,10 +28,14 @@ SELECT = "SELECT value FROM python_values WHERE resource = %s"
 
 table = GuardedTable("python_values", dialect="postgresql", key_column="resource")
 
+
+def resource_of(scope: Scope) -> str:
+    # The path includes the prefix of a Mount or of --root-path.
+    return scope["path"].removeprefix(scope.get("root_path", "")).removeprefix("/values/")
+
+
 app = FastAPI()
-app.add_middleware(
-    FencingMiddleware, resource_of=lambda scope: scope["path"].removeprefix("/values/")
-)
+app.add_middleware(FencingMiddleware, resource_of=resource_of)
 
 
 @app.put("/values/{resource:path}", status_code=204)
