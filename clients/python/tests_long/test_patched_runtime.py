@@ -44,9 +44,15 @@ def test_lease_from_before_the_patch_is_reported_as_lost(run, library):
 def test_gevent_without_green_threads_works(run):
     run("""
         import gevent.monkey; gevent.monkey.patch_all(thread=False)
-        import time, fencepost
+        import logging, time, fencepost
+        records = []
+        logging.getLogger("fencepost").addFilter(records.append)
         with fencepost.Client() as client, client.hold("sockets only", ttl=3):
             time.sleep(3.5)
+            # A slot beyond the limit causes a warning.
+            with client.hold("sockets/slots/1"), client.hold_slot("sockets", 1):
+                while not records:
+                    time.sleep(0.05)
     """)
 
 

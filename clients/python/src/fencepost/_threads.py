@@ -8,11 +8,12 @@ import inspect
 import logging
 import sys
 import threading
+from _thread import allocate_lock
+from collections import deque
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from contextvars import ContextVar
 from functools import partial
-from queue import SimpleQueue
 from types import FrameType
 
 from ._errors import FencepostError
@@ -105,7 +106,9 @@ class Notifier:
     """A thread that runs the application's code for the client's thread."""
 
     def __init__(self) -> None:
-        self._queue: SimpleQueue[Callable[[], object] | None] = SimpleQueue()
+        # gevent replaces the classes of `queue` even if it leaves the threads alone.
+        self._queue: deque[Callable[[], object] | None] = deque()
+        self._wakeup = allocate_lock()  # Unlocked means "wake up".
         self._thread = threading.Thread(target=self._run, name="fencepost-log", daemon=True)
         self._thread.start()
 
@@ -113,11 +116,21 @@ class Notifier:
         _current.notifier = self
 
     def close(self) -> None:
-        self._queue.put(None)
+        self._put(None)
         self._thread.join(_FLUSH_SECONDS)
 
+    def _put(self, function: Callable[[], object] | None) -> None:
+        self._queue.append(function)
+        with suppress(RuntimeError):  # It is unlocked already.
+            self._wakeup.release()
+
+    def _take(self) -> Callable[[], object] | None:
+        while not self._queue:
+            self._wakeup.acquire()
+        return self._queue.popleft()
+
     def _run(self) -> None:
-        while function := self._queue.get():
+        while function := self._take():
             with suppress(BaseException):
                 function()
             del function
@@ -126,7 +139,7 @@ class Notifier:
 def defer(function: Callable[[], object]) -> None:
     """Calls `function`, but not in a thread that renews."""
     if notifier := _current.notifier:
-        notifier._queue.put(function)
+        notifier._put(function)
     else:
         with suppress(Exception):
             function()
@@ -135,7 +148,7 @@ def defer(function: Callable[[], object]) -> None:
 def log(level: int, message: str, *values: object, error: BaseException | None = None) -> None:
     """Logs without blocking or failing."""
     with suppress(MemoryError):
-        if not _current.notifier or _current.notifier._queue.qsize() < _DEFERRED_MAX:
+        if not _current.notifier or len(_current.notifier._queue) < _DEFERRED_MAX:
             defer(partial(logger.log, level, message, *values, exc_info=error))
 
 
