@@ -141,3 +141,13 @@ def test_function_that_would_run_after_its_hold_is_refused(client):
             client.locked("r")(function)
     with pytest.raises(InvalidArgumentError, match="coroutine"):
         client.locked("r")(lambda: asyncio.sleep(0))()
+
+
+@pytest.mark.parametrize("arguments", [(), (1,), (1, 2)])
+def test_decorator_without_a_resource_says_so(client, arguments):
+    @client.locked
+    def job(*_):
+        pass
+
+    with pytest.raises(InvalidArgumentError, match=r'invalid resource: write @client\.locked\("'):
+        job(*arguments)

@@ -9,6 +9,7 @@ from typing import Any, Literal, NoReturn, ParamSpec, TypeVar, overload
 
 from . import _settings, _validate
 from ._decorator import current_lease, decorate
+from ._errors import InvalidArgumentError
 from ._group import GroupHold
 from ._hold import Hold, finish
 from ._holders import CurrentHolder, Holders
@@ -203,9 +204,16 @@ class Client:
         def new_hold(*args: Any, **kwargs: Any) -> Hold:
             return hold(resource(*args, **kwargs) if callable(resource) else resource)
 
+        def decorator(*args: Any, **kwargs: Any) -> Any:
+            # A bare `@client.locked` takes the function for the resource, and its call ends here.
+            if kwargs or len(args) != 1 or (callable(resource) and not callable(args[0])):
+                reason = 'write @client.locked("name") above the function'
+                raise InvalidArgumentError("resource", reason)
+            return decorate(args[0], new_hold, skip_if_busy)
+
         # Invalid arguments fail now, not at the first call.
         hold("any" if callable(resource) else resource)
-        return lambda function: decorate(function, new_hold, skip_if_busy)
+        return decorator
 
     def holders(self, resource: str) -> Holders:
         """Iterates over the holders of a resource: the current one, and then each change.
