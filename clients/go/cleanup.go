@@ -17,7 +17,7 @@ import (
 const (
 	// maxFailedCleanups bounds the memory of a long outage to a few MiB.
 	maxFailedCleanups = 10_000
-	// cleanupInterval is the longest pause between attempts, and the shortest between warnings.
+	// cleanupInterval is the longest pause between attempts, and the shortest between warnings of watch.
 	cleanupInterval = time.Second
 	// cleanupGrace is how long a failed hold waits for a release, and the least that Close waits.
 	cleanupGrace = 2 * time.Second
@@ -139,6 +139,7 @@ func (q *cleaner) finishLocked(job *cleanup, ended *pb.Ended) {
 
 func (q *cleaner) giveUpLocked(job *cleanup, reason string) {
 	if q.isUnfinishedLocked(job) {
+		job.warned = true
 		q.client.log.warn("gave up freeing a resource; it may stay locked until its lease expires",
 			"resource", job.resource, "reason", reason, "error", cmp.Or(job.failure, errNoAnswer))
 		q.finishLocked(job, nil)
@@ -211,19 +212,47 @@ func (q *cleaner) watch() {
 			q.giveUpLocked(job, "the cluster did not answer within the TTL and the wait")
 		default:
 			q.watching = true
-			if !job.warned && time.Since(job.addedAt) >= q.client.timeout {
+			if q.needsWarningLocked(job) {
 				overdue = job
 			}
 		}
 	}
 	q.queue = slices.DeleteFunc(q.queue, func(job *cleanup) bool { return !q.isUnfinishedLocked(job) })
 	if overdue != nil {
-		overdue.warned = true
-		q.client.log.warn("cannot free a resource; retrying in the background",
-			"resource", overdue.resource, "pending", len(q.unfinished), "error", overdue.failure)
+		q.warnLocked(overdue)
 	}
 	if q.watching {
 		time.AfterFunc(cleanupInterval, q.watch)
+	}
+}
+
+func (q *cleaner) needsWarningLocked(job *cleanup) bool {
+	return q.isUnfinishedLocked(job) && !job.warned && time.Since(job.addedAt) >= q.client.timeout
+}
+
+func (q *cleaner) warnLocked(job *cleanup) {
+	job.warned = true
+	q.client.log.warn("cannot free a resource; retrying in the background",
+		"resource", job.resource, "pending", len(q.unfinished), "error", cmp.Or(job.failure, errNoAnswer))
+}
+
+// wait waits for a caller's cleanup until end. The program may exit next, so it then logs the
+// warnings that are due, and waits for the handler.
+func (q *cleaner) wait(ctx context.Context, jobs []*cleanup, end time.Time) {
+	for _, job := range jobs {
+		await(ctx, job.done, time.Until(end))
+	}
+	warned := false
+	q.mu.Lock()
+	for _, job := range jobs {
+		if q.needsWarningLocked(job) {
+			q.warnLocked(job)
+		}
+		warned = warned || job.warned
+	}
+	q.mu.Unlock()
+	if warned {
+		q.client.log.flush(ctx)
 	}
 }
 

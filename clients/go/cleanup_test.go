@@ -7,6 +7,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -92,9 +93,8 @@ func TestReleasesOutlastAnOutageWithOneCallAtATime(t *testing.T) {
 		}
 		group.Wait()
 		equal(f, f.elapsed(), 11*time.Second)
-		time.Sleep(10 * time.Second)
-		between(f, logged("cannot free", "resource="), 9, 11)
-		time.Sleep(40 * time.Second)
+		time.Sleep(50 * time.Second)
+		equal(f, logged("cannot free", "resource="), 50)
 		released := map[string]bool{}
 		for _, e := range f.calls("Release") {
 			if e.at >= time.Minute {
@@ -104,6 +104,51 @@ func TestReleasesOutlastAnOutageWithOneCallAtATime(t *testing.T) {
 		equal(f, len(released), 50)
 		between(f, len(f.calls("Release")), 200, 300)
 		equal(f, logged("gave up"), 0)
+	})
+}
+
+func TestCleanupWithoutACallerWarnsOnceASecond(t *testing.T) {
+	logged := recordLog(t)
+	simulate(t, on("Release", outage(0, time.Hour)), func(f *fake) {
+		for i := range 50 {
+			f.cleaner.start(f.cleaner.add(&cleanup{resource: strconv.Itoa(i), token: 1}, time.Hour))
+		}
+		time.Sleep(20 * time.Second)
+		between(f, logged("cannot free", "resource="), 9, 11)
+	})
+}
+
+func TestWarningIsLoggedBeforeTheCallerContinues(t *testing.T) {
+	for name, script := range map[string]func(*exchange){
+		"frozen":  (*exchange).hang,
+		"down":    outage(0, time.Hour),
+		"refused": func(e *exchange) { e.fail(codes.PermissionDenied, nil) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			simulate(t, on("Release", script), func(f *fake) {
+				var warnings atomic.Int64
+				f.onWarning(func() {
+					time.Sleep(100 * ms)
+					warnings.Add(1)
+				})
+				handle, err := f.Lock(f.Context(), "r", WithTTL(time.Hour))
+				f.wantError(err, nil)
+				f.wantError(handle.Unlock(f.Context()), nil)
+				equal(f, warnings.Load(), 1)
+				f.wantError(f.runGroup(f.Context(), func(context.Context, *Group) error { return nil }), nil)
+				equal(f, int(warnings.Load()), len(f.calls("Acquire")))
+			})
+		})
+	}
+}
+
+func TestBlockedLogHandlerDelaysAHoldBriefly(t *testing.T) {
+	simulate(t, on("Release", (*exchange).hang), func(f *fake) {
+		unblock := make(chan struct{})
+		defer close(unblock)
+		f.onWarning(func() { <-unblock })
+		f.wantError(f.run(noWork, WithTTL(time.Hour)), nil)
+		equal(f, f.elapsed(), 10*time.Second+flushGrace)
 	})
 }
 

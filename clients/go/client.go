@@ -116,7 +116,7 @@ func (c *Client) Close() error {
 	}
 	c.cleaner.close()
 	c.router.close()
-	c.log.flush()
+	c.log.flush(context.Background())
 	return nil
 }
 

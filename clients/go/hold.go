@@ -100,10 +100,7 @@ func (h *hold) lock(ctx, parent context.Context, acquire func(context.Context) e
 		if len(h.abandoned) > 0 {
 			waiting, cancel := c.patience(ctx)
 			defer cancel()
-			end := time.Now().Add(h.grace)
-			for _, job := range h.abandoned {
-				await(waiting, job.done, time.Until(end))
-			}
+			c.cleaner.wait(waiting, h.abandoned, time.Now().Add(h.grace))
 		}
 	}
 	return err
@@ -122,17 +119,20 @@ func (h *hold) unlock(ctx context.Context) (loss error) {
 	h.notify(nil)
 	waiting, cancel := c.patience(ctx)
 	defer cancel()
-	end := time.Now().Add(c.timeout)
+	first, isNew := h.leases[0].end()
+	jobs := []*cleanup{first}
 	for _, lease := range h.leases[1:] {
-		lease.release()
+		jobs = append(jobs, lease.release())
 	}
+	end := time.Now().Add(c.timeout) // Each job is then old enough for its warning.
 	// Most holds have one lease, whose release needs no other goroutine.
-	if job, isNew := h.leases[0].end(); isNew {
-		c.cleaner.attempt(waiting, job, min(attemptTimeout, c.timeout))
+	if isNew {
+		c.cleaner.attempt(waiting, first, min(attemptTimeout, c.timeout))
 	}
+	c.cleaner.wait(waiting, jobs, end)
 	for _, lease := range h.leases {
 		// An expiry came after the check above. A revocation may have come at any time since the last renewal.
-		if job := lease.cleanup; await(waiting, job.done, time.Until(end)) && loss == nil && isRevocation(job.ended) {
+		if job := lease.cleanup; await(waiting, job.done, 0) && loss == nil && isRevocation(job.ended) {
 			loss = lease.lossError(endReason(job.ended))
 		}
 	}

@@ -11,7 +11,7 @@ const (
 	warningInterval = 30 * time.Second
 	// maxWarnings bounds the backlog of a blocked handler. It has room for all cleanup that Close gives up.
 	maxWarnings = 2 * maxFailedCleanups
-	// flushGrace is how long Close waits for the handler, which may be its caller.
+	// flushGrace is how long Close or a hold waits for the handler, which may be its caller.
 	flushGrace = time.Second
 )
 
@@ -63,11 +63,11 @@ func (l *logger) writeNext() {
 	write()
 }
 
-func (l *logger) flush() {
+func (l *logger) flush(ctx context.Context) {
 	l.mu.Lock()
 	idle := l.idle
 	l.mu.Unlock()
 	if idle != nil {
-		await(context.Background(), idle, flushGrace)
+		await(ctx, idle, flushGrace)
 	}
 }
