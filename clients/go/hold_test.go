@@ -185,6 +185,7 @@ func TestHandleOutlivesTheContextOfLock(t *testing.T) {
 			m.wantHeld("r", false)
 		}
 		m.want(handle.Context().Err() != nil && errors.Is(handle.Check(), fencepost.ErrLost))
+		m.want(strings.HasSuffix(handle.Check().Error(), "it was released"), handle.Check())
 	})
 }
 

@@ -18,7 +18,7 @@ import (
 // releaseDelay lets work that has reached its maximum react before another holder gets the lock.
 const releaseDelay = 100 * time.Millisecond
 
-var errReleased = errorf("%w: it was released when the work returned", ErrLost)
+var errReleased = errorf("%w: it was released", ErrLost)
 
 // A Lease is a held lock. It is safe for concurrent use.
 type Lease struct {
