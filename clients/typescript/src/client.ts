@@ -119,17 +119,23 @@ export class Client {
   }
 
   /** Like `hold`, but returns the lease, which is renewed until you release it: `await using lease = await ...`. */
-  async acquire(resource: string, options: HoldOptions = {}): Promise<LeaseHandle> {
+  acquire(resource: string, options?: HoldOptions): Promise<LeaseHandle>;
+  async acquire(resource: string, options: HoldOptions = {}, work?: unknown): Promise<LeaseHandle> {
+    refuseWork("hold", options, work);
     return toHandle(await this.#holdOne(resource, waitOf(options), options));
   }
 
   /** Like `holdSlot`, but returns a handle as `acquire` does. */
-  async acquireSlot(resource: string, slots: number, options: HoldOptions = {}): Promise<LeaseHandle> {
+  acquireSlot(resource: string, slots: number, options?: HoldOptions): Promise<LeaseHandle>;
+  async acquireSlot(resource: string, slots: number, options: HoldOptions = {}, work?: unknown): Promise<LeaseHandle> {
+    refuseWork("holdSlot", options, work);
     return toHandle(await this.#holdSlot(resource, slots, options));
   }
 
   /** Like `holdAll`, but returns a handle as `acquire` does. */
-  async acquireAll(resources: readonly string[], options: HoldOptions = {}): Promise<LeaseGroupHandle> {
+  acquireAll(resources: readonly string[], options?: HoldOptions): Promise<LeaseGroupHandle>;
+  async acquireAll(resources: readonly string[], options: HoldOptions = {}, work?: unknown): Promise<LeaseGroupHandle> {
+    refuseWork("holdAll", options, work);
     return toHandle(await this.#holdAll(resources, options));
   }
 
@@ -301,6 +307,13 @@ function timesOf({ ttlMs, atLeastMs, atMostMs }: ElectOptions): HoldTimes {
 function waitOf(options: HoldOptions): number {
   checkOptions(options, ["waitMs", ...ELECT_OPTIONS]);
   return validDuration("waitMs", options.waitMs ?? 0, 0);
+}
+
+/** A caller in JavaScript that passes a function expects it to run, and would never release the handle. */
+function refuseWork(alternative: string, ...args: unknown[]): void {
+  if (args.some((arg) => typeof arg === "function")) {
+    throw new InvalidArgumentError("work", `is not taken by a method that returns a handle; use ${alternative}`);
+  }
 }
 
 function noOptions(afterWork: unknown): CallOptions {

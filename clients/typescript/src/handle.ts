@@ -50,7 +50,8 @@ export function toHandle<H extends Lease | LeaseGroup>(hold: Hold<H>): H & Relea
     const loss = await ending;
     if (loss) throw loss;
   };
-  // A second error would wrap that of `check` in a SuppressedError.
+  // A second error would wrap that of `check` in a SuppressedError. Use of the signal does not show that the block has
+  // failed, and disposal cannot see the block's error, so it must throw in all other cases.
   const dispose = () => (hasThrown ? release().catch(() => {}) : release());
   // Before Node 20.5, compilers use this name.
   const key: symbol = Symbol.asyncDispose ?? Symbol.for("Symbol.asyncDispose");

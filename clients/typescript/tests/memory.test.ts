@@ -2,6 +2,7 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { setTimeout as sleep } from "node:timers/promises";
 import { inspect } from "node:util";
 
 import { Client, LeaseLostError, NotAcquiredError } from "../src/index.js";
@@ -69,6 +70,42 @@ for (const checks of [false, true]) {
       cluster.revoke("a");
       if (checks) lease.check();
     }, LeaseLostError);
+  });
+}
+
+test("a block that the signal interrupts has the loss in the field error", async () => {
+  const { client } = memory();
+  const block = async () => {
+    await using lease = await client.acquire("a", { atMostMs: 100 });
+    await sleep(50_000, null, { signal: lease.signal });
+  };
+  await assert.rejects(block, (thrown: Error & { error: unknown; suppressed: Error }) => {
+    assert.deepEqual([thrown.name, thrown.suppressed.name], ["SuppressedError", "AbortError"]);
+    return thrown.error instanceof LeaseLostError;
+  });
+});
+
+test("a block that has used the signal fails after a later loss", async () => {
+  const { cluster, client } = memory();
+  await assert.rejects(async () => {
+    await using lease = await client.acquire("a");
+    await sleep(1, null, { signal: lease.signal });
+    cluster.revoke("a");
+  }, LeaseLostError);
+});
+
+for (const [method, alternative, args] of [
+  ["acquire", "hold", ["a"]],
+  ["acquireSlot", "holdSlot", ["a", 1]],
+  ["acquireAll", "holdAll", [["a"]]],
+] as const) {
+  test(`${method} refuses a function, and points to ${alternative}`, async (t) => {
+    const { client, isFree } = memory();
+    t.after(() => client.close());
+    const untyped = client[method].bind(client) as (...args: unknown[]) => Promise<unknown>;
+    const expected = { name: "InvalidArgumentError", field: "work", message: new RegExp(`use ${alternative}$`) };
+    for (const options of [[], [{}]]) await assert.rejects(untyped(...args, ...options, assert.fail), expected);
+    assert.deepEqual([await isFree("a"), await isFree("a/slots/0")], [true, true]);
   });
 }
 
