@@ -19,7 +19,10 @@ final class Connection {
   private final int generation;
   private final ManagedChannel channel;
   private final Set<Attempt<?, ?>> attempts = ConcurrentHashMap.newKeySet();
-  private final Deadline handshake = Deadline.after(HANDSHAKE_MS);
+
+  /** Null until the first use, because gRPC does not connect earlier. */
+  private volatile Deadline handshake;
+
   private volatile long receivedNanos = System.nanoTime();
   private volatile boolean hasReceived;
   private volatile boolean silent;
@@ -37,6 +40,13 @@ final class Connection {
 
   void connect() {
     channel.getState(true);
+    beginHandshake();
+  }
+
+  private void beginHandshake() {
+    if (handshake == null) {
+      handshake = Deadline.after(HANDSHAKE_MS);
+    }
   }
 
   /** Returns whether a NAT may have forgotten the connection, or an Error has damaged it. */
@@ -47,6 +57,7 @@ final class Connection {
   void send(Attempt<?, ?> attempt) {
     attempts.add(attempt);
     attempt.start(this, channel);
+    beginHandshake();
   }
 
   void remove(Attempt<?, ?> attempt) {
@@ -66,7 +77,7 @@ final class Connection {
             || code == Status.Code.UNKNOWN;
     if (unexplained
         && receivedNanos - attempt.startNanos <= 0
-        && (hasReceived || handshake.hasPassed())) {
+        && (hasReceived || (handshake != null && handshake.hasPassed()))) {
       silent = true;
     }
   }
