@@ -1,6 +1,8 @@
 package fencepost.client;
 
 import io.grpc.ManagedChannel;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.Future;
 
 /** Where the channels of a client come from: the network, or a {@link MemoryCluster}. */
 interface Channels {
@@ -10,6 +12,11 @@ interface Channels {
   /** Returns a number that changes when all earlier channels have become useless. */
   default int generation() {
     return 0;
+  }
+
+  /** Completes when the network thread, if it is known, has done the work that it has now. */
+  default Future<?> caughtUp() {
+    return CompletableFuture.completedFuture(null);
   }
 
   /** Uses the newest certificates for later channels. */

@@ -12,8 +12,10 @@ import java.util.List;
 import java.util.Map;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ExecutionException;
+import java.util.concurrent.Future;
 import java.util.concurrent.LinkedBlockingQueue;
 import java.util.concurrent.TimeoutException;
+import java.util.concurrent.atomic.AtomicInteger;
 import java.util.function.Consumer;
 import java.util.function.Function;
 import java.util.stream.Stream;
@@ -24,6 +26,11 @@ import java.util.stream.Stream;
 final class Discovery {
   private static final long STRAGGLER_MS = 200;
 
+  /** For how long after its first call a client can count as starting. */
+  private static final long START_MAX_MS = 60_000;
+
+  private static final long SAMPLE_MS = 50;
+
   /** The status of a member of any cluster, or a failure. */
   private record Reply(Node node, StatusResponse status, CallFailedException failure) {}
 
@@ -32,6 +39,11 @@ final class Discovery {
   private final KnownCluster cluster;
   private final Router router;
   private final Threads threads;
+
+  /** How many threads are handing a request to gRPC. */
+  private final AtomicInteger sending = new AtomicInteger();
+
+  private volatile Deadline starting;
   private CompletableFuture<Void> survey = CompletableFuture.completedFuture(null);
 
   Discovery(KnownCluster cluster, Router router, Threads threads) {
@@ -42,16 +54,17 @@ final class Discovery {
 
   /**
    * Makes one attempt to verify the cluster, unless it is verified. Concurrent calls share it. The
-   * context and the deadline end only the wait: in a shorter survey, a slow cluster would seem
-   * gone.
+   * context and the call's deadline end only the wait: in a shorter survey, a slow cluster would
+   * seem gone.
    */
-  void verify(Context context, long timeoutMs, Deadline deadline) throws InterruptedException {
+  void verify(Context context, long timeoutMs, Call<?, ?> call) throws InterruptedException {
     CompletableFuture<Void> result = start(timeoutMs).copy();
     Context.CancellationListener stop =
         cancelled -> result.completeExceptionally(new ClientClosedException());
     context.addListener(stop, Runnable::run);
     try {
-      result.get(deadline.remainingMs(), MILLISECONDS);
+      awaitStart(result, call);
+      result.get(call.deadline.remainingMs(), MILLISECONDS);
     } catch (TimeoutException e) {
       throw new CallFailedException(Status.DEADLINE_EXCEEDED, "no endpoint has answered");
     } catch (ExecutionException e) {
@@ -64,11 +77,36 @@ final class Discovery {
     }
   }
 
+  /**
+   * Waits for the first contact, and excludes the client's own work from the times of the call. The
+   * first connection loads hundreds of classes, which can take a busy machine longer than a
+   * timeout.
+   */
+  private void awaitStart(Future<?> result, Call<?, ?> call)
+      throws InterruptedException, ExecutionException {
+    while (cluster.id().isEmpty() && !starting.hasPassed() && !call.deadline.hasPassed()) {
+      Deadline sample = Deadline.after(Math.min(SAMPLE_MS, call.deadline.remainingMs()));
+      Future<?> caughtUp = router.channels.caughtUp();
+      try {
+        result.get(sample.remainingMs(), MILLISECONDS);
+        return;
+      } catch (TimeoutException e) {
+        if (sending.get() > 0 || !caughtUp.isDone()) {
+          call.deadline.postpone(sample.elapsedMs());
+          call.warning.postpone(sample.elapsedMs());
+        }
+      }
+    }
+  }
+
   private static CallFailedException incomplete(Object reason) {
     return new CallFailedException(Status.UNAVAILABLE, "cannot ask the endpoints: " + reason);
   }
 
   private synchronized CompletableFuture<Void> start(long timeoutMs) {
+    if (starting == null) {
+      starting = Deadline.after(START_MAX_MS);
+    }
     if (survey.isDone()) {
       var next = new CompletableFuture<Void>();
       if (!threads.tryWork(() -> survey(timeoutMs, next))) {
@@ -143,8 +181,7 @@ final class Discovery {
    * Asks the known nodes of an endpoint, and those that a lookup adds within the timeout. They may
    * be the only way to the known cluster.
    */
-  private static CompletableFuture<Void> ask(
-      Endpoint endpoint, long timeoutMs, Consumer<Reply> replies) {
+  private CompletableFuture<Void> ask(Endpoint endpoint, long timeoutMs, Consumer<Reply> replies) {
     CompletableFuture<Void> lookup = endpoint.refresh(Router.LOOKUP_AGE_FAILING_MS).copy();
     List<Node> known = endpoint.nodes();
     Function<Stream<Node>, CompletableFuture<Void>> askEach =
@@ -157,8 +194,17 @@ final class Discovery {
                 done -> askEach.apply(endpoint.nodes().stream().filter(n -> !known.contains(n)))));
   }
 
-  private static CompletableFuture<Reply> ask(Node node, long timeoutMs) {
-    return node.status(timeoutMs)
+  private CompletableFuture<StatusResponse> status(Node node, long timeoutMs) {
+    sending.incrementAndGet();
+    try {
+      return node.status(timeoutMs);
+    } finally {
+      sending.decrementAndGet();
+    }
+  }
+
+  private CompletableFuture<Reply> ask(Node node, long timeoutMs) {
+    return status(node, timeoutMs)
         .handle(
             (status, error) -> {
               if (error != null) {

@@ -9,6 +9,8 @@ import io.grpc.netty.shaded.io.netty.channel.EventLoopGroup;
 import io.grpc.netty.shaded.io.netty.channel.socket.nio.NioSocketChannel;
 import io.grpc.netty.shaded.io.netty.util.concurrent.DefaultThreadFactory;
 import java.net.InetSocketAddress;
+import java.util.concurrent.Future;
+import java.util.concurrent.RejectedExecutionException;
 
 /**
  * Opens channels with grpc-netty-shaded.
@@ -65,6 +67,15 @@ final class NettyChannels extends NetworkChannels {
       replaceLoop();
     }
     return generation;
+  }
+
+  @Override
+  public Future<?> caughtUp() {
+    try {
+      return loop.submit(() -> {});
+    } catch (RejectedExecutionException e) {
+      return super.caughtUp();
+    }
   }
 
   private synchronized void replaceLoop() {

@@ -26,7 +26,7 @@ final class Router {
   /** Null until a node has answered. */
   private final AtomicReference<Node> current = new AtomicReference<>();
 
-  private final Channels channels;
+  final Channels channels;
   private volatile Deadline failing = PASSED;
 
   Router(List<String> addresses, Channels channels, Endpoint.Resolver resolver, Threads threads) {

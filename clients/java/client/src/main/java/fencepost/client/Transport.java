@@ -96,7 +96,7 @@ final class Transport {
     Node node = null;
     try {
       if (!cluster.isVerified()) {
-        discovery.verify(context, surveyMs, call.deadline);
+        discovery.verify(context, surveyMs, call);
         // A slow start of the JVM must not slow down the probes of a long wait.
         call.backoff.reset();
       }

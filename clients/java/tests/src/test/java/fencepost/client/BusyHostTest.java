@@ -6,9 +6,16 @@ import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import fencepost.v1.IssuerOuterClass.InspectRequest;
+import io.grpc.CallOptions;
+import io.grpc.Channel;
+import io.grpc.ChannelCredentials;
+import io.grpc.ClientCall;
+import io.grpc.ClientInterceptor;
 import io.grpc.ConnectivityState;
 import io.grpc.Context;
 import io.grpc.ManagedChannel;
+import io.grpc.ManagedChannelBuilder;
+import io.grpc.MethodDescriptor;
 import java.net.SocketAddress;
 import java.time.Duration;
 import java.util.ArrayList;
@@ -47,6 +54,55 @@ class BusyHostTest {
     return Thread.getAllStackTraces().keySet().stream()
         .filter(thread -> thread.getName().startsWith(name))
         .collect(Collectors.toSet());
+  }
+
+  /** Makes a first call, and lets the client continue once the call has been given more time. */
+  private static void assertStartIsExcluded(
+      ClientOptions options, Channels channels, CountDownLatch loaded) throws Exception {
+    var transport = new Transport(options, options.endpoints, channels);
+    try {
+      Deadline deadline = Deadline.after(60_000);
+      var call = new FutureTask<>(() -> transport.inspect("r", deadline));
+      Threads.daemon("first", call).start();
+      eventually(() -> deadline.remainingMs() + deadline.elapsedMs() > 60_200);
+      loaded.countDown();
+      call.get();
+    } finally {
+      loaded.countDown();
+      transport.close();
+    }
+  }
+
+  @Test
+  void slowStartOfTheNetworkThreadIsNoTimeout() throws Exception {
+    var options = ClientOptions.defaults().endpoints(cluster.address(0));
+    var channels = new NettyChannels(options);
+    var loaded = new CountDownLatch(1);
+    channels.loop.execute(() -> Threads.uninterruptibly(loaded::await));
+    assertStartIsExcluded(options, channels, loaded);
+  }
+
+  @Test
+  void slowStartOfTheFirstRequestIsNoTimeout() throws Exception {
+    var options = ClientOptions.defaults().endpoints(cluster.address(0));
+    var loaded = new CountDownLatch(1);
+    ClientInterceptor loading =
+        new ClientInterceptor() {
+          @Override
+          public <Q, R> ClientCall<Q, R> interceptCall(
+              MethodDescriptor<Q, R> method, CallOptions callOptions, Channel next) {
+            Threads.uninterruptibly(loaded::await);
+            return next.newCall(method, callOptions);
+          }
+        };
+    var channels =
+        new NetworkChannels(options) {
+          @Override
+          ManagedChannelBuilder<?> builder(String address, ChannelCredentials security) {
+            return super.builder(address, security).intercept(loading);
+          }
+        };
+    assertStartIsExcluded(options, channels, loaded);
   }
 
   @Test

@@ -153,7 +153,8 @@ class EndpointTest {
     try {
       var known = new KnownCluster(null);
       var discovery = new Discovery(known, router, threads);
-      discovery.verify(Context.ROOT, 60_000, Deadline.after(60_000));
+      var call = new Call<>(Rpc.STATUS, () -> null, Deadline.after(60_000));
+      discovery.verify(Context.ROOT, 60_000, call);
       cluster.ids.set(0, "b".repeat(32));
       for (Endpoint endpoint : router.endpoints) {
         endpoint.refresh(0).get();
@@ -165,7 +166,7 @@ class EndpointTest {
       answer = new CompletableFuture<>();
       router.endpoints.get(1).refresh(0);
       answer.completeOnTimeout(null, 500, TimeUnit.MILLISECONDS);
-      discovery.verify(Context.ROOT, 60_000, Deadline.after(60_000));
+      discovery.verify(Context.ROOT, 60_000, call);
       assertEquals(cluster.ids.get(1), known.id());
     } finally {
       router.close();

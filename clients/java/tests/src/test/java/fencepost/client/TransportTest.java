@@ -73,7 +73,9 @@ class TransportTest {
   void endsAtTheTimeout() {
     cluster.script = call -> FakeCluster.SILENCE;
     var impatient = cluster.client(options -> options.timeout(Duration.ofMillis(50)));
+    Deadline late = Deadline.after(30_000);
     assertEquals(Status.Code.DEADLINE_EXCEEDED, failure(() -> impatient.hold("r")));
+    assertFalse(late.hasPassed());
   }
 
   @Test
