@@ -287,7 +287,7 @@ impl Client {
         request: M::Request,
         decode: impl FnOnce(M::Response) -> Result<T, DecodeError>,
     ) -> Result<T, Error> {
-        let mut attempts = attempts::Attempts::new(M::NAME, M::RETRY_POLICY, self.now(), timeout);
+        let mut attempts = self.shared.attempts_for::<M>(timeout);
         let prepare = |_| request.clone();
         let answer = self.shared.call::<M>(&mut attempts, prepare).await?;
         decode(answer.response).map_err(|error| self.bad_answer(&attempts, error))

@@ -13,7 +13,7 @@ use super::call::Answer;
 use super::clock::BootInstant;
 use super::convert::{self, DecodeError};
 use super::error::Error;
-use super::method::{Method, Release, Renew};
+use super::method::{Release, Renew};
 use super::outcome::{ReleaseOutcome, RenewOutcome, Renewal};
 
 impl Client {
@@ -43,7 +43,7 @@ impl Client {
         timeout: Duration,
         on_silence: impl FnOnce(Error) + Send,
     ) -> Result<Vec<RenewOutcome>, Error> {
-        let mut attempts = Attempts::new(Renew::NAME, Renew::RETRY_POLICY, self.now(), timeout);
+        let mut attempts = self.shared.attempts_for::<Renew>(timeout);
         let request = renew_request(renewals);
         let call = self
             .shared

@@ -2,6 +2,7 @@
 
 use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
 
 use tokio::sync::watch;
 
@@ -82,12 +83,11 @@ impl Shared {
     }
 
     pub(crate) fn attempts<M: Method>(&self) -> Attempts {
-        Attempts::new(
-            M::NAME,
-            M::RETRY_POLICY,
-            self.clock.now(),
-            self.options.timeout,
-        )
+        self.attempts_for::<M>(self.options.timeout)
+    }
+
+    pub(crate) fn attempts_for<M: Method>(&self, timeout: Duration) -> Attempts {
+        Attempts::new(M::NAME, M::RETRY_POLICY, self.clock.now(), timeout)
     }
 
     /// The attempts of an inner call that shares the deadline of `attempts`.

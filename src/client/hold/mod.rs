@@ -247,11 +247,11 @@ impl Hold {
 /// Waits for the first renewal if the start of the lease is not known, because the grant came from the queue or its
 /// response was repeated. Until then, the lease may have expired unnoticed.
 async fn claim(client: &Client, lock: HeldLock) -> Result<HeldLock, HoldError> {
-    let claimed = match lock.safe_until() {
-        Some(_) => return Ok(lock),
-        None => tokio::time::timeout(client.shared.options.timeout, lock.claimed()).await,
-    };
-    let error = match claimed {
+    if lock.safe_until().is_some() {
+        return Ok(lock);
+    }
+    let timeout = client.shared.options.timeout;
+    let error = match tokio::time::timeout(timeout, lock.claimed()).await {
         Ok(Ok(_)) => return Ok(lock),
         // The cluster has ended the grant, so there is nothing to release.
         Ok(Err(lost)) if lost.reason != LossReason::NotRenewed => {
