@@ -28,6 +28,18 @@ use super::{
 /// Unoptimized nodes need milliseconds for a call, so faster polling would load the machine.
 pub(super) const POLL_PAUSE: Duration = Duration::from_millis(50);
 
+/// Repeats `check`, with [`POLL_PAUSE`], until it returns a value.
+async fn poll<T>(what: &str, check: impl AsyncFn() -> Option<T>) -> T {
+    eventually(what, TIMEOUT, async || {
+        let value = check().await;
+        if value.is_none() {
+            sleep(POLL_PAUSE).await;
+        }
+        value
+    })
+    .await
+}
+
 pub(super) struct Fixture<B = Cluster> {
     pub(super) driver: Driver,
     pub(super) cluster: B,
@@ -88,14 +100,7 @@ impl Fixture {
         call: impl AsyncFn(&NodeClient) -> Option<T>,
     ) -> T {
         let node = self.cluster.client(self.healthy_nodes()[0]);
-        eventually(what, TIMEOUT, async || {
-            let value = call(&node).await;
-            if value.is_none() {
-                sleep(POLL_PAUSE).await;
-            }
-            value
-        })
-        .await
+        poll(what, async || call(&node).await).await
     }
 
     /// Waits until the grant has more than `count` renewals.
@@ -219,14 +224,7 @@ impl<B: Backend> Fixture<B> {
         select: impl Fn(InspectResponse) -> Option<T>,
     ) -> T {
         let what = format!("{resource} {what}");
-        eventually(&what, TIMEOUT, async || {
-            let value = select(self.inspect(resource).await);
-            if value.is_none() {
-                sleep(POLL_PAUSE).await;
-            }
-            value
-        })
-        .await
+        poll(&what, async || select(self.inspect(resource).await)).await
     }
 
     pub(super) async fn wait_for_grant(&self, resource: &str) -> Grant {
