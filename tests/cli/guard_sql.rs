@@ -44,6 +44,32 @@ async fn the_example_is_what_the_command_prints() {
 }
 
 #[tokio::test]
+async fn the_migration_is_one_statement_that_names_a_schema_only_on_request() {
+    for (dialect, table, quoted) in [
+        ("postgres", "fencing_marks", r#""fencing_marks""#),
+        ("postgres", "bank.marks", r#""bank"."marks""#),
+        ("postgres", r#""a.b""#, r#""a.b""#),
+        ("mysql", "fencing_marks", "`fencing_marks`"),
+        ("sqlite", "fencing_marks", r#""fencing_marks""#),
+    ] {
+        let args = ["--dialect", dialect, "--guard-table", table];
+        let sql = printed(&[&args[..], &["--no-triggers"]].concat()).await;
+        let start = format!("CREATE TABLE IF NOT EXISTS {quoted} (");
+        assert!(sql.starts_with(&start) && sql.ends_with(";\n"), "{sql}");
+        assert_eq!(sql.matches(';').count(), 1, "{sql}");
+    }
+    for others in [
+        &["--table=accounts"][..],
+        &["--guard-table=marks", "--table=accounts"],
+        &["--guard-table=marks", "--undo"],
+    ] {
+        let args = ["guard", "sql", "--dialect=postgres", "--no-triggers"];
+        let run = fencepost(&[&args[..], others].concat()).await;
+        assert_eq!((run.code, &*run.stdout), (Some(2), ""), "{others:?}");
+    }
+}
+
+#[tokio::test]
 async fn tables_of_marks_and_of_grants_are_created_and_dropped() {
     for dialect in ["postgres", "mariadb", "sqlite"] {
         let tables = [

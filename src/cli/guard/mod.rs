@@ -14,8 +14,10 @@ use clap::Subcommand;
 #[command(
     arg_required_else_help = true,
     after_help = "\
-A token protects a resource only if the resource refuses lower tokens. To make a database table do this by \
-itself:
+A token protects a resource only if the resource refuses lower tokens. To print the migration for the fenced \
+transactions of the client libraries:
+  fencepost guard sql --dialect postgres --guard-table fencing_marks --no-triggers
+To make a database table refuse lower tokens by itself:
   fencepost guard sql --dialect postgres --table accounts --add-column > guard-accounts.sql
   less guard-accounts.sql                                      # review it
   psql -v ON_ERROR_STOP=1 -f guard-accounts.sql bank           # apply it

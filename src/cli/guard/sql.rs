@@ -22,17 +22,21 @@ ZF001). Statements that set no token (ZF002; not in MySQL and MariaDB, see --unn
 and changes of the key (ZF004) fail, too.
 
 Examples:
+  fencepost guard sql --dialect postgres --guard-table fencing_marks --no-triggers   # for a migration
   fencepost guard sql --dialect postgres --table accounts --add-column | psql -v ON_ERROR_STOP=1
   fencepost guard sql --dialect mariadb --table bank.accounts --key account_no --equal-tokens refuse
   fencepost guard sql --dialect sqlite --table accounts --unique email --unique tenant,number
   fencepost guard sql --dialect postgres --table accounts --add-column --undo
   fencepost guard sql --dialect postgres --table accounts --add-column --undo --drop-marks
-  fencepost guard sql --dialect postgres --guard-table fencing_marks   # a separate table of marks
+  fencepost guard sql --dialect postgres --guard-table fencing_marks   # a table of marks, with triggers
   fencepost guard sql --dialect postgres --issuer-table lock_grants    # tokens without a cluster";
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = AFTER_HELP)]
-#[command(override_usage = "fencepost guard sql --dialect <DIALECT> --table <NAME> [OPTIONS]")]
+#[command(
+    override_usage = "fencepost guard sql --dialect <DIALECT> --table <NAME> [OPTIONS]
+       fencepost guard sql --dialect <DIALECT> --guard-table <NAME> [--no-triggers]"
+)]
 #[command(group = clap::ArgGroup::new("what").required(true).multiple(true)
     .args(["table", "guard_table", "issuer_table"]))]
 pub(crate) struct Args {
@@ -73,10 +77,14 @@ pub(crate) struct Args {
     /// with the same key needs a token that is not lower
     #[arg(long, value_name = "POLICY", default_value = "refuse")]
     deletes: DeletePolicy,
-    /// Create a table of marks with this name, for data whose own tables cannot change. An existing table
-    /// keeps its marks and gets the triggers
+    /// Create a table of marks with this name, usually fencing_marks, for fenced transactions. An existing
+    /// table keeps its marks and gets the triggers
     #[arg(long, value_name = "NAME")]
     guard_table: Option<String>,
+    /// With --guard-table, print only the CREATE TABLE statement. It is all that fenced transactions need,
+    /// and any migration tool can run it
+    #[arg(long, requires = "guard_table", conflicts_with_all = ["table", "issuer_table", "undo"])]
+    no_triggers: bool,
     /// Create a table with this name from which the database issues tokens, for use without a cluster
     #[arg(long, value_name = "NAME")]
     issuer_table: Option<String>,
@@ -141,8 +149,13 @@ impl ScriptKind {
 }
 
 pub(crate) fn run(args: &Args) -> exit::CommandResult {
-    let scripts = scripts(args).map_err(|error| Failure::new(USAGE, error))?;
+    let usage = |error| Failure::new(USAGE, error);
     let mut stdout = io::stdout().lock();
+    if let (true, Some(table)) = (args.no_triggers, &args.guard_table) {
+        let table = GuardTableScript::new(args.dialect.into(), table).map_err(usage)?;
+        return Ok(writeln!(stdout, "{};", table.table_if_missing())?);
+    }
+    let scripts = scripts(args).map_err(usage)?;
     for (position, script) in scripts.iter().enumerate() {
         let gap = if position > 0 { "\n" } else { "" };
         write!(stdout, "{gap}{script}")?;

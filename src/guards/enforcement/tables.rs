@@ -2,12 +2,19 @@
 
 use fencepost_core::guard::EqualTokens;
 
-use super::{Dialect, Enforcement, EnforcementError, Script, UnnamedToken, name::Name};
+use super::{
+    Dialect, Enforcement, EnforcementError, Script, UnnamedToken,
+    name::{Name, split},
+};
 
 /// A table of marks, for data whose own tables cannot change. Its triggers ensure that a mark never falls,
 /// keeps its issuer and is never deleted.
 #[derive(Debug, Clone)]
-pub struct GuardTableScript(Enforcement);
+pub struct GuardTableScript {
+    plan: Enforcement,
+    /// Whether the caller has named a schema.
+    has_schema: bool,
+}
 
 impl GuardTableScript {
     /// The script for a table of this name, with the columns `resource`, `issuer` and `token`.
@@ -18,44 +25,44 @@ impl GuardTableScript {
     pub fn new(dialect: Dialect, table: &str) -> Result<Self, EnforcementError> {
         let mut plan = enforcement_of(dialect, table)?;
         plan.immutable_column = Some(Name::column(dialect, "issuer")?);
-        Ok(Self(plan))
+        let has_schema = split(table, '.').is_some_and(|parts| parts.len() > 1);
+        Ok(Self { plan, has_schema })
     }
 
     /// Generates the statements that create the table, if it does not exist, and its triggers. They first
     /// check the columns of an existing table.
     #[must_use]
     pub fn apply(&self) -> Script {
-        let table = self.0.table.quoted();
-        let text = column_types(self.0.dialect);
-        // MySQL's guard inserts the row before it has a mark, and counts admissions.
-        let (lowest, more) = match self.0.dialect.is_mysql() {
-            true => (">= 0", ",\n  \"admissions\" BIGINT NOT NULL"),
-            false => ("> 0", ""),
-        };
-        let rows = format!(
-            "\"resource\" {} NOT NULL PRIMARY KEY,\n  \"issuer\" {} NOT NULL,\n  \
-             \"token\" {} NOT NULL CHECK (\"token\" {lowest}){more}",
-            text.resource, text.short, text.number
-        );
         apply_script(
-            &self.0,
+            &self.plan,
             "Marks of resources whose own tables cannot change. Names compare byte for byte. An existing table of this name\n\
              keeps its marks, if it has these columns.",
-            &create_table(self.0.dialect, &table, &rows),
+            &create_marks(self.plan.dialect, &self.plan.table.quoted()),
         )
+    }
+
+    /// Generates the statement that creates the table, if it does not exist, without its triggers. A name without
+    /// a schema follows the search path, as the other tables of a migration do.
+    #[must_use]
+    pub fn table_if_missing(&self) -> String {
+        let table = match self.has_schema {
+            true => self.plan.table.quoted(),
+            false => self.plan.table.without_schema(),
+        };
+        create_marks(self.plan.dialect, &table)
     }
 
     /// Generates the statements that drop the triggers. The table keeps every mark.
     #[must_use]
     pub fn undo(&self) -> Script {
-        undo_script(&self.0)
+        undo_script(&self.plan)
     }
 
     /// Generates the statements that drop both, and with them every mark, even if the table existed before.
     /// Stale tokens pass a table that is created again.
     #[must_use]
     pub fn undo_and_drop(&self) -> Script {
-        drop_script(&self.0, "Drops the table, and with it every mark.")
+        drop_script(&self.plan, "Drops the table, and with it every mark.")
     }
 }
 
@@ -113,6 +120,21 @@ impl IssuerTableScript {
             "Drops the table, and with it the last token of every resource. Guards may refuse the tokens of a new table.",
         )
     }
+}
+
+fn create_marks(dialect: Dialect, table: &str) -> String {
+    let text = column_types(dialect);
+    // MySQL's guard inserts the row before it has a mark, and counts admissions.
+    let (lowest, more) = match dialect.is_mysql() {
+        true => (">= 0", ",\n  \"admissions\" BIGINT NOT NULL"),
+        false => ("> 0", ""),
+    };
+    let columns = format!(
+        "\"resource\" {} NOT NULL PRIMARY KEY,\n  \"issuer\" {} NOT NULL,\n  \
+         \"token\" {} NOT NULL CHECK (\"token\" {lowest}){more}",
+        text.resource, text.short, text.number
+    );
+    create_table(dialect, table, &columns)
 }
 
 fn grant_columns(dialect: Dialect) -> String {
