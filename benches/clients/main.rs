@@ -18,9 +18,9 @@ mod throughput;
 use std::{env, time::Duration};
 
 use clap::Parser;
-use fencepost_testing::nodes::Cluster;
+use fencepost_testing::{binary::client_program, nodes::Cluster};
 
-use driver::{Driver, program};
+use driver::Driver;
 
 const CLIENTS: [&str; 6] = ["rust", "go", "java", "typescript", "python", ETCD];
 const ETCD: &str = "etcd";
@@ -55,7 +55,7 @@ async fn main() {
 }
 
 async fn start_driver(language: &str, cluster: &Cluster) -> Driver {
-    let mut command = program(language, "driver");
+    let mut command = client_program(language, "driver");
     // Replaces the flags by which the Java driver starts quickly and runs slowly.
     let java_options = env::var_os("JAVA_OPTS").unwrap_or("-server".into());
     command.env("JAVA_OPTS", java_options);

@@ -2,15 +2,10 @@
 
 use std::time::Duration;
 
-use fencepost_testing::nodes::Cluster;
+use fencepost_testing::{binary::client_program, nodes::Cluster};
 use serde_json::json;
 
-use crate::{
-    ETCD, Settings,
-    driver::{Driver, program},
-    servers::Etcd,
-    start_driver,
-};
+use crate::{ETCD, Settings, driver::Driver, servers::Etcd, start_driver};
 
 const HOLDERS: [u32; 2] = [1, 64];
 
@@ -24,7 +19,7 @@ pub(crate) async fn measure(settings: &Settings, cluster: &Cluster) {
         }
         let etcd = etcd.get_or_insert_with(Etcd::start);
         etcd.wait_for_leader().await;
-        let mut command = program(ETCD, "driver");
+        let mut command = client_program(ETCD, "driver");
         command.env("ETCD_ENDPOINTS", etcd.endpoints());
         drivers.push((ETCD, Driver::start(&mut command).await));
     }

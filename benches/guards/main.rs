@@ -3,6 +3,7 @@
 //!
 //!     cargo bench --bench guards                     # all of them, about five minutes
 //!     cargo bench --bench guards -- postgres memory  # some of them
+//!     cargo bench --bench guards -- stacks           # ORMs of other languages, only on request
 //!
 //! `postgres`, `mariadb` and `redis` fail if their server is not installed.
 //!
@@ -28,6 +29,7 @@ mod redis;
 mod rounds;
 mod sql;
 mod sqlite;
+mod stacks;
 
 use std::{future::Future, pin::Pin};
 
@@ -63,6 +65,7 @@ fn main() {
         .filter(|argument| argument != "--bench")
         .collect();
     let names = MEASUREMENTS.map(|(name, _)| name);
+    let names = [&names[..], &["stacks"]].concat();
     let unknown = selected.iter().find(|name| !names.contains(&name.as_str()));
     assert!(
         unknown.is_none(),
@@ -80,6 +83,9 @@ fn main() {
                 runtime.block_on(measure(writers));
             }
         }
+    }
+    if selected.iter().any(|selected| selected == "stacks") {
+        runtime.block_on(stacks::measure());
     }
 }
 

@@ -34,6 +34,7 @@ mod shutdown;
 mod slow_disks;
 mod slow_link;
 mod slow_syncs;
+mod stacks;
 mod stale_leader;
 mod startup_errors;
 mod stuck_disks;

@@ -4,7 +4,7 @@ use std::{
     env,
     ffi::OsStr,
     fs,
-    path::Path,
+    path::{Path, PathBuf},
     process::Command,
     sync::{LazyLock, Once},
     thread,
@@ -29,6 +29,19 @@ pub fn fencepost(arguments: &[&str]) -> Command {
     let mut command = clean_command(path());
     command.args(arguments);
     command
+}
+
+/// A program that `.ci/clients/LANGUAGE` has built. `FENCEPOST_TEST_CLIENTS` replaces `target/clients`.
+pub fn client_program(language: &str, name: &str) -> Command {
+    let default = || Path::new(env!("CARGO_MANIFEST_DIR")).join("../../target/clients");
+    let dir = env::var_os("FENCEPOST_TEST_CLIENTS").map_or_else(default, PathBuf::from);
+    let path = dir.join(language).join(name);
+    assert!(
+        path.is_file(),
+        "{} is missing: build it with `.ci/clients/{language}`, or set FENCEPOST_TEST_CLIENTS",
+        path.display()
+    );
+    clean_command(path)
 }
 
 /// A command without the `FENCEPOST_` variables of the test's own environment, and without its ignored signals.

@@ -27,6 +27,7 @@ pub mod python;
 pub mod rng;
 pub mod running;
 pub mod scratch;
+pub mod stacks;
 pub mod test_client;
 pub mod waiting;
 pub mod workload;

@@ -43,3 +43,180 @@
 //! |---|---|
 //! | `writes-after-refusal` | Only in SQLite: the guard rolls back, but cannot stop later statements. |
 //! | `hidden-savepoints` | The guard cannot see that a transaction is nested. |
+
+use std::{
+    io::{BufRead as _, BufReader, Write as _},
+    process::Stdio,
+    thread,
+};
+
+use fencepost_core::sequencer::Sequencer;
+use tokio::{sync::mpsc, time::timeout};
+
+use crate::{binary::client_program, process::Process, running::PATIENCE};
+
+/// An ORM or a driver of one language.
+#[derive(Debug, Clone, Copy)]
+pub struct Stack {
+    pub language: &'static str,
+    pub name: &'static str,
+}
+
+impl Stack {
+    /// Those that `.ci/clients/LANGUAGE build` writes, for PostgreSQL and MariaDB.
+    pub const QUICK: [Self; 4] = [Self::SQL, Self::JDBC, Self::DJANGO, Self::KNEX];
+}
+
+macro_rules! stacks {
+    ($($constant:ident = $language:literal $name:literal,)+) => {
+        impl Stack {
+            $(pub const $constant: Self = Self { language: $language, name: $name };)+
+            pub const ALL: &[Self] = &[$(Self::$constant),+];
+        }
+    };
+}
+
+stacks! {
+    SQL = "go" "sql",
+    PGX = "go" "pgx",
+    GORM = "go" "gorm",
+    JDBC = "java" "jdbc",
+    JPA = "java" "jpa",
+    SPRING = "java" "spring",
+    DJANGO = "python" "django",
+    SQLALCHEMY_SESSION = "python" "sqlalchemy-session",
+    SQLALCHEMY_CORE = "python" "sqlalchemy-core",
+    SQLALCHEMY_ASYNC_SESSION = "python" "sqlalchemy-async-session",
+    SQLALCHEMY_ASYNC_CORE = "python" "sqlalchemy-async-core",
+    DBAPI = "python" "dbapi",
+    ASYNCPG = "python" "asyncpg",
+    PRISMA = "typescript" "prisma",
+    DRIZZLE = "typescript" "drizzle",
+    KNEX = "typescript" "knex",
+    PG = "typescript" "pg",
+    MYSQL2 = "typescript" "mysql2",
+}
+
+/// The tables that an application expects, without the table of marks.
+pub const SCHEMA: &str = "
+    CREATE TABLE accounts (id BIGINT PRIMARY KEY, balance BIGINT NOT NULL);
+    CREATE TABLE entries (id BIGINT PRIMARY KEY);
+    INSERT INTO accounts VALUES (1, 0);
+";
+
+/// The response `error`.
+#[derive(Debug)]
+pub struct Failure {
+    pub kind: String,
+    pub message: String,
+}
+
+/// The running program of a stack. Its standard error is that of the test.
+pub struct Application {
+    process: Process,
+    lines: mpsc::UnboundedReceiver<String>,
+    limits: Vec<String>,
+    /// The commands and responses so far, which are printed if the test fails.
+    dialogue: Vec<String>,
+}
+
+impl Application {
+    pub async fn start(stack: Stack, url: &str) -> Self {
+        let mut command = client_program(stack.language, &format!("stack-{}", stack.name));
+        command.env("DATABASE_URL", url);
+        let mut process = Process::spawn(command.stdin(Stdio::piped()).stdout(Stdio::piped()));
+        let output = BufReader::new(process.child.stdout.take().unwrap());
+        let (sender, lines) = mpsc::unbounded_channel();
+        thread::spawn(move || {
+            let mut lines = output.lines().map_while(Result::ok);
+            lines.try_for_each(|line| sender.send(line))
+        });
+        let mut application = Self {
+            process,
+            lines,
+            limits: Vec::new(),
+            dialogue: vec![format!("{stack:?} on {url}")],
+        };
+        let greeting = application.line().await;
+        let mut fields = greeting.split('\t');
+        assert_eq!(fields.next(), Some("ready"));
+        application.limits = fields.map(str::to_owned).collect();
+        application
+    }
+
+    /// Whether the program has admitted this limit.
+    pub fn has_limit(&self, limit: &str) -> bool {
+        self.limits.iter().any(|admitted| admitted == limit)
+    }
+
+    /// Sends a command, without waiting for its [`response`](Self::response).
+    pub fn send(&mut self, command: &str) {
+        self.dialogue.push(format!("> {command}"));
+        let input = self.process.child.stdin.as_mut().unwrap();
+        input.write_all(format!("{command}\n").as_bytes()).unwrap();
+    }
+
+    /// Returns the field after `ok`, if there is one. It can be cancelled.
+    pub async fn response(&mut self) -> Result<String, Failure> {
+        let line = self.line().await;
+        let mut fields = line.splitn(3, '\t');
+        let mut field = || fields.next().unwrap_or_default().to_owned();
+        match &*field() {
+            "ok" => Ok(field()),
+            "error" => Err(Failure {
+                kind: field(),
+                message: field(),
+            }),
+            _ => panic!("{line:?} is not a response"),
+        }
+    }
+
+    pub async fn run(&mut self, command: &str) -> Result<String, Failure> {
+        self.send(command);
+        self.response().await
+    }
+
+    /// Runs commands that must succeed.
+    pub async fn all(&mut self, commands: &[&str]) {
+        for command in commands {
+            self.run(command).await.expect(command);
+        }
+    }
+
+    /// Runs a command that must fail with this kind, and returns the message.
+    pub async fn refuses(&mut self, command: &str, kind: &str) -> String {
+        let failure = self.run(command).await.expect_err(command);
+        assert_eq!(failure.kind, kind, "{command}: {}", failure.message);
+        failure.message
+    }
+
+    pub async fn read(&mut self) -> i64 {
+        self.run("read").await.unwrap().parse().unwrap()
+    }
+
+    async fn line(&mut self) -> String {
+        let line = timeout(PATIENCE, self.lines.recv()).await;
+        let line = line.expect("the application responds");
+        let line = line.expect("the application keeps running");
+        self.dialogue.push(format!("< {line}"));
+        line
+    }
+}
+
+impl Drop for Application {
+    fn drop(&mut self) {
+        if thread::panicking() {
+            let (name, lines) = self.dialogue.split_first().unwrap();
+            let last = &lines[lines.len().saturating_sub(24)..];
+            println!("--- {name}:\n{}", last.join("\n"));
+        }
+    }
+}
+
+/// Appends `FENCES` to a command.
+pub fn with_fences(command: &str, fences: &[&Sequencer]) -> String {
+    fences.iter().fold(command.to_owned(), |line, fence| {
+        let (issuer, resource) = (fence.issuer.as_str(), fence.resource.as_str());
+        format!("{line}\t{issuer}\t{resource}\t{}", fence.token)
+    })
+}

@@ -36,9 +36,7 @@
 //! | `observe` {resource} | `inspected`, as for `inspect`, from a second client |
 
 use std::{
-    env,
     io::{BufRead as _, BufReader, Read, Write as _},
-    path::{Path, PathBuf},
     process::{Command, Stdio},
     sync::{Arc, Mutex},
     thread,
@@ -46,25 +44,11 @@ use std::{
 };
 
 use fencepost_testing::{
-    binary::clean_command,
     process::Process,
     running::PATIENCE,
     waiting::{eventually, wait_until},
 };
 use serde_json::{Value, json};
-
-/// A program that `.ci/clients/LANGUAGE build` has made. `FENCEPOST_TEST_CLIENTS` replaces `target/clients`.
-pub(super) fn program(language: &str, name: &str) -> Command {
-    let default = || Path::new(env!("CARGO_MANIFEST_DIR")).join("target/clients");
-    let dir = env::var_os("FENCEPOST_TEST_CLIENTS").map_or_else(default, PathBuf::from);
-    let path = dir.join(language).join(name);
-    assert!(
-        path.is_file(),
-        "{} is missing: run `.ci/clients/{language} build`, or set FENCEPOST_TEST_CLIENTS",
-        path.display()
-    );
-    clean_command(path)
-}
 
 /// A running driver. If the test fails, its last commands and events are printed.
 pub(super) struct Driver {

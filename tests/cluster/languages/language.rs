@@ -3,7 +3,7 @@
 use std::{env, process::Command, time::Duration};
 
 use fencepost_testing::{
-    binary::{clean_command, rerun_test},
+    binary::{clean_command, client_program, rerun_test},
     running::PATIENCE,
     waiting::eventually,
 };
@@ -11,7 +11,7 @@ use tokio::sync::{Semaphore, SemaphorePermit};
 
 use super::{
     commands::{LONG, NO_WAIT, unique},
-    driver::{Driver, program},
+    driver::Driver,
 };
 
 pub(super) const RUST: Language = Language::new("rust");
@@ -59,7 +59,7 @@ impl Language {
     /// The command that starts the driver.
     pub(super) fn command(self, endpoints: &str) -> Command {
         let mut command = if self.name != RUST.name {
-            program(self.name, "driver")
+            client_program(self.name, "driver")
         } else if let Some(path) = env::var_os("FENCEPOST_TEST_DRIVER") {
             clean_command(path)
         } else {

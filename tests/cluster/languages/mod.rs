@@ -114,7 +114,10 @@ mod java {
 }
 
 mod python {
-    package_cases! { PYTHON, #[ignore = "needs .ci/clients/python build"], basics::fork }
+    package_cases! {
+        PYTHON, #[ignore = "needs .ci/clients/python build"],
+        basics::fork, programs::wsgi_service, programs::django_service
+    }
 }
 
 mod python_async {
@@ -126,5 +129,5 @@ mod python_async {
 }
 
 mod typescript {
-    package_cases! { TYPESCRIPT, #[ignore = "needs .ci/clients/typescript build"] }
+    package_cases! { TYPESCRIPT, #[ignore = "needs .ci/clients/typescript build"], programs::fastify_service }
 }

@@ -1,22 +1,23 @@
 //! The programs that come with a package, built against its installed copy.
 
-use std::{net::TcpListener as StdListener, process::Command};
+use std::{net::TcpListener, process::Command};
 
-use fencepost_testing::{binary::fencepost, databases, ports, running::Running, scratch};
-use tempfile::TempDir;
-use tokio::{
-    io::copy_bidirectional,
-    net::{TcpListener, UnixStream},
-    sync::Mutex,
+use fencepost_testing::{
+    binary::{client_program, fencepost},
+    databases, ports,
+    running::Running,
+    scratch,
 };
+use tempfile::TempDir;
+use tokio::sync::Mutex;
 
-use super::{driver::program, language::Language};
+use super::language::Language;
 
 /// These programs keep a core busy for seconds, so they take turns.
 static TURN: Mutex<()> = Mutex::const_new(());
 
 pub(super) async fn example(language: Language) {
-    let mut example = program(language.name, "example");
+    let mut example = client_program(language.name, "example");
     let _turn = TURN.lock().await;
     let dev = DevCluster::start();
     example.env("FENCEPOST_ENDPOINTS", &dev.endpoint);
@@ -25,7 +26,23 @@ pub(super) async fn example(language: Language) {
 }
 
 pub(super) async fn service(language: Language) {
-    let mut service = program(language.name, "service");
+    probe(language, "service", &[]).await;
+}
+
+pub(super) async fn wsgi_service(language: Language) {
+    probe(language, "service-wsgi", &["--issuer=prod"]).await;
+}
+
+pub(super) async fn django_service(language: Language) {
+    probe(language, "service-django", &["--issuer=prod"]).await;
+}
+
+pub(super) async fn fastify_service(language: Language) {
+    probe(language, "service-fastify", &["--issuer=prod"]).await;
+}
+
+async fn probe(language: Language, name: &str, options: &[&str]) {
+    let mut service = client_program(language.name, name);
     let _turn = TURN.lock().await;
     service.env("DATABASE_URL", database_url().await);
     let mut service = Running::start(service.env("PORT", "0"));
@@ -33,12 +50,13 @@ pub(super) async fn service(language: Language) {
     let address = line.split_whitespace().last().unwrap();
     let url = format!("http://{address}/values/{{resource}}");
     let mut probe = fencepost(&["guard", "probe", &url, "--read-url", &url]);
+    probe.args(options);
     // The defaults send thousands of requests.
     run(probe.args(["--rounds=10", "--others=50", "--timeout=30s"]));
 }
 
 pub(super) async fn shedlock(language: Language) {
-    let mut shedlock = program(language.name, "shedlock");
+    let mut shedlock = client_program(language.name, "shedlock");
     let _turn = TURN.lock().await;
     let dev = DevCluster::start();
     run(shedlock.env("FENCEPOST_ENDPOINTS", &dev.endpoint));
@@ -61,7 +79,7 @@ struct DevCluster {
 impl DevCluster {
     fn start() -> Self {
         // The peer port and the HTTP port follow from the client port.
-        let is_free = |port| StdListener::bind(("127.0.0.1", port)).is_ok();
+        let is_free = |port| TcpListener::bind(("127.0.0.1", port)).is_ok();
         let mut candidates = std::iter::repeat_with(ports::free);
         let port = candidates
             .find(|port| is_free(port + 100) && is_free(port + 200))
@@ -78,24 +96,6 @@ impl DevCluster {
     }
 }
 
-/// Creates a database. The private server has only a Unix socket, which JDBC cannot use, so a TCP port forwards to it
-/// until the test ends.
 async fn database_url() -> String {
-    let postgres = databases::postgres();
-    let options: sqlx::postgres::PgConnectOptions =
-        postgres.fresh("clients").await.parse().unwrap();
-    let socket = postgres.server().directory().join(".s.PGSQL.5432");
-    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let address = listener.local_addr().unwrap();
-    tokio::spawn(async move {
-        while let Ok((mut client, _)) = listener.accept().await {
-            client.set_nodelay(true).unwrap();
-            let mut server = UnixStream::connect(&socket).await.unwrap();
-            tokio::spawn(async move { copy_bidirectional(&mut client, &mut server).await });
-        }
-    });
-    format!(
-        "postgres://postgres@{address}/{}",
-        options.get_database().unwrap()
-    )
+    databases::postgres_on_tcp().fresh("clients").await
 }

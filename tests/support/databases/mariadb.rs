@@ -16,6 +16,7 @@ pub struct Mariadb {
     server: ServerProcess,
     dump: PathBuf,
     client: PathBuf,
+    port: Option<u16>,
 }
 
 impl Mariadb {
@@ -27,6 +28,17 @@ impl Mariadb {
     /// Starts one that reports an old release, so that no feature of a later one is used.
     pub fn start_as_old(durability: Durability) -> Self {
         Self::start_with(durability, &["--version=10.6.12-MariaDB"])
+    }
+
+    /// Starts one whose URLs name a TCP port of this machine.
+    pub fn start_on_tcp(durability: Durability) -> Self {
+        let port = crate::ports::free();
+        let option = format!("--port={port}");
+        let options = ["--skip-networking=0", "--bind-address=127.0.0.1", &option];
+        Self {
+            port: Some(port),
+            ..Self::start_with(durability, &options)
+        }
     }
 
     fn start_with(durability: Durability, more: &[&str]) -> Self {
@@ -91,6 +103,7 @@ impl Mariadb {
             server,
             dump: client("mariadb-dump"),
             client: client("mariadb"),
+            port: None,
         }
     }
 
@@ -149,6 +162,9 @@ impl Mariadb {
     }
 
     fn url(&self, database: &str) -> String {
+        if let Some(port) = self.port {
+            return format!("mysql://root@127.0.0.1:{port}/{database}");
+        }
         let socket = self.server.directory().join("socket");
         format!(
             "mysql://root@localhost/{database}?socket={}",

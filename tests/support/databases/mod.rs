@@ -53,6 +53,18 @@ pub fn mariadb() -> &'static Mariadb {
     SERVER.get_or_init(|| Mariadb::start(Durability::None))
 }
 
+/// The test process's PostgreSQL for drivers that cannot use a Unix socket.
+pub fn postgres_on_tcp() -> &'static Postgres {
+    static SERVER: OnceLock<Postgres> = OnceLock::new();
+    SERVER.get_or_init(|| Postgres::start_on_tcp(Durability::None))
+}
+
+/// The test process's MariaDB for drivers that cannot use a Unix socket.
+pub fn mariadb_on_tcp() -> &'static Mariadb {
+    static SERVER: OnceLock<Mariadb> = OnceLock::new();
+    SERVER.get_or_init(|| Mariadb::start_on_tcp(Durability::None))
+}
+
 /// The test process's MariaDB that reports an old release.
 pub fn old_mariadb() -> &'static Mariadb {
     static SERVER: OnceLock<Mariadb> = OnceLock::new();

@@ -20,12 +20,22 @@ pub struct Postgres {
     server: ServerProcess,
     /// In the same directory as the server's own program.
     basebackup: PathBuf,
+    port: Option<u16>,
 }
 
 impl Postgres {
     /// Starts a separate server. PostgreSQL refuses to run as root, and then
     /// runs under the account `postgres`.
     pub fn start(durability: Durability) -> Self {
+        Self::start_with(durability, None)
+    }
+
+    /// Starts one whose URLs name a TCP port of this machine.
+    pub fn start_on_tcp(durability: Durability) -> Self {
+        Self::start_with(durability, Some(crate::ports::free()))
+    }
+
+    fn start_with(durability: Durability, port: Option<u16>) -> Self {
         let directories = ["/usr/lib/postgresql/*/bin", "/usr/pgsql-*/bin"];
         let initdb = program("initdb", "postgresql", &directories);
         let postgres = program("postgres", "postgresql", &directories);
@@ -53,6 +63,10 @@ impl Postgres {
             // In the data directory, so that it is removed with it.
             "dynamic_shared_memory_type=mmap",
         ];
+        let port_setting = port.map(|port| format!("port={port}"));
+        if let Some(port) = &port_setting {
+            settings.extend(["listen_addresses=127.0.0.1", port]);
+        }
         if durability != Durability::PowerLoss {
             settings.extend(["fsync=off", "full_page_writes=off", "autovacuum=off"]);
             // Small logs, because the files are in memory.
@@ -69,7 +83,11 @@ impl Postgres {
         // SIGKILL would leave them running for a moment.
         let server = directory.serve(&command, "QUIT", ready);
         let basebackup = postgres.with_file_name("pg_basebackup");
-        Self { server, basebackup }
+        Self {
+            server,
+            basebackup,
+            port,
+        }
     }
 
     /// Kills the server and its children, and starts it again.
@@ -126,6 +144,9 @@ impl Postgres {
     }
 
     fn url(&self, database: &str) -> String {
+        if let Some(port) = self.port {
+            return format!("postgres://postgres@127.0.0.1:{port}/{database}");
+        }
         let directory = self.server.directory().display();
         format!("postgres://postgres@localhost/{database}?host={directory}")
     }
@@ -135,6 +156,10 @@ impl Postgres {
 /// then no server listens.
 fn ready(directory: &Path) -> bool {
     let pid = fs::read_to_string(directory.join("data/postmaster.pid"));
-    pid.is_ok_and(|pid| pid.lines().last().is_some_and(|l| l.trim() == "ready"))
-        && UnixStream::connect(directory.join(".s.PGSQL.5432")).is_ok()
+    let pid = pid.unwrap_or_default();
+    let lines: Vec<_> = pid.lines().map(str::trim).collect();
+    let [_, _, _, port, .., "ready"] = lines[..] else {
+        return false;
+    };
+    UnixStream::connect(directory.join(format!(".s.PGSQL.{port}"))).is_ok()
 }

@@ -1,0 +1,228 @@
+//! The database of one test, as the test observes it and writes to it.
+
+use std::time::Duration;
+
+use fencepost::{
+    guard::{Rules, Verdict},
+    sequencer::Sequencer,
+};
+use fencepost_guards::{
+    enforcement::{Dialect, GuardTableScript},
+    sql::GuardTable,
+};
+use fencepost_testing::{
+    binary::fencepost,
+    databases,
+    running::PATIENCE,
+    scratch,
+    stacks::SCHEMA,
+    waiting::{TIMEOUT, eventually},
+};
+use sqlx::{
+    AssertSqlSafe, Executor as _, MySqlPool, PgPool, SqlitePool,
+    sqlite::{SqliteConnectOptions, SqliteJournalMode},
+};
+use tempfile::TempDir;
+use tokio::{sync::Mutex, time::sleep};
+
+const TABLE: &str = "fencing_marks";
+
+enum Pool {
+    Postgres(PgPool),
+    Mariadb(MySqlPool),
+    Sqlite(SqlitePool),
+}
+
+/// Evaluates an expression with the pool, whose type differs between the databases.
+macro_rules! with_pool {
+    ($database:expr, $pool:ident => $body:expr) => {
+        match &$database.pool {
+            Pool::Postgres($pool) => $body,
+            Pool::Mariadb($pool) => $body,
+            Pool::Sqlite($pool) => $body,
+        }
+    };
+}
+
+pub(super) struct Database {
+    pub(super) dialect: Dialect,
+    pub(super) url: String,
+    pool: Pool,
+    _directory: Option<TempDir>,
+}
+
+impl Database {
+    pub(super) async fn postgres() -> Self {
+        let url = databases::postgres_on_tcp().fresh("stack").await;
+        let pool = Pool::Postgres(PgPool::connect(&url).await.unwrap());
+        Self::new(Dialect::Postgres, url, pool, None).await
+    }
+
+    pub(super) async fn mariadb() -> Self {
+        let url = databases::mariadb_on_tcp().fresh("stack").await;
+        let pool = Pool::Mariadb(MySqlPool::connect(&url).await.unwrap());
+        Self::new(Dialect::MariaDb, url, pool, None).await
+    }
+
+    pub(super) async fn sqlite() -> Self {
+        let directory = scratch::in_memory();
+        let path = directory.path().join("stack.db");
+        let options = SqliteConnectOptions::new()
+            .filename(&path)
+            .create_if_missing(true)
+            .journal_mode(SqliteJournalMode::Wal)
+            .busy_timeout(PATIENCE);
+        let pool = Pool::Sqlite(SqlitePool::connect_with(options).await.unwrap());
+        let url = format!("sqlite://{}", path.display());
+        Self::new(Dialect::Sqlite, url, pool, Some(directory)).await
+    }
+
+    async fn new(dialect: Dialect, url: String, pool: Pool, directory: Option<TempDir>) -> Self {
+        let database = Self {
+            dialect,
+            url,
+            pool,
+            _directory: directory,
+        };
+        database.execute(SCHEMA).await;
+        database
+    }
+
+    /// Creates the table of marks as users do.
+    pub(super) async fn migrate(&self) {
+        let dialect = self.url.split(':').next().unwrap();
+        let mut command = fencepost(&["guard", "sql", "--dialect", dialect]);
+        command.args(["--guard-table", TABLE, "--no-triggers"]);
+        let sql = String::from_utf8(command.output().unwrap().stdout).unwrap();
+        self.execute(&sql).await;
+    }
+
+    pub(super) async fn add_triggers(&self) {
+        let script = GuardTableScript::new(self.dialect, TABLE).unwrap().apply();
+        with_pool!(self, pool => {
+            let mut connection = pool.acquire().await.unwrap();
+            let steps = script.steps().iter().map(|step| &*step.sql);
+            for sql in ["BEGIN"].into_iter().chain(steps).chain(["COMMIT"]) {
+                connection.execute(AssertSqlSafe(sql)).await.expect(sql);
+            }
+        });
+    }
+
+    async fn execute(&self, sql: &str) {
+        with_pool!(self, pool => drop(pool.execute(AssertSqlSafe(sql)).await.expect(sql)));
+    }
+
+    async fn number(&self, sql: &str) -> Option<i64> {
+        with_pool!(self, pool => {
+            sqlx::query_scalar(AssertSqlSafe(sql)).fetch_optional(pool).await.expect(sql)
+        })
+    }
+
+    pub(super) async fn balance(&self) -> i64 {
+        self.number("SELECT balance FROM accounts").await.unwrap()
+    }
+
+    pub(super) async fn has_entry(&self, id: i64) -> bool {
+        let sql = format!("SELECT id FROM entries WHERE id = {id}");
+        self.number(&sql).await.is_some()
+    }
+
+    /// The committed mark of the fence's resource.
+    pub(super) async fn mark(&self, fence: &Sequencer) -> Option<i64> {
+        let rules = Rules::issued_by(fence.issuer.clone());
+        let mark = with_pool!(self, pool => {
+            let mut connection = pool.acquire().await.unwrap();
+            let guard = open(pool, &mut connection, rules).await;
+            guard.mark(&mut connection, &fence.resource).await.unwrap()
+        });
+        mark.map(|mark| mark.token.as_i64())
+    }
+
+    /// Runs a fenced transaction in Rust, which reads the balance, and writes what `change` returns for it. Returns the
+    /// balance that it has read, or `None` if the token is stale.
+    pub(super) async fn fenced(
+        &self,
+        fence: &Sequencer,
+        change: impl AsyncFnOnce(i64) -> Option<i64>,
+    ) -> Option<i64> {
+        let rules = Rules::issued_by(fence.issuer.clone());
+        with_pool!(self, pool => {
+            let guard = open(pool, &mut pool.acquire().await.unwrap(), rules).await;
+            let mut transaction = pool.begin().await.unwrap();
+            match guard.fenced(&mut transaction, fence).await.unwrap() {
+                Verdict::Admitted => {}
+                Verdict::Stale { .. } => return transaction.rollback().await.map(|()| None).unwrap(),
+                other => panic!("{other:?}"),
+            }
+            let read = sqlx::query_scalar("SELECT balance FROM accounts");
+            let balance = read.fetch_one(&mut *transaction).await.unwrap();
+            if let Some(new) = change(balance).await {
+                let sql = AssertSqlSafe(format!("UPDATE accounts SET balance = {new}"));
+                transaction.execute(sql).await.unwrap();
+            }
+            transaction.commit().await.unwrap();
+            Some(balance)
+        })
+    }
+
+    /// Commits a holder's transaction that adds 10, and returns the new balance.
+    pub(super) async fn deposit(&self, fence: &Sequencer) -> i64 {
+        let read = self.fenced(fence, async |balance| Some(balance + 10));
+        read.await.expect("the token is admitted") + 10
+    }
+
+    /// Whether a transaction in SQLite keeps all other writers out.
+    pub(super) async fn is_locked(&self) -> bool {
+        let Pool::Sqlite(pool) = &self.pool else {
+            return false;
+        };
+        let options = (*pool.connect_options()).clone();
+        let impatient = SqlitePool::connect_lazy_with(options.busy_timeout(Duration::ZERO));
+        let attempt = impatient.execute("BEGIN IMMEDIATE; ROLLBACK").await;
+        attempt.is_err()
+    }
+
+    /// Waits until a transaction waits for a mark.
+    pub(super) async fn wait_for_waiter(&self) {
+        let sql = match self.dialect {
+            Dialect::Postgres => {
+                "SELECT count(*) FROM pg_stat_activity WHERE datname = current_database() AND wait_event_type = 'Lock'"
+            }
+            Dialect::MariaDb | Dialect::MySql => {
+                "SELECT count(*) FROM information_schema.processlist \
+                 WHERE db = DATABASE() AND info LIKE '%INSERT%' AND id <> CONNECTION_ID() AND time_ms > 50"
+            }
+            // SQLite does not show waiters. If this is too short, a step covers less, but still passes.
+            Dialect::Sqlite => return sleep(Duration::from_millis(200)).await,
+        };
+        let waits = async || self.number(sql).await.filter(|count| *count > 0);
+        eventually("a transaction waits", TIMEOUT, waits).await;
+    }
+
+    /// Ends the session that has an open transaction, as the timeout of a server does.
+    pub(super) async fn end_idle_transaction(&self) {
+        if self.dialect == Dialect::Postgres {
+            let sql = "SELECT pg_terminate_backend(pid, 30000)::int::bigint FROM pg_stat_activity \
+                       WHERE datname = current_database() AND state = 'idle in transaction'";
+            return assert_eq!(self.number(sql).await, Some(1));
+        }
+        // InnoDB updates this table only if no session has read it for 100 ms.
+        static READER: Mutex<()> = Mutex::const_new(());
+        let _turn = READER.lock().await;
+        sleep(Duration::from_millis(150)).await;
+        let sql = "SELECT CAST(id AS SIGNED) FROM information_schema.innodb_trx \
+                   JOIN information_schema.processlist ON id = trx_mysql_thread_id WHERE db = DATABASE()";
+        let session = self.number(sql).await.expect("a transaction is open");
+        self.execute(&format!("KILL {session}")).await;
+    }
+}
+
+/// The pool only determines the type.
+async fn open<DB: fencepost_guards::sql::SqlDatabase>(
+    _: &sqlx::Pool<DB>,
+    connection: &mut sqlx::pool::PoolConnection<DB>,
+    rules: Rules,
+) -> GuardTable<DB> {
+    let guard = GuardTable::open(&mut **connection, TABLE, rules).await;
+    guard.unwrap()
+}

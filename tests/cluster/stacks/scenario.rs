@@ -1,0 +1,93 @@
+//! The order of the steps, and what they share. A step leaves no transaction open, and has its own resources.
+
+use std::sync::atomic::{AtomicI64, Ordering};
+
+use fencepost::sequencer::Sequencer;
+use fencepost_guards::enforcement::Dialect;
+use fencepost_testing::stacks::{Application, Stack, with_fences};
+
+use super::{blocks, contention, database::Database, pauses, refusals};
+
+pub(super) async fn run(stack: Stack, database: Database) {
+    let database = &database;
+    let (mut first, second) = tokio::join!(
+        Application::start(stack, &database.url),
+        Application::start(stack, &database.url)
+    );
+    let app = &mut first;
+    refusals::missing_table(app).await;
+    database.migrate().await;
+    blocks::commit_and_rollback(app, database).await;
+    blocks::joining(app, database, stack).await;
+    blocks::only_the_mark(app, database).await;
+    blocks::savepoints(app, database).await;
+    blocks::failed_statement(app, database).await;
+    refusals::late_holder(app, database, "late").await;
+    refusals::issuers(app, database, "foreign").await;
+    refusals::swallowed(app, database).await;
+    refusals::names(app, database).await;
+    pauses::between_read_and_mark(app, database).await;
+    pauses::inside_the_block(app, database).await;
+    pauses::behind_another_holder(app, database).await;
+    let mut both = [first, second];
+    contention::run(&mut both, database).await;
+    let [app, _] = &mut both;
+    database.add_triggers().await;
+    refusals::late_holder(app, database, "late with triggers").await;
+    refusals::issuers(app, database, "foreign with triggers").await;
+    // SQLite has one lock for all marks, and no server that ends a transaction.
+    if database.dialect != Dialect::Sqlite {
+        pauses::order_of_marks(app, database).await;
+        pauses::until_the_server_ends_the_transaction(app, database).await;
+    }
+}
+
+pub(super) fn fence(resource: &str, token: u64) -> Sequencer {
+    Sequencer {
+        issuer: "prod".parse().unwrap(),
+        resource: resource.parse().unwrap(),
+        token: token.try_into().unwrap(),
+    }
+}
+
+pub(super) fn fenced(fence: &Sequencer) -> String {
+    with_fences("fenced", &[fence])
+}
+
+pub(super) fn raise(fence: &Sequencer) -> String {
+    with_fences("raise", &[fence])
+}
+
+/// A command that sets the balance and inserts a new entry.
+pub(super) struct Write {
+    pub(super) command: String,
+    balance: i64,
+    entry: i64,
+}
+
+impl Write {
+    pub(super) fn new(balance: i64) -> Self {
+        static ENTRIES: AtomicI64 = AtomicI64::new(1);
+        let entry = ENTRIES.fetch_add(1, Ordering::Relaxed);
+        Self {
+            command: format!("write\t{balance}\t{entry}"),
+            balance,
+            entry,
+        }
+    }
+
+    /// Reads the balance, and writes it back with 1 more.
+    pub(super) async fn increment(app: &mut Application) -> Self {
+        let write = Self::new(app.read().await + 1);
+        app.all(&[&write.command]).await;
+        write
+    }
+
+    /// Whether the write is committed. Both tables must agree.
+    pub(super) async fn arrived(&self, database: &Database) -> bool {
+        let has_entry = database.has_entry(self.entry).await;
+        let has_balance = database.balance().await == self.balance;
+        assert_eq!(has_entry, has_balance, "half of {:?}", self.command);
+        has_entry
+    }
+}
