@@ -83,6 +83,22 @@ pub(super) async fn behind_another_holder(app: &mut Application, database: &Data
     }
 }
 
+/// In MySQL, the guard's own SELECT begins the snapshot. So it must lock all marks before it reads the first.
+pub(super) async fn behind_the_holder_of_a_second_mark(app: &mut Application, database: &Database) {
+    let (first, second) = (fence("pair 1", 6), fence("pair 2", 6));
+    let paused = async |balance| {
+        app.send(&with_fences("fenced", &[&first, &second]));
+        database.wait_for_waiter().await;
+        Some(balance + 10)
+    };
+    let before = database.fenced(&fence("pair 2", 5), paused).await;
+    app.response()
+        .await
+        .expect("the application has not read yet");
+    assert_eq!(app.read().await, before.unwrap() + 10);
+    app.all(&["end"]).await;
+}
+
 /// While the application waits for its first mark, it has not locked the second.
 pub(super) async fn order_of_marks(app: &mut Application, database: &Database) {
     // A collation would reverse the first pair, and UTF-16 the second.

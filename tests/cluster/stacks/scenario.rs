@@ -29,6 +29,7 @@ pub(super) async fn run(stack: Stack, database: Database) {
     pauses::between_read_and_mark(app, database).await;
     pauses::inside_the_block(app, database).await;
     pauses::behind_another_holder(app, database).await;
+    pauses::behind_the_holder_of_a_second_mark(app, database).await;
     let mut both = [first, second];
     contention::run(&mut both, database).await;
     let [app, _] = &mut both;
