@@ -5,6 +5,8 @@ import (
 	"context"
 	"slices"
 	"time"
+
+	"fencepost.invalid/fencepost/guard"
 )
 
 const maxGroupSize = 64
@@ -12,9 +14,17 @@ const maxGroupSize = 64
 // A Group has the leases of [Client.HoldAll]. It is safe for concurrent use.
 type Group struct{ leases []*Lease }
 
-// Leases returns the leases in a new slice, sorted by resource. Present each token to the mark of
-// its own resource, in this order and in one transaction.
+// Leases returns the leases in a new slice, sorted by resource.
 func (g *Group) Leases() []*Lease { return slices.Clone(g.leases) }
+
+// Sequencers returns all tokens with their names, which makes the group a [guard.Fence].
+func (g *Group) Sequencers() []guard.Sequencer {
+	var all []guard.Sequencer
+	for _, lease := range g.leases {
+		all = append(all, lease.sequencer())
+	}
+	return all
+}
 
 // Lease returns the lease of a resource, or nil if the group does not have it.
 func (g *Group) Lease(resource string) *Lease {

@@ -54,8 +54,13 @@ func (l *Lease) Holder() string { return l.holder }
 func (l *Lease) Issuer() string { return l.issuer }
 
 // Header returns the fencing headers for a request to a guarded service, in a new map.
-func (l *Lease) Header() http.Header {
-	return guard.Sequencer{Issuer: l.issuer, Resource: l.resource, Token: l.Token()}.Header()
+func (l *Lease) Header() http.Header { return l.sequencer().Header() }
+
+// Sequencers returns the token with its names, which makes the lease a [guard.Fence].
+func (l *Lease) Sequencers() []guard.Sequencer { return l.sequencer().Sequencers() }
+
+func (l *Lease) sequencer() guard.Sequencer {
+	return guard.Sequencer{Issuer: l.issuer, Resource: l.resource, Token: l.Token()}
 }
 
 // Check returns an error that wraps [ErrLost] if the lease has ended. It reads the clock and makes

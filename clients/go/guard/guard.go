@@ -1,8 +1,9 @@
 // Package guard refuses the writes of a holder that has lost its lock. It works with the fencing
 // tokens of any lock service, and imports only the standard library.
 //
-// [Table.Update] compares the token and writes in one SQL statement. [Middleware] takes the token
-// of an HTTP request to that write.
+// [Fenced] protects all writes of a transaction with a table of marks, and [FencedPgx] and
+// [FencedGORM] do the same for pgx and GORM. [Table.Update] protects one row with a column in it.
+// [Middleware] takes the token of an HTTP request to these guards.
 package guard
 
 import (
@@ -12,6 +13,17 @@ import (
 
 // ErrNotFound means that no row has the key.
 var ErrNotFound = errors.New("guard: row not found")
+
+// ErrOldSnapshot means that a MySQL transaction has read before it was fenced, and another one was
+// admitted since. Run the whole transaction again.
+var ErrOldSnapshot = errors.New("guard: the transaction's snapshot is older than the mark; run it again, and raise the mark before the first read")
+
+// ErrMissingTable means that the table of marks does not exist. The error that wraps it names the
+// command that prints the table's SQL.
+var ErrMissingTable = errors.New("guard: the table of marks does not exist")
+
+// ErrTransaction reports wrong use. The error that wraps it says what to change.
+var ErrTransaction = errors.New("guard: cannot fence the transaction")
 
 // StaleError means that a newer holder has written, and this write had no effect. Stop: a retry
 // cannot succeed.
@@ -26,9 +38,20 @@ func (e *StaleError) Error() string {
 	return fmt.Sprintf("stale fencing token: presented %d, required at least %d", e.Presented, e.Required)
 }
 
+// ForeignTokenError means that the mark or the guard has another issuer than the token. Tokens of
+// different issuers cannot be compared, so nothing was written.
+type ForeignTokenError struct {
+	// Presented is the issuer of the token.
+	Presented string
+	// Expected is the issuer of the mark, or that of [WithIssuer].
+	Expected string
+}
+
+func (e *ForeignTokenError) Error() string { return foreign("issuer", e.Presented, e.Expected).Error }
+
 // InvalidError reports a bad argument or header. Nothing was written.
 type InvalidError struct {
-	// Field names an argument, a field of [Table], or a header.
+	// Field names an argument, an option, a field of [Table], or a header.
 	Field  string
 	Reason string
 }

@@ -11,7 +11,7 @@ import (
 )
 
 // Middleware reads the fencing headers of requests. It does not compare tokens, because a newer
-// holder could write between that check and the write: the handler must use [Table.Update] or
+// holder could write between that check and the write: the handler must use [Fenced] or
 // another atomic guard.
 type Middleware struct {
 	// Issuer is the only lock service whose tokens are accepted. If it is empty, any or none may be named.
@@ -24,7 +24,7 @@ type Middleware struct {
 type sequencerKey struct{}
 
 // FromContext returns what [Middleware] has read. Without a token, it returns the zero value, which
-// [Table.Update] refuses.
+// the guards refuse.
 func FromContext(ctx context.Context) (s Sequencer, ok bool) {
 	s, ok = ctx.Value(sequencerKey{}).(Sequencer)
 	return s, ok
@@ -64,14 +64,21 @@ func (f HandlerFunc) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// WriteError responds with 409 and X-Required-Token to a [*StaleError], and with 404 to
+// WriteError responds with 409 and X-Required-Token to a [*StaleError], with 403 to a
+// [*ForeignTokenError], with 400 to a token that needs an issuer and has none, and with 404 to
 // [ErrNotFound]. It logs any other error with [slog], and responds with 500 and no details.
 func WriteError(w http.ResponseWriter, r *http.Request, err error) {
 	var stale *StaleError
+	var foreign *ForeignTokenError
+	var invalid *InvalidError
 	switch {
 	case errors.As(err, &stale):
 		w.Header().Set(requiredHeader, strconv.FormatInt(stale.Required, 10))
 		respond(w, http.StatusConflict, errorBody{"stale fencing token", jsonToken(stale.Presented), jsonToken(stale.Required)})
+	case errors.As(err, &foreign):
+		respond(w, http.StatusForbidden, errorBody{Error: foreign.Error()})
+	case errors.As(err, &invalid) && invalid.Field == issuerField:
+		respond(w, http.StatusBadRequest, errorBody{Error: invalid.Error()})
 	case errors.Is(err, ErrNotFound):
 		respond(w, http.StatusNotFound, errorBody{Error: "not found"})
 	default:

@@ -115,9 +115,11 @@ func TestOnlySafeMethodsNeedNoToken(t *testing.T) {
 func TestErrorsBecomeResponses(t *testing.T) {
 	stale := fmt.Errorf("saving: %w", &StaleError{Presented: 1 << 53, Required: 1<<53 + 1})
 	for err, want := range map[error]string{
-		stale:                 `409 [9007199254740993] {"error":"stale fencing token","presented":9007199254740992,"required":"9007199254740993"}`,
-		ErrNotFound:           `404 [] {"error":"not found"}`,
-		errors.New("details"): `500 [] {"error":"internal error"}`,
+		stale:       `409 [9007199254740993] {"error":"stale fencing token","presented":9007199254740992,"required":"9007199254740993"}`,
+		ErrNotFound: `404 [] {"error":"not found"}`,
+		fmt.Errorf("saving: %w", &ForeignTokenError{"a", "b"}): `403 [] {"error":"foreign fencing token: its issuer is \"a\", not \"b\""}`,
+		&InvalidError{"WithTable", "details"}:                  `500 [] {"error":"internal error"}`,
+		errors.New("details"):                                  `500 [] {"error":"internal error"}`,
 	} {
 		w, _ := serve(Middleware{}, "PUT", Sequencer{Resource: "r", Token: 1}.Header(), err)
 		if got := fmt.Sprint(w.Code, w.Header()[requiredHeader], w.Body); got != want+"\n" {

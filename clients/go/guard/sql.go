@@ -149,10 +149,22 @@ func checkIdentifiers(field string, names ...string) error {
 	return nil
 }
 
+func checkTableName(field, name string) error {
+	return checkIdentifiers(field, strings.SplitN(name, ".", 2)...)
+}
+
+func checkDialect(field string, dialect Dialect) error {
+	if dialect < PostgreSQL || dialect > SQLite {
+		return &InvalidError{field, "must be PostgreSQL, MySQL or SQLite"}
+	}
+	return nil
+}
+
 func (t Table) validate(db DB, token int64, key, values Columns) error {
+	if err := checkDialect("Dialect", t.Dialect); err != nil {
+		return err
+	}
 	switch {
-	case t.Dialect < PostgreSQL || t.Dialect > SQLite:
-		return &InvalidError{"Dialect", "must be PostgreSQL, MySQL or SQLite"}
 	case db == nil || db == (*sql.DB)(nil) || db == (*sql.Conn)(nil) || db == (*sql.Tx)(nil):
 		return &InvalidError{"db", "must not be nil"}
 	case token < 1:
@@ -166,7 +178,7 @@ func (t Table) validate(db DB, token int64, key, values Columns) error {
 		}
 	}
 	return cmp.Or(
-		checkIdentifiers("Name", strings.SplitN(t.Name, ".", 2)...),
+		checkTableName("Name", t.Name),
 		checkIdentifiers("TokenColumn", t.TokenColumn),
 		t.checkColumns("key", key),
 		t.checkColumns("values", values),
@@ -215,7 +227,7 @@ type statement struct {
 	args  []any
 }
 
-func (s *statement) quoted(validName string) string {
+func (s syntax) quoted(validName string) string {
 	return s.quote + strings.ReplaceAll(validName, ".", s.quote+"."+s.quote) + s.quote
 }
 

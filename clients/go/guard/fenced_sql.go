@@ -1,0 +1,149 @@
+package guard
+
+import (
+	"cmp"
+	"context"
+	"database/sql"
+	"database/sql/driver"
+	"fmt"
+	"reflect"
+	"strings"
+	"sync"
+)
+
+// Fenced runs work in a transaction that first raises the marks of the fence. If a newer holder has
+// committed, work does not run, and the error is a [*StaleError]. Only what work writes through tx
+// is protected: a statement on db uses another connection.
+//
+// With a [*sql.DB] or a [*sql.Conn], Fenced begins the transaction and commits it. It rolls back if
+// work fails or panics, or if ctx ends.
+//
+// With a [*sql.Tx], Fenced is [RaiseMark] followed by work, and the caller ends the transaction.
+// Use this to choose an isolation level.
+//
+// Errors of work are returned unchanged. See also [ForeignTokenError], [ErrOldSnapshot],
+// [ErrMissingTable] and [ErrTransaction].
+func Fenced(ctx context.Context, db DB, fence Fence, work func(tx *sql.Tx) error, options ...Option) error {
+	if isNil(db) {
+		return errNilDB
+	}
+	m, err := newMarks(dialectOf(db), fence, options)
+	err = cmp.Or(checkWork(work), err)
+	if tx, ok := db.(*sql.Tx); ok {
+		if err := joinSQL(ctx, tx, m, err); err != nil {
+			return err
+		}
+		return run(ctx, tx, work)
+	}
+	pool, ok := db.(sqlBeginner)
+	if !ok {
+		return refuseUnknown(db)
+	} else if err != nil {
+		return err
+	}
+	return reserve(db, func() error {
+		tx, err := pool.BeginTx(ctx, nil)
+		if err != nil {
+			return err
+		}
+		defer tx.Rollback()
+		if err := m.own(ctx, sqlTransaction{tx}, func() error { return run(ctx, tx, work) }); err != nil {
+			return err
+		}
+		return explainEnd(ctx, tx.Commit())
+	})
+}
+
+// RaiseMark raises the marks of the fence, which protects the rest of a transaction. Call it before
+// the first read. tx must be a [*sql.Tx]; a pool or a connection gets [ErrTransaction].
+//
+// After any error, RaiseMark has rolled the transaction back. It cannot see savepoints: a rollback
+// to an earlier one undoes the marks.
+func RaiseMark(ctx context.Context, tx DB, fence Fence, options ...Option) error {
+	if isNil(tx) {
+		return errNilDB
+	}
+	switch tx := tx.(type) {
+	case *sql.Tx:
+		m, err := newMarks(dialectOf(tx), fence, options)
+		return joinSQL(ctx, tx, m, err)
+	case sqlBeginner:
+		return errNoTransaction
+	}
+	return refuseUnknown(tx)
+}
+
+// refuseUnknown rolls back a type that wraps a transaction, so that it cannot commit unfenced.
+func refuseUnknown(db DB) error {
+	if tx, ok := db.(driver.Tx); ok {
+		_ = tx.Rollback()
+	}
+	return &InvalidError{"db", fmt.Sprintf("must be a *sql.DB, *sql.Conn or *sql.Tx, not %T", db)}
+}
+
+type sqlBeginner interface {
+	BeginTx(context.Context, *sql.TxOptions) (*sql.Tx, error)
+}
+
+// joinSQL raises the marks, unless the arguments were invalid. After an error, it rolls back.
+func joinSQL(ctx context.Context, tx *sql.Tx, m marks, err error) error {
+	if err == nil {
+		err = m.raise(ctx, sqlTransaction{tx})
+	}
+	if err != nil {
+		_ = tx.Rollback() // Even if this fails, tx refuses all further calls.
+	}
+	return explainEnd(ctx, err)
+}
+
+// reserved has each *sql.Conn that is in a block. database/sql would begin a second transaction on
+// it, which commits the first with some drivers.
+var reserved sync.Map
+
+func reserve(db DB, block func() error) error {
+	if conn, ok := db.(*sql.Conn); ok {
+		if _, taken := reserved.LoadOrStore(conn, nil); taken {
+			return errConnInUse
+		}
+		defer reserved.Delete(conn)
+	}
+	return block()
+}
+
+type sqlTransaction struct{ tx DB }
+
+func (t sqlTransaction) exec(ctx context.Context, query string, args ...any) (int64, error) {
+	result, err := t.tx.ExecContext(ctx, query, args...)
+	if err != nil {
+		return 0, err
+	}
+	return result.RowsAffected()
+}
+
+func (t sqlTransaction) row(ctx context.Context, query string, args ...any) scanner {
+	return t.tx.QueryRowContext(ctx, query, args...)
+}
+
+// dialectOf recognizes a driver by the path of its package, and otherwise returns 0.
+func dialectOf(db any) Dialect {
+	switch db.(type) {
+	case *sql.Tx, *sql.Conn:
+		// Only a private field leads to their pool. If a release of Go removes it, callers need WithDialect.
+		if pool := reflect.ValueOf(db).Elem().FieldByName("db"); pool.IsValid() && pool.Type() == reflect.TypeFor[*sql.DB]() {
+			db = (*sql.DB)(pool.UnsafePointer())
+		}
+	}
+	pool, ok := db.(interface{ Driver() driver.Driver })
+	if !ok || isNil(pool) || pool.Driver() == nil {
+		return 0
+	}
+	switch path := typeOf(pool.Driver()).PkgPath(); {
+	case path == "github.com/lib/pq", strings.HasPrefix(path, "github.com/jackc/pgx/"):
+		return PostgreSQL
+	case path == "github.com/go-sql-driver/mysql":
+		return MySQL
+	case strings.Contains(path, "sqlite"):
+		return SQLite
+	}
+	return 0
+}

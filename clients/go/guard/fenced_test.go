@@ -1,0 +1,190 @@
+package guard
+
+import (
+	"context"
+	"database/sql"
+	"database/sql/driver"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"slices"
+	"strings"
+	"testing"
+)
+
+// recorder is a database that logs the first word and the arguments of each statement. The module
+// in ../stacks has the tests with real ones.
+type recorder struct {
+	driver.Conn
+	unchanged bool             // whether writes change no row
+	rows      [][]driver.Value // of each SELECT; no row after the last
+	failures  map[string]error // by the first word
+	log       []string
+}
+
+func (r *recorder) Connect(context.Context) (driver.Conn, error) { return r, nil }
+func (r *recorder) Driver() driver.Driver                        { return nil }
+func (r *recorder) Close() error                                 { return nil }
+func (r *recorder) Begin() (driver.Tx, error)                    { return r, r.record("BEGIN", nil) }
+func (r *recorder) Commit() error                                { return r.record("COMMIT", nil) }
+func (r *recorder) Rollback() error                              { return r.record("ROLLBACK", nil) }
+
+func (r *recorder) record(query string, args []driver.NamedValue) error {
+	word := strings.Fields(query)[0]
+	entry := word
+	for _, arg := range args {
+		entry += fmt.Sprint(" ", arg.Value)
+	}
+	r.log = append(r.log, entry)
+	return r.failures[word]
+}
+
+func (r *recorder) ExecContext(_ context.Context, query string, args []driver.NamedValue) (driver.Result, error) {
+	if r.unchanged {
+		return driver.RowsAffected(0), r.record(query, args)
+	}
+	return driver.RowsAffected(1), r.record(query, args)
+}
+
+func (r *recorder) QueryContext(_ context.Context, query string, args []driver.NamedValue) (driver.Rows, error) {
+	var row oneRow
+	if len(r.rows) > 0 {
+		row, r.rows = r.rows[0], r.rows[1:]
+	}
+	return &row, r.record(query, args)
+}
+
+type oneRow []driver.Value
+
+func (o *oneRow) Columns() []string { return make([]string, len(*o)) }
+func (o *oneRow) Close() error      { return nil }
+
+func (o *oneRow) Next(row []driver.Value) error {
+	if copy(row, *o) == 0 {
+		return io.EOF
+	}
+	return nil
+}
+
+func (r *recorder) open(t *testing.T) *sql.DB {
+	db := sql.OpenDB(r)
+	t.Cleanup(func() { db.Close() })
+	return db
+}
+
+func (r *recorder) fenced(t *testing.T, fence Fence, options ...Option) error {
+	return Fenced(t.Context(), r.open(t), fence, func(*sql.Tx) error { return r.record("work", nil) }, options...)
+}
+
+func (r *recorder) expect(t *testing.T, want ...string) {
+	t.Helper()
+	if !slices.Equal(r.log, want) {
+		t.Errorf("got %q, want %q", r.log, want)
+	}
+}
+
+var (
+	validToken = Sequencer{"prod", "r", 5}
+	inPostgres = WithDialect(PostgreSQL)
+)
+
+func TestEachMarkCostsOneStatementInTheOrderOfNames(t *testing.T) {
+	for _, dialect := range []Dialect{PostgreSQL, SQLite} {
+		var db recorder
+		fence := Sequencers{{"", "a", 1}, {"prod", "Z", 2}}
+		if err := db.fenced(t, fence, WithDialect(dialect), WithIssuer("prod")); err != nil || fence[0] != (Sequencer{"", "a", 1}) {
+			t.Errorf("got %v, and the caller's list is %v", err, fence)
+		}
+		db.expect(t, "BEGIN", "INSERT Z prod 2", "INSERT a prod 1", "work", "COMMIT")
+	}
+}
+
+func TestRefusalNamesItsReasonDespiteAFailingRollback(t *testing.T) {
+	type rows = [][]driver.Value
+	for _, c := range []struct {
+		dialect Dialect
+		rows    rows
+		insert  error
+		want    string
+	}{
+		{PostgreSQL, rows{{"prod", 6}}, nil, "presented 5, required at least 6"},
+		{PostgreSQL, rows{{"test", 6}}, nil, `foreign fencing token: its issuer is "prod", not "test"`},
+		{PostgreSQL, rows{{"prod", 5}}, nil, "trigger or policy"},
+		{PostgreSQL, nil, nil, "trigger or policy"},
+		{MySQL, rows{{1}, {"prod", 5}}, nil, ErrOldSnapshot.Error()},
+		{MySQL, rows{nil, {"prod", 6}}, nil, "required at least 6"},
+		{MySQL, nil, errors.New("Error 1020 (HY000): changed"), ErrOldSnapshot.Error()},
+		{MySQL, nil, errors.New("Error 1146 (42S02): no table"), "--dialect mysql --guard-table fencing_marks --no-triggers"},
+		{SQLite, rows{{"prod", 6}}, errors.New("fencepost: stale fencing token"), "required at least 6"},
+		{SQLite, rows{{"prod", 5}}, errors.New("fencepost: stale fencing token"), "fencing_marks: fencepost: stale"},
+		{SQLite, nil, errors.New("no such table: main.audit"), "fencing_marks: no such table"},
+	} {
+		db := recorder{unchanged: true, rows: c.rows, failures: map[string]error{"INSERT": c.insert, "ROLLBACK": io.EOF}}
+		err := db.fenced(t, validToken, WithDialect(c.dialect))
+		if !strings.Contains(fmt.Sprint(err), c.want) || slices.Contains(db.log, "work") || db.log[len(db.log)-1] != "ROLLBACK" {
+			t.Errorf("got %v after %q, want %s", err, db.log, c.want)
+		}
+	}
+}
+
+func TestBadArgumentsBeginNoTransactionAndEndAnOpenOne(t *testing.T) {
+	for _, c := range []struct {
+		want    string
+		fence   Fence
+		options []Option
+	}{
+		{"invalid WithDialect", validToken, nil},
+		{"invalid WithDialect", validToken, []Option{WithDialect(9)}},
+		{"invalid WithTable", validToken, []Option{inPostgres, WithTable(`a"b`)}},
+		{"invalid WithIssuer", validToken, []Option{inPostgres, WithIssuer(" ")}},
+		{"invalid options", validToken, []Option{nil}},
+		{"invalid fence", nil, []Option{inPostgres}},
+		{"invalid fence", (*Sequencer)(nil), []Option{inPostgres}},
+		{"invalid fence", Sequencers{}, []Option{inPostgres}},
+		{"invalid token", Sequencer{}, []Option{inPostgres}},
+		{"invalid resource", Sequencers{validToken, {"prod", "", 5}}, []Option{inPostgres}},
+		{"invalid issuer", Sequencer{"", "r", 5}, []Option{inPostgres}},
+		{"invalid issuer", Sequencer{"\n", "r", 5}, []Option{inPostgres}},
+		{"foreign fencing token", validToken, []Option{inPostgres, WithIssuer("test")}},
+	} {
+		var db recorder
+		blockErr := db.fenced(t, c.fence, c.options...)
+		tx, err := db.open(t).Begin()
+		if err != nil {
+			t.Fatal(err)
+		}
+		for _, err := range []error{blockErr, RaiseMark(t.Context(), tx, c.fence, c.options...)} {
+			if !strings.HasPrefix(fmt.Sprint(err), c.want) {
+				t.Errorf("got %v, want %s", err, c.want)
+			}
+		}
+		db.expect(t, "BEGIN", "ROLLBACK")
+	}
+}
+
+func TestWrappedTransactionIsRefusedAndRolledBack(t *testing.T) {
+	var db recorder
+	tx, err := db.open(t).Begin()
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := RaiseMark(t.Context(), struct{ *sql.Tx }{tx}, validToken, inPostgres); !errors.As(err, new(*InvalidError)) {
+		t.Error("got", err)
+	}
+	db.expect(t, "BEGIN", "ROLLBACK")
+}
+
+func TestHandlerOfATokenWithoutAnIssuerResponds400(t *testing.T) {
+	var db recorder
+	w, r := httptest.NewRecorder(), httptest.NewRequest("PUT", "/", nil)
+	r.Header = Sequencer{Resource: "r", Token: 5}.Header()
+	Middleware{}.Wrap(HandlerFunc(func(_ http.ResponseWriter, r *http.Request) error {
+		fence, _ := FromContext(r.Context())
+		return db.fenced(t, fence, inPostgres)
+	})).ServeHTTP(w, r)
+	if w.Code != 400 || !strings.Contains(w.Body.String(), "issuer") {
+		t.Errorf("got %d %s", w.Code, w.Body)
+	}
+}
