@@ -1,0 +1,87 @@
+package stacks_test
+
+import (
+	"context"
+	"errors"
+	"testing"
+
+	"fencepost.invalid/fencepost/guard"
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgxpool"
+)
+
+type pgxDB interface {
+	Begin(context.Context) (pgx.Tx, error)
+}
+
+// pgxPool has one connection.
+func (f fixture) pgxPool(settings string) *pgxpool.Pool {
+	pool := must(pgxpool.New(f.ctx, f.url+"?pool_max_conns=1&"+settings))
+	f.Cleanup(pool.Close)
+	return pool
+}
+
+func (f fixture) pgxBegin(db pgxDB) pgx.Tx {
+	tx := must(db.Begin(f.ctx))
+	f.Cleanup(func() { _ = tx.Rollback(context.Background()) })
+	return tx
+}
+
+func TestPgxConnectionInATransactionIsRefused(t *testing.T) {
+	f := newFixture(t, "postgres")
+	conn := must(pgx.Connect(f.ctx, f.url))
+	defer conn.Close(f.ctx)
+	pooled := must(f.pgxPool("").Acquire(f.ctx))
+	defer pooled.Release()
+	depositPgx := func(tx pgx.Tx) error { _, err := tx.Exec(f.ctx, deposit); return err }
+	f.expect(guard.FencedPgx(f.ctx, conn, token(5), depositPgx), "ok")
+	f.expect(guard.FencedPgx(f.ctx, pooled, token(5), depositPgx), "ok")
+	for _, db := range []pgxDB{conn, pooled} {
+		tx := f.pgxBegin(db)
+		f.expect(guard.FencedPgx(f.ctx, db, token(9), depositPgx), "usage")
+		f.expect(guard.RaiseMarkPgx(f.ctx, db, token(9)), "usage")
+		f.expect(tx.Commit(f.ctx), "ok")
+		f.expect(guard.RaiseMarkPgx(f.ctx, tx, token(9)), "usage")
+	}
+	f.expectState(20, 5)
+}
+
+func TestRefusalInANestedPgxTransactionEndsTheOutermost(t *testing.T) {
+	for _, mode := range []string{"cache_statement", "exec", "simple_protocol"} {
+		f := newFixture(t, "postgres")
+		pool := f.pgxPool("default_query_exec_mode=" + mode)
+		f.expect(f.deposit(token(5)), "ok")
+		tx := f.pgxBegin(pool)
+		must(tx.Exec(f.ctx, deposit))
+		f.expect(pgx.BeginFunc(f.ctx, tx, func(nested pgx.Tx) error { return pgxBlock(nested).deposit(f.ctx, token(4)) }), "stale")
+		f.expect(f.deposit(token(6)), "ok") // The locks are free before the owner ends the transaction.
+		if _, err := tx.Exec(f.ctx, deposit); err == nil || !errors.Is(tx.Commit(f.ctx), pgx.ErrTxCommitRollback) {
+			t.Fatal("the transaction has continued")
+		}
+		f.expect(pgxBlock(pool).deposit(f.ctx, token(7)), "ok")
+		f.expectState(30, 7)
+	}
+}
+
+func TestPgxTransactionCannotCommitIfTheRaiseWasNotSent(t *testing.T) {
+	f := newFixture(t, "postgres")
+	pool := f.pgxPool("")
+	cancelled, cancel := context.WithCancel(f.ctx)
+	cancel()
+	for _, raise := range []func(pgx.Tx) error{
+		func(tx pgx.Tx) error { return guard.RaiseMarkPgx(cancelled, tx, token(5)) },
+		func(tx pgx.Tx) error {
+			nested := f.pgxBegin(tx)
+			unread := must(nested.Query(f.ctx, "SELECT 1"))
+			defer unread.Close()
+			return pgxBlock(nested).deposit(f.ctx, token(5))
+		},
+	} {
+		tx := f.pgxBegin(pool)
+		must(tx.Exec(f.ctx, deposit))
+		f.expect(raise(tx), "other")
+		f.expect(tx.Commit(f.ctx), "other")
+	}
+	f.expect(pgxBlock(pool).deposit(f.ctx, token(1)), "ok")
+	f.expectState(10, 1)
+}

@@ -1,0 +1,121 @@
+package stacks_test
+
+import (
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/pressly/goose/v3"
+	"gorm.io/gorm"
+)
+
+// section returns the README's text from a heading to the next one.
+func section(heading string) string {
+	_, rest, _ := strings.Cut(string(must(os.ReadFile("../README.md"))), "# "+heading+"\n")
+	text, _, _ := strings.Cut(rest, "\n##")
+	return text
+}
+
+func (f fixture) run(command *exec.Cmd) {
+	f.Helper()
+	if output, err := command.CombinedOutput(); err != nil {
+		f.Fatalf("%v: %v\n%s", command, err, output)
+	}
+}
+
+// migrate makes the README's migration, and applies it with goose.
+func (f fixture) migrate() *goose.Provider {
+	directory := f.TempDir()
+	f.expect(os.Mkdir(directory+"/migrations", 0o700), "ok")
+	commands := regexp.MustCompile(`(?m)^    .*migrations/.*\n`).FindAllString(section("Fence a transaction"), -1)
+	script := strings.Replace(strings.Join(commands, ""), "--dialect postgres", "--dialect "+f.scheme, 1)
+	shell := exec.CommandContext(f.ctx, "bash", "-ec", `fencepost() { "$FENCEPOST_BINARY" "$@"; }; `+script)
+	shell.Dir = directory
+	shell.Env = append(os.Environ(), "FENCEPOST_BINARY="+f.variable("FENCEPOST_BINARY"))
+	f.run(shell)
+	dialect := goose.Dialect(strings.Replace(f.scheme, "sqlite", "sqlite3", 1))
+	provider := must(goose.NewProvider(dialect, f.db, os.DirFS(directory+"/migrations")))
+	must(provider.Up(f.ctx))
+	return provider
+}
+
+func TestSchemaToolsKeepTheMarks(t *testing.T) {
+	type Invoice struct{ ID, Total int64 }
+	eachScheme(t, func(t *testing.T, scheme string) {
+		f := withoutMarks(t, scheme)
+		provider := f.migrate()
+		f.expect(f.deposit(token(5)), "ok")
+		db := f.gorm(gorm.Config{})
+		columns := func() (text string) {
+			for _, column := range must(db.Migrator().ColumnTypes("fencing_marks")) {
+				columnType, _ := column.ColumnType()
+				text += column.Name() + " " + columnType + ", "
+			}
+			return text
+		}
+		before := columns()
+		f.expect(db.AutoMigrate(&Account{}, &Invoice{}), "ok")
+		must(provider.Down(f.ctx))
+		f.expect(f.deposit(token(4)), "stale")
+		must(provider.Up(f.ctx))
+		if after := columns(); after != before || !strings.Contains(after, "token") {
+			f.Errorf("got the columns %s, want %s", after, before)
+		}
+		f.expectState(10, 5)
+	})
+}
+
+// startNode returns the endpoint of a new cluster. With FENCEPOST_TEST_PORT, it has that port.
+func (f fixture) startNode() string {
+	node := exec.Command(f.variable("FENCEPOST_BINARY"), "dev", "--nodes=1", "--ephemeral")
+	if port := os.Getenv("FENCEPOST_TEST_PORT"); port != "" {
+		node.Args = append(node.Args, "--port="+port)
+	}
+	log := must(os.Create(f.TempDir() + "/log"))
+	defer log.Close()
+	node.Stdout, node.Stderr = log, log
+	f.expect(node.Start(), "ok")
+	f.Cleanup(func() {
+		_ = node.Process.Signal(syscall.SIGINT)
+		_ = node.Wait()
+	})
+	endpoints := regexp.MustCompile(`FENCEPOST_ENDPOINTS=(\S+)\s`)
+	for deadline := time.Now().Add(timeout); ; time.Sleep(20 * time.Millisecond) {
+		output := must(os.ReadFile(log.Name()))
+		if match := endpoints.FindSubmatch(output); match != nil {
+			return string(match[1])
+		} else if time.Now().After(deadline) {
+			f.Fatalf("the node has not started: %s", output)
+		}
+	}
+}
+
+func TestExamplesOfTheREADME(t *testing.T) {
+	f := withoutMarks(t, "postgres")
+	f.migrate()
+	environment := append(os.Environ(), "FENCEPOST_ENDPOINTS="+f.startNode(), "DATABASE_URL="+f.url+"?sslmode=disable")
+	run := func(source string) {
+		t.Helper()
+		file := filepath.Join(t.TempDir(), "main.go")
+		f.expect(os.WriteFile(file, []byte(source), 0o600), "ok")
+		program := exec.CommandContext(f.ctx, "go", "run", file)
+		program.Env = environment
+		f.run(program)
+	}
+	run(codeBlocks(section("Fence a transaction"), "go")[0])
+	f.expectNumber("SELECT balance FROM accounts", 10)
+
+	f.exec(codeBlocks(section("Guard one row"), "sql")...)
+	placeholder := regexp.MustCompile(`// README: (.+), block (\d)`)
+	run(placeholder.ReplaceAllStringFunc(string(must(os.ReadFile("testdata/readme.go"))), func(line string) string {
+		match := placeholder.FindStringSubmatch(line)
+		return fmt.Sprintln(codeBlocks(section(match[1]), "go")[match[2][0]-'1'])
+	}))
+	f.expectNumber("SELECT COUNT(*) FROM fencing_marks", 2)
+}

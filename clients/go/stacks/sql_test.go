@@ -1,0 +1,96 @@
+package stacks_test
+
+import (
+	"database/sql"
+	"os"
+	"strings"
+	"testing"
+
+	"fencepost.invalid/fencepost/guard"
+	_ "github.com/jackc/pgx/v5/stdlib"
+)
+
+func TestConnectionHasOneBlockAtATime(t *testing.T) {
+	eachDatabase(t, func(f fixture) {
+		conn := must(f.db.Conn(f.ctx))
+		defer conn.Close()
+		f.expect(guard.RaiseMark(f.ctx, conn, token(9)), "usage")
+		for range 2 {
+			f.expect(guard.Fenced(f.ctx, conn, token(5), func(tx *sql.Tx) error {
+				f.expect(guard.Fenced(f.ctx, conn, token(9), depositSQL), "usage")
+				return guard.Fenced(f.ctx, tx, token(5), depositSQL)
+			}), "ok")
+		}
+		f.expectState(20, 5)
+	})
+}
+
+func TestDriverSettingsDoNotChangeTheVerdict(t *testing.T) {
+	check := func(f fixture) {
+		fence := guard.Sequencer{Issuer: "é", Resource: "\U0001F512'?", Token: 1<<63 - 1}
+		f.expect(f.deposit(fence), "ok")
+		f.expect(f.deposit(fence), "ok")
+		fence.Token--
+		f.expect(f.deposit(fence), "stale")
+		f.expect(f.deposit(fence, guard.WithTable("absent.marks")), "missing")
+		f.expectState(20, 1<<63-1)
+	}
+	for _, setting := range []string{"clientFoundRows=true", "interpolateParams=true", "charset=latin1", "autocommit=0"} {
+		t.Run(setting, func(t *testing.T) {
+			f := newFixture(t, "mysql")
+			f.db = f.open(f.url + "?" + setting)
+			check(f)
+		})
+	}
+	for _, mode := range []string{"cache_statement", "exec", "simple_protocol"} {
+		t.Run(mode, func(t *testing.T) {
+			f := newFixture(t, "postgres")
+			f.db = must(sql.Open("pgx", f.url+"?default_query_exec_mode="+mode))
+			defer f.db.Close()
+			check(f)
+		})
+	}
+}
+
+func TestTableCanHaveASchemaAndAnyName(t *testing.T) {
+	eachDatabase(t, func(f fixture) {
+		schema := map[string]string{"postgres": "public", "mysql": f.url[strings.LastIndex(f.url, "/")+1:], "sqlite": "main"}
+		table := schema[f.scheme] + ".Order"
+		f.expect(f.deposit(token(5), guard.WithTable(table)), "missing")
+		f.exec(must(guard.CreateMarksSQL(dialects[f.scheme], table)))
+		f.expect(f.deposit(token(5), guard.WithTable(table)), "ok")
+		f.expect(f.deposit(token(4), guard.WithTable(table)), "stale")
+		f.expectState(10, 0)
+	})
+}
+
+func TestLockTimeoutEndsTheTransaction(t *testing.T) {
+	f := newFixture(t, "mysql") // It would undo only the statement.
+	f.expect(guard.Fenced(f.ctx, f.db, token(5), func(*sql.Tx) error {
+		tx := must(f.open(f.url+"?innodb_lock_wait_timeout=0").BeginTx(f.ctx, nil))
+		f.expect(depositSQL(tx), "ok")
+		f.expect(guard.RaiseMark(f.ctx, tx, token(6)), "other")
+		f.expect(guard.RaiseMark(f.ctx, tx, token(6)), "usage")
+		f.expect(tx.Commit(), "other")
+		return nil
+	}), "ok")
+	f.expectState(0, 5)
+}
+
+func TestMariaDBsOwnCheckIsAnOldSnapshot(t *testing.T) {
+	f := newFixture(t, "mysql")
+	tx := must(f.open(f.url+"?innodb_snapshot_isolation=ON").BeginTx(f.ctx, nil))
+	f.expect(tx.QueryRow("SELECT balance FROM accounts").Scan(new(int64)), "ok")
+	f.expect(f.deposit(token(5)), "ok")
+	f.expect(guard.RaiseMark(f.ctx, tx, token(6)), "snapshot")
+}
+
+func TestTableIsTheDocumentedOne(t *testing.T) {
+	page := string(must(os.ReadFile("../../../docs/guards-sql.md")))
+	for name, dialect := range map[string]guard.Dialect{"postgresql": guard.PostgreSQL, "mysql": guard.MySQL, "sqlite": guard.SQLite} {
+		documented := codeBlocks(page, "sql marks "+name)[0]
+		if got := must(guard.CreateMarksSQL(dialect, "")); got != documented[strings.Index(documented, "CREATE"):] {
+			t.Errorf("got %s, want %s", got, documented)
+		}
+	}
+}
