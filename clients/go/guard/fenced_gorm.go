@@ -13,6 +13,7 @@ import (
 // describe fields, so the adapter reads exported ones by reflection.
 type gormDB[Self any] interface {
 	WithContext(context.Context) Self
+	Scopes(...func(Self) Self) Self
 	Transaction(func(Self) error, ...*sql.TxOptions) error
 	Rollback() Self
 	// AddError(nil) returns the session's error.
@@ -30,7 +31,9 @@ func FencedGORM[GormDB gormDB[GormDB]](ctx context.Context, db GormDB, fence Fen
 	if isNil(db) {
 		return errNilDB
 	}
-	db = db.WithContext(ctx)
+	// A new session, such as that of a hook, discards the table and conditions of its parent at the
+	// next chained call. WithContext alone would keep them.
+	db = db.Scopes().WithContext(ctx)
 	pool, m, err := inspectGORM(db, fence, options)
 	err = cmp.Or(checkWork(work), err)
 	if _, ok := pool.(driver.Tx); ok {

@@ -73,6 +73,17 @@ func TestBothFormsWorkInTheTransactionOfATest(t *testing.T) {
 	})
 }
 
+func TestGORMBlockHasOnlyTheConditionsOfItsSession(t *testing.T) {
+	f := newFixture(t, "sqlite")
+	filtered := f.gorm(gorm.Config{}).Where("id = 2")
+	if err := guard.FencedGORM(f.ctx, filtered, token(5), depositGORM); !errors.Is(err, gorm.ErrRecordNotFound) {
+		t.Fatal("got", err)
+	}
+	// GORM passes such a session to its hooks.
+	f.expect(guard.FencedGORM(f.ctx, filtered.Session(&gorm.Session{NewDB: true}), token(5), depositGORM), "ok")
+	f.expectState(10, 5)
+}
+
 func TestGORMConnectionHasOneBlockAtATime(t *testing.T) {
 	eachDatabase(t, func(f fixture) {
 		f.expect(f.gorm(gorm.Config{}).Connection(func(conn *gorm.DB) error {
