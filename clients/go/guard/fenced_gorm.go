@@ -6,7 +6,6 @@ import (
 	"database/sql"
 	"database/sql/driver"
 	"fmt"
-	"reflect"
 )
 
 // gormDB describes *gorm.DB, so that this module does not depend on GORM. An interface cannot
@@ -116,14 +115,4 @@ func gormPool(db any) DB {
 	}
 	statements, _ := pool.(DB)
 	return statements
-}
-
-// exported returns a field of the struct that a pointer points to, or nil.
-func exported(pointer any, name string) any {
-	if value := reflect.Indirect(reflect.ValueOf(pointer)); value.Kind() == reflect.Struct {
-		if field := value.FieldByName(name); field.IsValid() {
-			return field.Interface()
-		}
-	}
-	return nil
 }

@@ -68,7 +68,7 @@ func FencedPgx[Tx pgxTx[Conn, Tag, Row], Conn pgxConn[Wire], Wire pgxWire, Tag p
 		return err
 	}
 	// PostgreSQL only warns of a second BEGIN, and the block would commit the caller's transaction.
-	conn, isConn := db.(Conn)
+	conn, isConn := db.(pgxConn[Wire])
 	if pooled, ok := db.(interface{ Conn() Conn }); ok {
 		conn, isConn = pooled.Conn(), true
 	}
@@ -111,7 +111,7 @@ func RaiseMarkPgx[Tx pgxTx[Conn, Tag, Row], Conn pgxConn[Wire], Wire pgxWire, Ta
 	}
 	m, err := newPgxMarks(fence, options)
 	// Only the name of its private type shows that a transaction is nested.
-	if strings.Contains(typeOf(tx).Name(), "NestedTx") {
+	if strings.Contains(typeOf(unwrap(tx, "Tx")).Name(), "NestedTx") {
 		err = fmt.Errorf("%w: a rollback of this nested transaction would undo the mark; raise it in the outermost one, or use FencedPgx", ErrTransaction)
 	}
 	return joinPgx(ctx, open, m, err)

@@ -19,7 +19,7 @@ import (
 // work fails or panics, or if ctx ends.
 //
 // With a [*sql.Tx], Fenced is [RaiseMark] followed by work, and the caller ends the transaction.
-// Use this to choose an isolation level.
+// Use this to choose an isolation level. db may also embed one of these types, as those of sqlx do.
 //
 // Errors of work are returned unchanged. See also [ForeignTokenError], [ErrOldSnapshot],
 // [ErrMissingTable] and [ErrTransaction].
@@ -29,7 +29,7 @@ func Fenced(ctx context.Context, db DB, fence Fence, work func(tx *sql.Tx) error
 	}
 	m, err := newMarks(dialectOf(db), fence, options)
 	err = cmp.Or(checkWork(work), err)
-	if tx, ok := db.(*sql.Tx); ok {
+	if tx, ok := unwrap(db, "Tx").(*sql.Tx); ok {
 		if err := joinSQL(ctx, tx, m, err); err != nil {
 			return err
 		}
@@ -55,7 +55,7 @@ func Fenced(ctx context.Context, db DB, fence Fence, work func(tx *sql.Tx) error
 }
 
 // RaiseMark raises the marks of the fence, which protects the rest of a transaction. Call it before
-// the first read. tx must be a [*sql.Tx]; a pool or a connection gets [ErrTransaction].
+// the first read. tx must be a [*sql.Tx] or embed one; a pool or a connection gets [ErrTransaction].
 //
 // After any error, RaiseMark has rolled the transaction back. It cannot see savepoints: a rollback
 // to an earlier one undoes the marks.
@@ -63,7 +63,7 @@ func RaiseMark(ctx context.Context, tx DB, fence Fence, options ...Option) error
 	if isNil(tx) {
 		return errNilDB
 	}
-	switch tx := tx.(type) {
+	switch tx := unwrap(tx, "Tx").(type) {
 	case *sql.Tx:
 		m, err := newMarks(dialectOf(tx), fence, options)
 		return joinSQL(ctx, tx, m, err)
@@ -73,12 +73,12 @@ func RaiseMark(ctx context.Context, tx DB, fence Fence, options ...Option) error
 	return refuseUnknown(tx)
 }
 
-// refuseUnknown rolls back a type that wraps a transaction, so that it cannot commit unfenced.
+// refuseUnknown rolls back a type that hides a transaction, so that it cannot commit unfenced.
 func refuseUnknown(db DB) error {
 	if tx, ok := db.(driver.Tx); ok {
 		_ = tx.Rollback()
 	}
-	return &InvalidError{"db", fmt.Sprintf("must be a *sql.DB, *sql.Conn or *sql.Tx, not %T", db)}
+	return &InvalidError{"db", fmt.Sprintf("must be a *sql.DB, *sql.Conn or *sql.Tx, or embed one, not %T", db)}
 }
 
 type sqlBeginner interface {
@@ -101,7 +101,7 @@ func joinSQL(ctx context.Context, tx *sql.Tx, m marks, err error) error {
 var reserved sync.Map
 
 func reserve(db DB, block func() error) error {
-	if conn, ok := db.(*sql.Conn); ok {
+	if conn, ok := unwrap(db, "Conn").(*sql.Conn); ok {
 		if _, taken := reserved.LoadOrStore(conn, nil); taken {
 			return errConnInUse
 		}
@@ -126,6 +126,7 @@ func (t sqlTransaction) row(ctx context.Context, query string, args ...any) scan
 
 // dialectOf recognizes a driver by the path of its package, and otherwise returns 0.
 func dialectOf(db any) Dialect {
+	db = unwrap(unwrap(db, "Tx"), "Conn")
 	switch db.(type) {
 	case *sql.Tx, *sql.Conn:
 		// Only a private field leads to their pool. If a release of Go removes it, callers need WithDialect.

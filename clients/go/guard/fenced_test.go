@@ -164,13 +164,17 @@ func TestBadArgumentsBeginNoTransactionAndEndAnOpenOne(t *testing.T) {
 	}
 }
 
-func TestWrappedTransactionIsRefusedAndRolledBack(t *testing.T) {
+func TestHiddenTransactionIsRefusedAndRolledBack(t *testing.T) {
 	var db recorder
 	tx, err := db.open(t).Begin()
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := RaiseMark(t.Context(), struct{ *sql.Tx }{tx}, validToken, inPostgres); !errors.As(err, new(*InvalidError)) {
+	type hidden interface {
+		DB
+		driver.Tx
+	}
+	if err := RaiseMark(t.Context(), struct{ hidden }{tx}, validToken, inPostgres); !errors.As(err, new(*InvalidError)) {
 		t.Error("got", err)
 	}
 	db.expect(t, "BEGIN", "ROLLBACK")

@@ -6,7 +6,6 @@ import (
 	"database/sql"
 	"errors"
 	"fmt"
-	"reflect"
 )
 
 // A transaction is what the table of marks needs from a stack.
@@ -67,18 +66,4 @@ func explainEnd(ctx context.Context, err error) error {
 		return fmt.Errorf("%w: %w", cmp.Or(ctx.Err(), errEnded), err)
 	}
 	return err
-}
-
-func isNil(value any) bool {
-	v := reflect.ValueOf(value)
-	return !v.IsValid() || v.Kind() == reflect.Pointer && v.IsNil()
-}
-
-// typeOf returns the type of a value, or the type that it points to.
-func typeOf(value any) reflect.Type {
-	t := reflect.TypeOf(value)
-	if t.Kind() == reflect.Pointer {
-		return t.Elem()
-	}
-	return t
 }

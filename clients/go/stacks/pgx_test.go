@@ -36,7 +36,7 @@ func TestPgxConnectionInATransactionIsRefused(t *testing.T) {
 	depositPgx := func(tx pgx.Tx) error { _, err := tx.Exec(f.ctx, deposit); return err }
 	f.expect(guard.FencedPgx(f.ctx, conn, token(5), depositPgx), "ok")
 	f.expect(guard.FencedPgx(f.ctx, pooled, token(5), depositPgx), "ok")
-	for _, db := range []pgxDB{conn, pooled} {
+	for _, db := range []pgxDB{conn, pooled, struct{ *pgx.Conn }{conn}} {
 		tx := f.pgxBegin(db)
 		f.expect(guard.FencedPgx(f.ctx, db, token(9), depositPgx), "usage")
 		f.expect(guard.RaiseMarkPgx(f.ctx, db, token(9)), "usage")
@@ -44,6 +44,16 @@ func TestPgxConnectionInATransactionIsRefused(t *testing.T) {
 		f.expect(guard.RaiseMarkPgx(f.ctx, tx, token(9)), "usage")
 	}
 	f.expectState(20, 5)
+}
+
+func TestOnlyTheBlockWorksInAWrappedNestedPgxTransaction(t *testing.T) {
+	f := newFixture(t, "postgres")
+	tx := f.pgxBegin(f.pgxPool(""))
+	f.expect(guard.RaiseMarkPgx(f.ctx, struct{ pgx.Tx }{tx}, token(5)), "ok")
+	nested := struct{ pgx.Tx }{f.pgxBegin(tx)}
+	f.expect(pgxBlock(nested).deposit(f.ctx, token(5)), "ok")
+	f.expect(guard.RaiseMarkPgx(f.ctx, nested, token(5)), "usage")
+	f.expect(tx.Commit(f.ctx), "other")
 }
 
 func TestRefusalInANestedPgxTransactionEndsTheOutermost(t *testing.T) {

@@ -25,6 +25,26 @@ func TestConnectionHasOneBlockAtATime(t *testing.T) {
 	})
 }
 
+// The types of sqlx have this form.
+func TestTypesThatEmbedThoseOfDatabaseSQLWork(t *testing.T) {
+	type Tx struct{ *sql.Tx }
+	eachDatabase(t, func(f fixture) {
+		f.expect(guard.Fenced(f.ctx, &struct{ *sql.DB }{f.db}, token(5), depositSQL), "ok")
+		conn := &struct{ *sql.Conn }{must(f.db.Conn(f.ctx))}
+		defer conn.Close()
+		f.expect(guard.Fenced(f.ctx, conn, token(5), func(tx *sql.Tx) error {
+			f.expect(guard.Fenced(f.ctx, conn, token(9), depositSQL), "usage")
+			f.expect(guard.RaiseMark(f.ctx, &Tx{tx}, token(6)), "ok")
+			return guard.Fenced(f.ctx, struct{ *Tx }{&Tx{tx}}, token(7), depositSQL)
+		}), "ok")
+		tx := &Tx{must(f.db.BeginTx(f.ctx, nil))}
+		f.expect(depositSQL(tx.Tx), "ok")
+		f.expect(guard.RaiseMark(f.ctx, tx, token(6)), "stale")
+		f.expect(tx.Commit(), "other")
+		f.expectState(20, 7)
+	})
+}
+
 func TestDriverSettingsDoNotChangeTheVerdict(t *testing.T) {
 	check := func(f fixture) {
 		fence := guard.Sequencer{Issuer: "é", Resource: "\U0001F512'?", Token: 1<<63 - 1}
