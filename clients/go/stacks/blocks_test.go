@@ -98,14 +98,16 @@ func TestPanicAndCancellationRollBack(t *testing.T) {
 
 func TestContextEndsTheWaitForAMark(t *testing.T) {
 	eachBlock(t, func(f fixture, _ string, fenced block) {
+		// Connect first, so that the timeout falls into the wait. lib/pq loses a cancellation between two messages.
+		f.expect(fenced.deposit(f.ctx, token(5)), "ok")
 		f.expect(guard.Fenced(f.ctx, f.db, token(5), func(*sql.Tx) error {
-			ctx, cancel := context.WithTimeout(f.ctx, 50*time.Millisecond)
+			ctx, cancel := context.WithTimeout(f.ctx, 250*time.Millisecond)
 			defer cancel()
 			f.expect(fenced.deposit(ctx, token(9)), "other")
 			return nil
 		}), "ok")
 		f.expect(fenced.deposit(f.ctx, token(6)), "ok")
-		f.expectState(10, 6)
+		f.expectState(20, 6)
 	})
 }
 
