@@ -1,14 +1,27 @@
-"""Guards refuse writes with stale fencing tokens, from fencepost or any other lock service."""
+"""Guards refuse writes with stale fencing tokens, from fencepost or any other lock service.
 
-from ._asgi import FencingMiddleware, fence_of
+The modules `django`, `sqlalchemy`, `dbapi` and `asyncpg` fence the transactions of these stacks.
+"""
+
+from ._asgi import FencingMiddleware
+from ._errors import ForeignTokenError, MissingTableError, OldSnapshotError, TransactionError
 from ._fence import Fence, StaleTokenError
+from ._http import fence_of
+from ._marks import create_table_sql
 from ._sql import GuardedTable, RowNotFoundError
+from ._wsgi import WSGIFencingMiddleware
 
 __all__ = [
     "Fence",
     "FencingMiddleware",
+    "ForeignTokenError",
     "GuardedTable",
+    "MissingTableError",
+    "OldSnapshotError",
     "RowNotFoundError",
     "StaleTokenError",
+    "TransactionError",
+    "WSGIFencingMiddleware",
+    "create_table_sql",
     "fence_of",
 ]

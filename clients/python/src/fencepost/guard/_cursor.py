@@ -92,18 +92,27 @@ class Session:
         finally:
             if factory:
                 cursor.row_factory = factory
-        return [_text(cell) for cell in (row.values() if isinstance(row, Mapping) else row)]
+        return as_texts(row)
 
     def _execute(self, statement: str, parameters: Sequence[object]) -> Any:
         cursor = self._cursor
         is_django = getattr(getattr(cursor, "db", None), "vendor", None) == "sqlite"
         if any(kind.__name__ in ("RawCursor", "AsyncRawCursor") for kind in type(cursor).__mro__):
-            numbers = itertools.count(1)
-            statement = re.sub(r"\?", lambda _: f"${next(numbers)}", statement)
+            statement = numbered(statement, "$")
         elif is_django or not self._is_sqlite:
             # Django accepts ? for SQLite, but with DEBUG it then fails after the statement has run.
             statement = statement.replace("?", "%s")
         return cursor.execute(statement, tuple(parameters))
+
+
+def numbered(statement: str, prefix: str) -> str:
+    """Replaces each ? with the prefix and its number, from 1."""
+    numbers = itertools.count(1)
+    return re.sub(r"\?", lambda _: f"{prefix}{next(numbers)}", statement)
+
+
+def as_texts(row: Any) -> list[str | None]:
+    return [_text(cell) for cell in (row.values() if isinstance(row, Mapping) else row)]
 
 
 def _text(cell: object) -> str | None:

@@ -4,7 +4,11 @@ A column's *limit* is the largest token that it stores and compares exactly, or 
 number. The UPDATE itself computes the limit, so that the check needs no round trip and no cache.
 """
 
+import re
 from typing import NamedTuple
+
+from .._errors import InvalidArgumentError
+from ._errors import TransactionError
 
 TOKEN_MAX = 2**63 - 1
 _DOUBLE = 2**53 - 1
@@ -93,3 +97,28 @@ DIALECTS = {
         " ELSE COALESCE({mark}, 0) END)",
     ),
 }
+
+
+def check_dialect(dialect: object) -> None:
+    if not isinstance(dialect, str) or dialect not in DIALECTS:
+        raise InvalidArgumentError("dialect", f"must be one of {', '.join(DIALECTS)}")
+
+
+def dialect_named(name: str) -> str:
+    """Returns the dialect of a database, by its name in Django or SQLAlchemy."""
+    dialect = "mysql" if name == "mariadb" else name
+    if dialect not in DIALECTS:
+        raise TransactionError(f"the guard supports {', '.join(DIALECTS)}, but not {name}")
+    return dialect
+
+
+def table_parts(table: str) -> list[str]:
+    return table.split(".", 1) if isinstance(table, str) else [table]
+
+
+def quote_name(field: str, name: object, quote: str) -> str:
+    # PostgreSQL cuts names after 63 bytes, so that two longer ones could become one.
+    if not isinstance(name, str) or not re.fullmatch("[A-Za-z_][A-Za-z0-9_]{0,62}", name):
+        rule = "1 to 63 ASCII letters, digits and underscores, with no digit first"
+        raise InvalidArgumentError(field, f"the name {name!r} must be {rule}")
+    return f"{quote}{name}{quote}"

@@ -1,7 +1,6 @@
 """An UPDATE that compares the token in the same statement, for DB-API drivers."""
 
 import math
-import re
 from collections.abc import Mapping
 from decimal import Decimal
 from typing import Literal
@@ -9,7 +8,7 @@ from typing import Literal
 from .. import _validate
 from .._errors import FencepostError, InvalidArgumentError
 from ._cursor import Cursor, Session, Steps, arun, run
-from ._dialects import DIALECTS, NAMED_TWICE, TOKEN_MAX
+from ._dialects import DIALECTS, NAMED_TWICE, TOKEN_MAX, check_dialect, quote_name, table_parts
 from ._fence import StaleTokenError
 
 
@@ -35,11 +34,10 @@ class GuardedTable:
         key_column: str = "id",
         token_column: str = "fencing_token",
     ) -> None:
-        if not isinstance(dialect, str) or dialect not in DIALECTS:
-            raise InvalidArgumentError("dialect", f"must be one of {', '.join(DIALECTS)}")
+        check_dialect(dialect)
         self._dialect = DIALECTS[dialect]
         self._dialect_name = dialect
-        parts = table.split(".", 1) if isinstance(table, str) else [table]
+        parts = table_parts(table)
         self._table = ".".join(self._quote("table", part) for part in parts)
         self._key = self._quote("key_column", key_column)
         self._mark = self._quote("token_column", token_column)
@@ -162,8 +160,4 @@ class GuardedTable:
         return mark
 
     def _quote(self, field: str, name: object) -> str:
-        # PostgreSQL cuts names after 63 bytes, so that two longer ones could become one.
-        if not isinstance(name, str) or not re.fullmatch("[A-Za-z_][A-Za-z0-9_]{0,62}", name):
-            rule = "1 to 63 ASCII letters, digits and underscores, with no digit first"
-            raise InvalidArgumentError(field, f"the name {name!r} must be {rule}")
-        return f"{self._dialect.quote}{name}{self._dialect.quote}"
+        return quote_name(field, name, self._dialect.quote)

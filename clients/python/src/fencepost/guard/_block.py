@@ -1,0 +1,81 @@
+"""What the adapters of the fenced transaction share: the block, and the rules for its use."""
+
+import re
+from contextlib import AbstractAsyncContextManager, AbstractContextManager
+from typing import Any, Generic, TypeVar
+
+from ._errors import TransactionError
+
+_T = TypeVar("_T")
+
+NO_TRANSACTION = "raising a mark needs a transaction; begin one, or use the block `fenced`"
+IN_SAVEPOINT = (
+    "a rollback of this nested transaction would undo the mark;"
+    " raise it in the outermost transaction, or use the block `fenced`"
+)
+UNKNOWN_OWNER = (
+    "a transaction is open, and the block cannot know whether anything will commit it;"
+    " end it before the block, or call `raise_mark` and commit it yourself"
+)
+NOT_COMMITTED = (
+    "the fenced transaction was not committed, because a refusal, an error or a rollback had"
+    " ended it; let errors leave the block"
+)
+ENDED_INSIDE = (
+    "the fenced transaction has ended inside its block, by a commit, a rollback or a swallowed"
+    " error; let the block end it"
+)
+IS_ASYNC = "the connection is asynchronous; use `async with fenced` or `await araise_mark`"
+IS_SYNC = "the connection is not asynchronous; use `with fenced` or `raise_mark`"
+
+_COMMENTS = r"(?:\s|--[^\n]*\n|/\*(?:[^*]|\*(?!/))*\*/)*"
+_WRITE = re.compile(
+    _COMMENTS + r"(?:INSERT|UPDATE|DELETE|REPLACE|MERGE|TRUNCATE"
+    r"|WITH\b.*[()]\s*(?:INSERT|UPDATE|DELETE|MERGE))\b",
+    re.IGNORECASE | re.DOTALL,
+)
+
+
+def refuse_write(statement: object, database: object) -> None:
+    """Raises an error if a statement for another database than the fenced one is a write."""
+    if _WRITE.match(str(statement)):
+        raise TransactionError(
+            f"the block does not fence writes to {database};"
+            " give that database its own block, or list it in `unfenced`"
+        )
+
+
+class Block(Generic[_T]):
+    """A fenced transaction. Enter it once: with `async with` if the connection is asynchronous."""
+
+    def __init__(
+        self,
+        manager: AbstractContextManager[_T] | AbstractAsyncContextManager[_T],
+        is_sync_message: str = IS_SYNC,
+    ) -> None:
+        self._manager: Any = manager
+        self._is_sync_message = is_sync_message
+        self._is_used = False
+
+    def __enter__(self) -> _T:
+        self._use("__enter__", IS_ASYNC)
+        value: _T = self._manager.__enter__()
+        return value
+
+    def __exit__(self, *error: object) -> None:
+        self._manager.__exit__(*error)
+
+    async def __aenter__(self) -> _T:
+        self._use("__aenter__", self._is_sync_message)
+        value: _T = await self._manager.__aenter__()
+        return value
+
+    async def __aexit__(self, *error: object) -> None:
+        await self._manager.__aexit__(*error)
+
+    def _use(self, method: str, message: str) -> None:
+        if not hasattr(self._manager, method):
+            raise TransactionError(message)
+        if self._is_used:
+            raise TransactionError("a block runs only once; call `fenced` again")
+        self._is_used = True

@@ -1,0 +1,52 @@
+"""Recognizes the errors of databases, without importing their drivers."""
+
+from typing import Any
+
+_MYSQL_CHANGED_SINCE_SNAPSHOT = 1020
+_MYSQL_NO_DATABASE = 1049
+_MYSQL_NO_TABLE = 1146
+_MYSQL_DEADLOCK = 1213
+_MYSQL_NO_SAVEPOINT = 1305
+MYSQL_IN_TRANSACTION = 1568
+
+
+def code_of(error: BaseException) -> object:
+    """Returns PostgreSQL's SQLSTATE, MySQL's number, or SQLite's message."""
+    # SQLAlchemy keeps the driver's error in `orig`, and Django in `__cause__`.
+    cause = getattr(error, "orig", None) or error
+    if type(cause).__module__ == "django.db.utils":
+        cause = cause.__cause__ or cause
+    first = next(iter(cause.args), None)
+    if isinstance(first, int):
+        return first
+    return getattr(cause, "sqlstate", None) or getattr(cause, "pgcode", None) or str(first)
+
+
+def is_missing_table(error: BaseException, table: str) -> bool:
+    codes = ("42P01", _MYSQL_NO_DATABASE, _MYSQL_NO_TABLE, f"no such table: {table}")
+    return code_of(error) in codes
+
+
+def is_old_snapshot(error: BaseException) -> bool:
+    return code_of(error) == _MYSQL_CHANGED_SINCE_SNAPSHOT
+
+
+def is_trigger_refusal(error: BaseException) -> bool:
+    """In SQLite, the triggers of the table refuse a token before the statement compares it."""
+    reasons = ("fencepost: stale fencing token", "fencepost: issuer change refused")
+    return any(reason in str(code_of(error)) for reason in reasons)
+
+
+def is_missing_savepoint(error: BaseException) -> bool:
+    code = code_of(error)
+    return code in ("3B001", _MYSQL_NO_SAVEPOINT) or str(code).startswith("no such savepoint")
+
+
+def has_rolled_back(error: BaseException, dialect: str, connection: Any) -> bool:
+    """Returns whether the error has ended the transaction, so that later statements begin another.
+
+    PostgreSQL never does this: it refuses the later statements.
+    """
+    if dialect == "sqlite":
+        return not connection.in_transaction
+    return code_of(error) in (_MYSQL_DEADLOCK, _MYSQL_CHANGED_SINCE_SNAPSHOT)

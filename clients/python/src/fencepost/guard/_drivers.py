@@ -1,0 +1,251 @@
+"""How each DB-API driver shows its transaction, and begins one that only the block can commit."""
+
+import inspect
+from abc import ABC, abstractmethod
+from collections.abc import AsyncIterator, Iterator
+from contextlib import (
+    AbstractContextManager,
+    asynccontextmanager,
+    closing,
+    contextmanager,
+    suppress,
+)
+from typing import Any
+
+from .._errors import InvalidArgumentError
+from ._block import ENDED_INSIDE, NOT_COMMITTED, UNKNOWN_OWNER
+from ._driver_errors import MYSQL_IN_TRANSACTION, code_of, is_missing_savepoint
+from ._errors import TransactionError
+
+# The states of a transaction in libpq.
+_IDLE = 0
+IN_ERROR = 3
+
+
+def autocommits(connection: Any, dialect: str) -> bool:
+    """Returns whether the driver begins no transactions. An unknown driver counts as such."""
+    if dialect == "sqlite":
+        # Since Python 3.12, True or False overrides the isolation level.
+        mode = getattr(connection, "autocommit", None)
+        return mode if isinstance(mode, bool) else connection.isolation_level is None
+    if hasattr(connection, "get_autocommit"):
+        return bool(connection.get_autocommit())
+    return bool(getattr(connection, "autocommit", True))
+
+
+class Driver(ABC):
+    dialect: str
+    is_async = False
+
+    def __init__(self, connection: Any) -> None:
+        self.connection = connection
+
+    @abstractmethod
+    def in_transaction(self) -> bool: ...
+
+    @abstractmethod
+    def transaction(self) -> AbstractContextManager[None]:
+        """Commits at its end, or rolls back and raises an error."""
+
+    def autocommits(self) -> bool:
+        return autocommits(self.connection, self.dialect)
+
+    def in_savepoint(self) -> bool:
+        return False
+
+    def has_owner(self) -> bool:
+        """Returns whether the application has begun a transaction, which it will also end."""
+        if not self.in_transaction():
+            return False
+        if not self.autocommits():
+            raise TransactionError(UNKNOWN_OWNER)
+        return True
+
+    def _execute(self, statement: str) -> None:
+        with closing(self.connection.cursor()) as cursor:
+            cursor.execute(statement)
+
+    @contextmanager
+    def _watched_transaction(self) -> Iterator[None]:
+        """A transaction with a savepoint, which disappears if anything else ends it."""
+        try:
+            self._execute("SAVEPOINT fencepost")
+            yield
+            try:
+                self._execute("RELEASE SAVEPOINT fencepost")
+            except Exception as error:
+                if is_missing_savepoint(error):
+                    raise TransactionError(ENDED_INSIDE) from None
+                raise
+            self.connection.commit()
+        except BaseException:
+            with suppress(Exception):
+                self._roll_back()
+            raise
+
+    def _roll_back(self) -> None:
+        self.connection.rollback()
+
+
+class _Postgres(Driver):
+    dialect = "postgresql"
+
+    def in_transaction(self) -> bool:
+        return bool(self.connection.info.transaction_status != _IDLE)
+
+    def _check_before_commit(self) -> None:
+        # The COMMIT of a failed transaction rolls back without an error.
+        if self.connection.info.transaction_status == IN_ERROR or self.connection.closed:
+            raise TransactionError(NOT_COMMITTED)
+        if not self.in_transaction():
+            raise TransactionError(ENDED_INSIDE)
+
+
+class Psycopg(_Postgres):
+    def __init__(self, connection: Any) -> None:
+        super().__init__(connection)
+        self.is_async = inspect.iscoroutinefunction(connection.commit)
+        if connection.pgconn.pipeline_status:
+            raise TransactionError("a pipeline hides the transaction; enter it after the guard")
+        # The number of open `transaction()` blocks.
+        self._depth: int | None = getattr(connection, "_num_transactions", None)
+
+    def in_savepoint(self) -> bool:
+        return (self._depth or 0) > 1
+
+    def has_owner(self) -> bool:
+        if self._depth is None or self.autocommits():
+            return super().has_owner()
+        return self._depth > 0
+
+    @contextmanager
+    def transaction(self) -> Iterator[None]:
+        is_finished = False
+        try:
+            # This forbids commit() and rollback(). In an implicit transaction, it is a savepoint.
+            with self.connection.transaction():
+                yield
+                self._check_before_commit()
+                is_finished = True
+            if not is_finished:  # It has swallowed psycopg.Rollback.
+                raise TransactionError(NOT_COMMITTED)
+            self.connection.commit()
+        except BaseException:
+            with suppress(Exception):
+                self.connection.rollback()
+            raise
+
+    @asynccontextmanager
+    async def atransaction(self) -> AsyncIterator[None]:
+        is_finished = False
+        try:
+            async with self.connection.transaction():
+                yield
+                self._check_before_commit()
+                is_finished = True
+            if not is_finished:
+                raise TransactionError(NOT_COMMITTED)
+            await self.connection.commit()
+        except BaseException:
+            with suppress(Exception):
+                await self.connection.rollback()
+            raise
+
+
+class _Psycopg2(_Postgres):
+    @contextmanager
+    def transaction(self) -> Iterator[None]:
+        connection, autocommit = self.connection, self.autocommits()
+        if autocommit:
+            connection.autocommit = False
+        try:
+            # Without tpc_prepare, this is a plain transaction that forbids commit() and rollback().
+            connection.tpc_begin("fencepost")
+            yield
+            self._check_before_commit()
+            connection.tpc_commit()
+        except BaseException:
+            # After a failed commit, only the end of another such transaction allows them again.
+            with suppress(Exception):
+                connection.tpc_begin("fencepost")
+            with suppress(Exception):
+                connection.tpc_rollback()
+            raise
+        finally:
+            if autocommit and not connection.closed:
+                connection.autocommit = True
+
+
+class _MySql(Driver):
+    dialect = "mysql"
+
+    def in_transaction(self) -> bool:
+        # Neither driver knows this after a query, and only MariaDB has a variable for it.
+        try:
+            self._execute("SET TRANSACTION READ WRITE")
+        except Exception as error:
+            if code_of(error) == MYSQL_IN_TRANSACTION:
+                return True
+            raise
+        return False
+
+    @contextmanager
+    def transaction(self) -> Iterator[None]:
+        # With autocommit, the writes after a commit inside the block could not be undone.
+        autocommit = self.autocommits()
+        self.connection.autocommit(False)
+        try:
+            with self._watched_transaction():
+                yield
+        finally:
+            with suppress(Exception):  # The connection is lost.
+                self.connection.autocommit(autocommit)
+
+
+class _Sqlite(Driver):
+    dialect = "sqlite"
+
+    def in_transaction(self) -> bool:
+        return bool(self.connection.in_transaction)
+
+    def has_owner(self) -> bool:
+        # With autocommit=False, the driver begins all transactions, and one is always open.
+        return getattr(self.connection, "autocommit", None) is not False and super().has_owner()
+
+    @contextmanager
+    def transaction(self) -> Iterator[None]:
+        # With a level, the writes after a commit inside the block begin another transaction.
+        has_no_level = self.connection.isolation_level is None
+        if has_no_level:
+            self.connection.isolation_level = "DEFERRED"
+        try:
+            # An outermost savepoint takes the place of BEGIN and COMMIT.
+            with self._watched_transaction():
+                yield
+        finally:
+            if has_no_level:
+                with suppress(Exception):  # The connection is closed.
+                    self.connection.isolation_level = None
+
+    def _roll_back(self) -> None:
+        self.connection.rollback()
+        if self.autocommits() and self.in_transaction():  # With autocommit=True, that did nothing.
+            self._execute("ROLLBACK")
+
+
+_DRIVERS: dict[str, type[Driver]] = {
+    "psycopg": Psycopg,
+    "psycopg2": _Psycopg2,
+    "pymysql": _MySql,
+    "MySQLdb": _MySql,
+    "sqlite3": _Sqlite,
+}
+
+
+def driver_of(connection: object) -> Driver:
+    for kind in type(connection).__mro__:
+        driver = _DRIVERS.get(kind.__module__.partition(".")[0])
+        if driver and hasattr(connection, "commit"):
+            return driver(connection)
+    reason = f"must be a connection of {', '.join(_DRIVERS)}, not {type(connection).__name__}"
+    raise InvalidArgumentError("connection", reason)

@@ -1,0 +1,34 @@
+"""The errors of a fenced transaction. Pickle makes each one again from its `args`."""
+
+from .._errors import FencepostError, InvalidArgumentError
+
+
+class ForeignTokenError(FencepostError):
+    """The token is of the issuer `presented`, but the mark or the guard has `expected`."""
+
+    def __init__(self, presented: str, expected: str) -> None:
+        super().__init__(presented, expected)
+        self.presented = presented
+        self.expected = expected
+
+    def __str__(self) -> str:
+        return (
+            f'foreign fencing token: issued by "{self.presented}",'
+            f' but this resource is fenced by "{self.expected}"'
+        )
+
+
+class OldSnapshotError(FencepostError):
+    """In MySQL, another transaction was admitted since this one first read. Run it again."""
+
+
+class MissingTableError(FencepostError):
+    """The table of marks does not exist. The message says how to create it."""
+
+
+class TransactionError(FencepostError):
+    """The transaction cannot be protected, or was not committed. The message says why."""
+
+
+class MissingIssuerError(InvalidArgumentError):
+    """A token has no issuer. Unlike other invalid arguments, this is the fault of the request."""

@@ -1,0 +1,144 @@
+"""The header contract, which the middleware for ASGI, WSGI and Django share."""
+
+import inspect
+import json
+from collections.abc import Callable, Iterable, Mapping
+from typing import Any, NamedTuple
+
+from .. import _validate
+from .._errors import FencepostError, InvalidArgumentError
+from ._driver_errors import is_missing_savepoint
+from ._errors import ForeignTokenError, MissingIssuerError
+from ._fence import ISSUER, RESOURCE, TOKEN, Fence, StaleTokenError, parse_headers
+
+FENCE_KEY = "fencepost.fence"
+
+_SAFE_METHODS = ("GET", "HEAD", "OPTIONS", "TRACE")
+_NO_TOKEN = f"{TOKEN} is missing: this request needs a fencing token"
+_NO_ISSUER = f"{ISSUER} is missing"
+
+
+class _RejectedError(FencepostError):
+    def __init__(self, status: int, message: str) -> None:
+        super().__init__(status, message)
+        self.status = status
+        self.message = message
+
+    def __str__(self) -> str:
+        return self.message
+
+
+def fence_of(request: object) -> Fence:
+    """Returns the fence of a request. No token leads to 400.
+
+    `request` is an ASGI scope, a WSGI environ, or a request of Starlette, Django or Flask.
+    """
+    if not isinstance(request, Mapping):
+        request = getattr(request, "META", None) or getattr(request, "environ", None)
+    if not isinstance(request, Mapping):
+        raise InvalidArgumentError("request", "must be a request, an ASGI scope or a WSGI environ")
+    if FENCE_KEY not in request:
+        raise RuntimeError("FencingMiddleware is not installed, or ignores this request")
+    fence: Fence | None = request[FENCE_KEY]
+    if fence is None:
+        raise _RejectedError(400, _NO_TOKEN)
+    return fence
+
+
+def headers_in(environ: Mapping[str, Any]) -> list[tuple[bytes, bytes]]:
+    """Returns the fencing headers of a WSGI environ. The server has joined repeated ones."""
+    keys = {name: f"HTTP_{name.upper().replace('-', '_')}" for name in (TOKEN, RESOURCE, ISSUER)}
+    return [
+        (name.encode(), str(environ[key]).encode(errors="backslashreplace"))
+        for name, key in keys.items()
+        if key in environ
+    ]
+
+
+class Contract:
+    """The options of a middleware. Its functions get the request in the form of the framework."""
+
+    def __init__(
+        self,
+        *,
+        resource_of: Callable[[Any], str | None] | None = None,
+        issuer: str | None = None,
+        ignore: Callable[[Any], bool] | None = None,
+    ) -> None:
+        for field, function in {"resource_of": resource_of, "ignore": ignore}.items():
+            if function is not None and not callable(function):
+                raise InvalidArgumentError(field, "must be callable")
+            # A coroutine is always true, so an async `ignore` would exempt all requests.
+            if inspect.iscoroutinefunction(function):
+                raise InvalidArgumentError(field, "must not be async")
+        if issuer is not None:
+            _validate.name("issuer", issuer, _validate.NAME_CHARS_MAX)
+        self._resource_of = resource_of
+        self._issuer = issuer
+        self._ignore = ignore
+
+    def ignores(self, request: object) -> bool:
+        ignored = self._ignore and self._ignore(request)
+        # The constructor cannot see that a lambda returns a coroutine.
+        if inspect.isawaitable(ignored):
+            raise InvalidArgumentError("ignore", "must not be async")
+        return bool(ignored)
+
+    def read_fence(
+        self, request: object, method: str, headers: Iterable[tuple[bytes, bytes]]
+    ) -> Fence | None:
+        try:
+            fence = parse_headers(headers)
+        except InvalidArgumentError as error:
+            raise _RejectedError(400, str(error)) from None
+        if fence is None:
+            if method in _SAFE_METHODS:
+                return None
+            raise _RejectedError(400, _NO_TOKEN)
+        if self._resource_of and self._resource_of(request) != fence.resource:
+            reason = f"it is for {fence.resource}, which is not the target of this request"
+            raise _RejectedError(403, f"foreign fencing token: {reason}")
+        if self._issuer and fence.issuer is None:
+            raise _RejectedError(400, _NO_ISSUER)
+        if self._issuer and fence.issuer != self._issuer:
+            raise _RejectedError(403, f"foreign fencing token: the issuer must be {self._issuer}")
+        return fence
+
+
+class Refusal(NamedTuple):
+    status: int
+    headers: list[tuple[str, str]]
+    body: bytes
+
+
+def refusal_for(error: BaseException, method: str) -> Refusal | None:
+    """Returns the response for a refusal, also in an exception group with nothing else in it."""
+    headers = [("Content-Type", "application/json")]
+    fields: dict[str, object] = {}
+    if isinstance(error, StaleTokenError):
+        status, message = 409, "stale fencing token"
+        headers.append(("X-Required-Token", str(error.required)))
+        fields["presented"] = _json_token(error.presented)
+        fields["required"] = _json_token(error.required)
+    elif isinstance(error, ForeignTokenError):
+        status, message = 403, str(error)
+    elif isinstance(error, MissingIssuerError):
+        status, message = 400, _NO_ISSUER
+    elif isinstance(error, _RejectedError):
+        status, message = error.status, error.message
+    elif error.__context__ and is_missing_savepoint(error):
+        # A refusal removes the savepoints, so a nested transaction around it fails to roll back.
+        return refusal_for(error.__context__, method)
+    else:
+        members = [
+            refusal_for(member, method) for member in getattr(error, "exceptions", None) or ()
+        ]
+        return members[0] if members and all(members) else None
+    body = json.dumps({"error": message, **fields}).encode()
+    headers.append(("Content-Length", str(len(body))))
+    return Refusal(status, headers, b"" if method == "HEAD" else body)
+
+
+def _json_token(token: int) -> int | str:
+    # Many JSON parsers have only floats, which are exact up to 2^53.
+    return token if token <= 2**53 else str(token)

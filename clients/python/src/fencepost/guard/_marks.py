@@ -1,0 +1,217 @@
+"""The table of marks: its statements, their order, and the verdict. Adapters run the statements."""
+
+from collections.abc import Iterable, Mapping, Sequence
+from contextlib import suppress
+from dataclasses import replace
+from typing import Literal, Protocol
+
+from .. import _validate
+from .._errors import FencepostError, InvalidArgumentError
+from ._cursor import Steps
+from ._dialects import check_dialect, quote_name, table_parts
+from ._driver_errors import is_missing_table, is_old_snapshot, is_trigger_refusal
+from ._errors import ForeignTokenError, MissingIssuerError, MissingTableError, OldSnapshotError
+from ._fence import Fence, StaleTokenError
+
+TABLE = "fencing_marks"
+
+_CREATE = {
+    "postgresql": """CREATE TABLE IF NOT EXISTS {} (
+    "resource" text COLLATE "C" NOT NULL PRIMARY KEY,
+    "issuer" text COLLATE "C" NOT NULL,
+    "token" bigint NOT NULL CHECK ("token" > 0)
+)""",
+    "mysql": """CREATE TABLE IF NOT EXISTS {} (
+    `resource` VARBINARY(640) NOT NULL PRIMARY KEY,
+    `issuer` VARBINARY(320) NOT NULL,
+    `token` BIGINT NOT NULL CHECK (`token` >= 0),
+    `admissions` BIGINT NOT NULL
+) ENGINE=InnoDB""",
+    "sqlite": """CREATE TABLE IF NOT EXISTS {} (
+    "resource" TEXT NOT NULL PRIMARY KEY,
+    "issuer" TEXT NOT NULL,
+    "token" INTEGER NOT NULL CHECK ("token" > 0)
+) STRICT, WITHOUT ROWID""",
+}
+
+# The rollback unlocks the mark, and removes the savepoints, which could revive the transaction. Its
+# owner then ends a new one, which cannot write. SQLite has no such transactions.
+_ABORT = {
+    "postgresql": [
+        "ROLLBACK AND CHAIN",
+        "DO $$BEGIN RAISE 'fencepost has refused this transaction'; END$$",
+    ],
+    "mysql": ["ROLLBACK", "START TRANSACTION READ ONLY"],
+    "sqlite": ["ROLLBACK", "BEGIN"],
+}
+
+_OLD_SNAPSHOT = (
+    "the transaction has read before it was fenced, and another one was admitted since;"
+    " run it again, and fence it before its first read"
+)
+
+
+class Token(Protocol):
+    """A `Lease` or a `Fence`."""
+
+    @property
+    def token(self) -> int: ...
+    @property
+    def resource(self) -> str: ...
+    @property
+    def issuer(self) -> str | None: ...
+
+
+Tokens = Token | Iterable[Token] | Mapping[str, Token]
+
+
+class Executor(Protocol):
+    """Runs statements with ? as their placeholder. A query returns one row, as texts."""
+
+    def count(self, update: str, parameters: Sequence[object], /) -> Steps[int | None]: ...
+    def row(self, select: str, parameters: Sequence[object], /) -> Steps[list[str | None]]: ...
+
+
+def create_table_sql(dialect: Literal["postgresql", "mysql", "sqlite"], table: str = TABLE) -> str:
+    """Returns the statement that creates a table of marks, unless it exists."""
+    check_dialect(dialect)
+    return _CREATE[dialect].format(_quote_table(table, dialect))
+
+
+def abort(executor: Executor, dialect: str) -> Steps[None]:
+    """Rolls back a transaction that the application has begun, and stops its later writes."""
+    for statement in _ABORT[dialect]:
+        with suppress(Exception):
+            yield from executor.count(statement, ())
+
+
+class Marks:
+    """The marks that one call raises. `other_step` is a further way to create their table."""
+
+    def __init__(
+        self, tokens: Tokens, table: str, issuer: str | None, other_step: str = ""
+    ) -> None:
+        _quote_table(table, "postgresql")
+        if issuer is not None:
+            _validate.name("issuer", issuer, _validate.NAME_CHARS_MAX)
+        self._table = table
+        self._issuer = issuer
+        self._other_step = other_step
+        # The order of code points is also that of UTF-8 bytes.
+        self._fences = sorted(_fences(tokens, issuer), key=lambda fence: fence.resource)
+
+    def raise_all(self, executor: Executor, dialect: str) -> Steps[None]:
+        """Raises the marks. After any error, the caller must keep the transaction from a commit."""
+        for fence in self._fences:
+            if self._issuer not in (None, fence.issuer):
+                raise ForeignTokenError(str(fence.issuer), str(self._issuer))
+        table = _quote_table(self._table, dialect)
+        try:
+            if dialect == "mysql":
+                # The first read begins the snapshot, so all waiting must come before it.
+                for fence in self._fences:
+                    yield from _lock(executor, table, fence)
+            for fence in self._fences:
+                raise_one = _raise_locked if dialect == "mysql" else _raise_at_once
+                yield from raise_one(executor, table, fence)
+        except Exception as error:
+            if is_missing_table(error, self._table):
+                raise MissingTableError(self._missing(dialect)) from error
+            if is_old_snapshot(error):
+                raise OldSnapshotError(_OLD_SNAPSHOT) from error
+            raise
+
+    def _missing(self, dialect: str) -> str:
+        name = "postgres" if dialect == "postgresql" else dialect
+        return (
+            f"the table of marks {self._table} does not exist; {self._other_step}apply the output"
+            f" of `fencepost guard sql --dialect {name} --guard-table {self._table} --no-triggers`"
+        )
+
+
+def _raise_at_once(executor: Executor, table: str, fence: Fence) -> Steps[None]:
+    upsert = (
+        f"INSERT INTO {table} AS mark (resource, issuer, token) VALUES (?, ?, ?)"
+        " ON CONFLICT (resource) DO UPDATE SET token = excluded.token"
+        " WHERE mark.issuer = excluded.issuer AND mark.token <= excluded.token"
+    )
+    try:
+        if (yield from executor.count(upsert, (fence.resource, fence.issuer, fence.token))) == 1:
+            return
+    except Exception as error:
+        if not is_trigger_refusal(error):
+            raise
+    issuer, mark = yield from executor.row(
+        "SELECT MAX(issuer) AS issuer, CAST(MAX(token) AS TEXT) AS token"
+        f" FROM {table} WHERE resource = ?",
+        (fence.resource,),
+    )
+    _judge(fence, issuer, mark)
+    raise FencepostError(f"{table} did not store the token; check its triggers and policies")
+
+
+def _lock(executor: Executor, table: str, fence: Fence) -> Steps[None]:
+    yield from executor.count(
+        f"INSERT INTO {table} (resource, issuer, token, admissions)"
+        " VALUES (UNHEX(?), UNHEX(?), 0, 0) ON DUPLICATE KEY UPDATE resource = resource",
+        _hexadecimal(fence),
+    )
+
+
+def _raise_locked(executor: Executor, table: str, fence: Fence) -> Steps[None]:
+    resource, issuer = _hexadecimal(fence)
+    row = "WHERE resource = UNHEX(?)"
+    # This reads the transaction's snapshot, and the UPDATE compares it with the newest row.
+    (admissions,) = yield from executor.row(
+        f"SELECT CAST(MAX(admissions) AS CHAR) AS admissions FROM {table} {row}", (resource,)
+    )
+    if admissions is not None:
+        count = yield from executor.count(
+            f"UPDATE {table} SET token = ?, admissions = admissions + 1"
+            f" {row} AND issuer = UNHEX(?) AND token <= ? AND admissions = ?",
+            (fence.token, resource, issuer, fence.token, int(admissions)),
+        )
+        if count == 1:
+            return
+    stored, mark = yield from executor.row(
+        "SELECT HEX(MAX(issuer)) AS issuer, CAST(MAX(token) AS CHAR) AS token"
+        f" FROM {table} {row} FOR UPDATE",
+        (resource,),
+    )
+    _judge(fence, stored and bytes.fromhex(stored).decode(errors="replace"), mark)
+    raise OldSnapshotError(_OLD_SNAPSHOT)
+
+
+def _hexadecimal(fence: Fence) -> tuple[str, str]:
+    """In this form, the names have the same bytes with every character set of the connection."""
+    return fence.resource.encode().hex(), str(fence.issuer).encode().hex()
+
+
+def _judge(fence: Fence, issuer: str | None, mark: str | None) -> None:
+    if issuer is not None and issuer != fence.issuer:
+        raise ForeignTokenError(str(fence.issuer), issuer)
+    if mark is not None and int(mark) > fence.token:
+        raise StaleTokenError(fence.token, int(mark))
+
+
+def _fences(tokens: Tokens, issuer: str | None) -> list[Fence]:
+    if isinstance(tokens, Mapping):
+        tokens = tokens.values()
+    fences = []
+    for item in tokens if isinstance(tokens, Iterable) else [tokens]:
+        try:
+            fence = Fence(token=item.token, resource=item.resource, issuer=item.issuer or None)
+        except AttributeError:
+            reason = f"must be leases or fences, not {type(item).__name__}"
+            raise InvalidArgumentError("tokens", reason) from None
+        if fence.issuer is None and issuer is None:
+            raise MissingIssuerError("issuer", "the token has none, and the guard assumes none")
+        fences.append(fence if fence.issuer else replace(fence, issuer=issuer))
+    if not fences:
+        raise InvalidArgumentError("tokens", "must not be empty")
+    return fences
+
+
+def _quote_table(table: str, dialect: str) -> str:
+    quote = "`" if dialect == "mysql" else '"'
+    return ".".join(quote_name("table", part, quote) for part in table_parts(table))

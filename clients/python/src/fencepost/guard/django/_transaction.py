@@ -1,0 +1,140 @@
+"""The two forms of the guard, on Django's `atomic`."""
+
+from collections.abc import Callable, Collection, Iterator
+from contextlib import ExitStack, contextmanager, suppress
+from typing import Any
+
+from django.db import DEFAULT_DB_ALIAS, DatabaseError, connections, transaction
+
+from ..._errors import InvalidArgumentError
+from .._block import IN_SAVEPOINT, NO_TRANSACTION, NOT_COMMITTED, Block, refuse_write
+from .._cursor import Session, run
+from .._dialects import dialect_named
+from .._driver_errors import has_rolled_back
+from .._drivers import IN_ERROR
+from .._errors import TransactionError
+from .._marks import TABLE, Marks, Tokens
+
+_MIGRATE = 'add "fencepost.guard.django" to INSTALLED_APPS and run `manage.py migrate`, or '
+_IS_SYNC = "Django has no asynchronous transactions; use `with fenced` inside `sync_to_async`"
+_MANUAL = "the guard needs Django to manage the transaction; turn autocommit on, and use `atomic`"
+
+
+def fenced(
+    tokens: Tokens,
+    *,
+    using: str | None = None,
+    table: str = TABLE,
+    issuer: str | None = None,
+    unfenced: Collection[str] = (),
+) -> Block[None]:
+    """Returns a block that begins or joins a transaction, and first raises the marks of `tokens`.
+
+    Args:
+        tokens: A lease, a `Fence`, the group of `hold_all`, or a list.
+        using: The alias of the database, as for `atomic`.
+        table: The table of marks: its name, or "schema.name".
+        issuer: The only issuer to accept. It is assumed for a token without one.
+        unfenced: The aliases of other databases that the block may write to.
+    """
+    if isinstance(unfenced, str) or not all(alias in connections for alias in unfenced):
+        raise InvalidArgumentError("unfenced", "must be a list of aliases from DATABASES")
+    marks = _marks(tokens, table, issuer)
+    return Block(_block(using or DEFAULT_DB_ALIAS, marks, unfenced), _IS_SYNC)
+
+
+def raise_mark(
+    tokens: Tokens, *, using: str | None = None, table: str = TABLE, issuer: str | None = None
+) -> None:
+    """Fences the rest of the enclosing `atomic` block. The arguments are those of `fenced`."""
+    connection = _managed_connection(using or DEFAULT_DB_ALIAS)
+    if not connection.in_atomic_block:
+        raise TransactionError(NO_TRANSACTION)
+    with _aborting(connection):
+        if any(connection.savepoint_ids[_test_blocks(connection) :]):
+            raise TransactionError(IN_SAVEPOINT)
+        _raise(connection, _marks(tokens, table, issuer))
+
+
+def _marks(tokens: Tokens, table: str, issuer: str | None) -> Marks:
+    return Marks(tokens, table, issuer, _MIGRATE if table == TABLE else "")
+
+
+def _managed_connection(alias: str) -> Any:
+    connection = connections[alias]
+    if not (
+        connection.commit_on_exit if connection.in_atomic_block else connection.get_autocommit()
+    ):
+        raise TransactionError(_MANUAL)
+    return connection
+
+
+def _test_blocks(connection: Any) -> int:
+    """Returns how many `atomic` blocks a TestCase has opened. The guard acts as without them."""
+    return sum(getattr(block, "_from_testcase", False) for block in connection.atomic_blocks)
+
+
+@contextmanager
+def _block(alias: str, marks: Marks, unfenced: Collection[str]) -> Iterator[None]:
+    connection = _managed_connection(alias)
+    begins = len(connection.atomic_blocks) == _test_blocks(connection)
+    with transaction.atomic(alias, savepoint=begins), ExitStack() as watches:
+        for other in connections.all():
+            watch = _Watch(other is connection, other.alias in unfenced)
+            watches.enter_context(other.execute_wrapper(watch))
+        with _aborting(connection):
+            _raise(connection, marks)
+        yield
+        # Both Django and PostgreSQL would roll back without an error.
+        if begins and (connection.needs_rollback or _has_failed(connection)):
+            raise TransactionError(NOT_COMMITTED)
+
+
+def _has_failed(connection: Any) -> bool:
+    is_postgres = connection.vendor == "postgresql"
+    return bool(is_postgres and connection.connection.info.transaction_status == IN_ERROR)
+
+
+def _raise(connection: Any, marks: Marks) -> None:
+    dialect = dialect_named(connection.vendor)
+    with connection.cursor() as cursor:
+        run(marks.raise_all(Session(cursor, dialect), dialect))
+
+
+@contextmanager
+def _aborting(connection: Any) -> Iterator[None]:
+    try:
+        yield
+    except BaseException:
+        # This unlocks the mark. It also removes the savepoints, so that the end of a nested block
+        # cannot clear the flag below.
+        with suppress(Exception):
+            if tests := _test_blocks(connection):
+                connection.savepoint_rollback(connection.savepoint_ids[tests - 1])
+            else:
+                connection.connection.rollback()
+        connection.set_rollback(True)
+        raise
+
+
+class _Watch:
+    """Sees the statements that a block sends to one database."""
+
+    def __init__(self, is_fenced: bool, may_write: bool) -> None:
+        self._is_fenced = is_fenced
+        self._may_write = is_fenced or may_write
+
+    def __call__(
+        self, execute: Callable[..., Any], sql: str, params: Any, many: bool, context: Any
+    ) -> Any:
+        connection = context["connection"]
+        if not self._may_write:
+            watches = (watch for watch in connection.execute_wrappers if isinstance(watch, _Watch))
+            if not any(watch._may_write for watch in watches):
+                refuse_write(sql, f'the database "{connection.alias}"')
+        try:
+            return execute(sql, params, many, context)
+        except DatabaseError as error:
+            if self._is_fenced and has_rolled_back(error, connection.vendor, connection.connection):
+                connection.set_rollback(True)
+            raise

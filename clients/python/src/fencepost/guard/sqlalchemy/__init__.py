@@ -1,0 +1,160 @@
+"""Fenced transactions for SQLAlchemy 2: sessions, connections and engines, sync and async."""
+
+from collections.abc import AsyncIterator, Callable, Collection, Iterator
+from contextlib import AbstractContextManager, asynccontextmanager, contextmanager
+from functools import partial
+from typing import TYPE_CHECKING, Any, TypeVar, overload
+
+from sqlalchemy import Connection, Engine
+from sqlalchemy.orm import Session, scoped_session
+
+from ..._errors import InvalidArgumentError
+from .._block import IS_ASYNC, IS_SYNC, NO_TRANSACTION, Block
+from .._errors import TransactionError
+from .._marks import TABLE, Marks, Tokens
+from ._transaction import block, raise_only
+
+if TYPE_CHECKING:  # This module needs greenlet.
+    from sqlalchemy.ext.asyncio import AsyncConnection, AsyncEngine
+
+__all__ = ["araise_mark", "fenced", "include_name", "raise_mark"]
+
+_T = TypeVar("_T")
+_MakeBlock = Callable[[Any], AbstractContextManager[None]]
+
+
+@overload
+def fenced(
+    target: Engine, tokens: Tokens, *, table: str = ..., issuer: str | None = ...
+) -> Block[Connection]: ...
+@overload
+def fenced(
+    target: "AsyncEngine", tokens: Tokens, *, table: str = ..., issuer: str | None = ...
+) -> Block["AsyncConnection"]: ...
+@overload
+def fenced(
+    target: _T,
+    tokens: Tokens,
+    *,
+    table: str = ...,
+    issuer: str | None = ...,
+    bind: "Engine | AsyncEngine | None" = ...,
+    unfenced: "Collection[Engine | AsyncEngine]" = ...,
+) -> Block[_T]: ...
+def fenced(
+    target: Any,
+    tokens: Tokens,
+    *,
+    table: str = TABLE,
+    issuer: str | None = None,
+    bind: "Engine | AsyncEngine | None" = None,
+    unfenced: "Collection[Engine | AsyncEngine]" = (),
+) -> Block[Any]:
+    """Returns a block that begins or joins a transaction, and first raises the marks of `tokens`.
+
+    The block takes over a transaction that a session has begun by itself, and commits it.
+
+    Args:
+        target: A session, a scoped session, a connection or an engine. For an engine, entering the
+            block returns a connection. Asynchronous ones need `async with`.
+        tokens: A lease, a `Fence`, the group of `hold_all`, or a list.
+        table: The table of marks: its name, or "schema.name".
+        issuer: The only issuer to accept. It is assumed for a token without one.
+        bind: The engine to fence, if a session has several.
+        unfenced: The session's other engines that the block may write to.
+    """
+    target = _resolve(target)
+    make = partial(
+        block,
+        marks=Marks(tokens, table, issuer),
+        bind=_sync_engine(bind),
+        unfenced=[_sync_engine(engine) for engine in unfenced],
+    )
+    return Block(_ablock(target, make) if _is_async(target) else _block(target, make))
+
+
+def raise_mark(
+    target: object,
+    tokens: Tokens,
+    *,
+    table: str = TABLE,
+    issuer: str | None = None,
+    bind: Engine | None = None,
+) -> None:
+    """Fences the rest of a transaction that you commit. The arguments are those of `fenced`."""
+    handle = _resolve(target)
+    if _is_async(handle):
+        raise TransactionError(IS_ASYNC)
+    if isinstance(handle, Engine):
+        raise TransactionError(NO_TRANSACTION)
+    raise_only(handle, partial(Marks, tokens, table, issuer), bind)
+
+
+async def araise_mark(
+    target: object,
+    tokens: Tokens,
+    *,
+    table: str = TABLE,
+    issuer: str | None = None,
+    bind: "AsyncEngine | None" = None,
+) -> None:
+    """`raise_mark` for an asynchronous session or connection."""
+    handle = _resolve(target)
+    if not _is_async(handle):
+        raise TransactionError(IS_SYNC)
+    if not hasattr(handle, "run_sync"):
+        raise TransactionError(NO_TRANSACTION)
+    await handle.run_sync(raise_only, partial(Marks, tokens, table, issuer), _sync_engine(bind))
+
+
+def include_name(name: str | None, kind: str, _parents: object, *, table: str = TABLE) -> bool:
+    """Alembic's `include_name`: hides the table of marks, and that of its triggers in SQLite."""
+    table = table.rpartition(".")[2]
+    return kind != "table" or name not in (table, f"fencepost_{table}_note")
+
+
+def _is_async(target: object) -> bool:
+    return any(kind.__module__.startswith("sqlalchemy.ext.asyncio") for kind in type(target).mro())
+
+
+def _sync_engine(engine: Any) -> Any:
+    return getattr(engine, "sync_engine", engine)
+
+
+def _resolve(target: Any) -> Any:
+    """Returns a session, a connection or an engine."""
+    is_async = _is_async(target)
+    if isinstance(target, scoped_session) or (is_async and hasattr(target, "registry")):
+        return target()
+    if isinstance(target, Session | Connection | Engine):
+        return target
+    if is_async and (hasattr(target, "run_sync") or hasattr(target, "sync_engine")):
+        return target
+    reason = f"must be a session, a connection or an engine, not {type(target).__name__}"
+    raise InvalidArgumentError("target", reason)
+
+
+@contextmanager
+def _block(target: Any, make: _MakeBlock) -> Iterator[Any]:
+    if isinstance(target, Engine):
+        with target.connect() as connection, make(connection):
+            yield connection
+    else:
+        with make(target):
+            yield target
+
+
+@asynccontextmanager
+async def _ablock(target: Any, make: _MakeBlock) -> AsyncIterator[Any]:
+    if not hasattr(target, "run_sync"):
+        async with target.connect() as connection, _ablock(connection, make):
+            yield connection
+        return
+    manager = await target.run_sync(make)
+    await target.run_sync(lambda _: manager.__enter__())
+    try:
+        yield target
+    except BaseException as error:
+        await target.run_sync(lambda _, e: manager.__exit__(type(e), e, e.__traceback__), error)
+        raise
+    await target.run_sync(lambda _: manager.__exit__(None, None, None))

@@ -1,0 +1,150 @@
+"""The two forms of the guard, for a synchronous session or connection."""
+
+from collections.abc import Callable, Collection, Iterator, Sequence
+from contextlib import contextmanager, suppress
+from functools import lru_cache
+from typing import Any
+
+from sqlalchemy import Connection, Engine, TextClause, text
+from sqlalchemy.exc import DBAPIError, UnboundExecutionError
+from sqlalchemy.orm import Session, SessionTransactionOrigin
+
+from ..._errors import InvalidArgumentError
+from .._block import ENDED_INSIDE, IN_SAVEPOINT, NO_TRANSACTION, NOT_COMMITTED, UNKNOWN_OWNER
+from .._cursor import Steps, as_texts, numbered, run
+from .._drivers import autocommits
+from .._errors import TransactionError
+from .._marks import Marks
+from ._watch import Handle, Watch, dialect_of, watch_of
+
+_UNSAVED = (
+    "the session has unsaved changes to rows that it read before the mark was raised;"
+    " change them after the call"
+)
+_AUTOCOMMIT = "the connection commits each statement; use another isolation level than AUTOCOMMIT"
+
+
+@contextmanager
+def block(
+    handle: Handle, marks: Marks, bind: Engine | None, unfenced: Collection[Engine]
+) -> Iterator[None]:
+    watch = watch_of(handle)
+    joins = bool(watch.blocks) or _has_owner(handle)
+    transaction = handle.get_transaction() or handle.begin()
+    try:
+        with watch.block(unfenced):
+            try:
+                connection = _raise(handle, watch, marks, bind)
+            except BaseException:
+                if joins:
+                    watch.refuse(handle)
+                raise
+            yield
+            if handle.get_transaction() is not transaction:
+                watch.refuse(handle)
+                raise TransactionError(ENDED_INSIDE)
+            if not joins:
+                _check_before_commit(handle, watch, connection)
+            if isinstance(handle, Session) and not watch.is_refused(handle):
+                handle.flush()
+        if not joins:
+            handle.commit()
+    except BaseException:
+        if not joins:
+            with suppress(Exception):
+                handle.rollback()
+        raise
+
+
+def raise_only(handle: Handle, make_marks: Callable[[], Marks], bind: Engine | None) -> None:
+    if not handle.in_transaction():
+        raise TransactionError(NO_TRANSACTION)
+    watch = watch_of(handle)
+    try:
+        if handle.in_nested_transaction():
+            raise TransactionError(IN_SAVEPOINT)
+        _raise(handle, watch, make_marks(), bind)
+    except BaseException:
+        watch.refuse(handle)
+        raise
+
+
+def _has_owner(handle: Handle) -> bool:
+    """Returns whether the application has begun the transaction, and will also end it."""
+    if isinstance(handle, Session):
+        transaction = handle.get_transaction()
+        if transaction and transaction.origin is not SessionTransactionOrigin.AUTOBEGIN:
+            return True
+        if not handle.in_nested_transaction():
+            return False
+    elif handle.get_transaction() is None:
+        return False
+    else:
+        # A connection does not record who has begun its transaction, only the open `with` blocks.
+        manager = getattr(handle, "_trans_context_manager", None)
+        while manager is not None:
+            if manager is handle.get_transaction():
+                return True
+            manager = getattr(manager, "_outer_trans_ctx", None)
+    raise TransactionError(UNKNOWN_OWNER)
+
+
+def _raise(handle: Handle, watch: Watch, marks: Marks, bind: Engine | None) -> Connection:
+    connection = _connection(handle, bind)
+    dialect, pooled = dialect_of(connection), connection.connection
+    # SQLAlchemy's wrapper has the setting of asyncpg, and the drivers have all others.
+    driver: Any = pooled.dbapi_connection if dialect == "postgresql" else pooled.driver_connection
+    # For SQLite, SQLAlchemy's manual suggests autocommit with an event that sends BEGIN.
+    if not (dialect == "sqlite" and driver.in_transaction) and autocommits(driver, dialect):
+        raise TransactionError(_AUTOCOMMIT)
+    watch.fence(handle, connection)
+    run(marks.raise_all(_Executor(connection), dialect))
+    if isinstance(handle, Session):
+        if handle.deleted or any(handle.is_modified(row) for row in handle.dirty):
+            raise TransactionError(_UNSAVED)
+        handle.expire_all()
+    return connection
+
+
+def _connection(handle: Handle, bind: Engine | None) -> Connection:
+    if isinstance(handle, Connection):
+        if bind is not None:
+            raise InvalidArgumentError("bind", "is only for a session")
+        return handle
+    try:
+        return handle.connection(bind_arguments={"bind": bind} if bind else None)
+    except UnboundExecutionError:
+        raise InvalidArgumentError("bind", "is needed: the session has no default engine") from None
+
+
+def _check_before_commit(handle: Handle, watch: Watch, connection: Connection) -> None:
+    # A session is inactive after a failed flush.
+    if watch.is_refused(handle) or connection.invalidated or not getattr(handle, "is_active", True):
+        raise TransactionError(NOT_COMMITTED)
+    if watch.has_failed and dialect_of(connection) == "postgresql":
+        # Unless a savepoint has undone the failure, the COMMIT would roll back without an error.
+        try:
+            connection.exec_driver_sql("SELECT 1").close()
+        except DBAPIError as error:
+            raise TransactionError(NOT_COMMITTED) from error
+
+
+class _Executor:
+    def __init__(self, connection: Connection) -> None:
+        self._connection = connection
+
+    def count(self, update: str, parameters: Sequence[object]) -> Steps[int | None]:
+        count: int = yield self._execute(update, parameters).rowcount
+        return count
+
+    def row(self, select: str, parameters: Sequence[object]) -> Steps[list[str | None]]:
+        return as_texts((yield self._execute(select, parameters).one()))
+
+    def _execute(self, statement: str, parameters: Sequence[object]) -> Any:
+        named = {f"p{index}": value for index, value in enumerate(parameters, 1)}
+        return self._connection.execute(_text(statement), named)
+
+
+@lru_cache(maxsize=64)
+def _text(statement: str) -> TextClause:
+    return text(numbered(statement, ":p"))
