@@ -1,0 +1,76 @@
+"""The scenario's application with psycopg, PyMySQL or sqlite3, in autocommit mode."""
+
+from contextlib import closing, contextmanager
+
+from interpreter import BUSY_SECONDS, URL, serve
+
+from fencepost.guard.dbapi import fenced, raise_mark
+
+
+class Stack:
+    def __init__(self, connection):
+        self.connection = connection
+        self.savepoints = 0
+
+    def execute(self, statement):
+        with closing(self.connection.cursor()) as cursor:
+            cursor.execute(statement)
+            return cursor.description and cursor.fetchall()
+
+    @contextmanager
+    def block(self, begin, commit, rollback):
+        self.execute(begin)
+        try:
+            yield
+        except BaseException:
+            self.execute(rollback)
+            raise
+        self.execute(commit)
+
+    def begin(self):
+        return self.block("BEGIN", "COMMIT", "ROLLBACK")
+
+    def savepoint(self):
+        self.savepoints += 1
+        name = f"SAVEPOINT s{self.savepoints}"
+        return self.block(name, f"RELEASE {name}", f"ROLLBACK TO {name}")
+
+    def fenced(self, fences):
+        return fenced(self.connection, fences)
+
+    def raise_mark(self, fences):
+        raise_mark(self.connection, fences)
+
+    def read(self):
+        return self.execute("SELECT balance FROM accounts WHERE id = 1")[0][0]
+
+    def write(self, balance, entry):
+        self.execute(f"UPDATE accounts SET balance = {balance:d} WHERE id = 1")
+        self.execute(f"INSERT INTO entries VALUES ({entry:d})")
+
+    def add_one(self):
+        self.execute(f"UPDATE accounts SET balance = {self.read() + 1:d} WHERE id = 1")
+
+
+class PsycopgStack(Stack):
+    def begin(self):
+        return self.connection.transaction()
+
+    savepoint = begin
+
+
+if URL.scheme == "postgres":
+    import psycopg
+
+    serve(PsycopgStack(psycopg.connect(URL.geturl(), autocommit=True)))
+elif URL.scheme == "mysql":
+    import pymysql
+
+    server = {"host": URL.hostname, "port": URL.port, "user": URL.username}
+    connection = pymysql.connect(**server, database=URL.path[1:], autocommit=True)
+    serve(Stack(connection), "hidden-savepoints")
+else:
+    import sqlite3
+
+    connection = sqlite3.connect(URL.path, timeout=BUSY_SECONDS, isolation_level=None)
+    serve(Stack(connection), "hidden-savepoints", "writes-after-refusal")

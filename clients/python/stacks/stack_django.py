@@ -1,0 +1,66 @@
+"""The scenario's application in Django."""
+
+import django
+from django.conf import settings
+from django.db import models, transaction
+from interpreter import BUSY_SECONDS, URL, serve
+
+from fencepost.guard.django import fenced, raise_mark
+
+if URL.scheme == "sqlite":
+    engine, database = "sqlite3", {"NAME": URL.path, "OPTIONS": {"timeout": BUSY_SECONDS}}
+else:
+    engine = "postgresql" if URL.scheme == "postgres" else "mysql"
+    database = {"NAME": URL.path[1:], "USER": URL.username, "HOST": URL.hostname, "PORT": URL.port}
+if engine == "mysql":
+    import pymysql
+
+    pymysql.install_as_MySQLdb()
+    # Django would change the server's default to READ COMMITTED.
+    database["OPTIONS"] = {"isolation_level": None}
+
+settings.configure(
+    DATABASES={"default": {"ENGINE": f"django.db.backends.{engine}", **database}},
+    INSTALLED_APPS=["fencepost.guard.django"],
+)
+django.setup()
+
+
+class Account(models.Model):
+    id = models.BigIntegerField(primary_key=True)
+    balance = models.BigIntegerField()
+
+    class Meta:
+        app_label = "bank"
+        db_table = "accounts"
+
+
+class Entry(models.Model):
+    id = models.BigIntegerField(primary_key=True)
+
+    class Meta:
+        app_label = "bank"
+        db_table = "entries"
+
+
+class Stack:
+    begin = savepoint = staticmethod(transaction.atomic)
+    fenced = staticmethod(fenced)
+    raise_mark = staticmethod(raise_mark)
+
+    def read(self):
+        self.account = Account.objects.get(pk=1)
+        return self.account.balance
+
+    def write(self, balance, entry):
+        self.account.balance = balance
+        self.account.save()
+        Entry.objects.create(id=entry)
+
+    def add_one(self):
+        account = Account.objects.get(pk=1)
+        account.balance += 1
+        account.save()
+
+
+serve(Stack())
