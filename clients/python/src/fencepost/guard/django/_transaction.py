@@ -135,6 +135,7 @@ class _Watch:
         try:
             return execute(sql, params, many, context)
         except DatabaseError as error:
-            if self._is_fenced and has_rolled_back(error, connection.vendor, connection.connection):
+            is_open = self._is_fenced and not connection.needs_rollback
+            if is_open and has_rolled_back(error, connection.vendor, connection.connection):
                 connection.set_rollback(True)
             raise

@@ -31,17 +31,24 @@ def block(
     watch = watch_of(handle)
     joins = bool(watch.blocks) or _has_owner(handle)
     transaction = handle.get_transaction() or handle.begin()
+    savepoint = handle.get_nested_transaction()
     try:
         with watch.block(unfenced):
             try:
                 connection = _raise(handle, watch, marks, bind)
             except BaseException:
-                if joins:
-                    watch.refuse(handle)
+                watch.refuse(handle, unlock=joins)
                 raise
-            yield
-            if handle.get_transaction() is not transaction:
-                watch.refuse(handle)
+            try:
+                yield
+            finally:
+                # A rollback has undone the mark, but not the writes that came after it.
+                has_ended = handle.get_transaction() is not transaction or (
+                    savepoint is not None and not _is_open(savepoint, handle)
+                )
+                if has_ended:
+                    watch.refuse(handle, unlock=joins)
+            if has_ended:
                 raise TransactionError(ENDED_INSIDE)
             if not joins:
                 _check_before_commit(handle, watch, connection)
@@ -65,8 +72,13 @@ def raise_only(handle: Handle, make_marks: Callable[[], Marks], bind: Engine | N
             raise TransactionError(IN_SAVEPOINT)
         _raise(handle, watch, make_marks(), bind)
     except BaseException:
-        watch.refuse(handle)
+        watch.refuse(handle, unlock=True)
         raise
+
+
+def _is_open(savepoint: Any, handle: Handle) -> bool:
+    # After a failed flush, a session's savepoint is inactive, and takes no writes until its end.
+    return bool(savepoint.is_active or handle.get_nested_transaction() is savepoint)
 
 
 def _has_owner(handle: Handle) -> bool:

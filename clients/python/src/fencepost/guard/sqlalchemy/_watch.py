@@ -60,15 +60,19 @@ class Watch:
         if transaction := handle.get_transaction():
             self._refused.add(transaction)
 
-    def refuse(self, handle: Handle) -> None:
-        """Keeps the handle's transaction from a commit, and unlocks its marks."""
+    def refuse(self, handle: Handle, *, unlock: bool) -> None:
+        """Keeps the handle's transaction from a commit. Unlock its marks if no rollback follows."""
         self.forbid_commit(handle)
         for connection in list(self._fenced):
-            # A database in memory would end with its connection, and so would the transaction of a
-            # test, around a session that is bound to a connection.
-            is_in_memory = isinstance(connection.engine.pool, SingletonThreadPool | StaticPool)
-            is_borrowed = isinstance(handle, Session) and handle.bind is connection
-            if self.is_fenced(handle, connection) and not is_in_memory and not is_borrowed:
+            if not self.is_fenced(handle, connection):
+                continue
+            if isinstance(handle, Session) and handle.bind is connection:
+                # The connection may have its own transaction. That of a test must stay usable.
+                watch_of(connection).forbid_commit(connection)
+            # A database in memory would end with its connection.
+            elif unlock and not isinstance(
+                connection.engine.pool, SingletonThreadPool | StaticPool
+            ):
                 with suppress(Exception):
                     connection.connection.rollback()
                 # All statements fail now, until the owner rolls back, also after a savepoint.

@@ -1,0 +1,217 @@
+import asyncio
+import io
+import unittest
+from contextlib import suppress
+
+import pytest
+from asgiref.sync import async_to_sync, sync_to_async
+from django.core.management import call_command
+from django.db import DatabaseError, connection, connections, transaction
+from django.http import HttpResponse
+from django.test import AsyncClient, Client, TestCase, override_settings
+from django.test.utils import CaptureQueriesContext
+from django.urls import path
+from models import Entry
+from support import fence, only
+
+from fencepost import InvalidArgumentError
+from fencepost.guard import Fence, MissingTableError, StaleTokenError, TransactionError, fence_of
+from fencepost.guard.django import FencingMiddleware, fenced, raise_mark
+from fencepost.testing import MemoryCluster
+
+pytestmark = pytest.mark.usefixtures("django_databases")
+
+
+def add(entry, using="default"):
+    Entry.objects.using(using).create(id=entry)
+
+
+def manage(*arguments):
+    output = io.StringIO()
+    call_command(*arguments, stdout=output)
+    return output.getvalue()
+
+
+def test_migration_creates_the_table_and_no_command_harms_it(db):
+    db.run("DROP TABLE fencing_marks")
+    with pytest.raises(MissingTableError, match=r"manage\.py migrate"), fenced(fence(5)):
+        pass
+    assert "CREATE TABLE IF NOT EXISTS" in manage("sqlmigrate", "fencepost", "0001")
+    manage("migrate")
+    db.deposit(fence(5))
+    assert "No changes" in manage("makemigrations", "--check", "--dry-run")
+    manage("flush", "--no-input")
+    assert "Unapplying" in manage("migrate", "fencepost", "zero")
+    assert "Applying" in manage("migrate")
+    with pytest.raises(StaleTokenError), fenced(fence(4)):
+        pass
+
+
+@only("postgresql")
+def test_migration_does_not_hide_a_table_later_in_the_search_path(db):
+    db.deposit(fence(5))
+    db.run("CREATE SCHEMA postgres")
+    manage("migrate")
+    assert db.marks() == [5]
+
+
+@only("sqlite")
+def test_migration_follows_the_routers(db, other):
+    class Router:
+        def allow_migrate(self, alias, app_label, **_):
+            return app_label != "fencepost" or alias == "other"
+
+    for database, alias in [(db, "default"), (other, "other")]:
+        database.run("DROP TABLE fencing_marks")
+        with override_settings(DATABASE_ROUTERS=[Router()]):
+            manage("migrate", "--database", alias)
+        tables = connections[alias].introspection.table_names()
+        assert ("fencing_marks" in tables) == (alias == "other")
+
+
+def test_admitted_token_costs_only_its_statements(db):
+    with transaction.atomic(), CaptureQueriesContext(connection) as queries, fenced(fence(5)):
+        pass
+    assert len(queries) == (3 if db.dialect == "mysql" else 1)
+
+
+def test_refusal_unlocks_the_mark_and_survives_a_savepoint(db):
+    db.deposit(fence(5))
+    with transaction.atomic():
+        add(1)
+        transaction.on_commit(lambda: pytest.fail("nothing was committed"))
+        with pytest.raises(StaleTokenError), transaction.atomic(), fenced(fence(4)):
+            pass
+        db.deposit(fence(6))
+        with pytest.raises(transaction.TransactionManagementError):
+            add(2)
+    add(3)
+    assert db.entries() == [3]
+
+
+@pytest.mark.parametrize(
+    "action", [lambda: transaction.set_rollback(True), lambda: connection.close()]
+)
+def test_block_that_commits_nothing_is_an_error(db, action):
+    with pytest.raises(TransactionError, match="not committed"), fenced(fence(5)):
+        action()
+    assert db.marks() == []
+
+
+def test_swallowed_error_that_ends_the_transaction_fails_the_block(db):
+    def run():
+        with fenced(fence(5)), connection.cursor() as cursor, suppress(DatabaseError):
+            if db.dialect == "mysql":
+                db.lose_deadlock(cursor.execute)
+            else:
+                conflict = "OR ROLLBACK" if db.dialect == "sqlite" else ""
+                with pytest.raises(DatabaseError):
+                    cursor.execute(f"INSERT {conflict} INTO accounts VALUES (1, 0)")
+            cursor.execute("INSERT INTO entries VALUES (1)")
+
+    with pytest.raises(TransactionError, match="not committed"):
+        run()
+    assert db.entries() == []
+
+
+@only("postgresql")
+def test_second_database_needs_its_own_block(db, other):
+    with fenced(fence(5)):
+        assert not Entry.objects.using("other").exists()
+        with pytest.raises(TransactionError, match="unfenced"):
+            add(1, "other")
+        with fenced(fence(6), using="other"):
+            add(2, "other")
+            add(2)
+    with fenced(fence(5), unfenced=["other"]):
+        add(3, "other")
+    add(4, "other")
+    assert (db.entries(), other.entries(), other.marks()) == ([2], [2, 3, 4], [6])
+
+
+@only("sqlite")
+def test_wrong_use():
+    with pytest.raises(TransactionError, match="sync_to_async"):
+        asyncio.run(fenced(fence(5)).__aenter__())
+    with pytest.raises(InvalidArgumentError, match="unfenced"):
+        fenced(fence(5), unfenced="other")
+    transaction.set_autocommit(False)
+    with pytest.raises(TransactionError, match="autocommit"), fenced(fence(5)):
+        pass
+    with pytest.raises(TransactionError, match="autocommit"), transaction.atomic():
+        raise_mark(fence(5))
+
+
+def test_both_forms_inside_a_test_case(db):
+    class Case(TestCase):
+        def runTest(self):  # noqa: N802
+            with MemoryCluster().client() as client:
+                with client.hold("r") as old, fenced(old):
+                    add(1)
+                with client.hold("r") as lease:
+                    raise_mark(lease)
+                    with transaction.atomic():
+                        raise_mark(lease)
+            with pytest.raises(StaleTokenError), fenced(old):
+                pass
+            with transaction.atomic():
+                add(2)
+                with pytest.raises(StaleTokenError), transaction.atomic(), fenced(old):
+                    pass
+            assert [entry.id for entry in Entry.objects.all()] == [1]
+
+    result = unittest.TestResult()
+    unittest.TestSuite([Case()]).run(result)
+    assert (result.testsRun, result.errors, result.failures) == (1, [], [])
+    assert db.entries() == db.marks() == []
+
+
+def view(request, name):
+    add(int(request.GET["entry"]))
+    with fenced(fence_of(request)):
+        return HttpResponse(fence_of(request).resource)
+
+
+async def async_view(request, name):
+    return await sync_to_async(transaction.atomic(view))(request, name)
+
+
+def resource_of(request):
+    return request.resolver_match.kwargs["name"]
+
+
+urlpatterns = [path("sync/<name>", view), path("async/<name>", async_view)]
+
+
+@pytest.mark.parametrize("kind", ["sync", "async"])
+@pytest.mark.parametrize("server", ["wsgi", "asgi"])
+@override_settings(
+    ROOT_URLCONF=__name__,
+    MIDDLEWARE=["fencepost.guard.django.FencingMiddleware"],
+    FENCING_MIDDLEWARE={"resource_of": f"{__name__}.resource_of"},
+)
+def test_middleware_answers_and_rolls_back(db, kind, server):
+    def put(entry, fence):
+        send = Client().put if server == "wsgi" else async_to_sync(AsyncClient().put)
+        return send(f"/{kind}/r?entry={entry}", headers=fence.headers() if fence else {})
+
+    connection.settings_dict["ATOMIC_REQUESTS"] = kind == "sync"
+    assert put(1, fence(5)).content == b"r"
+    stale = put(2, fence(4))
+    assert (stale.status_code, stale["X-Required-Token"], stale.json()["presented"]) == (
+        409,
+        "5",
+        4,
+    )
+    assert put(3, Fence(token=6, resource="r", issuer="test")).status_code == 403
+    assert put(4, fence(6, "other")).status_code == 403
+    assert put(5, Fence(token=6, resource="r")).status_code == 400
+    assert put(6, None).status_code == 400
+    assert db.entries() == [1]
+
+
+@only("sqlite")
+@override_settings(FENCING_MIDDLEWARE={"isuer": "prod"})
+def test_misspelled_option_is_an_error():
+    with pytest.raises(InvalidArgumentError, match="isuer"):
+        FencingMiddleware(view)

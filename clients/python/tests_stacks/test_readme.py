@@ -1,0 +1,229 @@
+"""Runs the README's examples of guards, with a real node and the real schema tools."""
+
+import os
+import re
+import subprocess
+import textwrap
+from contextlib import closing
+
+import alembic.command
+import alembic.config
+import asyncpg
+import flask
+import mapped
+import models
+import pytest
+import sqlalchemy
+from django.db import connection as django_connection
+from django.db.models import BigIntegerField
+from django.http import HttpResponse
+from django.test import Client, override_settings
+from django.urls import path
+from fastapi.testclient import TestClient
+from sqlalchemy.orm import Session, declarative_base
+from support import fence, only
+
+import fencepost
+from fencepost.guard import GuardedTable, StaleTokenError, dbapi, fence_of
+from fencepost.guard import django as django_guard
+from tests_long.conftest import PACKAGE, PATIENCE
+
+BLOCKS = re.findall(r"(?s)```python\n(.*?)```", (PACKAGE / "README.md").read_text())
+
+
+def example(text):
+    (block,) = (block for block in BLOCKS if text in block)
+    return block
+
+
+def run(text, **names):
+    names["__name__"] = "readme"
+    exec(example(text), names)
+    return names
+
+
+@pytest.fixture
+def client(endpoint):
+    with fencepost.Client(endpoint, timeout=PATIENCE) as client:
+        yield client
+
+
+def assert_has_fenced(db, balance):
+    assert db.balance() == balance
+    assert len(db.marks()) == 1
+
+
+@pytest.mark.usefixtures("django_databases")
+def test_django(db, endpoint, monkeypatch):
+    monkeypatch.setenv("FENCEPOST_ENDPOINTS", endpoint)
+    run("guard.django import fenced", Account=models.Account)["client"].close()
+    assert_has_fenced(db, 10)
+
+
+def test_sqlalchemy(db, client):
+    engine = db.engine()
+    with Session(engine) as session:
+        names = {"session": session, "engine": engine, "update": sqlalchemy.update}
+        run("fenced(engine, lease)", client=client, Account=mapped.Account, **names)
+    engine.dispose()
+    assert_has_fenced(db, 20)
+
+
+def test_dbapi_with_the_table_of_the_command(db, client):
+    name = {"postgresql": "postgres"}.get(db.dialect, db.dialect)
+    options = ["--dialect", name, "--guard-table", "fencing_marks", "--no-triggers"]
+    command = [os.environ["FENCEPOST_BINARY"], "guard", "sql", *options]
+    db.run("DROP TABLE fencing_marks", subprocess.check_output(command, text=True))
+    with closing(db.connect()) as connection:
+        run("guard.dbapi import", client=client, connection=connection)
+    assert_has_fenced(db, 10)
+
+
+@only("postgresql")
+@pytest.mark.anyio
+async def test_asyncpg(db, client):
+    async with asyncpg.create_pool(db.url(), min_size=1) as pool:
+        await run("guard.asyncpg import", client=client)["deposit"](pool)
+    assert_has_fenced(db, 10)
+
+
+@pytest.mark.parametrize("is_hidden", [True, False])
+def test_alembic_creates_the_table_and_keeps_it(db, tmp_path, is_hidden):
+    config = alembic.config.Config(tmp_path / "alembic.ini")
+    alembic.command.init(config, str(tmp_path / "alembic"))
+    configure = example("context.configure")
+    (tmp_path / "alembic/env.py").write_text(
+        "from alembic import context\n"
+        "from mapped import Base\n"
+        "target_metadata = Base.metadata\n"
+        "with context.config.attributes['engine'].begin() as connection:\n"
+        + textwrap.indent(
+            configure if is_hidden else configure.replace("=include_name", "=None"), "    "
+        )
+        + "    context.run_migrations()\n"
+    )
+    migration = example("def upgrade").replace('("postgresql")', f'("{db.dialect}")')
+    (tmp_path / "alembic/versions/1.py").write_text(
+        f"revision, down_revision = '1', None\n{migration}"
+    )
+    engine = config.attributes["engine"] = db.engine()
+    db.run("DROP TABLE fencing_marks", "CREATE TABLE fencepost_fencing_marks_note (named INTEGER)")
+    alembic.command.upgrade(config, "head")
+    db.deposit(fence(5))
+
+    script = alembic.command.revision(config, autogenerate=True)
+    with open(script.path) as generated:
+        assert ("fencing_marks" not in generated.read()) == is_hidden
+    alembic.command.upgrade(config, "head")
+    assert sqlalchemy.inspect(engine).has_table("fencing_marks") == is_hidden
+    engine.dispose()
+
+
+@pytest.fixture
+def rows(db):
+    db.run("ALTER TABLE accounts ADD COLUMN fencing_token BIGINT NOT NULL DEFAULT 0")
+
+    def present(token):
+        with closing(db.connect()) as connection:
+            table = GuardedTable("accounts", dialect=db.dialect)
+            table.update(connection.cursor(), key=1, token=token, values={})
+
+    return present
+
+
+@only("sqlite")
+def test_guard_in_the_row(db, rows, client):
+    with closing(db.connect()) as connection:
+        run("import GuardedTable", client=client, connection=connection)
+    assert db.balance() == 100
+    with pytest.raises(StaleTokenError):
+        rows(1)
+
+
+@pytest.mark.usefixtures("django_databases")
+@pytest.mark.parametrize("is_read_only", [True, False])
+def test_django_field_keeps_the_mark(db, rows, is_read_only):
+    field = run("class MarkField", models=models.models)["MarkField"]
+    members = {
+        "__module__": __name__,
+        "Meta": type(
+            "Meta", (), {"app_label": f"{db.dialect}{is_read_only}", "db_table": "accounts"}
+        ),
+        "id": BigIntegerField(primary_key=True),
+        "balance": BigIntegerField(),
+        "fencing_token": field() if is_read_only else BigIntegerField(default=0),
+    }
+    model = type("Account", (models.models.Model,), members)
+    model(id=3, balance=0).save()
+    account = model.objects.get(pk=1)
+    rows(5)
+    account.balance = 1
+    account.save()
+    django_connection.close()
+    assert db.run("SELECT fencing_token FROM accounts ORDER BY id") == [5 * is_read_only, 0, 0]
+
+
+@pytest.mark.filterwarnings("error::sqlalchemy.exc.SADeprecationWarning")
+@pytest.mark.parametrize("is_read_only", [True, False])
+def test_sqlalchemy_mapping_keeps_the_mark(db, rows, is_read_only):
+    names = {"Base": declarative_base(), **vars(sqlalchemy), "__name__": "readme"}
+    code = example("exclude_properties")
+    exec(code if is_read_only else code.replace('["fencing_token"]', "[]"), names)
+    engine = db.engine()
+    with Session(engine) as session:
+        account = session.get(names["Account"], 1)
+    rows(5)
+    account.balance = 1
+    with Session(engine) as session, session.begin():
+        session.merge(account)
+        session.add(names["Account"](id=3, balance=0))
+    engine.dispose()
+    assert db.balance() == 1
+    assert db.run("SELECT fencing_token FROM accounts ORDER BY id") == [5 * is_read_only, 0, 0]
+
+
+def assert_keeps_the_contract(put):
+    tokens = [fence(5, "accounts/1"), fence(4, "accounts/1"), fence(5, "accounts/2")]
+    headers = [token.headers() for token in tokens] + [{}]
+    statuses = [put("/accounts/1?balance=7", headers=sent).status_code for sent in headers]
+    assert statuses == [200, 409, 403, 400]
+
+
+def view(request, key):
+    with django_guard.fenced(fence_of(request)):
+        return HttpResponse()
+
+
+urlpatterns = [path("accounts/<key>", view), path("login", lambda _: HttpResponse())]
+
+
+@only("sqlite")
+@pytest.mark.usefixtures("django_databases")
+def test_django_middleware():
+    names = run("FENCING_MIDDLEWARE", MIDDLEWARE=[])
+    settings = {name: value for name, value in names.items() if name.isupper()}
+    with override_settings(ROOT_URLCONF=__name__, **settings):
+        assert_keeps_the_contract(Client().put)
+        assert Client().post("/login").status_code == 200
+
+
+@only("sqlite")
+def test_flask(db):
+    app = flask.Flask(__name__)
+
+    @app.put("/accounts/<key>")
+    def write(key):
+        with closing(db.connect()) as connection, dbapi.fenced(connection, fence_of(flask.request)):
+            return key
+
+    run("WSGIFencingMiddleware", app=app)
+    assert_keeps_the_contract(app.test_client().put)
+
+
+@only("postgresql")
+def test_fastapi(db):
+    engine = db.engine()
+    app = run("FastAPI()", Session=Session, engine=engine, Account=mapped.Account)["app"]
+    assert_keeps_the_contract(TestClient(app).put)
+    engine.dispose()
+    assert_has_fenced(db, 7)

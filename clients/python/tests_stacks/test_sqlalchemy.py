@@ -1,0 +1,345 @@
+import asyncio
+import gc
+import weakref
+from contextlib import closing, nullcontext, suppress
+
+import pytest
+import sqlalchemy
+from mapped import Account, Base, Entry
+from sqlalchemy import event, insert, select, text
+from sqlalchemy.exc import DBAPIError, IntegrityError, PendingRollbackError
+from sqlalchemy.ext.asyncio import async_scoped_session, async_sessionmaker
+from sqlalchemy.orm import Session, scoped_session, sessionmaker
+from support import fence, only
+
+from fencepost import InvalidArgumentError
+from fencepost.guard import StaleTokenError, TransactionError, create_table_sql, dbapi
+from fencepost.guard.sqlalchemy import araise_mark, fenced, raise_mark
+from fencepost.testing import MemoryCluster
+
+
+@pytest.fixture
+def engine(db):
+    # A connection that a test leaks or leaves broken fails its next step.
+    engine = db.engine(pool_size=1, max_overflow=0)
+    yield engine
+    engine.dispose()
+
+
+@pytest.fixture
+def session(engine):
+    with Session(engine, expire_on_commit=False) as session:
+        yield session
+
+
+@pytest.fixture(params=["session", "connection"])
+def handle(request, engine):
+    with Session(engine) if request.param == "session" else engine.connect() as handle:
+        yield handle
+
+
+def add(handle, entry):
+    handle.execute(insert(Entry).values(id=entry))
+
+
+def test_engine_and_scoped_session(db, engine):
+    with fenced(engine, fence(5)) as connection:
+        add(connection, 1)
+    with pytest.raises(StaleTokenError), fenced(engine, fence(4)):
+        pass
+    scoped = scoped_session(sessionmaker(engine))
+    with fenced(scoped, fence(5)):
+        scoped.add(Entry(id=2))
+    assert db.entries() == [1, 2]
+
+
+@only("postgresql", "sqlite")
+def test_admitted_token_costs_one_statement(engine, handle):
+    statements = []
+    event.listen(engine, "before_cursor_execute", lambda _, __, sql, *___: statements.append(sql))
+    with fenced(handle, fence(5)):
+        pass
+    assert len(statements) == 1
+
+
+def test_connection_that_has_begun_by_itself_is_refused(db, engine):
+    with engine.connect() as connection:
+        connection.execute(select(Account))
+        with pytest.raises(TransactionError, match="raise_mark"), fenced(connection, fence(5)):
+            pass
+        raise_mark(connection, fence(5))
+        connection.commit()
+    assert db.marks() == [5]
+
+
+def test_session_that_has_begun_by_itself_is_committed(db, session):
+    session.get(Account, 1)
+    session.add(Entry(id=1))
+    with fenced(session, fence(5)):
+        session.add(Entry(id=2))
+    assert db.entries() == [1, 2]
+
+
+def test_cached_rows_are_loaded_again(db, session):
+    account = session.get(Account, 1)
+    session.commit()
+    db.deposit(fence(5))
+    with fenced(session, fence(6)):
+        account.balance += 1
+    assert db.balance() == 11
+
+
+@pytest.mark.parametrize("change", ["update", "delete"])
+def test_unsaved_changes_are_refused_and_discarded(db, session, change):
+    account = session.get(Account, 1)
+    session.delete(account) if change == "delete" else setattr(account, "balance", 1)
+    with pytest.raises(TransactionError, match="unsaved"), fenced(session, fence(5)):
+        pass
+    session.commit()
+    assert (db.balance(), db.marks()) == (0, [])
+
+
+@pytest.mark.parametrize("joins", [False, True])
+@pytest.mark.parametrize("ending", ["commit", "rollback"])
+def test_writes_after_an_ending_inside_the_block_do_not_arrive(db, handle, ending, joins):
+    def run():
+        with handle.begin() if joins else nullcontext(), fenced(handle, fence(5)):
+            add(handle, 1)
+            with suppress(TransactionError):
+                getattr(handle, ending)()
+            add(handle, 2)
+            handle.commit()
+
+    with pytest.raises((TransactionError, sqlalchemy.exc.InvalidRequestError)):
+        run()
+    handle.rollback()
+    with fenced(handle, fence(5)):
+        add(handle, 3)
+    assert db.entries() == [3]
+
+
+def test_block_reports_a_rollback_inside_it(db, handle):
+    def run():
+        with fenced(handle, fence(5)):
+            handle.rollback()
+            add(handle, 1)
+
+    with pytest.raises(TransactionError, match="ended inside"):
+        run()
+    handle.commit()
+    assert db.entries() == []
+
+
+@only("postgresql", "mysql")
+def test_rollback_of_an_enclosing_savepoint_inside_the_block(db, handle):
+    def write_and_fail():
+        savepoint = handle.begin_nested()
+        with fenced(handle, fence(5)):
+            savepoint.rollback()
+            add(handle, 1)
+            raise KeyError
+
+    with pytest.raises(TransactionError), handle.begin(), pytest.raises(KeyError):
+        write_and_fail()
+    assert db.entries() == []
+
+
+@only("postgresql")
+def test_refusal_of_a_session_stops_the_commit_of_its_connection(db, engine):
+    def run():
+        with engine.begin() as connection:
+            session = Session(connection)
+            add(session, 1)
+            with pytest.raises(StaleTokenError):
+                raise_mark(session, fence(4))
+
+    db.deposit(fence(5))
+    with pytest.raises(TransactionError):
+        run()
+    with fenced(engine, fence(5)) as connection:
+        add(connection, 2)
+    assert db.entries() == [2]
+
+
+def test_refusal_unlocks_the_mark_and_survives_a_savepoint(db, handle):
+    def run():
+        with handle.begin():
+            add(handle, 1)
+            with pytest.raises(StaleTokenError), handle.begin_nested(), fenced(handle, fence(4)):
+                pass
+            db.deposit(fence(6))
+            with pytest.raises(PendingRollbackError):
+                add(handle, 2)
+
+    db.deposit(fence(5))
+    with pytest.raises(TransactionError, match="not committed"):
+        run()
+    with fenced(handle, fence(6)):
+        add(handle, 3)
+    assert db.entries() == [3]
+
+
+def test_error_that_a_savepoint_has_undone_is_harmless(db, handle):
+    with fenced(handle, fence(5)):
+        add(handle, 1)
+        with pytest.raises(IntegrityError), handle.begin_nested():
+            add(handle, 1)
+    assert db.entries() == [1]
+
+
+@only("postgresql")
+def test_swallowed_error_fails_the_block(handle):
+    with pytest.raises(TransactionError), fenced(handle, fence(5)), suppress(DBAPIError):
+        handle.execute(text("SELECT 1 / 0"))
+
+
+@only("mysql", "sqlite")
+def test_writes_after_a_swallowed_rollback_of_the_database_do_not_arrive(db, handle):
+    def run():
+        with fenced(handle, fence(5)):
+            if db.dialect == "mysql":
+                db.lose_deadlock(lambda statement: handle.execute(text(statement)))
+            else:
+                with pytest.raises(IntegrityError):
+                    handle.execute(text("INSERT OR ROLLBACK INTO accounts VALUES (1, 0)"))
+            add(handle, 1)
+
+    with pytest.raises(TransactionError):
+        run()
+    assert db.entries() == []
+
+
+def test_autocommit_is_refused(db, engine):
+    automatic = engine.execution_options(isolation_level="AUTOCOMMIT")
+    with pytest.raises(TransactionError, match="AUTOCOMMIT"), fenced(automatic, fence(5)):
+        pass
+    assert db.marks() == []
+
+
+@only("postgresql")
+@pytest.mark.parametrize("has_read", [False, True])
+def test_second_database_needs_its_own_call(db, other, engine, has_read):
+    second = other.engine()
+
+    def write(entry, **options):
+        if has_read:
+            session.scalars(select(Entry)).all()
+        with fenced(session, fence(5), bind=engine, **options):
+            session.scalars(select(Entry)).all()
+            if entry == 3:
+                raise_mark(session, fence(5), bind=second)
+            session.get(Account, 1).balance += 1
+            session.add(Entry(id=entry))
+
+    with Session(binds={Account: engine, Entry: second}) as session:
+        with pytest.raises(InvalidArgumentError, match="bind"), fenced(session, fence(5)):
+            pass
+        with pytest.raises(TransactionError, match="unfenced"):
+            write(1)
+        write(2, unfenced=[second])
+        write(3)
+        session.add(Entry(id=4))
+        session.commit()
+    assert (db.balance(), other.entries(), other.marks()) == (2, [2, 3, 4], [5])
+    second.dispose()
+
+
+@only("postgresql", "mysql")
+def test_both_forms_inside_the_transaction_of_a_test(db, engine):
+    with engine.connect() as connection, MemoryCluster().client() as client:
+        outer = connection.begin()
+        session = Session(connection, join_transaction_mode="create_savepoint")
+        with client.hold("r") as old, fenced(session, old):
+            session.add(Entry(id=1))
+        with client.hold("r") as lease, session.begin():
+            raise_mark(session, lease)
+        session.add(Entry(id=2))
+        with pytest.raises(StaleTokenError):
+            raise_mark(session, old)
+        with pytest.raises(TransactionError):
+            session.commit()
+        session.rollback()
+        assert session.scalars(select(Entry.id)).all() == [1]
+        session.close()
+        outer.rollback()
+    assert db.entries() == db.marks() == []
+
+
+def test_database_in_memory_survives_a_refusal():
+    engine = sqlalchemy.create_engine("sqlite://")
+    Base.metadata.create_all(engine)
+    with engine.connect() as connection:
+        connection.execute(text(create_table_sql("sqlite")))
+        raise_mark(connection, fence(5))
+        connection.commit()
+        add(connection, 1)
+        with pytest.raises(StaleTokenError):
+            raise_mark(connection, fence(4))
+        with pytest.raises(TransactionError):
+            connection.commit()
+        connection.rollback()
+        assert connection.scalars(select(Entry.id)).all() == []
+
+
+@only("sqlite")
+def test_guard_keeps_no_session_or_connection_alive(engine):
+    references = []
+    for make in (engine.connect, sessionmaker(engine)):
+        with make() as handle, fenced(handle, fence(5)):
+            references.append(weakref.ref(handle))
+    del handle
+    gc.collect()
+    assert [reference() for reference in references] == [None, None]
+
+
+@only("sqlite")
+@pytest.mark.anyio
+async def test_wrong_use(db, engine):
+    asynchronous = db.async_engine()
+    with pytest.raises(TransactionError, match="async with"), fenced(asynchronous, fence(5)):
+        pass
+    with pytest.raises(TransactionError, match="araise_mark"):
+        raise_mark(async_sessionmaker(asynchronous)(), fence(5))
+    with pytest.raises(TransactionError, match="not asynchronous"):
+        await fenced(engine, fence(5)).__aenter__()
+    with pytest.raises(TransactionError, match="not asynchronous"):
+        await araise_mark(engine, fence(5))
+    with pytest.raises(TransactionError, match="needs a transaction"):
+        await araise_mark(asynchronous, fence(5))
+    with pytest.raises(TransactionError, match="needs a transaction"):
+        raise_mark(engine, fence(5))
+    for factory in (sessionmaker(engine), async_sessionmaker(asynchronous)):
+        with pytest.raises(InvalidArgumentError, match="target"):
+            fenced(factory, fence(5))
+
+
+@pytest.mark.anyio
+async def test_async_engine_scoped_session_and_cancellation(db):
+    engine = db.async_engine(pool_size=1, max_overflow=0)
+    scoped = async_scoped_session(async_sessionmaker(engine), asyncio.current_task)
+    has_written = asyncio.Event()
+
+    async def pause():
+        async with fenced(engine, fence(9)) as connection:
+            await connection.execute(insert(Entry).values(id=1))
+            has_written.set()
+            await asyncio.Future()
+
+    async def cancel(task):
+        task.cancel()
+        with pytest.raises(asyncio.CancelledError):
+            await task
+
+    task = asyncio.create_task(pause())
+    await has_written.wait()
+    await cancel(task)
+    if db.dialect != "sqlite":
+        with closing(db.connect()) as holder, dbapi.fenced(holder, fence(5)):
+            task = asyncio.create_task(pause())
+            await asyncio.to_thread(db.wait_for_waiter)
+            await cancel(task)
+    async with fenced(scoped, fence(6)):
+        scoped.add(Entry(id=2))
+    await scoped.remove()
+    await engine.dispose()
+    assert (db.entries(), db.marks()) == ([2], [6])
