@@ -4,6 +4,7 @@ It needs `pip install django waitress 'psycopg[binary,pool]'`, and PostgreSQL at
 listens on PORT (default: 8080; 0: any free port), and accepts the tokens of the issuer prod.
 """
 
+import logging
 import os
 import sys
 
@@ -68,6 +69,7 @@ class ValueView(View):
 urlpatterns = [path("values/<path:resource>", ValueView.as_view())]
 
 if __name__ == "__main__":
+    logging.getLogger("waitress.queue").setLevel(logging.ERROR)  # It logs each request that waits.
     call_command("migrate", verbosity=0)
     # In a project, the model has a migration, too.
     if Value._meta.db_table not in connection.introspection.table_names():

@@ -4,6 +4,7 @@ It needs `pip install waitress 'psycopg[binary,pool]'`, and PostgreSQL at DATABA
 on PORT (default: 8080; 0: any free port), and accepts the tokens of the issuer prod.
 """
 
+import logging
 import os
 import sys
 
@@ -49,6 +50,7 @@ def values(environ, start_response):
 app = WSGIFencingMiddleware(values, resource_of=resource_of, issuer="prod")
 
 if __name__ == "__main__":
+    logging.getLogger("waitress.queue").setLevel(logging.ERROR)  # It logs each request that waits.
     with pool:
         with pool.connection() as db:
             # Another service may create the table of marks at the same time.

@@ -116,6 +116,8 @@ def test_token_without_an_issuer_gets_400_from_the_guard():
     ("changes", "status"),
     [
         ({"x-fencing-token": "5,5"}, 400),
+        ({"x-resource-id": "r, r"}, 400),
+        ({"x-fencing-issuer": "prod,prod"}, 400),
         ({"x-resource-id": "%ff"}, 400),
         ({"x-resource-id": "other"}, 403),
         ({"x-fencing-issuer": "other"}, 403),

@@ -46,12 +46,16 @@ def fence_of(request: object) -> Fence:
 
 
 def headers_in(environ: Mapping[str, Any]) -> list[tuple[bytes, bytes]]:
-    """Returns the fencing headers of a WSGI environ. The server has joined repeated ones."""
+    """Returns the fencing headers of a WSGI environ.
+
+    The server has joined repeated ones with commas. A comma in a name is percent-encoded.
+    """
     keys = {name: f"HTTP_{name.upper().replace('-', '_')}" for name in (TOKEN, RESOURCE, ISSUER)}
     return [
-        (name.encode(), str(environ[key]).encode(errors="backslashreplace"))
+        (name.encode(), value.encode(errors="backslashreplace"))
         for name, key in keys.items()
         if key in environ
+        for value in str(environ[key]).split(",")
     ]
 
 
