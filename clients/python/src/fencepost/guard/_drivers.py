@@ -1,6 +1,5 @@
 """How each DB-API driver shows its transaction, and begins one that only the block can commit."""
 
-import inspect
 from abc import ABC, abstractmethod
 from collections.abc import AsyncIterator, Iterator
 from contextlib import (
@@ -104,7 +103,7 @@ class _Postgres(Driver):
 class Psycopg(_Postgres):
     def __init__(self, connection: Any) -> None:
         super().__init__(connection)
-        self.is_async = inspect.iscoroutinefunction(connection.commit)
+        self.is_async = hasattr(connection, "__aenter__")
         if connection.pgconn.pipeline_status:
             raise TransactionError("a pipeline hides the transaction; enter it after the guard")
         # The number of open `transaction()` blocks.
@@ -129,7 +128,8 @@ class Psycopg(_Postgres):
                 is_finished = True
             if not is_finished:  # It has swallowed psycopg.Rollback.
                 raise TransactionError(NOT_COMMITTED)
-            self.connection.commit()
+            if self.in_transaction():
+                self.connection.commit()
         except BaseException:
             with suppress(Exception):
                 self.connection.rollback()

@@ -3,6 +3,7 @@
 from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
+from functools import lru_cache
 from typing import Literal, Protocol
 
 from .. import _validate
@@ -75,6 +76,7 @@ class Executor(Protocol):
 def create_table_sql(dialect: Literal["postgresql", "mysql", "sqlite"], table: str = TABLE) -> str:
     """Returns the statement that creates a table of marks, unless it exists."""
     check_dialect(dialect)
+    _check_table(table)
     return _CREATE[dialect].format(_quote_table(table, dialect))
 
 
@@ -91,7 +93,7 @@ class Marks:
     def __init__(
         self, tokens: Tokens, table: str, issuer: str | None, other_step: str = ""
     ) -> None:
-        _quote_table(table, "postgresql")
+        _check_table(table)
         if issuer is not None:
             _validate.name("issuer", issuer, _validate.NAME_CHARS_MAX)
         self._table = table
@@ -199,11 +201,7 @@ def _fences(tokens: Tokens, issuer: str | None) -> list[Fence]:
         tokens = tokens.values()
     fences = []
     for item in tokens if isinstance(tokens, Iterable) else [tokens]:
-        try:
-            fence = Fence(token=item.token, resource=item.resource, issuer=item.issuer or None)
-        except AttributeError:
-            reason = f"must be leases or fences, not {type(item).__name__}"
-            raise InvalidArgumentError("tokens", reason) from None
+        fence = item if isinstance(item, Fence) else _fence_of(item)
         if fence.issuer is None and issuer is None:
             raise MissingIssuerError("issuer", "the token has none, and the guard assumes none")
         fences.append(fence if fence.issuer else replace(fence, issuer=issuer))
@@ -212,6 +210,21 @@ def _fences(tokens: Tokens, issuer: str | None) -> list[Fence]:
     return fences
 
 
+def _fence_of(lease: Token) -> Fence:
+    try:
+        return Fence(token=lease.token, resource=lease.resource, issuer=lease.issuer or None)
+    except AttributeError:
+        reason = f"must be leases or fences, not {type(lease).__name__}"
+        raise InvalidArgumentError("tokens", reason) from None
+
+
+def _check_table(table: object) -> None:
+    if not isinstance(table, str):
+        raise InvalidArgumentError("table", f"must be a str, not {type(table).__name__}")
+    _quote_table(table, "postgresql")
+
+
+@lru_cache(maxsize=64)
 def _quote_table(table: str, dialect: str) -> str:
     quote = "`" if dialect == "mysql" else '"'
     return ".".join(quote_name("table", part, quote) for part in table_parts(table))

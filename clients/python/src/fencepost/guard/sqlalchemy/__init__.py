@@ -114,6 +114,8 @@ def include_name(name: str | None, kind: str, _parents: object, *, table: str = 
 
 
 def _is_async(target: object) -> bool:
+    if isinstance(target, Session | Connection | Engine):
+        return False
     return any(kind.__module__.startswith("sqlalchemy.ext.asyncio") for kind in type(target).mro())
 
 
