@@ -6,7 +6,7 @@
     <version>0.1.2</version>
   </parent>
   <artifactId>fencepost-guard</artifactId>
-  <description>Refuses stale fencing tokens in JDBC and Jakarta Servlet applications</description>
+  <description>Refuses stale fencing tokens in JDBC, JPA, Spring and Jakarta Servlet applications</description>
   <properties>
     <module.name>fencepost.guard</module.name>
   </properties>
@@ -22,6 +22,31 @@
       <groupId>com.fasterxml.jackson.core</groupId>
       <artifactId>jackson-annotations</artifactId>
       <version>${jackson.version}</version>
+      <scope>provided</scope>
+    </dependency>
+    <!-- Only for JpaGuard and SpringGuard. These are the older of the two supported major versions. -->
+    <dependency>
+      <groupId>org.hibernate.orm</groupId>
+      <artifactId>hibernate-core</artifactId>
+      <version>6.6.53.Final</version>
+      <scope>provided</scope>
+      <exclusions>
+        <exclusion>
+          <groupId>*</groupId>
+          <artifactId>*</artifactId>
+        </exclusion>
+      </exclusions>
+    </dependency>
+    <dependency>
+      <groupId>jakarta.persistence</groupId>
+      <artifactId>jakarta.persistence-api</artifactId>
+      <version>3.1.0</version>
+      <scope>provided</scope>
+    </dependency>
+    <dependency>
+      <groupId>org.springframework</groupId>
+      <artifactId>spring-orm</artifactId>
+      <version>6.2.19</version>
       <scope>provided</scope>
     </dependency>
   </dependencies>

@@ -46,6 +46,14 @@
       <plugin>
         <artifactId>maven-compiler-plugin</artifactId>
         <version>3.14.1</version>
+        <configuration>
+          <!-- These need Hibernate or Spring's transactions. -->
+          <excludes>
+            <exclude>**/Jpa*.java</exclude>
+            <exclude>**/Session*.java</exclude>
+            <exclude>**/Spring*.java</exclude>
+          </excludes>
+        </configuration>
       </plugin>
       <plugin>
         <artifactId>maven-surefire-plugin</artifactId>

@@ -4,6 +4,7 @@ import static fencepost.guard.InvalidArgumentException.required;
 import static java.util.concurrent.TimeUnit.MILLISECONDS;
 
 import com.fasterxml.jackson.annotation.JsonProperty;
+import fencepost.guard.FencingTokens;
 import fencepost.guard.Sequencer;
 import fencepost.v1.IssuerOuterClass.Ended;
 import fencepost.v1.IssuerOuterClass.EndedHow;
@@ -26,7 +27,7 @@ import java.util.function.Supplier;
  * <p>A process can be paused just after {@link #check}. Send {@link #token} with each write, so
  * that a guard can refuse a late one.
  */
-public final class Lease implements AutoCloseable {
+public final class Lease implements AutoCloseable, FencingTokens {
   /** The time between the notice of the maximum and the release. */
   private static final long NOTICE_MS = 100;
 
@@ -107,6 +108,11 @@ public final class Lease implements AutoCloseable {
   /** Returns the token with the names of its resource and issuer. */
   public Sequencer sequencer() {
     return sequencer;
+  }
+
+  @Override
+  public List<Sequencer> sequencers() {
+    return List.of(sequencer);
   }
 
   /** Returns the headers to send with each request to a guarded service. */

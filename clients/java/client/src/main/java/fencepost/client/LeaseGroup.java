@@ -3,7 +3,9 @@ package fencepost.client;
 import static fencepost.guard.InvalidArgumentException.required;
 
 import com.fasterxml.jackson.annotation.JsonProperty;
+import fencepost.guard.FencingTokens;
 import fencepost.guard.InvalidArgumentException;
+import fencepost.guard.Sequencer;
 import java.util.List;
 import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.function.Consumer;
@@ -12,7 +14,7 @@ import java.util.function.Consumer;
  * Locks that are held together. If one is lost, the group is lost, but the client renews the others
  * until it is closed. All methods are thread-safe.
  */
-public final class LeaseGroup implements AutoCloseable {
+public final class LeaseGroup implements AutoCloseable, FencingTokens {
   @JsonProperty private final List<Lease> leases;
 
   LeaseGroup(List<Lease> leases) {
@@ -25,6 +27,11 @@ public final class LeaseGroup implements AutoCloseable {
    */
   public List<Lease> leases() {
     return leases;
+  }
+
+  @Override
+  public List<Sequencer> sequencers() {
+    return leases.stream().map(Lease::sequencer).toList();
   }
 
   /** Returns the lease of a resource. Throws {@link InvalidArgumentException} if there is none. */

@@ -25,7 +25,9 @@ import java.util.stream.Stream;
 /**
  * Reads the fencing headers of requests. It responds with 400 to missing or invalid ones, with 403
  * to a token of another resource or issuer, and with 409 if the handler throws {@link
- * StaleTokenException}. GET, HEAD, OPTIONS and TRACE need no token.
+ * StaleTokenException}. A {@link ForeignTokenException} of the handler is a 403, and a 400 follows
+ * if its guard needs an issuer that the request did not name. GET, HEAD, OPTIONS and TRACE need no
+ * token.
  *
  * <p>The filter does not compare tokens, because a newer holder could write between that check and
  * the handler's write. The handler must pass {@link #sequencer} to a guarded write.
@@ -36,6 +38,7 @@ import java.util.stream.Stream;
 public final class FencingFilter implements Filter {
   private static final String ATTRIBUTE = Sequencer.class.getName();
   private static final Set<String> SAFE_METHODS = Set.of("GET", "HEAD", "OPTIONS", "TRACE");
+  private static final String FOREIGN_ISSUER = "foreign fencing token: it is from another issuer";
   private static final long JSON_NUMBER_MAX = 1L << 53;
 
   /** A chain of causes can be a cycle. */
@@ -88,18 +91,37 @@ public final class FencingFilter implements Filter {
     try {
       chain.doFilter(request, response);
     } catch (IOException | ServletException | RuntimeException e) {
-      Optional<StaleTokenException> stale = staleCause(e);
-      if (stale.isEmpty() || response.isCommitted()) {
+      if (refusalIn(request, e).isEmpty() || response.isCommitted()) {
         throw e;
       }
       response.reset();
       earlier.keySet().removeIf(response::containsHeader);
       earlier.forEach((name, values) -> values.forEach(value -> response.addHeader(name, value)));
-      refuse(response, stale.get());
+      tryRefuse(request, response, e);
       if (request.isAsyncStarted()) {
         request.getAsyncContext().complete();
       }
     }
+  }
+
+  /**
+   * Sends the filter's response if the error or one of its causes refuses the request's token. Use
+   * it where exceptions do not reach the filter.
+   *
+   * @return false if the error is another one, and nothing was sent
+   */
+  public static boolean tryRefuse(
+      ServletRequest request, HttpServletResponse response, Throwable error) throws IOException {
+    required("response", response);
+    Throwable refusal = refusalIn(request, required("error", error)).orElse(null);
+    if (refusal instanceof StaleTokenException stale) {
+      refuse(response, stale);
+    } else if (refusal instanceof ForeignTokenException) {
+      reject(response, HttpServletResponse.SC_FORBIDDEN, FOREIGN_ISSUER);
+    } else if (refusal != null) {
+      reject(response, HttpServletResponse.SC_BAD_REQUEST, Sequencer.ISSUER_HEADER + " is missing");
+    }
+    return refusal != null;
   }
 
   /** Sends the 409 for a stale token. Use it where the exception does not reach the filter. */
@@ -143,10 +165,7 @@ public final class FencingFilter implements Filter {
           "foreign fencing token: it is for another resource");
     }
     if (issuer.isPresent() && !issuer.equals(presented.issuer())) {
-      return reject(
-          response,
-          HttpServletResponse.SC_FORBIDDEN,
-          "foreign fencing token: it is from another issuer");
+      return reject(response, HttpServletResponse.SC_FORBIDDEN, FOREIGN_ISSUER);
     }
     request.setAttribute(ATTRIBUTE, presented);
     return true;
@@ -195,11 +214,18 @@ public final class FencingFilter implements Filter {
         : Stream.ofNullable(request.getHeader(name)).toList();
   }
 
-  private static Optional<StaleTokenException> staleCause(Throwable error) {
+  /** Returns the error or its cause, if that refuses the request's token. */
+  private static Optional<Throwable> refusalIn(ServletRequest request, Throwable error) {
+    boolean lacksIssuer = sequencer(request).filter(token -> token.issuer().isEmpty()).isPresent();
     return Stream.iterate(error, Objects::nonNull, Throwable::getCause)
         .limit(CAUSES_MAX)
-        .filter(StaleTokenException.class::isInstance)
-        .map(StaleTokenException.class::cast)
+        .filter(
+            cause ->
+                cause instanceof StaleTokenException
+                    || cause instanceof ForeignTokenException
+                    || lacksIssuer
+                        && cause instanceof InvalidArgumentException invalid
+                        && "issuer".equals(invalid.field()))
         .findFirst();
   }
 

@@ -39,7 +39,7 @@ public final class GuardedTable {
 
   /** Guards a table whose token column has another name. */
   public GuardedTable(String table, String tokenColumn) {
-    this.table = checkName("table", table, TABLE);
+    this.table = checkTable(table);
     this.tokenColumn = checkName("tokenColumn", tokenColumn, COLUMN);
   }
 
@@ -224,6 +224,10 @@ public final class GuardedTable {
     if (checkName(field, column, COLUMN).equalsIgnoreCase(tokenColumn)) {
       throw new InvalidArgumentException(field, "must not contain the token column " + tokenColumn);
     }
+  }
+
+  static String checkTable(String table) {
+    return checkName("table", table, TABLE);
   }
 
   private static String checkName(String field, String name, Pattern pattern) {

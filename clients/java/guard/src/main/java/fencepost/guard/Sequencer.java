@@ -7,6 +7,7 @@ import com.fasterxml.jackson.annotation.JsonValue;
 import java.io.Serializable;
 import java.util.Collections;
 import java.util.LinkedHashMap;
+import java.util.List;
 import java.util.Map;
 import java.util.Optional;
 
@@ -18,7 +19,7 @@ import java.util.Optional;
  * @param issuer the name of the lock service, if it is known
  */
 public record Sequencer(long token, String resource, Optional<String> issuer)
-    implements Serializable {
+    implements FencingTokens, Serializable {
   static final String TOKEN_HEADER = "X-Fencing-Token";
   static final String RESOURCE_HEADER = "X-Resource-Id";
   static final String ISSUER_HEADER = "X-Fencing-Issuer";
@@ -48,6 +49,11 @@ public record Sequencer(long token, String resource, Optional<String> issuer)
     headers.put(RESOURCE_HEADER, Names.encode(resource));
     issuer.ifPresent(name -> headers.put(ISSUER_HEADER, Names.encode(name)));
     return Collections.unmodifiableMap(headers);
+  }
+
+  @Override
+  public List<Sequencer> sequencers() {
+    return List.of(this);
   }
 
   static InvalidArgumentException invalidToken(String field) {

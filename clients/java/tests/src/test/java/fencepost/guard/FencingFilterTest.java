@@ -146,6 +146,14 @@ class FencingFilterTest {
   }
 
   @Test
+  void turnsTheHandlersForeignTokenIntoForbidden() throws Exception {
+    var response = sendTo("/foreign", "PUT", "");
+    assertEquals(403, response.statusCode());
+    assertEquals(
+        "{\"error\":\"foreign fencing token: it is from another issuer\"}", response.body());
+  }
+
+  @Test
   void turnsWrappedStaleWriteIntoConflict() throws Exception {
     var response = send("PUT", "X-Fencing-Token", "9007199254740992");
     assertEquals(409, response.statusCode());
@@ -227,6 +235,7 @@ class FencingFilterTest {
       switch (request.getServletPath()) {
         case "/forward" -> request.getRequestDispatcher(next).forward(request, response);
         case "/async" -> request.startAsync().dispatch(next);
+        case "/foreign" -> throw new ServletException(new ForeignTokenException("prod", "\""));
         case "/unavailable" -> response.sendError(503);
         case "/started" -> {
           request.startAsync().setTimeout(0);

@@ -1,0 +1,13 @@
+package fencepost.guard;
+
+/** The mark or the guard has another issuer than the token, so they cannot be compared. */
+public final class ForeignTokenException extends RuntimeException {
+  private static final long serialVersionUID = 1;
+
+  /** Creates the exception. Throw it from your own guard to make {@link FencingFilter} send 403. */
+  public ForeignTokenException(String presentedIssuer, String expectedIssuer) {
+    super(
+        "foreign fencing token: issued by \"%s\", but this resource is fenced by \"%s\""
+            .formatted(presentedIssuer, expectedIssuer));
+  }
+}

@@ -1,0 +1,110 @@
+package fencepost.guard;
+
+import static fencepost.guard.InvalidArgumentException.required;
+
+import jakarta.persistence.EntityManager;
+import jakarta.persistence.EntityTransaction;
+import org.hibernate.engine.spi.SessionImplementor;
+
+/**
+ * Fences the transactions of a Hibernate {@code EntityManager} or {@code Session}. If Spring
+ * manages them, prefer {@link SpringGuard}. Instances are immutable.
+ *
+ * <p>After it has raised a mark, the guard reloads the session's entities. It refuses a session
+ * with unsaved changes to them.
+ *
+ * <p>The exceptions are those of {@link JdbcGuard}, and Hibernate's. After a failure to raise a
+ * mark, the transaction can only roll back, and the session is empty.
+ */
+public final class JpaGuard {
+  private final MarksTable table;
+
+  /** Uses the table {@code fencing_marks}. */
+  public JpaGuard() {
+    this(new MarksTable());
+  }
+
+  /** Uses another table, or a fixed issuer. */
+  public JpaGuard(MarksTable table) {
+    this.table = required("table", table);
+  }
+
+  /**
+   * Raises the marks and runs the block, in the active transaction if there is one. Otherwise it
+   * begins one and commits it. An exception then rolls back and clears the session.
+   */
+  public <E extends Exception> void fenced(
+      EntityManager entityManager, FencingTokens tokens, FencedBlock<E> block) throws E {
+    required("block", block);
+    fencedCall(
+        entityManager,
+        tokens,
+        () -> {
+          block.run();
+          return null;
+        });
+  }
+
+  /** Like {@link #fenced}, and returns the block's result. */
+  public <T, E extends Exception> T fencedCall(
+      EntityManager entityManager, FencingTokens tokens, FencedCall<T, E> block) throws E {
+    required("block", block);
+    SessionImplementor session = sessionOf(entityManager);
+    SessionMarks marks = SessionMarks.of(session);
+    if (session.accessTransaction().isActive()) {
+      marks.raise(session, table, tokens);
+      return marks.runBlock(session, block);
+    }
+    EntityTransaction transaction;
+    try {
+      transaction = entityManager.getTransaction();
+    } catch (IllegalStateException e) {
+      throw managedElsewhere(e);
+    }
+    transaction.begin();
+    try {
+      marks.raise(session, table, tokens);
+      session.doWork(Transactions::watch);
+      T result = marks.runBlock(session, block);
+      // Hibernate's commit would roll back without an error.
+      if (transaction.getRollbackOnly()) {
+        throw TransactionMisuseException.endedInsideBlock(null);
+      }
+      session.doWork(Transactions::checkIntact);
+      transaction.commit();
+      return result;
+    } catch (Throwable e) {
+      Transactions.cleanUp(
+          e,
+          () -> {
+            if (transaction.isActive()) {
+              transaction.rollback();
+            }
+          });
+      // The session's next transaction would save the changes.
+      Transactions.cleanUp(e, session::clear);
+      throw e;
+    }
+  }
+
+  /** Raises the marks in the active transaction, which protects the rest of it. */
+  public void raiseMark(EntityManager entityManager, FencingTokens tokens) {
+    SessionImplementor session = sessionOf(entityManager);
+    SessionMarks.of(session).raise(session, table, tokens);
+  }
+
+  private static SessionImplementor sessionOf(EntityManager entityManager) {
+    try {
+      return required("entityManager", entityManager).unwrap(SessionImplementor.class);
+    } catch (IllegalStateException e) {
+      throw managedElsewhere(e);
+    }
+  }
+
+  private static TransactionMisuseException managedElsewhere(IllegalStateException cause) {
+    return new TransactionMisuseException(
+        "the EntityManager is closed, or it is shared and has no transaction: with Spring, call"
+            + " SpringGuard.fenced",
+        cause);
+  }
+}

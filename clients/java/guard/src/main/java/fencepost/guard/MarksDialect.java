@@ -1,0 +1,106 @@
+package fencepost.guard;
+
+import java.sql.Connection;
+import java.sql.SQLException;
+import java.util.Locale;
+
+/** How a table of marks and its errors differ between databases. */
+enum MarksDialect {
+  POSTGRES,
+  MYSQL,
+  MARIADB,
+  SQLITE;
+
+  private static final String POSTGRES_TABLE =
+      """
+      CREATE TABLE IF NOT EXISTS %s (
+          "resource" text COLLATE "C" NOT NULL PRIMARY KEY,
+          "issuer" text COLLATE "C" NOT NULL,
+          "token" bigint NOT NULL CHECK ("token" > 0)
+      )\
+      """;
+  private static final String MYSQL_TABLE =
+      """
+      CREATE TABLE IF NOT EXISTS %s (
+          `resource` VARBINARY(640) NOT NULL PRIMARY KEY,
+          `issuer` VARBINARY(320) NOT NULL,
+          `token` BIGINT NOT NULL CHECK (`token` >= 0),
+          `admissions` BIGINT NOT NULL
+      ) ENGINE=InnoDB\
+      """;
+  private static final String SQLITE_TABLE =
+      """
+      CREATE TABLE IF NOT EXISTS %s (
+          "resource" TEXT NOT NULL PRIMARY KEY,
+          "issuer" TEXT NOT NULL,
+          "token" INTEGER NOT NULL CHECK ("token" > 0)
+      ) STRICT, WITHOUT ROWID\
+      """;
+
+  /** Asks the driver, which needs no round trip. */
+  static MarksDialect of(Connection connection) throws SQLException {
+    String product = String.valueOf(connection.getMetaData().getDatabaseProductName());
+    return switch (product) {
+      case "PostgreSQL" -> POSTGRES;
+      case "MySQL" -> MYSQL;
+      case "MariaDB" -> MARIADB;
+      case "SQLite" -> SQLITE;
+      default ->
+          throw new TransactionMisuseException(
+              "a table of marks needs PostgreSQL, MySQL, MariaDB or SQLite, not " + product);
+    };
+  }
+
+  static MarksDialect named(String id) {
+    for (MarksDialect dialect : values()) {
+      if (dialect.id().equals(id)) {
+        return dialect;
+      }
+    }
+    throw new InvalidArgumentException("dialect", "must be postgres, mysql, mariadb or sqlite");
+  }
+
+  /** The value of --dialect in the command line. */
+  String id() {
+    return name().toLowerCase(Locale.ROOT);
+  }
+
+  boolean isMySql() {
+    return this == MYSQL || this == MARIADB;
+  }
+
+  /** Quotes each part of a validated name. */
+  String quoted(String table) {
+    String quote = isMySql() ? "`" : "\"";
+    return quote + table.replace(".", quote + "." + quote) + quote;
+  }
+
+  String createSql(String table) {
+    String template = isMySql() ? MYSQL_TABLE : this == POSTGRES ? POSTGRES_TABLE : SQLITE_TABLE;
+    return template.formatted(quoted(table));
+  }
+
+  boolean isMissingTable(SQLException error) {
+    return switch (this) {
+      case POSTGRES -> "42P01".equals(error.getSQLState());
+      case MYSQL, MARIADB -> error.getErrorCode() == 1146;
+      case SQLITE -> mentions(error, "no such table");
+    };
+  }
+
+  /** With innodb_snapshot_isolation, the server detects it first. */
+  boolean isOldSnapshot(SQLException error) {
+    return isMySql() && error.getErrorCode() == 1020;
+  }
+
+  /** In SQLite, the triggers that protect the marks run before the statement's own condition. */
+  boolean isTriggerRefusal(SQLException error) {
+    return this == SQLITE
+        && (mentions(error, "fencepost: stale fencing token")
+            || mentions(error, "fencepost: issuer change refused"));
+  }
+
+  private static boolean mentions(SQLException error, String text) {
+    return String.valueOf(error.getMessage()).contains(text);
+  }
+}

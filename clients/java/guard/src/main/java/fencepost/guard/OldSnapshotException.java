@@ -1,0 +1,16 @@
+package fencepost.guard;
+
+/**
+ * A MySQL transaction has read before it raised a mark, and another one was admitted since. Run the
+ * transaction again with the same token.
+ */
+public final class OldSnapshotException extends RuntimeException {
+  private static final long serialVersionUID = 1;
+
+  OldSnapshotException(Throwable cause) {
+    super(
+        "the transaction's snapshot is older than the mark: run the transaction again, and raise"
+            + " the mark before the first read",
+        cause);
+  }
+}

@@ -1,0 +1,118 @@
+package fencepost.guard;
+
+import java.util.Collections;
+import java.util.HashSet;
+import java.util.List;
+import java.util.Map;
+import java.util.Set;
+import java.util.WeakHashMap;
+import org.hibernate.SessionEventListener;
+import org.hibernate.engine.spi.SessionImplementor;
+
+/** The marks and blocks in the current transaction of one Hibernate session. */
+@SuppressWarnings("serial") // Hibernate does not serialize a session's listeners.
+final class SessionMarks implements SessionEventListener {
+  /** A session cannot list or remove its listeners. The values must not refer to their keys. */
+  private static final Map<SessionImplementor, SessionMarks> ALL =
+      Collections.synchronizedMap(new WeakHashMap<>());
+
+  private final Set<String> locked = new HashSet<>();
+  private int openBlocks;
+  private boolean endedInsideBlock;
+
+  /** The first refusal inside the open blocks, or null. */
+  private RuntimeException refusal;
+
+  private SessionMarks() {}
+
+  static SessionMarks of(SessionImplementor session) {
+    return ALL.computeIfAbsent(
+        session,
+        key -> {
+          var marks = new SessionMarks();
+          key.addEventListeners(marks);
+          return marks;
+        });
+  }
+
+  void raise(SessionImplementor session, MarksTable table, FencingTokens tokens) {
+    if (!session.accessTransaction().isActive()) {
+      throw new TransactionMisuseException(
+          "no transaction is active, so the mark would protect nothing: begin one, or call fenced");
+    }
+    try {
+      if (session.isDefaultReadOnly()) {
+        throw new TransactionMisuseException(
+            "the session is read-only: raise the mark in a transaction that can write");
+      }
+      List<Sequencer> prepared = table.prepare(tokens);
+      int timeout = session.getJdbcCoordinator().determineRemainingTransactionTimeOutPeriod();
+      // Unlike a native query, doWork does not flush.
+      session.doWork(connection -> table.raise(connection, prepared, timeout));
+      // No other holder can have written while this transaction had the marks locked.
+      if (locked.addAll(table.keys(prepared))) {
+        SessionCache.reload(session);
+      }
+    } catch (RuntimeException e) {
+      if (openBlocks > 0 && refusal == null) {
+        refusal = e;
+      }
+      discard(session, e);
+      throw e;
+    }
+  }
+
+  /** Runs a block whose marks are raised. If it swallows a refusal, this throws it again. */
+  <T, E extends Exception> T runBlock(SessionImplementor session, FencedCall<T, E> block) throws E {
+    openBlocks++;
+    try {
+      T result = block.call();
+      if (refusal != null) {
+        throw refusal;
+      }
+      checkNotEnded();
+      return result;
+    } catch (Throwable e) {
+      if (endedInsideBlock) {
+        discard(session, e);
+      }
+      throw e;
+    } finally {
+      if (--openBlocks == 0) {
+        endedInsideBlock = false;
+        refusal = null;
+      }
+    }
+  }
+
+  /** Unlocks the marks, and leaves the transaction for its owner to end. */
+  static void discard(SessionImplementor session, Throwable error) {
+    Transactions.cleanUp(
+        error,
+        () -> {
+          if (session.accessTransaction().isActive()) {
+            session.accessTransaction().setRollbackOnly();
+            session.doWork(Transactions::discard);
+          }
+        });
+    // The session's next transaction would save the pending changes.
+    Transactions.cleanUp(error, session::clear);
+  }
+
+  @Override
+  public void transactionCompletion(boolean successful) {
+    locked.clear();
+    endedInsideBlock = openBlocks > 0;
+  }
+
+  @Override
+  public void jdbcPrepareStatementStart() {
+    checkNotEnded();
+  }
+
+  private void checkNotEnded() {
+    if (endedInsideBlock) {
+      throw TransactionMisuseException.endedInsideBlock(null);
+    }
+  }
+}

@@ -1,0 +1,138 @@
+package fencepost.guard;
+
+import java.util.ArrayList;
+import java.util.HashMap;
+import java.util.IdentityHashMap;
+import java.util.List;
+import java.util.Map;
+import org.springframework.transaction.support.TransactionSynchronization;
+import org.springframework.transaction.support.TransactionSynchronizationManager;
+
+/**
+ * The marks of one Spring transaction. It stops the commit after a refusal, because a rollback to a
+ * savepoint resets Spring's own flag. A counter orders the savepoints and the raises.
+ */
+final class SpringMarks implements TransactionSynchronization {
+  private static final ThreadLocal<List<SpringMarks>> SUSPENDED =
+      ThreadLocal.withInitial(ArrayList::new);
+
+  private final Object resourceFactory;
+
+  /** Spring's holder of the connection or the session, which identifies the transaction. */
+  private final Object holder;
+
+  private final Map<String, Long> lockedAt = new HashMap<>();
+  private final Map<Object, Long> savepointAt = new IdentityHashMap<>();
+  private long now;
+
+  /** The time of the last raise on which the running code relies, or 0. */
+  private long neededAt;
+
+  private RuntimeException refusal;
+
+  private SpringMarks(Object resourceFactory, Object holder) {
+    this.resourceFactory = resourceFactory;
+    this.holder = holder;
+  }
+
+  static SpringMarks current(Object resourceFactory) {
+    Object holder = TransactionSynchronizationManager.getResource(resourceFactory);
+    var created = new SpringMarks(resourceFactory, holder);
+    if (TransactionSynchronizationManager.isSynchronizationActive()) {
+      for (var registered : TransactionSynchronizationManager.getSynchronizations()) {
+        if (registered instanceof SpringMarks marks && marks.holder == holder) {
+          return marks;
+        }
+      }
+      TransactionSynchronizationManager.registerSynchronization(created);
+    }
+    return created;
+  }
+
+  /** Records the marks before their raise. No database detects a thread that waits for itself. */
+  void lock(List<String> keys) {
+    for (SpringMarks outer : SUSPENDED.get()) {
+      if (outer.resourceFactory == resourceFactory
+          && outer.holder != holder
+          && keys.stream().anyMatch(outer.lockedAt::containsKey)) {
+        throw new TransactionMisuseException(
+            "a suspended transaction of this thread has locked the mark, so this one would wait"
+                + " forever: join that transaction instead of using REQUIRES_NEW");
+      }
+    }
+    now++;
+    keys.forEach(key -> lockedAt.putIfAbsent(key, now));
+  }
+
+  /** The rest of the transaction relies on the last raise. */
+  void protectRest() {
+    neededAt = ++now;
+  }
+
+  /** Runs a block that relies on the last raise. If it swallows a refusal, this throws it again. */
+  <T, E extends Exception> T runBlock(FencedCall<T, E> block) throws E {
+    long before = neededAt;
+    long began = ++now;
+    neededAt = began;
+    try {
+      T result = block.call();
+      beforeCommit(false);
+      return result;
+    } finally {
+      if (neededAt == began) {
+        neededAt = before;
+      }
+    }
+  }
+
+  void refuse(RuntimeException error) {
+    if (refusal == null) {
+      refusal = error;
+    }
+  }
+
+  @Override
+  public void savepoint(Object savepoint) {
+    savepointAt.put(savepoint, ++now);
+  }
+
+  @Override
+  public void savepointRollback(Object savepoint) {
+    long target = savepointAt.getOrDefault(savepoint, 0L);
+    lockedAt.values().removeIf(time -> time > target);
+    if (neededAt > target) {
+      refuse(
+          new TransactionMisuseException(
+              "a rollback to a savepoint has undone the mark: raise it in the outermost"
+                  + " transaction, or call fenced inside the nested one"));
+    }
+  }
+
+  @Override
+  public void beforeCommit(boolean readOnly) {
+    if (refusal != null) {
+      throw refusal;
+    }
+  }
+
+  /** The listeners that run next may raise the same marks in a new transaction. */
+  @Override
+  public void afterCommit() {
+    lockedAt.clear();
+  }
+
+  @Override
+  public int getOrder() {
+    return HIGHEST_PRECEDENCE;
+  }
+
+  @Override
+  public void suspend() {
+    SUSPENDED.get().add(this);
+  }
+
+  @Override
+  public void resume() {
+    SUSPENDED.get().remove(this);
+  }
+}

@@ -1,0 +1,22 @@
+package fencepost.guard;
+
+import java.util.List;
+
+/**
+ * What a Spring transaction manager manages, in this thread's transaction. Each implementation
+ * needs other libraries, whose types must stay out of {@link SpringGuard}.
+ */
+interface SpringResource {
+  void raise(MarksTable table, List<Sequencer> prepared);
+
+  /** Runs statements on the transaction's connection. */
+  void run(JdbcGuard.Block<RuntimeException> statements);
+
+  /** Unlocks the marks after a refusal. It adds its own failures to the refusal. */
+  void discard(RuntimeException refusal);
+
+  static InvalidArgumentException unsupportedManager() {
+    return new InvalidArgumentException(
+        "manager", "must be a JpaTransactionManager or a DataSourceTransactionManager");
+  }
+}

@@ -1,0 +1,117 @@
+package fencepost.guard;
+
+import java.lang.reflect.Method;
+import java.sql.Connection;
+import java.sql.SQLException;
+import java.sql.Statement;
+
+/** Keeps a connection from committing writes that no mark protects. */
+final class Transactions {
+  /** The method of PostgreSQL's driver that needs no round trip, or null. */
+  private static final Method POSTGRES_STATE = findPostgresState();
+
+  private Transactions() {}
+
+  /**
+   * Rolls back, which unlocks the marks, and refuses writes until the owner ends the transaction.
+   * SQLite has only a setting that would outlast the transaction, so it admits later writes.
+   */
+  static void discard(Connection connection) throws SQLException {
+    if (connection.getAutoCommit()) {
+      return;
+    }
+    rollBack(connection);
+    MarksDialect dialect = MarksDialect.of(connection);
+    if (dialect.isMySql()) {
+      execute(connection, "START TRANSACTION READ ONLY");
+    } else if (dialect == MarksDialect.POSTGRES) {
+      // A failing statement is not enough: the driver's option autosave would undo the failure.
+      execute(connection, "SET TRANSACTION READ ONLY");
+    }
+  }
+
+  /** Rolls back. If that fails, it closes the connection, so that nothing can commit later. */
+  static void rollBack(Connection connection) throws SQLException {
+    try {
+      connection.rollback();
+    } catch (SQLException e) {
+      cleanUp(e, connection::close);
+      throw e;
+    }
+  }
+
+  /** Prepares {@link #checkIntact}, in a transaction that a block has begun. */
+  static void watch(Connection connection) throws SQLException {
+    if (MarksDialect.of(connection).isMySql()) {
+      execute(connection, "SAVEPOINT fencepost_block");
+    }
+  }
+
+  /**
+   * Throws if a commit would not save the block's writes together with its marks. After an error
+   * that the block has swallowed, PostgreSQL silently turns the commit into a rollback. After a
+   * deadlock or a schema change, MySQL continues in a new transaction, without the savepoint.
+   */
+  static void checkIntact(Connection connection) throws SQLException {
+    MarksDialect dialect = MarksDialect.of(connection);
+    try {
+      if (dialect.isMySql()) {
+        execute(connection, "RELEASE SAVEPOINT fencepost_block");
+      } else if (dialect == MarksDialect.POSTGRES) {
+        checkPostgres(connection);
+      }
+    } catch (SQLException e) {
+      boolean ended = e.getErrorCode() == 1305 || "25P02".equals(e.getSQLState());
+      if (ended) {
+        throw TransactionMisuseException.endedInsideBlock(e);
+      }
+      throw e;
+    }
+  }
+
+  /** Runs a step after an error, which a failure of the step must not hide. */
+  static void cleanUp(Throwable error, FencedBlock<?> step) {
+    try {
+      step.run();
+    } catch (Exception e) {
+      if (e != error) {
+        error.addSuppressed(e);
+      }
+    }
+  }
+
+  private static void checkPostgres(Connection connection) throws SQLException {
+    String state = postgresState(connection);
+    if (state.equals("IDLE")) {
+      throw TransactionMisuseException.endedInsideBlock(null);
+    }
+    if (!state.equals("OPEN")) {
+      execute(connection, "SELECT 1");
+    }
+  }
+
+  private static String postgresState(Connection connection) {
+    try {
+      return POSTGRES_STATE == null
+          ? "unknown"
+          : String.valueOf(
+              POSTGRES_STATE.invoke(connection.unwrap(POSTGRES_STATE.getDeclaringClass())));
+    } catch (ReflectiveOperationException | SQLException e) {
+      return "unknown";
+    }
+  }
+
+  private static Method findPostgresState() {
+    try {
+      return Class.forName("org.postgresql.core.BaseConnection").getMethod("getTransactionState");
+    } catch (ReflectiveOperationException | LinkageError e) {
+      return null;
+    }
+  }
+
+  private static void execute(Connection connection, String sql) throws SQLException {
+    try (Statement statement = connection.createStatement()) {
+      statement.execute(sql);
+    }
+  }
+}

@@ -1,0 +1,180 @@
+package fencepost.guard;
+
+import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertInstanceOf;
+import static org.junit.jupiter.api.Assertions.assertThrows;
+import static org.junit.jupiter.api.Assertions.assertTrue;
+
+import fencepost.client.Lease;
+import fencepost.client.LeaseGroup;
+import fencepost.client.MemoryCluster;
+import java.io.IOException;
+import java.nio.file.Files;
+import java.nio.file.Path;
+import java.sql.Connection;
+import java.sql.DriverManager;
+import java.sql.SQLException;
+import java.sql.Savepoint;
+import java.util.List;
+import java.util.Optional;
+import org.junit.jupiter.api.AfterEach;
+import org.junit.jupiter.api.BeforeEach;
+import org.junit.jupiter.api.Test;
+import org.junit.jupiter.api.Timeout;
+import org.junit.jupiter.api.function.Executable;
+import org.junit.jupiter.api.io.TempDir;
+import org.sqlite.SQLiteDataSource;
+
+/** The table of marks in SQLite. The directory stacks has the tests that need servers. */
+@Timeout(120)
+class JdbcGuardTest {
+  private final JdbcGuard guard = new JdbcGuard();
+  private final SQLiteDataSource source = new SQLiteDataSource();
+  private Connection connection;
+
+  @BeforeEach
+  void open(@TempDir Path directory) throws SQLException {
+    source.setUrl("jdbc:sqlite:" + directory.resolve("test.db") + "?synchronous=OFF");
+    connection = source.getConnection();
+    execute(connection, new MarksTable().createSql("sqlite"));
+    execute(connection, "CREATE TABLE entries (id INTEGER)");
+  }
+
+  @AfterEach
+  void close() throws SQLException {
+    connection.close();
+  }
+
+  private static Sequencer token(long token, String issuer) {
+    return new Sequencer(token, "r", Optional.ofNullable(issuer));
+  }
+
+  private static void execute(Connection connection, String sql) throws SQLException {
+    try (var statement = connection.createStatement()) {
+      statement.execute(sql);
+    }
+  }
+
+  private static void write(Connection connection) throws SQLException {
+    execute(connection, "INSERT INTO entries VALUES (1)");
+  }
+
+  private long count(String table) throws SQLException {
+    try (Connection other = source.getConnection();
+        var row = other.createStatement().executeQuery("SELECT COUNT(*) FROM " + table)) {
+      return row.getLong(1);
+    }
+  }
+
+  private static void assertInvalid(String field, Executable call) {
+    assertEquals(field, assertThrows(InvalidArgumentException.class, call).field());
+  }
+
+  @Test
+  void createsTheDocumentedTables() throws IOException {
+    String docs = Files.readString(Path.of("../../../docs/guards-sql.md"));
+    for (String dialect : List.of("postgres", "mysql", "mariadb", "sqlite")) {
+      assertTrue(docs.contains(new MarksTable().createSql(dialect)), dialect);
+    }
+    assertInvalid("dialect", () -> new MarksTable().createSql("h2"));
+    assertInvalid("table", () -> new MarksTable("a\"b"));
+  }
+
+  @Test
+  void takesLeasesAndGroups() throws Exception {
+    try (var cluster = new MemoryCluster()) {
+      Lease late = cluster.client().hold("b");
+      late.close();
+      LeaseGroup group = cluster.client().holdAll(List.of("b", "a"));
+      assertEquals("result", guard.fencedCall(source, group, c -> "result"));
+      var both = FencingTokens.of(token(1, "prod"), late);
+      assertThrows(StaleTokenException.class, () -> guard.fenced(source, both, c -> write(c)));
+    }
+    assertEquals(2, count("fencing_marks"));
+    assertEquals(0, count("entries"));
+    assertInvalid("tokens", () -> guard.fenced(source, FencingTokens.of(), c -> {}));
+  }
+
+  @Test
+  void configuredIssuerRefusesOthersAndNamesUnnamedTokens() throws SQLException {
+    var prod = new JdbcGuard(new MarksTable().withIssuer("prod"));
+    assertInvalid("issuer", () -> guard.fenced(source, token(5, null), c -> {}));
+    assertThrows(ForeignTokenException.class, () -> prod.fenced(source, token(5, "test"), c -> {}));
+    prod.fenced(source, token(5, null), c -> {});
+    assertThrows(StaleTokenException.class, () -> guard.fenced(source, token(4, "prod"), c -> {}));
+  }
+
+  @Test
+  void nestedBlocksJoinThroughEachHandle() throws SQLException {
+    Sequencer token = token(5, "prod");
+    guard.fenced(
+        source,
+        token,
+        outer -> {
+          guard.fenced(source, token, JdbcGuardTest::write);
+          guard.fenced(outer, token, JdbcGuardTest::write);
+          outer.close();
+          assertEquals(0, count("entries"));
+        });
+    guard.fenced(connection, token, c -> guard.fenced(connection, token, JdbcGuardTest::write));
+    assertEquals(3, count("entries"));
+    assertTrue(connection.getAutoCommit());
+  }
+
+  @Test
+  void onlyTheBlockEndsItsTransaction() throws SQLException {
+    List<JdbcGuard.Block<SQLException>> endings =
+        List.of(Connection::commit, Connection::rollback, c -> c.setAutoCommit(true));
+    for (var ending : endings) {
+      JdbcGuard.Block<SQLException> swallowing =
+          c -> {
+            write(c);
+            assertThrows(TransactionMisuseException.class, () -> ending.run(c));
+            write(c);
+          };
+      assertThrows(
+          TransactionMisuseException.class,
+          () -> guard.fenced(connection, token(5, "prod"), swallowing));
+    }
+    Connection escaped = guard.fencedCall(connection, token(5, "prod"), c -> c);
+    assertThrows(TransactionMisuseException.class, () -> write(escaped));
+    assertEquals(0, count("entries"));
+  }
+
+  @Test
+  void rollbackToASavepointDoesNotHideARefusal() throws SQLException {
+    JdbcGuard.Block<SQLException> nested =
+        c -> {
+          Savepoint savepoint = c.setSavepoint();
+          assertThrows(StaleTokenException.class, () -> guard.raiseMark(c, token(4, "prod")));
+          c.rollback(savepoint);
+          write(c);
+        };
+    assertThrows(StaleTokenException.class, () -> guard.fenced(source, token(5, "prod"), nested));
+    assertEquals(0, count("entries"));
+  }
+
+  @Test
+  void failingRollbackDoesNotHideTheBlocksError() throws SQLException {
+    JdbcGuard.Block<IOException> failing =
+        c -> {
+          write(c);
+          connection.close();
+          throw new IOException();
+        };
+    var error =
+        assertThrows(IOException.class, () -> guard.fenced(connection, token(5, "prod"), failing));
+    assertInstanceOf(SQLException.class, error.getSuppressed()[0]);
+    assertEquals(0, count("entries"));
+  }
+
+  @Test
+  void namesAnUnsupportedDatabase() throws SQLException {
+    try (Connection h2 = DriverManager.getConnection("jdbc:h2:mem:")) {
+      var error =
+          assertThrows(
+              TransactionMisuseException.class, () -> guard.fenced(h2, token(5, "prod"), c -> {}));
+      assertTrue(error.getMessage().endsWith("not H2"), error.getMessage());
+    }
+  }
+}
