@@ -1,0 +1,196 @@
+package fencepost.stacks.tests;
+
+import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertThrows;
+
+import fencepost.client.FencepostClient;
+import fencepost.client.Lease;
+import fencepost.guard.Sequencer;
+import fencepost.guard.SpringGuard;
+import fencepost.guard.StaleTokenException;
+import jakarta.persistence.Entity;
+import jakarta.persistence.EntityManager;
+import jakarta.persistence.EntityManagerFactory;
+import jakarta.persistence.Id;
+import jakarta.persistence.Table;
+import jakarta.servlet.http.HttpServletRequest;
+import jakarta.servlet.http.HttpServletResponse;
+import java.io.IOException;
+import java.nio.file.Path;
+import java.sql.SQLException;
+import java.time.Duration;
+import java.util.List;
+import javax.sql.DataSource;
+import net.javacrumbs.shedlock.spring.annotation.EnableSchedulerLock;
+import org.hibernate.SessionFactory;
+import org.hibernate.cfg.Configuration;
+import org.junit.jupiter.api.AfterAll;
+import org.junit.jupiter.api.BeforeAll;
+import org.junit.jupiter.api.BeforeEach;
+import org.junit.jupiter.api.Test;
+import org.junit.jupiter.api.Timeout;
+import org.junit.jupiter.api.io.TempDir;
+import org.springframework.beans.factory.annotation.Autowired;
+import org.springframework.context.ConfigurableApplicationContext;
+import org.springframework.jdbc.core.JdbcTemplate;
+import org.springframework.mock.web.MockHttpServletRequest;
+import org.springframework.mock.web.MockHttpServletResponse;
+
+/**
+ * Runs the README's examples, which insert.awk puts into this file, against the node in
+ * FENCEPOST_ENDPOINTS.
+ */
+@Timeout(300)
+class ReadmeTest {
+  private static Database database;
+  private static ConfigurableApplicationContext context;
+
+  private final SpringGuard guard = context.getBean(SpringGuard.class);
+  private final JdbcTemplate jdbc = context.getBean(JdbcTemplate.class);
+  private final DataSource dataSource = context.getBean(DataSource.class);
+  private final FencepostClient fencepost = context.getBean(FencepostClient.class);
+
+  @EnableSchedulerLock(defaultLockAtMostFor = "10m")
+  static class Beans {
+    // README: spring-bean
+    // README: shedlock-beans
+  }
+
+  static class Bank {
+    @Autowired private SpringGuard guard;
+    @Autowired private Accounts accounts;
+
+    // README: spring-service
+    // README: shedlock
+  }
+
+  @Entity(name = "Row")
+  @Table(name = "accounts")
+  static class Row {
+    @Id long id;
+    long balance;
+    // README: row-mapping
+  }
+
+  private interface Example {
+    void run(Lease lease) throws Exception;
+  }
+
+  @BeforeAll
+  static void start(@TempDir Path project) throws Exception {
+    database = Database.withoutMarks("postgresql");
+    String[] flyway = Readme.migration(database, project).toArray(String[]::new);
+    context = Boot.start(database, List.of(JpaBeans.class, Beans.class, Bank.class), flyway);
+  }
+
+  @AfterAll
+  static void stop() {
+    context.close();
+  }
+
+  @BeforeEach
+  void reset() throws SQLException {
+    database.execute("UPDATE accounts SET balance = 100");
+  }
+
+  private Lease released() throws Exception {
+    try (Lease lease = fencepost.hold("accounts/1", Duration.ofMinutes(1))) {
+      return lease;
+    }
+  }
+
+  private void assertFenced(Example example) throws Exception {
+    Lease late = released();
+    try (Lease lease = fencepost.hold("accounts/1", Duration.ofMinutes(1))) {
+      example.run(lease);
+    }
+    assertThrows(StaleTokenException.class, () -> example.run(late));
+    assertEquals(110, database.balance());
+  }
+
+  @Test
+  void transactional() throws Exception {
+    Bank bank = context.getBean(Bank.class);
+    Lease late = released();
+    // README: spring-caller
+    assertThrows(StaleTokenException.class, () -> bank.deposit(late, 1));
+    assertEquals(110, database.balance());
+  }
+
+  @Test
+  void springBlock() throws Exception {
+    assertFenced(
+        lease -> {
+          // README: spring-block
+        });
+  }
+
+  @Test
+  void jpa() throws Exception {
+    try (EntityManager entityManager =
+        context.getBean(EntityManagerFactory.class).createEntityManager()) {
+      assertFenced(
+          lease -> {
+            // README: jpa
+          });
+    }
+  }
+
+  @Test
+  void jdbc() throws Exception {
+    assertFenced(
+        lease -> {
+          // README: jdbc
+        });
+  }
+
+  @Test
+  void handler() throws Exception {
+    assertFenced(
+        lease -> {
+          var request = new MockHttpServletRequest();
+          request.setAttribute(Sequencer.class.getName(), lease.sequencer());
+          handle(request, new MockHttpServletResponse(), 1, 110);
+        });
+  }
+
+  private void handle(
+      HttpServletRequest request, HttpServletResponse response, long id, long balance)
+      throws IOException {
+    // README: handler
+  }
+
+  @Test
+  void scheduledJob() throws Exception {
+    Lease late;
+    try (Lease lease = fencepost.hold("interest")) {
+      late = lease;
+    }
+    context.getBean(Bank.class).addInterest();
+    assertEquals(101, database.balance());
+    assertThrows(StaleTokenException.class, () -> database.deposit(late));
+  }
+
+  @Test
+  void readOnlyMappingKeepsTheMarkInTheRow() throws Exception {
+    database.execute(Readme.example("sql row-column"));
+    Lease lease = released();
+    var configuration =
+        new Configuration()
+            .addAnnotatedClass(Row.class)
+            .setProperty("jakarta.persistence.jdbc.url", database.url());
+    try (SessionFactory factory = configuration.buildSessionFactory()) {
+      factory.inTransaction(
+          session -> {
+            Row row = session.find(Row.class, 1L);
+            session.doWork(
+                connection -> {
+                  // README: row
+                });
+            row.balance = 7;
+          });
+    }
+    assertEquals(7, database.balance());
+    assertEquals(lease.token(), database.number("SELECT fencing_token FROM accounts"));
+  }
+}

@@ -1,0 +1,103 @@
+package fencepost.stacks.tests;
+
+import fencepost.guard.FencingTokens;
+import fencepost.guard.JdbcGuard;
+import fencepost.guard.MarksTable;
+import fencepost.guard.Sequencer;
+import java.io.File;
+import java.sql.Connection;
+import java.sql.DriverManager;
+import java.sql.SQLException;
+import java.util.Optional;
+import java.util.UUID;
+
+/** A new database on a server of .ci/databases, or in a file. Account 1 has the balance 100. */
+record Database(String dialect, String url) {
+  /** The driver is postgresql, mariadb, mysql or sqlite, and options of the URL may follow it. */
+  static Database withoutMarks(String driver) throws Exception {
+    String scheme = driver.split("&")[0];
+    String options = driver.substring(scheme.length());
+    String name = "java_" + UUID.randomUUID().toString().replace("-", "");
+    Database database;
+    if (scheme.equals("sqlite")) {
+      File file = File.createTempFile(name, ".db");
+      file.deleteOnExit();
+      database = new Database("sqlite", "jdbc:sqlite:" + file + "?journal_mode=WAL" + options);
+    } else {
+      boolean postgres = scheme.equals("postgresql");
+      String dialect = postgres ? "postgres" : scheme;
+      String port = System.getenv(postgres ? "POSTGRES_PORT" : "MYSQL_PORT");
+      String url = "jdbc:" + scheme + "://127.0.0.1:" + port + "/%s?user=%s";
+      String user = postgres ? "postgres" : "root";
+      new Database(dialect, url.formatted(postgres ? "postgres" : "guards", user))
+          .execute("CREATE DATABASE " + name);
+      database = new Database(dialect, url.formatted(name, user) + options);
+    }
+    database.execute("CREATE TABLE accounts (id BIGINT PRIMARY KEY, balance BIGINT NOT NULL)");
+    database.execute("CREATE TABLE entries (id BIGINT PRIMARY KEY, account_id BIGINT)");
+    database.execute("INSERT INTO accounts VALUES (1, 100)");
+    return database;
+  }
+
+  static Database create(String driver) throws Exception {
+    Database database = withoutMarks(driver);
+    database.execute(new MarksTable().createSql(database.dialect));
+    return database;
+  }
+
+  static Sequencer token(long token) {
+    return token("accounts/1", token);
+  }
+
+  static Sequencer token(String resource, long token) {
+    return new Sequencer(token, resource, Optional.of("prod"));
+  }
+
+  static void add(Connection connection, long amount) throws SQLException {
+    execute(connection, "UPDATE accounts SET balance = balance + " + amount + " WHERE id = 1");
+  }
+
+  static void execute(Connection connection, String sql) throws SQLException {
+    try (var statement = connection.createStatement()) {
+      statement.execute(sql);
+    }
+  }
+
+  void execute(String sql) throws SQLException {
+    try (Connection connection = connect()) {
+      execute(connection, sql);
+    }
+  }
+
+  Connection connect() throws SQLException {
+    return DriverManager.getConnection(url);
+  }
+
+  /** Another holder adds 10. */
+  void deposit(FencingTokens tokens) throws SQLException {
+    try (Connection connection = connect()) {
+      new JdbcGuard().fenced(connection, tokens, fenced -> add(fenced, 10));
+    }
+  }
+
+  long balance() throws SQLException {
+    return number("SELECT balance FROM accounts WHERE id = 1");
+  }
+
+  long entries() throws SQLException {
+    return number("SELECT COUNT(*) FROM entries");
+  }
+
+  /** Returns the highest mark, or 0. */
+  long mark() throws SQLException {
+    return number("SELECT MAX(token) FROM fencing_marks");
+  }
+
+  long number(String query) throws SQLException {
+    try (Connection connection = connect();
+        var row = connection.createStatement().executeQuery(query)) {
+      row.next();
+      return row.getLong(1);
+    }
+  }
+}

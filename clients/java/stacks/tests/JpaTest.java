@@ -1,0 +1,215 @@
+package fencepost.stacks.tests;
+
+import static fencepost.stacks.tests.Database.token;
+import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertNull;
+import static org.junit.jupiter.api.Assertions.assertThrows;
+import static org.junit.jupiter.api.Assertions.assertTrue;
+
+import fencepost.guard.FencedBlock;
+import fencepost.guard.JpaGuard;
+import fencepost.guard.StaleTokenException;
+import fencepost.guard.TransactionMisuseException;
+import jakarta.persistence.PersistenceException;
+import java.io.IOException;
+import java.util.ArrayList;
+import java.util.List;
+import java.util.function.Consumer;
+import java.util.logging.LogManager;
+import org.hibernate.Session;
+import org.hibernate.SessionFactory;
+import org.hibernate.cfg.Configuration;
+import org.junit.jupiter.api.AfterEach;
+import org.junit.jupiter.api.Timeout;
+import org.junit.jupiter.params.ParameterizedTest;
+import org.junit.jupiter.params.provider.MethodSource;
+
+/** JpaGuard with a resource-local session. */
+@Timeout(120)
+class JpaTest {
+  private final JpaGuard guard = new JpaGuard();
+  private final List<String> statements = new ArrayList<>();
+  private Database database;
+  private SessionFactory factory;
+  private Session session;
+
+  static List<String> drivers() {
+    return List.of("postgresql", "mariadb", "sqlite");
+  }
+
+  private void open(String driver) throws Exception {
+    LogManager.getLogManager().reset();
+    database = Database.create(driver);
+    var configuration =
+        new Configuration()
+            .addAnnotatedClass(Account.class)
+            .addAnnotatedClass(Entry.class)
+            .setProperty("jakarta.persistence.jdbc.url", database.url());
+    configuration.setStatementInspector(
+        sql -> {
+          statements.add(sql);
+          return sql;
+        });
+    factory = configuration.buildSessionFactory();
+    session = factory.openSession();
+  }
+
+  @AfterEach
+  void close() {
+    session.close();
+    factory.close();
+  }
+
+  private Account account() {
+    return session.find(Account.class, 1L);
+  }
+
+  private Account loadEarlier() {
+    return guard.fencedCall(
+        session,
+        token(1),
+        () -> {
+          assertEquals(0, account().entries.size());
+          // The row's lock ends with this transaction.
+          account().balance += 1;
+          session.flush();
+          account().balance -= 1;
+          return account();
+        });
+  }
+
+  @ParameterizedTest
+  @MethodSource("drivers")
+  void reloadsEntitiesAndTheirCollections(String driver) throws Exception {
+    open(driver);
+    Account account = loadEarlier();
+    database.deposit(token(5));
+    database.execute("INSERT INTO entries VALUES (1, 1)");
+    for (long id : new long[] {2, 3}) {
+      guard.fenced(
+          session,
+          token(6),
+          () -> {
+            assertEquals(id - 1, account.entries.size());
+            account.entries.add(Entry.of(id, account));
+            account.balance += 1;
+          });
+    }
+    assertEquals(112, database.balance());
+    assertEquals(3, database.entries());
+  }
+
+  @ParameterizedTest
+  @MethodSource("drivers")
+  void refusesUnsavedChangesAndForgetsThem(String driver) throws Exception {
+    open(driver);
+    List<Consumer<Account>> changes =
+        List.of(
+            account -> account.balance = 0,
+            account -> account.entries.add(Entry.of(1, account)),
+            session::remove);
+    for (Consumer<Account> change : changes) {
+      Account account = loadEarlier();
+      session.beginTransaction();
+      change.accept(account);
+      assertThrows(TransactionMisuseException.class, () -> guard.raiseMark(session, token(5)));
+      assertTrue(session.getTransaction().getRollbackOnly());
+      session.getTransaction().rollback();
+      session.beginTransaction().commit();
+      assertEquals(100, database.balance());
+      assertEquals(0, database.entries());
+    }
+  }
+
+  @ParameterizedTest
+  @MethodSource("drivers")
+  void flushesNewEntitiesOnlyAfterTheMark(String driver) throws Exception {
+    open(driver);
+    database.deposit(token(5));
+    session.beginTransaction();
+    session.persist(Entry.of(1, account()));
+    statements.clear();
+    assertThrows(StaleTokenException.class, () -> guard.raiseMark(session, token(4)));
+    assertEquals(List.of(), statements);
+    session.getTransaction().rollback();
+
+    session.beginTransaction();
+    session.persist(Entry.of(2, account()));
+    guard.raiseMark(session, token(5));
+    session.getTransaction().commit();
+    assertEquals(2, database.number("SELECT SUM(id) FROM entries"));
+  }
+
+  @ParameterizedTest
+  @MethodSource("drivers")
+  void changesUnderOneMarkNeedAFlushOnlyBeforeAnotherMark(String driver) throws Exception {
+    open(driver);
+    guard.fenced(
+        session,
+        token(5),
+        () -> {
+          account().balance += 1;
+          guard.fenced(session, token(5), () -> account().balance += 1);
+          session.flush();
+          account().balance += 1;
+          guard.raiseMark(session, token("other", 5));
+        });
+    assertEquals(103, database.balance());
+    FencedBlock<RuntimeException> unflushed =
+        () -> {
+          account().balance += 1;
+          guard.raiseMark(session, token("other", 5));
+        };
+    assertThrows(
+        TransactionMisuseException.class, () -> guard.fenced(session, token(5), unflushed));
+  }
+
+  @ParameterizedTest
+  @MethodSource("drivers")
+  void deletedRowFailsOnce(String driver) throws Exception {
+    open(driver);
+    loadEarlier();
+    database.execute("DELETE FROM accounts");
+    assertThrows(PersistenceException.class, () -> guard.fenced(session, token(5), () -> {}));
+    assertNull(guard.fencedCall(session, token(5), this::account));
+  }
+
+  @ParameterizedTest
+  @MethodSource("drivers")
+  void blockCannotContinueInAnotherTransaction(String driver) throws Exception {
+    open(driver);
+    List<Runnable> endings =
+        List.of(() -> session.getTransaction().commit(), () -> session.getTransaction().rollback());
+    for (Runnable ending : endings) {
+      FencedBlock<RuntimeException> block =
+          () -> {
+            ending.run();
+            session.beginTransaction();
+            account().balance = 0;
+            session.getTransaction().commit();
+          };
+      assertThrows(TransactionMisuseException.class, () -> guard.fenced(session, token(5), block));
+      assertEquals(100, database.balance());
+    }
+    guard.fenced(session, token(5), () -> account().balance += 1);
+    assertEquals(101, database.balance());
+  }
+
+  @ParameterizedTest
+  @MethodSource("drivers")
+  void blockReportsEveryRollback(String driver) throws Exception {
+    open(driver);
+    assertThrows(
+        TransactionMisuseException.class,
+        () -> guard.fenced(session, token(5), () -> session.getTransaction().setRollbackOnly()));
+    FencedBlock<IOException> failing =
+        () -> {
+          account().balance = 0;
+          throw new IOException();
+        };
+    assertThrows(IOException.class, () -> guard.fenced(session, token(5), failing));
+    session.beginTransaction().commit();
+    assertEquals(100, database.balance());
+    assertEquals(0, database.mark());
+  }
+}

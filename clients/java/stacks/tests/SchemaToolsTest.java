@@ -1,0 +1,56 @@
+package fencepost.stacks.tests;
+
+import static fencepost.stacks.tests.Database.token;
+import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertThrows;
+
+import fencepost.guard.SpringGuard;
+import java.nio.file.Path;
+import java.sql.Connection;
+import java.sql.SQLException;
+import java.util.ArrayList;
+import java.util.List;
+import org.junit.jupiter.api.Timeout;
+import org.junit.jupiter.api.io.TempDir;
+import org.junit.jupiter.params.ParameterizedTest;
+import org.junit.jupiter.params.provider.ValueSource;
+import org.springframework.transaction.PlatformTransactionManager;
+
+/** Flyway creates the table of marks, and Hibernate's schema tool leaves it alone. */
+@Timeout(300)
+class SchemaToolsTest {
+  private static List<String> columns(Database database) throws SQLException {
+    var columns = new ArrayList<String>();
+    try (Connection connection = database.connect();
+        var rows = connection.createStatement().executeQuery("SELECT * FROM fencing_marks")) {
+      var table = rows.getMetaData();
+      for (int i = 1; i <= table.getColumnCount(); i++) {
+        columns.add(
+            table.getColumnName(i) + " " + table.getColumnTypeName(i) + table.getPrecision(i));
+      }
+    }
+    return columns;
+  }
+
+  @ParameterizedTest
+  @ValueSource(strings = {"postgresql", "mariadb", "sqlite"})
+  void marksSurviveEachMode(String driver, @TempDir Path project) throws Exception {
+    Database database = Database.withoutMarks(driver);
+    List<String> expected = columns(Database.create(driver));
+    List<String> flyway = Readme.migration(database, project);
+    long mark = 0;
+    for (String mode : List.of("validate", "update", "create-drop")) {
+      var settings = new ArrayList<>(flyway);
+      settings.add("spring.jpa.hibernate.ddl-auto=" + mode);
+      try (var context =
+          Boot.start(database, List.of(JpaBeans.class), settings.toArray(String[]::new))) {
+        assertEquals(mark, database.mark());
+        var guard = new SpringGuard(context.getBean(PlatformTransactionManager.class));
+        guard.fenced(token(++mark), () -> {});
+      }
+      assertEquals(mark, database.mark());
+      assertEquals(expected, columns(database));
+    }
+    assertThrows(SQLException.class, database::balance, "Hibernate has dropped its own tables");
+  }
+}
