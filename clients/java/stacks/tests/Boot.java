@@ -5,14 +5,13 @@ import org.junit.jupiter.api.function.Executable;
 import org.springframework.boot.autoconfigure.EnableAutoConfiguration;
 import org.springframework.boot.builder.SpringApplicationBuilder;
 import org.springframework.context.ConfigurableApplicationContext;
-import org.springframework.context.annotation.Import;
+import org.springframework.context.annotation.Bean;
 import org.springframework.stereotype.Repository;
 import org.springframework.transaction.annotation.Propagation;
 import org.springframework.transaction.annotation.Transactional;
 
 /** What the Spring Boot applications of the tests share. */
 @EnableAutoConfiguration
-@Import(Boot.Service.class)
 class Boot {
   /** Runs code in each kind of {@code @Transactional} method. Its exceptions are translated. */
   @Repository
@@ -46,6 +45,11 @@ class Boot {
     public void withoutProxy(Executable code) throws Throwable {
       required(code);
     }
+  }
+
+  @Bean
+  Service service() {
+    return new Service();
   }
 
   /** Settings have the form name=value. */
