@@ -1,4 +1,4 @@
-import { FencepostError } from "../errors.js";
+import { FencepostError, InvalidArgumentError } from "../errors.js";
 
 /** A newer holder has written, so this write was refused. Stop: a retry cannot succeed. */
 export class StaleTokenError extends FencepostError {
@@ -18,5 +18,58 @@ export class RowNotFoundError extends FencepostError {
 
   constructor(readonly table: string) {
     super(`${table} has no row with this key`);
+  }
+}
+
+/** The mark or the guard has another issuer than the token. Tokens of different issuers cannot be compared. */
+export class ForeignTokenError extends FencepostError {
+  override name = "ForeignTokenError";
+
+  constructor(
+    readonly presented: string,
+    readonly expected: string,
+  ) {
+    super(`foreign fencing token: issued by "${presented}", but this resource is fenced by "${expected}"`);
+  }
+}
+
+/** In MySQL, the transaction has read before, and another one was admitted since. Run the transaction again. */
+export class OldSnapshotError extends FencepostError {
+  override name = "OldSnapshotError";
+
+  constructor(
+    readonly resource: string,
+    options?: { cause?: unknown },
+  ) {
+    super(
+      `the transaction's snapshot is older than the mark of ${resource}; run it again, and raise the mark before the first read`,
+      options,
+    );
+  }
+}
+
+/** The table of marks does not exist. */
+export class MissingTableError extends FencepostError {
+  override name = "MissingTableError";
+
+  constructor(
+    readonly table: string,
+    dialect: string,
+    options?: { cause?: unknown },
+  ) {
+    const command = `fencepost guard sql --dialect ${dialect} --guard-table ${table} --no-triggers`;
+    super(`the table ${table} does not exist; add a migration with the output of \`${command}\``, options);
+  }
+}
+
+/** The transaction cannot be protected, or has not committed. The message says what to change. */
+export class TransactionError extends FencepostError {
+  override name = "TransactionError";
+}
+
+/** The sender of the token is at fault, so the middleware responds with 400. */
+export class MissingIssuerError extends InvalidArgumentError {
+  constructor() {
+    super("issuer", "is missing: the token must name its issuer, unless the guard has the option issuer");
   }
 }

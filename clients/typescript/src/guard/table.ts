@@ -87,8 +87,12 @@ export class GuardedTable {
     write: RowWrite,
     statement: (set: string[], key: string[]) => string,
   ): Promise<void> {
-    if (typeof database?.query !== "function")
-      throw new InvalidArgumentError("database", "must be a pool or a client of pg");
+    if (typeof database?.query !== "function") {
+      throw new InvalidArgumentError(
+        "database",
+        "must be a pool or a client of pg; with an ORM, use fenced() of fencepost/guard/drizzle, /knex or /prisma",
+      );
+    }
     checkOptions(write, ["token", "key", "set"], "write");
     const token = validToken(write.token);
     const key = this.#columns("key", write.key);

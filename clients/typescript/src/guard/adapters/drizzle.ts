@@ -1,0 +1,167 @@
+// Fenced transactions of Drizzle.
+
+import type { EventEmitter } from "node:events";
+
+import { parseBlock, parseMarks } from "../transactions/arguments.js";
+import type { Block, BlockOptions, Fences, MarkOptions, Marks } from "../transactions/arguments.js";
+import { exclusively, inUse, mysqlConnection, pgConnection, watching } from "../transactions/connection.js";
+import type { Connection, MysqlConnection, PgClient } from "../transactions/connection.js";
+import { command, mysqlResult } from "../transactions/statement.js";
+import { abortInSql, endedInBlock, notCommitted, noTransaction } from "../transactions/transaction.js";
+import { raiseOnly, runBlock, type Transaction } from "../transactions/transaction.js";
+import { dialectOf, savepointsOf, send, type Handle, type Session } from "./drizzle-handle.js";
+import { fencedSync, raiseMarkSync } from "./drizzle-sync.js";
+
+/** A database or a transaction of Drizzle. */
+export interface DrizzleHandle {
+  transaction(work: never, settings?: never): unknown;
+}
+
+type TransactionOf<Db extends DrizzleHandle> = Parameters<Db["transaction"]>[0] extends (tx: infer Tx) => unknown
+  ? Tx
+  : never;
+
+/** A synchronous SQLite driver returns `T` itself, and all others a promise. */
+type Result<Db, T> = Db extends { run(query: never): infer Response }
+  ? Response extends PromiseLike<unknown>
+    ? Promise<Awaited<T>>
+    : T
+  : Promise<Awaited<T>>;
+
+/**
+ * Raises the marks, and runs a function in the same transaction. It joins a transaction that you pass. Otherwise it
+ * begins one, and commits unless the function throws. Only queries on the function's argument are fenced.
+ *
+ * With a synchronous driver such as better-sqlite3, this is synchronous, and the function must be too.
+ */
+export function fenced<Db extends DrizzleHandle, T>(
+  db: Db,
+  fences: Fences,
+  ...block: Block<BlockOptions<Parameters<Db["transaction"]>[1]>, TransactionOf<Db>, T>
+): Result<Db, T> {
+  const handle = db as DrizzleHandle as Handle;
+  const parse = () => parseBlock(fences, block as Block<BlockOptions<unknown>, Handle, T>, "transaction");
+  if (handle?.resultKind === "sync") {
+    const { marks, settings, work } = parse();
+    return fencedSync(handle, marks, settings, work) as Result<Db, T>;
+  }
+  return (async () => {
+    const { marks, settings, work } = parse();
+    dialectOf(handle);
+    if (!handle.rollback) return begin(handle, marks, settings, work);
+    return runBlock(await openTransaction(handle), "guest", marks, () => watch(handle, work));
+  })() as Result<Db, T>;
+}
+
+/** Raises the marks for the rest of a transaction, which must not be a nested one. */
+export function raiseMark<Tx extends DrizzleHandle>(tx: Tx, fences: Fences, options?: MarkOptions): Result<Tx, void> {
+  const handle = tx as DrizzleHandle as Handle;
+  if (handle?.resultKind === "sync") return raiseMarkSync(handle, parseMarks(fences, options)) as Result<Tx, void>;
+  return (async () => {
+    const marks = parseMarks(fences, options);
+    await raiseOnly(await openTransaction(handle), marks);
+  })() as Result<Tx, void>;
+}
+
+async function begin<T>(db: Handle, marks: Marks, settings: unknown, work: (tx: Handle) => T): Promise<Awaited<T>> {
+  const single = connectionOf(db);
+  if (!single) return own(db, marks, settings, work);
+  // Drizzle would begin a second transaction on the same connection, and its commit would end the first.
+  return exclusively(single, single.driver, async (): Promise<Awaited<T>> => {
+    if (!["idle", "manual"].includes(await single.state())) throw inUse();
+    return own(db, marks, settings, work);
+  });
+}
+
+async function own<T>(db: Handle, marks: Marks, settings: unknown, work: (tx: Handle) => T): Promise<Awaited<T>> {
+  let block: Promise<Awaited<T>> | undefined;
+  let client: Partial<EventEmitter> | undefined;
+  const ignore = () => {};
+  const run = async (tx: Handle): Promise<Awaited<T>> => {
+    // Without a listener, pg would crash the process when the server ends the transaction of a paused holder.
+    client = connectionOf(tx)?.driver;
+    client?.on?.("error", ignore);
+    const result = await runBlock(transactionOf(tx), "owner", marks, () => watch(tx, work));
+    if (dialectOf(tx) === "postgres") await checkCommit(tx);
+    return result;
+  };
+  try {
+    return await db.transaction((tx) => (block = run(tx)), settings);
+  } catch (error) {
+    // If Drizzle's rollback fails, its error replaces that of the block.
+    await block;
+    throw error;
+  } finally {
+    client?.off?.("error", ignore);
+  }
+}
+
+/** After an error, PostgreSQL responds to the commit with a rollback, which Drizzle does not report. */
+async function checkCommit(tx: Handle): Promise<void> {
+  const state = await connectionOf(tx)?.state();
+  if (state === "idle") throw endedInBlock();
+  if (state === "failed") throw notCommitted();
+  if (state) return;
+  await transactionOf(tx)
+    .run(command("SELECT 1"))
+    .then(undefined, (cause) => Promise.reject(notCommitted(cause)));
+}
+
+/** Runs `work`. With pg and mysql2, its queries go through a watcher. */
+async function watch<T>(tx: Handle, work: (tx: Handle) => T): Promise<Awaited<T>> {
+  const [connection, session] = [connectionOf(tx), tx.session];
+  // An enclosing block has a watcher already.
+  if (!session || !connection || session.client !== connection.driver) return await work(tx);
+  const withWatcher = async (watcher: object): Promise<Awaited<T>> => {
+    session.client = watcher;
+    try {
+      return await work(tx);
+    } finally {
+      session.client = connection.driver;
+    }
+  };
+  return watching(connection, withWatcher, true);
+}
+
+/** A handle outlives its transaction, and its statements then commit by themselves. */
+async function openTransaction(tx: Handle): Promise<Transaction> {
+  const transaction = transactionOf(tx);
+  if (!tx.rollback || (await connectionOf(tx)?.state()) === "idle") throw noTransaction();
+  return transaction;
+}
+
+function transactionOf(tx: Handle): Transaction {
+  const [dialect, savepoints, connection] = [dialectOf(tx), savepointsOf(tx), connectionOf(tx)];
+  const transaction: Transaction = {
+    dialect,
+    identity: connection?.identity ?? tx.session ?? tx,
+    nested: savepoints.length > 0,
+    async run(statement) {
+      const response = await send(tx, statement);
+      if (dialect === "mysql") return mysqlResult(statement, response);
+      return Array.isArray(response) ? (response as unknown[]) : (response as { rows?: unknown } | undefined)?.rows;
+    },
+    abort(reason) {
+      if (connection) return connection.abort(reason);
+      return tx.session?.tx?.rollback ? abortLibsql(tx.session, reason) : abortInSql(transaction, savepoints);
+    },
+  };
+  return transaction;
+}
+
+/** libSQL refuses all statements after its rollback. That would mask the reason when Drizzle leaves a savepoint. */
+async function abortLibsql(session: Session, reason: Error): Promise<void> {
+  session.run = () => Promise.reject(reason);
+  await session.tx?.rollback?.();
+}
+
+/** Returns the single connection of pg or mysql2 that a handle uses. A pool and other drivers have none. */
+function connectionOf(handle: Handle): Connection | undefined {
+  const client = handle.session?.client;
+  if (typeof client !== "object" || "totalCount" in client || "getConnection" in client) return undefined;
+  if ("escapeLiteral" in client) return pgConnection(client as object as PgClient, savepointsOf(handle));
+  if ("beginTransaction" in client && "unprepare" in client) {
+    return mysqlConnection(client as object as MysqlConnection, savepointsOf(handle));
+  }
+  return undefined;
+}

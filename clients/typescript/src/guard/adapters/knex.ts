@@ -1,0 +1,100 @@
+// Fenced transactions of Knex.
+
+import type { Knex } from "knex";
+
+import { InvalidArgumentError } from "../../errors.js";
+import { parseBlock, parseMarks } from "../transactions/arguments.js";
+import type { Block, BlockOptions, Fences, MarkOptions } from "../transactions/arguments.js";
+import { hasRolledBack } from "../transactions/database-errors.js";
+import { controlsTransaction, mysqlIsIdle, mysqlResult, type Dialect } from "../transactions/statement.js";
+import { endedInBlock, fail, notCommitted, noTransaction, raiseOnly, runBlock } from "../transactions/transaction.js";
+import type { Transaction } from "../transactions/transaction.js";
+
+const DIALECTS: Record<string, Dialect> = { postgresql: "postgres", mysql: "mysql", sqlite3: "sqlite" };
+
+/**
+ * Raises the marks, and runs a function in the same transaction. It joins a transaction that you pass. Otherwise it
+ * begins one, and commits unless the function throws. Only queries on the function's argument are fenced.
+ */
+export async function fenced<T>(
+  knex: Knex,
+  fences: Fences,
+  ...block: Block<BlockOptions<Knex.TransactionConfig>, Knex.Transaction, T>
+): Promise<Awaited<T>> {
+  const { marks, settings, work } = parseBlock(fences, block, "transaction");
+  dialectOf(knex);
+  if (knex.isTransaction) {
+    const trx = knex as Knex.Transaction;
+    return runBlock(transactionOf(trx), "guest", marks, () => watching(trx, work));
+  }
+
+  const trx = await knex.transaction(settings);
+  try {
+    const result = await runBlock(transactionOf(trx), "owner", marks, () => watching(trx, work));
+    // `commit` hides its error, which only `executionPromise` has.
+    const committed = (await trx.commit()) as { response?: { command?: string } } | undefined;
+    await trx.executionPromise;
+    if (committed?.response?.command === "ROLLBACK") throw notCommitted();
+    return result;
+  } catch (error) {
+    if (!trx.isCompleted()) await trx.rollback();
+    throw error;
+  }
+}
+
+/** Raises the marks for the rest of a transaction, which must not be a nested one. */
+export async function raiseMark(trx: Knex.Transaction, fences: Fences, options?: MarkOptions): Promise<void> {
+  const marks = parseMarks(fences, options);
+  await raiseOnly(transactionOf(trx), marks);
+}
+
+function transactionOf(trx: Knex.Transaction): Transaction {
+  const dialect = dialectOf(trx);
+  if (!trx.isTransaction || trx.isCompleted()) throw noTransaction();
+  const levels = [trx];
+  for (let outer = trx.parentTransaction; outer; outer = outer.parentTransaction) levels.push(outer);
+  return {
+    dialect,
+    identity: levels.at(-1) ?? trx,
+    nested: levels.length > 1,
+    async run(statement) {
+      const response: unknown = await trx.raw(statement.text, statement.values);
+      if (dialect === "mysql") return mysqlResult(statement, response);
+      return dialect === "postgres" ? (response as { rows: unknown }).rows : response;
+    },
+    // Each level rejects with the reason, and refuses further queries. None waits for another: an outer level could
+    // commit in between.
+    abort: (reason) =>
+      Promise.all(levels.filter((level) => !level.isCompleted()).map((level) => level.rollback(reason))),
+  };
+}
+
+/** Runs `work`, and fails the transaction if it ends without Knex noticing, because later writes would not be fenced. */
+async function watching<T>(trx: Knex.Transaction, work: (trx: Knex.Transaction) => T): Promise<Awaited<T>> {
+  const transaction = transactionOf(trx);
+  const mysql = transaction.dialect === "mysql";
+  const onResponse = (_: unknown, query: { sql?: string; response?: unknown }) => {
+    if (controlsTransaction(query.sql) || (mysql && mysqlIsIdle(query.response)))
+      void fail(transaction, endedInBlock());
+  };
+  const onError = (error: unknown) => {
+    if (mysql && hasRolledBack(error)) void fail(transaction, endedInBlock(error));
+  };
+  trx.on("query-response", onResponse).on("query-error", onError);
+  try {
+    const result = await work(trx);
+    if (trx.isCompleted()) await fail(transaction, endedInBlock());
+    return result;
+  } finally {
+    trx.off("query-response", onResponse).off("query-error", onError);
+  }
+}
+
+function dialectOf(knex: Knex): Dialect {
+  const dialect = DIALECTS[(knex?.client as Knex.Client | undefined)?.dialect ?? ""];
+  if (dialect) return dialect;
+  throw new InvalidArgumentError(
+    "knex",
+    "must be an instance or a transaction of Knex for PostgreSQL, MySQL or SQLite",
+  );
+}

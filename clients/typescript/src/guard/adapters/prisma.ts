@@ -1,0 +1,118 @@
+// Fenced transactions of Prisma. Its client is generated, so the types here only describe its shape.
+
+import { InvalidArgumentError } from "../../errors.js";
+import { parseBlock, parseMarks } from "../transactions/arguments.js";
+import type { Block, BlockOptions, Fences, MarkOptions } from "../transactions/arguments.js";
+import { hasRolledBack } from "../transactions/database-errors.js";
+import { controlsTransaction, numbered, type Dialect } from "../transactions/statement.js";
+import { abortInSql, endedInBlock, fail, notCommitted, noTransaction } from "../transactions/transaction.js";
+import { raiseOnly, runBlock, type Transaction } from "../transactions/transaction.js";
+
+/** A `PrismaClient`, with or without extensions, or the client of an interactive transaction. */
+export interface PrismaHandle {
+  $queryRawUnsafe(text: string, ...values: unknown[]): PromiseLike<unknown>;
+  $executeRawUnsafe(text: string, ...values: unknown[]): PromiseLike<number>;
+}
+
+type TransactionArguments<Client> = Client extends { $transaction(...args: infer Args): unknown } ? Args : [];
+type TransactionOf<Client> = TransactionArguments<Client>[0] extends (tx: infer Tx) => unknown ? Tx : Client;
+
+interface Operation {
+  args: unknown;
+  query: (args: unknown) => Promise<unknown>;
+}
+
+interface Client extends PrismaHandle {
+  /** A transaction does not have it. */
+  $extends?(extension: { query: { $allOperations(operation: Operation): Promise<unknown> } }): Client;
+  $transaction<T>(work: (tx: Client) => Promise<T>, settings: unknown): Promise<T>;
+  // These are private. Without the provider, the client is refused. Without the others, an abort uses SQL.
+  _activeProvider?: string;
+  _engine?: { transaction(action: "rollback", headers: object, transaction: { id: string }): Promise<unknown> };
+  [SCOPE]?: { txId: string; scopeState?: { stack?: unknown[] } };
+}
+
+const SCOPE = Symbol.for("prisma.client.transaction.scope_context");
+const DIALECTS: Record<string, Dialect> = { postgresql: "postgres", mysql: "mysql", sqlite: "sqlite" };
+
+/**
+ * Raises the marks, and runs a function in the same transaction. It joins a transaction that you pass. Otherwise it
+ * begins one, and commits unless the function throws. Only queries on the function's argument are fenced.
+ */
+export async function fenced<Prisma extends PrismaHandle, T>(
+  prisma: Prisma,
+  fences: Fences,
+  ...block: Block<BlockOptions<TransactionArguments<Prisma>[1]>, TransactionOf<Prisma>, T>
+): Promise<Awaited<T>> {
+  const { marks, settings, work } = parseBlock(fences, block, "transaction");
+  const client = prisma as PrismaHandle as Client;
+  const dialect = dialectOf(client);
+  if (!client.$extends) return runBlock(transactionOf(client), "guest", marks, () => work(client as never));
+
+  // Prisma does not notice if the database ends its transaction, so an extension watches the block's queries.
+  let transaction: Transaction | undefined;
+  let firstError: unknown;
+  async function $allOperations({ args, query }: Operation): Promise<unknown> {
+    try {
+      const result = await query(args);
+      const text: unknown = Array.isArray(args) ? args[0] : (args as { sql?: unknown } | undefined)?.sql;
+      if (transaction && controlsTransaction(text)) await fail(transaction, endedInBlock());
+      return result;
+    } catch (error) {
+      firstError ??= error;
+      if (transaction && dialect === "mysql" && hasRolledBack(error)) await fail(transaction, endedInBlock(error));
+      throw error;
+    }
+  }
+
+  return client.$extends({ query: { $allOperations } }).$transaction(async (tx): Promise<Awaited<T>> => {
+    const owned = transactionOf(tx);
+    const result = await runBlock(owned, "owner", marks, () => {
+      transaction = owned;
+      return work(tx as never);
+    });
+    // Unless a savepoint has undone the error, PostgreSQL would respond to the commit with a silent rollback.
+    if (firstError && dialect === "postgres") {
+      await tx.$executeRawUnsafe("SELECT 1").then(undefined, () => Promise.reject(notCommitted(firstError)));
+    }
+    return result;
+  }, settings);
+}
+
+/** Raises the marks for the rest of an interactive transaction, which must not be a nested one. */
+export async function raiseMark(tx: PrismaHandle, fences: Fences, options?: MarkOptions): Promise<void> {
+  const marks = parseMarks(fences, options);
+  await raiseOnly(transactionOf(tx as Client), marks);
+}
+
+function transactionOf(tx: Client): Transaction {
+  const dialect = dialectOf(tx);
+  const scope = tx[SCOPE];
+  const depth = scope?.scopeState?.stack?.length ?? 1;
+  if (tx.$extends || depth === 0) throw noTransaction();
+  const transaction: Transaction = {
+    dialect,
+    identity: scope?.scopeState ?? tx,
+    nested: depth > 1,
+    run({ text, values, returns }) {
+      const sql = dialect === "postgres" ? numbered(text) : text;
+      return returns === "rows" ? tx.$queryRawUnsafe(sql, ...values) : tx.$executeRawUnsafe(sql, ...values);
+    },
+    // After the engine's rollback, Prisma refuses further queries and the commit. Each call ends one level.
+    async abort() {
+      const rollBack = async () => tx._engine!.transaction("rollback", {}, { id: scope!.txId });
+      for (let level = depth; level > 1; level--) await rollBack().catch(() => {});
+      await rollBack().catch(() => abortInSql(transaction));
+    },
+  };
+  return transaction;
+}
+
+function dialectOf(client: Client): Dialect {
+  const dialect = DIALECTS[client?._activeProvider ?? ""];
+  if (dialect) return dialect;
+  throw new InvalidArgumentError(
+    "prisma",
+    "must be a client or a transaction of Prisma for PostgreSQL, MySQL or SQLite",
+  );
+}

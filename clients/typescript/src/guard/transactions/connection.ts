@@ -1,0 +1,146 @@
+// One connection of pg or mysql2. These drivers have no object for a transaction, so the guard asks the connection
+// whether one is open, and watches what a block sends.
+
+import { TransactionError } from "../errors.js";
+import { hasRolledBack } from "./database-errors.js";
+import { controlsTransaction, mysqlIsIdle, mysqlResult, numbered } from "./statement.js";
+import { abortInSql, endedInBlock, fail, type Transaction } from "./transaction.js";
+
+export interface PgClient {
+  query(text: string, values?: unknown[]): Promise<{ command: string; rows: unknown[] }>;
+  /** Older releases do not have it. */
+  getTransactionStatus?(): string | null;
+  readyForQuery?: boolean;
+}
+
+export interface MysqlConnection {
+  query(text: string): Promise<unknown>;
+  execute(text: string, values: (string | Buffer)[]): Promise<unknown>;
+  /** The connection that this promise wrapper belongs to. */
+  connection?: object;
+}
+
+export interface Connection extends Transaction {
+  /** The driver's object, without a watcher. */
+  driver: object;
+  /** `implicit`: autocommit is off, and a statement has begun a transaction. `manual`: the next one would. */
+  state(): Promise<"idle" | "open" | "failed" | "implicit" | "manual">;
+}
+
+const MYSQL_AUTOCOMMIT = 2;
+const PG_STATES = { I: "idle", T: "open", E: "failed" } as const;
+const PG_ERRORS = { "25P01": "idle", "25P02": "failed" } as const;
+
+/** The driver's object behind each watcher whose block is open. */
+const watched = new WeakMap<object, object>();
+const busy = new WeakSet<object>();
+
+export function pgConnection(handle: PgClient, savepoints: string[] = []): Connection {
+  const client = (watched.get(handle) ?? handle) as PgClient;
+  const connection: Connection = {
+    dialect: "postgres",
+    driver: client,
+    identity: client,
+    nested: savepoints.length > 0,
+    run: async ({ text, values }) => (await client.query(numbered(text), values)).rows,
+    abort: () => abortInSql(connection, savepoints),
+    async state() {
+      // pg reports an error before it knows the status that follows it.
+      const status = client.readyForQuery === false ? undefined : client.getTransactionStatus?.();
+      if (status) return PG_STATES[status as keyof typeof PG_STATES];
+      try {
+        await client.query("SAVEPOINT fencepost; RELEASE SAVEPOINT fencepost");
+        return "open";
+      } catch (error) {
+        const { code = "" } = error as { code?: string };
+        if (code in PG_ERRORS) return PG_ERRORS[code as keyof typeof PG_ERRORS];
+        throw error;
+      }
+    },
+  };
+  return connection;
+}
+
+export function mysqlConnection(handle: MysqlConnection, savepoints: string[] = []): Connection {
+  const client = (watched.get(handle) ?? handle) as MysqlConnection;
+  const connection: Connection = {
+    dialect: "mysql",
+    driver: client,
+    identity: client.connection ?? client,
+    nested: savepoints.length > 0,
+    async run(statement) {
+      const { text, values } = statement;
+      return mysqlResult(statement, await (values.length > 0 ? client.execute(text, values) : client.query(text)));
+    },
+    abort: () => abortInSql(connection, savepoints),
+    async state() {
+      const response = (await client.query("DO 0")) as [{ serverStatus: number }];
+      if (response[0].serverStatus & MYSQL_AUTOCOMMIT) return mysqlIsIdle(response) ? "idle" : "open";
+      return mysqlIsIdle(response) ? "manual" : "implicit";
+    },
+  };
+  return connection;
+}
+
+/** Runs `use`, unless another task is using the connection: the first to commit would end the transaction of both. */
+export async function exclusively<T>(connection: Connection, handle: object, use: () => Promise<T>): Promise<T> {
+  if (watched.has(handle)) return use();
+  if (busy.has(connection.identity)) throw inUse();
+  busy.add(connection.identity);
+  try {
+    return await use();
+  } finally {
+    busy.delete(connection.identity);
+  }
+}
+
+export const inUse = () =>
+  new TransactionError(
+    "this connection is in a transaction already; pass the tx of that block, or use a pool for concurrent transactions",
+  );
+
+/**
+ * Runs `work` with a watcher: a view of the connection that fails the transaction if the block ends it, because later
+ * writes would not be fenced. After the block, the watcher refuses statements, unless it is `shared` with other tasks.
+ */
+export async function watching<T>(connection: Connection, work: (watcher: never) => T, shared = false) {
+  type Method = (...args: unknown[]) => unknown;
+  const driver = connection.driver as PgClient & Record<string, Method>;
+  let ended: Error | undefined;
+  const end = (cause?: unknown) => fail(connection, (ended ??= endedInBlock(cause)));
+
+  const send = (method: string, args: unknown[]) => {
+    if (!watched.has(watcher)) {
+      if (shared) return driver[method]?.(...args);
+      throw new TransactionError("the fenced block has ended; await each statement inside it");
+    }
+    const query = args[0] as { text?: unknown; sql?: unknown } | undefined;
+    const controls = !["query", "execute"].includes(method) || controlsTransaction(query?.text ?? query?.sql ?? query);
+    if (controls || driver.getTransactionStatus?.() === "I") void end();
+    if (ended) throw ended;
+    const sent = driver[method]?.(...args);
+    if (connection.dialect !== "mysql") return sent;
+    return (sent as Promise<unknown>).then(
+      async (response) => {
+        if (mysqlIsIdle(response)) await end();
+        return response;
+      },
+      async (error: unknown) => {
+        if (hasRolledBack(error)) await end(error);
+        throw error;
+      },
+    );
+  };
+
+  const methods = ["query", "execute", "beginTransaction", "commit", "rollback"];
+  const watcher: object = new Proxy(driver, {
+    get: (target, key: string): unknown =>
+      methods.includes(key) && key in target ? (...args: unknown[]) => send(key, args) : target[key],
+  });
+  watched.set(watcher, driver);
+  try {
+    return await work(watcher as never);
+  } finally {
+    watched.delete(watcher);
+  }
+}

@@ -1,0 +1,49 @@
+// Recognizes errors of the databases, in the wrappers of drivers and ORMs.
+
+import type { Dialect } from "./statement.js";
+
+interface Wrapper {
+  cause?: Wrapper;
+  code?: string | number;
+  errno?: number;
+  message?: string;
+  // Prisma's fields.
+  meta?: { driverAdapterError?: Wrapper };
+  originalCode?: string;
+  originalMessage?: string;
+}
+
+const WRAPPERS_MAX = 5;
+
+/** Only the innermost message counts: a wrapper may quote the statement's parameters. */
+function original(error: unknown): { code: string; message: string } {
+  let inner = (error ?? {}) as Wrapper;
+  for (let depth = 0; depth < WRAPPERS_MAX; depth++) inner = inner.meta?.driverAdapterError ?? inner.cause ?? inner;
+  const code = inner.originalCode ?? inner.errno ?? inner.code;
+  return { code: String(code), message: String(inner.originalMessage ?? inner.message) };
+}
+
+export function isMissingTable(dialect: Dialect, error: unknown): boolean {
+  const { code, message } = original(error);
+  return dialect === "sqlite" ? message.includes("no such table: ") : code === (dialect === "mysql" ? "1146" : "42P01");
+}
+
+/** MariaDB can compare a row with the transaction's snapshot itself. */
+export function isOldSnapshot(error: unknown): boolean {
+  return original(error).code === "1020";
+}
+
+/** Whether MySQL has rolled back the whole transaction, so that each later statement would commit by itself. */
+export function hasRolledBack(error: unknown): boolean {
+  return ["1020", "1213"].includes(original(error).code);
+}
+
+/** Whether a trigger of `fencepost guard sql` has refused the token. */
+export function isTriggerRefusal(error: unknown): boolean {
+  return /fencepost: (stale fencing token|issuer change refused)/.test(original(error).message);
+}
+
+export function isMissingSavepoint(error: unknown): boolean {
+  const { code, message } = original(error);
+  return ["3B001", "1305"].includes(code) || message.includes("no such savepoint: ");
+}

@@ -1,0 +1,47 @@
+// Statements and their results, independent of a driver.
+
+export type Dialect = "postgres" | "mysql" | "sqlite";
+
+export interface Statement {
+  /** Each `?` is a parameter. */
+  text: string;
+  values: (string | Buffer)[];
+  /** The result is an array of rows, or the number of changed rows. Only MySQL needs the number. */
+  returns: "rows" | "count";
+}
+
+/** Returns a statement without parameters, whose result does not matter. */
+export function command(text: string): Statement {
+  return { text, values: [], returns: "count" };
+}
+
+/** Returns the text with PostgreSQL's parameters: `$1`, `$2` and so on. */
+export function numbered(text: string): string {
+  let count = 0;
+  return text.replaceAll("?", () => `$${++count}`);
+}
+
+/** Returns the first column of the first row. Settings of a driver may rename it, nest it, or make rows arrays. */
+export function firstValue(rows: unknown): string | undefined {
+  if (typeof rows === "string") return rows;
+  if (ArrayBuffer.isView(rows)) return Buffer.from(rows.buffer, rows.byteOffset, rows.byteLength).toString();
+  return typeof rows === "object" && rows ? firstValue(Object.values(rows)[0]) : undefined;
+}
+
+/** Takes the response of a MySQL driver, and returns the result of `statement`. */
+export function mysqlResult(statement: Statement, response: unknown): unknown {
+  const [result] = response as [{ affectedRows?: unknown } | undefined];
+  return statement.returns === "rows" ? result : result?.affectedRows;
+}
+
+/** Whether the response of a MySQL driver shows that no transaction is open. Rows do not show it. */
+export function mysqlIsIdle(response: unknown): boolean {
+  const status = Array.isArray(response) && (response[0] as { serverStatus?: unknown } | undefined)?.serverStatus;
+  return typeof status === "number" && (status & 1) === 0;
+}
+
+/** Whether a statement begins or ends a transaction. In MySQL, to begin one commits the previous one. */
+export function controlsTransaction(text: unknown): boolean {
+  const control = /^\s*(begin(?!\s+not\b)|start\s+transaction|commit|end|abort|rollback(?!(\s+\w+)?\s+to\b))\b/i;
+  return typeof text === "string" && control.test(text);
+}

@@ -1,0 +1,126 @@
+// What the guard does in an open transaction of any stack: raise the marks, run a block, and stop after a refusal.
+
+import { TransactionError } from "../errors.js";
+import type { Marks } from "./arguments.js";
+import { isMissingSavepoint } from "./database-errors.js";
+import { raiseAll } from "./marks.js";
+import { command, type Dialect, type Statement } from "./statement.js";
+
+/** An adapter's view of an open transaction. */
+export interface Transaction {
+  dialect: Dialect;
+  /** The same object for all handles of the transaction, nested ones too. */
+  identity: object;
+  /** Whether the handle is known to be inside a savepoint. */
+  nested: boolean;
+  run(statement: Statement): PromiseLike<unknown>;
+  /** Rolls back the whole transaction, and keeps later statements from committing. Its owner still ends it. */
+  abort(reason: Error): Promise<unknown>;
+}
+
+/** Why a transaction must not commit. An entry lasts as long as the outermost block, because connections are reused. */
+const blocks = new WeakMap<object, { failure?: Error; aborted?: Promise<unknown> }>();
+
+export const noTransaction = () =>
+  new TransactionError("there is no open transaction; pass the handle of one, or let fenced() begin it");
+
+export const endedInBlock = (cause?: unknown) =>
+  new TransactionError(
+    "the transaction has ended inside the fenced block; leave commit and rollback to fenced(), and do not swallow a deadlock",
+    cause === undefined ? {} : { cause },
+  );
+
+export const notCommitted = (cause?: unknown) =>
+  new TransactionError(
+    "the transaction was rolled back, because a statement in it has failed; let that error leave the block",
+    cause === undefined ? {} : { cause },
+  );
+
+/** Raises the marks for the rest of the transaction. */
+export async function raiseOnly(transaction: Transaction, marks: Marks): Promise<void> {
+  refuseNested(transaction.nested);
+  await raiseOrAbort(transaction, marks);
+}
+
+export function refuseNested(nested: boolean): void {
+  if (!nested) return;
+  throw new TransactionError(
+    "a rollback of this nested transaction would undo the mark; use fenced(), or raise the mark in the outermost transaction",
+  );
+}
+
+/**
+ * Raises the marks and runs `work`. It rejects if the transaction must not commit, even if `work` has swallowed the
+ * reason. An `owner` has begun the transaction, and rolls it back after any error.
+ */
+export async function runBlock<T>(
+  transaction: Transaction,
+  role: "owner" | "guest",
+  marks: Marks,
+  work: () => T,
+): Promise<Awaited<T>> {
+  const outer = blocks.get(transaction.identity);
+  const block = outer ?? {};
+  blocks.set(transaction.identity, block);
+  try {
+    await (role === "owner" ? raise : raiseOrAbort)(transaction, marks);
+    const result = await work();
+    if (block.failure) throw block.failure;
+    return result;
+  } catch (error) {
+    // The abort has removed the savepoints, so a rollback to one fails.
+    throw block.failure && isMissingSavepoint(error) ? block.failure : error;
+  } finally {
+    await block.aborted;
+    if (!outer) blocks.delete(transaction.identity);
+  }
+}
+
+/** Aborts the transaction once, and makes its open blocks reject. It never rejects, so that `reason` is not masked. */
+export async function fail(transaction: Transaction, reason: Error): Promise<void> {
+  const block = blocks.get(transaction.identity) ?? {};
+  if (!block.failure) {
+    block.failure = reason;
+    block.aborted = transaction.abort(reason).catch(() => {});
+    await block.aborted;
+  }
+}
+
+/**
+ * Aborts with SQL alone. The rollback frees the marks. Another transaction takes the place of the old one, and refuses
+ * writes until the owner ends it. It gets the owner's `savepoints` again, whose absence would mask the refusal.
+ */
+export async function abortInSql(transaction: Transaction, savepoints: string[] = []): Promise<void> {
+  for (const text of abortStatements(transaction.dialect, savepoints)) await transaction.run(command(text));
+}
+
+/** SQLite has no transaction that refuses writes. In PostgreSQL, the last statement fails on purpose. */
+export function abortStatements(dialect: Dialect, savepoints: string[]): string[] {
+  const restore = savepoints.map((name) => `SAVEPOINT ${name}`);
+  if (dialect === "sqlite") return restore.length > 0 ? ["ROLLBACK", "BEGIN", ...restore] : ["ROLLBACK"];
+  if (dialect === "mysql") return ["ROLLBACK", "START TRANSACTION READ ONLY", ...restore];
+  const failing = "DO 'BEGIN RAISE EXCEPTION ''fencepost: this transaction must not commit''; END'";
+  return ["ROLLBACK AND CHAIN", "SET TRANSACTION READ ONLY", ...restore, failing];
+}
+
+async function raiseOrAbort(transaction: Transaction, marks: Marks): Promise<void> {
+  const earlier = blocks.get(transaction.identity)?.failure;
+  if (earlier) throw earlier;
+  try {
+    await raise(transaction, marks);
+  } catch (error) {
+    await fail(transaction, error as Error);
+    throw error;
+  }
+}
+
+async function raise(transaction: Transaction, marks: Marks): Promise<void> {
+  const steps = raiseAll(transaction.dialect, marks);
+  const run = async (statement: Statement) => await transaction.run(statement);
+  for (let step = steps.next(); !step.done;) {
+    step = await run(step.value).then(
+      (result) => steps.next(result),
+      (error) => steps.throw(error),
+    );
+  }
+}
