@@ -3,7 +3,8 @@ import { defineConfig, globalIgnores } from "eslint/config";
 import ts from "typescript-eslint";
 
 export default defineConfig(
-  globalIgnores(["build", "dist", "src/gen", "applications/programs/*.ts"]),
+  // `.ci/clients/typescript stacks` lints stacks/, whose types need the ORMs.
+  globalIgnores(["build", "dist", "src/gen", "applications/programs/*.ts", "stacks", "generated"]),
   js.configs.recommended,
   {
     files: ["**/*.ts"],

@@ -1,0 +1,42 @@
+import { PrismaBetterSqlite3 } from "@prisma/adapter-better-sqlite3";
+import { PrismaMariaDb } from "@prisma/adapter-mariadb";
+import { PrismaPg } from "@prisma/adapter-pg";
+import { fenced, raiseMark } from "fencepost/guard/prisma";
+
+import { PrismaClient as MysqlClient } from "../generated/mysql/client.js";
+import { PrismaClient, type Prisma } from "../generated/postgresql/client.js";
+import { PrismaClient as SqliteClient } from "../generated/sqlite/client.js";
+import { BUSY_TIMEOUT_MS, interpret, locate, type Stack } from "./interpreter.js";
+
+/** The three clients have the same models, so one type serves for all. */
+export function prismaClient(url?: string): PrismaClient {
+  const { dialect, address } = locate(url);
+  // The scenario pauses inside transactions.
+  const transactionOptions = { maxWait: 600_000, timeout: 600_000 };
+  if (dialect === "postgres") return new PrismaClient({ adapter: new PrismaPg(address), transactionOptions });
+  const client: unknown =
+    dialect === "mysql"
+      ? new MysqlClient({ adapter: new PrismaMariaDb(address), transactionOptions })
+      : new SqliteClient({
+          adapter: new PrismaBetterSqlite3({ url: address, timeout: BUSY_TIMEOUT_MS }),
+          transactionOptions,
+        });
+  return client as PrismaClient;
+}
+
+export function prismaStack(url?: string): Stack<Prisma.TransactionClient> {
+  const prisma = prismaClient(url);
+  return {
+    database: prisma,
+    begin: (_, body) => prisma.$transaction(body),
+    savepoint: (tx, body) => tx.$transaction(body),
+    fenced: (handle, fences, body) => fenced(handle, fences, body),
+    raise: raiseMark,
+    read: async (tx) => (await tx.account.findUniqueOrThrow({ where: { id: 1 } })).balance,
+    save: (tx, balance) => tx.account.update({ where: { id: 1 }, data: { balance } }),
+    insert: (tx, id) => tx.entry.create({ data: { id } }),
+    close: () => prisma.$disconnect(),
+  };
+}
+
+if (require.main === module) void interpret(prismaStack());
