@@ -53,19 +53,24 @@ function transactionOf(trx: Knex.Transaction): Transaction {
   if (!trx.isTransaction || trx.isCompleted()) throw noTransaction();
   const levels = [trx];
   for (let outer = trx.parentTransaction; outer; outer = outer.parentTransaction) levels.push(outer);
+  const outermost = levels.at(-1) ?? trx;
   return {
     dialect,
-    identity: levels.at(-1) ?? trx,
+    identity: outermost,
     nested: levels.length > 1,
     async run(statement) {
       const response: unknown = await trx.raw(statement.text, statement.values);
       if (dialect === "mysql") return mysqlResult(statement, response);
       return dialect === "postgres" ? (response as { rows: unknown }).rows : response;
     },
-    // Each level rejects with the reason, and refuses further queries. None waits for another: an outer level could
-    // commit in between.
-    abort: (reason) =>
-      Promise.all(levels.filter((level) => !level.isCompleted()).map((level) => level.rollback(reason))),
+    // This ends all levels at once. The outermost rejects with the reason, and Knex refuses further queries.
+    async abort(reason) {
+      if (outermost.isCompleted()) return;
+      const rollback = outermost.rollback(reason);
+      // A nested level rejects with the error of its own rollback, which would mask the reason.
+      for (const level of levels.slice(0, -1)) (level.client as Knex.Client).query = () => Promise.reject(reason);
+      await rollback;
+    },
   };
 }
 
