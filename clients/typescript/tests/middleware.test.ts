@@ -8,7 +8,15 @@ import { test, type TestContext } from "node:test";
 
 import express from "express";
 
-import { fenceOf, fencing, fencingHeaders, StaleTokenError, staleTokenHandler } from "../src/guard/index.js";
+import {
+  fenceOf,
+  fencing,
+  fencingHeaders,
+  ForeignTokenError,
+  StaleTokenError,
+  staleTokenHandler,
+} from "../src/guard/index.js";
+import { parseMarks } from "../src/guard/transactions/arguments.js";
 import { runScript } from "./support.js";
 
 const MARK = 2n ** 53n + 1n;
@@ -120,6 +128,20 @@ test("Node's HTTP/2 server admits a token, and refuses a stale one", async (t) =
   assert.equal(body, `{"error":"stale fencing token","presented":"${MARK}","required":"${MARK + 1n}"}`);
 });
 
+test("the refusals of a fenced transaction get 403 and 400, and a wrong option is the server's error", async (t) => {
+  const app = express().set("env", "test");
+  app.put("/foreign", () => Promise.reject(new ForeignTokenError("test", "prod")));
+  app.put("/unnamed", () => parseMarks({ token: 1n, resource: "a" }));
+  app.put("/option", () => parseMarks({ token: 1n, resource: "a" }, { issuer: "" }));
+  const server = app.use(staleTokenHandler).listen(0, "127.0.0.1");
+  t.after(() => server.close().closeAllConnections());
+  await once(server, "listening");
+  for (const [path, status] of Object.entries({ foreign: 403, unnamed: 400, option: 500 })) {
+    const url = `http://127.0.0.1:${(server.address() as AddressInfo).port}/${path}`;
+    assert.equal((await fetch(url, { method: "PUT" })).status, status);
+  }
+});
+
 test("a fence and a stale token's error can be serialized with exact tokens", () => {
   const [fence, error] = [admit(valid), new StaleTokenError(7n, MARK)];
   assert.deepEqual(structuredClone(fence), fence);
@@ -130,7 +152,12 @@ test("a fence and a stale token's error can be serialized with exact tokens", ()
 });
 
 test("the guards load no other package", async () => {
-  const modules = await runScript(`require("../src/guard"); console.log(Object.keys(require.cache).join())`);
+  const adapters = ["fastify", "knex", "mysql2", "pg", "prisma"].map(
+    (name) => `require("../src/guard/adapters/${name}");`,
+  );
+  const modules = await runScript(
+    `require("../src/guard"); ${adapters.join("")} console.log(Object.keys(require.cache).join())`,
+  );
   assert.match(modules, /middleware/);
   assert.doesNotMatch(modules, /node_modules/);
 });

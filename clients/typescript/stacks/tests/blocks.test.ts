@@ -1,0 +1,147 @@
+// What all stacks promise beyond the shared scenario.
+
+import assert from "node:assert/strict";
+import { test, type TestContext } from "node:test";
+
+import { sql } from "drizzle-orm";
+import type { Dialect } from "fencepost/guard";
+import { MemoryCluster } from "fencepost/testing";
+
+import { drizzleStack } from "../programs/drizzle.js";
+import type { Stack } from "../programs/interpreter.js";
+import { knexStack } from "../programs/knex.js";
+import { mysql2Stack } from "../programs/mysql2.js";
+import { pgStack } from "../programs/pg.js";
+import { prismaStack } from "../programs/prisma.js";
+import { ADD, database, DIALECTS, fence, stale, wrongUse } from "./support.js";
+
+const ignore = () => {};
+
+suite("prisma", DIALECTS, prismaStack, (tx, text) => tx.$executeRawUnsafe(text));
+suite("knex", DIALECTS, knexStack, (trx, text) => trx.raw(text));
+suite("drizzle", ["postgres", "mysql"], drizzleStack, (tx, text) => tx.execute(sql.raw(text)));
+suite("drizzle, libSQL", ["sqlite"], drizzleStack);
+suite("drizzle, Postgres.js", ["postgres"], (url) => drizzleStack(url, "postgres.js"));
+suite("pg", ["postgres"], pgStack, (tx, text) => tx.query(text));
+suite("mysql2", ["mysql"], mysql2Stack, (tx, text) => tx.query(text));
+
+/** `raw` sends a statement, in the stacks where the guard watches them. */
+function suite<Handle>(
+  name: string,
+  dialects: readonly Dialect[],
+  create: (url: string) => Stack<Handle>,
+  raw?: (tx: Handle, text: string) => PromiseLike<unknown>,
+): void {
+  for (const dialect of dialects) {
+    const open = async (t: TestContext) => {
+      const observer = await database(t, dialect);
+      const stack = create(observer.url);
+      t.after(() => stack.close());
+      const save = async (tx: Handle) => void (await stack.save(tx, 7n));
+      return { ...observer, stack, db: stack.database, save };
+    };
+
+    test(`${name} (${dialect}): a refusal in a nested transaction ends the outer one, and is not masked`, async (t) => {
+      const { stack, db, save, admit, balance } = await open(t);
+      await admit(6n);
+      const nested = (tx: Handle) =>
+        stack.savepoint(tx, (inner) => stack.fenced(inner, [fence(5n)], save).then(ignore));
+      const propagating = async (tx: Handle) => void (await save(tx), await nested(tx));
+      const swallowing = async (tx: Handle) => {
+        await propagating(tx).catch(ignore);
+        await save(tx).catch(ignore);
+      };
+      // These limits are in the README.
+      const postgresJs = name.includes("Postgres.js");
+      const masked = postgresJs || stack.limits?.includes("hidden-savepoints");
+      await assert.rejects(stack.fenced(db, [fence(1n, "outer")], propagating), postgresJs ? /savepoint/ : stale);
+      await assert.rejects(stack.fenced(db, [fence(1n, "outer")], swallowing), postgresJs ? /rolled back/ : stale);
+      await assert.rejects(stack.begin(db, propagating), masked ? /savepoint/i : stale);
+      await stack.begin(db, swallowing).catch(ignore);
+      assert.equal(await balance(), 0);
+      await stack.fenced(db, [fence(6n)], save);
+      assert.equal(await balance(), 7);
+    });
+
+    test(`${name} (${dialect}): a test's transaction undoes both forms, with leases of a MemoryCluster`, async (t) => {
+      const { stack, db, save, knex, balance } = await open(t);
+      const rollback = new Error("the end of the test");
+      const undone = stack.begin(db, async (tx) => {
+        await new MemoryCluster().client().holdAll(["a", "b"], async ({ leases }) => {
+          await stack.fenced(tx, [leases[0]], save);
+          await stack.raise(tx, [leases[1]]);
+        });
+        assert.equal(await stack.read(tx), 7n);
+        throw rollback;
+      });
+      await assert.rejects(undone, rollback);
+      assert.deepEqual([await balance(), await knex("fencing_marks")], [0, []]);
+    });
+
+    test(`${name} (${dialect}): nothing commits after a swallowed missing table`, async (t) => {
+      const { stack, db, save, knex, balance } = await open(t);
+      await knex.raw("DROP TABLE fencing_marks");
+      const swallowing = async (tx: Handle) => {
+        await save(tx);
+        const refusal = await stack.raise(tx, [fence(1n)]).catch((error: Error) => error.name);
+        await save(tx).catch(ignore);
+        return refusal;
+      };
+      // Knex rejects before the function has ended.
+      let refusal: Promise<unknown> | undefined;
+      await stack.begin(db, (tx) => (refusal = swallowing(tx)).then(ignore)).catch(ignore);
+      assert.deepEqual([await refusal, await balance()], ["MissingTableError", 0]);
+    });
+
+    if (dialect === "postgres") {
+      test(`${name}: a block rejects after a swallowed error, unless a savepoint has undone it`, async (t) => {
+        const { stack, db, save, balance } = await open(t);
+        // The table of entries does not exist.
+        const failing = async (tx: Handle) => void (await stack.insert(tx, 1n));
+        const swallowing = stack.fenced(db, [fence(1n)], (tx) => save(tx).then(() => failing(tx).catch(ignore)));
+        await assert.rejects(swallowing, wrongUse(/rolled back/));
+        await stack.fenced(db, [fence(1n)], (tx) => stack.savepoint(tx, failing).then(ignore, () => save(tx)));
+        assert.equal(await balance(), 7);
+      });
+    }
+
+    if (!raw) continue;
+    const send = async (tx: Handle, text: string) => void (await raw(tx, text));
+
+    const endings = [
+      "COMMIT",
+      "ROLLBACK",
+      ...(dialect === "mysql" && name !== "prisma" ? ["CREATE TABLE t (a INT)"] : []),
+    ];
+    for (const ending of endings) {
+      test(`${name} (${dialect}): no write passes after ${ending} inside the block`, async (t) => {
+        const { stack, db, save, balance } = await open(t);
+        const block = stack.fenced(db, [fence(1n)], async (tx) => {
+          await send(tx, ending).catch(ignore);
+          await save(tx).catch(ignore);
+        });
+        await assert.rejects(block, wrongUse(/has ended inside/));
+        assert.equal(await balance(), 0);
+        await stack.fenced(db, [fence(1n)], save);
+        assert.equal(await balance(), 7);
+      });
+    }
+
+    if (dialect !== "mysql") continue;
+    test(`${name}: no write passes after a swallowed deadlock`, async (t) => {
+      const { stack, db, knex, balance } = await open(t);
+      const other = await knex.transaction();
+      // InnoDB rolls back the transaction that has written less.
+      await other("accounts").insert(Array.from({ length: 50 }, (_, index) => ({ id: index + 3, balance: 0 })));
+      await other("accounts").where({ id: 2 }).update({ balance: 1 });
+      const block = stack.fenced(db, [fence(1n)], async (tx) => {
+        await send(tx, ADD);
+        await Promise.all([send(tx, "UPDATE accounts SET balance = 2 WHERE id = 2").catch(ignore), other.raw(ADD)]);
+        await other.rollback();
+        await send(tx, ADD).catch(ignore);
+      });
+      await assert.rejects(block, wrongUse(/deadlock/));
+      assert.equal(await balance(), 0);
+    });
+  }
+}

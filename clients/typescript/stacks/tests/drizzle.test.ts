@@ -1,0 +1,126 @@
+// The drivers of Drizzle that differ from a pool.
+
+import assert from "node:assert/strict";
+import { test, type TestContext } from "node:test";
+
+import { sql } from "drizzle-orm";
+import { drizzle as onBetterSqlite } from "drizzle-orm/better-sqlite3";
+import { drizzle as onMysql2 } from "drizzle-orm/mysql2";
+import { drizzle as onPg } from "drizzle-orm/node-postgres";
+import { drizzle as onProxy } from "drizzle-orm/pg-proxy";
+import { GuardedTable } from "fencepost/guard";
+import { fenced, raiseMark } from "fencepost/guard/drizzle";
+import { createConnection } from "mysql2/promise";
+import { Client } from "pg";
+
+import { pgTables } from "../programs/drizzle.js";
+import { ADD, database, fence, stale, wrongUse } from "./support.js";
+
+const add = sql.raw(ADD);
+
+async function synchronous(t: TestContext) {
+  const observer = await database(t, "sqlite");
+  const db = onBetterSqlite(observer.file);
+  t.after(() => db.$client.close());
+  return { ...observer, db };
+}
+
+test("better-sqlite3: both forms are synchronous", async (t) => {
+  const { db, balance } = await synchronous(t);
+  const changes: number = fenced(db, fence(5n), (tx) => tx.run(add).changes);
+  db.transaction((tx) => (raiseMark(tx, fence(6n)), fenced(tx, fence(1n, "b"), (inner) => inner.run(add))));
+  assert.throws(() => fenced(db, fence(5n), (tx) => tx.run(add)), stale);
+  assert.throws(() => fenced(db, fence(6n), { table: "absent" }, () => {}), { name: "MissingTableError" });
+  assert.throws(() => raiseMark(db, fence(6n)), wrongUse(/no open transaction/));
+  assert.throws(
+    () => db.transaction((tx) => tx.transaction((inner) => raiseMark(inner, fence(6n)))),
+    wrongUse(/nested/),
+  );
+  assert.deepEqual([changes, await balance()], [1, 2]);
+});
+
+test("better-sqlite3: a function that waits writes nothing", async (t) => {
+  const { db, balance } = await synchronous(t);
+  const refused = wrongUse(/synchronous/);
+  assert.throws(() => fenced(db, fence(1n), async (tx) => tx.run(await Promise.resolve(add))), refused);
+  let late: Promise<unknown> = Promise.resolve();
+  assert.throws(() => fenced(db, fence(1n), (tx) => (tx.run(add), (late = late.then(() => tx.run(add))))), refused);
+  await assert.rejects(late, refused);
+  const { ended } = db.transaction((tx) => ({ ended: tx }));
+  assert.throws(() => raiseMark(ended, fence(1n)), wrongUse(/no open transaction/));
+  assert.equal(await balance(), 0);
+});
+
+test("better-sqlite3: a refusal undoes the whole transaction, and closes its handle", async (t) => {
+  const { db, admit, balance } = await synchronous(t);
+  await admit(6n);
+  const swallowing = (tx: Parameters<Parameters<typeof db.transaction>[0]>[0]) => {
+    tx.run(add);
+    assert.throws(() => raiseMark(tx, fence(5n)), stale);
+    assert.throws(() => tx.run(add), stale);
+  };
+  assert.throws(() => fenced(db, fence(1n, "b"), swallowing), stale);
+  assert.throws(() => db.transaction(swallowing), /no transaction is active/);
+  assert.throws(
+    () => db.transaction((tx) => (tx.run(add), tx.transaction((inner) => fenced(inner, fence(5n), () => {})))),
+    stale,
+  );
+  assert.throws(() => db.transaction((tx) => (tx.run(add), fenced(db, fence(5n), () => {}))), stale);
+  assert.deepEqual([await balance(), db.$client.inTransaction], [0, false]);
+});
+
+for (const dialect of ["postgres", "mysql"] as const) {
+  test(`a single connection has one transaction at a time (${dialect})`, async (t) => {
+    const { url, balance } = await database(t, dialect);
+    const client = dialect === "mysql" ? await createConnection(url) : new Client(url);
+    if (client instanceof Client) await client.connect();
+    t.after(() => client.end());
+    const db = client instanceof Client ? onPg(client) : (onMysql2(client) as never);
+
+    const first = fenced(db, fence(1n), (tx) => tx.execute(add));
+    await assert.rejects(
+      fenced(db, fence(1n, "b"), () => {}),
+      wrongUse(/use a pool/),
+    );
+    await first;
+    await assert.rejects(
+      db.transaction(() => fenced(db, fence(1n), () => {})),
+      wrongUse(/pass the tx/),
+    );
+    // The commit of Drizzle's second transaction would end the first.
+    await assert.rejects(fenced(db, fence(1n), () => db.transaction((tx) => tx.execute(add))));
+    const { ended } = await db.transaction((tx) => Promise.resolve({ ended: tx }));
+    await assert.rejects(raiseMark(ended, fence(1n)), wrongUse(/no open transaction/));
+    await db.execute(add);
+    assert.equal(await balance(), 2);
+  });
+}
+
+test("a driver without transactions runs nothing", async () => {
+  const db = onProxy(() => assert.fail("a statement was sent"));
+  await assert.rejects(
+    fenced(db, fence(1n), () => assert.fail("the block has run")),
+    /Transactions are not supported/,
+  );
+});
+
+test("the transaction has its type and options, and the guard in the row points to fenced()", async (t) => {
+  const db = onPg((await database(t, "postgres")).url, { schema: pgTables });
+  t.after(() => db.$client.end());
+  const balance: number | undefined = await fenced(
+    db,
+    fence(1n),
+    { transaction: { isolationLevel: "serializable" } },
+    async (tx) => {
+      assert.deepEqual((await tx.execute("SHOW transaction_isolation")).rows, [
+        { transaction_isolation: "serializable" },
+      ]);
+      // @ts-expect-error The schema has no such table.
+      assert.equal(tx.query.absent, undefined);
+      const write = new GuardedTable("accounts").update(tx as never, { token: 1n, key: { id: 1 } });
+      await assert.rejects(write, /use fenced\(\) of fencepost\/guard\/drizzle/);
+      return (await tx.query.accounts.findFirst())?.balance;
+    },
+  );
+  assert.equal(balance, 0);
+});

@@ -1,0 +1,106 @@
+// What only Prisma or Knex has.
+
+import assert from "node:assert/strict";
+import { readFileSync } from "node:fs";
+import { join } from "node:path";
+import { test, type TestContext } from "node:test";
+
+import { GuardedTable } from "fencepost/guard";
+import * as onKnex from "fencepost/guard/knex";
+import { fenced, raiseMark } from "fencepost/guard/prisma";
+import { Pool } from "pg";
+
+import { prismaClient } from "../programs/prisma.js";
+import { ADD, database, fence, ROOT, stale, until, wrongUse } from "./support.js";
+
+async function open(t: TestContext) {
+  const observer = await database(t, "postgres");
+  const prisma = prismaClient(observer.url);
+  t.after(() => prisma.$disconnect());
+  return { ...observer, prisma };
+}
+
+test("Prisma: the transaction keeps the client's extensions and their types", async (t) => {
+  const { prisma } = await open(t);
+  const next = { needs: { balance: true }, compute: (account: { balance: bigint }) => account.balance + 1n } as const;
+  const extended = prisma.$extends({ result: { account: { next } } });
+  const options = { transaction: { isolationLevel: "Serializable" } } as const;
+  const account: { next: bigint } = await fenced(extended, fence(1n), options, async (tx) => {
+    assert.deepEqual(await tx.$queryRaw`SHOW transaction_isolation`, [{ transaction_isolation: "serializable" }]);
+    // @ts-expect-error The schema has no such model.
+    assert.equal(tx.absent, undefined);
+    return fenced(tx, fence(1n, "b"), (inner) => inner.account.findFirstOrThrow());
+  });
+  assert.equal(account.next, 1n);
+  await assert.rejects(raiseMark(extended, fence(1n)), wrongUse(/no open transaction/));
+});
+
+test("Prisma: its timeout frees the mark of a paused holder, which then writes nothing", async (t) => {
+  const { prisma, knex, balance } = await open(t);
+  const paused = fenced(prisma, fence(1n), { transaction: { timeout: 500 } }, async (tx) => {
+    await onKnex.fenced(knex, fence(2n), () => {});
+    await tx.$executeRawUnsafe(ADD);
+  });
+  await assert.rejects(paused, { code: "P2028" });
+  assert.equal(await balance(), 0);
+});
+
+test("Prisma: without its private members, a refusal still ends the transaction", async (t) => {
+  const { prisma, admit, balance } = await open(t);
+  await admit(6n);
+  await prisma.$transaction(async (tx) => {
+    const reduced = {
+      _activeProvider: "postgresql",
+      $queryRawUnsafe: tx.$queryRawUnsafe.bind(tx),
+      $executeRawUnsafe: tx.$executeRawUnsafe.bind(tx),
+    };
+    await tx.$executeRawUnsafe(ADD);
+    await assert.rejects(raiseMark(reduced, fence(5n)), stale);
+    await assert.rejects(tx.$executeRawUnsafe(ADD));
+  });
+  assert.equal(await balance(), 0);
+});
+
+test("saving a loaded row keeps the mark in the row, if the token column is ignored or not named", async (t) => {
+  const { prisma, knex, url } = await open(t);
+  const [, mapping] = /`fencing_token (.*?)`/.exec(readFileSync(join(ROOT, "README.md"), "utf8")) ?? [];
+  assert.ok(readFileSync(join(ROOT, "schema.prisma"), "utf8").includes(`fencing_token ${mapping}`));
+  await knex.raw("CREATE TABLE documents (id INT PRIMARY KEY, title TEXT, fencing_token BIGINT NOT NULL DEFAULT 0)");
+  const pool = new Pool({ connectionString: url });
+  t.after(() => pool.end());
+  const present = (token: bigint) => new GuardedTable("documents").update(pool, { token, key: { id: 1 } });
+
+  const loaded = await prisma.document.create({ data: { id: 1, title: "old" } });
+  await present(6n);
+  await prisma.document.update({ where: { id: 1 }, data: { ...loaded, title: "new" } });
+  await knex("documents").update({ title: "newer" });
+  await assert.rejects(present(5n), stale);
+});
+
+test("Knex: commit() and rollback() inside the block are reported, and close the handle", async (t) => {
+  const { knex, balance } = await database(t, "postgres");
+  for (const end of ["commit", "rollback"] as const) {
+    const block = onKnex.fenced(knex, fence(1n), async (trx) => {
+      await trx[end]();
+      await assert.rejects(trx.raw(ADD), /already complete/);
+    });
+    await assert.rejects(block, wrongUse(/has ended inside/));
+  }
+  assert.equal(await balance(), 0);
+});
+
+test("Knex: a failed commit is reported, and the options reach the transaction", async (t) => {
+  const { knex } = await database(t, "postgres");
+  await knex.raw("CREATE TABLE deferred (id INT UNIQUE DEFERRABLE INITIALLY DEFERRED)");
+  const insert = (...ids: number[]) => ids.map((id) => ({ id }));
+  await assert.rejects(
+    onKnex.fenced(knex, fence(1n), (trx) => trx("deferred").insert(insert(1, 1))),
+    { code: "23505" },
+  );
+  await assert.rejects(
+    onKnex.fenced(knex, fence(1n), { transaction: { readOnly: true } }, () => {}),
+    { code: "25006" },
+  );
+  const { pool } = knex.client as { pool: { numUsed(): number } };
+  await until(() => Promise.resolve(pool.numUsed() === 0));
+});

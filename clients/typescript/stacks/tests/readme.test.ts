@@ -1,0 +1,130 @@
+// Runs the README's examples of guards as ES modules, against a real node. Each gets what an application has already.
+
+import assert from "node:assert/strict";
+import { spawn } from "node:child_process";
+import { once } from "node:events";
+import { createServer } from "node:net";
+import { after, before, test } from "node:test";
+
+import { Client } from "fencepost";
+import type { Dialect } from "fencepost/guard";
+
+import { BINARY, database, directory, emptyDatabase, examples, run } from "./support.js";
+
+let endpoints: string;
+let stopNode: () => Promise<unknown>;
+
+before(async () => {
+  const port = await freePort();
+  const node = spawn(BINARY, ["dev", "--nodes", "1", "--ephemeral", "--port", String(port)], { stdio: "ignore" });
+  const exited = once(node, "exit");
+  stopNode = () => (node.kill(), exited);
+  endpoints = `127.0.0.1:${port}`;
+  const client = new Client({ endpoints, timeoutMs: 60_000 });
+  await client.hold("ready", () => {}).finally(() => client.close());
+});
+after(() => stopNode());
+
+/** A node also listens 100 and 200 above its port. The kernel assigns no port of this range by itself. */
+async function freePort(): Promise<number> {
+  const isFree = (port: number) => {
+    const server = createServer().listen(port, "127.0.0.1");
+    return once(server, "listening").then(
+      () => once(server.close(), "close"),
+      () => false,
+    );
+  };
+  for (;;) {
+    const port = 24_000 + Math.floor(Math.random() * 800);
+    if ((await isFree(port)) && (await isFree(port + 100)) && (await isFree(port + 200))) return port;
+  }
+}
+
+function runModule(url: string, ...parts: string[]): Promise<string> {
+  const project = directory({ "example.mjs": [...parts, "process.exit();"].join("\n") });
+  return run(process.execPath, ["example.mjs"], project, { FENCEPOST_ENDPOINTS: endpoints, DATABASE_URL: url });
+}
+
+const URL = "process.env.DATABASE_URL";
+const CLIENT = `import { Client } from "fencepost"; const client = new Client();`;
+const PG = `import pg from "pg"; const pool = new pg.Pool({ connectionString: ${URL} });`;
+const drizzle = (driver: string, core: string) => `${CLIENT}
+  import { eq } from "drizzle-orm";
+  import { drizzle } from "drizzle-orm/${driver}";
+  import { ${core}Table, integer } from "drizzle-orm/${core}-core";
+  const accounts = ${core}Table("accounts", { id: integer(), balance: integer() });
+  const db = drizzle(${URL}.replace("sqlite://", ""));`;
+const fromProgram = (name: string, what: string) => `(await import("../programs/${name}.js")).${what}`;
+
+const [, synchronous] = examples("Drizzle");
+const [driver] = examples("pg and mysql2");
+const transactions: [string, Dialect, ...string[]][] = [
+  [
+    "Prisma",
+    "postgres",
+    `const prisma = ${fromProgram("prisma", "prismaClient()")};`,
+    examples("Fence a transaction")[0],
+  ],
+  ["Drizzle", "postgres", drizzle("node-postgres", "pg"), examples("Drizzle")[0]],
+  [
+    "better-sqlite3",
+    "sqlite",
+    drizzle("better-sqlite3", "sqlite"),
+    `import { fenced } from "fencepost/guard/drizzle";`,
+    synchronous,
+  ],
+  ["Knex", "mysql", CLIENT, `const knex = ${fromProgram("knex", "knexStack().database")};`, examples("Knex")[0]],
+  ["pg", "postgres", CLIENT, PG, driver],
+  [
+    "mysql2",
+    "mysql",
+    CLIENT,
+    `import mysql from "mysql2/promise"; const pool = mysql.createPool(${URL});`,
+    driver.replace("guard/pg", "guard/mysql2"),
+  ],
+];
+
+for (const [name, dialect, ...parts] of transactions) {
+  test(`the example for ${name} writes, unless a newer holder has been there`, async (t) => {
+    const { url, knex, balance } = await database(t, dialect);
+    await runModule(url, ...parts);
+    await knex("fencing_marks").update({ token: String(2n ** 63n - 1n) });
+    await assert.rejects(runModule(url, ...parts), /StaleTokenError: stale fencing token/);
+    assert.equal(await balance(), 10);
+  });
+}
+
+test("the guard in the row refuses the older token", async (t) => {
+  const { url } = await emptyDatabase(t, "postgres");
+  // The node's first token has no older one.
+  const earlier = `await client.hold("accounts/1", () => {});`;
+  assert.match(
+    await runModule(url, examples("Hold a lock")[0], earlier, examples("Guard a row")[0]),
+    /StaleTokenError/,
+  );
+});
+
+const services = {
+  Fastify: [
+    `import Fastify from "fastify"; const app = Fastify();`,
+    `await app.listen({ port: 0, host: "127.0.0.1" }); const { server } = app;`,
+  ],
+  Express: [
+    `import express from "express"; const app = express();`,
+    `const server = app.listen(0, "127.0.0.1"); await new Promise((resolve) => server.on("listening", resolve));`,
+  ],
+};
+
+for (const [index, [name, [create, listen]]] of Object.entries(services).entries()) {
+  test(`the service for ${name} admits only the newest token of its row`, async (t) => {
+    const { url, balance } = await database(t, "postgres");
+    const imports = `import { fenced } from "fencepost/guard/pg"; import { fencingHeaders } from "fencepost/guard";`;
+    const requests = `for (const [id, token] of [["1", 6n], ["1", 5n], ["01", 7n]]) {
+      const fence = fencingHeaders({ token, resource: "accounts/" + id, issuer: "prod" });
+      const request = { method: "PUT", headers: { ...fence, "content-type": "application/json" }, body: '{"balance":' + token + "}" };
+      console.log(String((await fetch("http://127.0.0.1:" + server.address().port + "/accounts/" + id, request)).status));
+    }`;
+    const statuses = await runModule(url, PG, imports, create, examples("Guard a service")[index], listen, requests);
+    assert.deepEqual([statuses, await balance()], ["204\n409\n403\n", 6]);
+  });
+}
