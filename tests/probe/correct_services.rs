@@ -39,6 +39,41 @@ fn a_service_with_an_issuer_passes_all_checks() {
 
 #[test]
 #[ignore = "needs Python"]
+fn a_service_whose_names_have_a_prefix_passes_with_the_option() {
+    let text = modified_service(&[(
+        "return unquote_to_bytes(self.path",
+        "return 'bücher/' + unquote_to_bytes(self.path",
+    )]);
+    let service = Service::start(&text, Some("prod"));
+    let options = ["--issuer=prod", "--rounds=5", "--resource-prefix=bücher/"];
+    assert_passes(&service, &options, &[]);
+    let report = probe(&service, &options[..2]);
+    assert!(
+        report.printed.contains("check --resource-prefix"),
+        "{}",
+        report.printed
+    );
+}
+
+#[test]
+#[ignore = "needs Python"]
+fn a_body_has_the_type_of_json_unless_the_user_sets_another() {
+    for (expected, option) in [
+        ("['application/json']", "--method=put"),
+        ("['text/plain']", "--header=Content-Type: text/plain"),
+        ("None", "--body={value}"),
+    ] {
+        let check = format!(
+            "def do_PUT(self):\n        assert self.headers.get_all('Content-Type') == {expected}"
+        );
+        let service = Service::start(&modified_service(&[("def do_PUT(self):", &check)]), None);
+        let report = probe(&service, &["--only=first-token", option]);
+        assert_eq!(report.code, Some(0), "{}", report.printed);
+    }
+}
+
+#[test]
+#[ignore = "needs Python"]
 fn a_service_that_accepts_a_missing_issuer_passes_with_the_option() {
     let accepting = modified_service(&[
         ("needed=ISSUER is not None", "needed=False"),

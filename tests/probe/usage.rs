@@ -200,7 +200,7 @@ fn checks_can_be_listed_without_a_service() {
 #[test]
 fn invalid_arguments_are_refused_before_the_first_request() {
     let url = "http://127.0.0.1:1/{resource}";
-    let cases: [(&[&str], &str); 15] = [
+    let cases: [(&[&str], &str); 18] = [
         (&["guard", "probe"], "URL"),
         (&["guard", "probe", "ftp://x/"], "http://"),
         (&["guard", "probe", "127.0.0.1:80"], "URL"),
@@ -224,6 +224,21 @@ fn invalid_arguments_are_refused_before_the_first_request() {
             "between 1 and",
         ),
         (&["guard", "probe", url, "--resource", " a"], "blank"),
+        (&["guard", "probe", url, "--resource-prefix", " a"], "blank"),
+        (
+            &["guard", "probe", url, "--resource-prefix", &"a".repeat(41)],
+            "at most 40",
+        ),
+        (
+            &[
+                "guard",
+                "probe",
+                url,
+                "--resource-prefix=a/",
+                "--resource=b/1",
+            ],
+            "--resource-prefix",
+        ),
         (
             &["guard", "probe", url, "--read-url", url, "--body", "x"],
             "{value}",

@@ -16,6 +16,8 @@ pub(super) const FIRST_TOKEN: u64 = 999_000_000;
 pub(super) struct Generator {
     /// Makes the names and values of this run unique.
     run_id: String,
+    /// The user's beginning of all new names.
+    resource_prefix: String,
     /// The resources that the user named. If empty, the run uses new ones.
     fixed_resources: Vec<ResourceName>,
     next_token: AtomicU64,
@@ -26,11 +28,13 @@ pub(super) struct Generator {
 impl Generator {
     pub(super) fn new(
         run_id: String,
+        resource_prefix: String,
         fixed_resources: Vec<ResourceName>,
         first_token: u64,
     ) -> Self {
         Self {
             run_id,
+            resource_prefix,
             fixed_resources,
             next_token: AtomicU64::new(first_token),
             resource_count: AtomicU64::new(0),
@@ -44,7 +48,7 @@ impl Generator {
 
     /// The prefix of all new names of this run.
     pub(super) fn prefix(&self) -> String {
-        format!("fencepost-probe-{}", self.run_id)
+        format!("{}fencepost-probe-{}", self.resource_prefix, self.run_id)
     }
 
     /// Returns a new resource, or the next one of those that the user named. `purpose` becomes part of the name, for people
@@ -61,7 +65,7 @@ impl Generator {
     /// Returns a name of this run that ends with `suffix`. If the name would be too long, the suffix loses its beginning.
     pub(super) fn resource_with_suffix(&self, suffix: &str) -> ResourceName {
         let prefix = self.prefix() + "-";
-        let room = RESOURCE_NAME_CHARS_MAX - prefix.len();
+        let room = RESOURCE_NAME_CHARS_MAX - prefix.chars().count();
         let too_many = suffix.chars().count().saturating_sub(room);
         let name = prefix.chars().chain(suffix.chars().skip(too_many));
         ResourceName::new(name.collect::<String>())
@@ -86,7 +90,7 @@ impl Generator {
     /// Returns a unique value that is not a part of another value.
     pub(super) fn next_value(&self) -> String {
         let number = self.value_count.fetch_add(1, Ordering::Relaxed);
-        format!("{}-v{number:07}", self.prefix())
+        format!("fencepost-probe-{}-v{number:07}", self.run_id)
     }
 }
 
@@ -96,7 +100,7 @@ mod tests {
 
     #[test]
     fn names_tokens_and_values_are_unique() {
-        let generator = Generator::new("r".to_owned(), Vec::new(), 5);
+        let generator = Generator::new("r".to_owned(), String::new(), Vec::new(), 5);
         assert_ne!(generator.next_resource("a"), generator.next_resource("a"));
         assert_eq!(
             (generator.reserve_tokens(3), generator.reserve_tokens(1)),
@@ -112,7 +116,7 @@ mod tests {
     #[test]
     fn fixed_resources_are_used_in_turn() {
         let names = ["a", "b"].map(|name| name.parse().unwrap());
-        let generator = Generator::new("r".to_owned(), names.to_vec(), 5);
+        let generator = Generator::new("r".to_owned(), String::new(), names.to_vec(), 5);
         let drawn = [(); 3].map(|()| generator.next_resource("x").to_string());
         assert_eq!(drawn, ["a", "b", "a"]);
     }

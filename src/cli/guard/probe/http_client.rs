@@ -3,7 +3,7 @@
 use std::io::Read as _;
 use std::time::Duration;
 
-use ureq::http::{HeaderName, HeaderValue, Request as Head};
+use ureq::http::{HeaderName, HeaderValue, Request as Head, header::CONTENT_TYPE};
 use ureq::tls::{RootCerts, TlsConfig};
 use ureq::unversioned::transport::{Connector as _, DefaultConnector};
 use ureq::{Agent, Error};
@@ -155,6 +155,14 @@ impl HttpClient {
         for (name, value) in &exchange.headers {
             head = head.header(*name, value.as_bytes());
         }
+        // Fastify refuses a body without a type.
+        let has_type = self
+            .extra_headers
+            .iter()
+            .any(|(name, _)| name == CONTENT_TYPE);
+        if !has_type && exchange.body.as_deref().is_some_and(is_json_object) {
+            head = head.header(CONTENT_TYPE, "application/json");
+        }
         let response = match &exchange.body {
             Some(body) => agent.run(head.body(body.as_str()).map_err(Error::Http)?)?,
             None => agent.run(head.body(()).map_err(Error::Http)?)?,
@@ -173,4 +181,8 @@ impl HttpClient {
         exchange.answer_body = Some(text(&content));
         Ok(())
     }
+}
+
+fn is_json_object(body: &str) -> bool {
+    serde_json::from_str(body).is_ok_and(|value: serde_json::Value| value.is_object())
 }

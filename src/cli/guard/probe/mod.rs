@@ -57,7 +57,13 @@ pub(crate) fn run(args: &Args) -> exit::CommandResult {
     let roots = authorities::read(&args.authorities)
         .map_err(|why| Failure::new(USAGE, format_args!("--ca {why}")))?;
     let client = HttpClient::new(args.timeout, writers, args.headers.clone(), roots);
-    let generator = Generator::new(suffix(), args.resources.clone(), args.first_token.get());
+    let prefix = args.resource_prefix.clone().unwrap_or_default();
+    let generator = Generator::new(
+        suffix(),
+        prefix,
+        args.resources.clone(),
+        args.first_token.get(),
+    );
     print_warning(args, &generator, &url)?;
     let mut probe = Probe {
         target: Arc::new(Target::new(args.clone(), url, client, generator)),

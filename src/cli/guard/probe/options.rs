@@ -22,6 +22,8 @@ const ROUNDS_MAX: i64 = 100_000;
 
 /// The maximum number of other resources. Each leaves a row in the service.
 const OTHERS_MAX: i64 = 1_000_000;
+/// The maximum length of `--resource-prefix`. The checks of names need the rest.
+const PREFIX_CHARS_MAX: usize = 40;
 /// The maximum idle time. Services that expire marks usually do so within a day.
 const IDLE_MAX: Duration = Duration::from_hours(24);
 
@@ -56,6 +58,8 @@ Examples:
   fencepost guard probe http://127.0.0.1:8080/accounts/{resource}
   fencepost guard probe http://127.0.0.1:8080/accounts/{resource} --strict --issuer prod \\
       --read-url http://127.0.0.1:8080/accounts/{resource} --restart-command 'systemctl restart accounts'
+  fencepost guard probe http://127.0.0.1:8080/accounts/{resource} --resource-prefix accounts/ \\
+      --resource accounts/1 --resource accounts/2      # rows that exist, with numbers as keys
   fencepost guard probe https://accounts.test/accounts/{resource} --ca /etc/ssl/test-authority.pem
   fencepost guard probe http://127.0.0.1:8080/write --method POST --header 'Authorization: Bearer x' \\
       --body '{\"account\": \"{resource}\", \"note\": \"{value}\"}'
@@ -76,7 +80,8 @@ pub(crate) struct Args {
     #[arg(long, value_name = "METHOD", default_value = "put", ignore_case = true)]
     pub(super) method: Method,
 
-    /// Body of the writes. {resource}, {token} and {value} are replaced; {value} is different in each write
+    /// Body of the writes. {resource}, {token} and {value} are replaced; {value} is different in each write.
+    /// A JSON object is sent as application/json, unless --header sets a Content-Type
     #[arg(
         long,
         value_name = "TEMPLATE",
@@ -100,6 +105,11 @@ pub(crate) struct Args {
     /// Use this resource instead of new ones [repeatable]. Some checks need two
     #[arg(long = "resource", value_name = "NAME")]
     pub(super) resources: Vec<ResourceName>,
+
+    /// Text that the service puts before {resource} to get the name of the lock. With accounts/, the probe writes
+    /// to /accounts/7 with a token for accounts/7. Names in --resource include it
+    #[arg(long, value_name = "TEXT", value_parser = parse_prefix)]
+    pub(super) resource_prefix: Option<String>,
 
     /// Issuer that the service expects, sent as X-Fencing-Issuer
     #[arg(long, value_name = "NAME")]
@@ -242,13 +252,38 @@ impl Args {
         if !self.authorities.is_empty() && !urls.into_iter().flatten().any(|url| is_tls(url)) {
             return Some("--ca is for https, but no URL begins with https://");
         }
+        if self
+            .resources
+            .iter()
+            .any(|name| self.without_prefix(name).is_none())
+        {
+            return Some(
+                "each --resource must be the text of --resource-prefix, followed by a name",
+            );
+        }
         None
+    }
+
+    /// The text for `{resource}`. `None` if the name lacks the prefix, or has nothing else.
+    pub(super) fn without_prefix(&self, resource: &ResourceName) -> Option<ResourceName> {
+        let prefix = self.resource_prefix.as_deref().unwrap_or_default();
+        resource.as_str().strip_prefix(prefix)?.parse().ok()
     }
 
     /// Whether the URL has this placeholder.
     pub(super) fn url_has(&self, placeholder: &str) -> bool {
         Template(self.url.as_deref().unwrap_or_default()).has(placeholder)
     }
+}
+
+fn parse_prefix(text: &str) -> Result<String, String> {
+    if text.chars().count() > PREFIX_CHARS_MAX {
+        return Err(format!(
+            "it must have at most {PREFIX_CHARS_MAX} characters"
+        ));
+    }
+    ResourceName::new(format!("{text}1")).map_err(|error| error.to_string())?;
+    Ok(text.to_owned())
 }
 
 fn parse_idle(text: &str) -> Result<Duration, String> {

@@ -144,10 +144,10 @@ impl Probe {
 fn hint(case: Case, status: Option<u16>, has_issuer: bool) -> Option<&'static str> {
     Some(match (case, status) {
         (Case::FirstToken, Some(400 | 403)) if !has_issuer => {
-            "if the service expects an issuer, set --issuer; otherwise, check the method, the body and the authorization header"
+            "if the service expects an issuer, set --issuer; otherwise, check --resource-prefix, the method, the body and the authorization header"
         }
         (Case::FirstToken, Some(403)) => {
-            "check that --issuer is the issuer that the service expects, and check the authorization header"
+            "check that --issuer is the issuer that the service expects, and check --resource-prefix and the authorization header"
         }
         (Case::FirstToken, _) => "check the method, the body and the authorization header",
         (Case::EqualToken, Some(409)) => {

@@ -62,7 +62,7 @@ impl Target {
         headers: Headers,
     ) -> Exchange {
         let values = TemplateValues {
-            resource,
+            resource: &self.without_prefix(resource),
             token,
             value,
         };
@@ -73,6 +73,11 @@ impl Target {
             body: Some(Template(&self.args.body).body(&values)),
             ..Exchange::default()
         }
+    }
+
+    fn without_prefix(&self, resource: &ResourceName) -> ResourceName {
+        let name = self.args.without_prefix(resource);
+        name.expect("the names of the user are validated, and the generator adds the prefix")
     }
 
     /// Sends a well-formed write.
@@ -98,7 +103,7 @@ impl Target {
     /// Creates a read of a resource from `--read-url`.
     pub(super) fn read_request(&self, resource: &ResourceName) -> Exchange {
         let values = TemplateValues {
-            resource,
+            resource: &self.without_prefix(resource),
             token: 0,
             value: "",
         };
