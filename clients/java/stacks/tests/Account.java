@@ -16,4 +16,13 @@ class Account {
 
   @OneToMany(mappedBy = "account", cascade = CascadeType.ALL, orphanRemoval = true)
   List<Entry> entries = new ArrayList<>();
+
+  // A proxy needs methods.
+  List<Entry> entries() {
+    return entries;
+  }
+
+  void add(long amount) {
+    balance += amount;
+  }
 }

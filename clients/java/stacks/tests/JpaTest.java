@@ -10,6 +10,8 @@ import fencepost.guard.FencedBlock;
 import fencepost.guard.JpaGuard;
 import fencepost.guard.StaleTokenException;
 import fencepost.guard.TransactionMisuseException;
+import jakarta.persistence.Entity;
+import jakarta.persistence.Id;
 import jakarta.persistence.PersistenceException;
 import java.io.IOException;
 import java.util.ArrayList;
@@ -18,11 +20,15 @@ import java.util.function.Consumer;
 import java.util.logging.LogManager;
 import org.hibernate.Session;
 import org.hibernate.SessionFactory;
+import org.hibernate.annotations.Immutable;
+import org.hibernate.annotations.Subselect;
 import org.hibernate.cfg.Configuration;
 import org.junit.jupiter.api.AfterEach;
+import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.Timeout;
 import org.junit.jupiter.params.ParameterizedTest;
 import org.junit.jupiter.params.provider.MethodSource;
+import org.junit.jupiter.params.provider.ValueSource;
 
 /** JpaGuard with a resource-local session. */
 @Timeout(120)
@@ -32,6 +38,14 @@ class JpaTest {
   private Database database;
   private SessionFactory factory;
   private Session session;
+
+  @Entity(name = "BalanceView")
+  @Immutable
+  @Subselect("SELECT id, balance FROM accounts")
+  static class BalanceView {
+    @Id long id;
+    long balance;
+  }
 
   static List<String> drivers() {
     return List.of("postgresql", "mariadb", "sqlite");
@@ -44,6 +58,7 @@ class JpaTest {
         new Configuration()
             .addAnnotatedClass(Account.class)
             .addAnnotatedClass(Entry.class)
+            .addAnnotatedClass(BalanceView.class)
             .setProperty("jakarta.persistence.jdbc.url", database.url());
     configuration.setStatementInspector(
         sql -> {
@@ -97,6 +112,56 @@ class JpaTest {
     }
     assertEquals(112, database.balance());
     assertEquals(3, database.entries());
+  }
+
+  @Test
+  void changeToAReplacedCollectionIsNotLostSilently() throws Exception {
+    open("postgresql");
+    Account account = loadEarlier();
+    List<Entry> old = account.entries;
+    FencedBlock<RuntimeException> block = () -> old.add(Entry.of(1, account));
+    assertThrows(TransactionMisuseException.class, () -> guard.fenced(session, token(5), block));
+    assertEquals(1, database.mark());
+    guard.fenced(session, token(5), () -> account().entries.add(Entry.of(1, account())));
+    assertEquals(1, database.entries());
+  }
+
+  @Test
+  void reloadsImmutableEntities() throws Exception {
+    open("postgresql");
+    session.find(BalanceView.class, 1L);
+    database.deposit(token(5));
+    guard.fenced(
+        session,
+        token(6),
+        () -> account().balance = session.find(BalanceView.class, 1L).balance + 1);
+    assertEquals(111, database.balance());
+  }
+
+  @ParameterizedTest
+  @ValueSource(ints = {0, 1, 2})
+  void reloadsProxiesAndLazyCollections(int loadedLevels) throws Exception {
+    open("postgresql");
+    database.execute("INSERT INTO entries VALUES (1, 1)");
+    Account proxy = session.getReference(Account.class, 1L);
+    if (loadedLevels > 0) {
+      proxy.entries();
+    }
+    if (loadedLevels > 1) {
+      assertEquals(1, proxy.entries().size());
+    }
+    database.deposit(token(5));
+    database.execute("INSERT INTO entries VALUES (2, 1)");
+    guard.fenced(
+        session,
+        token(6),
+        () -> {
+          assertEquals(2, proxy.entries().size());
+          proxy.entries().removeIf(entry -> entry.id == 1);
+          proxy.add(1);
+        });
+    assertEquals(111, database.balance());
+    assertEquals(2, database.number("SELECT SUM(id) FROM entries"));
   }
 
   @ParameterizedTest

@@ -1,6 +1,7 @@
 package fencepost.guard;
 
 import java.util.ArrayList;
+import java.util.List;
 import java.util.Map;
 import org.hibernate.LockMode;
 import org.hibernate.collection.spi.PersistentCollection;
@@ -21,7 +22,8 @@ import org.hibernate.persister.entity.EntityPersister;
 final class SessionCache {
   private SessionCache() {}
 
-  static void reload(SessionImplementor session) {
+  /** Returns the collections that the reload has replaced. Hibernate ignores changes to them. */
+  static List<PersistentCollection<?>> reload(SessionImplementor session) {
     PersistenceContext context = session.getPersistenceContextInternal();
     var loaded = new ArrayList<Object>();
     for (Map.Entry<Object, EntityEntry> cached : context.reentrantSafeEntityEntries()) {
@@ -33,20 +35,20 @@ final class SessionCache {
       if (entry.getLockMode() != LockMode.WRITE && isChanged(session, cached.getKey(), entry)) {
         throw unsavedChanges(entry.getPersister().getEntityName());
       }
-      if (entry.getPersister().isMutable()) {
-        loaded.add(cached.getKey());
-      }
+      loaded.add(cached.getKey());
     }
+    var collections = new ArrayList<PersistentCollection<?>>();
     context.forEachCollectionEntry(
         (collection, entry) -> {
           CollectionPersister persister = entry.getLoadedPersister();
           if (persister != null && isChanged(collection, persister)) {
             throw unsavedChanges(persister.getRole());
           }
+          collections.add(collection);
         },
         false);
     if (loaded.isEmpty()) {
-      return;
+      return List.of();
     }
     // A refresh would discard the pending changes that were allowed above.
     session.flush();
@@ -55,6 +57,8 @@ final class SessionCache {
         session.refresh(entity);
       }
     }
+    collections.removeIf(collection -> context.getCollectionEntry(collection) != null);
+    return collections;
   }
 
   private static boolean isChanged(SessionImplementor session, Object entity, EntityEntry entry) {

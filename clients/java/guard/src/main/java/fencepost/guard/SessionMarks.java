@@ -1,5 +1,6 @@
 package fencepost.guard;
 
+import java.util.ArrayList;
 import java.util.Collections;
 import java.util.HashSet;
 import java.util.List;
@@ -7,16 +8,21 @@ import java.util.Map;
 import java.util.Set;
 import java.util.WeakHashMap;
 import org.hibernate.SessionEventListener;
+import org.hibernate.collection.spi.PersistentCollection;
 import org.hibernate.engine.spi.SessionImplementor;
 
 /** The marks and blocks in the current transaction of one Hibernate session. */
 @SuppressWarnings("serial") // Hibernate does not serialize a session's listeners.
 final class SessionMarks implements SessionEventListener {
-  /** A session cannot list or remove its listeners. The values must not refer to their keys. */
+  /**
+   * A session cannot list or remove its listeners. A value refers to its key only during a
+   * transaction.
+   */
   private static final Map<SessionImplementor, SessionMarks> ALL =
       Collections.synchronizedMap(new WeakHashMap<>());
 
   private final Set<String> locked = new HashSet<>();
+  private final List<PersistentCollection<?>> replaced = new ArrayList<>();
   private int openBlocks;
   private boolean endedInsideBlock;
 
@@ -51,7 +57,7 @@ final class SessionMarks implements SessionEventListener {
       session.doWork(connection -> table.raise(connection, prepared, timeout));
       // No other holder can have written while this transaction had the marks locked.
       if (locked.addAll(table.keys(prepared))) {
-        SessionCache.reload(session);
+        replaced.addAll(SessionCache.reload(session));
       }
     } catch (RuntimeException e) {
       if (openBlocks > 0 && refusal == null) {
@@ -102,7 +108,22 @@ final class SessionMarks implements SessionEventListener {
   @Override
   public void transactionCompletion(boolean successful) {
     locked.clear();
+    replaced.clear();
     endedInsideBlock = openBlocks > 0;
+  }
+
+  @Override
+  public void end() {
+    replaced.clear();
+  }
+
+  @Override
+  public void flushStart() {
+    if (replaced.stream().anyMatch(PersistentCollection::isDirty)) {
+      throw new TransactionMisuseException(
+          "a changed collection was read before the mark, so Hibernate would not save it: get it"
+              + " from its entity after the call");
+    }
   }
 
   @Override
