@@ -16,6 +16,7 @@ import jakarta.persistence.Table;
 import jakarta.servlet.http.HttpServletRequest;
 import jakarta.servlet.http.HttpServletResponse;
 import java.io.IOException;
+import java.nio.file.Files;
 import java.nio.file.Path;
 import java.sql.SQLException;
 import java.time.Duration;
@@ -169,6 +170,26 @@ class ReadmeTest {
     context.getBean(Bank.class).addInterest();
     assertEquals(101, database.balance());
     assertThrows(StaleTokenException.class, () -> database.deposit(late));
+  }
+
+  @Test
+  void embeddedDatabase(@TempDir Path project) throws Exception {
+    Path schema = Files.writeString(project.resolve("schema.sql"), Readme.example("sql h2"));
+    try (var embedded =
+        Boot.start(
+            new Database("h2", ""),
+            List.of(JpaBeans.class, Beans.class, Bank.class),
+            "spring.sql.init.schema-locations=file:" + schema)) {
+      var account = new Account();
+      account.id = 1;
+      Accounts accounts = embedded.getBean(Accounts.class);
+      accounts.save(account);
+      Bank bank = embedded.getBean(Bank.class);
+      Lease late = released();
+      bank.deposit(released(), 10);
+      assertThrows(StaleTokenException.class, () -> bank.deposit(late, 1));
+      assertEquals(10, accounts.findById(1L).orElseThrow().balance);
+    }
   }
 
   @Test

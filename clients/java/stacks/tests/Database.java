@@ -11,9 +11,14 @@ import java.sql.SQLException;
 import java.util.Optional;
 import java.util.UUID;
 
-/** A new database on a server of .ci/databases, or in a file. Account 1 has the balance 100. */
+/**
+ * A new database on a server of .ci/databases, in a file or in memory. Account 1 has the balance
+ * 100.
+ */
 record Database(String dialect, String url) {
-  /** The driver is postgresql, mariadb, mysql or sqlite, and options of the URL may follow it. */
+  /**
+   * The driver is postgresql, mariadb, mysql, sqlite or h2, and options of the URL may follow it.
+   */
   static Database withoutMarks(String driver) throws Exception {
     String scheme = driver.split("&")[0];
     String options = driver.substring(scheme.length());
@@ -23,6 +28,8 @@ record Database(String dialect, String url) {
       File file = File.createTempFile(name, ".db");
       file.deleteOnExit();
       database = new Database("sqlite", "jdbc:sqlite:" + file + "?journal_mode=WAL" + options);
+    } else if (scheme.equals("h2")) {
+      database = new Database("h2", "jdbc:h2:mem:" + name + ";DB_CLOSE_DELAY=-1;USER=sa");
     } else {
       boolean postgres = scheme.equals("postgresql");
       String dialect = postgres ? "postgres" : scheme;
@@ -90,7 +97,8 @@ record Database(String dialect, String url) {
 
   /** Returns the highest mark, or 0. */
   long mark() throws SQLException {
-    return number("SELECT MAX(token) FROM fencing_marks");
+    return number(
+        "SELECT MAX(token) FROM " + (dialect.equals("h2") ? "\"fencing_marks\"" : "fencing_marks"));
   }
 
   long number(String query) throws SQLException {

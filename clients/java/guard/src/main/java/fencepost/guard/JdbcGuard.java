@@ -69,8 +69,11 @@ public final class JdbcGuard {
     if (open != null) {
       return open.join(fenced);
     }
-    try (Connection connection = source.getConnection()) {
+    Connection connection = source.getConnection();
+    try {
       return JdbcTransaction.run(source, connection, fenced);
+    } finally {
+      Transactions.afterEnd(connection::close);
     }
   }
 
@@ -95,7 +98,7 @@ public final class JdbcGuard {
 
   /**
    * Raises the marks in the connection's transaction, which protects the rest of it. After a
-   * failure, the connection refuses writes until you end the transaction, except in SQLite.
+   * failure, the connection refuses writes until you end the transaction, except in SQLite and H2.
    */
   public void raiseMark(Connection connection, FencingTokens tokens) throws SQLException {
     required("connection", connection);

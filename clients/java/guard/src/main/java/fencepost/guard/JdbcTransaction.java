@@ -72,7 +72,7 @@ final class JdbcTransaction {
       transaction.finished = true;
       INNERMOST.set(transaction.enclosing);
     }
-    connection.setAutoCommit(autoCommit);
+    Transactions.afterEnd(() -> connection.setAutoCommit(autoCommit));
     return result;
   }
 

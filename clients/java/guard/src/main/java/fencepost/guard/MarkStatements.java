@@ -15,6 +15,14 @@ record MarkStatements(
       "INSERT INTO {table} AS mark (resource, issuer, token) VALUES (?, ?, ?)"
           + " ON CONFLICT (resource) DO UPDATE SET token = excluded.token"
           + " WHERE mark.issuer = excluded.issuer AND mark.token <= excluded.token";
+  private static final String H2_UPSERT =
+      "MERGE INTO {table} mark USING (VALUES (CAST(? AS VARCHAR), CAST(? AS VARCHAR),"
+          + " CAST(? AS BIGINT))) presented (resource, issuer, token)"
+          + " ON mark.resource = presented.resource"
+          + " WHEN MATCHED AND mark.issuer = presented.issuer AND mark.token <= presented.token"
+          + " THEN UPDATE SET token = presented.token"
+          + " WHEN NOT MATCHED THEN INSERT (resource, issuer, token)"
+          + " VALUES (presented.resource, presented.issuer, presented.token)";
   private static final String MYSQL_LOCK =
       "INSERT INTO {table} (resource, issuer, token, admissions) VALUES (?, ?, 0, 0)"
           + " ON DUPLICATE KEY UPDATE resource = resource";
@@ -39,8 +47,9 @@ record MarkStatements(
   }
 
   private boolean upsert(Sequencer token) throws SQLException {
+    String sql = dialect == MarksDialect.H2 ? H2_UPSERT : UPSERT;
     try {
-      return update(UPSERT, token.resource(), issuer(token), token.token()) > 0;
+      return update(sql, token.resource(), issuer(token), token.token()) > 0;
     } catch (SQLException e) {
       if (dialect.isTriggerRefusal(e)) {
         return false;

@@ -2,6 +2,7 @@ package fencepost.guard;
 
 import java.sql.Connection;
 import java.sql.SQLException;
+import java.util.List;
 import java.util.Locale;
 
 /** How a table of marks and its errors differ between databases. */
@@ -9,7 +10,8 @@ enum MarksDialect {
   POSTGRES,
   MYSQL,
   MARIADB,
-  SQLITE;
+  SQLITE,
+  H2;
 
   private static final String POSTGRES_TABLE =
       """
@@ -36,6 +38,9 @@ enum MarksDialect {
           "token" INTEGER NOT NULL CHECK ("token" > 0)
       ) STRICT, WITHOUT ROWID\
       """;
+  private static final String H2_TABLE =
+      "CREATE TABLE IF NOT EXISTS %s"
+          + " (resource VARCHAR PRIMARY KEY, issuer VARCHAR NOT NULL, token BIGINT NOT NULL)";
 
   /** Asks the driver, which needs no round trip. */
   static MarksDialect of(Connection connection) throws SQLException {
@@ -45,9 +50,10 @@ enum MarksDialect {
       case "MySQL" -> MYSQL;
       case "MariaDB" -> MARIADB;
       case "SQLite" -> SQLITE;
+      case "H2" -> H2;
       default ->
           throw new TransactionMisuseException(
-              "a table of marks needs PostgreSQL, MySQL, MariaDB or SQLite, not " + product);
+              "a table of marks needs PostgreSQL, MySQL, MariaDB, SQLite or H2, not " + product);
     };
   }
 
@@ -57,11 +63,10 @@ enum MarksDialect {
         return dialect;
       }
     }
-    throw new InvalidArgumentException("dialect", "must be postgres, mysql, mariadb or sqlite");
+    throw new InvalidArgumentException("dialect", "must be postgres, mysql, mariadb, sqlite or h2");
   }
 
-  /** The value of --dialect in the command line. */
-  String id() {
+  private String id() {
     return name().toLowerCase(Locale.ROOT);
   }
 
@@ -76,8 +81,22 @@ enum MarksDialect {
   }
 
   String createSql(String table) {
-    String template = isMySql() ? MYSQL_TABLE : this == POSTGRES ? POSTGRES_TABLE : SQLITE_TABLE;
+    String template =
+        switch (this) {
+          case POSTGRES -> POSTGRES_TABLE;
+          case MYSQL, MARIADB -> MYSQL_TABLE;
+          case SQLITE -> SQLITE_TABLE;
+          case H2 -> H2_TABLE;
+        };
     return template.formatted(quoted(table));
+  }
+
+  /** Describes the migration that creates the table. The command line has no dialect for H2. */
+  String migration(String table) {
+    return this == H2
+        ? "the statement `" + createSql(table) + "`"
+        : "the output of `fencepost guard sql --dialect %s --guard-table %s --no-triggers`"
+            .formatted(id(), table);
   }
 
   boolean isMissingTable(SQLException error) {
@@ -85,6 +104,7 @@ enum MarksDialect {
       case POSTGRES -> "42P01".equals(error.getSQLState());
       case MYSQL, MARIADB -> error.getErrorCode() == 1146;
       case SQLITE -> mentions(error, "no such table");
+      case H2 -> List.of(42102, 42103, 42104).contains(error.getErrorCode());
     };
   }
 

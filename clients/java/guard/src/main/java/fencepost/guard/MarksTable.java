@@ -46,7 +46,7 @@ public final class MarksTable {
   /**
    * Returns the statement that creates the table.
    *
-   * @param dialect {@code postgres}, {@code mysql}, {@code mariadb} or {@code sqlite}
+   * @param dialect {@code postgres}, {@code mysql}, {@code mariadb}, {@code sqlite} or {@code h2}
    */
   public String createSql(String dialect) {
     return MarksDialect.named(dialect).createSql(name);
@@ -96,7 +96,7 @@ public final class MarksTable {
       new MarkStatements(connection, dialect, name, timeoutSeconds).raise(prepared);
     } catch (SQLException e) {
       if (dialect.isMissingTable(e)) {
-        throw new MissingTableException(name, dialect.id(), e);
+        throw new MissingTableException(name, dialect.migration(name), e);
       }
       if (dialect.isOldSnapshot(e)) {
         throw new OldSnapshotException(e);

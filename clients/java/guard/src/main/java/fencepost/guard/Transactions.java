@@ -14,7 +14,8 @@ final class Transactions {
 
   /**
    * Rolls back, which unlocks the marks, and refuses writes until the owner ends the transaction.
-   * SQLite has only a setting that would outlast the transaction, so it admits later writes.
+   * SQLite and H2 have no read-only mode that ends with the transaction, so they admit later
+   * writes.
    */
   static void discard(Connection connection) throws SQLException {
     if (connection.getAutoCommit()) {
@@ -40,7 +41,7 @@ final class Transactions {
     }
   }
 
-  /** Prepares {@link #checkIntact}, in a transaction that a block has begun. */
+  /** Prepares {@link #checkIntact}, after a mark was raised. */
   static void watch(Connection connection) throws SQLException {
     if (MarksDialect.of(connection).isMySql()) {
       execute(connection, "SAVEPOINT fencepost_block");
@@ -48,9 +49,9 @@ final class Transactions {
   }
 
   /**
-   * Throws if a commit would not save the block's writes together with its marks. After an error
-   * that the block has swallowed, PostgreSQL silently turns the commit into a rollback. After a
-   * deadlock or a schema change, MySQL continues in a new transaction, without the savepoint.
+   * Throws if a commit would not save the writes together with their marks. After a swallowed
+   * error, PostgreSQL silently turns the commit into a rollback. After a deadlock or a schema
+   * change, MySQL continues in a new transaction, without the savepoint.
    */
   static void checkIntact(Connection connection) throws SQLException {
     MarksDialect dialect = MarksDialect.of(connection);
@@ -77,6 +78,16 @@ final class Transactions {
       if (e != error) {
         error.addSuppressed(e);
       }
+    }
+  }
+
+  /** Runs a step after a transaction. An error would make the caller repeat committed writes. */
+  static void afterEnd(FencedBlock<SQLException> step) {
+    try {
+      step.run();
+    } catch (SQLException e) {
+      System.getLogger("fencepost.guard")
+          .log(System.Logger.Level.WARNING, "a connection has failed after its transaction", e);
     }
   }
 

@@ -9,14 +9,17 @@ import fencepost.client.Lease;
 import fencepost.client.LeaseGroup;
 import fencepost.client.MemoryCluster;
 import java.io.IOException;
+import java.lang.reflect.InvocationHandler;
+import java.lang.reflect.Proxy;
 import java.nio.file.Files;
 import java.nio.file.Path;
 import java.sql.Connection;
-import java.sql.DriverManager;
+import java.sql.DatabaseMetaData;
 import java.sql.SQLException;
 import java.sql.Savepoint;
 import java.util.List;
 import java.util.Optional;
+import javax.sql.DataSource;
 import org.junit.jupiter.api.AfterEach;
 import org.junit.jupiter.api.BeforeEach;
 import org.junit.jupiter.api.Test;
@@ -76,7 +79,7 @@ class JdbcGuardTest {
     for (String dialect : List.of("postgres", "mysql", "mariadb", "sqlite")) {
       assertTrue(docs.contains(new MarksTable().createSql(dialect)), dialect);
     }
-    assertInvalid("dialect", () -> new MarksTable().createSql("h2"));
+    assertInvalid("dialect", () -> new MarksTable().createSql("oracle"));
     assertInvalid("table", () -> new MarksTable("a\"b"));
   }
 
@@ -168,13 +171,51 @@ class JdbcGuardTest {
     assertEquals(0, count("entries"));
   }
 
+  /** Returns a connection that answers one method itself. */
+  private Connection replacing(String name, InvocationHandler answer) {
+    InvocationHandler handler =
+        (proxy, method, arguments) ->
+            method.getName().equals(name)
+                ? answer.invoke(proxy, method, arguments)
+                : method.invoke(connection, arguments);
+    return proxy(Connection.class, handler);
+  }
+
+  private static <T> T proxy(Class<T> type, InvocationHandler handler) {
+    var loader = JdbcGuardTest.class.getClassLoader();
+    return type.cast(Proxy.newProxyInstance(loader, new Class<?>[] {type}, handler));
+  }
+
   @Test
-  void namesAnUnsupportedDatabase() throws SQLException {
-    try (Connection h2 = DriverManager.getConnection("jdbc:h2:mem:")) {
-      var error =
-          assertThrows(
-              TransactionMisuseException.class, () -> guard.fenced(h2, token(5, "prod"), c -> {}));
-      assertTrue(error.getMessage().endsWith("not H2"), error.getMessage());
-    }
+  void namesAnUnsupportedDatabase() {
+    var metadata = proxy(DatabaseMetaData.class, (proxy, method, arguments) -> "Oracle");
+    Connection other = replacing("getMetaData", (proxy, method, arguments) -> metadata);
+    var error =
+        assertThrows(
+            TransactionMisuseException.class, () -> guard.fenced(other, token(5, "prod"), c -> {}));
+    assertTrue(error.getMessage().endsWith("not Oracle"), error.getMessage());
+  }
+
+  @Test
+  void connectionThatBreaksAfterTheCommitIsNoError() throws SQLException {
+    Connection unclosable =
+        replacing(
+            "close",
+            (proxy, method, arguments) -> {
+              throw new SQLException("broken");
+            });
+    var pool = proxy(DataSource.class, (proxy, method, arguments) -> unclosable);
+    guard.fenced(pool, token(5, "prod"), JdbcGuardTest::write);
+    Connection breaking =
+        replacing(
+            "setAutoCommit",
+            (proxy, method, arguments) -> {
+              if ((Boolean) arguments[0]) {
+                throw new SQLException("broken");
+              }
+              return method.invoke(connection, arguments);
+            });
+    guard.fenced(breaking, token(5, "prod"), JdbcGuardTest::write);
+    assertEquals(2, count("entries"));
   }
 }
