@@ -21,6 +21,11 @@ class Boot {
       code.execute();
     }
 
+    @Transactional
+    public void committingCheckedExceptions(Executable code) throws Throwable {
+      code.execute();
+    }
+
     @Transactional(propagation = Propagation.NESTED)
     public void nested(Executable code) throws Throwable {
       code.execute();

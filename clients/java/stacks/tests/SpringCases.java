@@ -12,6 +12,7 @@ import fencepost.guard.StaleTokenException;
 import fencepost.guard.TransactionMisuseException;
 import java.io.IOException;
 import java.sql.Connection;
+import java.util.ArrayList;
 import java.util.List;
 import org.junit.jupiter.api.AfterEach;
 import org.junit.jupiter.api.Test;
@@ -40,7 +41,7 @@ abstract class SpringCases {
   SpringGuard guard;
 
   static List<String> drivers() {
-    return List.of("postgresql", "mariadb", "sqlite");
+    return List.of("postgresql", "mariadb", "sqlite", "h2");
   }
 
   abstract ConfigurableApplicationContext start();
@@ -182,9 +183,86 @@ abstract class SpringCases {
   }
 
   @Test
-  void eachManagerNeedsItsOwnGuard() throws Throwable {
+  void listenerCannotJoinTheEndedTransaction() throws Throwable {
     open("postgresql");
-    Database second = Database.create("mariadb");
+    var errors = new ArrayList<String>();
+    var listener =
+        new TransactionSynchronization() {
+          @Override
+          public void afterCompletion(int status) {
+            try {
+              guard.fenced(token(5), SpringCases.this::write);
+            } catch (TransactionMisuseException e) {
+              errors.add(e.getMessage());
+            }
+          }
+        };
+    service.required(() -> TransactionSynchronizationManager.registerSynchronization(listener));
+    assertTrue(errors.toString().contains("REQUIRES_NEW"), errors::toString);
+    assertEquals(100, database.balance());
+  }
+
+  /** A deadlock has the same effect as this ROLLBACK. */
+  @Test
+  void noFormCommitsWritesAfterMySqlHasEndedTheTransaction() throws Throwable {
+    open("mariadb");
+    FencedBlock<RuntimeException> swallowing =
+        () -> {
+          context.getBean(JdbcTemplate.class).execute("ROLLBACK");
+          write();
+        };
+    Executable onlyMark =
+        () -> {
+          guard.raiseMark(token(5));
+          swallowing.run();
+        };
+    Executable block = () -> guard.fenced(token(5), swallowing);
+    Executable markInBlock =
+        () -> {
+          guard.fenced(token(5), this::raiseAndWrite);
+          swallowing.run();
+        };
+    assertMisuse("has failed", block);
+    for (Executable code : List.of(onlyMark, block, markInBlock)) {
+      assertMisuse("has failed", () -> service.required(code));
+    }
+    assertEquals(100, database.balance());
+    service.required(
+        () -> {
+          guard.fenced(token(5), this::write);
+          guard.fenced(token(5), this::raiseAndWrite);
+          guard.fenced(token(5), this::write);
+        });
+    assertEquals(103, database.balance());
+  }
+
+  @Test
+  void checkedExceptionCommitsOnlyWithoutARefusal() throws Throwable {
+    open("postgresql");
+    Executable failing =
+        () -> {
+          write();
+          try {
+            guard.raiseMark(token(5));
+          } catch (StaleTokenException e) {
+            throw new IOException(e);
+          }
+        };
+    Executable admitted =
+        () -> {
+          raiseAndWrite();
+          throw new IOException();
+        };
+    assertThrows(IOException.class, () -> service.committingCheckedExceptions(admitted));
+    database.deposit(token(6));
+    assertThrows(RuntimeException.class, () -> service.committingCheckedExceptions(failing));
+    assertEquals(111, database.balance());
+  }
+
+  @Test
+  void eachManagerNeedsItsOwnGuard() throws Throwable {
+    open("mariadb");
+    Database second = Database.create("postgresql");
     var manager = new DataSourceTransactionManager(new DriverManagerDataSource(second.url()));
     var secondGuard = new SpringGuard(manager);
     Executable wrongGuard =

@@ -11,13 +11,14 @@ import org.springframework.transaction.TransactionDefinition;
 import org.springframework.transaction.TransactionStatus;
 import org.springframework.transaction.interceptor.TransactionAspectSupport;
 import org.springframework.transaction.support.DefaultTransactionDefinition;
+import org.springframework.transaction.support.DefaultTransactionStatus;
 import org.springframework.transaction.support.ResourceTransactionManager;
 import org.springframework.transaction.support.TransactionSynchronizationManager;
 
 /**
- * Fences the transactions of one {@code JpaTransactionManager} or {@code
- * DataSourceTransactionManager}. With JPA, it treats the session as {@link JpaGuard} does.
- * Instances are immutable.
+ * Fences the transactions of one {@code JpaTransactionManager}, {@code HibernateTransactionManager}
+ * or {@code DataSourceTransactionManager}. With JPA, it treats the session as {@link JpaGuard}
+ * does. Instances are immutable.
  *
  * <p>The exceptions are those of {@link JdbcGuard}, and {@code DataAccessException}. After a
  * failure to raise a mark, the transaction can only roll back.
@@ -71,15 +72,7 @@ public final class SpringGuard {
     TransactionStatus status = manager.getTransaction(TransactionDefinition.withDefaults());
     T result;
     try {
-      SpringMarks marks = raise(status, tokens, false);
-      if (status.isNewTransaction()) {
-        resource.run(Transactions::watch);
-      }
-      result = marks.runBlock(block);
-      // If it is marked for rollback, the commit reports that.
-      if (status.isNewTransaction() && !status.isRollbackOnly()) {
-        resource.run(Transactions::checkIntact);
-      }
+      result = raise(status, tokens, false).runBlock(block);
     } catch (Throwable e) {
       Transactions.cleanUp(e, () -> manager.rollback(status));
       throw e;
@@ -101,7 +94,7 @@ public final class SpringGuard {
               e);
       // The caller probably means the transaction of another manager.
       if (TransactionSynchronizationManager.isActualTransactionActive()) {
-        SpringMarks.current(resourceFactory).refuse(misuse);
+        SpringMarks.current(resourceFactory, resource).refuse(misuse);
       }
       throw misuse;
     }
@@ -115,9 +108,9 @@ public final class SpringGuard {
   }
 
   private SpringMarks raise(TransactionStatus status, FencingTokens tokens, boolean onlyMark) {
-    SpringMarks marks = SpringMarks.current(resourceFactory);
+    SpringMarks marks = SpringMarks.current(resourceFactory, resource);
     try {
-      checkTransaction(onlyMark);
+      checkTransaction(status, onlyMark);
       List<Sequencer> prepared = table.prepare(tokens);
       marks.lock(table.keys(prepared));
       resource.raise(table, prepared);
@@ -130,10 +123,17 @@ public final class SpringGuard {
     }
   }
 
-  private static void checkTransaction(boolean onlyMark) {
+  private static void checkTransaction(TransactionStatus status, boolean onlyMark) {
     if (!TransactionSynchronizationManager.isSynchronizationActive()) {
       throw new TransactionMisuseException(
           "the guard needs transaction synchronization: do not set SYNCHRONIZATION_NEVER");
+    }
+    // Spring removes a transaction's synchronizations before it calls the listeners for its end.
+    if (status instanceof DefaultTransactionStatus joined
+        && !joined.isNewTransaction()
+        && joined.isNewSynchronization()) {
+      throw new TransactionMisuseException(
+          "the transaction has already ended: in a listener, begin one with REQUIRES_NEW");
     }
     if (TransactionSynchronizationManager.isCurrentTransactionReadOnly()) {
       throw new TransactionMisuseException(

@@ -9,7 +9,9 @@ import org.springframework.dao.support.DataAccessUtils;
 import org.springframework.orm.jpa.EntityManagerFactoryInfo;
 import org.springframework.orm.jpa.EntityManagerFactoryUtils;
 
-/** The Hibernate session of a {@code JpaTransactionManager}. */
+/**
+ * The Hibernate session of a {@code JpaTransactionManager} or {@code HibernateTransactionManager}.
+ */
 record SpringJpaResource(EntityManagerFactory factory) implements SpringResource {
   static SpringResource of(Object resourceFactory) {
     if (resourceFactory instanceof EntityManagerFactory factory) {

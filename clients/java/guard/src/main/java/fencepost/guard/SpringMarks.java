@@ -17,6 +17,7 @@ final class SpringMarks implements TransactionSynchronization {
       ThreadLocal.withInitial(ArrayList::new);
 
   private final Object resourceFactory;
+  private final SpringResource resource;
 
   /** Spring's holder of the connection or the session, which identifies the transaction. */
   private final Object holder;
@@ -30,14 +31,21 @@ final class SpringMarks implements TransactionSynchronization {
 
   private RuntimeException refusal;
 
-  private SpringMarks(Object resourceFactory, Object holder) {
+  private SpringMarks(Object resourceFactory, SpringResource resource, Object holder) {
+    this.resource = resource;
     this.resourceFactory = resourceFactory;
     this.holder = holder;
   }
 
-  static SpringMarks current(Object resourceFactory) {
+  static SpringMarks current(Object resourceFactory, SpringResource resource) {
     Object holder = TransactionSynchronizationManager.getResource(resourceFactory);
-    var created = new SpringMarks(resourceFactory, holder);
+    // Another manager's transaction suspends the synchronizations of this one, which continues.
+    for (SpringMarks marks : SUSPENDED.get()) {
+      if (holder != null && marks.holder == holder) {
+        return marks;
+      }
+    }
+    var created = new SpringMarks(resourceFactory, resource, holder);
     if (TransactionSynchronizationManager.isSynchronizationActive()) {
       for (var registered : TransactionSynchronizationManager.getSynchronizations()) {
         if (registered instanceof SpringMarks marks && marks.holder == holder) {
@@ -66,17 +74,21 @@ final class SpringMarks implements TransactionSynchronization {
 
   /** The rest of the transaction relies on the last raise. */
   void protectRest() {
+    if (neededAt == 0) {
+      resource.run(Transactions::watch);
+    }
     neededAt = ++now;
   }
 
   /** Runs a block that relies on the last raise. If it swallows a refusal, this throws it again. */
   <T, E extends Exception> T runBlock(FencedCall<T, E> block) throws E {
     long before = neededAt;
-    long began = ++now;
-    neededAt = began;
+    protectRest();
+    long began = neededAt;
     try {
       T result = block.call();
-      beforeCommit(false);
+      // If an enclosing block or the commit checks the transaction, once is enough.
+      check(before == 0 && neededAt == began);
       return result;
     } finally {
       if (neededAt == began) {
@@ -110,8 +122,15 @@ final class SpringMarks implements TransactionSynchronization {
 
   @Override
   public void beforeCommit(boolean readOnly) {
+    check(neededAt > 0);
+  }
+
+  private void check(boolean alsoTransaction) {
     if (refusal != null) {
       throw refusal;
+    }
+    if (alsoTransaction) {
+      resource.run(Transactions::checkIntact);
     }
   }
 

@@ -17,6 +17,8 @@ interface SpringResource {
 
   static InvalidArgumentException unsupportedManager() {
     return new InvalidArgumentException(
-        "manager", "must be a JpaTransactionManager or a DataSourceTransactionManager");
+        "manager",
+        "must be a JpaTransactionManager, a HibernateTransactionManager or a"
+            + " DataSourceTransactionManager");
   }
 }

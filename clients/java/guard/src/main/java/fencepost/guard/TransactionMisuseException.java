@@ -15,8 +15,8 @@ public final class TransactionMisuseException extends RuntimeException {
 
   static TransactionMisuseException endedInsideBlock(Throwable cause) {
     return new TransactionMisuseException(
-        "the transaction has failed or ended inside the fenced block: do not commit or roll back"
-            + " there, and let database errors leave the block",
+        "the transaction has failed or ended after the mark was raised: let database errors leave"
+            + " it, and do not end it or an earlier savepoint in fenced code",
         cause);
   }
 }
