@@ -6,7 +6,6 @@ import sqlite3
 import time
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing, contextmanager
-from importlib.util import find_spec
 
 import psycopg
 import pymysql
@@ -29,10 +28,6 @@ SERVERS = {
 }
 _DRIVERS = {"postgresql": "psycopg", "mysql": "pymysql", "sqlite": "pysqlite"}
 _ASYNC_DRIVERS = {"postgresql": "asyncpg", "mysql": "aiomysql", "sqlite": "aiosqlite"}
-
-HAS_MYSQLCLIENT = find_spec("MySQLdb") is not None
-if not HAS_MYSQLCLIENT:
-    pymysql.install_as_MySQLdb()
 
 
 def only(*dialects):

@@ -4,11 +4,13 @@ import asyncio
 import sqlite3
 from contextlib import closing, suppress
 
+import MySQLdb.cursors
 import psycopg
 import psycopg2.extras
 import pymysql
 import pytest
-from support import HAS_MYSQLCLIENT, SERVERS, fence, only
+import wrapt
+from support import SERVERS, fence, only
 
 from fencepost.guard import (
     MissingTableError,
@@ -56,15 +58,12 @@ def connection(db, driver, autocommit):
                 **mysql, client_flag=flag, cursorclass=pymysql.cursors.SSDictCursor
             )
         case "mysqlclient":
-            if not HAS_MYSQLCLIENT:
-                pytest.skip("mysqlclient needs the package libmariadb-dev")
-            import MySQLdb
-
             connection = MySQLdb.connect(**mysql)
         case "sqlite3":
             connection = sqlite3.connect(db.name, isolation_level=None if autocommit else "")
-    with closing(connection):
-        yield connection
+    yield connection
+    with suppress(MySQLdb.Error):  # It is closed.
+        connection.close()
 
 
 def execute(connection, statement):
@@ -213,6 +212,46 @@ def test_old_snapshot(db, connection, autocommit, server_checks):
     db.deposit(fence(5))
     with pytest.raises(OldSnapshotError):
         raise_mark(connection, fence(6))
+
+
+@drivers("pymysql", "mysqlclient")
+def test_guard_keeps_the_settings_of_the_next_transaction(db, connection):
+    execute(connection, "SET TRANSACTION ISOLATION LEVEL READ UNCOMMITTED")
+    with closing(db.connect()) as writer, fenced(connection, fence(5)):
+        writer.begin()
+        insert(writer, 1)
+        assert execute(connection, "SELECT id FROM entries")
+    execute(connection, "SET SESSION TRANSACTION READ ONLY")
+    with pytest.raises(connection.Error, match="READ ONLY"), fenced(connection, fence(6)):
+        pass
+
+
+@drivers("mysqlclient")
+def test_failed_rollback_leaves_no_transaction(db, connection):
+    cursor = connection.cursor(MySQLdb.cursors.SSCursor)
+
+    def run():
+        with fenced(connection, fence(5)):
+            insert(connection, 1)
+            cursor.execute("SELECT * FROM accounts")  # Its unread rows block other statements.
+            raise KeyError
+
+    with pytest.raises(KeyError):
+        run()
+    with suppress(connection.Error):
+        cursor.close()
+    with suppress(connection.Error):
+        connection.commit()
+    assert db.entries() == []
+    db.deposit(fence(4))
+
+
+@drivers()
+def test_connection_in_a_proxy_of_a_tracer(db, connection):
+    traced = wrapt.ObjectProxy(connection)
+    with fenced(traced, fence(5)):
+        insert(traced, 1)
+    assert db.entries() == [1]
 
 
 @drivers("psycopg", "pymysql")

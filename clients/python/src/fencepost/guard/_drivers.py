@@ -9,16 +9,18 @@ from contextlib import (
     contextmanager,
     suppress,
 )
+from functools import lru_cache
 from typing import Any
 
 from .._errors import InvalidArgumentError
 from ._block import ENDED_INSIDE, NOT_COMMITTED, UNKNOWN_OWNER
-from ._driver_errors import MYSQL_IN_TRANSACTION, code_of, is_missing_savepoint
+from ._driver_errors import MYSQL_IN_TRANSACTION, MYSQL_NO_VARIABLE, code_of, is_missing_savepoint
 from ._errors import TransactionError
 
 # The states of a transaction in libpq.
 _IDLE = 0
 IN_ERROR = 3
+_UNKNOWN = 4
 
 
 def autocommits(connection: Any, dialect: str) -> bool:
@@ -30,6 +32,18 @@ def autocommits(connection: Any, dialect: str) -> bool:
     if hasattr(connection, "get_autocommit"):
         return bool(connection.get_autocommit())
     return bool(getattr(connection, "autocommit", True))
+
+
+def has_lost_transaction(connection: Any, dialect: str) -> bool:
+    """Returns whether an error has ended the transaction, so that later statements begin another.
+
+    PostgreSQL refuses the later statements. In MySQL, it depends on the error and on settings.
+    """
+    if dialect == "postgresql":
+        return False
+    with suppress(Exception):
+        return not (_MySql if dialect == "mysql" else _Sqlite)(connection).in_transaction()
+    return True
 
 
 class Driver(ABC):
@@ -78,8 +92,12 @@ class Driver(ABC):
                 raise
             self.connection.commit()
         except BaseException:
-            with suppress(Exception):
+            try:
                 self._roll_back()
+            except Exception:
+                # For example, a cursor has unread rows. A later commit would keep the writes.
+                with suppress(Exception):
+                    self.connection.close()
             raise
 
     def _roll_back(self) -> None:
@@ -89,25 +107,32 @@ class Driver(ABC):
 class _Postgres(Driver):
     dialect = "postgresql"
 
+    @abstractmethod
+    def _status(self) -> int: ...
+
     def in_transaction(self) -> bool:
-        return bool(self.connection.info.transaction_status != _IDLE)
+        return self._status() != _IDLE
 
     def _check_before_commit(self) -> None:
+        status = self._status()
         # The COMMIT of a failed transaction rolls back without an error.
-        if self.connection.info.transaction_status == IN_ERROR or self.connection.closed:
+        if status in (IN_ERROR, _UNKNOWN):
             raise TransactionError(NOT_COMMITTED)
-        if not self.in_transaction():
+        if status == _IDLE:
             raise TransactionError(ENDED_INSIDE)
 
 
 class Psycopg(_Postgres):
     def __init__(self, connection: Any) -> None:
         super().__init__(connection)
-        self.is_async = hasattr(connection, "__aenter__")
+        self.is_async = hasattr(connection.__class__, "__aenter__")
         if connection.pgconn.pipeline_status:
             raise TransactionError("a pipeline hides the transaction; enter it after the guard")
         # The number of open `transaction()` blocks.
         self._depth: int | None = getattr(connection, "_num_transactions", None)
+
+    def _status(self) -> int:
+        return int(self.connection.pgconn.transaction_status)
 
     def in_savepoint(self) -> bool:
         return (self._depth or 0) > 1
@@ -153,6 +178,9 @@ class Psycopg(_Postgres):
 
 
 class _Psycopg2(_Postgres):
+    def _status(self) -> int:
+        return int(self.connection.get_transaction_status())
+
     @contextmanager
     def transaction(self) -> Iterator[None]:
         connection, autocommit = self.connection, self.autocommits()
@@ -182,7 +210,16 @@ class _MySql(Driver):
     def in_transaction(self) -> bool:
         # Neither driver knows this after a query, and only MariaDB has a variable for it.
         try:
-            self._execute("SET TRANSACTION READ WRITE")
+            return self._refuses_setting("transaction_read_only")
+        except Exception as error:
+            if code_of(error) != MYSQL_NO_VARIABLE:
+                raise
+        return self._refuses_setting("tx_read_only")  # MariaDB before 11.1
+
+    def _refuses_setting(self, name: str) -> bool:
+        """Gives the next transaction the session's value, which fails inside a transaction."""
+        try:
+            self._execute(f"SET @@{name} = @@{name}")
         except Exception as error:
             if code_of(error) == MYSQL_IN_TRANSACTION:
                 return True
@@ -243,9 +280,16 @@ _DRIVERS: dict[str, type[Driver]] = {
 
 
 def driver_of(connection: object) -> Driver:
-    for kind in type(connection).__mro__:
-        driver = _DRIVERS.get(kind.__module__.partition(".")[0])
-        if driver and hasattr(connection, "commit"):
-            return driver(connection)
-    reason = f"must be a connection of {', '.join(_DRIVERS)}, not {type(connection).__name__}"
+    # Unlike `type`, this sees through the proxies of tracers.
+    kind: type = connection.__class__
+    return _driver_for(kind)(connection)
+
+
+@lru_cache(maxsize=16)
+def _driver_for(kind: type) -> type[Driver]:
+    for base in kind.__mro__:
+        driver = _DRIVERS.get(base.__module__.partition(".")[0])
+        if driver and hasattr(kind, "commit"):
+            return driver
+    reason = f"must be a connection of {', '.join(_DRIVERS)}, not {kind.__name__}"
     raise InvalidArgumentError("connection", reason)
