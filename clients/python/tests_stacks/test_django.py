@@ -1,7 +1,7 @@
 import asyncio
 import io
 import unittest
-from contextlib import suppress
+from contextlib import nullcontext, suppress
 
 import pytest
 from asgiref.sync import async_to_sync, sync_to_async
@@ -112,6 +112,45 @@ def test_swallowed_error_that_ends_the_transaction_fails_the_block(db):
     with pytest.raises(TransactionError, match="not committed"):
         run()
     assert db.entries() == []
+
+
+@only("mysql")
+@pytest.mark.parametrize("form", ["fenced", "raise_mark"])
+def test_swallowed_error_after_the_call_matters_if_it_has_ended_the_transaction(db, form):
+    def run(fail, entry):
+        with transaction.atomic(), connection.cursor() as cursor:
+            with fenced(fence(5)) if form == "fenced" else nullcontext(raise_mark(fence(5))):
+                pass
+            with suppress(DatabaseError):
+                fail(cursor.execute)
+            add(entry)
+
+    run(lambda execute: execute("INSERT INTO accounts VALUES (1, 0)"), 1)
+    for fail in (db.lose_deadlock, lambda execute: execute("CREATE TABLE accounts (id INT)")):
+        with pytest.raises(transaction.TransactionManagementError):
+            run(fail, 2)
+    with transaction.atomic():  # The guard leaves other transactions alone.
+        with pytest.raises(DatabaseError):
+            connection.cursor().execute("CREATE TABLE accounts (id INT)")
+        add(3)
+    assert db.entries() == [1, 3]
+
+
+@only("sqlite")
+def test_wrappers_of_the_application_keep_their_lifetime(db, other):
+    seen = []
+
+    def trace(execute, sql, *arguments):
+        seen.append(sql)
+        return execute(sql, *arguments)
+
+    with connection.execute_wrapper(trace), fenced(fence(5)):
+        # Tracers do this when a connection opens.
+        connections["other"].execute_wrappers.append(trace)
+    seen.clear()
+    add(1)
+    add(2, "other")
+    assert (len(seen), other.entries()) == (1, [2])
 
 
 @only("postgresql")

@@ -1,7 +1,7 @@
 """The two forms of the guard, on Django's `atomic`."""
 
 from collections.abc import Callable, Collection, Iterator
-from contextlib import ExitStack, contextmanager, suppress
+from contextlib import contextmanager, suppress
 from typing import Any
 
 from django.db import DEFAULT_DB_ALIAS, DatabaseError, connections, transaction
@@ -10,8 +10,7 @@ from ..._errors import InvalidArgumentError
 from .._block import IN_SAVEPOINT, NO_TRANSACTION, NOT_COMMITTED, Block, refuse_write
 from .._cursor import Session, run
 from .._dialects import dialect_named
-from .._driver_errors import has_rolled_back
-from .._drivers import IN_ERROR
+from .._drivers import IN_ERROR, has_lost_transaction
 from .._errors import TransactionError
 from .._marks import TABLE, Marks, Tokens
 
@@ -78,16 +77,25 @@ def _test_blocks(connection: Any) -> int:
 def _block(alias: str, marks: Marks, unfenced: Collection[str]) -> Iterator[None]:
     connection = _managed_connection(alias)
     begins = len(connection.atomic_blocks) == _test_blocks(connection)
-    with transaction.atomic(alias, savepoint=begins), ExitStack() as watches:
-        for other in connections.all():
-            watch = _Watch(other is connection, other.alias in unfenced)
-            watches.enter_context(other.execute_wrapper(watch))
+    with transaction.atomic(alias, savepoint=begins), _writing_only_to([alias, *unfenced]):
         with _aborting(connection):
             _raise(connection, marks)
         yield
         # Both Django and PostgreSQL would roll back without an error.
         if begins and (connection.needs_rollback or _has_failed(connection)):
             raise TransactionError(NOT_COMMITTED)
+
+
+@contextmanager
+def _writing_only_to(aliases: Collection[str]) -> Iterator[None]:
+    watches = {alias: _watch_of(connections[alias]) for alias in connections}
+    for alias, watch in watches.items():
+        watch.may_write.append(alias in aliases)
+    try:
+        yield
+    finally:
+        for watch in watches.values():
+            watch.may_write.pop()
 
 
 def _has_failed(connection: Any) -> bool:
@@ -97,6 +105,7 @@ def _has_failed(connection: Any) -> bool:
 
 def _raise(connection: Any, marks: Marks) -> None:
     dialect = dialect_named(connection.vendor)
+    _watch_of(connection).fenced = connection.atomic_blocks[0]
     with connection.cursor() as cursor:
         run(marks.raise_all(Session(cursor, dialect), dialect))
 
@@ -118,24 +127,34 @@ def _aborting(connection: Any) -> Iterator[None]:
 
 
 class _Watch:
-    """Sees the statements that a block sends to one database."""
+    """Sees the statements of one connection, and stops the writes that no mark covers."""
 
-    def __init__(self, is_fenced: bool, may_write: bool) -> None:
-        self._is_fenced = is_fenced
-        self._may_write = is_fenced or may_write
+    def __init__(self) -> None:
+        # For each open block, whether it may write to this database.
+        self.may_write: list[bool] = []
+        # The outermost `atomic` block of the last fenced transaction.
+        self.fenced: object = None
 
     def __call__(
         self, execute: Callable[..., Any], sql: str, params: Any, many: bool, context: Any
     ) -> Any:
         connection = context["connection"]
-        if not self._may_write:
-            watches = (watch for watch in connection.execute_wrappers if isinstance(watch, _Watch))
-            if not any(watch._may_write for watch in watches):
-                refuse_write(sql, f'the database "{connection.alias}"')
+        if self.may_write and not any(self.may_write):
+            refuse_write(sql, f'the database "{connection.alias}"')
         try:
             return execute(sql, params, many, context)
-        except DatabaseError as error:
-            is_open = self._is_fenced and not connection.needs_rollback
-            if is_open and has_rolled_back(error, connection.vendor, connection.connection):
+        except DatabaseError:
+            is_open = self.fenced in connection.atomic_blocks and not connection.needs_rollback
+            if is_open and has_lost_transaction(connection.connection, connection.vendor):
                 connection.set_rollback(True)
             raise
+
+
+def _watch_of(connection: Any) -> _Watch:
+    for wrapper in connection.execute_wrappers:
+        if isinstance(wrapper, _Watch):
+            return wrapper
+    # It stays, and comes first because `execute_wrapper` removes the last one at its end.
+    watch = _Watch()
+    connection.execute_wrappers.insert(0, watch)
+    return watch
