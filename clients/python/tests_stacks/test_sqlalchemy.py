@@ -209,6 +209,69 @@ def test_writes_after_a_swallowed_rollback_of_the_database_do_not_arrive(db, han
     assert db.entries() == []
 
 
+@only("mysql")
+def test_swallowed_error_of_mysql_matters_only_if_it_has_ended_the_transaction(db, handle):
+    def run(statement, entry):
+        with handle.begin():
+            raise_mark(handle, fence(5))
+            with pytest.raises(DBAPIError):
+                handle.execute(text(statement))
+            add(handle, entry)
+
+    run("INSERT INTO accounts VALUES (1, 0)", 1)
+    with pytest.raises(TransactionError):
+        run("CREATE TABLE accounts (id INT)", 2)
+    assert db.entries() == [1]
+
+
+@only("postgresql")
+@pytest.mark.filterwarnings("ignore:transaction already deassociated")
+@pytest.mark.parametrize("is_bound", [False, True])
+@pytest.mark.parametrize("ending", ["commit", "rollback"])
+def test_ending_through_the_connection_of_a_session(db, engine, ending, is_bound):
+    def run():
+        with fenced(session, fence(5)):
+            inner = session.connection()
+            getattr(inner, ending)()
+            add(inner, 1)
+            if ending == "commit":
+                inner.commit()
+
+    with engine.connect() if is_bound else nullcontext(engine) as bind, Session(bind) as session:
+        with pytest.raises(TransactionError):
+            run()
+        if is_bound:
+            with suppress(TransactionError, PendingRollbackError):
+                bind.commit()
+    assert db.entries() == []
+
+
+@only("postgresql")
+def test_inner_block_accepts_changes_only_if_their_marks_are_raised(db, session):
+    def run(inner):
+        with fenced(session, [fence(5), fence(5, "s")]):
+            session.get(Account, 1).balance += 1
+            with fenced(session, inner):
+                raise_mark(session, inner)
+
+    run(fence(5))
+    with pytest.raises(TransactionError, match="unsaved"):
+        run([fence(5), fence(5, "t")])
+    assert db.balance() == 1
+
+
+@only("postgresql")
+def test_engines_with_options(db, other, engine):
+    first, second = (e.execution_options(logging_token="t") for e in (engine, other.engine()))
+    with fenced(first, fence(5)) as connection:
+        add(connection, 1)
+    session = Session(first, binds={Entry: second})
+    with pytest.raises(TransactionError, match="unfenced"), fenced(session, fence(5)):
+        add(session, 2)
+    second.dispose()
+    assert db.entries() == [1]
+
+
 def test_autocommit_is_refused(db, engine):
     automatic = engine.execution_options(isolation_level="AUTOCOMMIT")
     with pytest.raises(TransactionError, match="AUTOCOMMIT"), fenced(automatic, fence(5)):
@@ -308,14 +371,16 @@ async def test_wrong_use(db, engine):
         await araise_mark(asynchronous, fence(5))
     with pytest.raises(TransactionError, match="needs a transaction"):
         raise_mark(engine, fence(5))
-    for factory in (sessionmaker(engine), async_sessionmaker(asynchronous)):
+    for factory in (Session, sessionmaker(engine), async_sessionmaker(asynchronous)):
         with pytest.raises(InvalidArgumentError, match="target"):
             fenced(factory, fence(5))
 
 
 @pytest.mark.anyio
 async def test_async_engine_scoped_session_and_cancellation(db):
-    engine = db.async_engine(pool_size=1, max_overflow=0)
+    engine = db.async_engine(
+        poolclass=sqlalchemy.AsyncAdaptedQueuePool, pool_size=1, max_overflow=0
+    )
     scoped = async_scoped_session(async_sessionmaker(engine), asyncio.current_task)
     has_written = asyncio.Event()
 

@@ -99,8 +99,11 @@ class Marks:
         self._table = table
         self._issuer = issuer
         self._other_step = other_step
-        # The order of code points is also that of UTF-8 bytes.
-        self._fences = sorted(_fences(tokens, issuer), key=lambda fence: fence.resource)
+        self._fences = _fences(tokens, issuer)
+
+    def rows(self) -> set[tuple[str, str]]:
+        """Returns the table and the resource of each mark."""
+        return {(self._table, fence.resource) for fence in self._fences}
 
     def raise_all(self, executor: Executor, dialect: str) -> Steps[None]:
         """Raises the marks. After any error, the caller must keep the transaction from a commit."""
@@ -197,6 +200,7 @@ def _judge(fence: Fence, issuer: str | None, mark: str | None) -> None:
 
 
 def _fences(tokens: Tokens, issuer: str | None) -> list[Fence]:
+    """Returns the tokens with their issuers, in the order in which all languages raise them."""
     if isinstance(tokens, Mapping):
         tokens = tokens.values()
     fences = []
@@ -207,7 +211,8 @@ def _fences(tokens: Tokens, issuer: str | None) -> list[Fence]:
         fences.append(fence if fence.issuer else replace(fence, issuer=issuer))
     if not fences:
         raise InvalidArgumentError("tokens", "must not be empty")
-    return fences
+    # The order of code points is also that of UTF-8 bytes.
+    return sorted(fences, key=lambda fence: fence.resource)
 
 
 def _fence_of(lease: Token) -> Fence:

@@ -1,7 +1,7 @@
 """Fenced transactions for SQLAlchemy 2: sessions, connections and engines, sync and async."""
 
-from collections.abc import AsyncIterator, Callable, Collection, Iterator
-from contextlib import AbstractContextManager, asynccontextmanager, contextmanager
+from collections.abc import AsyncIterator, Collection, Iterator
+from contextlib import asynccontextmanager, contextmanager
 from functools import partial
 from typing import TYPE_CHECKING, Any, TypeVar, overload
 
@@ -13,6 +13,7 @@ from .._block import IS_ASYNC, IS_SYNC, NO_TRANSACTION, Block
 from .._errors import TransactionError
 from .._marks import TABLE, Marks, Tokens
 from ._transaction import block, raise_only
+from ._watch import Call
 
 if TYPE_CHECKING:  # This module needs greenlet.
     from sqlalchemy.ext.asyncio import AsyncConnection, AsyncEngine
@@ -20,7 +21,6 @@ if TYPE_CHECKING:  # This module needs greenlet.
 __all__ = ["araise_mark", "fenced", "include_name", "raise_mark"]
 
 _T = TypeVar("_T")
-_MakeBlock = Callable[[Any], AbstractContextManager[None]]
 
 
 @overload
@@ -64,13 +64,11 @@ def fenced(
         unfenced: The session's other engines that the block may write to.
     """
     target = _resolve(target)
-    make = partial(
-        block,
-        marks=Marks(tokens, table, issuer),
-        bind=_sync_engine(bind),
-        unfenced=[_sync_engine(engine) for engine in unfenced],
-    )
-    return Block(_ablock(target, make) if _is_async(target) else _block(target, make))
+    engines = [_sync_engine(engine) for engine in unfenced]
+    call = Call(Marks(tokens, table, issuer), _sync_engine(bind), engines)
+    if isinstance(target, Engine):
+        return Block(_engine_block(target, call))
+    return Block(_async_block(target, call) if _is_async(target) else block(target, call))
 
 
 def raise_mark(
@@ -116,7 +114,8 @@ def include_name(name: str | None, kind: str, _parents: object, *, table: str = 
 def _is_async(target: object) -> bool:
     if isinstance(target, Session | Connection | Engine):
         return False
-    return any(kind.__module__.startswith("sqlalchemy.ext.asyncio") for kind in type(target).mro())
+    bases = type(target).__mro__
+    return any(base.__module__.startswith("sqlalchemy.ext.asyncio") for base in bases)
 
 
 def _sync_engine(engine: Any) -> Any:
@@ -137,22 +136,18 @@ def _resolve(target: Any) -> Any:
 
 
 @contextmanager
-def _block(target: Any, make: _MakeBlock) -> Iterator[Any]:
-    if isinstance(target, Engine):
-        with target.connect() as connection, make(connection):
-            yield connection
-    else:
-        with make(target):
-            yield target
+def _engine_block(engine: Engine, call: Call) -> Iterator[Connection]:
+    with engine.connect() as connection, block(connection, call):
+        yield connection
 
 
 @asynccontextmanager
-async def _ablock(target: Any, make: _MakeBlock) -> AsyncIterator[Any]:
+async def _async_block(target: Any, call: Call) -> AsyncIterator[Any]:
     if not hasattr(target, "run_sync"):
-        async with target.connect() as connection, _ablock(connection, make):
+        async with target.connect() as connection, _async_block(connection, call):
             yield connection
         return
-    manager = await target.run_sync(make)
+    manager = await target.run_sync(block, call)
     await target.run_sync(lambda _: manager.__enter__())
     try:
         yield target

@@ -1,21 +1,21 @@
 """The two forms of the guard, for a synchronous session or connection."""
 
-from collections.abc import Callable, Collection, Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager, suppress
-from functools import lru_cache
 from typing import Any
 
-from sqlalchemy import Connection, Engine, TextClause, text
+from sqlalchemy import Connection, Engine
 from sqlalchemy.exc import DBAPIError, UnboundExecutionError
 from sqlalchemy.orm import Session, SessionTransactionOrigin
 
 from ..._errors import InvalidArgumentError
 from .._block import ENDED_INSIDE, IN_SAVEPOINT, NO_TRANSACTION, NOT_COMMITTED, UNKNOWN_OWNER
 from .._cursor import Steps, as_texts, numbered, run
+from .._dialects import dialect_named
 from .._drivers import autocommits
 from .._errors import TransactionError
 from .._marks import Marks
-from ._watch import Handle, Watch, dialect_of, watch_of
+from ._watch import Call, Handle, Watch, watch_of
 
 _UNSAVED = (
     "the session has unsaved changes to rows that it read before the mark was raised;"
@@ -25,26 +25,30 @@ _AUTOCOMMIT = "the connection commits each statement; use another isolation leve
 
 
 @contextmanager
-def block(
-    handle: Handle, marks: Marks, bind: Engine | None, unfenced: Collection[Engine]
-) -> Iterator[None]:
+def block(handle: Handle, call: Call) -> Iterator[Handle]:
     watch = watch_of(handle)
     joins = bool(watch.blocks) or _has_owner(handle)
     transaction = handle.get_transaction() or handle.begin()
     savepoint = handle.get_nested_transaction()
+    if not joins:
+        watch.has_failed = False
     try:
-        with watch.block(unfenced):
+        try:
+            connection = _raise(handle, watch, call)
+        except BaseException:
+            watch.refuse(handle, unlock=joins)
+            raise
+        on_connection = connection.get_transaction()
+        watch.blocks.append(call)
+        try:
             try:
-                connection = _raise(handle, watch, marks, bind)
-            except BaseException:
-                watch.refuse(handle, unlock=joins)
-                raise
-            try:
-                yield
+                yield handle
             finally:
                 # A rollback has undone the mark, but not the writes that came after it.
-                has_ended = handle.get_transaction() is not transaction or (
-                    savepoint is not None and not _is_open(savepoint, handle)
+                has_ended = (
+                    handle.get_transaction() is not transaction
+                    or connection.get_transaction() not in (None, on_connection)
+                    or (savepoint is not None and not _is_open(savepoint, handle))
                 )
                 if has_ended:
                     watch.refuse(handle, unlock=joins)
@@ -54,6 +58,8 @@ def block(
                 _check_before_commit(handle, watch, connection)
             if isinstance(handle, Session) and not watch.is_refused(handle):
                 handle.flush()
+        finally:
+            watch.blocks.pop()
         if not joins:
             handle.commit()
     except BaseException:
@@ -70,7 +76,7 @@ def raise_only(handle: Handle, make_marks: Callable[[], Marks], bind: Engine | N
     try:
         if handle.in_nested_transaction():
             raise TransactionError(IN_SAVEPOINT)
-        _raise(handle, watch, make_marks(), bind)
+        _raise(handle, watch, Call(make_marks(), bind))
     except BaseException:
         watch.refuse(handle, unlock=True)
         raise
@@ -101,17 +107,21 @@ def _has_owner(handle: Handle) -> bool:
     raise TransactionError(UNKNOWN_OWNER)
 
 
-def _raise(handle: Handle, watch: Watch, marks: Marks, bind: Engine | None) -> Connection:
-    connection = _connection(handle, bind)
-    dialect, pooled = dialect_of(connection), connection.connection
+def _raise(handle: Handle, watch: Watch, call: Call) -> Connection:
+    connection = _connection(handle, call.bind)
+    dialect, pooled = dialect_named(connection.dialect.name), connection.connection
     # SQLAlchemy's wrapper has the setting of asyncpg, and the drivers have all others.
     driver: Any = pooled.dbapi_connection if dialect == "postgresql" else pooled.driver_connection
     # For SQLite, SQLAlchemy's manual suggests autocommit with an event that sends BEGIN.
     if not (dialect == "sqlite" and driver.in_transaction) and autocommits(driver, dialect):
         raise TransactionError(_AUTOCOMMIT)
     watch.fence(handle, connection)
-    run(marks.raise_all(_Executor(connection), dialect))
-    if isinstance(handle, Session):
+    run(call.marks.raise_all(_Executor(connection), dialect))
+    # If an enclosing block has raised the same marks, the session has read its rows after that.
+    if isinstance(handle, Session) and not any(
+        outer.bind is call.bind and outer.marks.rows() >= call.marks.rows()
+        for outer in watch.blocks
+    ):
         if handle.deleted or any(handle.is_modified(row) for row in handle.dirty):
             raise TransactionError(_UNSAVED)
         handle.expire_all()
@@ -133,7 +143,7 @@ def _check_before_commit(handle: Handle, watch: Watch, connection: Connection) -
     # A session is inactive after a failed flush.
     if watch.is_refused(handle) or connection.invalidated or not getattr(handle, "is_active", True):
         raise TransactionError(NOT_COMMITTED)
-    if watch.has_failed and dialect_of(connection) == "postgresql":
+    if watch.has_failed and connection.dialect.name == "postgresql":
         # Unless a savepoint has undone the failure, the COMMIT would roll back without an error.
         try:
             connection.exec_driver_sql("SELECT 1").close()
@@ -153,10 +163,9 @@ class _Executor:
         return as_texts((yield self._execute(select, parameters).one()))
 
     def _execute(self, statement: str, parameters: Sequence[object]) -> Any:
-        named = {f"p{index}": value for index, value in enumerate(parameters, 1)}
-        return self._connection.execute(_text(statement), named)
-
-
-@lru_cache(maxsize=64)
-def _text(statement: str) -> TextClause:
-    return text(numbered(statement, ":p"))
+        style = self._connection.dialect.paramstyle
+        if style == "numeric_dollar":
+            statement = numbered(statement, "$")
+        elif style in ("format", "pyformat"):
+            statement = statement.replace("?", "%s")
+        return self._connection.exec_driver_sql(statement, tuple(parameters))
