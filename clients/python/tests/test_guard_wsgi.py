@@ -48,6 +48,13 @@ def send(app, headers=None, method="PUT", path="r", **options):
         return client.request(method, f"/{path}", headers=headers)
 
 
+def test_error_of_the_application_passes_whatever_its_attributes_are():
+    error = KeyError()
+    error.orig, error.__context__ = "text", ValueError()
+    with pytest.raises(KeyError):
+        send(returning(Body(error)))
+
+
 def test_handler_gets_the_decoded_fence():
     def app(environ, start_response):
         write = start_response("200 OK", [])

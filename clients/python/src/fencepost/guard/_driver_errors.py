@@ -1,12 +1,9 @@
 """Recognizes the errors of databases, without importing their drivers."""
 
-from typing import Any
-
 _MYSQL_CHANGED_SINCE_SNAPSHOT = 1020
 _MYSQL_NO_DATABASE = 1049
 _MYSQL_NO_TABLE = 1146
 MYSQL_NO_VARIABLE = 1193
-_MYSQL_DEADLOCK = 1213
 _MYSQL_NO_SAVEPOINT = 1305
 MYSQL_IN_TRANSACTION = 1568
 
@@ -14,7 +11,8 @@ MYSQL_IN_TRANSACTION = 1568
 def code_of(error: BaseException) -> object:
     """Returns PostgreSQL's SQLSTATE, MySQL's number, or SQLite's message."""
     # SQLAlchemy keeps the driver's error in `orig`, and Django in `__cause__`.
-    cause = getattr(error, "orig", None) or error
+    original = getattr(error, "orig", None)
+    cause = original if isinstance(original, BaseException) else error
     if type(cause).__module__ == "django.db.utils":
         cause = cause.__cause__ or cause
     first = next(iter(cause.args), None)
@@ -41,13 +39,3 @@ def is_trigger_refusal(error: BaseException) -> bool:
 def is_missing_savepoint(error: BaseException) -> bool:
     code = code_of(error)
     return code in ("3B001", _MYSQL_NO_SAVEPOINT) or str(code).startswith("no such savepoint")
-
-
-def has_rolled_back(error: BaseException, dialect: str, connection: Any) -> bool:
-    """Returns whether the error has ended the transaction, so that later statements begin another.
-
-    PostgreSQL never does this: it refuses the later statements.
-    """
-    if dialect == "sqlite":
-        return not connection.in_transaction
-    return code_of(error) in (_MYSQL_DEADLOCK, _MYSQL_CHANGED_SINCE_SNAPSHOT)
