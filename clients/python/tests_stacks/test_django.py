@@ -89,6 +89,16 @@ def test_refusal_unlocks_the_mark_and_survives_a_savepoint(db):
     assert db.entries() == [3]
 
 
+def test_no_write_follows_a_swallowed_refusal_of_raise_mark(db):
+    db.deposit(fence(5))
+    with transaction.atomic():
+        with pytest.raises(StaleTokenError):
+            raise_mark(fence(4))
+        with pytest.raises(transaction.TransactionManagementError):
+            add(1)
+    assert db.entries() == []
+
+
 @pytest.mark.parametrize(
     "action", [lambda: transaction.set_rollback(True), lambda: connection.close()]
 )
