@@ -2,6 +2,7 @@
 
 import assert from "node:assert/strict";
 import { test, type TestContext } from "node:test";
+import { setImmediate } from "node:timers/promises";
 
 import { sql } from "drizzle-orm";
 import type { Dialect } from "fencepost/guard";
@@ -93,6 +94,19 @@ function suite<Handle>(
       assert.deepEqual([await refusal, await balance()], ["MissingTableError", 0]);
     });
 
+    test(`${name} (${dialect}): a task that outlives its block writes nothing`, async (t) => {
+      const { stack, db, save, balance } = await open(t);
+      const failure = new Error("another task has failed");
+      let late: Promise<unknown> | undefined;
+      const block: Promise<unknown> = stack.fenced(db, [fence(1n)], (tx) => {
+        late = block.catch(() => save(tx)).catch(ignore);
+        return Promise.reject(failure);
+      });
+      await assert.rejects(block, failure);
+      await late;
+      assert.equal(await balance(), 0);
+    });
+
     if (dialect === "postgres") {
       test(`${name}: a block rejects after a swallowed error, unless a savepoint has undone it`, async (t) => {
         const { stack, db, save, balance } = await open(t);
@@ -111,7 +125,7 @@ function suite<Handle>(
     const endings = [
       "COMMIT",
       "ROLLBACK",
-      ...(dialect === "mysql" && name !== "prisma" ? ["CREATE TABLE t (a INT)"] : []),
+      ...(dialect === "mysql" && name !== "prisma" ? ["CREATE TABLE t (a INT)", "DROP TABLE absent"] : []),
     ];
     for (const ending of endings) {
       test(`${name} (${dialect}): no write passes after ${ending} inside the block`, async (t) => {
@@ -128,20 +142,33 @@ function suite<Handle>(
     }
 
     if (dialect !== "mysql") continue;
-    test(`${name}: no write passes after a swallowed deadlock`, async (t) => {
-      const { stack, db, knex, balance } = await open(t);
-      const other = await knex.transaction();
-      // InnoDB rolls back the transaction that has written less.
-      await other("accounts").insert(Array.from({ length: 50 }, (_, index) => ({ id: index + 3, balance: 0 })));
-      await other("accounts").where({ id: 2 }).update({ balance: 1 });
-      const block = stack.fenced(db, [fence(1n)], async (tx) => {
-        await send(tx, ADD);
-        await Promise.all([send(tx, "UPDATE accounts SET balance = 2 WHERE id = 2").catch(ignore), other.raw(ADD)]);
-        await other.rollback();
-        await send(tx, ADD).catch(ignore);
+    for (const queued of [false, true]) {
+      test(`${name}: no write passes ${queued ? "that is queued behind a" : "after a swallowed"} deadlock`, async (t) => {
+        const { stack, db, knex, balance } = await open(t);
+        const other = await knex.transaction();
+        // InnoDB rolls back the transaction that has written less.
+        await other("accounts").insert(Array.from({ length: 50 }, (_, index) => ({ id: index + 3, balance: 0 })));
+        await other("accounts").where({ id: 2 }).update({ balance: 1 });
+        const block = stack.fenced(db, [fence(1n)], async (tx) => {
+          await send(tx, ADD);
+          const victim = send(tx, "UPDATE accounts SET balance = 2 WHERE id = 2").catch(ignore);
+          // Prisma would put the statements of one tick into a batch.
+          await setImmediate();
+          await Promise.allSettled([victim, queued && send(tx, ADD), other.raw(ADD).then(() => other.rollback())]);
+          await send(tx, ADD).catch(ignore);
+        });
+        await assert.rejects(block, wrongUse(/deadlock/));
+        assert.equal(await balance(), 0);
       });
-      await assert.rejects(block, wrongUse(/deadlock/));
-      assert.equal(await balance(), 0);
+    }
+
+    test(`${name}: concurrent statements commit, also after an error that leaves the transaction open`, async (t) => {
+      const { stack, db, balance } = await open(t);
+      await stack.fenced(db, [fence(1n)], async (tx) => {
+        const nested = stack.fenced(tx, [fence(1n, "b")], (inner) => send(inner, ADD));
+        await Promise.all([send(tx, "INSERT INTO accounts VALUES (1, 0)").catch(ignore), send(tx, ADD), nested]);
+      });
+      assert.equal(await balance(), 2);
     });
   }
 }

@@ -83,6 +83,28 @@ test("pg: an admitted token costs one statement, in a table of another schema", 
   assert.equal(pool.idleCount, pool.totalCount);
 });
 
+test("pg: release() inside the block does not return an open transaction to the pool", async (t) => {
+  const { url, balance } = await database(t, "postgres");
+  const pool = new Pool({ connectionString: url, max: 1 });
+  t.after(() => pool.end());
+  const releasing = onPg.fenced(pool, fence(1n), (tx) => tx.query(ADD).then(() => tx.release()));
+  await assert.rejects(releasing, wrongUse(/has ended inside/));
+  await pool.query(ADD);
+  assert.equal(await balance(), 1);
+});
+
+test("mysql2: a concurrent task writes nothing while a refusal ends the transaction", async (t) => {
+  const { client, admit, balance } = await mysqlConnection(t);
+  await admit(6n);
+  await client.beginTransaction();
+  const write = async () => {
+    for (let writes = 0; writes < 20; writes++) await client.query(ADD);
+  };
+  await Promise.all([assert.rejects(onMysql.raiseMark(client, fence(5n)), stale), assert.rejects(write, /READ ONLY/)]);
+  await client.commit();
+  assert.equal(await balance(), 0);
+});
+
 test("pg: nothing commits after a swallowed lock timeout", async (t) => {
   const { client, knex, balance } = await pgClient(t);
   const holder = await knex.transaction();

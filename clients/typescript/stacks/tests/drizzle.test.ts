@@ -51,22 +51,30 @@ test("better-sqlite3: a function that waits writes nothing", async (t) => {
   assert.equal(await balance(), 0);
 });
 
-test("better-sqlite3: a refusal undoes the whole transaction, and closes its handle", async (t) => {
+test("better-sqlite3: after a refusal, no handle commits a write", async (t) => {
   const { db, admit, balance } = await synchronous(t);
   await admit(6n);
   const swallowing = (tx: Parameters<Parameters<typeof db.transaction>[0]>[0]) => {
     tx.run(add);
     assert.throws(() => raiseMark(tx, fence(5n)), stale);
     assert.throws(() => tx.run(add), stale);
+    db.run(add);
   };
   assert.throws(() => fenced(db, fence(1n, "b"), swallowing), stale);
-  assert.throws(() => db.transaction(swallowing), /no transaction is active/);
+  assert.throws(() => db.transaction(swallowing), /FOREIGN KEY/);
+  const swallowingOutside: typeof swallowing = (tx) => {
+    assert.throws(() => tx.transaction((inner) => fenced(inner, fence(5n), () => {})), stale);
+    tx.run(add);
+  };
+  assert.throws(() => db.transaction(swallowingOutside), /FOREIGN KEY/);
   assert.throws(
     () => db.transaction((tx) => (tx.run(add), tx.transaction((inner) => fenced(inner, fence(5n), () => {})))),
     stale,
   );
   assert.throws(() => db.transaction((tx) => (tx.run(add), fenced(db, fence(5n), () => {}))), stale);
   assert.deepEqual([await balance(), db.$client.inTransaction], [0, false]);
+  fenced(db, fence(6n), (tx) => tx.run(add));
+  assert.equal(await balance(), 1);
 });
 
 for (const dialect of ["postgres", "mysql"] as const) {
@@ -93,6 +101,24 @@ for (const dialect of ["postgres", "mysql"] as const) {
     await assert.rejects(raiseMark(ended, fence(1n)), wrongUse(/no open transaction/));
     await db.execute(add);
     assert.equal(await balance(), 2);
+  });
+
+  test(`the owner's rollback ends a block that has joined, and frees the connection (${dialect})`, async (t) => {
+    const { url, balance } = await database(t, dialect);
+    const db = dialect === "mysql" ? (onMysql2(url) as never) : onPg(url);
+    t.after(() => db.$client.end());
+    const failure = new Error("another task has failed");
+    let block: Promise<unknown> = Promise.resolve();
+    const owner: Promise<unknown> = db.transaction(
+      (tx) =>
+        new Promise((_, reject) => {
+          block = fenced(tx, fence(1n), () => (reject(failure), owner.catch(() => tx.execute(add))));
+        }),
+    );
+    await assert.rejects(owner, failure);
+    await assert.rejects(block);
+    await db.execute(add);
+    assert.equal(await balance(), 1);
   });
 }
 

@@ -11,7 +11,7 @@ import { fenced, raiseMark } from "fencepost/guard/prisma";
 import { Pool } from "pg";
 
 import { prismaClient } from "../programs/prisma.js";
-import { ADD, database, fence, ROOT, stale, until, wrongUse } from "./support.js";
+import { ADD, database, DIALECTS, fence, ROOT, stale, until, wrongUse } from "./support.js";
 
 async function open(t: TestContext) {
   const observer = await database(t, "postgres");
@@ -35,6 +35,20 @@ test("Prisma: the transaction keeps the client's extensions and their types", as
   await assert.rejects(raiseMark(extended, fence(1n)), wrongUse(/no open transaction/));
 });
 
+test("Prisma: a batch inside the block is part of its transaction, and a column is no status", async (t) => {
+  const { url, balance } = await database(t, "mysql");
+  const prisma = prismaClient(url);
+  t.after(() => prisma.$disconnect());
+  const failure = new Error("the block has failed");
+  const block = fenced(prisma, fence(1n), async (tx) => {
+    await tx.$queryRaw`SELECT 0e0 AS serverStatus`;
+    await tx.$transaction([tx.$executeRawUnsafe(ADD), tx.$executeRawUnsafe(ADD)]);
+    throw failure;
+  });
+  await assert.rejects(block, failure);
+  assert.equal(await balance(), 0);
+});
+
 test("Prisma: its timeout frees the mark of a paused holder, which then writes nothing", async (t) => {
   const { prisma, knex, balance } = await open(t);
   const paused = fenced(prisma, fence(1n), { transaction: { timeout: 500 } }, async (tx) => {
@@ -45,21 +59,27 @@ test("Prisma: its timeout frees the mark of a paused holder, which then writes n
   assert.equal(await balance(), 0);
 });
 
-test("Prisma: without its private members, a refusal still ends the transaction", async (t) => {
-  const { prisma, admit, balance } = await open(t);
-  await admit(6n);
-  await prisma.$transaction(async (tx) => {
-    const reduced = {
-      _activeProvider: "postgresql",
-      $queryRawUnsafe: tx.$queryRawUnsafe.bind(tx),
-      $executeRawUnsafe: tx.$executeRawUnsafe.bind(tx),
-    };
-    await tx.$executeRawUnsafe(ADD);
-    await assert.rejects(raiseMark(reduced, fence(5n)), stale);
-    await assert.rejects(tx.$executeRawUnsafe(ADD));
+for (const dialect of DIALECTS) {
+  test(`Prisma: without its private members, no stale write passes (${dialect})`, async (t) => {
+    const { url, admit, balance } = await database(t, dialect);
+    const prisma = prismaClient(url);
+    t.after(() => prisma.$disconnect());
+    await admit(6n);
+    await prisma.$transaction(async (tx) => {
+      const reduced = {
+        _activeProvider: dialect === "postgres" ? "postgresql" : dialect,
+        $queryRawUnsafe: tx.$queryRawUnsafe.bind(tx),
+        $executeRawUnsafe: tx.$executeRawUnsafe.bind(tx),
+      };
+      if (dialect === "sqlite") return assert.rejects(raiseMark(reduced, fence(6n)), wrongUse(/cannot roll back/));
+      await tx.$executeRawUnsafe(ADD);
+      await assert.rejects(raiseMark(reduced, fence(5n)), stale);
+      await assert.rejects(tx.$executeRawUnsafe(ADD));
+    });
+    await fenced(prisma, fence(6n), (tx) => tx.$executeRawUnsafe(ADD));
+    assert.equal(await balance(), 1);
   });
-  assert.equal(await balance(), 0);
-});
+}
 
 test("saving a loaded row keeps the mark in the row, if the token column is ignored or not named", async (t) => {
   const { prisma, knex, url } = await open(t);

@@ -29,6 +29,8 @@ export interface Session {
   /** The transaction of libSQL. */
   tx?: { rollback?(): Promise<void> };
   run?: unknown;
+  /** Every query of a handle begins here. */
+  prepareQuery?(query: { sql?: unknown }, ...rest: unknown[]): unknown;
 }
 
 export function dialectOf(handle: Handle): Dialect {

@@ -13,6 +13,9 @@ import { savepointsOf, send, type Handle, type Session } from "./drizzle-handle.
 /** The refusal in each session's open blocks. A database and all its transactions share one session. */
 const blocks = new WeakMap<object, { failure?: Error }>();
 
+/** better-sqlite3 makes this savepoint if the database itself, not `tx`, begins a transaction inside another. */
+const DRIVER_SAVEPOINT = "`\t_bs3.\t`";
+
 const notSynchronous = () =>
   new TransactionError(
     "this SQLite driver commits when the function returns; pass a synchronous one, and end each query with run(), get() or all()",
@@ -69,12 +72,12 @@ function raise(tx: Handle, marks: Marks): void {
   }
 }
 
-/** Rolls back, closes this handle, and throws `reason`. Other handles of the connection stay usable. */
+/** Aborts the transaction, closes this handle, and throws `reason`. */
 function abort(tx: Handle, reason: Error): never {
   const block = blocks.get(tx.session ?? tx);
   if (block) block.failure ??= reason;
   try {
-    for (const text of abortStatements("sqlite", savepointsOf(tx))) send(tx, command(text));
+    for (const text of abortStatements("sqlite", [DRIVER_SAVEPOINT, ...savepointsOf(tx)])) send(tx, command(text));
   } catch {
     // SQLite has rolled back by itself.
   }

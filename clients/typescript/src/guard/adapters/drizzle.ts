@@ -6,8 +6,8 @@ import { parseBlock, parseMarks } from "../transactions/arguments.js";
 import type { Block, BlockOptions, Fences, MarkOptions, Marks } from "../transactions/arguments.js";
 import { exclusively, inUse, mysqlConnection, pgConnection, watching } from "../transactions/connection.js";
 import type { Connection, MysqlConnection, PgClient } from "../transactions/connection.js";
-import { command, mysqlResult } from "../transactions/statement.js";
-import { abortInSql, endedInBlock, notCommitted, noTransaction } from "../transactions/transaction.js";
+import { command, controlsTransaction, mysqlResult } from "../transactions/statement.js";
+import { abortInSql, afterBlock, endedInBlock, notCommitted, noTransaction } from "../transactions/transaction.js";
 import { raiseOnly, runBlock, type Transaction } from "../transactions/transaction.js";
 import { dialectOf, savepointsOf, send, type Handle, type Session } from "./drizzle-handle.js";
 import { fencedSync, raiseMarkSync } from "./drizzle-sync.js";
@@ -81,9 +81,14 @@ async function own<T>(db: Handle, marks: Marks, settings: unknown, work: (tx: Ha
     // Without a listener, pg would crash the process when the server ends the transaction of a paused holder.
     client = connectionOf(tx)?.driver;
     client?.on?.("error", ignore);
-    const result = await runBlock(transactionOf(tx), "owner", marks, () => watch(tx, work));
-    if (dialectOf(tx) === "postgres") await checkCommit(tx);
-    return result;
+    try {
+      const result = await runBlock(transactionOf(tx), "owner", marks, () => watch(tx, work));
+      if (dialectOf(tx) === "postgres") await checkCommit(tx);
+      return result;
+    } finally {
+      // On a single connection, the database has the same session.
+      if (db.session && tx.session && tx.session !== db.session) close(tx.session);
+    }
   };
   try {
     return await db.transaction((tx) => (block = run(tx)), settings);
@@ -94,6 +99,15 @@ async function own<T>(db: Handle, marks: Marks, settings: unknown, work: (tx: Ha
   } finally {
     client?.off?.("error", ignore);
   }
+}
+
+/** Refuses all but Drizzle's commit or rollback. The query of a task that outlives the block would commit by itself. */
+function close(session: Session): void {
+  const prepare = session.prepareQuery?.bind(session);
+  session.prepareQuery = (query, ...rest) => {
+    if (!controlsTransaction(query.sql)) throw afterBlock();
+    return prepare?.(query, ...rest);
+  };
 }
 
 /** After an error, PostgreSQL responds to the commit with a rollback, which Drizzle does not report. */

@@ -6,11 +6,13 @@ import { InvalidArgumentError } from "../../errors.js";
 import { parseBlock, parseMarks } from "../transactions/arguments.js";
 import type { Block, BlockOptions, Fences, MarkOptions } from "../transactions/arguments.js";
 import { hasRolledBack } from "../transactions/database-errors.js";
+import { drained, enqueue } from "../transactions/mysql-queue.js";
 import { controlsTransaction, mysqlIsIdle, mysqlResult, type Dialect } from "../transactions/statement.js";
 import { endedInBlock, fail, notCommitted, noTransaction, raiseOnly, runBlock } from "../transactions/transaction.js";
 import type { Transaction } from "../transactions/transaction.js";
 
 const DIALECTS: Record<string, Dialect> = { postgresql: "postgres", mysql: "mysql", sqlite3: "sqlite" };
+const queued = new WeakSet<Knex.Client>();
 
 /**
  * Raises the marks, and runs a function in the same transaction. It joins a transaction that you pass. Otherwise it
@@ -86,13 +88,30 @@ async function watching<T>(trx: Knex.Transaction, work: (trx: Knex.Transaction) 
     if (mysql && hasRolledBack(error)) void fail(transaction, endedInBlock(error));
   };
   trx.on("query-response", onResponse).on("query-error", onError);
+  if (mysql) queueStatements(trx.client as Knex.Client, transaction);
   try {
     const result = await work(trx);
+    await drained(transaction);
     if (trx.isCompleted()) await fail(transaction, endedInBlock());
     return result;
   } finally {
     trx.off("query-response", onResponse).off("query-error", onError);
   }
+}
+
+/** Each level of a transaction has a client of its own, so this change ends with it. */
+function queueStatements(client: Knex.Client, transaction: Transaction): void {
+  if (queued.has(client)) return;
+  queued.add(client);
+  const query = client.query.bind(client) as (connection: unknown, query: unknown) => Promise<{ response?: unknown }>;
+  client.query = async (connection, statement) => {
+    // Only Knex's own commit and rollback are strings. It would refuse them if they were delayed.
+    if (typeof statement === "string") return query(connection, statement);
+    let sent: { response?: unknown } | undefined;
+    const probe = async () => (await query(connection, "DO 0")).response;
+    await enqueue(transaction, async () => (sent = await query(connection, statement)).response, probe);
+    return sent;
+  };
 }
 
 function dialectOf(knex: Knex): Dialect {

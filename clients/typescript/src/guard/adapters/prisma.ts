@@ -1,9 +1,10 @@
 // Fenced transactions of Prisma. Its client is generated, so the types here only describe its shape.
 
 import { InvalidArgumentError } from "../../errors.js";
+import { TransactionError } from "../errors.js";
 import { parseBlock, parseMarks } from "../transactions/arguments.js";
 import type { Block, BlockOptions, Fences, MarkOptions } from "../transactions/arguments.js";
-import { hasRolledBack } from "../transactions/database-errors.js";
+import { drained, enqueue } from "../transactions/mysql-queue.js";
 import { controlsTransaction, numbered, type Dialect } from "../transactions/statement.js";
 import { abortInSql, endedInBlock, fail, notCommitted, noTransaction } from "../transactions/transaction.js";
 import { raiseOnly, runBlock, type Transaction } from "../transactions/transaction.js";
@@ -26,13 +27,17 @@ interface Client extends PrismaHandle {
   /** A transaction does not have it. */
   $extends?(extension: { query: { $allOperations(operation: Operation): Promise<unknown> } }): Client;
   $transaction<T>(work: (tx: Client) => Promise<T>, settings: unknown): Promise<T>;
-  // These are private. Without the provider, the client is refused. Without the others, an abort uses SQL.
+  // These are private. Without the provider, the client is refused. Without the others, an abort uses SQL,
+  // and SQLite is refused: SQL alone cannot stop its commit and leave Prisma's connection usable.
   _activeProvider?: string;
   _engine?: { transaction(action: "rollback", headers: object, transaction: { id: string }): Promise<unknown> };
   [SCOPE]?: { txId: string; scopeState?: { stack?: unknown[] } };
+  /** Releases without nested transactions have this instead. */
+  [ID]?: string;
 }
 
 const SCOPE = Symbol.for("prisma.client.transaction.scope_context");
+const ID = Symbol.for("prisma.client.transaction.id");
 const DIALECTS: Record<string, Dialect> = { postgresql: "postgres", mysql: "mysql", sqlite: "sqlite" };
 
 /**
@@ -53,23 +58,26 @@ export async function fenced<Prisma extends PrismaHandle, T>(
   let transaction: Transaction | undefined;
   let firstError: unknown;
   async function $allOperations({ args, query }: Operation): Promise<unknown> {
+    const controls = controlsTransaction(Array.isArray(args) ? args[0] : (args as { sql?: unknown } | undefined)?.sql);
     try {
+      // An abort in SQL also passes here, and must not wait for the statement that has caused it.
+      if (transaction && dialect === "mysql" && !controls) return await enqueue(transaction, () => query(args));
       const result = await query(args);
-      const text: unknown = Array.isArray(args) ? args[0] : (args as { sql?: unknown } | undefined)?.sql;
-      if (transaction && controlsTransaction(text)) await fail(transaction, endedInBlock());
+      if (transaction && controls) await fail(transaction, endedInBlock());
       return result;
     } catch (error) {
       firstError ??= error;
-      if (transaction && dialect === "mysql" && hasRolledBack(error)) await fail(transaction, endedInBlock(error));
       throw error;
     }
   }
 
   return client.$extends({ query: { $allOperations } }).$transaction(async (tx): Promise<Awaited<T>> => {
     const owned = transactionOf(tx);
-    const result = await runBlock(owned, "owner", marks, () => {
+    const result = await runBlock(owned, "owner", marks, async () => {
       transaction = owned;
-      return work(tx as never);
+      const returned = await work(tx as never);
+      await drained(owned);
+      return returned;
     });
     // Unless a savepoint has undone the error, PostgreSQL would respond to the commit with a silent rollback.
     if (firstError && dialect === "postgres") {
@@ -90,6 +98,10 @@ function transactionOf(tx: Client): Transaction {
   const scope = tx[SCOPE];
   const depth = scope?.scopeState?.stack?.length ?? 1;
   if (tx.$extends || depth === 0) throw noTransaction();
+  const id = scope?.txId ?? tx[ID];
+  if (dialect === "sqlite" && !(id && tx._engine)) {
+    throw new TransactionError("the guard cannot roll back this SQLite transaction; pass the unwrapped tx of Prisma 7");
+  }
   const transaction: Transaction = {
     dialect,
     identity: scope?.scopeState ?? tx,
@@ -100,7 +112,7 @@ function transactionOf(tx: Client): Transaction {
     },
     // After the engine's rollback, Prisma refuses further queries and the commit. Each call ends one level.
     async abort() {
-      const rollBack = async () => tx._engine!.transaction("rollback", {}, { id: scope!.txId });
+      const rollBack = async () => tx._engine!.transaction("rollback", {}, { id: id! });
       for (let level = depth; level > 1; level--) await rollBack().catch(() => {});
       await rollBack().catch(() => abortInSql(transaction));
     },

@@ -2,9 +2,9 @@
 // whether one is open, and watches what a block sends.
 
 import { TransactionError } from "../errors.js";
-import { hasRolledBack } from "./database-errors.js";
+import { drained, enqueue } from "./mysql-queue.js";
 import { controlsTransaction, mysqlIsIdle, mysqlResult, numbered } from "./statement.js";
-import { abortInSql, endedInBlock, fail, type Transaction } from "./transaction.js";
+import { abortInSql, abortStatements, afterBlock, endedInBlock, fail, type Transaction } from "./transaction.js";
 
 export interface PgClient {
   query(text: string, values?: unknown[]): Promise<{ command: string; rows: unknown[] }>;
@@ -30,6 +30,16 @@ export interface Connection extends Transaction {
 const MYSQL_AUTOCOMMIT = 2;
 const PG_STATES = { I: "idle", T: "open", E: "failed" } as const;
 const PG_ERRORS = { "25P01": "idle", "25P02": "failed" } as const;
+const WATCHED_METHODS = [
+  "query",
+  "execute",
+  "beginTransaction",
+  "commit",
+  "rollback",
+  "release",
+  "reset",
+  "changeUser",
+];
 
 /** The driver's object behind each watcher whose block is open. */
 const watched = new WeakMap<object, object>();
@@ -72,7 +82,8 @@ export function mysqlConnection(handle: MysqlConnection, savepoints: string[] = 
       const { text, values } = statement;
       return mysqlResult(statement, await (values.length > 0 ? client.execute(text, values) : client.query(text)));
     },
-    abort: () => abortInSql(connection, savepoints),
+    // These are queued together, because a statement of another task would commit between them.
+    abort: () => Promise.all(abortStatements("mysql", savepoints).map((text) => client.query(text))),
     async state() {
       const response = (await client.query("DO 0")) as [{ serverStatus: number }];
       if (response[0].serverStatus & MYSQL_AUTOCOMMIT) return mysqlIsIdle(response) ? "idle" : "open";
@@ -101,46 +112,47 @@ export const inUse = () =>
 
 /**
  * Runs `work` with a watcher: a view of the connection that fails the transaction if the block ends it, because later
- * writes would not be fenced. After the block, the watcher refuses statements, unless it is `shared` with other tasks.
+ * writes would not be fenced. After the block, the watcher refuses statements.
+ *
+ * A `shared` watcher also gets the statements of the transaction's owner. It passes them on after the block, and lets
+ * the owner roll back and release the connection at any time.
  */
 export async function watching<T>(connection: Connection, work: (watcher: never) => T, shared = false) {
   type Method = (...args: unknown[]) => unknown;
   const driver = connection.driver as PgClient & Record<string, Method>;
   let ended: Error | undefined;
-  const end = (cause?: unknown) => fail(connection, (ended ??= endedInBlock(cause)));
+  let aborted: Promise<void> | undefined;
 
   const send = (method: string, args: unknown[]) => {
-    if (!watched.has(watcher)) {
-      if (shared) return driver[method]?.(...args);
-      throw new TransactionError("the fenced block has ended; await each statement inside it");
-    }
+    const forward = () => driver[method]?.(...args);
+    const open = watched.has(watcher);
+    if (shared && (!open || method === "release")) return forward();
+    if (!open) throw afterBlock();
     const query = args[0] as { text?: unknown; sql?: unknown } | undefined;
-    const controls = !["query", "execute"].includes(method) || controlsTransaction(query?.text ?? query?.sql ?? query);
-    if (controls || driver.getTransactionStatus?.() === "I") void end();
+    const text = query?.text ?? query?.sql ?? query;
+    if (shared && text === "rollback") {
+      ended ??= endedInBlock();
+      return Promise.all([aborted, drained(connection)]).then(forward);
+    }
+    const controls = !["query", "execute"].includes(method) || controlsTransaction(text);
+    if (!ended && (controls || driver.getTransactionStatus?.() === "I")) {
+      aborted = fail(connection, (ended = endedInBlock()));
+    }
     if (ended) throw ended;
-    const sent = driver[method]?.(...args);
-    if (connection.dialect !== "mysql") return sent;
-    return (sent as Promise<unknown>).then(
-      async (response) => {
-        if (mysqlIsIdle(response)) await end();
-        return response;
-      },
-      async (error: unknown) => {
-        if (hasRolledBack(error)) await end(error);
-        throw error;
-      },
-    );
+    return connection.dialect === "mysql" ? enqueue(connection, forward, () => driver.query("DO 0")) : forward();
   };
 
-  const methods = ["query", "execute", "beginTransaction", "commit", "rollback"];
   const watcher: object = new Proxy(driver, {
     get: (target, key: string): unknown =>
-      methods.includes(key) && key in target ? (...args: unknown[]) => send(key, args) : target[key],
+      WATCHED_METHODS.includes(key) && key in target ? (...args: unknown[]) => send(key, args) : target[key],
   });
   watched.set(watcher, driver);
   try {
-    return await work(watcher as never);
+    const result = await work(watcher as never);
+    if (ended) throw ended;
+    return result;
   } finally {
     watched.delete(watcher);
+    await drained(connection);
   }
 }

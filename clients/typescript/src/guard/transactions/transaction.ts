@@ -30,6 +30,8 @@ export const endedInBlock = (cause?: unknown) =>
     cause === undefined ? {} : { cause },
   );
 
+export const afterBlock = () => new TransactionError("the fenced block has ended; await each statement inside it");
+
 export const notCommitted = (cause?: unknown) =>
   new TransactionError(
     "the transaction was rolled back, because a statement in it has failed; let that error leave the block",
@@ -87,17 +89,30 @@ export async function fail(transaction: Transaction, reason: Error): Promise<voi
 }
 
 /**
- * Aborts with SQL alone. The rollback frees the marks. Another transaction takes the place of the old one, and refuses
- * writes until the owner ends it. It gets the owner's `savepoints` again, whose absence would mask the refusal.
+ * Aborts with SQL alone. The rollback frees the marks. Another transaction takes the place of the old one, and commits
+ * nothing when the owner ends it. It gets the owner's `savepoints` again, whose absence would mask the refusal.
  */
 export async function abortInSql(transaction: Transaction, savepoints: string[] = []): Promise<void> {
   for (const text of abortStatements(transaction.dialect, savepoints)) await transaction.run(command(text));
 }
 
-/** SQLite has no transaction that refuses writes. In PostgreSQL, the last statement fails on purpose. */
+/**
+ * SQLite has no transaction that refuses writes, but it refuses the commit of a broken foreign key. In PostgreSQL, the
+ * last statement fails on purpose.
+ */
 export function abortStatements(dialect: Dialect, savepoints: string[]): string[] {
   const restore = savepoints.map((name) => `SAVEPOINT ${name}`);
-  if (dialect === "sqlite") return restore.length > 0 ? ["ROLLBACK", "BEGIN", ...restore] : ["ROLLBACK"];
+  if (dialect === "sqlite") {
+    const table =
+      "fencepost_refusal (id PRIMARY KEY, parent REFERENCES fencepost_refusal DEFERRABLE INITIALLY DEFERRED)";
+    return [
+      "ROLLBACK",
+      "BEGIN",
+      `CREATE TEMP TABLE ${table}`,
+      "INSERT INTO fencepost_refusal VALUES (1, 2)",
+      ...restore,
+    ];
+  }
   if (dialect === "mysql") return ["ROLLBACK", "START TRANSACTION READ ONLY", ...restore];
   const failing = "DO 'BEGIN RAISE EXCEPTION ''fencepost: this transaction must not commit''; END'";
   return ["ROLLBACK AND CHAIN", "SET TRANSACTION READ ONLY", ...restore, failing];
