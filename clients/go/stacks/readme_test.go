@@ -71,12 +71,9 @@ func TestSchemaToolsKeepTheMarks(t *testing.T) {
 	})
 }
 
-// startNode returns the endpoint of a new cluster. With FENCEPOST_TEST_PORT, it has that port.
+// startNode returns the endpoint of a new cluster. The node chooses free ports.
 func (f fixture) startNode() string {
 	node := exec.Command(f.variable("FENCEPOST_BINARY"), "dev", "--nodes=1", "--ephemeral")
-	if port := os.Getenv("FENCEPOST_TEST_PORT"); port != "" {
-		node.Args = append(node.Args, "--port="+port)
-	}
 	log := must(os.Create(f.TempDir() + "/log"))
 	defer log.Close()
 	node.Stdout, node.Stderr = log, log
@@ -85,7 +82,7 @@ func (f fixture) startNode() string {
 		_ = node.Process.Signal(syscall.SIGINT)
 		_ = node.Wait()
 	})
-	endpoints := regexp.MustCompile(`FENCEPOST_ENDPOINTS=(\S+)\s`)
+	endpoints := regexp.MustCompile(`(?s)clients (\S+).*All nodes are ready`)
 	for deadline := time.Now().Add(timeout); ; time.Sleep(20 * time.Millisecond) {
 		output := must(os.ReadFile(log.Name()))
 		if match := endpoints.FindSubmatch(output); match != nil {
