@@ -25,7 +25,6 @@ from support import fence, only
 
 import fencepost
 from fencepost.guard import GuardedTable, StaleTokenError, dbapi, fence_of
-from fencepost.guard import django as django_guard
 from tests_long.conftest import PACKAGE, PATIENCE
 
 BLOCKS = re.findall(r"(?s)```python\n(.*?)```", (PACKAGE / "README.md").read_text())
@@ -56,7 +55,7 @@ def assert_has_fenced(db, balance):
 @pytest.mark.usefixtures("django_databases")
 def test_django(db, endpoint, monkeypatch):
     monkeypatch.setenv("FENCEPOST_ENDPOINTS", endpoint)
-    run("guard.django import fenced", Account=models.Account)["client"].close()
+    run("lease, fenced(lease)", Account=models.Account)["client"].close()
     assert_has_fenced(db, 10)
 
 
@@ -182,29 +181,27 @@ def test_sqlalchemy_mapping_keeps_the_mark(db, rows, is_read_only):
     assert db.run("SELECT fencing_token FROM accounts ORDER BY id") == [5 * is_read_only, 0, 0]
 
 
-def assert_keeps_the_contract(put):
+def assert_keeps_the_contract(put, url="/accounts/1"):
     tokens = [fence(5, "accounts/1"), fence(4, "accounts/1"), fence(5, "accounts/2")]
     headers = [token.headers() for token in tokens] + [{}]
-    statuses = [put("/accounts/1?balance=7", headers=sent).status_code for sent in headers]
+    statuses = [put(f"{url}?balance=7", headers=sent).status_code for sent in headers]
     assert statuses == [200, 409, 403, 400]
-
-
-def view(request, key):
-    with django_guard.fenced(fence_of(request)):
-        return HttpResponse()
-
-
-urlpatterns = [path("accounts/<key>", view), path("login", lambda _: HttpResponse())]
 
 
 @only("sqlite")
 @pytest.mark.usefixtures("django_databases")
-def test_django_middleware():
-    names = run("FENCING_MIDDLEWARE", MIDDLEWARE=[])
+def test_django_middleware(db):
+    names = run("FENCING_MIDDLEWARE", MIDDLEWARE=["django.middleware.csrf.CsrfViewMiddleware"])
     settings = {name: value for name, value in names.items() if name.isupper()}
-    with override_settings(ROOT_URLCONF=__name__, **settings):
-        assert_keeps_the_contract(Client().put)
+    routes = run("urlpatterns", Account=models.Account)["urlpatterns"]
+    with override_settings(ROOT_URLCONF=(*routes, path("login", HttpResponse)), **settings):
+        put = Client(enforce_csrf_checks=True).put
+        assert_keeps_the_contract(put, "/accounts/1/")
+        for resource, status in [("accounts/01", 403), ("accounts/1", 409)]:
+            headers = fence(4, resource).headers()
+            assert put("/accounts/01/?balance=8", headers=headers).status_code == status
         assert Client().post("/login").status_code == 200
+    assert_has_fenced(db, 7)
 
 
 @only("sqlite")
