@@ -171,6 +171,14 @@ def test_block_runs_only_once(db):
         pass
 
 
+def test_block_warns_only_if_it_is_never_entered(db, recwarn):
+    write(db, fence(5))
+    assert not recwarn.list
+    with pytest.warns(RuntimeWarning, match="`with`.*`raise_mark`") as caught:
+        fenced(db, fence(5))
+    assert caught[0].filename == __file__
+
+
 def test_errors_can_be_copied_and_pickled(db):
     with pytest.raises(InvalidArgumentError) as no_issuer:
         fenced(db, fence(5, issuer=None))

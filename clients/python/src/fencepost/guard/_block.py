@@ -1,6 +1,7 @@
 """What the adapters of the fenced transaction share: the block, and the rules for its use."""
 
 import re
+import warnings
 from contextlib import AbstractAsyncContextManager, AbstractContextManager
 from typing import Any, Generic, TypeVar
 
@@ -27,6 +28,10 @@ ENDED_INSIDE = (
 )
 IS_ASYNC = "the connection is asynchronous; use `async with fenced` or `await araise_mark`"
 IS_SYNC = "the connection is not asynchronous; use `with fenced` or `raise_mark`"
+_NOT_ENTERED = (
+    "`fenced` was never entered, so it has fenced nothing; use it in `with` or `async with`,"
+    " or call `raise_mark` or `araise_mark` in a transaction of yours"
+)
 
 _COMMENTS = r"(?:\s|--[^\n]*\n|/\*(?:[^*]|\*(?!/))*\*/)*"
 _WRITE = re.compile(
@@ -57,6 +62,10 @@ class Block(Generic[_T]):
         self._is_sync_message = is_sync_message
         self._is_used = False
 
+    def __del__(self) -> None:
+        if not self._is_used:
+            warnings.warn(_NOT_ENTERED, RuntimeWarning, stacklevel=2)
+
     def __enter__(self) -> _T:
         self._use("__enter__", IS_ASYNC)
         value: _T = self._manager.__enter__()
@@ -74,8 +83,8 @@ class Block(Generic[_T]):
         await self._manager.__aexit__(*error)
 
     def _use(self, method: str, message: str) -> None:
-        if not hasattr(self._manager, method):
-            raise TransactionError(message)
         if self._is_used:
             raise TransactionError("a block runs only once; call `fenced` again")
         self._is_used = True
+        if not hasattr(self._manager, method):
+            raise TransactionError(message)
