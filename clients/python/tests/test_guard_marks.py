@@ -65,6 +65,11 @@ def test_table_is_that_of_the_manual(dialect):
     assert create_table_sql(dialect) == documented
 
 
+def test_table_takes_the_dialects_of_the_command():
+    assert create_table_sql("postgres") == create_table_sql("postgresql")
+    assert create_table_sql("mariadb") == create_table_sql("mysql")
+
+
 @pytest.mark.parametrize("mode", MODES, ids=str)
 def test_block_commits_or_rolls_back_in_each_mode(db, committed):
     level = db.isolation_level

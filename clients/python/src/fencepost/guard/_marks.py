@@ -73,11 +73,14 @@ class Executor(Protocol):
     def row(self, select: str, parameters: Sequence[object], /) -> Steps[list[str | None]]: ...
 
 
-def create_table_sql(dialect: Literal["postgresql", "mysql", "sqlite"], table: str = TABLE) -> str:
+def create_table_sql(
+    dialect: Literal["postgresql", "postgres", "mysql", "mariadb", "sqlite"], table: str = TABLE
+) -> str:
     """Returns the statement that creates a table of marks, unless it exists."""
-    check_dialect(dialect)
+    name = {"postgres": "postgresql", "mariadb": "mysql"}.get(str(dialect), dialect)
+    check_dialect(name)
     _check_table(table)
-    return _CREATE[dialect].format(_quote_table(table, dialect))
+    return _CREATE[name].format(_quote_table(table, name))
 
 
 def abort(executor: Executor, dialect: str) -> Steps[None]:
