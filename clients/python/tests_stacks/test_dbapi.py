@@ -168,6 +168,36 @@ def test_block_in_an_open_transaction(db, connection, driver, autocommit):
     assert db.entries() == [1, 2]
 
 
+@drivers("psycopg")
+@pytest.mark.parametrize("autocommit", [False])
+def test_connection_needs_a_rollback_after_a_failed_takeover(db, connection, autocommit):
+    db.deposit(fence(5))
+    insert(connection, 1)
+    with pytest.raises(StaleTokenError), fenced(connection, fence(4)):
+        pass
+    db.deposit(fence(5))
+    with pytest.raises(psycopg.errors.InFailedSqlTransaction):
+        insert(connection, 2)
+    with pytest.raises(TransactionError, match="rollback"), fenced(connection, fence(5)):
+        pass
+    connection.rollback()
+    assert db.entries() == []
+    assert_is_as_before(db, connection, autocommit)
+
+
+@only("postgresql")
+@pytest.mark.anyio
+async def test_async_connection_needs_a_rollback_after_a_failed_takeover(db):
+    db.deposit(fence(5))
+    async with await psycopg.AsyncConnection.connect(db.url()) as connection:
+        await connection.execute("INSERT INTO entries VALUES (1)")
+        with pytest.raises(StaleTokenError):
+            await fenced(connection, fence(4)).__aenter__()
+        with pytest.raises(psycopg.errors.InFailedSqlTransaction):
+            await connection.execute("INSERT INTO entries VALUES (2)")
+    assert db.entries() == []
+
+
 @drivers("psycopg", "psycopg2")
 def test_failed_transaction_and_failed_commit_are_errors(db, connection, autocommit):
     with pytest.raises(TransactionError), fenced(connection, fence(5)), suppress(connection.Error):

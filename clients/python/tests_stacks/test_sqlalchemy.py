@@ -95,8 +95,29 @@ def test_unsaved_changes_are_refused_and_discarded(db, session, change):
     session.delete(account) if change == "delete" else setattr(account, "balance", 1)
     with pytest.raises(TransactionError, match="unsaved"), fenced(session, fence(5)):
         pass
+    session.rollback()
     session.commit()
     assert (db.balance(), db.marks()) == (0, [])
+
+
+@pytest.mark.parametrize("ending", ["rollback", "close"])
+@pytest.mark.parametrize("token", [4, 5], ids=["refusal", "error"])
+def test_session_needs_a_rollback_after_a_failed_takeover(db, session, token, ending):
+    db.deposit(fence(5))
+    add(session, 1)
+    with pytest.raises((StaleTokenError, KeyError)), fenced(session, fence(token)):
+        raise KeyError
+    db.deposit(fence(5))
+    for step in (lambda: add(session, 2), session.commit, fenced(session, fence(5)).__enter__):
+        with pytest.raises(TransactionError, match=r"call `rollback\(\)`"):
+            step()
+    getattr(session, ending)()
+    # This block begins its own transaction.
+    with pytest.raises(StaleTokenError), fenced(session, fence(4)):
+        pass
+    add(session, 3)
+    session.commit()
+    assert db.entries() == [3]
 
 
 @pytest.mark.parametrize("joins", [False, True])
@@ -299,6 +320,7 @@ def test_second_database_needs_its_own_call(db, other, engine, has_read):
             pass
         with pytest.raises(TransactionError, match="unfenced"):
             write(1)
+        session.rollback()
         write(2, unfenced=[second])
         write(3)
         session.add(Entry(id=4))

@@ -22,6 +22,10 @@ NOT_COMMITTED = (
     "the fenced transaction was not committed, because a refusal, an error or a rollback had"
     " ended it; let errors leave the block"
 )
+NEEDS_ROLLBACK = (
+    "the transaction was not committed, because a refusal or an error has ended it;"
+    " call `rollback()` before you continue"
+)
 ENDED_INSIDE = (
     "the fenced transaction has ended inside its block, by a commit, a rollback or a swallowed"
     " error; let the block end it"
@@ -41,9 +45,13 @@ _WRITE = re.compile(
 )
 
 
+def is_write(statement: object) -> bool:
+    return bool(_WRITE.match(str(statement)))
+
+
 def refuse_write(statement: object, database: object) -> None:
     """Raises an error if a statement for another database than the fenced one is a write."""
-    if _WRITE.match(str(statement)):
+    if is_write(statement):
         raise TransactionError(
             f"the block does not fence writes to {database};"
             " give that database its own block, or list it in `unfenced`"

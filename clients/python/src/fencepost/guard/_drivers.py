@@ -13,7 +13,7 @@ from functools import lru_cache
 from typing import Any
 
 from .._errors import InvalidArgumentError
-from ._block import ENDED_INSIDE, NOT_COMMITTED, UNKNOWN_OWNER
+from ._block import ENDED_INSIDE, NEEDS_ROLLBACK, NOT_COMMITTED, UNKNOWN_OWNER
 from ._driver_errors import MYSQL_IN_TRANSACTION, MYSQL_NO_VARIABLE, code_of, is_missing_savepoint
 from ._errors import TransactionError
 
@@ -140,6 +140,9 @@ class Psycopg(_Postgres):
     def has_owner(self) -> bool:
         if self._depth is None or self.autocommits():
             return super().has_owner()
+        # A `transaction()` that fails to begin would forbid rollback() from then on.
+        if self._depth == 0 and self._status() == IN_ERROR:
+            raise TransactionError(NEEDS_ROLLBACK)
         return self._depth > 0
 
     @contextmanager

@@ -1,7 +1,7 @@
 """Fenced transactions for connections of psycopg, psycopg2, PyMySQL, mysqlclient and sqlite3."""
 
 from collections.abc import AsyncIterator, Iterator
-from contextlib import asynccontextmanager, closing, contextmanager, suppress
+from contextlib import asynccontextmanager, closing, contextmanager, nullcontext, suppress
 from typing import TypeVar
 
 from ._block import ENDED_INSIDE, IN_SAVEPOINT, IS_ASYNC, IS_SYNC, NO_TRANSACTION, Block
@@ -79,9 +79,11 @@ def _block(connection: _C, marks: Marks) -> Iterator[_C]:
         if not driver.in_transaction():
             raise TransactionError(ENDED_INSIDE)
         return
+    # An error also undoes the writes before the block, so the later ones must not commit alone.
+    takes_over = isinstance(driver, Psycopg) and driver.in_transaction()
     _owned.add(id(connection))
     try:
-        with driver.transaction():
+        with _aborting(driver) if takes_over else nullcontext(), driver.transaction():
             _raise(driver, marks)
             yield connection
     finally:
@@ -98,7 +100,8 @@ async def _ablock(connection: _C, marks: Marks) -> AsyncIterator[_C]:
         if not driver.in_transaction():
             raise TransactionError(ENDED_INSIDE)
         return
-    async with driver.atransaction():
+    takes_over = driver.in_transaction()
+    async with _aaborting(driver) if takes_over else nullcontext(), driver.atransaction():
         await _araise(driver, marks)
         yield connection
 

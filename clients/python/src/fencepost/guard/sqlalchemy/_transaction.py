@@ -28,6 +28,7 @@ _AUTOCOMMIT = "the connection commits each statement; use another isolation leve
 def block(handle: Handle, call: Call) -> Iterator[Handle]:
     watch = watch_of(handle)
     joins = bool(watch.blocks) or _has_owner(handle)
+    was_open = handle.in_transaction()
     transaction = handle.get_transaction() or handle.begin()
     savepoint = handle.get_nested_transaction()
     if not joins:
@@ -66,6 +67,11 @@ def block(handle: Handle, call: Call) -> Iterator[Handle]:
         if not joins:
             with suppress(Exception):
                 handle.rollback()
+            if was_open:
+                # The writes before the block are lost, so the later ones must not commit alone.
+                if not handle.in_transaction():
+                    handle.begin()
+                watch.forbid_commit(handle)
         raise
 
 

@@ -14,7 +14,7 @@ from sqlalchemy.engine import ExceptionContext
 from sqlalchemy.orm import Session
 from sqlalchemy.pool import SingletonThreadPool, StaticPool
 
-from .._block import ENDED_INSIDE, NOT_COMMITTED, refuse_write
+from .._block import ENDED_INSIDE, NEEDS_ROLLBACK, NOT_COMMITTED, is_write, refuse_write
 from .._dialects import dialect_named
 from .._drivers import has_lost_transaction
 from .._errors import TransactionError
@@ -113,7 +113,7 @@ def _on_begin(session: Session, _transaction: object, connection: Connection) ->
 def _on_session_commit(session: Session) -> None:
     watch = _watches.get(session)
     if watch and watch.is_refused(session):
-        raise TransactionError(NOT_COMMITTED)
+        raise TransactionError(NEEDS_ROLLBACK)
     if watch and watch.blocks and not session.in_nested_transaction():
         raise TransactionError(_COMMIT_INSIDE)
 
@@ -137,6 +137,8 @@ def _on_statement(connection: Connection, _cursor: object, statement: str, *_: o
     if connection not in _sessions:
         return
     for handle, watch in _watches_on(connection):
+        if handle is not connection and watch.is_refused(handle) and is_write(statement):
+            raise TransactionError(NEEDS_ROLLBACK)
         is_other = watch.blocks and not watch.is_fenced(handle, connection)
         if is_other and not any(connection.engine in block.unfenced for block in watch.blocks):
             if not watch.fenced(handle):
