@@ -9,7 +9,15 @@ from mapped import Account, Base, Entry
 from sqlalchemy import event, insert, select, text
 from sqlalchemy.exc import DBAPIError, IntegrityError, PendingRollbackError
 from sqlalchemy.ext.asyncio import async_scoped_session, async_sessionmaker
-from sqlalchemy.orm import Session, scoped_session, sessionmaker
+from sqlalchemy.orm import (
+    Session,
+    declarative_base,
+    foreign,
+    relationship,
+    scoped_session,
+    selectinload,
+    sessionmaker,
+)
 from support import fence, only
 
 from fencepost import InvalidArgumentError
@@ -87,6 +95,40 @@ def test_cached_rows_are_loaded_again(db, session):
     with fenced(session, fence(6)):
         account.balance += 1
     assert db.balance() == 11
+
+
+def test_objects_outlive_a_session_that_does_not_expire_them(session):
+    account = session.get(Account, 1)
+    with session, fenced(session, fence(5)):
+        pass
+    assert account.balance == 0
+
+
+@pytest.mark.anyio
+@pytest.mark.parametrize("lazy", ["select", "selectin", "raise"])
+async def test_objects_of_an_async_session_stay_readable(db, lazy):
+    class User(declarative_base()):
+        __table__ = Account.__table__
+        entries = relationship(
+            Entry, primaryjoin=__table__.c.id <= foreign(Entry.id), viewonly=True, lazy=lazy
+        )
+
+    engine = db.async_engine()
+    async with async_sessionmaker(engine, expire_on_commit=False)() as session:
+        user, gone = [
+            await session.get(User, key, options=[selectinload(User.entries)]) for key in (1, 2)
+        ]
+        await session.commit()
+        db.deposit(fence(5))
+        db.run("DELETE FROM accounts WHERE id = 2", "INSERT INTO entries VALUES (7)")
+        async with fenced(session, fence(5)):
+            assert user.balance == 10
+            assert await session.get(User, 2) is None
+            session.add(Entry(id=8))
+        assert (user.id, [entry.id for entry in user.entries]) == (1, [7])
+        assert gone not in session
+    await engine.dispose()
+    assert db.entries() == [7, 8]
 
 
 @pytest.mark.parametrize("change", ["update", "delete"])

@@ -5,8 +5,8 @@ from contextlib import contextmanager, suppress
 from typing import Any
 
 from sqlalchemy import Connection, Engine
-from sqlalchemy.exc import DBAPIError, UnboundExecutionError
-from sqlalchemy.orm import Session, SessionTransactionOrigin
+from sqlalchemy.exc import DBAPIError, InvalidRequestError, UnboundExecutionError
+from sqlalchemy.orm import PassiveFlag, Session, SessionTransactionOrigin, attributes
 
 from ..._errors import InvalidArgumentError
 from .._block import ENDED_INSIDE, IN_SAVEPOINT, NO_TRANSACTION, NOT_COMMITTED, UNKNOWN_OWNER
@@ -22,6 +22,8 @@ _UNSAVED = (
     " change them after the call"
 )
 _AUTOCOMMIT = "the connection commits each statement; use another isolation level than AUTOCOMMIT"
+# This also loads a relationship with lazy="raise".
+_LOAD = PassiveFlag.PASSIVE_OFF | PassiveFlag.NO_RAISE
 
 
 @contextmanager
@@ -130,8 +132,30 @@ def _raise(handle: Handle, watch: Watch, call: Call) -> Connection:
     ):
         if handle.deleted or any(handle.is_modified(row) for row in handle.dirty):
             raise TransactionError(_UNSAVED)
-        handle.expire_all()
+        # Asynchronous code cannot load on access, and neither can code after the session's end.
+        if connection.dialect.is_async or not handle.expire_on_commit:
+            _reload(handle)
+        else:
+            handle.expire_all()
     return connection
+
+
+def _reload(session: Session) -> None:
+    """Loads again what the session's objects have loaded. One whose row is gone stays expired."""
+    loaded = [
+        (state.obj(), state.mapper, {*state.dict}) for state in session.identity_map.all_states()
+    ]
+    session.expire_all()
+    with session.no_autoflush:
+        for row, mapper, names in loaded:
+            if columns := names.intersection(mapper.column_attrs.keys()):
+                with suppress(InvalidRequestError):
+                    session.refresh(row, columns)
+        # `refresh` would reset the relationships of the objects that it loads eagerly.
+        for row, mapper, names in loaded:
+            for name in names.intersection(mapper.relationships.keys()):
+                with suppress(InvalidRequestError):
+                    attributes.get_history(row, name, _LOAD)
 
 
 def _connection(handle: Handle, bind: Engine | None) -> Connection:
