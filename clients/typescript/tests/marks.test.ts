@@ -92,6 +92,11 @@ test("invalid arguments are refused by name", () => {
   assert.throws(() => marksTableSql("oracle" as never), invalid("dialect"));
 });
 
+test("the table's definition takes the dialect names of the command", () => {
+  assert.equal(marksTableSql("postgresql"), marksTableSql("postgres"));
+  assert.equal(marksTableSql("mariadb"), marksTableSql("mysql"));
+});
+
 test("results are read in any shape of row", () => {
   for (const row of [{ mark: "é" }, ["é"], { "": { mark: Buffer.from("é") } }]) assert.equal(firstValue([row]), "é");
   assert.equal(firstValue([]), undefined);

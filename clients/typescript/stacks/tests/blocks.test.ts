@@ -94,6 +94,18 @@ function suite<Handle>(
       assert.deepEqual([await refusal, await balance()], ["MissingTableError", 0]);
     });
 
+    // With the drivers, the application sends the commit.
+    if (name !== "pg" && name !== "mysql2") {
+      test(`${name} (${dialect}): a transaction rejects if it ends with a swallowed refusal`, async (t) => {
+        const { stack, db, save, admit, balance } = await open(t);
+        await admit(6n);
+        const swallowing = async (tx: Handle) =>
+          void (await save(tx), await stack.raise(tx, [fence(5n)]).catch(ignore));
+        await assert.rejects(stack.begin(db, swallowing));
+        assert.equal(await balance(), 0);
+      });
+    }
+
     test(`${name} (${dialect}): a task that outlives its block writes nothing`, async (t) => {
       const { stack, db, save, balance } = await open(t);
       const failure = new Error("another task has failed");

@@ -103,6 +103,35 @@ for (const dialect of ["postgres", "mysql"] as const) {
     assert.equal(await balance(), 2);
   });
 
+  for (const single of [false, true]) {
+    test(`a refusal that is swallowed or not awaited fails the commit (${dialect}, single: ${single})`, async (t) => {
+      const { url, admit, balance } = await database(t, dialect);
+      const pool = dialect === "mysql" ? (onMysql2(url) as never) : onPg(url);
+      const client = dialect === "mysql" ? await createConnection(url) : new Client(url);
+      if (client instanceof Client) await client.connect();
+      t.after(() => Promise.all([pool.$client.end(), client.end()]));
+      const db = !single ? pool : client instanceof Client ? onPg(client) : (onMysql2(client) as never);
+      await admit(6n);
+
+      type Tx = Parameters<Parameters<typeof db.transaction>[0]>[0];
+      const ignore = () => {};
+      const calls = [
+        (tx: Tx, token: bigint) => raiseMark(tx, [fence(token), fence(1n, "A")]).catch(ignore),
+        (tx: Tx, token: bigint) => fenced(tx, fence(token), ignore).catch(ignore),
+      ];
+      for (const call of calls) {
+        const mistakes = [
+          async (tx: Tx) => (void call(tx, 5n), await tx.execute(add).catch(ignore)),
+          async (tx: Tx) => (await tx.execute(add), void call(tx, 5n)),
+          async (tx: Tx) => (await tx.execute(add), await call(tx, 5n)),
+        ];
+        for (const mistake of mistakes) await assert.rejects(db.transaction<unknown>(mistake), stale);
+        await db.transaction(async (tx) => (await tx.execute(add), void call(tx, 6n)));
+      }
+      assert.equal(await balance(), calls.length);
+    });
+  }
+
   test(`the owner's rollback ends a block that has joined, and frees the connection (${dialect})`, async (t) => {
     const { url, balance } = await database(t, dialect);
     const db = dialect === "mysql" ? (onMysql2(url) as never) : onPg(url);
@@ -121,6 +150,15 @@ for (const dialect of ["postgres", "mysql"] as const) {
     assert.equal(await balance(), 1);
   });
 }
+
+test("a nested block on the outer handle waits for the outer block", async (t) => {
+  const db = onPg({ connection: { connectionString: (await database(t, "postgres")).url, lock_timeout: 100 } });
+  t.after(() => db.$client.end());
+  await assert.rejects(
+    fenced(db, fence(1n), () => fenced(db, fence(1n), () => {})),
+    (error: Error) => /lock timeout/.test(String(error.cause)),
+  );
+});
 
 test("a driver without transactions runs nothing", async () => {
   const db = onProxy(() => assert.fail("a statement was sent"));

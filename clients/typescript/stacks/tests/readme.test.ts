@@ -119,12 +119,22 @@ for (const [index, [name, [create, listen]]] of Object.entries(services).entries
   test(`the service for ${name} admits only the newest token of its row`, async (t) => {
     const { url, balance } = await database(t, "postgres");
     const imports = `import { fenced } from "fencepost/guard/pg"; import { fencingHeaders } from "fencepost/guard";`;
-    const requests = `for (const [id, token] of [["1", 6n], ["1", 5n], ["01", 7n]]) {
-      const fence = fencingHeaders({ token, resource: "accounts/" + id, issuer: "prod" });
+    const requests = `const { issuer } = await client.hold("ready", (lease) => lease);
+    for (const [id, token] of [["1", 6n], ["1", 5n], ["01", 7n]]) {
+      const fence = fencingHeaders({ token, resource: "accounts/" + id, issuer });
       const request = { method: "PUT", headers: { ...fence, "content-type": "application/json" }, body: '{"balance":' + token + "}" };
       console.log(String((await fetch("http://127.0.0.1:" + server.address().port + "/accounts/" + id, request)).status));
     }`;
-    const statuses = await runModule(url, PG, imports, create, examples("Guard a service")[index], listen, requests);
+    const statuses = await runModule(
+      url,
+      CLIENT,
+      PG,
+      imports,
+      create,
+      examples("Guard a service")[index],
+      listen,
+      requests,
+    );
     assert.deepEqual([statuses, await balance()], ["204\n409\n403\n", 6]);
   });
 }

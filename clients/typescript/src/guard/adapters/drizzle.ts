@@ -9,6 +9,7 @@ import type { Connection, MysqlConnection, PgClient } from "../transactions/conn
 import { command, controlsTransaction, mysqlResult } from "../transactions/statement.js";
 import { abortInSql, afterBlock, endedInBlock, notCommitted, noTransaction } from "../transactions/transaction.js";
 import { raiseOnly, runBlock, type Transaction } from "../transactions/transaction.js";
+import { commitGate, type CommitGate } from "./drizzle-commit.js";
 import { dialectOf, savepointsOf, send, type Handle, type Session } from "./drizzle-handle.js";
 import { fencedSync, raiseMarkSync } from "./drizzle-sync.js";
 
@@ -49,7 +50,7 @@ export function fenced<Db extends DrizzleHandle, T>(
     const { marks, settings, work } = parse();
     dialectOf(handle);
     if (!handle.rollback) return begin(handle, marks, settings, work);
-    return runBlock(await openTransaction(handle), "guest", marks, () => watch(handle, work));
+    return join(handle, (transaction) => runBlock(transaction, "guest", marks, () => watch(handle, work)));
   })() as Result<Db, T>;
 }
 
@@ -59,7 +60,7 @@ export function raiseMark<Tx extends DrizzleHandle>(tx: Tx, fences: Fences, opti
   if (handle?.resultKind === "sync") return raiseMarkSync(handle, parseMarks(fences, options)) as Result<Tx, void>;
   return (async () => {
     const marks = parseMarks(fences, options);
-    await raiseOnly(await openTransaction(handle), marks);
+    await join(handle, (transaction) => raiseOnly(transaction, marks));
   })() as Result<Tx, void>;
 }
 
@@ -137,6 +138,18 @@ async function watch<T>(tx: Handle, work: (tx: Handle) => T): Promise<Awaited<T>
   return watching(connection, withWatcher, true);
 }
 
+/** Runs `use` in the application's transaction, whose end waits for it where there is a gate. */
+async function join<T>(tx: Handle, use: (transaction: Transaction) => Promise<T>): Promise<T> {
+  const call = openTransaction(tx).then(use);
+  const calls = gateOf(tx)?.calls.add(call);
+  return call.finally(() => calls?.delete(call));
+}
+
+function gateOf(tx: Handle): CommitGate | undefined {
+  const connection = tx?.rollback ? connectionOf(tx) : undefined;
+  return connection && tx.session && commitGate(tx.session, connection.driver);
+}
+
 /** A handle outlives its transaction, and its statements then commit by themselves. */
 async function openTransaction(tx: Handle): Promise<Transaction> {
   const transaction = transactionOf(tx);
@@ -156,6 +169,8 @@ function transactionOf(tx: Handle): Transaction {
       return Array.isArray(response) ? (response as unknown[]) : (response as { rows?: unknown } | undefined)?.rows;
     },
     abort(reason) {
+      const gate = gateOf(tx);
+      if (gate) gate.refusal ??= reason;
       if (connection) return connection.abort(reason);
       return tx.session?.tx?.rollback ? abortLibsql(tx.session, reason) : abortInSql(transaction, savepoints);
     },

@@ -28,12 +28,13 @@ const DEFINITIONS = {
 ) STRICT, WITHOUT ROWID`,
 };
 
-/** Returns the `CREATE TABLE` of the table of marks, for a migration. MariaDB has the dialect `mysql`. */
-export function marksTableSql(dialect: Dialect, table?: string): string {
-  if (!Object.hasOwn(DEFINITIONS, dialect)) {
-    throw new InvalidArgumentError("dialect", "must be postgres, mysql or sqlite");
+/** Returns the `CREATE TABLE` of the table of marks, for a migration. */
+export function marksTableSql(dialect: Dialect | "postgresql" | "mariadb", table?: string): string {
+  const known = dialect === "postgresql" ? "postgres" : dialect === "mariadb" ? "mysql" : dialect;
+  if (!Object.hasOwn(DEFINITIONS, known)) {
+    throw new InvalidArgumentError("dialect", "must be postgres, postgresql, mysql, mariadb or sqlite");
   }
-  return `CREATE TABLE IF NOT EXISTS ${quoted(dialect, tableName(table))} ${DEFINITIONS[dialect]}`;
+  return `CREATE TABLE IF NOT EXISTS ${quoted(known, tableName(table))} ${DEFINITIONS[known]}`;
 }
 
 /** Raises all marks, or throws the first refusal. The caller must then end the transaction. */
