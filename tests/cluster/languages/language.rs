@@ -96,7 +96,7 @@ pub(super) async fn start_warm(command: &mut Command) -> Driver {
 
 /// Limits work that keeps a core busy, such as the start of a JVM, so that it does not starve the other cases. Create
 /// the cluster first: it also waits for a permit.
-pub(super) async fn reserve_core() -> SemaphorePermit<'static> {
+pub(crate) async fn reserve_core() -> SemaphorePermit<'static> {
     static CORES: Semaphore = Semaphore::const_new(2);
     CORES.acquire().await.unwrap()
 }

@@ -43,6 +43,8 @@ mod slots;
 mod trials;
 mod wrong;
 
+pub(crate) use language::reserve_core;
+
 /// Declares a test for each case, named after its function.
 macro_rules! cases {
     ($language:ident, #[$attribute:meta], $($file:ident::$case:ident),+) => {$(

@@ -5,6 +5,8 @@ use std::cell::Cell;
 use fencepost_testing::stacks::{Application, Stack};
 use futures_util::future::join_all;
 
+use crate::languages::reserve_core;
+
 use super::{
     database::Database,
     scenario::{Write, fence, fenced},
@@ -16,6 +18,7 @@ const INCREMENTS: i64 = 20;
 
 /// Runs the contention with one process of each stack.
 pub(super) async fn among(stacks: &[Stack], database: Database) {
+    let _core = reserve_core().await;
     database.migrate().await;
     let start = |stack: &Stack| Application::start(*stack, &database.url);
     let mut apps = join_all(stacks.iter().map(start)).await;

@@ -6,9 +6,12 @@ use fencepost::sequencer::Sequencer;
 use fencepost_guards::enforcement::Dialect;
 use fencepost_testing::stacks::{Application, Stack, with_fences};
 
+use crate::languages::reserve_core;
+
 use super::{blocks, contention, database::Database, pauses, refusals};
 
 pub(super) async fn run(stack: Stack, database: Database) {
+    let _core = reserve_core().await;
     let database = &database;
     let (mut first, second) = tokio::join!(
         Application::start(stack, &database.url),
