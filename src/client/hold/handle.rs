@@ -228,9 +228,9 @@ impl HeldLock {
     /// If no node answered in time. The client then goes on trying in the background, for one TTL.
     pub async fn release(mut self) -> Result<ReleaseOutcome, Error> {
         self.released = true;
-        self.client.keeper.remove(self.id);
+        let (_, renewing) = self.client.keeper.remove(self.id);
         // The runtime of the renewals may shut down in the meantime. That of the caller runs.
-        for runtime in [self.client.keeper.runtime(), Handle::try_current().ok()] {
+        for runtime in [renewing, Handle::try_current().ok()] {
             let (caller, result) = oneshot::channel();
             self.start_release(Some(caller), runtime.as_ref());
             if let Some(result) = result.await.ok().and_then(Result::transpose) {
@@ -273,13 +273,17 @@ async fn wait_for<T>(
 
 impl Drop for HeldLock {
     fn drop(&mut self) {
+        if self.released {
+            return;
+        }
+        let (was_kept, runtime) = self.client.keeper.remove(self.id);
         // After any other loss, the grant has ended, or the background task has released it.
         let is_orphaned = || {
             self.check()
                 .is_err_and(|lost| lost.reason == LossReason::RuntimeStopped)
         };
-        if !self.released && (self.client.keeper.remove(self.id) || is_orphaned()) {
-            self.start_release(None, self.client.keeper.runtime().as_ref());
+        if was_kept || is_orphaned() {
+            self.start_release(None, runtime.as_ref());
         }
     }
 }

@@ -94,17 +94,16 @@ impl LeaseKeeper {
         client.keeper.changed.notify_one();
     }
 
-    /// Stops renewing a lease. Returns whether it was still renewed.
-    pub(super) fn remove(&self, id: LeaseId) -> bool {
-        let was_kept = self.state().schedule.remove(id).is_some();
+    /// Stops renewing a lease. Returns whether it was still renewed, and the runtime for its release. That of the renewals
+    /// comes first, because the caller's may end with the call.
+    pub(super) fn remove(&self, id: LeaseId) -> (bool, Option<Handle>) {
+        let mut state = self.state();
+        let was_kept = state.schedule.remove(id).is_some();
+        // Under the same lock, because the task forgets its runtime as soon as it has no lease.
+        let renewing = state.runtime.clone();
+        drop(state);
         self.changed.notify_one();
-        was_kept
-    }
-
-    /// The runtime for the release of a lock. That of the renewals comes first, because the caller's may end with the call.
-    pub(super) fn runtime(&self) -> Option<Handle> {
-        let renewing = self.state().runtime.clone();
-        renewing.or_else(|| Handle::try_current().ok())
+        (was_kept, renewing.or_else(|| Handle::try_current().ok()))
     }
 
     /// The work that is due at `now`, and when the next is due. Returns `None` if there is nothing left, so

@@ -51,3 +51,17 @@ fn a_grant_cannot_be_kept_alive_outside_a_runtime_and_the_client_still_works() {
     let lock = client.block_on(client.hold(&"other".parse().unwrap()));
     lock.unwrap().check().unwrap();
 }
+
+/// The task that renews ends with its last lease, in another thread. The release must still find its runtime.
+#[test]
+fn each_lock_that_is_dropped_outside_a_runtime_is_released() {
+    let server = Runtime::new().unwrap();
+    let node = server.block_on(FakeNode::start(|_, _| Action::Answer));
+    let client = BlockingClient::new(client(&node)).unwrap();
+    for count in 1..=1000 {
+        let lock = client.block_on(client.hold(&"jobs".parse().unwrap()));
+        drop(lock.unwrap());
+        client.block_on(client.client().finish());
+        assert!(node.count("release") >= count, "lock {count}");
+    }
+}
