@@ -2,7 +2,7 @@
 
 import django
 from django.conf import settings
-from django.db import models, transaction
+from django.db import transaction
 from interpreter import BUSY_SECONDS, URL, serve
 
 from fencepost.guard.django import fenced, raise_mark
@@ -25,22 +25,7 @@ settings.configure(
 )
 django.setup()
 
-
-class Account(models.Model):
-    id = models.BigIntegerField(primary_key=True)
-    balance = models.BigIntegerField()
-
-    class Meta:
-        app_label = "bank"
-        db_table = "accounts"
-
-
-class Entry(models.Model):
-    id = models.BigIntegerField(primary_key=True)
-
-    class Meta:
-        app_label = "bank"
-        db_table = "entries"
+from models import Account, Entry  # noqa: E402 - Django must be set up first.
 
 
 class Stack:

@@ -4,9 +4,10 @@ import asyncio
 import sys
 
 from interpreter import BUSY_SECONDS, URL, aserve, serve
-from sqlalchemy import BigInteger, create_engine, event, insert, select, update
+from mapped import Account, Entry
+from sqlalchemy import create_engine, event, insert, select, update
 from sqlalchemy.ext.asyncio import AsyncSession, create_async_engine
-from sqlalchemy.orm import DeclarativeBase, Mapped, Session, mapped_column
+from sqlalchemy.orm import Session
 
 from fencepost.guard.sqlalchemy import araise_mark, fenced, raise_mark
 
@@ -15,21 +16,6 @@ DRIVERS = {
     "mysql": ("mysql+pymysql", "mysql+aiomysql"),
     "sqlite": ("sqlite", "sqlite+aiosqlite"),
 }
-
-
-class Base(DeclarativeBase):
-    pass
-
-
-class Account(Base):
-    __tablename__ = "accounts"
-    id: Mapped[int] = mapped_column(BigInteger, primary_key=True)
-    balance: Mapped[int] = mapped_column(BigInteger)
-
-
-class Entry(Base):
-    __tablename__ = "entries"
-    id: Mapped[int] = mapped_column(BigInteger, primary_key=True)
 
 
 class Orm:

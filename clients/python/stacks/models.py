@@ -1,4 +1,4 @@
-"""The tables of `support.Database` in Django."""
+"""The tables of the scenario and of the tests in Django."""
 
 from django.db import models
 

@@ -1,4 +1,4 @@
-"""The tables of `support.Database` in SQLAlchemy."""
+"""The tables of the scenario and of the tests in SQLAlchemy."""
 
 from sqlalchemy import BigInteger
 from sqlalchemy.orm import DeclarativeBase, Mapped, mapped_column
