@@ -67,7 +67,7 @@ export function parseBlock<Settings, Handle, T>(
   return { marks: parseMarks(fences, rest), settings, work };
 }
 
-/** Allows the names that `fencepost guard sql` allows. PostgreSQL would truncate a longer one. */
+/** Allows only names that need no escaping. PostgreSQL would truncate a longer one. */
 export function tableName(table: unknown = "fencing_marks"): string {
   if (typeof table === "string" && /^([A-Za-z_]\w{0,62}\.)?[A-Za-z_]\w{0,62}$/.test(table)) return table;
   throw new InvalidArgumentError(
