@@ -59,8 +59,11 @@ fn arguments(command: &str) -> Option<Vec<String>> {
 fn pages() -> Vec<(String, String)> {
     let root = Path::new(env!("CARGO_MANIFEST_DIR"));
     let mut paths: Vec<_> = PAGES.iter().map(|path| root.join(path)).collect();
-    let docs = fs::read_dir(root.join("docs")).expect("docs/ exists");
-    let docs = docs.map(|entry| entry.expect("docs/ is readable").path());
+    let folders = ["docs", "docs/guards", "docs/reference"].map(|folder| root.join(folder));
+    let docs = folders
+        .iter()
+        .flat_map(|folder| fs::read_dir(folder).expect("the folder exists"));
+    let docs = docs.map(|entry| entry.expect("the folder is readable").path());
     paths.extend(docs.filter(|path| path.extension().is_some_and(|end| end == "md")));
     let read = |path: std::path::PathBuf| {
         let text = fs::read_to_string(&path);

@@ -1,4 +1,4 @@
-//! The recipes of `docs/with-your-lock-service.md`, on real servers.
+//! The recipes of `docs/guards/with-your-lock-service.md`, on real servers.
 
 use std::fs;
 
@@ -12,7 +12,7 @@ use tempfile::TempDir;
 
 use crate::{Run, finish, shell, stable_cluster};
 
-const PAGE: &str = include_str!("../../docs/with-your-lock-service.md");
+const PAGE: &str = include_str!("../../docs/guards/with-your-lock-service.md");
 
 /// The start of the job in these tests. If `GO` is set, the job waits for this file before it writes. It exits when the
 /// test has deleted the directory.

@@ -1,4 +1,4 @@
-//! What a release offered still works, and what it stored still opens: see `docs/compatibility.md`.
+//! What a release offered still works, and what it stored still opens: see `docs/reference/compatibility.md`.
 //!
 //! `record.sh` writes a directory in `releases/` with the binary of a release. The tests read all of them.
 #![allow(clippy::unwrap_used, reason = "helpers of tests fail by panicking")]

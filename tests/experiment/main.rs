@@ -2,7 +2,7 @@
 //! Then it resumes and writes too.
 //!
 //! The nodes, the clients and PostgreSQL are real processes. Each critical section updates a fenced and an unfenced
-//! register in the same way, and the test counts the lost updates of both. `docs/testing-a-guard.md` describes the
+//! register in the same way, and the test counts the lost updates of both. `docs/guards/testing.md` describes the
 //! experiment and its results.
 
 #![allow(

@@ -1,4 +1,4 @@
-//! Checks `docs/guards-redis.md`: its script is the guard's, and its commands and programs print what it
+//! Checks `docs/guards/redis.md`: its script is the guard's, and its commands and programs print what it
 //! says.
 
 use std::{
@@ -21,7 +21,7 @@ use crate::{
 const PROJECT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../..");
 
 fn page() -> String {
-    fs::read_to_string(Path::new(PROJECT).join("docs/guards-redis.md")).unwrap()
+    fs::read_to_string(Path::new(PROJECT).join("docs/guards/redis.md")).unwrap()
 }
 
 /// The blocks of the page in this language.

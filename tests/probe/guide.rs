@@ -20,9 +20,9 @@ use crate::service::{Service, correct_service};
 
 const PROJECT: &str = env!("CARGO_MANIFEST_DIR");
 const PAGES: &str = concat!(
-    include_str!("../../docs/guarding-a-resource.md"),
-    include_str!("../../docs/guards-python.md"),
-    include_str!("../../docs/guards-http.md"),
+    include_str!("../../docs/guards/README.md"),
+    include_str!("../../docs/guards/python.md"),
+    include_str!("../../docs/guards/http.md"),
 );
 /// The scripts that run the snippets.
 const CHECKS: [&str; 4] = [

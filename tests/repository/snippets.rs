@@ -16,12 +16,12 @@ const GUIDES: [(&str, &str, &[&str]); 4] = [
         ],
     ),
     (
-        "docs/guards-http.md",
+        "docs/guards/http.md",
         "python",
         &["tests/probe/services/fenced_service.py"],
     ),
     (
-        "docs/unfenced-calls.md",
+        "docs/guards/unfenced-calls.md",
         "rust",
         &["examples/unfenced_payment.rs"],
     ),

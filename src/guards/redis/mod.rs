@@ -23,7 +23,7 @@
 //!
 //! **Redis can lose acknowledged writes.** It acknowledges a write before a replica has it and, by default,
 //! before it is on disk. After a failover or a crash, a mark may be lower again, and a token that was refused
-//! is admitted. `docs/guards-redis.md` describes what can be lost and when, what `WAIT` and AOF change about
+//! is admitted. `docs/guards/redis.md` describes what can be lost and when, what `WAIT` and AOF change about
 //! it, and what a guard in Redis is still good for.
 //!
 //! Any connection of the crate `redis` works (a multiplexed one, a `ConnectionManager`, a cluster's). Redis

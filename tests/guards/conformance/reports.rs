@@ -81,7 +81,7 @@ async fn the_same_seed_makes_the_same_choices() {
 
 #[test]
 fn the_documentation_lists_every_case() {
-    let page = include_str!("../../../docs/testing-a-guard.md");
+    let page = include_str!("../../../docs/guards/testing.md");
     for case in Case::ALL {
         let row = format!("| `{case}` |");
         assert!(page.contains(&row), "no {row}");

@@ -1,4 +1,4 @@
-//! Runs the statements of `docs/sql-triggers.md` and `docs/sql-issuer.md`, and compares their
+//! Runs the statements of `docs/guards/sql-triggers.md` and `docs/guards/sql-issuer.md`, and compares their
 //! results with the page.
 
 use fencepost_guards::enforcement::{Dialect, TriggerRefusal};
@@ -6,8 +6,8 @@ use fencepost_guards::enforcement::{Dialect, TriggerRefusal};
 use super::{TestDatabase, on_each_database};
 
 const PAGE: &str = concat!(
-    include_str!("../../../docs/sql-triggers.md"),
-    include_str!("../../../docs/sql-issuer.md"),
+    include_str!("../../../docs/guards/sql-triggers.md"),
+    include_str!("../../../docs/guards/sql-issuer.md"),
 );
 
 /// The statements of the blocks `triggers` and `issuer` for this database, each with the error in the comment

@@ -28,7 +28,7 @@ for (const dialect of DIALECTS) {
   const provider = dialect === "postgres" ? "postgresql" : dialect;
 
   test(`the package, the command and the documentation have the same table (${dialect})`, async () => {
-    assert.ok(readFileSync(join(ROOT, "guards-sql.md"), "utf8").includes(marksTableSql(dialect)));
+    assert.ok(readFileSync(join(ROOT, "sql.md"), "utf8").includes(marksTableSql(dialect)));
     assert.equal(marksTableSql(dialect).replace(/\s/g, ""), (await migrationSql(dialect)).replace(/[\s;]/g, ""));
   });
 
