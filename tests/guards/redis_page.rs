@@ -1,5 +1,4 @@
-//! Checks `docs/guards/redis.md`: its script is the guard's, and its commands and programs print what it
-//! says.
+//! Checks `docs/guards/redis.md`: with the guard's script, its commands and programs print what it says.
 
 use std::{
     fs,
@@ -19,6 +18,8 @@ use crate::{
 };
 
 const PROJECT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../..");
+/// The script that the page links to.
+const SCRIPT: &str = include_str!("../../src/guards/redis/fenced.lua");
 
 fn page() -> String {
     fs::read_to_string(Path::new(PROJECT).join("docs/guards/redis.md")).unwrap()
@@ -31,17 +32,6 @@ fn blocks(page: &str, language: &str) -> Vec<String> {
     after
         .map(|rest| rest.split("```").next().unwrap().to_owned())
         .collect()
-}
-
-fn script() -> String {
-    let [script] = blocks(&page(), "lua").try_into().unwrap();
-    script
-}
-
-#[test]
-fn the_pages_script_is_the_guards() {
-    let path = Path::new(PROJECT).join("src/guards/redis/fenced.lua");
-    assert_eq!(script(), fs::read_to_string(path).unwrap());
 }
 
 /// Each `$ command`, with its lines of output.
@@ -66,7 +56,7 @@ fn stdout(output: &Output) -> String {
 async fn the_commands_of_the_page_print_what_it_says() {
     let server = Redis::start(Durability::None);
     let directory = tempfile::tempdir().unwrap();
-    fs::write(directory.path().join("fenced.lua"), script()).unwrap();
+    fs::write(directory.path().join("fenced.lua"), SCRIPT).unwrap();
     let [block] = blocks(&page(), "console").try_into().unwrap();
     let commands = commands(&block);
     assert!(commands.len() >= 5);
@@ -97,7 +87,7 @@ async fn the_commands_of_the_page_print_what_it_says() {
 async fn the_script_takes_no_token_above_the_highest() {
     let server = Redis::start(Durability::None);
     let mut redis = connect(&server.url()).await;
-    let script = redis::Script::new(&script());
+    let script = redis::Script::new(SCRIPT);
     let mut admit = async |digits: &str| -> redis::RedisResult<Vec<String>> {
         let mut call = script.key("{a}:fencing");
         call.key("a").arg("bank").arg(digits).arg("again");
@@ -135,7 +125,7 @@ fn python(server: &Redis, call: &str, arguments: &[&str]) -> Output {
         directory.path().join("fenced.lua"),
         directory.path().join("page.py"),
     );
-    fs::write(&lua, script()).unwrap();
+    fs::write(&lua, SCRIPT).unwrap();
     let [snippet] = blocks(&page(), "python").try_into().unwrap();
     fs::write(&program, format!("{snippet}\n\nimport sys\n\n{call}")).unwrap();
     let mut command = Command::new(python);

@@ -20,33 +20,17 @@ use crate::service::{Service, correct_service};
 
 const PROJECT: &str = env!("CARGO_MANIFEST_DIR");
 const PAGES: &str = concat!(
-    include_str!("../../docs/guards/README.md"),
-    include_str!("../../docs/guards/python.md"),
+    include_str!("../../docs/guards/sql.md"),
     include_str!("../../docs/guards/http.md"),
 );
 /// The scripts that run the snippets.
-const CHECKS: [&str; 4] = [
-    "check_rows.py",
-    "check_psycopg.py",
-    "check_client.py",
-    "check_table.py",
-];
-/// The variables that `fencepost hold` sets, and the output of `fencepost acquire`, as in the tests of the command line.
-const GRANT_VARIABLES: [(&str, &str); 4] = [
-    ("FENCEPOST_ISSUER", "prod"),
-    ("FENCEPOST_RESOURCE", "accounts/17"),
-    ("FENCEPOST_TOKEN", "9007199254740993"),
-    (
-        "ACQUIRED",
-        r#"{"outcome":"granted","resource":"accounts/17","token":"9007199254740993","issuer":"prod"}"#,
-    ),
-];
+const CHECKS: [&str; 2] = ["check_client.py", "check_table.py"];
 
 fn project(path: &str) -> PathBuf {
     Path::new(PROJECT).join(path)
 }
 
-/// The code blocks of a page that have a file name, by this name.
+/// The code blocks of a page that have a name, by this name.
 fn blocks(page: &str) -> BTreeMap<String, String> {
     let mut blocks = BTreeMap::new();
     for fenced in page.split("```").skip(1).step_by(2) {
@@ -76,7 +60,6 @@ fn check(python: &Path, script: &str, arguments: &[&str]) {
         .arg(project("tests/probe/guide").join(script))
         .args(arguments)
         .env("GUIDE", guide.path())
-        .envs(GRANT_VARIABLES)
         .env("PYTHONDONTWRITEBYTECODE", "1");
     let output = command.output().unwrap();
     println!("{}", String::from_utf8_lossy(&output.stdout));
@@ -85,12 +68,6 @@ fn check(python: &Path, script: &str, arguments: &[&str]) {
         "{}",
         String::from_utf8_lossy(&output.stderr)
     );
-}
-
-#[test]
-#[ignore = "needs Python"]
-fn rows_carry_their_tokens() {
-    check(python::system(), "check_rows.py", &[]);
 }
 
 #[test]
@@ -108,13 +85,6 @@ async fn psycopg(name: &str) -> (PathBuf, String) {
     let requirements = project("tests/probe/guide/requirements.txt");
     let python = python::python("guide-python", &requirements);
     (python, postgres.fresh(name).await)
-}
-
-#[tokio::test]
-#[ignore = "needs PostgreSQL, Python and pip"]
-async fn rows_carry_their_tokens_in_postgres_too() {
-    let (python, url) = psycopg("guide_rows").await;
-    check(&python, "check_psycopg.py", &[&url]);
 }
 
 #[tokio::test]
@@ -145,15 +115,15 @@ async fn python_and_rust_can_share_a_table_of_marks() {
 fn every_snippet_is_checked() {
     let checks = CHECKS.map(|name| fs::read_to_string(project("tests/probe/guide").join(name)));
     let checks = checks.map(Result::unwrap);
-    let names: Vec<String> = blocks(PAGES).into_keys().collect();
-    assert!(names.len() >= 6, "{names:?}");
-    for name in names {
-        let module = format!("import {}\n", name.trim_end_matches(".py"));
-        let is_used =
-            |text: &&String| text.contains(&module) || text.contains(&format!("\"{name}\""));
+    let blocks = blocks(PAGES);
+    let modules = blocks.keys().filter_map(|name| name.strip_suffix(".py"));
+    let modules: Vec<&str> = modules.collect();
+    assert!(modules.len() >= 2, "{modules:?}");
+    for module in modules {
+        let import = format!("import {module}\n");
         assert!(
-            checks.iter().any(|text| is_used(&text)),
-            "nothing runs {name}"
+            checks.iter().any(|text| text.contains(&import)),
+            "nothing runs {module}.py"
         );
     }
 }

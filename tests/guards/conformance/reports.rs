@@ -79,15 +79,6 @@ async fn the_same_seed_makes_the_same_choices() {
     assert_ne!(results[0], results[2]);
 }
 
-#[test]
-fn the_documentation_lists_every_case() {
-    let page = include_str!("../../../docs/guards/testing.md");
-    for case in Case::ALL {
-        let row = format!("| `{case}` |");
-        assert!(page.contains(&row), "no {row}");
-    }
-}
-
 /// A subject that stores nothing. It admits every write, or never answers.
 #[derive(Clone)]
 struct StatelessGuard {

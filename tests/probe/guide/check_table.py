@@ -122,7 +122,7 @@ def a_newer_holder_waits_for_an_admitted_transaction_and_sees_its_writes(one, tw
 
 
 with connect() as one, connect() as two:
-    one.execute((GUIDE / "marks.sql").read_text())
+    one.execute((GUIDE / "marks postgresql").read_text())
     one.execute("CREATE TABLE accounts (id text PRIMARY KEY, balance bigint CHECK (balance >= 0))")
     one.execute("INSERT INTO accounts VALUES ('a', 100), ('b', 100)")
     for check in (
