@@ -16,6 +16,8 @@
 //! | [`guard`] | the [`Guard`](guard::Guard) trait and its [`Rules`](guard::Rules), guards in memory, monitoring |
 //! | [`limits`] | every limit, with its reason |
 
+#[doc(hidden)]
+pub mod audit;
 pub mod grant;
 pub mod guard;
 pub mod id;

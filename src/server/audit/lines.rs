@@ -1,19 +1,18 @@
-//! The line format of the audit log.
-//!
-//! Readers must ignore unknown fields. `v` increases when a field changes its meaning. Hashes and
-//! numbers that may exceed 2^53 are strings.
+//! Describes what a node has applied or decided as the lines of [`fencepost_core::audit`].
 
 use std::time::{Duration, SystemTime};
 
-use fencepost_core::grant::ClusterId;
+use fencepost_core::{
+    audit::{self, CallLine, Item, Kind, LogLine},
+    grant::ClusterId,
+    token::TokenValue,
+};
 use fencepost_issuer::{Command, Event, LogId, Machine, Outcome};
-use serde_json::{Map, Value, json};
+use serde::Serialize;
 
 use crate::raft::AppliedRecordKind;
 
 use super::CallRecord;
-
-const VERSION: u32 = 1;
 
 /// A snapshot line lists its grants or marks only if there are at most this many.
 const LISTED_MAX: usize = 1_000;
@@ -21,7 +20,7 @@ const LISTED_MAX: usize = 1_000;
 /// The end of the year 9999, after which formatting a time fails.
 const RFC3339_MS_MAX: u64 = 253_402_300_799_999;
 
-/// The fields that all lines begin with.
+/// The fields that all lines about the log have.
 pub(super) struct LineHeader {
     at: LogId,
     hash: String,
@@ -44,39 +43,33 @@ impl LineHeader {
         }
     }
 
-    fn line(&self, kind: &str) -> Map<String, Value> {
-        let fields = [
-            ("v", json!(VERSION)),
-            ("kind", json!(kind)),
-            ("term", json!(self.at.term)),
-            ("index", json!(self.at.index)),
-            ("hash", json!(self.hash)),
-            ("at", json!(self.written)),
-        ];
-        fields
-            .into_iter()
-            .map(|(name, value)| (name.to_owned(), value))
-            .collect()
+    fn line(&self, kind: Kind) -> LogLine {
+        let mut line = LogLine::default();
+        line.v = audit::VERSION;
+        line.kind = kind;
+        line.term = self.at.term;
+        line.index = self.at.index;
+        line.hash = self.hash.clone();
+        line.at = self.written.clone();
+        line
     }
 }
 
-/// Writes the line for a call. It has no log position, because the node decides about it alone.
 pub(super) fn call(out: &mut Vec<u8>, call: &CallRecord<'_>, left_out: u64, now_ms: u64) {
-    let fields = json!({
-        "v": VERSION,
-        "kind": if call.refusal.is_some() { "refused_call" } else { "operator_call" },
-        "at": rfc3339(now_ms),
-        "method": call.method,
-        "caller": call.caller,
-        "client": call.client.map(|client| client.to_string()),
-        "resource": call.resource,
-        "why": call.refusal,
-        "left_out": (left_out > 0).then_some(left_out),
-    });
-    if let Value::Object(mut line) = fields {
-        line.retain(|_, value| !value.is_null());
-        push(out, &line);
-    }
+    let mut line = CallLine::default();
+    line.v = audit::VERSION;
+    line.kind = match call.refusal {
+        Some(_) => Kind::RefusedCall,
+        None => Kind::OperatorCall,
+    };
+    line.at = rfc3339(now_ms);
+    line.method = call.method.to_owned();
+    line.caller = call.caller.to_owned();
+    line.client = call.client.map(|client| client.to_string());
+    line.resource = call.resource.map(str::to_owned);
+    line.why = call.refusal.map(str::to_owned);
+    line.left_out = left_out;
+    push(out, &line);
 }
 
 fn rfc3339(unix_ms: u64) -> String {
@@ -85,50 +78,49 @@ fn rfc3339(unix_ms: u64) -> String {
     humantime::format_rfc3339_millis(time).to_string()
 }
 
-fn push(out: &mut Vec<u8>, line: &Map<String, Value>) {
+fn push(out: &mut Vec<u8>, line: &impl Serialize) {
     serde_json::to_writer(&mut *out, line).expect("serializing JSON to memory does not fail");
     out.push(b'\n');
 }
 
 pub(super) fn start(out: &mut Vec<u8>, head: &LineHeader, life: &ProcessStart) {
-    let mut line = head.line("start");
-    let cluster = life.cluster.map(|cluster| cluster.to_string());
-    line.insert("cluster_id".to_owned(), json!(cluster));
-    line.insert("node_id".to_owned(), json!(life.node_id));
-    line.insert("boot".to_owned(), json!(life.boot));
+    let mut line = head.line(Kind::Start);
+    line.cluster_id = Some(life.cluster.map(|cluster| cluster.to_string()));
+    line.node_id = Some(life.node_id);
+    line.boot = Some(life.boot);
     push(out, &line);
 }
 
 /// Writes the line for a snapshot from the leader. The entries that it contains are not in this
 /// file.
 pub(super) fn snapshot(out: &mut Vec<u8>, head: &LineHeader, machine: &Machine) {
-    let mut line = head.line("snapshot");
+    let mut line = head.line(Kind::Snapshot);
     if machine.grants_len() <= LISTED_MAX {
         let grants = machine.grants().map(|grant| {
-            json!({
-                "resource": grant.resource.as_str(),
-                "holder": grant.holder.as_str(),
-                "token": grant.token.to_string(),
-            })
+            let mut item = item_of(grant.token.value());
+            item.resource = grant.resource.as_str().to_owned();
+            item.holder = grant.holder.as_str().to_owned();
+            item
         });
-        line.insert("grants".to_owned(), grants.collect());
+        line.grants = Some(grants.collect());
     }
     if machine.marks_len() <= LISTED_MAX {
-        let marks = machine.marks().map(
-            |(resource, token)| json!({ "resource": resource.as_str(), "token": token.to_string() }),
-        );
-        line.insert("marks".to_owned(), marks.collect());
+        let marks = machine.marks().map(|(resource, token)| {
+            let mut item = item_of(token);
+            item.resource = resource.as_str().to_owned();
+            item
+        });
+        line.marks = Some(marks.collect());
     }
     push(out, &line);
 }
 
 pub(super) fn entry(out: &mut Vec<u8>, head: &LineHeader, kind: &AppliedRecordKind) {
     let line = match kind {
-        AppliedRecordKind::Blank => head.line("blank"),
+        AppliedRecordKind::Blank => head.line(Kind::Blank),
         AppliedRecordKind::Members(members) => {
-            let mut line = head.line("membership");
-            let ids: Vec<_> = members.iter().map(|(id, _)| id).collect();
-            line.insert("members".to_owned(), json!(ids));
+            let mut line = head.line(Kind::Membership);
+            line.members = Some(members.iter().map(|(id, _)| *id).collect());
             line
         }
         AppliedRecordKind::Command {
@@ -136,85 +128,98 @@ pub(super) fn entry(out: &mut Vec<u8>, head: &LineHeader, kind: &AppliedRecordKi
             outcome,
             events,
         } => {
-            let mut line = head.line("entry");
-            if let Some(at_ms) = command.proposed_at_ms() {
-                line.insert("proposed_at".to_owned(), json!(rfc3339(at_ms)));
-            }
-            line.insert("command".to_owned(), command_json(command));
-            line.insert("outcome".to_owned(), outcome_json(outcome));
-            line.insert("events".to_owned(), events.iter().map(event_json).collect());
+            let mut line = head.line(Kind::Entry);
+            line.proposed_at = command.proposed_at_ms().map(rfc3339);
+            line.command = command_of(command);
+            line.outcome = outcome_of(outcome);
+            line.events = Some(events.iter().map(event_of).collect());
             line
         }
     };
     push(out, &line);
 }
 
-fn command_json(command: &Command) -> Value {
-    let mut value = match command {
-        Command::Acquire(acquire) => json!({
-            "resource": acquire.resource.as_str(),
-            "holder": acquire.holder.as_str(),
-            "ttl_ms": acquire.ttl.as_ms(),
-            "request_id": acquire.request.to_string(),
-            "attempt": acquire.attempt,
-            "wait_ms": acquire.wait_ms,
-        }),
+fn item_of(token: TokenValue) -> Item {
+    let mut item = Item::default();
+    item.token = token.to_string();
+    item
+}
+
+fn command_of(command: &Command) -> audit::Command {
+    let mut json = audit::Command::default();
+    json.op = command.name().to_owned();
+    match command {
+        Command::Acquire(acquire) => {
+            json.resource = acquire.resource.as_str().to_owned();
+            json.holder = acquire.holder.as_str().to_owned();
+            json.ttl_ms = acquire.ttl.as_ms();
+            json.request_id = acquire.request.to_string();
+            json.attempt = Some(acquire.attempt);
+            json.wait_ms = Some(acquire.wait_ms.into());
+        }
         Command::Renew(renew) => {
-            let renewals = renew.renewals.iter().map(|renewal| match renewal.ttl {
-                Some(ttl) => json!({ "token": renewal.token.to_string(), "ttl_ms": ttl.as_ms() }),
-                None => json!({ "token": renewal.token.to_string() }),
+            let renewals = renew.renewals.iter().map(|renewal| {
+                let mut item = item_of(renewal.token);
+                item.ttl_ms = renewal.ttl.map_or(0, |ttl| ttl.as_ms());
+                item
             });
-            json!({ "renewals": renewals.collect::<Vec<_>>() })
+            json.renewals = Some(renewals.collect());
         }
-        Command::Release(release) => json!({ "token": release.token.to_string() }),
+        Command::Release(release) => json.token = release.token.to_string(),
         Command::Expire(expire) => {
-            let leases = expire.leases.iter().map(
-                |lease| json!({ "token": lease.token.to_string(), "renewals": lease.renewals }),
-            );
-            json!({ "leases": leases.collect::<Vec<_>>() })
+            let leases = expire.leases.iter().map(|lease| {
+                let mut item = item_of(lease.token);
+                item.renewals = Some(lease.renewals);
+                item
+            });
+            json.leases = Some(leases.collect());
         }
-        Command::Revoke(revoke) => json!({
-            "resource": revoke.resource.as_str(),
-            "token": revoke.token.to_string(),
-            "reason": revoke.reason.as_ref().map(|reason| reason.as_str()),
-        }),
-        Command::RaiseFloor(raise) => json!({ "above": raise.above.to_string() }),
+        Command::Revoke(revoke) => {
+            let reason = revoke.reason.as_ref();
+            json.resource = revoke.resource.as_str().to_owned();
+            json.token = revoke.token.to_string();
+            json.reason = Some(reason.map(|reason| reason.as_str().to_owned()));
+        }
+        Command::RaiseFloor(raise) => json.above = raise.above.to_string(),
         Command::Withdraw(withdraw) => {
             let places = withdraw.withdrawals.iter().map(|leaving| {
-                json!({
-                    "request_id": leaving.request.to_string(),
-                    "attempt": leaving.attempt,
-                })
+                let mut item = Item::default();
+                item.request_id = leaving.request.to_string();
+                item.attempt = Some(leaving.attempt);
+                item
             });
-            json!({
-                "how": withdraw.how.as_str(),
-                "places": places.collect::<Vec<_>>(),
-            })
+            json.how = withdraw.how.as_str().to_owned();
+            json.places = Some(places.collect());
         }
-        Command::Promote(promote) => json!({ "resource": promote.resource.as_str() }),
-        Command::Admit(admit) => json!({
-            "resource": admit.resource.as_str(),
-            "token": admit.token.to_string(),
-            "once": admit.once,
-        }),
-    };
-    value["op"] = json!(command.name());
-    value
-}
-
-/// Returns the name of the outcome. A withdrawal also lists the outcome for each request.
-fn outcome_json(outcome: &Outcome) -> Value {
-    match outcome {
-        Outcome::Withdraw(each) => {
-            let places: Vec<_> = each.iter().map(|place| place.name()).collect();
-            json!({ "result": outcome.name(), "places": places })
+        Command::Promote(promote) => json.resource = promote.resource.as_str().to_owned(),
+        Command::Admit(admit) => {
+            json.resource = admit.resource.as_str().to_owned();
+            json.token = admit.token.to_string();
+            json.once = Some(admit.once);
         }
-        _ => json!({ "result": outcome.name() }),
     }
+    json
 }
 
-fn event_json(event: &Event) -> Value {
-    let mut value = match event {
+fn outcome_of(outcome: &Outcome) -> audit::Outcome {
+    let mut json = audit::Outcome::default();
+    json.result = outcome.name().to_owned();
+    if let Outcome::Withdraw(each) = outcome {
+        json.places = Some(each.iter().map(|place| place.name().to_owned()).collect());
+    }
+    json
+}
+
+fn event_of(event: &Event) -> audit::Event {
+    let mut json = audit::Event::default();
+    json.event = event.name().to_owned();
+    if let Some(resource) = event.resource() {
+        json.resource = resource.as_str().to_owned();
+    }
+    if let Some(holder) = event.holder() {
+        json.holder = holder.as_str().to_owned();
+    }
+    match event {
         Event::Granted {
             token,
             ttl,
@@ -222,29 +227,29 @@ fn event_json(event: &Event) -> Value {
             request,
             after_wait,
             ..
-        } => json!({
-            "token": token.to_string(),
-            "ttl_ms": ttl.as_ms(),
-            "lease_ms": lease.as_ms(),
-            "request_id": request.to_string(),
-            "after_wait": after_wait,
-        }),
+        } => {
+            json.token = token.to_string();
+            json.ttl_ms = ttl.as_ms();
+            json.lease_ms = lease.as_ms();
+            json.request_id = request.to_string();
+            json.after_wait = Some(*after_wait);
+        }
         Event::Renewed {
             token,
             ttl,
             renewals,
             ..
-        } => json!({
-            "token": token.to_string(),
-            "ttl_ms": ttl.as_ms(),
-            "renewals": renewals,
-        }),
+        } => {
+            json.token = token.to_string();
+            json.ttl_ms = ttl.as_ms();
+            json.renewals = Some(*renewals);
+        }
         Event::Ended {
             token, renewals, ..
-        } => json!({
-            "token": token.to_string(),
-            "renewals": renewals,
-        }),
+        } => {
+            json.token = token.to_string();
+            json.renewals = Some(*renewals);
+        }
         Event::Queued {
             request,
             attempt,
@@ -252,28 +257,21 @@ fn event_json(event: &Event) -> Value {
             ttl,
             wait_ms,
             ..
-        } => json!({
-            "request_id": request.to_string(),
-            "attempt": attempt,
-            "position": position,
-            "ttl_ms": ttl.as_ms(),
-            "wait_ms": wait_ms,
-        }),
-        Event::Left { request, how, .. } => json!({
-            "request_id": request.to_string(),
-            "how": how.as_str(),
-        }),
-        Event::FloorRaised { floor } => json!({ "floor": floor.to_string() }),
-        Event::Admitted { token, .. } => json!({ "token": token.to_string() }),
-    };
-    if let Some(resource) = event.resource() {
-        value["resource"] = json!(resource.as_str());
+        } => {
+            json.request_id = request.to_string();
+            json.attempt = Some(*attempt);
+            json.position = *position;
+            json.ttl_ms = ttl.as_ms();
+            json.wait_ms = Some((*wait_ms).into());
+        }
+        Event::Left { request, how, .. } => {
+            json.request_id = request.to_string();
+            json.how = how.as_str().to_owned();
+        }
+        Event::FloorRaised { floor } => json.floor = floor.to_string(),
+        Event::Admitted { token, .. } => json.token = token.to_string(),
     }
-    if let Some(holder) = event.holder() {
-        value["holder"] = json!(holder.as_str());
-    }
-    value["event"] = json!(event.name());
-    value
+    json
 }
 
 #[cfg(test)]
@@ -282,9 +280,10 @@ mod tests {
     use fencepost_core::{
         grant::Ttl,
         resource::{Holder, ResourceName},
-        token::{Token, TokenValue},
+        token::Token,
     };
     use fencepost_issuer::{Acquire, AcquireOutcome, Admit, AdmitOutcome, RequestKey};
+    use serde_json::{Value, json};
 
     fn granted() -> AppliedRecordKind {
         let resource = ResourceName::new("jobs/1").unwrap();

@@ -281,7 +281,7 @@ impl<B: Backend> Fixture<B> {
         assert_eq!(token(&held), self.wait_for_token(resource).await);
         // A waiter that has missed its turn starts again, and may find the resource free.
         let last = B::audit(self, resource).map(|mut events| events.pop().unwrap());
-        let is_unclaimed = last.is_some_and(|event| event.after_wait);
+        let is_unclaimed = last.is_some_and(|event| event.after_wait == Some(true));
         assert!(!is_unclaimed, "{resource} is held without a renewal");
         self.driver.release_held(resource).await;
     }

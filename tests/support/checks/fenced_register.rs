@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use super::{CheckResult, RunHistory};
-use crate::history::{Invocation, Operation, Outcome, Timestamp};
+use crate::history::{Invocation, Operation, Outcome, Timestamp, audit::token_of};
 
 pub(super) fn check(history: &RunHistory) -> CheckResult {
     let mut by_resource: BTreeMap<&str, Vec<AdmitCall<'_>>> = BTreeMap::new();
@@ -98,7 +98,7 @@ fn decreasing_marks(history: &RunHistory) -> Vec<String> {
     let mut violations = Vec::new();
     let events = history.applied.events.iter();
     for (index, event) in events.filter(|(_, event)| event.event == "admitted") {
-        let (mark, token) = (marks.entry(&event.resource).or_default(), event.token());
+        let (mark, token) = (marks.entry(&event.resource).or_default(), token_of(event));
         if token <= *mark {
             violations.push(format!(
                 "entry {index} changed the mark of {} from {mark} to {token}",

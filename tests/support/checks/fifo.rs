@@ -10,7 +10,7 @@
 use std::collections::BTreeMap;
 
 use super::{CheckResult, RunHistory};
-use crate::history::audit::AuditEvent;
+use crate::history::audit::{AuditEvent, token_of};
 
 pub(super) fn check(history: &RunHistory) -> CheckResult {
     let log = &history.applied;
@@ -24,7 +24,7 @@ pub(super) fn check(history: &RunHistory) -> CheckResult {
     let (mut checked, mut violations) = (0, Vec::new());
     for (index, event) in &log.events {
         let queue = queues.entry(&event.resource).or_default();
-        checked += usize::from(event.event == "queued" || event.after_wait);
+        checked += usize::from(event.event == "queued" || event.after_wait == Some(true));
         if let Err(error) = queue.apply(*index, event) {
             violations.push(format!("entry {index}, {}: {error}", event.resource));
         }
@@ -60,10 +60,10 @@ impl<'a> Queue<'a> {
             "released" | "expired" | "revoked" | "superseded" => {
                 self.current_grant = self
                     .current_grant
-                    .filter(|(token, _)| *token != event.token());
+                    .filter(|(token, _)| *token != token_of(event));
                 // The holder keeps the resource, so its new grant bypasses no waiter.
                 if event.event == "superseded" {
-                    self.current_grant = Some((event.token(), &event.holder));
+                    self.current_grant = Some((token_of(event), &event.holder));
                 }
                 Ok(())
             }
@@ -120,9 +120,9 @@ impl<'a> Queue<'a> {
 
     fn on_granted(&mut self, event: &'a AuditEvent) -> Result<(), String> {
         let (previous, holder) = (self.current_grant, event.holder.as_str());
-        self.current_grant = Some((event.token(), holder));
+        self.current_grant = Some((token_of(event), holder));
         let head = self.waiters.first();
-        if event.after_wait {
+        if event.after_wait == Some(true) {
             let is_head = head.is_some_and(|head| head.request == event.request_id);
             let found = self
                 .waiters

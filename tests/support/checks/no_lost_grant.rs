@@ -7,7 +7,7 @@
 use std::collections::{HashMap, HashSet};
 
 use super::{CheckResult, RunHistory};
-use crate::history::audit::{AuditLineKind, NodeAudit};
+use crate::history::audit::{AuditLineKind, NodeAudit, token_of};
 
 pub(super) fn check(history: &RunHistory) -> CheckResult {
     if !history.applied.missing_indexes.is_empty() {
@@ -79,10 +79,10 @@ struct NodeGrants<'a> {
 
 impl<'a> NodeGrants<'a> {
     fn new(audit: &'a NodeAudit) -> Self {
-        let events = audit.lines.iter().flat_map(|line| &line.events);
+        let events = audit.lines.iter().flat_map(|line| line.events());
         let granted = events.filter(|event| event.event == "granted");
         let grants = granted
-            .map(|event| (event.token(), event.request_id.as_str()))
+            .map(|event| (token_of(event), event.request_id.as_str()))
             .collect();
         let (mut skipped, mut last_index) = (Vec::new(), 0);
         for line in &audit.lines {

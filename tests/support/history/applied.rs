@@ -7,7 +7,7 @@ use std::{
     time::Duration,
 };
 
-use super::audit::{AuditEvent, AuditLine, AuditLineKind, NodeAudit};
+use super::audit::{AuditEvent, AuditLine, AuditLineKind, NodeAudit, token_of};
 
 /// A grant in the applied log.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -85,7 +85,7 @@ impl AppliedLog {
             log.last_index = index;
             log.entries += 1;
             log.terms.entry(line.term).or_insert(index);
-            for event in &line.events {
+            for event in line.events() {
                 log.apply(line, event);
                 log.events.push((index, event.clone()));
             }
@@ -99,7 +99,7 @@ impl AppliedLog {
     }
 
     fn apply(&mut self, line: &AuditLine, event: &AuditEvent) {
-        let (token, index) = (event.token(), line.index);
+        let (token, index) = (token_of(event), line.index);
         match event.event.as_str() {
             "granted" => self.grants.push(LoggedGrant {
                 token,
@@ -108,7 +108,7 @@ impl AppliedLog {
                 holder: event.holder.clone(),
                 request_id: event.request_id.clone(),
                 lease: Duration::from_millis(event.lease_ms),
-                after_wait: event.after_wait,
+                after_wait: event.after_wait == Some(true),
             }),
             "renewed" => {
                 let ttl = Duration::from_millis(event.ttl_ms);
@@ -131,7 +131,7 @@ impl AppliedLog {
                 self.expiries.push(LoggedExpiry {
                     token,
                     index,
-                    renewals_seen: line.command.renewals_of(token),
+                    renewals_seen: line.renewals_of(token),
                     renewals_applied: applied as u64,
                 });
                 self.ends.insert(token, (EndReason::Expired, index));

@@ -4,9 +4,12 @@
 //! it receives a snapshot, it writes a `snapshot` line and continues from there. A killed process may leave an
 //! incomplete line. The reader skips it, because the node had acknowledged nothing in it.
 
-use std::{fs, io, path::Path};
+use std::{fs, io, ops::Deref, path::Path};
 
-use serde::Deserialize;
+use fencepost_core::audit::LogLine;
+pub use fencepost_core::audit::{
+    Command as AuditCommand, Event as AuditEvent, Kind as AuditLineKind,
+};
 
 use super::Timestamp;
 
@@ -21,100 +24,20 @@ pub struct NodeAudit {
     pub was_removed: bool,
 }
 
-/// One line, without the fields that the checks do not need.
-#[derive(Clone, Debug, Deserialize)]
+/// A line with a position in the log.
+#[derive(Clone, Debug)]
 pub struct AuditLine {
-    pub kind: AuditLineKind,
-    pub term: u64,
-    pub index: u64,
-    /// The chained hash up to and including this entry.
-    pub hash: String,
-    /// Starts only.
-    #[serde(default)]
-    pub node_id: u64,
-    /// Starts only.
-    pub cluster_id: Option<String>,
-    /// The leader's wall clock, in the format of RFC 3339.
-    pub proposed_at: Option<String>,
+    pub line: LogLine,
     /// When the harness saw the line. Only the simulation knows it.
-    #[serde(skip)]
     pub seen_at: Timestamp,
-    #[serde(default)]
-    pub command: AuditCommand,
-    #[serde(default)]
-    pub outcome: AuditOutcome,
-    #[serde(default)]
-    pub events: Vec<AuditEvent>,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub enum AuditLineKind {
-    /// A process started. Index and hash are those of the state that it loaded from disk.
-    Start,
-    /// A snapshot from the leader replaced the state.
-    Snapshot,
-    Blank,
-    Membership,
-    Entry,
-}
+impl Deref for AuditLine {
+    type Target = LogLine;
 
-/// The fields of all commands. `docs/audit-log.md` says which ones each has.
-#[derive(Clone, Debug, Default, Deserialize)]
-#[serde(default)]
-pub struct AuditCommand {
-    pub op: String,
-    pub resource: String,
-    pub holder: String,
-    pub request_id: String,
-    pub attempt: u32,
-    pub ttl_ms: u64,
-    pub wait_ms: u64,
-    pub token: String,
-    pub reason: Option<String>,
-    pub above: String,
-    pub once: bool,
-    pub how: String,
-    /// The items of an expiry, a renewal and a withdrawal.
-    pub leases: Vec<AuditItem>,
-    pub renewals: Vec<AuditItem>,
-    pub places: Vec<AuditItem>,
-}
-
-#[derive(Clone, Debug, Default, Deserialize)]
-#[serde(default)]
-pub struct AuditItem {
-    pub token: String,
-    /// The number of renewals that the leader knew when it computed the deadline.
-    pub renewals: u64,
-    /// 0 keeps the TTL.
-    pub ttl_ms: u64,
-    pub request_id: String,
-    pub attempt: u32,
-}
-
-#[derive(Clone, Debug, Default, Deserialize)]
-pub struct AuditOutcome {
-    pub result: String,
-}
-
-#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
-#[serde(default)]
-pub struct AuditEvent {
-    pub event: String,
-    pub resource: String,
-    pub holder: String,
-    pub token: String,
-    pub request_id: String,
-    pub ttl_ms: u64,
-    /// Grants only: the initial lease.
-    pub lease_ms: u64,
-    /// Grants only: the grant came from the queue.
-    pub after_wait: bool,
-    /// New waiters only: the position in the queue, from 1.
-    pub position: u32,
-    /// Waiters that left without a grant: how they left the queue.
-    pub how: String,
+    fn deref(&self) -> &LogLine {
+        &self.line
+    }
 }
 
 impl NodeAudit {
@@ -129,8 +52,11 @@ impl NodeAudit {
             ..Self::default()
         };
         for line in text.lines().filter(|line| !line.is_empty()) {
-            match serde_json::from_str::<AuditLine>(line) {
-                Ok(line) => audit.lines.push(line),
+            match serde_json::from_str(line) {
+                Ok(line) => audit.lines.push(AuditLine {
+                    line,
+                    seen_at: Timestamp::ZERO,
+                }),
                 Err(_) => audit.torn_lines += 1,
             }
         }
@@ -143,25 +69,29 @@ impl AuditLine {
     pub fn is_load(&self) -> bool {
         matches!(self.kind, AuditLineKind::Start | AuditLineKind::Snapshot)
     }
-}
 
-impl AuditCommand {
+    pub fn events(&self) -> &[AuditEvent] {
+        self.line.events.as_deref().unwrap_or_default()
+    }
+
     /// The number of renewals that the leader knew when it expired this token. Returns 0 if the command does
     /// not contain the token; then any renewal is a contradiction.
     pub fn renewals_of(&self, token: u64) -> u64 {
-        let due = self
-            .leases
-            .iter()
-            .find(|due| due.token == token.to_string());
-        due.map_or(0, |due| due.renewals)
+        let mut leases = self.command.leases.iter().flatten();
+        let due = leases.find(|due| due.token == token.to_string());
+        due.and_then(|due| due.renewals).unwrap_or(0)
     }
 }
 
-impl AuditEvent {
-    /// The token as a number, or 0 if the event has none.
-    pub fn token(&self) -> u64 {
-        self.token.parse().unwrap_or(0)
-    }
+/// The token of an event as a number, or 0 if it has none.
+pub fn token_of(event: &AuditEvent) -> u64 {
+    event.token.parse().unwrap_or(0)
+}
+
+/// The reason of a revocation, which is empty if it has none.
+pub fn reason_of(command: &AuditCommand) -> &str {
+    let reason = command.reason.as_ref().and_then(Option::as_deref);
+    reason.unwrap_or_default()
 }
 
 #[test]
@@ -175,7 +105,7 @@ fn reads_audit_lines_and_skips_a_torn_one() {
 "#;
     let audit = NodeAudit::parse(1, text);
     assert_eq!((audit.lines.len(), audit.torn_lines), (4, 1));
-    assert_eq!(audit.lines[2].events[0].token(), 65_538);
-    assert_eq!(audit.lines[3].command.renewals_of(65_538), 2);
-    assert_eq!(audit.lines[3].command.renewals_of(65_539), 0);
+    assert_eq!(token_of(&audit.lines[2].events()[0]), 65_538);
+    assert_eq!(audit.lines[3].renewals_of(65_538), 2);
+    assert_eq!(audit.lines[3].renewals_of(65_539), 0);
 }

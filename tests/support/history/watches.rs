@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use super::audit::AuditEvent;
+use super::audit::{AuditEvent, token_of};
 
 /// One watch, from its first cursor to its end.
 #[derive(Clone, Debug, Default)]
@@ -76,10 +76,10 @@ impl ObservedEvent {
             kind,
             resource: event.resource.clone(),
             holder: event.holder.clone(),
-            token: event.token(),
+            token: token_of(event),
             position: event.position,
             lease_ms,
-            after_wait: event.after_wait,
+            after_wait: event.after_wait == Some(true),
         })
     }
 }

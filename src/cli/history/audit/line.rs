@@ -1,5 +1,6 @@
 //! Parses the lines of an audit log, as `docs/audit-log.md` describes them.
 
+use fencepost_core::audit::{self, CallLine, Event, Kind};
 use fencepost_core::grant::ClusterId;
 use fencepost_core::resource::ResourceName;
 use memchr::memmem::Finder;
@@ -7,7 +8,7 @@ use serde::Deserialize;
 
 use crate::history::time::parse_utc;
 
-pub(super) const VERSION: u64 = 1;
+pub(super) const VERSION: u64 = audit::VERSION;
 
 pub(super) enum AuditLine {
     Log(LogLine),
@@ -28,7 +29,7 @@ pub(super) struct LogLine {
     pub(super) proposed_ms: Option<u64>,
     pub(super) cluster: Option<ClusterId>,
     /// The events of an entry, or the grants of a snapshot.
-    pub(super) events: Vec<EventJson>,
+    pub(super) events: Vec<Event>,
     /// The reason of a revocation.
     pub(super) reason: Option<String>,
 }
@@ -41,65 +42,48 @@ pub(super) enum LineKind {
     State,
 }
 
-#[derive(Default, Deserialize)]
-#[serde(default)]
-pub(super) struct EventJson {
-    pub(super) event: String,
-    pub(super) resource: String,
-    pub(super) holder: String,
-    pub(super) token: String,
-}
-
+/// The only field that lines of all versions have.
 #[derive(Deserialize)]
 struct VersionJson {
     v: u64,
 }
 
-#[derive(Deserialize)]
-struct LineJson {
-    v: u64,
-    kind: String,
-    at: String,
-    index: Option<u64>,
-    proposed_at: Option<String>,
-    cluster_id: Option<String>,
-    command: Option<CommandJson>,
-    #[serde(default, alias = "grants")]
-    events: Vec<EventJson>,
-}
-
-#[derive(Deserialize)]
-struct CommandJson {
-    reason: Option<String>,
-}
-
 pub(super) fn parse(text: &[u8]) -> Result<AuditLine, LineError> {
-    let json = match serde_json::from_slice::<LineJson>(text) {
+    let json = match serde_json::from_slice::<audit::LogLine>(text) {
         Ok(json) if json.v == VERSION => json,
-        _ => {
-            return Err(match serde_json::from_slice(text) {
-                Ok(VersionJson { v }) if v != VERSION => LineError::Version(v),
-                _ => LineError::Damaged,
-            });
-        }
+        _ => return parse_other(text),
     };
-    let Some(index) = json.index else {
-        return Ok(AuditLine::Other);
+    let kind = match json.kind {
+        Kind::Entry | Kind::Blank | Kind::Membership => LineKind::Entry,
+        Kind::Start | Kind::Snapshot => LineKind::State,
+        _ => return Ok(AuditLine::Other),
     };
+    let grants = json.grants.into_iter().flatten().map(|grant| {
+        let mut held = Event::default();
+        (held.resource, held.holder, held.token) = (grant.resource, grant.holder, grant.token);
+        held
+    });
     let time = |text: &str| parse_utc(text).ok_or(LineError::Damaged);
     Ok(AuditLine::Log(LogLine {
-        kind: match json.kind.as_str() {
-            "entry" | "blank" | "membership" => LineKind::Entry,
-            "start" | "snapshot" => LineKind::State,
-            _ => return Ok(AuditLine::Other),
-        },
-        index,
+        kind,
+        index: json.index,
         written_ms: time(&json.at)?,
         proposed_ms: json.proposed_at.as_deref().map(time).transpose()?,
-        cluster: json.cluster_id.and_then(|id| id.parse().ok()),
-        events: json.events,
-        reason: json.command.and_then(|command| command.reason),
+        cluster: json.cluster_id.flatten().and_then(|id| id.parse().ok()),
+        events: json.events.into_iter().flatten().chain(grants).collect(),
+        reason: json.command.reason.flatten(),
     }))
+}
+
+fn parse_other(text: &[u8]) -> Result<AuditLine, LineError> {
+    match serde_json::from_slice(text) {
+        Ok(VersionJson { v }) if v != VERSION => return Err(LineError::Version(v)),
+        _ => {}
+    }
+    match serde_json::from_slice::<CallLine>(text).map(|call| call.kind) {
+        Ok(Kind::OperatorCall | Kind::RefusedCall | Kind::Unknown) => Ok(AuditLine::Other),
+        _ => Err(LineError::Damaged),
+    }
 }
 
 /// Recognizes lines about other resources much more quickly than a parser.

@@ -31,11 +31,7 @@ pub(super) fn check(history: &CallHistory<'_>) -> CheckResult {
         let mut node_id = 0;
         // Each part begins with a start or a snapshot.
         for lines in audit.lines.chunk_by(|_, next| !next.is_load()) {
-            node_id = if lines[0].node_id > 0 {
-                lines[0].node_id
-            } else {
-                node_id
-            };
+            node_id = lines[0].node_id.unwrap_or(node_id);
             let mut led =
                 (1..lines.len()).filter(|at| leaders.get(&lines[*at].term) == Some(&node_id));
             violations.extend(led.find_map(|at| overdue(history, &lines[..=at], &sent_after)));
@@ -82,7 +78,7 @@ fn earliest_sends(history: &CallHistory<'_>) -> HashMap<u64, Timestamp> {
             .get(&line.command.request_id)
             .into_iter()
             .flatten();
-        let own = copies.find(|(_, sent)| sent.attempt.max(1) == line.command.attempt);
+        let own = copies.find(|(_, sent)| sent.attempt.max(1) == line.command.attempt.unwrap());
         latest = latest.max(own.map_or(latest, |(call, _)| call.sent_at));
         (line.index, latest)
     });

@@ -114,7 +114,7 @@ impl<'a> CallHistory<'a> {
         }
         let cluster_id = loads
             .iter()
-            .find_map(|(_, line)| line.cluster_id.as_deref());
+            .find_map(|(_, line)| line.cluster_id.as_ref()?.as_deref());
         let cluster_id = cluster_id.unwrap_or_default();
         let lines = Vec::from_iter(first.into_values());
         let mut copies = BTreeMap::<String, Vec<_>>::new();

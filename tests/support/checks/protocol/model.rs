@@ -18,7 +18,7 @@ use super::{
 use crate::{
     checks::CheckResult,
     history::{
-        audit::{AuditCommand, AuditLine},
+        audit::{AuditCommand, AuditLine, reason_of},
         watches::ObservedEvent,
     },
     workload::watcher::to_observed,
@@ -29,7 +29,7 @@ const TOKENS_PER_TERM: u64 = 65_536;
 /// Reports only the first difference, because the states differ from there on.
 pub(super) fn check(history: &CallHistory<'_>) -> CheckResult {
     let difference = history.entries().find_map(|(line, step)| {
-        let logged = line.events.iter().filter_map(ObservedEvent::from_audit);
+        let logged = line.events().iter().filter_map(ObservedEvent::from_audit);
         let logged = (line.outcome.result.as_str(), Vec::from_iter(logged));
         let events = step.events.iter().cloned().map(to_observed);
         let expected = (step.result, Vec::from_iter(events));
@@ -108,7 +108,7 @@ impl Model {
             "acquire" if too_old.contains(command.request_id.as_str()) => "too_old",
             "acquire" => self.acquire(command),
             "renew" => {
-                for item in &command.renewals {
+                for item in command.renewals.iter().flatten() {
                     self.renew(number(&item.token), item.ttl_ms);
                 }
                 "renew"
@@ -117,7 +117,7 @@ impl Model {
             "revoke" => match self.step.state.grant(token) {
                 Some(live) if live.message.resource != command.resource => "other_resource",
                 _ => {
-                    let reason = command.reason.as_deref().unwrap_or_default();
+                    let reason = reason_of(command);
                     self.end_on_request(token, EndedHow::Revoked, "revoked", reason)
                 }
             },
@@ -128,8 +128,8 @@ impl Model {
             "withdraw" => {
                 let how = format!("LEFT_HOW_{}", command.how.to_uppercase());
                 let how = LeftHow::from_str_name(&how).unwrap();
-                for item in &command.places {
-                    self.withdraw(&item.request_id, item.attempt, how);
+                for item in command.places.iter().flatten() {
+                    self.withdraw(&item.request_id, item.attempt.unwrap(), how);
                 }
                 "withdraw"
             }
@@ -137,7 +137,7 @@ impl Model {
                 true => "granted",
                 false => "nothing",
             },
-            "admit" => self.admit(&command.resource, token, command.once),
+            "admit" => self.admit(&command.resource, token, command.once.unwrap()),
             "raise_floor" => {
                 self.raise_floor(number(&command.above));
                 "raised"
@@ -149,17 +149,19 @@ impl Model {
     fn acquire(&mut self, command: &AuditCommand) -> &'static str {
         let request = &command.request_id;
         match self.status(request, self.index()) {
-            Some((_, RequestStatus::Tombstone(attempt))) if command.attempt <= attempt => "left",
+            Some((_, RequestStatus::Tombstone(attempt))) if command.attempt.unwrap() <= attempt => {
+                "left"
+            }
             None | Some((_, RequestStatus::Tombstone(_))) => self.acquire_new(command),
             Some((_, status)) => {
                 let known = &self.requests[request];
-                if (known.ttl_ms, known.wait_ms) != (command.ttl_ms, command.wait_ms) {
+                if (known.ttl_ms, known.wait_ms) != (command.ttl_ms, command.wait_ms.unwrap()) {
                     return "parameters_differ";
                 }
                 self.step.is_copy = true;
                 let waiters = self.step.state.queues.values_mut().flatten();
                 for waiter in waiters.filter(|waiter| waiter.request == *request) {
-                    waiter.attempt = waiter.attempt.max(command.attempt);
+                    waiter.attempt = waiter.attempt.max(command.attempt.unwrap());
                 }
                 match status {
                     RequestStatus::Waiting => "queued",
@@ -176,13 +178,13 @@ impl Model {
         let (resource, request) = (&command.resource, &command.request_id);
         let record = self.requests.entry(request.clone()).or_default();
         record.resource.clone_from(resource);
-        (record.ttl_ms, record.wait_ms) = (command.ttl_ms, command.wait_ms);
+        (record.ttl_ms, record.wait_ms) = (command.ttl_ms, command.wait_ms.unwrap());
         let waiter = Waiter {
             request: request.clone(),
             holder: command.holder.clone(),
-            attempt: command.attempt,
+            attempt: command.attempt.unwrap(),
             ttl_ms: command.ttl_ms,
-            wait_ms: command.wait_ms,
+            wait_ms: command.wait_ms.unwrap(),
             index: self.index(),
             queued_at_ms: self.now_ms,
             is_replacement: false,
@@ -314,10 +316,10 @@ impl Model {
     /// An entry issues at most one token, so it serves no queue if it ends several grants.
     fn expire(&mut self, command: &AuditCommand) {
         let mut freed = Vec::new();
-        for lease in &command.leases {
+        for lease in command.leases.iter().flatten() {
             let token = number(&lease.token);
             let live = self.step.state.grant(token);
-            if live.is_some_and(|live| live.message.renewals == lease.renewals) {
+            if live.is_some_and(|live| live.message.renewals == lease.renewals.unwrap()) {
                 freed.push(self.end(token, EndedHow::Expired, ""));
             }
         }

@@ -9,7 +9,7 @@ use super::{CallHistory, key, model::number};
 use crate::{
     checks::CheckResult,
     history::{
-        audit::AuditCommand,
+        audit::{AuditCommand, reason_of},
         calls::{Request, request_key},
     },
 };
@@ -124,23 +124,23 @@ fn logged<'a>(history: &'a CallHistory<'_>, command: &'a AuditCommand) -> Vec<Ch
     match command.op.as_str() {
         "acquire" if is_recorded(&command.request_id) => vec![Change::Acquire {
             request: command.request_id.clone(),
-            attempt: command.attempt,
+            attempt: command.attempt.unwrap(),
             ttl_ms: command.ttl_ms,
-            wait_ms: command.wait_ms,
+            wait_ms: command.wait_ms.unwrap(),
         }],
         "withdraw" if command.how == "withdrawn" => {
-            let places = command.places.iter();
+            let places = command.places.iter().flatten();
             let changes =
                 places
                     .filter(|it| is_recorded(&it.request_id))
                     .map(|it| Change::Withdraw {
                         request: it.request_id.clone(),
-                        attempt: it.attempt,
+                        attempt: it.attempt.unwrap(),
                     });
             changes.collect()
         }
         "renew" => {
-            let changes = command.renewals.iter().filter_map(|item| {
+            let changes = command.renewals.iter().flatten().filter_map(|item| {
                 let (grant, ttl_ms) = (recorded_grant(&item.token)?, item.ttl_ms);
                 Some(Change::Renew { grant, ttl_ms })
             });
@@ -150,12 +150,12 @@ fn logged<'a>(history: &'a CallHistory<'_>, command: &'a AuditCommand) -> Vec<Ch
         "revoke" => vec![Change::Revoke {
             resource,
             token,
-            reason: command.reason.as_deref().unwrap_or_default(),
+            reason: reason_of(command),
         }],
         "admit" => vec![Change::Admit {
             resource,
             token,
-            once: command.once,
+            once: command.once.unwrap(),
         }],
         _ => Vec::new(),
     }

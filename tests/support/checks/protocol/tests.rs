@@ -9,7 +9,7 @@ use crate::{
     checks::{CheckResult, RunHistory, RunInfo, builder::ms},
     history::{
         Timestamp,
-        audit::NodeAudit,
+        audit::{AuditLine, NodeAudit},
         calls::{Call, CallFailure, Request, Response},
     },
 };
@@ -82,7 +82,8 @@ fn live_grant(remaining_ms: u64) -> v1::Grant {
 impl Run {
     /// `a` is granted at 100. `b` joins the queue at 200, and its call stays open.
     fn new() -> Self {
-        let start = r#"{"kind":"start","term":0,"index":0,"hash":"","node_id":1,"cluster_id":"c"}"#;
+        let start =
+            r#"{"v":1,"kind":"start","term":0,"index":0,"hash":"","node_id":1,"cluster_id":"c"}"#;
         let mut run = Self {
             audit: NodeAudit::parse(1, start),
             calls: Vec::new(),
@@ -102,11 +103,13 @@ impl Run {
 
     fn log(&mut self, at: u64, command: &Value, result: &str, events: &[Value]) {
         let line = json!({
-            "kind": "entry", "term": 1, "index": self.audit.lines.len(), "hash": "",
+            "v": 1, "kind": "entry", "term": 1, "index": self.audit.lines.len(), "hash": "",
             "command": command, "outcome": {"result": result}, "events": events,
         });
-        self.audit.lines.push(serde_json::from_value(line).unwrap());
-        self.audit.lines.last_mut().unwrap().seen_at = ms(at);
+        self.audit.lines.push(AuditLine {
+            line: serde_json::from_value(line).unwrap(),
+            seen_at: ms(at),
+        });
     }
 
     fn send(&mut self, at: u64, request: Request) {

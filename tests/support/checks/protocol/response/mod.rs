@@ -72,7 +72,7 @@ fn check_header(
     // A node that has never applied an entry has no audit line with its id.
     let starts = history.loads.iter();
     let mut places = starts
-        .filter(|(_, line)| line.node_id == header.node_id)
+        .filter(|(_, line)| line.node_id == Some(header.node_id))
         .peekable();
     let is_own = places.peek().is_none() || places.any(|(node, _)| *node == call.node);
     require(is_own, "the header names another node")?;

@@ -28,8 +28,8 @@ impl View<'_> {
         };
         let is_own_entry = command.request_id == request
             && (&command.resource, &command.holder) == (&sent.resource, &sent.holder)
-            && (command.ttl_ms, command.wait_ms) == (sent.ttl_ms, sent.wait_ms)
-            && command.attempt == sent.attempt.max(1)
+            && (command.ttl_ms, command.wait_ms.unwrap()) == (sent.ttl_ms, sent.wait_ms)
+            && command.attempt.unwrap() == sent.attempt.max(1)
             && !matches!(step.result, "too_old" | "parameters_differ");
         let status = history.model.status(&request, self.index);
         let (since, status) = status.ok_or("the request is not in the log")?;
