@@ -4,7 +4,6 @@
 //! replaces clocks and random numbers below the standard library, so they need no code here.
 
 use std::{
-    error::Error,
     io,
     net::SocketAddr,
     sync::{Arc, Mutex, Weak},
@@ -12,12 +11,8 @@ use std::{
 
 use fencepost_dial::simulation::TcpListener;
 
+use crate::port::Listener;
 pub use crate::store::SimulatedDisk;
-use crate::{
-    config::{Config, Sources},
-    node::{self, Ports},
-    port::Listener,
-};
 
 tokio::task_local! {
     static MACHINE: Machine;
@@ -36,24 +31,10 @@ pub struct Machine {
 }
 
 impl Machine {
-    /// Does what `fencepost serve` does, until `shutdown` completes. `adjust` may change the valid settings.
-    ///
-    /// # Errors
-    ///
-    /// Why the node did not start or failed.
-    pub async fn serve(
-        self,
-        sources: Sources,
-        adjust: impl FnOnce(&mut Config),
-        shutdown: impl Future<Output = ()>,
-    ) -> Result<(), Box<dyn Error + Send + Sync>> {
-        let serve = async {
-            let mut config = Config::from_sources(&sources)?;
-            adjust(&mut config);
-            let ports = Ports::bind(&config).await?;
-            Ok(node::run_on(&config, ports, shutdown, |_| {}).await?)
-        };
-        MACHINE.scope(self, serve).await
+    /// Runs `node` on this machine.
+    pub(crate) async fn host<T>(self, node: impl Future<Output = T>) -> T {
+        let node = self.disk.clone().mount(node);
+        MACHINE.scope(self, node).await
     }
 
     /// The machine of the node that this task starts.

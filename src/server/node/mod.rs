@@ -11,6 +11,8 @@ mod health_monitor;
 mod listeners;
 mod observer;
 mod process;
+#[cfg(feature = "simulation")]
+mod simulated;
 
 use std::{
     sync::{Arc, atomic::AtomicBool},

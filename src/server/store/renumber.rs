@@ -15,8 +15,8 @@ use super::{
 /// opening the directory says why.
 pub(crate) fn peek_identity(dir: &Path) -> Option<Identity> {
     #[cfg(feature = "simulation")]
-    if let Some(machine) = crate::simulation::Machine::current() {
-        return machine.disk.identity();
+    if let Some(disk) = super::memory::SimulatedDisk::mounted() {
+        return disk.identity();
     }
     let path = dir.join(identity::NAME);
     input_file::require_regular(&path).ok()?;

@@ -36,7 +36,21 @@ struct GroupCommit {
     sync: Option<(Instant, Duration)>,
 }
 
+tokio::task_local! {
+    static MOUNTED: SimulatedDisk;
+}
+
 impl SimulatedDisk {
+    /// Runs `node` with this disk in place of its data directory.
+    pub(crate) async fn mount<T>(self, node: impl Future<Output = T>) -> T {
+        MOUNTED.scope(self, node).await
+    }
+
+    /// The disk of the node that this task starts.
+    pub(crate) fn mounted() -> Option<Self> {
+        MOUNTED.try_with(Self::clone).ok()
+    }
+
     fn lock(&self) -> MutexGuard<'_, Option<Directory>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
