@@ -64,6 +64,8 @@ async fn health_and_readiness_follow_the_leader() {
             "fencepost.v1.Issuer",
             "fencepost.v1.Cluster",
             "fencepost.v1.Guard",
+            "fencepost.v1.Locks",
+            "fencepost.v1.Membership",
         ] {
             eventually(
                 "the health check reports that the service is serving",

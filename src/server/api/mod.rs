@@ -57,7 +57,9 @@ use crate::{
 pub use forwarded::ForwardedCalls;
 pub use pipeline::PipelineLimits;
 pub(crate) use serve::serve_on;
+#[allow(deprecated, reason = "released")]
 pub use serve::{HEALTH_NAMES, serve};
+pub(crate) use services::SERVICE_NAMES;
 
 /// The implementation of all gRPC services. Clones share it.
 #[derive(Clone)]

@@ -51,7 +51,7 @@ const HTTP2: Http2Settings = Http2Settings {
     connection_window_bytes: 4 << 20,
     // Our own headers take a few hundred bytes. The rest is for authorization. This is gRPC's default.
     headers_bytes_max: 8 << 10,
-    // The node answers pings of its callers at any rate (llm-d-kv-cache#359).
+    // The node answers pings of its callers at any rate.
     ping_interval: Duration::from_secs(20),
     ping_timeout: Duration::from_secs(10),
     budget: BudgetLimits {
@@ -81,7 +81,8 @@ const _: () = {
     assert!(HTTP2.connection_window_bytes as usize * 16 <= HTTP2.budget.shared_bytes);
 };
 
-/// Service names of the health checks. The empty name stands for the whole node.
+/// Three of the service names that health checks can ask for.
+#[deprecated = "incomplete: a node reports its health for each service in `fencepost.v1`, and for the empty name"]
 pub const HEALTH_NAMES: [&str; 3] = [
     "fencepost.v1.Issuer",
     "fencepost.v1.Cluster",
@@ -89,6 +90,7 @@ pub const HEALTH_NAMES: [&str; 3] = [
 ];
 
 /// Serves clients until `shutdown`, then waits for the calls in progress.
+#[deprecated = "use `node::run`, which serves all ports of a node"]
 pub async fn serve(
     tls: Option<PortTls>,
     listener: TcpListener,

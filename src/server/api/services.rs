@@ -60,6 +60,9 @@ macro_rules! services {
             })*
         )*
 
+        /// The names of the services, as health checks ask for them.
+        pub(crate) const SERVICE_NAMES: &[&str] = &[$(concat!("fencepost.v1.", stringify!($service))),*];
+
         /// The methods whose metrics exist before their first call.
         pub(super) const MEASURED: &[&str] = &[$($($method::NAME,)*)* STATUS];
 

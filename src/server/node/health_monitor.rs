@@ -14,7 +14,7 @@ use fencepost_tls::NodeTls;
 use tonic_health::{ServingStatus, server::HealthReporter};
 
 use crate::{
-    api::{Api, HEALTH_NAMES},
+    api::{Api, SERVICE_NAMES},
     clock::{self, GapDetector},
     port::ConnectionLimit,
     raft::{RaftNode, Role},
@@ -203,7 +203,9 @@ fn number(count: usize) -> u64 {
 }
 
 /// Services in the gRPC health protocol. The empty name stands for the whole node.
-const SERVICE_NAMES: [&str; 4] = ["", HEALTH_NAMES[0], HEALTH_NAMES[1], HEALTH_NAMES[2]];
+fn health_names() -> impl Iterator<Item = &'static str> {
+    SERVICE_NAMES.iter().copied().chain([""])
+}
 
 async fn set_health(health: &HealthReporter, why: Option<&String>) {
     let status = match why {
@@ -216,7 +218,7 @@ async fn set_health(health: &HealthReporter, why: Option<&String>) {
             ServingStatus::NotServing
         }
     };
-    for name in SERVICE_NAMES {
+    for name in health_names() {
         health.set_service_status(name, status).await;
     }
 }
@@ -224,7 +226,7 @@ async fn set_health(health: &HealthReporter, why: Option<&String>) {
 /// Reports the node as not serving, and ends the calls that watch its health. They would otherwise
 /// stay open and delay the shutdown.
 pub(super) async fn end_health_watches(health: &HealthReporter) {
-    for name in SERVICE_NAMES {
+    for name in health_names() {
         health
             .set_service_status(name, ServingStatus::NotServing)
             .await;

@@ -26,6 +26,7 @@ const REFUSE_HTTP2: &[u8] =
 
 /// Answers one request on each connection. `timeout` limits how long a client may take to send it, and to
 /// read each part of the response.
+#[deprecated = "use `node::run`, which serves all ports of a node"]
 pub async fn serve_once(
     timeout: Duration,
     tls: Option<PortTls>,

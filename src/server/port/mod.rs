@@ -31,6 +31,7 @@ mod streaming_methods;
 pub use budget::{Budget, BudgetLimits, ConnectionBudget};
 pub use connection::{Connection, ConnectionInfo, ConnectionTimeouts, TlsClient};
 pub use connection_limit::{ConnectionCounts, ConnectionLimit};
+#[allow(deprecated, reason = "released")]
 pub use http1::serve_once;
 pub(crate) use http1::serve_once_on;
 pub(crate) use http2::serve_on;

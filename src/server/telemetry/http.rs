@@ -32,6 +32,7 @@ const OPEN_METRICS: &str = "application/openmetrics-text; version=1.0.0; charset
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Serves HTTP, or HTTPS with `tls`, until the future is dropped.
+#[deprecated = "use `node::run`, which serves all ports of a node"]
 pub async fn serve(
     tls: Option<PortTls>,
     listener: TcpListener,

@@ -14,8 +14,10 @@ pub(crate) use log_rate_limit::{RateBucket, RateLimit};
 pub(crate) use table::sampled;
 
 pub use handles::{Counter, Gauge, Histogram, Metric, MetricKind};
+pub use http::ProbeHandler;
+#[allow(deprecated, reason = "released")]
+pub use http::serve;
 pub(crate) use http::serve_on;
-pub use http::{ProbeHandler, serve};
 pub use log_queue::flush_log;
 pub use logging::{LogFormat, check_level, start as start_logging, start_queued_logging};
 pub use metrics::CallMetrics;
