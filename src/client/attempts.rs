@@ -270,7 +270,7 @@ impl Attempts {
             .with_cause(self.cause.clone().map(|(_, cause)| cause), leader)
     }
 
-    /// The error of a call that reached its deadline. It keeps the last cause (tsoracle#417).
+    /// The error of a call that reached its deadline. It keeps the last cause.
     pub(crate) fn timeout_error(&self, leader: Option<Address>, now: BootInstant) -> Error {
         let kind = match self.backoff {
             _ if self.outcome_unknown => ErrorKind::UnknownOutcome,

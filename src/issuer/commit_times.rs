@@ -1,7 +1,7 @@
 //! Commit times, from which a restarted node computes how much of each lease is left.
 //!
 //! A restarted node applies its log again. If each lease then started again with its full duration, every
-//! crash would extend the leases of dead holders (etcd#17132). Therefore a node records the commit index
+//! crash would extend the leases of dead holders. Therefore a node records the commit index
 //! about once a second, with the time on its monotonic clock. All entries up to that index were requested
 //! before that time, so their leases can be counted from it. Such a lease never ends before the holder's own
 //! deadline. It ends late by at most the interval between two records.

@@ -3,7 +3,7 @@
 //! Timestamps in the state are for display only. Each node sets a deadline of `now + TTL * 1.002` whenever it
 //! applies a grant or a renewal. Only the leader acts on deadlines, by proposing `Expire`. A node applies an
 //! entry after the holder sent its request, so the node's deadline is never before the holder's. After an
-//! election, the new leader already has all deadlines, so no lease is extended (etcd#9888).
+//! election, the new leader already has all deadlines, so no lease is extended.
 //!
 //! Waits have deadlines too. A wait starts when its first attempt is applied.
 
@@ -24,7 +24,7 @@ use crate::{DueLease, RequestKey};
 pub struct LeaseClock {
     start: Option<Instant>,
     /// Each deadline is stored with the lease's number of renewals at that time. `Expire` contains this number,
-    /// so it has no effect if a renewal is applied first (etcd#15247).
+    /// so it has no effect if a renewal is applied first.
     leases: Deadlines<TokenValue, u64>,
     waits: Deadlines<RequestKey, ()>,
 }

@@ -9,7 +9,7 @@ use std::fmt;
 pub struct LogId {
     /// The term of the leader that appended the entry.
     pub term: u64,
-    /// The log index, from 1.
+    /// The log index. Commands start at 1, because entry 0 of Raft's log is the initial membership.
     pub index: u64,
 }
 

@@ -1,7 +1,7 @@
 //! Reads the clocks. No other module of the server does.
 //!
 //! All other code takes the time as an argument. Deadlines use the monotonic clock, so that setting
-//! the wall clock does not change them (etcd#6700). The wall clock is used for display, and decides
+//! the wall clock does not change them. The wall clock is used for display, and decides
 //! where the tokens of a new leader start.
 
 use std::time::{Duration, Instant, SystemTime};
@@ -84,7 +84,7 @@ impl GapDetector {
     /// Records a tick. Returns the time since the previous one if it was longer than `max_gap`.
     pub fn tick(&mut self, now: Instant) -> Option<Duration> {
         let gap = now.saturating_duration_since(self.last);
-        // If the clock steps back, the next gap is not counted as longer (tikv#14518).
+        // If the clock steps back, the next gap is not counted as longer.
         self.last = now;
         (gap > self.max_gap).then_some(gap)
     }

@@ -6,7 +6,7 @@
 //! each proposal contains the expected number of renewals.
 //!
 //! The leader ends leases and waits in batches, with only a few entries in flight. Even a hundred thousand of
-//! them do not take minutes and do not delay renewals (etcd#9496).
+//! them do not take minutes and do not delay renewals.
 //!
 //! A promotion grants a free resource to the first waiter. An entry issues at most one token, so each
 //! promotion is a separate entry. The leader only promotes after an entry that ended several grants: an entry

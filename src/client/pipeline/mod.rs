@@ -6,7 +6,7 @@
 //! # Limits
 //!
 //! A [`PipelineStream`](stream::PipelineStream) limits each [`OperationClass`] separately, so that a thousand
-//! calls in a queue do not delay the renewal of a lease (hyper#3559). At the limit, callers proceed in the
+//! calls in a queue do not delay the renewal of a lease. At the limit, callers proceed in the
 //! order of their arrival. Calls that wait in a queue open further streams instead, because they can take
 //! hours.
 //!

@@ -29,7 +29,7 @@ const MAINTENANCE_MAX: usize = 256;
 const WAITS_MAX: usize = 512;
 
 /// A stream without operations in flight is closed after this time. An idle client has no open stream, and so
-/// sends no pings that a proxy could object to (llm-d-kv-cache#359).
+/// sends no pings that a proxy could object to.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A stream is aborted if it has unanswered operations and receives nothing for this time, even if the node

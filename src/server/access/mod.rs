@@ -1,7 +1,7 @@
 //! Access control: identifies the caller of each call, and checks its rights.
 //!
 //! The node that receives a call checks it, before Raft is involved, because replicas with different files
-//! must not decide differently about the same log entry (etcd#11651). The leader trusts the caller's name in a
+//! must not decide differently about the same log entry. The leader trusts the caller's name in a
 //! forwarded call.
 
 mod reload;

@@ -123,7 +123,7 @@ pub(super) trait Method: Declared + Send + Sync + 'static {
 }
 
 /// How long a call waits until a leader is known. After that, the caller should try another node, which may
-/// know one (etcd#8308).
+/// know one.
 const LEADER_WAIT_MAX: Duration = Duration::from_secs(2);
 
 const LEADER_CHECK_INTERVAL: Duration = Duration::from_millis(50);

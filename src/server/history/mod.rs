@@ -1,8 +1,8 @@
 //! Recent events, kept on every node for watches and for the past grants of a resource.
 //!
 //! A watch consists of a cursor and reads at its own pace, so a slow watch costs nothing. If the history no
-//! longer has what follows the cursor, the watch gets [`HistoryLost`]: it never skips events silently
-//! (etcd#17529). The history is not stored on disk: after a restart the replayed log fills it again. A snapshot
+//! longer has what follows the cursor, the watch gets [`HistoryLost`]: it never skips events silently.
+//! The history is not stored on disk: after a restart the replayed log fills it again. A snapshot
 //! restarts it, because what the snapshot skipped is unknown here.
 //!
 //! Most events are renewals, and few watches want them. They have a separate ring, so that they never

@@ -25,7 +25,7 @@ pub enum WatchEndReason {
 
 /// The status of a node's history. It changes with every batch of applied entries.
 ///
-/// A node without a leader receives no events, and would leave its watches waiting forever (etcd#8980). It ends
+/// A node without a leader receives no events, and would leave its watches waiting forever. It ends
 /// them within two election timeouts, so that they continue at another node.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct HistoryStatus {

@@ -140,7 +140,7 @@ impl Port {
             close: Arc::default(),
         };
         let close = Arc::clone(&streams.close);
-        // The other half of the streams stays free for calls that do not wait (hyper#3559).
+        // The other half of the streams stays free for calls that do not wait.
         let waiting_calls_max = settings.streams_max as usize / 2;
         let tls = caller.as_ref().map(|caller| TlsClient {
             names: Arc::clone(&caller.names),

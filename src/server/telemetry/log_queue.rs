@@ -1,4 +1,4 @@
-//! Queues log lines for standard error, so that a reader that stalls cannot block the node (etcd#22326).
+//! Queues log lines for standard error, so that a reader that stalls cannot block the node.
 //!
 //! A full queue drops its oldest lines, because the newest ones say why a node has stopped.
 

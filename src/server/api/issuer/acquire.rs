@@ -133,7 +133,7 @@ impl Method for Acquire {
             Ok(outcome) => api.wait_response(outcome),
             Err(_) => Err(Failure::deadline(
                 "the call's deadline passed while it waited in the queue: to keep its position, send \
-                 the same request id again within 2 s, with a higher attempt",
+                 the same request id again within 1.5 s, with a higher attempt",
             )),
         }
     }

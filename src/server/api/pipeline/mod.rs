@@ -5,7 +5,7 @@
 //!
 //! [`PipelineUsage`] limits what a stream can make the node hold. At the limit the stream is not read, and HTTP/2
 //! flow control stops the caller. So a caller that does not read its responses blocks only itself, until the port
-//! ends its stream. Waits in a queue last long and must not delay a renewal behind them (hyper#3559): they have a
+//! ends its stream. Waits in a queue last long and must not delay a renewal behind them: they have a
 //! separate limit, and further ones are rejected.
 //!
 //! The operations do not run where the responses are sent. Otherwise a caller that does not read could stop an
