@@ -50,6 +50,8 @@ mod queue;
 mod raise_floor;
 #[cfg(feature = "node")]
 mod ready;
+#[cfg(all(test, feature = "node"))]
+mod reference_pages;
 #[cfg(feature = "node")]
 mod serve;
 mod shell;
