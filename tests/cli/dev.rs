@@ -12,11 +12,11 @@ use fencepost_testing::{
 use rustix::process::Signal;
 
 /// The start of the last line, which is printed when everything is ready.
-const READY: &str = "Ctrl-C";
+pub(crate) const READY: &str = "Ctrl-C";
 
 /// Finds a first port whose range is free, below the ports of outgoing connections. `salt` separates the
 /// tests of one run.
-fn port(salt: u16) -> u16 {
+pub(crate) fn port(salt: u16) -> u16 {
     let start = u16::try_from(std::process::id() % 250).unwrap();
     let free = |first: &u16| {
         let ports = [0, 100, 200].map(|stride| first + stride);

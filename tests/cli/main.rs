@@ -39,6 +39,7 @@ mod secured_cluster;
 mod shortest_ttl;
 mod slewed_clock;
 mod terminal;
+mod tutorial;
 mod typed_input;
 mod ui;
 mod unknown_outcome;

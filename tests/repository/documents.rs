@@ -1,4 +1,4 @@
-//! All documents are reachable from the README through links, and no link is broken.
+//! All documents are reachable from the README through links, the index lists all pages, and no link is broken.
 
 use std::collections::BTreeSet;
 
@@ -6,6 +6,9 @@ use crate::markdown;
 use crate::tree::{File, Tree, assert_none, assert_one};
 
 const START: &str = "README.md";
+const INDEX: &str = "docs/README.md";
+/// The index leaves the design decisions to this page.
+const DECISIONS_INDEX: &str = "docs/architecture.md";
 
 /// Resolves a relative link: `../b.md` in `docs/a.md` is `b.md`.
 fn resolve(from: &str, target: &str) -> String {
@@ -35,7 +38,7 @@ fn inner_links(page: &File) -> Vec<(String, Option<String>)> {
     inner.map(split).collect()
 }
 
-fn broken_links(tree: &Tree) -> Vec<String> {
+pub(crate) fn broken_links(tree: &Tree) -> Vec<String> {
     let mut problems = Vec::new();
     for page in tree.files_in(&[""], ".md") {
         for (file, anchor) in inner_links(page) {
@@ -71,6 +74,20 @@ fn unlinked_documents(tree: &Tree) -> Vec<String> {
         .collect()
 }
 
+fn unlisted_pages(tree: &Tree) -> Vec<String> {
+    let mut problems = Vec::new();
+    for page in tree.files_in(&["docs/"], ".md") {
+        let is_decision = page.path.starts_with("docs/adr/");
+        let index = if is_decision { DECISIONS_INDEX } else { INDEX };
+        let list = tree.files.iter().filter(|file| file.path == index);
+        let mut links = list.flat_map(inner_links);
+        if page.path != INDEX && !links.any(|(target, _)| target == page.path) {
+            problems.push(format!("{index} does not link {}", page.path));
+        }
+    }
+    problems
+}
+
 /// CI must run the tests with the command of the README.
 fn missing_commands(tree: &Tree) -> Vec<String> {
     let runs_tests = |line: &str| line.trim_start().starts_with("cargo test");
@@ -92,6 +109,11 @@ fn no_link_is_broken() {
 #[test]
 fn all_documents_are_reachable_from_the_readme() {
     assert_none(&unlinked_documents(&Tree::read()));
+}
+
+#[test]
+fn the_index_links_every_page() {
+    assert_none(&unlisted_pages(&Tree::read()));
 }
 
 #[test]
@@ -129,6 +151,20 @@ fn unlinked_documents_are_detected() {
         &unlinked_documents(&Tree::from_files(&pages)),
         &["docs/c.md"],
     );
+}
+
+#[test]
+fn unlisted_pages_are_detected() {
+    let check = |page| {
+        unlisted_pages(&Tree::from_files(&[
+            (INDEX, "[a](architecture.md)"),
+            (DECISIONS_INDEX, "[1](adr/1.md) [b](guards/b.md)"),
+            (page, ""),
+        ]))
+    };
+    assert_none(&check("docs/adr/1.md"));
+    assert_one(&check("docs/adr/2.md"), &[DECISIONS_INDEX, "adr/2.md"]);
+    assert_one(&check("docs/guards/b.md"), &[INDEX, "guards/b.md"]);
 }
 
 #[test]

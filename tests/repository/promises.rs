@@ -1,25 +1,27 @@
-//! `docs/verification.md` lists existing tests for each promise in the README.
+//! Each promise in `docs/guarantees.md` is linked from the README, and has existing tests in `docs/verification.md`.
 
 use crate::markdown;
 use crate::tree::{Tree, assert_none, assert_one};
 
+const GUARANTEES: &str = "docs/guarantees.md";
 const PAGE: &str = "docs/verification.md";
 
-/// The promises: the bold text at the start of the table rows in the README.
+/// The promises: the headings before "Not promised", in lower case.
 fn promised(tree: &Tree) -> Vec<String> {
-    let rows = tree
-        .text("README.md")
-        .lines()
-        .filter_map(|line| line.strip_prefix("| **"));
-    rows.filter_map(|row| row.split_once("**"))
-        .map(|(name, _)| name.to_owned())
-        .collect()
+    let lines = tree.text(GUARANTEES).lines();
+    let headings = lines.filter_map(|line| line.strip_prefix("## "));
+    let promises = headings.take_while(|heading| *heading != "Not promised");
+    promises.map(str::to_lowercase).collect()
 }
 
 fn problems(tree: &Tree) -> Vec<String> {
     let rows = markdown::table(tree.text(PAGE), "promise");
     let mut problems = Vec::new();
+    let linked = markdown::links(tree.text("README.md"));
     for name in promised(tree) {
+        if !linked.contains(&format!("{GUARANTEES}#{}", name.replace(' ', "-"))) {
+            problems.push(format!("README.md does not link the promise '{name}'"));
+        }
         if !rows.iter().any(|row| row[0] == format!("**{name}**")) {
             problems.push(format!("{PAGE}: the promise '{name}' has no row"));
         }
@@ -42,17 +44,18 @@ fn problems(tree: &Tree) -> Vec<String> {
 #[test]
 fn every_promise_has_tests() {
     let tree = Tree::read();
-    assert!(promised(&tree).len() >= 8, "no promises found in README.md");
+    assert!(promised(&tree).len() >= 8, "no promises in {GUARANTEES}");
     assert_none(&problems(&tree));
 }
 
 #[test]
 fn a_promise_without_a_test_is_detected() {
-    let readme = "| **order** | A. |\n| **unique** | B. |";
+    let readme = "[a](docs/guarantees.md#order) [b](docs/guarantees.md#unique)";
     let check = |page: &str| {
         let test = ("tests/a.rs", "fn rises() {}");
         problems(&Tree::from_files(&[
             ("README.md", readme),
+            (GUARANTEES, "## Order\n## Unique\n## Not promised"),
             (PAGE, page),
             test,
         ]))
@@ -73,4 +76,16 @@ fn a_promise_without_a_test_is_detected() {
         &check(&both.replacen("`tests/a.rs::rises`", "soon", 1)),
         &["names no test"],
     );
+}
+
+#[test]
+fn a_promise_that_the_readme_lacks_is_detected() {
+    let tests = "| promise | shown by |\n|---|---|\n| **not late** | `tests/a.rs::ends` |";
+    let tree = Tree::from_files(&[
+        ("README.md", "[a](docs/guarantees.md)"),
+        (GUARANTEES, "## Not late"),
+        (PAGE, tests),
+        ("tests/a.rs", "fn ends() {}"),
+    ]);
+    assert_one(&problems(&tree), &["README.md", "'not late'"]);
 }
