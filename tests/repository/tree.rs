@@ -30,7 +30,11 @@ pub(crate) struct Tree {
 impl Tree {
     /// Reads the files of this repository.
     pub(crate) fn read() -> Self {
-        let root = Path::new(env!("CARGO_MANIFEST_DIR"));
+        Self::read_from(Path::new(env!("CARGO_MANIFEST_DIR")))
+    }
+
+    /// Reads a directory that has the layout of the repository.
+    pub(crate) fn read_from(root: &Path) -> Self {
         let mut tree = Self::default();
         for name in [
             "src", "tests", "benches", "examples", "docs", "deploy", "proto", "clients", ".ci",
