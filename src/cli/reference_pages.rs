@@ -125,9 +125,7 @@ fn argument(arg: &Arg) -> String {
     let takes_values = arg.get_action().takes_values();
     if takes_values && !arg.is_hide_default_value_set() {
         for default in arg.get_default_values() {
-            let default = default.to_string_lossy();
-            let quote = if default.contains(' ') { "'" } else { "" };
-            text += &format!(" Default: `{quote}{default}{quote}`.");
+            text += &format!(" Default: `{}`.", default.display());
         }
     }
     if let Some(variable) = arg.get_env() {
@@ -205,6 +203,8 @@ fn sentence(text: &str) -> String {
 fn prose(text: &str) -> String {
     let convert = |(index, part): (usize, &str)| match index % 2 {
         0 => part.split(' ').map(word).collect::<Vec<_>>().join(" "),
+        // The name of a certificate authority. As code, readers and `documented_commands` would take it for a command.
+        _ if part == "fencepost CA" => format!("\"{part}\""),
         _ => format!("`{part}`"),
     };
     text.split('`').enumerate().map(convert).collect()
