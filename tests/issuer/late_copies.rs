@@ -1,9 +1,16 @@
 //! Late copies of an Acquire have no effect, regardless of the outcome of the first one.
 
-use fencepost_core::grant::{AskedAt, EndedHow, LeftHow};
-use fencepost_issuer::{Acquire, AcquireOutcome, WithdrawOutcome};
+use std::collections::BTreeSet;
 
-use crate::fixture::{Fixture, acquire, cluster, machine_with, resource, waiting};
+use fencepost_core::grant::{AskedAt, EndedHow, LeftHow};
+use fencepost_issuer::{
+    Acquire, AcquireOutcome, Command, Event, Outcome, Release, Withdraw, WithdrawOutcome,
+    Withdrawal,
+};
+use fencepost_testing::rng::Rng;
+
+use crate::against_oracle::seeds;
+use crate::fixture::{Fixture, STAMP_MS, acquire, cluster, machine_with, resource, waiting};
 
 /// Delivers a copy of each earlier attempt, and checks that all have the same outcome and change nothing.
 fn check_copies(fixture: &mut Fixture, of: &Acquire, expected: &AcquireOutcome) {
@@ -195,5 +202,126 @@ fn a_copy_of_a_forgotten_request_is_too_old() {
             fixture.machine().inspect(&resource("printer")).is_none(),
             "{number}"
         );
+    }
+}
+
+/// Callers that keep to the protocol, and a network that delays and repeats their commands.
+struct Callers {
+    rng: Rng,
+    /// Whether requests say when they were first sent.
+    sends_asked_at: bool,
+    /// The latest attempt of each request that its caller has not withdrawn.
+    requests: Vec<Acquire>,
+    sent: Vec<Command>,
+}
+
+impl Callers {
+    /// Sends a new request, or retries, withdraws or releases.
+    fn send(&mut self, fixture: &Fixture) {
+        let (rng, stamped_at_ms) = (&mut self.rng, STAMP_MS);
+        let name = *rng.pick(&["a", "b"]);
+        let grant = fixture.machine().inspect(&resource(name));
+        let command = match (rng.below(6), self.requests.last_mut(), grant) {
+            (0, Some(request), _) => {
+                request.attempt += 1;
+                Command::Acquire(request.clone())
+            }
+            (
+                1,
+                Some(&mut Acquire {
+                    request, attempt, ..
+                }),
+                _,
+            ) => {
+                self.requests.pop();
+                Command::Withdraw(Withdraw {
+                    withdrawals: vec![Withdrawal { request, attempt }],
+                    how: LeftHow::Withdrawn,
+                    stamped_at_ms,
+                })
+            }
+            (2 | 3, _, Some(grant)) => Command::Release(Release {
+                token: grant.token.value(),
+                stamped_at_ms,
+            }),
+            _ => {
+                let (holder, applied) = (*rng.pick(&["anna", "ben", "cleo"]), fixture.at.index);
+                let mut request = acquire(name, holder, &rng.next().to_string());
+                request.wait_ms = *rng.pick(&[0, 10_000]);
+                request.asked_at = self.sends_asked_at.then(|| AskedAt {
+                    cluster: cluster(),
+                    applied,
+                });
+                self.requests.push(request.clone());
+                Command::Acquire(request)
+            }
+        };
+        self.sent.push(command);
+    }
+
+    /// Returns a recent command, or sometimes any earlier one, which may be a copy.
+    fn deliver(&mut self) -> Command {
+        let recent = self.sent.len().saturating_sub(3);
+        let from = if self.rng.one_in(4) { 0 } else { recent };
+        self.rng.pick(&self.sent[from..]).clone()
+    }
+}
+
+/// Returns how many copies were too old. `Err` names a request that was granted after it had a final outcome.
+fn deliver_random_copies(seed: u64, sends_asked_at: bool) -> Result<u64, String> {
+    // It remembers few ids, so that copies often meet a state that has forgotten them.
+    let mut fixture = Fixture::with_machine(machine_with(12, 10));
+    let mut callers = Callers {
+        rng: Rng::new(seed),
+        sends_asked_at,
+        requests: Vec::new(),
+        sent: Vec::new(),
+    };
+    let (mut closed, mut too_old) = (BTreeSet::new(), 0);
+    for step in 1..=500 {
+        callers.send(&fixture);
+        let command = callers.deliver();
+        let applied = fixture.apply(&command);
+        for event in &applied.events {
+            match event {
+                Event::Granted { request, .. } if !closed.insert(*request) => {
+                    return Err(format!("seed {seed}, step {step}: {event:?}"));
+                }
+                Event::Left { request, .. } => _ = closed.insert(*request),
+                _ => {}
+            }
+        }
+        match (command, applied.outcome) {
+            (_, Outcome::Acquire(AcquireOutcome::TooOld)) => too_old += 1,
+            (Command::Acquire(acquire), Outcome::Acquire(AcquireOutcome::Held { .. })) => {
+                closed.insert(acquire.request);
+            }
+            (Command::Withdraw(withdraw), Outcome::Withdraw(each))
+                if each == [WithdrawOutcome::Marked] =>
+            {
+                closed.insert(withdraw.withdrawals[0].request);
+            }
+            _ => {}
+        }
+        if callers.rng.one_in(50) {
+            fixture.restart();
+        }
+    }
+    Ok(too_old)
+}
+
+#[test]
+fn no_random_copy_is_granted_after_a_grant_a_refusal_or_a_withdrawal() {
+    for seed in seeds(200) {
+        let too_old = deliver_random_copies(seed, true).unwrap();
+        assert!(too_old > 0, "seed {seed}: no copy met a forgotten id");
+    }
+}
+
+/// The control run of the test above.
+#[test]
+fn a_copy_of_a_forgotten_request_without_asked_at_is_granted() {
+    for seed in 0..20 {
+        deliver_random_copies(seed, false).unwrap_err();
     }
 }

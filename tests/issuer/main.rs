@@ -1,5 +1,5 @@
 //! Tests of the state machine: golden scripts, random commands compared with a naive oracle, planted bugs
-//! that the oracle must catch, a simulation of several nodes, golden bytes, and single guarantees.
+//! that the oracle must catch, deadlines across restarts, golden bytes, and single guarantees.
 //!
 //! `UPDATE_GOLDENFILES=1` rewrites the expected output in `scripts/`; review the difference.
 #![allow(
@@ -11,6 +11,7 @@
 mod against_oracle;
 mod bytes;
 mod command_generator;
+mod deadlines;
 mod edited_snapshots;
 mod fixture;
 mod golden;
@@ -25,8 +26,6 @@ mod random_log;
 mod register;
 mod request_ids;
 mod samples;
-mod simulation;
-mod simulator;
 mod snapshots;
 mod text;
 mod tokens;

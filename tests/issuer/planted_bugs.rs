@@ -7,7 +7,8 @@ use fencepost_core::resource::ResourceName;
 use fencepost_core::token::{Token, TokenValue};
 use fencepost_issuer::{
     Acquire, AcquireOutcome, Admit, AdmitOutcome, AppliedEntry, Command, DueLease, Event, LogId,
-    Machine, Outcome, Release, RequestKey, RequestStatus, Revoke, Withdraw, WithdrawOutcome,
+    Machine, Outcome, Promote, Release, RequestKey, RequestStatus, Revoke, Withdraw,
+    WithdrawOutcome,
 };
 
 use crate::edited_snapshots::{with_queues_reversed, without_marks};
@@ -358,6 +359,25 @@ impl Bug for WithdrawEndsGrants {
 #[test]
 fn a_withdrawal_that_ends_a_grant_is_caught() {
     assert_eq!(caught::<WithdrawEndsGrants>(), 40);
+}
+
+struct PromotionDoesNothing;
+impl Bug for PromotionDoesNothing {
+    fn before(_planted: &BuggyMachine<Self>, command: Command) -> Command {
+        match command {
+            Command::Promote(promote) => Command::Promote(Promote {
+                resource: ResourceName::new("without a queue").unwrap(),
+                ..promote
+            }),
+            other => other,
+        }
+    }
+}
+
+#[test]
+fn a_free_resource_whose_queue_is_not_promoted_is_caught() {
+    // Some runs have no entry that frees several resources, one of them with a queue.
+    assert!(caught_in::<PromotionDoesNothing>(1_200) >= 30);
 }
 
 struct WaiterGetsTheWholeLease;
