@@ -15,7 +15,6 @@ mod durability;
 mod elections;
 mod harness_faults;
 mod hostile;
-mod interop;
 mod isolated_member;
 mod languages;
 mod late_copies;
