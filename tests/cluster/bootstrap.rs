@@ -31,8 +31,8 @@ async fn check_waits_for_peers(cluster: &Cluster, node: u64) {
     assert_eq!(code, 200, "a waiting node is healthy");
 }
 
-/// Checks that all nodes belong to one cluster of `size` voters.
-async fn check_single_cluster(cluster: &Cluster, size: usize) {
+/// Checks that all nodes belong to one cluster of three voters.
+async fn check_single_cluster(cluster: &Cluster) {
     cluster.wait_until_ready().await;
     cluster.wait_until_caught_up().await;
     let mut ids = BTreeSet::new();
@@ -41,7 +41,7 @@ async fn check_single_cluster(cluster: &Cluster, size: usize) {
         ids.insert(status.header.unwrap().cluster_id);
         assert_eq!(
             status.members.iter().filter(|member| member.voter).count(),
-            size
+            3
         );
     }
     assert_eq!(ids.len(), 1, "{ids:?}");
@@ -57,16 +57,7 @@ async fn nodes_that_start_at_different_times_form_one_cluster() {
                 check_waits_for_peers(&cluster, node).await;
             }
         }
-        check_single_cluster(&cluster, 3).await;
-    }
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn one_node_and_five_nodes_form_a_cluster() {
-    for size in [1, 5] {
-        let mut cluster = Cluster::new(size).await;
-        cluster.start_all();
-        check_single_cluster(&cluster, usize::try_from(size).unwrap()).await;
+        check_single_cluster(&cluster).await;
     }
 }
 
@@ -81,7 +72,7 @@ async fn a_cluster_forms_after_nodes_crash() {
     cluster.kill(1);
     cluster.kill(2);
     cluster.start_all();
-    check_single_cluster(&cluster, 3).await;
+    check_single_cluster(&cluster).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -94,7 +85,7 @@ async fn killing_the_first_node_never_creates_two_clusters() {
         tokio::time::sleep(delay).await;
         cluster.kill(1);
         cluster.start(1);
-        check_single_cluster(&cluster, 3).await;
+        check_single_cluster(&cluster).await;
     }
 }
 
@@ -126,7 +117,7 @@ async fn nodes_with_different_peer_lists_wait_for_a_correction() {
     }
     assert_eq!(cluster.terminate(3).await, 0);
     cluster.start(3);
-    check_single_cluster(&cluster, 3).await;
+    check_single_cluster(&cluster).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

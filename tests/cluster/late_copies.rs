@@ -2,7 +2,7 @@
 //! must report the outcome of the original request.
 //!
 //! A [`Proxy`] delays the copy. The checks verify that no request took effect twice (NO-LOST-GRANT), and that no
-//! refused request took effect (HONEST).
+//! refused request took effect (HONEST). `tests/issuer/late_copies.rs` tries every outcome on the state machine alone.
 
 use std::{
     net::SocketAddr,
@@ -19,7 +19,7 @@ use fencepost_testing::{
     proxy::Proxy,
     rng::Rng,
     test_client::{LockRequest, SendResult, TestClient},
-    waiting::{TIMEOUT, eventually},
+    waiting::TIMEOUT,
 };
 use tokio::task::JoinHandle;
 use tokio_stream::wrappers::ReceiverStream;
@@ -69,17 +69,6 @@ impl LateCopyTest {
 
     async fn start_three() -> Self {
         Self::new(start_patient_cluster().await).await
-    }
-
-    fn second_client(&self) -> TestClient {
-        let connect = |node| {
-            NodeClient::new(
-                self.cluster.layout.client_address(node),
-                Duration::from_secs(5),
-            )
-        };
-        let nodes = self.cluster.initial_members().map(connect).collect();
-        TestClient::new(2, nodes, self.recorder.clone(), Rng::new(2))
     }
 
     /// Sends a copy that the proxy delays. Returns the task that waits for the response.
@@ -144,17 +133,6 @@ fn assert_reports(token: u64, sent: SendResult) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_late_copy_after_the_release_grants_nothing() {
-    let mut test = LateCopyTest::start_three().await;
-    let mut request = test.client.request(RESOURCE, "A", TTL);
-    let late = test.send_late(&mut request).await;
-    let token = test.acquire(&mut request).await;
-    test.release(&request, token).await;
-    assert_reports(token, test.deliver(late).await);
-    test.finish(None).await;
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_late_copy_after_the_release_disturbs_no_successor() {
     let mut test = LateCopyTest::start_three().await;
     let mut request = test.client.request(RESOURCE, "A", TTL);
@@ -180,66 +158,6 @@ async fn a_late_copy_after_a_refusal_is_refused_although_the_resource_is_free() 
     let outcome = test.deliver(late).await;
     assert!(matches!(outcome, Ok(Outcome::Refused(_))), "{outcome:?}");
     test.finish(None).await;
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_late_copy_after_a_newer_grant_of_the_same_holder_supersedes_nothing() {
-    let mut test = LateCopyTest::start_three().await;
-    let mut request = test.client.request(RESOURCE, "A", TTL);
-    let late = test.send_late(&mut request).await;
-    let token = test.acquire(&mut request).await;
-    let mut newer = test.client.request(RESOURCE, "A", TTL);
-    let second = test.acquire(&mut newer).await;
-    assert!(second > token);
-    assert_reports(token, test.deliver(late).await);
-    test.finish(Some(second)).await;
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_late_copy_after_a_withdrawal_does_not_wait() {
-    let mut test = LateCopyTest::start_three().await;
-    let mut first = test.client.request(RESOURCE, "B", TTL);
-    let token = test.acquire(&mut first).await;
-    let mut request = test.client.waiting_request(RESOURCE, "A", TTL, TTL);
-    let late = test.send_late(&mut request).await;
-    // No copy has arrived yet, so the withdrawal applies to later ones.
-    let left = test.client.withdraw(&request, TIMEOUT).await;
-    assert!(matches!(left, Outcome::LeftQueue(_)), "{left:?}");
-    let outcome = test.deliver(late).await;
-    assert!(matches!(outcome, Ok(Outcome::LeftQueue(_))), "{outcome:?}");
-    test.release(&first, token).await;
-    test.finish(None).await;
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_late_copy_after_a_queue_grant_does_not_wait() {
-    let mut test = LateCopyTest::start_three().await;
-    let mut first = test.client.request(RESOURCE, "B", TTL);
-    let before = test.acquire(&mut first).await;
-    let mut request = test.client.waiting_request(RESOURCE, "A", TTL, TTL);
-    let late = test.send_late(&mut request).await;
-    // The client waits with a later copy until B releases the resource.
-    let mut releaser = test.second_client();
-    let leader = test.cluster.client(test.cluster.wait_until_ready().await);
-    let release = async {
-        eventually("A is in the queue", TIMEOUT, async || {
-            let position = leader.queue_position(RESOURCE, "A").await.ok()?;
-            (position == (1, 1)).then_some(())
-        })
-        .await;
-        releaser.release(&first, before, TIMEOUT).await
-    };
-    let (outcome, released) = tokio::join!(test.client.acquire(&mut request, TIMEOUT), release);
-    assert_eq!(released, Outcome::Released);
-    let Outcome::Granted(granted) = outcome else {
-        panic!("A was not granted: {outcome:?}");
-    };
-    assert!(granted.after_wait && granted.token > before);
-    test.release(&request, granted.token).await;
-    let mut next = test.client.request(RESOURCE, "C", TTL);
-    let successor = test.acquire(&mut next).await;
-    assert_reports(granted.token, test.deliver(late).await);
-    test.finish(Some(successor)).await;
 }
 
 /// CurvineIO/curvine#676 and similar: the known request ids must survive snapshots, restarts and failovers.

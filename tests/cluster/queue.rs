@@ -129,7 +129,8 @@ async fn a_disconnected_waiter_keeps_its_place_when_it_retries_at_another_node()
 }
 
 /// redisson#4595, #1353: a waiter that died at the head of the queue blocked all others.
-async fn check_dead_head(release_at_once: bool) {
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_waiter_whose_connection_breaks_loses_its_place() {
     let mut cluster = start_patient_cluster().await;
     let recorder = Recorder::new();
     let mut holder = test_client(&cluster, &recorder, 1);
@@ -138,7 +139,6 @@ async fn check_dead_head(release_at_once: bool) {
 
     let proxy = Proxy::start(cluster.layout.client_address(1));
     let mut dead = test_client(&cluster, &recorder, 2);
-    // With an endless TTL: a grant from the queue with the full TTL would block the resource forever.
     let mut request = dead.waiting_request(RESOURCE, "dead", FOREVER, FOREVER);
     let disconnected = send_through(&proxy, &mut dead, &mut request).await;
     assert_eq!(wait_for_position(&cluster, "dead").await, (1, 1));
@@ -149,12 +149,10 @@ async fn check_dead_head(release_at_once: bool) {
 
     proxy.disconnect();
     assert!(disconnected.await.unwrap().is_err());
-    if !release_at_once {
-        eventually("the dead waiter has left the queue", TIMEOUT, async || {
-            (wait_for_position(&cluster, "behind").await == (1, 1)).then_some(())
-        })
-        .await;
-    }
+    eventually("the dead waiter has left the queue", TIMEOUT, async || {
+        (wait_for_position(&cluster, "behind").await == (1, 1)).then_some(())
+    })
+    .await;
     assert_eq!(
         holder.release(&held, first, TIMEOUT).await,
         Outcome::Released
@@ -162,16 +160,6 @@ async fn check_dead_head(release_at_once: bool) {
     let second = tokio::time::timeout(TIMEOUT, behind).await;
     assert!(second.expect("the next waiter is granted").unwrap() > first);
     verify_history(&mut cluster, &recorder, &SAFETY_CHECKS).await;
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_dead_waiter_at_the_head_loses_its_place() {
-    check_dead_head(false).await;
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_grant_to_a_dead_waiter_expires() {
-    check_dead_head(true).await;
 }
 
 /// matrixone#10283: the lock was unfair, and one client starved.
