@@ -1,64 +1,112 @@
 //! Measures single calls: many workers, each with one call in progress.
 
+use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use super::super::caller::{Caller, NextStep};
-use super::super::connection;
-use super::super::exit::{self, Failure, UNAVAILABLE};
-use super::load::{self, CallArgs, Load, SharedStats, Window};
-use super::progress::{print, with_progress};
-use super::report::CallsReport;
-use super::stats::{Operation, Stats};
+use fencepost_core::grant::Ttl;
+use serde::Serialize;
 
-pub(super) async fn run(
-    operation: Operation,
-    args: &CallArgs,
-    options: &connection::Options,
-) -> exit::CommandResult {
-    let connections = usize::try_from(args.connections).unwrap_or(1);
-    let caller = Caller::open(options, connections)?;
-    // The first call finds the leader, and fails early if the cluster is unavailable.
-    let status = caller.client.status().await;
-    let status = status.map_err(|error| caller.report_error(&error, &NextStep::none()))?;
-    let load = Load {
-        operation,
-        concurrency: args.concurrency,
-        resources: args.resources.unwrap_or(args.concurrency),
-        ttl: args.ttl,
-        prefix: args.common_args.prefix.clone(),
-    };
-    let before = args.common_args.sample().await?;
-    let started = caller.client.now();
-    let window = Window::after(started, args.warm_up, args.duration);
-    let stats = Arc::new(Mutex::new(Stats::new(operation)));
-    run_load(&caller, &load, window, &stats).await?;
-    let now = caller.client.now();
-    // The usage includes the warm-up.
-    let spent = args
-        .common_args
-        .usage_since(&before, now.since(started))
-        .await?;
-    let stats = load::lock(&stats);
-    let report = CallsReport::new(args, &load, &status, window.measured_until(now), &stats)
-        .resends(caller.client.resends())
-        .spent(spent.for_operations(stats.completed));
-    caller.print(&report.to_string(), &report)?;
-    if report.is_empty() {
-        let message = "no call succeeded; see the errors above";
-        return Err(Failure::new(UNAVAILABLE, message));
-    }
-    Ok(())
+use crate::error::BenchError;
+use crate::fleet::Fleet;
+use crate::latency::{LatencySummary, millis, rate};
+use crate::load::{self, Load, SharedStats, Window};
+use crate::progress::with_progress;
+use crate::stats::Stats;
+use crate::usage::{Usage, UsageSample};
+
+pub use crate::stats::Operation;
+
+#[derive(Debug, Clone)]
+pub struct Settings {
+    pub operation: Operation,
+    pub concurrency: u32,
+    /// The number of connections of the main client of the fleet. It is only reported.
+    pub connections: u32,
+    pub duration: Duration,
+    pub warm_up: Duration,
+    pub resources: Option<u32>,
+    pub ttl: Ttl,
+    pub prefix: String,
+    pub metrics: Vec<String>,
 }
 
-/// Runs `load` until the window ends, all workers have ended, or Ctrl-C. Prints the progress once a second.
-pub(super) async fn run_load(
-    caller: &Caller,
+/// The results. The field names are stable; latencies are in microseconds.
+#[derive(Serialize)]
+pub struct CallsReport {
+    pub operation: &'static str,
+    pub concurrency: u32,
+    pub connections: u32,
+    pub resources: u32,
+    pub ttl_ms: u64,
+    pub warm_up_ms: u64,
+    pub duration_ms: u64,
+    pub cluster_id: String,
+    pub nodes: usize,
+    pub version: String,
+    pub operations: u64,
+    pub per_second: f64,
+    pub refused: u64,
+    pub failed: u64,
+    /// The number of retries, including those in the warm-up.
+    pub resends: u64,
+    pub errors: BTreeMap<String, u64>,
+    pub latency_us: BTreeMap<&'static str, LatencySummary>,
+    pub spent: Usage,
+}
+
+/// Runs the workers on the main client of `fleet`, which needs no streams.
+pub async fn run(settings: &Settings, fleet: &Fleet) -> Result<CallsReport, BenchError> {
+    let load = Load {
+        operation: settings.operation,
+        concurrency: settings.concurrency,
+        resources: settings.resources.unwrap_or(settings.concurrency),
+        ttl: settings.ttl,
+        prefix: settings.prefix.clone(),
+    };
+    let before = UsageSample::take(&settings.metrics).await?;
+    let started = fleet.client.now();
+    let window = Window::after(started, settings.warm_up, settings.duration);
+    let stats = Arc::new(Mutex::new(Stats::new(load.operation)));
+    run_load(fleet, &load, window, &stats).await?;
+    let now = fleet.client.now();
+    // The usage includes the warm-up.
+    let spent = before
+        .usage_since(&settings.metrics, now.since(started))
+        .await?;
+    let stats = load::lock(&stats);
+    let (operations, took) = (stats.count(), window.measured_until(now));
+    let status = &fleet.status;
+    Ok(CallsReport {
+        operation: load.operation.as_str(),
+        concurrency: load.concurrency,
+        connections: settings.connections,
+        resources: load.resources,
+        ttl_ms: load.ttl.as_ms(),
+        warm_up_ms: millis(settings.warm_up),
+        duration_ms: millis(took),
+        cluster_id: status.cluster_id.clone(),
+        nodes: status.members.iter().filter(|member| member.voter).count(),
+        version: status.version.clone(),
+        operations,
+        per_second: rate(operations, took),
+        refused: stats.refused,
+        failed: stats.errors.count(),
+        resends: fleet.client.resends(),
+        errors: stats.errors.by_kind().clone(),
+        latency_us: stats.latencies(),
+        spent: spent.for_operations(stats.completed),
+    })
+}
+
+/// Runs `load` until the window ends, all workers have ended, or Ctrl-C. Shows the progress once a second.
+pub(crate) async fn run_load(
+    fleet: &Fleet,
     load: &Load,
     window: Window,
     stats: &SharedStats,
-) -> exit::CommandResult {
-    let client = &caller.client;
+) -> Result<(), BenchError> {
+    let client = &fleet.client;
     let mut workers = load::start(load, client, window, stats)?;
     let mut last = 0;
     let workers_done = async { while workers.join_next().await.is_some() {} };
@@ -69,7 +117,7 @@ pub(super) async fn run_load(
         };
         if let Some((phase, left)) = window.phase(client.now()) {
             let rate = count.saturating_sub(last);
-            print(format_args!(
+            fleet.show(format_args!(
                 "{phase}, {left} s left: {rate}/s, {failed} failed"
             ));
         }

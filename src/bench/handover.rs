@@ -3,7 +3,6 @@
 //! A watch checks the order of the queue, because speed is worthless if a client gets its turn too early.
 
 use std::collections::BTreeMap;
-use std::fmt;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -16,59 +15,26 @@ use fencepost_core::resource::{Holder, ResourceName};
 use serde::Serialize;
 use tokio::task::JoinSet;
 
-use super::super::acquire::millis;
-use super::super::caller::NextStep;
-use super::super::console::pluralize;
-use super::super::exit::{self, Failure, UNAVAILABLE, UNEXPECTED};
-use super::super::{connection, duration};
-use super::fleet::Fleet;
-use super::latency::{LatencyHistogram, LatencySummary, TABLE_HEADER, TableRow, rate};
-use super::load::{Window, invalid_prefix};
-use super::order::{OrderChecker, OrderResult, QueueEvent};
-use super::progress::{print, with_progress};
-use super::stats::{ErrorCounts, write_errors};
-use super::usage::{CommonArgs, Usage};
+use crate::error::{BenchError, invalid_prefix};
+use crate::fleet::Fleet;
+use crate::latency::{LatencyHistogram, LatencySummary, millis, rate};
+use crate::load::Window;
+use crate::order::{OrderChecker, OrderResult, QueueEvent};
+use crate::progress::with_progress;
+use crate::stats::ErrorCounts;
+use crate::usage::{Usage, UsageSample};
 
 const SETTLE_MAX: Duration = Duration::from_secs(10);
 
-#[derive(Debug, clap::Args)]
-#[command(after_help = "\
-Each client acquires the same resource with a wait, releases it immediately, and starts again. A hand-over \
-is a grant after waiting. A watch checks that the queue is served in the order in which the cluster accepted \
-the requests, that grants do not overlap, that tokens increase, and that each client received the grant in the \
-events. If a check fails, the exit code is 1.
-
-Examples:
-  fencepost bench handover
-  fencepost bench handover --clients 64 --streams 64 --duration 30s
-  fencepost bench handover --clients 1000 --metrics 127.0.0.1:7300")]
-pub(super) struct Args {
-    /// Number of clients
-    #[arg(long, default_value_t = 64, value_parser = clap::value_parser!(u32).range(1..=8_000))]
-    clients: u32,
-
-    /// Number of connections that the clients share
-    #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=1_000))]
-    streams: u32,
-
-    /// Duration of the measurement
-    #[arg(long, short, value_name = "DURATION", value_parser = duration::parse, default_value = "10s")]
-    duration: Duration,
-
-    /// Duration of the warm-up before the measurement
-    #[arg(long, value_name = "DURATION", value_parser = duration::parse, default_value = "2s")]
-    warm_up: Duration,
-
-    /// Lease duration, 100ms to 24h
-    #[arg(long, value_name = "DURATION", value_parser = duration::parse_ttl, default_value = "30s")]
-    ttl: Ttl,
-
-    /// How long a client waits for its turn, at most 24h
-    #[arg(long, value_name = "DURATION", value_parser = duration::parse_positive, default_value = "1m")]
-    wait: Duration,
-
-    #[command(flatten)]
-    common_args: CommonArgs,
+#[derive(Debug, Clone)]
+pub struct Settings {
+    pub clients: u32,
+    pub duration: Duration,
+    pub warm_up: Duration,
+    pub ttl: Ttl,
+    pub wait: Duration,
+    pub prefix: String,
+    pub metrics: Vec<String>,
 }
 
 #[derive(Default)]
@@ -88,34 +54,34 @@ struct HandoverStats {
 
 /// The results. The field names are stable; latencies are in microseconds.
 #[derive(Serialize)]
-struct HandoverReport {
-    operation: &'static str,
-    clients: u32,
-    streams: u32,
-    ttl_ms: u64,
-    wait_ms: u64,
-    duration_ms: u64,
-    cluster_id: String,
-    version: String,
-    handovers: u64,
-    per_second: f64,
-    refused: u64,
-    failed: u64,
-    errors: BTreeMap<String, u64>,
-    order: OrderReport,
-    latency_us: BTreeMap<&'static str, LatencySummary>,
-    spent: Usage,
+pub struct HandoverReport {
+    pub operation: &'static str,
+    pub clients: u32,
+    pub streams: u32,
+    pub ttl_ms: u64,
+    pub wait_ms: u64,
+    pub duration_ms: u64,
+    pub cluster_id: String,
+    pub version: String,
+    pub handovers: u64,
+    pub per_second: f64,
+    pub refused: u64,
+    pub failed: u64,
+    pub errors: BTreeMap<String, u64>,
+    pub order: OrderReport,
+    pub latency_us: BTreeMap<&'static str, LatencySummary>,
+    pub spent: Usage,
 }
 
 #[derive(Serialize)]
-struct OrderReport {
+pub struct OrderReport {
     /// Whether all grants were first come, first served.
-    exact: bool,
-    grants: u64,
-    fault_count: u64,
-    faults: Vec<String>,
+    pub exact: bool,
+    pub grants: u64,
+    pub fault_count: u64,
+    pub faults: Vec<String>,
     /// The error that ended the watch early.
-    unwatched: Option<String>,
+    pub unwatched: Option<String>,
 }
 
 struct HandoverClient {
@@ -128,57 +94,46 @@ struct HandoverClient {
     stats: Arc<Mutex<HandoverStats>>,
 }
 
-pub(super) async fn run(args: &Args, options: &connection::Options) -> exit::CommandResult {
-    let fleet = Fleet::open(options, args.streams).await?;
-    let client = &fleet.caller.client;
+/// Passes one resource between clients that share the streams of `fleet`.
+pub async fn run(settings: &Settings, fleet: &Fleet) -> Result<HandoverReport, BenchError> {
+    let client = &fleet.client;
     // Each run uses its own resource, because leftovers of an earlier run would disturb the check.
-    let name = format!(
-        "{}/handover/{}",
-        args.common_args.prefix,
-        std::process::id()
-    );
+    let name = format!("{}/handover/{}", settings.prefix, std::process::id());
     let resource = ResourceName::new(name).map_err(invalid_prefix)?;
     let stats = Arc::new(Mutex::new(HandoverStats::default()));
     let watching = tokio::spawn(watch(
-        open_watch(&fleet, &resource).await?,
+        open_watch(fleet, &resource).await?,
         Arc::clone(&stats),
     ));
-    let before = args.common_args.sample().await?;
+    let before = UsageSample::take(&settings.metrics).await?;
     let started = client.now();
-    let window = Window::after(started, args.warm_up, args.duration);
-    run_clients(args, &fleet, &resource, window, &stats).await?;
+    let window = Window::after(started, settings.warm_up, settings.duration);
+    run_clients(settings, fleet, &resource, window, &stats).await?;
     let now = client.now();
-    let spent = args
-        .common_args
-        .usage_since(&before, now.since(started))
+    let spent = before
+        .usage_since(&settings.metrics, now.since(started))
         .await?;
     wait_for_watch(&stats).await;
     watching.abort();
     let report = report(
-        args,
-        &fleet,
+        settings,
+        fleet,
         window.measured_until(now),
         spent,
         &mut lock(&stats),
     );
-    fleet.caller.print(&report.to_string(), &report)?;
-    match report.handovers {
-        _ if !report.order.exact => Err(Failure::new(
-            UNEXPECTED,
-            "the order of the queue could not be confirmed; see above",
-        )),
-        0 => Err(Failure::new(UNAVAILABLE, "there was no hand-over")),
-        _ => Ok(()),
-    }
+    Ok(report)
 }
 
 /// Opens the watch and waits until it is active.
-async fn open_watch(fleet: &Fleet, resource: &ResourceName) -> Result<Watch, Failure> {
-    let mut watch = fleet.caller.client.watch(WatchOptions::resource(resource));
+async fn open_watch(fleet: &Fleet, resource: &ResourceName) -> Result<Watch, BenchError> {
+    let mut watch = fleet.client.watch(WatchOptions::resource(resource));
     match watch.next().await {
         Some(Ok(_)) => Ok(watch),
-        Some(Err(error)) => Err(fleet.caller.report_error(&error, &NextStep::none())),
-        None => Err(Failure::new(UNEXPECTED, "the watch ended immediately")),
+        Some(Err(error)) => Err(error.into()),
+        None => Err(BenchError::Unexpected(
+            "the watch ended immediately".to_owned(),
+        )),
     }
 }
 
@@ -216,22 +171,22 @@ fn check_events(batch: &EventBatch, order: &mut OrderChecker) {
 }
 
 async fn run_clients(
-    args: &Args,
+    settings: &Settings,
     fleet: &Fleet,
     resource: &ResourceName,
     window: Window,
     stats: &Arc<Mutex<HandoverStats>>,
-) -> exit::CommandResult {
+) -> Result<(), BenchError> {
     let mut tasks = JoinSet::new();
-    for (number, client) in (0..args.clients).zip(fleet.clients.iter().cycle()) {
+    for (number, client) in (0..settings.clients).zip(fleet.clients.iter().cycle()) {
         let holder =
-            Holder::new(format!("{}-{number}", args.common_args.prefix)).map_err(invalid_prefix)?;
+            Holder::new(format!("{}-{number}", settings.prefix)).map_err(invalid_prefix)?;
         let handover_client = HandoverClient {
             client: client.clone(),
             resource: resource.clone(),
             holder,
-            ttl: args.ttl,
-            wait: args.wait,
+            ttl: settings.ttl,
+            wait: settings.wait,
             window,
             stats: Arc::clone(stats),
         };
@@ -244,9 +199,9 @@ async fn run_clients(
             let stats = lock(stats);
             (stats.all, stats.errors.count())
         };
-        if let Some((phase, left)) = window.phase(fleet.caller.client.now()) {
+        if let Some((phase, left)) = window.phase(fleet.client.now()) {
             let rate = count.saturating_sub(last);
-            print(format_args!(
+            fleet.show(format_args!(
                 "{phase}, {left} s left: {rate} hand-overs/s, {failed} failed"
             ));
         }
@@ -331,7 +286,7 @@ fn lock(stats: &Mutex<HandoverStats>) -> MutexGuard<'_, HandoverStats> {
 }
 
 fn report(
-    args: &Args,
+    settings: &Settings,
     fleet: &Fleet,
     took: Duration,
     spent: Usage,
@@ -345,10 +300,10 @@ fn report(
     let unwatched = stats.unwatched.take();
     HandoverReport {
         operation: "handover",
-        clients: args.clients,
-        streams: args.streams,
-        ttl_ms: args.ttl.as_ms(),
-        wait_ms: millis(args.wait),
+        clients: settings.clients,
+        streams: fleet.streams(),
+        ttl_ms: settings.ttl.as_ms(),
+        wait_ms: millis(settings.wait),
         duration_ms: millis(took),
         cluster_id: fleet.status.cluster_id.clone(),
         version: fleet.status.version.clone(),
@@ -369,40 +324,5 @@ fn report(
             ("release", stats.releases.summary()),
         ]),
         spent: spent.for_operations(stats.all),
-    }
-}
-
-impl fmt::Display for HandoverReport {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        writeln!(
-            f,
-            "{}: {} of one resource, {}, {:.1} s",
-            self.operation,
-            pluralize(self.clients, "client"),
-            pluralize(self.streams, "connection"),
-            Duration::from_millis(self.duration_ms).as_secs_f64(),
-        )?;
-        writeln!(
-            f,
-            "\n  {:.0} hand-overs per second ({} in total)",
-            self.per_second, self.handovers
-        )?;
-        writeln!(f, "  {} refused, {} failed", self.refused, self.failed)?;
-        write_errors(f, &self.errors)?;
-        let order = &self.order;
-        match (order.exact, &order.unwatched) {
-            (true, _) => writeln!(f, "  in order, {} grants checked", order.grants)?,
-            (false, Some(error)) => writeln!(f, "  order not checked, the watch ended: {error}")?,
-            (false, None) => writeln!(f, "  not in order: {} faults", order.fault_count)?,
-        }
-        for fault in &order.faults {
-            writeln!(f, "    {fault}")?;
-        }
-        self.spent.write_to(f)?;
-        writeln!(f, "\n{TABLE_HEADER}")?;
-        for (call, latency) in &self.latency_us {
-            writeln!(f, "{}", TableRow(call, latency))?;
-        }
-        Ok(())
     }
 }

@@ -1,6 +1,5 @@
 //! Holds many leases for a long time and measures the effect on other calls.
 
-use std::fmt;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -9,18 +8,14 @@ use fencepost_core::grant::Ttl;
 use serde::Serialize;
 use tokio::task::JoinSet;
 
-use super::super::acquire::millis;
-use super::super::caller::NextStep;
-use super::super::console::pluralize;
-use super::super::exit::{self, Failure, UNEXPECTED};
-use super::super::{connection, duration};
-use super::calls;
-use super::fleet::{Fleet, LeaseNames, SetupError, acquire_failed};
-use super::latency::{LatencySummary, TABLE_HEADER, TableRow, rate};
-use super::load::{self, Load, Window};
-use super::progress::{print, with_progress};
-use super::stats::{Operation, Stats};
-use super::usage::{CommonArgs, Usage, UsageSample};
+use crate::calls;
+use crate::error::{BenchError, acquire_failed};
+use crate::fleet::{Fleet, LeaseNames};
+use crate::latency::{LatencySummary, millis, rate};
+use crate::load::{self, Load, Window};
+use crate::progress::with_progress;
+use crate::stats::{Operation, Stats};
+use crate::usage::{Usage, UsageSample};
 
 /// How often the progress is printed. Checking 100,000 leases takes CPU time.
 const PROGRESS_PERIOD: Duration = Duration::from_secs(10);
@@ -28,91 +23,65 @@ const PROGRESS_PERIOD: Duration = Duration::from_secs(10);
 /// How many releases run at the same time at the end.
 const RELEASES_MAX: usize = 256;
 
-#[derive(Debug, clap::Args)]
-#[command(after_help = "\
-Each stream is a client with its own connection. It keeps its share of the leases alive as the client \
-library does for every holder: it renews after a third of the TTL, with many leases in a message. For the \
-comparison, other workers acquire and release resources for the time of --beside, once before the leases are \
-acquired and once while they are held. If a lease is lost, the exit code is 1.
-
-Examples:
-  fencepost bench hold --leases 10000 --streams 100 --ttl 10s --duration 10m
-  fencepost bench hold --leases 100000 --streams 100 --ttl 30s --duration 5m
-  fencepost bench hold --metrics 127.0.0.1:7300     # counts the log entries of renewals, too")]
-pub(super) struct Args {
-    /// Number of leases
-    #[arg(long, default_value_t = 10_000, value_parser = clap::value_parser!(u32).range(1..=1_000_000))]
-    leases: u32,
-
-    /// Number of clients that hold the leases, each with its own connection
-    #[arg(long, default_value_t = 100, value_parser = clap::value_parser!(u32).range(1..=1_000))]
-    streams: u32,
-
-    /// Lease duration, 100ms to 24h
-    #[arg(long, value_name = "DURATION", value_parser = duration::parse_ttl, default_value = "10s")]
-    ttl: Ttl,
-
-    /// How long to hold the leases, without the time of the comparison
-    #[arg(long, short, value_name = "DURATION", value_parser = duration::parse, default_value = "1m")]
-    duration: Duration,
-
-    /// Duration of each of the two comparison loads; 0s for none
-    #[arg(long, value_name = "DURATION", value_parser = duration::parse, default_value = "10s")]
-    beside: Duration,
-
-    /// Number of workers in the comparison loads
-    #[arg(long, default_value_t = 16, value_parser = clap::value_parser!(u32).range(1..=10_000))]
-    concurrency: u32,
-
-    #[command(flatten)]
-    common_args: CommonArgs,
+#[derive(Debug, Clone)]
+pub struct Settings {
+    pub leases: u32,
+    pub ttl: Ttl,
+    pub duration: Duration,
+    pub beside: Duration,
+    pub concurrency: u32,
+    pub prefix: String,
+    pub metrics: Vec<String>,
 }
 
 /// The results. The field names are stable; latencies are in microseconds.
 #[derive(Serialize)]
-struct HoldReport {
-    operation: &'static str,
-    leases: u32,
-    streams: u32,
-    ttl_ms: u64,
-    held_ms: u64,
-    concurrency: u32,
-    cluster_id: String,
-    version: String,
-    lost: u64,
-    first_lost: Option<String>,
+pub struct HoldReport {
+    pub operation: &'static str,
+    pub leases: u32,
+    pub streams: u32,
+    pub ttl_ms: u64,
+    pub held_ms: u64,
+    pub concurrency: u32,
+    pub cluster_id: String,
+    pub version: String,
+    pub lost: u64,
+    pub first_lost: Option<String>,
     /// Log entries of renewals per second, without other load. Without `--metrics` this is the growth of the
     /// whole log.
-    renewal_entries_per_second: f64,
+    pub renewal_entries_per_second: f64,
     /// Latency of an acquire before the leases were acquired.
-    alone_us: Option<LatencySummary>,
+    pub alone_us: Option<LatencySummary>,
     /// Latency of an acquire while the leases were held.
-    beside_us: Option<LatencySummary>,
-    p99_ratio: Option<f64>,
+    pub beside_us: Option<LatencySummary>,
+    pub p99_ratio: Option<f64>,
     /// Resources that the nodes used while there was no other load.
-    spent: Usage,
+    pub spent: Usage,
 }
 
-pub(super) async fn run(args: &Args, options: &connection::Options) -> exit::CommandResult {
-    let fleet = Fleet::open(options, args.streams).await?;
-    let alone_us = measure_acquires(args, &fleet, "without the leases").await?;
-    let held = hold_all(args, &fleet).await?;
-    let period = RenewalPeriod::begin(args, &fleet).await?;
-    let completed = wait(args, &fleet, &held).await?;
-    let (renewal_entries_per_second, spent) = period.end(args, &fleet).await?;
-    let held_ms = millis(fleet.caller.client.now().since(period.started));
+/// Holds leases on all streams of `fleet`. Returns them still held, so that the report need not wait for their release.
+pub async fn run(
+    settings: &Settings,
+    fleet: &Fleet,
+) -> Result<(HoldReport, HeldLeases), BenchError> {
+    let alone_us = measure_acquires(settings, fleet, "without the leases").await?;
+    let held = hold_all(settings, fleet).await?;
+    let period = RenewalPeriod::begin(settings, fleet).await?;
+    let completed = wait(settings, fleet, &held).await?;
+    let (renewal_entries_per_second, spent) = period.end(settings, fleet).await?;
+    let held_ms = millis(fleet.client.now().since(period.started));
     let beside_us = match completed {
-        true => measure_acquires(args, &fleet, "while the leases are held").await?,
+        true => measure_acquires(settings, fleet, "while the leases are held").await?,
         false => None,
     };
     let (lost, first_lost) = count_lost(&held);
     let report = HoldReport {
         operation: "hold",
-        leases: args.leases,
-        streams: args.streams,
-        ttl_ms: args.ttl.as_ms(),
+        leases: settings.leases,
+        streams: fleet.streams(),
+        ttl_ms: settings.ttl.as_ms(),
         held_ms,
-        concurrency: args.concurrency,
+        concurrency: settings.concurrency,
         cluster_id: fleet.status.cluster_id.clone(),
         version: fleet.status.version.clone(),
         lost,
@@ -123,17 +92,12 @@ pub(super) async fn run(args: &Args, options: &connection::Options) -> exit::Com
         beside_us,
         spent,
     };
-    fleet.caller.print(&report.to_string(), &report)?;
-    release_all(held).await?;
-    match lost {
-        0 => Ok(()),
-        _ => Err(Failure::new(UNEXPECTED, "leases were lost; see above")),
-    }
+    Ok((report, HeldLeases(held)))
 }
 
 /// Acquires all leases. The client library renews them in the background.
-async fn hold_all(args: &Args, fleet: &Fleet) -> Result<Vec<HeldLock>, Failure> {
-    let (prefix, ttl) = (format!("{}-held", args.common_args.prefix), args.ttl);
+async fn hold_all(settings: &Settings, fleet: &Fleet) -> Result<Vec<HeldLock>, BenchError> {
+    let (prefix, ttl) = (format!("{}-held", settings.prefix), settings.ttl);
     let hold = move |client: Client, number| {
         let names = LeaseNames::new(&prefix, number);
         async move {
@@ -141,26 +105,26 @@ async fn hold_all(args: &Args, fleet: &Fleet) -> Result<Vec<HeldLock>, Failure> 
             let hold = client.hold(&names.resource).take_over(&names.holder);
             match hold.ttl(ttl).await {
                 Ok(held) => Ok(held),
-                Err(HoldError::Failed(error)) => Err(SetupError::from(error)),
-                Err(refused) => Err(acquire_failed(&names.resource, refused).into()),
+                Err(HoldError::Failed(error)) => Err(BenchError::from(error)),
+                Err(refused) => Err(acquire_failed(&names.resource, refused)),
             }
         }
     };
     let held = fleet
-        .run_numbered("acquiring leases", args.leases, hold)
+        .run_numbered("acquiring leases", settings.leases, hold)
         .await?;
     Ok(held.into_iter().flatten().collect())
 }
 
 /// Waits while the leases are held. Returns false on Ctrl-C.
-async fn wait(args: &Args, fleet: &Fleet, held: &[HeldLock]) -> Result<bool, Failure> {
-    let client = &fleet.caller.client;
-    let end = client.now().plus(args.duration);
-    let time = tokio::time::sleep(args.duration);
+async fn wait(settings: &Settings, fleet: &Fleet, held: &[HeldLock]) -> Result<bool, BenchError> {
+    let client = &fleet.client;
+    let end = client.now().plus(settings.duration);
+    let time = tokio::time::sleep(settings.duration);
     let waited = with_progress(PROGRESS_PERIOD, time, || {
         let left = end.since(client.now()).as_secs();
         let (lost, _) = count_lost(held);
-        print(format_args!(
+        fleet.show(format_args!(
             "holding, {left} s left: {lost} of {} lost",
             held.len()
         ));
@@ -178,25 +142,25 @@ fn count_lost(held: &[HeldLock]) -> (u64, Option<String>) {
 
 /// Runs the comparison load. Returns the latency of an acquire.
 async fn measure_acquires(
-    args: &Args,
+    settings: &Settings,
     fleet: &Fleet,
     what: &str,
-) -> Result<Option<LatencySummary>, Failure> {
-    if args.beside.is_zero() {
+) -> Result<Option<LatencySummary>, BenchError> {
+    if settings.beside.is_zero() {
         return Ok(None);
     }
-    print(format_args!("acquiring and releasing {what}"));
+    fleet.show(format_args!("acquiring and releasing {what}"));
     let load = Load {
         operation: Operation::AcquireRelease,
-        concurrency: args.concurrency,
-        resources: args.concurrency,
+        concurrency: settings.concurrency,
+        resources: settings.concurrency,
         ttl: Ttl::default(),
-        prefix: format!("{}-beside", args.common_args.prefix),
+        prefix: format!("{}-beside", settings.prefix),
     };
     let stats = Arc::new(Mutex::new(Stats::new(load.operation)));
-    let warm_up = args.beside / 10;
-    let window = Window::after(fleet.caller.client.now(), warm_up, args.beside);
-    calls::run_load(&fleet.caller, &load, window, &stats).await?;
+    let warm_up = settings.beside / 10;
+    let window = Window::after(fleet.client.now(), warm_up, settings.beside);
+    calls::run_load(fleet, &load, window, &stats).await?;
     let latency = load::lock(&stats).latencies().remove("acquire");
     Ok(latency.filter(|latency| latency.count > 0))
 }
@@ -206,20 +170,25 @@ fn ratio(alone: Option<&LatencySummary>, beside: Option<&LatencySummary>) -> Opt
     Some(beside.p99 as f64 / alone.p99.max(1) as f64)
 }
 
-async fn release_all(held: Vec<HeldLock>) -> exit::CommandResult {
-    print(format_args!("releasing {}", pluralize(held.len(), "lease")));
-    let all = async {
-        let mut releasing = JoinSet::new();
-        for held in held {
-            releasing.spawn(async move { drop(held.release().await) });
-            if releasing.len() >= RELEASES_MAX {
-                releasing.join_next().await;
+/// The leases of a run that has ended.
+pub struct HeldLeases(Vec<HeldLock>);
+
+impl HeldLeases {
+    /// Releases all leases, or as many as it can until Ctrl-C.
+    pub async fn release(self) -> Result<(), BenchError> {
+        let all = async {
+            let mut releasing = JoinSet::new();
+            for held in self.0 {
+                releasing.spawn(async move { drop(held.release().await) });
+                if releasing.len() >= RELEASES_MAX {
+                    releasing.join_next().await;
+                }
             }
-        }
-        while releasing.join_next().await.is_some() {}
-    };
-    with_progress(PROGRESS_PERIOD, all, || ()).await?;
-    Ok(())
+            while releasing.join_next().await.is_some() {}
+        };
+        with_progress(PROGRESS_PERIOD, all, || ()).await?;
+        Ok(())
+    }
 }
 
 struct RenewalPeriod {
@@ -229,64 +198,25 @@ struct RenewalPeriod {
 }
 
 impl RenewalPeriod {
-    async fn begin(args: &Args, fleet: &Fleet) -> Result<Self, Failure> {
+    async fn begin(settings: &Settings, fleet: &Fleet) -> Result<Self, BenchError> {
         Ok(Self {
             log_index: log_index(fleet).await?,
-            before: args.common_args.sample().await?,
-            started: fleet.caller.client.now(),
+            before: UsageSample::take(&settings.metrics).await?,
+            started: fleet.client.now(),
         })
     }
 
     /// Returns the log entries of renewals per second, and the usage.
-    async fn end(&self, args: &Args, fleet: &Fleet) -> Result<(f64, Usage), Failure> {
-        let time = fleet.caller.client.now().since(self.started);
-        let spent = args.common_args.usage_since(&self.before, time).await?;
+    async fn end(&self, settings: &Settings, fleet: &Fleet) -> Result<(f64, Usage), BenchError> {
+        let time = fleet.client.now().since(self.started);
+        let spent = self.before.usage_since(&settings.metrics, time).await?;
         let grown = log_index(fleet).await?.saturating_sub(self.log_index);
         let entries = spent.entries_per_second("renew");
         let entries = entries.unwrap_or_else(|| rate(grown, time));
-        Ok((entries, spent.for_operations(u64::from(args.leases))))
+        Ok((entries, spent.for_operations(u64::from(settings.leases))))
     }
 }
 
-async fn log_index(fleet: &Fleet) -> Result<u64, Failure> {
-    let caller = &fleet.caller;
-    let status = caller.client.status().await;
-    let status = status.map_err(|error| caller.report_error(&error, &NextStep::none()))?;
-    Ok(status.last_log_index)
-}
-
-impl fmt::Display for HoldReport {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        writeln!(
-            f,
-            "{}: {} of {} on {}, {:.1} s",
-            self.operation,
-            pluralize(self.leases, "lease"),
-            duration::human_ms(self.ttl_ms),
-            pluralize(self.streams, "stream"),
-            Duration::from_millis(self.held_ms).as_secs_f64(),
-        )?;
-        writeln!(f, "\n  {} lost", self.lost)?;
-        if let Some(first) = &self.first_lost {
-            writeln!(f, "    the first: {first}")?;
-        }
-        let entries = self.renewal_entries_per_second;
-        writeln!(f, "  {entries:.1} log entries per second for renewals")?;
-        self.spent.write_to(f)?;
-        let (Some(alone), Some(beside)) = (&self.alone_us, &self.beside_us) else {
-            return Ok(());
-        };
-        let workers = pluralize(self.concurrency, "worker");
-        writeln!(
-            f,
-            "\n  Latency of an acquire by {workers}, without and with the leases:\n\n{TABLE_HEADER}"
-        )?;
-        writeln!(f, "{}", TableRow("without", alone))?;
-        writeln!(f, "{}", TableRow("with", beside))?;
-        writeln!(
-            f,
-            "\n  p99 with the leases: {:.2} times the p99 without",
-            self.p99_ratio.unwrap_or(0.0)
-        )
-    }
+async fn log_index(fleet: &Fleet) -> Result<u64, BenchError> {
+    Ok(fleet.client.status().await?.last_log_index)
 }

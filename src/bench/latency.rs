@@ -1,7 +1,6 @@
-//! Latency histograms, and the table in which they are printed.
+//! Latency histograms and rates.
 
 use serde::Serialize;
-use std::fmt;
 use std::time::Duration;
 
 use hdrhistogram::Histogram;
@@ -9,7 +8,7 @@ use hdrhistogram::Histogram;
 /// The longest latency that is measured, in microseconds. Longer ones count as this value.
 const MICROS_MAX: u64 = 120_000_000;
 
-pub(super) struct LatencyHistogram(Histogram<u64>);
+pub(crate) struct LatencyHistogram(Histogram<u64>);
 
 impl Default for LatencyHistogram {
     fn default() -> Self {
@@ -19,16 +18,16 @@ impl Default for LatencyHistogram {
 }
 
 impl LatencyHistogram {
-    pub(super) fn record(&mut self, latency: Duration) {
+    pub(crate) fn record(&mut self, latency: Duration) {
         let micros = u64::try_from(latency.as_micros()).unwrap_or(u64::MAX);
         self.0.saturating_record(micros.max(1));
     }
 
-    pub(super) fn count(&self) -> u64 {
+    pub(crate) fn count(&self) -> u64 {
         self.0.len()
     }
 
-    pub(super) fn summary(&self) -> LatencySummary {
+    pub(crate) fn summary(&self) -> LatencySummary {
         let at = |quantile| self.0.value_at_quantile(quantile);
         LatencySummary {
             count: self.0.len(),
@@ -44,40 +43,22 @@ impl LatencyHistogram {
 
 /// The distribution of a latency, in microseconds. The field names are stable.
 #[derive(Debug, Clone, Serialize)]
-pub(super) struct LatencySummary {
-    pub(super) count: u64,
-    pub(super) mean: f64,
-    pub(super) p50: u64,
-    pub(super) p90: u64,
-    pub(super) p99: u64,
-    pub(super) p99_9: u64,
-    pub(super) max: u64,
+pub struct LatencySummary {
+    pub count: u64,
+    pub mean: f64,
+    pub p50: u64,
+    pub p90: u64,
+    pub p99: u64,
+    pub p99_9: u64,
+    pub max: u64,
 }
 
-pub(super) const TABLE_HEADER: &str =
-    "                    p50       p90       p99     p99.9       max  ms";
-
-pub(super) struct TableRow<'a>(pub(super) &'a str, pub(super) &'a LatencySummary);
-
-impl fmt::Display for TableRow<'_> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self(name, latency) = self;
-        write!(f, "  {name:<11}")?;
-        for micros in [
-            latency.p50,
-            latency.p90,
-            latency.p99,
-            latency.p99_9,
-            latency.max,
-        ] {
-            write!(f, "{:>10.2}", micros as f64 / 1_000.0)?;
-        }
-        Ok(())
-    }
+pub(crate) fn millis(duration: Duration) -> u64 {
+    u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
 }
 
 /// `count` per second over `time`, or 0 if `time` is zero.
-pub(super) fn rate(count: u64, time: Duration) -> f64 {
+pub(crate) fn rate(count: u64, time: Duration) -> f64 {
     match time.as_secs_f64() {
         0.0 => 0.0,
         seconds => count as f64 / seconds,
@@ -99,19 +80,6 @@ mod tests {
         assert!(
             summary.max.abs_diff(MICROS_MAX) < MICROS_MAX / 500,
             "{summary:?}"
-        );
-    }
-
-    #[test]
-    fn rows_are_aligned_with_the_header() {
-        let mut latencies = LatencyHistogram::default();
-        latencies.record(Duration::from_micros(1_500));
-        let summary = latencies.summary();
-        let row = TableRow("acquire", &summary).to_string();
-        assert_eq!(
-            row.len(),
-            TABLE_HEADER.len() - "  ms".len(),
-            "{row}\n{TABLE_HEADER}"
         );
     }
 

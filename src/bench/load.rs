@@ -1,6 +1,5 @@
 //! Workers that generate load. Each worker repeats one operation, with one call in progress at a time.
 
-use std::fmt;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -11,65 +10,31 @@ use fencepost_core::grant::Ttl;
 use fencepost_core::resource::{Holder, ResourceName};
 use tokio::task::JoinSet;
 
-use super::super::duration;
-use super::super::exit::{Failure, USAGE};
-use super::stats::{Call, Operation, Stats};
-use super::usage::CommonArgs;
-
-/// Arguments of the scenarios that measure single calls.
-#[derive(Debug, clap::Args)]
-pub(crate) struct CallArgs {
-    /// Number of workers, each with one call in progress
-    #[arg(long, short, default_value_t = 16, value_parser = clap::value_parser!(u32).range(1..=100_000))]
-    pub(super) concurrency: u32,
-
-    /// Number of connections that the workers share
-    #[arg(long, visible_alias = "streams", default_value_t = 1)]
-    #[arg(value_parser = clap::value_parser!(u32).range(1..=64))]
-    pub(super) connections: u32,
-
-    /// Duration of the measurement
-    #[arg(long, short, value_name = "DURATION", value_parser = duration::parse, default_value = "10s")]
-    pub(super) duration: Duration,
-
-    /// Duration of the warm-up before the measurement
-    #[arg(long, value_name = "DURATION", value_parser = duration::parse, default_value = "2s")]
-    pub(super) warm_up: Duration,
-
-    /// Number of resources [default: one per worker]
-    #[arg(long, value_parser = clap::value_parser!(u32).range(1..=10_000_000))]
-    pub(super) resources: Option<u32>,
-
-    /// Lease duration, 100ms to 24h
-    #[arg(long, value_name = "DURATION", value_parser = duration::parse_ttl, default_value = "30s")]
-    pub(super) ttl: Ttl,
-
-    #[command(flatten)]
-    pub(super) common_args: CommonArgs,
-}
+use crate::error::{BenchError, invalid_prefix};
+use crate::stats::{Call, Operation, Stats};
 
 #[derive(Debug, Clone)]
-pub(super) struct Load {
-    pub(super) operation: Operation,
+pub(crate) struct Load {
+    pub(crate) operation: Operation,
     /// The number of workers.
-    pub(super) concurrency: u32,
-    pub(super) resources: u32,
-    pub(super) ttl: Ttl,
+    pub(crate) concurrency: u32,
+    pub(crate) resources: u32,
+    pub(crate) ttl: Ttl,
     /// The prefix of the names of resources and holders.
-    pub(super) prefix: String,
+    pub(crate) prefix: String,
 }
 
 /// The time span of the measurement. Calls that start earlier belong to the warm-up, and no call starts
 /// later.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Window {
-    pub(super) begin: BootInstant,
-    pub(super) end: BootInstant,
+pub(crate) struct Window {
+    pub(crate) begin: BootInstant,
+    pub(crate) end: BootInstant,
 }
 
 impl Window {
     /// A window of `duration` that starts `warm_up` after `now`.
-    pub(super) fn after(now: BootInstant, warm_up: Duration, duration: Duration) -> Self {
+    pub(crate) fn after(now: BootInstant, warm_up: Duration, duration: Duration) -> Self {
         let begin = now.plus(warm_up);
         Self {
             begin,
@@ -79,12 +44,12 @@ impl Window {
 
     /// Returns how much of the window has passed at `now`. Rates are relative to this time if a run ended
     /// early.
-    pub(super) fn measured_until(&self, now: BootInstant) -> Duration {
+    pub(crate) fn measured_until(&self, now: BootInstant) -> Duration {
         now.since(self.begin).min(self.end.since(self.begin))
     }
 
     /// Returns the phase at `now` and its remaining seconds; `None` after the window.
-    pub(super) fn phase(&self, now: BootInstant) -> Option<(&'static str, u128)> {
+    pub(crate) fn phase(&self, now: BootInstant) -> Option<(&'static str, u128)> {
         let (phase, end) = match now < self.begin {
             true => ("warming up", self.begin),
             false => ("measuring", self.end),
@@ -95,10 +60,10 @@ impl Window {
     }
 }
 
-pub(super) type SharedStats = Arc<Mutex<Stats>>;
+pub(crate) type SharedStats = Arc<Mutex<Stats>>;
 
 /// Locks the statistics. They are valid even if a worker has panicked.
-pub(super) fn lock(stats: &Mutex<Stats>) -> MutexGuard<'_, Stats> {
+pub(crate) fn lock(stats: &Mutex<Stats>) -> MutexGuard<'_, Stats> {
     stats.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
@@ -112,17 +77,12 @@ struct Worker {
     ttl: Ttl,
 }
 
-/// Returns the error for a `--prefix` that leads to invalid names.
-pub(super) fn invalid_prefix(error: impl fmt::Display) -> Failure {
-    Failure::new(USAGE, format_args!("--prefix does not fit: {error}"))
-}
-
-pub(super) fn start(
+pub(crate) fn start(
     load: &Load,
     client: &Client,
     window: Window,
     stats: &SharedStats,
-) -> Result<JoinSet<()>, Failure> {
+) -> Result<JoinSet<()>, BenchError> {
     let (prefix, resources) = (&load.prefix, load.resources);
     let mut workers = JoinSet::new();
     for number in 0..load.concurrency {

@@ -12,7 +12,7 @@ const FAULTS_SHOWN: usize = 5;
 
 /// A watch event of the resource.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum QueueEvent<'a> {
+pub(crate) enum QueueEvent<'a> {
     /// `holder` joined the queue at `position`, where 1 is next.
     Queued { holder: &'a str, position: u32 },
     /// `holder` was granted the resource.
@@ -28,7 +28,7 @@ pub(super) enum QueueEvent<'a> {
 }
 
 #[derive(Debug, Default)]
-pub(super) struct OrderChecker {
+pub(crate) struct OrderChecker {
     queue: VecDeque<String>,
     held: Option<u64>,
     last_token: u64,
@@ -46,7 +46,7 @@ enum Source {
 }
 
 impl OrderChecker {
-    pub(super) fn add_event(&mut self, event: QueueEvent<'_>) {
+    pub(crate) fn add_event(&mut self, event: QueueEvent<'_>) {
         match event {
             QueueEvent::Queued { holder, position } => {
                 self.queue.push_back(holder.to_owned());
@@ -111,7 +111,7 @@ impl OrderChecker {
     }
 
     /// Adds a grant that a client received. Its event may arrive earlier or later.
-    pub(super) fn add_client_grant(&mut self, holder: &str, token: u64) {
+    pub(crate) fn add_client_grant(&mut self, holder: &str, token: u64) {
         self.match_reports(Source::Client, holder, token);
     }
 
@@ -128,14 +128,14 @@ impl OrderChecker {
     }
 
     /// Whether the watch has reported every grant that a client received.
-    pub(super) fn is_complete(&self) -> bool {
+    pub(crate) fn is_complete(&self) -> bool {
         let mut reports = self.unmatched.values();
         reports.all(|(source, _)| *source == Source::Watch)
     }
 
     /// Returns the result after the last event. It is not a fault if a client did not receive its grant, because
     /// the client may have disconnected.
-    pub(super) fn finish(mut self) -> OrderResult {
+    pub(crate) fn finish(mut self) -> OrderResult {
         let unmatched = std::mem::take(&mut self.unmatched);
         for (token, (source, holder)) in unmatched {
             if source == Source::Client {
@@ -160,11 +160,11 @@ impl OrderChecker {
 }
 
 #[derive(Debug)]
-pub(super) struct OrderResult {
-    pub(super) grants: u64,
+pub(crate) struct OrderResult {
+    pub(crate) grants: u64,
     /// The number of faults; 0 means that the queue was first come, first served.
-    pub(super) fault_count: u64,
-    pub(super) faults: Vec<String>,
+    pub(crate) fault_count: u64,
+    pub(crate) faults: Vec<String>,
 }
 
 #[cfg(test)]

@@ -1,26 +1,20 @@
-//! Prints the progress of a load on standard error.
+//! Waits for a load, and ends it on Ctrl-C.
 
-use super::super::{console, exit};
-use std::fmt;
-use std::io::Write;
 use std::time::Duration;
 
-pub(super) fn print(message: fmt::Arguments<'_>) {
-    // Progress output is optional, so write errors are ignored.
-    let _ = writeln!(console::stderr(), "{message}");
-}
+use crate::error::BenchError;
 
 /// Waits for `work` to finish, and calls `report` every `period`. On Ctrl-C, drops `work` and returns `None`,
-/// so that the caller can print the results so far.
+/// so that the caller can return the results so far.
 ///
 /// # Errors
 ///
 /// Fails if the process cannot listen for Ctrl-C.
-pub(super) async fn with_progress<T>(
+pub(crate) async fn with_progress<T>(
     period: Duration,
     work: impl Future<Output = T>,
     mut report: impl FnMut(),
-) -> Result<Option<T>, exit::Failure> {
+) -> Result<Option<T>, BenchError> {
     let mut work = std::pin::pin!(work);
     let mut tick = tokio::time::interval(period);
     tick.tick().await;
@@ -28,7 +22,7 @@ pub(super) async fn with_progress<T>(
         tokio::select! {
             done = &mut work => return Ok(Some(done)),
             interrupted = tokio::signal::ctrl_c() => {
-                interrupted?;
+                interrupted.map_err(BenchError::Signal)?;
                 return Ok(None);
             }
             _ = tick.tick() => report(),

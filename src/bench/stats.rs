@@ -5,10 +5,11 @@ use std::time::Duration;
 
 use fencepost::{Cause, Error, ErrorKind};
 
-use super::latency::{LatencyHistogram, LatencySummary};
+use crate::latency::{LatencyHistogram, LatencySummary};
 
+/// What each worker repeats.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Operation {
+pub enum Operation {
     AcquireRelease,
     /// Acquire the same resource again. Each call returns a new grant.
     Acquire,
@@ -18,7 +19,7 @@ pub(super) enum Operation {
 
 impl Operation {
     /// The name on the command line and in JSON.
-    pub(super) fn as_str(self) -> &'static str {
+    pub(crate) fn as_str(self) -> &'static str {
         match self {
             Self::AcquireRelease => "acquire-release",
             Self::Acquire => "acquire",
@@ -29,7 +30,7 @@ impl Operation {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Call {
+pub(crate) enum Call {
     Acquire,
     Release,
     /// An acquire and its release together.
@@ -39,7 +40,7 @@ pub(super) enum Call {
 }
 
 impl Call {
-    pub(super) fn as_str(self) -> &'static str {
+    pub(crate) fn as_str(self) -> &'static str {
         match self {
             Self::Acquire => "acquire",
             Self::Release => "release",
@@ -50,20 +51,20 @@ impl Call {
     }
 }
 
-pub(super) struct Stats {
+pub(crate) struct Stats {
     /// The call that counts as one operation.
     main: Call,
     latencies: Vec<(Call, LatencyHistogram)>,
     /// Successful operations, including the warm-up, for the progress messages.
-    pub(super) completed: u64,
+    pub(crate) completed: u64,
     /// Whether the current call started within the measurement window.
-    pub(super) is_measuring: bool,
-    pub(super) refused: u64,
-    pub(super) errors: ErrorCounts,
+    pub(crate) is_measuring: bool,
+    pub(crate) refused: u64,
+    pub(crate) errors: ErrorCounts,
 }
 
 impl Stats {
-    pub(super) fn new(operation: Operation) -> Self {
+    pub(crate) fn new(operation: Operation) -> Self {
         let (calls, main): (&[Call], Call) = match operation {
             Operation::AcquireRelease => (&[Call::Acquire, Call::Release, Call::Pair], Call::Pair),
             Operation::Acquire => (&[Call::Acquire], Call::Acquire),
@@ -83,7 +84,7 @@ impl Stats {
         }
     }
 
-    pub(super) fn record(&mut self, call: Call, latency: Duration) {
+    pub(crate) fn record(&mut self, call: Call, latency: Duration) {
         if call == self.main {
             self.completed += 1;
         }
@@ -99,17 +100,17 @@ impl Stats {
         }
     }
 
-    pub(super) fn count_refused(&mut self) {
+    pub(crate) fn count_refused(&mut self) {
         self.refused += u64::from(self.is_measuring);
     }
 
-    pub(super) fn count_error(&mut self, error: &Error) {
+    pub(crate) fn count_error(&mut self, error: &Error) {
         if self.is_measuring {
             self.errors.add(error);
         }
     }
 
-    pub(super) fn latencies(&self) -> BTreeMap<&'static str, LatencySummary> {
+    pub(crate) fn latencies(&self) -> BTreeMap<&'static str, LatencySummary> {
         self.latencies
             .iter()
             .map(|(call, latencies)| (call.as_str(), latencies.summary()))
@@ -117,25 +118,25 @@ impl Stats {
     }
 
     /// The number of successful operations within the measurement window.
-    pub(super) fn count(&self) -> u64 {
+    pub(crate) fn count(&self) -> u64 {
         let main = self.latencies.iter().find(|(call, _)| *call == self.main);
         main.map_or(0, |(_, latencies)| latencies.count())
     }
 }
 
 #[derive(Debug, Default, Clone)]
-pub(super) struct ErrorCounts(BTreeMap<String, u64>);
+pub(crate) struct ErrorCounts(BTreeMap<String, u64>);
 
 impl ErrorCounts {
-    pub(super) fn add(&mut self, error: &Error) {
+    pub(crate) fn add(&mut self, error: &Error) {
         *self.0.entry(error_name(error)).or_default() += 1;
     }
 
-    pub(super) fn count(&self) -> u64 {
+    pub(crate) fn count(&self) -> u64 {
         self.0.values().sum()
     }
 
-    pub(super) fn by_kind(&self) -> &BTreeMap<String, u64> {
+    pub(crate) fn by_kind(&self) -> &BTreeMap<String, u64> {
         &self.0
     }
 }
@@ -158,15 +159,6 @@ fn error_name(error: &Error) -> String {
         _ => return kind.to_owned(),
     };
     format!("{kind} ({cause})")
-}
-
-pub(super) fn write_errors(
-    f: &mut std::fmt::Formatter<'_>,
-    errors: &BTreeMap<String, u64>,
-) -> std::fmt::Result {
-    errors
-        .iter()
-        .try_for_each(|(kind, count)| writeln!(f, "    {count} {kind}"))
 }
 
 #[cfg(test)]

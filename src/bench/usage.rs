@@ -3,12 +3,8 @@
 //! The nodes publish these metrics on their HTTP ports, which the client library does not know. They must
 //! therefore be given with `--metrics`. Otherwise only the CPU time of this program is reported.
 
-use super::super::console::pluralize;
-use super::super::exit::{Failure, UNAVAILABLE};
-use super::latency::rate;
 use serde::Serialize;
 use std::collections::BTreeMap;
-use std::fmt;
 use std::io;
 use std::time::Duration;
 
@@ -16,28 +12,17 @@ use rustix::time::{ClockId, clock_gettime};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
+use crate::error::BenchError;
+use crate::latency::rate;
+
 /// How long a node under full load may take to return its metrics.
 const METRICS_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The size limit of the metrics. They usually take some ten kilobytes.
 const METRICS_BYTES_MAX: u64 = 4 << 20;
 
-/// Options of all scenarios.
-#[derive(Debug, Clone, clap::Args)]
-pub(super) struct CommonArgs {
-    /// Prefix of the names of resources and holders
-    #[arg(long, default_value = "bench")]
-    pub(super) prefix: String,
-
-    /// HTTP addresses of all nodes, as host:port,host:port, to measure their CPU time, memory and log
-    /// entries. For `fencepost dev`, give only the address of the leader, because all its nodes run in one
-    /// process
-    #[arg(long, value_name = "LIST", value_delimiter = ',', value_parser = crate::lenient::parse_item)]
-    pub(super) metrics: Vec<String>,
-}
-
 #[derive(Debug, Clone, Default)]
-pub(super) struct UsageSample {
+pub(crate) struct UsageSample {
     own_cpu: f64,
     nodes: Vec<NodeUsage>,
 }
@@ -52,50 +37,48 @@ struct NodeUsage {
 
 /// The usage between two samples. The field names are stable.
 #[derive(Debug, Clone, Default, Serialize)]
-pub(super) struct Usage {
+pub struct Usage {
     /// CPU time of this program, user and system.
-    own_cpu_seconds: f64,
+    pub own_cpu_seconds: f64,
     /// CPU time of each node, in the order of `--metrics`.
-    node_cpu_seconds: Vec<f64>,
-    pub(super) node_resident_bytes: Vec<u64>,
+    pub node_cpu_seconds: Vec<f64>,
+    pub node_resident_bytes: Vec<u64>,
     /// Proposed log entries by command, of all nodes.
-    log_entries: BTreeMap<String, u64>,
+    pub log_entries: BTreeMap<String, u64>,
     #[serde(skip)]
     time: Duration,
     /// The number of operations, including the warm-up.
-    operations: u64,
+    pub operations: u64,
 }
 
-impl CommonArgs {
-    pub(super) async fn sample(&self) -> Result<UsageSample, Failure> {
+impl UsageSample {
+    /// Reads the usage of this program, and of the nodes with the HTTP addresses in `metrics`.
+    pub(crate) async fn take(metrics: &[String]) -> Result<Self, BenchError> {
         let mut nodes = Vec::new();
-        for address in crate::lenient::items(&self.metrics) {
+        for address in metrics {
             let read = tokio::time::timeout(METRICS_TIMEOUT, fetch_metrics(address)).await;
             let read = read.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()));
-            let text = read.map_err(|error| {
-                let what = format_args!("cannot read http://{address}/metrics: {error}");
-                Failure::new(UNAVAILABLE, what)
-                    .hint("--metrics needs the --http-listen addresses of the nodes.")
+            let text = read.map_err(|error| BenchError::Metrics {
+                address: address.clone(),
+                error,
             })?;
             nodes.push(NodeUsage::parse(&text));
         }
-        Ok(UsageSample {
+        Ok(Self {
             own_cpu: own_cpu(),
             nodes,
         })
     }
 
-    /// Returns the usage since `start`, which was `time` ago.
-    pub(super) async fn usage_since(
+    /// Returns the usage since this sample, which was taken `time` ago.
+    pub(crate) async fn usage_since(
         &self,
-        start: &UsageSample,
+        metrics: &[String],
         time: Duration,
-    ) -> Result<Usage, Failure> {
-        Ok(self.sample().await?.since(start, time))
+    ) -> Result<Usage, BenchError> {
+        Ok(Self::take(metrics).await?.since(self, time))
     }
-}
 
-impl UsageSample {
     fn since(self, start: &Self, time: Duration) -> Usage {
         let mut usage = Usage {
             own_cpu_seconds: self.own_cpu - start.own_cpu,
@@ -114,62 +97,23 @@ impl UsageSample {
         usage
     }
 
-    pub(super) fn resident_bytes(&self) -> Vec<u64> {
+    pub(crate) fn resident_bytes(&self) -> Vec<u64> {
         self.nodes.iter().map(|node| node.resident_bytes).collect()
     }
 }
 
 impl Usage {
     /// Sets the number of operations that caused the usage.
-    pub(super) fn for_operations(mut self, operations: u64) -> Self {
+    pub(crate) fn for_operations(mut self, operations: u64) -> Self {
         self.operations = operations;
         self
     }
 
     /// Log entries of `command` per second; `None` without `--metrics`.
-    pub(super) fn entries_per_second(&self, command: &str) -> Option<f64> {
+    pub fn entries_per_second(&self, command: &str) -> Option<f64> {
         let count = self.log_entries.get(command).copied().unwrap_or(0);
         (!self.node_cpu_seconds.is_empty()).then(|| rate(count, self.time))
     }
-
-    pub(super) fn write_to(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let each = |seconds: f64| seconds * 1e6 / self.operations.max(1) as f64;
-        let own = self.own_cpu_seconds;
-        write!(
-            f,
-            "  CPU: this program {own:.1} s ({:.1} us per operation)",
-            each(own)
-        )?;
-        if self.node_cpu_seconds.is_empty() {
-            return writeln!(f);
-        }
-        let all: f64 = self.node_cpu_seconds.iter().sum();
-        let nodes = pluralize(self.node_cpu_seconds.len(), "node");
-        writeln!(
-            f,
-            ", {nodes} {all:.1} s ({:.1} us per operation)",
-            each(all)
-        )?;
-        writeln!(
-            f,
-            "  memory of the nodes: {}",
-            mebibytes(&self.node_resident_bytes)
-        )?;
-        let entries = self.log_entries.iter();
-        let entries =
-            entries.map(|(command, count)| format!("{:.1} {command}", rate(*count, self.time)));
-        writeln!(
-            f,
-            "  log entries per second: {}",
-            entries.collect::<Vec<_>>().join(", ")
-        )
-    }
-}
-
-/// `101, 99, 98 MiB`.
-pub(super) fn mebibytes(bytes: &[u64]) -> String {
-    let each = bytes.iter().map(|bytes| format!("{}", bytes >> 20));
-    format!("{} MiB", each.collect::<Vec<_>>().join(", "))
 }
 
 impl NodeUsage {
@@ -251,7 +195,6 @@ mod tests {
             !usage.log_entries.contains_key("release"),
             "nothing was released"
         );
-        assert_eq!(mebibytes(&usage.node_resident_bytes), "3, 1 MiB");
     }
 
     #[test]

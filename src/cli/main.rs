@@ -1,73 +1,64 @@
-//! The `fencepost` binary: its commands, and how a run ends.
+//! The `fencepost` binary: the node, the commands of clients and operators, and the tools for guards.
 //!
-//! Commands that connect to a cluster accept the [`connection`] options before or after their name. Other
-//! commands, such as `serve` and `dev`, hide them. A command returns [`exit::CommandResult`]; only [`main`] prints
-//! a failure and turns it into an exit code.
+//! This file has the tree of commands. [`main`] parses the arguments, [`run`] calls the command, and the command returns
+//! an [`exit::CommandResult`], which [`main`] turns into a message and an exit code.
+//!
+//! # What is where
+//!
+//! | folder | job |
+//! |---|---|
+//! | [`commands`] | one module for each command: its arguments, its help and its output |
+//! | [`session`] | the connection to a cluster, and the steps that several commands take there |
+//! | [`certificates`] | creates and reads TLS certificates |
+//! | [`os`] | processes, signals, files and ports of this machine |
+//! | [`output`] | standard output and standard error, tables, shared JSON objects, exit codes |
+//! | [`text`] | parses and formats durations, times, lists and shell words |
+//!
+//! A folder imports only folders below it in this table, and no command imports another command.
+//! `tests/repository/cli_imports.rs` checks both rules. Three commands leave their work to a crate: `serve` to
+//! `fencepost-server`, `guard probe` to `fencepost-probe`, and `bench` to `fencepost-bench`.
+//!
+//! # To add a command
+//!
+//! 1. Write `commands/NAME.rs` with a struct `Args` and a function `run`, and list it in `commands/mod.rs`.
+//!    `commands/wait.rs` is a short example.
+//! 2. Add a variant to [`Command`]. Its doc comment is the summary in `fencepost --help`.
+//! 3. Add an arm to [`run`]. If the command calls a cluster, wrap it in [`caller::run`]; it then accepts the
+//!    [`connection`] options before or after its name. Otherwise, add its name to [`OFFLINE`].
+//! 4. Test it in `tests/cli`, and generate `docs/reference/commands.md` again.
+//!
+//! The manual pages and the shell completions follow from the tree of commands.
 
-mod access;
-mod acquire;
-mod bench;
-mod caller;
-mod cert;
-mod cluster;
+mod certificates;
+mod commands;
 // Part of the build script, whose tests Cargo does not run.
 #[cfg(test)]
 mod commit;
-mod completions;
-mod connection;
-mod console;
-#[cfg(feature = "node")]
-mod demo;
-#[cfg(feature = "node")]
-mod dev;
 #[cfg(test)]
 mod documented_commands;
-mod duration;
-#[cfg_attr(
-    not(feature = "node"),
-    allow(dead_code, reason = "some exit codes are those of nodes")
-)]
-mod exit;
-mod grant_notes;
-mod grants;
-mod guard;
-mod history;
-mod hold;
-mod holder;
-mod ignored_signals;
-mod inspect;
-mod job;
-mod lenient;
-mod list;
-mod man;
-#[cfg(feature = "node")]
-mod node_output;
-mod parent_death;
-#[cfg(feature = "node")]
-mod ports;
-mod private_dir;
-mod queue;
-mod raise_floor;
-#[cfg(feature = "node")]
-mod ready;
+mod os;
+mod output;
 #[cfg(all(test, feature = "node"))]
 mod reference_pages;
-#[cfg(feature = "node")]
-mod serve;
-mod shell;
-mod status;
-mod stop_signals;
-mod table;
-mod take_over;
-mod ui;
-mod wait;
-mod watch;
+mod session;
+mod text;
 
-use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 use std::process::ExitCode;
 
-/// A node allocates on many threads for each call. `docs/architecture.md` has a comparison with the system
-/// allocator.
+use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
+
+use commands::{
+    acquire, bench, cert, cluster, completions, guard, history, hold, inspect, list, man,
+    raise_floor, release, renew, revoke, status, token, ui, wait, watch, whoami,
+};
+#[cfg(feature = "node")]
+use commands::{demo, dev, ready, serve};
+use output::exit;
+use session::{caller, connection};
+use text::lenient;
+
+/// A node allocates on many threads for each call. With mimalloc, it takes more locks and needs less memory than with the
+/// system's allocator.
 #[cfg(feature = "node")]
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
@@ -120,9 +111,9 @@ enum Command {
     /// Run a command while holding a resource
     Hold(hold::Args),
     /// Renew the lease of a resource
-    Renew(grants::RenewArgs),
+    Renew(renew::Args),
     /// Release a resource
-    Release(grants::ReleaseArgs),
+    Release(release::Args),
     /// Show who holds a resource, and who waits for it
     Inspect(inspect::Args),
     /// List all resources that are held
@@ -134,7 +125,7 @@ enum Command {
     /// Wait until a resource is free
     Wait(wait::Args),
     /// Take a resource away from its holder
-    Revoke(grants::RevokeArgs),
+    Revoke(revoke::Args),
     /// Show the state of the cluster
     Status(status::Args),
     /// Show and change the members of the cluster, and transfer leadership
@@ -143,9 +134,9 @@ enum Command {
     Ui(ui::Args),
     /// Show your name and permissions in a cluster with access control
     #[command(name = "whoami")]
-    WhoAmI(access::WhoAmIArgs),
+    WhoAmI(whoami::Args),
     /// Make an access token for a caller
-    Token(access::TokenArgs),
+    Token(token::Args),
     /// Make all new tokens greater than a number
     RaiseFloor(raise_floor::Args),
     /// Make a resource refuse writes from stale holders
@@ -200,7 +191,7 @@ fn main() -> ExitCode {
         .and_then(|matches| Cli::from_arg_matches(&matches))
     {
         Ok(cli) => cli,
-        Err(error) => return exit::usage(&error, hold::usage_code()),
+        Err(error) => return exit::usage(&error, hold::usage_code(command())),
     };
     exit::report(run(cli))
 }
@@ -209,24 +200,24 @@ fn run(cli: Cli) -> exit::CommandResult {
     let connection = &cli.connection;
     match cli.command {
         #[cfg(feature = "node")]
-        Command::Serve(args) => node_output::finish(serve::run(args)),
+        Command::Serve(args) => output::node::finish(serve::run(args)),
         #[cfg(feature = "node")]
         Command::Ready(args) => ready::run(args),
         Command::Acquire(args) => caller::run(connection, |caller| acquire::run(args, caller)),
         Command::Hold(args) => hold::run(args, connection),
         Command::HoldHelper(args) => hold::run_helper(args),
-        Command::Renew(args) => caller::run(connection, |caller| grants::renew(args, caller)),
-        Command::Release(args) => caller::run(connection, |caller| grants::release(args, caller)),
+        Command::Renew(args) => caller::run(connection, |caller| renew::run(args, caller)),
+        Command::Release(args) => caller::run(connection, |caller| release::run(args, caller)),
         Command::Inspect(args) => caller::run(connection, |caller| inspect::run(args, caller)),
         Command::List(args) => caller::run(connection, |caller| list::run(args, caller)),
         Command::History(args) => history::run(args, connection),
         Command::Watch(args) => caller::run(connection, |caller| watch::run(args, caller)),
         Command::Wait(args) => caller::run(connection, |caller| wait::run(args, caller)),
-        Command::Revoke(args) => caller::run(connection, |caller| grants::revoke(args, caller)),
+        Command::Revoke(args) => caller::run(connection, |caller| revoke::run(args, caller)),
         Command::Status(_) => caller::run(connection, status::run),
         Command::Ui(args) => ui::run(&args, connection),
-        Command::WhoAmI(_) => caller::run(connection, access::who_am_i),
-        Command::Token(args) => access::token(&args),
+        Command::WhoAmI(_) => caller::run(connection, whoami::run),
+        Command::Token(args) => token::run(&args),
         Command::Cluster(args) => caller::run(connection, |caller| cluster::run(args, caller)),
         Command::Bench(args) => bench::run(&args, connection),
         Command::RaiseFloor(args) => {
@@ -235,11 +226,11 @@ fn run(cli: Cli) -> exit::CommandResult {
         Command::Guard(args) => guard::run(&args, connection),
         Command::Cert(args) => cert::run(&args),
         #[cfg(feature = "node")]
-        Command::Dev(args) => node_output::finish(dev::run(&args)),
+        Command::Dev(args) => output::node::finish(dev::run(&args)),
         #[cfg(feature = "node")]
         Command::Demo(args) => demo::run(&args),
-        Command::Completions(args) => completions::run(&args),
-        Command::Man(args) => man::run(&args),
+        Command::Completions(args) => completions::run(&args, command()),
+        Command::Man(args) => man::run(&args, command()),
     }
 }
 

@@ -4,99 +4,110 @@ use std::fmt;
 use std::sync::Arc;
 
 use fencepost_core::resource::ResourceName;
-use serde::Serialize;
+use serde::{Serialize, Serializer};
 use tokio::runtime::Runtime;
 
-use super::exchange::Exchange;
-use super::http_client::Unreachable;
-use super::options::Args;
-use super::target::Target;
+use crate::exchange::Exchange;
+use crate::http_client::Unreachable;
+use crate::options::Options;
+use crate::target::Target;
 
 /// One rule of the contract, and its test.
 #[derive(Serialize)]
-pub(super) struct Check {
+pub struct Check {
     /// Stable, because scripts use it in `--only` and `--skip`.
-    pub(super) name: &'static str,
+    pub name: &'static str,
     /// What the service must do.
-    pub(super) promise: &'static str,
+    pub promise: &'static str,
     /// The consequence of a broken promise.
-    pub(super) why: &'static str,
+    pub why: &'static str,
     /// This check runs only if these checks held. Otherwise it would report the same mistake again.
     #[serde(skip)]
-    pub(super) depends_on: &'static [&'static str],
+    pub(crate) depends_on: &'static [&'static str],
     #[serde(skip)]
-    pub(super) requirements: &'static [Requirement],
+    pub(crate) requirements: &'static [Requirement],
     #[serde(skip)]
-    pub(super) run: fn(&mut Probe) -> Result<(), CheckError>,
+    pub(crate) run: fn(&mut Probe) -> Result<(), CheckError>,
 }
 
 impl Check {
     /// Whether the user selected this check by name.
-    pub(super) fn is_selected(&self, args: &Args) -> bool {
-        args.only.iter().any(|name| name == self.name)
+    pub(crate) fn is_selected(&self, options: &Options) -> bool {
+        options.only.iter().any(|name| name == self.name)
     }
 
     /// Why the user's selection excludes this check, if it does.
-    pub(super) fn reason_deselected(&self, args: &Args) -> Option<&'static str> {
-        if !args.only.is_empty() && !self.is_selected(args) {
+    pub(crate) fn reason_deselected(&self, options: &Options) -> Option<&'static str> {
+        if !options.only.is_empty() && !self.is_selected(options) {
             return Some("excluded by --only");
         }
-        let is_skipped = args.skip.iter().any(|name| name == self.name);
+        let is_skipped = options.skip.iter().any(|name| name == self.name);
         is_skipped.then_some("excluded by --skip")
     }
 
-    /// The first requirement that the arguments do not meet.
-    pub(super) fn missing_requirement(&self, args: &Args) -> Option<&'static str> {
+    /// The first requirement that the options do not meet.
+    pub(crate) fn missing_requirement(&self, options: &Options) -> Option<&'static str> {
         let mut requirements = self.requirements.iter();
-        let missing = requirements.find(|requirement| !(requirement.is_met)(args))?;
+        let missing = requirements.find(|requirement| !(requirement.is_met)(options))?;
         Some(missing.missing)
     }
 }
 
-/// An argument that a check needs.
-pub(super) struct Requirement {
+/// An option that a check needs.
+pub(crate) struct Requirement {
     /// The reason that is shown if the requirement is not met.
-    pub(super) missing: &'static str,
-    pub(super) is_met: fn(&Args) -> bool,
+    pub(crate) missing: &'static str,
+    pub(crate) is_met: fn(&Options) -> bool,
 }
 
-const fn requirement(missing: &'static str, is_met: fn(&Args) -> bool) -> Requirement {
+const fn requirement(missing: &'static str, is_met: fn(&Options) -> bool) -> Requirement {
     Requirement { missing, is_met }
 }
 
-pub(super) const ISSUER: Requirement =
-    requirement("it needs --issuer", |args| args.issuer.is_some());
-pub(super) const READ_URL: Requirement =
-    requirement("it needs --read-url", |args| args.read_url.is_some());
-pub(super) const IDLE: Requirement = requirement("it needs --idle", |args| args.idle.is_some());
-pub(super) const RESTART_COMMAND: Requirement = requirement("it needs --restart-command", |args| {
-    args.restart_command.is_some()
-});
-pub(super) const URL_OF_RESOURCE: Requirement =
-    requirement("it needs {resource} in the URL", |args| {
-        args.url_has("resource")
+pub(crate) const ISSUER: Requirement =
+    requirement("it needs --issuer", |options| options.issuer.is_some());
+pub(crate) const READ_URL: Requirement =
+    requirement("it needs --read-url", |options| options.read_url.is_some());
+pub(crate) const IDLE: Requirement =
+    requirement("it needs --idle", |options| options.idle.is_some());
+pub(crate) const RESTART_COMMAND: Requirement =
+    requirement("it needs --restart-command", |options| {
+        options.restart_command.is_some()
     });
-pub(super) const TWO_RESOURCES: Requirement = requirement(
+pub(crate) const URL_OF_RESOURCE: Requirement =
+    requirement("it needs {resource} in the URL", |options| {
+        options.url_has("resource")
+    });
+pub(crate) const TWO_RESOURCES: Requirement = requirement(
     "it needs two resources, but there is only one --resource",
-    |args| args.resources.len() != 1,
+    |options| options.resources.len() != 1,
 );
 /// For checks that need special names, or that raise marks so far that no issued token would pass again.
-pub(super) const OWN_RESOURCES: Requirement = requirement(
+pub(crate) const OWN_RESOURCES: Requirement = requirement(
     "it needs new resources, but --resource is set; select it with --only to run it anyway",
-    |args| args.resources.is_empty() || !args.only.is_empty(),
+    |options| options.resources.is_empty() || !options.only.is_empty(),
 );
 
 /// Why a run ended early.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum RunError {
+pub enum RunError {
+    /// There is no verdict, unless a check has failed before.
     #[error("the service does not answer: {0}")]
     Unreachable(#[from] Unreachable),
+    /// The restart command failed, for this reason.
     #[error("the restart command failed: {0}")]
     Restart(String),
 }
 
+/// The JSON report has the message.
+impl Serialize for RunError {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.collect_str(self)
+    }
+}
+
 /// Why a check ended early.
-pub(super) enum CheckError {
+pub(crate) enum CheckError {
     /// It found a mistake that makes its remaining steps pointless.
     Broken,
     NotTried(String),
@@ -111,32 +122,33 @@ impl From<Unreachable> for CheckError {
 
 /// A mistake of the service. The field names are part of the JSON report.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
-pub(super) struct Finding {
+pub struct Finding {
     /// The correct response, and the reason.
-    pub(super) expected: String,
+    pub expected: String,
     /// The requests that led to it, one a line.
     #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub(super) story: Vec<String>,
+    pub story: Vec<String>,
+    /// The request that shows the mistake, and its response.
     #[serde(flatten)]
-    pub(super) exchange: Exchange,
+    pub exchange: Exchange,
 }
 
 /// The state that all checks share.
-pub(super) struct Probe {
-    pub(super) target: Arc<Target>,
+pub(crate) struct Probe {
+    pub(crate) target: Arc<Target>,
     /// For the conformance kit, which is asynchronous.
-    pub(super) runtime: Runtime,
+    pub(crate) runtime: Runtime,
     /// Whether a check has confirmed that `X-Required-Token` is correct. Then later checks compare it, too.
-    pub(super) trusts_required: bool,
+    pub(crate) trusts_required: bool,
     /// The findings of the current check.
-    pub(super) findings: Vec<Finding>,
+    pub(crate) findings: Vec<Finding>,
     /// What the current check observed, if its promise would claim more than that.
-    pub(super) observation: Option<String>,
+    pub(crate) observation: Option<String>,
 }
 
 impl Probe {
     /// Adds a finding unless `holds`.
-    pub(super) fn expect(&mut self, holds: bool, exchange: &Exchange, expected: impl fmt::Display) {
+    pub(crate) fn expect(&mut self, holds: bool, exchange: &Exchange, expected: impl fmt::Display) {
         if !holds {
             self.findings.push(Finding {
                 expected: expected.to_string(),
@@ -147,7 +159,7 @@ impl Probe {
     }
 
     /// Ends the check with a finding unless `holds`.
-    pub(super) fn require(
+    pub(crate) fn require(
         &mut self,
         holds: bool,
         exchange: &Exchange,
@@ -158,7 +170,7 @@ impl Probe {
     }
 
     /// Sends a write that must be admitted, because no higher token was sent for the resource.
-    pub(super) fn expect_admitted(
+    pub(crate) fn expect_admitted(
         &mut self,
         resource: &ResourceName,
         token: u64,
@@ -169,7 +181,7 @@ impl Probe {
     }
 
     /// Sends a write that must be refused as stale. `when` is appended to the expectation.
-    pub(super) fn expect_stale(
+    pub(crate) fn expect_stale(
         &mut self,
         resource: &ResourceName,
         token: u64,

@@ -3,22 +3,23 @@
 use std::io::Read as _;
 use std::time::Duration;
 
-use ureq::http::{HeaderName, HeaderValue, Request as Head, header::CONTENT_TYPE};
+use ureq::http::{Request as Head, header::CONTENT_TYPE};
 use ureq::tls::{RootCerts, TlsConfig};
 use ureq::unversioned::transport::{Connector as _, DefaultConnector};
 use ureq::{Agent, Error};
 
-use super::backlog::{CountingConnector, SlowConnections};
-use super::exchange::{BODY_BYTES_MAX, Exchange};
-use super::header_case::{HeaderCase, HeaderCaseConnector};
-use super::no_answer::{NameResolver, NoAnswer};
+use crate::backlog::{CountingConnector, SlowConnections};
+use crate::exchange::{BODY_BYTES_MAX, Exchange};
+use crate::header_case::{HeaderCase, HeaderCaseConnector};
+use crate::no_answer::{NameResolver, NoAnswer};
+use crate::options::Header;
 
 /// The service cannot be reached, so there is no verdict.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{url}: {why}")]
-pub(super) struct Unreachable {
-    pub(super) url: String,
-    pub(super) why: String,
+pub struct Unreachable {
+    pub(crate) url: String,
+    pub(crate) why: String,
 }
 
 /// A client that many threads can share.
@@ -26,7 +27,7 @@ pub(super) struct Unreachable {
 /// A service may close a persistent connection at the moment of the next request, which looks like a mistake. Each request
 /// therefore has a new connection. Only concurrent writers keep theirs, so that their writes arrive closer together; an
 /// unanswered write there has an unknown outcome.
-pub(super) struct HttpClient {
+pub(crate) struct HttpClient {
     title: Agent,
     lower: Agent,
     upper: Agent,
@@ -36,16 +37,16 @@ pub(super) struct HttpClient {
     /// Time limit for each phase of a request.
     phase_timeout: Duration,
     /// Headers that the user added. They are never printed, because they may be credentials.
-    extra_headers: Vec<(HeaderName, HeaderValue)>,
+    extra_headers: Vec<Header>,
 }
 
 impl HttpClient {
     /// `writers` is the number of concurrent writers. `phase_timeout` limits each phase of a request separately, so that
     /// a failed connection differs from a missing response. `roots` are the trusted certificate authorities.
-    pub(super) fn new(
+    pub(crate) fn new(
         phase_timeout: Duration,
         writers: usize,
-        extra_headers: Vec<(HeaderName, HeaderValue)>,
+        extra_headers: Vec<Header>,
         roots: RootCerts,
     ) -> Self {
         let tls = TlsConfig::builder().root_certs(roots).build();
@@ -87,7 +88,7 @@ impl HttpClient {
     }
 
     /// The number of connections so far that were delayed as by a full listen backlog.
-    pub(super) fn slow_connections(&self) -> u32 {
+    pub(crate) fn slow_connections(&self) -> u32 {
         self.slow_connections.count()
     }
 
@@ -97,7 +98,7 @@ impl HttpClient {
     ///
     /// [`Unreachable`] if there was no connection. Later errors are part of the exchange, because they may be the
     /// reaction of the service to this request.
-    pub(super) fn exchange(
+    pub(crate) fn exchange(
         &self,
         header_case: HeaderCase,
         mut exchange: Exchange,
@@ -122,7 +123,7 @@ impl HttpClient {
     /// Like [`HttpClient::exchange`], but over a persistent connection, for concurrent writers.
     ///
     /// A failed connection counts as an unanswered request, because other writers may have succeeded.
-    pub(super) fn exchange_concurrently(&self, mut exchange: Exchange) -> Exchange {
+    pub(crate) fn exchange_concurrently(&self, mut exchange: Exchange) -> Exchange {
         let result = self.send(&self.persistent, HeaderCase::Title, &mut exchange);
         exchange.no_answer = result.err().map(|no_answer| no_answer.why);
         exchange
@@ -149,7 +150,7 @@ impl HttpClient {
 
     fn try_send(&self, agent: &Agent, exchange: &mut Exchange) -> Result<(), Error> {
         let mut head = Head::builder().method(exchange.method).uri(&exchange.url);
-        for (name, value) in &self.extra_headers {
+        for Header { name, value } in &self.extra_headers {
             head = head.header(name, value);
         }
         for (name, value) in &exchange.headers {
@@ -159,7 +160,7 @@ impl HttpClient {
         let has_type = self
             .extra_headers
             .iter()
-            .any(|(name, _)| name == CONTENT_TYPE);
+            .any(|header| header.name == CONTENT_TYPE);
         if !has_type && exchange.body.as_deref().is_some_and(is_json_object) {
             head = head.header(CONTENT_TYPE, "application/json");
         }

@@ -1,19 +1,17 @@
-//! The report: text for people during the run, and one JSON object for scripts.
-
-use std::io::{self, Write};
+//! The results of a run. Serialized, they are the JSON report, whose field names are stable.
 
 use serde::ser::SerializeMap as _;
 use serde::{Serialize, Serializer};
 
-use super::check::{Check, Finding, RunError};
+use crate::check::{Check, Finding, RunError};
+use crate::target::Target;
 
-/// The maximum number of findings of a check in the text. The JSON report has all.
-const SHOWN_MAX: usize = 5;
-
+/// How one check ended.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum CheckOutcome {
+pub enum CheckOutcome {
     /// No mistake was found. May have an observation that is more precise than the promise.
     Held(Option<String>),
+    /// The service made these mistakes.
     Broken(Vec<Finding>),
     /// The check could not run, for this reason.
     NotTried(String),
@@ -21,15 +19,17 @@ pub(super) enum CheckOutcome {
     LeftOut(&'static str),
 }
 
+/// A check with its outcome.
 #[derive(Serialize)]
-pub(super) struct CheckReport {
+pub struct CheckReport {
+    /// What was tested.
     #[serde(flatten)]
-    pub(super) check: Check,
+    pub check: Check,
+    /// What the test found.
     #[serde(flatten)]
-    pub(super) outcome: CheckOutcome,
+    pub outcome: CheckOutcome,
 }
 
-/// The field names are part of the JSON report.
 impl Serialize for CheckOutcome {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let mut map = serializer.serialize_map(None)?;
@@ -45,38 +45,39 @@ impl Serialize for CheckOutcome {
     }
 }
 
-/// The JSON report of a run.
+/// The results of a run.
 #[derive(Serialize)]
-pub(super) struct Report<'a> {
-    url: &'a str,
+pub struct Report {
+    url: String,
     outcome: &'static str,
+    /// The error that ended the run early, if any.
     #[serde(skip_serializing_if = "Option::is_none")]
-    stopped_because: Option<String>,
-    requests: u64,
-    pub(super) summary: Summary,
-    checks: &'a [CheckReport],
+    pub stopped_because: Option<RunError>,
+    /// The number of requests that the run has sent.
+    pub requests: u64,
+    /// The counts of the outcomes in `checks`.
+    pub summary: Summary,
+    /// All checks, also those that did not run.
+    pub checks: Vec<CheckReport>,
 }
 
-impl<'a> Report<'a> {
-    /// `stopped` is the error that ended the run early, if any.
-    pub(super) fn new(
-        url: &'a str,
-        checks: &'a [CheckReport],
-        stopped: Option<&RunError>,
-        requests: u64,
-        strict: bool,
+impl Report {
+    pub(crate) fn new(
+        target: &Target,
+        checks: Vec<CheckReport>,
+        stopped: Option<RunError>,
     ) -> Self {
-        let summary = Summary::of(checks);
+        let summary = Summary::of(&checks);
         Self {
-            url,
+            url: target.options.url.clone(),
             outcome: match stopped {
                 _ if summary.is_broken() => "broken",
                 Some(_) => "stopped",
-                None if summary.fails(strict) => "incomplete",
+                None if summary.fails(target.options.strict) => "incomplete",
                 None => "kept",
             },
-            stopped_because: stopped.map(ToString::to_string),
-            requests,
+            stopped_because: stopped,
+            requests: target.request_count(),
             summary,
             checks,
         }
@@ -85,16 +86,19 @@ impl<'a> Report<'a> {
 
 /// The number of checks with each outcome.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize)]
-pub(super) struct Summary {
-    held: usize,
-    broken: usize,
-    not_tried: usize,
+pub struct Summary {
+    /// Checks that found no mistake.
+    pub held: usize,
+    /// Checks that found a mistake.
+    pub broken: usize,
+    /// Checks that did not run, or not to their end.
+    pub not_tried: usize,
     /// The part of `not_tried` that the user excluded.
-    left_out: usize,
+    pub left_out: usize,
 }
 
 impl Summary {
-    pub(super) fn of(reports: &[CheckReport]) -> Self {
+    fn of(reports: &[CheckReport]) -> Self {
         let mut summary = Self::default();
         for one in reports {
             match one.outcome {
@@ -111,129 +115,28 @@ impl Summary {
     }
 
     /// Whether a check found a mistake.
-    pub(super) fn is_broken(self) -> bool {
+    pub fn is_broken(self) -> bool {
         self.broken > 0
     }
 
     /// Whether a check could not run although the user did not exclude it.
-    fn is_incomplete(self) -> bool {
+    pub fn is_incomplete(self) -> bool {
         self.not_tried > self.left_out
     }
 
-    pub(super) fn fails(self, strict: bool) -> bool {
+    /// Whether the run fails. With `strict`, an incomplete run fails too.
+    pub fn fails(self, strict: bool) -> bool {
         self.is_broken() || (strict && self.is_incomplete())
     }
 }
 
 impl CheckOutcome {
-    fn label(&self) -> &'static str {
+    /// The word for the outcome in reports.
+    pub fn label(&self) -> &'static str {
         match self {
             Self::Held(_) => "held",
             Self::Broken(_) => "broken",
             Self::NotTried(_) | Self::LeftOut(_) => "not tried",
         }
     }
-}
-
-pub(super) fn write_check(out: &mut dyn Write, report: &CheckReport) -> io::Result<()> {
-    let CheckReport { check, outcome } = report;
-    let (word, name) = (outcome.label(), check.name);
-    match outcome {
-        CheckOutcome::Held(observation) => {
-            let shown = observation.as_deref().unwrap_or(check.promise);
-            writeln!(out, "{word:<10} {name:<25} {shown}")
-        }
-        // Excluded checks are only counted in the summary.
-        CheckOutcome::LeftOut(_) => Ok(()),
-        CheckOutcome::NotTried(why) => writeln!(out, "{word:<10} {name:<25} {why}"),
-        CheckOutcome::Broken(findings) => {
-            writeln!(out, "{:<10} {name:<25} {}", "BROKEN", check.promise)?;
-            for finding in findings.iter().take(SHOWN_MAX) {
-                write_finding(out, finding)?;
-            }
-            if findings.len() > SHOWN_MAX {
-                let more = findings.len() - SHOWN_MAX;
-                writeln!(out, "    and {more} more; --output json has them all")?;
-            }
-            writeln!(out, "    why it matters: {}", check.why)?;
-            writeln!(out)
-        }
-    }
-}
-
-fn write_finding(out: &mut dyn Write, finding: &Finding) -> io::Result<()> {
-    for line in &finding.story {
-        writeln!(out, "    {line}")?;
-    }
-    writeln!(
-        out,
-        "    sent:      {}",
-        finding.exchange.describe_request()
-    )?;
-    writeln!(
-        out,
-        "    came back: {}",
-        finding.exchange.describe_response()
-    )?;
-    writeln!(out, "    expected:  {}", finding.expected)
-}
-
-pub(super) fn write_summary(
-    out: &mut dyn Write,
-    report: &Report<'_>,
-    strict: bool,
-) -> io::Result<()> {
-    let (summary, reports) = (report.summary, report.checks);
-    let stopped = report.stopped_because.is_some();
-    let verdict = match (summary.is_broken(), summary.held) {
-        (true, _) => "The contract is broken.",
-        _ if stopped => "The run ended early.",
-        (false, 0) => "Nothing was tried.",
-        (false, _) => "The contract is kept, as far as it was tried.",
-    };
-    let Summary {
-        held,
-        broken,
-        not_tried,
-        left_out,
-    } = summary;
-    let wish = match left_out {
-        0 => String::new(),
-        count => format!(" ({count} of them excluded by --only or --skip)"),
-    };
-    writeln!(
-        out,
-        "\n{held} held, {broken} broken, {not_tried} not tried{wish}, with {requests} requests. {verdict}",
-        requests = report.requests
-    )?;
-    let names: Vec<&str> = reports
-        .iter()
-        .filter(|one| matches!(one.outcome, CheckOutcome::Broken(_)))
-        .map(|one| one.check.name)
-        .collect();
-    if !names.is_empty() {
-        return writeln!(out, "Broken: {}", names.join(", "));
-    }
-    // If the run ended early, the error message gives the reason.
-    if summary.is_incomplete() && !stopped {
-        write_not_tried(out, reports, strict)?;
-    }
-    Ok(())
-}
-
-/// Lists the checks that did not run, because a successful run says nothing about them.
-fn write_not_tried(out: &mut dyn Write, reports: &[CheckReport], strict: bool) -> io::Result<()> {
-    writeln!(out, "\nNOT TRIED, so the service may break it:")?;
-    for CheckReport { check, outcome } in reports {
-        if let CheckOutcome::NotTried(why) = outcome {
-            writeln!(out, "  {:<25} {}: {why}", check.name, check.promise)?;
-            writeln!(out, "  {:<25} why it matters: {}", "", check.why)?;
-        }
-    }
-    let end = if strict {
-        "The run fails because of --strict. Exclude checks that do not apply with --skip."
-    } else {
-        "With --strict, the run fails. Exclude checks that do not apply with --skip."
-    };
-    writeln!(out, "{end}")
 }

@@ -3,18 +3,22 @@
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
-use super::check::RunError;
-use super::target::Target;
+use crate::check::RunError;
+use crate::target::Target;
 
 /// The delay between attempts to reach the restarted service.
 const RETRY_DELAY: Duration = Duration::from_millis(50);
 
-pub(super) fn restart(target: &Target) -> Result<(), RunError> {
-    run(target.args.restart_command.as_deref().unwrap_or_default())?;
+pub(crate) fn restart(target: &Target) -> Result<(), RunError> {
+    run(target
+        .options
+        .restart_command
+        .as_deref()
+        .unwrap_or_default())?;
     // Any response is sufficient. The lowest token of the run cannot raise an existing mark.
     let resource = target.generator.next_resource("restarted");
-    let token = target.args.first_token.get();
-    let deadline = now() + target.args.restart_timeout;
+    let token = target.options.first_token.get();
+    let deadline = now() + target.options.restart_timeout;
     loop {
         // A starting service may refuse or drop connections.
         let outcome = target.write(&resource, token);

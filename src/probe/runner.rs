@@ -5,32 +5,33 @@
 //! after each check with an unanswered request.
 
 use std::io;
+use std::sync::Arc;
 
-use super::super::super::connection::OutputFormat;
-use super::super::super::console;
-use super::check::{Check, CheckError, Probe, RunError};
-use super::exchange::Exchange;
-use super::http_client::Unreachable;
-use super::options::Args;
-use super::report::{self, CheckOutcome, CheckReport};
-use super::target::Target;
+use crate::check::{Check, CheckError, Probe, RunError};
+use crate::exchange::Exchange;
+use crate::http_client::Unreachable;
+use crate::options::Options;
+use crate::report::{CheckOutcome, CheckReport, Report};
+use crate::target::Target;
 
 /// The maximum number of writes to find a token above the mark of a resource that the user named.
 const MARK_QUERIES_MAX: u32 = 3;
 
-/// Runs the checks and prints each result immediately for people. Also returns the error that ended the run early.
-pub(super) fn run_checks(
-    args: &Args,
+/// Runs the checks, and passes each result to `on_check` until the run ends early.
+pub(crate) fn run_checks(
     probe: &mut Probe,
     checks: Vec<Check>,
-) -> io::Result<(Vec<CheckReport>, Option<RunError>)> {
+    mut on_check: impl FnMut(&CheckReport) -> io::Result<()>,
+) -> io::Result<Report> {
+    let target = Arc::clone(&probe.target);
+    let options = &target.options;
     let mut reports: Vec<CheckReport> = Vec::new();
     let mut stopped = check_reachable(&probe.target).map_err(RunError::from).err();
     for check in checks {
         let is_over = stopped.is_some();
-        let outcome = if let Some(why) = check.reason_deselected(args) {
+        let outcome = if let Some(why) = check.reason_deselected(options) {
             CheckOutcome::LeftOut(why)
-        } else if let Some(why) = reason_to_skip(args, &check, &reports) {
+        } else if let Some(why) = reason_to_skip(options, &check, &reports) {
             CheckOutcome::NotTried(why)
         } else if is_over {
             CheckOutcome::NotTried("the run ended before this check".to_owned())
@@ -38,12 +39,12 @@ pub(super) fn run_checks(
             run_check(probe, &check, &mut stopped)
         };
         let one = CheckReport { check, outcome };
-        if args.output == OutputFormat::Human && !is_over {
-            report::write_check(&mut console::stdout(args.output), &one)?;
+        if !is_over {
+            on_check(&one)?;
         }
         reports.push(one);
     }
-    Ok((reports, stopped))
+    Ok(Report::new(&target, reports, stopped))
 }
 
 /// Runs one check. An error that interrupts it also ends the run, and is stored in `stopped`.
@@ -81,17 +82,17 @@ fn run_check(probe: &mut Probe, check: &Check, stopped: &mut Option<RunError>) -
     }
 }
 
-/// Why a check cannot run: a missing argument, or another check that did not hold.
-fn reason_to_skip(args: &Args, check: &Check, reports: &[CheckReport]) -> Option<String> {
-    if let Some(why) = check.missing_requirement(args) {
+/// Why a check cannot run: a missing option, or another check that did not hold.
+fn reason_to_skip(options: &Options, check: &Check, reports: &[CheckReport]) -> Option<String> {
+    if let Some(why) = check.missing_requirement(options) {
         return Some(why.to_owned());
     }
-    // Checks that the user excluded, or that lack an argument, count as held.
+    // Checks that the user excluded, or that lack an option, count as held.
     let fails = |one: &&CheckReport| {
         let is_satisfied = match &one.outcome {
             CheckOutcome::Held(_) | CheckOutcome::LeftOut(_) => true,
             CheckOutcome::Broken(_) => false,
-            CheckOutcome::NotTried(_) => one.check.missing_requirement(args).is_some(),
+            CheckOutcome::NotTried(_) => one.check.missing_requirement(options).is_some(),
         };
         check.depends_on.contains(&one.check.name) && !is_satisfied
     };

@@ -11,18 +11,18 @@ use fencepost_conformance::{
 use fencepost_core::resource::ResourceName;
 use tokio::task::block_in_place;
 
-use super::check::{CheckError, Finding, Probe, RunError};
-use super::exchange::Exchange;
-use super::header_case::HeaderCase;
-use super::restart;
-use super::target::{Target, headers_of};
+use crate::check::{CheckError, Finding, Probe, RunError};
+use crate::exchange::Exchange;
+use crate::header_case::HeaderCase;
+use crate::restart;
+use crate::target::{Target, headers_of};
 
 /// All values have this many digits, so that no value is a part of another one.
 const VALUE_DIGITS: usize = 7;
 
 /// What the kit can use to decide whether the service is correct.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Evidence {
+pub(crate) enum Evidence {
     Responses,
     /// The responses and the stored values.
     Values,
@@ -30,7 +30,7 @@ pub(super) enum Evidence {
 
 /// The service in one case of the kit. It is the subject, its instance and all handles.
 #[derive(Clone)]
-pub(super) struct WebService {
+pub(crate) struct WebService {
     target: Arc<Target>,
     case: Case,
     profile: Profile,
@@ -58,21 +58,21 @@ struct LogEntry {
 
 impl Probe {
     /// Runs a case of the kit with the default settings.
-    pub(super) fn check_case(&mut self, case: Case, evidence: Evidence) -> Result<(), CheckError> {
+    pub(crate) fn check_case(&mut self, case: Case, evidence: Evidence) -> Result<(), CheckError> {
         let service = self.service(case, evidence);
         let outcome = self.run_case(&service, Settings::default());
         self.record_outcome(&service, outcome)
     }
 
-    pub(super) fn service(&self, case: Case, evidence: Evidence) -> WebService {
-        let args = &self.target.args;
+    pub(crate) fn service(&self, case: Case, evidence: Evidence) -> WebService {
+        let options = &self.target.options;
         let mut profile = Profile::new("the service")
-            .equal_tokens(args.equal_tokens.into())
+            .equal_tokens(options.equal_tokens)
             .without_marks()
             .with_guard_layer()
             .durable();
-        if let Some(issuer) = &args.issuer {
-            let missing = args.missing_issuer.into();
+        if let Some(issuer) = &options.issuer {
+            let missing = options.missing_issuer;
             profile = profile.issued_by(issuer.clone()).missing_issuer(missing);
         }
         if evidence == Evidence::Responses {
@@ -94,7 +94,7 @@ impl Probe {
         }
     }
 
-    pub(super) fn run_case(&self, service: &WebService, settings: Settings) -> Outcome {
+    pub(crate) fn run_case(&self, service: &WebService, settings: Settings) -> Outcome {
         let settings = settings
             .case_timeout(Duration::MAX)
             .tokens_above(self.target.generator.next_token() - 1)
@@ -106,7 +106,7 @@ impl Probe {
     }
 
     /// Converts the outcome of a case.
-    pub(super) fn record_outcome(
+    pub(crate) fn record_outcome(
         &mut self,
         service: &WebService,
         outcome: Outcome,
@@ -131,7 +131,7 @@ impl Probe {
         let expected = format!("{expected}: {what}");
         let finding = case_log.finding(write, expected);
         let mut finding = finding.ok_or(CheckError::NotTried(what))?;
-        let has_issuer = self.target.args.issuer.is_some();
+        let has_issuer = self.target.options.issuer.is_some();
         if let Some(hint) = hint(service.case, finding.exchange.status, has_issuer) {
             finding.expected.push_str(&format!(" ({hint})"));
         }
@@ -140,7 +140,7 @@ impl Probe {
     }
 }
 
-/// A hint if the arguments may be wrong instead of the service.
+/// A hint if the options may be wrong instead of the service.
 fn hint(case: Case, status: Option<u16>, has_issuer: bool) -> Option<&'static str> {
     Some(match (case, status) {
         (Case::FirstToken, Some(400 | 403)) if !has_issuer => {
@@ -205,7 +205,7 @@ impl WebService {
     }
 
     /// The number of writes, and the number of writes whose answer says whether they took effect.
-    pub(super) fn count_writes(&self) -> (usize, usize) {
+    pub(crate) fn count_writes(&self) -> (usize, usize) {
         let case_log = self.case_log();
         let writes = || {
             case_log
@@ -302,7 +302,7 @@ impl Handle for WebService {
         let token = presented.token.get();
         target.generator.raise_tokens(token + 1);
         let issuer = presented.issuer.as_ref();
-        let issuer = issuer.filter(|_| target.args.issuer.is_some());
+        let issuer = issuer.filter(|_| target.options.issuer.is_some());
         let headers = headers_of(&self.name_at_service(&presented.resource), token, issuer);
         let value = format!("{}-{:0VALUE_DIGITS$}", self.value_prefix, write.value);
         let request = target.request(

@@ -1,4 +1,4 @@
-//! Builds and sends the reads and writes that the user's arguments describe.
+//! Builds and sends the reads and writes that the options describe.
 
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -6,29 +6,27 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use fencepost_core::resource::{IssuerName, ResourceName};
 use fencepost_core::sequencer::headers;
 
-use super::exchange::{Exchange, Headers};
-use super::generator::Generator;
-use super::header_case::HeaderCase;
-use super::http_client::{HttpClient, Unreachable};
-use super::options::Args;
-use super::template::{Template, TemplateValues};
+use crate::exchange::{Exchange, Headers};
+use crate::generator::Generator;
+use crate::header_case::HeaderCase;
+use crate::http_client::{HttpClient, Unreachable};
+use crate::options::Options;
+use crate::template::{Template, TemplateValues};
 
 /// The service under test.
-pub(super) struct Target {
-    pub(super) args: Args,
-    pub(super) url: String,
-    pub(super) client: HttpClient,
-    pub(super) generator: Generator,
+pub(crate) struct Target {
+    pub(crate) options: Options,
+    pub(crate) client: HttpClient,
+    pub(crate) generator: Generator,
     request_count: AtomicU64,
     /// The last unanswered write, except concurrent ones.
     last_unanswered_write: Mutex<Option<String>>,
 }
 
 impl Target {
-    pub(super) fn new(args: Args, url: String, client: HttpClient, generator: Generator) -> Self {
+    pub(crate) fn new(options: Options, client: HttpClient, generator: Generator) -> Self {
         Self {
-            args,
-            url,
+            options,
             client,
             generator,
             request_count: AtomicU64::new(0),
@@ -36,12 +34,12 @@ impl Target {
         }
     }
 
-    pub(super) fn request_count(&self) -> u64 {
+    pub(crate) fn request_count(&self) -> u64 {
         self.request_count.load(Ordering::Relaxed)
     }
 
     /// The last unanswered write. If the service is down afterwards, this write may be the reason.
-    pub(super) fn last_unanswered_write(&self) -> Option<String> {
+    pub(crate) fn last_unanswered_write(&self) -> Option<String> {
         let last_unanswered_write = self.last_unanswered_write.lock();
         last_unanswered_write
             .unwrap_or_else(|lock| lock.into_inner())
@@ -49,12 +47,12 @@ impl Target {
     }
 
     /// The headers of a well-formed write.
-    pub(super) fn headers(&self, resource: &ResourceName, token: u64) -> Headers {
-        headers_of(resource, token, self.args.issuer.as_ref())
+    pub(crate) fn headers(&self, resource: &ResourceName, token: u64) -> Headers {
+        headers_of(resource, token, self.options.issuer.as_ref())
     }
 
     /// Creates a write with any headers. The URL and the body use the other arguments.
-    pub(super) fn request(
+    pub(crate) fn request(
         &self,
         resource: &ResourceName,
         token: u64,
@@ -67,21 +65,21 @@ impl Target {
             value,
         };
         Exchange {
-            method: self.args.method.as_str(),
-            url: Template(&self.url).url(&values),
+            method: self.options.method,
+            url: Template(&self.options.url).url(&values),
             headers,
-            body: Some(Template(&self.args.body).body(&values)),
+            body: Some(Template(&self.options.body).body(&values)),
             ..Exchange::default()
         }
     }
 
     fn without_prefix(&self, resource: &ResourceName) -> ResourceName {
-        let name = self.args.without_prefix(resource);
+        let name = self.options.without_prefix(resource);
         name.expect("the names of the user are validated, and the generator adds the prefix")
     }
 
     /// Sends a well-formed write.
-    pub(super) fn write(
+    pub(crate) fn write(
         &self,
         resource: &ResourceName,
         token: u64,
@@ -90,7 +88,7 @@ impl Target {
     }
 
     /// Sends a write with any headers.
-    pub(super) fn write_with(
+    pub(crate) fn write_with(
         &self,
         resource: &ResourceName,
         token: u64,
@@ -101,13 +99,13 @@ impl Target {
     }
 
     /// Creates a read of a resource from `--read-url`.
-    pub(super) fn read_request(&self, resource: &ResourceName) -> Exchange {
+    pub(crate) fn read_request(&self, resource: &ResourceName) -> Exchange {
         let values = TemplateValues {
             resource: &self.without_prefix(resource),
             token: 0,
             value: "",
         };
-        let url = self.args.read_url.as_ref().unwrap_or(&self.url);
+        let url = self.options.read_url.as_ref().unwrap_or(&self.options.url);
         Exchange {
             method: "GET",
             url: Template(url).url(&values),
@@ -115,7 +113,7 @@ impl Target {
         }
     }
 
-    pub(super) fn send(
+    pub(crate) fn send(
         &self,
         header_case: HeaderCase,
         request: Exchange,
@@ -133,14 +131,14 @@ impl Target {
     }
 
     /// Sends a request of a concurrent writer over a persistent connection.
-    pub(super) fn send_concurrently(&self, request: Exchange) -> Exchange {
+    pub(crate) fn send_concurrently(&self, request: Exchange) -> Exchange {
         self.request_count.fetch_add(1, Ordering::Relaxed);
         self.client.exchange_concurrently(request)
     }
 }
 
 /// The fencing headers of a token for this resource.
-pub(super) fn headers_of(
+pub(crate) fn headers_of(
     resource: &ResourceName,
     token: u64,
     issuer: Option<&IssuerName>,

@@ -10,7 +10,7 @@ export default defineConfig({
   extends: [require("@eslint/js").configs.recommended, require("typescript-eslint").configs.recommendedTypeChecked],
   languageOptions: {
     parserOptions: {
-      project: ["../../src/cli/ui/page/tsconfig.json", "tsconfig.json"],
+      project: ["../../src/cli/commands/ui/page/tsconfig.json", "tsconfig.json"],
       tsconfigRootDir: import.meta.dirname,
     },
   },

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use crate::markdown;
 use crate::tree::{Tree, assert_none, assert_one};
 
-const CODE: &str = "src/cli/exit.rs";
+const CODE: &str = "src/cli/output/exit.rs";
 const PAGES: [&str; 2] = ["docs/command-line.md", "docs/repairing-a-cluster.md"];
 const UNIT: &str = "deploy/fencepost@.service";
 

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use crate::markdown;
 use crate::tree::{Tree, assert_none, assert_one};
 
-const CODE: &str = "src/cli/caller.rs";
+const CODE: &str = "src/cli/session/caller.rs";
 const PAGE: &str = "docs/command-line.md";
 
 /// The strings in the `match` that sets the field.

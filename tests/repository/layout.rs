@@ -15,15 +15,15 @@ const RESTRICTED_CODE: [(&str, &str, &[&str]); 4] = [
 
 /// Files that print for programs, or print only constant text.
 const WRITERS: [&str; 9] = [
-    "src/cli/console.rs",
-    "src/cli/completions.rs",
-    "src/cli/guard/sql.rs",
-    "src/cli/man.rs",
-    "src/cli/cluster/catch_up.rs",
-    "src/cli/demo/",
-    "src/cli/node_output.rs",
-    "src/cli/serve.rs",
-    "src/cli/exit.rs",
+    "src/cli/commands/cluster/catch_up.rs",
+    "src/cli/commands/completions.rs",
+    "src/cli/commands/demo/",
+    "src/cli/commands/guard/sql.rs",
+    "src/cli/commands/man.rs",
+    "src/cli/commands/serve.rs",
+    "src/cli/output/console.rs",
+    "src/cli/output/exit.rs",
+    "src/cli/output/node.rs",
 ];
 
 fn rust(tree: &Tree) -> impl Iterator<Item = &File> {

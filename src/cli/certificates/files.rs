@@ -10,16 +10,16 @@ use std::{
 use fencepost_core::{input_file, limits::PEM_FILE_BYTES_MAX};
 use rustls::pki_types::{CertificateDer, pem::PemObject as _};
 
-use super::super::exit::{Failure, UNEXPECTED, USAGE};
+use crate::output::exit::{Failure, UNEXPECTED, USAGE};
 
 /// A certificate and its key: `NAME.pem` and `NAME-key.pem`.
 pub(crate) struct Pair {
-    pub(super) certificate: PathBuf,
-    pub(super) key: PathBuf,
+    pub(crate) certificate: PathBuf,
+    pub(crate) key: PathBuf,
 }
 
 impl Pair {
-    pub(super) fn new(directory: &Path, name: &str) -> Self {
+    pub(crate) fn new(directory: &Path, name: &str) -> Self {
         Self {
             certificate: directory.join(format!("{name}.pem")),
             key: directory.join(format!("{name}-key.pem")),
@@ -27,13 +27,13 @@ impl Pair {
     }
 
     /// The pair that has this certificate.
-    pub(super) fn of_certificate(path: &Path) -> Option<Self> {
+    pub(crate) fn of_certificate(path: &Path) -> Option<Self> {
         let name = path.file_name()?.to_str()?.strip_suffix(".pem")?;
         Some(Self::new(path.parent()?, name))
     }
 
     /// Writes both files. Replaces existing ones only if `force` is set.
-    pub(super) fn write(&self, certificate: &str, key: &str, force: bool) -> Result<(), Failure> {
+    pub(crate) fn write(&self, certificate: &str, key: &str, force: bool) -> Result<(), Failure> {
         if !force
             && let Some(existing) = [&self.key, &self.certificate]
                 .into_iter()
@@ -79,14 +79,14 @@ fn write(path: &Path, text: &str, mode: u32, force: bool) -> Result<(), Failure>
     }
 }
 
-pub(super) fn read(path: &Path) -> Result<Vec<u8>, Failure> {
+pub(crate) fn read(path: &Path) -> Result<Vec<u8>, Failure> {
     let fail = |why: String| Failure::new(USAGE, format_args!("{}: {why}", path.display()));
     input_file::read_unmarked(path, PEM_FILE_BYTES_MAX)
         .map_err(|error| fail(format!("it cannot be read: {error}")))
 }
 
 /// Reads at least one certificate.
-pub(super) fn read_certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, Failure> {
+pub(crate) fn read_certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, Failure> {
     let fail = |why: String| Failure::new(USAGE, format_args!("{}: {why}", path.display()));
     let found: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(&read(path)?).collect();
     let found = found.map_err(|error| fail(format!("it is not well-formed PEM ({error})")))?;

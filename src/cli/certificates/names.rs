@@ -4,6 +4,9 @@ use std::{fmt, net::IpAddr, str::FromStr};
 
 use rcgen::{SanType, string::Ia5String};
 
+/// The name that all nodes have in their certificates, unless `--tls-peer-name` sets another one.
+pub(crate) const PEER_NAME: &str = "node.fencepost.internal";
+
 const DNS_NAME_BYTES_MAX: usize = 253;
 const DNS_LABEL_BYTES_MAX: usize = 63;
 /// The limit of SPIFFE.
@@ -44,7 +47,7 @@ impl fmt::Display for Name {
 }
 
 impl Name {
-    pub(super) fn to_san(&self) -> Result<SanType, rcgen::Error> {
+    pub(crate) fn to_san(&self) -> Result<SanType, rcgen::Error> {
         Ok(match self {
             Self::Dns(name) => SanType::DnsName(Ia5String::try_from(name.as_str())?),
             Self::Uri(uri) => SanType::URI(Ia5String::try_from(uri.as_str())?),
@@ -54,7 +57,7 @@ impl Name {
 }
 
 /// Parses an address under which clients reach a node.
-pub(super) fn parse_node_address(text: &str) -> Result<Name, String> {
+pub(crate) fn parse_node_address(text: &str) -> Result<Name, String> {
     match text.parse()? {
         Name::Uri(_) => {
             Err("a node needs the DNS names and IP addresses that its clients use".to_owned())
@@ -64,7 +67,7 @@ pub(super) fn parse_node_address(text: &str) -> Result<Name, String> {
 }
 
 /// Parses the name that all nodes of a cluster have.
-pub(super) fn parse_peer_name(text: &str) -> Result<Name, String> {
+pub(crate) fn parse_peer_name(text: &str) -> Result<Name, String> {
     match text.parse()? {
         name @ Name::Dns(_) => Ok(name),
         _ => Err("it must be a DNS name".to_owned()),
@@ -72,10 +75,10 @@ pub(super) fn parse_peer_name(text: &str) -> Result<Name, String> {
 }
 
 /// Parses the name of a caller.
-pub(super) fn parse_caller(text: &str) -> Result<Name, String> {
+pub(crate) fn parse_caller(text: &str) -> Result<Name, String> {
     match text.parse()? {
         Name::Ip(_) => Err("a caller needs a DNS name or a URI, not an address".to_owned()),
-        Name::Dns(name) if name == super::PEER_NAME => {
+        Name::Dns(name) if name == PEER_NAME => {
             Err("this name would make the caller a node of the cluster".to_owned())
         }
         name => Ok(name),
@@ -182,7 +185,7 @@ mod tests {
 
     #[test]
     fn nodes_and_callers_have_different_names() {
-        assert!(parse_caller(super::super::PEER_NAME).is_err());
+        assert!(parse_caller(PEER_NAME).is_err());
         assert!(parse_caller("10.0.0.1").is_err());
         assert!(parse_caller("spiffe://example.org/billing").is_ok());
         assert!(parse_node_address("spiffe://example.org/billing").is_err());

@@ -1,6 +1,6 @@
 //! `fencepost completions`: prints a completion script for a shell.
 
-use super::exit;
+use crate::output::exit;
 use std::io::{self, Write};
 
 const AFTER_HELP: &str = "\
@@ -16,9 +16,8 @@ pub(crate) struct Args {
     shell: clap_complete::Shell,
 }
 
-pub(crate) fn run(args: &Args) -> exit::CommandResult {
+pub(crate) fn run(args: &Args, mut command: clap::Command) -> exit::CommandResult {
     let mut script = Vec::new();
-    let mut command = super::command();
     clap_complete::generate(args.shell, &mut command, "fencepost", &mut script);
     io::stdout().lock().write_all(&script)?;
     Ok(())

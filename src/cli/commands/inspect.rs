@@ -4,19 +4,19 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use fencepost::{Client, Error, LiveGrant, Waiter};
-use fencepost_core::limits::LIST_PAGE_MAX;
 use fencepost_core::resource::ResourceName;
 use serde::Serialize;
 
-use super::acquire::millis;
-use super::caller::{Caller, NextStep};
-use super::connection::OutputFormat;
-use super::duration;
-use super::exit;
-use super::history::utc;
-use super::queue::{find_slot_holders, slot_held_by};
-use super::shell::quote;
-use super::table::{Align, Columns};
+use crate::output::json::GrantJson;
+use crate::output::table::{Align, Columns};
+use crate::output::{OutputFormat, exit};
+use crate::session::caller::{Caller, NextStep};
+use crate::session::page_size;
+use crate::session::permissions::readable;
+use crate::session::queue::{find_slot_holders, slot_held_by};
+use crate::text::duration::{self, millis};
+use crate::text::shell::quote;
+use crate::text::time::utc;
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
@@ -66,7 +66,7 @@ async fn semaphore_note(caller: &Caller, name: &ResourceName) -> Option<String> 
     let prefix = format!("{}/slots/", name.as_str());
     // A denied call would appear in the audit log.
     let identity = caller.client.who_am_i().await.ok()?;
-    let scopes = identity.as_ref().and_then(super::access::readable);
+    let scopes = identity.as_ref().and_then(readable);
     let covers = |scope: &&str| scope.ends_with('/') && prefix.starts_with(scope);
     if scopes.is_some_and(|scopes| !scopes.iter().any(covers)) {
         return None;
@@ -80,10 +80,6 @@ async fn semaphore_note(caller: &Caller, name: &ResourceName) -> Option<String> 
             quote(&format!("{prefix}queue"))
         )
     })
-}
-
-pub(super) fn page_size() -> u32 {
-    u32::try_from(LIST_PAGE_MAX).unwrap_or(u32::MAX)
 }
 
 async fn describe(client: &Client, resource: &ResourceName) -> Result<InspectedLock, Error> {
@@ -199,37 +195,6 @@ impl<'a> WaiterJson<'a> {
             ttl_ms: waiter.ttl.as_ms(),
             remaining_ms: millis(waiter.remaining),
             queued_at_unix_ms: waiter.queued_at_unix_ms,
-        }
-    }
-}
-
-#[derive(Serialize)]
-pub(super) struct GrantJson<'a> {
-    resource: &'a str,
-    holder: &'a str,
-    token: String,
-    term: u64,
-    index: u64,
-    ttl_ms: u64,
-    remaining_ms: u64,
-    renewals: u64,
-    granted_at_unix_ms: u64,
-    expires_at_unix_ms: u64,
-}
-
-impl<'a> GrantJson<'a> {
-    pub(super) fn new(grant: &'a LiveGrant) -> Self {
-        Self {
-            resource: grant.resource.as_str(),
-            holder: grant.holder.as_str(),
-            token: grant.token.to_string(),
-            term: grant.token.term(),
-            index: grant.token.index(),
-            ttl_ms: grant.ttl.as_ms(),
-            remaining_ms: millis(grant.remaining),
-            renewals: grant.renewals,
-            granted_at_unix_ms: grant.granted_at_unix_ms,
-            expires_at_unix_ms: grant.expires_at_unix_ms,
         }
     }
 }

@@ -5,14 +5,13 @@ use std::io::Write;
 use fencepost::{Client, Error, LiveGrant, Lock};
 use serde::Serialize;
 
-use super::caller::{Caller, NextStep, to_json};
-use super::connection::OutputFormat;
-use super::console;
-use super::duration;
-use super::exit;
-use super::inspect::{GrantJson, page_size};
-use super::shell::quote;
-use super::table::{Align, Columns};
+use crate::output::json::{GrantJson, to_json};
+use crate::output::table::{Align, Columns};
+use crate::output::{OutputFormat, console, exit};
+use crate::session::caller::{Caller, NextStep};
+use crate::session::page_size;
+use crate::text::duration;
+use crate::text::shell::quote;
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\

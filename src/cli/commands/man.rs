@@ -1,6 +1,6 @@
 //! `fencepost man`: generates the manual pages from the same definitions as `--help`.
 
-use super::exit::{self, Failure, UNEXPECTED};
+use crate::output::exit::{self, Failure, UNEXPECTED};
 use std::fs;
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
@@ -19,8 +19,7 @@ pub(crate) struct Args {
     directory: Option<PathBuf>,
 }
 
-pub(crate) fn run(args: &Args) -> exit::CommandResult {
-    let mut command = super::command();
+pub(crate) fn run(args: &Args, mut command: clap::Command) -> exit::CommandResult {
     command.build();
     let command = with_synopsis(command);
     let Some(directory) = &args.directory else {

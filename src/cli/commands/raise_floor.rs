@@ -1,7 +1,7 @@
 //! `fencepost raise-floor`: makes all later tokens greater than a number.
 
-use super::caller::{Caller, NextStep};
-use super::exit;
+use crate::output::exit;
+use crate::session::caller::{Caller, NextStep};
 use serde::Serialize;
 
 #[derive(Debug, clap::Args)]

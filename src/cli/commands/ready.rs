@@ -15,11 +15,8 @@ use fencepost_server::config::{
 };
 use ureq::{Agent, tls::TlsConfig};
 
-use super::{
-    connection::OutputFormat,
-    console,
-    exit::{self, Failure, UNAVAILABLE, USAGE},
-};
+use crate::output::exit::{self, Failure, UNAVAILABLE, USAGE};
+use crate::output::{OutputFormat, console};
 
 const AFTER_HELP: &str = "\
 The command finds the node by two of its settings, `http_listen` and `tls_cert`. It reads them as \

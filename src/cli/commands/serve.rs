@@ -16,12 +16,15 @@ use fencepost_server::{
     node::{self, Addresses, Listeners, NodeError, NodeErrorKind},
     telemetry::{LogFormat, flush_log, start_queued_logging},
 };
-use rustix::fs::Mode;
 
-use super::{
-    exit::{self, Failure},
-    node_output,
-};
+use crate::os::stop_signals::StopSignals;
+use crate::os::umask::keep_files_private;
+use crate::output;
+use crate::output::exit::{self, Failure};
+use crate::output::node::node_failure;
+
+/// Log lines and filters have this name, so it does not follow the path of the module.
+const LOG_TARGET: &str = "fencepost::serve";
 
 const ABOUT: &str = "Run one node of a cluster";
 
@@ -125,12 +128,6 @@ impl FromArgMatches for Args {
     }
 }
 
-/// Makes all files and directories that this process creates readable by this user only, including those of
-/// the database. Existing files keep their modes.
-pub(crate) fn keep_files_private() {
-    rustix::process::umask(Mode::RWXG | Mode::RWXO);
-}
-
 /// Runs the node until a signal or an error stops it.
 pub(crate) fn run(args: Args) -> exit::CommandResult {
     keep_files_private();
@@ -147,6 +144,7 @@ pub(crate) fn run(args: Args) -> exit::CommandResult {
         .map_err(|error| Failure::new(exit::CONFIGURATION, error))?;
     if !cfg!(target_os = "linux") {
         tracing::warn!(
+            target: LOG_TARGET,
             system = std::env::consts::OS,
             "on this system a node is for development only: run production nodes on Linux"
         );
@@ -188,7 +186,7 @@ fn load_config(args: Args) -> Result<Config, ConfigErrors> {
 /// Prints the addresses: as JSON on standard output for programs, and in the log for people.
 fn print_addresses(config: &Config, addresses: &Addresses) {
     let Addresses { client, peer, http } = addresses;
-    tracing::info!(node_id = config.node_id, %client, %peer, %http, "listening");
+    tracing::info!(target: LOG_TARGET, node_id = config.node_id, %client, %peer, %http, "listening");
     let line = serde_json::json!({
         "event": "listening",
         "node_id": config.node_id,
@@ -197,13 +195,13 @@ fn print_addresses(config: &Config, addresses: &Addresses) {
         "http": http,
     });
     // The node works without a reader of standard output.
-    let _ = node_output::print(&line.to_string());
+    let _ = output::node::print(&line.to_string());
 }
 
 /// Returns a future that completes at the first SIGTERM, SIGINT or SIGHUP. A second signal exits immediately,
 /// with the code of a process that does not handle signals.
 fn signals() -> io::Result<impl Future<Output = ()>> {
-    let mut stop = super::stop_signals::StopSignals::listen()?;
+    let mut stop = StopSignals::listen()?;
     Ok(async move {
         stop.recv().await;
         tokio::spawn(async move { exit_now(stop.recv().await.into()) });
@@ -225,32 +223,14 @@ fn report_node_error(error: &NodeError, config: &Config) -> Failure {
     let failure = node_failure(error);
     let data_dir = std::path::absolute(&config.data_dir);
     let data_dir = data_dir.as_ref().unwrap_or(&config.data_dir).display();
-    if config.log_format == LogFormat::Json && tracing::enabled!(tracing::Level::ERROR) {
-        tracing::error!(%error, %data_dir, "the node has stopped");
+    if config.log_format == LogFormat::Json
+        && tracing::enabled!(target: LOG_TARGET, tracing::Level::ERROR)
+    {
+        tracing::error!(target: LOG_TARGET, %error, %data_dir, "the node has stopped");
         return failure.without_message();
     }
     match error.kind() {
         NodeErrorKind::Identity => failure.hint(format_args!("The data directory is {data_dir}")),
         _ => failure,
-    }
-}
-
-/// Maps the error of a node to an exit code. `docs/repairing-a-cluster.md` has the same table.
-pub(crate) fn node_failure(error: &NodeError) -> Failure {
-    let code = match error.kind() {
-        NodeErrorKind::Configuration => exit::CONFIGURATION,
-        NodeErrorKind::Identity => exit::IDENTITY,
-        NodeErrorKind::StorageDamaged => exit::STORAGE_DAMAGED,
-        NodeErrorKind::DiskFull => exit::DISK_FULL,
-        NodeErrorKind::RaftFatal => exit::RAFT_FATAL,
-        NodeErrorKind::AddressInUse => exit::ADDRESS_IN_USE,
-        NodeErrorKind::Unexpected => exit::UNEXPECTED,
-    };
-    match error {
-        NodeError::Config(errors) => errors.0.iter().fold(
-            Failure::new(code, "the configuration is not valid"),
-            |failure, error| failure.hint(error),
-        ),
-        error => Failure::new(code, error),
     }
 }

@@ -1,15 +1,14 @@
 //! `fencepost status`: shows the state of the cluster in a few lines.
 
-use std::time::Duration;
+use fencepost::{NodeStatus, Role};
 
-use fencepost::{Client, Error, NodeStatus, Role};
-
-use super::caller::{Caller, LOST_MAJORITY, NextStep};
-use super::cluster::health;
-use super::connection::OutputFormat;
-use super::console::pluralize;
-use super::duration;
-use super::exit::{self, Failure, UNAVAILABLE};
+use crate::output::OutputFormat;
+use crate::output::console::pluralize;
+use crate::output::exit::{self, Failure, UNAVAILABLE};
+use crate::session::caller::{Caller, NextStep};
+use crate::session::health;
+use crate::session::quorum::{cluster_status, quorum_warning, require_quorum};
+use crate::text::duration;
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
@@ -22,10 +21,6 @@ Examples:
   fencepost status --output json | jq .leader
   fencepost status --endpoints 10.0.0.2:7100 --output json | jq .state_hash")]
 pub(crate) struct Args {}
-
-const NO_QUORUM: &str = "\
-NO QUORUM: this node has lost contact with the leader, or as the leader with the
-majority. It cannot grant or renew anything. What is shown here may be outdated.";
 
 pub(crate) async fn run(caller: Caller) -> exit::CommandResult {
     let status = match &caller.only_node {
@@ -46,41 +41,6 @@ pub(crate) async fn run(caller: Caller) -> exit::CommandResult {
     match voters_suffice {
         true => require_quorum(&status),
         false => Err(Failure::silent(UNAVAILABLE)),
-    }
-}
-
-/// An election or a transfer of leadership takes less time.
-const ELECTION_TIMEOUT: Duration = Duration::from_secs(2);
-
-const POLL_INTERVAL: Duration = Duration::from_millis(100);
-
-/// Returns the status of the leader, or of another node if no leader is found within a moment.
-pub(super) async fn cluster_status(client: &Client) -> Result<NodeStatus, Error> {
-    let end = client.now().plus(ELECTION_TIMEOUT);
-    loop {
-        let status = client.status().await?;
-        if quorum_warning(&status).is_none() || client.now() >= end {
-            return Ok(status);
-        }
-        tokio::time::sleep(POLL_INTERVAL).await;
-    }
-}
-
-/// Returns why this node cannot grant anything, if that is so.
-pub(super) fn quorum_warning(status: &NodeStatus) -> Option<String> {
-    match &status.why_no_part {
-        // A node that has just joined may still report its earlier reason.
-        _ if status.in_touch => None,
-        Some(why) => Some(format!("NOT ACTIVE: {why}.")),
-        None => Some(format!("{NO_QUORUM}\n{LOST_MAJORITY}")),
-    }
-}
-
-/// Fails without a message if the cluster or the node that was shown has no quorum.
-pub(super) fn require_quorum(status: &NodeStatus) -> exit::CommandResult {
-    match quorum_warning(status) {
-        Some(_) => Err(Failure::silent(UNAVAILABLE)),
-        None => Ok(()),
     }
 }
 

@@ -5,10 +5,10 @@ use std::time::Duration;
 use fencepost_core::resource::ResourceName;
 use serde::Serialize;
 
-use super::caller::{Caller, NextStep};
-use super::duration;
-use super::exit::{self, Failure, REFUSED, UNAVAILABLE};
-use super::shell::quote;
+use crate::output::exit::{self, Failure, REFUSED, UNAVAILABLE};
+use crate::session::caller::{Caller, NextStep};
+use crate::text::duration;
+use crate::text::shell::quote;
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\

@@ -6,14 +6,13 @@ use fencepost::{Cause, Change, Cursor, Error, EventBatch, WatchEvent, WatchOptio
 use fencepost_core::resource::ResourceName;
 use serde::Serialize;
 
-use super::acquire::millis;
-use super::caller::{Caller, NextStep, to_json};
-use super::connection::OutputFormat;
-use super::console;
-use super::duration;
-use super::exit;
-use super::shell::quote;
-use super::stop_signals::StopSignals;
+use crate::os::stop_signals::StopSignals;
+use crate::output::json::to_json;
+use crate::output::{OutputFormat, console, exit};
+use crate::session::caller::{Caller, NextStep};
+use crate::text::duration::{self, millis};
+use crate::text::shell::quote;
+use crate::text::time::utc;
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
@@ -100,7 +99,7 @@ fn watch_options(args: &Args) -> Result<WatchOptions, exit::Failure> {
     })
 }
 
-pub(super) fn warn(error: &Error) {
+fn warn(error: &Error) {
     let _ = writeln!(console::stderr(), "fencepost: {error}; retrying");
 }
 
@@ -157,7 +156,7 @@ fn describe(event: &WatchEvent) -> String {
     };
     format!(
         "{}  {:<16}  {}  {}  {detail}",
-        super::history::utc(event.at_unix_ms),
+        utc(event.at_unix_ms),
         event.change.as_str().replace('_', " "),
         quote(event.resource.as_str()),
         event.holder

@@ -20,20 +20,20 @@ const DEPTH_MAX: usize = 64;
 
 /// A process, distinguished from all others with the same process id.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub(super) struct Process {
+pub(crate) struct Process {
     pid: u32,
     fingerprint: u64,
 }
 
 impl Process {
-    pub(super) fn new(pid: u32) -> Self {
+    pub(crate) fn new(pid: u32) -> Self {
         let start_time = ProcessState::read(pid).map(|state| state.start_time);
         let fingerprint = fingerprint(&ProcessIdentity::new(start_time));
         Self { pid, fingerprint }
     }
 
     /// Differs between processes with the same id, and is the same each time it is read.
-    pub(super) fn fingerprint(self) -> u64 {
+    pub(crate) fn fingerprint(self) -> u64 {
         self.fingerprint
     }
 
@@ -51,7 +51,7 @@ impl fmt::Display for Process {
 
 /// The processes of the script above one command.
 #[derive(Debug, Clone, Serialize, Deserialize)]
-pub(super) struct Job {
+pub(crate) struct Job {
     /// From the parent of the command up to the script. Empty if the parent is outside the container.
     ancestors: Vec<Process>,
     /// The process group of the script, or of the process that has adopted its subshell.
@@ -60,7 +60,7 @@ pub(super) struct Job {
 
 impl Job {
     /// The job of this command.
-    pub(super) fn current() -> Self {
+    pub(crate) fn current() -> Self {
         let session_of = |pid| ProcessState::read(pid).map(|state| state.session);
         let mut session = session_of(std::process::id());
         let mut ancestors = Vec::new();
@@ -85,13 +85,13 @@ impl Job {
         Self { ancestors, group }
     }
 
-    pub(super) fn ancestors(&self) -> &[Process] {
+    pub(crate) fn ancestors(&self) -> &[Process] {
         &self.ancestors
     }
 
     /// Returns whether this command is part of the job. It is not if it runs in a process that `was_refused` the job's
     /// lock, unless this process has also acquired it.
-    pub(super) fn has_this_command(&self, was_refused: impl Fn(Process) -> bool) -> bool {
+    pub(crate) fn has_this_command(&self, was_refused: impl Fn(Process) -> bool) -> bool {
         let (pid, own) = (std::process::id(), Self::current());
         // The subshell of a `$(...)` has exited by now.
         let acquirer = self.ancestors.iter().find(|process| process.is_running());

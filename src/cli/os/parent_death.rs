@@ -2,11 +2,11 @@
 
 use std::os::unix::process::parent_id;
 
-use super::exit::{Failure, UNEXPECTED};
+use crate::output::exit::{Failure, UNEXPECTED};
 
 /// Asks the kernel to kill this process when `parent`, the process that started it, ends. The setting
 /// survives an exec. Only Linux supports it; elsewhere this only checks that the parent still runs.
-pub(super) fn kill_with_parent(parent: u32) -> Result<(), Failure> {
+pub(crate) fn kill_with_parent(parent: u32) -> Result<(), Failure> {
     #[cfg(target_os = "linux")]
     rustix::process::set_parent_process_death_signal(Some(rustix::process::Signal::KILL))
         .map_err(|error| Failure::new(UNEXPECTED, format_args!("prctl failed: {error}")))?;
@@ -15,7 +15,7 @@ pub(super) fn kill_with_parent(parent: u32) -> Result<(), Failure> {
 }
 
 /// Fails without a message if `parent` has ended.
-pub(super) fn require_parent(parent: u32) -> Result<(), Failure> {
+pub(crate) fn require_parent(parent: u32) -> Result<(), Failure> {
     match parent_id() == parent {
         true => Ok(()),
         false => Err(Failure::silent(UNEXPECTED)),

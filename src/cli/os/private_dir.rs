@@ -13,18 +13,18 @@ use fencepost_core::{input_file, limits::SMALL_FILE_BYTES_MAX};
 use rustix::fs::{AtFlags, Dir, Mode, OFlags};
 use rustix::process::geteuid;
 
-pub(super) struct PrivateDir(File);
+pub(crate) struct PrivateDir(File);
 
 impl PrivateDir {
     /// Opens this user's directory in `parent`, and creates it if it is missing.
-    pub(super) fn create(parent: &Path) -> io::Result<Self> {
+    pub(crate) fn create(parent: &Path) -> io::Result<Self> {
         match rustix::fs::mkdir(parent.join(name()), Mode::RWXU) {
             Ok(()) | Err(rustix::io::Errno::EXIST) => Self::open(parent),
             Err(error) => Err(error.into()),
         }
     }
 
-    pub(super) fn open(parent: &Path) -> io::Result<Self> {
+    pub(crate) fn open(parent: &Path) -> io::Result<Self> {
         let flags = OFlags::DIRECTORY | OFlags::NOFOLLOW | OFlags::CLOEXEC;
         let directory = File::from(rustix::fs::open(parent.join(name()), flags, Mode::empty())?);
         let metadata = directory.metadata()?;
@@ -39,7 +39,7 @@ impl PrivateDir {
     }
 
     /// The names of the files that begin with `prefix`.
-    pub(super) fn names(&self, prefix: &str) -> Vec<String> {
+    pub(crate) fn names(&self, prefix: &str) -> Vec<String> {
         let entries = Dir::read_from(&self.0)
             .into_iter()
             .flatten()
@@ -48,25 +48,25 @@ impl PrivateDir {
         names.filter(|name| name.starts_with(prefix)).collect()
     }
 
-    pub(super) fn read(&self, name: &str) -> io::Result<Vec<u8>> {
+    pub(crate) fn read(&self, name: &str) -> io::Result<Vec<u8>> {
         input_file::read_opened(&self.file(name, OFlags::RDONLY)?, SMALL_FILE_BYTES_MAX)
     }
 
-    pub(super) fn write(&self, name: &str, contents: &[u8]) -> io::Result<()> {
+    pub(crate) fn write(&self, name: &str, contents: &[u8]) -> io::Result<()> {
         self.file(name, OFlags::WRONLY | OFlags::CREATE | OFlags::TRUNC)?
             .write_all(contents)
     }
 
-    pub(super) fn modified(&self, name: &str) -> io::Result<SystemTime> {
+    pub(crate) fn modified(&self, name: &str) -> io::Result<SystemTime> {
         self.file(name, OFlags::RDONLY)?.metadata()?.modified()
     }
 
-    pub(super) fn set_modified(&self, name: &str, time: SystemTime) -> io::Result<()> {
+    pub(crate) fn set_modified(&self, name: &str, time: SystemTime) -> io::Result<()> {
         self.file(name, OFlags::RDONLY)?.set_modified(time)
     }
 
     /// Removes a file if it can. Another command may have removed it first.
-    pub(super) fn remove(&self, name: &str) {
+    pub(crate) fn remove(&self, name: &str) {
         let _ = rustix::fs::unlinkat(&self.0, name, AtFlags::empty());
     }
 

@@ -7,7 +7,7 @@
 use std::borrow::Cow;
 use std::io::{self, Write};
 
-use super::connection::OutputFormat;
+use super::OutputFormat;
 
 /// Standard output or standard error, with unsafe characters escaped.
 #[derive(Debug)]

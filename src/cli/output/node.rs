@@ -7,6 +7,7 @@ use std::{
     time::Duration,
 };
 
+use fencepost_server::node::{NodeError, NodeErrorKind};
 use fencepost_server::telemetry::flush_log;
 
 use super::exit::{self, Failure};
@@ -32,6 +33,26 @@ pub(crate) fn finish(result: exit::CommandResult) -> exit::CommandResult {
             Err(_) => failure,
         }
     })
+}
+
+/// Maps the error of a node to an exit code. `docs/repairing-a-cluster.md` has the same table.
+pub(crate) fn node_failure(error: &NodeError) -> Failure {
+    let code = match error.kind() {
+        NodeErrorKind::Configuration => exit::CONFIGURATION,
+        NodeErrorKind::Identity => exit::IDENTITY,
+        NodeErrorKind::StorageDamaged => exit::STORAGE_DAMAGED,
+        NodeErrorKind::DiskFull => exit::DISK_FULL,
+        NodeErrorKind::RaftFatal => exit::RAFT_FATAL,
+        NodeErrorKind::AddressInUse => exit::ADDRESS_IN_USE,
+        NodeErrorKind::Unexpected => exit::UNEXPECTED,
+    };
+    match error {
+        NodeError::Config(errors) => errors.0.iter().fold(
+            Failure::new(code, "the configuration is not valid"),
+            |failure, error| failure.hint(error),
+        ),
+        error => Failure::new(code, error),
+    }
 }
 
 /// Returns the result of `write`, or `None` if it still runs after [`READER_TIMEOUT`].

@@ -8,11 +8,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use fencepost::{Address, Cause, Client, Error, Member, NodeStatus, Role};
 use tokio::task::JoinSet;
 
-use super::super::duration;
+use crate::text::duration;
 
 /// Returns the status of the leader if any endpoint leads to it, or else that of another node. A follower does not know
 /// the progress of the members, and may not know of the latest change.
-pub(super) async fn best_status(client: &Client) -> Result<NodeStatus, Error> {
+pub(crate) async fn best_status(client: &Client) -> Result<NodeStatus, Error> {
     let status = client.status().await?;
     if status.role == Role::Leader {
         return Ok(status);
@@ -23,7 +23,7 @@ pub(super) async fn best_status(client: &Client) -> Result<NodeStatus, Error> {
 }
 
 #[derive(Default)]
-pub(super) struct Answers {
+pub(crate) struct Answers {
     /// The result of the last call to each address.
     by_address: BTreeMap<String, Result<NodeStatus, String>>,
 }
@@ -31,7 +31,7 @@ pub(super) struct Answers {
 impl Answers {
     /// Calls the endpoints and `members` concurrently, without retries. Skips the addresses that have failed before,
     /// because each call to them may take a timeout.
-    pub(super) async fn refresh(&mut self, client: &Client, members: &[Member]) {
+    pub(crate) async fn refresh(&mut self, client: &Client, members: &[Member]) {
         let endpoints = client.endpoints().into_iter().map(|at| at.to_string());
         let advertised = members.iter().map(|member| member.client_address.clone());
         let mut calls = JoinSet::new();
@@ -50,7 +50,7 @@ impl Answers {
     }
 
     /// The status of `member`, or why there is none, as the rest of a sentence about the node.
-    pub(super) fn of(&self, member: &Member) -> Result<&NodeStatus, String> {
+    pub(crate) fn of(&self, member: &Member) -> Result<&NodeStatus, String> {
         let address = &member.client_address;
         match (self.by_address.get(address), self.of_node(member.node_id)) {
             (Some(Ok(own)), _) if own.node_id == member.node_id => Ok(own),
@@ -64,19 +64,19 @@ impl Answers {
         }
     }
 
-    pub(super) fn of_node(&self, node_id: u64) -> Option<&NodeStatus> {
+    pub(crate) fn of_node(&self, node_id: u64) -> Option<&NodeStatus> {
         self.statuses().find(|own| own.node_id == node_id)
     }
 
     /// The status of the leader, unless a node knows a later term.
-    pub(super) fn of_leader(&self) -> Option<&NodeStatus> {
+    pub(crate) fn of_leader(&self) -> Option<&NodeStatus> {
         let term = self.statuses().map(|own| own.term).max()?;
         self.statuses()
             .find(|own| own.role == Role::Leader && own.term == term)
     }
 
     /// An address of each node that has answered, by node id.
-    pub(super) fn addresses(&self) -> BTreeMap<u64, Address> {
+    pub(crate) fn addresses(&self) -> BTreeMap<u64, Address> {
         let answers = self.by_address.iter();
         answers
             .filter_map(|(text, own)| Some((own.as_ref().ok()?.node_id, text.parse().ok()?)))

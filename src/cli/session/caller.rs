@@ -7,12 +7,12 @@ use std::time::Duration;
 use fencepost::{Address, Cause, Client, Error, ErrorKind, SettingsError};
 use serde::Serialize;
 
-use super::connection::{Options, OutputFormat};
-use super::console;
-use super::duration;
-use super::exit::{self, Failure, UNEXPECTED, USAGE};
-use super::lenient;
-use super::shell::quote;
+use super::connection::Options;
+use crate::output::exit::{self, Failure, UNEXPECTED, USAGE};
+use crate::output::json::to_json;
+use crate::output::{OutputFormat, console};
+use crate::text::shell::quote;
+use crate::text::{duration, lenient};
 
 /// How long a command waits for the first response before it prints a notice on the terminal.
 const NOTICE_AFTER: Duration = Duration::from_secs(1);
@@ -215,11 +215,6 @@ pub(crate) fn runtime() -> Result<tokio::runtime::Runtime, Failure> {
         .enable_all()
         .build();
     Ok(runtime?)
-}
-
-pub(crate) fn to_json(value: &impl Serialize) -> Result<String, Failure> {
-    serde_json::to_string(value)
-        .map_err(|error| Failure::new(UNEXPECTED, format_args!("cannot write JSON: {error}")))
 }
 
 /// Returns the exit code. If the call may have had an effect, this takes precedence over the kind of error.

@@ -1,12 +1,12 @@
-//! The options that select a cluster and the output format.
+//! The options that select a cluster and the output format, and how commands without a cluster hide them.
 
 use std::path::PathBuf;
 use std::time::Duration;
 
-use clap::ValueEnum;
 use fencepost_core::grant::ClusterId;
 
-use super::{duration, lenient};
+use crate::output::OutputFormat;
+use crate::text::{duration, lenient};
 
 /// The client addresses of `fencepost dev`. The first one is also the default of `fencepost serve`.
 const DEFAULT_ENDPOINTS: &str = "127.0.0.1:7100,127.0.0.1:7101,127.0.0.1:7102";
@@ -72,15 +72,6 @@ pub(crate) struct Options {
         default_value = "human"
     )]
     pub(crate) output: OutputFormat,
-}
-
-/// The format of standard output. Errors go to standard error as text in both formats.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
-pub(crate) enum OutputFormat {
-    /// Text and tables
-    Human,
-    /// JSON, one object per line; tokens are strings, because JavaScript numbers are exact only up to 2^53
-    Json,
 }
 
 /// Shadows the connection options in a command that needs no cluster. They disappear from its help, and using

@@ -17,8 +17,8 @@ use fencepost_core::token::TokenValue;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
 
-use super::job::{Job, Process};
-use super::private_dir::PrivateDir;
+use crate::os::job::{Job, Process};
+use crate::os::private_dir::PrivateDir;
 
 /// The names of the two kinds of notes begin with these. Each kind has its own limit, so that a loop of refused
 /// commands displaces no grant.
@@ -32,7 +32,7 @@ const NOTES_MAX: usize = 4096;
 const KEPT_FOR: Duration = Duration::from_secs(3600);
 
 /// The notes about one token of one resource.
-pub(super) struct GrantNotes {
+pub(crate) struct GrantNotes {
     /// Where the private directory may be. The first usable place gets new notes.
     places: Vec<PathBuf>,
     key: String,
@@ -45,16 +45,16 @@ struct Contents {
 }
 
 /// The note of a grant.
-pub(super) struct Note {
-    pub(super) cluster: ClusterId,
-    pub(super) holder: Holder,
+pub(crate) struct Note {
+    pub(crate) cluster: ClusterId,
+    pub(crate) holder: Holder,
     job: Job,
     directory: PrivateDir,
     name: String,
 }
 
 impl GrantNotes {
-    pub(super) fn new(resource: &ResourceName, token: TokenValue) -> Self {
+    pub(crate) fn new(resource: &ResourceName, token: TokenValue) -> Self {
         // A script may change its variables between two commands, so a fixed place comes first.
         let variables = ["XDG_RUNTIME_DIR", "TMPDIR"].map(env::var_os);
         let variables = variables.into_iter().flatten().map(PathBuf::from);
@@ -74,7 +74,7 @@ impl GrantNotes {
     }
 
     /// Notes that the job of this command has the grant as `holder`.
-    pub(super) fn record_grant(
+    pub(crate) fn record_grant(
         &self,
         cluster: ClusterId,
         holder: &Holder,
@@ -96,7 +96,7 @@ impl GrantNotes {
     }
 
     /// Notes that the processes above this command have seen the token in a refusal.
-    pub(super) fn record_refusal(&self, cluster: ClusterId) {
+    pub(crate) fn record_refusal(&self, cluster: ClusterId) {
         for process in Job::current().ancestors() {
             let name = self.refusal_name(cluster, *process);
             // If notes cannot be written, the grant has none either.
@@ -105,7 +105,7 @@ impl GrantNotes {
     }
 
     /// Returns the notes of the grant: more than one only if several clusters have issued this token.
-    pub(super) fn find(&self) -> Vec<Note> {
+    pub(crate) fn find(&self) -> Vec<Note> {
         let prefix = format!("{GRANTED}{}", self.key);
         let read = |place: &PathBuf, name: String| {
             let directory = PrivateDir::open(place).ok()?;
@@ -136,7 +136,7 @@ impl GrantNotes {
     }
 
     /// Returns whether the job of this command has acquired the grant of `note`.
-    pub(super) fn is_own(&self, note: &Note) -> bool {
+    pub(crate) fn is_own(&self, note: &Note) -> bool {
         note.job.has_this_command(|process| {
             let name = self.refusal_name(note.cluster, process);
             let mut directories = self.places.iter().flat_map(|place| PrivateDir::open(place));
@@ -164,12 +164,12 @@ impl GrantNotes {
 
 impl Note {
     /// Keeps the note for a renewed lease.
-    pub(super) fn extend(&self, lease: Duration) {
+    pub(crate) fn extend(&self, lease: Duration) {
         // The note still lasts for an hour, and the next renewal tries again.
         let _ = self.directory.set_modified(&self.name, now() + lease);
     }
 
-    pub(super) fn remove(self) {
+    pub(crate) fn remove(self) {
         self.directory.remove(&self.name);
     }
 }

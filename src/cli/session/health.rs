@@ -15,9 +15,9 @@ use std::time::Duration;
 use fencepost::{Client, Error, Member, NodeStatus, Role};
 use serde::{Serialize, Serializer};
 
-use super::super::console::pluralize;
-use super::super::status::cluster_status;
 use super::answers::Answers;
+use super::quorum::cluster_status;
+use crate::output::console::pluralize;
 
 /// How long a member has to answer the leader and to apply its log. Nodes report a loss of contact after the same time.
 const PATIENCE: Duration = Duration::from_secs(2);
@@ -248,22 +248,22 @@ impl Health {
         self.without_contact().is_empty() && self.not_ready().is_empty()
     }
 
-    pub(super) fn leader_answers(&self) -> bool {
+    pub(crate) fn leader_answers(&self) -> bool {
         self.view.role == Role::Leader
     }
 
     /// How many voters are a majority.
-    pub(super) fn quorum(&self) -> usize {
+    pub(crate) fn quorum(&self) -> usize {
         self.voters().count() / 2 + 1
     }
 
-    pub(super) fn voters(&self) -> impl Iterator<Item = &MemberHealth> {
+    pub(crate) fn voters(&self) -> impl Iterator<Item = &MemberHealth> {
         self.members.iter().filter(|node| node.member.voter)
     }
 
     /// A sentence for each member that is not ready. If the leader does not answer, it confirms no follower, and
     /// its own sentence explains that.
-    pub(super) fn problems(&self) -> impl Iterator<Item = String> {
+    pub(crate) fn problems(&self) -> impl Iterator<Item = String> {
         let sentence = |node: &MemberHealth| {
             Some(format!("Node {} {}.", node.member.node_id, node.problem()?))
         };

@@ -11,8 +11,8 @@ use fencepost_core::resource::{Holder, ResourceName};
 use fencepost_core::token::TokenValue;
 
 use super::grant_notes::{GrantNotes, Note};
-use super::job::Process;
-use super::shell::quote;
+use crate::os::job::Process;
+use crate::text::shell::quote;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct HolderOptions {
@@ -34,7 +34,7 @@ impl HolderOptions {
     }
 
     /// Returns the name with which to renew or release a grant, and the note of the grant if it is this job's.
-    pub(super) async fn for_grant(
+    pub(crate) async fn for_grant(
         &self,
         client: &Client,
         resource: &ResourceName,

@@ -8,16 +8,13 @@ use std::time::Duration;
 use fencepost::{AcquireOutcome, AcquireRequest, Error, LiveGrant};
 use fencepost_core::grant::Ttl;
 use fencepost_core::resource::{Holder, ResourceName};
-use serde::Serialize;
 
-use super::acquire::millis;
 use super::caller::Caller;
-use super::connection::OutputFormat;
-use super::console;
-use super::duration;
-use super::exit::Failure;
-use super::shell::quote;
-use super::stop_signals::StopSignals;
+use crate::os::stop_signals::StopSignals;
+use crate::output::exit::Failure;
+use crate::output::{OutputFormat, console};
+use crate::text::duration;
+use crate::text::shell::quote;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -27,20 +24,20 @@ const LOOKUP_TIMEOUT: Duration = Duration::from_secs(2);
 /// A page for all slots of a semaphore, and its queue lock.
 const SLOTS_PAGE_SIZE: u32 = 100;
 
-pub(super) struct QueuedAcquire<'a> {
-    pub(super) caller: &'a Caller,
-    pub(super) resource: &'a ResourceName,
-    pub(super) holder: &'a Holder,
-    pub(super) ttl: Ttl,
+pub(crate) struct QueuedAcquire<'a> {
+    pub(crate) caller: &'a Caller,
+    pub(crate) resource: &'a ResourceName,
+    pub(crate) holder: &'a Holder,
+    pub(crate) ttl: Ttl,
     /// The time limit of the whole wait.
-    pub(super) wait: Duration,
-    pub(super) quiet: bool,
+    pub(crate) wait: Duration,
+    pub(crate) quiet: bool,
 }
 
 impl QueuedAcquire<'_> {
     /// Sends `request` and waits for its outcome. If the cluster has dropped the request because the node of this
     /// command was unreachable, joins the end of the queue again for the rest of the time.
-    pub(super) async fn acquire(
+    pub(crate) async fn acquire(
         &self,
         request: &mut AcquireRequest,
     ) -> Result<Result<AcquireOutcome, Error>, Failure> {
@@ -91,7 +88,7 @@ impl QueuedAcquire<'_> {
 
 /// Prints the position of `holder` whenever it changes, if a person reads the messages. The holder waits for one of
 /// `resources` at a time.
-pub(super) async fn print_position(
+pub(crate) async fn print_position(
     caller: &Caller,
     resources: &[ResourceName],
     holder: &Holder,
@@ -127,7 +124,7 @@ pub(super) async fn print_position(
 }
 
 /// Prints once who has the slots of the semaphore `name`, if a person reads the messages.
-pub(super) async fn print_slot_holders(caller: &Caller, name: &ResourceName) -> Infallible {
+pub(crate) async fn print_slot_holders(caller: &Caller, name: &ResourceName) -> Infallible {
     while is_interactive(caller) {
         tokio::time::sleep(POLL_INTERVAL).await;
         let grants = find_slot_holders(caller, name).await;
@@ -144,13 +141,13 @@ pub(super) async fn print_slot_holders(caller: &Caller, name: &ResourceName) -> 
 }
 
 /// Returns the current grant of `resource`; `None` if it is free, or if the cluster does not say so in time.
-pub(super) async fn find_holder(caller: &Caller, resource: &ResourceName) -> Option<LiveGrant> {
+pub(crate) async fn find_holder(caller: &Caller, resource: &ResourceName) -> Option<LiveGrant> {
     let inspection = tokio::time::timeout(LOOKUP_TIMEOUT, caller.client.inspect(resource));
     inspection.await.ok()?.ok()?.grant
 }
 
 /// As [`find_holder`], for the slots of the semaphore `name`.
-pub(super) async fn find_slot_holders(caller: &Caller, name: &ResourceName) -> Vec<LiveGrant> {
+pub(crate) async fn find_slot_holders(caller: &Caller, name: &ResourceName) -> Vec<LiveGrant> {
     let prefix = format!("{}/slots/", name.as_str());
     let page = caller.client.list(&prefix, SLOTS_PAGE_SIZE, None);
     let Ok(Ok(page)) = tokio::time::timeout(LOOKUP_TIMEOUT, page).await else {
@@ -164,7 +161,7 @@ pub(super) async fn find_slot_holders(caller: &Caller, name: &ResourceName) -> V
 }
 
 /// A sentence about one slot of a semaphore.
-pub(super) fn slot_held_by(grant: &LiveGrant) -> String {
+pub(crate) fn slot_held_by(grant: &LiveGrant) -> String {
     format!(
         "{} is held by {}",
         quote(grant.resource.as_str()),
@@ -173,27 +170,9 @@ pub(super) fn slot_held_by(grant: &LiveGrant) -> String {
 }
 
 /// The end of a message that names the holder, if it is known.
-pub(super) fn held_by(grant: Option<&LiveGrant>) -> String {
+pub(crate) fn held_by(grant: Option<&LiveGrant>) -> String {
     let text = grant.map(|grant| format!(": it is held by {}", grant.holder));
     text.unwrap_or_default()
-}
-
-/// The fields that name a holder. They are null if it is not known.
-#[derive(Serialize)]
-pub(super) struct HolderJson {
-    held_by: Option<String>,
-    token: Option<String>,
-    remaining_ms: Option<u64>,
-}
-
-impl HolderJson {
-    pub(super) fn new(grant: Option<&LiveGrant>) -> Self {
-        Self {
-            held_by: grant.map(|grant| grant.holder.as_str().to_owned()),
-            token: grant.map(|grant| grant.token.to_string()),
-            remaining_ms: grant.map(|grant| millis(grant.remaining)),
-        }
-    }
 }
 
 fn is_interactive(caller: &Caller) -> bool {

@@ -60,8 +60,13 @@ pub(crate) fn exact(duration: Duration) -> String {
         .replace(' ', "")
 }
 
+/// Returns the whole milliseconds, as JSON output has them.
+pub(crate) fn millis(duration: Duration) -> u64 {
+    u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
+}
+
 pub(crate) fn human(duration: Duration) -> String {
-    human_ms(u64::try_from(duration.as_millis()).unwrap_or(u64::MAX))
+    human_ms(millis(duration))
 }
 
 /// Formats milliseconds for people: `850ms`, `2.3s`, `30s`, `2m 5s`.

@@ -3,11 +3,11 @@
 use fencepost_core::resource::ResourceName;
 use fencepost_core::sequencer::headers::{FENCING_ISSUER, FENCING_TOKEN, RESOURCE_ID};
 
-use super::super::check::{Check, CheckError, Probe};
-use super::super::exchange::Headers;
-use super::super::header_case::HeaderCase;
+use crate::check::{Check, CheckError, Probe};
+use crate::exchange::Headers;
+use crate::header_case::HeaderCase;
 
-pub(super) const CHECKS: [Check; 6] = [
+pub(crate) const CHECKS: [Check; 6] = [
     Check {
         name: "missing-token",
         promise: "a write without a token is refused with 400",
@@ -96,7 +96,7 @@ const MALFORMED_RESOURCES: [(&str, &str); 5] = [
 ];
 
 /// Replaces the value of a header, or removes the header if `value` is `None`.
-pub(super) fn with_header(mut headers: Headers, name: &str, value: Option<&str>) -> Headers {
+pub(crate) fn with_header(mut headers: Headers, name: &str, value: Option<&str>) -> Headers {
     headers.retain(|(other, _)| value.is_some() || *other != name);
     for (_, text) in headers.iter_mut().filter(|(other, _)| *other == name) {
         *text = value.unwrap_or_default().to_owned();
@@ -176,7 +176,7 @@ fn repeated_headers(probe: &mut Probe) -> Result<(), CheckError> {
         (FENCING_TOKEN, (first + 1).to_string(), "two tokens"),
         (RESOURCE_ID, other.header_encoded(), "two resource ids"),
     ];
-    if let Some(issuer) = &probe.target.args.issuer {
+    if let Some(issuer) = &probe.target.options.issuer {
         extra.push((FENCING_ISSUER, issuer.header_encoded(), "two issuers"));
     }
     for (name, value, what) in extra {

@@ -6,13 +6,13 @@ use std::thread;
 
 use fencepost_conformance::Case;
 
-use super::super::check::{Check, CheckError, IDLE, OWN_RESOURCES, Probe, RESTART_COMMAND};
-use super::super::exchange::Exchange;
-use super::super::subject::Evidence;
-use super::super::target::Target;
 use super::race::SHORT_BACKLOG_WRITERS;
+use crate::check::{Check, CheckError, IDLE, OWN_RESOURCES, Probe, RESTART_COMMAND};
+use crate::exchange::Exchange;
+use crate::subject::Evidence;
+use crate::target::Target;
 
-pub(super) const CHECKS: [Check; 3] = [
+pub(crate) const CHECKS: [Check; 3] = [
     Check {
         name: "evicted-mark",
         promise: "a mark is kept, however many other resources are written afterwards",
@@ -53,7 +53,7 @@ fn evicted_mark(probe: &mut Probe) -> Result<(), CheckError> {
         Some(refused) => {
             let expected = "2xx: it is the first token for this resource";
             probe.require(refused.is_undecided(), refused, expected)?;
-            let (all, response) = (probe.target.args.others, refused.describe_response());
+            let (all, response) = (probe.target.options.others, refused.describe_response());
             format!("; further ones (of {all}) were refused: {response}")
         }
     };
@@ -68,8 +68,8 @@ fn evicted_mark(probe: &mut Probe) -> Result<(), CheckError> {
 /// admitted.
 fn write_others(target: &Target) -> Vec<Exchange> {
     let (all, writers) = (
-        target.args.others,
-        target.args.concurrency.min(SHORT_BACKLOG_WRITERS),
+        target.options.others,
+        target.options.concurrency.min(SHORT_BACKLOG_WRITERS),
     );
     let first = target.generator.reserve_tokens(u64::from(all));
     let write = |number: u32| {
@@ -107,7 +107,7 @@ fn write_others(target: &Target) -> Vec<Exchange> {
 }
 
 fn idle_mark(probe: &mut Probe) -> Result<(), CheckError> {
-    let idle = probe.target.args.idle.unwrap_or_default();
+    let idle = probe.target.options.idle.unwrap_or_default();
     let resource = probe.target.generator.next_resource("idle");
     let stale = probe.target.generator.reserve_tokens(2);
     probe.expect_admitted(&resource, stale + 1)?;

@@ -11,10 +11,10 @@ mod scope;
 mod values;
 mod width;
 
-use super::check::Check;
+use crate::check::Check;
 
-/// Checks that send very high tokens come last.
-pub(super) fn all() -> Vec<Check> {
+/// Returns all checks, in the order in which they run. Checks that send very high tokens come last.
+pub fn all() -> Vec<Check> {
     let mut all = Vec::new();
     all.extend(order::CHECKS);
     all.extend(input::CHECKS);

@@ -2,11 +2,11 @@
 
 use fencepost_conformance::Case;
 
-use super::super::check::{Check, CheckError, Probe};
-use super::super::exchange::Exchange;
-use super::super::subject::Evidence;
+use crate::check::{Check, CheckError, Probe};
+use crate::exchange::Exchange;
+use crate::subject::Evidence;
 
-pub(super) const CHECKS: [Check; 9] = [
+pub(crate) const CHECKS: [Check; 9] = [
     Check {
         name: "first-token",
         promise: "the first token for a resource is admitted",
@@ -92,7 +92,7 @@ fn higher_token(probe: &mut Probe) -> Result<(), CheckError> {
 
 /// Raises a mark, then writes with a lower token. Returns the lower token and the response, which must refuse
 /// it.
-pub(super) fn write_stale(probe: &mut Probe, purpose: &str) -> Result<(u64, Exchange), CheckError> {
+pub(crate) fn write_stale(probe: &mut Probe, purpose: &str) -> Result<(u64, Exchange), CheckError> {
     let resource = probe.target.generator.next_resource(purpose);
     let presented = probe.target.generator.reserve_tokens(8);
     let mark = presented + 7;

@@ -2,18 +2,18 @@
 
 use fencepost_conformance::{Case, Outcome, Settings};
 
-use super::super::check::{Check, CheckError, Probe, READ_URL};
-use super::super::subject::Evidence;
+use crate::check::{Check, CheckError, Probe, READ_URL};
+use crate::subject::Evidence;
 
 /// The number of concurrent writers whose new connections fit into a listen backlog of five.
-pub(super) const SHORT_BACKLOG_WRITERS: u32 = 4;
+pub(crate) const SHORT_BACKLOG_WRITERS: u32 = 4;
 /// After this many rounds with slow connections, the race continues with fewer writers. A single slow round may be caused by
 /// the first connections, which are then reused.
 const SLOW_ROUNDS_MAX: u32 = 2;
 /// The race ends after this many rounds without any response, because each further round would wait for a timeout.
 const SILENT_ROUNDS_MAX: u32 = 2;
 
-pub(super) const CHECKS: [Check; 2] = [
+pub(crate) const CHECKS: [Check; 2] = [
     Check {
         name: "concurrent-writers",
         promise: "check and write are one atomic step: after concurrent writes, the mark is the highest acknowledged token",
@@ -35,7 +35,10 @@ pub(super) const CHECKS: [Check; 2] = [
 /// Runs races of the kit until one finds a mistake.
 fn race(probe: &mut Probe, evidence: Evidence) -> Result<(), CheckError> {
     let service = probe.service(Case::ConcurrentWriters, evidence);
-    let (most, rounds) = (probe.target.args.concurrency, probe.target.args.rounds);
+    let (most, rounds) = (
+        probe.target.options.concurrency,
+        probe.target.options.rounds,
+    );
     let (mut writers, mut slow_rounds, mut sent, mut decided) = (most, 0, 0, 0);
     for round in 0..rounds {
         let late = probe.target.client.slow_connections();

@@ -3,13 +3,13 @@
 use fencepost_conformance::Case;
 use fencepost_core::sequencer::headers::RESOURCE_ID;
 
-use super::super::check::{
+use super::input::with_header;
+use crate::check::{
     Check, CheckError, ISSUER, OWN_RESOURCES, Probe, TWO_RESOURCES, URL_OF_RESOURCE,
 };
-use super::super::subject::Evidence;
-use super::input::with_header;
+use crate::subject::Evidence;
 
-pub(super) const CHECKS: [Check; 6] = [
+pub(crate) const CHECKS: [Check; 6] = [
     Check {
         name: "resources-apart",
         promise: "each resource has its own mark",

@@ -3,12 +3,12 @@
 use fencepost_conformance::Case;
 use fencepost_core::sequencer::headers::FENCING_TOKEN;
 
-use super::super::check::{Check, CheckError, Probe, READ_URL};
-use super::super::header_case::HeaderCase;
-use super::super::subject::Evidence;
 use super::input::with_header;
+use crate::check::{Check, CheckError, Probe, READ_URL};
+use crate::header_case::HeaderCase;
+use crate::subject::Evidence;
 
-pub(super) const CHECKS: [Check; 3] = [
+pub(crate) const CHECKS: [Check; 3] = [
     Check {
         name: "written-value",
         promise: "a read returns the value of the last admitted write",

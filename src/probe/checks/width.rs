@@ -2,11 +2,11 @@
 
 use fencepost_conformance::Case;
 
-use super::super::check::{Check, CheckError, OWN_RESOURCES, Probe};
-use super::super::subject::Evidence;
 use super::order::write_stale;
+use crate::check::{Check, CheckError, OWN_RESOURCES, Probe};
+use crate::subject::Evidence;
 
-pub(super) const CHECKS: [Check; 4] = [
+pub(crate) const CHECKS: [Check; 4] = [
     Check {
         name: "wide-tokens",
         promise: "tokens above 2^31 and 2^32 are compared correctly",

@@ -95,7 +95,12 @@ async fn only_get_is_allowed() {
 async fn every_file_of_the_page_is_served_with_the_policy() {
     let ui = without_cluster();
     let mut served = 0;
-    for file in fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/src/cli/ui/page")).unwrap() {
+    for file in fs::read_dir(concat!(
+        env!("CARGO_MANIFEST_DIR"),
+        "/src/cli/commands/ui/page"
+    ))
+    .unwrap()
+    {
         let file = file.unwrap();
         let name = file.file_name().into_string().unwrap();
         if ["tsconfig.json", "types.d.ts"].contains(&name.as_str()) {

@@ -90,7 +90,7 @@ fn settings_remain() {
 #[test]
 fn exit_codes_keep_their_numbers() {
     let mut offered = Inventory::default();
-    for line in read(&source().join("cli/exit.rs")).lines() {
+    for line in read(&source().join("cli/output/exit.rs")).lines() {
         if let Some((name, code)) = line.split_once(": u8 = ") {
             offered.add(name.rsplit(' ').next().unwrap(), code.trim_end_matches(';'));
         }

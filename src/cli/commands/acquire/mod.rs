@@ -1,4 +1,8 @@
 //! `fencepost acquire`: acquires a resource and prints its token.
+//!
+//! The wait in the queue is in [`queue`], which `hold` uses too. [`take_over`] warns if the grant has replaced another one.
+
+mod take_over;
 
 use std::io::Write as _;
 use std::time::Duration;
@@ -10,13 +14,15 @@ use fencepost_core::grant::{LeftHow, Ttl};
 use fencepost_core::resource::{Holder, ResourceName};
 use serde::Serialize;
 
-use super::caller::{Caller, NextStep};
-use super::exit::{self, Failure, REFUSED};
-use super::grant_notes::GrantNotes;
-use super::holder;
-use super::queue::{self, HolderJson, QueuedAcquire};
-use super::shell::quote;
-use super::{connection::OutputFormat, console, duration, take_over};
+use crate::output::exit::{self, Failure, REFUSED};
+use crate::output::json::{EndedJson, HeldJson, LeftJson};
+use crate::output::{OutputFormat, console};
+use crate::session::caller::{Caller, NextStep};
+use crate::session::grant_notes::GrantNotes;
+use crate::session::holder;
+use crate::session::queue::{self, QueuedAcquire};
+use crate::text::duration::{self, millis};
+use crate::text::shell::quote;
 
 const AFTER_HELP: &str = "\
 Prints the fencing token of the grant. Send the token with every write, so that the resource can refuse late \
@@ -272,10 +278,6 @@ async fn refuse_left(args: &Args, caller: &Caller, how: LeftHow) -> exit::Comman
     caller.refuse(Failure::new(REFUSED, message).hint(hint), &json)
 }
 
-pub(super) fn millis(duration: Duration) -> u64 {
-    u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
-}
-
 #[derive(Serialize)]
 struct GrantedJson<'a> {
     outcome: &'static str,
@@ -305,74 +307,6 @@ impl<'a> GrantedJson<'a> {
             replayed: grant.replayed,
             issuer: grant.sequencer.issuer.as_str(),
             cluster_id: caller.client.cluster_id().map(|id| id.to_string()),
-        }
-    }
-}
-
-#[derive(Serialize)]
-pub(super) struct HeldJson<'a> {
-    outcome: &'static str,
-    resource: &'a str,
-    held_by: Option<String>,
-    token: Option<String>,
-    remaining_ms: u64,
-    queue: u32,
-    replayed: bool,
-}
-
-#[derive(Serialize)]
-pub(super) struct LeftJson<'a> {
-    outcome: &'static str,
-    resource: &'a str,
-    how: &'static str,
-    #[serde(flatten)]
-    holder: HolderJson,
-}
-
-impl<'a> LeftJson<'a> {
-    pub(super) fn new(
-        resource: &'a str,
-        how: LeftHow,
-        grant: Option<&fencepost::LiveGrant>,
-    ) -> Self {
-        Self {
-            outcome: "left",
-            resource,
-            how: how.as_str(),
-            holder: HolderJson::new(grant),
-        }
-    }
-}
-
-impl<'a> HeldJson<'a> {
-    pub(super) fn new(resource: &'a str, held: &HeldBy) -> Self {
-        Self {
-            outcome: "held",
-            resource,
-            held_by: held.holder.as_ref().map(ToString::to_string),
-            token: held.token.map(|token| token.to_string()),
-            remaining_ms: millis(held.remaining),
-            queue: held.queue,
-            replayed: held.replayed,
-        }
-    }
-}
-
-#[derive(Serialize)]
-pub(super) struct EndedJson<'a> {
-    outcome: &'static str,
-    resource: &'a str,
-    token: String,
-    how: &'static str,
-}
-
-impl<'a> EndedJson<'a> {
-    pub(super) fn new(resource: &'a str, ended: &EndedGrant) -> Self {
-        Self {
-            outcome: "ended",
-            resource,
-            token: ended.token.to_string(),
-            how: ended.how.as_str(),
         }
     }
 }

@@ -7,8 +7,8 @@ use fencepost::{AcquiredGrant, Change, Client, Cursor, WatchOptions};
 use fencepost_core::grant::EndedHow;
 use fencepost_core::token::Token;
 
-use super::console;
-use super::shell::quote;
+use crate::output::console;
+use crate::text::shell::quote;
 
 /// The longest time for the check, which is part of the lease. A slow cluster costs only the warning.
 const TIMEOUT_MAX: Duration = Duration::from_secs(2);

@@ -1,27 +1,23 @@
 //! `fencepost bench`: runs a load against a cluster and reports the results.
 //!
-//! The load usually runs on the same machine as the nodes, so it must use little CPU time: one thread runs
-//! all workers, each call goes directly to the leader over a connection that stays open, and progress is
-//! printed only once a second.
+//! The crate `fencepost-bench` runs the loads. Each scenario has a module here with its arguments, its text report and its
+//! exit code. [`runner`] connects the clients, and explains errors.
 
 mod calls;
 mod churn;
+mod common_args;
 mod expire;
-mod fleet;
 mod handover;
 mod hold;
 mod keep_alive;
-mod latency;
-mod load;
-mod order;
-mod progress;
-mod report;
+mod runner;
 mod slots;
-mod stats;
-mod usage;
+mod text;
 
-use super::{caller, connection, exit};
-use stats::Operation;
+use fencepost_bench::calls::Operation;
+
+use crate::output::exit;
+use crate::session::{caller, connection};
 
 #[derive(Debug, clap::Args)]
 #[command(
@@ -44,7 +40,7 @@ pub(crate) struct Args {
     #[command(subcommand)]
     scenario: Option<Scenario>,
     #[command(flatten)]
-    calls: load::CallArgs,
+    calls: calls::CallArgs,
 }
 
 #[derive(Debug, clap::Subcommand)]
@@ -53,20 +49,20 @@ enum Scenario {
     #[command(
         after_help = "Examples:\n  fencepost bench acquire-release --concurrency 256 --streams 4"
     )]
-    AcquireRelease(load::CallArgs),
+    AcquireRelease(calls::CallArgs),
     /// Acquire the same resource again; each call returns a new grant
     #[command(
         after_help = "Examples:\n  fencepost bench acquire --resources 100000 --ttl 1h     # 100,000 live leases"
     )]
-    Acquire(load::CallArgs),
+    Acquire(calls::CallArgs),
     /// Renew a lease
     #[command(after_help = "Examples:\n  fencepost bench renew --concurrency 64 --output json")]
-    Renew(load::CallArgs),
+    Renew(calls::CallArgs),
     /// Ask who holds a resource
     #[command(
         after_help = "Examples:\n  fencepost bench inspect --concurrency 64 --metrics 127.0.0.1:7300"
     )]
-    Inspect(load::CallArgs),
+    Inspect(calls::CallArgs),
     /// Pass one resource from client to client, and check that the queue is in order
     Handover(handover::Args),
     /// Pass the slots of a semaphore from client to client, and measure the delay

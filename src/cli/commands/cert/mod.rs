@@ -1,24 +1,19 @@
 //! `fencepost cert`: creates the certificates of a cluster and its callers, and explains certificates.
 //!
 //! It needs no cluster and no other tool. Certificates of another authority work as well, if `cert show` accepts them.
+//!
+//! [`issue`] has the commands that create certificates, by means of [`crate::certificates`]. [`show`] explains one from a
+//! file, or from a server that [`remote`] asks.
 
-mod files;
 mod issue;
-mod names;
 mod remote;
 mod show;
 
 use clap::Subcommand;
-#[cfg(feature = "node")]
-pub(crate) use issue::Target;
-#[cfg(feature = "node")]
-pub(crate) use names::Name;
 use time::OffsetDateTime;
 
-use super::{connection, exit};
-
-/// The name that all nodes have in their certificates, unless `--tls-peer-name` sets another one.
-pub(crate) const PEER_NAME: &str = "node.fencepost.internal";
+use crate::output::exit;
+use crate::session::connection;
 
 #[derive(Debug, clap::Args)]
 #[command(

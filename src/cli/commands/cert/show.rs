@@ -16,15 +16,12 @@ use time::OffsetDateTime;
 use webpki::{EndEntityCert, KeyUsage, anchor_from_trusted_cert};
 use x509_parser::{certificate::X509Certificate, extensions::GeneralName};
 
-use super::{
-    super::{
-        connection::OutputFormat,
-        console,
-        exit::{self, Failure, REFUSED, USAGE},
-    },
-    files::{self, Pair},
-    remote,
-};
+use super::remote;
+use crate::certificates::files::{self, Pair};
+use crate::certificates::names::PEER_NAME;
+use crate::output::exit::{self, Failure, REFUSED, USAGE};
+use crate::output::{OutputFormat, console};
+use crate::text::time::date;
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
@@ -47,7 +44,7 @@ pub(super) struct Args {
     #[arg(id = "private-key", long = "key", value_name = "FILE")]
     key: Option<PathBuf>,
     /// Name that all nodes of the cluster have; the same as `--tls-peer-name`
-    #[arg(long, value_name = "NAME", default_value = super::PEER_NAME)]
+    #[arg(long, value_name = "NAME", default_value = PEER_NAME)]
     peer_name: String,
 }
 
@@ -367,13 +364,4 @@ fn describe(error: &webpki::Error) -> String {
         Error::UnsupportedCertVersion => "it is not an X.509 certificate of version 3".to_owned(),
         other => format!("it is not valid ({other})"),
     }
-}
-
-pub(super) fn date(time: OffsetDateTime) -> String {
-    format!(
-        "{}-{:02}-{:02}",
-        time.year(),
-        u8::from(time.month()),
-        time.day()
-    )
 }

@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use fencepost::{Client, Error, Role};
 
-use super::super::caller::{Caller, NextStep};
-use super::super::duration;
-use super::super::exit::{Failure, REFUSED, UNAVAILABLE};
-use super::answers::{Answers, best_status};
+use crate::output::exit::{Failure, REFUSED, UNAVAILABLE};
+use crate::session::answers::{Answers, best_status};
+use crate::session::caller::{Caller, NextStep};
+use crate::text::duration;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 

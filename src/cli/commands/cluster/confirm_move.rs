@@ -6,10 +6,11 @@ use fencepost::{Error, ErrorKind};
 use futures_util::future::join_all;
 use tokio::time::sleep;
 
-use super::super::caller::{Caller, NextStep};
-use super::super::exit::{self, Failure, UNAVAILABLE};
-use super::super::{console, duration};
-use super::answers::Answers;
+use crate::output::console;
+use crate::output::exit::{self, Failure, UNAVAILABLE};
+use crate::session::answers::Answers;
+use crate::session::caller::{Caller, NextStep};
+use crate::text::duration;
 
 /// For an election and the change of the members. A call that is running then still gets its `--timeout`.
 const WAIT: Duration = Duration::from_secs(20);

@@ -1,11 +1,12 @@
 //! `fencepost cluster add-node`, `promote`, `remove-node`, `update-node` and `transfer-leader`.
 
-use super::super::caller::{Caller, NextStep};
-use super::super::connection::OutputFormat;
-use super::super::{console, duration, exit};
-use super::answers::best_status;
 use super::catch_up::{self, CatchUp};
-use super::{confirm_move, health};
+use super::confirm_move;
+use crate::output::{OutputFormat, console, exit};
+use crate::session::answers::best_status;
+use crate::session::caller::{Caller, NextStep};
+use crate::session::health;
+use crate::text::duration;
 use fencepost::ErrorKind;
 use serde::Serialize;
 use std::io::Write;

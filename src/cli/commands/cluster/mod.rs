@@ -1,16 +1,17 @@
 //! `fencepost cluster`: shows and changes the members and the leader.
+//!
+//! [`status`] and [`safe_to_stop`] only read, and take their verdict from [`crate::session::health`]. [`members`] and
+//! [`replace`] make changes. [`catch_up`] waits for a new node, and [`confirm_move`] confirms a new address.
 
-mod answers;
 mod catch_up;
 mod confirm_move;
-pub(crate) mod health;
 mod members;
 mod replace;
 mod safe_to_stop;
 mod status;
 
-use super::caller::Caller;
-use super::exit;
+use crate::output::exit;
+use crate::session::caller::Caller;
 use clap::Subcommand;
 
 #[derive(Debug, clap::Args)]

@@ -5,12 +5,13 @@ use std::time::Duration;
 use fencepost::{Error, NodeStatus, ReplaceOutcome};
 use serde::Serialize;
 
-use super::super::caller::{Caller, NextStep};
-use super::super::exit::{self, Failure, UNAVAILABLE};
-use super::super::{console, duration};
-use super::answers::best_status;
 use super::catch_up::no_such_node;
 use super::members::append_fault_tolerance;
+use crate::output::console;
+use crate::output::exit::{self, Failure, UNAVAILABLE};
+use crate::session::answers::best_status;
+use crate::session::caller::{Caller, NextStep};
+use crate::text::duration;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 

@@ -4,12 +4,12 @@ use std::time::Duration;
 
 use serde::Serialize;
 
-use super::super::caller::{Caller, NextStep};
-use super::super::console::{self, pluralize};
-use super::super::duration;
-use super::super::exit::{self, Failure, REFUSED};
 use super::catch_up::no_such_node;
-use super::health::{self, Condition, Health, MemberHealth};
+use crate::output::console::{self, pluralize};
+use crate::output::exit::{self, Failure, REFUSED};
+use crate::session::caller::{Caller, NextStep};
+use crate::session::health::{self, Condition, Health, MemberHealth};
+use crate::text::duration;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 

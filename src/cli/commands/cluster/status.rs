@@ -6,12 +6,12 @@ use std::fmt::Write as _;
 use fencepost::{Member, NodeStatus};
 use serde::Serialize;
 
-use super::super::caller::{Caller, NextStep};
-use super::super::duration;
-use super::super::exit::{self, Failure, REFUSED};
-use super::super::status::{quorum_warning, require_quorum};
-use super::super::table::{Align, Columns};
-use super::health::{self, Condition, Health, MemberHealth};
+use crate::output::exit::{self, Failure, REFUSED};
+use crate::output::table::{Align, Columns};
+use crate::session::caller::{Caller, NextStep};
+use crate::session::health::{self, Condition, Health, MemberHealth};
+use crate::session::quorum::{quorum_warning, require_quorum};
+use crate::text::duration;
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\

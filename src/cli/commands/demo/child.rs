@@ -14,11 +14,9 @@ use clap::Parser as _;
 use rustix::process::{Signal, getpid, kill_process};
 use tokio::process::Command;
 
-use super::super::{
-    Cli,
-    exit::{self, Failure, UNEXPECTED, USAGE},
-    parent_death,
-};
+use crate::Cli;
+use crate::os::parent_death;
+use crate::output::exit::{self, Failure, UNEXPECTED, USAGE};
 
 const PARENT_CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
@@ -90,5 +88,5 @@ fn run_and_watch_parent(args: &Args) -> exit::CommandResult {
         .into_iter()
         .chain(args.arguments.iter().cloned());
     let cli = Cli::try_parse_from(words).map_err(|error| Failure::new(USAGE, error))?;
-    super::super::run(cli)
+    crate::run(cli)
 }

@@ -9,12 +9,10 @@ use fencepost_core::{
 };
 use fencepost_guards::{Mark, Verdict};
 
-use super::{
-    super::exit::{Failure, UNEXPECTED},
-    holder::{self, Files},
-    holder_process::HolderProcess,
-    nodes::NodeProcesses,
-};
+use super::holder::{self, Files};
+use super::holder_process::HolderProcess;
+use super::nodes::NodeProcesses;
+use crate::output::exit::{Failure, UNEXPECTED};
 
 /// The issuer name of the demo cluster, which the guard checks.
 const ISSUER: &str = "demo";

@@ -24,7 +24,7 @@ use fencepost_guards::{
 use serde_json::{Value, json};
 use tokio::sync::mpsc;
 
-use super::super::exit::{self, Failure, UNEXPECTED};
+use crate::output::exit::{self, Failure, UNEXPECTED};
 
 pub(super) const NAME: &str = "holder";
 

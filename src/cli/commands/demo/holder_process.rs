@@ -21,10 +21,8 @@ use tokio::{
     sync::mpsc,
 };
 
-use super::{
-    super::exit::{Failure, UNEXPECTED},
-    child, holder,
-};
+use super::{child, holder};
+use crate::output::exit::{Failure, UNEXPECTED};
 
 const REPLY_TIMEOUT: Duration = Duration::from_secs(20);
 

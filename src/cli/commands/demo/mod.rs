@@ -3,6 +3,9 @@
 //! The demo runs real nodes, pauses a real holder, writes to a real file with a guard, and kills nodes. It
 //! checks each statement when it prints it. A failed check ends the demo with an error. At the end it removes
 //! all processes and files, except those that `--keep` or a failed check preserves.
+//!
+//! Start with [`steps`], which has the story and prints it on the [`screen`]. The [`environment`] owns the [`nodes`] and the
+//! [`holder_process`], in which [`holder`] runs. Each of these processes is a [`child`] that ends with the demo.
 
 mod child;
 mod environment;
@@ -16,11 +19,9 @@ use std::time::Duration;
 
 use clap::Subcommand;
 
-use super::{
-    duration,
-    exit::{self, Failure},
-    stop_signals::StopSignals,
-};
+use crate::os::stop_signals::StopSignals;
+use crate::output::exit::{self, Failure};
+use crate::text::duration;
 use environment::Environment;
 use screen::Screen;
 

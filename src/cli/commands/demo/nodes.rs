@@ -9,13 +9,9 @@ use std::{
 
 use tokio::process::Child;
 
-use super::{
-    super::{
-        exit::{Failure, UNEXPECTED},
-        ports,
-    },
-    child,
-};
+use super::child;
+use crate::os::ports;
+use crate::output::exit::{Failure, UNEXPECTED};
 
 pub(super) const COUNT: usize = 3;
 

@@ -12,7 +12,7 @@ use std::{
 use anstyle::{AnsiColor, Style};
 use fencepost_server::clock;
 
-use super::super::exit::{Failure, UNEXPECTED};
+use crate::output::exit::{Failure, UNEXPECTED};
 
 const WIDTH: usize = 78;
 const BOLD: Style = Style::new().bold();

@@ -4,13 +4,11 @@ use fencepost::{AcquiredGrant, BootInstant};
 use fencepost_core::{grant::Ttl, resource::Holder, token::TokenValue};
 use fencepost_guards::Verdict;
 
-use super::{
-    super::exit::{CommandResult, Failure, UNEXPECTED},
-    environment::Environment,
-    holder_process::HolderReply,
-    nodes,
-    screen::Screen,
-};
+use super::environment::Environment;
+use super::holder_process::HolderReply;
+use super::nodes;
+use super::screen::Screen;
+use crate::output::exit::{CommandResult, Failure, UNEXPECTED};
 
 const REPORT: &str = "daily-report";
 const A_FIRST: &str = "first draft, by A";

@@ -10,14 +10,10 @@ use fencepost_server::{
 use tokio::{sync::mpsc, task::JoinSet};
 use tokio_util::sync::CancellationToken;
 
-use super::{
-    super::{
-        exit::{Failure, UNEXPECTED},
-        serve,
-    },
-    layout::{Layout, MemberAddresses},
-    security::Security,
-};
+use super::layout::{Layout, MemberAddresses};
+use super::security::Security;
+use crate::output::exit::{Failure, UNEXPECTED};
+use crate::output::node::node_failure;
 
 /// The issuer name of development clusters. A guard of a production cluster refuses their tokens if it checks the
 /// issuer.
@@ -44,10 +40,10 @@ impl Cluster {
     ) -> Result<Self, Failure> {
         let mut bound = Vec::new();
         for member in &layout.members {
-            let config = node_config(layout, security, member)
-                .map_err(|error| serve::node_failure(&error))?;
+            let config =
+                node_config(layout, security, member).map_err(|error| node_failure(&error))?;
             let listeners = Listeners::bind(&config).await;
-            let listeners = listeners.map_err(|error| serve::node_failure(&error))?;
+            let listeners = listeners.map_err(|error| node_failure(&error))?;
             bound.push((config, listeners));
         }
         Ok(Self {
@@ -106,7 +102,7 @@ impl Cluster {
 
 async fn wait_for_failure(running: &mut JoinSet<Result<(), NodeError>>) -> Failure {
     match running.join_next().await {
-        Some(Ok(Err(error))) => serve::node_failure(&error),
+        Some(Ok(Err(error))) => node_failure(&error),
         Some(Err(error)) => Failure::new(UNEXPECTED, format_args!("a node has failed: {error}")),
         Some(Ok(Ok(()))) | None => Failure::new(UNEXPECTED, "a node has stopped without an error"),
     }

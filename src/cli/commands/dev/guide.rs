@@ -4,8 +4,8 @@
 
 use std::{env, ffi::OsStr, path::Path};
 
-use super::super::shell::quote;
 use super::layout::{FIRST_PORT, MemberAddresses};
+use crate::text::shell::quote;
 
 /// How to call this program from the user's shell: by its name if the shell finds it, otherwise by its path,
 /// for example after `cargo run`.

@@ -13,10 +13,8 @@ use std::{
 use fencepost_core::{input_file, limits::SMALL_FILE_BYTES_MAX};
 use serde_json::{Value, json};
 
-use super::super::{
-    exit::{ADDRESS_IN_USE, CONFIGURATION, Failure, IDENTITY, UNEXPECTED},
-    ports,
-};
+use crate::os::ports;
+use crate::output::exit::{ADDRESS_IN_USE, CONFIGURATION, Failure, IDENTITY, UNEXPECTED};
 
 /// The first client port of a new cluster, which is the default of the client commands.
 pub(super) const FIRST_PORT: u16 = 7100;

@@ -2,6 +2,9 @@
 //!
 //! The nodes have real ports and directories, and share only the process. A failure of a single node cannot
 //! be shown this way; `fencepost demo` does that.
+//!
+//! [`layout`] chooses the directory and the addresses, [`security`] creates the certificates, [`cluster`] runs the nodes,
+//! and [`guide`] prints what to try.
 
 mod cluster;
 mod guide;
@@ -18,14 +21,12 @@ use fencepost_server::telemetry::{LogFormat, check_level, start_queued_logging};
 use layout::{Layout, LayoutOptions};
 use security::Security;
 
-use super::{
-    exit::{self, CONFIGURATION, Failure},
-    node_output::print,
-    ports,
-    serve::keep_files_private,
-    shell,
-    stop_signals::StopSignals,
-};
+use crate::os::ports;
+use crate::os::stop_signals::StopSignals;
+use crate::os::umask::keep_files_private;
+use crate::output::exit::{self, CONFIGURATION, Failure};
+use crate::output::node::print;
+use crate::text::shell;
 
 const AFTER_HELP: &str = "\
 Clients connect to node 1 on 127.0.0.1:7100, to node 2 on 7101 and so on, which are the default endpoints of \

@@ -8,14 +8,11 @@ use std::{
 
 use time::OffsetDateTime;
 
-use super::{
-    super::{
-        cert::{Name, PEER_NAME, Target},
-        exit::Failure,
-        shell::quote,
-    },
-    layout::MemberAddresses,
-};
+use super::layout::MemberAddresses;
+use crate::certificates::authority::Target;
+use crate::certificates::names::{Name, PEER_NAME};
+use crate::output::exit::Failure;
+use crate::text::shell::quote;
 
 /// The certificates last as long as anybody uses the directory.
 const DAYS: i64 = 3650;

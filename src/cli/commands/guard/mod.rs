@@ -1,13 +1,15 @@
 //! `fencepost guard`: makes resources refuse stale writers.
 //!
-//! Some of its commands connect to a cluster. [`OFFLINE`] lists those that do not.
+//! [`sql`] prints triggers, and [`probe`] tests a web service. [`register`] and [`report`] let the cluster check tokens.
+//! Some of these commands connect to a cluster. [`OFFLINE`] lists those that do not.
 
 mod probe;
 mod register;
 mod report;
 mod sql;
 
-use super::{caller, connection, exit};
+use crate::output::exit;
+use crate::session::{caller, connection};
 use clap::Subcommand;
 
 #[derive(Debug, clap::Args)]

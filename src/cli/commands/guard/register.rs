@@ -7,9 +7,9 @@ use fencepost_core::sequencer::Sequencer;
 use fencepost_core::token::TokenValue;
 use serde::Serialize;
 
-use super::super::caller::{Caller, NextStep};
-use super::super::exit::{self, Failure, REFUSED};
-use super::super::shell::quote;
+use crate::output::exit::{self, Failure, REFUSED};
+use crate::session::caller::{Caller, NextStep};
+use crate::text::shell::quote;
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\

@@ -12,12 +12,12 @@ use fencepost_core::resource::{IssuerName, ResourceName};
 use fencepost_core::sequencer::Sequencer;
 use fencepost_core::token::TokenValue;
 
-use super::super::caller::{Caller, NextStep, to_json};
-use super::super::connection::OutputFormat;
-use super::super::console;
-use super::super::console::pluralize;
-use super::super::exit::{self, Failure, REFUSED, USAGE};
 use super::register::{PresentedToken, issuer};
+use crate::output::OutputFormat;
+use crate::output::console::{self, pluralize};
+use crate::output::exit::{self, Failure, REFUSED, USAGE};
+use crate::output::json::to_json;
+use crate::session::caller::{Caller, NextStep};
 
 /// The highest number of tokens in one run, which is also the limit of the cluster's own register.
 const LINES_MAX: usize = 1_000_000;

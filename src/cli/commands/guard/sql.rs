@@ -9,7 +9,7 @@ use fencepost_guards::enforcement::{
     UnnamedToken,
 };
 
-use super::exit::{self, Failure, USAGE};
+use crate::output::exit::{self, Failure, USAGE};
 
 const AFTER_HELP: &str = "\
 Prints commented SQL for review, and applies nothing. The same options with --undo print SQL that removes \

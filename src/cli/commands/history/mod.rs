@@ -1,4 +1,7 @@
 //! `fencepost history`: shows who held a resource, from the recent events of the leader or from audit logs.
+//!
+//! Both sources fill the same [`report`], which [`output`] prints. [`audit`] reads the logs, and [`time`] says how well the
+//! time of an event is known.
 
 mod audit;
 mod output;
@@ -11,13 +14,11 @@ use std::path::PathBuf;
 use fencepost::{GrantRecord, GrantStart};
 use fencepost_core::resource::ResourceName;
 
-use super::caller::{self, Caller, NextStep};
-use super::connection::Options;
-use super::exit::{self, Failure, USAGE};
+use crate::output::exit::{self, Failure, USAGE};
+use crate::session::caller::{self, Caller, NextStep};
+use crate::session::connection::Options;
 use report::{Ending, HistoryReport, PastGrant, Source};
 use time::Time;
-
-pub(crate) use time::utc;
 
 /// Keeps the memory below 50 MiB, also with the longest holder names.
 const LIMIT_MAX: i64 = 20_000;

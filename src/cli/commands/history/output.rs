@@ -3,12 +3,12 @@
 use std::io::{self, Write};
 
 use super::report::{Ending, Gap, HistoryReport, PastGrant, Source};
-use super::time::{Time, utc};
-use crate::connection::OutputFormat;
-use crate::console::{self, pluralize};
-use crate::exit;
-use crate::shell::quote;
-use crate::table::{Align, Columns};
+use super::time::Time;
+use crate::output::console::{self, pluralize};
+use crate::output::table::{Align, Columns};
+use crate::output::{OutputFormat, exit};
+use crate::text::shell::quote;
+use crate::text::time::utc;
 
 /// People get this many gaps, and programs all of them.
 const GAPS_SHOWN_MAX: usize = 10;

@@ -1,14 +1,12 @@
 //! Wall-clock times, and how well they are known.
 
 use std::fmt;
-use std::time::{Duration, SystemTime};
+use std::time::SystemTime;
 
 use serde::Serialize;
 
-use crate::acquire::millis;
-
-/// The end of the year 9999, after which formatting a time fails.
-const UNIX_MS_MAX: u64 = 253_402_300_799_999;
+use crate::text::duration::millis;
+use crate::text::time::utc;
 
 /// When something happened, in milliseconds since 1970.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
@@ -53,12 +51,6 @@ impl fmt::Display for Time {
             Self::Before(ms) => write!(f, "before {}", utc(ms)),
         }
     }
-}
-
-/// Formats milliseconds since 1970 as `2026-03-01T02:00:00.000Z`.
-pub(crate) fn utc(unix_ms: u64) -> String {
-    let time = SystemTime::UNIX_EPOCH + Duration::from_millis(unix_ms.min(UNIX_MS_MAX));
-    humantime::format_rfc3339_millis(time).to_string()
 }
 
 pub(super) fn parse_utc(text: &str) -> Option<u64> {

@@ -14,12 +14,9 @@ use tokio::{
     signal::unix,
 };
 
-use super::{
-    HELPER, exec,
-    locks::Locks,
-    mark::{self, Daemons, Mark},
-    orphans,
-};
+use super::locks::Locks;
+use super::mark::{self, Daemons, Mark};
+use super::{HELPER, exec, orphans};
 
 /// How often to check whether processes remain. The kernel sends no event for that.
 const POLL_INTERVAL: Duration = Duration::from_millis(5);

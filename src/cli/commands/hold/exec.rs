@@ -4,13 +4,9 @@ use std::{ffi::OsString, io, os::unix::process::CommandExt as _, process::Comman
 
 use rustix::process::{Signal, getpid, kill_process};
 
-use super::{
-    super::{
-        exit::{self, COMMAND_NOT_FOUND, COMMAND_NOT_RUNNABLE, Failure, HOLD_FAILED},
-        parent_death,
-    },
-    blocked_signals,
-};
+use super::blocked_signals;
+use crate::os::parent_death;
+use crate::output::exit::{self, COMMAND_NOT_FOUND, COMMAND_NOT_RUNNABLE, Failure, HOLD_FAILED};
 
 pub(super) const NAME: &str = "exec";
 

@@ -17,14 +17,13 @@ use std::{pin::Pin, sync::mpsc, time::Duration};
 use rustix::process::{Pid, Signal, kill_current_process_group, kill_process_group};
 use tokio::time::{Sleep, sleep};
 
-use super::{
-    super::{duration, shell::quote},
-    locks::Locks,
-    print_notice,
-    relay::{self, Relay},
-    signals::{self, Scope, Signals, TERMINATING},
-    terminal::Terminal,
-};
+use super::locks::Locks;
+use super::print_notice;
+use super::relay::{self, Relay};
+use super::signals::{self, Scope, Signals, TERMINATING};
+use super::terminal::Terminal;
+use crate::text::duration;
+use crate::text::shell::quote;
 
 /// The time from a request for the terminal to its transfer. Programs that ask for passwords catch the signal, restore
 /// the terminal, and only then stop themselves. They would miss an earlier SIGCONT.

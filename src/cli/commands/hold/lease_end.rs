@@ -8,7 +8,8 @@ use fencepost_core::{
     limits::{TTL_MS_MAX, TTL_MS_MIN},
 };
 
-use super::{super::duration, print_notice};
+use super::print_notice;
+use crate::text::duration;
 
 /// Releases the resource immediately.
 pub(super) async fn release(held: HeldLock) {

@@ -7,7 +7,7 @@ use futures_util::future::select_all;
 use serde_json::{Value, json};
 use tokio::process::Command;
 
-use super::super::shell::quote;
+use crate::text::shell::quote;
 
 const SINGLE_VARIABLES: [&str; 4] = [
     "FENCEPOST_RESOURCE",

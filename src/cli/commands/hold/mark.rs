@@ -51,11 +51,11 @@ mod linux {
 
     impl Mark {
         /// Whether a marked process runs.
-        pub(in super::super) fn is_in_use(&self, daemons: Daemons) -> bool {
+        pub(in crate::commands::hold) fn is_in_use(&self, daemons: Daemons) -> bool {
             !self.processes(daemons).is_empty()
         }
 
-        pub(in super::super) fn signal(&self, signal: Signal, daemons: Daemons) {
+        pub(in crate::commands::hold) fn signal(&self, signal: Signal, daemons: Daemons) {
             for process in self.processes(daemons) {
                 // The process may have ended already.
                 let _ = pidfd_send_signal(process, signal);

@@ -5,6 +5,9 @@
 //! the lease can pass to another holder. The [`watchdog`] does the same if this process is stopped or killed:
 //! it knows the deadline of the lease, and notices immediately when this process exits. On a terminal, a
 //! fourth process helps with [`job_control`].
+//!
+//! [`request`] acquires the [`locks`]. The [`supervisor`] then watches the [`command`], the [`signals`] and the lease, and
+//! [`lease_end`] deals with the lease afterwards.
 
 mod blocked_signals;
 mod command;
@@ -35,14 +38,14 @@ use rustix::process::Signal;
 use signals::Signals;
 use terminal::Terminal;
 
-use super::{
-    caller::{self, Caller},
-    connection, console, duration,
-    exit::{self, Failure, HOLD_FAILED, HOLD_UNAVAILABLE, NOT_HELD},
-};
+use crate::output::console;
+use crate::output::exit::{self, Failure, HOLD_FAILED, HOLD_UNAVAILABLE, NOT_HELD};
+use crate::session::caller::{self, Caller};
+use crate::session::connection;
+use crate::text::duration;
 
 /// The name of the hidden command that runs the other processes.
-pub(super) const HELPER: &str = "hold-helper";
+pub(crate) const HELPER: &str = "hold-helper";
 
 const AFTER_HELP: &str = "\
 fencepost renews the lease while the command runs, and releases the resource when the command ends. The \
@@ -168,13 +171,13 @@ enum Helper {
 }
 
 /// The exit code for wrong arguments. `hold` has its own, because the usual codes belong to its command.
-pub(super) fn usage_code() -> u8 {
-    let lenient = super::command().ignore_errors(true).try_get_matches();
+pub(crate) fn usage_code(command: clap::Command) -> u8 {
+    let lenient = command.ignore_errors(true).try_get_matches();
     let is_hold = lenient.is_ok_and(|matches| matches.subcommand_name() == Some("hold"));
     if is_hold { HOLD_FAILED } else { exit::USAGE }
 }
 
-pub(super) fn run_helper(args: HelperArgs) -> exit::CommandResult {
+pub(crate) fn run_helper(args: HelperArgs) -> exit::CommandResult {
     match args.helper {
         Helper::Exec(args) => exec::run(&args),
         Helper::Relay(args) => relay::run(&args),
@@ -182,7 +185,7 @@ pub(super) fn run_helper(args: HelperArgs) -> exit::CommandResult {
     }
 }
 
-pub(super) fn run(args: Args, connection: &connection::Options) -> exit::CommandResult {
+pub(crate) fn run(args: Args, connection: &connection::Options) -> exit::CommandResult {
     let terminal = Terminal::open();
     let mut signals = Signals::listen(terminal.as_ref())
         .map_err(|error| Failure::from(error).map_code(|_| HOLD_FAILED))?;

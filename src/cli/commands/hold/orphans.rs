@@ -13,13 +13,13 @@ mod linux {
     const EXITED: WaitIdOptions = WaitIdOptions::EXITED.union(WaitIdOptions::NOHANG);
 
     /// Makes this process the new parent of orphans.
-    pub(in super::super) fn adopt() {
+    pub(in crate::commands::hold) fn adopt() {
         let _ = set_child_subreaper(Some(getpid()));
     }
 
     /// Reaps orphans that have exited, which would otherwise stay as zombies. `children` are the direct
     /// children; other code waits for them.
-    pub(in super::super) fn reap(children: &[Pid]) {
+    pub(in crate::commands::hold) fn reap(children: &[Pid]) {
         // `WNOWAIT` leaves the direct children to the code that waits for them.
         let look = WaitPidFlag::WEXITED | WaitPidFlag::WNOHANG | WaitPidFlag::WNOWAIT;
         while let Ok(exited) = wait::waitid(Id::All, look) {
@@ -32,7 +32,7 @@ mod linux {
     }
 
     /// Reaps all members of a process group that have exited.
-    pub(in super::super) fn reap_group(group: Pid) {
+    pub(in crate::commands::hold) fn reap_group(group: Pid) {
         while let Ok(Some(_)) = waitid(WaitId::Pgid(Some(group)), EXITED) {}
     }
 }
@@ -41,9 +41,9 @@ mod linux {
 mod elsewhere {
     use rustix::process::Pid;
 
-    pub(in super::super) fn adopt() {}
+    pub(in crate::commands::hold) fn adopt() {}
 
-    pub(in super::super) fn reap(_children: &[Pid]) {}
+    pub(in crate::commands::hold) fn reap(_children: &[Pid]) {}
 
-    pub(in super::super) fn reap_group(_group: Pid) {}
+    pub(in crate::commands::hold) fn reap_group(_group: Pid) {}
 }

@@ -17,13 +17,12 @@ use tokio::{
     process::{Child, ChildStdout},
 };
 
-use super::{
-    super::{exit, parent_death},
-    blocked_signals::{self, Sender, SignalReader},
-    command,
-    mark::Mark,
-    signals::TERMINATING,
-};
+use super::blocked_signals::{self, Sender, SignalReader};
+use super::command;
+use super::mark::Mark;
+use super::signals::TERMINATING;
+use crate::os::parent_death;
+use crate::output::exit;
 
 pub(super) const NAME: &str = "relay";
 

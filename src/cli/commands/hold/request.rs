@@ -9,19 +9,14 @@ use fencepost_core::{
 };
 use serde::Serialize;
 
-use super::{
-    super::{
-        acquire::{HeldJson, LeftJson},
-        caller::{Caller, NextStep},
-        duration,
-        exit::{self, Failure, NOT_HELD},
-        queue::{self, HolderJson},
-        shell::quote,
-    },
-    Args,
-    locks::Locks,
-    print_notice,
-};
+use super::locks::Locks;
+use super::{Args, print_notice};
+use crate::output::exit::{self, Failure, NOT_HELD};
+use crate::output::json::{HeldJson, HolderJson, LeftJson};
+use crate::session::caller::{Caller, NextStep};
+use crate::session::queue;
+use crate::text::duration;
+use crate::text::shell::quote;
 
 /// The delay before another attempt if the outcome of the first one is unknown.
 const RETRY_DELAY: Duration = Duration::from_secs(1);

@@ -12,11 +12,9 @@ use std::{
 use rustix::process::{Signal, kill_current_process_group};
 use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
 
-use super::{
-    super::ignored_signals::{is_ignored, is_in_status},
-    blocked_signals::{self, Sender, SignalReader},
-    terminal::Terminal,
-};
+use super::blocked_signals::{self, Sender, SignalReader};
+use super::terminal::Terminal;
+use crate::os::ignored_signals::{is_ignored, is_in_status};
 
 /// Signals that end the wait for the resource, before the command runs.
 pub(super) const TERMINATING: [Signal; 4] = [Signal::INT, Signal::TERM, Signal::HUP, Signal::QUIT];

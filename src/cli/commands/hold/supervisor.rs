@@ -9,21 +9,17 @@ use fencepost::{BootClock, BootInstant, Client, Clock as _, HeldLock};
 use rustix::process::{Pid, Signal};
 use tokio::signal::unix::{self, SignalKind, signal};
 
-use super::{
-    super::{
-        duration,
-        exit::{self, COMMAND_STILL_RUNS, Failure, HOLD_FAILED, LEASE_LOST},
-        shell::quote,
-    },
-    command::CommandProcesses,
-    grant_end::{self, GrantEnd},
-    job_control::JobControl,
-    locks::Locks,
-    orphans, print_notice,
-    signals::Signals,
-    terminal::Terminal,
-    watchdog::Watchdog,
-};
+use super::command::CommandProcesses;
+use super::grant_end::{self, GrantEnd};
+use super::job_control::JobControl;
+use super::locks::Locks;
+use super::signals::Signals;
+use super::terminal::Terminal;
+use super::watchdog::Watchdog;
+use super::{orphans, print_notice};
+use crate::output::exit::{self, COMMAND_STILL_RUNS, Failure, HOLD_FAILED, LEASE_LOST};
+use crate::text::duration;
+use crate::text::shell::quote;
 
 /// The watchdog kills the command at most this long before the lease ends. This process should have done it
 /// by then.

@@ -12,7 +12,7 @@ use rustix::{
     termios::{tcgetpgrp, tcsetpgrp},
 };
 
-use super::super::ignored_signals::is_ignored;
+use crate::os::ignored_signals::is_ignored;
 
 pub(super) struct Terminal {
     device: OwnedFd,

@@ -15,12 +15,11 @@ use tokio::{
     process::{Child, ChildStdin},
 };
 
-use super::{
-    super::{caller, exit},
-    blocked_signals,
-    command::{self, CommandProcesses, KILL_TIMEOUT},
-    mark::{Daemons, Mark},
-};
+use super::blocked_signals;
+use super::command::{self, CommandProcesses, KILL_TIMEOUT};
+use super::mark::{Daemons, Mark};
+use crate::output::exit;
+use crate::session::caller;
 
 pub(super) const NAME: &str = "watchdog";
 /// How long a write to the watchdog may take. Only a stopped watchdog takes longer.

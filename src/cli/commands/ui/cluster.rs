@@ -3,9 +3,9 @@
 use fencepost::{Client, Error};
 use serde_json::{Value, json};
 
-use super::super::access::readable;
-use super::super::acquire::millis;
-use super::super::cluster::health::{self, MemberHealth};
+use crate::session::health::{self, MemberHealth};
+use crate::session::permissions::readable;
+use crate::text::duration::millis;
 
 pub(super) async fn members(client: &Client) -> Result<Value, Error> {
     let health = health::check(client).await?;

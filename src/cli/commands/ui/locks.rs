@@ -4,7 +4,7 @@ use fencepost::{Client, Error, GrantRecord, GrantStart, LiveGrant, Lock};
 use fencepost_core::resource::ResourceName;
 use serde_json::{Value, json};
 
-use super::super::acquire::millis;
+use crate::text::duration::millis;
 
 /// The length of each list on the page.
 const PAGE_SIZE: u32 = 100;

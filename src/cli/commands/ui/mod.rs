@@ -2,6 +2,9 @@
 //!
 //! The page in `page/` polls a JSON API, whose types are in `page/types.d.ts`. The command calls the cluster only to
 //! answer such requests, so a page that stops polling stops the calls.
+//!
+//! The [`server`] serves the [`assets`], and passes the requests that [`admission`] allows to the [`api`]. Its answers come
+//! from [`cluster`], [`locks`] and [`events`], through [`shared_reads`], so that more tabs cause no more calls.
 
 mod admission;
 mod api;
@@ -18,10 +21,10 @@ use std::net::{Ipv4Addr, SocketAddr};
 use serde::Serialize;
 use tokio::net::TcpListener;
 
-use super::caller::{self, Caller};
-use super::connection::Options;
-use super::exit::{self, Failure, USAGE};
-use super::stop_signals::StopSignals;
+use crate::os::stop_signals::StopSignals;
+use crate::output::exit::{self, Failure, USAGE};
+use crate::session::caller::{self, Caller};
+use crate::session::connection::Options;
 use admission::Secret;
 use api::Api;
 

@@ -7,7 +7,7 @@ use serde::Serialize;
 use serde_json::{Value, json};
 use tokio::time::Instant;
 
-use super::super::acquire::millis;
+use crate::text::duration::millis;
 
 #[expect(
     clippy::disallowed_methods,

@@ -1,4 +1,4 @@
-//! The arguments of `fencepost guard probe`, and their validation.
+//! The arguments of `fencepost guard probe`.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -6,14 +6,12 @@ use std::time::Duration;
 use clap::ValueEnum;
 use fencepost_core::guard::EqualTokens;
 use fencepost_core::resource::{IssuerName, ResourceName};
-use fencepost_core::sequencer::{MissingIssuer, headers};
+use fencepost_core::sequencer::MissingIssuer;
 use fencepost_core::token::TokenValue;
-use ureq::http::{HeaderName, HeaderValue, Uri};
+use fencepost_probe::{FIRST_TOKEN, Header, Options, parse_prefix, parse_url};
 
-use super::super::super::connection::OutputFormat;
-use super::super::super::duration;
-use super::generator::FIRST_TOKEN;
-use super::template::Template;
+use crate::output::OutputFormat;
+use crate::text::{duration, lenient};
 
 /// The maximum number of concurrent writers. Each needs a thread and a connection.
 const WRITERS_MAX: i64 = 256;
@@ -22,8 +20,6 @@ const ROUNDS_MAX: i64 = 100_000;
 
 /// The maximum number of other resources. Each leaves a row in the service.
 const OTHERS_MAX: i64 = 1_000_000;
-/// The maximum length of `--resource-prefix`. The checks of names need the rest.
-const PREFIX_CHARS_MAX: usize = 40;
 /// The maximum idle time. Services that expire marks usually do so within a day.
 const IDLE_MAX: Duration = Duration::from_hours(24);
 
@@ -90,8 +86,8 @@ pub(crate) struct Args {
     pub(super) body: String,
 
     /// Header to add to all requests, such as 'Authorization: Bearer x' [repeatable]. It is never printed
-    #[arg(long = "header", value_name = "NAME: VALUE", value_parser = parse_header)]
-    pub(super) headers: Vec<(HeaderName, HeaderValue)>,
+    #[arg(long = "header", value_name = "NAME: VALUE", value_parser = Header::parse)]
+    pub(super) headers: Vec<Header>,
 
     /// PEM file with certificate authorities to trust instead of the public ones, for https [repeatable]
     #[arg(long = "ca", value_name = "FILE")]
@@ -162,11 +158,11 @@ pub(crate) struct Args {
     pub(super) restart_timeout: Duration,
 
     /// Run only this check [repeatable, or separated by commas]
-    #[arg(long, value_name = "CHECK", value_delimiter = ',', value_parser = crate::lenient::parse_item)]
+    #[arg(long, value_name = "CHECK", value_delimiter = ',', value_parser = lenient::parse_item)]
     pub(super) only: Vec<String>,
 
     /// Run all but this check [repeatable, or separated by commas]
-    #[arg(long, value_name = "CHECK", value_delimiter = ',', value_parser = crate::lenient::parse_item)]
+    #[arg(long, value_name = "CHECK", value_delimiter = ',', value_parser = lenient::parse_item)]
     pub(super) skip: Vec<String>,
 
     /// Also fail if a check could not run. Checks that --only or --skip exclude do not count
@@ -241,51 +237,6 @@ impl From<MissingIssuerRule> for MissingIssuer {
     }
 }
 
-impl Args {
-    /// Returns an error if the arguments contradict each other.
-    pub(super) fn find_conflict(&self) -> Option<&'static str> {
-        let writes_value = Template(&self.body).has("value") || self.url_has("value");
-        if self.read_url.is_some() && !writes_value {
-            return Some("--read-url needs the placeholder {value} in --body or in the URL");
-        }
-        let urls = [&self.url, &self.read_url];
-        if !self.authorities.is_empty() && !urls.into_iter().flatten().any(|url| is_tls(url)) {
-            return Some("--ca is for https, but no URL begins with https://");
-        }
-        if self
-            .resources
-            .iter()
-            .any(|name| self.without_prefix(name).is_none())
-        {
-            return Some(
-                "each --resource must be the text of --resource-prefix, followed by a name",
-            );
-        }
-        None
-    }
-
-    /// The text for `{resource}`. `None` if the name lacks the prefix, or has nothing else.
-    pub(super) fn without_prefix(&self, resource: &ResourceName) -> Option<ResourceName> {
-        let prefix = self.resource_prefix.as_deref().unwrap_or_default();
-        resource.as_str().strip_prefix(prefix)?.parse().ok()
-    }
-
-    /// Whether the URL has this placeholder.
-    pub(super) fn url_has(&self, placeholder: &str) -> bool {
-        Template(self.url.as_deref().unwrap_or_default()).has(placeholder)
-    }
-}
-
-fn parse_prefix(text: &str) -> Result<String, String> {
-    if text.chars().count() > PREFIX_CHARS_MAX {
-        return Err(format!(
-            "it must have at most {PREFIX_CHARS_MAX} characters"
-        ));
-    }
-    ResourceName::new(format!("{text}1")).map_err(|error| error.to_string())?;
-    Ok(text.to_owned())
-}
-
 fn parse_idle(text: &str) -> Result<Duration, String> {
     let idle = duration::parse_positive(text)?;
     if idle > IDLE_MAX {
@@ -295,46 +246,32 @@ fn parse_idle(text: &str) -> Result<Duration, String> {
     Ok(idle)
 }
 
-/// Validates a URL with placeholders.
-fn parse_url(text: &str) -> Result<String, String> {
-    let filled = ["{resource}", "{token}", "{value}"]
-        .iter()
-        .fold(text.to_owned(), |text, placeholder| {
-            text.replace(placeholder, "1")
-        });
-    let uri: Uri = filled
-        .parse()
-        .map_err(|error| format!("this is not a URL: {error}"))?;
-    match uri.scheme_str() {
-        Some("http" | "https") => Ok(text.to_owned()),
-        _ => Err("the URL must begin with http:// or https://".to_owned()),
+impl Args {
+    /// Returns the options of a run against `url`.
+    pub(super) fn options(&self, url: &str) -> Options {
+        Options {
+            url: url.to_owned(),
+            method: self.method.as_str(),
+            body: self.body.clone(),
+            headers: self.headers.clone(),
+            authorities: self.authorities.clone(),
+            read_url: self.read_url.clone(),
+            resources: self.resources.clone(),
+            resource_prefix: self.resource_prefix.clone(),
+            issuer: self.issuer.clone(),
+            missing_issuer: self.missing_issuer.into(),
+            equal_tokens: self.equal_tokens.into(),
+            first_token: self.first_token,
+            rounds: self.rounds,
+            concurrency: self.concurrency,
+            others: self.others,
+            idle: self.idle,
+            restart_command: self.restart_command.clone(),
+            restart_timeout: self.restart_timeout,
+            only: lenient::items(&self.only).map(str::to_owned).collect(),
+            skip: lenient::items(&self.skip).map(str::to_owned).collect(),
+            strict: self.strict,
+            timeout: self.timeout,
+        }
     }
-}
-
-fn is_tls(url: &str) -> bool {
-    let scheme = url.get(..6).unwrap_or_default();
-    scheme.eq_ignore_ascii_case("https:")
-}
-
-fn parse_header(text: &str) -> Result<(HeaderName, HeaderValue), String> {
-    let (name, value) = text
-        .split_once(':')
-        .ok_or("write a header as 'NAME: VALUE'")?;
-    let name: HeaderName = name
-        .trim()
-        .parse()
-        .map_err(|_| "the header name is invalid")?;
-    let own = [
-        headers::FENCING_TOKEN,
-        headers::RESOURCE_ID,
-        headers::FENCING_ISSUER,
-    ];
-    if own.contains(&name.as_str()) {
-        return Err(format!("the probe itself sends {name}"));
-    }
-    let value = value
-        .trim()
-        .parse()
-        .map_err(|_| "the header value has invalid characters")?;
-    Ok((name, value))
 }

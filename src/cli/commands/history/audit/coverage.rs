@@ -5,8 +5,8 @@ use std::ops::RangeInclusive;
 
 use fencepost_core::grant::ClusterId;
 
-use crate::history::report::Gap;
-use crate::history::time::Time;
+use crate::commands::history::report::Gap;
+use crate::commands::history::time::Time;
 
 /// Files and restarts make few runs. A filtered file may make one for each line.
 const RUNS_MAX: usize = 10_000;

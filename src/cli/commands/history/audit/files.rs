@@ -7,8 +7,8 @@ use std::time::{Duration, Instant};
 
 use flate2::bufread::MultiGzDecoder;
 
-use crate::console;
-use crate::exit::{Failure, USAGE};
+use crate::output::console;
+use crate::output::exit::{Failure, USAGE};
 
 /// The longest line of a node, a snapshot with 1,000 grants and 1,000 marks, has less than 2 MiB.
 const LINE_BYTES_MAX: u64 = 4 << 20;

@@ -5,9 +5,9 @@ use std::collections::BTreeMap;
 use fencepost_core::grant::EndedHow;
 use fencepost_core::resource::{Holder, RevokeReason};
 
-use crate::history::Query;
-use crate::history::report::{Ending, PastGrant};
-use crate::history::time::Time;
+use crate::commands::history::Query;
+use crate::commands::history::report::{Ending, PastGrant};
+use crate::commands::history::time::Time;
 
 /// How many grants are kept of which no line shows that they started before the end of the period.
 const LATER_MAX: usize = 1_000;

@@ -6,7 +6,7 @@ use fencepost_core::resource::ResourceName;
 use memchr::memmem::Finder;
 use serde::Deserialize;
 
-use crate::history::time::parse_utc;
+use crate::commands::history::time::parse_utc;
 
 pub(super) const VERSION: u64 = audit::VERSION;
 

@@ -17,7 +17,7 @@ use fencepost_core::resource::Holder;
 use super::Query;
 use super::report::{HistoryReport, Source};
 use super::time::Time;
-use crate::exit::{Failure, USAGE};
+use crate::output::exit::{Failure, USAGE};
 use coverage::{Coverage, IndexRun};
 use files::Progress;
 use grants::{GrantFact, Grants};

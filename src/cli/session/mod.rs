@@ -1,0 +1,30 @@
+//! How a command talks to a cluster.
+//!
+//! [`connection`] has the options that select a cluster. [`caller::run`] turns them into a [`caller::Caller`]: a client
+//! that also prints results, and explains failed calls. Most commands need nothing else from here.
+//!
+//! The other modules have the steps that several commands share:
+//!
+//! - To take a lock: [`holder`] names the holder, and [`queue`] waits for its turn.
+//! - To act on a grant later: [`grant_notes`] remembers its holder, and [`target_grant`] reports the outcome.
+//! - To judge the cluster: [`quorum`] reads one status, [`answers`] asks every node, and [`health`] finds how many
+//!   failures the cluster survives.
+//! - To avoid a call that would be denied: [`permissions`].
+
+pub(crate) mod answers;
+pub(crate) mod caller;
+pub(crate) mod connection;
+pub(crate) mod grant_notes;
+pub(crate) mod health;
+pub(crate) mod holder;
+pub(crate) mod permissions;
+pub(crate) mod queue;
+pub(crate) mod quorum;
+pub(crate) mod target_grant;
+
+use fencepost_core::limits::LIST_PAGE_MAX;
+
+/// The page size for lists: the largest that a node allows.
+pub(crate) fn page_size() -> u32 {
+    u32::try_from(LIST_PAGE_MAX).unwrap_or(u32::MAX)
+}
