@@ -1,0 +1,162 @@
+//! The folders of the command line import in one direction, and no command imports another command.
+
+use std::iter::Peekable;
+
+use crate::tree::{File, Tree, assert_none, assert_one};
+
+/// The folders of `src/cli`. Each may import only those after it, so they have no circle.
+const FOLDERS: [&str; 6] = [
+    "commands",
+    "session",
+    "certificates",
+    "os",
+    "output",
+    "text",
+];
+
+/// Returns the module of a file, from the root of the binary.
+fn module(file: &File) -> Vec<&str> {
+    let path = file.path.trim_start_matches("src/cli/");
+    let path = path.trim_end_matches("/mod.rs").trim_end_matches(".rs");
+    path.split('/').collect()
+}
+
+/// Splits code into names, `::` and other characters. Leaves out comment lines and the unit tests.
+fn tokens(text: &str) -> Vec<String> {
+    let code = text
+        .split("#[cfg(test)]\nmod tests {")
+        .next()
+        .unwrap_or_default();
+    let lines = code
+        .lines()
+        .filter(|line| !line.trim_start().starts_with("//"));
+    let mut spaced = String::new();
+    for character in lines.flat_map(|line| line.chars().chain([' '])) {
+        match character.is_alphanumeric() || matches!(character, '_' | ':') {
+            true => spaced.push(character),
+            false => spaced.extend([' ', character, ' ']),
+        }
+    }
+    let spaced = spaced.replace("::", " :: ");
+    spaced.split_whitespace().map(str::to_owned).collect()
+}
+
+/// Reads one path, or a group such as `a::{b, c::d}`, that continues `prefix`. Adds the complete paths to `paths`.
+fn read_paths<'a>(
+    tokens: &mut Peekable<impl Iterator<Item = &'a str>>,
+    mut prefix: Vec<&'a str>,
+    paths: &mut Vec<Vec<&'a str>>,
+) {
+    while let Some(token) = tokens.next_if(|token| *token != "}") {
+        match token {
+            "{" => {
+                loop {
+                    read_paths(tokens, prefix.clone(), paths);
+                    // This also skips `as NAME`.
+                    if tokens.find(|token| matches!(*token, "," | "}")) != Some(",") {
+                        return;
+                    }
+                }
+            }
+            "crate" => prefix.clear(),
+            "super" => drop(prefix.pop()),
+            "self" => {}
+            name => prefix.push(name),
+        }
+        if tokens.next_if_eq(&"::").is_none() {
+            paths.push(prefix);
+            return;
+        }
+    }
+}
+
+/// Returns the rule that forbids module `from` to use `path`, if there is one.
+fn broken_rule(from: &[&str], path: &[&str]) -> Option<&'static str> {
+    let rank = |path: &[&str]| {
+        FOLDERS
+            .iter()
+            .position(|folder| path.first() == Some(folder))
+    };
+    match (from, path, rank(from)) {
+        // `main.rs` and its neighbors may use everything.
+        ([_], _, None) => None,
+        (_, _, None) => Some("its folder is missing from FOLDERS"),
+        (["commands", own, ..], ["commands", other @ ..], _) if other.first() != Some(own) => {
+            Some("move what two commands share to a shared folder")
+        }
+        // Without Linux, a child of `demo` runs a command through `main.rs`.
+        (["commands", "demo", "child"], ["Cli" | "run"], _) => None,
+        (_, _, own) if rank(path) < own => Some("a folder may import only the folders below it"),
+        _ => None,
+    }
+}
+
+fn forbidden_imports(tree: &Tree) -> Vec<String> {
+    let mut problems = Vec::new();
+    for file in tree.files_in(&["src/cli/"], ".rs") {
+        let (from, tokens) = (module(file), tokens(&file.text));
+        let mut paths = Vec::new();
+        let mut rest = tokens.iter().map(String::as_str).peekable();
+        while let Some(token) = rest.next() {
+            let start = match token {
+                "crate" => &[],
+                "super" => &from[..from.len() - 1],
+                _ => continue,
+            };
+            if rest.next_if_eq(&"::").is_some() {
+                read_paths(&mut rest, start.to_vec(), &mut paths);
+            }
+        }
+        for path in paths {
+            if let Some(rule) = broken_rule(&from, &path) {
+                problems.push(format!("{} uses `{}`: {rule}", file.path, path.join("::")));
+            }
+        }
+    }
+    problems
+}
+
+fn check(path: &str, code: &str) -> Vec<String> {
+    forbidden_imports(&Tree::from_files(&[(&format!("src/cli/{path}"), code)]))
+}
+
+#[test]
+fn the_command_line_imports_in_one_direction() {
+    let tree = Tree::read();
+    assert!(
+        FOLDERS
+            .iter()
+            .all(|folder| tree.has(&format!("src/cli/{folder}")))
+    );
+    assert_none(&forbidden_imports(&tree));
+}
+
+#[test]
+fn a_command_that_uses_another_one_is_detected() {
+    for (path, code) in [
+        ("commands/a.rs", "use crate::commands::b::f;"),
+        ("commands/a.rs", "let x = super::b::f();"),
+        ("commands/a/mod.rs", "use super::{a::g as h, b::f};"),
+        (
+            "commands/a/c.rs",
+            "use super::{\n    g,\n    super::b::f,\n};",
+        ),
+        (
+            "commands/a.rs",
+            "use crate::{os::{self, job}, commands::b::f};",
+        ),
+    ] {
+        assert_one(&check(path, code), &[path, "`commands::b::f`"]);
+    }
+    let allowed = "// super::super::b\nuse super::b;\nuse crate::commands::a::d;";
+    assert_none(&check("commands/a/c.rs", allowed));
+}
+
+#[test]
+fn an_import_of_a_higher_folder_is_detected() {
+    for used in ["commands::a", "session::caller", "run"] {
+        let code = format!("use crate::{{text::shell, {used}}};");
+        assert_one(&check("output/a.rs", &code), &[used, "below it"]);
+    }
+    assert_one(&check("new/a.rs", "use crate::text;"), &["FOLDERS"]);
+}
