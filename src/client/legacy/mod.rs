@@ -1,4 +1,4 @@
-//! The paths of release 0fe82ac, when fencepost was one crate. `docs/reference/migrating-rust-programs.md` lists what is missing.
+//! The paths of the first 0.1.0, when fencepost was one crate. `docs/reference/migrating-rust-programs.md` lists what is missing.
 //!
 //! * An item that only moved is re-exported. Rust cannot warn about a re-export.
 //! * A renamed type is a deprecated alias. A renamed method is in the file `legacy.rs` of its type's crate.

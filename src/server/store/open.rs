@@ -44,7 +44,7 @@ pub struct Options {
     /// Whether to sync the watermark with each group commit. This costs a second fdatasync and
     /// detects damage to the last second before a power cut too.
     pub sync_watermark_always: bool,
-    /// Maximum size of a record of packed entries, in bytes. 0 disables packing. For benchmarks.
+    /// Maximum size of a record of packed entries, in bytes. 0 disables packing.
     pub record_bytes_max: usize,
     /// Receives notifications from the storage thread.
     pub observer: Arc<dyn StoreObserver>,

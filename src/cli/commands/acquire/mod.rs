@@ -32,7 +32,7 @@ If another holder has the resource, the command exits with code 3. With --wait i
 first come, first served; Ctrl-C leaves the queue.
 
 Without --no-take-over, a holder that acquires its resource again replaces its own grant and gets a higher \
-token. Commands with the same parent process, as below `xargs -P`, are one holder by default.
+token. Commands with the same parent process, as under `xargs -P`, are one holder by default.
 
 Examples:
   fencepost acquire nightly-report --no-take-over

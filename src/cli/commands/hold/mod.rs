@@ -62,7 +62,7 @@ its token fences only earlier holders of this slot.
 If the lease cannot be renewed, the command gets SIGTERM (--grace before the lease ends) and then SIGKILL, \
 before another holder can acquire the resource. If the lease was revoked, it gets SIGKILL immediately.
 
-fencepost forwards its signals to the command, except those that are ignored, as below nohup. When the \
+fencepost forwards its signals to the command, except those that are ignored, as under nohup. When the \
 command ends, fencepost also ends the processes that it has left behind, except daemons.
 
 A job that several machines start at the same time needs --at-least: otherwise a machine whose clock is late \
