@@ -13,7 +13,7 @@ use types::{EntryPayload, RaftMembership, StoredMembership, to_raft_log_id};
 
 #[allow(dead_code, reason = "only the parsers are called")]
 #[rustfmt::skip]
-#[path = "../../src/server/raft/encoding.rs"]
+#[path = "../../src/server/raft/adapter/encoding/mod.rs"]
 mod encoding;
 
 /// The types that `encoding` expects, without the runtime that the server's definitions need.

@@ -45,48 +45,88 @@
 //! [`Store`]: crate::store::Store
 //! [`Replica`]: fencepost_issuer::Replica
 
+#[path = "members/address_change.rs"]
 mod address_change;
+#[path = "bootstrap/form.rs"]
 mod bootstrap;
+#[path = "base/config.rs"]
 mod config;
+#[path = "members/confirmed_move.rs"]
 mod confirmed_move;
+#[path = "liveness/cluster_contact.rs"]
 mod contact;
 mod disk;
+#[path = "disk/election_backoff.rs"]
 mod election_backoff;
+#[path = "adapter/encoding/mod.rs"]
 mod encoding;
+#[path = "base/error.rs"]
 mod error;
+#[path = "network/forward.rs"]
 mod forward;
+#[path = "base/handlers.rs"]
 mod handlers;
+#[path = "liveness/live_members.rs"]
 mod leader_view;
+#[path = "elections/leader_exit.rs"]
 mod leader_watch;
+#[path = "adapter/log.rs"]
 mod log;
+#[path = "members/reconcile.rs"]
 mod member_checks;
+#[path = "base/membership.rs"]
 mod membership;
+#[path = "members/change.rs"]
 mod membership_change;
+#[path = "liveness/current_leader.rs"]
 mod monitor;
 mod network;
 mod node;
+#[path = "network/open_calls.rs"]
 mod open_calls;
+#[path = "liveness/peer_clocks.rs"]
 mod peer_clocks;
+#[path = "proposals/limits.rs"]
 mod proposal_limits;
+#[path = "proposals/queue.rs"]
 mod proposal_queue;
+#[path = "liveness/contact_log.rs"]
 mod reachability;
+#[path = "proposals/read_index.rs"]
 mod read_index;
+#[path = "members/replacement/mod.rs"]
 mod replacement;
+#[path = "elections/round_trips.rs"]
 mod round_trips;
+#[path = "adapter/runtime.rs"]
 mod runtime;
+#[path = "adapter/openraft_config.rs"]
 mod settings;
+#[path = "base/shutdown_reason.rs"]
 mod shutdown;
+#[path = "liveness/record.rs"]
 mod silence;
+#[path = "base/sink.rs"]
 mod sink;
+#[path = "adapter/snapshot.rs"]
 mod snapshot;
+#[path = "bootstrap/sole_founder.rs"]
 mod sole_founder;
+#[path = "node/start.rs"]
 mod start;
+#[path = "adapter/state_machine.rs"]
 mod state_machine;
+#[path = "base/status.rs"]
 mod status;
+#[path = "base/timeouts.rs"]
 mod timeouts;
+#[path = "adapter/floor_gate.rs"]
 mod token_floor;
+#[path = "proposals/token_floor.rs"]
 mod token_floor_task;
+#[path = "elections/transfer.rs"]
 mod transfer;
+#[path = "adapter/types.rs"]
 mod types;
 
 pub(crate) use config::Forming;

@@ -8,21 +8,29 @@
 //! With TLS, only nodes can connect: their certificates have the cluster's peer name. Without it, anyone who can
 //! reach the peer port is trusted. When a node's certificates are replaced, it opens new connections.
 
+#[path = "../liveness/absences.rs"]
 mod absences;
 mod append;
 mod client;
 mod connections;
 mod convert;
 mod flow_control;
+#[path = "../liveness/heartbeat_replies.rs"]
 mod heartbeat_replies;
 mod hello;
+#[path = "../identity/local_node.rs"]
 mod local_node;
+#[path = "../identity/member_addresses.rs"]
 mod member_addresses;
 mod peer_network;
+#[path = "../identity/process_identity.rs"]
 mod process_identity;
+#[path = "../peer_port/service.rs"]
 mod service;
 mod snapshot;
+#[path = "../liveness/spare_followers.rs"]
 mod spare_followers;
+#[path = "../peer_port/validator.rs"]
 mod validator;
 
 pub(super) use connections::{PeerConnections, Traffic};

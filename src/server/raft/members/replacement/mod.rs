@@ -10,6 +10,7 @@
 //! ends by itself if the member returns in time. The blank node only offers itself, and says for how long earlier leaders
 //! have missed the member (`network::absences`). It makes no call that changes anything.
 
+#[path = "../../bootstrap/blank_node.rs"]
 mod blank_node;
 mod plan;
 

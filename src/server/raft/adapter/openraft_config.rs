@@ -53,7 +53,7 @@ pub(super) const PEER_HTTP2: Http2Settings = Http2Settings {
 
 const _: () = assert!(port::lists_all_streaming_methods(
     PEER_HTTP2.streaming_methods,
-    include_bytes!("../generated/fencepost.peer.v1.binpb")
+    include_bytes!("../../generated/fencepost.peer.v1.binpb")
 ));
 
 /// Flow control windows of incoming streams: the size of the largest message.
