@@ -1,163 +1,102 @@
-//! Consensus between the nodes of a cluster. Only this module uses openraft; the rest of the server uses
-//! [`RaftNode`].
+//! Consensus between the nodes of a cluster. Only this module uses openraft; the rest of the server uses [`RaftNode`].
+//!
+//! A lock service must never grant one lock twice, even if machines crash or the network splits. So the nodes agree on one
+//! order of all commands, the log, and each node applies that log to its own copy of the state. Raft is the algorithm for
+//! this agreement: the nodes elect a leader for a numbered term, and only the leader adds entries. An entry is committed
+//! when a quorum, a majority of the voters, has it on disk. Any two quorums share a node, so each later leader has it too.
+//!
+//! openraft implements elections and replication. This module gives it a disk, a state machine and a network. It also
+//! handles what Raft assumes away: disks that lose data or hang, copied data directories, and addresses that change.
 //!
 //! # How a command is committed
 //!
-//! [`RaftNode::propose`] encodes a command once, and queues it (see `proposal_queue`). openraft appends it to the
-//! local log, a [`Store`], and sends the same bytes to the followers. The entry is committed when a quorum has it on
-//! disk. Every node then applies it to its [`Replica`], and the leader returns the outcome.
+//! 1. [`RaftNode::propose`] checks the limits, encodes the command once, and queues it (`proposals`).
+//! 2. openraft appends it to the local log, a [`Store`] (`adapter`).
+//! 3. The leader sends the same bytes to the followers (`network`). Each one validates the call (`peer_port`), stores the
+//!    entry and replies.
+//! 4. When a quorum has the entry, every node applies it to its [`Replica`] (`adapter`). The leader returns the outcome.
 //!
-//! # Node identity
+//! A read does not go through the log. It waits until a quorum has confirmed the leader (`proposals::read_index`).
 //!
-//! The membership stores each node's id and the random instance id of its data directory. Every call between
-//! nodes names the cluster, the sender and the receiver, and `network` validates them before openraft sees
-//! the call. One node creates the cluster, once, after all initial members have answered that they are blank
-//! (see `bootstrap`). Node ids are never reused: a node that lost its directory returns under a new one (see
-//! `replacement`). A member that keeps its directory can move to another address (see `address_change` and
-//! `confirmed_move`).
+//! # Map
 //!
-//! # Tokens
+//! Each group is a folder, whose `mod.rs` explains it. A group keeps its state in private fields, and uses only groups that
+//! come before it in this table.
 //!
-//! Each new leader first raises the token floor to its wall clock (see `token_floor_task`). So tokens also increase if
-//! all disks were lost.
+//! | group | job | start with |
+//! |---|---|---|
+//! | `base` | The configuration, errors and status that all groups share. | [`RaftConfig`] |
+//! | `disk` | Says whether this node's disk works, is slow or is stuck. | `Disk` |
+//! | `adapter` | Implements openraft's log, state machine and runtime. | `LogStore`, `StateMachine` |
+//! | `identity` | Knows who this node is, and which process counts as each member. | `LocalNode` |
+//! | `liveness` | Records who has answered, and when. Knows who leads. | `Liveness` |
+//! | `network` | Carries calls to other nodes. | `Network` |
+//! | `peer_port` | Validates and answers the calls of other nodes. | `PeerValidator` |
+//! | `proposals` | Commits commands, confirms reads and raises the token floor. | `Proposer` |
+//! | `elections` | Changes the leader sooner than Raft's timeouts would. | `Transfers` |
+//! | `members` | Adds, removes, moves and replaces members. | `MemberChanges` |
+//! | `bootstrap` | Forms, joins or rejoins a cluster when the node starts. | `Bootstrapper` |
+//! | `node` | Builds the groups, and delegates to them. | [`RaftNode`] |
 //!
-//! # Input from other nodes
+//! # Rules for all groups
 //!
-//! Entries, snapshots and terms are validated when they arrive. A node refuses invalid ones, logs an error and
-//! continues. It only stores what it can apply.
+//! - A node validates entries, snapshots and terms when they arrive. It refuses invalid ones, logs an error and continues.
+//!   It stores only what it can apply.
+//! - A slow node is not dead. Each timeout fits what it waits for, the network or a disk (`base::timeouts`).
+//! - Raft waits for all readers of its metrics. So copy values out of a watch channel, and then lock (`adapter::metrics`).
+//! - The clocks come from the configuration, so that `tests/simulation` can run a cluster deterministically.
 //!
-//! # Elections
+//! # What is missing
 //!
-//! Pre-votes prevent a returning node from deposing a healthy leader. A leader that loses its quorum stops
-//! sending. Followers notice a dead leader process by its closed connections (see `leader_watch`). Each read
-//! confirms the leader with a quorum (see `read_index`); no leader lease is trusted.
-//!
-//! # Slow disks and networks
-//!
-//! A slow node is not dead. Heartbeats do not wait for the follower's disk, votes may take as long as the disks need (see
-//! `timeouts` and `election_backoff`), and a leader whose disk is stuck or nearly full hands over (see `disk` and
-//! `transfer`).
-//!
-//! # Not supported
-//!
-//! Witnesses. `docs/failure-modes.md` describes which lost entries and copied directories no node can detect.
+//! - There are no witnesses. Every voter stores the whole log and the whole state.
+//! - There is one Raft group. One leader orders all commands, so more nodes do not make a cluster faster.
+//! - Followers serve no linearizable reads, and the leader trusts no lease. So each such read waits for a round of
+//!   heartbeats.
+//! - Membership changes do not use joint consensus. Each one adds or removes at most one voter.
+//! - The members trust each other. Validation catches mistakes and damage, but not a member that lies.
+//! - Some lost entries and copied directories leave no trace that a node could detect. `docs/failure-modes.md` lists them.
+//! - openraft is pinned to an alpha version, and several files work around its faults. ADR 5 lists them.
 //!
 //! [`Store`]: crate::store::Store
 //! [`Replica`]: fencepost_issuer::Replica
 
-#[path = "members/address_change.rs"]
-mod address_change;
-#[path = "bootstrap/form.rs"]
+// Public only for openraft's conformance suite.
+#[doc(hidden)]
+pub mod adapter;
+mod base;
 mod bootstrap;
-#[path = "base/config.rs"]
-mod config;
-#[path = "members/confirmed_move.rs"]
-mod confirmed_move;
-#[path = "liveness/cluster_contact.rs"]
-mod contact;
 mod disk;
-#[path = "disk/election_backoff.rs"]
-mod election_backoff;
-#[path = "adapter/encoding/mod.rs"]
-mod encoding;
-#[path = "base/error.rs"]
-mod error;
-#[path = "network/forward.rs"]
-mod forward;
-#[path = "base/handlers.rs"]
-mod handlers;
-#[path = "liveness/live_members.rs"]
-mod leader_view;
-#[path = "elections/leader_exit.rs"]
-mod leader_watch;
-#[path = "adapter/log.rs"]
-mod log;
-#[path = "members/reconcile.rs"]
-mod member_checks;
-#[path = "base/membership.rs"]
-mod membership;
-#[path = "members/change.rs"]
-mod membership_change;
-#[path = "liveness/current_leader.rs"]
-mod monitor;
+mod elections;
+mod identity;
+mod liveness;
+mod members;
 mod network;
 mod node;
-#[path = "network/open_calls.rs"]
-mod open_calls;
-#[path = "liveness/peer_clocks.rs"]
-mod peer_clocks;
-#[path = "proposals/limits.rs"]
-mod proposal_limits;
-#[path = "proposals/queue.rs"]
-mod proposal_queue;
-#[path = "liveness/contact_log.rs"]
-mod reachability;
-#[path = "proposals/read_index.rs"]
-mod read_index;
-#[path = "members/replacement/mod.rs"]
-mod replacement;
-#[path = "elections/round_trips.rs"]
-mod round_trips;
-#[path = "adapter/runtime.rs"]
-mod runtime;
-#[path = "adapter/openraft_config.rs"]
-mod settings;
-#[path = "base/shutdown_reason.rs"]
-mod shutdown;
-#[path = "liveness/record.rs"]
-mod silence;
-#[path = "base/sink.rs"]
-mod sink;
-#[path = "adapter/snapshot.rs"]
-mod snapshot;
-#[path = "bootstrap/sole_founder.rs"]
-mod sole_founder;
-#[path = "node/start.rs"]
-mod start;
-#[path = "adapter/state_machine.rs"]
-mod state_machine;
-#[path = "base/status.rs"]
-mod status;
-#[path = "base/timeouts.rs"]
-mod timeouts;
-#[path = "adapter/floor_gate.rs"]
-mod token_floor;
-#[path = "proposals/token_floor.rs"]
-mod token_floor_task;
-#[path = "elections/transfer.rs"]
-mod transfer;
-#[path = "adapter/types.rs"]
-mod types;
+mod peer_port;
+mod proposals;
 
-pub(crate) use config::Forming;
-pub use config::{
-    Bootstrap, Clock, InitialMembers, InitialMembersError, RaftConfig, SnapshotPolicy, Timing,
-    WallClock,
+pub use adapter::state_machine::StateView;
+pub use base::{
+    config::{
+        Bootstrap, Clock, InitialMembers, InitialMembersError, RaftConfig, SnapshotPolicy, Timing,
+        WallClock,
+    },
+    error::{
+        ChangeError, FatalError, FatalKind, ForwardError, ForwardStatus, ProposeError, ReadError,
+    },
+    handlers::{
+        ForwardHandler, ForwardResult, ForwardedCall, Handlers, OpenCall, OpenCallsHandler,
+    },
+    membership::{AppliedMembership, Member, MembershipCheck, NodeRecord},
+    sink::{AppliedRecord, AppliedRecordKind, AppliedSink},
+    status::{LeaderHint, Leadership, MemberStatus, Role, Status},
 };
-pub use contact::{ClusterContact, NotCaughtUp};
+pub use liveness::cluster_contact::{ClusterContact, NotCaughtUp};
+pub use network::open_calls::ReportOpenCallsError;
+pub use node::RaftNode;
+pub use proposals::proposer::AppliedCommand;
+
+pub(crate) use base::config::{Forming, ReplaceSettings};
+pub(crate) use bootstrap::blank_node::Restart;
 pub(crate) use disk::STUCK_AFTER;
-pub use error::{
-    ChangeError, FatalError, FatalKind, ForwardError, ForwardStatus, ProposeError, ReadError,
-};
-pub use handlers::{
-    ForwardHandler, ForwardResult, ForwardedCall, Handlers, OpenCall, OpenCallsHandler,
-};
-pub use membership::{AppliedMembership, Member, MembershipCheck, NodeRecord};
-pub use node::{AppliedCommand, RaftNode};
-pub use open_calls::ReportOpenCallsError;
-pub(crate) use replacement::{ReplaceSettings, Replacement, Restart};
-pub use sink::{AppliedRecord, AppliedRecordKind, AppliedSink};
-pub use state_machine::StateView;
-pub use status::{LeaderHint, Leadership, MemberStatus, Role, Status};
-
-/// The openraft adapters, public only for openraft's conformance suite.
-#[doc(hidden)]
-pub mod adapter {
-    pub use super::{
-        log::LogStore,
-        state_machine::{StateMachine, StateMachineParts},
-        types::{Proposal, Reply, TypeConfig},
-    };
-}
-
-use state_machine::{StateMachine, StateMachineParts};
+pub(crate) use members::replacement::Replacement;

@@ -1,6 +1,6 @@
 //! Whether this leader may issue tokens yet.
 //!
-//! A new leader first raises the token floor (see `token_floor_task`). Commands that can issue a token wait until the
+//! A new leader first raises the token floor (see `proposals::token_floor`). Commands that can issue a token wait until the
 //! floor is in the log before them. They do not wait until it is committed, because they cannot be committed without it.
 
 use fencepost_issuer::Command;
@@ -8,21 +8,21 @@ use tokio::sync::watch;
 
 /// Whether the leader may issue tokens. Clones share it.
 #[derive(Clone, Default)]
-pub(super) struct TokenFloor(watch::Sender<FloorState>);
+pub(in crate::raft) struct FloorGate(watch::Sender<FloorState>);
 
 #[derive(Debug, Default)]
-pub(super) struct FloorState {
+pub(in crate::raft) struct FloorState {
     /// The last term in which tokens may be issued.
-    pub(super) term: u64,
+    pub(in crate::raft) term: u64,
     /// Why the first leader of a new cluster issues no tokens.
-    pub(super) obstacle: Option<String>,
+    pub(in crate::raft) obstacle: Option<String>,
     /// Whether this leader's clock differs from those of a majority.
     pub(super) is_clock_wrong: bool,
 }
 
-impl TokenFloor {
+impl FloorGate {
     /// Allows commands that issue tokens in `term`. The log calls this for each floor that is appended.
-    pub(super) fn open(&self, term: u64) {
+    pub(in crate::raft) fn open(&self, term: u64) {
         self.0.send_if_modified(|state| {
             let is_new = term > state.term;
             if is_new {
@@ -33,25 +33,25 @@ impl TokenFloor {
         });
     }
 
-    pub(super) fn subscribe(&self) -> watch::Receiver<FloorState> {
+    pub(in crate::raft) fn subscribe(&self) -> watch::Receiver<FloorState> {
         self.0.subscribe()
     }
 
     /// The last term in which tokens may be issued.
-    pub(super) fn term(&self) -> u64 {
+    pub(in crate::raft) fn term(&self) -> u64 {
         self.0.borrow().term
     }
 
-    pub(super) fn obstacle(&self) -> Option<String> {
+    pub(in crate::raft) fn obstacle(&self) -> Option<String> {
         self.0.borrow().obstacle.clone()
     }
 
-    pub(super) fn is_clock_wrong(&self) -> bool {
+    pub(in crate::raft) fn is_clock_wrong(&self) -> bool {
         self.0.borrow().is_clock_wrong
     }
 
     /// Records the result of a comparison. Returns whether the leader's clock was right before and is wrong now.
-    pub(super) fn set_clock(&self, is_wrong: bool, obstacle: Option<String>) -> bool {
+    pub(in crate::raft) fn set_clock(&self, is_wrong: bool, obstacle: Option<String>) -> bool {
         let mut is_news = false;
         self.0.send_if_modified(|state| {
             is_news = is_wrong && !state.is_clock_wrong;
@@ -65,7 +65,7 @@ impl TokenFloor {
 }
 
 /// Whether a command must follow the floor in the log. An entry that ends a grant can issue a token to a waiter.
-pub(super) fn needs_floor(command: &Command) -> bool {
+pub(in crate::raft) fn needs_floor(command: &Command) -> bool {
     match command {
         Command::Renew(_) | Command::Admit(_) => false,
         Command::Acquire(_)

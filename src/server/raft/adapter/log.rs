@@ -13,16 +13,18 @@ use openraft::{
 };
 
 use super::{
-    disk::Disk,
     encoding::{decode_payload, encode_payload, raises_floor},
-    token_floor::TokenFloor,
+    floor_gate::FloorGate,
     types::{Entry, RaftLogId, TypeConfig, Vote, to_log_id, to_raft_log_id},
 };
-use crate::store::{self, SharedStore, StoreError, StoredVote, completion};
+use crate::{
+    raft::disk::Disk,
+    store::{self, SharedStore, StoreError, StoredVote, completion},
+};
 
 /// The maximum number of payload bytes in one message to a follower. This is a quarter of gRPC's default
 /// limit, so that the whole message stays below that limit with entries of any size.
-pub(super) const APPEND_BYTES_MAX: usize = 1 << 20;
+pub(in crate::raft) const APPEND_BYTES_MAX: usize = 1 << 20;
 
 tokio::task_local! {
     /// The limit that [`with_bytes_max`] sets for the one read in its future.
@@ -33,7 +35,10 @@ tokio::task_local! {
 ///
 /// openraft reads the log in the same task when the network asks for the next message, and has no parameter
 /// for the size.
-pub(super) async fn with_bytes_max<T>(bytes_max: usize, message: impl Future<Output = T>) -> T {
+pub(in crate::raft) async fn with_bytes_max<T>(
+    bytes_max: usize,
+    message: impl Future<Output = T>,
+) -> T {
     BYTES_MAX.scope(bytes_max, message).await
 }
 
@@ -42,7 +47,7 @@ pub(super) async fn with_bytes_max<T>(bytes_max: usize, message: impl Future<Out
 pub struct LogStore {
     store: SharedStore,
     disk: Arc<Disk>,
-    token_floor: TokenFloor,
+    floor_gate: FloorGate,
 }
 
 impl LogStore {
@@ -54,17 +59,17 @@ impl LogStore {
     }
 
     /// Creates a log that reports its writes to `disk`.
-    pub(super) fn on_disk(store: SharedStore, disk: Arc<Disk>) -> Self {
+    pub(in crate::raft) fn on_disk(store: SharedStore, disk: Arc<Disk>) -> Self {
         Self {
             store,
             disk,
-            token_floor: TokenFloor::default(),
+            floor_gate: FloorGate::default(),
         }
     }
 
     /// Opens when this log contains the leader's token floor.
-    pub(super) fn token_floor(&self) -> TokenFloor {
-        self.token_floor.clone()
+    pub(in crate::raft) fn floor_gate(&self) -> FloorGate {
+        self.floor_gate.clone()
     }
 
     fn read(&self, from: u64, to: u64, bytes_max: usize) -> io::Result<Vec<Entry>> {
@@ -151,7 +156,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         let entries: Vec<_> = entries.collect();
         if let Some(term) = floor_term {
             // Commands that are proposed from now on follow this entry.
-            self.token_floor.open(term);
+            self.floor_gate.open(term);
         }
         let queued = self.disk.count_as_queued(&entries);
         let done = move |result: Result<(), StoreError>| {

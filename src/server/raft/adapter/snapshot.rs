@@ -9,17 +9,16 @@ use bytes::Bytes;
 use fencepost_issuer::{Machine, Replica, Snapshot, SnapshotError};
 use openraft::{RaftSnapshotBuilder, alias::SnapshotOf};
 
-use crate::store::{NewSnapshot, SharedStore, SnapshotReader, completion};
-
 use super::{
     encoding::{DecodeError, SnapshotHeader},
     log::to_io_error,
     types::TypeConfig,
 };
+use crate::store::{NewSnapshot, SharedStore, SnapshotReader, completion};
 
 /// The content of a snapshot, in the store or in memory.
 pub struct SnapshotContent {
-    pub(super) header: SnapshotHeader,
+    pub(in crate::raft) header: SnapshotHeader,
     body: SnapshotBody,
     /// The state, if it was read already.
     machine: Option<Machine>,
@@ -44,7 +43,7 @@ impl SnapshotContent {
 
     /// Reads the state that another node sent, before Raft sees the snapshot. `belongs_here` says whether it belongs
     /// to this cluster.
-    pub(super) async fn received(
+    pub(in crate::raft) async fn received(
         header: SnapshotHeader,
         pieces: Vec<Bytes>,
         bytes: u64,
@@ -78,14 +77,14 @@ impl SnapshotContent {
     }
 
     /// The size in bytes, without the header.
-    pub(super) fn bytes(&self) -> u64 {
+    pub(in crate::raft) fn bytes(&self) -> u64 {
         match &self.body {
             SnapshotBody::Stored(reader) => reader.manifest.bytes,
             SnapshotBody::Pieces(_, bytes) => *bytes,
         }
     }
 
-    pub(super) fn into_pieces(self) -> Pieces {
+    pub(in crate::raft) fn into_pieces(self) -> Pieces {
         match self.body {
             SnapshotBody::Stored(reader) => {
                 Box::new(reader.map(|piece| piece.map_err(to_io_error)))

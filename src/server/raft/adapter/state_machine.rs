@@ -7,6 +7,7 @@
 //! starts at `0.0`, so that entry is kept here and not applied to the replica.
 
 use std::{
+    collections::{BTreeMap, BTreeSet},
     io,
     panic::{AssertUnwindSafe, catch_unwind},
     sync::{Arc, PoisonError, RwLock, RwLockWriteGuard},
@@ -23,34 +24,34 @@ use openraft::{
 use tokio::sync::{Notify, watch};
 use tokio_util::task::TaskTracker;
 
-use crate::store::SharedStore;
-
 use super::{
-    AppliedMembership, Clock, FatalKind, SnapshotPolicy,
     encoding::{DecodeError, SnapshotHeader, command_body},
     log::to_io_error,
-    shutdown::ShutdownReason,
-    sink::{AppliedRecord, AppliedRecordKind, AppliedSink},
-    snapshot::SnapshotBuilder,
+    snapshot::{SnapshotBuilder, SnapshotContent},
     types::{
         Entry, RaftLogId, RaftMembership, Reply, SnapshotMeta, StoredMembership, TypeConfig,
         to_log_id, to_raft_log_id,
     },
 };
+use crate::{
+    raft::{
+        AppliedMembership, AppliedRecord, AppliedRecordKind, AppliedSink, Clock, FatalKind, Member,
+        SnapshotPolicy, base::ShutdownReason,
+    },
+    store::SharedStore,
+};
 
-pub(super) type Raft = openraft::Raft<TypeConfig, StateMachine>;
-
-pub(super) use super::snapshot::SnapshotContent;
+pub(in crate::raft) type Raft = openraft::Raft<TypeConfig, StateMachine>;
 
 /// Entries applied under one lock, which takes a few hundred microseconds.
 const BATCH_ENTRIES: usize = 256;
 
 /// A snapshot of a state that is larger than the log waits for the log to grow, up to this many times the
 /// entries of the policy.
-pub(super) const SNAPSHOT_DELAY_FACTOR_MAX: u64 = 10;
+pub(in crate::raft) const SNAPSHOT_DELAY_FACTOR_MAX: u64 = 10;
 
 /// How many entries the log may grow by while a snapshot is being sent: 100 to 200 MB of grants.
-pub(super) const TRANSFER_LOG_ENTRIES_MAX: u64 = 1 << 19;
+pub(in crate::raft) const TRANSFER_LOG_ENTRIES_MAX: u64 = 1 << 19;
 
 /// Read access to the replicated state. Clones share it.
 #[derive(Clone)]
@@ -118,7 +119,7 @@ impl StateMachine {
         Self::with_shutdown_reason(parts, ShutdownReason::new())
     }
 
-    pub(super) fn with_shutdown_reason(
+    pub(in crate::raft) fn with_shutdown_reason(
         parts: StateMachineParts,
         shutdown_reason: ShutdownReason,
     ) -> Self {
@@ -136,19 +137,19 @@ impl StateMachine {
         }
     }
 
-    pub(super) fn view(&self) -> StateView {
+    pub(in crate::raft) fn view(&self) -> StateView {
         self.view.clone()
     }
 
-    pub(super) fn applied_membership(&self) -> watch::Receiver<Arc<AppliedMembership>> {
+    pub(in crate::raft) fn applied_membership(&self) -> watch::Receiver<Arc<AppliedMembership>> {
         self.applied_membership.subscribe()
     }
 
-    pub(super) fn snapshot_due(&self) -> Arc<Notify> {
+    pub(in crate::raft) fn snapshot_due(&self) -> Arc<Notify> {
         Arc::clone(&self.snapshot_due)
     }
 
-    pub(super) fn outgoing_snapshots(&self) -> TaskTracker {
+    pub(in crate::raft) fn outgoing_snapshots(&self) -> TaskTracker {
         self.outgoing_snapshots.clone()
     }
 
@@ -262,7 +263,7 @@ impl StateMachine {
 
     fn publish_membership(&self, replica: &Replica) {
         let used = replica.machine().used_node_ids().map(|(id, _)| id);
-        let applied_membership = Arc::new(AppliedMembership::new(&self.membership, used));
+        let applied_membership = Arc::new(to_applied(&self.membership, used));
         self.applied_membership.send_replace(applied_membership);
     }
 
@@ -362,6 +363,20 @@ impl From<InvariantViolation> for StateMachineError {
     fn from(violation: InvariantViolation) -> Self {
         Self(format!("the state machine stopped: {violation}"))
     }
+}
+
+fn to_applied(membership: &StoredMembership, used: impl Iterator<Item = u64>) -> AppliedMembership {
+    let voters: BTreeSet<u64> = membership.voter_ids().collect();
+    let members = membership.membership().nodes().map(|(id, record)| {
+        let member = Member {
+            record: record.clone(),
+            is_voter: voters.contains(id),
+        };
+        (*id, member)
+    });
+    let members: BTreeMap<_, _> = members.collect();
+    let used_ids = members.keys().copied().chain(used).collect();
+    AppliedMembership { members, used_ids }
 }
 
 fn member_instances(membership: &RaftMembership) -> Vec<(u64, InstanceId)> {

@@ -1,13 +1,14 @@
 //! openraft's type configuration, and conversions between its types and ours.
 
-use std::fmt;
+use std::{fmt, sync::Arc};
 
 use bytes::Bytes;
 use fencepost_issuer::{LogId, Outcome};
 use openraft::{impls::leader_id_std::LeaderId, raft::responder::Responder, vote::RaftLeaderId};
 use tokio::sync::oneshot;
 
-use super::{NodeRecord, proposal_limits::ProposalPermit, runtime::Runtime};
+use super::runtime::Runtime;
+use crate::{limit::Permit, raft::NodeRecord};
 
 /// openraft's type configuration. Each term has one leader, as in the Raft paper, so the term of a token
 /// identifies its leader.
@@ -36,21 +37,21 @@ impl openraft::RaftTypeConfig for TypeConfig {
     type ErrorSource = openraft::impls::BoxedErrorSource;
 }
 
-pub(super) type Vote = openraft::alias::VoteOf<TypeConfig>;
-pub(super) type Entry = openraft::alias::EntryOf<TypeConfig>;
-pub(super) type EntryPayload = openraft::alias::PayloadOf<TypeConfig>;
-pub(super) type RaftLogId = openraft::alias::LogIdOf<TypeConfig>;
+pub(in crate::raft) type Vote = openraft::alias::VoteOf<TypeConfig>;
+pub(in crate::raft) type Entry = openraft::alias::EntryOf<TypeConfig>;
+pub(in crate::raft) type EntryPayload = openraft::alias::PayloadOf<TypeConfig>;
+pub(in crate::raft) type RaftLogId = openraft::alias::LogIdOf<TypeConfig>;
 pub(super) type StoredMembership = openraft::alias::StoredMembershipOf<TypeConfig>;
 pub(super) type SnapshotMeta = openraft::alias::SnapshotMetaOf<TypeConfig>;
-pub(super) type RaftMembership = openraft::Membership<u64, NodeRecord>;
+pub(in crate::raft) type RaftMembership = openraft::Membership<u64, NodeRecord>;
 
 /// Ids begin with 1. A transfer to this one only lifts the leader's lease.
-pub(super) const NO_NODE: u64 = 0;
+pub(in crate::raft) const NO_NODE: u64 = 0;
 
 /// An encoded command on its way into the log. The leader encodes it once, followers receive and store the
 /// same bytes, and each node decodes them when it applies the entry.
 #[derive(Clone, PartialEq, Eq)]
-pub struct Proposal(pub(super) Bytes);
+pub struct Proposal(pub(in crate::raft) Bytes);
 
 impl fmt::Debug for Proposal {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -66,7 +67,10 @@ impl fmt::Display for Proposal {
 
 /// The result of an applied entry: `None` for Raft's own entries.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Reply(pub(super) Option<Outcome>);
+pub struct Reply(pub(in crate::raft) Option<Outcome>);
+
+/// Counts one proposal until Raft has finished with it. Clones belong to the same proposal.
+pub(in crate::raft) type ProposalPermit = Arc<Permit>;
 
 /// Sends the result of a proposal to the task that waits for it, if it still does.
 ///
@@ -78,7 +82,7 @@ pub struct ProposalResponder<T> {
 }
 
 impl<T: Send + 'static> ProposalResponder<T> {
-    pub(super) fn channel(permit: ProposalPermit) -> (Self, oneshot::Receiver<T>) {
+    pub(in crate::raft) fn channel(permit: ProposalPermit) -> (Self, oneshot::Receiver<T>) {
         let (sender, receiver) = oneshot::channel();
         (
             Self {
@@ -96,10 +100,10 @@ impl<T: Send + 'static> Responder<TypeConfig, T> for ProposalResponder<T> {
     }
 }
 
-pub(super) fn to_log_id(id: RaftLogId) -> LogId {
+pub(in crate::raft) fn to_log_id(id: RaftLogId) -> LogId {
     LogId::new(id.leader_id.term, id.index)
 }
 
-pub(super) fn to_raft_log_id(id: LogId) -> RaftLogId {
+pub(in crate::raft) fn to_raft_log_id(id: LogId) -> RaftLogId {
     RaftLogId::new(id.term.into(), id.index)
 }

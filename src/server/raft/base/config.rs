@@ -1,4 +1,5 @@
-//! The configuration of a Raft node.
+//! What the server passes to a node when it starts it. openraft's own settings follow from this (see
+//! `adapter::openraft_config`).
 
 use std::{
     collections::BTreeMap,
@@ -11,7 +12,7 @@ use fencepost_core::{grant::ClusterId, resource::IssuerName};
 use fencepost_tls::NodeTls;
 use thiserror::Error;
 
-use crate::store::ClusterKey;
+use crate::{peer_v1::ReplaceMode, store::ClusterKey};
 
 /// Reads this node's monotonic clock. It is passed in, so that this module reads no clock itself.
 pub type Clock = Arc<dyn Fn() -> Instant + Send + Sync>;
@@ -71,6 +72,24 @@ pub(crate) enum Forming {
     Guarded,
 }
 
+/// The settings of a node that may replace the member at its address: one without a fixed id.
+#[derive(Debug, Clone)]
+pub(crate) struct ReplaceSettings {
+    /// Otherwise an operator must ask for it.
+    pub(crate) is_automatic: bool,
+    /// The initial members. One of them has this node's address.
+    pub(crate) peers: BTreeMap<u64, String>,
+}
+
+impl ReplaceSettings {
+    pub(in crate::raft) fn mode(&self) -> ReplaceMode {
+        match self.is_automatic {
+            true => ReplaceMode::Automatic,
+            false => ReplaceMode::OnRequest,
+        }
+    }
+}
+
 /// The nodes that form a new cluster, by id, with their peer addresses: one, three or five.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct InitialMembers(BTreeMap<u64, String>);
@@ -114,7 +133,7 @@ impl fmt::Display for InitialMembers {
 }
 
 /// Formats nodes and their peer addresses as in the configuration: `1=host:port,2=host:port`.
-pub(super) fn format_peers(nodes: &BTreeMap<u64, String>) -> String {
+pub(in crate::raft) fn format_peers(nodes: &BTreeMap<u64, String>) -> String {
     let each = nodes.iter().map(|(id, address)| format!("{id}={address}"));
     each.collect::<Vec<_>>().join(",")
 }

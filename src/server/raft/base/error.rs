@@ -5,7 +5,7 @@ use std::{fmt, time::Duration};
 use bytes::Bytes;
 use thiserror::Error;
 
-use super::LeaderHint;
+use super::status::LeaderHint;
 
 /// Why a proposal was not applied, or is not known to be.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
@@ -131,6 +131,14 @@ pub enum ChangeError {
     /// This node is stopping.
     #[error("this node is stopping")]
     Stopped,
+}
+
+pub(in crate::raft) fn refusal(why: impl Into<String>) -> ChangeError {
+    ChangeError::Refused(why.into())
+}
+
+pub(in crate::raft) fn unknown_outcome(why: &'static str) -> ChangeError {
+    ChangeError::Unknown { why }
 }
 
 /// Why a node must shut down. The process exits with the exit code of the kind.

@@ -6,7 +6,7 @@ use bytes::{Bytes, BytesMut};
 use fencepost_core::limits::ATTACHED_BYTES;
 use fencepost_issuer::RequestKey;
 
-use super::ForwardStatus;
+use super::error::ForwardStatus;
 
 /// Handles the calls from other nodes that are not part of Raft.
 #[derive(Clone)]
@@ -69,7 +69,7 @@ pub trait OpenCallsHandler: Send + Sync + 'static {
     fn record_open_calls(&self, calls: &[OpenCall]) -> bool;
 }
 
-pub(super) fn encode_open_calls(calls: &[OpenCall]) -> Bytes {
+pub(in crate::raft) fn encode_open_calls(calls: &[OpenCall]) -> Bytes {
     let mut bytes = BytesMut::with_capacity(calls.len() * ATTACHED_BYTES);
     for call in calls {
         bytes.extend_from_slice(call.request.as_bytes());
@@ -79,7 +79,7 @@ pub(super) fn encode_open_calls(calls: &[OpenCall]) -> Bytes {
 }
 
 /// Decodes the calls that a node sent; `None` if the bytes are incomplete.
-pub(super) fn decode_open_calls(bytes: &[u8]) -> Option<Vec<OpenCall>> {
+pub(in crate::raft) fn decode_open_calls(bytes: &[u8]) -> Option<Vec<OpenCall>> {
     let (calls, remainder) = bytes.as_chunks::<ATTACHED_BYTES>();
     let read = |call: &[u8; ATTACHED_BYTES]| {
         let (key, attempt) = call.split_first_chunk::<16>()?;

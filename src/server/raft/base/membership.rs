@@ -2,10 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::types::StoredMembership;
 use crate::store::InstanceId;
 
-pub(super) type NodeRecords = std::collections::BTreeMap<u64, NodeRecord>;
+pub(in crate::raft) type NodeRecords = BTreeMap<u64, NodeRecord>;
 
 /// What the membership stores about a node.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -49,20 +48,6 @@ pub struct Member {
 }
 
 impl AppliedMembership {
-    pub(super) fn new(membership: &StoredMembership, used: impl Iterator<Item = u64>) -> Self {
-        let voters: BTreeSet<u64> = membership.voter_ids().collect();
-        let members = membership.membership().nodes().map(|(id, record)| {
-            let member = Member {
-                record: record.clone(),
-                is_voter: voters.contains(id),
-            };
-            (*id, member)
-        });
-        let members: BTreeMap<_, _> = members.collect();
-        let used_ids = members.keys().copied().chain(used).collect();
-        Self { members, used_ids }
-    }
-
     /// Compares the identity that a node claims with the membership.
     #[must_use]
     pub fn check(&self, id: u64, instance: InstanceId) -> MembershipCheck {
@@ -94,6 +79,6 @@ pub enum MembershipCheck {
 }
 
 /// Whether `nodes` include a majority of `voters`.
-pub(super) fn is_majority(nodes: &BTreeSet<u64>, voters: &BTreeSet<u64>) -> bool {
+pub(in crate::raft) fn is_majority(nodes: &BTreeSet<u64>, voters: &BTreeSet<u64>) -> bool {
     voters.intersection(nodes).count() > voters.len() / 2
 }

@@ -4,23 +4,23 @@ use std::sync::Arc;
 
 use tokio::sync::watch;
 
-use super::{FatalError, FatalKind};
+use super::error::{FatalError, FatalKind};
 
 /// Holds the first fatal error of a node. Clones share it.
 #[derive(Clone)]
-pub(super) struct ShutdownReason {
+pub(in crate::raft) struct ShutdownReason {
     error: Arc<watch::Sender<Option<FatalError>>>,
 }
 
 impl ShutdownReason {
-    pub(super) fn new() -> Self {
+    pub(in crate::raft) fn new() -> Self {
         Self {
             error: Arc::new(watch::Sender::new(None)),
         }
     }
 
     /// Sets the reason, unless there is one already.
-    pub(super) fn set(&self, kind: FatalKind, message: impl Into<String>) {
+    pub(in crate::raft) fn set(&self, kind: FatalKind, message: impl Into<String>) {
         let error = FatalError {
             kind,
             message: message.into(),
@@ -34,15 +34,15 @@ impl ShutdownReason {
         });
     }
 
-    pub(super) fn set_identity_error(&self, message: impl Into<String>) {
+    pub(in crate::raft) fn set_identity_error(&self, message: impl Into<String>) {
         self.set(FatalKind::Identity, message);
     }
 
-    pub(super) fn get(&self) -> Option<FatalError> {
+    pub(in crate::raft) fn get(&self) -> Option<FatalError> {
         self.error.borrow().clone()
     }
 
-    pub(super) async fn wait(&self) -> FatalError {
+    pub(in crate::raft) async fn wait(&self) -> FatalError {
         let mut receiver = self.error.subscribe();
         let error = receiver.wait_for(Option::is_some).await;
         let error = error.expect("`self` keeps the sender alive");

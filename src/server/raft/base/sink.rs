@@ -55,7 +55,7 @@ pub enum AppliedRecordKind {
 }
 
 impl AppliedRecordKind {
-    pub(super) fn outcome(&self) -> Option<&Outcome> {
+    pub(in crate::raft) fn outcome(&self) -> Option<&Outcome> {
         match self {
             Self::Command { outcome, .. } => Some(outcome),
             Self::Blank | Self::Members(_) => None,

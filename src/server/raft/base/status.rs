@@ -6,9 +6,8 @@ use fencepost_core::grant::ClusterId;
 use fencepost_issuer::LogId;
 use tokio::sync::watch;
 
+use super::membership::NodeRecord;
 use crate::store::InstanceId;
-
-use super::NodeRecord;
 
 /// The role of a node in its cluster.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -51,7 +50,7 @@ impl Role {
 /// A leader and its addresses.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LeaderHint {
-    /// Its node id.
+    /// The id of the leader.
     pub node_id: u64,
     /// Its address for nodes; empty if the membership does not have it.
     pub peer_address: String,
@@ -60,7 +59,7 @@ pub struct LeaderHint {
 }
 
 impl LeaderHint {
-    pub(super) fn new(node_id: u64, record: &NodeRecord) -> Self {
+    pub(in crate::raft) fn new(node_id: u64, record: &NodeRecord) -> Self {
         let peer_address = record.peer_address.clone();
         Self {
             node_id,
@@ -70,7 +69,7 @@ impl LeaderHint {
     }
 
     /// A leader that is not in this node's membership yet.
-    pub(super) fn unknown(node_id: u64) -> Self {
+    pub(in crate::raft) fn unknown(node_id: u64) -> Self {
         Self {
             node_id,
             peer_address: String::new(),
@@ -134,7 +133,7 @@ pub struct Status {
 /// A member, as this node sees it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct MemberStatus {
-    /// Its node id.
+    /// The id of the member, which is never reused.
     pub node_id: u64,
     /// Its record in the membership.
     pub record: NodeRecord,

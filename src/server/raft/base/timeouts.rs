@@ -4,43 +4,43 @@
 
 use std::time::Duration;
 
-use super::Timing;
+use super::config::Timing;
 
 impl Timing {
     /// For a new connection: DNS, TCP, TLS and the first HTTP/2 frame take one round trip each. TCP repeats its first
     /// packet at growing intervals, so a longer timeout would delay the recovery from a partition.
-    pub(super) fn connect_timeout(&self) -> Duration {
+    pub(in crate::raft) fn connect_timeout(&self) -> Duration {
         self.election_min.max(Duration::from_secs(2))
     }
 
     /// For a Hello call, which often opens a connection. A starting node waits this long for a silent member.
-    pub(super) fn hello_timeout(&self) -> Duration {
+    pub(in crate::raft) fn hello_timeout(&self) -> Duration {
         self.election_min.max(Duration::from_secs(1))
     }
 
     /// For a heartbeat. The next one waits for it, and must arrive before the follower's election timeout.
-    pub(super) fn heartbeat_timeout(&self) -> Duration {
+    pub(in crate::raft) fn heartbeat_timeout(&self) -> Duration {
         self.election_min
     }
 
     /// For a pre-vote, which needs no disk. An older reply would say nothing about the present leader.
-    pub(super) fn pre_vote_timeout(&self) -> Duration {
+    pub(in crate::raft) fn pre_vote_timeout(&self) -> Duration {
         self.election_max
     }
 
     /// For a round of heartbeats that confirms the leader, or finds the members that are alive.
-    pub(super) fn round_timeout(&self) -> Duration {
+    pub(in crate::raft) fn round_timeout(&self) -> Duration {
         self.election_max.max(Duration::from_secs(1))
     }
 
     /// For the node that a leader has chosen to take over, unless a disk is slow. By then, the other followers campaign.
-    pub(super) fn transfer_timeout(&self) -> Duration {
+    pub(in crate::raft) fn transfer_timeout(&self) -> Duration {
         2 * self.election_max
     }
 
     /// For a reply that waits for the other node's disk: to a vote request, to entries, to a transfer. Sending the request
     /// again would not make the disk faster, and pings detect a broken connection sooner.
-    pub(super) fn disk_reply_timeout(&self) -> Duration {
+    pub(in crate::raft) fn disk_reply_timeout(&self) -> Duration {
         self.election_max.max(Duration::from_secs(10))
     }
 }

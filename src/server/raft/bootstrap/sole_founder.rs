@@ -6,9 +6,8 @@
 
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 
-use fencepost_core::grant::ClusterId;
-
-use super::{Bootstrap, Forming, Timing, config::format_peers, network::LocalNode, node::RaftNode};
+use super::Bootstrapper;
+use crate::raft::{Forming, Timing, base::format_peers};
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(50);
 
@@ -23,39 +22,6 @@ const HANDSHAKE_TIME_MAX: Duration = Duration::from_secs(5);
 
 const WARNING_INTERVAL: Duration = Duration::from_secs(600);
 
-/// A member of a cluster that has called this node.
-#[derive(Debug, Clone, Copy)]
-pub(super) struct CallingMember {
-    pub(super) cluster: ClusterId,
-    pub(super) node_id: u64,
-}
-
-impl LocalNode {
-    fn is_sole_founder(&self) -> bool {
-        matches!(&self.config.bootstrap, Bootstrap::Form(list) if list.nodes().len() == 1)
-    }
-
-    /// Records the call of a node that belongs to a cluster. `receiver_id` is the node that it wants, if it says so.
-    pub(super) fn record_caller(&self, caller: CallingMember, receiver_id: Option<u64>) {
-        if !self.is_sole_founder() {
-            return;
-        }
-        match self.cluster() {
-            None => drop(self.first_caller.set(caller)),
-            // This node does not stop. The caller may be what is left of a cluster that was given up.
-            Some(own) if own != caller.cluster && receiver_id == Some(self.node_id) => {
-                tracing::error!(
-                    cluster = %caller.cluster,
-                    peer = caller.node_id,
-                    "another cluster has a member with the id and the address of this node, and both clusters may \
-                     grant the same lock: stop this node if it started without its data directory, or else the caller"
-                );
-            }
-            Some(_) => {}
-        }
-    }
-}
-
 /// A leader calls with each heartbeat. If this node was the leader, the others call when their election timeouts end.
 fn listen_time(timing: Timing, peer_address: &str) -> Duration {
     let address = peer_address.parse::<SocketAddr>();
@@ -66,62 +32,69 @@ fn listen_time(timing: Timing, peer_address: &str) -> Duration {
     (2 * timing.election_max + 4 * timing.heartbeat + connect).min(LISTEN_TIME_MAX)
 }
 
-/// Returns when this node may form a cluster. It never returns if a member of a cluster has called: that cluster still
-/// exists when its calls pause.
-pub(super) async fn listen_for_members(node: &RaftNode) {
-    let local = &node.inner.local;
-    if local.forming != Forming::Guarded || !local.is_sole_founder() || local.cluster().is_some() {
-        return;
-    }
-    let time = listen_time(local.config.timing, &local.config.peer_address);
-    local.set_why_no_part(Some(format!(
-        "this node belongs to no cluster yet; it waits for {} ms, and forms one unless the members of a cluster call it",
-        time.as_millis()
-    )));
-    // The sum of the pauses, and not the clock: a process that is stopped hears nothing.
-    let mut listened = Duration::ZERO;
-    let caller = loop {
-        if let Some(caller) = local.first_caller.get() {
-            break caller;
-        }
-        let is_connected = node.peer_connections().open > 0;
-        if listened >= time + HANDSHAKE_TIME_MAX || (listened >= time && !is_connected) {
+impl Bootstrapper {
+    /// Returns when this node may form a cluster. It never returns if a member of a cluster has called: that cluster still
+    /// exists when its calls pause.
+    pub(super) async fn listen_for_members(&self) {
+        let local = &self.local;
+        if local.forming() != Forming::Guarded
+            || !local.is_sole_founder()
+            || local.cluster().is_some()
+        {
             return;
         }
-        tokio::time::sleep(CHECK_INTERVAL).await;
-        listened += CHECK_INTERVAL;
-    };
-    let why = format!(
-        "this node forms no cluster: its data directory is empty, and node {} of cluster {} has called its peer address \
-         {}. If it is a member, start it with its data directory. If that is lost, list all members in `peers` \
-         (docs/repairing-a-cluster.md, \"At the same address\"). To form a new cluster, stop the caller or choose \
-         another address, and restart this node",
-        caller.node_id, caller.cluster, local.config.peer_address
-    );
-    tracing::error!("{why}");
-    local.set_why_no_part(Some(why));
-    std::future::pending().await
-}
-
-/// Warns while this node has other members, and would form a cluster without them.
-pub(super) async fn warn_while_unsafe(node: &RaftNode) {
-    if !node.inner.local.is_sole_founder() {
-        return;
-    }
-    let mut membership = node.inner.applied_membership.clone();
-    loop {
-        let grown = membership.wait_for(|now| now.members.len() > 1).await;
-        let Ok(grown) = grown.map(|now| Arc::clone(&now)) else {
-            return;
+        let time = listen_time(local.timing(), &local.config().peer_address);
+        self.participation.set_why_no_part(Some(format!(
+            "this node belongs to no cluster yet; it waits for {} ms, and forms one unless the members of a cluster call it",
+            time.as_millis()
+        )));
+        // The sum of the pauses, and not the clock: a process that is stopped hears nothing.
+        let mut listened = Duration::ZERO;
+        let caller = loop {
+            if let Some(caller) = self.participation.first_caller() {
+                break caller;
+            }
+            let is_connected = self.port.connection_counts().open > 0;
+            if listened >= time + HANDSHAKE_TIME_MAX || (listened >= time && !is_connected) {
+                return;
+            }
+            tokio::time::sleep(CHECK_INTERVAL).await;
+            listened += CHECK_INTERVAL;
         };
-        let members = grown.members.iter();
-        let members = members.map(|(id, member)| (*id, member.record.peer_address.clone()));
-        tracing::warn!(
-            members = format_peers(&members.collect()),
-            "`peers` names only this node, so with an empty data directory it could form a second cluster: list all \
-             members in `peers`, set `join`, and restart it"
+        let why = format!(
+            "this node forms no cluster: its data directory is empty, and node {} of cluster {} has called its peer address \
+             {}. If it is a member, start it with its data directory. If that is lost, list all members in `peers` \
+             (docs/repairing-a-cluster.md, \"At the same address\"). To form a new cluster, stop the caller or choose \
+             another address, and restart this node",
+            caller.node_id,
+            caller.cluster,
+            local.config().peer_address
         );
-        tokio::time::sleep(WARNING_INTERVAL).await;
+        tracing::error!("{why}");
+        self.participation.set_why_no_part(Some(why));
+        std::future::pending().await
+    }
+
+    /// Warns while this node has other members, and would form a cluster without them.
+    pub(super) async fn warn_while_unsafe(&self) {
+        if !self.local.is_sole_founder() {
+            return;
+        }
+        let mut membership = self.applied_membership.clone();
+        loop {
+            let grown = membership.wait_for(|now| now.members.len() > 1).await;
+            let Ok(grown) = grown.map(|now| Arc::clone(&now)) else {
+                return;
+            };
+            let members = grown.members.iter();
+            let members = members.map(|(id, member)| (*id, member.record.peer_address.clone()));
+            tracing::warn!(
+                members = format_peers(&members.collect()),
+                "`peers` names only this node, so with an empty data directory it could form a second cluster: list all \
+                 members in `peers`, set `join`, and restart it"
+            );
+            tokio::time::sleep(WARNING_INTERVAL).await;
+        }
     }
 }
 

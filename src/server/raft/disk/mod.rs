@@ -1,8 +1,20 @@
 //! The state of this node's disk, and the writes that wait for it.
 //!
+//! Raft knows only nodes that work and nodes that are down. A node whose disk hangs is neither: it still sends heartbeats.
 //! The followers alone can commit an entry. So a leader whose disk hangs continues to grant, while its entries pile up in
-//! memory and the cluster survives one failure less. Such a node does not stop, because the disk may recover. It reports
-//! the disk, limits what piles up, and hands over (see `transfer`).
+//! memory and the cluster survives one failure less. Such a node does not stop, because the disk may recover.
+//!
+//! [`Disk`] only measures. The log reports its writes here, and the store and the sinks say how old theirs are. Other
+//! groups act on the result:
+//!
+//! - While too many entries wait for the disk, the leader refuses proposals (`proposals::limits`).
+//! - Each reply to a heartbeat carries the state of the disk. A leader whose disk is stuck or nearly full hands over to a
+//!   voter whose disk works (`elections::transfer`).
+//! - While openraft waits for a vote or a truncation, it handles no messages and its metrics are outdated.
+//!   [`Disk::blocks_raft`] tells the others not to wait for it.
+//! - After a slow vote, the node gives that election time to end (`election_backoff`).
+
+mod election_backoff;
 
 use std::{
     sync::{
@@ -12,13 +24,13 @@ use std::{
     time::Duration,
 };
 
-use super::{
-    AppliedSink, Clock, election_backoff::ElectionBackoff, proposal_limits::ProposalClass,
-};
 use crate::{
     peer_v1::DiskState,
+    raft::{AppliedSink, Clock},
     store::{CompletionReceiver, LogEntry, SharedStore, StoreError},
 };
+
+use election_backoff::ElectionBackoff;
 
 /// A disk is stuck if a write has not ended after this time.
 pub(crate) const STUCK_AFTER: Duration = Duration::from_secs(3);
@@ -26,10 +38,6 @@ pub(crate) const STUCK_AFTER: Duration = Duration::from_secs(3);
 /// A disk with such syncs is no better than a stuck one, and its node does not take over. The gap between the two
 /// limits keeps the leadership from moving back and forth.
 const SLOW_AFTER: Duration = Duration::from_secs(1);
-
-/// The leader refuses new work while this much waits for its disk: several seconds at the highest throughput. Proposals
-/// that end or extend grants may use as much again.
-const QUEUED_BYTES_MAX: usize = 16 << 20;
 
 /// The memory of a queued entry besides its payload.
 const ENTRY_OVERHEAD_BYTES: usize = 256;
@@ -77,6 +85,17 @@ impl Disk {
         self.write_age() >= STUCK_AFTER
     }
 
+    /// A sentence that says for how long this node's disk has been stuck; `None` if it works.
+    pub(super) fn why_stuck(&self) -> Option<String> {
+        let age = self.write_age();
+        (age >= STUCK_AFTER).then(|| {
+            format!(
+                "the disk of this node is stuck: a write has not ended for {} s",
+                age.as_secs()
+            )
+        })
+    }
+
     /// Whether this node can store entries and votes. A stuck audit log does not prevent that.
     pub(super) fn can_store(&self) -> bool {
         self.store.sync_times().current < STUCK_AFTER
@@ -108,14 +127,15 @@ impl Disk {
         QueuedEntries { bytes, total }
     }
 
-    pub(super) fn has_room_for(&self, class: ProposalClass) -> bool {
-        let bytes_max = match class {
-            ProposalClass::NewWork | ProposalClass::UnknownWithdrawal => QUEUED_BYTES_MAX,
-            ProposalClass::ExistingWork => 2 * QUEUED_BYTES_MAX,
-        };
-        // Behind a stuck sink, committed entries wait to be applied, and no caller would get an answer.
-        self.queued_bytes.load(Ordering::Relaxed) < bytes_max
-            && self.sinks.iter().all(|sink| sink.write_age() < STUCK_AFTER)
+    /// The memory of the entries that wait for the disk.
+    pub(super) fn queued_bytes(&self) -> usize {
+        self.queued_bytes.load(Ordering::Relaxed)
+    }
+
+    pub(super) fn has_stuck_sink(&self) -> bool {
+        self.sinks
+            .iter()
+            .any(|sink| sink.write_age() >= STUCK_AFTER)
     }
 
     /// Waits for a write during which openraft handles no messages.

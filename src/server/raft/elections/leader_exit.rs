@@ -11,19 +11,22 @@
 //! openraft lifts a lease only during a leadership transfer. A follower therefore sends itself the message of
 //! a transfer that names no new leader.
 
-use std::{io, time::Duration};
+use std::{io, sync::Arc, time::Duration};
 
 use openraft::{
     async_runtime::watch::WatchReceiver, metrics::RaftServerMetrics, raft::TransferLeaderRequest,
 };
 
-use super::{
-    NodeRecord,
-    network::{LocalNode, NetworkFactory},
-    state_machine::Raft,
-    types::{NO_NODE, TypeConfig, Vote},
+use crate::{
+    port::Socket,
+    raft::{
+        NodeRecord,
+        adapter::{NO_NODE, Raft, TypeConfig, Vote},
+        identity::MemberAddresses,
+        liveness::Liveness,
+        network::Network,
+    },
 };
-use crate::port::Socket;
 
 /// Delays before each attempt to connect after the call broke. A dying process closes its sockets one by one,
 /// so its listener may briefly outlive its connections.
@@ -45,7 +48,12 @@ const CAMPAIGN_ROUNDS: u32 = 5;
 /// Pause before the next attempt to watch a leader that is alive but could not be watched.
 const RETRY_INTERVAL: Duration = Duration::from_millis(200);
 
-pub(super) async fn run(raft: Raft, network_factory: NetworkFactory) {
+pub(in crate::raft) async fn campaign_when_leader_exits(
+    raft: Raft,
+    network: Network,
+    addresses: Arc<MemberAddresses>,
+    liveness: Arc<Liveness>,
+) {
     let mut metrics = raft.server_metrics();
     loop {
         let Some(mut followed) = followed_leader(&metrics.borrow_and_update()) else {
@@ -54,21 +62,21 @@ pub(super) async fn run(raft: Raft, network_factory: NetworkFactory) {
             }
             continue;
         };
-        if let Some(address) = network_factory.local.confirmed_address(followed.leader) {
+        if let Some(address) = addresses.confirmed_address(followed.leader) {
             followed.record.peer_address = address;
         }
         tokio::select! {
-            () = wait_for_disconnect(&network_factory, &followed) => {}
+            () = wait_for_disconnect(&network, &followed) => {}
             // The next call uses a new connection.
-            () = network_factory.connections.replaced() => continue,
+            () = network.certificates_replaced() => continue,
             changed = metrics.changed() => match changed {
                 Ok(()) => continue,
                 Err(_) => return,
             },
         }
-        let round_trip = *network_factory.local.round_trip.borrow();
+        let round_trip = liveness.round_trip();
         if has_exited(&followed.record.peer_address, round_trip).await {
-            campaign(&raft, &network_factory.local, &followed, round_trip).await;
+            campaign(&raft, &liveness, &followed, round_trip).await;
         }
         // A new leader is watched immediately.
         drop(tokio::time::timeout(RETRY_INTERVAL, metrics.changed()).await);
@@ -102,11 +110,8 @@ fn followed_leader(metrics: &RaftServerMetrics<TypeConfig>) -> Option<FollowedLe
     })
 }
 
-async fn wait_for_disconnect(network_factory: &NetworkFactory, followed: &FollowedLeader) {
-    if let Ok(mut stream) = network_factory
-        .attend(followed.leader, &followed.record)
-        .await
-    {
+async fn wait_for_disconnect(network: &Network, followed: &FollowedLeader) {
+    if let Ok(mut stream) = network.attend(followed.leader, &followed.record).await {
         while let Ok(Some(_)) = stream.message().await {}
     }
 }
@@ -128,7 +133,12 @@ async fn has_exited(address: &str, round_trip: Duration) -> bool {
 }
 
 /// Lifts the dead leader's lease on this node, and campaigns when it is this node's turn.
-async fn campaign(raft: &Raft, local: &LocalNode, followed: &FollowedLeader, round_trip: Duration) {
+async fn campaign(
+    raft: &Raft,
+    liveness: &Liveness,
+    followed: &FollowedLeader,
+    round_trip: Duration,
+) {
     let Some(election_rank) = followed
         .election_rank
         .filter(|_| still_follows(raft, followed))
@@ -143,7 +153,9 @@ async fn campaign(raft: &Raft, local: &LocalNode, followed: &FollowedLeader, rou
     if raft.handle_transfer_leader(request).await.is_err() {
         return;
     }
-    let election_rank = local.election_rank(&followed.vote).unwrap_or(election_rank);
+    let election_rank = liveness
+        .election_rank(&followed.vote)
+        .unwrap_or(election_rank);
     let stagger = CAMPAIGN_STAGGER + 2 * round_trip;
     tokio::time::sleep(DETECTION_DELAY + stagger * election_rank).await;
     for _ in 0..CAMPAIGN_ROUNDS {

@@ -3,15 +3,16 @@
 //! Hello calls need neither a disk nor a leader, so this also works in a cluster that cannot elect one. They keep the
 //! connections between followers open, too, and an election need not wait for TLS handshakes.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use futures_util::future::join_all;
 
-use super::{
+use crate::raft::{
     Timing,
-    bootstrap::member_addresses,
-    network::{HelloError, hello},
-    node::RaftNode,
+    adapter::{Raft, peer_addresses},
+    identity::LocalNode,
+    liveness::Liveness,
+    network::{HelloError, Network},
 };
 
 const CALL_INTERVAL: Duration = Duration::from_secs(1);
@@ -27,16 +28,20 @@ const ROUND_TRIPS_ADVISED: u32 = 10;
 
 const WARNING_INTERVAL: Duration = Duration::from_secs(600);
 
-pub(super) async fn run(node: RaftNode) {
-    let local = &node.inner.local;
-    let timing = local.config.timing;
+pub(in crate::raft) async fn measure_round_trips(
+    raft: Raft,
+    local: Arc<LocalNode>,
+    network: Network,
+    liveness: Arc<Liveness>,
+) {
+    let timing = local.timing();
     let mut next_warning = local.now();
     loop {
-        let round_trips = measure(&node).await;
+        let round_trips = measure(&raft, &local, &network).await;
         let Some((peer, round_trip)) = round_trips.into_iter().max_by_key(|(_, time)| *time) else {
             continue;
         };
-        local.round_trip.send_replace(round_trip);
+        liveness.record_round_trip(round_trip);
         if let Some(advice) = advice(timing, round_trip).filter(|_| local.now() >= next_warning) {
             next_warning = local.now() + WARNING_INTERVAL;
             tracing::warn!(
@@ -51,23 +56,27 @@ pub(super) async fn run(node: RaftNode) {
 }
 
 /// Returns the round trip to each member that answered all calls.
-async fn measure(node: &RaftNode) -> BTreeMap<u64, Duration> {
-    let mut members = member_addresses(node);
-    members.remove(&node.inner.local.node_id);
+async fn measure(raft: &Raft, local: &LocalNode, network: &Network) -> BTreeMap<u64, Duration> {
+    let mut members = peer_addresses(raft);
+    members.remove(&local.node_id());
     let measured = members
         .iter()
-        .map(async |(id, address)| Some((*id, round_trip(node, *id, address).await?)));
+        .map(async |(id, address)| Some((*id, round_trip(local, network, *id, address).await?)));
     let (measured, ()) = tokio::join!(join_all(measured), tokio::time::sleep(CALL_INTERVAL));
     measured.into_iter().flatten().collect()
 }
 
-async fn round_trip(node: &RaftNode, peer: u64, address: &str) -> Option<Duration> {
-    let local = &node.inner.local;
+async fn round_trip(
+    local: &LocalNode,
+    network: &Network,
+    peer: u64,
+    address: &str,
+) -> Option<Duration> {
     let mut shortest = Duration::MAX;
     for _ in 0..CALLS {
         tokio::time::sleep(CALL_INTERVAL).await;
         let sent = local.now();
-        let reply = hello(local, &node.inner.connections, address).await;
+        let reply = network.hello(address).await;
         if let Err(error @ HelloError::NotANode { .. }) = &reply {
             tracing::error!(peer, %error, "this node cannot work with the version of a member");
         }
@@ -83,7 +92,7 @@ async fn round_trip(node: &RaftNode, peer: u64, address: &str) -> Option<Duratio
             );
         }
         if reply.ok()?.node_id != peer {
-            node.inner.connections.reconnect(address);
+            network.reconnect(address);
             return None;
         }
         shortest = shortest.min(local.now().duration_since(sent));

@@ -3,7 +3,10 @@
 //! During a transfer, openraft accepts no proposals and sends no heartbeats, until it hears of a later term. It never
 //! gives up, so a leader ends its own term if the chosen node does not.
 
-use std::time::{Duration, Instant};
+use std::{
+    sync::Arc,
+    time::{Duration, Instant},
+};
 
 use fencepost_issuer::LogId;
 use futures_util::future::join_all;
@@ -14,14 +17,18 @@ use openraft::{
 };
 use tokio::time::{Instant as Deadline, sleep, timeout_at};
 
-use super::{
-    ChangeError, LeaderHint, Leadership,
-    leader_view::{LeaderView, refusal, unknown_outcome},
-    network::NetworkFactory,
-    node::RaftNode,
-    types::{NO_NODE, Vote, to_raft_log_id},
+use crate::{
+    peer_v1::DiskState,
+    raft::{
+        ChangeError, LeaderHint, Leadership,
+        adapter::{NO_NODE, Raft, Vote, to_raft_log_id},
+        base::{ShutdownReason, Tasks, refusal, unknown_outcome},
+        disk::Disk,
+        identity::LocalNode,
+        liveness::{LeaderView, LiveMembers},
+        network::Network,
+    },
 };
-use crate::peer_v1::DiskState;
 
 const DISK_CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
@@ -31,114 +38,47 @@ const SPACE_LOW_DELAY: Duration = Duration::from_millis(1_500);
 /// The pause after a failed hand-over, because each one interrupts the cluster.
 const HAND_OVER_PAUSE: Duration = Duration::from_secs(10);
 
-/// Hands the leadership over while this node's disk is stuck or nearly full. Only a voter whose disk works takes over,
-/// so the leadership stays here if all have the same fault.
-pub(super) async fn hand_over_on_disk_faults(node: RaftNode, network: NetworkFactory) {
-    let local = &node.inner.local;
-    let mut leadership = node.leadership();
-    while Leadership::wait_until_leader(&mut leadership)
-        .await
-        .is_some()
-    {
-        let state = local.disk.state();
-        let (disk, delay) = match state {
-            DiskState::Stuck => ("stuck", DISK_CHECK_INTERVAL),
-            DiskState::SpaceLow => ("nearly full", SPACE_LOW_DELAY),
-            DiskState::Unspecified | DiskState::Working | DiskState::Slow => {
-                sleep(DISK_CHECK_INTERVAL).await;
-                continue;
-            }
-        };
-        // After a pause of the whole process, a sync looks old for a moment.
-        sleep(delay).await;
-        let deadline = (local.now() + local.config.timing.disk_reply_timeout()).into_std();
-        let view = node.wait_for_view(|view| node.healthy_successor(view).is_some(), deadline);
-        let Some(view) = view.await.ok().filter(|_| local.disk.state() == state) else {
-            continue;
-        };
-        let Some(to) = node.healthy_successor(&view) else {
-            if view.check_can_elect(node.can_vote()).is_err() {
-                release_followers(&node, &network, &view).await;
-            }
-            continue;
-        };
-        tracing::warn!(
+/// Starts transfers. Clones belong to the same node.
+#[derive(Clone)]
+pub(in crate::raft) struct Transfers {
+    raft: Raft,
+    local: Arc<LocalNode>,
+    disk: Arc<Disk>,
+    network: Network,
+    live: Arc<LiveMembers>,
+    shutdown_reason: ShutdownReason,
+    tasks: Tasks,
+}
+
+impl Transfers {
+    pub(in crate::raft) fn new(
+        raft: Raft,
+        local: Arc<LocalNode>,
+        disk: Arc<Disk>,
+        network: Network,
+        live: Arc<LiveMembers>,
+        shutdown_reason: ShutdownReason,
+        tasks: Tasks,
+    ) -> Self {
+        Self {
+            raft,
+            local,
             disk,
-            to,
-            "handing the leadership over because of this node's disk"
-        );
-        if let Err(error) = node.transfer_to(to, false, deadline).await {
-            tracing::warn!(%error, "could not transfer leadership");
-            sleep(HAND_OVER_PAUSE).await;
+            network,
+            live,
+            shutdown_reason,
+            tasks,
         }
     }
-}
 
-/// Lets the followers campaign, because this leader can commit nothing. The voters that do not answer it may be dead, or
-/// only cut off from it. Pre-votes find that out: if they fail, the term continues, and this node still serves reads.
-async fn release_followers(node: &RaftNode, network: &NetworkFactory, view: &LeaderView) {
-    let own_id = node.inner.local.node_id;
-    let vote = Vote::new_committed(node.leadership().borrow().term, own_id);
-    let followers = view.members.voters.intersection(&view.alive);
-    let calls = followers.filter(|id| **id != own_id).map(async |id| {
-        let mut peer = network
-            .clone()
-            .new_heartbeat_client(*id, &view.members.nodes[id])
-            .await;
-        let request = TransferLeaderRequest::new(vote, NO_NODE, None);
-        // The transport has its own timeouts.
-        let released = peer
-            .transfer_leader(request, RPCOption::new(Duration::ZERO))
-            .await;
-        tracing::debug!(peer = id, ?released, "asked a follower to campaign");
-    });
-    join_all(calls).await;
-}
-
-/// Starts a transfer, and steps down if this node still leads after the time for an election.
-async fn transfer_or_step_down(node: RaftNode, to: u64) {
-    let (raft, local) = (&node.inner.raft, &node.inner.local);
-    tracing::info!(to, "asking another node to take over");
-    if raft.trigger().transfer_leader(to).await.is_err() {
-        return;
-    }
-    // Raft handles both messages in order, so this is the leadership that it transfers, if any.
-    let Ok(vote) = raft.with_raft_state(|state| *state.vote_ref()).await else {
-        return;
-    };
-    if vote != Vote::new_committed(vote.leader_id.term, local.node_id) {
-        return;
-    }
-    sleep(local.config.timing.transfer_timeout()).await;
-    while local.disk.is_backing_off() {
-        sleep(DISK_CHECK_INTERVAL).await;
-    }
-    if local.term() > vote.leader_id.term {
-        return;
-    }
-    tracing::warn!(
-        to,
-        "stepping down, because the chosen node has not taken over"
-    );
-    // Only a vote for another node makes openraft step down. This one lets the chosen node still win if it is only slow.
-    // It counts when that node asks for it, and Raft then compares their real logs.
-    let term = vote.leader_id.term + 1;
-    let later_than_own_log = to_raft_log_id(LogId::new(term, 0));
-    let mut request = VoteRequest::new(Vote::new(term, to), Some(later_than_own_log));
-    request.leadership_transfer = true;
-    // It fails only if Raft has stopped.
-    drop(raft.vote(request).await);
-}
-
-impl RaftNode {
     /// Transfers leadership to a voter; by default, to the most up-to-date one of those whose disks work. Returns the
     /// new leader.
-    pub async fn transfer_leader(
+    pub(in crate::raft) async fn transfer_leader(
         &self,
         to: Option<u64>,
         deadline: Instant,
     ) -> Result<LeaderHint, ChangeError> {
-        let own_id = self.inner.local.node_id;
+        let own_id = self.local.node_id();
         let can_take_over = |view: &LeaderView| match to {
             Some(id) if !view.members.nodes.contains_key(&id) => true,
             Some(id) => view.alive.contains(&id) && view.check_can_elect(self.can_vote()).is_ok(),
@@ -147,7 +87,7 @@ impl RaftNode {
                     || self.healthy_successor(view).is_some()
             }
         };
-        let view = self.wait_for_view(can_take_over, deadline).await?;
+        let view = self.live.wait_for_view(can_take_over, deadline).await?;
         let is_any_target = to.is_none();
         let to = to
             .or_else(|| view.best_successor())
@@ -157,6 +97,8 @@ impl RaftNode {
         }
         if to == own_id {
             return self
+                .live
+                .leader()
                 .leader_hint(own_id)
                 .ok_or(ChangeError::NoSuchNode(own_id));
         }
@@ -166,7 +108,7 @@ impl RaftNode {
     }
 
     fn can_vote(&self) -> bool {
-        self.inner.local.disk.can_store()
+        self.disk.can_store()
     }
 
     /// A voter whose disk works, and that can be elected now.
@@ -184,18 +126,18 @@ impl RaftNode {
         is_any_target: bool,
         deadline: Instant,
     ) -> Result<LeaderHint, ChangeError> {
-        let own_id = self.inner.local.node_id;
-        let old_term = self.leadership().borrow().term;
+        let own_id = self.local.node_id();
+        let old_term = self.live.leader().term();
         // It must go on if the caller leaves.
-        self.spawn(transfer_or_step_down(self.clone(), to));
-        let mut leadership = self.leadership();
+        self.tasks.spawn(self.clone().transfer_or_step_down(to));
+        let mut leadership = self.live.leader().subscribe();
         let new_leader = async {
             tokio::select! {
                 now = leadership.wait_for(|now| now.term > old_term && now.leader.is_some()) => {
                     now.ok()?.leader.clone()
                 }
                 // A removed node, for example, no longer learns who leads.
-                _ = self.fatal() => None,
+                _ = self.shutdown_reason.wait() => None,
             }
         };
         match timeout_at(Deadline::from_std(deadline), new_leader).await {
@@ -212,5 +154,107 @@ impl RaftNode {
             Ok(None) => Err(unknown_outcome("this node stopped in the meantime")),
             Err(_) => Err(unknown_outcome("no other node took over in time")),
         }
+    }
+
+    /// Hands the leadership over while this node's disk is stuck or nearly full. Only a voter whose disk works takes over,
+    /// so the leadership stays here if all have the same fault.
+    pub(in crate::raft) async fn hand_over_on_disk_faults(self) {
+        let local = &self.local;
+        let mut leadership = self.live.leader().subscribe();
+        while Leadership::wait_until_leader(&mut leadership)
+            .await
+            .is_some()
+        {
+            let state = self.disk.state();
+            let (disk, delay) = match state {
+                DiskState::Stuck => ("stuck", DISK_CHECK_INTERVAL),
+                DiskState::SpaceLow => ("nearly full", SPACE_LOW_DELAY),
+                DiskState::Unspecified | DiskState::Working | DiskState::Slow => {
+                    sleep(DISK_CHECK_INTERVAL).await;
+                    continue;
+                }
+            };
+            // After a pause of the whole process, a sync looks old for a moment.
+            sleep(delay).await;
+            let deadline = (local.now() + local.timing().disk_reply_timeout()).into_std();
+            let view = self
+                .live
+                .wait_for_view(|view| self.healthy_successor(view).is_some(), deadline);
+            let Some(view) = view.await.ok().filter(|_| self.disk.state() == state) else {
+                continue;
+            };
+            let Some(to) = self.healthy_successor(&view) else {
+                if view.check_can_elect(self.can_vote()).is_err() {
+                    self.release_followers(&view).await;
+                }
+                continue;
+            };
+            tracing::warn!(
+                disk,
+                to,
+                "handing the leadership over because of this node's disk"
+            );
+            if let Err(error) = self.transfer_to(to, false, deadline).await {
+                tracing::warn!(%error, "could not transfer leadership");
+                sleep(HAND_OVER_PAUSE).await;
+            }
+        }
+    }
+
+    /// Lets the followers campaign, because this leader can commit nothing. The voters that do not answer it may be dead, or
+    /// only cut off from it. Pre-votes find that out: if they fail, the term continues, and this node still serves reads.
+    async fn release_followers(&self, view: &LeaderView) {
+        let own_id = self.local.node_id();
+        let vote = Vote::new_committed(self.live.leader().term(), own_id);
+        let followers = view.members.voters.intersection(&view.alive);
+        let calls = followers.filter(|id| **id != own_id).map(async |id| {
+            let mut peer = self
+                .network
+                .clone()
+                .new_heartbeat_client(*id, &view.members.nodes[id])
+                .await;
+            let request = TransferLeaderRequest::new(vote, NO_NODE, None);
+            // The transport has its own timeouts.
+            let released = peer
+                .transfer_leader(request, RPCOption::new(Duration::ZERO))
+                .await;
+            tracing::debug!(peer = id, ?released, "asked a follower to campaign");
+        });
+        join_all(calls).await;
+    }
+
+    /// Starts a transfer, and steps down if this node still leads after the time for an election.
+    async fn transfer_or_step_down(self, to: u64) {
+        let (raft, local) = (&self.raft, &self.local);
+        tracing::info!(to, "asking another node to take over");
+        if raft.trigger().transfer_leader(to).await.is_err() {
+            return;
+        }
+        // Raft handles both messages in order, so this is the leadership that it transfers, if any.
+        let Ok(vote) = raft.with_raft_state(|state| *state.vote_ref()).await else {
+            return;
+        };
+        if vote != Vote::new_committed(vote.leader_id.term, local.node_id()) {
+            return;
+        }
+        sleep(local.timing().transfer_timeout()).await;
+        while self.disk.is_backing_off() {
+            sleep(DISK_CHECK_INTERVAL).await;
+        }
+        if local.term() > vote.leader_id.term {
+            return;
+        }
+        tracing::warn!(
+            to,
+            "stepping down, because the chosen node has not taken over"
+        );
+        // Only a vote for another node makes openraft step down. This one lets the chosen node still win if it is only slow.
+        // It counts when that node asks for it, and Raft then compares their real logs.
+        let term = vote.leader_id.term + 1;
+        let later_than_own_log = to_raft_log_id(LogId::new(term, 0));
+        let mut request = VoteRequest::new(Vote::new(term, to), Some(later_than_own_log));
+        request.leadership_transfer = true;
+        // It fails only if Raft has stopped.
+        drop(raft.vote(request).await);
     }
 }

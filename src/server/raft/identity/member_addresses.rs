@@ -20,18 +20,9 @@ use std::{
 use fencepost_issuer::LogId;
 use openraft::raft::AppendEntriesRequest;
 
-use super::LocalNode;
-use crate::raft::types::{EntryPayload, RaftLogId, RaftMembership, TypeConfig, to_log_id};
-
-/// By node id: where a member's only process runs, and the latest membership when an operator said so.
-#[derive(Default)]
-pub(super) struct ConfirmedAddresses(Mutex<BTreeMap<u64, (String, Option<RaftLogId>)>>);
-
-impl ConfirmedAddresses {
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<u64, (String, Option<RaftLogId>)>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
+use crate::raft::adapter::{
+    EntryPayload, RaftLogId, RaftMembership, SharedMetrics, TypeConfig, to_log_id,
+};
 
 /// A change of an address that this node has stored, and does not know to be committed.
 pub(in crate::raft) struct PendingMove {
@@ -41,37 +32,63 @@ pub(in crate::raft) struct PendingMove {
 }
 
 /// The address of a node in a committed membership.
-pub(super) struct CommittedAddress {
+pub(in crate::raft) struct CommittedAddress {
     /// The entry of that membership.
-    pub(super) membership: LogId,
-    pub(super) address: String,
+    pub(in crate::raft) membership: LogId,
+    pub(in crate::raft) address: String,
 }
 
 /// Where this node's memberships have a caller.
 #[derive(Default)]
-pub(super) struct CallerAddress {
+pub(in crate::raft) struct CallerAddress {
     /// The entry of the committed membership.
-    pub(super) committed: Option<LogId>,
-    pub(super) has_members: bool,
-    pub(super) address: Option<String>,
+    pub(in crate::raft) committed: Option<LogId>,
+    pub(in crate::raft) has_members: bool,
+    pub(in crate::raft) address: Option<String>,
 }
 
 fn address_in(membership: &RaftMembership, node: u64) -> Option<&str> {
     Some(&membership.get_node(&node)?.peer_address)
 }
 
-impl LocalNode {
+/// Answers where to call a member, and from where to accept its calls.
+pub(in crate::raft) struct MemberAddresses {
+    node_id: u64,
+    metrics: SharedMetrics,
+    confirmed: Mutex<ConfirmedAddresses>,
+}
+
+/// By node id: where a member's only process runs, and the latest membership when an operator said so.
+type ConfirmedAddresses = BTreeMap<u64, (String, Option<RaftLogId>)>;
+
+impl MemberAddresses {
+    pub(super) fn new(node_id: u64, metrics: SharedMetrics) -> Self {
+        Self {
+            node_id,
+            metrics,
+            confirmed: Mutex::default(),
+        }
+    }
+
+    fn confirmed(&self) -> MutexGuard<'_, ConfirmedAddresses> {
+        self.confirmed
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+    }
+
     pub(in crate::raft) fn confirm_address(&self, node: u64, address: &str) {
-        let latest = self.read_metrics(|metrics| *metrics.membership_config.log_id());
+        let latest = self
+            .metrics
+            .read(|metrics| *metrics.membership_config.log_id());
         let confirmed = (address.to_owned(), latest.flatten());
-        self.confirmed_addresses.lock().insert(node, confirmed);
+        self.confirmed().insert(node, confirmed);
     }
 
     /// Returns the address that an operator has confirmed. It must not outlast the repair, because the member may move
     /// again. So it ends when a newer membership is committed, or has another address.
     pub(in crate::raft) fn confirmed_address(&self, node: u64) -> Option<String> {
-        let (address, confirmed_at) = self.confirmed_addresses.lock().get(&node)?.clone();
-        let is_valid = self.read_metrics(|metrics| {
+        let (address, confirmed_at) = self.confirmed().get(&node)?.clone();
+        let is_valid = self.metrics.read(|metrics| {
             let latest = &metrics.membership_config;
             *metrics.committed_membership_config.log_id() <= confirmed_at
                 && (*latest.log_id() <= confirmed_at
@@ -81,7 +98,7 @@ impl LocalNode {
     }
 
     pub(in crate::raft) fn pending_moves(&self) -> Vec<PendingMove> {
-        let moves = self.read_metrics(|metrics| {
+        let moves = self.metrics.read(|metrics| {
             let committed = metrics.committed_membership_config.membership();
             let members = metrics.membership_config.membership().nodes();
             let moves = members.filter_map(|(node, record)| {
@@ -102,11 +119,11 @@ impl LocalNode {
     ///
     /// A new learner is not called before the commit either. The first call binds its directory to the cluster for ever,
     /// and the entry that adds it may still be discarded.
-    pub(super) fn address_to_call(&self, node: u64, fallback: &str) -> Option<String> {
+    pub(in crate::raft) fn address_to_call(&self, node: u64, fallback: &str) -> Option<String> {
         if let Some(confirmed) = self.confirmed_address(node) {
             return Some(confirmed);
         }
-        let address = self.read_metrics(|metrics| {
+        let address = self.metrics.read(|metrics| {
             let committed = address_in(metrics.committed_membership_config.membership(), node);
             let members = metrics.membership_config.membership();
             let address = match (committed, address_in(members, node)) {
@@ -121,8 +138,8 @@ impl LocalNode {
     }
 
     /// Whether another member than `node` has this address, as during a replacement.
-    pub(super) fn has_other_member_at(&self, node: u64, address: &str) -> bool {
-        let found = self.read_metrics(|metrics| {
+    pub(in crate::raft) fn has_other_member_at(&self, node: u64, address: &str) -> bool {
+        let found = self.metrics.read(|metrics| {
             let mut members = metrics.membership_config.membership().nodes();
             members.any(|(id, record)| *id != node && record.peer_address == address)
         });
@@ -130,7 +147,7 @@ impl LocalNode {
     }
 
     /// Whether an open call to `address` may carry this request. It must end before the entry that moves its receiver.
-    pub(super) fn may_send(
+    pub(in crate::raft) fn may_send(
         &self,
         request: &AppendEntriesRequest<TypeConfig>,
         node: u64,
@@ -146,13 +163,15 @@ impl LocalNode {
             return true;
         };
         // The metrics show a new entry a moment after Raft has started to send it.
-        let shown = self.read_metrics(|metrics| *metrics.membership_config.log_id());
+        let shown = self
+            .metrics
+            .read(|metrics| *metrics.membership_config.log_id());
         (address_there == address || shown.flatten() >= Some(entry))
             && self.address_to_call(node, address).as_deref() == Some(address)
     }
 
-    pub(super) fn caller_address(&self, node: u64) -> CallerAddress {
-        let found = self.read_metrics(|metrics| {
+    pub(in crate::raft) fn caller_address(&self, node: u64) -> CallerAddress {
+        let found = self.metrics.read(|metrics| {
             let committed = &metrics.committed_membership_config;
             let latest = metrics.membership_config.membership();
             let address = address_in(committed.membership(), node).or(address_in(latest, node));
@@ -165,8 +184,8 @@ impl LocalNode {
         found.unwrap_or_default()
     }
 
-    pub(super) fn own_committed_address(&self) -> Option<CommittedAddress> {
-        self.read_metrics(|metrics| {
+    pub(in crate::raft) fn own_committed_address(&self) -> Option<CommittedAddress> {
+        self.metrics.read(|metrics| {
             let committed = &metrics.committed_membership_config;
             Some(CommittedAddress {
                 membership: to_log_id((*committed.log_id())?),

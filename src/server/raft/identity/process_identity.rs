@@ -14,7 +14,7 @@ use std::{
 use tokio::{sync::Mutex as AsyncMutex, time::Instant};
 
 /// How long a response from a member's address counts before that address is queried again.
-pub(super) const QUERY_INTERVAL: Duration = Duration::from_millis(100);
+pub(in crate::raft) const QUERY_INTERVAL: Duration = Duration::from_millis(100);
 
 /// BLAKE3 of a process' secret.
 pub(in crate::raft) type SecretHash = [u8; 32];
@@ -25,26 +25,26 @@ pub(in crate::raft) fn hash(secret: &[u8]) -> SecretHash {
 
 /// The process that answered at each member's address, by node id. It no longer counts when the member has moved.
 #[derive(Default)]
-pub(super) struct KnownProcesses {
+pub(in crate::raft) struct KnownProcesses {
     hashes: Mutex<BTreeMap<u64, (String, SecretHash)>>,
     query_locks: Mutex<BTreeMap<u64, Arc<AsyncMutex<Option<Instant>>>>>,
 }
 
 impl KnownProcesses {
-    pub(super) fn matches(&self, node: u64, address: &str, hash: &SecretHash) -> bool {
+    pub(in crate::raft) fn matches(&self, node: u64, address: &str, hash: &SecretHash) -> bool {
         let hashes = self.hashes.lock().unwrap_or_else(PoisonError::into_inner);
         let known = hashes.get(&node);
         known.is_some_and(|(at, known)| at == address && known == hash)
     }
 
-    pub(super) fn record(&self, node: u64, address: &str, hash: SecretHash) {
+    pub(in crate::raft) fn record(&self, node: u64, address: &str, hash: SecretHash) {
         let mut hashes = self.hashes.lock().unwrap_or_else(PoisonError::into_inner);
         hashes.insert(node, (address.to_owned(), hash));
     }
 
     /// The lock for queries about a node, with the time of the last query. One call at a time queries the node's
     /// address; the others wait and use the result.
-    pub(super) fn query_lock(&self, node: u64) -> Arc<AsyncMutex<Option<Instant>>> {
+    pub(in crate::raft) fn query_lock(&self, node: u64) -> Arc<AsyncMutex<Option<Instant>>> {
         let mut locks = self
             .query_locks
             .lock()

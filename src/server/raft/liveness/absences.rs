@@ -18,8 +18,7 @@ use fencepost_core::limits::MEMBERS_MAX;
 use fencepost_issuer::LogId;
 use tokio::time::Instant;
 
-use super::{LocalNode, convert::bytes16};
-use crate::{peer_v1 as wire, raft::contact::CONTACT_TIMEOUT, store::InstanceId};
+use crate::{peer_v1 as wire, store::InstanceId};
 
 /// After this time without a heartbeat, the earlier ones say nothing about the member.
 const FORGET_AFTER: Duration = Duration::from_secs(30);
@@ -27,16 +26,40 @@ const FORGET_AFTER: Duration = Duration::from_secs(30);
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(in crate::raft) struct Absence {
     /// Of the newest heartbeat.
-    pub(in crate::raft) term: u64,
-    pub(in crate::raft) duration: Duration,
+    pub(super) term: u64,
+    pub(super) duration: Duration,
 }
 
 #[derive(Clone, Copy)]
-struct Heartbeat {
+pub(super) struct Heartbeat {
     term: u64,
     /// The last entry that the member is known to have acknowledged.
     acknowledged: Option<LogId>,
     received_at: Instant,
+}
+
+impl Heartbeat {
+    /// Returns the data directory that a heartbeat is meant for, and what it says about that member. The message is not
+    /// validated yet.
+    pub(super) fn decode(
+        message: &wire::AppendRequest,
+        received_at: Instant,
+    ) -> Option<(InstanceId, Self)> {
+        let (envelope, leader) = (message.envelope.as_ref()?, message.leader?);
+        let mut held = envelope.held.iter();
+        let held = held.find(|held| held.instance == envelope.receiver_instance);
+        let last = held.and_then(|held| held.last);
+        let heartbeat = Self {
+            term: leader.term,
+            acknowledged: last.map(|last| LogId::new(last.term, last.index)),
+            received_at,
+        };
+        Some((instance_id(&envelope.receiver_instance)?, heartbeat))
+    }
+}
+
+fn instance_id(bytes: &[u8]) -> Option<InstanceId> {
+    bytes.try_into().ok().map(InstanceId::from_bytes)
 }
 
 struct Count {
@@ -77,7 +100,7 @@ impl Absences {
         counts
     }
 
-    fn record(&self, member: InstanceId, heartbeat: Heartbeat, pause_max: Duration) {
+    pub(super) fn record(&self, member: InstanceId, heartbeat: Heartbeat, pause_max: Duration) {
         let mut counts = self.recent(heartbeat.received_at);
         if let Some(count) = counts.get_mut(&member) {
             count.add(heartbeat, pause_max);
@@ -99,36 +122,15 @@ impl Absences {
 }
 
 /// `None` if an instance id is invalid.
-pub(super) fn decode(absences: &[wire::Absence]) -> Option<BTreeMap<InstanceId, Absence>> {
+pub(in crate::raft) fn decode_absences(
+    absences: &[wire::Absence],
+) -> Option<BTreeMap<InstanceId, Absence>> {
     let decoded = absences.iter().map(|absence| {
-        let member = InstanceId::from_bytes(bytes16(&absence.instance)?);
+        let member = instance_id(&absence.instance)?;
         let (term, duration) = (absence.term, Duration::from_millis(absence.duration_ms));
         Some((member, Absence { term, duration }))
     });
     decoded.collect()
-}
-
-impl LocalNode {
-    /// Counts a heartbeat if it is meant for another data directory.
-    pub(super) fn record_absence(&self, heartbeat: &wire::AppendRequest) {
-        let (Some(envelope), Some(leader)) = (&heartbeat.envelope, heartbeat.leader) else {
-            return;
-        };
-        let member = bytes16(&envelope.receiver_instance).map(InstanceId::from_bytes);
-        let Some(member) = member.filter(|member| *member != self.instance) else {
-            return;
-        };
-        let mut held = envelope.held.iter();
-        let held = held.find(|held| held.instance == envelope.receiver_instance);
-        let last = held.and_then(|held| held.last);
-        let heartbeat = Heartbeat {
-            term: leader.term,
-            acknowledged: last.map(|last| LogId::new(last.term, last.index)),
-            received_at: self.now(),
-        };
-        let pause_max = CONTACT_TIMEOUT.max(self.config.timing.election_max);
-        self.absences.record(member, heartbeat, pause_max);
-    }
 }
 
 #[cfg(test)]
@@ -136,7 +138,7 @@ mod tests {
     use std::ops::RangeInclusive;
 
     use super::*;
-    use crate::clock;
+    use crate::{clock, raft::liveness::cluster_contact::CONTACT_TIMEOUT};
 
     const MEMBER: InstanceId = InstanceId::new(7);
 
@@ -157,7 +159,7 @@ mod tests {
                 absences.record(MEMBER, heartbeat, CONTACT_TIMEOUT);
             }
         }
-        let reported = decode(&absences.encode(received_at)).unwrap();
+        let reported = decode_absences(&absences.encode(received_at)).unwrap();
         reported[&MEMBER].duration.as_secs()
     }
 

@@ -1,12 +1,9 @@
-//! Tracks a node's contact with its cluster, and whether its state is up to date.
+//! The two verdicts of a node about itself: whether it has contact with its cluster, and whether its state is up to date.
 //!
 //! openraft's metrics cannot tell: with pre-votes an isolated follower never starts a new term, so they keep
 //! naming a leader that is long gone.
 
-use std::{
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
-    time::{Duration, Instant},
-};
+use std::time::{Duration, Instant};
 
 use thiserror::Error;
 
@@ -63,30 +60,6 @@ pub enum NotCaughtUp {
         /// The last entry that is known to be committed.
         committed: u64,
     },
-}
-
-/// When this node last heard from a leader, and how far it lags. Clones share it.
-#[derive(Clone, Default)]
-pub(super) struct LastContact(Arc<Mutex<ContactState>>);
-
-#[derive(Default)]
-pub(super) struct ContactState {
-    leader_heard_at: Option<Instant>,
-    pub(super) lag: LagTracker,
-}
-
-impl LastContact {
-    pub(super) fn lock(&self) -> MutexGuard<'_, ContactState> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    pub(super) fn record(&self, now: Instant) {
-        self.lock().leader_heard_at = Some(now);
-    }
-
-    pub(super) fn get(&self) -> Option<Instant> {
-        self.lock().leader_heard_at
-    }
 }
 
 #[derive(Default)]

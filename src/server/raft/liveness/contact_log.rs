@@ -3,10 +3,12 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
+    sync::Arc,
     time::Duration,
 };
 
-use super::{contact::ClusterContact, monitor::collect_status, node::RaftNode};
+use super::{cluster_contact::ClusterContact, current_leader::CurrentLeader, record::Liveness};
+use crate::raft::{disk::Disk, identity::LocalNode};
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 
@@ -96,33 +98,35 @@ impl ReportedState {
     }
 }
 
-pub(super) async fn run(node: RaftNode) {
-    let mut reported = ReportedState::new(node.contact_timeout());
+/// `is_waiting` says whether the node takes no part in a cluster yet.
+pub(in crate::raft) async fn log_contact_changes(
+    local: Arc<LocalNode>,
+    disk: Arc<Disk>,
+    liveness: Arc<Liveness>,
+    leader: Arc<CurrentLeader>,
+    is_waiting: impl Fn() -> bool,
+) {
+    let mut reported = ReportedState::new(liveness.contact_timeout());
     loop {
         tokio::time::sleep(CHECK_INTERVAL).await;
         // A node without a cluster reports what it waits for. One that waits for a disk must not blame its peers.
-        let disk = &node.inner.local.disk;
-        if node.why_no_part().is_some()
-            || disk.is_stuck()
-            || disk.blocks_raft()
-            || disk.is_backing_off()
-        {
+
+        if is_waiting() || disk.is_stuck() || disk.blocks_raft() || disk.is_backing_off() {
             continue;
         }
-        let now = node.inner.local.now().into_std();
-        let silences = node.silences();
+        let now = local.now().into_std();
+        let silences = liveness.silences();
         let members = silences.members.iter();
-        let silent = members.map(|(id, silence)| (*id, *silence > node.contact_timeout()));
+        let silent = members.map(|(id, silence)| (*id, *silence > liveness.contact_timeout()));
         let mut changes = reported.update_members(&silent.collect());
-        changes.extend(reported.update_contact(node.contact(now), silences.led_term));
+        changes.extend(reported.update_contact(liveness.contact(now), silences.led_term));
         for change in changes {
-            log_change(&node, &change);
+            log_change(leader.latest().term, &change);
         }
     }
 }
 
-fn log_change(node: &RaftNode, change: &ReachabilityChange) {
-    let term = collect_status(&node.inner).leadership.term;
+fn log_change(term: u64, change: &ReachabilityChange) {
     match change {
         ReachabilityChange::Unreachable(peer) => {
             tracing::warn!(peer, term, "a node does not answer the leader")

@@ -1,4 +1,4 @@
-//! The last reply of each follower to this node's heartbeats.
+//! The last reply of each follower to this node's heartbeats. Reads rely on this record (see `proposals::read_index`).
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -11,7 +11,7 @@ use crate::peer_v1::DiskState;
 
 /// Replies in which followers accepted this node as their leader.
 #[derive(Default)]
-pub(in crate::raft) struct HeartbeatReplies {
+pub(super) struct HeartbeatReplies {
     round: AtomicU64,
     /// By node id.
     replies: watch::Sender<BTreeMap<u64, HeartbeatReply>>,
@@ -20,16 +20,15 @@ pub(in crate::raft) struct HeartbeatReplies {
 #[derive(Debug, Clone, Copy)]
 pub(in crate::raft) struct HeartbeatReply {
     /// The leader's term in the heartbeat.
-    pub(super) term: u64,
+    pub(in crate::raft) term: u64,
     /// The round that had begun before the heartbeat was sent.
-    pub(super) round: u64,
-    pub(super) disk: DiskState,
-    pub(super) sync_ms: u32,
+    pub(in crate::raft) round: u64,
+    pub(in crate::raft) disk: DiskState,
+    pub(in crate::raft) sync_ms: u32,
 }
 
 impl HeartbeatReplies {
-    /// Begins a round and returns its number. Only heartbeats that are sent from now on belong to it.
-    pub(in crate::raft) fn begin_round(&self) -> u64 {
+    pub(super) fn begin_round(&self) -> u64 {
         self.round.fetch_add(1, Ordering::SeqCst) + 1
     }
 
@@ -37,6 +36,7 @@ impl HeartbeatReplies {
         self.round.load(Ordering::SeqCst)
     }
 
+    /// Keeps the reply of the latest round, even if an older one arrives after it.
     pub(super) fn record(&self, follower: u64, reply: HeartbeatReply) {
         self.replies.send_modify(|replies| {
             let last = replies.entry(follower).or_insert(reply);
@@ -46,11 +46,10 @@ impl HeartbeatReplies {
         });
     }
 
-    pub(in crate::raft) fn subscribe(&self) -> watch::Receiver<BTreeMap<u64, HeartbeatReply>> {
+    pub(super) fn subscribe(&self) -> watch::Receiver<BTreeMap<u64, HeartbeatReply>> {
         self.replies.subscribe()
     }
 
-    /// How long the syncs of a follower take; 0 if it has not said it.
     pub(super) fn sync_ms(&self, follower: u64) -> u32 {
         self.replies
             .borrow()
@@ -58,8 +57,7 @@ impl HeartbeatReplies {
             .map_or(0, |reply| reply.sync_ms)
     }
 
-    /// What each follower said last about its disk.
-    pub(in crate::raft) fn disks(&self) -> BTreeMap<u64, DiskState> {
+    pub(super) fn disks(&self) -> BTreeMap<u64, DiskState> {
         let replies = self.replies.borrow();
         replies
             .iter()
@@ -67,8 +65,7 @@ impl HeartbeatReplies {
             .collect()
     }
 
-    /// The followers that accepted this node as the leader of `term` after `round` began.
-    pub(in crate::raft) fn confirmed_by(&self, term: u64, round: u64) -> BTreeSet<u64> {
+    pub(super) fn confirmed_by(&self, term: u64, round: u64) -> BTreeSet<u64> {
         let replies = self.replies.borrow();
         let confirms = |reply: &HeartbeatReply| reply.term == term && reply.round >= round;
         let confirming = replies.iter().filter(|(_, reply)| confirms(reply));

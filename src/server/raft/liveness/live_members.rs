@@ -3,20 +3,25 @@
 use std::{
     cmp::Reverse,
     collections::{BTreeMap, BTreeSet},
+    sync::Arc,
     time::{Duration, Instant},
 };
 
 use openraft::{RaftMetrics, ServerState, async_runtime::watch::WatchReceiver};
 use tokio::time::{Instant as Deadline, timeout_at};
 
-use crate::peer_v1::DiskState;
-
 use super::{
-    ChangeError, NodeRecord,
-    membership::{NodeRecords, is_majority},
-    monitor::{last_contact, matched},
-    node::RaftNode,
-    types::{RaftLogId, TypeConfig},
+    current_leader::CurrentLeader,
+    record::{Liveness, last_contact},
+};
+use crate::{
+    peer_v1::DiskState,
+    raft::{
+        ChangeError, NodeRecord,
+        adapter::{Raft, RaftLogId, TypeConfig, matched},
+        base::{NodeRecords, ShutdownReason, is_majority, refusal},
+        identity::LocalNode,
+    },
 };
 
 /// A learner has caught up if it lacks at most this many entries. It receives them within a heartbeat.
@@ -25,17 +30,46 @@ const CAUGHT_UP_LAG_MAX: u64 = 1_000;
 /// A member that answers nothing for this many heartbeats counts as dead.
 const ALIVE_TIMEOUT_HEARTBEATS: u32 = 20;
 
-impl RaftNode {
+/// Takes the [`LeaderView`] on which a membership change or a transfer is decided.
+pub(in crate::raft) struct LiveMembers {
+    raft: Raft,
+    local: Arc<LocalNode>,
+    liveness: Arc<Liveness>,
+    leader: Arc<CurrentLeader>,
+    shutdown_reason: ShutdownReason,
+}
+
+impl LiveMembers {
+    pub(in crate::raft) fn new(
+        raft: Raft,
+        local: Arc<LocalNode>,
+        liveness: Arc<Liveness>,
+        leader: Arc<CurrentLeader>,
+        shutdown_reason: ShutdownReason,
+    ) -> Self {
+        Self {
+            raft,
+            local,
+            liveness,
+            leader,
+            shutdown_reason,
+        }
+    }
+
+    pub(in crate::raft) fn leader(&self) -> &CurrentLeader {
+        &self.leader
+    }
+
     /// Waits until the leader's view `is_enough`, or until every living member has had time to answer. Only
     /// members that answered a message sent after this call began count as alive. The wait ends by
     /// [`Self::checks_deadline`].
-    pub(super) async fn wait_for_view(
+    pub(in crate::raft) async fn wait_for_view(
         &self,
         is_enough: impl Fn(&LeaderView) -> bool,
         deadline: Instant,
     ) -> Result<LeaderView, ChangeError> {
-        let local = &self.inner.local;
-        let heartbeat = local.config.timing.heartbeat;
+        let local = &self.local;
+        let heartbeat = local.timing().heartbeat;
         let started_at = local.now();
         let give_up_at = (started_at + self.alive_timeout()).min(self.checks_deadline(deadline));
         loop {
@@ -50,13 +84,13 @@ impl RaftNode {
 
     /// When a wait for other nodes must end. The last quarter of the time is for the change, or for its refusal. A caller
     /// that gets no response by its deadline must assume that the change was made.
-    pub(super) fn checks_deadline(&self, deadline: Instant) -> Deadline {
-        let now = self.inner.local.now();
+    pub(in crate::raft) fn checks_deadline(&self, deadline: Instant) -> Deadline {
+        let now = self.local.now();
         now + Deadline::from_std(deadline).saturating_duration_since(now) * 3 / 4
     }
 
     /// Runs calls to other nodes that precede a change, and refuses the change if they are too slow for its deadline.
-    pub(super) async fn check_in_time<T>(
+    pub(in crate::raft) async fn check_in_time<T>(
         &self,
         what: &str,
         deadline: Instant,
@@ -71,37 +105,36 @@ impl RaftNode {
     }
 
     /// How long [`Self::wait_for_view`] waits for a dead member.
-    pub(super) fn alive_timeout(&self) -> Duration {
-        let timing = self.inner.local.config.timing;
+    pub(in crate::raft) fn alive_timeout(&self) -> Duration {
+        let timing = self.local.timing();
         timing
             .round_timeout()
             .max(timing.heartbeat * ALIVE_TIMEOUT_HEARTBEATS)
     }
 
-    pub(super) fn check_is_leader(&self) -> Result<(), ChangeError> {
+    pub(in crate::raft) fn check_is_leader(&self) -> Result<(), ChangeError> {
         self.view(Duration::ZERO).map(drop)
     }
 
     /// The leader's view without a wait. Members that answered a moment ago count as alive.
-    pub(super) fn recent_view(&self) -> Result<LeaderView, ChangeError> {
-        self.view(self.contact_timeout())
+    pub(in crate::raft) fn recent_view(&self) -> Result<LeaderView, ChangeError> {
+        self.view(self.liveness.contact_timeout())
     }
 
     /// The leader's current view of the cluster; an error on every other node.
     fn view(&self, alive_timeout: Duration) -> Result<LeaderView, ChangeError> {
-        let inner = &self.inner;
-        if inner.shutdown_reason.get().is_some() {
+        if self.shutdown_reason.get().is_some() {
             return Err(ChangeError::Stopped);
         }
-        let disks = inner.local.heartbeat_replies.disks();
-        let metrics = inner.raft.metrics();
+        let disks = self.liveness.follower_disks();
+        let metrics = self.raft.metrics();
         let view = {
             let metrics = metrics.borrow_watched();
             (metrics.state == ServerState::Leader)
                 .then(|| LeaderView::new(&metrics, disks, alive_timeout))
         };
-        let Some(view) = view.filter(|_| !self.is_saving_later_vote()) else {
-            let hint = self.leadership().borrow().leader.clone();
+        let Some(view) = view.filter(|_| !self.leader.is_saving_later_vote()) else {
+            let hint = self.leader.hint();
             return Err(ChangeError::NotLeader { hint });
         };
         // A leader that was removed hands over and stops. The next leader takes the changes.
@@ -112,35 +145,27 @@ impl RaftNode {
     }
 }
 
-pub(super) fn refusal(why: impl Into<String>) -> ChangeError {
-    ChangeError::Refused(why.into())
-}
-
-pub(super) fn unknown_outcome(why: &'static str) -> ChangeError {
-    ChangeError::Unknown { why }
-}
-
 #[derive(Clone)]
-pub(super) struct Members {
-    pub(super) voters: BTreeSet<u64>,
-    pub(super) nodes: NodeRecords,
+pub(in crate::raft) struct Members {
+    pub(in crate::raft) voters: BTreeSet<u64>,
+    pub(in crate::raft) nodes: NodeRecords,
 }
 
 impl Members {
     /// Whether the two differ at most in addresses.
-    pub(super) fn has_same_nodes(&self, other: &Self) -> bool {
+    pub(in crate::raft) fn has_same_nodes(&self, other: &Self) -> bool {
         let instance = |(id, record): (&u64, &NodeRecord)| (*id, record.instance);
         let (ours, theirs) = (self.nodes.iter(), other.nodes.iter());
         self.voters == other.voters && ours.map(instance).eq(theirs.map(instance))
     }
 }
 
-pub(super) struct LeaderView {
+pub(in crate::raft) struct LeaderView {
     node_id: u64,
-    pub(super) members: Members,
-    pub(super) membership_log_id: Option<RaftLogId>,
-    pub(super) is_committed: bool,
-    pub(super) alive: BTreeSet<u64>,
+    pub(in crate::raft) members: Members,
+    pub(in crate::raft) membership_log_id: Option<RaftLogId>,
+    pub(in crate::raft) is_committed: bool,
+    pub(in crate::raft) alive: BTreeSet<u64>,
     last_log_index: Option<u64>,
     matched: BTreeMap<u64, u64>,
     disks: BTreeMap<u64, DiskState>,
@@ -190,7 +215,7 @@ impl LeaderView {
         )
     }
 
-    pub(super) fn check_quorum(&self, voters: &BTreeSet<u64>) -> Result<(), ChangeError> {
+    pub(in crate::raft) fn check_quorum(&self, voters: &BTreeSet<u64>) -> Result<(), ChangeError> {
         if voters.is_empty() {
             return Err(refusal(
                 "it is the last voter, and a cluster needs at least one",
@@ -230,7 +255,7 @@ impl LeaderView {
         is_majority(&self.alive, voters)
     }
 
-    /// Refuses a node that is down, which must get neither a vote nor leadership (etcd#6420).
+    /// Refuses a node that is down, which must get neither a vote nor leadership.
     fn check_is_alive(&self, id: u64) -> Result<(), ChangeError> {
         if self.alive.contains(&id) {
             return Ok(());
@@ -241,7 +266,7 @@ impl LeaderView {
     }
 
     /// Refuses a learner that does not answer, or that would delay commits.
-    pub(super) fn check_can_vote(&self, id: u64) -> Result<(), ChangeError> {
+    pub(in crate::raft) fn check_can_vote(&self, id: u64) -> Result<(), ChangeError> {
         match self.lag(id) {
             Some(entries) if entries <= CAUGHT_UP_LAG_MAX => self.check_is_alive(id),
             Some(entries) => Err(refusal(format!(
@@ -254,7 +279,7 @@ impl LeaderView {
         }
     }
 
-    pub(super) fn check_can_lead(&self, id: u64) -> Result<(), ChangeError> {
+    pub(in crate::raft) fn check_can_lead(&self, id: u64) -> Result<(), ChangeError> {
         if !self.members.voters.contains(&id) {
             return Err(refusal(format!(
                 "node {id} is a learner and has no vote: promote it first"
@@ -269,13 +294,13 @@ impl LeaderView {
     }
 
     /// What a member says about its disk. The disk of a node that is too old to say it is taken to work.
-    pub(super) fn disk(&self, id: u64) -> DiskState {
+    pub(in crate::raft) fn disk(&self, id: u64) -> DiskState {
         let reported = self.disks.get(&id).copied().unwrap_or_default();
         reported.max(DiskState::Working)
     }
 
     /// The other live voter with the best disk, and among equals the most up-to-date one.
-    pub(super) fn best_successor(&self) -> Option<u64> {
+    pub(in crate::raft) fn best_successor(&self) -> Option<u64> {
         let others = self
             .members
             .voters
@@ -293,7 +318,7 @@ impl LeaderView {
     }
 
     /// Refuses a transfer if the next leader would need the vote of this node, and this node cannot save one.
-    pub(super) fn check_can_elect(&self, can_vote: bool) -> Result<(), ChangeError> {
+    pub(in crate::raft) fn check_can_elect(&self, can_vote: bool) -> Result<(), ChangeError> {
         let mut others = self.alive.clone();
         others.remove(&self.node_id);
         if can_vote || is_majority(&others, &self.members.voters) {

@@ -94,7 +94,7 @@ impl PeerClocks {
 
 /// How the clocks of the other voters compare with this node's.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct ClockComparison {
+pub(in crate::raft) struct ClockComparison {
     own: u64,
     agreeing: usize,
     /// How far the latest of the agreeing clocks is ahead of this node's.
@@ -105,32 +105,32 @@ pub(super) struct ClockComparison {
 
 impl ClockComparison {
     /// Whether this node's clock agrees with those of a majority, itself included.
-    pub(super) fn has_majority(&self) -> bool {
+    pub(in crate::raft) fn has_majority(&self) -> bool {
         let others = self.agreeing + self.differing.len() + self.unknown.len();
         self.agreeing + 1 > others.div_ceil(2)
     }
 
     /// Whether the clocks of a majority are known, this node's included.
-    pub(super) fn has_majority_reported(&self) -> bool {
+    pub(in crate::raft) fn has_majority_reported(&self) -> bool {
         self.agreeing + self.differing.len() + 1 > self.unknown.len()
     }
 
     /// How far the latest clock of the agreeing nodes is ahead of this node's, in microseconds.
-    pub(super) fn most_ahead_us(&self) -> u64 {
+    pub(in crate::raft) fn most_ahead_us(&self) -> u64 {
         u64::try_from(self.most_ahead.as_micros()).unwrap_or(0)
     }
 
-    pub(super) fn has_differences(&self) -> bool {
+    pub(in crate::raft) fn has_differences(&self) -> bool {
         !self.differing.is_empty()
     }
 
     /// Whether all nodes have reported their clocks.
-    pub(super) fn is_complete(&self) -> bool {
+    pub(in crate::raft) fn is_complete(&self) -> bool {
         self.unknown.is_empty()
     }
 
     /// Whether there is no other node.
-    pub(super) fn is_alone(&self) -> bool {
+    pub(in crate::raft) fn is_alone(&self) -> bool {
         self.agreeing == 0 && self.differing.is_empty() && self.unknown.is_empty()
     }
 }

@@ -1,73 +1,380 @@
-//! For how long each member has not answered this leader, and the leaders before it.
+//! [`Liveness`]: who has answered, and when. The head of `liveness` says what counts as an answer in each record.
 
 use std::{
-    collections::BTreeMap,
-    sync::PoisonError,
+    collections::{BTreeMap, BTreeSet},
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
     time::{Duration, Instant},
 };
 
-use openraft::async_runtime::watch::WatchReceiver;
+use fencepost_core::limits::MEMBERS_MAX;
+use openraft::{Instant as _, RaftMetrics};
+use tokio::sync::watch;
 
-use super::{member_checks::Answers, monitor::last_contact, node::RaftNode};
+use super::{
+    absences::{Absence, Absences, Heartbeat},
+    cluster_contact::{CONTACT_TIMEOUT, ClusterContact, LagTracker, NotCaughtUp},
+    heartbeat_replies::{HeartbeatReplies, HeartbeatReply},
+    peer_clocks::{CallTimes, ClockComparison, PeerClocks},
+    spare_followers::{self, ReplyTimes, SPARE_LAG_MAX},
+};
+use crate::{
+    peer_v1 as wire,
+    peer_v1::DiskState,
+    raft::{
+        NodeRecord,
+        adapter::{SharedMetrics, TypeConfig, Vote},
+        disk::Disk,
+        identity::LocalNode,
+    },
+};
+
+/// All that this node has heard from other nodes. The transport records it, and the policies read it.
+///
+/// Except for `first_seen`, no method holds one of these locks when it starts to read Raft's metrics.
+pub(in crate::raft) struct Liveness {
+    local: Arc<LocalNode>,
+    disk: Arc<Disk>,
+    metrics: SharedMetrics,
+
+    /// When this node last accepted a heartbeat or entries.
+    leader_heard_at: Mutex<Option<Instant>>,
+    /// The newest leader whose heartbeat Raft did not answer in time. Raft may not know it yet.
+    announced_leader: watch::Sender<Option<Vote>>,
+    /// What the leader with this vote said last about the order of campaigns.
+    election_rank: Mutex<Option<(Vote, u32)>>,
+    lag: Mutex<LagTracker>,
+    absences: Absences,
+
+    heartbeat_replies: HeartbeatReplies,
+    reply_times: ReplyTimes,
+    /// Lock this before reading Raft's metrics, never after.
+    first_seen: Mutex<FirstSeen>,
+    peer_clocks: PeerClocks,
+    round_trip: Mutex<Duration>,
+}
 
 /// When this leader first saw each member. The silence of a member that has never answered it counts from then.
 #[derive(Default)]
-pub(super) struct FirstSeen {
+struct FirstSeen {
     led_term: Option<u64>,
     members: BTreeMap<u64, Instant>,
 }
 
 /// Empty on a node that is not the leader.
+#[derive(Default)]
 pub(super) struct Silences {
     pub(super) led_term: Option<u64>,
     /// Of each other member.
     pub(super) members: BTreeMap<u64, Duration>,
 }
 
-impl RaftNode {
-    pub(super) fn silences(&self) -> Silences {
-        let now = self.inner.local.now().into_std();
-        let first_seen = self.inner.first_seen.lock();
-        let mut first_seen = first_seen.unwrap_or_else(PoisonError::into_inner);
-        let metrics = self.inner.raft.metrics();
-        let metrics = metrics.borrow_watched();
-        let led_term = metrics.heartbeat.as_ref().map(|_| metrics.current_term);
-        if led_term != first_seen.led_term {
-            first_seen.members.clear();
-        }
-        first_seen.led_term = led_term;
-        let members = metrics.membership_config.membership().nodes();
-        let others = members.filter(|(id, _)| led_term.is_some() && **id != metrics.id);
-        let members = others.map(|(id, _)| {
-            let since = *first_seen.members.entry(*id).or_insert(now);
-            let waited = || now.saturating_duration_since(since);
-            (*id, last_contact(&metrics, *id).unwrap_or_else(waited))
-        });
-        Silences {
-            led_term,
-            members: members.collect(),
+impl Liveness {
+    pub(in crate::raft) fn new(
+        local: Arc<LocalNode>,
+        disk: Arc<Disk>,
+        metrics: SharedMetrics,
+    ) -> Self {
+        Self {
+            local,
+            disk,
+            metrics,
+            leader_heard_at: Mutex::default(),
+            announced_leader: watch::Sender::default(),
+            election_rank: Mutex::default(),
+            lag: Mutex::default(),
+            absences: Absences::default(),
+            heartbeat_replies: HeartbeatReplies::default(),
+            reply_times: ReplyTimes::default(),
+            first_seen: Mutex::default(),
+            peer_clocks: PeerClocks::default(),
+            round_trip: Mutex::default(),
         }
     }
 
-    /// The silence of each other member. If it has never answered this leader, the node at its address may know more.
-    pub(super) fn silences_towards_all_leaders(
+    fn now(&self) -> Instant {
+        self.local.now().into_std()
+    }
+
+    /// After how long a silence a peer counts as lost. At least an election timeout, for slow heartbeats.
+    pub(super) fn contact_timeout(&self) -> Duration {
+        CONTACT_TIMEOUT.max(self.local.timing().election_max)
+    }
+
+    /// Whether this node has heard from a leader or, as the leader, from a quorum, within [`Self::contact_timeout`].
+    pub(in crate::raft) fn contact(&self, now: Instant) -> ClusterContact {
+        self.contact_within(self.contact_timeout(), now)
+    }
+
+    pub(in crate::raft) fn has_contact(&self) -> bool {
+        self.contact(self.now()) == ClusterContact::InTouch
+    }
+
+    /// Like [`Self::contact`], but within two election timeouts.
+    pub(in crate::raft) fn recent_contact(&self, now: Instant) -> ClusterContact {
+        self.contact_within(2 * self.local.timing().election_max, now)
+    }
+
+    fn contact_within(&self, within: Duration, now: Instant) -> ClusterContact {
+        // A follower with a stuck disk receives heartbeats, but soon applies no more entries.
+        let is_stuck = self.disk.is_stuck();
+        let contact = self.metrics.read(|metrics| {
+            let (silence, failure) = if metrics.current_leader == Some(metrics.id) {
+                if metrics.membership_config.voter_ids().count() == 1 {
+                    return ClusterContact::InTouch;
+                }
+                let last_ack = metrics.last_quorum_acked;
+                let silence = last_ack.map(|last_ack| last_ack.into_inner().elapsed());
+                (silence, ClusterContact::NoQuorum)
+            } else {
+                let heard_at = lock(&self.leader_heard_at).filter(|_| !is_stuck);
+                let silence = heard_at.map(|at| now.saturating_duration_since(at));
+                (silence, ClusterContact::NoLeader)
+            };
+            match silence {
+                Some(silence) if silence <= within => ClusterContact::InTouch,
+                _ => failure,
+            }
+        });
+        contact.unwrap_or(ClusterContact::NoLeader)
+    }
+
+    /// Checks that this node has applied what was committed until a moment ago. It compares with earlier calls.
+    pub(in crate::raft) fn check_caught_up(&self, now: Instant) -> Result<(), NotCaughtUp> {
+        let checked = self.metrics.read(|metrics| {
+            // Not persisted: after a start it is unknown until a leader sends it.
+            let committed = metrics
+                .cluster_committed
+                .ok_or(NotCaughtUp::CommitIndexUnknown)?
+                .index;
+            let applied = metrics.last_applied.map_or(0, |id| id.index);
+            if lock(&self.lag).update(applied, committed, now) {
+                return Ok(());
+            }
+            Err(NotCaughtUp::Lagging { applied, committed })
+        });
+        checked.unwrap_or(Err(NotCaughtUp::CommitIndexUnknown))
+    }
+
+    /// The longest round trip to a member, as last measured.
+    pub(in crate::raft) fn round_trip(&self) -> Duration {
+        *lock(&self.round_trip)
+    }
+
+    pub(in crate::raft) fn record_round_trip(&self, longest: Duration) {
+        *lock(&self.round_trip) = longest;
+    }
+}
+
+/// What leaders have sent to this node.
+impl Liveness {
+    /// Records that this node has just accepted a heartbeat or entries.
+    pub(in crate::raft) fn record_leader_contact(&self) {
+        let now = self.now();
+        *lock(&self.leader_heard_at) = Some(now);
+    }
+
+    /// Records a leader whose call Raft has not handled, because it waits for the disk.
+    pub(in crate::raft) fn announce_leader(&self, leader: Vote) {
+        self.announced_leader.send_if_modified(|announced| {
+            let is_newer = Some(leader) > *announced;
+            if is_newer {
+                *announced = Some(leader);
+            }
+            is_newer
+        });
+    }
+
+    pub(super) fn announced_leader(&self) -> Option<Vote> {
+        *self.announced_leader.borrow()
+    }
+
+    pub(super) fn watch_announced_leader(&self) -> watch::Receiver<Option<Vote>> {
+        self.announced_leader.subscribe()
+    }
+
+    /// How many followers campaign before this one if the leader with this vote dies; `None` if it has not said it.
+    pub(in crate::raft) fn election_rank(&self, leader: &Vote) -> Option<u32> {
+        let (vote, rank) = (*lock(&self.election_rank))?;
+        let is_valid = usize::try_from(rank).is_ok_and(|rank| rank < MEMBERS_MAX);
+        (vote == *leader && is_valid).then_some(rank)
+    }
+
+    /// Records what a leader said in a heartbeat.
+    pub(in crate::raft) fn set_election_rank(&self, leader: Vote, rank: Option<u32>) {
+        *lock(&self.election_rank) = rank.map(|rank| (leader, rank));
+    }
+
+    /// Counts a heartbeat if it is meant for another data directory.
+    pub(in crate::raft) fn record_absence(&self, message: &wire::AppendRequest) {
+        if let Some((member, heartbeat)) = Heartbeat::decode(message, self.local.now())
+            && member != self.local.instance()
+        {
+            self.absences
+                .record(member, heartbeat, self.contact_timeout());
+        }
+    }
+
+    /// The members whose heartbeats reach this node, for the reply to a Hello call.
+    pub(in crate::raft) fn encode_absences(&self) -> Vec<wire::Absence> {
+        self.absences.encode(self.local.now())
+    }
+}
+
+/// What the other nodes have answered to this node as a leader or candidate.
+impl Liveness {
+    /// Begins a round of heartbeats and returns its number. Only heartbeats that are sent from now on belong to it.
+    pub(in crate::raft) fn begin_round(&self) -> u64 {
+        self.heartbeat_replies.begin_round()
+    }
+
+    /// The round of a heartbeat. Call it before the heartbeat is sent, or a reply could confirm a later read.
+    pub(in crate::raft) fn round(&self) -> u64 {
+        self.heartbeat_replies.round()
+    }
+
+    /// Records a reply in which a follower has accepted this node as its leader.
+    pub(in crate::raft) fn record_heartbeat_reply(&self, follower: u64, reply: HeartbeatReply) {
+        self.heartbeat_replies.record(follower, reply);
+    }
+
+    pub(in crate::raft) fn watch_heartbeat_replies(
         &self,
-        answers: &Answers,
+    ) -> watch::Receiver<BTreeMap<u64, HeartbeatReply>> {
+        self.heartbeat_replies.subscribe()
+    }
+
+    /// The followers that accepted this node as the leader of `term` after `round` began.
+    pub(in crate::raft) fn confirmed_by(&self, term: u64, round: u64) -> BTreeSet<u64> {
+        self.heartbeat_replies.confirmed_by(term, round)
+    }
+
+    /// What each follower said last about its disk.
+    pub(super) fn follower_disks(&self) -> BTreeMap<u64, DiskState> {
+        self.heartbeat_replies.disks()
+    }
+
+    /// How long the syncs of a follower take; 0 if it has not said it.
+    pub(in crate::raft) fn follower_sync_ms(&self, follower: u64) -> u32 {
+        self.heartbeat_replies.sync_ms(follower)
+    }
+
+    /// Records how long a follower took to store entries.
+    pub(in crate::raft) fn record_reply_time(&self, follower: u64, time: Duration) {
+        self.reply_times.record(follower, time);
+    }
+
+    /// Whether new entries are committed without a follower that has got those up to `last_sent`.
+    pub(in crate::raft) fn is_spare(&self, follower: u64, last_sent: u64) -> bool {
+        let found = self.metrics.read(|metrics| {
+            let membership = metrics.membership_config.membership();
+            // A change of the voters needs two majorities.
+            let (Some(replication), [voters]) =
+                (&metrics.replication, &membership.get_joint_config()[..])
+            else {
+                return false;
+            };
+            let lags = metrics.last_log_index > Some(last_sent.saturating_add(SPARE_LAG_MAX));
+            let preferred = self
+                .reply_times
+                .sort(self.local.node_id(), voters.iter().copied());
+            let last = |id: u64| replication.get(&id)?.map(|last| last.index);
+            !lags && spare_followers::is_spare(follower, &preferred, last)
+        });
+        found.unwrap_or(false)
+    }
+
+    /// How many followers campaign before this one if this node dies; `None` for a learner.
+    pub(in crate::raft) fn rank_follower(&self, follower: u64) -> Option<u32> {
+        let own_id = self.local.node_id();
+        let preferred = self.metrics.read(|metrics| {
+            let voters = metrics.membership_config.membership().voter_ids();
+            self.reply_times.sort(own_id, voters)
+        })?;
+        let mut followers = preferred.iter().filter(|id| **id != own_id);
+        u32::try_from(followers.position(|id| *id == follower)?).ok()
+    }
+
+    /// For how long each member has not answered this leader.
+    pub(super) fn silences(&self) -> Silences {
+        let now = self.now();
+        let mut first_seen = lock(&self.first_seen);
+        let silences = self.metrics.read(|metrics| {
+            let led_term = metrics.heartbeat.as_ref().map(|_| metrics.current_term);
+            if led_term != first_seen.led_term {
+                first_seen.members.clear();
+            }
+            first_seen.led_term = led_term;
+            let members = metrics.membership_config.membership().nodes();
+            let others = members.filter(|(id, _)| led_term.is_some() && **id != metrics.id);
+            let members = others.map(|(id, _)| {
+                let since = *first_seen.members.entry(*id).or_insert(now);
+                let waited = || now.saturating_duration_since(since);
+                (*id, last_contact(metrics, *id).unwrap_or_else(waited))
+            });
+            Silences {
+                led_term,
+                members: members.collect(),
+            }
+        });
+        silences.unwrap_or_default()
+    }
+
+    /// The silence of each other member. If it has never answered this leader, the node at its address may know more:
+    /// `reported` returns what that node has said about it.
+    pub(in crate::raft) fn silences_towards_all_leaders(
+        &self,
+        reported: impl Fn(&NodeRecord) -> Option<Absence>,
     ) -> BTreeMap<u64, Duration> {
         let mut silences = self.silences();
-        let metrics = self.inner.raft.metrics();
-        let metrics = metrics.borrow_watched();
-        let absence = |id: u64| {
-            let record = metrics.membership_config.membership().get_node(&id)?;
-            let peer = answers.get(&record.peer_address)?;
-            let absence = peer.absences.get(&record.instance)?;
-            // That node knows what this leader knows only after a heartbeat of this term.
-            let is_current = Some(absence.term) == silences.led_term;
-            (is_current && last_contact(&metrics, id).is_none()).then_some(absence.duration)
-        };
-        for (id, silence) in &mut silences.members {
-            *silence = absence(*id).unwrap_or_default().max(*silence);
-        }
+        self.metrics.read(|metrics| {
+            let absence = |id: u64| {
+                let absence = reported(metrics.membership_config.membership().get_node(&id)?)?;
+                // That node knows what this leader knows only after a heartbeat of this term.
+                let is_current = Some(absence.term) == silences.led_term;
+                (is_current && last_contact(metrics, id).is_none()).then_some(absence.duration)
+            };
+            for (id, silence) in &mut silences.members {
+                *silence = absence(*id).unwrap_or_default().max(*silence);
+            }
+        });
         silences.members
     }
+
+    /// Records the clock in another node's response to a call that this node sent at `sent_us`.
+    pub(in crate::raft) fn record_clock(&self, node: u64, clock_us: u64, sent_us: u64) {
+        let received_us = self.local.wall_clock_us();
+        let times = CallTimes {
+            sent_us,
+            received_us,
+        };
+        self.peer_clocks.record(node, clock_us, times, self.now());
+    }
+
+    /// Compares this node's wall clock with what `others` have reported within [`Self::contact_timeout`].
+    pub(in crate::raft) fn compare_clocks(
+        &self,
+        others: impl Iterator<Item = u64>,
+    ) -> ClockComparison {
+        let now = self.now();
+        let since = now.checked_sub(self.contact_timeout()).unwrap_or(now);
+        self.peer_clocks
+            .compare(self.local.node_id(), others, since)
+    }
+}
+
+/// How long ago the leader sent the last message that a member has answered. Zero for the leader itself.
+pub(in crate::raft) fn last_contact(
+    metrics: &RaftMetrics<TypeConfig>,
+    id: u64,
+) -> Option<Duration> {
+    let heartbeats = metrics.heartbeat.as_ref()?;
+    if id == metrics.id {
+        return Some(Duration::ZERO);
+    }
+    let sent = (*heartbeats.get(&id)?)?.into_inner();
+    Some(sent.elapsed())
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

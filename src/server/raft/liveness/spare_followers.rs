@@ -4,10 +4,12 @@
 //! later, many at once.
 //!
 //! If the leader dies, the others do not vote for a follower that lacks their last entries. So the leader tells each
-//! follower its place in this order, and they campaign one after the other (see `leader_watch`).
+//! follower its place in this order, and they campaign one after the other (see `elections::leader_exit`).
 
-use std::sync::{Mutex, PoisonError};
-use std::time::Duration;
+use std::{
+    sync::{Mutex, PoisonError},
+    time::Duration,
+};
 
 /// A follower is not spare if more entries than this wait for it: about as many as one message has.
 pub(super) const SPARE_LAG_MAX: u64 = 64;

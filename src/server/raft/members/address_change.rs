@@ -1,33 +1,29 @@
-//! Changes the peer address of a member. `network::member_addresses` explains why one id never has two voters.
+//! Changes the peer address of a member. `identity::member_addresses` explains why one id never has two voters.
 
 use std::{collections::BTreeSet, time::Instant};
 
 use futures_util::future::join;
 
-use super::{
+use super::{MemberChanges, change::check_address};
+use crate::raft::{
     ChangeError, NodeRecord,
-    leader_view::{LeaderView, refusal},
-    member_checks::Answers,
-    membership::NodeRecords,
-    membership_change::check_address,
-    network::{HelloError, PeerIntroduction, hello},
-    node::RaftNode,
+    base::{NodeRecords, refusal},
+    liveness::LeaderView,
+    network::{Answers, HelloError, PeerIntroduction},
 };
 
-impl RaftNode {
+impl MemberChanges {
     /// Records that a member runs at another peer address now.
-    ///
-    /// # Errors
     ///
     /// Refused unless the member is silent at its old address, its data directory answers at the new one, and all other
     /// voters answer.
-    pub async fn update_node(
+    pub(in crate::raft) async fn update_node(
         &self,
         node_id: u64,
         peer_address: &str,
         deadline: Instant,
     ) -> Result<(), ChangeError> {
-        let view = self.recent_view()?;
+        let view = self.live.recent_view()?;
         let old = view.members.nodes.get(&node_id);
         let old = old.ok_or(ChangeError::NoSuchNode(node_id))?;
         let mut answers = Answers::new();
@@ -38,7 +34,7 @@ impl RaftNode {
                 self.ask_members(&view),
             );
             let checked;
-            (checked, answers) = self.check_in_time("a node", deadline, calls).await?;
+            (checked, answers) = self.live.check_in_time("a node", deadline, calls).await?;
             checked?;
         }
         let with_new_address = |view: &LeaderView| {
@@ -77,10 +73,9 @@ impl RaftNode {
         new_address: &str,
         deadline: Instant,
     ) -> Result<(), ChangeError> {
-        let (local, connections) = (&self.inner.local, &self.inner.connections);
         let old_address = &record.peer_address;
         let (at_old, at_new) = tokio::join!(
-            hello(local, connections, old_address),
+            self.network.hello(old_address),
             self.hello_when_started(new_address, deadline)
         );
         if at_old.is_ok_and(|peer| peer.is_member(node_id, record)) {
@@ -100,7 +95,7 @@ impl RaftNode {
         view: &LeaderView,
         answers: &Answers,
     ) -> Result<(), ChangeError> {
-        let (own_id, members) = (self.inner.local.node_id, &view.members);
+        let (own_id, members) = (self.local.node_id(), &view.members);
         if node_id == own_id && members.voters.len() > 1 {
             return Err(refusal(format!(
                 "node {node_id} is the leader: run `fencepost cluster transfer-leader` first"

@@ -1,17 +1,12 @@
-//! Membership changes. Only the leader makes them, one at a time.
-//!
-//! A change is refused if it could leave the cluster without a quorum. That depends on how many voters of the
-//! *new* membership are alive now, not on how many there are. Clusters have permanently lost their quorum by
-//! adding a voter that could not be reached (etcd#6420). So each member must answer a message that was sent
-//! after the request; a node that has just died does not count.
-//!
-//! A change affects at most one voter and is a single log entry, without joint consensus. No crash or
-//! election can leave it half done.
+//! Adds, promotes and removes members. Every change of the membership goes through `change_members` here.
 
-use std::time::{Duration, Instant};
+use std::{
+    collections::BTreeSet,
+    time::{Duration, Instant},
+};
 
 use fencepost_core::limits::{MEMBERS_MAX, NODE_ADDRESS_BYTES_MAX};
-use futures_util::FutureExt;
+use futures_util::{FutureExt, future::join_all};
 use openraft::{
     ChangeMembers,
     errors::{ChangeMembershipError, ClientWriteError, ForwardReason, RaftError},
@@ -19,14 +14,16 @@ use openraft::{
 };
 use tokio::time::{Instant as Deadline, timeout_at};
 
-use crate::store::ENTRY_BYTES_MAX;
-
-use super::{
-    ChangeError, NodeRecord,
-    leader_view::{LeaderView, Members, refusal, unknown_outcome},
-    network::{HelloError, PeerIntroduction, hello, is_valid_address},
-    node::RaftNode,
-    types::{EntryPayload, RaftLogId, RaftMembership},
+use super::MemberChanges;
+use crate::{
+    raft::{
+        ChangeError, NodeRecord,
+        adapter::{EntryPayload, RaftLogId, RaftMembership},
+        base::{refusal, unknown_outcome},
+        liveness::{LeaderView, Members},
+        network::{Answers, HelloError, PeerIntroduction, is_valid_address},
+    },
+    store::ENTRY_BYTES_MAX,
 };
 
 const _: () = {
@@ -44,19 +41,22 @@ const CHANGE_RETRY_INTERVAL: Duration = Duration::from_millis(50);
 /// How long the leader waits for a node that was only just started.
 const START_TIMEOUT: Duration = Duration::from_secs(5);
 
-impl RaftNode {
+impl MemberChanges {
     /// Adds a running, blank node as a learner, under an id that was never used. Returns its record in the
     /// membership.
-    pub async fn add_node(
+    pub(in crate::raft) async fn add_node(
         &self,
         node_id: u64,
         peer_address: &str,
         deadline: Instant,
     ) -> Result<NodeRecord, ChangeError> {
-        self.check_is_leader()?;
+        self.live.check_is_leader()?;
         self.check_can_add(node_id, peer_address)?;
         let reply = self.hello_when_started(peer_address, deadline);
-        let reply = self.check_in_time(peer_address, deadline, reply).await?;
+        let reply = self
+            .live
+            .check_in_time(peer_address, deadline, reply)
+            .await?;
         let peer = reply.map_err(|error| match error {
             HelloError::WrongPort { .. } => refusal(format!("{error}: give its peer address")),
             _ => refusal(format!("{error}: start the node with --join, then add it")),
@@ -82,22 +82,33 @@ impl RaftNode {
         Ok(record)
     }
 
+    /// Sends a Hello call to the address of each other member.
+    pub(super) async fn ask_members(&self, view: &LeaderView) -> Answers {
+        let members = view.members.nodes.iter();
+        let others = members.filter(|(id, _)| **id != self.local.node_id());
+        let addresses: BTreeSet<_> = others.map(|(_, record)| &record.peer_address).collect();
+        let calls = addresses.into_iter().map(async |address| {
+            let answer = self.network.hello(address).await;
+            Some((address.clone(), answer.ok()?))
+        });
+        join_all(calls).await.into_iter().flatten().collect()
+    }
+
     /// Sends Hello calls until a node that was only just started answers.
     pub(super) async fn hello_when_started(
         &self,
         address: &str,
         deadline: Instant,
     ) -> Result<PeerIntroduction, HelloError> {
-        let inner = &self.inner;
         // An open connection may lead to an earlier machine of that name.
-        inner.connections.reconnect(address);
+        self.network.reconnect(address);
         // Leaves time to report that there is no answer.
-        let now = inner.local.now();
+        let now = self.local.now();
         let remaining = Deadline::from_std(deadline).saturating_duration_since(now);
         let answer_by = now + START_TIMEOUT.min(remaining / 2);
         loop {
-            match hello(&inner.local, &inner.connections, address).await {
-                Err(HelloError::NoAnswer { .. }) if inner.local.now() < answer_by => {
+            match self.network.hello(address).await {
+                Err(HelloError::NoAnswer { .. }) if self.local.now() < answer_by => {
                     tokio::time::sleep(CHANGE_RETRY_INTERVAL).await;
                 }
                 reply => return reply,
@@ -139,7 +150,6 @@ impl RaftNode {
         }
         check_address(peer_address)?;
         let has_room = self
-            .inner
             .view
             .read(|replica| replica.machine().has_room_for_node_id());
         if has_room == Some(false) {
@@ -154,17 +164,17 @@ impl RaftNode {
         peer_address: &str,
         peer: &PeerIntroduction,
     ) -> Result<(), ChangeError> {
-        let inner = &self.inner;
         if peer.node_id != node_id {
             return Err(refusal(format!(
                 "the node at {peer_address} has the id {}, not {node_id}",
                 peer.node_id
             )));
         }
-        if peer.issuer != inner.local.config.issuer.as_str() {
+        if peer.issuer != self.local.config().issuer.as_str() {
             return Err(refusal(format!(
                 "the node at {peer_address} serves the issuer `{}`, this cluster `{}`",
-                peer.issuer, inner.local.config.issuer
+                peer.issuer,
+                self.local.config().issuer
             )));
         }
         if let Some(cluster) = peer.cluster {
@@ -182,7 +192,11 @@ impl RaftNode {
     }
 
     /// Makes a learner that has caught up a voter.
-    pub async fn promote(&self, node_id: u64, deadline: Instant) -> Result<(), ChangeError> {
+    pub(in crate::raft) async fn promote(
+        &self,
+        node_id: u64,
+        deadline: Instant,
+    ) -> Result<(), ChangeError> {
         let with_vote = |view: &LeaderView| {
             let mut members = view.members.clone();
             if !members.nodes.contains_key(&node_id) {
@@ -201,7 +215,11 @@ impl RaftNode {
     }
 
     /// Removes a node, alive or dead. Its id is never reused.
-    pub async fn remove_node(&self, node_id: u64, deadline: Instant) -> Result<(), ChangeError> {
+    pub(in crate::raft) async fn remove_node(
+        &self,
+        node_id: u64,
+        deadline: Instant,
+    ) -> Result<(), ChangeError> {
         let without_node = |view: &LeaderView| {
             let mut members = view.members.clone();
             if members.nodes.remove(&node_id).is_some() {
@@ -229,10 +247,10 @@ impl RaftNode {
         plan: impl Fn(&LeaderView) -> Result<Option<Members>, ChangeError>,
         deadline: Instant,
     ) -> Result<bool, ChangeError> {
-        let retry_until = self.checks_deadline(deadline);
+        let retry_until = self.live.checks_deadline(deadline);
         loop {
             let all_answer = |view: &LeaderView| view.alive.len() == view.members.nodes.len();
-            let view = self.wait_for_view(all_answer, deadline).await?;
+            let view = self.live.wait_for_view(all_answer, deadline).await?;
             // Uncommitted members may still be rolled back.
             if view.is_committed {
                 let Some(next) = plan(&view)? else {
@@ -242,7 +260,7 @@ impl RaftNode {
                     return Ok(true);
                 }
             }
-            if self.inner.local.now() + CHANGE_RETRY_INTERVAL >= retry_until {
+            if self.local.now() + CHANGE_RETRY_INTERVAL >= retry_until {
                 return Err(refusal(
                     "another membership change is in progress, or the leader has just been elected: try again",
                 ));
@@ -253,7 +271,7 @@ impl RaftNode {
 
     /// Raft answers before it updates its metrics. The status and the next change read the members there.
     async fn wait_until_shown(&self, change: RaftLogId, deadline: Instant) {
-        let wait = self.inner.raft.wait(None);
+        let wait = self.raft.wait(None);
         let shown = wait.metrics(
             |metrics| *metrics.membership_config.log_id() >= Some(change),
             "the new members",
@@ -273,7 +291,7 @@ impl RaftNode {
         // The old voters keep the leader in office, and the new ones commit the change.
         view.check_quorum(&view.members.voters)?;
         view.check_quorum(&next.voters)?;
-        if self.inner.local.now() >= Deadline::from_std(deadline) {
+        if self.local.now() >= Deadline::from_std(deadline) {
             return Err(refusal(
                 "the deadline passed before the change was proposed: try again with a longer timeout",
             ));
@@ -281,7 +299,7 @@ impl RaftNode {
         let unchanged = Precondition::LastMembershipLogId {
             last_membership_log_id: view.membership_log_id,
         };
-        let raft = &self.inner.raft;
+        let raft = &self.raft;
         // openraft changes the addresses of members only with `SetNodes`. It writes one entry, too.
         let write = if next.has_same_nodes(&view.members) {
             let nodes = ChangeMembers::SetNodes(next.nodes);
@@ -311,7 +329,7 @@ impl RaftNode {
                 Ok(false)
             }
             ClientWriteError::ForwardToLeader(forward) => Err(ChangeError::NotLeader {
-                hint: self.redirect_hint(&forward),
+                hint: self.live.leader().redirect_hint(&forward),
             }),
             ClientWriteError::LogEntryDiscarded(_) => {
                 Err(unknown_outcome("another leader took over in the meantime"))

@@ -8,49 +8,47 @@
 //! confirmed address, which is plain Raft: one process for each id. The next leader records the address. A confirmation
 //! drops no entry or vote, and is not stored, so the operator repeats it after a restart.
 
-use std::time::{Duration, Instant};
+use std::{
+    sync::Arc,
+    time::{Duration, Instant},
+};
 
 use futures_util::future::join_all;
 
 use super::{
-    ChangeError,
+    MemberChanges,
     address_change::{check_is_free, expect_member, still_answers},
-    leader_view::LeaderView,
-    membership::NodeRecords,
-    network::{PendingMove, hello},
-    node::RaftNode,
+};
+use crate::raft::{
+    ChangeError, adapter::latest_members, identity::PendingMove, liveness::LeaderView,
 };
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
-impl RaftNode {
+impl MemberChanges {
     /// Makes this node use `address` for a member, on an operator's word that no other process runs as this member. It needs
     /// no leader.
     ///
-    /// # Errors
-    ///
     /// Refused unless the member's data directory answers at `address`, and no other process of it at an earlier one.
-    pub(crate) async fn confirm_move(
+    pub(in crate::raft) async fn confirm_move(
         &self,
         node_id: u64,
         address: &str,
         deadline: Instant,
     ) -> Result<(), ChangeError> {
-        let (local, connections) = (&self.inner.local, &self.inner.connections);
-        let members = self.status().members.into_iter();
-        let mut members: NodeRecords = members.map(|it| (it.node_id, it.record)).collect();
+        let mut members = latest_members(&self.raft);
         let record = members.remove(&node_id);
         let record = record.ok_or(ChangeError::NoSuchNode(node_id))?;
         check_is_free(&members, address)?;
 
-        let pending = local.pending_moves().into_iter();
+        let pending = self.addresses.pending_moves().into_iter();
         let pending = pending.filter(|pending| pending.node == node_id);
         let mut earlier: Vec<String> = pending.map(|pending| pending.from).collect();
         earlier.push(record.peer_address.clone());
-        earlier.extend(local.confirmed_address(node_id));
+        earlier.extend(self.addresses.confirmed_address(node_id));
         earlier.retain(|earlier| earlier != address);
         let (at_earlier, at_new) = tokio::join!(
-            join_all(earlier.iter().map(|at| hello(local, connections, at))),
+            join_all(earlier.iter().map(|at| self.network.hello(at))),
             self.hello_when_started(address, deadline)
         );
         let process = expect_member(at_new, node_id, &record, address)?.secret_hash;
@@ -59,14 +57,14 @@ impl RaftNode {
                 return Err(still_answers(node_id, at));
             }
         }
-        if local.confirmed_address(node_id).as_deref() != Some(address) {
+        if self.addresses.confirmed_address(node_id).as_deref() != Some(address) {
             tracing::warn!(
                 node = node_id,
                 address,
                 "an operator has confirmed that a member runs only at this address"
             );
         }
-        local.confirm_address(node_id, address);
+        self.addresses.confirm_address(node_id, address);
         Ok(())
     }
 
@@ -78,7 +76,7 @@ impl RaftNode {
         let with_new_addresses = |view: &LeaderView| {
             let mut members = view.members.clone();
             for (id, record) in &mut members.nodes {
-                let confirmed = self.inner.local.confirmed_address(*id);
+                let confirmed = self.addresses.confirmed_address(*id);
                 if let Some(address) = confirmed.filter(|_| view.alive.contains(id)) {
                     record.peer_address = address;
                 }
@@ -86,35 +84,34 @@ impl RaftNode {
             (members.nodes != view.members.nodes).then_some(members)
         };
         let plan = |view: &LeaderView| Ok(with_new_addresses(view));
-        if with_new_addresses(&self.recent_view()?).is_some()
+        if with_new_addresses(&self.live.recent_view()?).is_some()
             && self.change_members(plan, deadline).await?
         {
             tracing::info!("recorded the confirmed peer address of a member");
         }
         Ok(())
     }
-}
 
-/// Names the command in the log, the status and errors, while a move is pending and this node has no quorum.
-pub(super) async fn report_blocked_moves(node: RaftNode) {
-    let local = &node.inner.local;
-    let mut reported = None;
-    loop {
-        tokio::time::sleep(CHECK_INTERVAL).await;
-        let blocked = local.pending_moves().into_iter().find(|pending| {
-            local.confirmed_address(pending.node).is_none()
-                && node.contact(local.now().into_std()).check().is_err()
-        });
-        let why = blocked.as_ref().map(describe);
-        if let Some(why) = why.as_ref().filter(|_| why != reported) {
-            tracing::warn!("{why}");
+    /// Names the command in the log, the status and errors, while a move is pending and this node has no quorum.
+    pub(in crate::raft) async fn report_blocked_moves(self: Arc<Self>) {
+        let mut reported = None;
+        loop {
+            tokio::time::sleep(CHECK_INTERVAL).await;
+            let blocked = self.addresses.pending_moves().into_iter().find(|pending| {
+                self.addresses.confirmed_address(pending.node).is_none()
+                    && !self.liveness.has_contact()
+            });
+            let why = blocked.as_ref().map(describe);
+            if let Some(why) = why.as_ref().filter(|_| why != reported) {
+                tracing::warn!("{why}");
+            }
+            // Another reason is more urgent, such as a second process of this node.
+            let shown = self.participation.why_no_part();
+            if shown != why && (shown.is_none() || shown == reported) {
+                self.participation.set_why_no_part(why.clone());
+            }
+            reported = why;
         }
-        // Another reason is more urgent, such as a second process of this node.
-        let shown = local.why_no_part();
-        if shown != why && (shown.is_none() || shown == reported) {
-            local.set_why_no_part(why.clone());
-        }
-        reported = why;
     }
 }
 

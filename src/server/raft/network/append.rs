@@ -31,16 +31,18 @@ use prost::Message;
 use tokio_util::sync::{CancellationToken, DropGuard};
 use tonic::{Response, Status, Streaming, transport::Channel};
 
-use super::{
-    LocalNode, convert, flow_control::FlowControl, local_node::VoterLog, peer_network::PeerNetwork,
-};
+use super::{convert, flow_control::FlowControl, peer_network::PeerNetwork, voter_logs::VoterLog};
 use crate::{
     peer_v1 as wire,
     peer_v1::peer_client::PeerClient,
     raft::{
-        SnapshotPolicy, log,
-        state_machine::{SNAPSHOT_DELAY_FACTOR_MAX, TRANSFER_LOG_ENTRIES_MAX},
-        types::{TypeConfig, to_log_id},
+        SnapshotPolicy,
+        adapter::{
+            SNAPSHOT_DELAY_FACTOR_MAX, TRANSFER_LOG_ENTRIES_MAX, TypeConfig, to_log_id,
+            with_bytes_max,
+        },
+        identity::LocalNode,
+        liveness::Liveness,
     },
 };
 
@@ -64,7 +66,7 @@ fn lag_max(snapshots: SnapshotPolicy) -> u64 {
 }
 
 pub(super) fn session<'s, S>(
-    network: &'s PeerNetwork,
+    peer: &'s PeerNetwork,
     mut client: PeerClient<Channel>,
     envelope: wire::Envelope,
     input: S,
@@ -73,17 +75,17 @@ pub(super) fn session<'s, S>(
 where
     S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Send + Unpin + 'static,
 {
-    let reply_timeout = local.config.timing.disk_reply_timeout();
-    let lag_max = lag_max(local.config.snapshots);
+    let reply_timeout = local.timing().disk_reply_timeout();
+    let lag_max = lag_max(local.config().snapshots);
     let flow = Arc::new(FlowControl::new(Arc::clone(&local)));
     let sent = Arc::new(SentIndexes::default());
     let requests = Requests {
         input: input.fuse(),
         envelope: Some(envelope),
-        follower: network.target,
+        follower: peer.target,
         flow: Arc::clone(&flow),
         sent: Arc::clone(&sent),
-        local: Arc::clone(&local),
+        liveness: Arc::clone(&peer.network.liveness),
     };
     // openraft may open the next call at once, and both would take entries from it.
     let ended = CancellationToken::new();
@@ -100,7 +102,7 @@ where
     }
     .boxed();
     let session = Session {
-        network,
+        peer,
         reply_timeout,
         lag_max,
         sent,
@@ -158,7 +160,7 @@ struct Requests<S> {
     follower: u64,
     flow: Arc<FlowControl>,
     sent: Arc<SentIndexes>,
-    local: Arc<LocalNode>,
+    liveness: Arc<Liveness>,
 }
 
 impl<S> Requests<S>
@@ -175,13 +177,13 @@ where
     /// Returns the next message as soon as the window allows it, or later for a spare follower.
     async fn next(&mut self) -> Option<wire::AppendRequest> {
         let sent = self.sent.last.load(Ordering::Relaxed);
-        if self.envelope.is_none() && self.local.is_spare(self.follower, sent) {
+        if self.envelope.is_none() && self.liveness.is_spare(self.follower, sent) {
             tokio::time::sleep(SPARE_INTERVAL).await;
         }
         let bytes_max = self.flow.wait_for_window().await;
-        let mut request = log::with_bytes_max(bytes_max, self.input.next()).await?;
+        let mut request = with_bytes_max(bytes_max, self.input.next()).await?;
         if request.entries.is_empty() {
-            let next = log::with_bytes_max(bytes_max, self.input.next());
+            let next = with_bytes_max(bytes_max, self.input.next());
             if let Ok(Some(next)) = tokio::time::timeout(COMMIT_DELAY, next).await {
                 request = next;
             }
@@ -213,7 +215,7 @@ impl SentIndexes {
 }
 
 struct Session<'s> {
-    network: &'s PeerNetwork,
+    peer: &'s PeerNetwork,
     reply_timeout: Duration,
     lag_max: u64,
     sent: Arc<SentIndexes>,
@@ -240,11 +242,11 @@ impl Session<'_> {
                 Ok(Ok(Some(reply))) => {
                     self.has_replied = true;
                     if let Some(time) = self.flow.on_reply() {
-                        let local = &self.network.network_factory.local;
-                        local.reply_times.record(self.network.target, time);
+                        let liveness = &self.peer.network.liveness;
+                        liveness.record_reply_time(self.peer.target, time);
                     }
                     let last = self.sent.last.load(Ordering::Relaxed);
-                    let result = self.network.decode_append_reply(reply, Some(last));
+                    let result = self.peer.decode_append_reply(reply, Some(last));
                     return Some(result.and_then(|result| self.check_lag(result)));
                 }
                 // After a clean end without any reply, openraft could resume an old plan whose entries are purged.
@@ -261,7 +263,7 @@ impl Session<'_> {
                 Ok(Err(status)) => {
                     self.state = StreamState::Closed;
                     let action = RPCTypes::AppendEntries;
-                    let error = self.network.rpc_error(action, self.reply_timeout, &status);
+                    let error = self.peer.rpc_error(action, self.reply_timeout, &status);
                     // If all requests are answered, openraft may already have prepared the next one. It would attribute
                     // this error to that one, ignore the replies to it, and then send its entries again.
                     let is_finished = self.has_replied && !self.flow.has_in_flight();
@@ -270,7 +272,7 @@ impl Session<'_> {
                 Err(_) if is_reply_pending => {
                     self.state = StreamState::Closed;
                     let action = RPCTypes::AppendEntries;
-                    return Some(Err(self.network.timeout_error(action, self.reply_timeout)));
+                    return Some(Err(self.peer.timeout_error(action, self.reply_timeout)));
                 }
                 // No request was in flight when the wait began, so no reply is late.
                 Err(_) => {}

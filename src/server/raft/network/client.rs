@@ -26,21 +26,20 @@ use openraft::{
 use tonic::transport::Channel;
 
 use super::{
-    append,
+    Network, append,
     connections::Traffic,
     convert,
     flow_control::MESSAGE_BYTES_MIN,
-    heartbeat_replies::HeartbeatReply,
-    peer_network::{NetworkFactory, NetworkPurpose, PeerNetwork, address_changes},
+    peer_network::{NetworkPurpose, PeerNetwork, address_changes},
     snapshot,
 };
 use crate::{
     peer_v1 as wire,
     peer_v1::peer_client::PeerClient,
     raft::{
-        NodeRecord, log,
-        state_machine::SnapshotContent,
-        types::{NO_NODE, TypeConfig, Vote},
+        NodeRecord,
+        adapter::{NO_NODE, SnapshotContent, TypeConfig, Vote, with_bytes_max},
+        liveness::HeartbeatReply,
     },
 };
 
@@ -48,11 +47,11 @@ use crate::{
 /// the quorum immediately, and a refused connection costs little.
 const BACKOFF_MS: [u64; 4] = [50, 100, 200, 400];
 
-impl RaftNetworkFactory<TypeConfig> for NetworkFactory {
+impl RaftNetworkFactory<TypeConfig> for Network {
     type Network = PeerNetwork;
 
     async fn new_client(&mut self, target: u64, node: &NodeRecord) -> PeerNetwork {
-        let voter_log = self.local.take_voter_log(target);
+        let voter_log = self.voter_logs.take(target);
         PeerNetwork {
             voter_log,
             ..self.peer_network(target, node, NetworkPurpose::Log)
@@ -85,11 +84,12 @@ impl PeerNetwork {
         envelope: wire::Envelope,
         input: impl Stream<Item = AppendEntriesRequest<TypeConfig>> + Send + Unpin + 'static,
     ) -> BoxStream<'_, Result<StreamAppendResult<TypeConfig>, RPCError<TypeConfig>>> {
-        let (local, target) = (Arc::clone(&self.network_factory.local), self.target);
+        let (local, target) = (Arc::clone(&self.network.local), self.target);
         let has_moved = Arc::new(AtomicBool::new(false));
-        let (checker, detected) = (Arc::clone(&local), Arc::clone(&has_moved));
+        let addresses = Arc::clone(&self.network.addresses);
+        let detected = Arc::clone(&has_moved);
         let input = input.take_while(move |request| {
-            let may_send = checker.may_send(request, target, &address);
+            let may_send = addresses.may_send(request, target, &address);
             detected.store(!may_send, Ordering::Relaxed);
             ready(may_send)
         });
@@ -117,10 +117,10 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
         let mut message = convert::encode_append_request(&request);
         message.envelope = Some(self.envelope()?);
         let mut client = self.client(Traffic::Control)?;
-        let local = Arc::clone(&self.network_factory.local);
-        message.election_rank = local.rank_follower(self.target);
-        let sent_us = local.wall_clock_us();
-        let round = local.heartbeat_replies.round();
+        let liveness = &self.network.liveness;
+        message.election_rank = liveness.rank_follower(self.target);
+        let sent_us = self.network.local.wall_clock_us();
+        let round = liveness.round();
         let call = client.heartbeat(message);
         let reply = self
             .call(
@@ -129,12 +129,12 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
                 call,
             )
             .await?;
-        local.record_clock(self.target, reply.clock_us, sent_us);
+        liveness.record_clock(self.target, reply.clock_us, sent_us);
         let (disk, sync_ms) = (reply.disk(), reply.sync_ms);
         let result = self.decode_append_reply(reply, convert::last_index(&request))?;
         if !matches!(result, Err(StreamAppendError::HigherVote(_))) {
             let term = request.vote.leader_id.term;
-            local.heartbeat_replies.record(
+            liveness.record_heartbeat_reply(
                 self.target,
                 HeartbeatReply {
                     term,
@@ -165,7 +165,7 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
             return stream_append_sequential(self, input, option);
         }
         Box::pin(async move {
-            let local = Arc::clone(&self.network_factory.local);
+            let local = Arc::clone(&self.network.local);
             let (address, client, envelope) = match self.prepare_append() {
                 Ok(prepared) => prepared,
                 Err(error) => {
@@ -176,7 +176,7 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
             let Some(voter_log) = &mut self.voter_log else {
                 return Ok(self.append_session(address, client, envelope, input));
             };
-            let Some(request) = log::with_bytes_max(MESSAGE_BYTES_MIN, input.next()).await else {
+            let Some(request) = with_bytes_max(MESSAGE_BYTES_MIN, input.next()).await else {
                 return Ok(stream::empty().boxed());
             };
             if let Some(answer) = append::answer_search(&request, voter_log, &local) {
@@ -202,7 +202,7 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
         request: VoteRequest<TypeConfig>,
         _option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
-        if self.network_factory.local.disk.is_backing_off() {
+        if self.network.disk.is_backing_off() {
             let why = "this node waits for the result of the last election";
             return Err(RPCError::Unreachable(Unreachable::from_string(why)));
         }
@@ -219,8 +219,8 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
     ) -> Result<SnapshotResponse<TypeConfig>, StreamingError<TypeConfig>> {
         let envelope = self.envelope()?;
         let client = self.client(Traffic::Snapshot)?;
-        let local = Arc::clone(&self.network_factory.local);
-        let _transfer = self.network_factory.outgoing_snapshots.token();
+        let local = Arc::clone(&self.network.local);
+        let _transfer = self.network.outgoing_snapshots.token();
         tokio::select! {
             sent = snapshot::send(self, client, envelope, vote, snapshot, local) => sent,
             closed = cancel => Err(StreamingError::Closed(closed)),
@@ -232,10 +232,12 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
         request: TransferLeaderRequest<TypeConfig>,
         _option: RPCOption,
     ) -> Result<TransferLeaderResponse<TypeConfig>, RPCError<TypeConfig>> {
-        let local = &self.network_factory.local;
-        let sync_ms = local.heartbeat_replies.sync_ms(*request.to_node_id());
+        let sync_ms = self
+            .network
+            .liveness
+            .follower_sync_ms(*request.to_node_id());
         if *request.to_node_id() != NO_NODE {
-            local.disk.back_off_for_transfer(sync_ms);
+            self.network.disk.back_off_for_transfer(sync_ms);
         }
         let message = wire::TransferLeaderRequest {
             sync_ms,

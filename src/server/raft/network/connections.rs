@@ -13,7 +13,10 @@ use tonic::{
     transport::{Channel, Endpoint},
 };
 
-use super::{MESSAGE_BYTES_MAX, REFUSAL_KEY, Refusal};
+use super::{
+    MESSAGE_BYTES_MAX,
+    refusal::{REFUSAL_KEY, Refusal},
+};
 use crate::{
     peer_v1::peer_client::PeerClient,
     raft::{Clock, RaftConfig},
@@ -32,7 +35,7 @@ const LARGE_WINDOW_BYTES: u32 = 8 << 20;
 
 /// The kinds of traffic. Each has its own connection, so that none delays another.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(in crate::raft) enum Traffic {
+pub(super) enum Traffic {
     /// Heartbeats, votes and Hello calls: small and urgent.
     Control,
     Append,
@@ -43,7 +46,7 @@ pub(in crate::raft) enum Traffic {
     Vouch,
 }
 
-pub(in crate::raft) struct PeerConnections {
+pub(super) struct PeerConnections {
     tls: Option<NodeTls>,
     connect_timeout: Duration,
     clock: Clock,
@@ -61,10 +64,10 @@ struct Channels {
 
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("`{0}` is not an address of the form host:port")]
-pub(in crate::raft) struct InvalidAddress(String);
+pub(super) struct InvalidAddress(String);
 
 impl PeerConnections {
-    pub(in crate::raft) fn new(config: &RaftConfig) -> Self {
+    pub(super) fn new(config: &RaftConfig) -> Self {
         Self {
             tls: config.tls.clone(),
             connect_timeout: config.timing.connect_timeout(),
@@ -78,7 +81,7 @@ impl PeerConnections {
     }
 
     /// Waits until new certificates are in use. Log entries stay on their old connection until the receiver ends it.
-    pub(in crate::raft) async fn replaced(&self) {
+    pub(super) async fn replaced(&self) {
         let Some(tls) = &self.tls else {
             return std::future::pending().await;
         };
@@ -88,7 +91,7 @@ impl PeerConnections {
 
     /// Makes the next calls to `address` use new connections, and so a new lookup of its name. A connection to the wrong
     /// node is healthy, and would otherwise stay open for ever.
-    pub(in crate::raft) fn reconnect(&self, address: &str) {
+    pub(super) fn reconnect(&self, address: &str) {
         let now = (self.clock)();
         let mut channels = self.lock();
         channels
@@ -102,7 +105,7 @@ impl PeerConnections {
     }
 
     /// Reconnects if the status of a call says that another node or server has answered it.
-    pub(in crate::raft) fn check_receiver(&self, address: &str, status: &Status) {
+    pub(super) fn check_receiver(&self, address: &str, status: &Status) {
         let code = status.metadata().get(REFUSAL_KEY);
         let code = code.and_then(|code| code.to_str().ok());
         if code.is_some_and(Refusal::is_wrong_receiver) || status.code() == Code::Unimplemented {
@@ -111,7 +114,7 @@ impl PeerConnections {
     }
 
     /// Returns a client for one peer. It connects when it is first used.
-    pub(in crate::raft) fn client(
+    pub(super) fn client(
         &self,
         address: &str,
         traffic: Traffic,
@@ -143,8 +146,6 @@ impl PeerConnections {
             .max_encoding_message_size(MESSAGE_BYTES_MAX))
     }
 }
-
-pub(in crate::raft) type SharedConnections = Arc<PeerConnections>;
 
 fn endpoint(address: &str, traffic: Traffic) -> Result<Endpoint, InvalidAddress> {
     let endpoint = Endpoint::from_shared(format!("http://{address}"))

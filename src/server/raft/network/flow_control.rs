@@ -15,8 +15,7 @@ use std::{
 
 use tokio::{sync::Notify, time::Instant};
 
-use super::LocalNode;
-use crate::raft::log::APPEND_BYTES_MAX;
+use crate::raft::{adapter::APPEND_BYTES_MAX, identity::LocalNode};
 
 /// The smallest message size requested: about the largest command, and half a second at 64 kbit/s.
 pub(super) const MESSAGE_BYTES_MIN: usize = 4 << 10;

@@ -6,54 +6,61 @@ use bytes::Bytes;
 use tokio::time::Instant;
 use tonic::{Code, ConnectError, Status};
 
-use super::{
-    ForwardError, ForwardStatus, ForwardedCall, LeaderHint,
-    network::{LocalNode, PeerConnections, REFUSAL_KEY, Traffic},
+use super::{Network, connections::Traffic, refusal::REFUSAL_KEY};
+use crate::{
+    peer_v1 as wire,
+    peer_v1::forward_reply::Outcome,
+    raft::{ForwardError, ForwardStatus, ForwardedCall, LeaderHint, liveness::CurrentLeader},
 };
-use crate::{peer_v1 as wire, peer_v1::forward_reply::Outcome, store::InstanceId};
 
-pub(super) struct ForwardTarget {
-    pub(super) hint: LeaderHint,
-    pub(super) instance: InstanceId,
-}
-
-pub(super) async fn send(
-    local: &LocalNode,
-    connections: &PeerConnections,
-    leader: &ForwardTarget,
-    call: ForwardedCall,
-    deadline: Instant,
-) -> Result<Bytes, ForwardError> {
-    let address = &leader.hint.peer_address;
-    let unreachable = |why: String| ForwardError::Unreachable(why);
-    let client = connections.client(address, Traffic::Forward);
-    let mut client = client.map_err(|bad| unreachable(bad.to_string()))?;
-    let envelope = local.envelope(leader.hint.node_id, leader.instance);
-    let time_left = deadline.saturating_duration_since(local.now());
-    let request = wire::ForwardRequest {
-        envelope: Some(envelope.ok_or_else(|| unreachable("this node has no cluster".into()))?),
-        method: call.method,
-        body: call.body,
-        caller: call.caller,
-        deadline_ms: u64::try_from(time_left.as_millis()).unwrap_or(u64::MAX),
-    };
-    let reply = match tokio::time::timeout_at(deadline, client.forward(request)).await {
-        Ok(Ok(reply)) => reply.into_inner(),
-        Ok(Err(status)) => {
-            connections.check_receiver(address, &status);
-            return Err(forward_error(&status));
+impl Network {
+    pub(in crate::raft) async fn forward(
+        &self,
+        leader: &CurrentLeader,
+        call: ForwardedCall,
+        deadline: Instant,
+    ) -> Result<Bytes, ForwardError> {
+        let Some(LeaderHint { node_id, .. }) = leader.hint() else {
+            return Err(ForwardError::NotLeader { hint: None });
+        };
+        if node_id == self.local.node_id() {
+            return Err(ForwardError::IsLeader);
         }
-        Err(_) => return Err(ForwardError::Unknown("the deadline passed".into())),
-    };
-    match reply.outcome {
-        Some(Outcome::Body(body)) => Ok(body),
-        Some(Outcome::NotLeader(_)) => Err(ForwardError::NotLeader { hint: None }),
-        Some(Outcome::Status(status)) => Err(ForwardError::Status(ForwardStatus {
-            code: status.code,
-            message: status.message,
-            details: status.details,
-        })),
-        None => Err(ForwardError::Unknown("the response is empty".into())),
+        // The hint may be older than the membership, and then has no address.
+        let member = leader.member_record(node_id, |record| {
+            (record.peer_address.clone(), record.instance)
+        });
+        let (address, instance) = member.ok_or(ForwardError::NotLeader { hint: None })?;
+        let unreachable = |why: String| ForwardError::Unreachable(why);
+        let client = self.connections.client(&address, Traffic::Forward);
+        let mut client = client.map_err(|bad| unreachable(bad.to_string()))?;
+        let envelope = self.envelope(node_id, instance);
+        let time_left = deadline.saturating_duration_since(self.local.now());
+        let request = wire::ForwardRequest {
+            envelope: Some(envelope.ok_or_else(|| unreachable("this node has no cluster".into()))?),
+            method: call.method,
+            body: call.body,
+            caller: call.caller,
+            deadline_ms: u64::try_from(time_left.as_millis()).unwrap_or(u64::MAX),
+        };
+        let reply = match tokio::time::timeout_at(deadline, client.forward(request)).await {
+            Ok(Ok(reply)) => reply.into_inner(),
+            Ok(Err(status)) => {
+                self.connections.check_receiver(&address, &status);
+                return Err(forward_error(&status));
+            }
+            Err(_) => return Err(ForwardError::Unknown("the deadline passed".into())),
+        };
+        match reply.outcome {
+            Some(Outcome::Body(body)) => Ok(body),
+            Some(Outcome::NotLeader(_)) => Err(ForwardError::NotLeader { hint: None }),
+            Some(Outcome::Status(status)) => Err(ForwardError::Status(ForwardStatus {
+                code: status.code,
+                message: status.message,
+                details: status.details,
+            })),
+            None => Err(ForwardError::Unknown("the response is empty".into())),
+        }
     }
 }
 

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use bytes::Bytes;
 use fencepost_core::{
     grant::ClusterId,
     limits::{ISSUER_NAME_CHARS_MAX, NODE_ADDRESS_BYTES_MAX},
@@ -10,19 +11,20 @@ use fencepost_issuer::LogId;
 use thiserror::Error;
 use tonic::Code;
 
+use super::{
+    Network,
+    connections::Traffic,
+    convert::{bytes16, cluster_id},
+};
 use crate::{
     peer_v1 as wire,
     peer_v1::{ReplaceMode, Standing},
-    raft::NodeRecord,
+    raft::{
+        Bootstrap, NodeRecord, ReplaceSettings,
+        identity::{LocalNode, SecretHash},
+        liveness::{Absence, decode_absences},
+    },
     store::InstanceId,
-};
-
-use super::{
-    LocalNode,
-    absences::{self, Absence},
-    connections::{PeerConnections, Traffic},
-    convert::{bytes16, cluster_id},
-    process_identity::SecretHash,
 };
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -60,6 +62,9 @@ impl PeerIntroduction {
     }
 }
 
+/// Who answered, by peer address.
+pub(in crate::raft) type Answers = BTreeMap<String, PeerIntroduction>;
+
 /// The members of a cluster, as one of them knows them.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(in crate::raft) struct MemberList {
@@ -84,43 +89,78 @@ pub(in crate::raft) enum HelloError {
     WrongPort { address: String },
 }
 
-pub(in crate::raft) async fn hello(
-    local: &LocalNode,
-    connections: &PeerConnections,
-    address: &str,
-) -> Result<PeerIntroduction, HelloError> {
-    let no_answer = |why: String| HelloError::NoAnswer {
-        address: address.to_owned(),
-        why,
-    };
-    let client = connections.client(address, Traffic::Control);
-    let mut client = client.map_err(|bad| no_answer(bad.to_string()))?;
-    let request = wire::HelloRequest {
-        introduction: Some(local.introduction()),
-    };
-    let limit = local.config.timing.hello_timeout();
-    let reply = tokio::time::timeout(limit, client.hello(request)).await;
-    let reply = reply.map_err(|_| {
-        let dns = fencepost_dial::dns_problem(address);
-        no_answer(dns.unwrap_or_else(|| "no answer in time".to_owned()))
-    })?;
-    let reply = reply.inspect_err(|status| connections.check_receiver(address, status));
-    let reply = reply.map_err(|status| match status.code() {
-        // Another gRPC server listens there, such as another port of a node.
-        Code::Unimplemented => HelloError::WrongPort {
+impl Network {
+    pub(in crate::raft) async fn hello(
+        &self,
+        address: &str,
+    ) -> Result<PeerIntroduction, HelloError> {
+        let (local, connections) = (&self.local, &self.connections);
+        let no_answer = |why: String| HelloError::NoAnswer {
             address: address.to_owned(),
-        },
-        // The HTTP/2 error INADEQUATE_SECURITY.
-        Code::PermissionDenied => no_answer(
-            "it requires TLS: set tls-cert, tls-key and tls-ca on all nodes, or on none".to_owned(),
-        ),
-        code if status.message().is_empty() => no_answer(code.description().to_owned()),
-        _ => no_answer(status.message().to_owned()),
-    })?;
-    validate_reply(reply.into_inner()).map_err(|why| HelloError::NotANode {
-        address: address.to_owned(),
-        why,
-    })
+            why,
+        };
+        let client = connections.client(address, Traffic::Control);
+        let mut client = client.map_err(|bad| no_answer(bad.to_string()))?;
+        let request = wire::HelloRequest {
+            introduction: Some(introduction(local)),
+        };
+        let limit = local.timing().hello_timeout();
+        let reply = tokio::time::timeout(limit, client.hello(request)).await;
+        let reply = reply.map_err(|_| {
+            let dns = fencepost_dial::dns_problem(address);
+            no_answer(dns.unwrap_or_else(|| "no answer in time".to_owned()))
+        })?;
+        let reply = reply.inspect_err(|status| connections.check_receiver(address, status));
+        let reply = reply.map_err(|status| match status.code() {
+            // Another gRPC server listens there, such as another port of a node.
+            Code::Unimplemented => HelloError::WrongPort {
+                address: address.to_owned(),
+            },
+            // The HTTP/2 error INADEQUATE_SECURITY.
+            Code::PermissionDenied => no_answer(
+                "it requires TLS: set tls-cert, tls-key and tls-ca on all nodes, or on none"
+                    .to_owned(),
+            ),
+            code if status.message().is_empty() => no_answer(code.description().to_owned()),
+            _ => no_answer(status.message().to_owned()),
+        })?;
+        validate_reply(reply.into_inner()).map_err(|why| HelloError::NotANode {
+            address: address.to_owned(),
+            why,
+        })
+    }
+}
+
+/// This node's part of a Hello call, as sender and as receiver.
+pub(in crate::raft) fn introduction(local: &LocalNode) -> wire::Introduction {
+    let founders = match &local.config().bootstrap {
+        Bootstrap::Join(_) => Vec::new(),
+        Bootstrap::Form(list) => list
+            .nodes()
+            .iter()
+            .map(|(id, address)| wire::PeerAddress {
+                node_id: *id,
+                peer_address: address.clone(),
+            })
+            .collect(),
+    };
+    let replace_mode = local.replace().map(ReplaceSettings::mode);
+    wire::Introduction {
+        replace_mode: replace_mode.unwrap_or_default().into(),
+        follows_address_changes: true,
+        protocol: wire::Protocol::Protocol2.into(),
+        node_id: local.node_id(),
+        instance: Bytes::copy_from_slice(&local.instance().to_bytes()),
+        cluster_id: local
+            .cluster()
+            .map(|cluster| Bytes::copy_from_slice(&cluster.get().to_be_bytes()))
+            .unwrap_or_default(),
+        issuer: local.config().issuer.to_string(),
+        peer_address: local.config().peer_address.clone(),
+        client_address: local.config().client_address.clone(),
+        founders,
+        secret_hash: Bytes::copy_from_slice(&local.secret_hash()),
+    }
 }
 
 fn validate_reply(reply: wire::HelloReply) -> Result<PeerIntroduction, &'static str> {
@@ -164,7 +204,7 @@ fn validate_reply(reply: wire::HelloReply) -> Result<PeerIntroduction, &'static 
         founders: by_id(peer.founders),
         standing,
         last_acknowledged: reply.held.map(|held| LogId::new(held.term, held.index)),
-        absences: absences::decode(&reply.absences).ok_or("a member's instance id is invalid")?,
+        absences: decode_absences(&reply.absences).ok_or("a member's instance id is invalid")?,
         member_address: reply.member_address,
         member_list: reply.member_list.map(|list| MemberList {
             members: by_id(list.members),

@@ -1,48 +1,145 @@
-//! Raft over gRPC, between the nodes of a cluster.
+//! Carries calls to other nodes over gRPC. `peer_port` is the receiving side.
 //!
-//! Each kind of traffic has its own connection to each peer, opened when first used. The log entries and
-//! snapshots in flight are limited to what the link carries (see `flow_control`), so that heartbeats do not
-//! wait behind them. A leader appends over one bidirectional stream: it sends requests without waiting, and
-//! replies come in order. Every wait has a timeout, and the timeouts are ours, not gRPC's.
+//! A heartbeat that waits behind a large message looks like a dead leader. So each kind of traffic has its own connection
+//! to each peer (`connections`), and the entries and snapshots in flight are limited to what the link carries
+//! (`flow_control`). Every wait for a reply of Raft has a timeout, and the timeouts are ours, not gRPC's.
+//!
+//! A call of openraft takes these steps:
+//!
+//! 1. `client` implements openraft's network traits, and `convert` encodes the request.
+//! 2. `peer_network` looks up the member's address, and adds the envelope that names the cluster, the sender and the
+//!    receiver.
+//! 3. Heartbeats and votes are single calls. Entries go over one stream without waiting, and the replies come in order
+//!    (`append`). A snapshot is a stream of chunks (`snapshot`).
+//! 4. The reply is validated before openraft sees it, and recorded in `liveness`. The receiver may also send a `refusal`.
+//!
+//! Three calls are not part of Raft. `hello` asks any node who it is, even one without a cluster. `forward` passes a
+//! client's call to the leader, and `open_calls` reports to it which callers still wait.
 //!
 //! With TLS, only nodes can connect: their certificates have the cluster's peer name. Without it, anyone who can
 //! reach the peer port is trusted. When a node's certificates are replaced, it opens new connections.
+//!
+//! Start with `client`.
 
-#[path = "../liveness/absences.rs"]
-mod absences;
 mod append;
 mod client;
 mod connections;
-mod convert;
+pub(super) mod convert;
 mod flow_control;
-#[path = "../liveness/heartbeat_replies.rs"]
-mod heartbeat_replies;
+mod forward;
 mod hello;
-#[path = "../identity/local_node.rs"]
-mod local_node;
-#[path = "../identity/member_addresses.rs"]
-mod member_addresses;
+pub(super) mod open_calls;
 mod peer_network;
-#[path = "../identity/process_identity.rs"]
-mod process_identity;
-#[path = "../peer_port/service.rs"]
-mod service;
+mod refusal;
 mod snapshot;
-#[path = "../liveness/spare_followers.rs"]
-mod spare_followers;
-#[path = "../peer_port/validator.rs"]
-mod validator;
+mod voter_logs;
 
-pub(super) use connections::{PeerConnections, Traffic};
-pub(super) use hello::{HelloError, MemberList, PeerIntroduction, hello, is_valid_address};
-pub(super) use local_node::{LocalNode, retired_remedy};
-pub(super) use member_addresses::PendingMove;
-pub(super) use peer_network::NetworkFactory;
-pub(super) use service::PeerService;
-pub(super) use validator::{PeerValidator, Refusal};
+use std::sync::Arc;
 
-/// The metadata key for the machine-readable reason of a refusal.
-pub(super) const REFUSAL_KEY: &str = "fencepost-refusal";
+use bytes::Bytes;
+use fencepost_issuer::LogId;
+use tokio_util::task::TaskTracker;
+
+use crate::{
+    peer_v1 as wire,
+    raft::{
+        base::ShutdownReason,
+        disk::Disk,
+        identity::{Acknowledgements, Identity, LocalNode, MemberAddresses},
+        liveness::Liveness,
+    },
+    store::InstanceId,
+};
+
+use connections::PeerConnections;
+use convert::encode_log_id;
+use voter_logs::VoterLogs;
+
+pub(super) use hello::{
+    Answers, HelloError, MemberList, PeerIntroduction, introduction, is_valid_address,
+};
+pub(super) use refusal::Refusal;
+pub(super) use snapshot::{IncomingSnapshot, receive_head};
 
 /// The largest message in either direction: gRPC's default limit.
 pub(super) const MESSAGE_BYTES_MAX: usize = 4 << 20;
+
+/// Calls other nodes, and creates a `PeerNetwork` for each client that openraft requests. Clones share the connections.
+#[derive(Clone)]
+pub(super) struct Network {
+    local: Arc<LocalNode>,
+    addresses: Arc<MemberAddresses>,
+    acknowledgements: Arc<Acknowledgements>,
+    disk: Arc<Disk>,
+    liveness: Arc<Liveness>,
+    shutdown_reason: ShutdownReason,
+    connections: Arc<PeerConnections>,
+    voter_logs: Arc<VoterLogs>,
+    /// Holds a token for each snapshot that is being sent.
+    outgoing_snapshots: TaskTracker,
+}
+
+impl Network {
+    pub(super) fn new(
+        identity: &Identity,
+        disk: Arc<Disk>,
+        liveness: Arc<Liveness>,
+        shutdown_reason: ShutdownReason,
+        outgoing_snapshots: TaskTracker,
+    ) -> Self {
+        let local = identity.local();
+        Self {
+            connections: Arc::new(PeerConnections::new(local.config())),
+            local,
+            addresses: identity.addresses(),
+            acknowledgements: identity.acknowledgements(),
+            disk,
+            liveness,
+            shutdown_reason,
+            voter_logs: Arc::default(),
+            outgoing_snapshots,
+        }
+    }
+
+    /// Makes the next calls to `address` use new connections, and so a new lookup of its name.
+    pub(super) fn reconnect(&self, address: &str) {
+        self.connections.reconnect(address);
+    }
+
+    /// Waits until new connections use new certificates.
+    pub(super) async fn certificates_replaced(&self) {
+        self.connections.replaced().await;
+    }
+
+    /// The envelope of a call to `receiver`; `None` if this node belongs to no cluster yet.
+    fn envelope(&self, receiver: u64, instance: InstanceId) -> Option<wire::Envelope> {
+        let local = &self.local;
+        let (cluster, key) = (local.cluster()?, local.cluster_key()?);
+        let committed = self.addresses.own_committed_address();
+        Some(wire::Envelope {
+            cluster_id: Bytes::copy_from_slice(&cluster.get().to_be_bytes()),
+            sender_id: local.node_id(),
+            sender_instance: Bytes::copy_from_slice(&local.instance().to_bytes()),
+            receiver_id: receiver,
+            receiver_instance: Bytes::copy_from_slice(&instance.to_bytes()),
+            sender_secret: Bytes::copy_from_slice(&local.config().secret),
+            held: self
+                .acknowledgements
+                .entries()
+                .iter()
+                .map(encode_held)
+                .collect(),
+            cluster_key: Bytes::copy_from_slice(&key.to_bytes()),
+            sender_address: local.config().peer_address.clone(),
+            membership: committed.as_ref().map(|own| encode_log_id(own.membership)),
+            member_address: committed.map(|own| own.address).unwrap_or_default(),
+        })
+    }
+}
+
+fn encode_held((instance, last): (InstanceId, LogId)) -> wire::Held {
+    wire::Held {
+        instance: Bytes::copy_from_slice(&instance.to_bytes()),
+        last: Some(encode_log_id(last)),
+    }
+}

@@ -9,13 +9,15 @@ use fencepost_core::limits::{ATTACHED_BYTES, WAITING_CALLS_MAX};
 use thiserror::Error;
 use tokio::time::timeout_at;
 
-use crate::peer_v1 as wire;
-
-use super::{OpenCall, RaftNode, handlers::encode_open_calls, network::Traffic};
+use super::{MESSAGE_BYTES_MAX, Network, connections::Traffic};
+use crate::{
+    peer_v1 as wire,
+    raft::{OpenCall, OpenCallsHandler, base::encode_open_calls, liveness::CurrentLeader},
+};
 
 const _: () = {
     assert!(
-        WAITING_CALLS_MAX * ATTACHED_BYTES + 1_024 < super::network::MESSAGE_BYTES_MAX,
+        WAITING_CALLS_MAX * ATTACHED_BYTES + 1_024 < MESSAGE_BYTES_MAX,
         "all waiting calls of a node fit into one message"
     );
 };
@@ -34,31 +36,26 @@ pub enum ReportOpenCallsError {
     Unreachable(String),
 }
 
-impl RaftNode {
-    /// Reports the open calls of this node to the leader and waits until it has recorded them, or until
-    /// `deadline`.
-    ///
-    /// # Errors
-    ///
-    /// If the leader is not known to have recorded them. It may have, which does no harm.
-    pub async fn report_open_calls(
+impl Network {
+    /// If this node is the leader, `own_handler` records the calls.
+    pub(in crate::raft) async fn report_open_calls(
         &self,
+        current: &CurrentLeader,
+        own_handler: &dyn OpenCallsHandler,
         calls: &[OpenCall],
         deadline: Instant,
     ) -> Result<(), ReportOpenCallsError> {
-        let inner = &self.inner;
-        let leader = inner.leadership.borrow().leader.clone();
-        let leader = leader.ok_or(ReportOpenCallsError::NoLeader)?;
-        if leader.node_id == inner.local.node_id {
-            return into_result(inner.service.handlers.open_calls.record_open_calls(calls));
+        let leader = current.hint().ok_or(ReportOpenCallsError::NoLeader)?;
+        if leader.node_id == self.local.node_id() {
+            return into_result(own_handler.record_open_calls(calls));
         }
         // The leader may be known before its address is.
-        let member = self.member_record(leader.node_id, |record| {
+        let member = current.member_record(leader.node_id, |record| {
             (record.peer_address.clone(), record.instance)
         });
         let (address, instance) = member.ok_or(ReportOpenCallsError::NoLeader)?;
-        let envelope = inner.local.envelope(leader.node_id, instance);
-        let client = inner.connections.client(&address, Traffic::Vouch);
+        let envelope = self.envelope(leader.node_id, instance);
+        let client = self.connections.client(&address, Traffic::Vouch);
         let mut client =
             client.map_err(|bad| ReportOpenCallsError::Unreachable(bad.to_string()))?;
         let call = client.vouch(wire::VouchRequest {
@@ -68,7 +65,7 @@ impl RaftNode {
         match timeout_at(deadline.into(), call).await {
             Ok(Ok(reply)) => into_result(reply.into_inner().noted),
             Ok(Err(status)) => {
-                inner.connections.check_receiver(&address, &status);
+                self.connections.check_receiver(&address, &status);
                 Err(ReportOpenCallsError::Unreachable(
                     status.message().to_owned(),
                 ))

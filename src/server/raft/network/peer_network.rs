@@ -1,45 +1,32 @@
 //! Calls to one peer with timeouts, and the conversion of their errors for openraft.
 
-use std::{future::Future, sync::Arc, time::Duration};
+use std::{future::Future, time::Duration};
 
 use openraft::{
     RPCTypes,
     errors::{NetworkError, RPCError, Timeout, Unreachable},
     raft::{StreamAppendError, StreamAppendResult, VoteRequest, VoteResponse},
 };
-use tokio::sync::watch;
-use tokio_util::task::TaskTracker;
 use tonic::{Code, Response, Status, Streaming, transport::Channel};
 
 use super::{
-    LocalNode, PeerValidator, REFUSAL_KEY, Refusal,
-    connections::{SharedConnections, Traffic},
+    Network,
+    connections::Traffic,
     convert,
-    local_node::VoterLog,
+    refusal::{REFUSAL_KEY, Refusal},
+    voter_logs::VoterLog,
 };
 use crate::{
     peer_v1 as wire,
     peer_v1::peer_client::PeerClient,
     raft::{
-        AppliedMembership, NodeRecord, Timing,
-        encoding::DecodeError,
-        shutdown::ShutdownReason,
-        types::{TypeConfig, Vote, to_log_id},
+        NodeRecord, Timing,
+        adapter::{DecodeError, TypeConfig, Vote, to_log_id},
     },
 };
 
-/// Creates a [`PeerNetwork`] for each client that openraft requests.
-#[derive(Clone)]
-pub(in crate::raft) struct NetworkFactory {
-    pub(in crate::raft) local: Arc<LocalNode>,
-    pub(in crate::raft) connections: SharedConnections,
-    pub(in crate::raft) shutdown_reason: ShutdownReason,
-    /// Holds a token for each snapshot that is being sent.
-    pub(in crate::raft) outgoing_snapshots: TaskTracker,
-}
-
 pub(in crate::raft) struct PeerNetwork {
-    pub(super) network_factory: NetworkFactory,
+    pub(super) network: Network,
     pub(super) target: u64,
     pub(super) record: NodeRecord,
     pub(super) purpose: NetworkPurpose,
@@ -54,20 +41,7 @@ pub(super) enum NetworkPurpose {
     Snapshot,
 }
 
-impl NetworkFactory {
-    pub(in crate::raft) fn validator(
-        &self,
-        applied_membership: watch::Receiver<Arc<AppliedMembership>>,
-    ) -> PeerValidator {
-        let (local, connections) = (Arc::clone(&self.local), Arc::clone(&self.connections));
-        PeerValidator::new(
-            local,
-            connections,
-            applied_membership,
-            self.shutdown_reason.clone(),
-        )
-    }
-
+impl Network {
     pub(super) fn peer_network(
         &self,
         target: u64,
@@ -75,7 +49,7 @@ impl NetworkFactory {
         purpose: NetworkPurpose,
     ) -> PeerNetwork {
         PeerNetwork {
-            network_factory: self.clone(),
+            network: self.clone(),
             target,
             record: record.clone(),
             purpose,
@@ -93,7 +67,7 @@ impl NetworkFactory {
             .connections
             .client(&record.peer_address, Traffic::Control);
         let mut client = client.map_err(|bad| Status::unavailable(bad.to_string()))?;
-        let envelope = self.local.envelope(leader, record.instance);
+        let envelope = self.envelope(leader, record.instance);
         let attended = client.attend(wire::AttendRequest { envelope }).await;
         Ok(attended
             .inspect_err(|status| self.handle_refusal(leader, &record.peer_address, status))?
@@ -119,7 +93,7 @@ impl NetworkFactory {
                 "a peer is not ready yet"
             );
         } else if Refusal::is_wrong_receiver(code)
-            && self.local.has_other_member_at(target, address)
+            && self.addresses.has_other_member_at(target, address)
         {
             tracing::debug!(
                 peer = target,
@@ -143,13 +117,13 @@ pub(super) fn address_changes() -> RPCError<TypeConfig> {
 
 impl PeerNetwork {
     pub(super) fn timing(&self) -> Timing {
-        self.network_factory.local.config.timing
+        self.network.local.timing()
     }
 
     /// The present address of the peer. openraft keeps a client when the address changes.
     pub(super) fn address(&self) -> Result<String, RPCError<TypeConfig>> {
-        let local = &self.network_factory.local;
-        let address = local.address_to_call(self.target, &self.record.peer_address);
+        let addresses = &self.network.addresses;
+        let address = addresses.address_to_call(self.target, &self.record.peer_address);
         address.ok_or_else(address_changes)
     }
 
@@ -165,16 +139,13 @@ impl PeerNetwork {
         address: &str,
         traffic: Traffic,
     ) -> Result<PeerClient<Channel>, RPCError<TypeConfig>> {
-        let client = self.network_factory.connections.client(address, traffic);
+        let client = self.network.connections.client(address, traffic);
         client.map_err(|bad| RPCError::Unreachable(Unreachable::new(&bad)))
     }
 
     /// The envelope of a call. Only a node that belongs to a cluster has one.
     pub(super) fn envelope(&self) -> Result<wire::Envelope, RPCError<TypeConfig>> {
-        let envelope = self
-            .network_factory
-            .local
-            .envelope(self.target, self.record.instance);
+        let envelope = self.network.envelope(self.target, self.record.instance);
         envelope.ok_or_else(|| {
             RPCError::Unreachable(Unreachable::from_string(
                 "this node belongs to no cluster yet",
@@ -203,8 +174,7 @@ impl PeerNetwork {
         status: &Status,
     ) -> RPCError<TypeConfig> {
         let address = self.address().unwrap_or_default();
-        self.network_factory
-            .handle_refusal(self.target, &address, status);
+        self.network.handle_refusal(self.target, &address, status);
         match status.code() {
             Code::DeadlineExceeded => self.timeout_error(action, limit),
             Code::Unavailable | Code::FailedPrecondition | Code::Unimplemented => {
@@ -219,7 +189,7 @@ impl PeerNetwork {
         action: RPCTypes,
         timeout: Duration,
     ) -> RPCError<TypeConfig> {
-        let (id, target) = (self.network_factory.local.node_id, self.target);
+        let (id, target) = (self.network.local.node_id(), self.target);
         RPCError::Timeout(Timeout {
             action,
             id,
@@ -235,7 +205,7 @@ impl PeerNetwork {
     ) -> Result<Vote, RPCError<TypeConfig>> {
         let vote = convert::decode_vote(ballot);
         vote.and_then(|vote| {
-            self.network_factory.local.check_term(vote.leader_id.term)?;
+            self.network.local.check_term(vote.leader_id.term)?;
             Ok(vote)
         })
         .map_err(|error| self.refuse(&error))
@@ -250,7 +220,7 @@ impl PeerNetwork {
         let result = convert::decode_append_reply(reply).map_err(|error| self.refuse(&error))?;
         match &result {
             Err(StreamAppendError::HigherVote(vote)) => {
-                let checked = self.network_factory.local.check_term(vote.leader_id.term);
+                let checked = self.network.local.check_term(vote.leader_id.term);
                 checked.map_err(|error| self.refuse(&error))?;
             }
             Ok(Some(stored)) if Some(stored.index) > last => {
@@ -283,12 +253,13 @@ impl PeerNetwork {
             transfer: request.leadership_transfer,
         };
         let mut client = self.client(Traffic::Control)?;
-        let local = &self.network_factory.local;
-        let sent_us = local.wall_clock_us();
+        let sent_us = self.network.local.wall_clock_us();
         let reply = self
             .call(RPCTypes::Vote, limit, client.vote(message))
             .await?;
-        local.record_clock(self.target, reply.clock_us, sent_us);
+        self.network
+            .liveness
+            .record_clock(self.target, reply.clock_us, sent_us);
         let vote = self.decode_vote(reply.ballot)?;
         let last = reply.last.map(convert::decode_log_id);
         if let Some(last) = last.filter(|_| reply.granted && !pre_vote) {
@@ -298,7 +269,7 @@ impl PeerNetwork {
                 last: to_log_id(last),
                 confirmed: None,
             };
-            local.record_voter_log(self.target, log);
+            self.network.voter_logs.record(self.target, log);
         }
         Ok(VoteResponse::new(vote, last, reply.granted))
     }

@@ -27,22 +27,18 @@ use openraft::{
 };
 use tonic::{Status, Streaming, transport::Channel};
 
+use super::{
+    convert::{self, refuse, stopping_status},
+    flow_control::FlowControl,
+    peer_network::PeerNetwork,
+};
 use crate::{
     peer_v1 as wire,
     peer_v1::{peer_client::PeerClient, snapshot_request::Part},
     raft::{
-        encoding::SnapshotHeader,
-        state_machine::Raft,
-        state_machine::SnapshotContent,
-        types::{RaftLogId, TypeConfig, Vote, to_log_id},
+        adapter::{Raft, RaftLogId, SnapshotContent, SnapshotHeader, TypeConfig, Vote, to_log_id},
+        identity::LocalNode,
     },
-};
-
-use super::{
-    LocalNode,
-    convert::{self, refuse, stopping_status},
-    flow_control::FlowControl,
-    peer_network::PeerNetwork,
 };
 
 /// A transfer fails if it makes no progress for this long. Chunks are small, so this only needs to cover a
@@ -56,7 +52,7 @@ const INSTALL_PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
 /// Sends a snapshot and waits until it is installed. The future is boxed, because the compiler cannot check
 /// it through openraft's trait.
 pub(super) fn send(
-    network: &PeerNetwork,
+    peer: &PeerNetwork,
     client: PeerClient<Channel>,
     envelope: wire::Envelope,
     vote: Vote,
@@ -72,18 +68,18 @@ pub(super) fn send(
     };
     let flow = Arc::new(FlowControl::new(local));
     let requests = requests(head, snapshot.snapshot, Arc::clone(&flow));
-    transfer(network, client, requests, flow).boxed()
+    transfer(peer, client, requests, flow).boxed()
 }
 
 async fn transfer(
-    network: &PeerNetwork,
+    peer: &PeerNetwork,
     mut client: PeerClient<Channel>,
     requests: Requests,
     flow: Arc<FlowControl>,
 ) -> Result<SnapshotResponse<TypeConfig>, StreamingError<TypeConfig>> {
     let action = RPCTypes::InstallSnapshot;
-    let failed = |status: Status| network.rpc_error(action, STALL_TIMEOUT, &status);
-    let late = |_| network.timeout_error(action, STALL_TIMEOUT);
+    let failed = |status: Status| peer.rpc_error(action, STALL_TIMEOUT, &status);
+    let late = |_| peer.timeout_error(action, STALL_TIMEOUT);
     let opening = tokio::time::timeout(STALL_TIMEOUT, client.snapshot(requests)).await;
     let mut replies = opening.map_err(late)?.map_err(failed)?.into_inner();
     loop {
@@ -91,7 +87,7 @@ async fn transfer(
         let reply = reply.map_err(late)?.map_err(failed)?;
         let reply = reply.ok_or_else(|| failed(Status::aborted("the receiver did not finish")))?;
         if reply.ballot.is_some() {
-            let vote = network.decode_vote(reply.ballot)?;
+            let vote = peer.decode_vote(reply.ballot)?;
             return Ok(SnapshotResponse::new(vote));
         }
         flow.on_reply();
@@ -142,7 +138,7 @@ fn requests(
 }
 
 /// Receives the header of a snapshot. The caller must validate its envelope before anything else.
-pub(super) async fn receive_head(
+pub(in crate::raft) async fn receive_head(
     parts: &mut Streaming<wire::SnapshotRequest>,
 ) -> Result<wire::SnapshotHead, Status> {
     match next_part(parts).await? {
@@ -183,7 +179,7 @@ impl ReceiveState {
 }
 
 /// A snapshot that another node sends.
-pub(super) struct IncomingSnapshot {
+pub(in crate::raft) struct IncomingSnapshot {
     raft: Raft,
     local: Arc<LocalNode>,
     sender: u64,
@@ -197,7 +193,7 @@ pub(super) struct IncomingSnapshot {
 }
 
 impl IncomingSnapshot {
-    pub(super) fn new(
+    pub(in crate::raft) fn new(
         raft: Raft,
         local: Arc<LocalNode>,
         sender: u64,
@@ -231,7 +227,9 @@ impl IncomingSnapshot {
     }
 
     /// Receives the rest of the snapshot and installs it. Returns the stream of replies.
-    pub(super) fn receive(self) -> BoxStream<'static, Result<wire::SnapshotReply, Status>> {
+    pub(in crate::raft) fn receive(
+        self,
+    ) -> BoxStream<'static, Result<wire::SnapshotReply, Status>> {
         // Acknowledges the header.
         let first = stream::once(async { Ok(wire::SnapshotReply::default()) });
         let incoming = ReceiveState::Receiving(Box::new(self));
@@ -267,7 +265,7 @@ impl IncomingSnapshot {
     async fn install(self) -> Result<wire::SnapshotReply, Status> {
         let (meta, cluster) = (self.meta.meta(), self.local.cluster());
         let content = SnapshotContent::received(self.meta, self.pieces, self.bytes, |machine| {
-            Some(machine.cluster()) == cluster && *machine.issuer() == self.local.config.issuer
+            Some(machine.cluster()) == cluster && *machine.issuer() == self.local.config().issuer
         });
         let snapshot = openraft::Snapshot {
             meta,

@@ -1,45 +1,37 @@
-//! Starts a node: openraft, its storage, state machine and network, and the background tasks.
+//! Builds the groups from the bottom up, and starts their tasks.
+//!
+//! The recorded seeds of `tests/simulation` depend on the order in which the tasks are spawned.
 
-use std::sync::{Arc, Mutex, atomic::AtomicU64};
+use std::sync::Arc;
 
-use tokio::sync::watch::{Sender, channel};
-use tokio_util::{sync::CancellationToken, task::TaskTracker};
-
-use crate::{port::ConnectionLimit, store::SharedStore};
+use tokio::sync::{Notify, watch};
 
 use super::{
-    AppliedSink, FatalError, FatalKind, Forming, Handlers, RaftConfig, RaftNode, ReplaceSettings,
-    StateMachine, StateMachineParts, bootstrap, confirmed_move,
-    contact::LastContact,
-    leader_watch,
-    log::LogStore,
-    member_checks, monitor,
-    network::{LocalNode, NetworkFactory, PeerConnections, PeerService, retired_remedy},
-    node::Inner,
-    proposal_limits::ProposalLimits,
-    proposal_queue, reachability,
-    read_index::{self, ReadBarrier},
-    round_trips, settings,
-    shutdown::ShutdownReason,
-    state_machine::Raft,
-    token_floor_task, transfer,
+    Groups, RaftNode,
+    fatal::{check_not_retired, shutdown_cause, watch_for_shutdown},
+    status::why_no_part,
 };
-
-fn state_machine(
-    config: &RaftConfig,
-    store: &SharedStore,
-    sinks: Vec<Arc<dyn AppliedSink>>,
-    shutdown_reason: &ShutdownReason,
-) -> StateMachine {
-    let parts = StateMachineParts {
-        store: Arc::clone(store),
-        issuer: config.issuer.clone(),
-        snapshots: config.snapshots,
-        clock: Arc::clone(&config.clock),
-        sinks,
-    };
-    StateMachine::with_shutdown_reason(parts, shutdown_reason.clone())
-}
+use crate::{
+    raft::{
+        AppliedMembership, AppliedSink, FatalError, Forming, Handlers, RaftConfig, ReplaceSettings,
+        StateView,
+        adapter::{
+            FloorGate, LogStore, Raft, SharedMetrics, StateMachine, StateMachineParts,
+            openraft_config, pause_ticks, trigger_snapshots,
+        },
+        base::{ShutdownReason, Tasks},
+        bootstrap::Bootstrapper,
+        disk::Disk,
+        elections::{Transfers, campaign_when_leader_exits, measure_round_trips},
+        identity::Identity,
+        liveness::{CurrentLeader, LiveMembers, Liveness, log_contact_changes},
+        members::MemberChanges,
+        network::Network,
+        peer_port::{PeerPort, PeerValidator},
+        proposals::{FloorTask, Proposer, ReadBarrier},
+    },
+    store::SharedStore,
+};
 
 impl RaftNode {
     /// Starts a node on an open store. It forms, joins or rejoins its cluster in the background: see
@@ -63,118 +55,213 @@ impl RaftNode {
         handlers: Handlers,
     ) -> Result<Self, FatalError> {
         check_not_retired(&store)?;
+        let started = StartedRaft::new(config, replace, forming, store, sinks).await?;
+        let groups = started.build_groups(handlers);
+        started.spawn_monitors(&groups);
+        Ok(Self {
+            groups: Arc::new(groups),
+        })
+    }
+}
+
+/// openraft, and the groups that it calls. These must exist before it does.
+struct StartedRaft {
+    raft: Raft,
+    store: SharedStore,
+    identity: Identity,
+    disk: Arc<Disk>,
+    liveness: Arc<Liveness>,
+    network: Network,
+    view: StateView,
+    membership: watch::Receiver<Arc<AppliedMembership>>,
+    snapshot_due: Arc<Notify>,
+    floor_gate: FloorGate,
+    shutdown_reason: ShutdownReason,
+}
+
+impl StartedRaft {
+    async fn new(
+        config: RaftConfig,
+        replace: Option<ReplaceSettings>,
+        forming: Forming,
+        store: SharedStore,
+        sinks: Vec<Arc<dyn AppliedSink>>,
+    ) -> Result<Self, FatalError> {
         let shutdown_reason = ShutdownReason::new();
         let machine = state_machine(&config, &store, sinks.clone(), &shutdown_reason);
         let (view, membership) = (machine.view(), machine.applied_membership());
         let snapshot_due = machine.snapshot_due();
-        let local = LocalNode::new(config, replace, forming, Arc::clone(&store), sinks);
-        let local = Arc::new(local);
-        let connections = Arc::new(PeerConnections::new(&local.config));
-        let factory = NetworkFactory {
-            local: Arc::clone(&local),
-            connections: Arc::clone(&connections),
-            shutdown_reason: shutdown_reason.clone(),
-            outgoing_snapshots: machine.outgoing_snapshots(),
-        };
-        let settings = Arc::new(settings::openraft_config(&local.config)?);
-        let log = LogStore::on_disk(Arc::clone(&store), Arc::clone(&local.disk));
-        let token_floor = log.token_floor();
-        let raft = Raft::new(local.node_id, settings, factory.clone(), log, machine).await;
-        let raft =
-            raft.map_err(|fatal| monitor::shutdown_cause(&fatal, &shutdown_reason, &store))?;
+        let disk = Arc::new(Disk::new(
+            Arc::clone(&store),
+            sinks,
+            Arc::clone(&config.clock),
+        ));
+        let metrics = SharedMetrics::default();
+        let identity = Identity::new(config, replace, forming, &store, &metrics);
+        let local = identity.local();
+        let liveness = Arc::new(Liveness::new(local.clone(), disk.clone(), metrics.clone()));
+        let network = Network::new(
+            &identity,
+            disk.clone(),
+            liveness.clone(),
+            shutdown_reason.clone(),
+            machine.outgoing_snapshots(),
+        );
+        let settings = Arc::new(openraft_config(local.config())?);
+        let log = LogStore::on_disk(Arc::clone(&store), disk.clone());
+        let floor_gate = log.floor_gate();
+        let raft = Raft::new(local.node_id(), settings, network.clone(), log, machine).await;
+        let raft = raft.map_err(|fatal| shutdown_cause(&fatal, &shutdown_reason, &store))?;
+        metrics.connect(raft.metrics());
+        Ok(Self {
+            raft,
+            store,
+            identity,
+            disk,
+            liveness,
+            network,
+            view,
+            membership,
+            snapshot_due,
+            floor_gate,
+            shutdown_reason,
+        })
+    }
 
-        local.set_metrics(raft.metrics());
-        let validator = Arc::new(factory.validator(membership.clone()));
-        let (read_barrier, read_requests) = ReadBarrier::new();
-        let (proposal_queue, proposals) = proposal_queue::channel();
-        let (leadership_tx, leadership) = channel(monitor::leadership(&raft, &local));
-        bootstrap::set_initial_status(&local);
-        let stop = CancellationToken::new();
-        let service = PeerService {
-            raft: raft.clone(),
-            local: Arc::clone(&local),
-            validator,
-            handlers,
-            shutdown_reason: shutdown_reason.clone(),
-            last_contact: LastContact::default(),
-            released: Sender::default(),
-            stop: stop.clone(),
-        };
-        let node = Self {
-            inner: Arc::new(Inner {
-                raft: raft.clone(),
-                proposal_limits: ProposalLimits::new(local.config.in_flight_max),
-                proposal_queue,
-                local,
-                store,
-                connections,
-                view,
-                applied_membership: membership,
-                shutdown_reason,
-                elections: AtomicU64::new(0),
-                read_barrier,
-                leadership,
-                token_floor,
-                first_seen: Mutex::default(),
-                restart: Sender::default(),
-                service,
-                peer_connection_limit: ConnectionLimit::new("peer", settings::PEER_CONNECTIONS_MAX),
-                tasks: TaskTracker::new(),
-                stop,
-            }),
-        };
-        let local = Arc::clone(&node.inner.local);
-        node.spawn(read_index::run(raft.clone(), local, read_requests));
-        let limits = node.inner.proposal_limits.clone();
-        node.spawn(proposal_queue::run(raft.clone(), limits, proposals));
-        node.spawn(monitor::watch_leadership(node.clone(), leadership_tx));
-        node.spawn(monitor::trigger_snapshots(raft, snapshot_due));
-        node.spawn_monitors(factory);
-        Ok(node)
+    /// Builds the groups that call openraft, and starts the tasks that serve reads and proposals.
+    fn build_groups(&self, handlers: Handlers) -> Groups {
+        let (raft, local) = (|| self.raft.clone(), || self.identity.local());
+        let (disk, liveness) = (|| self.disk.clone(), || self.liveness.clone());
+        let (network, reason) = (|| self.network.clone(), || self.shutdown_reason.clone());
+        let (view, membership) = (|| self.view.clone(), || self.membership.clone());
+        let (identity, tasks) = (&self.identity, Tasks::default());
+
+        let (leader, publish_leadership) = CurrentLeader::new(raft(), local(), disk(), liveness());
+        let live = LiveMembers::new(raft(), local(), liveness(), leader.clone(), reason());
+        let live = Arc::new(live);
+        let open_calls = Arc::clone(&handlers.open_calls);
+        let validator = PeerValidator::new(identity, network(), membership(), reason());
+        let stop = tasks.stop_token();
+        let port = PeerPort::new(raft(), disk(), liveness(), validator, handlers, stop);
+        let port = Arc::new(port);
+        let (reads, confirm_reads) = ReadBarrier::new(raft(), local(), liveness(), leader.clone());
+        let gate = self.floor_gate.clone();
+        let (proposer, pass_proposals) =
+            Proposer::new(raft(), local(), disk(), leader.clone(), view(), gate);
+        let transfers = Transfers::new(
+            raft(),
+            local(),
+            disk(),
+            network(),
+            live.clone(),
+            reason(),
+            tasks.clone(),
+        );
+        let members = MemberChanges::new(
+            raft(),
+            identity,
+            network(),
+            liveness(),
+            live,
+            view(),
+            membership(),
+        );
+        let bootstrapper = Bootstrapper::new(
+            raft(),
+            identity,
+            network(),
+            liveness(),
+            port.clone(),
+            membership(),
+            reason(),
+        );
+
+        tasks.spawn(confirm_reads);
+        tasks.spawn(pass_proposals);
+        tasks.spawn(publish_leadership);
+        Groups {
+            raft: raft(),
+            view: view(),
+            floor_gate: self.floor_gate.clone(),
+            local: local(),
+            participation: identity.participation(),
+            disk: disk(),
+            liveness: liveness(),
+            leader,
+            network: network(),
+            port,
+            proposer,
+            reads,
+            transfers,
+            members: Arc::new(members),
+            bootstrapper: Arc::new(bootstrapper),
+            open_calls,
+            shutdown_reason: reason(),
+            tasks,
+        }
     }
 
     /// Starts the tasks that detect a fatal error, watch the members and the disk, and form or join the cluster.
-    fn spawn_monitors(&self, network: NetworkFactory) {
-        let inner = &self.inner;
-        self.spawn(leader_watch::run(inner.raft.clone(), network.clone()));
-        self.spawn(transfer::hand_over_on_disk_faults(self.clone(), network));
-        self.spawn(monitor::watch_for_shutdown(
-            inner.raft.clone(),
-            inner.shutdown_reason.clone(),
-            Arc::clone(&inner.store),
-            inner.applied_membership.clone(),
-        ));
-        self.spawn(reachability::run(self.clone()));
-        self.spawn(member_checks::run(self.clone()));
-        self.spawn(confirmed_move::report_blocked_moves(self.clone()));
-        self.spawn(round_trips::run(self.clone()));
-        self.spawn(monitor::pause_ticks(self.clone()));
-        self.spawn(token_floor_task::run(self.clone()));
-        self.spawn(bootstrap::run(self.clone()));
-    }
+    fn spawn_monitors(self, groups: &Groups) {
+        let (raft, local) = (|| groups.raft.clone(), || groups.local.clone());
+        let (disk, liveness) = (|| groups.disk.clone(), || groups.liveness.clone());
+        let (network, leader) = (|| groups.network.clone(), || groups.leader.clone());
+        let (participation, gate) = (self.identity.participation(), self.floor_gate.clone());
+        let is_waiting = move || why_no_part(&participation, &gate).is_some();
+        let addresses = self.identity.addresses();
+        let floor = FloorTask::new(
+            raft(),
+            local(),
+            liveness(),
+            leader(),
+            groups.proposer.clone(),
+            self.view,
+            self.floor_gate,
+        );
 
-    pub(super) fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
-        let stop = self.inner.stop.clone();
-        self.inner.tasks.spawn(async move {
-            tokio::select! {
-                () = stop.cancelled() => {}
-                () = task => {}
-            }
-        });
+        let tasks = &groups.tasks;
+        tasks.spawn(trigger_snapshots(raft(), self.snapshot_due));
+        tasks.spawn(campaign_when_leader_exits(
+            raft(),
+            network(),
+            addresses,
+            liveness(),
+        ));
+        tasks.spawn(groups.transfers.clone().hand_over_on_disk_faults());
+        tasks.spawn(watch_for_shutdown(
+            raft(),
+            self.shutdown_reason,
+            self.store,
+            self.membership,
+        ));
+        tasks.spawn(log_contact_changes(
+            local(),
+            disk(),
+            liveness(),
+            leader(),
+            is_waiting,
+        ));
+        tasks.spawn(groups.members.clone().reconcile());
+        tasks.spawn(groups.members.clone().report_blocked_moves());
+        tasks.spawn(measure_round_trips(raft(), local(), network(), liveness()));
+        tasks.spawn(pause_ticks(raft(), disk(), groups.leader.subscribe()));
+        tasks.spawn(floor.run());
+        tasks.spawn(groups.bootstrapper.clone().run());
     }
 }
 
-/// Refuses a data directory that lost acknowledged entries.
-fn check_not_retired(store: &SharedStore) -> Result<(), FatalError> {
-    let identity = store.identity();
-    if identity.retired {
-        let (id, remedy) = (identity.node_id, retired_remedy(identity.node_id));
-        return Err(FatalError {
-            kind: FatalKind::Identity,
-            message: format!(
-                "this data directory lacks entries that node {id} had acknowledged. {remedy}"
-            ),
-        });
-    }
-    Ok(())
+fn state_machine(
+    config: &RaftConfig,
+    store: &SharedStore,
+    sinks: Vec<Arc<dyn AppliedSink>>,
+    shutdown_reason: &ShutdownReason,
+) -> StateMachine {
+    let parts = StateMachineParts {
+        store: Arc::clone(store),
+        issuer: config.issuer.clone(),
+        snapshots: config.snapshots,
+        clock: Arc::clone(&config.clock),
+        sinks,
+    };
+    StateMachine::with_shutdown_reason(parts, shutdown_reason.clone())
 }

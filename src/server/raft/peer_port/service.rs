@@ -25,6 +25,7 @@ use tokio::{
 use tokio_util::sync::CancellationToken;
 use tonic::{Request, Response, Status, Streaming};
 
+use super::validator::{CallKind, PeerValidator};
 use crate::{
     peer_v1 as wire,
     peer_v1::{
@@ -33,23 +34,19 @@ use crate::{
     },
     port,
     raft::{
-        FatalKind, ForwardResult, ForwardedCall, Handlers, MembershipCheck,
-        contact::LastContact,
-        encoding::DecodeError,
-        handlers::decode_open_calls,
-        shutdown::ShutdownReason,
-        sole_founder::CallingMember,
-        state_machine::Raft,
-        types::{NO_NODE, TypeConfig, Vote, to_log_id},
+        FatalKind, ForwardResult, ForwardedCall, Handlers,
+        adapter::{DecodeError, NO_NODE, Raft, TypeConfig, Vote, to_log_id},
+        base::{ShutdownReason, decode_open_calls},
+        disk::Disk,
+        identity::LocalNode,
+        liveness::Liveness,
+        network::{
+            IncomingSnapshot, MESSAGE_BYTES_MAX,
+            convert::{self, bytes16, refuse, stopping_status},
+            receive_head,
+        },
     },
     store::InstanceId,
-};
-
-use super::{
-    LocalNode, PeerValidator,
-    convert::{self, bytes16, cluster_id, refuse, stopping_status},
-    snapshot::{self, IncomingSnapshot},
-    validator::CallKind,
 };
 
 /// How long the first message of a stream may take. The sender has it ready when it calls.
@@ -62,24 +59,46 @@ const HEARTBEAT_WAIT_MAX: Duration = Duration::from_millis(10);
 const FORWARD_TIMEOUT_MAX: Duration = Duration::from_secs(24 * 60 * 60);
 
 #[derive(Clone)]
-pub(in crate::raft) struct PeerService {
-    pub(in crate::raft) raft: Raft,
-    pub(in crate::raft) local: Arc<LocalNode>,
-    pub(in crate::raft) validator: Arc<PeerValidator>,
-    pub(in crate::raft) handlers: Handlers,
-    pub(in crate::raft) shutdown_reason: ShutdownReason,
-    pub(in crate::raft) last_contact: LastContact,
+pub(super) struct PeerService {
+    raft: Raft,
+    local: Arc<LocalNode>,
+    disk: Arc<Disk>,
+    liveness: Arc<Liveness>,
+    validator: Arc<PeerValidator>,
+    handlers: Handlers,
+    shutdown_reason: ShutdownReason,
     /// The leader that has asked this node to campaign, and until when the pre-vote may take.
-    pub(in crate::raft) released: watch::Sender<Option<(Vote, Instant)>>,
+    released: watch::Sender<Option<(Vote, Instant)>>,
     /// Ends the streams that the sender would otherwise keep open.
-    pub(in crate::raft) stop: CancellationToken,
+    stop: CancellationToken,
 }
 
 impl PeerService {
-    pub(in crate::raft) fn into_server(self) -> PeerServer<Self> {
+    pub(super) fn new(
+        raft: Raft,
+        disk: Arc<Disk>,
+        liveness: Arc<Liveness>,
+        validator: PeerValidator,
+        handlers: Handlers,
+        stop: CancellationToken,
+    ) -> Self {
+        Self {
+            raft,
+            local: validator.local(),
+            disk,
+            liveness,
+            shutdown_reason: validator.shutdown_reason(),
+            validator: Arc::new(validator),
+            handlers,
+            released: watch::Sender::default(),
+            stop,
+        }
+    }
+
+    pub(super) fn into_server(self) -> PeerServer<Self> {
         PeerServer::new(self)
-            .max_decoding_message_size(super::MESSAGE_BYTES_MAX)
-            .max_encoding_message_size(super::MESSAGE_BYTES_MAX)
+            .max_decoding_message_size(MESSAGE_BYTES_MAX)
+            .max_encoding_message_size(MESSAGE_BYTES_MAX)
     }
 
     async fn validate(
@@ -114,23 +133,10 @@ impl Peer for PeerService {
         let instance = bytes16(&caller.instance)
             .map(InstanceId::from_bytes)
             .ok_or_else(|| Status::invalid_argument("instance is not 16 bytes"))?;
-        if let Some(cluster) = cluster_id(&caller.cluster_id) {
-            let node_id = caller.node_id;
-            let member = CallingMember { cluster, node_id };
-            self.local.record_caller(member, None);
-        }
-        let acknowledged = self.local.acknowledged_entries().get(instance);
-        let may_replace = caller.replace_mode() != wire::ReplaceMode::Unspecified;
-        let wants_members = may_replace && caller.cluster_id.is_empty();
+        let reply = self.validator.answer_hello(&caller, instance);
         Ok(Response::new(wire::HelloReply {
-            introduction: Some(self.local.introduction()),
-            standing: self.membership_standing(&caller, instance).into(),
-            held: acknowledged.map(convert::encode_log_id),
-            member_address: self.validator.member_address(caller.node_id),
-            member_list: wants_members
-                .then(|| self.validator.member_list(instance))
-                .flatten(),
-            absences: self.local.absences.encode(self.local.now()),
+            absences: self.liveness.encode_absences(),
+            ..reply
         }))
     }
 
@@ -166,15 +172,12 @@ impl Peer for PeerService {
             ))
         });
         let results = self.raft.stream_append(requests);
-        let (last_contact, clock) = (
-            self.last_contact.clone(),
-            Arc::clone(&self.local.config.clock),
-        );
+        let liveness = Arc::clone(&self.liveness);
         let replies = results
             .inspect(move |result| {
                 // Heartbeats may be late while many entries arrive.
                 if let Ok(Ok(_)) = result {
-                    last_contact.record(clock());
+                    liveness.record_leader_contact();
                 }
             })
             .map(|result| encode_append_result(result.map_err(|_| stopping_status())))
@@ -192,7 +195,7 @@ impl Peer for PeerService {
         request: Request<wire::AppendRequest>,
     ) -> Result<Response<wire::AppendReply>, Status> {
         let mut message = request.into_inner();
-        self.local.record_absence(&message);
+        self.liveness.record_absence(&message);
         let leader = self
             .validate(message.envelope.take(), CallKind::Leader)
             .await?;
@@ -204,16 +207,16 @@ impl Peer for PeerService {
         let vote = request.vote;
         let result = self.answer_heartbeat(request).await?;
         if result.is_ok() {
-            self.local.set_election_rank(vote, election_rank);
+            self.liveness.set_election_rank(vote, election_rank);
             // A blocked node applies no entries, so its watches and waiting calls should move elsewhere.
-            if !self.local.disk.blocks_raft() {
-                self.last_contact.record((self.local.config.clock)());
+            if !self.disk.blocks_raft() {
+                self.liveness.record_leader_contact();
             }
         }
         Ok(Response::new(wire::AppendReply {
             clock_us: self.local.wall_clock_us(),
-            sync_ms: self.local.disk.sync_ms(),
-            disk: self.local.disk.state().into(),
+            sync_ms: self.disk.sync_ms(),
+            disk: self.disk.state().into(),
             ..convert::encode_append_reply(result)
         }))
     }
@@ -239,7 +242,7 @@ impl Peer for PeerService {
             self.raft.vote(request).await
         };
         let response = response.map_err(|_| stopping_status())?;
-        let abstains = message.pre_vote && self.local.disk.is_backing_off();
+        let abstains = message.pre_vote && self.disk.is_backing_off();
         Ok(Response::new(wire::VoteReply {
             ballot: Some(convert::encode_vote(&response.vote)),
             granted: response.vote_granted && !abstains,
@@ -271,11 +274,11 @@ impl Peer for PeerService {
         let is_current = self.local.term() <= leader.leader_id.term;
         let is_release = message.to == NO_NODE;
         if is_current && !is_release {
-            self.local.disk.back_off_for_transfer(message.sync_ms);
+            self.disk.back_off_for_transfer(message.sync_ms);
         }
         let result = self.handle_transfer(request).await?;
         if is_current && is_release {
-            let until = self.local.now() + self.local.config.timing.pre_vote_timeout();
+            let until = self.local.now() + self.local.timing().pre_vote_timeout();
             self.released.send_replace(Some((leader, until)));
             let campaign = self.raft.trigger().elect(true).await;
             campaign.map_err(|_| stopping_status())?;
@@ -299,7 +302,7 @@ impl Peer for PeerService {
         request: Request<Streaming<wire::SnapshotRequest>>,
     ) -> Result<Response<Self::SnapshotStream>, Status> {
         let mut parts = request.into_inner();
-        let mut head = snapshot::receive_head(&mut parts).await?;
+        let mut head = receive_head(&mut parts).await?;
         let sender = self
             .validate(head.envelope.take(), CallKind::Leader)
             .await?;
@@ -361,10 +364,10 @@ impl PeerService {
     /// Refuses the call of a leader while the disk is stuck. Raft would keep each one in memory until the disk works. And
     /// a leader that needs this node then refuses its callers, instead of leaving their outcomes unknown.
     fn check_can_store(&self, leader: Vote) -> Result<(), Status> {
-        if self.local.disk.can_store() {
+        if self.disk.can_store() {
             return Ok(());
         }
-        self.local.announce_leader(leader);
+        self.liveness.announce_leader(leader);
         Err(Status::unavailable("the disk of this node is stuck"))
     }
 
@@ -391,7 +394,7 @@ impl PeerService {
             Ok(response) => response,
             Err(_) if self.local.term() > leader.leader_id.term => handled.await,
             Err(_) => {
-                self.local.announce_leader(leader);
+                self.liveness.announce_leader(leader);
                 return Ok(Ok(previous));
             }
         };
@@ -408,8 +411,7 @@ impl PeerService {
         loop {
             let result = self.raft.handle_transfer_leader(request.clone()).await;
             match result.map_err(|_| stopping_status())? {
-                Err(TransferLeaderError::LogNotFlushed { .. })
-                    if self.local.disk.is_backing_off() => {}
+                Err(TransferLeaderError::LogNotFlushed { .. }) if self.disk.is_backing_off() => {}
                 result => return Ok(result),
             }
         }
@@ -424,25 +426,6 @@ impl PeerService {
         Err(Status::unavailable(
             "this node does not follow the sender yet",
         ))
-    }
-
-    /// What this node's membership says about the sender of a Hello call.
-    fn membership_standing(
-        &self,
-        caller: &wire::Introduction,
-        instance: InstanceId,
-    ) -> wire::Standing {
-        let ours = self.local.cluster();
-        let theirs = cluster_id(&caller.cluster_id);
-        if ours.is_none() || !self.validator.has_members() || (theirs.is_some() && theirs != ours) {
-            return wire::Standing::Unspecified;
-        }
-        match self.validator.check_member(caller.node_id, instance) {
-            MembershipCheck::Member => wire::Standing::Member,
-            MembershipCheck::Unknown => wire::Standing::Stranger,
-            MembershipCheck::Replaced { .. } => wire::Standing::Replaced,
-            MembershipCheck::Removed => wire::Standing::Removed,
-        }
     }
 }
 

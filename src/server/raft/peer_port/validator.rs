@@ -1,56 +1,31 @@
-//! Validates the sender, the receiver and the cluster of every call before openraft sees it. A blank openraft
-//! node would vote for any candidate, and accept any leader's log.
-//!
-//! # Nodes that lost entries
-//!
-//! Raft requires that a node keeps what it acknowledged. A data directory cannot tell that it was restored
-//! from an older copy, but the other nodes can: each call says which entries the members have acknowledged
-//! ([`AcknowledgedEntries`]). A node that lacks an entry that it acknowledged retires before Raft sees the
-//! call. A node judges only itself, and believes only members that answered at their addresses.
+//! Validates the sender, the receiver and the cluster of every call before openraft sees it.
 
-use std::sync::{
-    Arc,
-    atomic::{AtomicBool, Ordering},
-};
+use std::sync::Arc;
 
 use fencepost_core::grant::ClusterId;
 use fencepost_issuer::LogId;
-use thiserror::Error;
 use tokio::sync::watch;
-use tonic::{Code, Status};
 
 use crate::{
     peer_v1 as wire,
     raft::{
-        AppliedMembership, Bootstrap, MembershipCheck, config::format_peers,
-        shutdown::ShutdownReason, sole_founder::CallingMember,
+        AppliedMembership, Bootstrap, MembershipCheck,
+        base::{ShutdownReason, format_peers},
+        identity::{
+            Acknowledgements, CallingMember, CommittedAddress, Identity, KnownProcesses, LocalNode,
+            MemberAddresses, Participation, QUERY_INTERVAL, SecretHash, hash,
+        },
+        network::{
+            Network, Refusal,
+            convert::{self, bytes16, cluster_id},
+            introduction, is_valid_address,
+        },
     },
-    store::{
-        AcknowledgedEntries, AddNodeHelp, BindingError, ClusterKey, InstanceId, NewestDirectoryHelp,
-    },
+    store::{AcknowledgedEntries, BindingError, ClusterKey, InstanceId},
 };
-
-use super::{
-    LocalNode, REFUSAL_KEY,
-    connections::SharedConnections,
-    convert::{bytes16, cluster_id},
-    hello::{hello, is_valid_address},
-    member_addresses::CommittedAddress,
-    process_identity::{KnownProcesses, QUERY_INTERVAL, SecretHash, hash},
-};
-
-pub(in crate::raft) struct PeerValidator {
-    local: Arc<LocalNode>,
-    connections: SharedConnections,
-    applied_membership: watch::Receiver<Arc<AppliedMembership>>,
-    shutdown_reason: ShutdownReason,
-    processes: KnownProcesses,
-    /// Set once this node has asked the others whether it lacks entries.
-    may_vote: AtomicBool,
-}
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(in crate::raft) enum CallKind {
+pub(super) enum CallKind {
     /// From a leader. One that was just removed may still finish its work.
     Leader,
     /// A vote request, with the candidate's term and the last entry in its log.
@@ -65,140 +40,42 @@ pub(in crate::raft) enum CallKind {
     Vouch,
 }
 
-/// Why a call was refused. Raft has not seen it.
-#[derive(Debug, Clone, PartialEq, Eq, Error)]
-pub(in crate::raft) enum Refusal {
-    #[error("the call's envelope is missing or malformed")]
-    NoEnvelope,
-    #[error(
-        "this is node {node}, but the call is for node {expected_node}, whose address leads here. If that is a \
-         name, DNS may be out of date: the caller looks it up again"
-    )]
-    OtherNode { node: u64, expected_node: u64 },
-    #[error(
-        "the node at the address of node {expected_node} has an empty data directory; its /readyz says what it waits \
-         for"
-    )]
-    Blank { expected_node: u64 },
-    #[error(
-        "this is node {node} with data directory {instance}, but the call is for node {node} with \
-         {expected_instance}: either an address is wrong, or the data directory is another one. {}",
-        NewestDirectoryHelp(*.node)
-    )]
-    WrongReceiver {
-        node: u64,
-        instance: InstanceId,
-        expected_instance: InstanceId,
-    },
-    #[error(
-        "this node belongs to cluster {ours}, the caller to cluster {theirs}: check the peer addresses of \
-         both; a node joins another cluster only with an empty data directory and a new node id"
-    )]
-    ForeignCluster { ours: ClusterId, theirs: ClusterId },
-    #[error(
-        "node {node} is known here with data directory {expected}, not with {actual}. {}",
-        NewestDirectoryHelp(*.node)
-    )]
-    Replaced {
-        node: u64,
-        expected: InstanceId,
-        actual: InstanceId,
-    },
-    #[error(
-        "node {node} was removed from this cluster, and node ids are never reused: {AddNodeHelp}"
-    )]
-    Removed { node: u64 },
-    #[error(
-        "this node waits to be added, and accepts only the nodes in its list of peers: {peers}. If node {node} \
-         belongs to the right cluster, restart this node with `{node}={address}` in the list"
-    )]
-    NotListed {
-        node: u64,
-        address: String,
-        peers: String,
-    },
-    #[error("cannot confirm that the caller is node {node}: {why}")]
-    Unconfirmed { node: u64, why: String },
-    #[error(
-        "node {node} is not a member as far as this node knows, and its call does not carry the cluster's key"
-    )]
-    NotAMember { node: u64 },
-    #[error(
-        "node {node} asks for a vote, but lacks entries up to {acknowledged} that it had acknowledged"
-    )]
-    LostEntries { node: u64, acknowledged: LogId },
-    #[error("the election of term {term} is over")]
-    ElectionOver { term: u64 },
-    #[error(
-        "this node has just started, and does not vote before it knows that it lacks no entries"
-    )]
-    Starting,
-    #[error("{0}")]
-    Retired(String),
-    #[error("this node cannot be bound to the caller's cluster: {0}")]
-    BindFailed(String),
-}
-
-impl Refusal {
-    /// The machine-readable reason.
-    fn code(&self) -> &'static str {
-        match self {
-            Self::NoEnvelope => "no-envelope",
-            Self::OtherNode { .. } | Self::Blank { .. } | Self::WrongReceiver { .. } => "not-me",
-            Self::ForeignCluster { .. } => "foreign-cluster",
-            Self::Replaced { .. } => "replaced",
-            Self::Removed { .. } => "removed",
-            Self::NotListed { .. } => "not-listed",
-            Self::Unconfirmed { .. } => "unconfirmed",
-            Self::NotAMember { .. } => "not-a-member",
-            Self::LostEntries { .. } => "behind",
-            Self::ElectionOver { .. } => "late",
-            Self::Starting => "starting",
-            Self::Retired(_) => "retired",
-            Self::BindFailed(_) => "unbound",
-        }
-    }
-
-    /// Whether this code means that the sender no longer belongs to its own cluster, and must shut down.
-    pub(super) fn is_fatal_for_sender(code: &str) -> bool {
-        matches!(code, "replaced" | "removed")
-    }
-
-    /// Whether this code means that the call reached another node than the one that was meant.
-    pub(super) fn is_wrong_receiver(code: &str) -> bool {
-        matches!(code, "not-me" | "foreign-cluster")
-    }
-
-    /// Whether this code means that the cause ends without any action.
-    pub(super) fn is_temporary(code: &str) -> bool {
-        matches!(code, "starting" | "retired" | "late")
-    }
-}
-
-impl From<Refusal> for Status {
-    fn from(refusal: Refusal) -> Self {
-        let mut status = Status::new(Code::FailedPrecondition, refusal.to_string());
-        let code = tonic::metadata::MetadataValue::from_static(refusal.code());
-        status.metadata_mut().insert(REFUSAL_KEY, code);
-        status
-    }
+pub(in crate::raft) struct PeerValidator {
+    local: Arc<LocalNode>,
+    participation: Arc<Participation>,
+    acknowledgements: Arc<Acknowledgements>,
+    addresses: Arc<MemberAddresses>,
+    network: Network,
+    applied_membership: watch::Receiver<Arc<AppliedMembership>>,
+    shutdown_reason: ShutdownReason,
+    processes: KnownProcesses,
 }
 
 impl PeerValidator {
     pub(in crate::raft) fn new(
-        local: Arc<LocalNode>,
-        connections: SharedConnections,
+        identity: &Identity,
+        network: Network,
         applied_membership: watch::Receiver<Arc<AppliedMembership>>,
         shutdown_reason: ShutdownReason,
     ) -> Self {
         Self {
-            local,
-            connections,
+            local: identity.local(),
+            participation: identity.participation(),
+            acknowledgements: identity.acknowledgements(),
+            addresses: identity.addresses(),
+            network,
             applied_membership,
             shutdown_reason,
             processes: KnownProcesses::default(),
-            may_vote: AtomicBool::new(false),
         }
+    }
+
+    pub(super) fn local(&self) -> Arc<LocalNode> {
+        Arc::clone(&self.local)
+    }
+
+    pub(super) fn shutdown_reason(&self) -> ShutdownReason {
+        self.shutdown_reason.clone()
     }
 
     /// Validates a call and binds a blank node to the sender's cluster. Returns the sender's node id.
@@ -213,7 +90,8 @@ impl PeerValidator {
             cluster: theirs,
             node_id: node,
         };
-        self.local.record_caller(caller, Some(envelope.receiver_id));
+        self.participation
+            .record_caller(caller, Some(envelope.receiver_id));
         let mut acknowledged = envelope.acknowledged.iter();
         if acknowledged.any(|(_, last)| self.local.check_term(last.term).is_err()) {
             return Err(Refusal::NoEnvelope);
@@ -232,23 +110,19 @@ impl PeerValidator {
         Ok(node)
     }
 
-    pub(in crate::raft) fn enable_voting(&self) {
-        self.may_vote.store(true, Ordering::Relaxed);
-    }
-
     fn check_candidate(
         &self,
         envelope: &ValidEnvelope,
         term: u64,
         last: Option<LogId>,
     ) -> Result<(), Refusal> {
-        if !self.may_vote.load(Ordering::Relaxed) {
+        if !self.participation.may_vote() {
             return Err(Refusal::Starting);
         }
         let node = envelope.sender_id;
         match self
-            .local
-            .acknowledged_entries()
+            .acknowledgements
+            .entries()
             .get(envelope.sender_instance)
         {
             Some(acknowledged) if last < Some(acknowledged) => {
@@ -265,30 +139,31 @@ impl PeerValidator {
 
     fn check_receiver(&self, envelope: &ValidEnvelope) -> Result<(), Refusal> {
         let local = &self.local;
-        if (envelope.receiver_id, envelope.receiver_instance) == (local.node_id, local.instance) {
+        if (envelope.receiver_id, envelope.receiver_instance) == (local.node_id(), local.instance())
+        {
             return Ok(());
         }
-        if local.cluster().is_none() && local.replace.is_some() {
+        if local.cluster().is_none() && local.replace().is_some() {
             let expected_node = envelope.receiver_id;
             return Err(Refusal::Blank { expected_node });
         }
-        if envelope.receiver_id != local.node_id {
+        if envelope.receiver_id != local.node_id() {
             return Err(Refusal::OtherNode {
-                node: local.node_id,
+                node: local.node_id(),
                 expected_node: envelope.receiver_id,
             });
         }
         let refusal = Refusal::WrongReceiver {
-            node: local.node_id,
-            instance: local.instance,
+            node: local.node_id(),
+            instance: local.instance(),
             expected_instance: envelope.receiver_instance,
         };
         // With `first_caller`, the node has reported more than this already.
-        if local.cluster().is_none() && local.first_caller.get().is_none() {
+        if local.cluster().is_none() && self.participation.first_caller().is_none() {
             // This may be the member whose data directory was lost, or a new node at the address of another
             // cluster's dead one. The sender cannot tell which, so this node keeps waiting.
             tracing::error!(cluster = %envelope.cluster, %refusal, "a cluster takes this node for one of its members");
-            local.set_why_no_part(Some(format!(
+            self.participation.set_why_no_part(Some(format!(
                 "this node belongs to no cluster yet; cluster {} takes it for a member: {refusal}",
                 envelope.cluster
             )));
@@ -351,11 +226,11 @@ impl PeerValidator {
                 "{address} was asked a moment ago, and this process did not answer there"
             )));
         }
-        let answer = hello(&self.local, &self.connections, &address).await;
+        let answer = self.network.hello(&address).await;
         *last_query = Some(self.local.now());
         let peer = answer.map_err(|error| unconfirmed(error.to_string()))?;
         if (peer.node_id, peer.instance) != (node, envelope.sender_instance) {
-            self.connections.reconnect(&address);
+            self.network.reconnect(&address);
             let (other, instance) = (peer.node_id, peer.instance);
             return Err(unconfirmed(format!(
                 "node {other} with data directory {instance} answers at {address}"
@@ -366,7 +241,7 @@ impl PeerValidator {
             return Ok(());
         }
         // The connection may lead to an earlier machine of that name.
-        self.connections.reconnect(&address);
+        self.network.reconnect(&address);
         Err(unconfirmed(format!(
             "another process answers at {address}. A copy of a data directory cannot run beside its original; \
              if this is the original, its peer address in the membership is wrong"
@@ -381,14 +256,18 @@ impl PeerValidator {
     /// they are a majority.
     fn expected_address(&self, envelope: &ValidEnvelope) -> Result<String, Refusal> {
         let node = envelope.sender_id;
-        let bootstrap = &self.local.config.bootstrap;
+        let bootstrap = &self.local.config().bootstrap;
         let has_key = self.local.cluster_key() == Some(envelope.cluster_key);
-        let known = self.local.caller_address(node);
+        let known = self.addresses.caller_address(node);
         let claimed = envelope.member_address.as_ref();
         let newer = claimed.filter(|it| has_key && Some(it.membership) > known.committed);
         // The sender may have moved again since the confirmation.
         let is_recorded = newer.is_some_and(|it| it.address == envelope.sender_address);
-        if let Some(confirmed) = self.local.confirmed_address(node).filter(|_| !is_recorded) {
+        if let Some(confirmed) = self
+            .addresses
+            .confirmed_address(node)
+            .filter(|_| !is_recorded)
+        {
             return Ok(confirmed);
         }
         let expected = match (newer, bootstrap) {
@@ -406,26 +285,70 @@ impl PeerValidator {
                     address: envelope.sender_address.clone(),
                     peers: format_peers(members),
                 };
-                self.local.set_why_no_part(Some(refusal.to_string()));
+                self.participation
+                    .set_why_no_part(Some(refusal.to_string()));
                 Err(refusal)
             }
             (None, _) => Err(Refusal::NotAMember { node }),
         }
     }
 
-    pub(super) fn check_member(&self, id: u64, instance: InstanceId) -> MembershipCheck {
+    /// Says who this node is, and what it knows about the caller. Hello calls are not validated: any node may ask.
+    pub(super) fn answer_hello(
+        &self,
+        caller: &wire::Introduction,
+        instance: InstanceId,
+    ) -> wire::HelloReply {
+        if let Some(cluster) = cluster_id(&caller.cluster_id) {
+            let node_id = caller.node_id;
+            let member = CallingMember { cluster, node_id };
+            self.participation.record_caller(member, None);
+        }
+        let acknowledged = self.acknowledgements.entries().get(instance);
+        let may_replace = caller.replace_mode() != wire::ReplaceMode::Unspecified;
+        let wants_members = may_replace && caller.cluster_id.is_empty();
+        wire::HelloReply {
+            introduction: Some(introduction(&self.local)),
+            standing: self.membership_standing(caller, instance).into(),
+            held: acknowledged.map(convert::encode_log_id),
+            member_address: self.member_address(caller.node_id),
+            member_list: wants_members.then(|| self.member_list(instance)).flatten(),
+            absences: Vec::new(),
+        }
+    }
+
+    /// What this node's membership says about the sender of a Hello call.
+    fn membership_standing(
+        &self,
+        caller: &wire::Introduction,
+        instance: InstanceId,
+    ) -> wire::Standing {
+        let ours = self.local.cluster();
+        let theirs = cluster_id(&caller.cluster_id);
+        if ours.is_none() || !self.has_members() || (theirs.is_some() && theirs != ours) {
+            return wire::Standing::Unspecified;
+        }
+        match self.check_member(caller.node_id, instance) {
+            MembershipCheck::Member => wire::Standing::Member,
+            MembershipCheck::Unknown => wire::Standing::Stranger,
+            MembershipCheck::Replaced { .. } => wire::Standing::Replaced,
+            MembershipCheck::Removed => wire::Standing::Removed,
+        }
+    }
+
+    fn check_member(&self, id: u64, instance: InstanceId) -> MembershipCheck {
         self.applied_membership.borrow().check(id, instance)
     }
 
     /// The address of the member with this id; empty if there is none.
-    pub(super) fn member_address(&self, id: u64) -> String {
+    fn member_address(&self, id: u64) -> String {
         let applied_membership = self.applied_membership.borrow();
         let member = applied_membership.members.get(&id);
         member.map_or_else(String::new, |member| member.record.peer_address.clone())
     }
 
     /// The members for a blank node with this instance; `None` if this node knows none yet.
-    pub(super) fn member_list(&self, caller: InstanceId) -> Option<wire::MemberList> {
+    fn member_list(&self, caller: InstanceId) -> Option<wire::MemberList> {
         let membership = Arc::clone(&self.applied_membership.borrow());
         let members = || membership.members.iter();
         let own = members().find(|(_, member)| member.record.instance == caller);
@@ -440,16 +363,16 @@ impl PeerValidator {
         })
     }
 
-    pub(super) fn has_members(&self) -> bool {
+    fn has_members(&self) -> bool {
         !self.applied_membership.borrow().members.is_empty()
     }
 
     /// Merges what a member knows, and retires this node if it has lost acknowledged entries.
     async fn merge_acknowledged(&self, acknowledged: &AcknowledgedEntries) -> Result<(), Refusal> {
-        match self.local.merge_acknowledged(acknowledged) {
+        match self.acknowledgements.merge(acknowledged) {
             None => Ok(()),
             Some(missing) => {
-                let why = self.local.retire(&missing).await;
+                let why = self.acknowledgements.retire(&missing).await;
                 self.shutdown_reason.set_identity_error(why.clone());
                 Err(Refusal::Retired(why))
             }

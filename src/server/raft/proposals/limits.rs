@@ -11,13 +11,20 @@ use std::{sync::Arc, time::Duration};
 use fencepost_core::grant::LeftHow;
 use fencepost_issuer::{Command, Replica, RequestStatus};
 
-use crate::limit::{self, Limit};
+use crate::{
+    limit::Limit,
+    raft::{adapter::ProposalPermit, disk::Disk},
+};
 
 /// How long a refused caller should wait: a few group commits.
 pub(super) const RETRY_AFTER: Duration = Duration::from_millis(50);
 
 /// The limit of withdrawals of unknown requests is the limit of new work divided by this.
 const UNKNOWN_WITHDRAWALS_DIVISOR: usize = 64;
+
+/// The leader refuses new work while this much waits for its disk: several seconds at the highest throughput. Proposals
+/// that end or extend grants may use as much again.
+const QUEUED_BYTES_MAX: usize = 16 << 20;
 
 /// The limit that a proposal counts against.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -31,6 +38,16 @@ pub(super) enum ProposalClass {
 }
 
 impl ProposalClass {
+    /// Whether few enough entries wait for the disk to add one of this class.
+    pub(super) fn fits_on(self, disk: &Disk) -> bool {
+        let bytes_max = match self {
+            Self::NewWork | Self::UnknownWithdrawal => QUEUED_BYTES_MAX,
+            Self::ExistingWork => 2 * QUEUED_BYTES_MAX,
+        };
+        // Behind a stuck sink, committed entries wait to be applied, and no caller would get an answer.
+        disk.queued_bytes() < bytes_max && !disk.has_stuck_sink()
+    }
+
     /// Classifies a command. `state` tells which requests are known.
     pub(super) fn classify(command: &Command, state: Option<&Replica>) -> Self {
         match command {
@@ -69,9 +86,6 @@ pub(super) struct ProposalLimits {
     unknown_withdrawals: Limit,
     existing_work: Limit,
 }
-
-/// Counts one proposal until Raft has finished with it. Clones belong to the same proposal.
-pub(super) type ProposalPermit = Arc<limit::Permit>;
 
 impl ProposalLimits {
     pub(super) fn new(max: usize) -> Self {

@@ -7,11 +7,8 @@
 use openraft::alias::WriteResponderOf;
 use tokio::{sync::mpsc, task::coop::unconstrained};
 
-use super::{
-    proposal_limits::ProposalLimits,
-    state_machine::Raft,
-    types::{Proposal, TypeConfig},
-};
+use super::limits::ProposalLimits;
+use crate::raft::adapter::{Proposal, Raft, TypeConfig};
 
 /// The maximum number of queued proposals. Further ones wait until there is space.
 const QUEUE_LEN_MAX: usize = 4_096;

@@ -9,7 +9,10 @@
 //!
 //! If all clocks were once ahead, the tokens stay ahead, and a new cluster would start below them. The leader warns of that.
 
-use std::time::{Duration, Instant};
+use std::{
+    sync::Arc,
+    time::{Duration, Instant},
+};
 
 use fencepost_core::limits::FLOOR_MAX;
 use fencepost_issuer::{Command, RaiseFloor};
@@ -18,11 +21,12 @@ use openraft::{
     errors::{ClientWriteError, ForwardReason},
 };
 
-use super::{
-    Leadership, ProposeError, Role,
-    node::{QUORUM_POLL_INTERVAL, RaftNode, encode_proposal},
-    peer_clocks::ClockComparison,
-    proposal_limits::ProposalClass,
+use super::proposer::{Proposer, QUORUM_POLL_INTERVAL, encode_proposal};
+use crate::raft::{
+    Leadership, ProposeError, Role, StateView,
+    adapter::{FloorGate, Raft},
+    identity::LocalNode,
+    liveness::{ClockComparison, CurrentLeader, Liveness},
 };
 
 /// How many heartbeats a new leader waits for the clocks of nodes that have not answered yet.
@@ -43,168 +47,202 @@ const AHEAD_MAX: Duration = Duration::from_secs(60);
 /// How often a leader repeats this warning.
 const AHEAD_WARNING_INTERVAL: Duration = Duration::from_hours(1);
 
-impl RaftNode {
-    /// How far the tokens are ahead of this node's wall clock. Zero if they are behind it.
-    #[must_use]
-    pub fn floor_ahead(&self) -> Duration {
-        let highest = self.inner.view.read(|replica| {
-            let machine = replica.machine();
-            let last_token = machine.last_token().map_or(0, |token| token.get());
-            last_token.max(machine.floor())
-        });
-        let now = self.inner.local.wall_clock_us();
-        Duration::from_micros(highest.unwrap_or(0).saturating_sub(now))
-    }
-}
-
-pub(super) async fn run(node: RaftNode) {
-    let mut leadership = node.leadership();
-    while let Some(term) = Leadership::wait_until_leader(&mut leadership).await {
-        let ended = async {
-            let has_ended = leadership.wait_for(|now| now.role != Role::Leader || now.term != term);
-            drop(has_ended.await);
-        };
-        tokio::select! {
-            () = lead(&node, term) => {}
-            () = ended => {}
-        }
-        node.inner.token_floor.set_clock(false, None);
-    }
-}
-
-/// Raises the floor once the clocks agree, and compares them until the leadership ends.
-async fn lead(node: &RaftNode, term: u64) {
-    let (local, floor) = (&node.inner.local, &node.inner.token_floor);
-    let wait_until = local.now() + CLOCK_WAIT_HEARTBEATS * local.config.timing.heartbeat;
-    let mut is_raised = false;
-    let mut next_warning = local.now().into_std();
-    loop {
-        let clocks = compare_clocks(node);
-        // Without replies from a majority, this leader could not commit a token anyway.
-        let has_waited = local.now() >= wait_until && (is_raised || clocks.has_majority_reported());
-        let is_first = is_new_cluster(node);
-        // A new cluster begins with correct clocks on all nodes: this is the best time to find a wrong one.
-        let agrees = clocks.has_majority()
-            && (!is_first || clocks.is_complete() || has_waited)
-            && !(is_first && clocks.has_differences());
-        if agrees {
-            floor.set_clock(false, None);
-            if !is_raised {
-                is_raised = raise(node, term, &clocks).await;
-            }
-            warn_if_ahead(node, &mut next_warning);
-        } else if has_waited {
-            report_disagreement(node, &clocks, is_first);
-            if !is_first {
-                floor.open(term);
-            }
-        }
-        let is_settled = has_waited && (is_raised || !agrees);
-        tokio::time::sleep(if is_settled {
-            CHECK_INTERVAL
-        } else {
-            FIRST_CHECK_INTERVAL
-        })
-        .await;
-    }
-}
-
-fn warn_if_ahead(node: &RaftNode, next_warning: &mut Instant) {
-    let (now, ahead) = (node.inner.local.now().into_std(), node.floor_ahead());
-    if ahead <= AHEAD_MAX || now < *next_warning {
-        return;
-    }
-    *next_warning = now + AHEAD_WARNING_INTERVAL;
-    tracing::warn!(
-        ahead = %humantime::format_duration(Duration::from_secs(ahead.as_secs())),
-        "the tokens are ahead of the clock, so a new cluster would start below them: check the clocks, and if \
-         they are right, raise the floor after a loss of all disks (\"Tokens ahead of the clock\" in \
-         docs/failure-modes.md)"
-    );
-}
-
-fn report_disagreement(node: &RaftNode, clocks: &ClockComparison, is_first: bool) {
-    let obstacle = is_first.then(|| {
-        format!(
-            "this new cluster issues no tokens until the clocks of its nodes agree: {clocks}. Synchronize the \
-             clocks of these nodes, which `fencepost cluster status` lists"
-        )
+/// How far the tokens are ahead of this node's wall clock. Zero if they are behind it.
+pub(in crate::raft) fn floor_ahead(view: &StateView, local: &LocalNode) -> Duration {
+    let highest = view.read(|replica| {
+        let machine = replica.machine();
+        let last_token = machine.last_token().map_or(0, |token| token.get());
+        last_token.max(machine.floor())
     });
-    let is_wrong = clocks.has_differences();
-    if !node.inner.token_floor.set_clock(is_wrong, obstacle) {
-        return;
+    let now = local.wall_clock_us();
+    Duration::from_micros(highest.unwrap_or(0).saturating_sub(now))
+}
+
+/// The task that raises the floor in each term in which this node leads.
+pub(in crate::raft) struct FloorTask {
+    raft: Raft,
+    local: Arc<LocalNode>,
+    liveness: Arc<Liveness>,
+    leader: Arc<CurrentLeader>,
+    proposer: Arc<Proposer>,
+    view: StateView,
+    gate: FloorGate,
+}
+
+impl FloorTask {
+    pub(in crate::raft) fn new(
+        raft: Raft,
+        local: Arc<LocalNode>,
+        liveness: Arc<Liveness>,
+        leader: Arc<CurrentLeader>,
+        proposer: Arc<Proposer>,
+        view: StateView,
+        gate: FloorGate,
+    ) -> Self {
+        Self {
+            raft,
+            local,
+            liveness,
+            leader,
+            proposer,
+            view,
+            gate,
+        }
     }
-    if is_first {
-        tracing::error!(%clocks, "the clocks differ, so this new cluster issues no tokens: synchronize them");
-    } else {
-        tracing::error!(
-            %clocks,
-            "this leader's clock differs from those of a majority, so its tokens continue at the present floor: \
-             synchronize the clocks"
+
+    pub(in crate::raft) async fn run(self) {
+        let mut leadership = self.leader.subscribe();
+        while let Some(term) = Leadership::wait_until_leader(&mut leadership).await {
+            let ended = async {
+                let has_ended =
+                    leadership.wait_for(|now| now.role != Role::Leader || now.term != term);
+                drop(has_ended.await);
+            };
+            tokio::select! {
+                () = self.lead(term) => {}
+                () = ended => {}
+            }
+            self.gate.set_clock(false, None);
+        }
+    }
+
+    /// Raises the floor once the clocks agree, and compares them until the leadership ends.
+    async fn lead(&self, term: u64) {
+        let (local, floor) = (&self.local, &self.gate);
+        let wait_until = local.now() + CLOCK_WAIT_HEARTBEATS * local.timing().heartbeat;
+        let mut is_raised = false;
+        let mut next_warning = local.now().into_std();
+        loop {
+            let clocks = self.compare_clocks();
+            // Without replies from a majority, this leader could not commit a token anyway.
+            let has_waited =
+                local.now() >= wait_until && (is_raised || clocks.has_majority_reported());
+            let is_first = self.is_new_cluster();
+            // A new cluster begins with correct clocks on all nodes: this is the best time to find a wrong one.
+            let agrees = clocks.has_majority()
+                && (!is_first || clocks.is_complete() || has_waited)
+                && !(is_first && clocks.has_differences());
+            if agrees {
+                floor.set_clock(false, None);
+                if !is_raised {
+                    is_raised = self.raise(term, &clocks).await;
+                }
+                self.warn_if_ahead(&mut next_warning);
+            } else if has_waited {
+                self.report_disagreement(&clocks, is_first);
+                if !is_first {
+                    floor.open(term);
+                }
+            }
+            let is_settled = has_waited && (is_raised || !agrees);
+            tokio::time::sleep(if is_settled {
+                CHECK_INTERVAL
+            } else {
+                FIRST_CHECK_INTERVAL
+            })
+            .await;
+        }
+    }
+
+    fn warn_if_ahead(&self, next_warning: &mut Instant) {
+        let (now, ahead) = (
+            self.local.now().into_std(),
+            floor_ahead(&self.view, &self.local),
+        );
+        if ahead <= AHEAD_MAX || now < *next_warning {
+            return;
+        }
+        *next_warning = now + AHEAD_WARNING_INTERVAL;
+        tracing::warn!(
+            ahead = %humantime::format_duration(Duration::from_secs(ahead.as_secs())),
+            "the tokens are ahead of the clock, so a new cluster would start below them: check the clocks, and if \
+             they are right, raise the floor after a loss of all disks (\"Tokens ahead of the clock\" in \
+             docs/failure-modes.md)"
         );
     }
-}
 
-/// Compares this leader's clock with what the other voters have reported recently.
-fn compare_clocks(node: &RaftNode) -> ClockComparison {
-    let local = &node.inner.local;
-    let metrics = node.inner.raft.metrics();
-    let metrics = metrics.borrow_watched();
-    let voters = metrics.membership_config.voter_ids();
-    let others = voters.filter(|id| *id != local.node_id);
-    let now = local.now().into_std();
-    let since = now.checked_sub(node.contact_timeout()).unwrap_or(now);
-    local.peer_clocks.compare(local.node_id, others, since)
-}
+    fn report_disagreement(&self, clocks: &ClockComparison, is_first: bool) {
+        let obstacle = is_first.then(|| {
+            format!(
+                "this new cluster issues no tokens until the clocks of its nodes agree: {clocks}. Synchronize the \
+                 clocks of these nodes, which `fencepost cluster status` lists"
+            )
+        });
+        let is_wrong = clocks.has_differences();
+        if !self.gate.set_clock(is_wrong, obstacle) {
+            return;
+        }
+        if is_first {
+            tracing::error!(%clocks, "the clocks differ, so this new cluster issues no tokens: synchronize them");
+        } else {
+            tracing::error!(
+                %clocks,
+                "this leader's clock differs from those of a majority, so its tokens continue at the present floor: \
+                 synchronize the clocks"
+            );
+        }
+    }
 
-/// Whether this cluster has neither issued a token nor raised its floor.
-fn is_new_cluster(node: &RaftNode) -> bool {
-    let has_tokens = node.inner.view.read(|replica| {
-        let machine = replica.machine();
-        machine.last_token().is_some() || machine.floor() > 0
-    });
-    !has_tokens.unwrap_or(false)
-}
+    /// Compares this leader's clock with what the other voters have reported recently.
+    fn compare_clocks(&self) -> ClockComparison {
+        let metrics = self.raft.metrics();
+        let metrics = metrics.borrow_watched();
+        let voters = metrics.membership_config.voter_ids();
+        let others = voters.filter(|id| *id != self.local.node_id());
+        self.liveness.compare_clocks(others)
+    }
 
-/// Raises the floor to this node's clock. Returns whether that is in the log.
-async fn raise(node: &RaftNode, term: u64, clocks: &ClockComparison) -> bool {
-    let (local, limits) = (&node.inner.local, &node.inner.proposal_limits);
-    // An earlier leader may have used a clock that is ahead of this one, within the difference that is allowed.
-    let above = (local.wall_clock_us() + clocks.most_ahead_us()).min(FLOOR_MAX);
-    let command = Command::RaiseFloor(RaiseFloor {
-        above,
-        stamped_at_us: above,
-    });
-    let permit = limits.try_acquire(ProposalClass::ExistingWork);
-    let (Ok(proposal), Some(permit)) = (encode_proposal(&command), permit) else {
-        return false;
-    };
-    loop {
-        let deadline = local.now() + COMMIT_TIMEOUT;
-        let submitted = node.submit(proposal.clone(), permit.clone(), term, deadline);
-        match submitted.await {
-            Ok(Err(ClientWriteError::ForwardToLeader(forward)))
-                if forward.reason == ForwardReason::LeaseExpired =>
-            {
-                tokio::time::sleep(QUORUM_POLL_INTERVAL).await;
+    /// Whether this cluster has neither issued a token nor raised its floor.
+    fn is_new_cluster(&self) -> bool {
+        let has_tokens = self.view.read(|replica| {
+            let machine = replica.machine();
+            machine.last_token().is_some() || machine.floor() > 0
+        });
+        !has_tokens.unwrap_or(false)
+    }
+
+    /// Raises the floor to this node's clock. Returns whether that is in the log.
+    async fn raise(&self, term: u64, clocks: &ClockComparison) -> bool {
+        let local = &self.local;
+        // An earlier leader may have used a clock that is ahead of this one, within the difference that is allowed.
+        let above = (local.wall_clock_us() + clocks.most_ahead_us()).min(FLOOR_MAX);
+        let command = Command::RaiseFloor(RaiseFloor {
+            above,
+            stamped_at_us: above,
+        });
+        let permit = self.proposer.permit_for_floor();
+        let (Ok(proposal), Some(permit)) = (encode_proposal(&command), permit) else {
+            return false;
+        };
+        loop {
+            let deadline = local.now() + COMMIT_TIMEOUT;
+            let submitted = self
+                .proposer
+                .submit(proposal.clone(), permit.clone(), term, deadline);
+            match submitted.await {
+                Ok(Err(ClientWriteError::ForwardToLeader(forward)))
+                    if forward.reason == ForwardReason::LeaseExpired =>
+                {
+                    tokio::time::sleep(QUORUM_POLL_INTERVAL).await;
+                }
+                Ok(Ok(_)) if clocks.is_alone() => {
+                    tracing::info!(
+                        term,
+                        above,
+                        "new tokens start at this node's clock, which no other node confirms"
+                    );
+                    return true;
+                }
+                Ok(Ok(_)) => {
+                    tracing::info!(term, above, "new tokens start at this leader's clock");
+                    return true;
+                }
+                // It may be in the log, and is committed later.
+                Err(ProposeError::Unknown { .. }) => {
+                    return self.gate.term() == term;
+                }
+                Ok(Err(_)) | Err(_) => return false,
             }
-            Ok(Ok(_)) if clocks.is_alone() => {
-                tracing::info!(
-                    term,
-                    above,
-                    "new tokens start at this node's clock, which no other node confirms"
-                );
-                return true;
-            }
-            Ok(Ok(_)) => {
-                tracing::info!(term, above, "new tokens start at this leader's clock");
-                return true;
-            }
-            // It may be in the log, and is committed later.
-            Err(ProposeError::Unknown { .. }) => {
-                return node.inner.token_floor.term() == term;
-            }
-            Ok(Err(_)) | Err(_) => return false,
         }
     }
 }

@@ -16,15 +16,11 @@ use bytes::{Buf, BufMut, Bytes, BytesMut};
 use fencepost_issuer::{LogId, codec};
 use thiserror::Error;
 
-use crate::store::InstanceId;
-
-use super::{
-    NodeRecord,
-    types::{
-        EntryPayload, Proposal, RaftMembership, SnapshotMeta, StoredMembership, to_log_id,
-        to_raft_log_id,
-    },
+use super::types::{
+    EntryPayload, Proposal, RaftMembership, SnapshotMeta, StoredMembership, to_log_id,
+    to_raft_log_id,
 };
+use crate::{raft::NodeRecord, store::InstanceId};
 
 const BLANK: u8 = 1;
 const COMMAND: u8 = 2;
@@ -34,14 +30,14 @@ const SNAPSHOT_HEADER: u8 = 1;
 /// Stored or received bytes that this version does not write.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 #[error("cannot read {what}: {why}")]
-pub(super) struct DecodeError {
+pub(in crate::raft) struct DecodeError {
     what: &'static str,
     why: String,
-    pub(super) is_other_version: bool,
+    pub(in crate::raft) is_other_version: bool,
 }
 
 impl DecodeError {
-    pub(super) fn new(what: &'static str, why: impl Into<String>) -> Self {
+    pub(in crate::raft) fn new(what: &'static str, why: impl Into<String>) -> Self {
         Self {
             what,
             why: why.into(),
@@ -78,7 +74,7 @@ impl From<DecodeError> for std::io::Error {
 }
 
 /// Starts the payload of a command. The codec's bytes follow.
-pub(super) fn command_prefix(body_bytes: usize) -> BytesMut {
+pub(in crate::raft) fn command_prefix(body_bytes: usize) -> BytesMut {
     let mut payload = BytesMut::with_capacity(1 + body_bytes);
     payload.put_u8(COMMAND);
     payload
@@ -94,7 +90,7 @@ pub(super) fn raises_floor(payload: &EntryPayload) -> bool {
 }
 
 /// Checks an entry of another node. Once it is committed, every node must be able to apply it.
-pub(super) fn check_payload(payload: &EntryPayload) -> Result<(), DecodeError> {
+pub(in crate::raft) fn check_payload(payload: &EntryPayload) -> Result<(), DecodeError> {
     match payload {
         EntryPayload::Blank => Ok(()),
         EntryPayload::Normal(proposal) => codec::decode_command(command_body(proposal))
@@ -112,7 +108,7 @@ fn check_voters(membership: &RaftMembership) -> Result<(), DecodeError> {
 }
 
 /// Encodes an entry's payload. A command was encoded when it was proposed.
-pub(super) fn encode_payload(payload: &EntryPayload) -> Bytes {
+pub(in crate::raft) fn encode_payload(payload: &EntryPayload) -> Bytes {
     match payload {
         EntryPayload::Blank => Bytes::from_static(&[BLANK]),
         EntryPayload::Normal(proposal) => proposal.0.clone(),
@@ -126,7 +122,7 @@ pub(super) fn encode_payload(payload: &EntryPayload) -> Bytes {
 }
 
 /// Decodes an entry's payload. A command stays encoded until it is applied.
-pub(super) fn decode_payload(payload: Bytes) -> Result<EntryPayload, DecodeError> {
+pub(in crate::raft) fn decode_payload(payload: Bytes) -> Result<EntryPayload, DecodeError> {
     match payload.first() {
         Some(&BLANK) if payload.len() == 1 => Ok(EntryPayload::Blank),
         Some(&COMMAND) => Ok(EntryPayload::Normal(Proposal(payload))),
@@ -147,13 +143,13 @@ pub(super) fn decode_payload(payload: Bytes) -> Result<EntryPayload, DecodeError
 
 /// The metadata of a snapshot: its last entry, and the membership at that entry.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub(super) struct SnapshotHeader {
+pub(in crate::raft) struct SnapshotHeader {
     pub(super) last: Option<LogId>,
     pub(super) membership: StoredMembership,
 }
 
 impl SnapshotHeader {
-    pub(super) fn meta(&self) -> SnapshotMeta {
+    pub(in crate::raft) fn meta(&self) -> SnapshotMeta {
         SnapshotMeta {
             last_log_id: self.last.map(to_raft_log_id),
             last_membership: self.membership.clone(),
@@ -162,7 +158,11 @@ impl SnapshotHeader {
 
     /// Checks the header of another node's snapshot, which the leader of `term` sends. `committed` is the last entry
     /// that is known to be committed here. openraft panics if these rules are broken.
-    pub(super) fn check(&self, term: u64, committed: Option<LogId>) -> Result<(), DecodeError> {
+    pub(in crate::raft) fn check(
+        &self,
+        term: u64,
+        committed: Option<LogId>,
+    ) -> Result<(), DecodeError> {
         const WHAT: &str = "a snapshot header";
         let last = self
             .last
@@ -181,7 +181,7 @@ impl SnapshotHeader {
         check_voters(self.membership.membership())
     }
 
-    pub(super) fn encode(&self) -> Bytes {
+    pub(in crate::raft) fn encode(&self) -> Bytes {
         let mut bytes = BytesMut::new();
         bytes.put_u8(SNAPSHOT_HEADER);
         put_log_id(&mut bytes, self.last);
@@ -190,7 +190,7 @@ impl SnapshotHeader {
         bytes.freeze()
     }
 
-    pub(super) fn decode(mut bytes: Bytes) -> Result<Self, DecodeError> {
+    pub(in crate::raft) fn decode(mut bytes: Bytes) -> Result<Self, DecodeError> {
         const WHAT: &str = "a snapshot header";
         match bytes.try_get_u8() {
             Ok(SNAPSHOT_HEADER) => {}

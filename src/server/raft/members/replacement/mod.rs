@@ -1,67 +1,35 @@
 //! Replaces a member that lost its data directory by the blank node at its address.
 //!
 //! 1. The blank node starts with its id in the list of initial members. It learns from the others that their cluster
-//!    exists, and starts again with an id that was never used (`blank_node`).
+//!    exists, and starts again with an id that was never used (`bootstrap::blank_node`).
 //! 2. The leader finds it at the member's address. Once the member has been silent for long enough, the leader adds the
 //!    new node as a learner, waits until it has caught up, removes the member, and promotes the learner (`plan`).
 //!
 //! Each step is an ordinary membership change, and needs a live quorum. The leader derives the next step from the
 //! membership and from who answers at each address. Nothing else is stored, so any leader continues, and the replacement
 //! ends by itself if the member returns in time. The blank node only offers itself, and says for how long earlier leaders
-//! have missed the member (`network::absences`). It makes no call that changes anything.
+//! have missed the member (`liveness::absences`). It makes no call that changes anything.
 
-#[path = "../../bootstrap/blank_node.rs"]
-mod blank_node;
 mod plan;
 
-use std::{
-    collections::BTreeMap,
-    time::{Duration, Instant},
-};
+use std::time::{Duration, Instant};
 
 use futures_util::future::join;
 use tokio::time::timeout_at;
 
-use super::{
-    ChangeError, ClusterContact, Role,
-    leader_view::{LeaderView, refusal},
-    member_checks::Answers,
-    network::hello,
-    node::RaftNode,
+use super::MemberChanges;
+use crate::{
+    peer_v1::ReplaceMode,
+    raft::{
+        ChangeError, ClusterContact, NodeRecord, base::refusal, liveness::LeaderView,
+        network::Answers,
+    },
 };
-use crate::peer_v1::ReplaceMode;
 
-pub(super) use blank_node::follow_cluster;
 use plan::{Facts, Step};
 
 /// Longer than a restart or a short partition, so that a member with its data gets the chance to return.
-const SILENCE_MIN: Duration = Duration::from_secs(30);
-
-/// The settings of a node that may replace the member at its address: one without a fixed id.
-#[derive(Debug, Clone)]
-pub(crate) struct ReplaceSettings {
-    /// Otherwise an operator must ask for it.
-    pub(crate) is_automatic: bool,
-    /// The initial members. One of them has this node's address.
-    pub(crate) peers: BTreeMap<u64, String>,
-}
-
-impl ReplaceSettings {
-    pub(super) fn mode(&self) -> ReplaceMode {
-        match self.is_automatic {
-            true => ReplaceMode::Automatic,
-            false => ReplaceMode::OnRequest,
-        }
-    }
-}
-
-/// How a blank node must start again.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Restart {
-    pub(crate) node_id: u64,
-    /// The members of the cluster to join; `None` to form one.
-    pub(crate) join: Option<BTreeMap<u64, String>>,
-}
+pub(in crate::raft) const SILENCE_MIN: Duration = Duration::from_secs(30);
 
 pub(super) enum Progress {
     Idle,
@@ -76,40 +44,24 @@ pub(crate) enum Replacement {
     WaitingFor(String),
 }
 
-impl RaftNode {
-    /// Waits until this blank node must start again under another id, or for other members.
-    pub(crate) async fn restart_needed(&self) -> Restart {
-        let mut restart = self.inner.restart.subscribe();
-        let needed = restart.wait_for(Option::is_some).await;
-        let needed = needed.ok().and_then(|restart| restart.clone());
-        needed.expect("the sender lives as long as this node")
-    }
-
-    /// Whether this node has joined as a replacement, and has no vote yet. Another node must not be stopped meanwhile.
-    pub(crate) fn awaits_promotion(&self) -> bool {
-        let inner = &self.inner;
-        inner.local.replace.is_some() && inner.leadership.borrow().role == Role::Learner
-    }
-
+impl MemberChanges {
     /// Starts to replace a member by the blank node at its address, as soon as this is allowed.
-    pub(crate) async fn replace_node(
+    pub(in crate::raft) async fn replace_node(
         &self,
         node_id: u64,
         deadline: Instant,
     ) -> Result<Replacement, ChangeError> {
-        let view = self.recent_view()?;
+        let view = self.live.recent_view()?;
         let record = view.members.nodes.get(&node_id);
         let record = record.ok_or(ChangeError::NoSuchNode(node_id))?;
-        if self.contact(self.inner.local.now().into_std()) == ClusterContact::NoQuorum {
+        if self.liveness.contact(self.local.now().into_std()) == ClusterContact::NoQuorum {
             let what = "a majority of the nodes (if it is lost, see \"Lost disks\" in docs/repairing-a-cluster.md)";
             return Ok(Replacement::WaitingFor(what.to_owned()));
         }
         let address = &record.peer_address;
-        let calls = join(
-            self.ask_members(&view),
-            hello(&self.inner.local, &self.inner.connections, address),
-        );
-        let Ok((mut answers, answer)) = timeout_at(self.checks_deadline(deadline), calls).await
+        let calls = join(self.ask_members(&view), self.network.hello(address));
+        let Ok((mut answers, answer)) =
+            timeout_at(self.live.checks_deadline(deadline), calls).await
         else {
             let what = "the members to answer within the timeout of the call";
             return Ok(Replacement::WaitingFor(what.to_owned()));
@@ -136,7 +88,7 @@ impl RaftNode {
         answers.insert(address.clone(), peer.clone());
         let progress = self.continue_replacement(&answers, Some(node_id), deadline);
         let progress = progress.await?;
-        let members = self.recent_view()?.members.nodes;
+        let members = self.live.recent_view()?.members.nodes;
         let new = members.get(&peer.node_id);
         if new.is_some_and(|new| peer.is_member(peer.node_id, new) && new.peer_address == *address)
         {
@@ -158,22 +110,26 @@ impl RaftNode {
         requested: Option<u64>,
         deadline: Instant,
     ) -> Result<Progress, ChangeError> {
+        let reported = |member: &NodeRecord| {
+            let peer = answers.get(&member.peer_address)?;
+            peer.absences.get(&member.instance).copied()
+        };
         let next_step = |view: &LeaderView| {
             let ids = view.members.nodes.keys().copied();
             let facts = Facts {
                 members: &view.members,
                 alive: &view.alive,
                 can_vote: ids.filter(|id| view.check_can_vote(*id).is_ok()).collect(),
-                silences: self.silences_towards_all_leaders(answers),
+                silences: self.liveness.silences_towards_all_leaders(reported),
                 silence_min: silence_min(),
                 used_ids: &self.membership().used_ids,
-                issuer: self.inner.local.config.issuer.as_str(),
+                issuer: self.local.config().issuer.as_str(),
                 answers,
                 requested,
             };
             facts.next_step()
         };
-        let step = match next_step(&self.recent_view()?) {
+        let step = match next_step(&self.live.recent_view()?) {
             None => return Ok(Progress::Idle),
             Some(Err(what)) => return Ok(Progress::Waiting(what)),
             Some(Ok(step)) => step,

@@ -8,7 +8,11 @@ use std::{
 
 use crate::{
     peer_v1::ReplaceMode,
-    raft::{NodeRecord, leader_view::Members, member_checks::Answers, network::PeerIntroduction},
+    raft::{
+        NodeRecord,
+        liveness::Members,
+        network::{Answers, PeerIntroduction},
+    },
 };
 
 /// What the leader knows.

@@ -11,28 +11,28 @@ use tonic::Status;
 
 use crate::{
     peer_v1 as wire,
-    raft::{
-        encoding::{DecodeError, check_payload, decode_payload, encode_payload},
-        types::{Entry, RaftLogId, TypeConfig, Vote, to_log_id, to_raft_log_id},
+    raft::adapter::{
+        DecodeError, Entry, RaftLogId, TypeConfig, Vote, check_payload, decode_payload,
+        encode_payload, to_log_id, to_raft_log_id,
     },
 };
 
 const ENTRY_HEADER_BYTES: usize = 12;
 
-pub(super) fn bytes16(bytes: &[u8]) -> Option<[u8; 16]> {
+pub(in crate::raft) fn bytes16(bytes: &[u8]) -> Option<[u8; 16]> {
     bytes.try_into().ok()
 }
 
-pub(super) fn cluster_id(bytes: &[u8]) -> Option<ClusterId> {
+pub(in crate::raft) fn cluster_id(bytes: &[u8]) -> Option<ClusterId> {
     bytes16(bytes).map(ClusterId::from_bytes)
 }
 
-pub(super) fn stopping_status() -> Status {
+pub(in crate::raft) fn stopping_status() -> Status {
     Status::unavailable("this node is stopping")
 }
 
 /// Logs that a member sent invalid data, and returns the status for it. This node stores none of it.
-pub(super) fn refuse(peer: u64, error: &DecodeError) -> Status {
+pub(in crate::raft) fn refuse(peer: u64, error: &DecodeError) -> Status {
     if error.is_other_version {
         tracing::error!(peer, %error, "this node cannot work with the version of a member");
     } else {
@@ -47,7 +47,7 @@ pub(super) fn last_index(request: &AppendEntriesRequest<TypeConfig>) -> Option<u
     last.or(request.prev_log_id).map(|id| id.index)
 }
 
-pub(super) fn encode_vote(vote: &Vote) -> wire::Ballot {
+pub(in crate::raft) fn encode_vote(vote: &Vote) -> wire::Ballot {
     wire::Ballot {
         term: vote.leader_id.term,
         node_id: vote.leader_id.voted_for,
@@ -55,7 +55,7 @@ pub(super) fn encode_vote(vote: &Vote) -> wire::Ballot {
     }
 }
 
-pub(super) fn decode_vote(ballot: Option<wire::Ballot>) -> Result<Vote, DecodeError> {
+pub(in crate::raft) fn decode_vote(ballot: Option<wire::Ballot>) -> Result<Vote, DecodeError> {
     let ballot = ballot.ok_or_else(|| DecodeError::new("a message", "its ballot is missing"))?;
     if ballot.committed {
         return Ok(Vote::new_committed(ballot.term, ballot.node_id));
@@ -63,18 +63,18 @@ pub(super) fn decode_vote(ballot: Option<wire::Ballot>) -> Result<Vote, DecodeEr
     Ok(Vote::new(ballot.term, ballot.node_id))
 }
 
-pub(super) fn encode_raft_log_id(id: RaftLogId) -> wire::LogId {
+pub(in crate::raft) fn encode_raft_log_id(id: RaftLogId) -> wire::LogId {
     encode_log_id(to_log_id(id))
 }
 
-pub(super) fn encode_log_id(id: LogId) -> wire::LogId {
+pub(in crate::raft) fn encode_log_id(id: LogId) -> wire::LogId {
     wire::LogId {
         term: id.term,
         index: id.index,
     }
 }
 
-pub(super) fn decode_log_id(id: wire::LogId) -> RaftLogId {
+pub(in crate::raft) fn decode_log_id(id: wire::LogId) -> RaftLogId {
     to_raft_log_id(LogId::new(id.term, id.index))
 }
 
@@ -110,7 +110,7 @@ fn encode_entries(entries: &[Entry]) -> Bytes {
     run.freeze()
 }
 
-pub(super) fn decode_append_request(
+pub(in crate::raft) fn decode_append_request(
     message: wire::AppendRequest,
 ) -> Result<AppendEntriesRequest<TypeConfig>, DecodeError> {
     let prev_log_id = message.previous.map(decode_log_id);
@@ -126,7 +126,7 @@ pub(super) fn decode_append_request(
 }
 
 /// Checks what the leader of a term never sends. openraft panics on some of it, and stores the rest.
-pub(super) fn check_append_request(
+pub(in crate::raft) fn check_append_request(
     request: &AppendEntriesRequest<TypeConfig>,
 ) -> Result<(), DecodeError> {
     let mut entries = request.entries.iter();
@@ -175,7 +175,9 @@ fn decode_entries(mut run: Bytes, first: u64) -> Result<Vec<Entry>, DecodeError>
     Ok(entries)
 }
 
-pub(super) fn encode_append_reply(result: StreamAppendResult<TypeConfig>) -> wire::AppendReply {
+pub(in crate::raft) fn encode_append_reply(
+    result: StreamAppendResult<TypeConfig>,
+) -> wire::AppendReply {
     use wire::append_reply::Outcome;
     let outcome = match result {
         Ok(last) => Outcome::Stored(wire::Stored {

@@ -1,0 +1,26 @@
+//! Changes the leader sooner than Raft's timeouts would.
+//!
+//! openraft runs the elections. A follower campaigns when it has heard no leader for the leader's lease and a random delay.
+//! It first asks for pre-votes, which change no term, so a returning node cannot depose a healthy leader. This handles every
+//! failure that silences the leader, but the cluster grants nothing while the timeout runs. And it never replaces a leader
+//! that still sends heartbeats. This group adds two ways:
+//!
+//! - If the leader's process has exited, its machine refuses connections. The followers notice that, and campaign at once,
+//!   one after the other (`leader_exit`).
+//! - A leader hands over to a chosen voter, on request or because its disk is stuck or nearly full (`transfer`).
+//!
+//! Both end in an ordinary election, with a quorum of votes and Raft's comparison of logs. So a wrong guess here can cost
+//! time, but no committed entry.
+//!
+//! `round_trips` measures the network, which sets the pace of these campaigns, and warns if the timeouts are too short for
+//! it. Slow disks are the subject of `disk::election_backoff`.
+//!
+//! Start with `leader_exit`.
+
+mod leader_exit;
+mod round_trips;
+mod transfer;
+
+pub(super) use leader_exit::campaign_when_leader_exits;
+pub(super) use round_trips::measure_round_trips;
+pub(super) use transfer::Transfers;

@@ -1,0 +1,81 @@
+//! Whether this node takes part in a cluster yet, and what it waits for.
+
+use std::sync::{
+    Arc, Mutex, OnceLock, PoisonError,
+    atomic::{AtomicBool, Ordering},
+};
+
+use fencepost_core::grant::ClusterId;
+
+use super::local_node::LocalNode;
+
+/// `bootstrap` and the validator of the peer port tell each other here what they have found.
+pub(in crate::raft) struct Participation {
+    local: Arc<LocalNode>,
+    why_no_part: Mutex<Option<String>>,
+    /// Set if this node is its only initial member, and was called while it was blank.
+    first_caller: OnceLock<CallingMember>,
+    /// Set once this node has asked the others whether it lacks entries.
+    may_vote: AtomicBool,
+}
+
+/// A member of a cluster that has called this node.
+#[derive(Debug, Clone, Copy)]
+pub(in crate::raft) struct CallingMember {
+    pub(in crate::raft) cluster: ClusterId,
+    pub(in crate::raft) node_id: u64,
+}
+
+impl Participation {
+    pub(super) fn new(local: Arc<LocalNode>) -> Self {
+        Self {
+            local,
+            why_no_part: Mutex::default(),
+            first_caller: OnceLock::new(),
+            may_vote: AtomicBool::new(false),
+        }
+    }
+
+    /// Why this node does not take part in a cluster, as a sentence; `None` if it does.
+    pub(in crate::raft) fn why_no_part(&self) -> Option<String> {
+        let why = self.why_no_part.lock();
+        why.unwrap_or_else(PoisonError::into_inner).clone()
+    }
+
+    pub(in crate::raft) fn set_why_no_part(&self, why: Option<String>) {
+        let guard = self.why_no_part.lock();
+        *guard.unwrap_or_else(PoisonError::into_inner) = why;
+    }
+
+    pub(in crate::raft) fn enable_voting(&self) {
+        self.may_vote.store(true, Ordering::Relaxed);
+    }
+
+    pub(in crate::raft) fn may_vote(&self) -> bool {
+        self.may_vote.load(Ordering::Relaxed)
+    }
+
+    pub(in crate::raft) fn first_caller(&self) -> Option<CallingMember> {
+        self.first_caller.get().copied()
+    }
+
+    /// Records the call of a node that belongs to a cluster. `receiver_id` is the node that it wants, if it says so.
+    pub(in crate::raft) fn record_caller(&self, caller: CallingMember, receiver_id: Option<u64>) {
+        if !self.local.is_sole_founder() {
+            return;
+        }
+        match self.local.cluster() {
+            None => drop(self.first_caller.set(caller)),
+            // This node does not stop. The caller may be what is left of a cluster that was given up.
+            Some(own) if own != caller.cluster && receiver_id == Some(self.local.node_id()) => {
+                tracing::error!(
+                    cluster = %caller.cluster,
+                    peer = caller.node_id,
+                    "another cluster has a member with the id and the address of this node, and both clusters may \
+                     grant the same lock: stop this node if it started without its data directory, or else the caller"
+                );
+            }
+            Some(_) => {}
+        }
+    }
+}
