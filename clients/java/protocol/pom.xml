@@ -22,4 +22,41 @@
       <version>${grpc.version}</version>
     </dependency>
   </dependencies>
+  <build>
+    <plugins>
+      <plugin>
+        <groupId>io.github.ascopes</groupId>
+        <artifactId>protobuf-maven-plugin</artifactId>
+        <!-- Later versions need Maven 3.9. -->
+        <version>3.10.3</version>
+        <configuration>
+          <!-- The version of protobuf-java that grpc-protobuf depends on. -->
+          <protocVersion>3.25.9</protocVersion>
+          <binaryMavenPlugins>
+            <binaryMavenPlugin>
+              <groupId>io.grpc</groupId>
+              <artifactId>protoc-gen-grpc-java</artifactId>
+              <version>${grpc.version}</version>
+            </binaryMavenPlugin>
+          </binaryMavenPlugins>
+          <sourceDirectories>
+            <sourceDirectory>${project.basedir}/../../../proto</sourceDirectory>
+          </sourceDirectories>
+          <includes>
+            <include>fencepost/v1/cluster.proto</include>
+            <include>fencepost/v1/issuer.proto</include>
+          </includes>
+          <embedSourcesInClassOutputs>false</embedSourcesInClassOutputs>
+          <ignoreProjectDependencies>true</ignoreProjectDependencies>
+        </configuration>
+        <executions>
+          <execution>
+            <goals>
+              <goal>generate</goal>
+            </goals>
+          </execution>
+        </executions>
+      </plugin>
+    </plugins>
+  </build>
 </project>

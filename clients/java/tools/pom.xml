@@ -4,23 +4,8 @@
   <artifactId>fencepost-tools</artifactId>
   <version>0.1.2</version>
   <packaging>pom</packaging>
-  <description>The versions of the code generators, the formatter and the linter</description>
+  <description>The versions of the formatter and the linter</description>
   <dependencies>
-    <!-- The version of protobuf-java that grpc-protobuf depends on. -->
-    <dependency>
-      <groupId>com.google.protobuf</groupId>
-      <artifactId>protoc</artifactId>
-      <version>3.25.9</version>
-      <classifier>${platform}</classifier>
-      <type>exe</type>
-    </dependency>
-    <dependency>
-      <groupId>io.grpc</groupId>
-      <artifactId>protoc-gen-grpc-java</artifactId>
-      <version>1.85.1</version>
-      <classifier>${platform}</classifier>
-      <type>exe</type>
-    </dependency>
     <dependency>
       <groupId>com.google.googlejavaformat</groupId>
       <artifactId>google-java-format</artifactId>
