@@ -3,7 +3,6 @@
 import asyncio
 from collections.abc import Iterable
 from datetime import timedelta
-from typing import TYPE_CHECKING
 
 from . import _validate
 from ._errors import InvalidArgumentError, LeaseLostError
@@ -13,9 +12,7 @@ from ._lease import Lease
 from ._lease_group import LeaseGroup
 from ._limits import Limits
 from ._operation import Services
-
-if TYPE_CHECKING:
-    from ._client import Client
+from ._runtime import Owner
 
 _RESOURCES_MAX = 64
 
@@ -29,7 +26,7 @@ class GroupHold(BaseHold[LeaseGroup]):
 
     def __init__(
         self,
-        client: "Client",
+        client: Owner,
         resources: Iterable[str],
         ttl: float | timedelta,
         wait: float,

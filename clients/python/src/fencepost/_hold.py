@@ -5,7 +5,7 @@ from abc import ABC, abstractmethod
 from contextlib import suppress
 from dataclasses import replace
 from datetime import timedelta
-from typing import TYPE_CHECKING, Generic, TypeVar
+from typing import Generic, TypeVar
 
 from . import _clock, _operation, _settings, _validate
 from ._errors import HoldCancelledError, LeaseLostError, with_effect
@@ -13,10 +13,8 @@ from ._holding import Holding, SingleHolding, Terms
 from ._lease import Grant, Lease
 from ._limits import Limits
 from ._promise import Promise
+from ._runtime import Owner
 from ._threads import can_wait, require_waiting
-
-if TYPE_CHECKING:
-    from ._client import Client
 
 T = TypeVar("T")
 
@@ -28,7 +26,7 @@ class BaseHold(ABC, Generic[T]):
 
     def __init__(
         self,
-        client: "Client",
+        client: Owner,
         name: str,
         ttl: float | timedelta,
         wait: float,
@@ -163,7 +161,7 @@ class Hold(BaseHold[Lease]):
 
     def __init__(
         self,
-        client: "Client",
+        client: Owner,
         resource: str,
         ttl: float | timedelta,
         wait: float,

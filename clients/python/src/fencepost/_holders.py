@@ -4,7 +4,6 @@ import math
 import os
 import weakref
 from dataclasses import dataclass
-from typing import TYPE_CHECKING
 
 from . import _clock, _validate
 from ._admission import Budget
@@ -12,11 +11,9 @@ from ._errors import CallFailedError, HoldCancelledError
 from ._node import Code
 from ._operation import Operation, Services
 from ._promise import Promise
+from ._runtime import Owner
 from ._threads import require_waiting
 from .v1 import issuer_pb2 as pb
-
-if TYPE_CHECKING:
-    from ._client import Client
 
 _ENDS = (
     pb.WATCH_EVENT_KIND_RELEASED,
@@ -45,7 +42,7 @@ class Holders:
     It follows the resource until it is closed or unreachable, or its `with` block ends.
     """
 
-    def __init__(self, client: "Client", resource: str) -> None:
+    def __init__(self, client: Owner, resource: str) -> None:
         self._client = client  # keeps it from being closed as unreachable
         self._resource = _validate.name("resource", resource)
         # By process: a forked child starts again.

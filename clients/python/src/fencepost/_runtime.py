@@ -14,7 +14,7 @@ import os
 import time
 from collections.abc import Callable
 from contextlib import suppress
-from typing import Any
+from typing import Any, Protocol
 
 from . import _clock, _threads
 from ._channel import Channel
@@ -105,6 +105,13 @@ class Runtime:
         if worker is not started or self._closed:
             started.call(started.closing.set, False)
         return worker
+
+
+class Owner(Protocol):
+    """What holds and iterators use of the `Client` that creates them."""
+
+    _runtime: Runtime
+    _holder: str | None
 
 
 class _Worker:

@@ -6,7 +6,6 @@ order fair, so its loss is ignored. Clients in all languages follow the same ste
 
 from contextlib import suppress
 from datetime import timedelta
-from typing import TYPE_CHECKING
 
 from . import _clock, _validate
 from ._acquire import Acquisition
@@ -17,11 +16,9 @@ from ._hold import Hold
 from ._holding import Holding, Terms
 from ._limits import Limits
 from ._operation import Services
+from ._runtime import Owner
 from ._threads import warn
 from .v1.issuer_pb2 import ListRequest
-
-if TYPE_CHECKING:
-    from ._client import Client
 
 _SLOTS_MAX = 64
 _NAME_CHARS_MAX = _validate.RESOURCE_CHARS_MAX - len("/slots/queue")
@@ -36,7 +33,7 @@ _QUEUE_RELEASE_SECONDS = 1.0
 class SlotHold(Hold):
     def __init__(
         self,
-        client: "Client",
+        client: Owner,
         resource: str,
         slots: int,
         ttl: float | timedelta,
