@@ -62,12 +62,14 @@ class Database:
         if dialect == "postgresql":
             server.run(f"DROP DATABASE {database.name} WITH (FORCE)")
 
-    def connect(self):
+    def connect(self, **options):
         if self.dialect == "sqlite":
-            return sqlite3.connect(self.name, isolation_level=None, timeout=PATIENCE)
+            return sqlite3.connect(self.name, isolation_level=None, timeout=PATIENCE, **options)
         if self.dialect == "mysql":
-            return pymysql.connect(**SERVERS["mysql"], database=self.name, autocommit=True)
-        return psycopg.connect(self.url(), autocommit=True)
+            return pymysql.connect(
+                **SERVERS["mysql"], database=self.name, autocommit=True, **options
+            )
+        return psycopg.connect(self.url(), autocommit=True, **options)
 
     def url(self, driver=None):
         scheme = f"{self.dialect}+{driver}" if driver else self.dialect

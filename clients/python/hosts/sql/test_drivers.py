@@ -1,10 +1,7 @@
 """GuardedTable with real drivers and frameworks. `.ci/hosts-sql` starts the servers."""
 
 import asyncio
-import os
 import re
-import sqlite3
-import time
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 from dataclasses import dataclass
@@ -19,15 +16,13 @@ import psycopg
 import psycopg2.extras
 import pymysql
 import pytest
-import sqlalchemy
 from psycopg import rows
 
 from fencepost import FencepostError
 from fencepost.guard import GuardedTable, RowNotFoundError, StaleTokenError
+from tests_stacks import support
+from tests_stacks.support import DIALECTS, SERVERS
 
-POSTGRES = f"postgresql://postgres@127.0.0.1:{os.environ['POSTGRES_PORT']}/postgres"
-MYSQL = {"host": "127.0.0.1", "port": int(os.environ["MYSQL_PORT"]), "user": "root"}
-DIALECTS = ["postgresql", "mysql", "sqlite"]
 LARGE = 2**62 + 1
 
 pymysql.install_as_MySQLdb()
@@ -41,27 +36,18 @@ class Account:
     balance: int
 
 
-class Database:
+class Database(support.Database):
     def __init__(self, dialect, file):
-        self.dialect, self.file = dialect, str(file)
+        names = {"postgresql": "postgres", "mysql": "guards", "sqlite": str(file)}
+        super().__init__(dialect, names[dialect])
         self.table = GuardedTable("accounts", dialect=dialect)
 
     def connect(self, **options):
-        if self.dialect == "postgresql":
-            return psycopg.connect(POSTGRES, autocommit=True, **options)
         if self.dialect == "mysql":
             options.setdefault("sql_mode", "")
-            return pymysql.connect(**MYSQL, database="guards", autocommit=True, **options)
-        return sqlite3.connect(self.file, isolation_level=None)
+        return super().connect(**options)
 
-    def run(self, *statements):
-        with closing(self.connect()) as connection:
-            cursor = connection.cursor()
-            for statement in statements:
-                cursor.execute(statement)
-            return cursor.description and [row[0] for row in cursor.fetchall()]
-
-    def create(self, column_type="BIGINT", values="(1, 0, NULL)", key="PRIMARY KEY"):
+    def create_table(self, column_type="BIGINT", values="(1, 0, NULL)", key="PRIMARY KEY"):
         self.run(
             "DROP TABLE IF EXISTS accounts",
             f"CREATE TABLE accounts (id INT {key}, balance INT, fencing_token {column_type})",
@@ -86,7 +72,7 @@ class Database:
 @pytest.fixture
 def db(dialect, tmp_path):
     db = Database(dialect, tmp_path / "db")
-    db.create()
+    db.create_table()
     return db
 
 
@@ -108,7 +94,7 @@ def db(dialect, tmp_path):
     ],
 )
 def test_column_admits_only_tokens_that_it_stores_exactly(db, column_type, limit):
-    db.create(column_type)
+    db.create_table(column_type)
     with closing(db.connect()) as connection:
         for balance in (0, 1):
             for token in {limit + 1, LARGE} if limit < LARGE else ():
@@ -122,7 +108,7 @@ def test_column_admits_only_tokens_that_it_stores_exactly(db, column_type, limit
 
 @pytest.mark.parametrize("dialect", ["mysql"])
 def test_clamped_mark_admits_no_token(db):
-    db.create("INT", f"(1, 0, {LARGE})")
+    db.create_table("INT", f"(1, 0, {LARGE})")
     with db.connect() as lax, db.connect(sql_mode="STRICT_TRANS_TABLES") as strict:
         for token in (2**31 - 1, LARGE - 1):
             with pytest.raises(FencepostError, match="only up to"):
@@ -135,7 +121,7 @@ def test_clamped_mark_admits_no_token(db):
 @pytest.mark.parametrize("dialect", ["mysql"])
 @pytest.mark.parametrize(("mode", "mark"), [("STRICT_TRANS_TABLES", "NULL"), ("", LARGE - 1)])
 def test_admitted_write_is_one_statement(db, mode, mark):
-    db.create(values=f"(1, 0, {mark})")
+    db.create_table(values=f"(1, 0, {mark})")
     with db.connect(sql_mode=mode) as connection:
         cursor = connection.cursor()
         cursor.execute = Mock(wraps=cursor.execute)
@@ -146,7 +132,7 @@ def test_admitted_write_is_one_statement(db, mode, mark):
 @pytest.mark.parametrize("dialect", ["postgresql"])
 def test_domain_counts_as_its_base_type(db):
     db.run("DROP DOMAIN IF EXISTS token", "CREATE DOMAIN token AS BIGINT")
-    db.create("token")
+    db.create_table("token")
     with db.connect() as connection:
         db.check_verdicts(connection.cursor())
 
@@ -172,7 +158,7 @@ def test_locked_table(db):
 
 @pytest.mark.parametrize("dialect", DIALECTS)
 def test_ambiguous_key_and_misspelled_columns_write_nothing(db):
-    db.create(values="(1, 0, 1), (1, 0, 10)", key="")
+    db.create_table(values="(1, 0, 1), (1, 0, 10)", key="")
     with closing(db.connect()) as connection:
         with pytest.raises(FencepostError, match="not unique"):
             db.write(connection.cursor(), 5, 1)
@@ -230,7 +216,7 @@ def test_psycopg(db, kind, factory):
 
 @pytest.mark.parametrize("dialect", ["postgresql"])
 def test_stale_token_rolls_back_a_pipeline(db):
-    db.create(values="(1, 0, 10)")
+    db.create_table(values="(1, 0, 10)")
 
     def pay(connection):
         with connection.transaction(), connection.pipeline(), connection.cursor() as cursor:
@@ -261,7 +247,7 @@ def test_documented_table_of_marks_in_a_pipeline(db):
 @pytest.mark.parametrize("kind", ["DictCursor", "RealDictCursor", "NamedTupleCursor"])
 def test_psycopg2(db, kind):
     factory = getattr(psycopg2.extras, kind)
-    with closing(psycopg2.connect(POSTGRES, cursor_factory=factory)) as connection:
+    with closing(psycopg2.connect(db.url(), cursor_factory=factory)) as connection:
         db.check_verdicts(connection.cursor())
         db.check_verdicts(connection.cursor("named"))
 
@@ -277,14 +263,7 @@ def test_pymysql(db, kind, flag):
 
 @pytest.mark.parametrize("dialect", DIALECTS)
 def test_django_in_debug_mode(db):
-    name, user, port = {
-        "postgresql": ("postgres", "postgres", os.environ["POSTGRES_PORT"]),
-        "mysql": ("guards", "root", MYSQL["port"]),
-        "sqlite": (db.file, "", ""),
-    }[db.dialect]
-    engine = "django.db.backends." + db.dialect.replace("sqlite", "sqlite3")
-    settings = {"ENGINE": engine, "NAME": name, "USER": user, "HOST": "127.0.0.1", "PORT": port}
-    with closing(django.db.ConnectionHandler({"default": settings})["default"]) as connection:
+    with closing(django.db.ConnectionHandler({"default": db.django()})["default"]) as connection:
         db.check_verdicts(connection.cursor())
         assert any(str(LARGE) in query["sql"] for query in connection.queries)
     assert db.balances() == [1]
@@ -292,8 +271,7 @@ def test_django_in_debug_mode(db):
 
 @pytest.mark.parametrize("dialect", DIALECTS)
 def test_raw_connection_of_sqlalchemy(db):
-    driver = {"postgresql": "+psycopg", "mysql": "+pymysql", "sqlite": ""}[db.dialect]
-    engine = sqlalchemy.create_engine(f"{db.dialect}{driver}://", creator=db.connect)
+    engine = db.engine(creator=db.connect)
     with engine.begin() as connection:
         db.check_verdicts(connection.connection.cursor())
     engine.dispose()
@@ -309,17 +287,19 @@ def test_async_drivers(db):
 
     async def main():
         if db.dialect == "postgresql":
-            async with await psycopg.AsyncConnection.connect(POSTGRES) as connection:
+            async with await psycopg.AsyncConnection.connect(db.url()) as connection:
                 await check(connection.cursor(row_factory=rows.scalar_row))
                 async with connection.pipeline():
                     await check(connection.cursor())
         elif db.dialect == "mysql":
-            async with aiomysql.connect(**MYSQL, db="guards", autocommit=True) as connection:
+            async with aiomysql.connect(
+                **SERVERS["mysql"], db=db.name, autocommit=True
+            ) as connection:
                 await check(cursor := await connection.cursor(aiomysql.SSDictCursor))
                 await cursor.execute("LOCK TABLES accounts WRITE")
                 await check(cursor)
         else:
-            async with aiosqlite.connect(db.file, isolation_level=None) as connection:
+            async with aiosqlite.connect(db.name, isolation_level=None) as connection:
                 connection.row_factory = lambda _, row: row[0]
                 await check(await connection.cursor())
 
@@ -329,16 +309,13 @@ def test_async_drivers(db):
 
 @pytest.mark.parametrize("dialect", ["mysql"])
 def test_waiting_writer_takes_no_snapshot_before_it_has_the_row(db):
-    db.create(values="(1, 0, 0), (2, 0, 0)")
+    db.create_table(values="(1, 0, 0), (2, 0, 0)")
     with db.connect() as old, db.connect() as new, ThreadPoolExecutor(1) as pool:
         old.begin()
         new.begin()
         db.write(old.cursor(), 1, 1)
         waiting = pool.submit(db.write, cursor := new.cursor(), 2, 2)
-        deadline = time.monotonic() + 30
-        while not db.run("SELECT 1 FROM information_schema.innodb_trx WHERE trx_wait_started"):
-            assert time.monotonic() < deadline
-            time.sleep(0.2)
+        db.wait_for_waiter()
         old.cursor().execute("UPDATE accounts SET balance = 1 WHERE id = 2")
         old.commit()
         waiting.result()
