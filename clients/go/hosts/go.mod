@@ -1,9 +1,12 @@
-module fencepost.invalid/hosts/sql
+module fencepost.invalid/hosts
 
 go 1.26.0
 
 require (
 	fencepost.invalid/fencepost v0.1.2
+	github.com/aws/aws-lambda-go v1.55.1
+	github.com/awslabs/aws-lambda-go-api-proxy v0.16.2
+	github.com/go-chi/chi/v5 v5.5.0
 	github.com/go-sql-driver/mysql v1.11.0
 	github.com/jackc/pgx/v5 v5.13.0
 	github.com/lib/pq v1.12.3
@@ -28,4 +31,4 @@ require (
 	modernc.org/memory v1.12.1 // indirect
 )
 
-replace fencepost.invalid/fencepost => ../..
+replace fencepost.invalid/fencepost => ../
