@@ -1,7 +1,7 @@
 //! The chart: a row for each lock service, and a column of bars for each number of clients.
 
+use crate::number::number;
 use crate::results::{Peer, Results, Workload};
-use crate::tables::number;
 
 const WIDTH: usize = 800;
 const NAMES_WIDTH: usize = 196;

@@ -9,6 +9,7 @@
 
 mod chart;
 mod load;
+mod number;
 mod results;
 mod run;
 mod server;

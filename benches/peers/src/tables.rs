@@ -2,6 +2,7 @@
 
 use anyhow::{Context, Result};
 
+use crate::number::number;
 use crate::results::{Peer, Results, Summary, Workload};
 
 const BEGIN: &str = "<!-- benches/peers/run writes from here -->";
@@ -168,24 +169,4 @@ fn with_range(summary: Summary) -> String {
         number(min),
         number(max)
     )
-}
-
-/// Formats a number with at least two digits, and with commas between thousands.
-pub fn number(value: f64) -> String {
-    let decimals = match value {
-        _ if value < 1.0 => 2,
-        _ if value < 10.0 => 1,
-        _ => 0,
-    };
-    let digits = format!("{value:.decimals$}");
-    if value < 1_000.0 {
-        return digits;
-    }
-    let groups: Vec<_> = digits
-        .as_bytes()
-        .rchunks(3)
-        .rev()
-        .map(String::from_utf8_lossy)
-        .collect();
-    groups.join(",")
 }
