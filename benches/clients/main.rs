@@ -9,6 +9,7 @@
     reason = "a benchmark reads clocks to measure, and a panic is its failure"
 )]
 
+#[expect(dead_code, reason = "only the conformance suite uses some methods")]
 #[path = "../../tests/cluster/languages/driver.rs"]
 mod driver;
 mod leases;
