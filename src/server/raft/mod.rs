@@ -23,7 +23,7 @@
 //! Each group is a folder, whose `mod.rs` explains it. A group keeps its state in private fields, and uses only groups that
 //! come before it in this table.
 //!
-//! | group | job | start with |
+//! | group | job | main type |
 //! |---|---|---|
 //! | `base` | The configuration, errors and status that all groups share. | [`RaftConfig`] |
 //! | `disk` | Says whether this node's disk works, is slow or is stuck. | `Disk` |
@@ -43,8 +43,8 @@
 //! - A node validates entries, snapshots and terms when they arrive. It refuses invalid ones, logs an error and continues.
 //!   It stores only what it can apply.
 //! - A slow node is not dead. Each timeout fits what it waits for, the network or a disk (`base::timeouts`).
-//! - Raft waits for all readers of its metrics. So copy values out of a watch channel, and then lock (`adapter::metrics`).
-//! - The clocks come from the configuration, so that `tests/simulation` can run a cluster deterministically.
+//! - Raft waits for all readers of its metrics. So the order of a mutex and the metrics matters (`adapter::metrics`).
+//! - The clocks come from the configuration or from tokio, so that `tests/simulation` can run a cluster deterministically.
 //!
 //! # What is missing
 //!

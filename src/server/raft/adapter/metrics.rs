@@ -1,7 +1,8 @@
 //! Access to openraft's metrics: its role, memberships and replication progress.
 //!
 //! The metrics are a watch channel. Raft waits for all readers before it updates them, and new readers wait for Raft. So
-//! code that reads them may lock only what no other code holds while it reads them.
+//! take each mutex either always before reading the metrics or always while reading them, never in both orders. Never read
+//! the metrics again while you hold them.
 
 use std::{
     collections::BTreeMap,

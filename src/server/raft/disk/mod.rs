@@ -4,7 +4,7 @@
 //! The followers alone can commit an entry. So a leader whose disk hangs continues to grant, while its entries pile up in
 //! memory and the cluster survives one failure less. Such a node does not stop, because the disk may recover.
 //!
-//! [`Disk`] only measures. The log reports its writes here, and the store and the sinks say how old theirs are. Other
+//! [`Disk`] measures. The log reports its writes here, and the store and the sinks say how old theirs are. Other
 //! groups act on the result:
 //!
 //! - While too many entries wait for the disk, the leader refuses proposals (`proposals::limits`).
@@ -12,7 +12,8 @@
 //!   voter whose disk works (`elections::transfer`).
 //! - While openraft waits for a vote or a truncation, it handles no messages and its metrics are outdated.
 //!   [`Disk::blocks_raft`] tells the others not to wait for it.
-//! - After a slow vote, the node gives that election time to end (`election_backoff`).
+//!
+//! After a slow vote, [`Disk`] also gives that election time to end (`election_backoff`).
 
 mod election_backoff;
 

@@ -5,8 +5,8 @@
 //! failure that silences the leader, but the cluster grants nothing while the timeout runs. And it never replaces a leader
 //! that still sends heartbeats. This group adds two ways:
 //!
-//! - If the leader's process has exited, its machine refuses connections. The followers notice that, and campaign at once,
-//!   one after the other (`leader_exit`).
+//! - If the leader's process has exited, its machine refuses connections. The followers notice that, and campaign one after
+//!   the other, without waiting for the timeout (`leader_exit`).
 //! - A leader hands over to a chosen voter, on request or because its disk is stuck or nearly full (`transfer`).
 //!
 //! Both end in an ordinary election, with a quorum of votes and Raft's comparison of logs. So a wrong guess here can cost

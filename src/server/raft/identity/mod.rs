@@ -12,8 +12,8 @@
 //! | A copy runs beside it. | Only the process at the member's address counts. | `process_identity` |
 //! | It moves while the original runs. | The move is committed without either of them. | `member_addresses` |
 //!
-//! Every call between members carries these facts in an envelope (`network`), and the receiver checks them before openraft
-//! sees the call (`peer_port`). Node ids are never reused, so a node that lost its directory returns under a new one.
+//! Every call between members, except Hello, carries these facts in an envelope (`network`). The receiver checks them before
+//! openraft sees the call (`peer_port`). Node ids are never reused, so a node that lost its directory returns under a new one.
 //! `participation` says whether this node may vote yet, and what it waits for.
 //!
 //! This group calls no other node. Start with `local_node`.

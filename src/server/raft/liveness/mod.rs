@@ -1,8 +1,8 @@
 //! Who has answered, and when.
 //!
 //! Many decisions depend on whether another node is alive: to serve a read, to change the members, to report ready.
-//! One type, [`Liveness`], has all records of what this node has heard. `network` and `peer_port` write them as messages
-//! arrive, and the policies only read them.
+//! One type, [`Liveness`], records who has answered, and when. `network` and `peer_port` write most records as messages
+//! arrive, and the policies read them.
 //!
 //! # What counts as an answer
 //!
@@ -10,10 +10,10 @@
 //!
 //! | question | what counts | dated by | reader |
 //! |---|---|---|---|
-//! | Did this node still lead after a read began? (`confirmed_by`) | Only replies to heartbeats of this term. | The round in which the heartbeat was sent. No clock. | `proposals::read_index` |
-//! | Is a member alive? (`last_contact`) | Replies to heartbeats or entries, as openraft counts them. | When the request was sent. | `live_members`, the status |
+//! | Did this node still lead after a read began? (`confirmed_by`) | Only replies to heartbeats that accept this node as the leader of this term. | The round in which the heartbeat was sent. No clock. | `proposals::read_index` |
+//! | Is a member alive? (`last_contact`) | Replies to heartbeats or entries, as openraft counts them. `live_members` also excludes a member whose disk is stuck. | When the request was sent. | `live_members`, the status |
 //! | For how long is it silent? (`silences`) | The same. | The same, or else when this leader first saw it. | `contact_log`, `members::replacement` |
-//! | Did earlier leaders miss it too? (`record_absence`) | Heartbeats for it that reach another data directory, even refused ones. | When they arrived. | `members::replacement` |
+//! | Did earlier leaders miss it too? (`record_absence`) | Heartbeats for it that reach another data directory, even refused ones. | When they arrived. | `members::replacement` on the leader, which gets it in a Hello reply |
 //! | Does this follower have a leader? (`contact`) | Entries that it accepted, and heartbeats while Raft did not wait for the disk. Nothing while the disk is stuck. | When it accepted them. | Health checks, waiting calls |
 //! | Does this leader have a quorum? (`contact`) | The last request that a quorum has answered. | When it was sent. | The same |
 //! | Which followers are fast? (`is_spare`, `rank_follower`) | Replies to entries, which include the disk. | From request to reply. | `network` |

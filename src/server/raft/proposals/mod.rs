@@ -5,7 +5,8 @@
 //! 1. It gets a permit, or is refused at once (`limits`). Renewals and releases are the last to be refused, because
 //!    delaying them would turn load into lost leases.
 //! 2. If it can issue a token, it waits until this leader's token floor is in the log. Each new leader first raises the
-//!    floor to its wall clock, so tokens also increase if all disks were lost (`token_floor`).
+//!    floor to its wall clock, if that agrees with the other clocks. So tokens also increase if all disks were lost
+//!    (`token_floor`).
 //! 3. It waits in a queue that passes proposals to openraft in batches (`queue`). It names the term for which the floor was
 //!    checked, and openraft refuses it in any other term.
 //! 4. The caller gets the outcome when this node has applied the entry.
