@@ -68,6 +68,7 @@ pub struct LogLine {
     pub proposed_at: Option<String>,
     #[serde(default)]
     pub term: u64,
+    #[serde(default)]
     pub v: u64,
 }
 

@@ -52,12 +52,12 @@ impl NodeAudit {
             ..Self::default()
         };
         for line in text.lines().filter(|line| !line.is_empty()) {
-            match serde_json::from_str(line) {
-                Ok(line) => audit.lines.push(AuditLine {
+            match serde_json::from_str::<LogLine>(line) {
+                Ok(line) if line.kind != AuditLineKind::Unknown => audit.lines.push(AuditLine {
                     line,
                     seen_at: Timestamp::ZERO,
                 }),
-                Err(_) => audit.torn_lines += 1,
+                _ => audit.torn_lines += 1,
             }
         }
         audit

@@ -82,8 +82,7 @@ fn live_grant(remaining_ms: u64) -> v1::Grant {
 impl Run {
     /// `a` is granted at 100. `b` joins the queue at 200, and its call stays open.
     fn new() -> Self {
-        let start =
-            r#"{"v":1,"kind":"start","term":0,"index":0,"hash":"","node_id":1,"cluster_id":"c"}"#;
+        let start = r#"{"kind":"start","term":0,"index":0,"hash":"","node_id":1,"cluster_id":"c"}"#;
         let mut run = Self {
             audit: NodeAudit::parse(1, start),
             calls: Vec::new(),
@@ -103,7 +102,7 @@ impl Run {
 
     fn log(&mut self, at: u64, command: &Value, result: &str, events: &[Value]) {
         let line = json!({
-            "v": 1, "kind": "entry", "term": 1, "index": self.audit.lines.len(), "hash": "",
+            "kind": "entry", "term": 1, "index": self.audit.lines.len(), "hash": "",
             "command": command, "outcome": {"result": result}, "events": events,
         });
         self.audit.lines.push(AuditLine {
