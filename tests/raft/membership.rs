@@ -147,6 +147,13 @@ async fn a_leader_that_was_removed_leaves_further_changes_to_the_next_one() {
         ),
         "{refused:?}"
     );
+    // A new leader refuses a transfer to a node that has answered only its heartbeats so far.
+    wait_until("the next leader knows the log of the target", || {
+        let others = cluster.followers(removed).into_iter();
+        let mut members = others.flat_map(|id| cluster.nodes[&id].raft.status().members);
+        members.any(|member| member.node_id == target && member.matched.is_some())
+    })
+    .await;
     let moved = cluster
         .change_members(async |raft| raft.transfer_leader(Some(target), deadline_in_10s()).await);
     assert_eq!(moved.await.unwrap().node_id, target);
