@@ -15,7 +15,7 @@
 //! | [`text`] | parses and formats durations, times, lists and shell words |
 //!
 //! A folder imports only folders below it in this table, and no command imports another command.
-//! `tests/repository/cli_imports.rs` checks both rules. Three commands leave their work to a crate: `serve` to
+//! `tests/repository/imports.rs` checks both rules. Three commands leave their work to a crate: `serve` to
 //! `fencepost-server`, `guard probe` to `fencepost-probe`, and `bench` to `fencepost-bench`.
 //!
 //! # To add a command

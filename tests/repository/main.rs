@@ -4,10 +4,10 @@
 //! one runs it on a small example with a problem, to prove that the check still works.
 
 mod alerts;
-mod cli_imports;
 mod documents;
 mod exit_codes;
 mod failure_kinds;
+mod imports;
 mod installed_manual;
 mod layout;
 mod markdown;

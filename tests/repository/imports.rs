@@ -1,4 +1,4 @@
-//! The folders of the command line import in one direction, and no command imports another command.
+//! The folders of the command line and of `raft` import in one direction, and no command imports another command.
 
 use std::iter::Peekable;
 
@@ -14,9 +14,25 @@ const FOLDERS: [&str; 6] = [
     "text",
 ];
 
-/// Returns the module of a file, from the root of the binary.
+/// The groups of `src/server/raft`. Each may import only those before it.
+const RAFT_GROUPS: [&str; 12] = [
+    "base",
+    "disk",
+    "adapter",
+    "identity",
+    "liveness",
+    "network",
+    "peer_port",
+    "proposals",
+    "elections",
+    "members",
+    "bootstrap",
+    "node",
+];
+
+/// Returns the module of a file, from the root of its crate.
 fn module(file: &File) -> Vec<&str> {
-    let path = file.path.trim_start_matches("src/cli/");
+    let path = file.path.splitn(3, '/').last().unwrap_or_default();
     let path = path.trim_end_matches("/mod.rs").trim_end_matches(".rs");
     path.split('/').collect()
 }
@@ -71,7 +87,7 @@ fn read_paths<'a>(
 }
 
 /// Returns the rule that forbids module `from` to use `path`, if there is one.
-fn broken_rule(from: &[&str], path: &[&str]) -> Option<&'static str> {
+fn cli_rule(from: &[&str], path: &[&str]) -> Option<&'static str> {
     let rank = |path: &[&str]| {
         FOLDERS
             .iter()
@@ -91,9 +107,38 @@ fn broken_rule(from: &[&str], path: &[&str]) -> Option<&'static str> {
     }
 }
 
+fn raft_rule(from: &[&str], path: &[&str]) -> Option<&'static str> {
+    let rank = |name| RAFT_GROUPS.iter().position(|group| group == name);
+    let (["raft", own, ..], ["raft", other, ..]) = (from, path) else {
+        return None;
+    };
+    match (rank(own), rank(other)) {
+        (None, _) => Some("its group is missing from RAFT_GROUPS"),
+        (_, None) => Some("import it from its group"),
+        (own, other) => (other > own).then_some("a group may import only the groups before it"),
+    }
+}
+
+/// Returns the full paths of the names that `raft/mod.rs` imports from its groups.
+fn reexports(tokens: &[String]) -> Vec<Vec<&str>> {
+    let mut paths = Vec::new();
+    let mut rest = tokens.iter().map(String::as_str).peekable();
+    while rest.any(|token| token == "use") {
+        read_paths(&mut rest, vec!["raft"], &mut paths);
+    }
+    paths
+}
+
 fn forbidden_imports(tree: &Tree) -> Vec<String> {
     let mut problems = Vec::new();
-    for file in tree.files_in(&["src/cli/"], ".rs") {
+    let root = tree.files_in(&["src/server/raft/mod.rs"], "").next();
+    let root = root.map_or(Vec::new(), |file| tokens(&file.text));
+    let reexports = reexports(&root);
+    for file in tree.files_in(&["src/cli/", "src/server/raft/"], ".rs") {
+        let broken_rule = match file.path.starts_with("src/cli/") {
+            true => cli_rule,
+            false => raft_rule,
+        };
         let (from, tokens) = (module(file), tokens(&file.text));
         let mut paths = Vec::new();
         let mut rest = tokens.iter().map(String::as_str).peekable();
@@ -108,7 +153,12 @@ fn forbidden_imports(tree: &Tree) -> Vec<String> {
             }
         }
         for path in paths {
-            if let Some(rule) = broken_rule(&from, &path) {
+            let is_origin = |full: &&Vec<&str>| path.len() > 1 && full.last() == path.get(1);
+            let origin = reexports
+                .iter()
+                .find(is_origin)
+                .filter(|_| path[0] == "raft");
+            if let Some(rule) = broken_rule(&from, origin.unwrap_or(&path)) {
                 problems.push(format!("{} uses `{}`: {rule}", file.path, path.join("::")));
             }
         }
@@ -121,7 +171,7 @@ fn check(path: &str, code: &str) -> Vec<String> {
 }
 
 #[test]
-fn the_command_line_imports_in_one_direction() {
+fn folders_import_in_one_direction() {
     let tree = Tree::read();
     assert!(
         FOLDERS
@@ -159,4 +209,18 @@ fn an_import_of_a_higher_folder_is_detected() {
         assert_one(&check("output/a.rs", &code), &[used, "below it"]);
     }
     assert_one(&check("new/a.rs", "use crate::text;"), &["FOLDERS"]);
+}
+
+#[test]
+fn an_import_of_a_later_group_of_raft_is_detected() {
+    let root = ("src/server/raft/mod.rs", "pub use node::RaftNode;");
+    let check = |code| {
+        forbidden_imports(&Tree::from_files(&[
+            root,
+            ("src/server/raft/disk/a.rs", code),
+        ]))
+    };
+    assert_none(&check("use crate::{clock, raft::base::config};"));
+    assert_one(&check("use crate::raft::node::RaftNode;"), &["before it"]);
+    assert_one(&check("use crate::raft::RaftNode;"), &["before it"]);
 }
