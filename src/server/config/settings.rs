@@ -323,9 +323,9 @@ pub const SETTINGS: &[Setting] = &[
         "COUNT",
         Some("1000"),
         STORAGE,
-        "The maximum number of open watches on this node, 1 to 100000. Further watches fail with \
-         RESOURCE_EXHAUSTED. Each may use some hundred kilobytes for events that its client has \
-         not read yet.",
+        "The maximum number of open watches on this node, 1 to 100000. Beyond it, the client with \
+         the most watches loses one, or its new one fails with RESOURCE_EXHAUSTED. Each may use some \
+         hundred kilobytes for events that its client has not read yet.",
     ),
     value(
         "free-space-floor",

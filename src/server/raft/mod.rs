@@ -32,7 +32,7 @@
 //! | `liveness` | Records who has answered, and when. Knows who leads. | `Liveness` |
 //! | `network` | Carries calls to other nodes. | `Network` |
 //! | `peer_port` | Validates and answers the calls of other nodes. | `PeerValidator` |
-//! | `proposals` | Commits commands, confirms reads and raises the token floor. | `Proposer` |
+//! | `proposals` | Commits commands, confirms reads, and raises the floor, a number that is added to every token. | `Proposer` |
 //! | `elections` | Changes the leader sooner than Raft's timeouts would. | `Transfers` |
 //! | `members` | Adds, removes, moves and replaces members. | `MemberChanges` |
 //! | `bootstrap` | Forms, joins or rejoins a cluster when the node starts. | `Bootstrapper` |

@@ -7,13 +7,14 @@
 //! # What counts as an answer
 //!
 //! The records differ on purpose, because a wrong answer has another price for each reader. Do not use one for another.
+//! A Hello is the call that asks a node who it is.
 //!
 //! | question | what counts | dated by | reader |
 //! |---|---|---|---|
 //! | Did this node still lead after a read began? (`confirmed_by`) | Only replies to heartbeats that accept this node as the leader of this term. | The round in which the heartbeat was sent. No clock. | `proposals::read_index` |
 //! | Is a member alive? (`last_contact`) | Replies to heartbeats or entries, as openraft counts them. `live_members` also excludes a member whose disk is stuck. | When the request was sent. | `live_members`, the status |
 //! | For how long is it silent? (`silences`) | The same. | The same, or else when this leader first saw it. | `contact_log`, `members::replacement` |
-//! | Did earlier leaders miss it too? (`record_absence`) | Heartbeats for it that reach another data directory, even refused ones. | When they arrived. | `members::replacement` on the leader, which gets it in a Hello reply |
+//! | Was a member already lost under earlier leaders? (`record_absence`) | Heartbeats for its old data directory that reach the new node at its address, even refused ones. | When they arrived. | `members::replacement` on the leader, which gets it in a Hello reply |
 //! | Does this follower have a leader? (`contact`) | Entries that it accepted, and heartbeats while Raft did not wait for the disk. Nothing while the disk is stuck. | When it accepted them. | Health checks, waiting calls |
 //! | Does this leader have a quorum? (`contact`) | The last request that a quorum has answered. | When it was sent. | The same |
 //! | Which followers are fast? (`is_spare`, `rank_follower`) | Replies to entries, which include the disk. | From request to reply. | `network` |

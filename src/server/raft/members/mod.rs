@@ -6,7 +6,7 @@
 //!
 //! 1. The leader waits until the members have answered a message that was sent after the request. A node that has just died
 //!    does not count.
-//! 2. The operation plans the new members from that view, if the present ones are committed.
+//! 2. If the last change is committed, the operation plans the new membership from these answers.
 //! 3. The leader refuses the change unless both the old and the new voters have a live quorum.
 //! 4. It proposes the change on the condition that the membership is still the one that it saw.
 //!
