@@ -11,7 +11,7 @@ use fencepost_guards::{
     EqualTokens, Rules, Verdict, fenced::FencedResource, object::GuardedObjects,
     sequencer::Sequencer,
 };
-use object_store::aws::AmazonS3Builder;
+use object_store::{ClientOptions, aws::AmazonS3Builder};
 use tokio::{
     io::{AsyncReadExt as _, AsyncWriteExt as _},
     net::{TcpListener, TcpStream},
@@ -119,7 +119,9 @@ async fn is_ready(address: SocketAddr) -> std::io::Result<bool> {
 
 /// With an endpoint and credentials, the client contacts no other address. It retries while the server starts.
 async fn open(address: SocketAddr) -> GuardedObjects {
+    // A reused connection is sometimes reset by MinIO, and the client does not repeat a conditional put then.
     let store = AmazonS3Builder::new()
+        .with_client_options(ClientOptions::new().with_pool_max_idle_per_host(0))
         .with_endpoint(format!("http://{address}"))
         .with_allow_http(true)
         .with_region("us-east-1")
