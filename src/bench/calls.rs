@@ -11,7 +11,6 @@ use crate::error::BenchError;
 use crate::fleet::Fleet;
 use crate::latency::{LatencySummary, millis, rate};
 use crate::load::{self, Load, SharedStats, Window};
-use crate::progress::with_progress;
 use crate::stats::Stats;
 use crate::usage::{Usage, UsageSample};
 
@@ -106,23 +105,11 @@ pub(crate) async fn run_load(
     window: Window,
     stats: &SharedStats,
 ) -> Result<(), BenchError> {
-    let client = &fleet.client;
-    let mut workers = load::start(load, client, window, stats)?;
-    let mut last = 0;
-    let workers_done = async { while workers.join_next().await.is_some() {} };
-    with_progress(Duration::from_secs(1), workers_done, || {
-        let (count, failed) = {
+    let workers = load::start(load, &fleet.client, window, stats)?;
+    fleet
+        .follow(workers, window, "", || {
             let stats = load::lock(stats);
             (stats.completed, stats.errors.count())
-        };
-        if let Some((phase, left)) = window.phase(client.now()) {
-            let rate = count.saturating_sub(last);
-            fleet.show(format_args!(
-                "{phase}, {left} s left: {rate}/s, {failed} failed"
-            ));
-        }
-        last = count;
-    })
-    .await?;
-    Ok(())
+        })
+        .await
 }

@@ -11,6 +11,7 @@ use fencepost_core::resource::{Holder, ResourceName};
 use tokio::task::JoinSet;
 
 use crate::error::{BenchError, acquire_failed, invalid_prefix};
+use crate::load::Window;
 use crate::progress::with_progress;
 
 /// How many setup calls run at a time, over all clients.
@@ -123,6 +124,31 @@ impl Fleet {
         };
         let result = with_progress(Duration::from_secs(1), all, progress).await?;
         result.unwrap_or(Err(BenchError::Interrupted))
+    }
+
+    /// Waits for the workers, and shows their rate each second. `counts` returns how many `unit`s have succeeded so
+    /// far, and how many calls have failed.
+    pub(crate) async fn follow(
+        &self,
+        mut workers: JoinSet<()>,
+        window: Window,
+        unit: &str,
+        counts: impl Fn() -> (u64, u64),
+    ) -> Result<(), BenchError> {
+        let mut last = 0;
+        let all = async { while workers.join_next().await.is_some() {} };
+        with_progress(Duration::from_secs(1), all, || {
+            let (count, failed) = counts();
+            if let Some((phase, left)) = window.phase(self.client.now()) {
+                let rate = count.saturating_sub(last);
+                self.show(format_args!(
+                    "{phase}, {left} s left: {rate}{unit}/s, {failed} failed"
+                ));
+            }
+            last = count;
+        })
+        .await?;
+        Ok(())
     }
 
     /// Acquires `count` leases with names below `prefix`.

@@ -20,7 +20,6 @@ use crate::fleet::Fleet;
 use crate::latency::{LatencyHistogram, LatencySummary, millis, rate};
 use crate::load::Window;
 use crate::order::{OrderChecker, OrderResult, QueueEvent};
-use crate::progress::with_progress;
 use crate::stats::ErrorCounts;
 use crate::usage::{Usage, UsageSample};
 
@@ -192,23 +191,12 @@ async fn run_clients(
         };
         tasks.spawn(handover_client.run());
     }
-    let mut last = 0;
-    let all = async { while tasks.join_next().await.is_some() {} };
-    with_progress(Duration::from_secs(1), all, || {
-        let (count, failed) = {
+    fleet
+        .follow(tasks, window, " hand-overs", || {
             let stats = lock(stats);
             (stats.all, stats.errors.count())
-        };
-        if let Some((phase, left)) = window.phase(fleet.client.now()) {
-            let rate = count.saturating_sub(last);
-            fleet.show(format_args!(
-                "{phase}, {left} s left: {rate} hand-overs/s, {failed} failed"
-            ));
-        }
-        last = count;
-    })
-    .await?;
-    Ok(())
+        })
+        .await
 }
 
 impl HandoverClient {

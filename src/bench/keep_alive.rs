@@ -16,7 +16,6 @@ use crate::error::BenchError;
 use crate::fleet::Fleet;
 use crate::latency::{LatencyHistogram, LatencySummary, millis, rate};
 use crate::load::Window;
-use crate::progress::with_progress;
 use crate::stats::ErrorCounts;
 use crate::usage::{Usage, UsageSample};
 
@@ -119,23 +118,12 @@ async fn renew_all(
             ));
         }
     }
-    let mut last = 0;
-    let all = async { while workers.join_next().await.is_some() {} };
-    with_progress(Duration::from_secs(1), all, || {
-        let (count, failed) = {
+    fleet
+        .follow(workers, window, " leases", || {
             let stats = lock(stats);
             (stats.all, stats.errors.count())
-        };
-        if let Some((phase, left)) = window.phase(fleet.client.now()) {
-            let rate = count.saturating_sub(last);
-            fleet.show(format_args!(
-                "{phase}, {left} s left: {rate} leases/s, {failed} failed"
-            ));
-        }
-        last = count;
-    })
-    .await?;
-    Ok(())
+        })
+        .await
 }
 
 async fn renew(
