@@ -5,7 +5,7 @@ use fencepost_proto::v1::ResponseHeader;
 use fencepost_testing::{
     checks::RunHistory,
     history::{
-        audit::{AuditLineKind, NodeAudit},
+        audit::{AuditLine, NodeAudit},
         watches::WatchRecord,
     },
     rng::Rng,
@@ -71,7 +71,7 @@ pub(crate) fn judge_lost_histories(history: &RunHistory) {
     for cursor in lost.into_iter().map(WatchRecord::last_cursor) {
         let has_skipped = |audit: &NodeAudit| {
             let mut lines = audit.lines.iter().filter(|line| line.index > cursor);
-            lines.any(|line| matches!(line.kind, AuditLineKind::Start | AuditLineKind::Snapshot))
+            lines.any(AuditLine::is_load)
         };
         if !history.audits.iter().any(has_skipped) {
             log::fail(format!(

@@ -7,7 +7,7 @@
 use std::collections::HashMap;
 
 use super::{CheckResult, RunHistory};
-use crate::history::audit::{AuditLine, AuditLineKind, NodeAudit};
+use crate::history::audit::{AuditLine, NodeAudit};
 
 pub(super) fn check(history: &RunHistory) -> CheckResult {
     // The first line for each index, with its node.
@@ -37,7 +37,7 @@ fn index_gaps(audit: &NodeAudit) -> Vec<String> {
     let mut violations = Vec::new();
     let mut last_index: Option<u64> = None;
     for line in &audit.lines {
-        let applied = !matches!(line.kind, AuditLineKind::Start | AuditLineKind::Snapshot);
+        let applied = !line.is_load();
         if let Some(before) = last_index.filter(|before| applied && line.index != before + 1) {
             violations.push(format!(
                 "node {}: entry {} follows entry {before}",

@@ -7,7 +7,7 @@
 use std::collections::{HashMap, HashSet};
 
 use super::{CheckResult, RunHistory};
-use crate::history::audit::{AuditLineKind, NodeAudit, token_of};
+use crate::history::audit::{NodeAudit, token_of};
 
 pub(super) fn check(history: &RunHistory) -> CheckResult {
     if !history.applied.missing_indexes.is_empty() {
@@ -87,7 +87,7 @@ impl<'a> NodeGrants<'a> {
         let (mut skipped, mut last_index) = (Vec::new(), 0);
         for line in &audit.lines {
             // A process may die after it received a snapshot and before it wrote the line. Its next start shows it.
-            let skips_entries = matches!(line.kind, AuditLineKind::Snapshot | AuditLineKind::Start);
+            let skips_entries = line.is_load();
             if skips_entries && line.index > last_index {
                 skipped.push((last_index + 1, line.index));
             }

@@ -7,7 +7,7 @@ use std::{
     time::Duration,
 };
 
-use super::audit::{AuditEvent, AuditLine, AuditLineKind, NodeAudit, token_of};
+use super::audit::{AuditEvent, AuditLine, NodeAudit, token_of};
 
 /// A grant in the applied log.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -75,7 +75,7 @@ impl AppliedLog {
     pub fn merge(audits: &[NodeAudit]) -> Self {
         let mut by_index: BTreeMap<u64, &AuditLine> = BTreeMap::new();
         for line in audits.iter().flat_map(|audit| &audit.lines) {
-            if !matches!(line.kind, AuditLineKind::Start | AuditLineKind::Snapshot) {
+            if !line.is_load() {
                 by_index.entry(line.index).or_insert(line);
             }
         }
