@@ -64,12 +64,10 @@ impl Api {
             let refusal = Failure::new(Reason::PermissionDenied, why);
             return ForwardResult::Status(forward_status(&refusal.into_status()));
         }
-        let result = execute_forwarded(self, &call.method, call.body, remaining).await;
-        result.unwrap_or_else(|| {
-            let status = Status::unimplemented(format!(
-                "the leader has no method {}: upgrade it",
-                call.method
-            ));
+        let result = execute_forwarded(self, call, remaining).await;
+        result.unwrap_or_else(|method| {
+            let status =
+                Status::unimplemented(format!("the leader has no method {method}: upgrade it"));
             ForwardResult::Status(forward_status(&status))
         })
     }

@@ -99,6 +99,16 @@ pub(super) trait Method: Declared + Send + Sync + 'static {
         deadline: Instant,
     ) -> impl Future<Output = Result<Self::Response, CallError>> + Send;
 
+    /// Executes the call within the limits of `caller`, which is empty without access control.
+    fn execute_for(
+        api: &Api,
+        _caller: &str,
+        validated: &Self::Validated,
+        deadline: Instant,
+    ) -> impl Future<Output = Result<Self::Response, CallError>> + Send {
+        Self::execute(api, validated, deadline)
+    }
+
     /// Registers a wait before the leader is asked, so that its result in the log is not missed.
     fn register_wait(
         _api: &Api,
@@ -272,7 +282,7 @@ impl Api {
         let leader_deadline = deadline.min(context.received_at + LEADER_WAIT_MAX);
         loop {
             let error = if self.is_leader() {
-                let executed = pin!(M::execute(self, validated, deadline));
+                let executed = pin!(M::execute_for(self, context.caller, validated, deadline));
                 match self.unless_unacknowledged(waiting, executed).await? {
                     Ok(response) => return Ok(response),
                     Err(error) => error,
@@ -378,6 +388,7 @@ impl Api {
     /// Answers a call that another node forwarded. It is not forwarded again.
     pub(super) async fn handle_forwarded<M: Method>(
         &self,
+        caller: &str,
         body: Bytes,
         remaining: Duration,
     ) -> ForwardResult {
@@ -391,7 +402,7 @@ impl Api {
             }
         };
         let result = match M::validate(&request) {
-            Ok(validated) => M::execute(self, &validated, deadline).await,
+            Ok(validated) => M::execute_for(self, caller, &validated, deadline).await,
             Err(failure) => Err(failure.into()),
         };
         match result {

@@ -9,14 +9,17 @@
 
 use std::time::Duration;
 
-use bytes::Bytes;
 use fencepost_proto::v1::{
     self, cluster_server::Cluster, guard_server::Guard, issuer_server::Issuer, locks_server::Locks,
     membership_server::Membership,
 };
 use tonic::{Request, Response, Status, Streaming, async_trait};
 
-use crate::{access::CallOrigin, clock, raft::ForwardResult};
+use crate::{
+    access::CallOrigin,
+    clock,
+    raft::{ForwardResult, ForwardedCall},
+};
 
 use super::{
     Api,
@@ -66,16 +69,16 @@ macro_rules! services {
         /// The methods whose metrics exist before their first call.
         pub(super) const MEASURED: &[&str] = &[$($($method::NAME,)*)* STATUS];
 
-        /// Executes a forwarded call. Returns `None` if there is no method with this path.
+        /// Executes a forwarded call. Fails with the path if there is no such method.
         pub(super) async fn execute_forwarded(
             api: &Api,
-            path: &str,
-            body: Bytes,
+            call: ForwardedCall,
             remaining: Duration,
-        ) -> Option<ForwardResult> {
-            match path {
-                $($($method::PATH => Some(api.handle_forwarded::<$method>(body, remaining).await),)*)*
-                _ => None,
+        ) -> Result<ForwardResult, String> {
+            let ForwardedCall { method, caller, body } = call;
+            match method.as_str() {
+                $($($method::PATH => Ok(api.handle_forwarded::<$method>(&caller, body, remaining).await),)*)*
+                _ => Err(method),
             }
         }
     };
