@@ -1,16 +1,29 @@
-//! Limits the number of concurrent calls at a node.
+//! Limits the number of concurrent calls at a node, and how long they wait for their [turn](super::turns).
 //!
 //! The bytes that callers make the node hold are counted in `server/port`. Calls that wait in a queue are limited
 //! in `server/waits`, because they last long and would use up the capacity of the others.
 
-use std::time::Duration;
+use std::{
+    net::IpAddr,
+    time::{Duration, Instant},
+};
 
 use fencepost_proto::failure::{Failure, Reason};
 
-use crate::limit::{Limit, Permit};
+use super::turns::{CallerKey, Step, Turn, Turns};
+use crate::{
+    clock,
+    limit::{Limit, Permit},
+};
 
 /// How long callers should wait after an overload error before they retry: a few group commits.
 pub(super) const RETRY_AFTER: Duration = Duration::from_millis(50);
+
+/// The longest wait for a turn. A call waits only for half of its time, so that it can finish in the other half.
+const TURN_WAIT_MAX: Duration = Duration::from_secs(5);
+
+/// Calls that must wait for their turn leave this part of the limit to the callers whose calls need not.
+const RESERVE_DIVISOR: usize = 8;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Priority {
@@ -19,6 +32,20 @@ pub(super) enum Priority {
     /// Keeps or ends an existing grant. These calls have a separate limit, because load must not cause
     /// lost leases.
     High,
+    /// Like `High`, but before the other waiting calls of its caller.
+    Renewal,
+}
+
+/// A call that needs a turn.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct TurnRequest<'a> {
+    /// Empty without access control.
+    pub(super) caller: &'a str,
+    /// `None` for a call that another node has forwarded.
+    pub(super) client: Option<IpAddr>,
+    pub(super) priority: Priority,
+    pub(super) received_at: Instant,
+    pub(super) deadline: Instant,
 }
 
 #[derive(Debug)]
@@ -26,21 +53,27 @@ pub(super) struct CallLimit {
     /// Separate limits, so that a flood of releases for unknown grants takes no capacity from new grants.
     normal: Limit,
     high: Limit,
+    turns: Turns,
 }
 
 impl CallLimit {
-    pub(super) fn new(max: usize) -> Self {
+    pub(super) fn new(max: usize, proposals_max: usize) -> Self {
         CallLimit {
             normal: Limit::new(max),
             high: Limit::new(max),
+            turns: Turns::new(proposals_max.min(max), max),
+        }
+    }
+
+    fn limit(&self, priority: Priority) -> &Limit {
+        match priority {
+            Priority::Normal => &self.normal,
+            Priority::High | Priority::Renewal => &self.high,
         }
     }
 
     pub(super) fn start(&self, priority: Priority) -> Result<Permit, Failure> {
-        let limit = match priority {
-            Priority::Normal => &self.normal,
-            Priority::High => &self.high,
-        };
+        let limit = self.limit(priority);
         limit.try_acquire().ok_or_else(|| {
             let max = limit.max();
             let message = format!(
@@ -49,6 +82,30 @@ impl CallLimit {
             );
             Failure::new(Reason::Overloaded, message).retry_after(RETRY_AFTER)
         })
+    }
+
+    /// Waits until the call may take `step`. After a failure, this copy of the call has had no effect.
+    pub(super) async fn turn(
+        &self,
+        call: &TurnRequest<'_>,
+        step: Step,
+    ) -> Result<Turn<'_>, Failure> {
+        let caller = CallerKey::new(call.caller, call.client);
+        let mut turn = self
+            .turns
+            .take(caller, step, call.priority, call.received_at);
+        if turn.is_running() {
+            return Ok(turn);
+        }
+        let limit = self.limit(call.priority);
+        if limit.in_use() <= limit.max() - limit.max() / RESERVE_DIVISOR {
+            let time_left = call.deadline.saturating_duration_since(clock::now());
+            let wait = tokio::time::timeout((time_left / 2).min(TURN_WAIT_MAX), turn.wait());
+            if Box::pin(wait).await.is_ok() {
+                return Ok(turn);
+            }
+        }
+        Err(too_many_calls(call))
     }
 
     pub(super) fn in_progress(&self) -> usize {
@@ -60,13 +117,29 @@ impl CallLimit {
     }
 }
 
+fn too_many_calls(call: &TurnRequest<'_>) -> Failure {
+    let caller = match (call.caller, call.client) {
+        ("", Some(client)) => format!("the client at {client}"),
+        ("", None) => "the node that has forwarded this call".to_owned(),
+        (name, _) => format!("`{name}`"),
+    };
+    tracing::warn!(
+        caller,
+        "a caller has too many calls in progress: some are refused"
+    );
+    let message = format!(
+        "{caller} has more calls in progress than the cluster completes in time: retry later, and make fewer calls at once"
+    );
+    Failure::new(Reason::Overloaded, message).retry_after(RETRY_AFTER)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
 
     #[test]
     fn each_priority_has_a_limit_of_its_own() {
-        let calls = CallLimit::new(1);
+        let calls = CallLimit::new(1, 1);
         let first = calls.start(Priority::Normal).unwrap();
         let refused = calls.start(Priority::Normal).unwrap_err();
         assert_eq!(refused.reason, Reason::Overloaded);
@@ -80,5 +153,41 @@ mod tests {
             "calls of high priority take no capacity from normal ones"
         );
         drop(second);
+    }
+
+    fn call(caller: &str, timeout: Duration) -> TurnRequest<'_> {
+        let received_at = clock::now();
+        TurnRequest {
+            caller,
+            client: None,
+            priority: Priority::Normal,
+            received_at,
+            deadline: received_at + timeout,
+        }
+    }
+
+    #[tokio::test]
+    async fn a_call_without_a_turn_is_refused_with_the_name_of_its_caller() {
+        let calls = CallLimit::new(16, 2);
+        let call = call("busy", Duration::from_millis(2));
+        let _first = calls.turn(&call, Step::Execute).await.unwrap();
+        let refused = calls.turn(&call, Step::Execute).await.unwrap_err();
+        assert_eq!(refused.reason, Reason::Overloaded);
+        assert!(refused.message.starts_with("`busy` has more"), "{refused}");
+    }
+
+    #[tokio::test]
+    async fn waiting_calls_leave_a_part_of_the_limit_to_other_callers() {
+        use futures_util::FutureExt;
+
+        let calls = CallLimit::new(16, 2);
+        let [busy, quiet] = ["busy", "quiet"].map(|name| call(name, Duration::from_secs(60)));
+        let result = |call| calls.turn(call, Step::Execute).now_or_never();
+        let _first = result(&busy).unwrap().unwrap();
+        let _permits = [(); 14].map(|()| calls.start(Priority::Normal).unwrap());
+        assert!(result(&busy).is_none(), "it waits");
+        let _one_more = calls.start(Priority::Normal).unwrap();
+        assert!(result(&busy).unwrap().is_err());
+        assert!(result(&quiet).unwrap().is_ok());
     }
 }

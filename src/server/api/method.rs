@@ -31,7 +31,13 @@ use crate::{
     waits::{WaitHandle, WaitOutcome},
 };
 
-use super::{Api, access::ControlledRequest, call_limit::Priority, deadline};
+use super::{
+    Api,
+    access::ControlledRequest,
+    call_limit::{Priority, TurnRequest},
+    deadline,
+    turns::Step,
+};
 
 #[derive(Clone, Debug)]
 pub(super) enum CallError {
@@ -280,9 +286,16 @@ impl Api {
         deadline: Instant,
     ) -> Result<M::Response, Status> {
         let leader_deadline = deadline.min(context.received_at + LEADER_WAIT_MAX);
+        let call = TurnRequest {
+            caller: context.caller,
+            client: context.origin.client,
+            priority: M::PRIORITY,
+            received_at: context.received_at,
+            deadline,
+        };
         loop {
             let error = if self.is_leader() {
-                let executed = pin!(M::execute_for(self, context.caller, validated, deadline));
+                let executed = pin!(self.execute_in_turn::<M>(validated, &call));
                 match self.unless_unacknowledged(waiting, executed).await? {
                     Ok(response) => return Ok(response),
                     Err(error) => error,
@@ -291,7 +304,7 @@ impl Api {
                 let leader = self.leadership.borrow().leader.clone();
                 return Err(self.failure_status(no_leader(leader, Some(why))));
             } else {
-                let forwarded = self.forward_to_leader::<M>(request, context.caller, deadline);
+                let forwarded = self.forward_to_leader::<M>(request, &call);
                 let forwarded = Box::pin(forwarded);
                 match self.unless_unacknowledged(waiting, forwarded).await? {
                     Ok(response) => return Ok(response),
@@ -301,6 +314,15 @@ impl Api {
             };
             self.wait_to_retry(error, leader_deadline).await?;
         }
+    }
+
+    async fn execute_in_turn<M: Method>(
+        &self,
+        validated: &M::Validated,
+        call: &TurnRequest<'_>,
+    ) -> Result<M::Response, CallError> {
+        let _turn = self.call_limit.turn(call, Step::Execute).await?;
+        M::execute_for(self, call.caller, validated, call.deadline).await
     }
 
     /// Waits for the leader's response. Fails if this node no longer reports the waiting call: its request may be in
@@ -355,19 +377,20 @@ impl Api {
     async fn forward_to_leader<M: Method>(
         &self,
         request: &M::Request,
-        caller: &str,
-        deadline: Instant,
+        call: &TurnRequest<'_>,
     ) -> Result<M::Response, ForwardedCallError> {
+        let turn = self.call_limit.turn(call, Step::Forward).await;
+        let _turn = turn.map_err(|failure| ForwardedCallError::Call(failure.into()))?;
         let now = clock::now();
         if self.raft.contact(now) != ClusterContact::InTouch {
             // This node is isolated: the forwarded call would be lost, and its outcome unknown.
             return Err(ForwardedCallError::Call(CallError::NotLeader(None)));
         }
-        let deadline = deadline.min(now + M::FORWARD_TIMEOUT);
+        let deadline = call.deadline.min(now + M::FORWARD_TIMEOUT);
         let call = ForwardedCall {
             method: M::PATH.to_owned(),
             body: request.encode_to_vec().into(),
-            caller: caller.to_owned(),
+            caller: call.caller.to_owned(),
         };
         self.metrics.forwarded.inc();
         match self.raft.forward(call, deadline).await {
@@ -393,7 +416,14 @@ impl Api {
         remaining: Duration,
     ) -> ForwardResult {
         self.metrics.forwarded_in.inc();
-        let deadline = deadline::for_forwarded_call(remaining, clock::now());
+        let received_at = clock::now();
+        let call = TurnRequest {
+            caller,
+            client: None,
+            priority: M::PRIORITY,
+            received_at,
+            deadline: deadline::for_forwarded_call(remaining, received_at),
+        };
         let request = match M::Request::decode(body) {
             Ok(request) => request,
             Err(error) => {
@@ -401,11 +431,12 @@ impl Api {
                 return ForwardResult::Status(forward_status(&status));
             }
         };
-        let result = match M::validate(&request) {
-            Ok(validated) => M::execute_for(self, caller, &validated, deadline).await,
-            Err(failure) => Err(failure.into()),
+        let result = async {
+            let _permit = self.call_limit.start(M::PRIORITY)?;
+            let validated = M::validate(&request)?;
+            self.execute_in_turn::<M>(&validated, &call).await
         };
-        match result {
+        match result.await {
             Ok(response) => ForwardResult::Response(response.encode_to_vec().into()),
             Err(CallError::NotLeader(hint)) => ForwardResult::NotLeader {
                 leader: hint.map(|hint| hint.node_id),

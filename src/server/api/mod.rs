@@ -19,6 +19,7 @@ mod propose;
 mod renewals;
 mod serve;
 mod services;
+mod turns;
 mod validate;
 mod watch;
 
@@ -132,6 +133,7 @@ impl Api {
         let ApiDependencies { raft, metrics, .. } = dependencies;
         let identity = dependencies.store.identity();
         let proposer = Proposer::new(raft.clone(), Arc::clone(&metrics));
+        let call_limit = CallLimit::new(dependencies.calls_max, raft.in_flight_max());
         Api(Arc::new(ApiInner {
             node_id: identity.node_id,
             issuer: dependencies.issuer.to_string(),
@@ -151,7 +153,7 @@ impl Api {
             history: dependencies.history,
             waits: dependencies.waits,
             metrics,
-            call_limit: CallLimit::new(dependencies.calls_max),
+            call_limit,
             connection_limit: dependencies.connection_limit,
             pipeline_limits: dependencies.pipeline_limits,
             draining: dependencies.draining,

@@ -22,7 +22,7 @@ use super::{ended_message, grant_state::GrantState};
 pub(in crate::api) struct Renew;
 
 impl Method for Renew {
-    const PRIORITY: Priority = Priority::High;
+    const PRIORITY: Priority = Priority::Renewal;
     type Request = v1::RenewRequest;
     type Response = v1::RenewResponse;
     type Validated = Vec<ValidatedRenewal>;

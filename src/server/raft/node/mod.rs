@@ -353,6 +353,11 @@ impl RaftNode {
         self.groups.local.replace().is_some() && self.groups.leader.role() == Role::Learner
     }
 
+    /// How many proposals of new work this node accepts as the leader.
+    pub(crate) fn in_flight_max(&self) -> usize {
+        self.groups.local.config().in_flight_max
+    }
+
     /// The age of the oldest sync or audit write in progress; zero if there is none.
     pub(crate) fn write_age(&self) -> Duration {
         self.groups.disk.write_age()
