@@ -1,9 +1,19 @@
-//! Floods of calls without effect take no capacity from new grants.
+//! Floods of calls take no capacity from other callers, or from new grants.
 
-use fencepost_proto::v1::{self, withdraw_response::Outcome as Withdrawn};
-use fencepost_testing::waiting::wait_until;
+use std::time::{Duration, Instant};
 
-use crate::nodes::{Nodes, acquire, expect_granted, release, renew};
+use fencepost_proto::v1::{
+    self, issuer_client::IssuerClient, withdraw_response::Outcome as Withdrawn,
+};
+use fencepost_testing::waiting::{TIMEOUT, eventually, wait_until};
+use futures_util::future::join_all;
+use tokio::{sync::watch, task::JoinSet};
+use tonic::{Code, transport::Channel};
+
+use crate::{
+    nodes::{Nodes, acquire, expect_granted, release, renew, value},
+    pipeline::stream::{self, Stream, failure_info},
+};
 
 const TTL: u64 = 60_000;
 
@@ -24,7 +34,7 @@ async fn withdrawals_without_effect_take_no_capacity_from_grants() {
     nodes.set(0, "max-in-flight", "16");
     nodes.run(0).await.unwrap();
     nodes.leader().await;
-    let mut flood = tokio::task::JoinSet::new();
+    let mut flood = JoinSet::new();
     for caller in 0..200_u32 {
         let mut issuer = nodes.issuer(0);
         flood.spawn(async move {
@@ -49,7 +59,7 @@ async fn releases_and_renewals_of_unknown_tokens_take_no_capacity_from_grants() 
     nodes.set(0, "max-calls", "16");
     nodes.run(0).await.unwrap();
     nodes.leader().await;
-    let mut flood = tokio::task::JoinSet::new();
+    let mut flood = JoinSet::new();
     for caller in 1..=200_u64 {
         let mut issuer = nodes.issuer(0);
         flood.spawn(async move {
@@ -109,4 +119,86 @@ async fn a_withdrawal_that_changes_nothing_costs_no_entry_of_the_log() {
         matches!(late, Some(v1::acquire_response::Outcome::Left(_))),
         "{late:?}"
     );
+}
+
+/// Keeps 200 acquires open. Returns their tasks once one was refused with a message that contains `refusal`.
+async fn overload(issuer: &IssuerClient<Channel>, refusal: &'static str) -> JoinSet<()> {
+    let (refused, mut was_refused) = watch::channel(false);
+    let mut flood = JoinSet::new();
+    for number in 0..200 {
+        let (mut issuer, refused) = (issuer.clone(), refused.clone());
+        flood.spawn(async move {
+            loop {
+                let request = acquire(&format!("busy/{number}"), "busy", TTL);
+                let failure = issuer.acquire(request).await.err();
+                if failure.is_some_and(|failure| failure.message().contains(refusal)) {
+                    refused.send_replace(true);
+                }
+            }
+        });
+    }
+    let waited = tokio::time::timeout(TIMEOUT, was_refused.wait_for(|refused| *refused)).await;
+    assert!(waited.is_ok(), "no call was refused with: {refusal}");
+    flood
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn only_the_client_that_overloads_the_leader_is_refused() {
+    let _cpu = crate::cpu::reserve().await;
+    let mut nodes = Nodes::prepare(3);
+    for n in 0..3 {
+        nodes.set(n, "max-in-flight", "16");
+        nodes.set(n, "max-calls", "128");
+        nodes.run(n).await.unwrap();
+    }
+    let (leader, follower) = (nodes.leader().await, nodes.follower().await);
+    let mut quiet = nodes.issuer_from(leader, [127, 0, 0, 3]);
+    for (n, refusal) in [
+        (leader, "the client at 127.0.0.2 has more calls"),
+        (follower, "forwarded this call has more calls"),
+    ] {
+        let _flood = overload(&nodes.issuer_from(n, [127, 0, 0, 2]), refusal).await;
+        for _ in 0..10 {
+            let granted = expect_granted(&mut quiet, acquire("quiet", "a", TTL)).await;
+            let items = vec![renew("quiet", "a", value(granted.token.as_ref()))];
+            quiet.renew(v1::RenewRequest { items }).await.unwrap();
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_client_that_repeats_refused_calls_at_once_is_slowed_down() {
+    const ROUNDS: u64 = 30;
+    const CALLS: u64 = 100;
+    let mut nodes = Nodes::prepare(1);
+    nodes.set(0, "free-space-floor", "1TiB");
+    nodes.run(0).await.unwrap();
+    let issuer = nodes.issuer(0);
+    let refusal = async || {
+        let failure = issuer.clone().acquire(acquire("r", "a", TTL)).await.err();
+        failure.filter(|failure| failure.code() == Code::ResourceExhausted)
+    };
+    eventually("the disk counts as full", TIMEOUT, async || refusal().await).await;
+    let mut pipeline = Stream::open(nodes.issuer(0)).await;
+    let began = Instant::now();
+    let single_calls = async {
+        for _ in 0..ROUNDS {
+            let refusals = join_all((0..CALLS).map(|_| refusal())).await;
+            assert!(refusals.iter().all(Option::is_some));
+        }
+        began.elapsed()
+    };
+    let operations = async {
+        for _ in 0..ROUNDS {
+            (0..CALLS).for_each(|id| pipeline.send(id, stream::acquire("r", "a", TTL)));
+            for id in 0..CALLS {
+                let (code, ..) = failure_info(pipeline.answer(id).await);
+                assert_eq!(code, Code::ResourceExhausted);
+            }
+        }
+        began.elapsed()
+    };
+    // A connection gets a thousand refusals in a second, and some more at first.
+    let took: [Duration; 2] = tokio::join!(single_calls, operations).into();
+    assert!(took.iter().all(|took| took.as_secs() >= 2), "{took:?}");
 }

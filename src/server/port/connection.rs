@@ -19,6 +19,7 @@ use tokio_util::{either::Either, sync::CancellationToken};
 use super::{
     Socket,
     open_connections::{ConnectionSlot, ConnectionUsage},
+    pace::Pace,
 };
 use crate::{clock, limit::Limit};
 
@@ -66,6 +67,7 @@ pub struct Connection {
     is_write_blocked: bool,
     /// A read was skipped for that reason, and there may be data.
     has_skipped_read: bool,
+    pace: Pace,
     slot: ConnectionSlot,
 }
 
@@ -85,6 +87,7 @@ impl Connection {
             timer: Some(Box::pin(tokio::time::sleep(timeout))),
             is_write_blocked: false,
             has_skipped_read: false,
+            pace: Pace::default(),
             slot,
         }
     }
@@ -150,8 +153,12 @@ impl AsyncRead for Connection {
         context: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        if self.is_write_blocked {
-            self.has_skipped_read = true;
+        let Connection { pace, slot, .. } = &mut *self;
+        let is_paused = pace
+            .poll_ready(slot.usage().refusals(), context)
+            .is_pending();
+        if is_paused || self.is_write_blocked {
+            self.has_skipped_read |= self.is_write_blocked;
             return match self.check_idle(context) {
                 Ok(()) => Poll::Pending,
                 Err(error) => Poll::Ready(Err(error)),
@@ -167,10 +174,13 @@ impl AsyncRead for Connection {
                 Poll::Ready(Ok(()))
             }
             Poll::Ready(Err(error)) => Poll::Ready(Err(error)),
-            Poll::Pending => match self.check_idle(context) {
-                Ok(()) => Poll::Pending,
-                Err(error) => Poll::Ready(Err(error)),
-            },
+            Poll::Pending => {
+                self.pace.caught_up();
+                match self.check_idle(context) {
+                    Ok(()) => Poll::Pending,
+                    Err(error) => Poll::Ready(Err(error)),
+                }
+            }
         }
     }
 }
@@ -256,6 +266,7 @@ pub struct ConnectionInfo {
     id: u64,
     tls: Option<TlsClient>,
     closing: CancellationToken,
+    usage: Arc<ConnectionUsage>,
 }
 
 impl ConnectionInfo {
@@ -266,6 +277,7 @@ impl ConnectionInfo {
         max: usize,
         tls: Option<TlsClient>,
         closing: CancellationToken,
+        usage: Arc<ConnectionUsage>,
     ) -> Self {
         ConnectionInfo {
             waiting_calls: Limit::new(max),
@@ -273,6 +285,7 @@ impl ConnectionInfo {
             id,
             tls,
             closing,
+            usage,
         }
     }
 
@@ -297,6 +310,11 @@ impl ConnectionInfo {
     #[must_use]
     pub fn id(&self) -> u64 {
         self.id
+    }
+
+    /// Counts an operation on a stream that was refused for lack of resources. The port counts refused calls itself.
+    pub(crate) fn record_refusal(&self) {
+        self.usage.record_refusal();
     }
 
     pub(crate) fn waiting_calls(&self) -> &Limit {

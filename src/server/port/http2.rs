@@ -8,6 +8,7 @@ use hyper_util::rt::{TokioIo, TokioTimer};
 use tokio::{net::TcpListener, sync::Notify};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 use tonic::{
+    Code,
     body::Body,
     codegen::http::{Request, Response},
     service::Routes,
@@ -145,8 +146,14 @@ impl Port {
         let tls = caller.as_ref().map(|caller| TlsClient {
             names: Arc::clone(&caller.names),
         });
-        let connection_info =
-            ConnectionInfo::new(client, number, waiting_calls_max, tls, closing.clone());
+        let connection_info = ConnectionInfo::new(
+            client,
+            number,
+            waiting_calls_max,
+            tls,
+            closing.clone(),
+            connection.usage(),
+        );
         let port = Arc::clone(&self);
         let service = service_fn(move |request| {
             Arc::clone(&port).handle_request(connection_info.clone(), request)
@@ -187,6 +194,9 @@ impl Port {
         } else {
             out_of_memory().into_http()
         };
+        if is_exhausted(&response) {
+            stream.connection().record_refusal();
+        }
         Ok(response.map(|body| ResponseBody::new(body, stream)))
     }
 
@@ -197,6 +207,12 @@ impl Port {
             None => std::future::pending().await,
         }
     }
+}
+
+/// Whether a call has failed with `RESOURCE_EXHAUSTED`. Without a response message, the status is in the headers.
+fn is_exhausted(response: &Response<Body>) -> bool {
+    let status = response.headers().get("grpc-status");
+    status.is_some_and(|status| Code::from_bytes(status.as_bytes()) == Code::ResourceExhausted)
 }
 
 impl Http2Settings {

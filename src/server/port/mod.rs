@@ -13,7 +13,7 @@
 //!
 //! HTTP/2 clients ([`serve`]) can make a node hold requests that never finish and responses that are never
 //! read. Every stream counts the bytes that it holds against a [`Budget`], and ends if it makes no
-//! progress.
+//! progress. A connection with very many refused calls is read slowly ([`pace`]).
 
 mod body;
 mod budget;
@@ -23,6 +23,7 @@ mod handshake;
 mod http1;
 mod http2;
 mod open_connections;
+mod pace;
 mod router;
 mod socket;
 mod stream;

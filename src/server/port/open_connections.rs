@@ -24,6 +24,7 @@ use std::{
 
 use futures_util::task::AtomicWaker;
 
+use super::pace::Refusals;
 use crate::clock;
 
 /// The maximum number of connections that one search compares, in about 50 us. If there are more, the next
@@ -55,6 +56,7 @@ pub(super) struct ConnectionUsage {
     /// count.
     used_ns: AtomicU64,
     calls: AtomicUsize,
+    refusals: Refusals,
     is_member: AtomicBool,
     has_handshake: AtomicBool,
     closed: AtomicBool,
@@ -71,6 +73,7 @@ impl ConnectionUsage {
             opened: clock::now(),
             used_ns: AtomicU64::new(0),
             calls: AtomicUsize::new(0),
+            refusals: Refusals::default(),
             is_member: AtomicBool::new(false),
             has_handshake: AtomicBool::new(false),
             closed: AtomicBool::new(false),
@@ -98,6 +101,18 @@ impl ConnectionUsage {
     pub(super) fn call_ends(&self) {
         self.calls.fetch_sub(1, Ordering::Relaxed);
         self.record_use();
+    }
+
+    /// Counts a call that was refused for lack of resources. The connection of a member is never slowed down, because it
+    /// carries the calls of all callers.
+    pub(super) fn record_refusal(&self) {
+        if !self.is_member.load(Ordering::Relaxed) {
+            self.refusals.add();
+        }
+    }
+
+    pub(super) fn refusals(&self) -> &Refusals {
+        &self.refusals
     }
 
     /// Excludes the connection from replacement.

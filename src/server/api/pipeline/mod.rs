@@ -58,7 +58,7 @@ impl Api {
         let connection = request.extensions().get::<ConnectionInfo>();
         // It is also cancelled when the node stops.
         let closing = connection.map_or(&self.draining, ConnectionInfo::closing);
-        let closing = closing.clone();
+        let (closing, connection) = (closing.clone(), connection.cloned());
         let (out, batches) = mpsc::unbounded_channel();
         // Programs that embed the services without `port` set no budget.
         let budget = request.extensions().get().cloned();
@@ -68,7 +68,7 @@ impl Api {
         let usage_of_task = Arc::clone(&usage);
         let serving = run(self.clone(), origin, requests, usage_of_task, out, closing);
         let task = tokio::spawn(serving);
-        PipelineResponses::new(batches, usage, task)
+        PipelineResponses::new(batches, usage, connection, task)
     }
 }
 
