@@ -7,6 +7,9 @@ const WAITER: u8 = 8;
 const END: u8 = 5;
 const MARK: u8 = 9;
 
+/// Where the floor of the tokens begins, counted from the end of the first record.
+const FLOOR_FROM_END: usize = 5 * 8 + 8 + 32 + 8 + 8 + 8;
+
 /// Returns a snapshot in which the order of every queue is reversed.
 pub(crate) fn with_queues_reversed(machine: &Machine) -> Vec<u8> {
     let bytes = machine.snapshot().concat();
@@ -57,10 +60,19 @@ pub(crate) fn restored_to(machine: &Machine, floor: u64) -> Vec<u8> {
 
 /// Returns a snapshot with another floor of the tokens.
 pub(crate) fn with_token_floor(snapshot: &[u8], floor: u64) -> Vec<u8> {
+    with_number_in_head(snapshot, FLOOR_FROM_END, floor)
+}
+
+/// Returns a snapshot with another highest token, which is stored before the floor.
+pub(crate) fn with_last_token(snapshot: &[u8], token: u64) -> Vec<u8> {
+    with_number_in_head(snapshot, FLOOR_FROM_END + 8, token)
+}
+
+fn with_number_in_head(snapshot: &[u8], from_end: usize, number: u64) -> Vec<u8> {
     let mut records = records(snapshot);
     records.pop();
-    let at = records[0].len() - (5 * 8 + 8 + 32 + 8 + 8 + 8);
-    records[0][at..at + 8].copy_from_slice(&floor.to_be_bytes());
+    let at = records[0].len() - from_end;
+    records[0][at..at + 8].copy_from_slice(&number.to_be_bytes());
     write_records(&records)
 }
 

@@ -5,6 +5,7 @@ use std::io::Read;
 use fencepost_issuer::{AdmitOutcome, Machine, SnapshotError};
 use fencepost_testing::rng::Rng;
 
+use crate::edited_snapshots::with_last_token;
 use crate::fixture::{Fixture, acquire, machine, machine_with, machine_within, waiting};
 use crate::random_log::{Coverage, RealMachine, bounds_of, run_random_log};
 
@@ -205,4 +206,16 @@ fn snapshots_of_random_states_are_rejected_after_any_change() {
             );
         }
     }
+}
+
+#[test]
+fn an_ended_grant_whose_token_was_never_issued_is_rejected() {
+    let mut fixture = Fixture::with_machine(machine());
+    let token = fixture.grant(acquire("r", "anna", "a")).value();
+    fixture.release(token);
+    let snapshot = fixture.machine().snapshot().concat();
+    let read = |last| Machine::read_snapshot(&with_last_token(&snapshot, last)[..]);
+    assert!(read(token.get()).is_ok());
+    let error = read(token.get() - 1).unwrap_err();
+    assert!(error.to_string().contains("never issued"), "{error}");
 }

@@ -240,6 +240,14 @@ impl StateBuilder {
             SETTLED => {
                 let request = read_request(&mut reader)?;
                 let outcome = read_final_outcome(&mut reader)?;
+                // A later grant could get this token, and the next snapshot would be unreadable.
+                if let FinalOutcome::Ended { token, .. } = outcome
+                    && token.value().get() > self.machine.last_token
+                {
+                    return Err(SnapshotError::Inconsistent {
+                        what: "the token of an ended grant was never issued",
+                    });
+                }
                 requests.settle(SettledRequest { request, outcome })
             }
             TOMBSTONE => {
