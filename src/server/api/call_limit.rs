@@ -32,7 +32,7 @@ pub(super) enum Priority {
     /// Keeps or ends an existing grant. These calls have a separate limit, because load must not cause
     /// lost leases.
     High,
-    /// Like `High`, but before the other waiting calls of its caller.
+    /// Like `High`, but with separate turns, so that it does not wait behind the releases of its caller.
     Renewal,
 }
 
@@ -61,7 +61,7 @@ impl CallLimit {
         CallLimit {
             normal: Limit::new(max),
             high: Limit::new(max),
-            turns: Turns::new(proposals_max.min(max), max),
+            turns: Turns::new(max, proposals_max),
         }
     }
 

@@ -271,8 +271,9 @@ pub const SETTINGS: &[Setting] = &[
         Some("4096"),
         STORAGE,
         "The maximum number of proposals that wait for their commit on the leader, 16 to 65536. \
-         Beyond it, new grants fail with RESOURCE_EXHAUSTED. Renewals and releases are never \
-         refused.",
+         Beyond it, new grants fail with RESOURCE_EXHAUSTED. Renewals and releases do not \
+         count. One caller gets at most half, and less while others use the node; its further \
+         calls wait. Raise it if commits are slow.",
     ),
     value(
         "max-connections",
