@@ -1,6 +1,7 @@
 # A cluster of three nodes in the namespace `locks`, with TLS and access control. Set the image and FENCEPOST_ISSUER.
 # docs/kubernetes.md has the commands that create the secret and the access file. Once all pods are ready, set
 # FENCEPOST_JOIN to "true" and apply the file again, so that pods with empty volumes cannot form a second cluster.
+# Apply a change only while all pods are ready: Kubernetes restarts them even if that stops a majority.
 #
 # .ci/deploy/render generates this file from the chart in deploy/helm.
 apiVersion: v1
@@ -15,16 +16,20 @@ metadata:
   namespace: "locks"
 spec:
   podSelector:
-    matchLabels:
-      app: "fencepost"
+    matchExpressions:
+      - key: statefulset.kubernetes.io/pod-name
+        operator: In
+        values: [fencepost-1, fencepost-2, fencepost-3, fencepost-4, fencepost-5]
   policyTypes: [Ingress]
   ingress:
     - ports:
         - port: 7200
       from:
         - podSelector:
-            matchLabels:
-              app: "fencepost"
+            matchExpressions:
+              - key: statefulset.kubernetes.io/pod-name
+                operator: In
+                values: [fencepost-1, fencepost-2, fencepost-3, fencepost-4, fencepost-5]
     - ports:
         - port: 7100
     - ports:
@@ -38,8 +43,10 @@ metadata:
 spec:
   maxUnavailable: 1
   selector:
-    matchLabels:
-      app: "fencepost"
+    matchExpressions:
+      - key: statefulset.kubernetes.io/pod-name
+        operator: In
+        values: [fencepost-1, fencepost-2, fencepost-3, fencepost-4, fencepost-5]
 ---
 # Gives each pod a DNS name.
 apiVersion: v1
@@ -49,6 +56,8 @@ metadata:
   namespace: "locks"
   labels:
     app: "fencepost"
+    app.kubernetes.io/name: fencepost
+    app.kubernetes.io/instance: "fencepost"
 spec:
   clusterIP: None
   # Nodes must find each other before they are ready.
@@ -71,13 +80,13 @@ metadata:
   annotations:
     fencepost/nodes: "3"
 spec:
-  serviceName: "fencepost"
   replicas: 3
+  serviceName: "fencepost"
   ordinals:
     start: 1
   # The nodes form the cluster when all of them run.
   podManagementPolicy: Parallel
-  # The next pod restarts when the previous one is ready.
+  # With RollingUpdate, the next pod restarts when the previous one is ready.
   updateStrategy:
     type: RollingUpdate
   selector:
@@ -87,6 +96,8 @@ spec:
     metadata:
       labels:
         app: "fencepost"
+        app.kubernetes.io/name: fencepost
+        app.kubernetes.io/instance: "fencepost"
     spec:
       automountServiceAccountToken: false
       # Otherwise Kubernetes sets variables such as FENCEPOST_PORT, because of the name of a service.
@@ -97,8 +108,10 @@ spec:
           requiredDuringSchedulingIgnoredDuringExecution:
             - topologyKey: "kubernetes.io/hostname"
               labelSelector:
-                matchLabels:
-                  app: "fencepost"
+                matchExpressions:
+                  - key: statefulset.kubernetes.io/pod-name
+                    operator: In
+                    values: [fencepost-1, fencepost-2, fencepost-3, fencepost-4, fencepost-5]
       securityContext:
         runAsNonRoot: true
         runAsUser: 10001

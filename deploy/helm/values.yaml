@@ -8,12 +8,27 @@ imagePullSecrets: []
 # Required: the name of the cluster as an issuer of tokens. It can never change.
 issuer: ""
 
-# The number of nodes, 3 or 5. A cluster can grow, but not shrink.
+# The number of nodes, 3 or 5. A cluster can grow, but not shrink. If a rollback or an applied manifest has removed two of
+# five pods, upgrade with nodes=5 at once: the cluster still counts their votes.
 nodes: 3
 
 # Forbids the nodes to form a new cluster. Install with false, and set it to true once all pods are ready. Otherwise pods
 # that all start with empty volumes form a new cluster, in which all locks are free.
 join: false
+
+# RollingUpdate restarts one pod at a time. `helm upgrade` refuses this if a pod is down and the restart would stop a
+# majority. `helm rollback`, `helm template` and Argo CD cannot check: see first that all pods are ready. With OnDelete, a pod
+# changes only when you delete it.
+updateStrategy: RollingUpdate
+
+# The label `app` of the pods and claims. The default is the name of the release. Choose another one if an application in the
+# namespace selects its pods by this label. Set it only for a new installation: it can never change.
+appLabel: ""
+
+# Only for `helm template` and Argo CD, because `helm install` and `helm upgrade` decide it themselves. True makes the service
+# select the pods by all their labels, not only by `app`. Pods of chart 0.1.1 would lose their DNS names, so set it for a new
+# installation, or once all pods have restarted with a newer chart.
+exactService: false
 
 # The text of the access file: --set-file access=access.toml. Without it, create the ConfigMap RELEASE-access yourself,
 # with the key access.toml.

@@ -14,13 +14,38 @@
 {{ .Values.tls.secretName | default (printf "%s-node" .Release.Name) | quote }}
 {{- end }}
 
+{{/* With --reuse-values, a release of an older chart has no such value. */}}
+{{- define "fencepost.updateStrategy" -}}
+{{ .Values.updateStrategy | default "RollingUpdate" }}
+{{- end }}
+
 {{- define "fencepost.metadata" -}}
 name: {{ .Release.Name | quote }}
 namespace: {{ .Release.Namespace | quote }}
 {{- end }}
 
+{{/* The value of the label `app`, which is the selector of the StatefulSet and so can never change. */}}
+{{- define "fencepost.app" -}}
+{{- $installed := lookup "apps/v1" "StatefulSet" .Release.Namespace .Release.Name }}
+{{- .Values.appLabel | default (dig "spec" "selector" "matchLabels" "app" .Release.Name $installed) }}
+{{- end }}
+
+{{/* The labels of the pods. Those of chart 0.1.1 have only `app`. */}}
 {{- define "fencepost.labels" -}}
-app: {{ .Release.Name | quote }}
+app: {{ include "fencepost.app" . | quote }}
+app.kubernetes.io/name: fencepost
+app.kubernetes.io/instance: {{ .Release.Name | quote }}
+{{- end }}
+
+{{/*
+Selects the pods of this release and no others, whichever chart made them: Kubernetes labels each with its name. It always
+lists five, so that it still covers all pods while their number changes.
+*/}}
+{{- define "fencepost.selector" -}}
+matchExpressions:
+  - key: statefulset.kubernetes.io/pod-name
+    operator: In
+    values: [{{ range $index := until 5 }}{{ if $index }}, {{ end }}{{ $.Release.Name }}-{{ add1 $index }}{{ end }}]
 {{- end }}
 
 {{/* A value of the user for a variable. Kubernetes would expand $(NAME), and Helm would print a million as 1e+06. */}}

@@ -5,5 +5,4 @@ metadata:
 spec:
   maxUnavailable: 1
   selector:
-    matchLabels:
-      {{- include "fencepost.labels" . | nindent 6 }}
+    {{- include "fencepost.selector" . | nindent 4 }}

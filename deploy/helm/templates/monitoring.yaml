@@ -9,8 +9,7 @@ metadata:
   labels: {{ $monitoring.labels | default dict | toJson }}
 spec:
   selector:
-    matchLabels:
-      {{- include "fencepost.labels" . | nindent 6 }}
+    {{- include "fencepost.selector" . | nindent 4 }}
   podMetricsEndpoints:
     - port: http
       interval: 15s

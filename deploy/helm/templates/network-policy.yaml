@@ -5,16 +5,14 @@ metadata:
   {{- include "fencepost.metadata" . | nindent 2 }}
 spec:
   podSelector:
-    matchLabels:
-      {{- include "fencepost.labels" . | nindent 6 }}
+    {{- include "fencepost.selector" . | nindent 4 }}
   policyTypes: [Ingress]
   ingress:
     - ports:
         - port: 7200
       from:
         - podSelector:
-            matchLabels:
-              {{- include "fencepost.labels" . | nindent 14 }}
+            {{- include "fencepost.selector" . | nindent 12 }}
     - ports:
         - port: 7100
       {{- with .Values.networkPolicy.clients }}

@@ -10,7 +10,11 @@ spec:
   # Nodes must find each other before they are ready.
   publishNotReadyAddresses: true
   selector:
+    {{- if include "fencepost.hasExactService" . }}
     {{- include "fencepost.labels" . | nindent 4 }}
+    {{- else }}
+    app: {{ include "fencepost.app" . | quote }}
+    {{- end }}
   ports:
     - name: clients
       port: 7100
