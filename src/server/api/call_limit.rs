@@ -155,6 +155,8 @@ mod tests {
         drop(second);
     }
 
+    const EXECUTE: Step = Step::Execute { weight: 1 };
+
     fn call(caller: &str, timeout: Duration) -> TurnRequest<'_> {
         let received_at = clock::now();
         TurnRequest {
@@ -170,8 +172,8 @@ mod tests {
     async fn a_call_without_a_turn_is_refused_with_the_name_of_its_caller() {
         let calls = CallLimit::new(16, 2);
         let call = call("busy", Duration::from_millis(2));
-        let _first = calls.turn(&call, Step::Execute).await.unwrap();
-        let refused = calls.turn(&call, Step::Execute).await.unwrap_err();
+        let _first = calls.turn(&call, EXECUTE).await.unwrap();
+        let refused = calls.turn(&call, EXECUTE).await.unwrap_err();
         assert_eq!(refused.reason, Reason::Overloaded);
         assert!(refused.message.starts_with("`busy` has more"), "{refused}");
     }
@@ -182,7 +184,7 @@ mod tests {
 
         let calls = CallLimit::new(16, 2);
         let [busy, quiet] = ["busy", "quiet"].map(|name| call(name, Duration::from_secs(60)));
-        let result = |call| calls.turn(call, Step::Execute).now_or_never();
+        let result = |call| calls.turn(call, EXECUTE).now_or_never();
         let _first = result(&busy).unwrap().unwrap();
         let _permits = [(); 14].map(|()| calls.start(Priority::Normal).unwrap());
         assert!(result(&busy).is_none(), "it waits");

@@ -36,7 +36,7 @@ use super::{
     access::ControlledRequest,
     call_limit::{Priority, TurnRequest},
     deadline,
-    turns::Step,
+    turns::{Step, Turn},
 };
 
 #[derive(Clone, Debug)]
@@ -104,6 +104,11 @@ pub(super) trait Method: Declared + Send + Sync + 'static {
         validated: &Self::Validated,
         deadline: Instant,
     ) -> impl Future<Output = Result<Self::Response, CallError>> + Send;
+
+    /// The priority of the call's turn, and as how many calls it counts there.
+    fn turn(_api: &Api, _validated: &Self::Validated) -> (Priority, usize) {
+        (Self::PRIORITY, 1)
+    }
 
     /// Executes the call within the limits of `caller`, which is empty without access control.
     fn execute_for(
@@ -286,16 +291,17 @@ impl Api {
         deadline: Instant,
     ) -> Result<M::Response, Status> {
         let leader_deadline = deadline.min(context.received_at + LEADER_WAIT_MAX);
+        let (priority, weight) = M::turn(self, validated);
         let call = TurnRequest {
             caller: context.caller,
             client: context.origin.client,
-            priority: M::PRIORITY,
+            priority,
             received_at: context.received_at,
             deadline,
         };
         loop {
             let error = if self.is_leader() {
-                let executed = pin!(self.execute_in_turn::<M>(validated, &call));
+                let executed = pin!(self.execute_in_turn::<M>(validated, &call, weight));
                 match self.unless_unacknowledged(waiting, executed).await? {
                     Ok(response) => return Ok(response),
                     Err(error) => error,
@@ -320,9 +326,25 @@ impl Api {
         &self,
         validated: &M::Validated,
         call: &TurnRequest<'_>,
+        weight: usize,
     ) -> Result<M::Response, CallError> {
-        let _turn = self.call_limit.turn(call, Step::Execute).await?;
-        M::execute_for(self, call.caller, validated, call.deadline).await
+        let mut turn = self.call_limit.turn(call, Step::Execute { weight }).await?;
+        // The caller may cancel the call.
+        turn.is_unfinished = true;
+        let result = M::execute_for(self, call.caller, validated, call.deadline).await;
+        turn.is_unfinished = matches!(&result, Err(CallError::Failed(failure)) if failure.reason == Reason::UnknownOutcome);
+        result
+    }
+
+    /// Waits for a turn to call the current leader. If the leader changes meanwhile, the call looks for it again.
+    async fn turn_to_forward(&self, call: &TurnRequest<'_>) -> Result<Turn<'_>, CallError> {
+        let mut leadership = self.leadership.clone();
+        let term = leadership.borrow_and_update().term;
+        tokio::select! {
+            biased;
+            turn = self.call_limit.turn(call, Step::Forward { term }) => Ok(turn?),
+            _ = leadership.changed() => Err(CallError::NotLeader(None)),
+        }
     }
 
     /// Waits for the leader's response. Fails if this node no longer reports the waiting call: its request may be in
@@ -379,8 +401,8 @@ impl Api {
         request: &M::Request,
         call: &TurnRequest<'_>,
     ) -> Result<M::Response, ForwardedCallError> {
-        let turn = self.call_limit.turn(call, Step::Forward).await;
-        let _turn = turn.map_err(|failure| ForwardedCallError::Call(failure.into()))?;
+        let turn = self.turn_to_forward(call).await;
+        let _turn = turn.map_err(ForwardedCallError::Call)?;
         let now = clock::now();
         if self.raft.contact(now) != ClusterContact::InTouch {
             // This node is isolated: the forwarded call would be lost, and its outcome unknown.
@@ -417,13 +439,7 @@ impl Api {
     ) -> ForwardResult {
         self.metrics.forwarded_in.inc();
         let received_at = clock::now();
-        let call = TurnRequest {
-            caller,
-            client: None,
-            priority: M::PRIORITY,
-            received_at,
-            deadline: deadline::for_forwarded_call(remaining, received_at),
-        };
+        let deadline = deadline::for_forwarded_call(remaining, received_at);
         let request = match M::Request::decode(body) {
             Ok(request) => request,
             Err(error) => {
@@ -434,7 +450,15 @@ impl Api {
         let result = async {
             let _permit = self.call_limit.start(M::PRIORITY)?;
             let validated = M::validate(&request)?;
-            self.execute_in_turn::<M>(&validated, &call).await
+            let (priority, weight) = M::turn(self, &validated);
+            let call = TurnRequest {
+                caller,
+                client: None,
+                priority,
+                received_at,
+                deadline,
+            };
+            self.execute_in_turn::<M>(&validated, &call, weight).await
         };
         match result.await {
             Ok(response) => ForwardResult::Response(response.encode_to_vec().into()),

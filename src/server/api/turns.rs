@@ -13,11 +13,11 @@ use std::{
     collections::{BTreeMap, VecDeque},
     hash::{DefaultHasher, Hash, Hasher},
     net::IpAddr,
-    sync::{Mutex, MutexGuard, PoisonError},
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
     time::{Duration, Instant},
 };
 
-use tokio::sync::oneshot;
+use tokio::{runtime::Handle, sync::oneshot};
 
 use super::call_limit::Priority;
 
@@ -28,7 +28,11 @@ const WINDOW_MIN: usize = 128;
 const PROPOSALS_PER_WINDOW: usize = 32;
 
 /// Renewals share log entries, and must keep up even if commits are slow.
-const RENEWAL_WINDOWS: usize = 8;
+const RENEWAL_WINDOWS: usize = 16;
+
+/// How long a call keeps its turn if it ends before its proposal does. Otherwise a caller that gives up quickly could fill
+/// the log with proposals.
+const UNFINISHED_FOR: Duration = Duration::from_millis(200);
 
 /// How long a node counts as shared after two callers have used it. Most holders renew more often.
 const SHARED_FOR: Duration = Duration::from_secs(60);
@@ -51,13 +55,15 @@ impl CallerKey {
 /// What a call needs its turn for.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Step {
-    Execute,
-    Forward,
+    /// To be executed by this leader. It counts as `weight` calls.
+    Execute { weight: usize },
+    /// To be forwarded to the leader of `term`. It does not wait for calls to an earlier leader, which may hang.
+    Forward { term: u64 },
 }
 
-/// The turns at one node.
-#[derive(Debug)]
-pub(super) struct Turns(Mutex<State>);
+/// The turns at one node. Clones share them.
+#[derive(Clone, Debug)]
+pub(super) struct Turns(Arc<Mutex<State>>);
 
 #[derive(Debug)]
 struct State {
@@ -74,28 +80,38 @@ struct Lane {
     /// The most running calls of one caller, while the node is shared.
     window: usize,
     running: usize,
-    /// Only callers with running calls.
-    callers: BTreeMap<CallerKey, Calls>,
+    /// By caller and term. Only callers with running calls have an entry.
+    callers: BTreeMap<(CallerKey, u64), Calls>,
 }
 
 /// The calls of one caller in one lane.
 #[derive(Debug, Default)]
 struct Calls {
     running: usize,
-    waiting: VecDeque<oneshot::Sender<()>>,
+    /// With their weights.
+    waiting: VecDeque<(oneshot::Sender<()>, usize)>,
     /// How many calls have given up since they were last removed from `waiting`.
     abandoned: usize,
+}
+
+/// Where a call counts, and as how many.
+#[derive(Clone, Copy, Debug)]
+struct Place {
+    step: usize,
+    priority: Priority,
+    queue: (CallerKey, u64),
+    weight: usize,
 }
 
 /// The place of a call: in the queue of its caller, and then among the running calls. Dropping it gives it up.
 #[derive(Debug)]
 pub(super) struct Turn<'a> {
     turns: &'a Turns,
-    step: Step,
-    priority: Priority,
-    caller: CallerKey,
+    place: Place,
     /// `None` once the call knows that it runs.
     start: Option<oneshot::Receiver<()>>,
+    /// The call may have left a proposal behind.
+    pub(super) is_unfinished: bool,
 }
 
 impl Turns {
@@ -113,11 +129,11 @@ impl Turns {
         };
         // Renewals and releases share one limit on calls.
         let executed = [proposals_max.min(calls_max), calls_max / 2, calls_max / 2];
-        Turns(Mutex::new(State {
+        Turns(Arc::new(Mutex::new(State {
             lanes: [executed, FORWARDED_MAX].map(lanes),
             last_caller: None,
             shared_until: None,
-        }))
+        })))
     }
 
     /// Starts a call, or queues it.
@@ -128,16 +144,32 @@ impl Turns {
         priority: Priority,
         now: Instant,
     ) -> Turn<'_> {
-        let mut state = self.lock();
-        state.record_caller(caller, now);
-        let (lane, is_shared) = state.lane(step, priority);
-        Turn {
-            turns: self,
+        let (step, term, weight) = match step {
+            Step::Execute { weight } => (0, 0, weight),
+            Step::Forward { term } => (1, term, 1),
+        };
+        let place = Place {
             step,
             priority,
-            caller,
-            start: lane.enter(caller, is_shared),
+            queue: (caller, term),
+            weight,
+        };
+        let mut state = self.lock();
+        state.record_caller(caller, now);
+        let (lane, is_shared) = state.lane(place);
+        Turn {
+            turns: self,
+            place,
+            start: lane.enter(place, is_shared),
+            is_unfinished: false,
         }
+    }
+
+    async fn leave_later(self, place: Place) {
+        tokio::time::sleep(UNFINISHED_FOR).await;
+        let mut state = self.lock();
+        let (lane, is_shared) = state.lane(place);
+        lane.leave(place, is_shared);
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
@@ -156,8 +188,8 @@ impl State {
     }
 
     /// Also returns whether the node is shared.
-    fn lane(&mut self, step: Step, priority: Priority) -> (&mut Lane, bool) {
-        let lane = &mut self.lanes[step as usize][priority as usize];
+    fn lane(&mut self, place: Place) -> (&mut Lane, bool) {
+        let lane = &mut self.lanes[place.step][place.priority as usize];
         (lane, self.shared_until.is_some())
     }
 }
@@ -171,49 +203,50 @@ impl Lane {
     }
 
     /// Returns `None` if the call starts at once.
-    fn enter(&mut self, caller: CallerKey, is_shared: bool) -> Option<oneshot::Receiver<()>> {
+    fn enter(&mut self, place: Place, is_shared: bool) -> Option<oneshot::Receiver<()>> {
         let has_turn =
             |calls: &Calls| calls.waiting.is_empty() && self.admits(calls.running, is_shared);
-        let starts = self.callers.get(&caller).is_none_or(has_turn);
-        let calls = self.callers.entry(caller).or_default();
+        let starts = self.callers.get(&place.queue).is_none_or(has_turn);
+        let calls = self.callers.entry(place.queue).or_default();
         if starts {
-            calls.running += 1;
-            self.running += 1;
+            calls.running += place.weight;
+            self.running += place.weight;
             return None;
         }
         let (start, started) = oneshot::channel();
-        calls.waiting.push_back(start);
+        calls.waiting.push_back((start, place.weight));
         Some(started)
     }
 
     /// Ends a running call, and starts the next ones of its caller.
-    fn leave(&mut self, caller: CallerKey, is_shared: bool) {
-        let Some(mut calls) = self.callers.remove(&caller) else {
+    fn leave(&mut self, place: Place, is_shared: bool) {
+        let Some(mut calls) = self.callers.remove(&place.queue) else {
             return;
         };
-        calls.running -= 1;
-        self.running -= 1;
+        calls.running -= place.weight;
+        self.running -= place.weight;
         while self.admits(calls.running, is_shared)
-            && let Some(start) = calls.waiting.pop_front()
+            && let Some((start, weight)) = calls.waiting.pop_front()
         {
             // The call may have given up.
-            let started = usize::from(start.send(()).is_ok());
-            calls.running += started;
-            self.running += started;
+            if start.send(()).is_ok() {
+                calls.running += weight;
+                self.running += weight;
+            }
         }
         if calls.running > 0 {
-            self.callers.insert(caller, calls);
+            self.callers.insert(place.queue, calls);
         }
     }
 
     /// Counts a waiting call that has given up. Behind calls that hang, the queue would otherwise grow without bound.
-    fn abandon(&mut self, caller: CallerKey) {
-        let Some(calls) = self.callers.get_mut(&caller) else {
+    fn abandon(&mut self, place: Place) {
+        let Some(calls) = self.callers.get_mut(&place.queue) else {
             return;
         };
         calls.abandoned += 1;
         if calls.abandoned > calls.waiting.len() / 2 {
-            calls.waiting.retain(|start| !start.is_closed());
+            calls.waiting.retain(|(start, _)| !start.is_closed());
             calls.abandoned = 0;
         }
     }
@@ -236,14 +269,20 @@ impl Turn<'_> {
 
 impl Drop for Turn<'_> {
     fn drop(&mut self) {
+        if self.is_unfinished
+            && let Ok(runtime) = Handle::try_current()
+        {
+            runtime.spawn(self.turns.clone().leave_later(self.place));
+            return;
+        }
         let mut state = self.turns.lock();
-        let (lane, is_shared) = state.lane(self.step, self.priority);
+        let (lane, is_shared) = state.lane(self.place);
         // The call may have been started before it has noticed.
         let start = self.start.take();
         if start.is_none_or(|mut start| start.try_recv().is_ok()) {
-            lane.leave(self.caller, is_shared);
+            lane.leave(self.place, is_shared);
         } else {
-            lane.abandon(self.caller);
+            lane.abandon(self.place);
         }
     }
 }
@@ -255,9 +294,11 @@ mod tests {
     use super::*;
     use crate::clock;
 
+    const EXECUTE: Step = Step::Execute { weight: 1 };
+
     fn take<'a>(turns: &'a Turns, caller: &str, priority: Priority) -> Turn<'a> {
         let caller = CallerKey::new(caller, None);
-        turns.take(caller, Step::Execute, priority, clock::now())
+        turns.take(caller, EXECUTE, priority, clock::now())
     }
 
     fn burst<'a>(turns: &'a Turns, caller: &str, count: usize) -> Vec<Turn<'a>> {
@@ -281,7 +322,7 @@ mod tests {
     #[test]
     fn each_priority_and_step_has_a_lane() {
         let (turns, caller) = (Turns::new(2, 2), CallerKey::new("a", None));
-        let calls = [Step::Execute, Step::Forward].map(|step| {
+        let calls = [EXECUTE, Step::Forward { term: 1 }].map(|step| {
             [Priority::Normal, Priority::High, Priority::Renewal]
                 .map(|priority| turns.take(caller, step, priority, clock::now()))
         });
@@ -299,7 +340,7 @@ mod tests {
         calls.remove(0);
         assert_eq!(running(&mut calls), 128, "the next call has started");
         let (busy, later) = (CallerKey::new("busy", None), clock::now() + SHARED_FOR);
-        let alone = turns.take(busy, Step::Execute, Priority::Normal, later);
+        let alone = turns.take(busy, EXECUTE, Priority::Normal, later);
         assert!(alone.is_running());
     }
 
@@ -308,8 +349,44 @@ mod tests {
         let turns = Turns::new(32_768, 8_192);
         drop(take(&turns, "quiet", Priority::Normal));
         assert_eq!(running(&mut burst(&turns, "busy", 300)), 256);
-        let renewals = (0..2_100).map(|_| take(&turns, "busy", Priority::Renewal));
-        assert_eq!(running(&mut renewals.collect::<Vec<_>>()), 2_048);
+        let renewals = (0..4_100).map(|_| take(&turns, "busy", Priority::Renewal));
+        assert_eq!(running(&mut renewals.collect::<Vec<_>>()), 4_096);
+    }
+
+    #[test]
+    fn a_heavy_call_counts_as_several() {
+        let (turns, caller) = (Turns::new(40, 16), CallerKey::new("a", None));
+        let heavy = Step::Execute { weight: 4 };
+        let take = |_| turns.take(caller, heavy, Priority::Renewal, clock::now());
+        let mut calls: Vec<_> = (0..5).map(take).collect();
+        assert_eq!(running(&mut calls), 3);
+        calls.remove(0);
+        assert_eq!(running(&mut calls), 3);
+    }
+
+    #[test]
+    fn calls_to_a_new_leader_do_not_wait_for_those_to_the_old_one() {
+        let (turns, caller) = (Turns::new(16, 16), CallerKey::new("a", None));
+        let take = |term| {
+            turns.take(
+                caller,
+                Step::Forward { term },
+                Priority::Normal,
+                clock::now(),
+            )
+        };
+        let mut hanging: Vec<_> = (0..600).map(|_| take(1)).collect();
+        assert_eq!(running(&mut hanging), 512);
+        assert!(take(2).is_running());
+    }
+
+    #[tokio::test]
+    async fn an_unfinished_call_keeps_its_turn_for_a_while() {
+        let turns = Turns::new(2, 2);
+        let mut calls = burst(&turns, "a", 2);
+        calls.remove(0).is_unfinished = true;
+        assert_eq!(running(&mut calls), 0);
+        calls[0].wait().await;
     }
 
     #[test]

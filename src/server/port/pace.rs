@@ -21,8 +21,8 @@ const REFUSAL_COST: Duration = Duration::from_millis(1);
 /// A debt up to this causes no pause.
 const FREE_DEBT: Duration = Duration::from_millis(250);
 
-/// The longest pause. The client library closes a connection that does not answer a ping within a second.
-const PAUSE_MAX: Duration = Duration::from_millis(500);
+/// The longest pause. Client libraries suspect a node that does not answer a probe or a renewal in twice this time.
+const PAUSE_MAX: Duration = Duration::from_millis(250);
 
 /// The refusals of a connection that are not in its debt yet.
 #[derive(Debug, Default)]
@@ -47,7 +47,7 @@ pub(super) struct Pace {
     /// When the debt is paid off.
     paid_at: Option<Instant>,
     pause: Option<Pin<Box<Sleep>>>,
-    /// After a pause, the node reads all that has arrived. So a ping or a renewal waits for one pause at most.
+    /// After a pause, the node reads all that has arrived. So a ping or a single call waits for one pause at most.
     is_catching_up: bool,
 }
 
@@ -98,7 +98,7 @@ mod tests {
         assert_eq!(pace.add_debt(100, start + ms(100)), None);
         assert_eq!(pace.add_debt(30, start + ms(100)), Some(ms(30)));
         assert_eq!(pace.add_debt(u32::MAX, start + ms(200)), Some(PAUSE_MAX));
-        assert_eq!(pace.add_debt(250, start + ms(950)), None);
+        assert_eq!(pace.add_debt(250, start + ms(700)), None);
     }
 
     #[tokio::test]
