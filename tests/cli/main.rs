@@ -33,6 +33,7 @@ mod queue;
 mod queue_in_cluster;
 mod ready;
 mod refused_watch;
+mod revoke;
 mod sample_configs;
 mod scheduled_jobs;
 mod secured_cluster;

@@ -5,7 +5,7 @@
 //! [`Console`] replaces such characters with escapes. JSON output is not changed.
 
 use std::borrow::Cow;
-use std::io::{self, Write};
+use std::io::{self, IsTerminal, Write};
 
 use super::OutputFormat;
 
@@ -30,6 +30,11 @@ pub(crate) fn stderr() -> Console<io::StderrLock<'static>> {
         out: io::stderr().lock(),
         is_json: false,
     }
+}
+
+/// Whether a person can see a question on standard error, and answer it.
+pub(crate) fn is_interactive() -> bool {
+    io::stdin().is_terminal() && io::stderr().is_terminal()
 }
 
 /// Prints progress messages on standard error, but not the same one twice in a row.

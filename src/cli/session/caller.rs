@@ -52,6 +52,13 @@ impl NextStep {
         let command = std::iter::once("fencepost".to_owned()).chain(arguments);
         Self::new(advice, command.collect::<Vec<_>>().join(" "))
     }
+
+    /// Adds the advice and the command to `failure`, as hints.
+    pub(crate) fn add_to(&self, failure: Failure) -> Failure {
+        failure
+            .hint(&self.advice)
+            .hint(format_args!("  {}", self.command))
+    }
 }
 
 /// The client and the output format of one command.
@@ -149,6 +156,36 @@ impl Caller {
             }
         }
         failure
+    }
+
+    /// Reports the call that has stopped a series, with the fields of `progress` in the JSON. `had_effect` says whether
+    /// any call of the series may have had an effect: the command then must not claim that it had none.
+    pub(crate) fn report_unfinished(
+        &self,
+        error: &Error,
+        had_effect: bool,
+        next: &NextStep,
+        progress: &impl Serialize,
+    ) -> Failure {
+        #[derive(Serialize)]
+        struct UnfinishedJson<'a, P> {
+            #[serde(flatten)]
+            failed: FailedJson<'a>,
+            #[serde(flatten)]
+            progress: P,
+        }
+        let mut failed = FailedJson::new(error, next);
+        let failure = if had_effect {
+            (failed.can_have_had_effect, failed.next) = (true, &next.command);
+            next.add_to(Failure::new(exit::UNKNOWN_OUTCOME, error))
+        } else {
+            explain(error, next, self.client.cluster_id().is_some())
+        };
+        if self.output == OutputFormat::Human {
+            return failure;
+        }
+        let json = UnfinishedJson { failed, progress };
+        self.print("", &json).err().unwrap_or(failure)
     }
 
     /// Reports a failure that the command has found in a response. `kind` is one of those in [`FailedJson::new`].
@@ -259,9 +296,7 @@ fn explain(error: &Error, next: &NextStep, answered: bool) -> Failure {
     let failure = Failure::new(exit_code(error), message);
     match error.kind() {
         _ if has_advice => failure,
-        _ if error.can_have_had_effect() => failure
-            .hint(&next.advice)
-            .hint(format_args!("  {}", next.command)),
+        _ if error.can_have_had_effect() => next.add_to(failure),
         ErrorKind::Unavailable if matches!(error.last_cause(), Some(Cause::Forming { .. })) => {
             failure.hint("It is safe to try again once the nodes have formed the cluster.")
         }
