@@ -47,6 +47,8 @@ pub(crate) struct Contents {
 /// What the files contain.
 pub(crate) struct Credentials {
     pub(crate) roots: Arc<RootCertStore>,
+    /// The same CAs, with their dates.
+    pub(crate) cas: Vec<CertificateDer<'static>>,
     pub(crate) certificate: Option<OwnCertificate>,
 }
 
@@ -96,8 +98,9 @@ impl TlsFiles {
 
     pub(crate) fn parse(&self, contents: &Contents) -> Result<Credentials, TlsError> {
         let mut roots = RootCertStore::empty();
-        for ca in certificates(&self.ca, &contents.ca)? {
-            let added = roots.add(ca);
+        let cas = certificates(&self.ca, &contents.ca)?;
+        for ca in &cas {
+            let added = roots.add(ca.clone());
             added.map_err(|error| unusable(&self.ca, &format!("one of its CAs: {error}")))?;
         }
         let certificate = match self.certificate.as_ref().zip(contents.certificate.as_ref()) {
@@ -111,6 +114,7 @@ impl TlsFiles {
         };
         Ok(Credentials {
             roots: Arc::new(roots),
+            cas,
             certificate,
         })
     }

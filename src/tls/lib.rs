@@ -11,8 +11,12 @@
 //! Only TLS 1.3 is supported. There is no session resumption, because rustls does not verify the certificate of
 //! a client again when it resumes a session.
 
+mod certificate;
+#[doc(hidden)]
+pub mod chain;
 mod client;
 mod connect;
+mod expiry;
 mod files;
 #[doc(hidden)]
 pub mod keys;

@@ -19,6 +19,7 @@ use crate::{
     TLS_13_EXPECTED,
     client::prepare,
     connect,
+    expiry::{Expiry, ExpiryLog},
     files::{Credentials, OwnCertificate, TlsError, TlsFiles},
     keys,
     peers::PeerVerifier,
@@ -26,10 +27,6 @@ use crate::{
     provider,
     reloaded::Reloaded,
 };
-
-/// The log warns this long before a certificate expires, once a day.
-const EXPIRY_WARNING_S: u64 = 30 * DAY_S;
-const DAY_S: u64 = 24 * 60 * 60;
 
 /// The certificate and the CAs of a node, for its three ports and its calls to other nodes. Clones share them.
 #[derive(Clone)]
@@ -51,8 +48,10 @@ pub(crate) struct NodeConfig {
     certificate: Option<CertificateDer<'static>>,
     /// When the node's chain is valid: the time at which it was checked, if possible.
     valid_at: UnixTime,
-    /// When the first certificate of the node's chain expires.
+    /// When rustls begins to refuse the node's chain. It ignores the dates of trusted CAs.
     expires: UnixTime,
+    /// When the first client does.
+    expiry: Expiry,
 }
 
 pub(crate) struct PortConfig {
@@ -107,8 +106,8 @@ impl NodeTls {
             }
             Ok(config)
         };
-        let mut warned_at = None;
-        let inspect = move |config: &NodeConfig| warn_before_expiry(config.expires, &mut warned_at);
+        let mut log = ExpiryLog::new(files.clone());
+        let inspect = move |config: &NodeConfig| log.check(&config.expiry);
         Ok(Self {
             reloaded: Arc::new(Reloaded::open(files, make, inspect)?),
             peer_name,
@@ -151,11 +150,17 @@ impl NodeTls {
         self.reloaded.replaced(known).await
     }
 
-    /// When the node's certificate expires, or an intermediate CA in the same file if that is earlier. In seconds since
-    /// 1970.
+    /// When the node's certificate expires, or a CA in its chain if that is earlier. In seconds since 1970.
     #[must_use]
     pub fn expires_at(&self) -> u64 {
-        self.reloaded.get().expires.as_secs()
+        self.reloaded.get().expiry.end()
+    }
+
+    /// When the first CA in the chain of the node's certificate expires, the root included. In seconds since 1970. Other
+    /// CAs in the files do not count, nor does one that was renewed there with the same name and key.
+    #[must_use]
+    pub fn ca_expires_at(&self) -> u64 {
+        self.reloaded.get().expiry.ca_end()
     }
 
     /// Whether the files have changed and cannot be used, so that the old ones stay in use.
@@ -201,6 +206,7 @@ impl NodeConfig {
             .check_own(&own.chain)
             .map_err(|error| files.certificate_error(&describe_own(&error, files, peer_name)))?;
         Ok(Self {
+            expiry: Expiry::new(own.chain.clone(), credentials.cas),
             client_port,
             peer_port: port(Arc::clone(&peers) as Arc<dyn ClientCertVerifier>, "h2")?,
             http_port: port(WebPkiClientVerifier::no_client_auth(), "http/1.1")?,
@@ -298,24 +304,5 @@ fn describe_own(error: &Error, files: &TlsFiles, peer_name: &ServerName<'_>) -> 
         ) => "a node needs the extended key usages serverAuth and clientAuth".to_owned(),
         error if connect::is_unsupported_signature(error) => keys::UNSUPPORTED_SIGNATURE.to_owned(),
         error => error.to_string(),
-    }
-}
-
-/// Logs once a day that the certificate expires soon, or has expired.
-fn warn_before_expiry(expires: UnixTime, warned_at: &mut Option<u64>) {
-    let now = UnixTime::now().as_secs();
-    let is_due = warned_at.is_none_or(|warned| now >= warned + DAY_S);
-    if !is_due || expires.as_secs() > now + EXPIRY_WARNING_S {
-        return;
-    }
-    *warned_at = Some(now);
-    match expires.as_secs().checked_sub(now) {
-        Some(left) => tracing::warn!(
-            days = left / DAY_S,
-            "this node's TLS certificate expires soon: replace it"
-        ),
-        None => tracing::error!(
-            "this node's TLS certificate has expired: clients refuse this node. Replace the certificate"
-        ),
     }
 }

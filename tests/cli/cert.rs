@@ -8,7 +8,7 @@ use rcgen::{CertificateParams, ExtendedKeyUsagePurpose, Issuer, KeyPair};
 use crate::{Run, binary, finish};
 
 /// Runs `fencepost cert` in `directory`.
-async fn cert(directory: &Path, args: &[&str]) -> Run {
+pub(crate) async fn cert(directory: &Path, args: &[&str]) -> Run {
     let mut command = binary();
     // The variables of callers do not matter.
     for variable in ["FENCEPOST_CA", "FENCEPOST_CERT", "FENCEPOST_KEY"] {
@@ -17,13 +17,13 @@ async fn cert(directory: &Path, args: &[&str]) -> Run {
     finish(command.current_dir(directory).arg("cert").args(args)).await
 }
 
-async fn create(directory: &Path, args: &[&str]) {
+pub(crate) async fn create(directory: &Path, args: &[&str]) {
     let run = cert(directory, args).await;
     assert_eq!(run.code, Some(0), "{args:?}: {}", run.stderr);
 }
 
 /// Checks what `show` prints.
-async fn expect(directory: &Path, args: &[&str], code: i32, parts: &[&str]) {
+pub(crate) async fn expect(directory: &Path, args: &[&str], code: i32, parts: &[&str]) {
     let run = cert(directory, &[&["show"], args].concat()).await;
     assert_eq!(
         run.code,

@@ -8,6 +8,7 @@
 mod acquire_in_scripts;
 mod bench;
 mod cert;
+mod cert_chains;
 mod client_commands;
 mod completions_and_man;
 mod demo;

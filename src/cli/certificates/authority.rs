@@ -79,7 +79,7 @@ impl Target {
     /// Signs and writes a certificate. It ends with the CA, or earlier.
     fn issue(&self, mut params: CertificateParams, names: &[Name], file: &str) -> Created {
         let (issuer, ca_ends) = load_ca(&self.dir)?;
-        if params.not_before >= ca_ends {
+        if params.not_before + BACKDATED >= ca_ends {
             let message = format!("the CA has expired on {}", date(ca_ends));
             return Err(
                 Failure::new(USAGE, message).hint("Create a new one with `fencepost cert ca`.")
@@ -122,6 +122,7 @@ fn parameters(subject: &str, now: OffsetDateTime, days: i64) -> CertificateParam
 }
 
 /// Reads the CA in `directory`. While a CA is replaced, `ca.pem` has several certificates, and the key fits one of them.
+/// If it fits several, the CA was renewed, and the one that ends last counts.
 fn load_ca(directory: &Path) -> Result<(Issuer<'static, KeyPair>, OffsetDateTime), Failure> {
     let paths = Pair::new(directory, "ca");
     if !paths.certificate.exists() {
@@ -139,18 +140,14 @@ fn load_ca(directory: &Path) -> Result<(Issuer<'static, KeyPair>, OffsetDateTime
         }
     })?;
     let public_key = key.subject_public_key_info();
-    for certificate in files::read_certificates(&paths.certificate)? {
-        let Ok((_, parsed)) = x509_parser::parse_x509_certificate(&certificate) else {
-            continue;
-        };
-        if parsed.public_key().raw == public_key && parsed.is_ca() {
-            let ends = parsed.validity().not_after.to_datetime();
-            let issuer = Issuer::from_ca_cert_der(&certificate, key).map_err(cannot_create)?;
-            return Ok((issuer, ends));
-        }
-    }
-    Err(fail(&format!(
-        "it fits no CA in {}",
-        paths.certificate.display()
-    )))
+    let certificates = files::read_certificates(&paths.certificate)?;
+    let fitting = certificates.iter().filter_map(|certificate| {
+        let (_, parsed) = x509_parser::parse_x509_certificate(certificate).ok()?;
+        let fits = parsed.public_key().raw == public_key && parsed.is_ca();
+        fits.then(|| (certificate, parsed.validity().not_after.to_datetime()))
+    });
+    let no_fit = || fail(&format!("it fits no CA in {}", paths.certificate.display()));
+    let (certificate, ends) = fitting.max_by_key(|(_, ends)| *ends).ok_or_else(no_fit)?;
+    let issuer = Issuer::from_ca_cert_der(certificate, key).map_err(cannot_create)?;
+    Ok((issuer, ends))
 }

@@ -36,15 +36,28 @@ hold = ["*"]
 operate = true
 "#;
 
-pub(crate) struct Authority(CertifiedIssuer<'static, KeyPair>);
+pub(crate) struct Authority(CertifiedIssuer<'static, KeyPair>, String);
 
 impl Authority {
     pub(crate) fn new(name: &str) -> Self {
+        Self::with_key(name, KeyPair::generate().unwrap(), 4096)
+    }
+
+    /// A certificate with the same name and key, which expires at the beginning of `year`.
+    pub(crate) fn until(&self, year: i32) -> String {
+        let key = KeyPair::from_pem(&self.0.key().serialize_pem()).unwrap();
+        Self::with_key(&self.1, key, year).pem()
+    }
+
+    fn with_key(name: &str, key: KeyPair, year: i32) -> Self {
         let mut params = CertificateParams::default();
+        params.not_after = date_time_ymd(year, 1, 1);
         params.distinguished_name.push(DnType::CommonName, name);
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
-        let key = KeyPair::generate().unwrap();
-        Self(CertifiedIssuer::self_signed(params, key).unwrap())
+        Self(
+            CertifiedIssuer::self_signed(params, key).unwrap(),
+            name.to_owned(),
+        )
     }
 
     pub(crate) fn pem(&self) -> String {

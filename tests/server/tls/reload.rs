@@ -183,6 +183,32 @@ async fn an_idle_cluster_grants_at_once_after_its_certificates_were_replaced() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn the_metrics_follow_the_ca_in_use() {
+    let (ours, old) = (Authority::new("ca"), Authority::new("old"));
+    let files = Files::new(&ours);
+    files.write("ca.pem", &ours.until(2021));
+    let nodes = files.start_nodes(1).await;
+    // The node's own certificate expires in 2100.
+    for (cas, years) in [
+        (ours.until(2021), [2021, 2021]),
+        (ours.until(2090) + &old.until(2021), [2090, 2090]),
+        (ours.until(2090) + &ours.until(2200), [2100, 2200]),
+        (ours.until(2022), [2022, 2022]),
+    ] {
+        files.write("ca.pem", &cas);
+        let names = ["fencepost_tls_expires_at", "fencepost_tls_ca_expires_at"];
+        for (name, year) in names.into_iter().zip(years) {
+            let expected = date_time_ymd(year, 1, 1).unix_timestamp().to_string();
+            eventually(&format!("{name} is in {year}"), TIMEOUT, async || {
+                let value = files.metric(&nodes, 0, name).await?;
+                (format!("{value:.0}") == expected).then_some(())
+            })
+            .await;
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn nodes_start_although_their_clocks_are_behind_their_certificates() {
     let authority = Authority::new("ca");
     let files = Files::new(&authority);

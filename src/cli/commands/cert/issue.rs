@@ -2,10 +2,11 @@
 
 use std::io::Write as _;
 
-use time::OffsetDateTime;
+use time::{Duration, OffsetDateTime};
 
+use super::validity::{CaDate, CaValidity};
 use crate::certificates::authority::Target;
-use crate::certificates::files::Pair;
+use crate::certificates::files::{self, Pair};
 use crate::certificates::names::{
     Name, PEER_NAME, parse_caller, parse_node_address, parse_peer_name,
 };
@@ -47,7 +48,7 @@ pub(super) struct NodeArgs {
     /// Name that all nodes of the cluster have; the same as `--tls-peer-name`
     #[arg(long, value_name = "NAME", default_value = PEER_NAME, value_parser = parse_peer_name)]
     peer_name: Name,
-    /// Days until the certificate expires
+    /// Days until the certificate expires; it ends with its CA at the latest
     #[arg(long, value_name = "DAYS", default_value = "365", value_parser = days())]
     days: i64,
     #[command(flatten)]
@@ -68,7 +69,7 @@ pub(super) struct ClientArgs {
     /// Name of the files, without `.pem` [default: the name of the caller]
     #[arg(long, value_name = "NAME", value_parser = parse_file_name)]
     out: Option<String>,
-    /// Days until the certificate expires
+    /// Days until the certificate expires; it ends with its CA at the latest
     #[arg(long, value_name = "DAYS", default_value = "365", value_parser = days())]
     days: i64,
     #[command(flatten)]
@@ -126,6 +127,7 @@ pub(super) fn node(args: &NodeArgs, now: OffsetDateTime) -> exit::CommandResult 
     let (target, peer_name) = (&args.target, args.peer_name.clone());
     let (pair, not_after) =
         target.create_node(&file, peer_name, &args.addresses, args.days, now)?;
+    warn_if_ca_ends_first(target, &pair, args.days, now)?;
     let (certificate, key) = (pair.certificate.display(), pair.key.display());
     let ca = Pair::new(&args.target.dir, "ca").certificate;
     let usage = format!(
@@ -141,11 +143,41 @@ pub(super) fn client(args: &ClientArgs, now: OffsetDateTime) -> exit::CommandRes
     let (pair, not_after) = args
         .target
         .create_client(&file, &args.name, args.days, now)?;
+    warn_if_ca_ends_first(&args.target, &pair, args.days, now)?;
     let usage = format!(
         "Entry in the access file: certificates = [\"{}\"]",
         args.name
     );
     print_created(&pair, not_after, &usage)
+}
+
+/// Warns if the new certificate is valid for fewer than `days`, because of its CA or a CA above that one.
+fn warn_if_ca_ends_first(
+    target: &Target,
+    created: &Pair,
+    days: i64,
+    now: OffsetDateTime,
+) -> exit::CommandResult {
+    let (path, ca_path) = (
+        &created.certificate,
+        Pair::new(&target.dir, "ca").certificate,
+    );
+    let (own, trusted) = (
+        files::read_certificates(path)?,
+        files::read_certificates(&ca_path)?,
+    );
+    let end = CaValidity::new((path, &own), (&ca_path, &trusted), now).end;
+    let wanted = now + Duration::days(days);
+    if let Some(CaDate { at, ca }) = end.filter(|end| end.at.date() < wanted.date()) {
+        // The certificate exists, whether or not the warning can be shown.
+        let _ = writeln!(
+            console::stderr(),
+            "fencepost: warning: the certificate is valid only until {}, not for {days} days, because that is the end \
+             of its CA {ca}\n  Replace the CA as docs/securing-a-cluster.md shows.",
+            date(at)
+        );
+    }
+    Ok(())
 }
 
 fn print_created(pair: &Pair, not_after: OffsetDateTime, next: &str) -> exit::CommandResult {

@@ -17,16 +17,18 @@ use webpki::{EndEntityCert, KeyUsage, anchor_from_trusted_cert};
 use x509_parser::{certificate::X509Certificate, extensions::GeneralName};
 
 use super::remote;
+use super::validity::CaValidity;
 use crate::certificates::files::{self, Pair};
 use crate::certificates::names::PEER_NAME;
 use crate::output::exit::{self, Failure, REFUSED, USAGE};
 use crate::output::{OutputFormat, console};
-use crate::text::time::date;
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Says what the certificate is for, how long it is valid, whether it fits its key and its CA, and whether nodes \
-and clients accept it. Exit code 3: they do not.
+and clients accept it. Exit code 3: they do not, or a CA in its chain has expired.
+
+A certificate is valid only as long as the CAs in its chain. The command warns 30 days before the first of them ends.
 
 Examples:
   fencepost cert show node-1.pem
@@ -99,21 +101,21 @@ pub(super) fn run(args: &Args, now: OffsetDateTime) -> exit::CommandResult {
     };
     let mut report = Report::default();
     let own = parse(&chain[0])?;
+    let cas = match authorities.as_ref().filter(|_| !own.is_ca()) {
+        Some(it) => CaValidity::new((path, &chain), (&it.path, &it.certificates), now),
+        None => CaValidity::default(),
+    };
     let count = if own.is_ca() { chain.len() } else { 1 };
     for (place, der) in chain.iter().take(count).enumerate() {
         let certificate = parse(der)?;
-        let number = if count > 1 {
-            format!(", certificate {}", place + 1)
-        } else {
-            String::new()
+        let number = match count {
+            1 => String::new(),
+            _ => format!(", certificate {}", place + 1),
         };
-        let _ = writeln!(
-            report.text,
-            "{}{number}: {}",
-            args.source,
-            kind(&certificate, args)
-        );
-        show_contents(&mut report, &certificate, now);
+        let kind = kind(&certificate, args);
+        let _ = writeln!(report.text, "{}{number}: {kind}", args.source);
+        show_contents(&mut report, &certificate);
+        show_validity(&mut report, &certificate, &cas, now);
         if let Some(key) = &key {
             let fits = fits_key(&certificate, key)?;
             // While a CA is replaced, the key fits only one of several.
@@ -126,14 +128,8 @@ pub(super) fn run(args: &Args, now: OffsetDateTime) -> exit::CommandResult {
                 anchor_from_trusted_cert(der).map(|_| "yes, with --tls-ca and --ca".to_owned());
             report.check("usable", usable.map_err(|error| describe(&error)));
         } else {
-            show_acceptance(
-                &mut report,
-                &certificate,
-                &chain,
-                authorities.as_ref(),
-                args,
-                now,
-            );
+            let authorities = authorities.as_ref().map(|it| (it, &cas));
+            show_acceptance(&mut report, &certificate, &chain, authorities, args, now);
         }
     }
     if let Some(place) = misplaced_certificate(&chain) {
@@ -210,7 +206,7 @@ fn names(certificate: &X509Certificate<'_>) -> Vec<String> {
     names.value.general_names.iter().filter_map(text).collect()
 }
 
-fn show_contents(report: &mut Report, certificate: &X509Certificate<'_>, now: OffsetDateTime) {
+fn show_contents(report: &mut Report, certificate: &X509Certificate<'_>) {
     if certificate.is_ca() {
         report.line("name", certificate.subject());
     } else {
@@ -232,20 +228,18 @@ fn show_contents(report: &mut Report, certificate: &X509Certificate<'_>, now: Of
         report.line("uses", uses.collect::<Vec<_>>().join(", "));
         report.line("signed by", certificate.issuer());
     }
-    let validity = certificate.validity();
-    let (start, end) = (
-        validity.not_before.to_datetime(),
-        validity.not_after.to_datetime(),
-    );
-    let left = (end - now).whole_days();
-    report.check(
-        "valid",
-        match () {
-            () if now < start => Err(format!("it becomes valid on {}", date(start))),
-            () if now > end => Err(format!("it has expired on {}", date(end))),
-            () => Ok(format!("until {}, for {left} more days", date(end))),
-        },
-    );
+}
+
+fn show_validity(
+    report: &mut Report,
+    certificate: &X509Certificate<'_>,
+    cas: &CaValidity,
+    now: OffsetDateTime,
+) {
+    report.check("valid", cas.describe(certificate, now));
+    if let Some(warning) = cas.warning(certificate, now) {
+        report.line("warning", warning);
+    }
 }
 
 /// The inner error says why the key does not fit.
@@ -268,17 +262,26 @@ fn show_acceptance(
     report: &mut Report,
     certificate: &X509Certificate<'_>,
     chain: &[CertificateDer<'_>],
-    authorities: Option<&Authorities>,
+    authorities: Option<(&Authorities, &CaValidity)>,
     args: &Args,
     now: OffsetDateTime,
 ) {
-    let Some(authorities) = authorities else {
-        return report.line("accepted", "not known: give the CAs of the nodes with --ca");
+    let Some((authorities, cas)) = authorities else {
+        let unknown = "not known, nor when its CAs expire: give the CAs of the nodes with --ca";
+        return report.line("accepted", unknown);
     };
-    let verify = |usage, at| verify(chain, authorities, usage, at);
+    let now_s = u64::try_from(now.unix_timestamp()).unwrap_or_default();
+    let at = UnixTime::since_unix_epoch(std::time::Duration::from_secs(now_s));
+    let explain = |error| match error {
+        webpki::Error::UnknownIssuer => {
+            format!("no CA in {} has signed it", authorities.path.display())
+        }
+        error => describe(&error),
+    };
+    let verify_now = |usage| verify(chain, authorities, usage, at).map_err(explain);
     let names = names(certificate);
     if !is_for_node(certificate, args) {
-        let accepted = verify(KeyUsage::client_auth(), now);
+        let accepted = verify_now(KeyUsage::client_auth());
         let accepted =
             accepted.map(|()| format!("as a caller, with {}", authorities.path.display()));
         return report.check("accepted", accepted);
@@ -289,7 +292,12 @@ fn show_acceptance(
         .collect();
     let by_clients = match addresses.is_empty() {
         true => Err("it has no address of the node".to_owned()),
-        false => verify(KeyUsage::server_auth(), now),
+        false => verify_now(KeyUsage::server_auth()).and_then(|()| match cas.problem(now) {
+            Some(_) => {
+                Err("curl, Python and others that use OpenSSL check the dates of its CA".to_owned())
+            }
+            None => Ok(()),
+        }),
     };
     report.check(
         "by clients",
@@ -298,14 +306,12 @@ fn show_acceptance(
             format!("yes, at {}", addresses.join(", "))
         }),
     );
-    // Nodes accept each other's expired certificates.
-    let end = certificate.validity().not_after.to_datetime();
-    let at = now.min(end);
+    let verify_as_node =
+        |usage| verify_despite_expiry(chain, authorities, usage, at).map_err(explain);
     let by_nodes = match names.contains(&args.peer_name) {
         false => Err(format!("it lacks the name {}", args.peer_name)),
-        true => {
-            verify(KeyUsage::server_auth(), at).and_then(|()| verify(KeyUsage::client_auth(), at))
-        }
+        true => verify_as_node(KeyUsage::server_auth())
+            .and_then(|()| verify_as_node(KeyUsage::client_auth())),
     };
     report.check(
         "by nodes",
@@ -313,37 +319,44 @@ fn show_acceptance(
     );
 }
 
-/// Checks the certificate as a node or a client does.
+/// Nodes accept each other's expired certificates.
+fn verify_despite_expiry(
+    chain: &[CertificateDer<'_>],
+    authorities: &Authorities,
+    usage: KeyUsage,
+    mut at: UnixTime,
+) -> Result<(), webpki::Error> {
+    loop {
+        match verify(chain, authorities, usage, at) {
+            Err(webpki::Error::CertExpired { not_after, .. }) if not_after < at => at = not_after,
+            result => return result,
+        }
+    }
+}
+
+/// Checks the certificate as rustls does, which ignores the dates of trusted CAs.
 fn verify(
     chain: &[CertificateDer<'_>],
     authorities: &Authorities,
     usage: KeyUsage,
-    at: OffsetDateTime,
-) -> Result<(), String> {
-    let certificate = EndEntityCert::try_from(&chain[0]).map_err(|error| describe(&error))?;
+    at: UnixTime,
+) -> Result<(), webpki::Error> {
+    let certificate = EndEntityCert::try_from(&chain[0])?;
     let anchors = authorities
         .certificates
         .iter()
         .map(anchor_from_trusted_cert);
     let anchors: Vec<TrustAnchor<'_>> = anchors.filter_map(Result::ok).collect();
-    let at = u64::try_from(at.unix_timestamp()).unwrap_or_default();
     let verified = certificate.verify_for_usage(
         default_provider().signature_verification_algorithms.all,
         &anchors,
         &chain[1..],
-        UnixTime::since_unix_epoch(std::time::Duration::from_secs(at)),
+        at,
         usage,
         None,
         None,
     );
-    match verified {
-        Ok(_) => Ok(()),
-        Err(webpki::Error::UnknownIssuer) => Err(format!(
-            "no CA in {} has signed it",
-            authorities.path.display()
-        )),
-        Err(error) => Err(describe(&error)),
-    }
+    verified.map(drop)
 }
 
 fn describe(error: &webpki::Error) -> String {
