@@ -7,7 +7,7 @@ use serde_json::json;
 use crate::{Run, fake_cluster::FakeCluster, stable_cluster};
 
 #[track_caller]
-fn assert_says(run: &Run, code: i32, text: &str) {
+pub(crate) fn assert_says(run: &Run, code: i32, text: &str) {
     let printed = format!("{}{}", run.stdout, run.stderr);
     assert_eq!(run.code, Some(code), "{printed}");
     assert!(printed.contains(text), "{printed}");

@@ -40,6 +40,7 @@ mod scheduled_jobs;
 mod secured_cluster;
 mod shortest_ttl;
 mod slewed_clock;
+mod stalled_nodes;
 mod terminal;
 mod tutorial;
 mod typed_input;

@@ -25,7 +25,7 @@ pub(crate) async fn best_status(client: &Client) -> Result<NodeStatus, Error> {
 #[derive(Default)]
 pub(crate) struct Answers {
     /// The result of the last call to each address.
-    by_address: BTreeMap<String, Result<NodeStatus, String>>,
+    by_address: BTreeMap<String, Result<NodeStatus, Error>>,
 }
 
 impl Answers {
@@ -39,10 +39,7 @@ impl Answers {
             let has_failed = matches!(self.by_address.get(&text), Some(Err(_)));
             if let (Ok(address), false) = (text.parse::<Address>(), has_failed) {
                 let client = client.clone();
-                calls.spawn(async move {
-                    let status = client.status_of(&address).await;
-                    (text, status.map_err(|error| describe(&error)))
-                });
+                calls.spawn(async move { (text, client.status_of(&address).await) });
             }
         }
         self.by_address.retain(|_, answer| answer.is_err());
@@ -59,8 +56,17 @@ impl Answers {
                 "cannot be reached at {address}: node {} answers there",
                 other.node_id
             )),
-            (Some(Err(why)), None) => Err(why.clone()),
+            (Some(Err(error)), None) => Err(describe(error)),
             (None, None) => Err("cannot be contacted: its client address is not known".to_owned()),
+        }
+    }
+
+    /// What the node at the address of `member` waits for, if it belongs to no cluster yet.
+    pub(crate) fn why_blank(&self, member: &Member) -> Option<&str> {
+        let answer = self.by_address.get(&member.client_address)?;
+        match answer.as_ref().err()?.last_cause()? {
+            Cause::Forming { why, .. } => Some(why),
+            _ => None,
         }
     }
 
@@ -99,6 +105,7 @@ fn describe(error: &Error) -> String {
             let waited = duration::human(*waited);
             format!("did not answer at {address} within {waited}")
         }
+        Some(cause @ Cause::Forming { .. }) => format!("takes no part: {cause}"),
         _ => format!("did not respond: {error}"),
     }
 }

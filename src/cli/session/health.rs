@@ -23,7 +23,7 @@ use crate::output::console::pluralize;
 const PATIENCE: Duration = Duration::from_secs(2);
 
 /// How long a member that reports no problem has to answer the leader. Heartbeats may be 10 s apart.
-const HEARTBEAT_PATIENCE: Duration = Duration::from_secs(12);
+pub(crate) const HEARTBEAT_PATIENCE: Duration = Duration::from_secs(12);
 
 /// A little more than the default interval of heartbeats.
 const POLL_INTERVAL: Duration = Duration::from_millis(60);

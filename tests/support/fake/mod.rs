@@ -69,6 +69,7 @@ pub struct NodeBehavior {
     pub grants: Vec<Grant>,
     pub members: Vec<Member>,
     pub last_log_index: u64,
+    pub purged_index: u64,
     /// The number above which the cluster issues its tokens.
     pub floor: u64,
     pub in_touch: bool,
@@ -143,6 +144,7 @@ impl FakeNode {
             grants: Vec::new(),
             members: Vec::new(),
             last_log_index: 0,
+            purged_index: 0,
             floor: 0,
             in_touch: true,
             why_no_part: "",
@@ -508,6 +510,7 @@ impl Cluster for NodeService {
             members: state.behavior.members.clone(),
             last_log_index: state.behavior.last_log_index,
             applied_index: state.behavior.last_log_index,
+            purged_index: state.behavior.purged_index,
             floor: state.behavior.floor,
             in_touch: state.behavior.in_touch,
             ..StatusResponse::default()

@@ -3,8 +3,10 @@
 use std::io::{self, IsTerminal, Write};
 use std::time::Duration;
 
-use fencepost::{Client, Error, Role};
+use fencepost::{Client, NodeStatus, Role};
 
+use super::stall;
+use crate::output::console;
 use crate::output::exit::{Failure, REFUSED, UNAVAILABLE};
 use crate::session::answers::{Answers, best_status};
 use crate::session::caller::{Caller, NextStep};
@@ -14,6 +16,9 @@ const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// After this time, a follower has noticed a dead leader, or has learned of a new member.
 const FOLLOWER_DELAY: Duration = Duration::from_secs(3);
+
+/// After this time without progress, the command looks for the reason.
+const STALL_AFTER: Duration = Duration::from_secs(2);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum CatchUp {
@@ -30,11 +35,10 @@ enum Observation {
     OnlyFollowersAnswer,
 }
 
-async fn observe(client: &Client, node_id: u64) -> Result<Observation, Error> {
-    let status = best_status(client).await?;
+async fn observe(client: &Client, status: &NodeStatus, node_id: u64) -> Observation {
     let mut members = status.members.iter();
     let member = members.find(|member| member.node_id == node_id);
-    Ok(match (status.role, member) {
+    match (status.role, member) {
         (Role::Leader, None) => Observation::NoSuchNode,
         (Role::Leader, Some(member)) => {
             Observation::Entries(member.matched_index.unwrap_or(0), status.last_log_index)
@@ -45,10 +49,13 @@ async fn observe(client: &Client, node_id: u64) -> Result<Observation, Error> {
             answers.refresh(client, member.cloned().as_slice()).await;
             match member.and_then(|member| answers.of(member).ok()) {
                 Some(own) => Observation::Entries(own.last_log_index, status.last_log_index),
+                None if member.is_some_and(|it| answers.why_blank(it).is_some()) => {
+                    Observation::Entries(0, status.last_log_index)
+                }
                 None => Observation::OnlyFollowersAnswer,
             }
         }
-    })
+    }
 }
 
 /// Waits until `node_id` has all log entries that the cluster had at the previous check.
@@ -60,9 +67,12 @@ pub(super) async fn wait(
     let deadline = caller.client.now().plus(timeout);
     let mut progress = Progress::new(node_id);
     let (mut goal, mut unknown_since) = (None, None);
+    let (mut reached, mut reached_at) = (None, caller.client.now());
     loop {
-        let seen = observe(&caller.client, node_id).await;
-        let seen = seen.map_err(|error| caller.report_error(&error, &NextStep::none()))?;
+        let status = best_status(&caller.client).await;
+        let status = status.map_err(|error| caller.report_error(&error, &NextStep::none()))?;
+        let seen = observe(&caller.client, &status, node_id).await;
+        let mut obstacle = None;
         let now = caller.client.now();
         let since = unknown_since.take().unwrap_or(now);
         match seen {
@@ -73,6 +83,15 @@ pub(super) async fn wait(
             Observation::Entries(matched, last) => {
                 progress.show(matched, last);
                 goal = Some(last);
+                if reached.replace(matched).is_some_and(|old| old != matched) {
+                    reached_at = now;
+                }
+                let stalled = now.since(reached_at);
+                let member = status.members.iter().find(|it| it.node_id == node_id);
+                if let Some(member) = member.filter(|_| matched < last && stalled >= STALL_AFTER) {
+                    let why = stall::explain(&caller.client, &status, member, stalled).await;
+                    progress.explain(obstacle.insert(why));
+                }
             }
             Observation::NoLeader => progress.wait_for_leader(),
             Observation::NoSuchNode => return Err(no_such_node(caller, node_id)),
@@ -82,20 +101,31 @@ pub(super) async fn wait(
             }
             Observation::OnlyFollowersAnswer => unknown_since = Some(since),
         }
-        if caller.client.now() >= deadline {
-            let message = format!(
-                "node {node_id} has not caught up within {}",
-                duration::human(timeout)
-            );
-            let failure = Failure::new(UNAVAILABLE, message)
-                .hint("The node continues to catch up; `fencepost cluster status` shows the progress.")
-                .hint(format_args!(
-                    "Then make it a voter: fencepost cluster promote {node_id}"
-                ));
-            return Err(caller.report_failure("unavailable", failure));
+        if now >= deadline {
+            return Err(timed_out(caller, node_id, timeout, obstacle));
         }
         tokio::time::sleep(POLL_INTERVAL).await;
     }
+}
+
+fn timed_out(
+    caller: &Caller,
+    node_id: u64,
+    timeout: Duration,
+    obstacle: Option<String>,
+) -> Failure {
+    let message = format!(
+        "node {node_id} has not caught up within {}",
+        duration::human(timeout)
+    );
+    let failure = match obstacle {
+        Some(why) => Failure::new(UNAVAILABLE, format!("{message}: {why}"))
+            .hint("The node stays a member, and the leader keeps trying; `fencepost cluster status` shows the progress."),
+        None => Failure::new(UNAVAILABLE, message)
+            .hint("The node continues to catch up; `fencepost cluster status` shows the progress."),
+    };
+    let next = format!("Then make it a voter: fencepost cluster promote {node_id}");
+    caller.report_failure("unavailable", failure.hint(next))
 }
 
 pub(super) fn no_such_node(caller: &Caller, node_id: u64) -> Failure {
@@ -111,6 +141,7 @@ struct Progress {
     is_terminal: bool,
     last_shown: Option<(u64, u64)>,
     is_waiting: bool,
+    obstacle: String,
 }
 
 impl Progress {
@@ -120,6 +151,7 @@ impl Progress {
             is_terminal: io::stderr().is_terminal(),
             last_shown: None,
             is_waiting: false,
+            obstacle: String::new(),
         }
     }
 
@@ -138,6 +170,24 @@ impl Progress {
             self.node_id
         );
         self.write(&line, false);
+    }
+
+    /// Prints why there is no progress, unless that was the last reason too.
+    fn explain(&mut self, obstacle: &str) {
+        if obstacle == self.obstacle {
+            return;
+        }
+        obstacle.clone_into(&mut self.obstacle);
+        if self.is_terminal {
+            self.write("", false);
+            self.last_shown = None;
+        }
+        // The text comes from other machines.
+        let _ = writeln!(
+            console::stderr(),
+            "node {} makes no progress: {obstacle}",
+            self.node_id
+        );
     }
 
     fn wait_for_leader(&mut self) {

@@ -8,6 +8,7 @@ mod confirm_move;
 mod members;
 mod replace;
 mod safe_to_stop;
+mod stall;
 mod status;
 
 use crate::output::exit;

@@ -59,7 +59,9 @@ impl MemberChanges {
             .await?;
         let peer = reply.map_err(|error| match error {
             HelloError::WrongPort { .. } => refusal(format!("{error}: give its peer address")),
-            _ => refusal(format!("{error}: start the node with --join, then add it")),
+            _ => refusal(format!(
+                "{error}. Check the address, and that the node runs with --join. Then add it again"
+            )),
         })?;
         self.check_can_join(node_id, peer_address, &peer)?;
         let record = NodeRecord {
