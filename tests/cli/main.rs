@@ -29,6 +29,7 @@ mod input_files;
 mod inspect;
 mod lock_services;
 mod membership;
+mod node_addresses;
 mod output;
 mod queue;
 mod queue_in_cluster;

@@ -1,9 +1,9 @@
-//! `fencepost cluster add-node`, `promote`, `remove-node`, `update-node` and `transfer-leader`.
+//! `fencepost cluster add-node`, `promote`, `update-node` and `transfer-leader`.
 
 use super::catch_up::{self, CatchUp};
 use super::confirm_move;
+use super::node_name::{self, NodeName, Unresolved};
 use crate::output::{OutputFormat, console, exit};
-use crate::session::answers::best_status;
 use crate::session::caller::{Caller, NextStep};
 use crate::session::health;
 use crate::text::duration;
@@ -16,7 +16,7 @@ use std::time::Duration;
 const PROMOTE_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The list of members shows whether a change of unknown outcome was made.
-fn check_members() -> NextStep {
+pub(super) fn check_members() -> NextStep {
     NextStep::new(
         "Check the members before you try again:",
         "fencepost cluster status".to_owned(),
@@ -26,7 +26,7 @@ fn check_members() -> NextStep {
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 The new node must be running, empty, and started with --join and the present members in --peers. It receives the log as a learner, without a \
-vote, so it cannot weaken the cluster while it catches up.
+vote, so it cannot weaken the cluster while it catches up. If it makes no progress, the command says why.
 
 Examples:
   fencepost cluster add-node 4 10.0.0.4:7200
@@ -51,25 +51,12 @@ pub(super) struct AddArgs {
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Example:\n  fencepost cluster promote 4")]
 pub(super) struct PromoteArgs {
-    /// Id of the node that gets a vote
-    #[arg(value_parser = clap::value_parser!(u64).range(1..))]
-    node_id: u64,
+    /// Id or address of the node that gets a vote
+    #[arg(value_parser = node_name::parse)]
+    node: NodeName,
     /// How long to wait for the node to catch up
     #[arg(long, value_name = "DURATION", value_parser = duration::parse, default_value = "5m")]
     wait: Duration,
-}
-
-#[derive(Debug, clap::Args)]
-#[command(after_help = "\
-The node may be running or dead. The cluster refuses the change if the remaining nodes would have no quorum. \
-The id is never reused: delete the data directory, and use a new id if the machine comes back.
-
-Example:
-  fencepost cluster remove-node 2")]
-pub(super) struct RemoveArgs {
-    /// Id of the node to remove
-    #[arg(value_parser = clap::value_parser!(u64).range(1..))]
-    node_id: u64,
 }
 
 #[derive(Debug, clap::Args)]
@@ -87,9 +74,9 @@ Examples:
   fencepost cluster update-node 2 node-2.example.org:7200
   fencepost cluster update-node 2 node-2.example.org:7200 --old-process-gone")]
 pub(super) struct UpdateArgs {
-    /// Id of the node that has moved
-    #[arg(value_parser = clap::value_parser!(u64).range(1..))]
-    node_id: u64,
+    /// Id or old address of the node that has moved
+    #[arg(value_parser = node_name::parse)]
+    node: NodeName,
     /// Its new peer address, as host:port
     peer_address: String,
     /// Confirm that the node runs only at the new address, so that the change needs no quorum of the others
@@ -104,11 +91,12 @@ moments.
 
 Examples:
   fencepost cluster transfer-leader       # to the node with the most complete log
-  fencepost cluster transfer-leader 3")]
+  fencepost cluster transfer-leader 3
+  fencepost cluster transfer-leader node-3.example.org")]
 pub(super) struct TransferArgs {
-    /// Id of the new leader [default: the node with the most complete log]
-    #[arg(value_parser = clap::value_parser!(u64).range(1..))]
-    node_id: Option<u64>,
+    /// Id or address of the new leader [default: the node with the most complete log]
+    #[arg(value_parser = node_name::parse)]
+    node: Option<NodeName>,
 }
 
 pub(super) async fn add(args: AddArgs, caller: Caller) -> exit::CommandResult {
@@ -159,7 +147,8 @@ async fn warn_if_second_member(caller: &Caller, added: u64) {
 }
 
 pub(super) async fn promote(args: PromoteArgs, caller: Caller) -> exit::CommandResult {
-    promote_node(args.node_id, args.wait, &caller).await
+    let id = args.node.resolve(&caller, node_name::running).await?;
+    promote_node(id, args.wait, &caller).await
 }
 
 async fn promote_node(id: u64, wait: Duration, caller: &Caller) -> exit::CommandResult {
@@ -179,25 +168,8 @@ async fn promote_node(id: u64, wait: Duration, caller: &Caller) -> exit::Command
     caller.print(&human, &ChangeJson::new("promoted", id))
 }
 
-pub(super) async fn remove(args: RemoveArgs, caller: Caller) -> exit::CommandResult {
-    let id = args.node_id;
-    // Checked first, because the cluster gives the same answer for a node that was removed earlier.
-    let was_member = match caller.output {
-        OutputFormat::Human => is_member(&caller, id).await,
-        OutputFormat::Json => true,
-    };
-    let removed = caller.client.remove_node(id).await;
-    removed.map_err(|error| caller.report_error(&error, &check_members()))?;
-    let human = match was_member {
-        true => format!("Removed node {id}. Its id is never reused; stop it if it still runs."),
-        false => format!("Node {id} was removed earlier. Nothing has changed."),
-    };
-    let human = append_fault_tolerance(&caller, human).await;
-    caller.print(&human, &ChangeJson::new("removed", id))
-}
-
 pub(super) async fn update(args: UpdateArgs, caller: Caller) -> exit::CommandResult {
-    let (id, address) = (args.node_id, args.peer_address);
+    let (id, address) = (find_moved(&args, &caller).await?, args.peer_address);
     if args.old_process_gone {
         confirm_move::run(&caller, id, &address).await?;
     } else {
@@ -210,12 +182,21 @@ pub(super) async fn update(args: UpdateArgs, caller: Caller) -> exit::CommandRes
     caller.print(&human, &ChangeJson::new("updated", id))
 }
 
-/// Whether the node is a member. If the cluster does not answer, assume that it is.
-async fn is_member(caller: &Caller, id: u64) -> bool {
-    let status = best_status(&caller.client).await;
-    status.map_or(true, |status| {
-        status.members.iter().any(|member| member.node_id == id)
-    })
+/// Returns the id of the node that has moved. If the command is repeated, this node has its new address already. If another
+/// node has taken the old one, the cluster refuses the change, because it compares the data directories.
+async fn find_moved(args: &UpdateArgs, caller: &Caller) -> Result<u64, exit::Failure> {
+    let old = match &args.node {
+        NodeName::Id(id) => return Ok(*id),
+        NodeName::At(old) => old,
+    };
+    let members = node_name::members(caller).await?;
+    let moved = members
+        .iter()
+        .find(|it| it.peer_address == args.peer_address);
+    match (old.find(&members), moved) {
+        (Err(Unresolved::NoMatch), Some(moved)) => Ok(moved.node_id),
+        _ => old.select(caller, &members, node_name::only),
+    }
 }
 
 /// Appends how many more nodes the cluster can lose. Errors are ignored, because the change has been made.
@@ -230,7 +211,11 @@ pub(super) async fn append_fault_tolerance(caller: &Caller, human: String) -> St
 }
 
 pub(super) async fn transfer(args: TransferArgs, caller: Caller) -> exit::CommandResult {
-    let leader = caller.client.transfer_leader(args.node_id).await;
+    let target = match &args.node {
+        Some(node) => Some(node.resolve(&caller, node_name::running).await?),
+        None => None,
+    };
+    let leader = caller.client.transfer_leader(target).await;
     let leader = leader.map_err(|error| caller.report_error(&error, &check_members()))?;
     let human = match &leader {
         Some(leader) => format!(
@@ -239,7 +224,7 @@ pub(super) async fn transfer(args: TransferArgs, caller: Caller) -> exit::Comman
         ),
         None => "Leadership was transferred.".to_owned(),
     };
-    let id = leader.map(|leader| leader.node_id).or(args.node_id);
+    let id = leader.map(|leader| leader.node_id).or(target);
     caller.print(
         &human,
         &TransferJson {
@@ -250,13 +235,13 @@ pub(super) async fn transfer(args: TransferArgs, caller: Caller) -> exit::Comman
 }
 
 #[derive(Serialize)]
-struct ChangeJson {
+pub(super) struct ChangeJson {
     outcome: &'static str,
     node_id: u64,
 }
 
 impl ChangeJson {
-    fn new(outcome: &'static str, node_id: u64) -> Self {
+    pub(super) fn new(outcome: &'static str, node_id: u64) -> Self {
         Self { outcome, node_id }
     }
 }

@@ -1,11 +1,14 @@
 //! `fencepost cluster`: shows and changes the members and the leader.
 //!
-//! [`status`] and [`safe_to_stop`] only read, and take their verdict from [`crate::session::health`]. [`members`] and
-//! [`replace`] make changes. [`catch_up`] waits for a new node, and [`confirm_move`] confirms a new address.
+//! [`status`] and [`safe_to_stop`] only read, and take their verdict from [`crate::session::health`]. [`members`],
+//! [`remove`] and [`replace`] make changes. [`node_name`] finds the member that an argument means. [`catch_up`] waits for a
+//! new node, [`stall`] says why that makes no progress, and [`confirm_move`] confirms a new address.
 
 mod catch_up;
 mod confirm_move;
 mod members;
+mod node_name;
+mod remove;
 mod replace;
 mod safe_to_stop;
 mod stall;
@@ -19,6 +22,9 @@ use clap::Subcommand;
 #[command(
     arg_required_else_help = true,
     after_help = "\
+Name a member by its id, or by its client or peer address: HOST:PORT, HOST, or the first labels of HOST, such as the name \
+of a pod. An address stays the same when a node is replaced, but the id changes.
+
 To replace a lost node, here node 2, by an empty one at the same address:
   fencepost cluster replace-node 2
 
@@ -45,7 +51,7 @@ enum ClusterCommand {
     /// Give a vote to a node that has caught up
     Promote(members::PromoteArgs),
     /// Remove a node, running or dead
-    RemoveNode(members::RemoveArgs),
+    RemoveNode(remove::Args),
     /// Replace a node that lost its data by the empty node at its address
     ReplaceNode(replace::Args),
     /// Change the peer address of a node that has moved with its data
@@ -60,7 +66,7 @@ pub(crate) async fn run(args: Args, caller: Caller) -> exit::CommandResult {
         ClusterCommand::SafeToStop(args) => safe_to_stop::run(args, caller).await,
         ClusterCommand::AddNode(args) => members::add(args, caller).await,
         ClusterCommand::Promote(args) => members::promote(args, caller).await,
-        ClusterCommand::RemoveNode(args) => members::remove(args, caller).await,
+        ClusterCommand::RemoveNode(args) => remove::run(args, caller).await,
         ClusterCommand::ReplaceNode(args) => replace::run(args, caller).await,
         ClusterCommand::UpdateNode(args) => members::update(args, caller).await,
         ClusterCommand::TransferLeader(args) => members::transfer(args, caller).await,

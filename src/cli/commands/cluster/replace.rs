@@ -7,6 +7,7 @@ use serde::Serialize;
 
 use super::catch_up::no_such_node;
 use super::members::append_fault_tolerance;
+use super::node_name::{self, NodeName};
 use crate::output::console;
 use crate::output::exit::{self, Failure, UNAVAILABLE};
 use crate::session::answers::best_status;
@@ -22,14 +23,15 @@ empty data directory. Once the lost node has been silent for 30 s, the cluster a
 until it has caught up, removes the lost one, and gives the new one its vote.
 
 If this command is interrupted after the new node was added, the cluster continues by itself. Nodes with --auto-replace \
-need no command.
+need no command. A node that runs with its data is never replaced, so the command is safe to repeat.
 
-Example:
-  fencepost cluster replace-node 2")]
+Examples:
+  fencepost cluster replace-node 2
+  fencepost cluster replace-node node-2.example.org")]
 pub(super) struct Args {
-    /// Id of the node that lost its data directory
-    #[arg(value_parser = clap::value_parser!(u64).range(1..))]
-    node_id: u64,
+    /// Id or address of the node that lost its data directory
+    #[arg(value_parser = node_name::parse)]
+    node: NodeName,
     /// How long to wait for the end of the replacement
     #[arg(long, value_name = "DURATION", value_parser = duration::parse, default_value = "5m")]
     wait: Duration,
@@ -43,7 +45,7 @@ struct ReplacedJson {
 }
 
 pub(super) async fn run(args: Args, caller: Caller) -> exit::CommandResult {
-    let old = args.node_id;
+    let old = args.node.resolve(&caller, node_name::replaced).await?;
     let deadline = caller.client.now().plus(args.wait);
     let again = NextStep::repeat("Repeat the command:");
     let status = best_status(&caller.client).await;

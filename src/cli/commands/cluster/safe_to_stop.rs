@@ -5,6 +5,7 @@ use std::time::Duration;
 use serde::Serialize;
 
 use super::catch_up::no_such_node;
+use super::node_name::{self, NodeName};
 use crate::output::console::{self, pluralize};
 use crate::output::exit::{self, Failure, REFUSED};
 use crate::session::caller::{Caller, NextStep};
@@ -13,26 +14,38 @@ use crate::text::duration;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
+const NO_QUORUM: &str = "the cluster has no quorum";
+
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Exits with code 0 only if the other voters are a majority, and each of these answers this command and the leader, and \
 has caught up. Exit code 3: it is not safe, or there is no such node. Exit code 4: no node answers.
 
-The command changes and reserves nothing, so stop only one node at a time.
+The command changes and reserves nothing, so stop only one node at a time. In scripts, give an address or the name of \
+a pod: the id changes when a node is replaced.
 
 Examples:
   fencepost cluster safe-to-stop 2
-  fencepost cluster safe-to-stop 2 --wait 5m && systemctl restart fencepost@node-2")]
+  fencepost cluster safe-to-stop fencepost-1
+  fencepost cluster safe-to-stop node-2.example.org:7200 --wait 5m && systemctl restart fencepost@node-2")]
 pub(super) struct Args {
-    /// Id of the node that you want to stop or restart
-    #[arg(value_parser = clap::value_parser!(u64).range(1..))]
-    node_id: u64,
+    /// Id or address of the node that you want to stop or restart
+    #[arg(value_parser = node_name::parse)]
+    node: NodeName,
     /// How long to wait until it is safe [default: check once]
     #[arg(long, value_name = "DURATION", value_parser = duration::parse)]
     wait: Option<Duration>,
     /// Also count nodes that answer only the leader. It may not know that one is stopping or has a stuck disk
     #[arg(long)]
     trust_leader: bool,
+}
+
+/// What is to be stopped.
+struct Target {
+    /// The id in the output.
+    id: u64,
+    /// All members at its address. During a replacement, the process there may be the old or the new one.
+    ids: Vec<u64>,
 }
 
 enum Verdict {
@@ -62,14 +75,19 @@ pub(super) async fn run(args: Args, caller: Caller) -> exit::CommandResult {
         let checked = health::check(&caller.client).await;
         let may_wait = caller.client.now() < deadline;
         let reason = match checked {
-            Ok(health) => match judge(&args, &health) {
-                Verdict::Safe(spare) => return approve(&args, &caller, &health, spare),
-                Verdict::NoSuchNode => return Err(no_such_node(&caller, args.node_id)),
-                Verdict::NotNow(reason) if may_wait => reason,
-                Verdict::NotNow(reason) | Verdict::Never(reason) => {
-                    return refuse(&args, &caller, &health, &reason);
+            // Without a quorum, the list of members may be outdated.
+            Ok(health) if may_wait && !health.has_quorum() => NO_QUORUM.to_owned(),
+            Ok(health) => {
+                let Target { id, ids } = find_target(&args.node, &caller, &health)?;
+                match judge(&args, &ids, &health) {
+                    Verdict::Safe(spare) => return approve(id, &caller, &health, spare),
+                    Verdict::NoSuchNode => return Err(no_such_node(&caller, id)),
+                    Verdict::NotNow(reason) if may_wait => reason,
+                    Verdict::NotNow(reason) | Verdict::Never(reason) => {
+                        return refuse(&args, id, &caller, &health, &reason);
+                    }
                 }
-            },
+            }
             Err(error) if may_wait && error.may_retry() => "the cluster does not answer".to_owned(),
             Err(error) => return Err(caller.report_error(&error, &NextStep::none())),
         };
@@ -78,14 +96,32 @@ pub(super) async fn run(args: Args, caller: Caller) -> exit::CommandResult {
     }
 }
 
-fn judge(args: &Args, health: &Health) -> Verdict {
+/// Called for each check, because a replacement may end during the wait.
+fn find_target(node: &NodeName, caller: &Caller, health: &Health) -> Result<Target, Failure> {
+    let members = &health.view.members;
+    let (id, found) = match node {
+        NodeName::Id(id) => (*id, Vec::new()),
+        NodeName::At(address) => (
+            address.select(caller, members, node_name::running)?,
+            address.find(members).unwrap_or_default(),
+        ),
+    };
+    let ids = found
+        .iter()
+        .map(|member| member.node_id)
+        .chain([id])
+        .collect();
+    Ok(Target { id, ids })
+}
+
+fn judge(args: &Args, target_ids: &[u64], health: &Health) -> Verdict {
     if !health.has_quorum() {
-        return Verdict::NotNow("the cluster has no quorum".to_owned());
+        return Verdict::NotNow(NO_QUORUM.to_owned());
     }
     if !health.leader_answers() {
         return Verdict::NotNow("the leader does not answer this command".to_owned());
     }
-    let is_target = |node: &MemberHealth| node.member.node_id == args.node_id;
+    let is_target = |node: &MemberHealth| target_ids.contains(&node.member.node_id);
     if !health.members.iter().any(is_target) {
         return Verdict::NoSuchNode;
     }
@@ -115,8 +151,7 @@ fn answers_only_leader(node: &MemberHealth) -> bool {
     node.condition == Condition::Unconfirmed && node.own.is_err()
 }
 
-fn approve(args: &Args, caller: &Caller, health: &Health, spare: usize) -> exit::CommandResult {
-    let id = args.node_id;
+fn approve(id: u64, caller: &Caller, health: &Health, spare: usize) -> exit::CommandResult {
     let mut lines = vec![match spare {
         0 => format!(
             "It is safe to stop node {id}. Without it, the cluster cannot lose another node."
@@ -136,8 +171,13 @@ fn approve(args: &Args, caller: &Caller, health: &Health, spare: usize) -> exit:
     caller.print(&lines.join("\n"), &json)
 }
 
-fn refuse(args: &Args, caller: &Caller, health: &Health, reason: &str) -> exit::CommandResult {
-    let id = args.node_id;
+fn refuse(
+    args: &Args,
+    id: u64,
+    caller: &Caller,
+    health: &Health,
+    reason: &str,
+) -> exit::CommandResult {
     let message = format!("it is not safe to stop node {id}: {reason}");
     let mut failure = health
         .problems()
