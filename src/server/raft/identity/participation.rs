@@ -1,18 +1,27 @@
 //! Whether this node takes part in a cluster yet, and what it waits for.
 
-use std::sync::{
-    Arc, Mutex, OnceLock, PoisonError,
-    atomic::{AtomicBool, Ordering},
+use std::{
+    sync::{
+        Arc, Mutex, OnceLock, PoisonError,
+        atomic::{AtomicBool, Ordering},
+    },
+    time::Duration,
 };
 
 use fencepost_core::grant::ClusterId;
+use tokio::time::Instant;
 
 use super::local_node::LocalNode;
+
+/// How long a node reports that it has refused its leader. A leader that still wants it calls again much sooner.
+const REFUSAL_SHOWN: Duration = Duration::from_secs(15);
 
 /// `bootstrap` and the validator of the peer port tell each other here what they have found.
 pub(in crate::raft) struct Participation {
     local: Arc<LocalNode>,
     why_no_part: Mutex<Option<String>>,
+    /// Why and when this node, which waits to be added, has last refused its leader.
+    refusal: Mutex<Option<(String, Instant)>>,
     /// Set if this node is its only initial member, and was called while it was blank.
     first_caller: OnceLock<CallingMember>,
     /// Set once this node has asked the others whether it lacks entries.
@@ -31,6 +40,7 @@ impl Participation {
         Self {
             local,
             why_no_part: Mutex::default(),
+            refusal: Mutex::default(),
             first_caller: OnceLock::new(),
             may_vote: AtomicBool::new(false),
         }
@@ -39,7 +49,19 @@ impl Participation {
     /// Why this node does not take part in a cluster, as a sentence; `None` if it does.
     pub(in crate::raft) fn why_no_part(&self) -> Option<String> {
         let why = self.why_no_part.lock();
-        why.unwrap_or_else(PoisonError::into_inner).clone()
+        let why = why.unwrap_or_else(PoisonError::into_inner).clone()?;
+        let refusal = self.refusal.lock().unwrap_or_else(PoisonError::into_inner);
+        let recent = refusal
+            .as_ref()
+            .filter(|(_, at)| self.local.now() < *at + REFUSAL_SHOWN);
+        Some(recent.map_or(why, |(refusal, _)| refusal.clone()))
+    }
+
+    /// Records why this node refuses the leader that adds it, or that it no longer does. This says more than what it waits
+    /// for.
+    pub(in crate::raft) fn set_refusal(&self, why: Option<String>) {
+        let guard = self.refusal.lock();
+        *guard.unwrap_or_else(PoisonError::into_inner) = why.map(|why| (why, self.local.now()));
     }
 
     pub(in crate::raft) fn set_why_no_part(&self, why: Option<String>) {

@@ -228,6 +228,10 @@ impl PeerValidator {
         }
         let answer = self.network.hello(&address).await;
         *last_query = Some(self.local.now());
+        let unconfirmed = |why: String| {
+            self.report_unconfirmed(node, &why);
+            unconfirmed(why)
+        };
         let peer = answer.map_err(|error| unconfirmed(error.to_string()))?;
         if (peer.node_id, peer.instance) != (node, envelope.sender_instance) {
             self.network.reconnect(&address);
@@ -238,6 +242,7 @@ impl PeerValidator {
         }
         self.processes.record(node, &address, peer.secret_hash);
         if peer.secret_hash == *caller {
+            self.participation.set_refusal(None);
             return Ok(());
         }
         // The connection may lead to an earlier machine of that name.
@@ -246,6 +251,19 @@ impl PeerValidator {
             "another process answers at {address}. A copy of a data directory cannot run beside its original; \
              if this is the original, its peer address in the membership is wrong"
         )))
+    }
+
+    /// A node that is being added says in its status why it refuses the leader, so that `add-node` can show it.
+    fn report_unconfirmed(&self, node: u64, why: &str) {
+        if matches!(self.local.config().bootstrap, Bootstrap::Join(_))
+            && self.local.cluster().is_none()
+        {
+            self.participation.set_refusal(Some(format!(
+                "this node refuses the calls of node {node}, because it cannot call that node back: {why}. If the \
+                 address of node {node} in `peers` is wrong, correct it and restart this node. Otherwise check DNS, \
+                 the firewall and the certificates"
+            )));
+        }
     }
 
     /// The sender's address in the membership or, before there is one, among the initial members.
