@@ -162,7 +162,7 @@ groups:
         expr: fencepost_tls_expires_at > 0 and fencepost_tls_expires_at - time() < 14 * 86400
         labels: {severity: warning}
         annotations:
-          summary: "The certificate of {{ $labels.instance }} of cluster {{ $labels.fencepost_cluster }} expires at {{ $value | humanizeTimestamp }}."
+          summary: "The certificate of {{ $labels.instance }} of cluster {{ $labels.fencepost_cluster }}, or its CA, expires at {{ $value | humanizeTimestamp }}."
           runbook_url: docs/monitoring.md#fencepostcertificateexpiring
 
       - alert: FencepostCertificateNotUsable

@@ -39,7 +39,7 @@ fn commands(page: &str) -> Vec<String> {
 /// where a number or a duration is expected.
 const VARIABLES: [(&str, &str); 3] = [
     ("$TOKEN", "65547"),
-    ("$id", "2"),
+    ("$node", "node-2"),
     ("$(date -d tomorrow +%s)", "1800000000"),
 ];
 const OPERATORS: [&str; 7] = ["|", "||", "&", "&&", ";", ">", ">>"];

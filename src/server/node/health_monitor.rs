@@ -162,6 +162,10 @@ impl HealthMonitor {
                 tls.map_or(0, NodeTls::expires_at).into(),
             ),
             (
+                sampled::TLS_CA_EXPIRES_AT,
+                tls.map_or(0, NodeTls::ca_expires_at).into(),
+            ),
+            (
                 sampled::TLS_RELOAD_FAILED,
                 u64::from(tls.is_some_and(NodeTls::has_failed)).into(),
             ),

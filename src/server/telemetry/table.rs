@@ -183,7 +183,9 @@ metrics! {
             "Connections that failed because of their certificate, because the caller refused that of this node, \
              or because they did not use TLS.";
         TLS_EXPIRES_AT: Gauge = "fencepost_tls_expires_at",
-            "When the TLS certificate of this node expires, in seconds since 1970, or 0 without TLS.";
+            "When the TLS certificate of this node or a CA in its chain expires, in seconds since 1970, or 0 without TLS.";
+        TLS_CA_EXPIRES_AT: Gauge = "fencepost_tls_ca_expires_at",
+            "When the first CA in the chain of this node expires, in seconds since 1970, or 0 without TLS.";
         TLS_RELOAD_FAILED: Gauge = "fencepost_tls_reload_failed",
             "1 if the TLS files have changed and cannot be used, so that the old ones stay in use.";
         LIVE_LEASES: Gauge = "fencepost_live_leases",
