@@ -1,14 +1,37 @@
-//! The number of grants and waiting requests of each holder.
+//! The number of grants and waiting requests of each holder, and of each caller.
+//!
+//! The holders of a caller are those whose names begin with `CALLER/`. All counts follow from the grants and waiters, so
+//! they are neither in snapshots nor in the hash.
 
 use std::collections::BTreeMap;
+use std::ops::Bound;
 
 use fencepost_core::resource::Holder;
+
+/// From this number of holders on, a prefix has stored totals. Smaller ones are added up on demand, because without
+/// access control each holder may have another prefix.
+const STORED_FROM_HOLDERS: u32 = 32;
+
+/// Totals stay until a prefix has fewer holders than this. So they take at most 7 bytes for each grant.
+const STORED_HOLDERS_MIN: u32 = STORED_FROM_HOLDERS / 2;
+
+/// What the holders of one caller have.
+#[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct CallerCounts {
+    /// Live grants.
+    pub grants: u32,
+    /// Requests that wait in a queue.
+    pub waiters: u32,
+}
 
 /// Counts grants and waiting requests together, because granting a waiter must never exceed the limit. A
 /// holder with neither has no entry.
 #[derive(Debug, Default)]
 pub(super) struct HolderUsage {
     by_name: BTreeMap<Holder, Usage>,
+    /// The keys end in `/`.
+    by_prefix: BTreeMap<Box<str>, PrefixUsage>,
 }
 
 #[derive(Debug, Default, Clone, Copy)]
@@ -18,7 +41,61 @@ struct Usage {
     waiters: u32,
 }
 
+impl Usage {
+    const GRANT: Self = Self {
+        total: 1,
+        waiters: 0,
+    };
+    const WAITER: Self = Self {
+        total: 1,
+        waiters: 1,
+    };
+
+    fn add(&mut self, more: Self) {
+        self.total = self.total.saturating_add(more.total);
+        self.waiters = self.waiters.saturating_add(more.waiters);
+    }
+
+    fn subtract(&mut self, less: Self) {
+        self.total = self.total.saturating_sub(less.total);
+        self.waiters = self.waiters.saturating_sub(less.waiters);
+    }
+}
+
+#[derive(Debug, Default, Clone, Copy)]
+struct PrefixUsage {
+    holders: u32,
+    sum: Usage,
+}
+
+/// Returns the name up to and including its first `/`.
+fn prefix(holder: &Holder) -> Option<&str> {
+    let name = holder.as_str();
+    name.get(..=name.find('/')?)
+}
+
 impl HolderUsage {
+    pub(super) fn of_caller(&self, caller: &str) -> CallerCounts {
+        let prefix = format!("{caller}/");
+        let stored = self.by_prefix.get(prefix.as_str()).copied();
+        let Usage { total, waiters } = stored.unwrap_or_else(|| self.add_up(&prefix)).sum;
+        let grants = total.saturating_sub(waiters);
+        CallerCounts { grants, waiters }
+    }
+
+    /// For a prefix without stored totals, which has few holders.
+    fn add_up(&self, prefix: &str) -> PrefixUsage {
+        let from_prefix = (Bound::Included(prefix), Bound::Unbounded);
+        let holders = self.by_name.range::<str, _>(from_prefix);
+        let own = holders.take_while(|(name, _)| name.as_str().starts_with(prefix));
+        let mut totals = PrefixUsage::default();
+        for (_, usage) in own.take(STORED_FROM_HOLDERS as usize) {
+            totals.holders += 1;
+            totals.sum.add(*usage);
+        }
+        totals
+    }
+
     pub(super) fn total(&self, holder: &Holder) -> u32 {
         self.usage(holder).total
     }
@@ -35,46 +112,63 @@ impl HolderUsage {
     /// store it once.
     #[must_use]
     pub(super) fn add_grant(&mut self, holder: &Holder) -> Holder {
-        // The entry API would keep the new name as the key instead of returning the stored one.
-        if let Some((shared, _)) = self.by_name.get_key_value(holder) {
-            let shared = shared.clone();
-            let usage = self.by_name.entry(shared.clone()).or_default();
-            usage.total = usage.total.saturating_add(1);
-            return shared;
-        }
-        let usage = Usage {
-            total: 1,
-            waiters: 0,
-        };
-        self.by_name.insert(holder.clone(), usage);
-        holder.clone()
+        self.add(holder, Usage::GRANT)
     }
 
     pub(super) fn remove_grant(&mut self, holder: &Holder) {
-        let Some(usage) = self.by_name.get_mut(holder) else {
-            return;
-        };
-        usage.total = usage.total.saturating_sub(1);
-        if usage.total == 0 {
-            self.by_name.remove(holder);
-        }
+        self.remove(holder, Usage::GRANT);
     }
 
     /// Counts a waiting request and returns the shared name as [`HolderUsage::add_grant`] does.
     #[must_use]
     pub(super) fn add_waiter(&mut self, holder: &Holder) -> Holder {
-        let shared = self.add_grant(holder);
-        if let Some(usage) = self.by_name.get_mut(&shared) {
-            usage.waiters = usage.waiters.saturating_add(1);
+        self.add(holder, Usage::WAITER)
+    }
+
+    pub(super) fn remove_waiter(&mut self, holder: &Holder) {
+        self.remove(holder, Usage::WAITER);
+    }
+
+    fn add(&mut self, holder: &Holder, more: Usage) -> Holder {
+        let entry = self.by_name.entry(holder.clone());
+        // For a known holder, this is the stored name.
+        let shared = entry.key().clone();
+        let usage = entry.or_default();
+        let is_new = usage.total == 0;
+        usage.add(more);
+        let Some(prefix) = prefix(holder) else {
+            return shared;
+        };
+        if let Some(totals) = self.by_prefix.get_mut(prefix) {
+            totals.holders = totals.holders.saturating_add(is_new.into());
+            totals.sum.add(more);
+        } else if is_new {
+            let totals = self.add_up(prefix);
+            if totals.holders >= STORED_FROM_HOLDERS {
+                self.by_prefix.insert(prefix.into(), totals);
+            }
         }
         shared
     }
 
-    pub(super) fn remove_waiter(&mut self, holder: &Holder) {
-        if let Some(usage) = self.by_name.get_mut(holder) {
-            usage.waiters = usage.waiters.saturating_sub(1);
+    fn remove(&mut self, holder: &Holder, less: Usage) {
+        let Some(usage) = self.by_name.get_mut(holder) else {
+            return;
+        };
+        usage.subtract(less);
+        let is_gone = usage.total == 0;
+        if is_gone {
+            self.by_name.remove(holder);
         }
-        self.remove_grant(holder);
+        if let Some(prefix) = prefix(holder)
+            && let Some(totals) = self.by_prefix.get_mut(prefix)
+        {
+            totals.holders = totals.holders.saturating_sub(is_gone.into());
+            totals.sum.subtract(less);
+            if totals.holders < STORED_HOLDERS_MIN {
+                self.by_prefix.remove(prefix);
+            }
+        }
     }
 }
 
@@ -99,5 +193,20 @@ mod tests {
         holders.remove_grant(&anna);
         assert_eq!(holders.total(&anna), 0);
         assert!(holders.by_name.is_empty());
+    }
+
+    #[test]
+    fn only_prefixes_with_many_holders_take_memory() {
+        let mut holders = HolderUsage::default();
+        let name = |prefix: u32, number: u32| Holder::new(format!("{prefix}/{number}")).unwrap();
+        for number in 0..100 {
+            let _ = holders.add_grant(&name(number + 1, 0));
+            let _ = holders.add_grant(&name(0, number));
+        }
+        assert!(holders.by_prefix.len() == 1 && holders.by_prefix.contains_key("0/"));
+        for number in STORED_HOLDERS_MIN - 1..100 {
+            holders.remove_grant(&name(0, number));
+        }
+        assert!(holders.by_prefix.is_empty());
     }
 }

@@ -10,6 +10,7 @@
 
 mod against_oracle;
 mod bytes;
+mod callers;
 mod command_generator;
 mod deadlines;
 mod edited_snapshots;

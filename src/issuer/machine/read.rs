@@ -6,7 +6,7 @@ use fencepost_core::resource::{Holder, IssuerName, ResourceName};
 use fencepost_core::token::{Token, TokenValue};
 
 use crate::requests::FinalOutcome;
-use crate::{LogId, RequestKey, Waiter};
+use crate::{CallerCounts, LogId, RequestKey, Waiter};
 
 use super::{Bounds, Machine};
 
@@ -151,6 +151,13 @@ impl Machine {
     #[must_use]
     pub fn count_grants(&self, prefix: &str, max: usize) -> usize {
         self.grants.tokens(prefix, None).take(max).count()
+    }
+
+    /// Counts the grants and waiters of the holders whose names begin with `caller` and `/`. The name of a caller has
+    /// no `/` itself. The cost does not depend on the number of its grants.
+    #[must_use]
+    pub fn caller_counts(&self, caller: &str) -> CallerCounts {
+        self.holders.of_caller(caller)
     }
 
     /// Returns the memory charged for live grants and waiters, limited by [`Bounds::grants_bytes_max`].
