@@ -5,8 +5,8 @@ use std::time::Duration;
 use fencepost_proto::v1::pipeline_request::Operation;
 use fencepost_proto::v1::pipeline_response::Answer;
 use fencepost_proto::v1::{
-    self, cluster_client::ClusterClient, guard_client::GuardClient, locks_client::LocksClient,
-    membership_client::MembershipClient,
+    self, callers_client::CallersClient, cluster_client::ClusterClient, guard_client::GuardClient,
+    locks_client::LocksClient, membership_client::MembershipClient,
 };
 use tokio::time::timeout;
 use tonic::{Request, Status};
@@ -163,4 +163,9 @@ calls! {
     ListLocks = list_locks(ListLocksRequest) -> ListLocksResponse, ReadOnly;
     ListContended = list_contended(ListContendedRequest) -> ListContendedResponse, ReadOnly;
     History = history(HistoryRequest) -> HistoryResponse, ReadOnly;
+}
+
+calls! {
+    CallersClient, optional = true:
+    ListCallers = list_callers(ListCallersRequest) -> ListCallersResponse, ReadOnly;
 }

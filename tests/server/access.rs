@@ -4,9 +4,9 @@ use std::{collections::BTreeMap, fs, time::Duration};
 
 use fencepost::{Client, HoldError, Options, WatchOptions, resource::ResourceName};
 use fencepost_proto::v1::{
-    self, cluster_client::ClusterClient, guard_client::GuardClient, issuer_client::IssuerClient,
-    locks_client::LocksClient, membership_client::MembershipClient, pipeline_request::Operation,
-    pipeline_response::Answer,
+    self, callers_client::CallersClient, cluster_client::ClusterClient, guard_client::GuardClient,
+    issuer_client::IssuerClient, locks_client::LocksClient, membership_client::MembershipClient,
+    pipeline_request::Operation, pipeline_response::Answer,
 };
 use fencepost_testing::waiting::{TIMEOUT, eventually, wait_until};
 use fencepost_tls::{ClientTls, TlsFiles};
@@ -31,7 +31,7 @@ operate = true
 "#;
 
 /// Certificates for both callers, and one that the access file does not contain.
-fn files() -> Files {
+pub(crate) fn files() -> Files {
     let authority = Authority::new("ca");
     let files = Files::new(&authority);
     files.issue(&authority, "ops", &["ops.internal"]);
@@ -40,7 +40,12 @@ fn files() -> Files {
     files
 }
 
-fn channel(files: &Files, nodes: &Nodes, n: usize, certificate: Option<&str>) -> Channel {
+pub(crate) fn channel(
+    files: &Files,
+    nodes: &Nodes,
+    n: usize,
+    certificate: Option<&str>,
+) -> Channel {
     let mut tls = TlsFiles::new(files.path("ca.pem"));
     if let Some(name) = certificate {
         let key = files.path(&format!("{name}-key.pem"));
@@ -87,6 +92,9 @@ async fn refused_methods(channel: &Channel, resource: &str) -> Refusals {
     call_guard(&mut refusals, GuardClient::new(channel.clone()), resource).await;
     call_membership(&mut refusals, MembershipClient::new(channel.clone())).await;
     call_locks(&mut refusals, LocksClient::new(channel.clone()), resource).await;
+    let mut callers = CallersClient::new(channel.clone());
+    let listed = callers.list_callers(v1::ListCallersRequest {}).await;
+    record(&mut refusals, "ListCallers", listed.err());
     refusals
 }
 
@@ -341,6 +349,7 @@ fn with_reads(methods: &[&'static str]) -> Vec<&'static str> {
         "History",
         "Inspect",
         "List",
+        "ListCallers",
         "ListContended",
         "ListLocks",
         "Pipeline",
@@ -378,7 +387,10 @@ async fn each_method_needs_its_permission() {
         assert_eq!(mine, with_reads(&holding));
         // `orders/` is no prefix of these.
         for other in ["orders-secret", "orders", "payments/1"] {
-            assert_eq!(methods(Some("client"), other).await, ["Status", "WhoAmI"]);
+            assert_eq!(
+                methods(Some("client"), other).await,
+                ["ListCallers", "Status", "WhoAmI"]
+            );
         }
         let operators = methods(Some("ops"), "orders/42").await;
         let operating = [

@@ -7,6 +7,7 @@
 
 mod access;
 mod audit_rotation;
+mod caller_limits;
 mod conformance;
 mod connections;
 mod cpu;

@@ -65,6 +65,7 @@ async fn health_and_readiness_follow_the_leader() {
             "fencepost.v1.Cluster",
             "fencepost.v1.Guard",
             "fencepost.v1.Locks",
+            "fencepost.v1.Callers",
             "fencepost.v1.Membership",
         ] {
             eventually(

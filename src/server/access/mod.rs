@@ -2,8 +2,9 @@
 //!
 //! The node that receives a call checks it, before Raft is involved, because replicas with different files
 //! must not decide differently about the same log entry. The leader trusts the caller's name in a
-//! forwarded call.
+//! forwarded call. It applies the limits of a caller from its own file, also before Raft is involved.
 
+mod limits;
 mod reload;
 mod rules;
 
@@ -24,6 +25,7 @@ use crate::{
     telemetry::{Counter, Gauge, Metrics},
 };
 
+pub(crate) use limits::CallerLimits;
 pub use rules::{AccessRules, Caller, Permission, Right, Scope};
 
 /// Where a call comes from, and what proves who sent it.
@@ -105,7 +107,7 @@ impl AccessControl {
         })
     }
 
-    fn current(&self) -> Arc<AccessRules> {
+    pub(crate) fn current(&self) -> Arc<AccessRules> {
         Arc::clone(&self.rules.borrow())
     }
 

@@ -14,6 +14,8 @@ use serde::Deserialize;
 use sha2::{Digest, Sha256};
 use toml_parser::lexer::TokenKind;
 
+use super::limits::{self, CallerLimits};
+
 /// The SHA-256 hash of an access token. The file has no token itself.
 pub(super) type TokenHash = [u8; 32];
 
@@ -151,6 +153,7 @@ impl Caller {
 /// All callers.
 #[derive(Debug)]
 pub struct AccessRules {
+    by_name: BTreeMap<String, (Arc<Caller>, CallerLimits)>,
     by_certificate: HashMap<String, Arc<Caller>>,
     by_token: HashMap<TokenHash, Arc<Caller>>,
     /// Identifies the contents of the file, which must be the same on all nodes.
@@ -172,6 +175,9 @@ struct CallerTable {
     admit: Vec<String>,
     #[serde(default)]
     operate: bool,
+    max_grants: Option<toml::Value>,
+    max_waiters: Option<toml::Value>,
+    max_ttl: Option<toml::Value>,
 }
 
 impl AccessRules {
@@ -204,6 +210,7 @@ impl AccessRules {
             return Err("it names no caller, so no call would be accepted".to_owned());
         }
         let mut rules = AccessRules {
+            by_name: BTreeMap::new(),
             by_certificate: HashMap::new(),
             by_token: HashMap::new(),
             hash: content_hash(text),
@@ -227,6 +234,11 @@ impl AccessRules {
                 check_entry(entry).map_err(|error| format!("{key} has `{entry}`: {error}"))?;
             }
         }
+        let limits = CallerLimits {
+            max_grants: limits::parse_count("max_grants", table.max_grants.as_ref())?,
+            max_waiters: limits::parse_count("max_waiters", table.max_waiters.as_ref())?,
+            max_ttl: limits::parse_ttl("max_ttl", table.max_ttl.as_ref())?,
+        };
         let caller = Arc::new(Caller {
             name: name.to_owned(),
             read: table.read,
@@ -258,7 +270,24 @@ impl AccessRules {
                 return Err(format!("the token {token} is also in [{}]", other.name));
             }
         }
+        self.by_name.insert(name.to_owned(), (caller, limits));
         Ok(())
+    }
+
+    /// The names of all callers in order, with their limits.
+    pub(crate) fn callers(&self) -> impl ExactSizeIterator<Item = (&str, CallerLimits)> {
+        let callers = self.by_name.iter();
+        callers.map(|(name, (_, limits))| (name.as_str(), *limits))
+    }
+
+    /// Returns `None` if the file has no such caller.
+    pub(crate) fn limits(&self, name: &str) -> Option<CallerLimits> {
+        self.by_name.get(name).map(|(_, limits)| *limits)
+    }
+
+    pub(crate) fn is_operator(&self, name: &str) -> bool {
+        let found = self.by_name.get(name);
+        found.is_some_and(|(caller, _)| caller.operate)
     }
 
     /// The callers whose certificates have one of these names.

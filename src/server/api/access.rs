@@ -149,7 +149,7 @@ requests! { |this| vec![on(Right::Admit, &this.resource)], AdmitRequest HighWate
 requests! { |this| vec![on(Right::Operate, &this.resource)], RevokeRequest }
 requests! { |_this| operate(), RaiseFloorRequest AddNodeRequest PromoteRequest RemoveNodeRequest TransferLeaderRequest }
 requests! { |_this| operate(), UpdateNodeRequest ReplaceNodeRequest }
-requests! { |_this| Vec::new(), StatusRequest WhoAmIRequest }
+requests! { |_this| Vec::new(), StatusRequest WhoAmIRequest ListCallersRequest }
 
 impl Api {
     /// Checks the permissions of a caller, and makes the holder names in its request its own. Returns `None`

@@ -6,6 +6,8 @@
 
 mod access;
 mod call_limit;
+mod caller_limits;
+mod callers;
 mod cluster;
 mod deadline;
 mod forwarded;
@@ -29,6 +31,7 @@ use std::{
 };
 
 use call_limit::CallLimit;
+use caller_limits::LimitedCallers;
 use fencepost_core::resource::IssuerName;
 use fencepost_issuer::Replica;
 use fencepost_proto::{
@@ -71,6 +74,7 @@ pub struct ApiInner {
     node_id: u64,
     issuer: String,
     access: Option<AccessControl>,
+    limited_callers: LimitedCallers,
     raft: RaftNode,
     store: SharedStore,
     history: Arc<History>,
@@ -138,6 +142,7 @@ impl Api {
             node_id: identity.node_id,
             issuer: dependencies.issuer.to_string(),
             access: dependencies.access,
+            limited_callers: LimitedCallers::default(),
             counters: ApiCounters::new(&metrics),
             ahead_alarm: TokenAheadAlarm::new(&metrics),
             cluster_id: OnceLock::new(),

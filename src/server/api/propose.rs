@@ -1,6 +1,9 @@
 //! Proposes commands and converts errors of Raft to errors for the caller.
 
-use std::{sync::Arc, time::Instant};
+use std::{
+    sync::Arc,
+    time::{Duration, Instant},
+};
 
 use fencepost_issuer::{Command, Outcome};
 use fencepost_proto::failure::{Failure, Reason};
@@ -11,7 +14,13 @@ use crate::{
     telemetry::{Counter, Metrics},
 };
 
-use super::method::{CallError, node_stopping};
+use super::{
+    caller_limits::Reservation,
+    method::{CallError, node_stopping},
+};
+
+/// How long a reservation outlasts its call if the leader neither commits nor steps down.
+const RESERVATION_OVERTIME: Duration = Duration::from_secs(60);
 
 #[derive(Clone)]
 pub(super) struct Proposer {
@@ -80,6 +89,28 @@ impl Proposer {
             self.metrics.commit_seconds.observe_duration(took);
         }
         result.map_err(|error| propose_error(error, deadline))
+    }
+
+    /// Like [`propose`](Self::propose), and keeps `reservation` until the command is applied. A command stays in the
+    /// log when its call is cancelled or times out, so a separate task waits for it.
+    pub(super) async fn propose_reserved(
+        &self,
+        command: Command,
+        reservation: Reservation,
+        deadline: Instant,
+    ) -> Result<AppliedCommand, CallError> {
+        let proposer = self.clone();
+        let task = tokio::spawn(async move {
+            let _reservation = reservation;
+            let deadline = deadline + RESERVATION_OVERTIME;
+            proposer.propose(&command, deadline).await
+        });
+        let why = match tokio::time::timeout_at(deadline.into(), task).await {
+            Ok(Ok(result)) => return result,
+            Ok(Err(_)) => "this node stopped in the meantime",
+            Err(_) => "the deadline passed",
+        };
+        Err(propose_error(ProposeError::Unknown { why }, deadline))
     }
 
     pub(super) fn record_batch_size(&self, renewals: usize) {

@@ -9,8 +9,9 @@ use fencepost_core::limits::{
 use fencepost_proto::{
     V1_DESCRIPTORS,
     v1::{
-        cluster_server::ClusterServer, guard_server::GuardServer, issuer_server::IssuerServer,
-        locks_server::LocksServer, membership_server::MembershipServer,
+        callers_server::CallersServer, cluster_server::ClusterServer, guard_server::GuardServer,
+        issuer_server::IssuerServer, locks_server::LocksServer,
+        membership_server::MembershipServer,
     },
 };
 use fencepost_tls::PortTls;
@@ -139,6 +140,11 @@ fn router(api: Api, health: HealthService) -> Router {
         ))
         .add_service(RejectMalformed(
             LocksServer::new(api.clone())
+                .max_decoding_message_size(REQUEST_BYTES_MAX)
+                .max_encoding_message_size(RESPONSE_BYTES_MAX),
+        ))
+        .add_service(RejectMalformed(
+            CallersServer::new(api.clone())
                 .max_decoding_message_size(REQUEST_BYTES_MAX)
                 .max_encoding_message_size(RESPONSE_BYTES_MAX),
         ))

@@ -10,8 +10,8 @@
 use std::time::Duration;
 
 use fencepost_proto::v1::{
-    self, cluster_server::Cluster, guard_server::Guard, issuer_server::Issuer, locks_server::Locks,
-    membership_server::Membership,
+    self, callers_server::Callers, cluster_server::Cluster, guard_server::Guard,
+    issuer_server::Issuer, locks_server::Locks, membership_server::Membership,
 };
 use tonic::{Request, Response, Status, Streaming, async_trait};
 
@@ -23,6 +23,7 @@ use crate::{
 
 use super::{
     Api,
+    callers::ListCallers,
     cluster::{
         AddNode, Promote, RaiseFloor, RemoveNode, ReplaceNode, Revoke, TransferLeader, UpdateNode,
     },
@@ -122,6 +123,12 @@ services! {
             ListLocks => list_locks(ListLocksRequest) -> ListLocksResponse,
             ListContended => list_contended(ListContendedRequest) -> ListContendedResponse,
             History => history(HistoryRequest) -> HistoryResponse,
+        }
+    }
+
+    Callers {
+        on_leader {
+            ListCallers => list_callers(ListCallersRequest) -> ListCallersResponse,
         }
     }
 

@@ -21,14 +21,14 @@ pub(super) struct ValidatedInspect {
 }
 
 /// Identifies a grant. All three parts must match.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(super) struct GrantKey {
     pub(super) resource: ResourceName,
     pub(super) holder: Holder,
     pub(super) token: TokenValue,
 }
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(super) struct ValidatedRenewal {
     pub(super) key: GrantKey,
     pub(super) renewal: Renewal,

@@ -243,7 +243,8 @@ pub(super) async fn end_health_watches(health: &HealthReporter) {
 
 impl ProbeHandler for HealthMonitor {
     fn metrics(&self) -> String {
-        self.metrics.encode(self.samples())
+        let callers = self.api.caller_samples();
+        self.metrics.encode_with_callers(self.samples(), callers)
     }
 
     fn check_health(&self) -> Result<(), String> {

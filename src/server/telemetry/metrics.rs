@@ -8,7 +8,7 @@ use prometheus_client::encoding::text::encode;
 
 use super::{
     handles::{Counter, Histogram},
-    samples::Sample,
+    samples::{CallerSample, Sample},
     table::Metrics,
 };
 
@@ -81,7 +81,15 @@ impl Metrics {
 
     /// Encodes all metrics and the given samples in the OpenMetrics text format.
     pub fn encode(&self, samples: Vec<Sample>) -> String {
-        self.samples.set(samples);
+        self.encode_with_callers(samples, Vec::new())
+    }
+
+    pub(crate) fn encode_with_callers(
+        &self,
+        samples: Vec<Sample>,
+        callers: Vec<CallerSample>,
+    ) -> String {
+        self.samples.set(samples, callers);
         let registry = self
             .registry
             .lock()

@@ -26,6 +26,14 @@ pub struct Sample {
     pub value: SampleValue,
 }
 
+/// The value of a metric for one caller of the access file.
+#[derive(Clone, Debug)]
+pub(crate) struct CallerSample {
+    pub(crate) metric: &'static str,
+    pub(crate) caller: String,
+    pub(crate) value: u64,
+}
+
 /// A number. Whole numbers are encoded exactly.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum SampleValue {
@@ -51,8 +59,10 @@ impl From<Duration> for SampleValue {
 #[derive(Clone, Debug)]
 pub(super) struct Samples {
     table: &'static [Metric],
-    values: Arc<Mutex<Vec<Sample>>>,
+    values: Arc<Mutex<Values>>,
 }
+
+type Values = (Vec<Sample>, Vec<CallerSample>);
 
 impl Samples {
     /// Adds the samples to the output, with the descriptions and in the order of `table`.
@@ -65,22 +75,25 @@ impl Samples {
         samples
     }
 
-    pub(super) fn set(&self, samples: Vec<Sample>) {
-        *self.lock() = samples;
+    pub(super) fn set(&self, samples: Vec<Sample>, callers: Vec<CallerSample>) {
+        *self.lock() = (samples, callers);
     }
 
-    fn lock(&self) -> MutexGuard<'_, Vec<Sample>> {
+    fn lock(&self) -> MutexGuard<'_, Values> {
         self.values.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 impl Collector for Samples {
     fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> fmt::Result {
-        let samples = self.lock();
+        let (samples, callers) = &*self.lock();
+        let samples = samples.iter().map(|one| (one.metric, one.label, one.value));
+        let callers = callers.iter();
+        let all = samples.chain(callers.map(|one| (one.metric, &*one.caller, one.value.into())));
         for row in self.table {
-            let mut values = samples
-                .iter()
-                .filter(|sample| sample.metric == row.name)
+            let mut values = all
+                .clone()
+                .filter(|(metric, ..)| *metric == row.name)
                 .peekable();
             if values.peek().is_none() {
                 continue;
@@ -90,13 +103,13 @@ impl Collector for Samples {
                 _ => MetricType::Gauge,
             };
             let mut metric = encoder.encode_descriptor(row.family_name(), row.help, None, kind)?;
-            for sample in values {
+            for (_, label_value, value) in values {
                 match row.labels {
                     [label] => {
-                        let labels = [(*label, sample.label)];
-                        put(&mut metric.encode_family(&labels)?, row.kind, sample.value)?;
+                        let labels = [(*label, label_value)];
+                        put(&mut metric.encode_family(&labels)?, row.kind, value)?;
                     }
-                    _ => put(&mut metric, row.kind, sample.value)?,
+                    _ => put(&mut metric, row.kind, value)?,
                 }
             }
         }

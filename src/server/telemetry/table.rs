@@ -199,6 +199,16 @@ metrics! {
             "Waiters in all queues, in the state of this node.";
         WAITING_CALLS: Gauge = "fencepost_waiting_calls",
             "Calls on this node that wait in a queue. The node reports them to the leader as still open.";
+        CALLER_GRANTS: Gauge = "fencepost_caller_grants" by ["caller"],
+            "Live grants of each caller in the access file, in the state of this node.";
+        CALLER_WAITERS: Gauge = "fencepost_caller_waiters" by ["caller"],
+            "Waiters of each caller in the access file, in the state of this node.";
+        CALLER_MAX_GRANTS: Gauge = "fencepost_caller_max_grants" by ["caller"],
+            "The limit of a caller for its grants and waiters together, if the access file sets one.";
+        CALLER_MAX_WAITERS: Gauge = "fencepost_caller_max_waiters" by ["caller"],
+            "The limit of a caller for its waiters, if the access file sets one.";
+        CALLER_REFUSALS: Counter = "fencepost_caller_refusals_total" by ["caller"],
+            "Calls that this node refused as the leader because of a limit of their caller.";
         REGISTER_MARKS: Gauge = "fencepost_register_marks",
             "Resources with a high-water mark in the guard register, in the state of this node; at most \
              1,000,000.";

@@ -191,7 +191,7 @@ impl Files {
             .expect("openssl is installed")
     }
 
-    /// The value of a metric without labels.
+    /// The value of a metric. `name` includes its labels.
     pub(crate) async fn metric(&self, nodes: &Nodes, n: usize, name: &str) -> Option<f64> {
         let ca = Certificate::from_pem(&fs::read(self.path("ca.pem")).unwrap()).unwrap();
         let tls = TlsConfig::builder().root_certs(RootCerts::new_with_certs(&[ca]));

@@ -34,14 +34,22 @@ const ENQUEUE_TIMEOUT: Duration = Duration::from_secs(10);
 #[derive(Debug)]
 pub(in crate::api) struct Acquire;
 
+#[derive(Debug)]
+pub(in crate::api) struct ValidatedAcquire {
+    acquire: fencepost_issuer::Acquire,
+    /// No other copy of the request was sent before. A client that does not count its attempts may have sent one.
+    is_first_copy: bool,
+}
+
 impl Method for Acquire {
     type Request = v1::AcquireRequest;
     type Response = v1::AcquireResponse;
-    type Validated = fencepost_issuer::Acquire;
+    type Validated = ValidatedAcquire;
 
     fn fill_defaults(api: &Api, request: &mut Self::Request) {
         if request.request_id.is_empty() {
             request.request_id = api.request_ids.next();
+            request.attempt = request.attempt.max(1);
         }
     }
 
@@ -51,7 +59,10 @@ impl Method for Acquire {
     }
 
     fn validate(request: &Self::Request) -> Result<Self::Validated, Failure> {
-        validate::acquire(request)
+        Ok(ValidatedAcquire {
+            acquire: validate::acquire(request)?,
+            is_first_copy: request.attempt == 1,
+        })
     }
 
     fn register_wait(
@@ -59,6 +70,7 @@ impl Method for Acquire {
         validated: &Self::Validated,
         client: Option<IpAddr>,
     ) -> Result<Option<WaitHandle>, Failure> {
+        let validated = &validated.acquire;
         if validated.wait_ms == 0 {
             return Ok(None);
         }
@@ -87,18 +99,40 @@ impl Method for Acquire {
         validated: &Self::Validated,
         deadline: Instant,
     ) -> Result<Self::Response, CallError> {
-        api.check_space_for(validated)?;
-        let stamped_at_ms = clock::wall_ms();
-        let command = Command::Acquire(fencepost_issuer::Acquire {
-            stamped_at_ms,
-            ..validated.clone()
-        });
+        Self::execute_for(api, "", validated, deadline).await
+    }
+
+    async fn execute_for(
+        api: &Api,
+        caller: &str,
+        validated: &Self::Validated,
+        deadline: Instant,
+    ) -> Result<Self::Response, CallError> {
+        let acquire = &validated.acquire;
+        api.check_space_for(acquire)?;
         // A wait may last for hours, but entering the queue may not.
-        let proposal_deadline = match validated.wait_ms {
+        let proposal_deadline = match acquire.wait_ms {
             0 => deadline,
             _ => deadline.min(clock::now() + ENQUEUE_TIMEOUT),
         };
-        let committed = api.proposer.propose(&command, proposal_deadline).await;
+        let reservation = match api.limited_caller(caller) {
+            Some(caller) => {
+                Box::pin(caller.admit(acquire, validated.is_first_copy, proposal_deadline)).await?
+            }
+            None => None,
+        };
+        let stamped_at_ms = clock::wall_ms();
+        let command = Command::Acquire(fencepost_issuer::Acquire {
+            stamped_at_ms,
+            ..acquire.clone()
+        });
+        let proposer = &api.proposer;
+        let committed = match reservation {
+            Some(reservation) => {
+                Box::pin(proposer.propose_reserved(command, reservation, proposal_deadline)).await
+            }
+            None => proposer.propose(&command, proposal_deadline).await,
+        };
         let committed = committed.map_err(|error| clear_early_deadline(error, deadline))?;
         let Outcome::Acquire(outcome) = committed.outcome else {
             return Err(outcome_mismatch(&committed.outcome));
@@ -106,7 +140,7 @@ impl Method for Acquire {
         let outcome = match outcome {
             AcquireOutcome::Queued { .. } => None,
             AcquireOutcome::TooOld => {
-                return Err(too_old(api, validated.asked_at, committed.at).into());
+                return Err(too_old(api, acquire.asked_at, committed.at).into());
             }
             other => Some(api.acquire_outcome(other, stamped_at_ms)?),
         };

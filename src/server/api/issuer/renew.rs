@@ -64,6 +64,28 @@ impl Method for Renew {
         })
     }
 
+    /// An item has no outcome for a TTL above the caller's limit, because clients would take it for a lost lease. So
+    /// the call fails, but only after the other items are renewed.
+    async fn execute_for(
+        api: &Api,
+        caller: &str,
+        validated: &Self::Validated,
+        deadline: Instant,
+    ) -> Result<Self::Response, CallError> {
+        if validated.iter().any(|one| one.renewal.ttl.is_some())
+            && let Some(caller) = api.limited_caller(caller)
+            && let Some((refused, failure)) =
+                Box::pin(caller.check_renewals(validated, deadline)).await?
+        {
+            let others = validated.iter().enumerate();
+            let others = others.filter(|(n, _)| !refused.contains(n));
+            let others: Vec<_> = others.map(|(_, one)| one.clone()).collect();
+            Box::pin(Self::execute(api, &others, deadline)).await?;
+            return Err(failure.into());
+        }
+        Self::execute(api, validated, deadline).await
+    }
+
     fn header(response: &mut Self::Response) -> &mut Option<ResponseHeader> {
         &mut response.header
     }
