@@ -421,6 +421,40 @@ tests:
           - {labels: '{fencepost_cluster="b"}', value: 1}
           - {labels: '{fencepost_cluster="c"}', value: 1}
 
+  - name: FencepostCallerNearLimit
+    interval: 1m
+    input_series:
+      - {series: 'fencepost_caller_grants{fencepost_cluster="a",instance="a1",caller="leaky"}', values: 0+10x30}
+      - {series: 'fencepost_caller_waiters{fencepost_cluster="a",instance="a1",caller="leaky"}', values: 0x30}
+      - {series: 'fencepost_caller_max_grants{fencepost_cluster="a",instance="a1",caller="leaky"}', values: 100x30}
+      - {series: 'fencepost_caller_grants{fencepost_cluster="a",instance="a1",caller="both"}', values: 0x7 50x22}
+      - {series: 'fencepost_caller_waiters{fencepost_cluster="a",instance="a1",caller="both"}', values: 0x7 30x22}
+      - {series: 'fencepost_caller_max_grants{fencepost_cluster="a",instance="a1",caller="both"}', values: 100x30}
+      - {series: 'fencepost_caller_max_waiters{fencepost_cluster="a",instance="a1",caller="both"}', values: 1000x30}
+      - {series: 'fencepost_caller_grants{fencepost_cluster="a",instance="a1",caller="queued"}', values: 0x7 0x22}
+      - {series: 'fencepost_caller_waiters{fencepost_cluster="a",instance="a1",caller="queued"}', values: 0x7 9x22}
+      - {series: 'fencepost_caller_max_grants{fencepost_cluster="a",instance="a1",caller="queued"}', values: 100x30}
+      - {series: 'fencepost_caller_max_waiters{fencepost_cluster="a",instance="a1",caller="queued"}', values: 10x30}
+      - {series: 'fencepost_caller_grants{fencepost_cluster="a",instance="a1",caller="calm"}', values: 70x30}
+      - {series: 'fencepost_caller_waiters{fencepost_cluster="a",instance="a1",caller="calm"}', values: 7x30}
+      - {series: 'fencepost_caller_max_grants{fencepost_cluster="a",instance="a1",caller="calm"}', values: 100x30}
+      - {series: 'fencepost_caller_max_waiters{fencepost_cluster="a",instance="a1",caller="calm"}', values: 10x30}
+      - {series: 'fencepost_caller_grants{fencepost_cluster="a",instance="a1",caller="free"}', values: 5000x30}
+      - {series: 'fencepost_caller_waiters{fencepost_cluster="a",instance="a1",caller="free"}', values: 500x30}
+      - {series: 'fencepost_caller_grants{fencepost_cluster="a",instance="a1",caller="stopped"}', values: 5x30}
+      - {series: 'fencepost_caller_waiters{fencepost_cluster="a",instance="a1",caller="stopped"}', values: 1x30}
+      - {series: 'fencepost_caller_max_grants{fencepost_cluster="a",instance="a1",caller="stopped"}', values: 0x30}
+      - {series: 'fencepost_caller_max_waiters{fencepost_cluster="a",instance="a1",caller="stopped"}', values: 0x30}
+    alert_rule_test:
+      - {alertname: FencepostCallerNearLimit, eval_time: 8m, exp_alerts: []}
+    promql_expr_test:
+      - expr: sum without (alertname, alertstate, severity) (ALERTS{alertname="FencepostCallerNearLimit",alertstate="firing"})
+        eval_time: 9m
+        exp_samples:
+          - {labels: '{fencepost_cluster="a",caller="leaky"}', value: 1}
+          - {labels: '{fencepost_cluster="a",caller="both"}', value: 1}
+          - {labels: '{fencepost_cluster="a",caller="queued"}', value: 1}
+
   - name: FencepostRegisterFillingUp
     interval: 1m
     input_series:

@@ -221,6 +221,19 @@ groups:
           summary: "Cluster {{ $labels.fencepost_cluster }} will soon refuse new grants or waiters."
           runbook_url: docs/monitoring.md#fenceposttoomanygrants
 
+      # A limit of 0 stops a caller on purpose.
+      - alert: FencepostCallerNearLimit
+        expr: |
+          max by (fencepost_cluster, caller) (
+            (fencepost_caller_grants + fencepost_caller_waiters) / (fencepost_caller_max_grants > 0) >= 0.8
+            or fencepost_caller_waiters / (fencepost_caller_max_waiters > 0) >= 0.8
+          )
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "Caller {{ $labels.caller }} of cluster {{ $labels.fencepost_cluster }} uses {{ $value | humanizePercentage }} of a limit."
+          runbook_url: docs/monitoring.md#fencepostcallernearlimit
+
       - alert: FencepostRegisterFillingUp
         expr: group by (fencepost_cluster) (fencepost_register_marks > 900000 or fencepost_register_bytes > 150e6)
         for: 5m

@@ -48,7 +48,7 @@ use std::process::ExitCode;
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 
 use commands::{
-    acquire, bench, cert, cluster, completions, guard, history, hold, inspect, list, man,
+    acquire, bench, callers, cert, cluster, completions, guard, history, hold, inspect, list, man,
     raise_floor, release, renew, revoke, status, token, ui, wait, watch, whoami,
 };
 #[cfg(feature = "node")]
@@ -132,7 +132,9 @@ enum Command {
     Cluster(cluster::Args),
     /// Serve a read-only web page with the members, the locks and live events
     Ui(ui::Args),
-    /// Show your name and permissions in a cluster with access control
+    /// Show how many locks each caller has, and its limits
+    Callers(callers::Args),
+    /// Show your name, permissions and limits in a cluster with access control
     #[command(name = "whoami")]
     WhoAmI(whoami::Args),
     /// Make an access token for a caller
@@ -216,6 +218,7 @@ fn run(cli: Cli) -> exit::CommandResult {
         Command::Revoke(args) => caller::run(connection, |caller| revoke::run(args, caller)),
         Command::Status(_) => caller::run(connection, status::run),
         Command::Ui(args) => ui::run(&args, connection),
+        Command::Callers(_) => caller::run(connection, callers::run),
         Command::WhoAmI(_) => caller::run(connection, whoami::run),
         Command::Token(args) => token::run(&args),
         Command::Cluster(args) => caller::run(connection, |caller| cluster::run(args, caller)),

@@ -3,7 +3,7 @@
 use crate::fencepost;
 
 /// The commands that connect to a cluster.
-const CLUSTER_COMMANDS: [&str; 15] = [
+const CLUSTER_COMMANDS: [&str; 16] = [
     "acquire",
     "hold",
     "renew",
@@ -19,6 +19,7 @@ const CLUSTER_COMMANDS: [&str; 15] = [
     "bench",
     "cluster",
     "ui",
+    "callers",
 ];
 
 #[tokio::test]

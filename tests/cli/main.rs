@@ -7,6 +7,7 @@
 
 mod acquire_in_scripts;
 mod bench;
+mod callers;
 mod cert;
 mod cert_chains;
 mod client_commands;

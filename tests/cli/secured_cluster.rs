@@ -8,6 +8,18 @@ use crate::{Run, binary, finish};
 
 const PAGE: &str = include_str!("../../docs/securing-a-cluster.md");
 
+const TABLE: &str = "\
+CALLER   GRANTS  WAITERS  USED  MAX GRANTS  MAX WAITERS  MAX TTL
+billing       1        0    0%        1000          100      10m
+ops           0        0     -           -            -        -
+";
+
+const JSON: &str = concat!(
+    r#"{"callers":[{"name":"billing","grants":1,"waiters":0,"max_grants":1000,"max_waiters":100,"max_ttl_ms":600000},"#,
+    r#"{"name":"ops","grants":0,"waiters":0,"max_grants":null,"max_waiters":null,"max_ttl_ms":null}],"#,
+    r#""others":{"grants":0,"waiters":0}}"#
+);
+
 /// Returns the block of the page with this file name. The machines of the page become addresses of this machine.
 fn block(name: &str, network: &str) -> String {
     let start = PAGE.split(&format!(" {name}\n")).nth(1).unwrap();
@@ -55,7 +67,9 @@ fn network(test: u32) -> String {
 async fn start_cluster(path: &Path, network: &str) -> [Running; 3] {
     let created = run(path, &block("certificates.sh", network)).await;
     assert_eq!(created.code, Some(0), "{}", created.stderr);
-    fs::write(path.join("access.toml"), block("access.toml", network)).unwrap();
+    // The last table is that of `billing`.
+    let access = block("access.toml", network) + &block("limits.toml", network);
+    fs::write(path.join("access.toml"), access).unwrap();
     [1, 2, 3].map(|id| start_node(path, id, network))
 }
 
@@ -92,12 +106,35 @@ async fn the_page_leads_to_a_secured_cluster() {
 
     let export = callers.lines().next().unwrap();
     let billing = "--cert billing.pem --key billing-key.pem";
+    let ops = "--cert ops.pem --key ops-key.pem";
     for (command, code, part) in [
         (format!("acquire orders/1 {billing}"), 3, "hold"),
         (format!("list orders/ {billing}"), 3, "read"),
         ("acquire invoices/18".to_owned(), 3, "certificate"),
         (format!("whoami {billing}"), 0, "invoices/"),
         (format!("inspect invoices/17 {billing}"), 0, "billing/"),
+        (
+            format!("acquire invoices/18 --ttl 1h {billing}"),
+            2,
+            "max_ttl = \"10m\"",
+        ),
+        (
+            format!("whoami {billing}"),
+            0,
+            "max_grants 1000, max_waiters 100, max_ttl 10m",
+        ),
+        (
+            format!("whoami {billing} --output json"),
+            0,
+            r#""operate":false,"usage":{"grants":1,"#,
+        ),
+        (
+            format!("callers {billing}"),
+            0,
+            "Only operators see the other callers.",
+        ),
+        (format!("callers {ops}"), 0, TABLE),
+        (format!("callers {ops} --output json"), 0, JSON),
     ] {
         let run = run(path, &format!("{export}\nfencepost {command}")).await;
         let printed = run.stdout + &run.stderr;

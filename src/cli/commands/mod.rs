@@ -8,6 +8,7 @@
 
 pub(crate) mod acquire;
 pub(crate) mod bench;
+pub(crate) mod callers;
 pub(crate) mod cert;
 pub(crate) mod cluster;
 pub(crate) mod completions;
