@@ -147,6 +147,7 @@ test("an empty cluster is healthy and holds nothing", async (t) => {
   await shows(page, "#events", "No recent events");
   const roles = await page.locator(".members td:nth-child(2)").allTextContents();
   assert.deepEqual(roles.sort(), ["follower", "follower", "leader"]);
+  assert.equal(await page.isVisible("#callers"), false);
   await screenshot(page, "empty");
 });
 
@@ -305,10 +306,62 @@ test("names stay text, and long ones fit a narrow window", async (t) => {
   const overflows = () =>
     [...document.querySelectorAll("html, .panel, .scroll")].some((box) => box.scrollWidth > box.clientWidth);
   assert.equal(await page.evaluate(overflows), false);
+  const isCut = await page.locator(".history td:has(.name)").evaluate((cell) => cell.scrollWidth > cell.clientWidth);
+  assert.equal(isCut, false);
   await screenshot(page, "narrow");
 
   await page.fill("#search", `${long}w`);
   await shows(page, "#locks", "longer than 160 characters");
+});
+
+test("no word is cut off, and names wrap at their slashes", async (t) => {
+  const cluster = await startCluster(t);
+  const resource = "billing/invoices/europe-west/close-month/shard-07";
+  for (const holder of ["scheduler-0:7712", "scheduler-0:7712"]) await acquire(cluster, resource, holder);
+  await acquire(cluster, "reports/nightly", "batch-2:5120");
+  await enqueue(cluster, resource, ["scheduler-1:8140"]);
+  const page = await open(t, (await cluster.ui()).url);
+  await resources(page).first().click();
+  for (const part of [".history", ".events"]) await shows(page, part, "superseded");
+
+  const faults = () => {
+    const range = document.createRange();
+    /** @type {(element: Element) => boolean} */
+    const wraps = (element) => {
+      range.selectNodeContents(element);
+      return range.getClientRects().length > 1;
+    };
+    const cut = [...document.querySelectorAll("th, .kind")].filter((cell) => cell.scrollWidth > cell.clientWidth);
+    const broken = [...document.querySelectorAll("main .name > span")].filter(wraps);
+    return [...cut, ...broken].filter((element) => element.clientWidth > 0).map((element) => element.textContent);
+  };
+  assert.equal(await resources(page).first().locator(".name > span").count(), 5);
+  for (const width of [1280, 700, 360]) {
+    await page.setViewportSize({ width, height: 800 });
+    await screenshot(page, `width-${width}`);
+    assert.deepEqual(await page.evaluate(faults), [], `at ${width} pixels`);
+  }
+});
+
+test("an operator sees the usage of all callers, and another caller its own", async (t) => {
+  const cluster = await startCluster(t, "hold = ['jobs/']\nmax_grants = 5\nmax_ttl = '10m'");
+  const app = ["--cert", "app.pem", "--key", "app-key.pem"];
+  for (const job of [1, 2, 3, 4]) await cluster.run("acquire", `jobs/${job}`, "--ttl", "10m", ...app);
+  await acquire(cluster, "other", "worker");
+  const page = await open(t, (await cluster.ui()).url);
+  await shows(page, ".callers .tag.warn", "80%");
+  await shows(page, ".callers", "At most 5 held or waiting, TTL 10m");
+  assert.deepEqual(await page.locator(".callers .name").allTextContents(), ["app", "ops"]);
+  await screenshot(page, "callers");
+  await resources(page).first().click();
+  await shows(page, ".history", "holds");
+  await screenshot(page, "callers-and-lock");
+  await page.setViewportSize({ width: 360, height: 740 });
+  await screenshot(page, "callers-narrow");
+
+  const own = await open(t, (await cluster.ui(...app)).url);
+  await shows(own, "#callers", "only operators see the others");
+  assert.deepEqual(await own.locator(".callers .name").allTextContents(), ["app"]);
 });
 
 test("the keyboard reaches everything, and refreshes keep the focus", async (t) => {

@@ -12,9 +12,10 @@ use tokio::net::TcpStream;
 use super::Ui;
 use crate::fencepost;
 
-const API: [&str; 6] = [
+const API: [&str; 7] = [
     "/api/cluster",
     "/api/caller",
+    "/api/usage",
     "/api/locks",
     "/api/lock?resource=a",
     "/api/history?resource=a",

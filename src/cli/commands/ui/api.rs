@@ -21,6 +21,7 @@ pub(super) enum BadRequest {
 enum Query {
     Cluster,
     Caller,
+    Usage,
     Locks {
         prefix: String,
         page: Option<String>,
@@ -52,6 +53,7 @@ impl Query {
         Ok(match path {
             "/api/cluster" => Self::Cluster,
             "/api/caller" => Self::Caller,
+            "/api/usage" => Self::Usage,
             "/api/locks" => Self::Locks {
                 prefix: prefix()?,
                 page: Some(field("page")).filter(|token| !token.is_empty()),
@@ -67,7 +69,7 @@ impl Query {
     fn pause(&self) -> Duration {
         Duration::from_millis(match self {
             Self::Locks { .. } | Self::Lock(_) | Self::Events { .. } => 900,
-            Self::Cluster | Self::Caller => 1900,
+            Self::Cluster | Self::Caller | Self::Usage => 1900,
             Self::History(_) => 2900,
         })
     }
@@ -76,7 +78,7 @@ impl Query {
     fn age_max(&self) -> Duration {
         Duration::from_secs(match self {
             Self::Locks { .. } | Self::Lock(_) | Self::Events { .. } => 4,
-            Self::History(_) => 7,
+            Self::History(_) | Self::Usage => 7,
             // The check of the members waits for those that hang.
             Self::Cluster | Self::Caller => 10,
         })
@@ -86,6 +88,7 @@ impl Query {
         let result = match &self {
             Self::Cluster => cluster::members(&client).await,
             Self::Caller => cluster::caller(&client).await,
+            Self::Usage => cluster::usage(&client).await,
             Self::Locks { prefix, page } => locks::list(&client, prefix, page.as_deref()).await,
             Self::Lock(resource) => locks::details(&client, resource).await,
             Self::History(resource) => locks::history(&client, resource).await,

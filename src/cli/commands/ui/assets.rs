@@ -13,6 +13,7 @@ pub(super) fn find(path: &str) -> Option<(&'static str, &'static str)> {
         "/style.css" => (CSS, include_str!("page/style.css")),
         "/address.js" => (SCRIPT, include_str!("page/address.js")),
         "/banner.js" => (SCRIPT, include_str!("page/banner.js")),
+        "/callers.js" => (SCRIPT, include_str!("page/callers.js")),
         "/cluster.js" => (SCRIPT, include_str!("page/cluster.js")),
         "/dom.js" => (SCRIPT, include_str!("page/dom.js")),
         "/events.js" => (SCRIPT, include_str!("page/events.js")),

@@ -1,8 +1,9 @@
-//! Reads the members of the cluster, and the permissions of the caller.
+//! Reads the members of the cluster, the permissions of the caller, and what callers use.
 
 use fencepost::{Client, Error};
 use serde_json::{Value, json};
 
+use crate::output::usage::CallerListJson;
 use crate::session::health::{self, MemberHealth};
 use crate::session::permissions::readable;
 use crate::text::duration::millis;
@@ -40,4 +41,8 @@ pub(super) async fn caller(client: &Client) -> Result<Value, Error> {
         return Ok(json!({"name": null, "readable": null}));
     };
     Ok(json!({"name": caller.name, "readable": readable(&caller)}))
+}
+
+pub(super) async fn usage(client: &Client) -> Result<Value, Error> {
+    Ok(json!(CallerListJson::new(&client.callers().await?)))
 }

@@ -30,7 +30,7 @@ use api::Api;
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
-Prints a link to a page with the members, the locks, their queues and live events. The page changes nothing, and \
+Prints a link to a page with the members, the locks, their queues, live events and the usage of callers. The page changes nothing, and \
 shows what your credentials may read. It is served only on 127.0.0.1, and only with the secret in the link, which \
 is new for each start. Ctrl-C stops the command.
 

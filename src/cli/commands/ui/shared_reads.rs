@@ -13,7 +13,7 @@ use tokio::time::{Instant, timeout};
 
 use super::reading::{Reading, now};
 
-/// A tab has up to six queries. Beyond the limit, the query that was not asked for the longest time is forgotten.
+/// A tab has up to seven queries. Beyond the limit, the query that was not asked for the longest time is forgotten.
 const QUERIES_MAX: usize = 64;
 
 /// How long a request waits for a new reading. Browsers have few connections, which all tabs share.

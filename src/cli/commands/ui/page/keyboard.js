@@ -31,13 +31,13 @@ function act(key) {
 }
 
 /**
- * Moves the focus to the next or previous row. In the panel of one lock, the arrow keys scroll instead.
+ * Moves the focus to the next or previous row. In the panels of one lock and of the callers, the arrow keys scroll instead.
  * @param {number} step
  * @returns {boolean}
  */
 function move(step) {
   const focused = document.activeElement;
-  if (byId("lock").contains(focused)) return false;
+  if (byId("lock").contains(focused) || byId("callers").contains(focused)) return false;
   const inEvents = byId("events").contains(focused);
   const links = rowLinks(byId(inEvents ? "events" : "locks"));
   const target = links.findIndex((link) => link === focused) + step;

@@ -1,9 +1,10 @@
 // Connects the address, the sources of data and the panels.
 
-/** @import { Caller, Cluster, Events, History, LockDetails, Locks } from "./types.js" */
+/** @import { Caller, Cluster, Events, History, LockDetails, Locks, Usage } from "./types.js" */
 
 import { href, readAddress } from "./address.js";
 import { showBanner } from "./banner.js";
+import { showCallers } from "./callers.js";
 import { showCluster } from "./cluster.js";
 import { byId, rowLinks } from "./dom.js";
 import { showEvents } from "./events.js";
@@ -31,6 +32,8 @@ const shown = new Map();
 const cluster = new Source(2000, refresh);
 /** @type {Source<Caller>} */
 const caller = new Source(10_000, refresh);
+/** @type {Source<Usage>} */
+const usage = new Source(2000, refresh);
 /** @type {Source<Locks>} */
 const locks = new Source(1000, refresh);
 /** @type {Source<Events>} */
@@ -76,6 +79,7 @@ function refresh() {
   const knowsCaller = Boolean(caller.reading.data ?? caller.reading.error);
   cluster.follow("api/cluster", isRunning);
   caller.follow("api/caller", isRunning);
+  usage.follow(caller.reading.data?.name ? "api/usage" : null, isRunning);
   locks.follow(knowsCaller ? url("locks", { prefix: prefix(), page: pageTokens.at(-1) ?? "" }) : null, isRunning);
   // Recent events can be many. They must not delay the list.
   const hasList = Boolean(locks.reading.data ?? locks.reading.error);
@@ -85,6 +89,7 @@ function refresh() {
 
   show(showBanner, cluster.reading, locks.reading, caller.reading.data, isPaused);
   show(showCluster, cluster.reading);
+  show(showCallers, usage.reading, caller.reading.data);
   show(showScopes, caller.reading.data, view, prefix());
   show(showLocks, locks.reading, view, pageTokens.length + 1);
   show(showLock, view.lock, lock.reading, grants.reading);

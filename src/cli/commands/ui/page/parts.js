@@ -9,12 +9,14 @@ import { h } from "./dom.js";
 import { duration, visible } from "./format.js";
 
 /**
- * A name from the cluster. A cell cuts it off, so the tooltip has all of it.
+ * A name from the cluster. A cell may cut it off, so the tooltip has all of it. Where it wraps, it does so between its
+ * parts, each of which ends in a slash.
  * @param {string} text
  * @returns {Element}
  */
 export function name(text) {
-  return h("bdi", { class: "name", title: visible(text) }, visible(text));
+  const parts = visible(text).split(/(?<=\/)/);
+  return h("bdi", { class: "name", title: visible(text) }, ...parts.map((part) => h("span", {}, part)));
 }
 
 /**
@@ -50,13 +52,22 @@ export function table(kind, columns, rows) {
 export function timeLeft(grant) {
   // Holders renew when two thirds are left.
   const isLow = grant.remaining_ms < grant.ttl_ms / 4;
-  const width = `${Math.min(100, (100 * grant.remaining_ms) / grant.ttl_ms).toFixed(1)}%`;
   return h(
     "span",
     { class: "time-left", title: `${duration(grant.remaining_ms)} of ${duration(grant.ttl_ms)}, unless renewed` },
     h("span", {}, grant.remaining_ms > 0 ? duration(grant.remaining_ms) : "ending"),
-    h("svg", { class: "meter", "aria-hidden": "true" }, h("rect", { class: isLow && "low", width, height: "100%" })),
+    meter((100 * grant.remaining_ms) / grant.ttl_ms, isLow),
   );
+}
+
+/**
+ * @param {number} percent
+ * @param {boolean} warns
+ * @returns {Element}
+ */
+export function meter(percent, warns) {
+  const bar = h("rect", { class: warns && "warn", width: `${Math.min(100, percent).toFixed(1)}%`, height: "100%" });
+  return h("svg", { class: "meter", "aria-hidden": "true" }, bar);
 }
 
 /**

@@ -47,6 +47,24 @@ export interface Caller {
   readable: string[] | null;
 }
 
+export interface Usage {
+  /** The one with the most grants and waiters first. */
+  callers: CallerUsage[];
+  /** What belongs to no caller of the access file. Null if the caller may see only itself. */
+  others: { grants: number; waiters: number } | null;
+}
+
+/** A limit is null if the access file sets none. */
+export interface CallerUsage {
+  name: string;
+  grants: number;
+  waiters: number;
+  /** For grants and waiters together. */
+  max_grants: number | null;
+  max_waiters: number | null;
+  max_ttl_ms: number | null;
+}
+
 export interface Grant {
   holder: string;
   token: string;
