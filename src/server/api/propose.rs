@@ -96,7 +96,7 @@ impl Proposer {
     pub(super) async fn propose_reserved(
         &self,
         command: Command,
-        reservation: Reservation,
+        reservation: Box<Reservation>,
         deadline: Instant,
     ) -> Result<AppliedCommand, CallError> {
         let proposer = self.clone();

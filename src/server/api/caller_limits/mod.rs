@@ -97,17 +97,18 @@ impl Api {
 }
 
 impl LimitedCaller<'_> {
-    /// Admits an acquire, or refuses it. Keep the reservation until the acquire is applied, or never will be.
+    /// Admits an acquire, or refuses it. Keep the reservation until the acquire is applied, or never will be. It is
+    /// boxed, because the future of every acquire has room for it.
     pub(super) async fn admit(
         &self,
         acquire: &Acquire,
         is_first_copy: bool,
         deadline: Instant,
-    ) -> Result<Option<Reservation>, CallError> {
+    ) -> Result<Option<Box<Reservation>>, CallError> {
         let mut is_current = self.catch_up(deadline).await?;
         let mut failure = loop {
             match tokio::time::timeout_at(deadline.into(), self.reserve(acquire)).await {
-                Ok(Ok(reservation)) => return Ok(reservation),
+                Ok(Ok(reservation)) => return Ok(reservation.map(Box::new)),
                 Ok(Err(excess)) if is_current => break self.refuse(excess),
                 Ok(Err(_)) => self.api.read_barrier(deadline).await?,
                 Err(_) => break self.overloaded(),

@@ -126,12 +126,12 @@ impl Method for Acquire {
             stamped_at_ms,
             ..acquire.clone()
         });
-        let proposer = &api.proposer;
         let committed = match reservation {
             Some(reservation) => {
+                let proposer = &api.proposer;
                 Box::pin(proposer.propose_reserved(command, reservation, proposal_deadline)).await
             }
-            None => proposer.propose(&command, proposal_deadline).await,
+            None => api.proposer.propose(&command, proposal_deadline).await,
         };
         let committed = committed.map_err(|error| clear_early_deadline(error, deadline))?;
         let Outcome::Acquire(outcome) = committed.outcome else {
