@@ -32,7 +32,7 @@ pub(super) enum Priority {
     /// Keeps or ends an existing grant. These calls have a separate limit, because load must not cause
     /// lost leases.
     High,
-    /// Like `High`, but with separate turns, so that it does not wait behind the releases of its caller.
+    /// Like `High`, but with separate turns, because a lease runs while it waits.
     Renewal,
 }
 

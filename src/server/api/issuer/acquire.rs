@@ -19,6 +19,7 @@ use fencepost_proto::{
 use crate::{
     api::{
         Api,
+        call_limit::Priority,
         method::{CallError, Method, node_stopping},
         propose::outcome_mismatch,
         validate,
@@ -65,6 +66,15 @@ impl Method for Acquire {
         })
     }
 
+    /// After a failover, thousands of waiters repeat their requests. Each may have a grant by now, whose lease runs.
+    fn turn(api: &Api, validated: &Self::Validated) -> (Priority, usize) {
+        let acquire = &validated.acquire;
+        match acquire.wait_ms > 0 && !validated.is_first_copy && api.knows_request(acquire) {
+            true => (Priority::Renewal, 1),
+            false => (Self::PRIORITY, 1),
+        }
+    }
+
     fn register_wait(
         api: &Api,
         validated: &Self::Validated,
@@ -74,15 +84,11 @@ impl Method for Acquire {
         if validated.wait_ms == 0 {
             return Ok(None);
         }
-        let status = |replica: &Replica| replica.machine().request_status(&validated.request);
         let client = client.map(|address| WaitingClient {
             address,
             resource: validated.resource.clone(),
             nodes: api.raft.membership().members.len(),
-            is_queued: !matches!(
-                api.raft.state().read(status),
-                None | Some(RequestStatus::Unknown)
-            ),
+            is_queued: api.knows_request(validated),
         });
         let calls = api.waits.calls();
         let waiting = calls.register(validated.request, validated.attempt, client, clock::now());
@@ -191,13 +197,18 @@ fn clear_early_deadline(error: CallError, deadline: Instant) -> CallError {
 impl Api {
     /// Lets a request through that waits or has a grant already: it takes no new space.
     fn check_space_for(&self, validated: &fencepost_issuer::Acquire) -> Result<(), Failure> {
-        self.check_space().or_else(|full| {
-            let status = |replica: &Replica| replica.machine().request_status(&validated.request);
-            match self.raft.state().read(status) {
-                None | Some(RequestStatus::Unknown) => Err(full),
-                Some(_) => Ok(()),
-            }
-        })
+        match self.check_space() {
+            Err(_) if self.knows_request(validated) => Ok(()),
+            checked => checked,
+        }
+    }
+
+    fn knows_request(&self, acquire: &fencepost_issuer::Acquire) -> bool {
+        let status = |replica: &Replica| replica.machine().request_status(&acquire.request);
+        !matches!(
+            self.raft.state().read(status),
+            None | Some(RequestStatus::Unknown)
+        )
     }
 
     fn wait_response(&self, outcome: WaitOutcome) -> Result<v1::AcquireResponse, Failure> {

@@ -31,6 +31,11 @@ impl Method for Renew {
         validate::renew(request)
     }
 
+    /// Large calls count as several, or one caller could fill many entries before the renewal of another.
+    fn turn(_api: &Api, validated: &Self::Validated) -> (Priority, usize) {
+        (Self::PRIORITY, 1 + validated.len() / 2)
+    }
+
     async fn execute(
         api: &Api,
         validated: &Self::Validated,
