@@ -31,6 +31,8 @@ pub struct AcquireRequest {
     pub(super) first_sent: Option<BootInstant>,
     /// An earlier process has sent attempts, at an unknown time.
     pub(super) resumed: bool,
+    /// The id is not new, and its earlier attempts were not counted.
+    is_uncounted: bool,
     /// An earlier attempt may have taken effect.
     pub(super) outcome_unknown: bool,
 }
@@ -51,6 +53,7 @@ impl AcquireRequest {
             key: RequestKey::new(request_id),
             first_sent: None,
             resumed: false,
+            is_uncounted: false,
             outcome_unknown: false,
         }
     }
@@ -77,6 +80,7 @@ impl AcquireRequest {
             wait: Duration::ZERO,
             sent_wait: Duration::ZERO,
             resumed: key.attempts > 0,
+            is_uncounted: key.attempts == 0,
             outcome_unknown: key.attempts > 0,
             key,
             first_sent: None,
@@ -102,6 +106,7 @@ impl AcquireRequest {
         self.sent_wait = self.wait;
         self.first_sent = None;
         self.resumed = false;
+        self.is_uncounted = false;
     }
 
     pub(super) fn to_message(&self) -> v1::AcquireRequest {
@@ -110,7 +115,11 @@ impl AcquireRequest {
             holder: self.holder.to_string(),
             ttl_ms: self.ttl.as_ms(),
             request_id: self.key.request_id.as_bytes().to_vec().into(),
-            attempt: self.key.attempts,
+            attempt: match self.key.attempts {
+                // It counts as 1, but does not promise that this is the first copy.
+                1 if self.is_uncounted => 0,
+                attempts => attempts,
+            },
             asked_at: self.key.asked_at(),
             // Rounded up, so that the wait is never shorter than requested.
             wait_ms: u64::try_from(self.sent_wait.as_nanos().div_ceil(1_000_000))
@@ -279,6 +288,20 @@ mod tests {
         }
         assert!("ab".repeat(64).parse::<RequestKey>().is_ok());
         assert!("ab".repeat(65).parse::<RequestKey>().is_err());
+    }
+
+    #[test]
+    fn a_bare_request_id_does_not_claim_to_be_the_first_copy() {
+        let (resource, holder) = ("r".parse().unwrap(), "h".parse().unwrap());
+        let key = "ab".parse().unwrap();
+        let mut request = AcquireRequest::resume(resource, holder, Ttl::default(), key);
+        let send = |request: &mut AcquireRequest| {
+            request.count_send(BootInstant::from_boot(Duration::ZERO));
+            request.to_message().attempt
+        };
+        assert_eq!([send(&mut request), send(&mut request)], [0, 2]);
+        request.reset(RequestId::from([1; 16]), None);
+        assert_eq!(send(&mut request), 1);
     }
 
     #[test]

@@ -551,7 +551,8 @@ type AcquireRequest struct {
 	// and for 131,072 later ids after that. If it is empty, the node generates one, and the call cannot be
 	// retried safely.
 	RequestId []byte `protobuf:"bytes,4,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
-	// Counts the copies of this request, from 1. 0 counts as 1.
+	// Counts the copies of this request, from 1. Send 0 if earlier copies may exist but were not counted. It
+	// counts as 1, but a refusal at a limit of the caller then has the effect "unknown", as for later copies.
 	Attempt uint32 `protobuf:"varint,5,opt,name=attempt,proto3" json:"attempt,omitempty"`
 	// A log position known to the client *before the first copy* of this request; the same in all copies. It
 	// makes at-most-once exact: if the cluster may have forgotten the id, the call fails with ABORTED / TOO_OLD

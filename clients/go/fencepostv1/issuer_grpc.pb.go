@@ -98,7 +98,8 @@ type IssuerClient interface {
 	Withdraw(ctx context.Context, in *WithdrawRequest, opts ...grpc.CallOption) (*WithdrawResponse, error)
 	// Renews leases: each lasts its full TTL again, from the moment the renewal is applied. The token does not
 	// change. One request may renew many grants. Each has its own outcome, and an ended one does not fail the
-	// others. A holder should renew every third of the TTL.
+	// others. A holder should renew every third of the TTL. If an item raises its TTL above the limit of the
+	// caller, the others are renewed, and then the call fails with INVALID_FIELD.
 	Renew(ctx context.Context, in *RenewRequest, opts ...grpc.CallOption) (*RenewResponse, error)
 	// Releases a grant. It may be repeated: the outcome is `released` again.
 	Release(ctx context.Context, in *ReleaseRequest, opts ...grpc.CallOption) (*ReleaseResponse, error)
@@ -257,7 +258,8 @@ type IssuerServer interface {
 	Withdraw(context.Context, *WithdrawRequest) (*WithdrawResponse, error)
 	// Renews leases: each lasts its full TTL again, from the moment the renewal is applied. The token does not
 	// change. One request may renew many grants. Each has its own outcome, and an ended one does not fail the
-	// others. A holder should renew every third of the TTL.
+	// others. A holder should renew every third of the TTL. If an item raises its TTL above the limit of the
+	// caller, the others are renewed, and then the call fails with INVALID_FIELD.
 	Renew(context.Context, *RenewRequest) (*RenewResponse, error)
 	// Releases a grant. It may be repeated: the outcome is `released` again.
 	Release(context.Context, *ReleaseRequest) (*ReleaseResponse, error)

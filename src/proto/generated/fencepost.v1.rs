@@ -75,7 +75,8 @@ pub struct AcquireRequest {
     /// retried safely.
     #[prost(bytes = "bytes", tag = "4")]
     pub request_id: ::prost::bytes::Bytes,
-    /// Counts the copies of this request, from 1. 0 counts as 1.
+    /// Counts the copies of this request, from 1. Send 0 if earlier copies may exist but were not counted. It
+    /// counts as 1, but a refusal at a limit of the caller then has the effect "unknown", as for later copies.
     #[prost(uint32, tag = "5")]
     pub attempt: u32,
     /// A log position known to the client *before the first copy* of this request; the same in all copies. It
@@ -818,7 +819,8 @@ pub mod issuer_client {
         }
         /// Renews leases: each lasts its full TTL again, from the moment the renewal is applied. The token does not
         /// change. One request may renew many grants. Each has its own outcome, and an ended one does not fail the
-        /// others. A holder should renew every third of the TTL.
+        /// others. A holder should renew every third of the TTL. If an item raises its TTL above the limit of the
+        /// caller, the others are renewed, and then the call fails with INVALID_FIELD.
         pub async fn renew(
             &mut self,
             request: impl tonic::IntoRequest<super::RenewRequest>,
@@ -1019,7 +1021,8 @@ pub mod issuer_server {
         >;
         /// Renews leases: each lasts its full TTL again, from the moment the renewal is applied. The token does not
         /// change. One request may renew many grants. Each has its own outcome, and an ended one does not fail the
-        /// others. A holder should renew every third of the TTL.
+        /// others. A holder should renew every third of the TTL. If an item raises its TTL above the limit of the
+        /// caller, the others are renewed, and then the call fails with INVALID_FIELD.
         async fn renew(
             &self,
             request: tonic::Request<super::RenewRequest>,

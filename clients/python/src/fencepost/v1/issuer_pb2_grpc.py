@@ -93,7 +93,8 @@ class IssuerServicer(object):
     def Renew(self, request, context):
         """Renews leases: each lasts its full TTL again, from the moment the renewal is applied. The token does not
         change. One request may renew many grants. Each has its own outcome, and an ended one does not fail the
-        others. A holder should renew every third of the TTL.
+        others. A holder should renew every third of the TTL. If an item raises its TTL above the limit of the
+        caller, the others are renewed, and then the call fails with INVALID_FIELD.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

@@ -242,7 +242,8 @@ export type AcquireRequest = Message<"fencepost.v1.AcquireRequest"> & {
   requestId: Uint8Array;
 
   /**
-   * Counts the copies of this request, from 1. 0 counts as 1.
+   * Counts the copies of this request, from 1. Send 0 if earlier copies may exist but were not counted. It
+   * counts as 1, but a refusal at a limit of the caller then has the effect "unknown", as for later copies.
    *
    * @generated from field: uint32 attempt = 5;
    */
@@ -1586,7 +1587,8 @@ export const Issuer: GenService<{
   /**
    * Renews leases: each lasts its full TTL again, from the moment the renewal is applied. The token does not
    * change. One request may renew many grants. Each has its own outcome, and an ended one does not fail the
-   * others. A holder should renew every third of the TTL.
+   * others. A holder should renew every third of the TTL. If an item raises its TTL above the limit of the
+   * caller, the others are renewed, and then the call fails with INVALID_FIELD.
    *
    * @generated from rpc fencepost.v1.Issuer.Renew
    */
