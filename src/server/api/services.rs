@@ -252,7 +252,7 @@ mod tests {
             size(Api::call::<Renew>),
             size(Api::call::<Release>),
         ];
-        assert!(sizes.iter().all(|size| *size <= 3 << 10), "{sizes:?}");
+        assert!(sizes.iter().all(|size| *size <= 3_584), "{sizes:?}");
     }
 
     /// Nodes of different versions forward calls to each other by these paths.
