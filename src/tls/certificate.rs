@@ -8,18 +8,27 @@ use webpki::RawPublicKeyEntity;
 
 use crate::provider;
 
-/// The DER tags of the optional version, and of a time with two digits for the year.
+/// The DER tags of the optional version and extensions, of the serial number in an authority key identifier, and of a time
+/// with two digits for the year.
 const VERSION: u8 = 0xa0;
+const EXTENSIONS: u8 = 0xa3;
+const ISSUER_SERIAL: u8 = 0x82;
 const UTC_TIME: u8 = 0x17;
 
 /// The object identifier of the common name (2.5.4.3).
 const COMMON_NAME: &[u8] = &[0x55, 0x04, 0x03];
 
+/// The object identifier of the authority key identifier (2.5.29.35).
+const AUTHORITY_KEY: &[u8] = &[0x55, 0x1d, 0x23];
+
 /// A certificate of any version. Times are in seconds since 1970.
 pub(crate) struct Certificate<'a> {
     pub(crate) not_before: u64,
     pub(crate) not_after: u64,
+    serial: &'a [u8],
     issuer: &'a [u8],
+    /// With this, OpenSSL accepts no renewed issuer.
+    issuer_serial: Option<&'a [u8]>,
     subject: &'a [u8],
     key: &'a [u8],
     signed: &'a [u8],
@@ -31,15 +40,20 @@ impl<'a> Certificate<'a> {
         let mut parts = elements(elements(der).next()?.contents);
         let (signed, signature) = (parts.next()?, parts.nth(1)?);
         let mut fields = elements(signed.contents).skip_while(|field| field.tag == VERSION);
-        // The serial number and the algorithm come first.
-        let issuer = fields.nth(2)?.contents;
+        let serial = fields.next()?.contents;
+        // The algorithm comes between them.
+        let issuer = fields.nth(1)?.contents;
         let mut validity = elements(fields.next()?.contents);
         Some(Self {
             not_before: parse_time(&validity.next()?)?,
             not_after: parse_time(&validity.next()?)?,
+            serial,
             issuer,
             subject: fields.next()?.contents,
             key: fields.next()?.whole,
+            issuer_serial: fields
+                .find(|field| field.tag == EXTENSIONS)
+                .and_then(|extensions| issuer_serial(extensions.contents)),
             signed: signed.whole,
             // The first byte counts the unused bits.
             signature: signature.contents.get(1..)?,
@@ -56,7 +70,11 @@ impl<'a> Certificate<'a> {
                 verified.is_ok()
             })
         };
-        self.subject == child.issuer && RawPublicKeyEntity::try_from(&key).is_ok_and(verify)
+        self.subject == child.issuer
+            && child
+                .issuer_serial
+                .is_none_or(|serial| serial == self.serial)
+            && RawPublicKeyEntity::try_from(&key).is_ok_and(verify)
     }
 
     pub(crate) fn is_root(&self) -> bool {
@@ -73,6 +91,15 @@ impl<'a> Certificate<'a> {
         let name = attributes.max_by_key(|(kind, _)| *kind == COMMON_NAME);
         String::from_utf8_lossy(name.unwrap_or_default().1).into_owned()
     }
+}
+
+fn issuer_serial(extensions: &[u8]) -> Option<&[u8]> {
+    let value = elements(elements(extensions).next()?.contents).find_map(|extension| {
+        let mut parts = elements(extension.contents);
+        (parts.next()?.contents == AUTHORITY_KEY).then(|| parts.last())?
+    })?;
+    let mut fields = elements(elements(value.contents).next()?.contents);
+    Some(fields.find(|field| field.tag == ISSUER_SERIAL)?.contents)
 }
 
 struct Element<'a> {

@@ -4,7 +4,8 @@ use std::{collections::BTreeMap, fs, path::Path};
 
 use fencepost_testing::{nodes::Cluster, scratch, waiting::wait_until};
 use rcgen::{
-    BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
+    BasicConstraints, CertificateParams, CustomExtension, DnType, ExtendedKeyUsagePurpose, IsCa,
+    Issuer, KeyPair,
 };
 use time::{Duration, OffsetDateTime};
 
@@ -15,7 +16,7 @@ use crate::{
 
 /// The label of each certificate, its key, the key of its issuer, and its first and last day, counted from today. A key is
 /// also the name, but `A'` is another key with the name `A`.
-const CERTIFICATES: [(&str, &str, &str, i64, i64); 18] = [
+const CERTIFICATES: [(&str, &str, &str, i64, i64); 19] = [
     ("A", "A", "A", -9, 900),
     ("A-soon", "A", "A", -9, 10),
     ("A-ended", "A", "A", -9, -1),
@@ -32,6 +33,7 @@ const CERTIFICATES: [(&str, &str, &str, i64, i64); 18] = [
     ("I-ended", "I", "A", -9, -1),
     ("node", "node", "A", -9, 365),
     ("node-soon", "node", "A", -9, 5),
+    ("node-pinned", "node", "A", -9, 365),
     ("node-by-I", "node", "I", -9, 365),
     ("caller", "caller", "A", -9, 365),
 ];
@@ -40,7 +42,7 @@ const VALID: &str = "364 more days\n";
 const A_ENDED: &str = r#"NO: its CA "A" (ca.pem) has expired"#;
 
 /// What a node sends, what its clients trust, and what `cert show` says. With `NO`, OpenSSL refuses the node.
-const CHAINS: [(&str, &str, &str); 24] = [
+const CHAINS: [(&str, &str, &str); 25] = [
     ("node", "A-ended", A_ENDED),
     ("node", "A-soon", r#"9 more days: then its CA "A" (ca.pem)"#),
     ("node", "A-soon", "warning     its CA expires soon"),
@@ -60,6 +62,12 @@ const CHAINS: [(&str, &str, &str); 24] = [
         "node",
         "A-from-5",
         r#"NO: its CA "A" (ca.pem) becomes valid"#,
+    ),
+    // It names the serial number of `A-ended`.
+    (
+        "node-pinned",
+        "A A-ended",
+        r#"NO: its CA "A" (ca.pem, certificate 2)"#,
     ),
     ("node", "twin-ended A", VALID),
     (
@@ -110,6 +118,14 @@ impl Certificates {
         let pems = CERTIFICATES.map(|(label, key, issuer, first, last)| {
             let mut params = parameters(key);
             (params.not_before, params.not_after) = (day(first), day(last));
+            if label == "A-ended" {
+                params.serial_number = Some(vec![2].into());
+            } else if label == "node-pinned" {
+                let serial_2 = vec![0x30, 3, 0x82, 1, 2];
+                let identifier = CustomExtension::from_oid_content(&[2, 5, 29, 35], serial_2);
+                params.custom_extensions.push(identifier);
+                params.use_authority_key_identifier_extension = false;
+            }
             let issuer = Issuer::new(parameters(issuer), &keys[issuer]);
             (label, params.signed_by(&keys[key], &issuer).unwrap().pem())
         });
