@@ -1,16 +1,27 @@
 {{/* Each of these refuses an installation or upgrade that would stop the cluster. Helm has then changed nothing. */}}
 
-{{/* Only the claims still show the size after a rollback or `helm uninstall`. */}}
+{{/*
+Only the claims still show the size after a rollback or `helm uninstall`. Kubernetes cannot tell whether the pods 4 and 5 ever
+became members.
+*/}}
 {{- define "fencepost.checkSize" -}}
-{{- $installed := lookup "apps/v1" "StatefulSet" .Release.Namespace .Release.Name }}
-{{- $nodes := dig "metadata" "annotations" "fencepost/nodes" (toString .Values.nodes) $installed }}
-{{- if lt (int .Values.nodes) (int $nodes) }}
-  {{- fail (printf "nodes is %v, but the cluster has %s. Without these pods, it would still count their votes. Use --set nodes=%s" .Values.nodes $nodes $nodes) }}
-{{- end }}
-{{- range $number := untilStep (add1 .Values.nodes | int) 6 1 }}
-  {{- $claim := printf "data-%s-%d" $.Release.Name $number }}
-  {{- if lookup "v1" "PersistentVolumeClaim" $.Release.Namespace $claim }}
-    {{- fail (printf "nodes is %v, but the claim %s shows that the cluster has 5. Use --set nodes=5. If `fencepost cluster status` lists only three members, delete the claims of the pods 4 and 5 instead" $.Values.nodes $claim) }}
+{{- if eq (int .Values.nodes) 3 }}
+  {{- $name := .Release.Name }}
+  {{- $delete := printf "kubectl -n %s delete --ignore-not-found" .Release.Namespace }}
+  {{- $guard := include "fencepost.guardName" . }}
+  {{- $found := "" }}
+  {{- range list (printf "data-%s-5" $name) (printf "data-%s-4" $name) }}
+    {{- if lookup "v1" "PersistentVolumeClaim" $.Release.Namespace . }}{{ $found = printf "the claim %s exists" . }}{{ end }}
+  {{- end }}
+  {{- if lookup "apps/v1" "StatefulSet" .Release.Namespace $name | dig "metadata" "annotations" "fencepost/nodes" "" | eq "5" }}
+    {{- $found = "the StatefulSet has 5 pods" }}
+  {{- end }}
+  {{- if $found }}
+    {{- $undo := printf "%[1]s statefulset/%[2]s --cascade=orphan && %[1]s pod/%[2]s-4 pod/%[2]s-5 pvc/data-%[2]s-4 pvc/data-%[2]s-5 configmap/%[3]s" $delete $name $guard }}
+    {{- fail (printf "nodes is 3, but %s. Use --set nodes=5, because a cluster still counts the votes of removed pods. Only if the pods 4 and 5 never joined, so that `fencepost cluster status` lists three members, run this and try again: %s" $found $undo) }}
+  {{- end }}
+  {{- if lookup "v1" "ConfigMap" .Release.Namespace $guard | dig "data" "nodes" "" | eq "5" }}
+    {{- fail (printf "nodes is 3, but a ConfigMap of five nodes is left, which would make every rollback fail. Run this and try again: %s configmap/%s" $delete $guard) }}
   {{- end }}
 {{- end }}
 {{- end }}

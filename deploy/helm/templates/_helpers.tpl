@@ -19,6 +19,11 @@
 {{ .Values.updateStrategy | default "RollingUpdate" }}
 {{- end }}
 
+{{/* The name of the ConfigMap of rollback-guard.yaml. Helm's error shows nothing else of it. */}}
+{{- define "fencepost.guardName" -}}
+{{ .Release.Name }}-cannot-shrink-see-kubernetes.md
+{{- end }}
+
 {{- define "fencepost.metadata" -}}
 name: {{ .Release.Name | quote }}
 namespace: {{ .Release.Namespace | quote }}

@@ -40,15 +40,11 @@ found" must also suit a running cluster. A condition is true if its text is not 
 {{- end }}
 {{- end }}
 
-{{/*
-Whether this upgrade restarts all pods together, because none is ready. It never does if the claims would be deleted with
-the StatefulSet.
-*/}}
-{{- define "fencepost.restartsAll" -}}
+{{/* Whether no pod is ready, and some need the new template. A rolling update may then never get past its first pod. */}}
+{{- define "fencepost.needsRestartOfAll" -}}
 {{- with lookup "apps/v1" "StatefulSet" .Release.Namespace .Release.Name }}
   {{- $down := include "fencepost.podsDown" $ | splitList " " | compact }}
-  {{- $keepsClaims := eq (dig "spec" "persistentVolumeClaimRetentionPolicy" "whenDeleted" "Retain" .) "Retain" }}
-  {{- if and $down (eq (len $down) (int .spec.replicas)) $keepsClaims (eq (include "fencepost.updateStrategy" $) "RollingUpdate") }}
+  {{- if and $down (eq (len $down) (int .spec.replicas)) (eq (include "fencepost.updateStrategy" $) "RollingUpdate") }}
     {{- or (include "fencepost.changesPods" $) (include "fencepost.hasOutdatedPods" $) }}
   {{- end }}
 {{- end }}

@@ -12,4 +12,35 @@ metadata:
     {{- end }}
 spec:
   replicas: {{ .Values.nodes }}
-  {{- include "fencepost.statefulSetSpec" . | nindent 2 }}
+  serviceName: {{ quote .Release.Name }}
+  ordinals:
+    start: 1
+  # The nodes form the cluster when all of them run.
+  podManagementPolicy: Parallel
+  # With RollingUpdate, the next pod restarts when the previous one is ready.
+  updateStrategy:
+    type: {{ include "fencepost.updateStrategy" . }}
+    {{- if include "fencepost.needsRestartOfAll" . }}
+    # Without a partition, a deleted pod that the update has not reached returns with the old template.
+    rollingUpdate:
+      partition: 0
+    {{- else if lookup "apps/v1" "StatefulSet" .Release.Namespace .Release.Name | dig "spec" "updateStrategy" "rollingUpdate" dict }}
+    # Helm 3 would keep a partition that a failed upgrade has set.
+    rollingUpdate: null
+    {{- end }}
+  selector:
+    matchLabels:
+      app: {{ include "fencepost.app" . | quote }}
+  template:
+    {{- include "fencepost.pod" . | nindent 4 }}
+  volumeClaimTemplates:
+    - metadata:
+        name: data
+      spec:
+        accessModes: [{{ .Values.storage.accessMode }}]
+        {{- with .Values.storage.className }}
+        storageClassName: {{ quote . }}
+        {{- end }}
+        resources:
+          requests:
+            storage: {{ quote .Values.storage.size }}

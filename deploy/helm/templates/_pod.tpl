@@ -1,32 +1,4 @@
-{{/* The spec of the StatefulSet, without `replicas`. */}}
-{{- define "fencepost.statefulSetSpec" -}}
-serviceName: {{ quote .Release.Name }}
-ordinals:
-  start: 1
-# The nodes form the cluster when all of them run.
-podManagementPolicy: Parallel
-# With RollingUpdate, the next pod restarts when the previous one is ready.
-updateStrategy:
-  type: {{ include "fencepost.updateStrategy" . }}
-selector:
-  matchLabels:
-    app: {{ include "fencepost.app" . | quote }}
-template:
-  {{- include "fencepost.pod" . | nindent 2 }}
-volumeClaimTemplates:
-  - metadata:
-      name: data
-    spec:
-      accessModes: [{{ .Values.storage.accessMode }}]
-      {{- with .Values.storage.className }}
-      storageClassName: {{ quote . }}
-      {{- end }}
-      resources:
-        requests:
-          storage: {{ quote .Values.storage.size }}
-{{- end }}
-
-{{/* Its pod template. */}}
+{{/* The pod template of the StatefulSet. */}}
 {{- define "fencepost.pod" -}}
 metadata:
   labels:
