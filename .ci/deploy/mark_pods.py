@@ -9,6 +9,7 @@ import json
 import ssl
 import time
 from pathlib import Path
+from typing import Any
 from urllib.error import HTTPError
 from urllib.request import Request, urlopen
 
@@ -19,13 +20,15 @@ HEADERS = {
     "Content-Type": "application/merge-patch+json",
 }
 
+Resource = dict[str, Any]
 
-def items(kind):
+
+def items(kind: str) -> dict[str, Resource]:
     with urlopen(Request(URL + kind, headers=HEADERS), context=TLS) as response:
         return {it["metadata"]["name"]: it for it in json.load(response)["items"]}
 
 
-def mark(pod, runs, ready):
+def mark(pod: Resource, runs: bool, ready: bool) -> None:
     condition = {"type": "Ready", "status": str(ready)}
     phase = "Running" if runs else "Pending"
     old = pod["status"]
@@ -45,11 +48,11 @@ def mark(pod, runs, ready):
             raise
 
 
-def can_run(pod):
+def can_run(pod: Resource) -> bool:
     return "typo" not in pod["spec"]["containers"][0]["image"] and not Path("down", pod["metadata"]["name"]).exists()
 
 
-def update(service, pods, voters):
+def update(service: Resource, pods: dict[str, Resource], voters: set[str]) -> bool:
     """Marks the pods of one cluster, and returns whether it has a majority."""
     name = service["metadata"]["name"]
     own = {key: pod for key, pod in pods.items() if pod["spec"].get("subdomain") == name}
@@ -67,8 +70,9 @@ def update(service, pods, voters):
     return majority
 
 
-def main():
-    serving, voters = set(), set()
+def main() -> None:
+    serving: set[str] = set()
+    voters: set[str] = set()
     while True:
         pods = items("pods")
         # The claims whose pod has run.
