@@ -19,10 +19,7 @@ async fn invalid_arguments_are_explained() {
         (&["acquire", "x", "--request-id", "xyz"], "hexadecimal"),
         (&["release", "x", "0"], "between 1 and"),
         (&["release", "x", "1.5"], "decimal number"),
-        (
-            &["cluster", "promote", "0"],
-            "node_id".to_uppercase().leak(),
-        ),
+        (&["cluster", "promote", "0"], "a node id is a number"),
         (&["bench", "dance"], "bench <SCENARIO>"),
     ];
     for (args, part) in cases {

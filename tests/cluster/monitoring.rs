@@ -46,6 +46,8 @@ async fn the_metrics_page_contains_all_documented_metrics() {
     );
     let missing: Vec<_> = documented
         .iter()
+        // These need an access file. The tests of the limits of callers check them.
+        .filter(|name| !name.starts_with("fencepost_caller_"))
         .filter(|name| !served.contains(&format!("# TYPE {} ", name.trim_end_matches("_total"))))
         .collect();
     assert!(
