@@ -43,7 +43,7 @@ pub enum ErrorKind {
     Refused,
     /// The cluster does not know the caller, or the caller lacks a permission. The message says which.
     Denied,
-    /// The cluster is at a limit, or a disk is nearly full. Waiting did not help, or cannot help.
+    /// The cluster or the caller is at a limit, or a disk is nearly full. Waiting did not help, or cannot help.
     Exhausted,
     /// The call timed out, and certainly had no effect.
     Unavailable,
@@ -270,7 +270,7 @@ impl fmt::Display for Error {
             )?,
             ErrorKind::Refused => f.write_str("refused")?,
             ErrorKind::Denied => f.write_str("access denied")?,
-            ErrorKind::Exhausted => f.write_str("the cluster is at a limit")?,
+            ErrorKind::Exhausted => f.write_str("a limit was reached")?,
             ErrorKind::Unavailable => {
                 f.write_str("no node could process the call, and nothing happened")?
             }

@@ -139,11 +139,14 @@ fn a_mistake_in_a_limit_names_the_caller_the_key_and_the_form() {
         ("max_ttl = '600'", "such as \"10m\""),
         ("max_ttl = '25h'", "from 100ms to 24h"),
         ("max_locks = 1", "max_grants"),
+        ("[biling]\nmax_grants = 1", "[biling]: it has only limits"),
     ] {
         let error = AccessRules::parse(&access_file(limit)).unwrap_err();
         assert!(error.contains(part), "`{part}` is in: {error}");
     }
     AccessRules::parse(&access_file("max_grants = 10_000\nmax_ttl = '1h 30m'")).unwrap();
+    // The removal of a leaked token must take effect.
+    AccessRules::parse("[billing]\ntokens = []\nhold = ['*']\nmax_grants = 1").unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -336,7 +339,8 @@ async fn a_long_ttl_is_refused_and_the_other_items_of_its_call_are_renewed() {
     let refusal = send(&billing, copy("a", "me", 1)).await.unwrap_err();
     assert_eq!(
         refusal.message,
-        "ttl_ms: the caller `billing` asks for 1h, and its limit in the access file is `max_ttl = \"10m\"`"
+        "ttl_ms: the caller `billing` asks for 1h, and its limit in the access file is `max_ttl = \"10m\"`: \
+         use a shorter TTL, and renew the lock"
     );
     let a = grant(&billing, acquire("a", "me", 10 * MINUTE_MS)).await;
     let b = grant(&billing, acquire("b", "me", MINUTE_MS)).await;

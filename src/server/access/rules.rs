@@ -180,6 +180,15 @@ struct CallerTable {
     max_ttl: Option<toml::Value>,
 }
 
+impl CallerTable {
+    /// A table with rights may lack credentials, so that an operator can remove those that have leaked.
+    fn has_no_caller(&self) -> bool {
+        let credentials = [&self.certificates, &self.tokens];
+        let rights = [&self.read, &self.hold, &self.admit];
+        !self.operate && credentials.into_iter().chain(rights).all(Vec::is_empty)
+    }
+}
+
 impl AccessRules {
     /// Reads an access file.
     ///
@@ -239,6 +248,11 @@ impl AccessRules {
             max_waiters: limits::parse_count("max_waiters", table.max_waiters.as_ref())?,
             max_ttl: limits::parse_ttl("max_ttl", table.max_ttl.as_ref())?,
         };
+        if limits != CallerLimits::default() && table.has_no_caller() {
+            return Err(
+                "it has only limits, so they apply to nobody: put them into the table of the caller".into(),
+            );
+        }
         let caller = Arc::new(Caller {
             name: name.to_owned(),
             read: table.read,

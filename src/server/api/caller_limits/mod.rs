@@ -185,7 +185,7 @@ impl LimitedCaller<'_> {
         let Some(&(first, ttl)) = found.first() else {
             return Ok(None);
         };
-        self.state.refusals.fetch_add(1, Ordering::Relaxed);
+        self.record_refusal("max_ttl");
         let mut limit = self.ttl_limit(ttl, max);
         if found.len() < renewals.len() {
             limit.push_str("; the items within the limit were processed");
@@ -199,14 +199,15 @@ impl LimitedCaller<'_> {
 
     /// Without `retry_after`, so that clients report the failure instead of retrying it.
     fn refuse(&self, excess: Excess) -> Failure {
-        self.state.refusals.fetch_add(1, Ordering::Relaxed);
         let (has, what, key, max) = match excess {
             Excess::Ttl { ttl, max } => {
+                self.record_refusal("max_ttl");
                 return Failure::invalid("ttl_ms", self.ttl_limit(ttl, max));
             }
             Excess::Grants { has, max } => (has, "grants and waiters", "max_grants", max),
             Excess::Waiters { has, max } => (has, "waiters", "max_waiters", max),
         };
+        self.record_refusal(key);
         let message = format!(
             "the caller `{}` has {has} {what}, and its limit in the access file is `{key} = {max}`: retry \
              when some have ended, or ask an operator to raise the limit",
@@ -215,10 +216,17 @@ impl LimitedCaller<'_> {
         Failure::new(Reason::Limit, message)
     }
 
+    fn record_refusal(&self, limit: &str) {
+        self.state.refusals.fetch_add(1, Ordering::Relaxed);
+        let caller = self.name;
+        tracing::warn!(caller, limit, "refused a call at a limit of its caller");
+    }
+
     fn ttl_limit(&self, ttl: Ttl, max: Ttl) -> String {
         let [ttl, max] = [ttl, max].map(|ttl| humantime::format_duration(ttl.as_duration()));
         format!(
-            "the caller `{}` asks for {ttl}, and its limit in the access file is `max_ttl = \"{max}\"`",
+            "the caller `{}` asks for {ttl}, and its limit in the access file is `max_ttl = \"{max}\"`: use a \
+             shorter TTL, and renew the lock",
             self.name
         )
     }
