@@ -17,6 +17,12 @@ use crate::{
 
 const TTL: u64 = 60_000;
 
+/// For a task that repeats calls and ignores their errors. While the runtime shuts down, calls fail without yielding, so
+/// the task would otherwise never be aborted.
+async fn allow_abort() {
+    tokio::task::coop::consume_budget().await;
+}
+
 fn withdraw(resource: &str, holder: &str, request_id: Vec<u8>) -> v1::WithdrawRequest {
     v1::WithdrawRequest {
         resource: resource.to_owned(),
@@ -42,6 +48,7 @@ async fn withdrawals_without_effect_take_no_capacity_from_grants() {
                 let id = [&caller.to_be_bytes()[..], &number.to_be_bytes()].concat();
                 // Most of them are refused. What matters is that they arrive.
                 let _ = issuer.withdraw(withdraw("r", "nobody", id)).await;
+                allow_abort().await;
             }
         });
     }
@@ -70,6 +77,7 @@ async fn releases_and_renewals_of_unknown_tokens_take_no_capacity_from_grants() 
                     items: vec![renew("r", "nobody", caller)],
                 };
                 let _ = issuer.renew(renewal).await;
+                allow_abort().await;
             }
         });
     }
@@ -134,6 +142,7 @@ async fn overload(issuer: &IssuerClient<Channel>, refusal: &'static str) -> Join
                 if failure.is_some_and(|failure| failure.message().contains(refusal)) {
                     refused.send_replace(true);
                 }
+                allow_abort().await;
             }
         });
     }
