@@ -124,10 +124,6 @@ is_ready() {
         | "\($get.scheme)://\($address):\($port)\($get.path)"' --arg address "${pod_addresses[$1]}")"
 }
 
-is_not_ready() {
-    ! is_ready "$1"
-}
-
 start_pods() {
     local pod
     for pod in $(pod_names); do start_pod "$pod"; done
