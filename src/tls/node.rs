@@ -195,12 +195,12 @@ impl NodeConfig {
             .allow_unauthenticated()
             .build()
             .map_err(no_ca)?;
-        let port = |callers, protocol| {
-            let server = server_config(&own, Arc::clone(&callers), protocol);
+        let port = |callers, protocols: &[&str]| {
+            let server = server_config(&own, Arc::clone(&callers), protocols);
             let server = server.map_err(|error| files.certificate_error(&error.to_string()))?;
             Ok(PortConfig { server, callers })
         };
-        let client_port = port(clients, "h2")?;
+        let client_port = port(clients, &["h2", "http/1.1"])?;
         let certificate = own.chain.first().cloned();
         let (valid_at, expires) = peers
             .check_own(&own.chain)
@@ -208,8 +208,8 @@ impl NodeConfig {
         Ok(Self {
             expiry: Expiry::new(own.chain.clone(), credentials.cas),
             client_port,
-            peer_port: port(Arc::clone(&peers) as Arc<dyn ClientCertVerifier>, "h2")?,
-            http_port: port(WebPkiClientVerifier::no_client_auth(), "http/1.1")?,
+            peer_port: port(Arc::clone(&peers) as Arc<dyn ClientCertVerifier>, &["h2"])?,
+            http_port: port(WebPkiClientVerifier::no_client_auth(), &["http/1.1"])?,
             to_peers: Arc::new(
                 config_to_peers(own, peers)
                     .map_err(|error| files.certificate_error(&error.to_string()))?,
@@ -264,14 +264,17 @@ fn parse_peer_name(name: &str) -> Result<ServerName<'static>, TlsError> {
 fn server_config(
     own: &OwnCertificate,
     callers: Arc<dyn ClientCertVerifier>,
-    protocol: &str,
+    protocols: &[&str],
 ) -> Result<Arc<ServerConfig>, Error> {
     let mut config = ServerConfig::builder_with_provider(provider())
         .with_protocol_versions(&[&TLS13])
         .expect(TLS_13_EXPECTED)
         .with_client_cert_verifier(callers)
         .with_single_cert(own.chain.clone(), own.key.clone_key())?;
-    config.alpn_protocols = vec![protocol.as_bytes().to_vec()];
+    config.alpn_protocols = protocols
+        .iter()
+        .map(|name| name.as_bytes().to_vec())
+        .collect();
     config.send_tls13_tickets = 0;
     config.session_storage = Arc::new(NoServerSessionStorage {});
     Ok(Arc::new(config))

@@ -174,7 +174,7 @@ impl Api {
 
     /// Limits the waiting calls of a connection. Each occupies an HTTP/2 stream for a long time, and the other
     /// calls need some too.
-    fn waiting_call_permit(
+    pub(super) fn waiting_call_permit(
         &self,
         wait: Duration,
         extensions: &Extensions,

@@ -2,7 +2,7 @@
 //!
 //! [`validate`] checks a request, and [`method`] finds the leader. What the leader does is in `issuer/` for
 //! lock holders, in `guard/` for guards, in `cluster/` for operators and in `locks/` for dashboards. [`services`] lists
-//! all methods, and says how to add one.
+//! all methods, and says how to add one. [`json`] offers some of them over plain HTTP.
 
 mod access;
 mod call_limit;
@@ -13,6 +13,7 @@ mod deadline;
 mod forwarded;
 mod guard;
 mod issuer;
+mod json;
 mod locks;
 mod malformed;
 mod method;
@@ -59,7 +60,10 @@ use crate::{
 };
 
 pub use forwarded::ForwardedCalls;
+pub(crate) use json::JsonAdmission;
 pub use pipeline::PipelineLimits;
+#[cfg(test)]
+pub(crate) use serve::HTTP2;
 pub(crate) use serve::serve_on;
 #[allow(deprecated, reason = "released")]
 pub use serve::{HEALTH_NAMES, serve};

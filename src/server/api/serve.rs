@@ -1,4 +1,4 @@
-//! Serves the client port: the API, health checks and reflection.
+//! Serves the client port: the gRPC and JSON APIs, health checks and reflection.
 
 use std::time::Duration;
 
@@ -23,7 +23,7 @@ use tonic_health::{pb::health_server, server::HealthService};
 use crate::port::{self, BudgetLimits, ConnectionTimeouts, Http2Settings, Listener, Router};
 
 use super::{
-    Api,
+    Api, JsonAdmission, json,
     malformed::{REQUEST_BYTES_MAX, RejectMalformed},
 };
 
@@ -32,9 +32,9 @@ use super::{
 const RESPONSE_BYTES_MAX: usize = 4 << 20;
 
 /// The limits of the client port. Their totals are in docs/limits.md, "Memory".
-const HTTP2: Http2Settings = Http2Settings {
-    // The HTTP/2 preface and an empty SETTINGS frame must arrive in time. Afterwards, pings detect dead
-    // clients.
+pub(crate) const HTTP2: Http2Settings = Http2Settings {
+    // The HTTP/2 preface and an empty SETTINGS frame must arrive in time, or as much of an HTTP/1 request. Afterwards,
+    // pings or the idle timeout detect dead clients.
     timeouts: ConnectionTimeouts::Handshake {
         bytes: 24 + 9,
         timeout: Duration::from_secs(10),
@@ -100,26 +100,21 @@ pub async fn serve(
     shutdown: CancellationToken,
 ) {
     let listener = Listener::System(listener);
-    serve_on(tls, listener, api, health, shutdown).await;
+    let no_json = JsonAdmission::default();
+    serve_on(tls, listener, api, no_json, health, shutdown).await;
 }
 
 pub(crate) async fn serve_on(
     tls: Option<PortTls>,
     listener: Listener,
     api: Api,
+    admission: JsonAdmission,
     health: HealthService,
     shutdown: CancellationToken,
 ) {
     let connection_limit = api.connection_limit.clone();
-    port::serve_on(
-        HTTP2,
-        tls,
-        listener,
-        connection_limit,
-        router(api, health),
-        shutdown,
-    )
-    .await;
+    let router = router(api.clone(), health).with_json(json::service(api, admission));
+    port::serve_on(HTTP2, tls, listener, connection_limit, router, shutdown).await;
 }
 
 fn router(api: Api, health: HealthService) -> Router {

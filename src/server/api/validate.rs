@@ -197,7 +197,7 @@ pub(super) fn issuer(text: &str) -> Result<IssuerName, Failure> {
     IssuerName::new(text).map_err(|error| invalid_name("", &error))
 }
 
-fn holder(at: &str, text: &str) -> Result<Holder, Failure> {
+pub(super) fn holder(at: &str, text: &str) -> Result<Holder, Failure> {
     Holder::new(text).map_err(|error| invalid_name(at, &error))
 }
 

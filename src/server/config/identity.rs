@@ -224,12 +224,6 @@ fn own_entry(peers: &BTreeMap<u64, String>, own_addresses: &[String]) -> Option<
 }
 
 impl Config {
-    fn is_on(&self, switch: &str) -> bool {
-        self.raw_values
-            .get(switch)
-            .is_some_and(|raw| raw.text == "true")
-    }
-
     /// Returns the settings for replacing a member, if this node found its address in `peers` and has no fixed id.
     pub(crate) fn replace_settings(&self) -> Option<ReplaceSettings> {
         let has_no_id =

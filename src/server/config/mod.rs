@@ -151,6 +151,16 @@ impl Config {
         validate::validate(sources).map_err(ConfigErrors)
     }
 
+    fn is_on(&self, switch: &str) -> bool {
+        self.raw_values
+            .get(switch)
+            .is_some_and(|raw| raw.text == "true")
+    }
+
+    pub(crate) fn has_json_api(&self) -> bool {
+        !self.is_on("no-json-api")
+    }
+
     /// Returns likely mistakes that do not keep the node from starting. A running node logs them itself.
     #[must_use]
     pub fn warnings(&self) -> Vec<String> {

@@ -110,7 +110,7 @@ pub const SETTINGS: &[Setting] = &[
         "IP:PORT",
         Some("127.0.0.1:7100"),
         ADDRESSES,
-        "The address where this node accepts clients (gRPC).",
+        "The address where this node accepts clients, with gRPC and with JSON over HTTP.",
     ),
     value(
         "advertise",
@@ -120,6 +120,15 @@ pub const SETTINGS: &[Setting] = &[
         "The address where clients reach --listen. Without it, the bound address. Required if \
          --listen is 0.0.0.0 or [::].",
     ),
+    Setting {
+        name: "no-json-api",
+        placeholder: "",
+        default: Some("false"),
+        kind: SettingKind::Switch,
+        group: ADDRESSES,
+        help: "Serve only gRPC at --listen. The calls in docs/locks-over-http.md then fail with \
+               status 403.",
+    },
     value(
         "peer-listen",
         "IP:PORT",

@@ -31,7 +31,7 @@ use tonic_health::server::{HealthReporter, HealthService};
 
 use super::{
     access::AccessControl,
-    api::{self, Api, ApiDependencies, ForwardedCalls, PipelineLimits},
+    api::{self, Api, ApiDependencies, ForwardedCalls, JsonAdmission, PipelineLimits},
     audit::AuditLog,
     clock,
     config::{ClusterSetup, Config},
@@ -210,7 +210,7 @@ impl Node {
             clients: JoinSet::new(),
             tasks: JoinSet::new(),
         };
-        node.serve(ports, api, metrics);
+        node.serve(ports, api, JsonAdmission::new(config), metrics);
         node.spawn_file_tasks(config, access);
         Ok(node)
     }
@@ -228,7 +228,7 @@ impl Node {
         }
     }
 
-    fn serve(&mut self, ports: Ports, api: Api, metrics: Arc<Metrics>) {
+    fn serve(&mut self, ports: Ports, api: Api, json: JsonAdmission, metrics: Arc<Metrics>) {
         let reporter = self.health.clone();
         let health = HealthService::from_health_reporter(reporter.clone());
         let drain = self.drain.clone();
@@ -236,7 +236,7 @@ impl Node {
         let tls = move |port| Some(tls.as_ref()?.port(port));
         let client_tls = tls(Port::Client);
         self.clients.spawn(async move {
-            api::serve_on(client_tls, ports.client, api, health, drain).await;
+            api::serve_on(client_tls, ports.client, api, json, health, drain).await;
             Ok(())
         });
         let raft = self.raft.clone();

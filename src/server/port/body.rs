@@ -17,10 +17,13 @@ use super::stream::{MessageTimeout, SMALL_BYTES, StreamUsage};
 
 const RETRY_AFTER: Duration = Duration::from_millis(50);
 
-pub(super) fn out_of_memory() -> Status {
+pub(super) fn out_of_memory() -> Failure {
     let message = "this node's memory for callers is used up: retry later, or use another node";
-    let failure = Failure::new(Reason::Overloaded, message).retry_after(RETRY_AFTER);
-    failure.into_status()
+    Failure::new(Reason::Overloaded, message).retry_after(RETRY_AFTER)
+}
+
+pub(super) fn incomplete(field: &str) -> Failure {
+    Failure::invalid(field, "sent completely and without a long pause")
 }
 
 pub(super) struct RequestBody {
@@ -52,7 +55,7 @@ impl RequestBody {
             && more > 0
         {
             if !self.stream.try_reserve(more, true) {
-                return Err(out_of_memory());
+                return Err(out_of_memory().into_status());
             }
             self.held = largest;
         }
@@ -83,10 +86,7 @@ impl Body for RequestBody {
             Poll::Pending if this.is_streaming && this.messages.is_between() => Poll::Pending,
             Poll::Pending => {
                 ready!(this.message_timeout.poll_expired(&this.stream, context));
-                let limit = "sent completely and without a long pause";
-                Poll::Ready(Some(Err(Failure::invalid("message", limit)
-                    .into_status()
-                    .into())))
+                Poll::Ready(Some(Err(incomplete("message").into_status().into())))
             }
         }
     }

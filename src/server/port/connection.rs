@@ -3,7 +3,7 @@
 use std::{
     io,
     net::IpAddr,
-    pin::Pin,
+    pin::{Pin, pin},
     sync::Arc,
     task::{Context, Poll},
     time::Duration,
@@ -11,7 +11,7 @@ use std::{
 
 use fencepost_tls::ServerStream;
 use tokio::{
-    io::{AsyncRead, AsyncWrite, ReadBuf},
+    io::{AsyncRead, AsyncReadExt, AsyncWrite, ReadBuf},
     time::Sleep,
 };
 use tokio_util::{either::Either, sync::CancellationToken};
@@ -61,6 +61,8 @@ pub struct Connection {
     timeouts: ConnectionTimeouts,
     read: usize,
     has_received: bool,
+    /// What [`Connection::is_http1`] has read. The next reads return it.
+    peeked: Vec<u8>,
     /// `None` once there is nothing to wait for.
     timer: Option<Pin<Box<Sleep>>>,
     /// Nothing is read while the other end does not read, or its calls would pile up responses.
@@ -84,6 +86,7 @@ impl Connection {
             timeouts,
             read: 0,
             has_received: false,
+            peeked: Vec::new(),
             timer: Some(Box::pin(tokio::time::sleep(timeout))),
             is_write_blocked: false,
             has_skipped_read: false,
@@ -94,6 +97,15 @@ impl Connection {
 
     pub(super) fn usage(&self) -> Arc<ConnectionUsage> {
         Arc::clone(self.slot.usage())
+    }
+
+    /// Waits for the first bytes, and returns whether they begin a request of HTTP/1.
+    pub(super) async fn is_http1(&mut self) -> io::Result<bool> {
+        let mut first = [0; 4];
+        self.read_exact(&mut first).await?;
+        self.peeked = first.to_vec();
+        // The preface of HTTP/2 looks like a request with this method.
+        Ok(first[0].is_ascii_alphabetic() && first != *b"PRI ")
     }
 
     /// Logs a TLS handshake at a port without TLS. To HTTP, it is only an invalid request.
@@ -153,6 +165,11 @@ impl AsyncRead for Connection {
         context: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
+        if !self.peeked.is_empty() {
+            let count = self.peeked.len().min(buffer.remaining());
+            buffer.put_slice(self.peeked.drain(..count).as_slice());
+            return Poll::Ready(Ok(()));
+        }
         let Connection { pace, slot, .. } = &mut *self;
         let is_paused = pace
             .poll_ready(slot.usage().refusals(), context)
@@ -247,6 +264,29 @@ impl AsyncWrite for Connection {
 
     fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
         Pin::new(&mut self.stream).poll_shutdown(context)
+    }
+}
+
+/// Runs the protocol of a connection until it ends, or until `abort`. When `closing` is ready, it calls `shut_down`, and
+/// waits at most for the time that `closing` returns.
+pub(super) async fn drive<P: Future>(
+    mut protocol: Pin<&mut P>,
+    shut_down: impl FnOnce(Pin<&mut P>),
+    closing: impl Future<Output = Duration>,
+    abort: impl Future<Output = ()>,
+) {
+    let mut abort = pin!(abort);
+    let time_left = tokio::select! {
+        // The callers see any error themselves.
+        _ = protocol.as_mut() => return,
+        () = abort.as_mut() => return,
+        time_left = closing => time_left,
+    };
+    shut_down(protocol.as_mut());
+    tokio::select! {
+        _ = protocol => {}
+        () = abort => {}
+        () = tokio::time::sleep(time_left) => {}
     }
 }
 

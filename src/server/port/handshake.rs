@@ -1,6 +1,6 @@
 //! The TLS handshake of a new connection.
 
-use std::{future::poll_fn, net::SocketAddr, task::Poll, time::Duration};
+use std::{future::poll_fn, net::SocketAddr, time::Duration};
 
 use fencepost_tls::{Caller, Port, PortTls};
 use tokio_util::either::Either;
@@ -35,10 +35,7 @@ impl NewConnection {
         let Some(tls) = tls else {
             return Some((self.without_tls(), None));
         };
-        let closed = poll_fn(|context| match self.slot.is_closed(context) {
-            true => Poll::Ready(()),
-            false => Poll::Pending,
-        });
+        let closed = poll_fn(|context| self.slot.usage().poll_closed(context));
         let accepted = tokio::select! {
             accepted = tls.accept(self.stream.into_system()) => accepted,
             () = closed => return None,

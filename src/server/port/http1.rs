@@ -17,7 +17,7 @@ use tonic::{
 use super::{ConnectionLimit, ConnectionTimeouts, Listener};
 
 /// The read buffer, which also limits the headers of a request. hyper allows no smaller one.
-const BUFFER_BYTES: usize = 8 << 10;
+pub(super) const BUFFER_BYTES: usize = 8 << 10;
 
 /// How an HTTP/2 client says hello.
 const HTTP2_PREFACE: &[u8] = b"PRI * HTTP/2.0";

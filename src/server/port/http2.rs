@@ -1,25 +1,19 @@
-//! gRPC over HTTP/2, with limits on what callers can make this node hold.
+//! HTTP/2 connections: their settings, and a task with its own memory account for each stream.
 
-use std::{convert::Infallible, future::Future, pin::pin, sync::Arc, time::Duration};
+use std::{convert::Infallible, pin::pin, sync::Arc, time::Duration};
 
-use fencepost_tls::{Caller, PortTls};
-use hyper::{body::Incoming, rt::Executor, server::conn::http2::Builder, service::service_fn};
-use hyper_util::rt::{TokioIo, TokioTimer};
-use tokio::{net::TcpListener, sync::Notify};
-use tokio_util::{sync::CancellationToken, task::TaskTracker};
-use tonic::{
-    Code,
-    body::Body,
-    codegen::http::{Request, Response},
-    service::Routes,
+use hyper::{
+    Request, Response, body::Incoming, rt::Executor, server::conn::http2::Builder,
+    service::service_fn,
 };
+use hyper_util::rt::{TokioIo, TokioTimer};
+use tokio::sync::Notify;
 
 use super::{
-    Budget, BudgetLimits, ConnectionBudget, ConnectionInfo, ConnectionLimit, ConnectionTimeouts,
-    Listener, Router, TlsClient,
-    body::{RequestBody, ResponseBody, out_of_memory},
-    handshake::NewConnection,
-    open_connections::{ConnectionUsage, client_network},
+    BudgetLimits, Connection, ConnectionBudget, ConnectionTimeouts,
+    body::ResponseBody,
+    connection::drive,
+    open_connections::ConnectionUsage,
     stream::{self, StreamUsage},
 };
 
@@ -61,162 +55,43 @@ pub fn protect_connection() {
     let _ = STREAM.try_with(|stream| stream.connection().protect());
 }
 
-/// Serves callers until `shutdown`, then waits for the calls in progress. If the future is dropped, these
-/// may still finish in the background.
-pub async fn serve(
+/// Serves a connection until it ends. When `closing` is ready, the calls in progress have the time that it returns.
+pub(super) async fn serve<F>(
     settings: Http2Settings,
-    tls: Option<PortTls>,
-    listener: TcpListener,
-    connection_limit: ConnectionLimit,
-    routes: Routes,
-    shutdown: CancellationToken,
-) {
-    let listener = Listener::System(listener);
-    let router = Router::new(routes);
-    serve_on(settings, tls, listener, connection_limit, router, shutdown).await;
+    connection: Connection,
+    budget: ConnectionBudget,
+    answer: impl Fn(Request<Incoming>) -> F,
+    closing: impl Future<Output = Duration>,
+) where
+    F: Future<Output = Result<Response<ResponseBody>, Infallible>> + Send + 'static,
+{
+    let close = Arc::new(Notify::new());
+    let streams = StreamExecutor {
+        budget,
+        connection: connection.usage(),
+        close: Arc::clone(&close),
+    };
+    let service = service_fn(answer);
+    let connection = settings
+        .builder(streams)
+        .serve_connection(TokioIo::new(connection), service);
+    let connection = pin!(connection);
+    drive(
+        connection,
+        |it| it.graceful_shutdown(),
+        closing,
+        close.notified(),
+    )
+    .await;
 }
 
-pub(crate) async fn serve_on(
-    settings: Http2Settings,
-    tls: Option<PortTls>,
-    listener: Listener,
-    connection_limit: ConnectionLimit,
-    router: Router,
-    shutdown: CancellationToken,
-) {
-    let connections = TaskTracker::new();
-    let port = Arc::new(Port {
-        settings,
-        tls,
-        connection_limit,
-        budget: Budget::new(settings.budget),
-        router,
-    });
-    for number in 0.. {
-        let connection = tokio::select! {
-            biased;
-            () = shutdown.cancelled() => break,
-            accepted = port.connection_limit.accept(&listener, settings.timeouts) => accepted,
-        };
-        let closing = shutdown.child_token();
-        connections.spawn(Arc::clone(&port).serve(connection, number, closing));
-    }
-    // New clients get an error immediately, and can try another node.
-    drop(listener);
-    connections.close();
-    connections.wait().await;
-}
-
-/// What all connections of a port share.
-struct Port {
-    settings: Http2Settings,
-    tls: Option<PortTls>,
-    connection_limit: ConnectionLimit,
-    budget: Budget,
-    router: Router,
-}
-
-impl Port {
-    /// Serves one connection until it ends. After `closing`, it ends once the calls in progress are done.
-    async fn serve(self: Arc<Self>, new: NewConnection, number: u64, closing: CancellationToken) {
-        let client = client_network(new.from.ip());
-        let secured = tokio::select! {
-            secured = new.secure(self.tls.as_ref(), &self.connection_limit) => secured,
-            () = closing.cancelled() => None,
-        };
-        let Some((connection, caller)) = secured else {
-            return;
-        };
-        let settings = self.settings;
-        let budget = self.budget.connection();
-        if caller
-            .as_ref()
-            .is_some_and(|caller| caller.names.is_empty())
-        {
-            budget.limit_to_own();
-        }
-        let streams = StreamExecutor {
-            budget,
-            connection: connection.usage(),
-            close: Arc::default(),
-        };
-        let close = Arc::clone(&streams.close);
-        // The other half of the streams stays free for calls that do not wait.
-        let waiting_calls_max = settings.streams_max as usize / 2;
-        let tls = caller.as_ref().map(|caller| TlsClient {
-            names: Arc::clone(&caller.names),
-        });
-        let connection_info = ConnectionInfo::new(
-            client,
-            number,
-            waiting_calls_max,
-            tls,
-            closing.clone(),
-            connection.usage(),
-        );
-        let port = Arc::clone(&self);
-        let service = service_fn(move |request| {
-            Arc::clone(&port).handle_request(connection_info.clone(), request)
-        });
-        let connection = settings
-            .builder(streams)
-            .serve_connection(TokioIo::new(connection), service);
-        let mut connection = pin!(connection);
-        let time_left = tokio::select! {
-            // The callers see any error themselves.
-            _ = connection.as_mut() => return,
-            () = close.notified() => return,
-            () = closing.cancelled() => Duration::MAX,
-            time_left = self.distrust(caller, number) => time_left,
-        };
-        closing.cancel();
-        connection.as_mut().graceful_shutdown();
-        tokio::select! {
-            _ = connection => {}
-            () = close.notified() => {}
-            () = tokio::time::sleep(time_left) => {}
-        }
-    }
-
-    async fn handle_request(
-        self: Arc<Self>,
-        connection_info: ConnectionInfo,
-        request: Request<Incoming>,
-    ) -> Result<Response<ResponseBody>, Infallible> {
-        let stream = STREAM.get();
-        let response = if stream.is_admitted() && stream.try_reserve_headers(request.headers()) {
-            let is_streaming = self.settings.is_streaming(request.uri().path());
-            let mut request = request
-                .map(|body| Body::new(RequestBody::new(body, Arc::clone(&stream), is_streaming)));
-            request.extensions_mut().insert(stream.budget().clone());
-            request.extensions_mut().insert(connection_info);
-            self.router.call(request).await?
-        } else {
-            out_of_memory().into_http()
-        };
-        if is_exhausted(&response) {
-            stream.connection().record_refusal();
-        }
-        Ok(response.map(|body| ResponseBody::new(body, stream)))
-    }
-
-    /// Waits until new certificates and CAs exclude the caller. Returns how long its calls may still take.
-    async fn distrust(&self, caller: Option<Caller>, number: u64) -> Duration {
-        match self.tls.as_ref().zip(caller) {
-            Some((tls, caller)) => tls.distrust(caller, number).await,
-            None => std::future::pending().await,
-        }
-    }
-}
-
-/// Whether a call has failed with `RESOURCE_EXHAUSTED`. Without a response message, the status is in the headers.
-fn is_exhausted(response: &Response<Body>) -> bool {
-    let status = response.headers().get("grpc-status");
-    status.is_some_and(|status| Code::from_bytes(status.as_bytes()) == Code::ResourceExhausted)
+/// The stream of the current call.
+pub(super) fn current_stream() -> Arc<StreamUsage> {
+    STREAM.get()
 }
 
 impl Http2Settings {
-    fn is_streaming(&self, path: &str) -> bool {
+    pub(super) fn is_streaming(&self, path: &str) -> bool {
         let method = path.rsplit('/').next();
         method.is_some_and(|method| self.streaming_methods.contains(&method))
     }

@@ -14,6 +14,8 @@
 //! HTTP/2 clients ([`serve`]) can make a node hold requests that never finish and responses that are never
 //! read. Every stream counts the bytes that it holds against a [`Budget`], and ends if it makes no
 //! progress. A connection with very many refused calls is read slowly ([`pace`]).
+//!
+//! The client port also has a [`json`] service. Its callers may use HTTP/1 ([`keep_alive`]), where a request counts as a stream.
 
 mod body;
 mod budget;
@@ -22,9 +24,12 @@ mod connection_limit;
 mod handshake;
 mod http1;
 mod http2;
+mod json;
+mod keep_alive;
 mod open_connections;
 mod pace;
 mod router;
+mod server;
 mod socket;
 mod stream;
 mod streaming_methods;
@@ -35,8 +40,11 @@ pub use connection_limit::{ConnectionCounts, ConnectionLimit};
 #[allow(deprecated, reason = "released")]
 pub use http1::serve_once;
 pub(crate) use http1::serve_once_on;
-pub(crate) use http2::serve_on;
-pub use http2::{Http2Settings, protect_connection, serve};
+pub use http2::{Http2Settings, protect_connection};
+pub(crate) use json::{JsonRequest, JsonService};
 pub(crate) use router::Router;
+pub use server::serve;
+pub(crate) use server::serve_on;
 pub(crate) use socket::{Listener, Socket};
+pub(crate) use stream::SMALL_BYTES;
 pub(crate) use streaming_methods::lists_all_streaming_methods;

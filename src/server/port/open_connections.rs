@@ -18,7 +18,7 @@ use std::{
         Arc, Mutex, MutexGuard, PoisonError,
         atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering},
     },
-    task::Context,
+    task::{Context, Poll},
     time::{Duration, Instant},
 };
 
@@ -85,6 +85,23 @@ impl ConnectionUsage {
     fn close(&self) {
         self.closed.store(true, Ordering::SeqCst);
         self.task.wake();
+    }
+
+    /// Ready when the connection is closed from outside.
+    pub(super) fn poll_closed(&self, context: &Context<'_>) -> Poll<()> {
+        self.task.register(context.waker());
+        match self.closed.load(Ordering::SeqCst) {
+            true => Poll::Ready(()),
+            false => Poll::Pending,
+        }
+    }
+
+    fn last_used(&self) -> Instant {
+        self.opened + Duration::from_nanos(self.used_ns.load(Ordering::Relaxed))
+    }
+
+    pub(super) fn idle_time(&self) -> Duration {
+        clock::now().saturating_duration_since(self.last_used())
     }
 
     pub(super) fn record_use(&self) {
@@ -269,7 +286,7 @@ impl ConnectionTable {
         }
         let count = |address| self.by_address.get(&address).copied().unwrap_or(0);
         let of_address = Reverse(count(usage.address));
-        let last_used = usage.opened + Duration::from_nanos(usage.used_ns.load(Ordering::Relaxed));
+        let last_used = usage.last_used();
         let idle_time = now.saturating_duration_since(last_used);
         let has_calls = usage.calls.load(Ordering::Relaxed) > 0;
         // If any connection may be replaced immediately, members that share an address must not be the first.
@@ -309,8 +326,7 @@ pub(super) struct ConnectionSlot {
 impl ConnectionSlot {
     /// If not, `context` is woken when the connection is closed from outside.
     pub(super) fn is_closed(&self, context: &Context<'_>) -> bool {
-        self.usage.task.register(context.waker());
-        self.usage.closed.load(Ordering::SeqCst)
+        self.usage.poll_closed(context).is_ready()
     }
 
     pub(super) fn record_received(&self) {

@@ -1,4 +1,4 @@
-//! Passes each call to its gRPC service.
+//! Passes each call to its service.
 
 use std::convert::Infallible;
 
@@ -12,12 +12,15 @@ use tonic::{
     service::Routes,
 };
 
+use super::JsonService;
+
 type ResponseFuture = BoxFuture<Response<Body>, Infallible>;
 
 /// The services of a port.
 pub(crate) struct Router {
     routes: Routes,
     direct: Option<Direct>,
+    json: Option<JsonService>,
 }
 
 struct Direct {
@@ -31,6 +34,7 @@ impl Router {
         Self {
             routes: routes.prepare(),
             direct: None,
+            json: None,
         }
     }
 
@@ -46,6 +50,15 @@ impl Router {
             call: Box::new(move |request| service.clone().call(request)),
         });
         self
+    }
+
+    pub(crate) fn with_json(mut self, service: JsonService) -> Self {
+        self.json = Some(service);
+        self
+    }
+
+    pub(super) fn json(&self) -> Option<&JsonService> {
+        self.json.as_ref()
     }
 
     pub(super) fn call(&self, request: Request<Body>) -> ResponseFuture {

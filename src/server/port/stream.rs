@@ -1,4 +1,4 @@
-//! Memory and progress of one HTTP/2 stream.
+//! Memory and progress of one HTTP/2 stream, or of one HTTP/1 request.
 //!
 //! A stream may be idle for any time between messages: a watch waits for events, and a pipeline for work. But a
 //! partial request, or a response that is not read, must make progress.
@@ -27,7 +27,7 @@ pub(super) const STREAM_BYTES: usize = 12 << 10;
 
 /// [`STREAM_BYTES`] covers messages up to this size. So no small response, above all that of a grant, is
 /// ever lost for lack of memory.
-pub(super) const SMALL_BYTES: usize = 4 << 10;
+pub(crate) const SMALL_BYTES: usize = 4 << 10;
 
 /// [`STREAM_BYTES`] covers the headers of a call up to this size.
 const SMALL_HEADERS_BYTES: usize = 4 << 10;

@@ -1,0 +1,102 @@
+//! Requests that are not gRPC: reads the whole body within the limits of the port, and then calls their service.
+
+use std::{
+    future::poll_fn,
+    pin::Pin,
+    sync::Arc,
+    task::{Poll, ready},
+    time::Duration,
+};
+
+use bytes::Bytes;
+use fencepost_proto::failure::Failure;
+use futures_util::future::BoxFuture;
+use http::header::{CONTENT_TYPE, ORIGIN};
+use http_body::Body as _;
+use hyper::{Request, Response, StatusCode, body::Incoming};
+use tonic::body::Body;
+
+use super::{
+    ConnectionInfo,
+    body::{ResponseBody, incomplete, out_of_memory},
+    stream::{MessageTimeout, StreamUsage},
+};
+
+/// How much of a body that is too large is read and discarded. Most clients read the response only after they have sent
+/// everything, and would otherwise see a reset connection.
+const DISCARDED_BYTES_MAX: u64 = 1 << 20;
+
+/// A request with its body, or with the reason why it has none.
+pub(crate) type JsonRequest = Request<Result<Vec<u8>, Failure>>;
+
+/// A service with small requests and responses. A port with one also accepts HTTP/1, and passes all such requests to it.
+pub(crate) struct JsonService {
+    /// How its paths begin.
+    pub(crate) prefix: &'static str,
+    /// At most [`SMALL_BYTES`](super::SMALL_BYTES), which the memory of every stream covers.
+    pub(crate) body_bytes_max: usize,
+    /// How long an HTTP/1 connection stays open between requests.
+    pub(crate) idle_timeout: Duration,
+    pub(crate) call: Box<dyn Fn(JsonRequest) -> BoxFuture<'static, Response<Bytes>> + Send + Sync>,
+}
+
+impl JsonService {
+    /// Whether an HTTP/2 request is for this service. Those of web pages are, so that it refuses them: tonic ignores the
+    /// content type, and a page can send any body. Only with the content type of gRPC, the browser would ask first.
+    pub(super) fn takes<B>(&self, request: &Request<B>) -> bool {
+        let headers = request.headers();
+        let is_grpc = || {
+            let kind = headers.get(CONTENT_TYPE);
+            kind.is_some_and(|kind| kind.as_bytes().starts_with(b"application/grpc"))
+        };
+        let may_be_page = || headers.contains_key(ORIGIN) && !is_grpc();
+        request.uri().path().starts_with(self.prefix) || may_be_page()
+    }
+
+    pub(super) async fn answer(
+        &self,
+        stream: Arc<StreamUsage>,
+        connection: ConnectionInfo,
+        request: Request<Incoming>,
+    ) -> Response<ResponseBody> {
+        let (mut head, body) = request.into_parts();
+        let body = match stream.is_admitted() && stream.try_reserve_headers(&head.headers) {
+            true => self.read(body, &stream).await,
+            false => Err(out_of_memory()),
+        };
+        head.extensions.insert(stream.budget().clone());
+        head.extensions.insert(connection);
+        let response = (self.call)(Request::from_parts(head, body)).await;
+        if response.status() == StatusCode::TOO_MANY_REQUESTS {
+            stream.connection().record_refusal();
+        }
+        response.map(|bytes| ResponseBody::new(Body::new(axum::body::Body::from(bytes)), stream))
+    }
+
+    async fn read(&self, mut body: Incoming, stream: &StreamUsage) -> Result<Vec<u8>, Failure> {
+        let (mut bytes, mut received) = (Vec::new(), 0);
+        let mut timeout = MessageTimeout::default();
+        let max = self.body_bytes_max;
+        while body.size_hint().lower().saturating_add(received as u64) <= DISCARDED_BYTES_MAX {
+            let frame = poll_fn(|context| match Pin::new(&mut body).poll_frame(context) {
+                Poll::Ready(frame) => Poll::Ready(frame.transpose().ok()),
+                Poll::Pending => {
+                    ready!(timeout.poll_expired(stream, context));
+                    Poll::Ready(None)
+                }
+            });
+            match frame.await.ok_or_else(|| incomplete("body"))? {
+                None if received <= max => return Ok(bytes),
+                None => break,
+                Some(frame) => {
+                    let data = frame.into_data().unwrap_or_default();
+                    received += data.len();
+                    if received <= max {
+                        bytes.extend_from_slice(&data);
+                    }
+                }
+            }
+        }
+        Err(Failure::invalid("body", format!("at most {max} bytes")))
+    }
+}

@@ -1,0 +1,165 @@
+//! Serves the connections of a gRPC port, and passes their requests to its services.
+
+use std::{convert::Infallible, sync::Arc, time::Duration};
+
+use fencepost_tls::{Caller, PortTls};
+use hyper::{Request, Response, body::Incoming};
+use tokio::net::TcpListener;
+use tokio_util::{sync::CancellationToken, task::TaskTracker};
+use tonic::{Code, body::Body, service::Routes};
+
+use super::{
+    Budget, ConnectionInfo, ConnectionLimit, Http2Settings, Listener, Router, TlsClient,
+    body::{RequestBody, ResponseBody, out_of_memory},
+    handshake::NewConnection,
+    http2, keep_alive,
+    open_connections::client_network,
+};
+
+/// Serves callers until `shutdown`, then waits for the calls in progress. If the future is dropped, these
+/// may still finish in the background.
+pub async fn serve(
+    settings: Http2Settings,
+    tls: Option<PortTls>,
+    listener: TcpListener,
+    connection_limit: ConnectionLimit,
+    routes: Routes,
+    shutdown: CancellationToken,
+) {
+    let listener = Listener::System(listener);
+    let router = Router::new(routes);
+    serve_on(settings, tls, listener, connection_limit, router, shutdown).await;
+}
+
+pub(crate) async fn serve_on(
+    settings: Http2Settings,
+    tls: Option<PortTls>,
+    listener: Listener,
+    connection_limit: ConnectionLimit,
+    router: Router,
+    shutdown: CancellationToken,
+) {
+    let connections = TaskTracker::new();
+    let port = Arc::new(Port {
+        settings,
+        tls,
+        connection_limit,
+        budget: Budget::new(settings.budget),
+        router,
+    });
+    for number in 0.. {
+        let connection = tokio::select! {
+            biased;
+            () = shutdown.cancelled() => break,
+            accepted = port.connection_limit.accept(&listener, settings.timeouts) => accepted,
+        };
+        let closing = shutdown.child_token();
+        connections.spawn(Arc::clone(&port).serve(connection, number, closing));
+    }
+    // New clients get an error immediately, and can try another node.
+    drop(listener);
+    connections.close();
+    connections.wait().await;
+}
+
+/// What all connections of a port share.
+struct Port {
+    settings: Http2Settings,
+    tls: Option<PortTls>,
+    connection_limit: ConnectionLimit,
+    budget: Budget,
+    router: Router,
+}
+
+impl Port {
+    /// Serves one connection until it ends. After `closing`, it ends once the calls in progress are done.
+    async fn serve(self: Arc<Self>, new: NewConnection, number: u64, closing: CancellationToken) {
+        let client = client_network(new.from.ip());
+        let opened = async {
+            let (mut connection, caller) = new
+                .secure(self.tls.as_ref(), &self.connection_limit)
+                .await?;
+            let http1 = match self.router.json() {
+                Some(json) => connection.is_http1().await.ok()?.then_some(json),
+                None => None,
+            };
+            Some((connection, caller, http1))
+        };
+        let Some(Some((connection, caller, http1))) = closing.run_until_cancelled(opened).await
+        else {
+            return;
+        };
+        let budget = self.budget.connection();
+        if caller
+            .as_ref()
+            .is_some_and(|caller| caller.names.is_empty())
+        {
+            budget.limit_to_own();
+        }
+        // The other half of the streams stays free for calls that do not wait.
+        let waiting_calls_max = self.settings.streams_max as usize / 2;
+        let tls = caller.as_ref().map(|caller| TlsClient {
+            names: Arc::clone(&caller.names),
+        });
+        let info = ConnectionInfo::new(
+            client,
+            number,
+            waiting_calls_max,
+            tls,
+            closing.clone(),
+            connection.usage(),
+        );
+        let ending = async {
+            let distrusted = closing.run_until_cancelled(self.distrust(caller, number));
+            let time_left = distrusted.await.unwrap_or(Duration::MAX);
+            closing.cancel();
+            time_left
+        };
+        if let Some(json) = http1 {
+            let answer = |stream, request| json.answer(stream, info.clone(), request);
+            keep_alive::serve(json.idle_timeout, connection, budget, answer, ending).await;
+        } else {
+            let answer = |request| Arc::clone(&self).handle_request(info.clone(), request);
+            http2::serve(self.settings, connection, budget, answer, ending).await;
+        }
+    }
+
+    async fn handle_request(
+        self: Arc<Self>,
+        connection_info: ConnectionInfo,
+        request: Request<Incoming>,
+    ) -> Result<Response<ResponseBody>, Infallible> {
+        let stream = http2::current_stream();
+        if let Some(json) = self.router.json().filter(|json| json.takes(&request)) {
+            return Ok(Box::pin(json.answer(stream, connection_info, request)).await);
+        }
+        let response = if stream.is_admitted() && stream.try_reserve_headers(request.headers()) {
+            let is_streaming = self.settings.is_streaming(request.uri().path());
+            let mut request = request
+                .map(|body| Body::new(RequestBody::new(body, Arc::clone(&stream), is_streaming)));
+            request.extensions_mut().insert(stream.budget().clone());
+            request.extensions_mut().insert(connection_info);
+            self.router.call(request).await?
+        } else {
+            out_of_memory().into_status().into_http()
+        };
+        if is_exhausted(&response) {
+            stream.connection().record_refusal();
+        }
+        Ok(response.map(|body| ResponseBody::new(body, stream)))
+    }
+
+    /// Waits until new certificates and CAs exclude the caller. Returns how long its calls may still take.
+    async fn distrust(&self, caller: Option<Caller>, number: u64) -> Duration {
+        match self.tls.as_ref().zip(caller) {
+            Some((tls, caller)) => tls.distrust(caller, number).await,
+            None => std::future::pending().await,
+        }
+    }
+}
+
+/// Whether a call has failed with `RESOURCE_EXHAUSTED`. Without a response message, the status is in the headers.
+fn is_exhausted(response: &Response<Body>) -> bool {
+    let status = response.headers().get("grpc-status");
+    status.is_some_and(|status| Code::from_bytes(status.as_bytes()) == Code::ResourceExhausted)
+}
