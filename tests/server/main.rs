@@ -16,6 +16,7 @@ mod floods;
 mod forwarding;
 mod grants;
 mod invalid_inputs;
+mod json_api;
 mod memory_limits;
 mod nodes;
 mod past_grants;

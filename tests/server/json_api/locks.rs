@@ -1,0 +1,231 @@
+//! Status 200 means that the caller holds the lock.
+
+use std::time::{Duration, Instant};
+
+use fencepost_testing::{
+    json_api::request,
+    waiting::{TIMEOUT, eventually, wait_until},
+};
+use serde_json::{Value, json};
+
+use super::{REQUEST_ID, connect, expect, receive, wait_for_queue};
+use crate::{nodes::Nodes, probes::wait_for_metric, stalled_output::Pipe};
+
+const TTL: u64 = 600_000;
+
+async fn hold(nodes: &Nodes, n: usize) -> Value {
+    expect(
+        nodes,
+        n,
+        "acquire",
+        &json!({"resource": "r", "ttl_ms": TTL}),
+        200,
+    )
+    .await
+}
+
+async fn grant(nodes: &Nodes, n: usize) -> Value {
+    let mut found = expect(nodes, n, "inspect", &json!({"resource": "r"}), 200).await;
+    assert_eq!(found["free"], found["grant"].is_null());
+    found["grant"].take()
+}
+
+fn refusal(body: &Value) -> (&str, Option<&str>) {
+    assert!(body.get("token").is_none(), "{body}");
+    (body["outcome"].as_str().unwrap(), body["how"].as_str())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_lease_is_sent_back_unchanged_to_any_node() {
+    let nodes = Nodes::start(3).await;
+    let (leader, follower) = (nodes.leader().await, nodes.follower().await);
+    let lease = expect(&nodes, follower, "acquire", &json!({"resource": "r"}), 200).await;
+    let (holder, token) = (
+        lease["holder"].as_str().unwrap(),
+        lease["token"].as_str().unwrap(),
+    );
+    let expected = json!({
+        "resource": "r", "holder": holder, "token": token, "issuer": "fencepost", "valid_ms": 30_000,
+    });
+    assert_eq!(lease, expected);
+    assert_eq!(holder.strip_prefix("http:").map(str::len), Some(16));
+    assert_eq!(
+        expect(&nodes, leader, "renew", &lease, 200).await["token"],
+        token
+    );
+    let live = grant(&nodes, follower).await;
+    assert_eq!([&live["holder"], &live["token"]], [holder, token]);
+    assert_eq!([&live["ttl_ms"], &live["renewals"]], [30_000, 1]);
+    for _ in 0..2 {
+        let released = expect(&nodes, follower, "release", &lease, 200).await;
+        assert_eq!(released, json!({"outcome": "released"}));
+    }
+    let ended = expect(&nodes, follower, "renew", &lease, 409).await;
+    assert_eq!(refusal(&ended), ("ended", Some("released")));
+    assert_eq!(grant(&nodes, leader).await, Value::Null);
+    wait_for_metric(&nodes, leader, "fencepost_grants_total 1").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn two_jobs_with_one_name_exclude_each_other() {
+    let nodes = Nodes::start(1).await;
+    let mut job = json!({"resource": "r", "name": "ci", "ttl_ms": TTL});
+    let lease = expect(&nodes, 0, "acquire", &job, 200).await;
+    let held = expect(&nodes, 0, "acquire", &job, 409).await;
+    assert_eq!(
+        (refusal(&held).0, &held["held_by"]),
+        ("held", &lease["holder"])
+    );
+    job["wait_ms"] = 100.into();
+    let left = expect(&nodes, 0, "acquire", &job, 409).await;
+    assert_eq!(refusal(&left), ("left", Some("waited_out")));
+    let mut stolen = lease.clone();
+    stolen["holder"] = "ci".into();
+    for call in ["renew", "release"] {
+        assert_eq!(
+            refusal(&expect(&nodes, 0, call, &stolen, 409).await).0,
+            "unknown"
+        );
+    }
+    expect(&nodes, 0, "renew", &lease, 200).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_lock_from_the_queue_has_its_whole_ttl() {
+    let nodes = Nodes::start(3).await;
+    let follower = nodes.follower().await;
+    let first = hold(&nodes, follower).await;
+    let mut waiter = connect(&nodes, follower).await;
+    let sent = Instant::now();
+    let wait = json!({"resource": "r", "ttl_ms": TTL, "wait_ms": 60_000});
+    waiter.send(request("acquire", wait)).await.unwrap();
+    wait_for_queue(&nodes, follower, 1).await;
+    tokio::time::sleep(Duration::from_millis(300)).await;
+    expect(&nodes, follower, "release", &first, 200).await;
+    let lease = receive(&mut waiter).await.body;
+    let waited = Duration::from_millis(lease["valid_ms"].as_u64().unwrap() - TTL);
+    assert!(
+        (Duration::from_millis(299)..sent.elapsed()).contains(&waited),
+        "{lease}"
+    );
+    let live = grant(&nodes, follower).await;
+    assert_eq!(live["token"], lease["token"]);
+    assert!(live["remaining_ms"].as_u64().unwrap() > TTL / 2, "{live}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_repeat_after_a_lost_response_gets_the_same_lock_until_it_ends() {
+    let nodes = Nodes::start(3).await;
+    let mut job = json!({"resource": "r", "ttl_ms": TTL, "request_id": REQUEST_ID});
+    let mut lost = connect(&nodes, 0).await;
+    lost.send(request("acquire", &job)).await.unwrap();
+    let is_granted = async || Some(grant(&nodes, 1).await).filter(|grant| !grant.is_null());
+    let live = eventually("the lock is granted", TIMEOUT, is_granted).await;
+    drop(lost);
+    job["request_id"] = REQUEST_ID.replace('-', "").to_uppercase().into();
+    let lease = expect(&nodes, 1, "acquire", &job, 200).await;
+    assert_eq!(lease["token"], live["token"]);
+    let renewals = grant(&nodes, 2).await["renewals"].as_u64();
+    assert!(renewals >= Some(1), "the lease starts again");
+    expect(&nodes, 2, "release", &lease, 200).await;
+    let ended = expect(&nodes, 2, "acquire", &job, 409).await;
+    assert_eq!(refusal(&ended), ("ended", Some("released")));
+    job["ttl_ms"] = 1_000.into();
+    let reused = expect(&nodes, 2, "acquire", &job, 400).await;
+    assert_eq!(reused["reason"], "REQUEST_ID_REUSED");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_waiter_that_closes_its_connection_leaves_the_queue() {
+    let nodes = Nodes::start(1).await;
+    hold(&nodes, 0).await;
+    let mut waiter = connect(&nodes, 0).await;
+    let wait = json!({"resource": "r", "wait_ms": TTL});
+    waiter.send(request("acquire", wait)).await.unwrap();
+    wait_for_queue(&nodes, 0, 1).await;
+    drop(waiter);
+    wait_for_queue(&nodes, 0, 0).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_stopping_node_tells_its_waiters_to_use_another_one() {
+    let mut nodes = Nodes::start(1).await;
+    hold(&nodes, 0).await;
+    let mut waiter = connect(&nodes, 0).await;
+    let wait = json!({"resource": "r", "wait_ms": TTL, "request_id": REQUEST_ID});
+    waiter.send(request("acquire", wait)).await.unwrap();
+    wait_for_queue(&nodes, 0, 1).await;
+    nodes.stop(0).await;
+    let response = receive(&mut waiter).await;
+    assert_eq!(
+        (response.status, &response.body["effect"]),
+        (503, &json!("unknown"))
+    );
+    assert!(response.headers.contains(&"retry-after: 1".to_owned()));
+    let message = response.body["message"].as_str().unwrap();
+    assert!(
+        message.contains("again immediately, to another node"),
+        "{message}"
+    );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_lease_that_is_over_before_the_response_is_not_reported_as_held() {
+    let mut nodes = Nodes::prepare(1);
+    let pipe = Pipe::new(nodes.dir.path().join("audit.log"));
+    nodes.set(0, "audit-log", pipe.path.to_str().unwrap());
+    nodes.run(0).await.unwrap();
+    nodes.leader().await;
+    expect(
+        &nodes,
+        0,
+        "acquire",
+        &json!({"resource": "first", "ttl_ms": TTL}),
+        200,
+    )
+    .await;
+    // The state machine waits for the audit log, after it has started the lease.
+    pipe.read_until("first").await;
+    pipe.fill();
+    let mut slow = connect(&nodes, 0).await;
+    let short = json!({"resource": "short", "ttl_ms": 200});
+    slow.send(request("acquire", short)).await.unwrap();
+    let state = nodes.node(0).raft().state();
+    let is_applied = || state.read(|it| it.machine().grants_len()) == Some(2);
+    wait_until("the state machine waits", is_applied).await;
+    tokio::time::sleep(Duration::from_millis(300)).await;
+    pipe.read_until("short").await;
+    let response = receive(&mut slow).await;
+    // A renewal may still come before the expiry, and then starts the lease again.
+    let valid_ms = response.body["valid_ms"].as_u64();
+    assert!(valid_ms.is_none_or(|ms| ms > 300), "{response:?}");
+    assert_eq!(valid_ms.is_some(), response.status == 200);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_register_refuses_a_holder_that_was_overtaken() {
+    let nodes = Nodes::start(1).await;
+    let old = hold(&nodes, 0).await;
+    expect(&nodes, 0, "release", &old, 200).await;
+    let mut new = hold(&nodes, 0).await;
+    for _ in 0..2 {
+        let admitted = expect(&nodes, 0, "admit", &new, 200).await;
+        assert_eq!(admitted, json!({"outcome": "admitted"}));
+    }
+    let stale = expect(&nodes, 0, "admit", &old, 409).await;
+    assert_eq!(
+        (refusal(&stale).0, &stale["required"]),
+        ("stale", &new["token"])
+    );
+    for (field, value, outcome) in [
+        ("once", json!(true), "stale"),
+        ("token", json!(i64::MAX.to_string()), "ahead"),
+        ("issuer", json!("other"), "foreign"),
+    ] {
+        new[field] = value;
+        assert_eq!(
+            refusal(&expect(&nodes, 0, "admit", &new, 409).await).0,
+            outcome
+        );
+    }
+}
