@@ -161,7 +161,7 @@ impl ConnectionLimit {
 
     /// Closes the connections whose clients have disconnected, while the server waits for the calls in progress.
     /// Connections without a handshake close immediately. The others close after a while if they do not answer
-    /// the ping with which a server ends HTTP/2. Call this before stopping the server.
+    /// the ping with which a server ends HTTP/2, unless a JSON call is in progress. Call this before stopping the server.
     pub fn drain(&self) -> impl Future<Output = ()> + use<> {
         let open = Arc::clone(&self.shared.open);
         open.close_without_handshake();

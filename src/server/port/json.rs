@@ -59,6 +59,8 @@ impl JsonService {
         connection: ConnectionInfo,
         request: Request<Incoming>,
     ) -> Response<ResponseBody> {
+        // A request that is incomplete, or whose response is not read, must not keep a holder from connecting.
+        stream.end_call();
         let (mut head, body) = request.into_parts();
         let body = match stream.is_admitted() && stream.try_reserve_headers(&head.headers) {
             true => self.read(body, &stream).await,
@@ -66,7 +68,9 @@ impl JsonService {
         };
         head.extensions.insert(stream.budget().clone());
         head.extensions.insert(connection);
+        let call = stream.connection().json_call();
         let response = (self.call)(Request::from_parts(head, body)).await;
+        drop(call);
         if response.status() == StatusCode::TOO_MANY_REQUESTS {
             stream.connection().record_refusal();
         }

@@ -1,15 +1,6 @@
 //! HTTP/1 connections that stay open, and have one request at a time.
 
-use std::{
-    convert::Infallible,
-    future::poll_fn,
-    pin::pin,
-    sync::{
-        Arc,
-        atomic::{AtomicBool, Ordering},
-    },
-    time::Duration,
-};
+use std::{convert::Infallible, future::poll_fn, pin::pin, sync::Arc, time::Duration};
 
 use hyper::{Request, Response, body::Incoming, server::conn::http1::Builder, service::service_fn};
 use hyper_util::rt::TokioIo;
@@ -29,15 +20,10 @@ pub(super) async fn serve<F: Future<Output = Response<ResponseBody>>>(
     closing: impl Future<Output = Duration>,
 ) {
     let usage = connection.usage();
-    let is_answering = AtomicBool::new(false);
     let service = service_fn(|request| async {
         let stream = StreamUsage::new(budget.clone(), Arc::clone(&usage));
-        is_answering.store(true, Ordering::Relaxed);
         // Boxed, so that an idle connection does not keep the memory.
-        let response = Box::pin(answer(stream, request)).await;
-        usage.record_use();
-        is_answering.store(false, Ordering::Relaxed);
-        Ok::<_, Infallible>(response)
+        Ok::<_, Infallible>(Box::pin(answer(stream, request)).await)
     });
     let connection = Builder::new()
         .max_buf_size(BUFFER_BYTES)
@@ -51,7 +37,7 @@ pub(super) async fn serve<F: Future<Output = Response<ResponseBody>>>(
             biased;
             // hyper does not read while it has a further request, so the connection itself would not notice.
             () = poll_fn(|context| usage.poll_closed(context)) => {}
-            () = wait_until_idle(&usage, &is_answering, idle_timeout) => {}
+            () = wait_until_idle(&usage, idle_timeout) => {}
         }
     };
     drive(
@@ -64,11 +50,11 @@ pub(super) async fn serve<F: Future<Output = Response<ResponseBody>>>(
 }
 
 /// A request that is being answered has its own deadline, and may wait in a queue.
-async fn wait_until_idle(usage: &ConnectionUsage, is_answering: &AtomicBool, timeout: Duration) {
+async fn wait_until_idle(usage: &ConnectionUsage, timeout: Duration) {
     let mut time_left = timeout;
     while !time_left.is_zero() {
         tokio::time::sleep(time_left).await;
-        time_left = match is_answering.load(Ordering::Relaxed) {
+        time_left = match usage.has_json_calls() {
             true => timeout,
             false => timeout.saturating_sub(usage.idle_time()),
         };

@@ -9,6 +9,9 @@
 //! Among several, connections of the address with the most connections close first, and of those the least
 //! recently used one. So a client that opens connections without end replaces its own. Connections of cluster
 //! members are never replaced, because a node needs its peers to serve any call.
+//!
+//! Callers of the JSON API often need a new connection for each renewal, and cannot show that they are alive while they wait.
+//! So their request counts as a call only while the node works on it, and is never idle then.
 
 use std::{
     cmp::Reverse,
@@ -55,7 +58,10 @@ pub(super) struct ConnectionUsage {
     /// When a call last began, ended or passed a message on, in nanoseconds after `opened`. Pings do not
     /// count.
     used_ns: AtomicU64,
+    /// Without those in `json_calls`.
     calls: AtomicUsize,
+    /// JSON requests that are complete, and have no response yet.
+    json_calls: AtomicUsize,
     refusals: Refusals,
     is_member: AtomicBool,
     has_handshake: AtomicBool,
@@ -73,6 +79,7 @@ impl ConnectionUsage {
             opened: clock::now(),
             used_ns: AtomicU64::new(0),
             calls: AtomicUsize::new(0),
+            json_calls: AtomicUsize::new(0),
             refusals: Refusals::default(),
             is_member: AtomicBool::new(false),
             has_handshake: AtomicBool::new(false),
@@ -120,6 +127,15 @@ impl ConnectionUsage {
         self.record_use();
     }
 
+    pub(super) fn json_call(&self) -> JsonCall<'_> {
+        self.json_calls.fetch_add(1, Ordering::Relaxed);
+        JsonCall(self)
+    }
+
+    pub(super) fn has_json_calls(&self) -> bool {
+        self.json_calls.load(Ordering::Relaxed) > 0
+    }
+
     /// Counts a call that was refused for lack of resources. The connection of a member is never slowed down, because it
     /// carries the calls of all callers.
     pub(super) fn record_refusal(&self) {
@@ -135,6 +151,16 @@ impl ConnectionUsage {
     /// Excludes the connection from replacement.
     pub(super) fn protect(&self) {
         self.is_member.store(true, Ordering::Relaxed);
+    }
+}
+
+/// Counts as a call of its connection until it is dropped.
+pub(super) struct JsonCall<'a>(&'a ConnectionUsage);
+
+impl Drop for JsonCall<'_> {
+    fn drop(&mut self) {
+        self.0.record_use();
+        self.0.json_calls.fetch_sub(1, Ordering::Relaxed);
     }
 }
 
@@ -232,7 +258,9 @@ impl OpenConnections {
     }
 
     pub(super) fn close_silent(&self) {
-        self.close_where(|usage| !usage.has_received.load(Ordering::Relaxed));
+        self.close_where(|usage| {
+            !usage.has_received.load(Ordering::Relaxed) && !usage.has_json_calls()
+        });
     }
 
     pub(super) fn close_all(&self) {
@@ -288,7 +316,8 @@ impl ConnectionTable {
         let of_address = Reverse(count(usage.address));
         let last_used = usage.last_used();
         let idle_time = now.saturating_duration_since(last_used);
-        let has_calls = usage.calls.load(Ordering::Relaxed) > 0;
+        let has_json_calls = usage.has_json_calls();
+        let has_calls = has_json_calls || usage.calls.load(Ordering::Relaxed) > 0;
         // If any connection may be replaced immediately, members that share an address must not be the first.
         let has_shares = !idle_max.is_zero();
         if !has_calls && idle_time >= UNUSED_AFTER {
@@ -302,7 +331,7 @@ impl ConnectionTable {
                 has_calls,
                 last_used,
             })
-        } else if !has_calls || idle_time >= idle_max {
+        } else if !has_calls || (idle_time >= idle_max && !has_json_calls) {
             let call_bonus = if has_calls {
                 UNUSED_AFTER
             } else {

@@ -8,7 +8,7 @@ use std::{
     pin::{Pin, pin},
     sync::{
         Arc,
-        atomic::{AtomicU64, AtomicUsize, Ordering},
+        atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering},
     },
     task::{Context, Poll, ready},
     time::{Duration, Instant},
@@ -48,6 +48,8 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 pub(super) struct StreamUsage {
     budget: ConnectionBudget,
     connection: Arc<ConnectionUsage>,
+    /// Whether the stream counts as a call of its connection.
+    is_call: AtomicBool,
     held: AtomicUsize,
     /// Bytes of the response that the transport has not sent yet.
     unsent: AtomicUsize,
@@ -69,12 +71,20 @@ impl StreamUsage {
         Arc::new(StreamUsage {
             budget,
             connection,
+            is_call: AtomicBool::new(true),
             held: AtomicUsize::new(held),
             unsent: AtomicUsize::new(0),
             began: clock::now(),
             progress_ms: AtomicU64::new(0),
             task: AtomicWaker::new(),
         })
+    }
+
+    /// From now on, this stream does not keep its connection from being replaced.
+    pub(super) fn end_call(&self) {
+        if self.is_call.swap(false, Ordering::Relaxed) {
+            self.connection.call_ends();
+        }
     }
 
     pub(super) fn is_admitted(&self) -> bool {
@@ -186,7 +196,7 @@ impl StreamUsage {
 
 impl Drop for StreamUsage {
     fn drop(&mut self) {
-        self.connection.call_ends();
+        self.end_call();
         self.budget.release(*self.held.get_mut());
     }
 }

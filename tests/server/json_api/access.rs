@@ -2,7 +2,6 @@
 
 use std::{fs, future::poll_fn};
 
-use fencepost_proto::v1::issuer_client::IssuerClient;
 use fencepost_testing::{
     http2::framed,
     waiting::{TIMEOUT, wait_until},
@@ -17,7 +16,7 @@ use ureq::{
 
 use crate::{
     access::{channel, files},
-    nodes::{acquire, expect_granted},
+    nodes::acquire,
 };
 
 /// Sends a request with HTTP/2.
@@ -150,9 +149,8 @@ async fn a_web_page_cannot_call_grpc_with_the_certificate_of_its_browser() {
             .0,
         200
     );
-    expect_granted(
-        &mut IssuerClient::new(browser),
-        acquire("orders/1", "me", 60_000),
-    )
-    .await;
+    for (resource, status) in [("orders/1", 200), ("orders/2", 409)] {
+        let job = json!({"resource": resource});
+        assert_eq!(call(&browser, "acquire", &job).await.0, status);
+    }
 }

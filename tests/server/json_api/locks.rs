@@ -4,12 +4,12 @@ use std::time::{Duration, Instant};
 
 use fencepost_testing::{
     json_api::request,
-    waiting::{TIMEOUT, eventually, wait_until},
+    waiting::{TIMEOUT, eventually},
 };
 use serde_json::{Value, json};
 
 use super::{REQUEST_ID, connect, expect, receive, wait_for_queue};
-use crate::{nodes::Nodes, probes::wait_for_metric, stalled_output::Pipe};
+use crate::{nodes::Nodes, probes::wait_for_metric};
 
 const TTL: u64 = 600_000;
 
@@ -161,45 +161,12 @@ async fn a_stopping_node_tells_its_waiters_to_use_another_one() {
         (response.status, &response.body["effect"]),
         (503, &json!("unknown"))
     );
-    assert!(response.headers.contains(&"retry-after: 1".to_owned()));
+    assert!(response.headers.contains(&"retry-after: 0".to_owned()));
     let message = response.body["message"].as_str().unwrap();
     assert!(
         message.contains("again immediately, to another node"),
         "{message}"
     );
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_lease_that_is_over_before_the_response_is_not_reported_as_held() {
-    let mut nodes = Nodes::prepare(1);
-    let pipe = Pipe::new(nodes.dir.path().join("audit.log"));
-    nodes.set(0, "audit-log", pipe.path.to_str().unwrap());
-    nodes.run(0).await.unwrap();
-    nodes.leader().await;
-    expect(
-        &nodes,
-        0,
-        "acquire",
-        &json!({"resource": "first", "ttl_ms": TTL}),
-        200,
-    )
-    .await;
-    // The state machine waits for the audit log, after it has started the lease.
-    pipe.read_until("first").await;
-    pipe.fill();
-    let mut slow = connect(&nodes, 0).await;
-    let short = json!({"resource": "short", "ttl_ms": 200});
-    slow.send(request("acquire", short)).await.unwrap();
-    let state = nodes.node(0).raft().state();
-    let is_applied = || state.read(|it| it.machine().grants_len()) == Some(2);
-    wait_until("the state machine waits", is_applied).await;
-    tokio::time::sleep(Duration::from_millis(300)).await;
-    pipe.read_until("short").await;
-    let response = receive(&mut slow).await;
-    // A renewal may still come before the expiry, and then starts the lease again.
-    let valid_ms = response.body["valid_ms"].as_u64();
-    assert!(valid_ms.is_none_or(|ms| ms > 300), "{response:?}");
-    assert_eq!(valid_ms.is_some(), response.status == 200);
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -4,6 +4,7 @@ mod access;
 mod connections;
 mod input;
 mod locks;
+mod slow_calls;
 
 use fencepost_testing::{
     json_api::{JsonConnection, JsonResponse},

@@ -42,7 +42,9 @@ impl JsonAdmission {
             return denied("the request has the header Origin, and web pages may not call a node");
         }
         if !self.is_enabled {
-            return denied("this node runs with --no-json-api, and serves only gRPC at this port");
+            return denied(
+                "this node serves only gRPC at this port: see its setting --no-json-api",
+            );
         }
         if self.checks_host && !self.has_local_host(request) {
             return denied(

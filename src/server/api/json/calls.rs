@@ -21,10 +21,12 @@ use crate::{
         method::{CallContext, Method},
     },
     clock,
+    limit::{Limit, Permit},
 };
 
 pub(super) struct Call<'a> {
     pub(super) api: &'a Api,
+    pub(super) waits: &'a Limit,
     pub(super) origin: CallOrigin,
     pub(super) extensions: Extensions,
     /// Not before the caller has sent the request.
@@ -59,7 +61,9 @@ impl Call<'_> {
     }
 
     async fn acquire(&self, mut request: v1::AcquireRequest) -> CallResult {
-        let granted = match present(self.call::<Acquire>(&mut request).await?.outcome)? {
+        let _permit = self.wait_permit(&request)?;
+        let response = self.call::<Acquire>(&mut request).await;
+        let granted = match present(response.map_err(advise_new_id)?.outcome)? {
             Acquired::Granted(granted) => granted,
             Acquired::Held(held) => return Ok(response::held(&held)),
             Acquired::Ended(ended) => return Ok(response::ended(ended.how)),
@@ -79,8 +83,26 @@ impl Call<'_> {
         // Only a renewal says how long this grant lasts. It also claims one from the queue, which would end after 2 s.
         let forgotten = || response::ended(v1::EndedHow::Unspecified.into());
         let claimed = self.renew(grant, forgotten).await;
-        let effect = Effect::Unknown;
-        claimed.map_err(|failure| Failure { effect, ..failure })
+        claimed.map_err(|failure| Failure {
+            effect: Effect::Unknown,
+            message: format!(
+                "the lock was granted, but the renewal that confirms it has failed: {failure}"
+            ),
+            ..failure
+        })
+    }
+
+    fn wait_permit(&self, request: &v1::AcquireRequest) -> Result<Option<Permit>, Failure> {
+        if request.wait_ms == 0 {
+            return Ok(None);
+        }
+        self.waits.try_acquire().map(Some).ok_or_else(|| {
+            let message = format!(
+                "{} JSON calls wait at this node, which is half of --max-connections: retry later, or use another node",
+                self.waits.max()
+            );
+            count(self.api, Failure::new(Reason::Overloaded, message))
+        })
     }
 
     async fn renew(&self, grant: v1::RenewItem, unknown: fn() -> Response<Bytes>) -> CallResult {
@@ -129,6 +151,16 @@ impl Call<'_> {
         let response = self.api.handle::<M>(request, context).await;
         response.map_err(|status| failure(&status))
     }
+}
+
+/// The cluster remembers a refusal at its limits, and would repeat it for the same request id.
+fn advise_new_id(mut failure: Failure) -> Failure {
+    if (failure.reason, failure.effect) == (Reason::Limit, Effect::None) {
+        failure
+            .message
+            .push_str("; use a new request_id for a new try");
+    }
+    failure
 }
 
 fn failure(status: &Status) -> Failure {

@@ -20,6 +20,7 @@ use tonic::Request;
 use crate::{
     access::CallOrigin,
     clock,
+    limit::Limit,
     port::{self, JsonRequest, JsonService},
 };
 
@@ -39,51 +40,66 @@ const _: () = assert!(BODY_BYTES_MAX <= port::SMALL_BYTES);
 /// Longer than the 60 s after which most load balancers close an idle connection, so that they close it first.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(75);
 
+struct JsonApi {
+    api: Api,
+    admission: JsonAdmission,
+    /// Calls that may wait in a queue. Most have a connection of their own, and holders need connections to renew.
+    waits: Limit,
+}
+
 pub(super) fn service(api: Api, admission: JsonAdmission) -> JsonService {
-    let admission = Arc::new(admission);
+    let waits = Limit::new(api.connection_limit.max() / 2);
+    let json = Arc::new(JsonApi {
+        api,
+        admission,
+        waits,
+    });
     JsonService {
         prefix: PREFIX,
         body_bytes_max: BODY_BYTES_MAX,
         idle_timeout: IDLE_TIMEOUT,
-        call: Box::new(move |request| answer(api.clone(), Arc::clone(&admission), request).boxed()),
+        call: Box::new(move |request| Arc::clone(&json).answer(request).boxed()),
     }
 }
 
-async fn answer(api: Api, admission: Arc<JsonAdmission>, request: JsonRequest) -> Response<Bytes> {
-    if let Err(refusal) = admission.check_sender(&request) {
-        return response::failure(&count(&api, refusal));
+impl JsonApi {
+    async fn answer(self: Arc<Self>, request: JsonRequest) -> Response<Bytes> {
+        if let Err(refusal) = self.admission.check_sender(&request) {
+            return response::failure(&count(&self.api, refusal));
+        }
+        let name = request.uri().path().strip_prefix(PREFIX);
+        let Some(operation) = name.and_then(Operation::named) else {
+            return response::wrong_path();
+        };
+        if request.method() != Method::POST {
+            return response::wrong_method();
+        }
+        let result = match self.parse(operation, request) {
+            Ok((call, input)) => call.run(input).await,
+            Err(failure) => Err(count(&self.api, failure)),
+        };
+        result.unwrap_or_else(|failure| response::failure(&failure))
     }
-    let name = request.uri().path().strip_prefix(PREFIX);
-    let Some(operation) = name.and_then(Operation::named) else {
-        return response::wrong_path();
-    };
-    if request.method() != Method::POST {
-        return response::wrong_method();
-    }
-    let result = match parse(&api, operation, request) {
-        Ok((call, input)) => call.run(input).await,
-        Err(failure) => Err(count(&api, failure)),
-    };
-    result.unwrap_or_else(|failure| response::failure(&failure))
-}
 
-/// Keeps nothing of the request's buffers, because the call may wait for minutes.
-fn parse(
-    api: &Api,
-    operation: Operation,
-    request: JsonRequest,
-) -> Result<(Call<'_>, Input), Failure> {
-    admission::check_format(&request)?;
-    let request = Request::from_http(request);
-    let origin = CallOrigin::of(&request);
-    let (_, extensions, body) = request.into_parts();
-    let call = Call {
-        api,
-        origin,
-        extensions,
-        received_at: clock::now(),
-    };
-    Ok((call, operation.parse(&body?, api)?))
+    /// Keeps nothing of the request's buffers, because the call may wait for minutes.
+    fn parse(
+        &self,
+        operation: Operation,
+        request: JsonRequest,
+    ) -> Result<(Call<'_>, Input), Failure> {
+        admission::check_format(&request)?;
+        let request = Request::from_http(request);
+        let origin = CallOrigin::of(&request);
+        let (_, extensions, body) = request.into_parts();
+        let call = Call {
+            api: &self.api,
+            waits: &self.waits,
+            origin,
+            extensions,
+            received_at: clock::now(),
+        };
+        Ok((call, operation.parse(&body?, &self.api)?))
+    }
 }
 
 /// Counts a failure that is not from a method. Methods count theirs.

@@ -6,7 +6,7 @@
 use bytes::Bytes;
 use fencepost_proto::{
     convert::{ended_how, left_how},
-    failure::{Effect, Failure},
+    failure::{Effect, Failure, Reason},
     v1::{self, admit_response::Outcome as Admission, release_response::Outcome as Release},
 };
 use http::{
@@ -146,10 +146,9 @@ pub(super) fn failure(failure: &Failure) -> Response<Bytes> {
         body["limit"] = limit.into();
     }
     let text = HeaderValue::from_static;
-    let seconds = failure
-        .retry_after
-        .map_or(1, |after| after.as_secs().max(1));
-    let retry = Some((RETRY_AFTER, seconds.into()));
+    // A waiter keeps its position only if it returns at once.
+    let is_urgent = failure.reason == Reason::UnknownOutcome;
+    let retry = Some((RETRY_AFTER, text(if is_urgent { "0" } else { "1" })));
     let (status, header) = match failure.reason.code() {
         Code::InvalidArgument => (StatusCode::BAD_REQUEST, None),
         Code::Unauthenticated => (
