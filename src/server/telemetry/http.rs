@@ -7,7 +7,7 @@ use axum::{
     extract::State,
     http::{StatusCode, header},
     response::IntoResponse,
-    routing::get,
+    routing::{any, get},
 };
 use fencepost_tls::PortTls;
 use tokio::net::TcpListener;
@@ -27,6 +27,8 @@ pub trait ProbeHandler: Send + Sync + 'static {
 }
 
 const OPEN_METRICS: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
+
+const WRONG_PORT: &str = "this port serves only metrics and health checks: the JSON API is at the client port (--listen)\n";
 
 /// Maximum duration of a request and its response.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
@@ -53,6 +55,7 @@ pub(crate) async fn serve_on(
         .route("/metrics", get(metrics))
         .route("/healthz", get(healthz))
         .route("/readyz", get(readyz))
+        .route("/v1/{call}", any((StatusCode::NOT_FOUND, WRONG_PORT)))
         .with_state(probe);
     port::serve_once_on(REQUEST_TIMEOUT, tls, listener, connection_limit, router).await
 }

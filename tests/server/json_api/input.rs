@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 use super::{connect, exchange, expect, receive};
 use crate::{
     nodes::{Nodes, acquire, expect_granted},
-    probes::wait_for_metric,
+    probes::{get, wait_for_metric},
 };
 
 const VALID: &str = r#"{"resource": "r"}"#;
@@ -137,12 +137,17 @@ async fn bad_input_names_the_field_and_the_limit_and_has_no_effect() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_wrong_path_or_method_and_a_huge_request_are_refused() {
+async fn a_wrong_port_path_or_method_and_a_huge_request_are_refused() {
     let nodes = Nodes::start(1).await;
     let valid = request("acquire", VALID);
     let wrong_path = exchange(&nodes, 0, request("lock", VALID)).await;
     assert_eq!(wrong_path.status, 404);
     assert_names(&wrong_path.body, "path", "/v1/acquire");
+    let (status, wrong_port) = get(&nodes, 0, "/v1/acquire").await;
+    assert!(
+        status == 404 && wrong_port.contains("--listen"),
+        "{wrong_port}"
+    );
     let wrong_method = exchange(&nodes, 0, valid.replace("POST", "PUT")).await;
     assert_eq!(wrong_method.status, 405);
     assert!(wrong_method.headers.contains(&"allow: post".to_owned()));
