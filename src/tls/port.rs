@@ -78,6 +78,12 @@ const HTTP1_REFUSAL: &[u8] =
     b"HTTP/1.1 400 Bad Request\r\nconnection: close\r\ncontent-type: text/plain\r\n\
     content-length: 34\r\n\r\nthis port requires TLS: use https\n";
 
+/// The same as a failure of the JSON API.
+const JSON_REFUSAL: &[u8] =
+    b"HTTP/1.1 400 Bad Request\r\nconnection: close\r\ncontent-type: application/json\r\ncontent-length: 130\r\n\r\n\
+    {\"reason\":\"INVALID_FIELD\",\"effect\":\"none\",\"field\":\"scheme\",\"limit\":\"must be https\",\
+    \"message\":\"this port requires TLS: use https\"}\n";
+
 impl PortTls {
     pub(crate) fn new(node: NodeTls, port: Port) -> Self {
         Self { node, port }
@@ -103,16 +109,12 @@ impl PortTls {
             Ok(0) | Err(_) => return Ok(None),
             Ok(_) if start[0] == HANDSHAKE_RECORD => {}
             Ok(_) => {
-                let is_http2 = start == *b"PRI";
-                refuse(
-                    stream,
-                    if is_http2 {
-                        HTTP2_REFUSAL
-                    } else {
-                        HTTP1_REFUSAL
-                    },
-                )
-                .await;
+                let refusal = match (&start, self.port) {
+                    (b"PRI", _) => HTTP2_REFUSAL,
+                    (_, Port::Client) => JSON_REFUSAL,
+                    (_, Port::Peer | Port::Http) => HTTP1_REFUSAL,
+                };
+                refuse(stream, refusal).await;
                 let why = "got a connection without TLS".to_owned();
                 return Err(HandshakeError { why });
             }

@@ -117,6 +117,8 @@ async fn a_caller_with_an_access_token_needs_only_http1_and_tls() {
         let request = request.content_type("application/json");
         tokio::task::block_in_place(|| request.send(r#"{"resource": "r"}"#)).unwrap()
     };
+    let without_tls = super::expect(&nodes, 0, "acquire", &json!({"resource": "r"}), 400).await;
+    assert_eq!(without_tls["limit"], "must be https");
     let refused = post("wrong");
     assert_eq!(refused.status(), 401);
     assert_eq!(refused.headers()["www-authenticate"], "Bearer");

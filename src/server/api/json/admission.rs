@@ -49,7 +49,7 @@ impl JsonAdmission {
         if self.checks_host && !self.has_local_host(request) {
             return denied(
                 "this node listens on a loopback address without TLS, so the header Host must be localhost, an IP \
-                 address or the name in --advertise",
+                 address or the name in --advertise; let a proxy send `Host: localhost`",
             );
         }
         Ok(())
