@@ -16,6 +16,7 @@ pub mod disk;
 pub mod fake;
 pub mod history;
 pub mod http2;
+pub mod http_caller;
 pub mod json_api;
 pub mod library_locks;
 pub mod names;

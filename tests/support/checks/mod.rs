@@ -29,7 +29,8 @@ use std::{collections::HashMap, fmt, time::Duration};
 pub use self::counts::RunCounts;
 use self::timeline::Timeline;
 use crate::history::{
-    Invocation, Operation, Timestamp, applied::AppliedLog, audit::NodeAudit, watches::WatchRecord,
+    Invocation, Operation, Outcome, Timestamp, applied::AppliedLog, audit::NodeAudit,
+    watches::WatchRecord,
 };
 
 pub type Check = fn(&RunHistory) -> CheckResult;
@@ -118,6 +119,7 @@ impl RunHistory {
     pub fn new(mut operations: Vec<Operation>, audits: Vec<NodeAudit>, info: RunInfo) -> Self {
         let applied = AppliedLog::merge(&audits);
         fill_in_request_ids(&mut operations, &applied);
+        fill_in_indexes(&mut operations, &applied);
         let grants = collect_grants(&operations, &applied);
         let timeline = Timeline::new(&operations, &applied);
         Self {
@@ -197,6 +199,18 @@ fn fill_in_request_ids(operations: &mut [Operation], applied: &AppliedLog) {
             let logged = known.get(&(resource, holder.as_str()));
             *request_id =
                 logged.map_or_else(|| format!("{holder} for {resource}"), |id| (*id).to_owned());
+        }
+    }
+}
+
+/// Adds the log indexes that responses of the JSON API lack. A grant that is not in the log keeps index 0.
+fn fill_in_indexes(operations: &mut [Operation], applied: &AppliedLog) {
+    let indexes: HashMap<u64, u64> = applied.grants.iter().map(|g| (g.token, g.index)).collect();
+    for op in operations {
+        if let Outcome::Granted(granted) = &mut op.outcome
+            && granted.index == 0
+        {
+            granted.index = indexes.get(&granted.token).copied().unwrap_or(0);
         }
     }
 }

@@ -45,7 +45,7 @@ pub(super) fn check(history: &RunHistory) -> CheckResult {
     )
 }
 
-/// The latest time until which a lease is valid, by token, from renewals and from the client library.
+/// The latest time until which a lease is valid, by token, from renewals and from lease checks.
 fn renewed_until(history: &RunHistory) -> HashMap<u64, Timestamp> {
     let mut latest: HashMap<u64, Timestamp> = HashMap::new();
     for op in &history.operations {

@@ -108,7 +108,10 @@ impl<'a> NodeGrants<'a> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{checks::builder::HistoryBuilder, history::Outcome};
+    use crate::{
+        checks::builder::HistoryBuilder,
+        history::{GrantResponse, Outcome},
+    };
 
     const GRANT: &str = r#"{"kind":"entry","term":1,"index":1,"hash":"h1","events":[{"event":"granted","resource":"r","holder":"a","token":"1","request_id":"a@0"}]}"#;
     const OTHER: &str = r#"{"kind":"entry","term":1,"index":1,"hash":"h1","events":[{"event":"granted","resource":"r","holder":"x","token":"9","request_id":"x@0"}]}"#;
@@ -140,6 +143,22 @@ mod tests {
             check(&history.build_with_audits([SKIP, SKIP, SKIP])),
             CheckResult::Unknown(_)
         ));
+    }
+
+    #[test]
+    fn a_snapshot_explains_a_grant_without_an_index_only_if_a_log_has_it() {
+        let check_token = |token| {
+            let granted = Outcome::Granted(GrantResponse {
+                token,
+                index: 0,
+                start_unknown: true,
+                after_wait: false,
+            });
+            let history = HistoryBuilder::default().acquire("r", "a", 0, 10, granted);
+            check(&history.build_with_audits([GRANT, GRANT, SKIP]))
+        };
+        assert_eq!(check_token(1), CheckResult::Valid(1));
+        assert!(matches!(check_token(2), CheckResult::Invalid(v) if v.len() == 3));
     }
 
     #[test]

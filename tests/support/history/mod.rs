@@ -50,7 +50,7 @@ pub enum Invocation {
     Admit {
         token: u64,
     },
-    /// Not a call: the client library reports that the lease is valid until this time.
+    /// Not a call: the client library or the JSON API reports that the lease is valid until this time.
     LeaseCheck {
         token: u64,
         until: Timestamp,
@@ -89,7 +89,7 @@ pub enum Outcome {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct GrantResponse {
     pub token: u64,
-    /// The log index of the grant.
+    /// The log index of the grant, or 0 if the client does not learn it.
     pub index: u64,
     /// The client does not know when the lease started, because the response was replayed or the grant came
     /// from the queue. It can rely on the lease only after a renewal.

@@ -77,6 +77,8 @@ pub struct RunState {
     pub grants: Arc<AtomicU64>,
     /// The number of waiters that reconnected with the same request id and were then granted.
     pub resumed_waits: Arc<AtomicU64>,
+    /// The number of callers of the JSON API that repeated an acquire and were then granted.
+    pub http_repeats: Arc<AtomicU64>,
     /// The number of leases that the client library reported as lost.
     pub lost_leases: Arc<AtomicU64>,
     /// The last index of the run, once it is known. Watchers stop when they have reached it.

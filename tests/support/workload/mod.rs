@@ -3,6 +3,7 @@
 pub mod caller;
 pub mod client;
 pub mod guards;
+pub mod http_script;
 pub mod inspector;
 pub mod library_client;
 pub mod library_watcher;
