@@ -15,6 +15,7 @@ mod durability;
 mod elections;
 mod harness_faults;
 mod hostile;
+mod http_waiters;
 mod isolated_member;
 mod languages;
 mod late_copies;

@@ -4,6 +4,7 @@
 //! different rates are not covered. A pass means that the checks found nothing under the listed faults.
 
 mod delays;
+mod http_callers;
 mod nemesis;
 mod report;
 mod schedule;
@@ -123,6 +124,7 @@ async fn run_with(
     let state = RunState::default();
     let mut tasks = clients(&cluster, &recorder, &state, rng);
     tasks.extend(library_clients(&cluster, &recorder, &state, rng));
+    tasks.extend(http_callers::start(&cluster, &recorder, &state, rng));
     tasks.extend(guards_and_readers(&cluster, &recorder, &state, rng));
     let watchers = watchers(&cluster, &state, rng).await;
 
@@ -166,7 +168,9 @@ async fn run_with(
     let mut history = RunHistory::new(recorder.history(), audits.collect(), info);
     history.watches = watches;
     let counts = RunCounts::new(&history);
-    history.info.required_events = required_events(&counts, &faults, &state, initial_rate);
+    let mut required = required_events(&counts, &faults, &state, initial_rate);
+    required.extend(http_callers::required_events(&history, &state));
+    history.info.required_events = required;
     report::print(&history, &counts, &faults, &state);
     let mut violations = history.run_all_checks();
     violations.extend(state.contradictions.lock().unwrap().clone());

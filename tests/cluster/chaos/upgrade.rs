@@ -22,6 +22,7 @@ use super::{
     nemesis::{GRANTS_BETWEEN_FAULTS, Nemesis},
     run_with, seed, start,
 };
+use crate::http_waiters::{caller, wait_for_queue};
 
 /// The TTL of the leases that must outlast the test. Leaders of both versions renew them many times.
 const TTL: Duration = Duration::from_secs(5);
@@ -59,6 +60,10 @@ async fn a_rolling_upgrade_and_downgrade_lose_no_lease() {
                 if node != 3 {
                     for (leader, follower) in [(node, 3), (3, node)] {
                         hand_over_to(nemesis, leader).await;
+                        let is_leader_old = (leader == node) == (*binary == old);
+                        if is_leader_old {
+                            call_over_http(nemesis, id, leader, follower).await;
+                        }
                         send_snapshot(nemesis, leader, follower).await;
                         hand_over_to(nemesis, follower).await;
                     }
@@ -156,6 +161,39 @@ async fn replace_binary(nemesis: &mut Nemesis<'_>, node: u64, binary: &str) {
     assert_eq!(output.status.code(), Some(3), "{output:?}");
     nemesis.cluster.use_binary(node, binary);
     restart(nemesis, node).await;
+}
+
+/// Makes each call of the JSON API at a new follower of an old leader. The waiter tries the leader first.
+async fn call_over_http(nemesis: &Nemesis<'_>, round: u32, leader: u64, follower: u64) {
+    println!("node {follower} serves HTTP while node {leader} leads");
+    let (cluster, recorder) = (&*nemesis.cluster, nemesis.recorder);
+    let term = cluster.term(leader).await;
+    let (resource, ttl) = (format!("http-{round}"), 2 * TIMEOUT);
+    let mut holder = caller(cluster, recorder, 1_000 + round, &[follower]);
+    let mut waiter = caller(cluster, recorder, 2_000 + round, &[leader, follower]);
+    let request = holder.request(&resource, ttl, Duration::ZERO);
+    let mut first = holder.acquire(request, TIMEOUT).await.expect("a grant");
+    assert_eq!(holder.admit(&first).await, Outcome::Admitted);
+
+    let request = waiter.request(&resource, ttl, ttl);
+    let (second, ()) = tokio::join!(waiter.acquire(request, TIMEOUT), async {
+        wait_for_queue(&mut holder, &resource, 1).await;
+        assert_eq!(holder.renew(&mut first).await, Outcome::Renewed);
+        assert_eq!(holder.release(&first, TIMEOUT).await, Outcome::Released);
+    });
+    let second = second.expect("a grant from the queue");
+    let found = holder.inspect(&resource).await.expect("an inspection");
+    assert_eq!(found["grant"]["token"], second.token.to_string());
+    assert_eq!(found["grant"]["renewals"], 1, "the node claims the grant");
+    assert!(second.valid_until > recorder.now() + ttl / 2);
+
+    assert_eq!(waiter.admit(&second).await, Outcome::Admitted);
+    assert_eq!(holder.admit(&first).await, Outcome::Stale(second.token));
+    let ended = Outcome::Refused("ended".into());
+    assert_eq!(holder.renew(&mut first).await, ended);
+    assert_eq!(waiter.release(&second, TIMEOUT).await, Outcome::Released);
+    assert_eq!(cluster.wait_until_ready().await, leader);
+    assert_eq!(cluster.term(leader).await, term, "there was an election");
 }
 
 async fn hand_over_to(nemesis: &Nemesis<'_>, node: u64) {

@@ -7,6 +7,7 @@
 //! `FENCEPOST_HOSTILE_SECS` sets the duration of the test. `FENCEPOST_HOSTILE` selects callers by a part of their name.
 
 mod floods;
+mod http1;
 mod limits;
 mod memory;
 
@@ -23,12 +24,18 @@ use fencepost_proto::v1::{
     AcquireRequest, WatchRequest, issuer_client::IssuerClient, watch_request::What,
 };
 use fencepost_testing::{
+    history::{Outcome, recorder::Recorder},
+    http_caller::HttpCaller,
     http2::ConnectionResult,
     nodes::{Cluster, client::NodeClient, pages},
+    rng::Rng,
     waiting::{TIMEOUT, eventually},
 };
 use futures_util::future::BoxFuture;
-use tokio::task::JoinSet;
+use tokio::task::{JoinHandle, JoinSet};
+use tokio_util::sync::CancellationToken;
+
+use crate::http_waiters;
 
 #[derive(Clone, Copy)]
 pub(crate) struct Target {
@@ -84,12 +91,33 @@ const CALLERS: &[(&str, HostileCaller)] = &[
     ("as many watches as possible", |target| {
         Box::pin(limits::all_watches(target))
     }),
+    ("HTTP/1: slow headers", |target| {
+        Box::pin(http1::slow_headers(target))
+    }),
+    ("HTTP/1: slow bodies", |target| {
+        Box::pin(http1::slow_bodies(target))
+    }),
+    ("HTTP/1: oversized bodies", |target| {
+        Box::pin(http1::oversized_bodies(target))
+    }),
+    ("HTTP/1: endless chunks", |target| {
+        Box::pin(http1::endless_chunks(target))
+    }),
+    ("HTTP/1: idle after a call", |target| {
+        Box::pin(http1::idle_keep_alive(target))
+    }),
+    ("HTTP/1: unread responses", |target| {
+        Box::pin(http1::unread_responses(target))
+    }),
+    ("HTTP/1: many waiters", |target| {
+        Box::pin(http1::many_waiters(target))
+    }),
 ];
 
 /// Longer than the TTL. `.ci/run` runs the callers until they also reach the timeouts of a node.
 const DEFAULT_SECS: u64 = 10;
 
-/// The TTL of the holder that must keep its lease.
+/// The TTL of the holders that must keep their leases.
 const TTL: Duration = Duration::from_secs(8);
 
 /// The limit for the peak memory of a node. It is less than docs/limits.md allows for callers and peers, and
@@ -116,6 +144,9 @@ async fn hostile_callers_do_not_affect_other_clients() {
     let resource = ResourceName::new("ledger").unwrap();
     let ttl = Ttl::from_ms(u64::try_from(TTL.as_millis()).unwrap()).unwrap();
     let held = client.hold(&resource).ttl(ttl).await.unwrap();
+    let done = CancellationToken::new();
+    let http_holder = hold_over_http(&cluster, [leader, follower], done.clone()).await;
+    let mut http_caller = http_waiters::caller(&cluster, &Recorder::new(), 2, &[leader]);
 
     let _hostile = start(Target {
         client: cluster.layout.client_address(leader),
@@ -139,6 +170,7 @@ async fn hostile_callers_do_not_affect_other_clients() {
         let granted = other.hold(&name).await.expect("other clients are granted");
         granted.release().await.unwrap();
         grants += 1;
+        lock_over_http(&mut http_caller).await;
         watch(cluster.layout.client_address(leader)).await;
         for node in cluster.initial_members() {
             let address = cluster.layout.http_address(node);
@@ -150,17 +182,10 @@ async fn hostile_callers_do_not_affect_other_clients() {
         }
     }
     held.check().expect("the holder keeps its lease");
-    let memory: BTreeMap<u64, u64> = cluster
-        .initial_members()
-        .map(|node| (node, cluster.process(node).status("VmHWM") << 10))
-        .collect();
-    println!("{grants} grants to other clients; peak memory by node: {memory:?}");
-    for (node, bytes) in memory {
-        assert!(
-            bytes <= NODE_BYTES_MAX,
-            "node {node} used {bytes} bytes, the limit is {NODE_BYTES_MAX}"
-        );
-    }
+    done.cancel();
+    http_holder.await.expect("the HTTP caller keeps its lease");
+    println!("{grants} grants to other clients");
+    check_peak_memory(&mut cluster);
     // The follower can connect to the peer port of the leader, although hostile callers use up its connections.
     cluster.kill(follower);
     cluster.start(follower);
@@ -170,6 +195,50 @@ async fn hostile_callers_do_not_affect_other_clients() {
     let granted = forwarded.hold(&name).await;
     let _granted = granted.expect("a follower forwards calls");
     held.check().expect("the holder keeps its lease");
+}
+
+fn check_peak_memory(cluster: &mut Cluster) {
+    let memory: BTreeMap<u64, u64> = cluster
+        .initial_members()
+        .map(|node| (node, cluster.process(node).status("VmHWM") << 10))
+        .collect();
+    println!("peak memory by node: {memory:?}");
+    for (node, bytes) in memory {
+        assert!(
+            bytes <= NODE_BYTES_MAX,
+            "node {node} used {bytes} bytes, the limit is {NODE_BYTES_MAX}"
+        );
+    }
+}
+
+/// Holds a lock through the JSON API until `done`, with a new connection for each renewal. Like the client library, it
+/// leaves a node that does not answer. The task panics if the lease ends.
+async fn hold_over_http(
+    cluster: &Cluster,
+    nodes: [u64; 2],
+    done: CancellationToken,
+) -> JoinHandle<()> {
+    let nodes = nodes.map(|node| cluster.layout.client_address(node));
+    let mut caller = HttpCaller::new(1, nodes.into(), TTL / 4, Recorder::new(), Rng::new(0));
+    let request = caller.request("deploy", TTL, Duration::ZERO);
+    let mut lease = caller.acquire(request, TIMEOUT).await.expect("a grant");
+    tokio::spawn(async move {
+        while !done.is_cancelled() {
+            let valid_until = lease.valid_until;
+            let outcome = caller.renew(&mut lease).await;
+            assert!(caller.recorder.now() < valid_until, "too late: {outcome:?}");
+            if outcome == Outcome::Renewed {
+                done.run_until_cancelled(tokio::time::sleep(TTL / 8)).await;
+            }
+        }
+    })
+}
+
+async fn lock_over_http(caller: &mut HttpCaller) {
+    let request = caller.request("other", 2 * TIMEOUT, Duration::ZERO);
+    let lease = caller.acquire(request, TIMEOUT).await;
+    let lease = lease.expect("other HTTP callers are granted");
+    assert_eq!(caller.release(&lease, TIMEOUT).await, Outcome::Released);
 }
 
 /// Starts the selected callers. They run until the set is dropped.
