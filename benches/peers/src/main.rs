@@ -32,10 +32,15 @@ use results::{Peer, Results};
     about = "Compares the speed of fencepost, etcd, ZooKeeper, Redis and PostgreSQL as lock services",
     after_help = "\
 Starts all servers on this machine, with their data on disk. The systems take turns, in another order in each \
-round. Whatever --clients says, fencepost, ZooKeeper and the empty server are also measured with 2,560 clients. \
-A complete run takes about 15 minutes; other programs should not run meanwhile. The results go to \
-target/peers/results.json. Without --quick, they also replace the tables in docs/benchmarks.md and the chart in \
-docs/benchmarks.svg, even if only some systems were measured."
+round. Without --rates-only, fencepost, ZooKeeper and the empty server are also measured with 2,560 clients. \
+A complete run takes about 17 minutes; other programs should not run meanwhile. The results go to \
+target/peers/results.json. Without --quick or --rates-only, they also replace the tables in docs/benchmarks.md and \
+the chart in docs/benchmarks.svg, even if only some systems were measured. FENCEPOST_TEST_BINARY names an optimized \
+`fencepost`, which saves its build.
+
+To compare the JSON APIs with single gRPC calls, in about two minutes:
+
+  benches/peers/run --rates-only --systems fencepost-calls,fencepost-json,etcd-json --clients 64 --rounds 21"
 )]
 pub struct Args {
     /// Systems to measure, separated by commas
@@ -58,6 +63,10 @@ pub struct Args {
     #[arg(long, conflicts_with_all = ["rounds", "duration", "from"])]
     quick: bool,
 
+    /// Measure only clients with separate connections and locks, and do not change the documents
+    #[arg(long, conflicts_with = "from")]
+    rates_only: bool,
+
     /// Do not measure, but write the documents from the results of an earlier run
     #[arg(long, value_name = "FILE")]
     from: Option<PathBuf>,
@@ -66,9 +75,13 @@ pub struct Args {
     #[arg(long, hide = true)]
     root: PathBuf,
 
-    /// The directory with the release build of fencepost
+    /// The directory for the data and the results
     #[arg(long, hide = true)]
     target: PathBuf,
+
+    /// The absolute path of the release build of fencepost
+    #[arg(long, hide = true)]
+    fencepost: PathBuf,
 }
 
 fn main() -> Result<()> {
@@ -82,7 +95,7 @@ fn main() -> Result<()> {
         None => run::run(&args)?,
     };
     println!("{}", tables::write(&results));
-    if !args.quick {
+    if !args.quick && !args.rates_only {
         publish(&results, &args.root.join("docs"))?;
     }
     Ok(())

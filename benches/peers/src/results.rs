@@ -21,10 +21,14 @@ pub enum Peer {
     Fencepost,
     /// The same nodes, called by single gRPC calls
     FencepostCalls,
+    /// The same nodes, called through the JSON API
+    FencepostJson,
     /// Three nodes with TLS and access control, called through the client library
     FencepostTls,
     /// Three members
     Etcd,
+    /// The same members, called through their JSON gateway
+    EtcdJson,
     /// Three servers
     Zookeeper,
     /// One server
@@ -36,11 +40,13 @@ pub enum Peer {
 }
 
 impl Peer {
-    pub const ALL: [Self; 8] = [
+    pub const ALL: [Self; 10] = [
         Self::Fencepost,
         Self::FencepostCalls,
+        Self::FencepostJson,
         Self::FencepostTls,
         Self::Etcd,
+        Self::EtcdJson,
         Self::Zookeeper,
         Self::Redis,
         Self::Postgres,
@@ -51,8 +57,10 @@ impl Peer {
         match self {
             Self::Fencepost => "fencepost",
             Self::FencepostCalls => "fencepost, single calls",
+            Self::FencepostJson => "fencepost, JSON",
             Self::FencepostTls => "fencepost, secured",
             Self::Etcd => "etcd",
+            Self::EtcdJson => "etcd, JSON gateway",
             Self::Zookeeper => "ZooKeeper",
             Self::Redis => "Redis",
             Self::Postgres => "PostgreSQL",
@@ -63,7 +71,7 @@ impl Peer {
     pub fn is_fencepost(self) -> bool {
         matches!(
             self,
-            Self::Fencepost | Self::FencepostCalls | Self::FencepostTls
+            Self::Fencepost | Self::FencepostCalls | Self::FencepostJson | Self::FencepostTls
         )
     }
 
@@ -81,23 +89,34 @@ impl Peer {
                 Self::Fencepost | Self::FencepostCalls | Self::Zookeeper | Self::Empty
             ),
             // The others process the requests of one connection in order.
-            Workload::OneConnection(_) => !matches!(self, Self::Zookeeper | Self::Postgres),
+            Workload::OneConnection(_) => !matches!(
+                self,
+                Self::FencepostJson | Self::EtcdJson | Self::Zookeeper | Self::Postgres
+            ),
             Workload::OneLock(_) => self.has_queue(),
         }
     }
 
-    /// Whether the system has a first-come queue. Waiting is the same for both ways to call fencepost.
+    /// Whether the system has a first-come queue. Waiting is the same for all ways to call a system.
     pub fn has_queue(self) -> bool {
-        self.is_replicated() && self != Self::FencepostCalls
+        self.is_replicated()
+            && !matches!(
+                self,
+                Self::FencepostCalls | Self::FencepostJson | Self::EtcdJson
+            )
     }
 
     /// The version of the installed package.
     fn version(self) -> Result<String> {
         let package = match self {
-            Self::Fencepost | Self::FencepostCalls | Self::FencepostTls | Self::Empty => {
+            Self::Fencepost
+            | Self::FencepostCalls
+            | Self::FencepostJson
+            | Self::FencepostTls
+            | Self::Empty => {
                 return Ok(String::new());
             }
-            Self::Etcd => "etcd-server",
+            Self::Etcd | Self::EtcdJson => "etcd-server",
             Self::Zookeeper => "libzookeeper-java",
             Self::Redis => "redis-server",
             Self::Postgres => "postgresql-[0-9]*",

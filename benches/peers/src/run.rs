@@ -14,8 +14,8 @@ use crate::Args;
 use crate::load::{self, Timing};
 use crate::results::{Peer, Results, Workload, millis};
 use crate::systems::{
-    self, Api, Clients, Cluster, Empty, Etcd, Fencepost, Postgres, Redis, Security, System,
-    ZooKeeper,
+    self, Api, Clients, Cluster, Empty, Etcd, EtcdGateway, Fencepost, Postgres, Redis, Security,
+    System, ZooKeeper,
 };
 
 /// The number of clients that wait for one lock.
@@ -36,7 +36,7 @@ const FIRST_WARM_UP: u32 = 4;
 /// The same for ZooKeeper, whose virtual machine compiles its code meanwhile.
 const FIRST_WARM_UP_ZOOKEEPER: u32 = 30;
 
-type Systems = BTreeMap<Peer, Box<dyn System>>;
+type Systems = BTreeMap<Peer, Arc<dyn System>>;
 
 /// Measures everything. One thread runs all clients, because the servers need the processor.
 #[tokio::main(flavor = "current_thread")]
@@ -63,18 +63,13 @@ pub async fn run(args: &Args) -> Result<Results> {
         );
         results.disk_syncs_per_second.push(syncs);
         let order = order(systems.keys().copied().collect(), round);
-        measure_round(
-            &systems,
-            &order,
-            &workloads(&args.clients),
-            timing,
-            &mut results,
-        )
-        .await?;
+        measure_round(&systems, &order, &workloads(args), timing, &mut results).await?;
         // If a later round fails, the results of this one can still be used.
         results.save(&file)?;
     }
-    fail_over(&systems, args.rounds, &mut results).await?;
+    if !args.rates_only {
+        fail_over(&systems, args.rounds, &mut results).await?;
+    }
     results.save(&file)?;
     eprintln!("wrote {}", file.display());
     drop(systems);
@@ -144,8 +139,12 @@ async fn fail_over(systems: &Systems, trials: usize, results: &mut Results) -> R
     Ok(())
 }
 
-fn workloads(clients: &[usize]) -> Vec<Workload> {
+fn workloads(args: &Args) -> Vec<Workload> {
+    let clients = &args.clients;
     let own = clients.iter().copied().map(Workload::OwnConnections);
+    if args.rates_only {
+        return own.collect();
+    }
     let most = clients.iter().copied().max().filter(|count| *count > 1);
     own.chain([Workload::ManyConnections(MANY_CONNECTIONS)])
         .chain(most.map(Workload::OneConnection))
@@ -157,7 +156,8 @@ fn workloads(clients: &[usize]) -> Vec<Workload> {
 fn order(mut peers: Vec<Peer>, round: usize) -> Vec<Peer> {
     let first = round % peers.len();
     peers.rotate_left(first);
-    if round % 2 == 1 {
+    // With two systems, this would undo the rotation.
+    if round % 2 == 1 && peers.len() > 2 {
         peers.reverse();
     }
     peers
@@ -189,29 +189,38 @@ async fn connect(system: &dyn System, workload: Workload) -> Result<Clients> {
 
 /// Starts the servers of the selected systems.
 fn start(args: &Args, data: &Path) -> Result<Systems> {
-    let program = args.target.join("release/fencepost");
+    let program = &args.fencepost;
     let mut cluster = None;
-    let mut fencepost = |api| -> Result<Box<dyn System>> {
+    let mut fencepost = |api| -> Result<Arc<dyn System>> {
         let cluster = match &cluster {
             Some(cluster) => Arc::clone(cluster),
-            None => Arc::clone(cluster.insert(Cluster::start(data, &program, Security::None)?)),
+            None => Arc::clone(cluster.insert(Cluster::start(data, program, Security::None)?)),
         };
-        Ok(Box::new(Fencepost { cluster, api }))
+        Ok(Arc::new(Fencepost { cluster, api }))
+    };
+    let mut members = None;
+    let mut etcd = || -> Result<Arc<Etcd>> {
+        Ok(Arc::clone(match &members {
+            Some(members) => members,
+            None => members.insert(Arc::new(Etcd::start(data)?)),
+        }))
     };
     let mut systems = Systems::new();
     for peer in &args.systems {
-        let system: Box<dyn System> = match peer {
+        let system: Arc<dyn System> = match peer {
             Peer::Fencepost => fencepost(Api::Library)?,
             Peer::FencepostCalls => fencepost(Api::SingleCalls)?,
-            Peer::FencepostTls => Box::new(Fencepost {
-                cluster: Cluster::start(data, &program, Security::Tls)?,
+            Peer::FencepostJson => fencepost(Api::Json)?,
+            Peer::FencepostTls => Arc::new(Fencepost {
+                cluster: Cluster::start(data, program, Security::Tls)?,
                 api: Api::Library,
             }),
-            Peer::Etcd => Box::new(Etcd::start(data)?),
-            Peer::Zookeeper => Box::new(ZooKeeper::start(data)?),
-            Peer::Redis => Box::new(Redis::start(data)?),
-            Peer::Postgres => Box::new(Postgres::start(data)?),
-            Peer::Empty => Box::new(Empty::start(data)?),
+            Peer::Etcd => etcd()?,
+            Peer::EtcdJson => Arc::new(EtcdGateway(etcd()?)),
+            Peer::Zookeeper => Arc::new(ZooKeeper::start(data)?),
+            Peer::Redis => Arc::new(Redis::start(data)?),
+            Peer::Postgres => Arc::new(Postgres::start(data)?),
+            Peer::Empty => Arc::new(Empty::start(data)?),
         };
         systems.insert(*peer, system);
     }

@@ -9,11 +9,13 @@ const BEGIN: &str = "<!-- benches/peers/run writes from here -->";
 const END: &str = "<!-- to here -->";
 
 /// The rates that are compared: the first is divided by the second.
-const RATIOS: [(Peer, Peer); 4] = [
+const RATIOS: [(Peer, Peer); 6] = [
     (Peer::Fencepost, Peer::Etcd),
     (Peer::Fencepost, Peer::Zookeeper),
     (Peer::FencepostCalls, Peer::Zookeeper),
     (Peer::FencepostCalls, Peer::Empty),
+    (Peer::FencepostJson, Peer::FencepostCalls),
+    (Peer::FencepostJson, Peer::EtcdJson),
 ];
 
 /// Replaces the text between the markers of `page`.

@@ -1,12 +1,16 @@
 //! Three members of etcd. A lock is a key with the lease of its client, as in etcd's `concurrency` package.
 
 use std::path::Path;
+use std::sync::Arc;
 
 use anyhow::{Context, Result, ensure};
 use async_trait::async_trait;
+use base64::prelude::{BASE64_STANDARD, Engine};
 use etcd_client::{Channel, Client, Compare, CompareOp, LockOptions, PutOptions, Txn, TxnOp};
+use serde_json::json;
 use tonic::transport::Endpoint;
 
+use super::json::JsonConnection;
 use super::{Clients, LockClient, System};
 use crate::server::{self, Server};
 
@@ -146,6 +150,63 @@ impl LockClient for Waiter {
 
     async fn release(&mut self) -> Result<()> {
         self.client.unlock(self.key.as_slice()).await?;
+        Ok(())
+    }
+}
+
+/// The same members, called through their JSON gateway.
+pub struct EtcdGateway(pub Arc<Etcd>);
+
+#[async_trait]
+impl System for EtcdGateway {
+    fn servers(&self) -> &[Server] {
+        self.0.servers()
+    }
+
+    async fn leader(&self) -> Result<usize> {
+        self.0.leader().await
+    }
+
+    async fn connect(&self, server: usize, resources: &[String]) -> Result<Clients> {
+        let address = self.0.endpoints[server].trim_start_matches("http://");
+        let mut clients = Clients::new();
+        for resource in resources {
+            let mut connection = JsonConnection::open(address).await?;
+            let grant = json!({ "TTL": LEASE_SECONDS });
+            let lease = connection.post("/v3/lease/grant", &grant).await?;
+            clients.push(Box::new(JsonKey {
+                connection,
+                key: BASE64_STANDARD.encode(resource),
+                lease: lease["ID"].as_str().context("no lease")?.to_owned(),
+            }));
+        }
+        Ok(clients)
+    }
+}
+
+/// Makes the calls of [`Key`] in JSON, where keys are in Base64 and 64-bit numbers are strings.
+struct JsonKey {
+    connection: JsonConnection,
+    key: String,
+    lease: String,
+}
+
+#[async_trait]
+impl LockClient for JsonKey {
+    async fn acquire(&mut self) -> Result<()> {
+        let acquire = json!({
+            "compare": [{ "key": self.key, "target": "CREATE", "result": "EQUAL", "create_revision": "0" }],
+            "success": [{ "request_put": { "key": self.key, "lease": self.lease } }],
+        });
+        let response = self.connection.post("/v3/kv/txn", &acquire).await?;
+        ensure!(response["succeeded"] == true, "held: {response}");
+        Ok(())
+    }
+
+    async fn release(&mut self) -> Result<()> {
+        let delete = json!({ "key": self.key });
+        let response = self.connection.post("/v3/kv/deleterange", &delete).await?;
+        ensure!(response["deleted"] == "1", "not held: {response}");
         Ok(())
     }
 }

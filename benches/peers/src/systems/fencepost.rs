@@ -1,4 +1,4 @@
-//! Three fencepost nodes, called through the client library or by single gRPC calls.
+//! Three fencepost nodes, called through the client library, by single gRPC calls or through the JSON API.
 
 use std::fs;
 use std::path::Path;
@@ -13,9 +13,11 @@ use fencepost::token::TokenValue;
 use fencepost::{AcquireOutcome, Client, Options, ReleaseOutcome};
 use fencepost_proto::v1::issuer_client::IssuerClient;
 use fencepost_proto::v1::{AcquireRequest, ReleaseRequest, acquire_response, release_response};
+use serde_json::{Value, json};
 use tonic::Request;
 use tonic::transport::{Channel, Endpoint};
 
+use super::json::JsonConnection;
 use super::{Clients, LockClient, System};
 use crate::server::{self, Server};
 
@@ -113,6 +115,7 @@ fn create_certificates(directory: &Path, program: &str) -> Result<()> {
 pub enum Api {
     Library,
     SingleCalls,
+    Json,
 }
 
 pub struct Fencepost {
@@ -150,10 +153,12 @@ impl System for Fencepost {
     }
 
     async fn connect(&self, server: usize, resources: &[String]) -> Result<Clients> {
-        if let Api::SingleCalls = self.api {
-            return SingleCalls::connect(&self.cluster.endpoints[server], resources).await;
-        }
-        let client = self.client(server)?;
+        let endpoint = &self.cluster.endpoints[server];
+        let client = match self.api {
+            Api::Library => self.client(server)?,
+            Api::SingleCalls => return SingleCalls::connect(endpoint, resources).await,
+            Api::Json => return JsonCalls::connect(endpoint, resources).await,
+        };
         let mut clients = Clients::new();
         for resource in resources {
             let client = LibraryClient::new(&client, resource, Duration::ZERO)?;
@@ -278,6 +283,47 @@ impl LockClient for SingleCalls {
         let outcome = response.into_inner().outcome;
         let released = matches!(outcome, Some(release_response::Outcome::Released(_)));
         ensure!(released, "{} was not released: {outcome:?}", self.resource);
+        Ok(())
+    }
+}
+
+/// A program that uses the JSON API.
+struct JsonCalls {
+    connection: JsonConnection,
+    resource: String,
+    lease: Value,
+}
+
+impl JsonCalls {
+    async fn connect(endpoint: &str, resources: &[String]) -> Result<Clients> {
+        let mut clients = Clients::new();
+        for resource in resources {
+            clients.push(Box::new(Self {
+                connection: JsonConnection::open(endpoint).await?,
+                resource: resource.clone(),
+                lease: Value::Null,
+            }));
+        }
+        Ok(clients)
+    }
+}
+
+#[async_trait]
+impl LockClient for JsonCalls {
+    async fn acquire(&mut self) -> Result<()> {
+        let id = format!("{:032x}", rand::random::<u128>());
+        let request = json!({ "resource": self.resource, "ttl_ms": TTL_MS, "request_id": id });
+        let lease = self.connection.post("/v1/acquire", &request).await?;
+        let granted = lease["resource"] == self.resource && lease["token"].is_string();
+        ensure!(granted, "{} was not granted: {lease}", self.resource);
+        self.lease = lease;
+        Ok(())
+    }
+
+    async fn release(&mut self) -> Result<()> {
+        let response = self.connection.post("/v1/release", &self.lease).await?;
+        let released = response["outcome"] == "released";
+        ensure!(released, "{} was not released: {response}", self.resource);
         Ok(())
     }
 }

@@ -3,12 +3,13 @@
 mod empty;
 mod etcd;
 mod fencepost;
+mod json;
 mod postgres;
 mod redis;
 mod zookeeper;
 
 pub use empty::Empty;
-pub use etcd::Etcd;
+pub use etcd::{Etcd, EtcdGateway};
 pub use fencepost::{Api, Cluster, Fencepost, Security};
 pub use postgres::Postgres;
 pub use redis::Redis;
@@ -41,7 +42,8 @@ pub trait System: Sync {
         Ok(0)
     }
 
-    /// Creates a client for each resource. They share a connection to one server. `acquire` fails if the lock is held.
+    /// Creates a client for each resource. They share a connection to one server, except with HTTP/1.1. `acquire` fails
+    /// if the lock is held.
     async fn connect(&self, server: usize, resources: &[String]) -> Result<Clients>;
 
     /// Creates a client whose `acquire` waits in a first-come queue.
