@@ -85,6 +85,15 @@ has_voters() {
     [[ "$(voters)" == "$1" ]] && fencepost cluster status --output json | jq -e 'all(.nodes[]; .voter and .reachable)'
 }
 
+# lock_over_http URL RESOURCE [CURL OPTION...]: acquires and releases with the JSON API, over HTTP/1.1.
+lock_over_http() {
+    local post=(curl --silent --show-error --fail --http1.1 --max-time 30 "${@:3}" --json) lease
+    lease="$("${post[@]}" "$(jq -n --arg resource "$2" '{$resource, ttl_ms: 600000}')" "$1/v1/acquire")"
+    equal "$(token_of "$2")" "$(jq -r .token <<<"$lease")"
+    "${post[@]}" "$lease" "$1/v1/release" >/dev/null
+    equal "$(token_of "$2")" null
+}
+
 # token_of RESOURCE: prints the token of its holder, or null.
 token_of() {
     fencepost inspect "$1" --output json | jq -r .grant.token

@@ -68,9 +68,10 @@ pub(super) fn next_steps(members: &[MemberAddresses], program: &str) -> String {
   {program} list
   {program} status
   {program} ui    # prints the link to a web page
+  curl --json '{{\"resource\": \"backup\"}}' http://{}/v1/acquire
   curl http://{}/metrics
 ",
-        last.http,
+        first.client, last.http,
     )
 }
 
