@@ -11,7 +11,7 @@ use std::{
 use bytes::Bytes;
 use fencepost_proto::failure::Failure;
 use futures_util::future::BoxFuture;
-use http::header::{CONTENT_TYPE, ORIGIN};
+use http::header::CONTENT_TYPE;
 use http_body::Body as _;
 use hyper::{Request, Response, StatusCode, body::Incoming};
 use tonic::body::Body;
@@ -29,10 +29,8 @@ const DISCARDED_BYTES_MAX: u64 = 1 << 20;
 /// A request with its body, or with the reason why it has none.
 pub(crate) type JsonRequest = Request<Result<Vec<u8>, Failure>>;
 
-/// A service with small requests and responses. A port with one also accepts HTTP/1, and passes all such requests to it.
+/// A service with small requests and responses. A port with one also accepts HTTP/1, and passes it all requests that are not gRPC.
 pub(crate) struct JsonService {
-    /// How its paths begin.
-    pub(crate) prefix: &'static str,
     /// At most [`SMALL_BYTES`](super::SMALL_BYTES), which the memory of every stream covers.
     pub(crate) body_bytes_max: usize,
     /// How long an HTTP/1 connection stays open between requests.
@@ -40,19 +38,14 @@ pub(crate) struct JsonService {
     pub(crate) call: Box<dyn Fn(JsonRequest) -> BoxFuture<'static, Response<Bytes>> + Send + Sync>,
 }
 
-impl JsonService {
-    /// Whether an HTTP/2 request is for this service. Those of web pages are, so that it refuses them: tonic ignores the
-    /// content type, and a page can send any body. Only with the content type of gRPC, the browser would ask first.
-    pub(super) fn takes<B>(&self, request: &Request<B>) -> bool {
-        let headers = request.headers();
-        let is_grpc = || {
-            let kind = headers.get(CONTENT_TYPE);
-            kind.is_some_and(|kind| kind.as_bytes().starts_with(b"application/grpc"))
-        };
-        let may_be_page = || headers.contains_key(ORIGIN) && !is_grpc();
-        request.uri().path().starts_with(self.prefix) || may_be_page()
-    }
+/// Decides by the content type, which tonic ignores. tonic answers any path with status 200, which a script would take for
+/// a lock. And a web page can send any body, but with this content type its browser would ask first.
+pub(super) fn is_grpc<B>(request: &Request<B>) -> bool {
+    let kind = request.headers().get(CONTENT_TYPE);
+    kind.is_some_and(|kind| kind.as_bytes().starts_with(b"application/grpc"))
+}
 
+impl JsonService {
     pub(super) async fn answer(
         &self,
         stream: Arc<StreamUsage>,

@@ -84,7 +84,6 @@ mod tests {
     /// Connects to a port that answers with its path, and takes longer than `IDLE` for `/slow`.
     async fn connect(request: &str) -> (TcpStream, ConnectionLimit) {
         let json = JsonService {
-            prefix: "/",
             body_bytes_max: 10,
             idle_timeout: IDLE,
             call: Box::new(|request| {

@@ -12,7 +12,9 @@ use super::{
     Budget, ConnectionInfo, ConnectionLimit, Http2Settings, Listener, Router, TlsClient,
     body::{RequestBody, ResponseBody, out_of_memory},
     handshake::NewConnection,
-    http2, keep_alive,
+    http2,
+    json::is_grpc,
+    keep_alive,
     open_connections::client_network,
 };
 
@@ -130,7 +132,7 @@ impl Port {
         request: Request<Incoming>,
     ) -> Result<Response<ResponseBody>, Infallible> {
         let stream = http2::current_stream();
-        if let Some(json) = self.router.json().filter(|json| json.takes(&request)) {
+        if let Some(json) = self.router.json().filter(|_| !is_grpc(&request)) {
             return Ok(Box::pin(json.answer(stream, connection_info, request)).await);
         }
         let response = if stream.is_admitted() && stream.try_reserve_headers(request.headers()) {

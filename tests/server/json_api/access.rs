@@ -127,6 +127,21 @@ async fn a_caller_with_an_access_token_needs_only_http1_and_tls() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_wrong_path_is_no_success_with_http2() {
+    let files = files();
+    let nodes = files.start_nodes(1).await;
+    let curl = channel(&files, &nodes, 0, Some("client"));
+    for path in ["//v1/acquire", "/acquire", "/fencepost.v1.Issuer/Acquire"] {
+        for kind in ["application/json", "application/x-www-form-urlencoded"] {
+            let request =
+                http::Request::post(format!("http://localhost{path}")).header("content-type", kind);
+            let (status, _) = send(&curl, request, r#"{"resource": "orders/1"}"#).await;
+            assert_eq!(status, 404, "{path} as {kind}");
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_web_page_cannot_call_grpc_with_the_certificate_of_its_browser() {
     let files = files();
     let nodes = files.start_nodes(1).await;

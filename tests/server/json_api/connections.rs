@@ -22,7 +22,7 @@ async fn waiters_and_slow_or_idle_connections_leave_room_for_a_holder() {
     let job = json!({"resource": "r", "ttl_ms": 600_000, "wait_ms": 600_000});
     let lease = expect(&nodes, 0, "acquire", &job, 200).await;
     let mut waiters = Vec::new();
-    for count in 1..=8 {
+    for count in 1..=6 {
         let mut waiter = connect(&nodes, 0).await;
         waiter.send(request("acquire", &job)).await.unwrap();
         wait_for_queue(&nodes, 0, count).await;

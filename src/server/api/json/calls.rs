@@ -11,7 +11,7 @@ use fencepost_proto::{
 use http::Response;
 use tonic::{Extensions, Status};
 
-use super::{count, fields::Input, response};
+use super::{count, fields::Input, response, wait_limit::WaitLimit};
 use crate::{
     access::CallOrigin,
     api::{
@@ -21,12 +21,11 @@ use crate::{
         method::{CallContext, Method},
     },
     clock,
-    limit::{Limit, Permit},
 };
 
 pub(super) struct Call<'a> {
     pub(super) api: &'a Api,
-    pub(super) waits: &'a Limit,
+    pub(super) waits: &'a WaitLimit,
     pub(super) origin: CallOrigin,
     pub(super) extensions: Extensions,
     /// Not before the caller has sent the request.
@@ -61,7 +60,10 @@ impl Call<'_> {
     }
 
     async fn acquire(&self, mut request: v1::AcquireRequest) -> CallResult {
-        let _permit = self.wait_permit(&request)?;
+        let permit = (request.wait_ms > 0).then(|| self.waits.try_acquire(self.origin.client));
+        let _permit = permit
+            .transpose()
+            .map_err(|failure| count(self.api, failure))?;
         let response = self.call::<Acquire>(&mut request).await;
         let granted = match present(response.map_err(advise_new_id)?.outcome)? {
             Acquired::Granted(granted) => granted,
@@ -89,19 +91,6 @@ impl Call<'_> {
                 "the lock was granted, but the renewal that confirms it has failed: {failure}"
             ),
             ..failure
-        })
-    }
-
-    fn wait_permit(&self, request: &v1::AcquireRequest) -> Result<Option<Permit>, Failure> {
-        if request.wait_ms == 0 {
-            return Ok(None);
-        }
-        self.waits.try_acquire().map(Some).ok_or_else(|| {
-            let message = format!(
-                "{} JSON calls wait at this node, which is half of --max-connections: retry later, or use another node",
-                self.waits.max()
-            );
-            count(self.api, Failure::new(Reason::Overloaded, message))
         })
     }
 
@@ -158,7 +147,7 @@ fn advise_new_id(mut failure: Failure) -> Failure {
     if (failure.reason, failure.effect) == (Reason::Limit, Effect::None) {
         failure
             .message
-            .push_str("; use a new request_id for a new try");
+            .push_str("; if this persists, use a new request_id");
     }
     failure
 }

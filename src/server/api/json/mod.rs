@@ -8,6 +8,7 @@ mod admission;
 mod calls;
 mod fields;
 mod response;
+mod wait_limit;
 
 use std::{sync::Arc, time::Duration};
 
@@ -20,13 +21,13 @@ use tonic::Request;
 use crate::{
     access::CallOrigin,
     clock,
-    limit::Limit,
     port::{self, JsonRequest, JsonService},
 };
 
 use super::Api;
 use calls::Call;
 use fields::{Input, Operation};
+use wait_limit::WaitLimit;
 
 pub(crate) use admission::JsonAdmission;
 
@@ -43,19 +44,17 @@ const IDLE_TIMEOUT: Duration = Duration::from_secs(75);
 struct JsonApi {
     api: Api,
     admission: JsonAdmission,
-    /// Calls that may wait in a queue. Most have a connection of their own, and holders need connections to renew.
-    waits: Limit,
+    waits: WaitLimit,
 }
 
 pub(super) fn service(api: Api, admission: JsonAdmission) -> JsonService {
-    let waits = Limit::new(api.connection_limit.max() / 2);
+    let waits = WaitLimit::new(api.connection_limit.max());
     let json = Arc::new(JsonApi {
         api,
         admission,
         waits,
     });
     JsonService {
-        prefix: PREFIX,
         body_bytes_max: BODY_BYTES_MAX,
         idle_timeout: IDLE_TIMEOUT,
         call: Box::new(move |request| Arc::clone(&json).answer(request).boxed()),
