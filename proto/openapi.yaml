@@ -209,7 +209,7 @@ components:
         application/json:
           schema: { $ref: "#/components/schemas/Failure" }
     HeadersTooLarge:
-      description: The headers have more than 8 KiB. The response has no body.
+      description: The headers have more than 8 KiB or 100 fields. The response has no body.
     Unavailable:
       description: The node or the cluster cannot serve the call now. Send the same request to another node.
       headers:
@@ -326,9 +326,9 @@ components:
       properties:
         resource: { $ref: "#/components/schemas/Resource" }
 
+    # Responses. Later releases may add fields.
     Lease:
       type: object
-      additionalProperties: false
       required: [resource, holder, token, issuer, valid_ms]
       properties:
         resource: { $ref: "#/components/schemas/Resource" }
@@ -342,19 +342,16 @@ components:
           minimum: 1
     Released:
       type: object
-      additionalProperties: false
       required: [outcome]
       properties:
         outcome: { type: string, enum: [released] }
     Admitted:
       type: object
-      additionalProperties: false
       required: [outcome]
       properties:
         outcome: { type: string, enum: [admitted] }
     Inspection:
       type: object
-      additionalProperties: false
       required: [resource, free, queue, grant]
       properties:
         resource: { $ref: "#/components/schemas/Resource" }
@@ -367,7 +364,6 @@ components:
     Grant:
       type: object
       description: The two times since 1970 are from the leader's wall clock, and only for display.
-      additionalProperties: false
       required: [resource, holder, token, term, index, ttl_ms, remaining_ms, renewals, granted_at_unix_ms, expires_at_unix_ms]
       properties:
         resource: { $ref: "#/components/schemas/Resource" }
@@ -415,7 +411,6 @@ components:
     Held:
       type: object
       description: Another holder has the lock, or had it when this `request_id` was first refused.
-      additionalProperties: false
       required: [outcome, message, held_by, remaining_ms, queue]
       properties:
         outcome: { type: string, enum: [held] }
@@ -426,7 +421,6 @@ components:
     Left:
       type: object
       description: The request has left the queue without the lock.
-      additionalProperties: false
       required: [outcome, message, how]
       properties:
         outcome: { type: string, enum: [left] }
@@ -438,7 +432,6 @@ components:
     Ended:
       type: object
       description: The lock was granted, and this grant has ended.
-      additionalProperties: false
       required: [outcome, message, how]
       properties:
         outcome: { type: string, enum: [ended] }
@@ -450,7 +443,6 @@ components:
     Unknown:
       type: object
       description: The grant has ended long ago, or resource, holder and token do not belong together.
-      additionalProperties: false
       required: [outcome, message]
       properties:
         outcome: { type: string, enum: [unknown] }
@@ -458,7 +450,6 @@ components:
     Stale:
       type: object
       description: A higher token was admitted or, with `once`, this one.
-      additionalProperties: false
       required: [outcome, message, required]
       properties:
         outcome: { type: string, enum: [stale] }
@@ -467,7 +458,6 @@ components:
     Foreign:
       type: object
       description: The token is from another issuer.
-      additionalProperties: false
       required: [outcome, message, expected_issuer]
       properties:
         outcome: { type: string, enum: [foreign] }
@@ -476,7 +466,6 @@ components:
     Ahead:
       type: object
       description: The cluster has never issued so high a token.
-      additionalProperties: false
       required: [outcome, message]
       properties:
         outcome: { type: string, enum: [ahead] }
@@ -484,7 +473,6 @@ components:
 
     Failure:
       type: object
-      additionalProperties: false
       required: [reason, message, effect]
       properties:
         reason:
