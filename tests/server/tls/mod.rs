@@ -159,7 +159,7 @@ async fn sessions_are_never_resumed() {
     let session = files.path("session");
     let ports = nodes.node(0).addresses();
     for address in [ports.client, ports.http] {
-        let request = "GET /healthz HTTP/1.1\r\nHost: node\r\n\r\n";
+        let request = "GET /healthz HTTP/1.1\r\nHost: node\r\nConnection: close\r\n\r\n";
         let save = ["-sess_out", text(&session)];
         files.s_client(address, request, &save).await;
         // A server that sends no tickets leaves nothing to resume.
