@@ -99,8 +99,14 @@ impl Connection {
         Arc::clone(self.slot.usage())
     }
 
-    /// Waits for the first bytes, and returns whether they begin a request of HTTP/1.
+    /// Returns whether the client uses HTTP/1. Unless TLS has selected HTTP/2, this waits for the first bytes.
     pub(super) async fn is_http1(&mut self) -> io::Result<bool> {
+        // The Rust client sends nothing until the node's settings show that its certificate was accepted.
+        if let Either::Right(tls) = &self.stream
+            && tls.get_ref().1.alpn_protocol() == Some(b"h2")
+        {
+            return Ok(false);
+        }
         let mut first = [0; 4];
         self.read_exact(&mut first).await?;
         self.peeked = first.to_vec();

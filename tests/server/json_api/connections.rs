@@ -1,17 +1,23 @@
 //! HTTP/1 connections count against the limits of the port.
 
+use fencepost_proto::v1::issuer_client::IssuerClient;
 use fencepost_testing::{
     json_api::request,
     waiting::{TIMEOUT, eventually},
 };
+use fencepost_tls::{ClientTls, TlsFiles};
 use serde_json::json;
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::TcpStream,
 };
+use tonic::transport::Channel;
 
 use super::{connect, expect, receive, wait_for_queue};
-use crate::nodes::Nodes;
+use crate::{
+    access::files,
+    nodes::{Nodes, acquire, expect_granted},
+};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn waiters_and_slow_or_idle_connections_leave_room_for_a_holder() {
@@ -84,4 +90,23 @@ async fn a_refusal_for_lack_of_resources_says_when_to_retry() {
     let refusal = refusal.await;
     assert_eq!(refusal.body["reason"], "DISK_FULL");
     assert!(refusal.headers.contains(&"retry-after: 1".to_owned()));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_node_sends_first_if_tls_has_selected_http2() {
+    let files = files();
+    let nodes = files.start_nodes(1).await;
+    let tls = TlsFiles::new(files.path("ca.pem"));
+    let tls = tls.certificate(files.path("client.pem"), files.path("client-key.pem"));
+    let address = nodes.node(0).addresses().client;
+    let endpoint = Channel::from_shared(format!("http://{address}")).unwrap();
+    // With this timeout, the client waits for the node's first bytes longer than the node waits for those of the client.
+    let channel = ClientTls::open(tls)
+        .unwrap()
+        .connect_lazy(endpoint, 2 * TIMEOUT);
+    expect_granted(
+        &mut IssuerClient::new(channel),
+        acquire("orders/1", "me", 60_000),
+    )
+    .await;
 }
