@@ -260,7 +260,8 @@ async fn waiters_have_their_own_limit_and_count_as_grants() {
     let billing = cluster.billing(0);
     let request = |n: usize| waiting(copy("one", &format!("h{n}"), 1));
     let mut calls: FuturesUnordered<_> = (0..30).map(|n| send(&billing, request(n))).collect();
-    let ended: Vec<_> = calls.by_ref().take(27).collect().await;
+    let ended = tokio::time::timeout(TIMEOUT, calls.by_ref().take(27).collect::<Vec<_>>());
+    let ended = ended.await.expect("only three calls wait");
     let refusals: Vec<_> = ended.into_iter().filter_map(Result::err).collect();
     assert_eq!(refusals.len(), 26);
     assert!(

@@ -29,6 +29,7 @@ type Key = (ResourceName, RequestKey);
 struct Request {
     copies: usize,
     ttl: Ttl,
+    waits: bool,
     may_queue: bool,
 }
 
@@ -40,6 +41,10 @@ pub(in crate::api) struct Reservation {
 
 fn key(acquire: &Acquire) -> Key {
     (acquire.resource.clone(), acquire.request)
+}
+
+fn lowest_key(resource: &ResourceName) -> Key {
+    (resource.clone(), RequestKey::from_bytes([0; 16]))
 }
 
 impl Requests {
@@ -58,9 +63,22 @@ impl Requests {
     }
 
     pub(super) fn has_resource(&self, resource: &ResourceName) -> bool {
-        let lowest = (resource.clone(), RequestKey::from_bytes([0; 16]));
-        let next = self.by_key.range(lowest..).next();
+        let next = self.by_key.range(lowest_key(resource)..).next();
         next.is_some_and(|((name, _), _)| name == resource)
+    }
+
+    /// The request with this key may overtake an earlier one in the log, which must then queue. A request that waits and
+    /// is not expected to queue is the only one for its resource.
+    fn expect_overtaking(&mut self, key: &Key) {
+        if let Some((earlier, request)) = self.by_key.range_mut(lowest_key(&key.0)..).next()
+            && earlier.0 == key.0
+            && earlier != key
+            && request.waits
+            && !request.may_queue
+        {
+            request.may_queue = true;
+            self.queueing += 1;
+        }
     }
 }
 
@@ -90,11 +108,13 @@ impl PendingAcquires {
         may_queue: bool,
     ) -> Reservation {
         let key = key(acquire);
+        requests.expect_overtaking(&key);
         let request = requests.by_key.entry(key.clone()).or_insert_with(|| {
             requests.queueing += u64::from(may_queue);
             Request {
                 copies: 0,
                 ttl: acquire.ttl,
+                waits: acquire.wait_ms > 0,
                 may_queue,
             }
         });
@@ -116,5 +136,38 @@ impl Drop for Reservation {
         }
         drop(requests);
         self.pending.ended.notify_waiters();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use fencepost_proto::v1;
+
+    use super::*;
+    use crate::api::validate;
+
+    #[test]
+    fn a_request_that_may_be_overtaken_counts_as_a_waiter() {
+        let pending = Arc::new(PendingAcquires::default());
+        let reserve = |resource: &str, holder: &str, may_queue| {
+            let request = v1::AcquireRequest {
+                resource: resource.into(),
+                holder: holder.into(),
+                request_id: vec![1].into(),
+                ttl_ms: 1_000,
+                wait_ms: 1_000,
+                ..Default::default()
+            };
+            let acquire = validate::acquire(&request).unwrap();
+            pending.reserve(&mut pending.lock(), &acquire, may_queue)
+        };
+        let first = [reserve("r", "a", false), reserve("r", "a", true)];
+        let other_resource = reserve("q", "a", false);
+        assert_eq!(pending.lock().queueing(), 0);
+        // This one gets the grant.
+        drop(reserve("r", "b", true));
+        assert_eq!(pending.lock().queueing(), 1);
+        drop((first, other_resource));
+        assert_eq!(pending.lock().queueing(), 0);
     }
 }
