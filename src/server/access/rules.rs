@@ -250,7 +250,7 @@ impl AccessRules {
         };
         if limits != CallerLimits::default() && table.has_no_caller() {
             return Err(
-                "it has only limits, so they apply to nobody: put them into the table of the caller".into(),
+                "it has only limits, and no credentials or rights: move the limits to the table of the caller".into(),
             );
         }
         let caller = Arc::new(Caller {

@@ -1,4 +1,4 @@
-//! Limits the calls that may wait in a queue. Most have a connection of their own, and holders need connections to renew.
+//! Limits the calls that may wait in a queue. Each usually occupies a connection, and holders need connections to renew.
 
 use std::{
     collections::BTreeMap,
