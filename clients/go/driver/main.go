@@ -24,6 +24,7 @@ type command struct {
 	Op, ID, Resource, Prefix string
 	Resources                []string
 	Count, Holders, Slots    int
+	Shared                   bool
 	TTL                      *millis `json:"ttl_ms"`
 	Wait                     millis  `json:"wait_ms"`
 	AtLeast                  millis  `json:"at_least_ms"`
@@ -225,13 +226,16 @@ func (c command) inspect(client *fencepost.Client) {
 
 func (c command) cycle(client *fencepost.Client) {
 	var count atomic.Int64
-	start := time.Now()
+	start, wait := time.Now(), fencepost.WithWait(c.Wait.duration())
 	err := forEach(c.Prefix, c.Holders, func(resource string) (err error) {
+		if c.Shared {
+			resource = c.Prefix
+		}
 		for err == nil && time.Since(start) < c.Duration.duration() {
 			err = client.Hold(context.Background(), resource, func(context.Context, *fencepost.Lease) error {
 				count.Add(1)
 				return nil
-			})
+			}, wait)
 		}
 		return err
 	})
