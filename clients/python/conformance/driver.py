@@ -103,11 +103,11 @@ class Threads:
     async def close(self):
         await asyncio.to_thread(self.client.close)
 
-    async def cycle(self, resource, until):
+    async def cycle(self, resource: str, wait: float, until: float) -> int:
         def run():
             count = 0
             while time.monotonic() < until:
-                with self.client.hold(resource):
+                with self.client.hold(resource, wait=wait):
                     count += 1
             return count
 
@@ -136,10 +136,10 @@ class Tasks:
         async for current in self.client.holders(resource):
             report(current)
 
-    async def cycle(self, resource, until):
+    async def cycle(self, resource: str, wait: float, until: float) -> int:
         count = 0
         while time.monotonic() < until:
-            async with self.client.hold(resource):
+            async with self.client.hold(resource, wait=wait):
                 count += 1
         return count
 
@@ -269,10 +269,11 @@ class Driver:
         await self.style.close()
         emit("closed", id=id)
 
-    async def cycle(self, id, prefix, holders, duration_ms):
+    async def cycle(self, id, prefix, holders, duration_ms, wait_ms=0, shared=False):
         start = time.monotonic()
         until = start + duration_ms / 1000
-        cycles = (self.style.cycle(f"{prefix}{n}", until) for n in range(holders))
+        resources = (prefix if shared else f"{prefix}{n}" for n in range(holders))
+        cycles = (self.style.cycle(resource, wait_ms / 1000, until) for resource in resources)
         count = sum(await asyncio.gather(*cycles))
         emit("cycled", id=id, count=count, elapsed_ms=round((time.monotonic() - start) * 1000))
 
