@@ -17,10 +17,11 @@
 //! | `follow` {resource} | `holder` {token, holder} now and for each change, with nulls if it is free; `cancel` ends it |
 //! | `fork`, with the id of a hold (Python) | `forked` {ok}: the check of a child that then released, closed and exited |
 //! | `inspect` {resource} | `inspected` {token, holder, waiters}, with nulls if it is free |
-//! | `cycle` {prefix, holders, duration_ms} | `cycled` {count, elapsed_ms}: each holder acquired and released in a loop |
+//! | `cycle` {prefix, holders, duration_ms, wait_ms, shared} | `cycled` {count, elapsed_ms}: each holder acquired and released in a loop |
 //! | `close` | `closed`, when everything is withdrawn and released |
 //!
-//! `hold`, `hold_slot` and `hold_all` may also have `at_least_ms` and `at_most_ms`.
+//! `hold`, `hold_slot` and `hold_all` may also have `at_least_ms` and `at_most_ms`. In `cycle`, each hold waits for
+//! `wait_ms` (default 0). With `shared` (default false), all holders use the one resource `prefix`.
 //!
 //! A command that fails prints `error` {kind, message}. The kind is `invalid` (with `field`), `closed`, or `failed` (with
 //! `effect`, true if the call can have had one, and `code`, if there is a gRPC status). The library's warnings go to

@@ -43,6 +43,7 @@ struct Command {
     duration_ms: u64,
     count: u32,
     holders: u32,
+    shared: bool,
 }
 
 /// The error is the event that reports it.
@@ -211,11 +212,15 @@ async fn follow(client: &Client, command: &Command, mut ops: UnboundedReceiver<S
 
 async fn cycle(client: &Client, command: &Command) -> Outcome {
     let started = Instant::now();
+    let wait = Duration::from_millis(command.wait_ms);
     let holders = (0..command.holders).map(|number| async move {
-        let resource = parse(&format!("{}{number}", command.prefix))?;
+        let resource = match command.shared {
+            true => parse(&command.prefix)?,
+            false => parse(&format!("{}{number}", command.prefix))?,
+        };
         let mut count = 0;
         while started.elapsed() < Duration::from_millis(command.duration_ms) {
-            let lock = client.hold(&resource).await.map_err(not_held)?;
+            let lock = client.hold(&resource).wait(wait).await.map_err(not_held)?;
             let _outcome = lock.release().await.map_err(failed)?;
             count += 1;
         }
