@@ -236,15 +236,17 @@ public final class Driver {
     private void cycle() throws Exception {
       int holders = fields.get("holders").getAsInt();
       long nanos = duration("duration_ms").toNanos();
+      Duration wait = fields.has("wait_ms") ? duration("wait_ms") : Duration.ZERO;
+      boolean shared = fields.has("shared") && fields.get("shared").getAsBoolean();
       var count = new AtomicLong();
       long start = System.nanoTime();
       inParallel(
           holders,
           holders,
           n -> {
-            String resource = text("prefix") + n;
+            String resource = shared ? text("prefix") : text("prefix") + n;
             while (System.nanoTime() - start < nanos) {
-              client.hold(resource).close();
+              client.hold(resource, wait).close();
               count.incrementAndGet();
             }
           });
