@@ -28,6 +28,7 @@ interface Command {
   count: number;
   holders: number;
   duration_ms: number;
+  shared?: boolean;
 }
 
 const memory = process.argv.includes("--memory") ? new MemoryCluster() : undefined;
@@ -121,13 +122,14 @@ function holdMany({ id, prefix, count, ttl_ms: ttlMs }: Command): Promise<void> 
   return block.finish(Array.from({ length: count }, (_, n) => client.hold(`${prefix}${n}`, { ttlMs }, work)));
 }
 
-async function cycle({ id, prefix, holders, duration_ms: durationMs }: Command): Promise<void> {
+async function cycle(command: Command): Promise<void> {
+  const { id, prefix, holders, shared, duration_ms: durationMs, wait_ms: waitMs } = command;
   const started = performance.now();
   let count = 0;
   const loop = async (resource: string) => {
-    while (performance.now() - started < durationMs) await client.hold(resource, () => count++);
+    while (performance.now() - started < durationMs) await client.hold(resource, { waitMs }, () => count++);
   };
-  await Promise.all(Array.from({ length: holders }, (_, n) => loop(`${prefix}${n}`)));
+  await Promise.all(Array.from({ length: holders }, (_, n) => loop(shared ? prefix : `${prefix}${n}`)));
   emit("cycled", id, { count, elapsed_ms: Math.round(performance.now() - started) });
 }
 
