@@ -11,6 +11,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/peer"
 	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
 
 	pb "fencepost.invalid/fencepost/fencepostv1"
 )
@@ -132,9 +133,8 @@ func (c *Client) request(ctx context.Context, lease *Lease, request *pb.AcquireR
 		if request.Attempt++; request.Attempt == 1 {
 			request.AskedAt, firstSent = c.cluster.askedAt(), c.now()
 		}
-		var receiver peer.Peer // gRPC sets it only if the attempt got a stream.
-		result, err := ch.Acquire(ctx, request, grpc.Peer(&receiver))
-		hasEffect = hasEffect || err == nil || receiver.Addr != nil && errorInfo(err).GetMetadata()["effect"] != "none"
+		result, sent, err := sendAcquire(ctx, ch, request)
+		hasEffect = hasEffect || err == nil || sent && errorInfo(err).GetMetadata()["effect"] != "none"
 		return result, err
 	})
 	if status.Code(err) == codes.Aborted { // TOO_OLD. The header of an Inspect has a new asked_at.
@@ -146,6 +146,19 @@ func (c *Client) request(ctx context.Context, lease *Lease, request *pb.AcquireR
 		return hasEffect, err
 	}
 	return true, c.accept(ctx, lease, result.(*pb.AcquireResponse), firstSent, deadline)
+}
+
+// sendAcquire makes one attempt, and reports whether it may have reached the node.
+func sendAcquire(ctx context.Context, ch *channel, request *pb.AcquireRequest) (_ *pb.AcquireResponse, sent bool, _ error) {
+	if request.Attempt == 1 {
+		first := &pb.PipelineRequest_Acquire{Acquire: proto.CloneOf(request)} // A retry changes the original.
+		if result, sent, err := ch.pipeline.try(ctx, &pb.PipelineRequest{Operation: first}); sent {
+			return result.GetAcquire(), true, err
+		}
+	}
+	var receiver peer.Peer // gRPC sets it only if the attempt got a stream of HTTP/2.
+	result, err := ch.Acquire(ctx, request, grpc.Peer(&receiver))
+	return result, receiver.Addr != nil, err
 }
 
 func (c *Client) accept(ctx context.Context, lease *Lease, outcome *pb.AcquireResponse, firstSent time.Duration, deadline *time.Time) error {

@@ -101,6 +101,8 @@ type channel struct {
 	readAt atomic.Int64 // since the router's epoch
 	alive  chan struct{}
 
+	pipeline pipeline
+
 	mu      sync.Mutex
 	waiters map[*waiter]struct{} // nil while no probe is scheduled or running
 }
@@ -114,6 +116,7 @@ type waiter struct {
 func newChannel(r *router, endpoint, address string) (_ *channel, err error) {
 	ch := &channel{router: r, alive: make(chan struct{}, 1)}
 	ch.IssuerClient = pb.NewIssuerClient(ch)
+	ch.pipeline.channel = ch
 	ch.users.Store(1)
 	ch.transport, err = r.connect(endpoint, address, func() {
 		ch.readAt.Store(int64(time.Since(r.epoch)))
@@ -138,14 +141,19 @@ func (ch *channel) done() {
 	}
 }
 
-// Invoke makes each unary call, and reports a timeout during which nothing arrived.
+// Invoke makes each single call.
 func (ch *channel) Invoke(ctx context.Context, method string, request, reply any, options ...grpc.CallOption) error {
-	started := time.Since(ch.router.epoch)
+	started := time.Now()
 	err := ch.transport.Invoke(ctx, method, request, reply, options...)
-	if err != nil && status.Code(err) == codes.DeadlineExceeded && ch.isSilentSince(started) {
-		ch.router.suspect(started)
-	}
+	ch.reportSilence(started, err)
 	return err
+}
+
+// reportSilence tells the router if an attempt has timed out, and nothing has arrived since it started.
+func (ch *channel) reportSilence(started time.Time, err error) {
+	if since := started.Sub(ch.router.epoch); status.Code(err) == codes.DeadlineExceeded && ch.isSilentSince(since) {
+		ch.router.suspect(since)
+	}
 }
 
 // status is shared by several calls, so none may cancel it.
@@ -205,6 +213,7 @@ func (ch *channel) probe() {
 	case status.Code(err) != codes.DeadlineExceeded:
 		err = status.Error(codes.Unavailable, status.Convert(err).Message())
 	}
+	ch.pipeline.retire()
 	for w := range waiters {
 		w.cancel(err)
 	}

@@ -31,6 +31,7 @@ type cleanup struct {
 	withdrawal       *pb.WithdrawRequest // used while the token is unknown
 	token            uint64
 	keepUntil        time.Duration // the end of the minimum hold, on the client's clock
+	triedRelease     bool
 
 	addedAt, giveUpAt time.Time
 	done              chan struct{}
@@ -49,7 +50,14 @@ func (job *cleanup) send(ctx context.Context, ch *channel, now time.Duration) (r
 		item := &pb.RenewItem{Resource: job.resource, Holder: job.holder, Token: job.token, TtlMs: toMillis(max(job.keepUntil-now, minTTL))}
 		return ch.Renew(ctx, &pb.RenewRequest{Items: []*pb.RenewItem{item}})
 	}
-	return ch.Release(ctx, &pb.ReleaseRequest{Resource: job.resource, Holder: job.holder, Token: job.token})
+	request := &pb.ReleaseRequest{Resource: job.resource, Holder: job.holder, Token: job.token}
+	if !job.triedRelease {
+		job.triedRelease = true
+		if result, sent, err := ch.pipeline.try(ctx, &pb.PipelineRequest{Operation: &pb.PipelineRequest_Release{Release: request}}); sent {
+			return result.GetRelease(), err
+		}
+	}
+	return ch.Release(ctx, request)
 }
 
 // A cleaner sends all cleanup of a client, which outlives the callers.

@@ -76,7 +76,7 @@ func newClient(config Config, env environment) (*Client, error) {
 		environment:  env,
 		timeout:      config.Timeout,
 		holderPrefix: fmt.Sprintf("%.*s:", maxHolderPrefix, config.Holder),
-		router:       &router{connect: grpcConnector(env.dial, credentials), epoch: time.Now()},
+		router:       &router{connect: grpcConnector(env.dial, credentials), singleCalls: config.SingleCalls, epoch: time.Now()},
 		limiter:      newLimiter(),
 		inBubble:     isInBubble(),
 	}

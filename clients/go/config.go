@@ -33,10 +33,13 @@ type Config struct {
 	CertFile, KeyFile string
 	// AccessTokenFile identifies the client by the access token in this file.
 	AccessTokenFile string
+	// SingleCalls turns off the stream that acquires and releases share. They then take more CPU time.
+	SingleCalls bool
 }
 
 // ConfigFromEnv reads FENCEPOST_ENDPOINTS, FENCEPOST_TIMEOUT, FENCEPOST_CLUSTER_ID, FENCEPOST_HOLDER,
 // FENCEPOST_CA, FENCEPOST_CERT, FENCEPOST_KEY and FENCEPOST_ACCESS_TOKEN_FILE, as the commands do.
+// It also reads FENCEPOST_SINGLE_CALLS: true or 1, false or 0.
 func ConfigFromEnv() (Config, error) {
 	get := func(suffix string) string { return strings.TrimSpace(os.Getenv("FENCEPOST_" + suffix)) }
 	config := Config{
@@ -56,6 +59,13 @@ func ConfigFromEnv() (Config, error) {
 			return Config{}, invalid("FENCEPOST_TIMEOUT", "must be a positive duration such as 500ms, 30s or 1m, not %q", text)
 		}
 		config.Timeout = timeout
+	}
+	switch text := get("SINGLE_CALLS"); strings.ToLower(text) {
+	case "true", "1":
+		config.SingleCalls = true
+	case "false", "0", "":
+	default:
+		return Config{}, invalid("FENCEPOST_SINGLE_CALLS", "must be true, 1, false or 0, not %q", text)
 	}
 	return config, nil
 }

@@ -100,8 +100,20 @@ func TestEnvironmentIsReadAsPeopleTypeIt(t *testing.T) {
 	wantInvalid(t, err, "FENCEPOST_TIMEOUT")
 }
 
+func TestSingleCallsAreSetByAVariable(t *testing.T) {
+	for text, want := range map[string]bool{" True ": true, "1": true, "FALSE": false, "0": false} {
+		t.Setenv("FENCEPOST_SINGLE_CALLS", text)
+		config, err := ConfigFromEnv()
+		equal(t, err, nil)
+		equal(t, config.SingleCalls, want)
+	}
+	t.Setenv("FENCEPOST_SINGLE_CALLS", "yes")
+	_, err := FromEnv()
+	wantInvalid(t, err, "FENCEPOST_SINGLE_CALLS")
+}
+
 func TestEmptyVariablesAndEndpointsAreIgnored(t *testing.T) {
-	for _, name := range strings.Fields("ENDPOINTS TIMEOUT CLUSTER_ID HOLDER CA CERT KEY ACCESS_TOKEN_FILE") {
+	for _, name := range strings.Fields("ENDPOINTS TIMEOUT CLUSTER_ID HOLDER CA CERT KEY ACCESS_TOKEN_FILE SINGLE_CALLS") {
 		t.Setenv("FENCEPOST_"+name, "")
 	}
 	config, err := ConfigFromEnv()

@@ -20,7 +20,6 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/grpc/test/bufconn"
 	"google.golang.org/protobuf/proto"
-	"google.golang.org/protobuf/reflect/protoreflect"
 
 	pb "fencepost.invalid/fencepost/fencepostv1"
 )
@@ -35,6 +34,7 @@ const (
 type exchange struct {
 	ctx     context.Context
 	node    int
+	stream  int // the number of its stream, or 0 for a single call
 	method  string
 	number  int // among the calls of this method, from 1
 	at      time.Duration
@@ -73,9 +73,10 @@ type fake struct {
 	dials     atomic.Int64
 	forgotten atomic.Int64 // connections up to this number lose all bytes
 
-	logMu  sync.Mutex
-	log    []*exchange
-	counts map[string]int
+	logMu     sync.Mutex
+	log       []*exchange
+	counts    map[string]int
+	streamLog []*fakeStream
 }
 
 type setup struct {
@@ -83,6 +84,8 @@ type setup struct {
 	server []grpc.ServerOption
 	lookup lookupFunc // nil gives every name the address of node 1
 	isOff  func(node int) bool
+	// onStream sees each new stream, and may refuse it.
+	onStream func(*fakeStream) error
 	// latency is the time of a round trip. A handshake takes two.
 	latency func() time.Duration
 }
@@ -150,7 +153,7 @@ func (s setup) simulate(t *testing.T, script func(*exchange), test func(*fake)) 
 		for i := range listeners {
 			listeners[i] = bufconn.Listen(1 << 18)
 			server := grpc.NewServer(append(s.server, grpc.UnaryInterceptor(f.serve(i+1)))...)
-			pb.RegisterIssuerServer(server, pb.UnimplementedIssuerServer{})
+			pb.RegisterIssuerServer(server, fakeIssuer{fake: f, node: i + 1, onStream: s.onStream})
 			pb.RegisterClusterServer(server, pb.UnimplementedClusterServer{})
 			go server.Serve(listeners[i])
 			defer server.Stop()
@@ -182,20 +185,24 @@ func (s setup) simulate(t *testing.T, script func(*exchange), test func(*fake)) 
 func (f *fake) serve(node int) grpc.UnaryServerInterceptor {
 	return func(ctx context.Context, request any, info *grpc.UnaryServerInfo, _ grpc.UnaryHandler) (any, error) {
 		method := info.FullMethod[strings.LastIndex(info.FullMethod, "/")+1:]
-		e := &exchange{ctx: ctx, node: node, method: method, at: f.elapsed(), request: request, response: success(request)}
-		f.logMu.Lock()
-		f.counts[method]++
-		e.number = f.counts[method]
-		f.log = append(f.log, e)
-		e.header = &pb.ResponseHeader{ClusterId: "old", Issuer: "test", AppliedIndex: uint64(len(f.log)), Leader: &pb.Leader{Address: "node:1"}}
-		f.logMu.Unlock()
-		if f.script != nil {
-			f.script(e)
-		}
-		message := e.response.ProtoReflect()
-		message.Set(message.Descriptor().Fields().ByName("header"), protoreflect.ValueOfMessage(e.header.ProtoReflect()))
+		e := &exchange{ctx: ctx, node: node, method: method, request: request}
+		f.answer(e)
 		return e.response, e.err
 	}
+}
+
+func (f *fake) answer(e *exchange) {
+	e.at, e.response = f.elapsed(), success(e.request)
+	f.logMu.Lock()
+	f.counts[e.method]++
+	e.number = f.counts[e.method]
+	f.log = append(f.log, e)
+	e.header = &pb.ResponseHeader{ClusterId: "old", Issuer: "test", AppliedIndex: uint64(len(f.log)), Leader: &pb.Leader{Address: "node:1"}}
+	f.logMu.Unlock()
+	if f.script != nil {
+		f.script(e)
+	}
+	setField(e.response, "header", e.header)
 }
 
 func success(request any) proto.Message {

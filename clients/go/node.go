@@ -115,6 +115,7 @@ func (n *node) suspect(since time.Duration) {
 			if !n.closed {
 				n.channel, loser = winner, old
 			}
+			loser.pipeline.retire()
 			loser.done() // Calls on the old channel may still finish.
 		}
 		close(n.racing)

@@ -25,12 +25,13 @@ func (r *recent) within(duration time.Duration) bool {
 
 // A router chooses the node for each attempt.
 type router struct {
-	endpoints []*endpoint
-	connect   connectFunc
-	epoch     time.Time
-	current   atomic.Pointer[node] // nil until a node has answered
-	failedAt  recent               // the last failure, unless a node has answered since
-	searching atomic.Bool
+	endpoints   []*endpoint
+	connect     connectFunc
+	singleCalls bool
+	epoch       time.Time
+	current     atomic.Pointer[node] // nil until a node has answered
+	failedAt    recent               // the last failure, unless a node has answered since
+	searching   atomic.Bool
 
 	// open ends after the last release, which may still need a lookup.
 	open       context.Context

@@ -1,0 +1,229 @@
+package fencepost
+
+import (
+	"context"
+	"sync"
+	"time"
+
+	statuspb "google.golang.org/genproto/googleapis/rpc/status"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
+
+	pb "fencepost.invalid/fencepost/fencepostv1"
+)
+
+const (
+	// maxStreamed limits the waits of a stream, and separately its other operations. A node accepts
+	// this many without flow control.
+	maxStreamed = 512
+	// streamOpenTimeout is how long a new stream may stay silent: a proxy may buffer it forever.
+	streamOpenTimeout = 5 * time.Second
+	streamIdleTimeout = 10 * time.Second
+	// The pause between the end of a stream and the next one.
+	minStreamPause = time.Second
+	maxStreamPause = time.Minute
+)
+
+// A pipeline sends attempts on the current stream of a channel, which costs less than single calls.
+// It is only for first attempts, so that a stuck stream cannot delay a retry or a renewal.
+type pipeline struct {
+	channel *channel
+
+	mu      sync.Mutex // also guards the streams
+	current *stream    // nil between streams; all others are retired
+	openAt  time.Time
+	pause   time.Duration // the last one, or 0 if a stream has been ready since
+}
+
+// A stream is one call of Issuer.Pipeline. Two goroutines write and read it, because gRPC blocks in
+// both directions, and callers must not.
+type stream struct {
+	cancel   context.CancelFunc
+	requests chan *pb.PipelineRequest
+	timer    *time.Timer // retires the stream unless it has callers
+
+	ready      bool // it has had a response
+	lastID     uint64
+	unanswered map[uint64]operation // also those whose callers have left
+	waits      int                  // among the unanswered
+	callers    int
+	failure    error // why it has ended
+}
+
+type operation struct {
+	response chan *pb.PipelineResponse // closed if the stream ends first
+	waits    bool
+}
+
+// try makes an attempt until the deadline of ctx. If it has not sent the request, the caller must
+// make a single call. Otherwise the request must not change, even after try has returned.
+func (p *pipeline) try(ctx context.Context, request *pb.PipelineRequest) (_ *pb.PipelineResponse, sent bool, err error) {
+	deadline, _ := ctx.Deadline()
+	now := time.Now()
+	if p.channel.router.singleCalls || !now.Before(deadline) {
+		return nil, false, nil
+	}
+	request.TimeoutMs = toMillis(deadline.Sub(now))
+	s, responses := p.enter(request)
+	if s == nil {
+		return nil, false, nil
+	}
+	defer func() { p.leave(s, err) }()
+
+	select {
+	case response, ok := <-responses:
+		if !ok {
+			return nil, true, s.failure
+		}
+		return response, true, failureError(response.GetFailure())
+	case <-ctx.Done():
+		// Without this, callers that always cancel before the timeout would keep a stuck stream.
+		time.AfterFunc(attemptTimeout, func() { p.retireIfUnanswered(s, request.Id) })
+		err = status.FromContextError(ctx.Err()).Err()
+		p.channel.reportSilence(now, err)
+		return nil, true, err
+	}
+}
+
+// failureError returns the error that a single call would have had, or nil without a failure.
+func failureError(failure *pb.PipelineFailure) error {
+	if failure == nil {
+		return nil
+	}
+	var decoded statuspb.Status
+	_ = proto.Unmarshal(failure.Details, &decoded) // Without details, the effect is unknown.
+	return status.ErrorProto(&statuspb.Status{Code: failure.Code, Message: failure.Message, Details: decoded.Details})
+}
+
+// enter queues a request on the current stream, or returns nil. After a success, the caller must leave.
+func (p *pipeline) enter(request *pb.PipelineRequest) (*stream, <-chan *pb.PipelineResponse) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.current == nil && time.Until(p.openAt) <= 0 {
+		p.current = p.open()
+	}
+	s, waits := p.current, request.GetAcquire().GetWaitMs() > 0
+	if s == nil || !s.ready || waits && s.waits >= maxStreamed || !waits && len(s.unanswered)-s.waits >= maxStreamed {
+		return nil, nil
+	}
+	s.lastID++
+	request.Id = s.lastID
+	select {
+	case s.requests <- request:
+	default:
+		return nil, nil // Only if the node has answered requests that it has not received.
+	}
+	op := operation{make(chan *pb.PipelineResponse, 1), waits}
+	s.unanswered[request.Id] = op
+	if s.callers++; waits {
+		s.waits++
+	}
+	return s, op.response
+}
+
+func (p *pipeline) leave(s *stream, err error) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	s.callers--
+	// Behind a load balancer, only a new stream can reach another node.
+	if code := status.Code(err); code == codes.Unavailable || code == codes.DeadlineExceeded || s != p.current {
+		p.retireLocked(s)
+	} else if s.callers == 0 {
+		s.timer.Reset(streamIdleTimeout)
+	}
+}
+
+// open starts a stream in the background. Its first request has no operation, and the node's
+// refusal proves that messages pass in both directions.
+func (p *pipeline) open() *stream {
+	ctx, cancel := context.WithCancel(p.channel.router.open)
+	s := &stream{cancel: cancel, requests: make(chan *pb.PipelineRequest, 2*maxStreamed), unanswered: map[uint64]operation{}}
+	s.requests <- &pb.PipelineRequest{}
+	s.timer = time.AfterFunc(streamOpenTimeout, func() {
+		p.mu.Lock()
+		defer p.mu.Unlock()
+		if s.callers == 0 {
+			p.retireLocked(s)
+		}
+	})
+	go func() { p.end(s, p.run(ctx, s)) }()
+	return s
+}
+
+// run passes on requests and responses until the stream ends.
+func (p *pipeline) run(ctx context.Context, s *stream) error {
+	call, err := p.channel.Pipeline(ctx)
+	if err != nil {
+		return err
+	}
+	go func() {
+		for request := range s.requests {
+			_ = call.Send(request) // If it fails, so does Recv.
+		}
+	}()
+	for {
+		response, err := call.Recv()
+		if err != nil {
+			return err
+		}
+		p.deliver(s, response)
+	}
+}
+
+func (p *pipeline) deliver(s *stream, response *pb.PipelineResponse) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if !s.ready && s == p.current {
+		s.ready, p.pause = true, 0
+		s.timer.Reset(streamIdleTimeout)
+	}
+	if op, found := s.unanswered[response.Id]; found {
+		delete(s.unanswered, response.Id)
+		if op.response <- response; op.waits {
+			s.waits--
+		}
+	}
+}
+
+// end fails the unanswered operations. It drops the code and the details of the stream's status: a
+// node that stops reports the effect "none", although these operations may have had one.
+func (p *pipeline) end(s *stream, err error) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.retireLocked(s)
+	s.timer.Stop()
+	close(s.requests)
+	s.failure = status.Error(codes.Unavailable, "the stream has ended: "+status.Convert(err).Message())
+	for _, op := range s.unanswered {
+		close(op.response)
+	}
+}
+
+// retire retires the current stream, if there is one.
+func (p *pipeline) retire() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.current != nil {
+		p.retireLocked(p.current)
+	}
+}
+
+func (p *pipeline) retireIfUnanswered(s *stream, id uint64) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if _, found := s.unanswered[id]; found {
+		p.retireLocked(s)
+	}
+}
+
+// retireLocked gives the stream no more operations, and cancels it if it has no callers.
+func (p *pipeline) retireLocked(s *stream) {
+	if s == p.current {
+		p.pause = min(max(2*p.pause, minStreamPause), maxStreamPause)
+		p.current, p.openAt = nil, time.Now().Add(p.pause)
+	}
+	if s.callers == 0 {
+		s.cancel()
+	}
+}
