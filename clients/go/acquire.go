@@ -80,7 +80,7 @@ func (h *hold) obtain(ctx context.Context, lease *Lease, wait time.Duration) err
 			RequestId: randomBytes(16),
 		}
 		lease.token = 0
-		hasEffect, err := c.request(ctx, lease, request, deadline)
+		lastSent, hasEffect, err := c.request(ctx, lease, request, deadline)
 		if err == nil {
 			c.renewer.add(lease)
 			if c.memory != nil {
@@ -92,7 +92,7 @@ func (h *hold) obtain(ctx context.Context, lease *Lease, wait time.Duration) err
 			return err
 		}
 		if lease.token != 0 || hasEffect && err != errStartAgain {
-			h.withdraw(request, lease.token)
+			h.withdraw(lastSent, lease.token)
 		}
 		hadEffect = hadEffect || hasEffect
 		if failure, ok := err.(*CallError); ok && (err != errStartAgain || time.Until(*deadline) <= minPause) {
@@ -121,18 +121,21 @@ func (h *hold) withdraw(sent *pb.AcquireRequest, token uint64) {
 	}
 }
 
-// request sends one request id until it has an outcome, and reports whether it can have had an
-// effect. After a failure, the lease has a token if a grant may still be live.
-func (c *Client) request(ctx context.Context, lease *Lease, request *pb.AcquireRequest, deadline *time.Time) (hasEffect bool, _ error) {
+// request sends one request id until it has an outcome. It returns the last attempt, and whether any
+// can have had an effect. After a failure, the lease has a token if a grant may still be live.
+func (c *Client) request(ctx context.Context, lease *Lease, request *pb.AcquireRequest, deadline *time.Time) (_ *pb.AcquireRequest, hasEffect bool, _ error) {
 	options := callOptions{method: "Acquire", deadline: deadline, limiter: c.limiter}
 	if request.WaitMs > 0 {
 		options.waits, options.timeout = true, urgentTimeout
 	}
 	var firstSent time.Duration
 	result, err := c.call(ctx, options, func(ctx context.Context, ch *channel) (response, error) {
-		if request.Attempt++; request.Attempt == 1 {
+		if request.Attempt == 0 {
 			request.AskedAt, firstSent = c.cluster.askedAt(), c.now()
+		} else {
+			request = proto.CloneOf(request) // A stream may still have the first attempt.
 		}
+		request.Attempt++
 		result, sent, err := sendAcquire(ctx, ch, request)
 		hasEffect = hasEffect || err == nil || sent && errorInfo(err).GetMetadata()["effect"] != "none"
 		return result, err
@@ -143,16 +146,15 @@ func (c *Client) request(ctx context.Context, lease *Lease, request *pb.AcquireR
 		}
 	}
 	if err != nil {
-		return hasEffect, err
+		return request, hasEffect, err
 	}
-	return true, c.accept(ctx, lease, result.(*pb.AcquireResponse), firstSent, deadline)
+	return request, true, c.accept(ctx, lease, result.(*pb.AcquireResponse), firstSent, deadline)
 }
 
 // sendAcquire makes one attempt, and reports whether it may have reached the node.
 func sendAcquire(ctx context.Context, ch *channel, request *pb.AcquireRequest) (_ *pb.AcquireResponse, sent bool, _ error) {
 	if request.Attempt == 1 {
-		first := &pb.PipelineRequest_Acquire{Acquire: proto.CloneOf(request)} // A retry changes the original.
-		if result, sent, err := ch.pipeline.try(ctx, &pb.PipelineRequest{Operation: first}); sent {
+		if result, sent, err := ch.pipeline.try(ctx, &pb.PipelineRequest{Operation: &pb.PipelineRequest_Acquire{Acquire: request}}); sent {
 			return result.GetAcquire(), true, err
 		}
 	}

@@ -30,7 +30,7 @@ type cleanup struct {
 	resource, holder string
 	withdrawal       *pb.WithdrawRequest // used while the token is unknown
 	token            uint64
-	keepUntil        time.Duration // the end of the minimum hold, on the client's clock
+	keepUntil        time.Duration // the end of the minimum hold, on the client's clock, or 0
 	triedRelease     bool
 
 	addedAt, giveUpAt time.Time
@@ -42,12 +42,12 @@ type cleanup struct {
 	warned  bool
 }
 
-func (job *cleanup) send(ctx context.Context, ch *channel, now time.Duration) (response, error) {
+func (job *cleanup) send(ctx context.Context, ch *channel, now clock) (response, error) {
 	switch {
 	case job.token == 0:
 		return ch.Withdraw(ctx, job.withdrawal)
-	case now < job.keepUntil:
-		item := &pb.RenewItem{Resource: job.resource, Holder: job.holder, Token: job.token, TtlMs: toMillis(max(job.keepUntil-now, minTTL))}
+	case job.keepUntil != 0 && now() < job.keepUntil:
+		item := &pb.RenewItem{Resource: job.resource, Holder: job.holder, Token: job.token, TtlMs: toMillis(max(job.keepUntil-now(), minTTL))}
 		return ch.Renew(ctx, &pb.RenewRequest{Items: []*pb.RenewItem{item}})
 	}
 	request := &pb.ReleaseRequest{Resource: job.resource, Holder: job.holder, Token: job.token}
@@ -103,7 +103,7 @@ func (q *cleaner) attempt(ctx context.Context, job *cleanup, timeout time.Durati
 func (q *cleaner) send(ctx context.Context, a *attempts, job *cleanup) error {
 	a.options.deadline = deadlineIn(max(q.client.timeout, a.backoff.timeout))
 	result, err := a.next(ctx, func(ctx context.Context, ch *channel) (response, error) {
-		return job.send(ctx, ch, q.client.now())
+		return job.send(ctx, ch, q.client.now)
 	})
 	var ended *pb.Ended
 	switch result := result.(type) {

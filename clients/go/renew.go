@@ -62,10 +62,11 @@ func (r *renewer) wake(at time.Duration) {
 
 // wakeLocked makes sure that a scan runs at that time or earlier.
 func (r *renewer) wakeLocked(at time.Duration) {
-	now := r.client.now()
-	if at = min(at, now+clockInterval); at >= r.wakeAt {
+	if at >= r.wakeAt {
 		return
 	}
+	now := r.client.now()
+	at = min(at, now+clockInterval)
 	switch r.wakeAt = at; {
 	case at <= now:
 		go r.scan() // In a bubble of testing/synctest, a timer that is already due can crash the race detector.
