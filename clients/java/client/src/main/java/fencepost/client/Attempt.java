@@ -2,6 +2,8 @@ package fencepost.client;
 
 import static java.util.concurrent.TimeUnit.MILLISECONDS;
 
+import fencepost.v1.IssuerOuterClass.PipelineRequest;
+import fencepost.v1.IssuerOuterClass.PipelineResponse;
 import io.grpc.Attributes;
 import io.grpc.CallOptions;
 import io.grpc.Channel;
@@ -11,11 +13,16 @@ import io.grpc.Context;
 import io.grpc.Metadata;
 import io.grpc.Status;
 import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.ExecutionException;
+import java.util.concurrent.TimeoutException;
 import java.util.function.Predicate;
 
-/** One gRPC call on one connection. Cancelling the context or the response cancels it. */
+/**
+ * One request on one connection: a single call, or an operation on a {@link Pipeline}. Cancelling
+ * the context or the response ends it, but only a single call then ends at the node too.
+ */
 final class Attempt<Q, R> extends ClientCall.Listener<R> {
-  /** Lets gRPC report a timeout first, because it can say more about the cause. */
+  /** Lets gRPC or the node report a timeout first, because they can say more about the cause. */
   private static final long GRACE_MS = 50;
 
   final CompletableFuture<R> response = new CompletableFuture<>();
@@ -31,6 +38,7 @@ final class Attempt<Q, R> extends ClientCall.Listener<R> {
   private final Q request;
   private final Predicate<R> isAwaited;
   private volatile Connection connection;
+  private volatile Pipeline pipeline;
   private volatile boolean hasStream;
   private volatile boolean closed;
   private volatile boolean refused;
@@ -51,8 +59,23 @@ final class Attempt<Q, R> extends ClientCall.Listener<R> {
     limit = Deadline.after(timeoutMs + GRACE_MS);
   }
 
-  void start(Connection owner, Channel channel) {
+  void belongTo(Connection owner) {
     connection = owner;
+    response.whenComplete((message, error) -> owner.remove(this));
+  }
+
+  /** Returns the operation for the stream to send. */
+  PipelineRequest.Builder startOn(Pipeline stream) {
+    pipeline = stream;
+    hasStream = true;
+    // A timeout of 0 would mean the node's default.
+    var operation =
+        PipelineRequest.newBuilder().setTimeoutMs(Math.max(limit.remainingMs() - GRACE_MS, 1));
+    return rpc.operation().setRequest().apply(operation, request);
+  }
+
+  /** Starts a single call. */
+  void start(Channel channel) {
     boolean unary = rpc.method().getType().serverSendsOneMessage();
     CallOptions traced = CallOptions.DEFAULT.withStreamTracerFactory(new Tracing());
     CallOptions options =
@@ -72,12 +95,21 @@ final class Attempt<Q, R> extends ClientCall.Listener<R> {
           }
           response.whenComplete(
               (message, error) -> {
-                owner.remove(this);
                 if (!closed && (error != null || !unary)) {
                   call.cancel("the attempt has ended", null);
                 }
               });
         });
+  }
+
+  /** Waits for the response. gRPC does not know the timeout of an operation on a stream. */
+  R await() throws InterruptedException, ExecutionException {
+    try {
+      return response.get(limit.remainingMs(), MILLISECONDS);
+    } catch (TimeoutException e) {
+      enforceLimits();
+      return response.get();
+    }
   }
 
   /** Returns false only if the request has not left this process, and never will. */
@@ -90,7 +122,7 @@ final class Attempt<Q, R> extends ClientCall.Listener<R> {
     return refused;
   }
 
-  /** Ends an attempt that gRPC should have ended. After an Error, it may never do so. */
+  /** Ends an attempt that is overdue. gRPC does not do so on a stream, or after an Error. */
   void enforceLimits() {
     if (context.isCancelled()) {
       fail(Status.CANCELLED.asRuntimeException());
@@ -101,10 +133,24 @@ final class Attempt<Q, R> extends ClientCall.Listener<R> {
 
   void fail(Throwable error) {
     if (!response.isDone()) {
+      Status.Code code = Status.fromThrowable(error).getCode();
       if (connection != null) {
-        connection.failed(this, Status.fromThrowable(error).getCode());
+        connection.failed(this, code);
+      }
+      // Behind a load balancer, the stream would stay at the node that has failed.
+      if (pipeline != null
+          && (code == Status.Code.UNAVAILABLE || code == Status.Code.DEADLINE_EXCEEDED)) {
+        pipeline.retire();
       }
       response.completeExceptionally(error);
+    }
+  }
+
+  void onAnswer(PipelineResponse answer) {
+    if (rpc.operation().hasResponse().test(answer)) {
+      response.complete(rpc.operation().getResponse().apply(answer));
+    } else {
+      fail(Status.INTERNAL.withDescription("a response of another type").asRuntimeException());
     }
   }
 

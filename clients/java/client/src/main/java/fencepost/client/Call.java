@@ -28,6 +28,9 @@ final class Call<Q, R> {
   /** Selects the message of a stream that ends the call. */
   Predicate<R> isAwaited = any -> true;
 
+  /** Whether the next attempt is a retry. No stream carries one, because it may be stuck. */
+  boolean isRetry;
+
   /** Whether an attempt can have changed anything in the cluster, or may still do so. */
   boolean canHaveHadEffect;
 

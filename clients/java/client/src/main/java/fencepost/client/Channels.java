@@ -1,6 +1,7 @@
 package fencepost.client;
 
 import io.grpc.ManagedChannel;
+import java.time.InstantSource;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.Future;
 
@@ -17,6 +18,11 @@ interface Channels {
   /** Completes when the network thread, if it is known, has done the work that it has now. */
   default Future<?> caughtUp() {
     return CompletableFuture.completedFuture(null);
+  }
+
+  /** Returns the clock for the age of streams, which includes a suspend. */
+  default InstantSource wallClock() {
+    return InstantSource.system();
   }
 
   /** Uses the newest certificates for later channels. */

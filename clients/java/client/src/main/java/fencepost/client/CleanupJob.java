@@ -39,6 +39,8 @@ final class CleanupJob {
   /** Null until the token is known. */
   private volatile RenewItem grant;
 
+  private volatile boolean attempted;
+
   private CleanupJob(
       String resource, WithdrawRequest withdrawal, RenewItem grant, Deadline keepUntil, long ms) {
     this.resource = resource;
@@ -120,6 +122,8 @@ final class CleanupJob {
       var call = new Call<>(rpc, request, deadline);
       call.priority = Call.Priority.CLEANUP;
       call.backoff = backoff;
+      call.isRetry = attempted;
+      attempted = true;
       try {
         return transport.attempt(call).response();
       } finally {

@@ -27,6 +27,7 @@ public final class ClientOptions {
   List<String> endpoints = List.of("127.0.0.1:7100", "127.0.0.1:7101", "127.0.0.1:7102");
   boolean hasHttpsEndpoint;
   long timeoutMs = 10_000;
+  boolean singleCalls;
   InstantSource wallClock = InstantSource.system();
   Endpoint.Resolver resolver = InetAddress::getAllByName;
   ThreadFactory threadFactory = Thread::new;
@@ -63,6 +64,10 @@ public final class ClientOptions {
     variable.apply("TIMEOUT").map(ClientOptions::parseTimeout).ifPresent(options::timeout);
     variable.apply("CLUSTER_ID").ifPresent(options::clusterId);
     variable.apply("HOLDER").ifPresent(options::holder);
+    variable
+        .apply("SINGLE_CALLS")
+        .map(ClientOptions::parseSingleCalls)
+        .ifPresent(options::singleCalls);
     variable.apply("CA").map(Path::of).ifPresent(options::ca);
     variable.apply("ACCESS_TOKEN_FILE").map(Path::of).ifPresent(options::accessTokenFile);
     return options.certificate(
@@ -118,6 +123,15 @@ public final class ClientOptions {
     return this;
   }
 
+  /**
+   * Makes a gRPC call for each request. By default, acquires and releases share a stream, which
+   * takes less CPU time, unless a proxy refuses or buffers it.
+   */
+  public ClientOptions singleCalls(boolean only) {
+    singleCalls = only;
+    return this;
+  }
+
   /** Connects with TLS, and only to nodes whose certificates come from a CA in this PEM file. */
   public ClientOptions ca(Path file) {
     ca = required("ca", file);
@@ -150,6 +164,17 @@ public final class ClientOptions {
           "endpoints", "must be host:port, with a port from 1 to 65535");
     }
     return parts.group(1);
+  }
+
+  private static boolean parseSingleCalls(String text) {
+    return switch (text.toLowerCase(Locale.ROOT)) {
+      case "true", "1" -> true;
+      case "false", "0" -> false;
+      default ->
+          throw new InvalidArgumentException(
+              "singleCalls",
+              "(FENCEPOST_SINGLE_CALLS) must be true, 1, false or 0, but is " + text);
+    };
   }
 
   private static Duration parseTimeout(String text) {

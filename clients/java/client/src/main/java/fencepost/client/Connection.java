@@ -18,6 +18,7 @@ final class Connection {
   private final Channels channels;
   private final int generation;
   private final ManagedChannel channel;
+  private final Pipelines pipelines;
   private final Set<Attempt<?, ?>> attempts = ConcurrentHashMap.newKeySet();
 
   /** Null until the first use, because gRPC does not connect earlier. */
@@ -32,6 +33,7 @@ final class Connection {
     this.channels = channels;
     generation = channels.generation();
     channel = channels.open(endpoint, address);
+    pipelines = new Pipelines(channel, channels.wallClock(), this::received);
   }
 
   ConnectivityState state() {
@@ -54,9 +56,15 @@ final class Connection {
     return silent || generation != channels.generation();
   }
 
-  void send(Attempt<?, ?> attempt) {
+  void send(Attempt<?, ?> attempt, boolean mayStream) {
     attempts.add(attempt);
-    attempt.start(this, channel);
+    attempt.belongTo(this);
+    if (!mayStream) {
+      attempt.start(channel);
+    } else if (!pipelines.trySend(attempt)) {
+      attempt.start(channel);
+      pipelines.openIfDue();
+    }
     beginHandshake();
   }
 
@@ -89,6 +97,7 @@ final class Connection {
   void tick() {
     attempts.removeIf(attempt -> attempt.response.isDone());
     attempts.forEach(Attempt::enforceLimits);
+    pipelines.tick();
     if (nextProbe.hasPassed()) {
       List<Attempt<?, ?>> waiting = attempts.stream().filter(it -> it.probeMs > 0).toList();
       if (waiting.stream().anyMatch(it -> it.limit.elapsedMs() >= PROBE_PAUSE_MS)) {
@@ -108,10 +117,11 @@ final class Connection {
           // A node that refuses the probe because of its load is alive.
           if (error != null
               && Status.fromThrowable(error).getCode() != Status.Code.RESOURCE_EXHAUSTED) {
+            pipelines.retire();
             waiting.forEach(attempt -> attempt.fail(error));
           }
         });
-    send(probe);
+    send(probe, false);
   }
 
   void close() {

@@ -46,6 +46,7 @@ public final class MemoryCluster implements AutoCloseable {
     var own = ClientOptions.defaults();
     own.holder = required("options", options).holder;
     own.timeoutMs = options.timeoutMs;
+    own.singleCalls = true;
     var client =
         new FencepostClient(own, ENDPOINTS, (endpoint, address) -> new MemoryChannel(node));
     clients.add(client);

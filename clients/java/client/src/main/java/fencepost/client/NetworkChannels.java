@@ -9,6 +9,7 @@ import io.grpc.LoadBalancerRegistry;
 import io.grpc.ManagedChannel;
 import io.grpc.ManagedChannelBuilder;
 import io.grpc.stub.MetadataUtils;
+import java.time.InstantSource;
 
 /**
  * Opens channels to nodes with the transport that gRPC finds. An application may have replaced
@@ -18,9 +19,11 @@ class NetworkChannels implements Channels {
   private static final boolean HAS_SHADED_NETTY = hasShadedNetty();
 
   private final Credentials credentials;
+  private final InstantSource wallClock;
 
   NetworkChannels(ClientOptions options) {
     credentials = new Credentials(options);
+    wallClock = options.wallClock;
   }
 
   static Channels create(ClientOptions options) {
@@ -81,6 +84,11 @@ class NetworkChannels implements Channels {
         .keepAliveTime(10, SECONDS) // too slow for a failover, but it replaces dead connections
         .directExecutor()
         .build();
+  }
+
+  @Override
+  public InstantSource wallClock() {
+    return wallClock;
   }
 
   @Override

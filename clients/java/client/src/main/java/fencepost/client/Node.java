@@ -23,7 +23,10 @@ final class Node {
   private final String endpoint;
   private final Channels channels;
 
-  /** Replaced connections stay open until their attempts end, because the node may only be slow. */
+  /**
+   * Replaced connections and their streams stay open until their attempts end, because the node may
+   * only be slow.
+   */
   private final List<Connection> replaced = new CopyOnWriteArrayList<>();
 
   private volatile Connection current;
@@ -77,13 +80,13 @@ final class Node {
     return address.equals(endpoint) ? address : endpoint + " (" + address + ")";
   }
 
-  void send(Attempt<?, ?> attempt) {
-    connection().send(attempt);
+  void send(Attempt<?, ?> attempt, boolean mayStream) {
+    connection().send(attempt, mayStream);
   }
 
   CompletableFuture<StatusResponse> status(long timeoutMs) {
     var attempt = statusAttempt(timeoutMs);
-    send(attempt);
+    send(attempt, false);
     return attempt.response;
   }
 

@@ -14,6 +14,9 @@ import fencepost.v1.IssuerOuterClass.InspectRequest;
 import fencepost.v1.IssuerOuterClass.InspectResponse;
 import fencepost.v1.IssuerOuterClass.ListRequest;
 import fencepost.v1.IssuerOuterClass.ListResponse;
+import fencepost.v1.IssuerOuterClass.PipelineFailure;
+import fencepost.v1.IssuerOuterClass.PipelineRequest;
+import fencepost.v1.IssuerOuterClass.PipelineResponse;
 import fencepost.v1.IssuerOuterClass.ReleaseRequest;
 import fencepost.v1.IssuerOuterClass.ReleaseResponse;
 import fencepost.v1.IssuerOuterClass.RenewItem;
@@ -29,20 +32,45 @@ import fencepost.v1.IssuerOuterClass.WithdrawRequest;
 import fencepost.v1.IssuerOuterClass.WithdrawResponse;
 import io.grpc.MethodDescriptor;
 import io.grpc.protobuf.StatusProto;
+import java.util.function.BiFunction;
 import java.util.function.Function;
+import java.util.function.Predicate;
 
-/** A method of the protocol, with the way to the header of its response. */
-record Rpc<Q, R>(MethodDescriptor<Q, R> method, Function<R, ResponseHeader> header) {
+/**
+ * A method of the protocol, with the way to the header of its response.
+ *
+ * @param operation null if the client makes only single calls of the method
+ */
+record Rpc<Q, R>(
+    MethodDescriptor<Q, R> method, Function<R, ResponseHeader> header, Operation<Q, R> operation) {
+  /** The fields of a method in the messages of a {@link Pipeline}. */
+  record Operation<Q, R>(
+      BiFunction<PipelineRequest.Builder, Q, PipelineRequest.Builder> setRequest,
+      Predicate<PipelineResponse> hasResponse,
+      Function<PipelineResponse, R> getResponse) {}
+
   static final Rpc<StatusRequest, StatusResponse> STATUS =
       new Rpc<>(ClusterGrpc.getStatusMethod(), StatusResponse::getHeader);
   static final Rpc<AcquireRequest, AcquireResponse> ACQUIRE =
-      new Rpc<>(IssuerGrpc.getAcquireMethod(), AcquireResponse::getHeader);
+      new Rpc<>(
+          IssuerGrpc.getAcquireMethod(),
+          AcquireResponse::getHeader,
+          new Operation<>(
+              PipelineRequest.Builder::setAcquire,
+              PipelineResponse::hasAcquire,
+              PipelineResponse::getAcquire));
   static final Rpc<WithdrawRequest, WithdrawResponse> WITHDRAW =
       new Rpc<>(IssuerGrpc.getWithdrawMethod(), WithdrawResponse::getHeader);
   static final Rpc<RenewRequest, RenewResponse> RENEW =
       new Rpc<>(IssuerGrpc.getRenewMethod(), RenewResponse::getHeader);
   static final Rpc<ReleaseRequest, ReleaseResponse> RELEASE =
-      new Rpc<>(IssuerGrpc.getReleaseMethod(), ReleaseResponse::getHeader);
+      new Rpc<>(
+          IssuerGrpc.getReleaseMethod(),
+          ReleaseResponse::getHeader,
+          new Operation<>(
+              PipelineRequest.Builder::setRelease,
+              PipelineResponse::hasRelease,
+              PipelineResponse::getRelease));
   static final Rpc<InspectRequest, InspectResponse> INSPECT =
       new Rpc<>(IssuerGrpc.getInspectMethod(), InspectResponse::getHeader);
   static final Rpc<ListRequest, ListResponse> LIST =
@@ -50,13 +78,17 @@ record Rpc<Q, R>(MethodDescriptor<Q, R> method, Function<R, ResponseHeader> head
   static final Rpc<WatchRequest, WatchResponse> WATCH =
       new Rpc<>(IssuerGrpc.getWatchMethod(), WatchResponse::getHeader);
 
+  Rpc(MethodDescriptor<Q, R> method, Function<R, ResponseHeader> header) {
+    this(method, header, null);
+  }
+
   boolean changesState() {
     return this == ACQUIRE || this == RENEW || this == RELEASE || this == WITHDRAW;
   }
 
   /**
-   * Loads the classes for renewals and errors now. Later, this would take its time from a lease.
-   * Also, a class whose initializer meets a full heap stays unusable.
+   * Loads the classes for renewals, streams and errors now. Later, this would take its time from a
+   * lease. Also, a class whose initializer meets a full heap stays unusable.
    */
   static void warmUp() {
     roundTrip(
@@ -72,6 +104,9 @@ record Rpc<Q, R>(MethodDescriptor<Q, R> method, Function<R, ResponseHeader> head
         AcquireResponse.newBuilder()
             .setGranted(Granted.newBuilder().setToken(Token.newBuilder()))
             .build());
+    roundTrip(
+        IssuerGrpc.getPipelineMethod().getResponseMarshaller(),
+        PipelineResponse.newBuilder().setFailure(PipelineFailure.newBuilder()).build());
     var details = Any.pack(ErrorInfo.newBuilder().putMetadata("effect", "none").build());
     CallFailedException.of(
         null,

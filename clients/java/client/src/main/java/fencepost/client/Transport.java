@@ -36,6 +36,7 @@ final class Transport {
   final Threads threads;
   final Warnings warnings;
   private final InstantSource wallClock;
+  private final boolean singleCalls;
   private final Router router;
   private final Discovery discovery;
   private final CallLimit ordinaryLimit = new CallLimit();
@@ -47,6 +48,7 @@ final class Transport {
   Transport(ClientOptions options, List<String> endpoints, Channels channels) {
     timeoutMs = options.timeoutMs;
     wallClock = options.wallClock;
+    singleCalls = options.singleCalls;
     threads = new Threads(options.threadFactory);
     warnings = new Warnings(threads);
     cluster = new KnownCluster(options.clusterId);
@@ -151,7 +153,9 @@ final class Transport {
         attempt = prepare(context, call);
         sent = now();
         call.canHaveHadEffect = call.rpc.changesState();
-        node.send(attempt);
+        boolean mayStream = !singleCalls && !call.isRetry && call.rpc.operation() != null;
+        call.isRetry = true;
+        node.send(attempt, mayStream);
         awaitAnswerOrWait(attempt);
         succeeded = true;
       } finally {
@@ -159,7 +163,7 @@ final class Transport {
           limit.leave(succeeded);
         }
       }
-      R response = attempt.response.get();
+      R response = attempt.await();
       ResponseHeader header = call.rpc.header().apply(response);
       if (!cluster.accept(header)) {
         throw new CallFailedException(
@@ -195,7 +199,7 @@ final class Transport {
   private static void awaitAnswerOrWait(Attempt<?, ?> attempt)
       throws InterruptedException, ExecutionException {
     if (attempt.probeMs == 0) {
-      attempt.response.get();
+      attempt.await();
       return;
     }
     try {
@@ -220,6 +224,7 @@ final class Transport {
   void beginClosing() {
     untilClosing.cancel(null);
     closing.countDown();
+    router.tick(); // Attempts on a stream would otherwise end only at the next tick.
   }
 
   void close() {

@@ -17,6 +17,7 @@ import fencepost.v1.IssuerOuterClass.InspectResponse;
 import fencepost.v1.IssuerOuterClass.Leader;
 import fencepost.v1.IssuerOuterClass.ListRequest;
 import fencepost.v1.IssuerOuterClass.ListResponse;
+import fencepost.v1.IssuerOuterClass.PipelineRequest;
 import fencepost.v1.IssuerOuterClass.ReleaseRequest;
 import fencepost.v1.IssuerOuterClass.ReleaseResponse;
 import fencepost.v1.IssuerOuterClass.RenewItem;
@@ -57,6 +58,7 @@ import java.util.Set;
 import java.util.concurrent.CopyOnWriteArrayList;
 import java.util.concurrent.atomic.AtomicLong;
 import java.util.function.BooleanSupplier;
+import java.util.function.Consumer;
 import java.util.function.Function;
 import java.util.function.UnaryOperator;
 
@@ -85,6 +87,12 @@ public final class FakeCluster implements AutoCloseable {
   volatile Function<Call, Object> script = call -> null;
 
   volatile String leader = "";
+
+  /** Includes those that were refused. */
+  final List<FakeStream> streams = new CopyOnWriteArrayList<>();
+
+  /** Runs for each new stream. By default, every request is a single call. */
+  volatile Consumer<FakeStream> onStream = stream -> stream.end(Status.UNIMPLEMENTED.asException());
 
   private final AtomicLong nowMs = new AtomicLong();
   private final boolean onePort;
@@ -136,7 +144,11 @@ public final class FakeCluster implements AutoCloseable {
 
   /** Moves the wall clock, as a suspend does. */
   public void advanceMinutes(long minutes) {
-    nowMs.addAndGet(minutes * 60_000);
+    advanceMs(minutes * 60_000);
+  }
+
+  void advanceMs(long ms) {
+    nowMs.addAndGet(ms);
   }
 
   /** Returns whether the resource has a live grant. */
@@ -285,6 +297,15 @@ public final class FakeCluster implements AutoCloseable {
     serve(issuer, node, Rpc.INSPECT, this::inspect);
     serve(issuer, node, Rpc.LIST, this::list);
     serve(issuer, node, Rpc.WATCH, request -> SILENCE);
+    issuer.addMethod(
+        IssuerGrpc.getPipelineMethod(),
+        ServerCalls.asyncBidiStreamingCall(
+            responses -> {
+              var stream = new FakeStream(responses, request -> operate(node, request));
+              streams.add(stream);
+              onStream.accept(stream);
+              return stream;
+            }));
     serve(
         cluster,
         node,
@@ -303,21 +324,34 @@ public final class FakeCluster implements AutoCloseable {
     }
   }
 
+  private <Q> Object respond(int node, Q request, Function<Q, Object> usual) {
+    var call = new Call(node, request);
+    calls.add(call);
+    Object result = Objects.requireNonNullElseGet(script.apply(call), () -> usual.apply(request));
+    if (result instanceof Message.Builder response) {
+      response.setField(response.getDescriptorForType().findFieldByName("header"), header(node));
+    }
+    return result;
+  }
+
+  private Object operate(int node, PipelineRequest request) {
+    return switch (request.getOperationCase()) {
+      case ACQUIRE -> respond(node, request.getAcquire(), this::acquire);
+      case RELEASE -> respond(node, request.getRelease(), this::release);
+      default -> error(Status.INVALID_ARGUMENT, Map.of());
+    };
+  }
+
   private <Q, R> void serve(
       ServerServiceDefinition.Builder service, int node, Rpc<Q, R> rpc, Function<Q, Object> usual) {
     service.addMethod(
         rpc.method(),
         ServerCalls.asyncUnaryCall(
             (request, observer) -> {
-              var call = new Call(node, request);
-              calls.add(call);
-              Object result =
-                  Objects.requireNonNullElseGet(script.apply(call), () -> usual.apply(request));
+              Object result = respond(node, request, usual);
               if (result instanceof Throwable error) {
                 observer.onError(error);
               } else if (result instanceof Message.Builder response) {
-                response.setField(
-                    response.getDescriptorForType().findFieldByName("header"), header(node));
                 observer.onNext(
                     rpc.method().parseResponse(response.build().toByteString().newInput()));
                 observer.onCompleted();

@@ -44,6 +44,19 @@ class OptionsTest {
   }
 
   @Test
+  void singleCallsAreTrueOrFalse() {
+    String name = "FENCEPOST_SINGLE_CALLS";
+    Map.of(" True ", true, "1", true, "FALSE", false, "0", false, " ", false)
+        .forEach(
+            (text, value) ->
+                assertEquals(value, ClientOptions.fromEnv(Map.of(name, text)).singleCalls));
+    var error =
+        assertThrows(
+            InvalidArgumentException.class, () -> ClientOptions.fromEnv(Map.of(name, "yes")));
+    assertTrue(error.getMessage().contains(name), error.getMessage());
+  }
+
+  @Test
   void badSettingsNameTheirField() {
     for (String bad : List.of(",", "host", "host:0", "host:65536", "ftp://host:1")) {
       assertInvalid("endpoints", () -> ClientOptions.defaults().endpoints(bad));
@@ -64,7 +77,8 @@ class OptionsTest {
     var options =
         ClientOptions.fromEnv(
             Stream.of(
-                    "ENDPOINTS TIMEOUT CLUSTER_ID HOLDER CA CERT KEY ACCESS_TOKEN_FILE".split(" "))
+                    "ENDPOINTS TIMEOUT CLUSTER_ID HOLDER CA SINGLE_CALLS CERT KEY ACCESS_TOKEN_FILE"
+                        .split(" "))
                 .collect(Collectors.toMap(name -> "FENCEPOST_" + name, name -> "")));
     assertEquals(ClientOptions.defaults().endpoints, options.endpoints);
     FencepostClient.create(options).close();

@@ -1,0 +1,58 @@
+package fencepost.client;
+
+import io.grpc.Channel;
+import java.time.InstantSource;
+import java.util.Set;
+import java.util.concurrent.ConcurrentHashMap;
+
+/** The streams of one connection: the current one, and retired ones that callers still wait for. */
+final class Pipelines {
+  private static final long PAUSE_MIN_MS = 1_000;
+  private static final long PAUSE_MAX_MS = 60_000;
+
+  private final Channel channel;
+  private final InstantSource wallClock;
+  private final Runnable onResponse;
+  private final Set<Pipeline> open = ConcurrentHashMap.newKeySet();
+
+  /** Null until the first attempt that could use a stream. */
+  private volatile Pipeline current;
+
+  /** The pause after the current stream, if it never answers. */
+  private long pauseMs;
+
+  Pipelines(Channel channel, InstantSource wallClock, Runnable onResponse) {
+    this.channel = channel;
+    this.wallClock = wallClock;
+    this.onResponse = onResponse;
+  }
+
+  /** Returns false if the attempt needs a single call. */
+  boolean trySend(Attempt<?, ?> attempt) {
+    return current != null && current.trySend(attempt);
+  }
+
+  /** Opens a stream for later attempts, unless there is one or it is too early. */
+  void openIfDue() {
+    Pipeline next;
+    synchronized (this) {
+      boolean failed = current != null && !current.hasAnswered();
+      if (current != null && !current.isRetiredFor(failed ? pauseMs : PAUSE_MIN_MS)) {
+        return;
+      }
+      pauseMs = failed ? Math.min(2 * pauseMs, PAUSE_MAX_MS) : PAUSE_MIN_MS;
+      next = new Pipeline(wallClock, onResponse);
+      open.add(next);
+      current = next;
+    }
+    next.open(channel);
+  }
+
+  void retire() {
+    open.forEach(Pipeline::retire);
+  }
+
+  void tick() {
+    open.removeIf(Pipeline::tick);
+  }
+}

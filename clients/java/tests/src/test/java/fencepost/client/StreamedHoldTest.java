@@ -1,0 +1,209 @@
+package fencepost.client;
+
+import static fencepost.client.FakeCluster.eventually;
+import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertFalse;
+import static org.junit.jupiter.api.Assertions.assertInstanceOf;
+import static org.junit.jupiter.api.Assertions.assertThrows;
+import static org.junit.jupiter.api.Assertions.assertTrue;
+
+import fencepost.v1.IssuerOuterClass.AcquireRequest;
+import fencepost.v1.IssuerOuterClass.PipelineRequest;
+import fencepost.v1.IssuerOuterClass.ReleaseRequest;
+import fencepost.v1.IssuerOuterClass.WithdrawRequest;
+import io.grpc.Context;
+import io.grpc.Status;
+import java.time.Duration;
+import java.util.List;
+import java.util.Map;
+import java.util.concurrent.Callable;
+import java.util.concurrent.ExecutionException;
+import java.util.concurrent.FutureTask;
+import java.util.concurrent.atomic.AtomicInteger;
+import org.junit.jupiter.api.AfterEach;
+import org.junit.jupiter.api.BeforeEach;
+import org.junit.jupiter.api.Test;
+import org.junit.jupiter.api.Timeout;
+
+/** Holds of a client whose node serves streams. */
+@Timeout(120)
+class StreamedHoldTest {
+  private static final HoldOptions HOUR = HoldOptions.defaults().withTtl(Duration.ofHours(1));
+  private final FakeCluster cluster = new FakeCluster();
+  private final FencepostClient client =
+      cluster.client(options -> options.endpoints(cluster.address(0)));
+
+  @BeforeEach
+  void serveStreams() {
+    cluster.onStream = stream -> {};
+  }
+
+  @AfterEach
+  void stop() {
+    cluster.close();
+  }
+
+  /** Holds until an Acquire and its Release have used a stream, and returns this stream. */
+  private FakeStream open() throws Exception {
+    while (true) {
+      String resource = "opening/" + cluster.lastToken;
+      client.hold(resource).close();
+      for (FakeStream stream : cluster.streams) {
+        if (operations(stream, resource).size() == 2) {
+          return stream;
+        }
+      }
+    }
+  }
+
+  private static List<PipelineRequest> operations(FakeStream stream, String resource) {
+    return stream.requests.stream()
+        .filter(
+            request ->
+                request.getAcquire().getResource().equals(resource)
+                    || request.getRelease().getResource().equals(resource))
+        .toList();
+  }
+
+  /** Starts a waiter for "r", whose Acquire stays unanswered on the stream. */
+  private FutureTask<Lease> waitOn(FakeStream stream) throws Exception {
+    stream.stuck = true;
+    var waiter = new FutureTask<>(() -> client.hold("r", HOUR.withWait(Duration.ofHours(1))));
+    Threads.daemon("waiter", waiter).start();
+    eventually(() -> !operations(stream, "r").isEmpty());
+    return waiter;
+  }
+
+  @Test
+  void settingPreventsStreams() throws Exception {
+    var single = cluster.client(options -> options.singleCalls(true));
+    single.hold("r").close();
+    single.hold("r").close();
+    assertEquals(List.of(), cluster.streams);
+  }
+
+  @Test
+  void streamOutlivesTheContextOfTheCallerThatOpenedIt() throws Exception {
+    var context = Context.ROOT.withCancellation();
+    FakeStream stream = context.call(this::open);
+    context.cancel(null);
+    client.hold("r").close();
+    assertEquals(2, operations(stream, "r").size());
+  }
+
+  @Test
+  void retriesAreSingleCalls() throws Exception {
+    FakeStream stream = open();
+    var calls = new AtomicInteger();
+    cluster.script =
+        call ->
+            (call.request() instanceof AcquireRequest || call.request() instanceof ReleaseRequest)
+                    && calls.incrementAndGet() % 2 == 1
+                ? FakeCluster.error(Status.RESOURCE_EXHAUSTED, Map.of("retry_after_ms", "1"))
+                : null;
+    client.hold("r").close();
+    assertFalse(cluster.isLocked("r"));
+    assertEquals(2, operations(stream, "r").size());
+  }
+
+  @Test
+  void failureOfAnOperationHasItsEffect() throws Exception {
+    FakeStream stream = open();
+    cluster.on(AcquireRequest.class, any -> FakeCluster.error(Status.PERMISSION_DENIED, Map.of()));
+    var failure = assertThrows(CallFailedException.class, () -> client.hold("r"));
+    assertEquals(1, operations(stream, "r").size());
+    assertEquals(Status.Code.PERMISSION_DENIED, failure.code());
+    assertFalse(failure.canHaveHadEffect());
+  }
+
+  @Test
+  void endOfTheStreamLeavesTheEffectUnknownWhateverItsStatusSays() throws Exception {
+    for (Status status : List.of(Status.UNAVAILABLE, Status.INVALID_ARGUMENT)) {
+      cluster.script = call -> null;
+      FakeStream stream = open();
+      FutureTask<Lease> waiter = waitOn(stream);
+      cluster.acquire(stream.last().getAcquire());
+      assertTrue(cluster.isLocked("r"));
+      cluster.on(AcquireRequest.class, any -> FakeCluster.error(Status.NOT_FOUND, Map.of()));
+      stream.end(FakeCluster.error(status, Map.of("reason", "STOPPING")));
+      Throwable error = assertThrows(ExecutionException.class, waiter::get).getCause();
+      var failure = assertInstanceOf(CallFailedException.class, error);
+      assertEquals(Status.Code.NOT_FOUND, failure.code());
+      assertTrue(failure.canHaveHadEffect());
+      eventually(() -> !cluster.isLocked("r"));
+      cluster.advanceMs(1_000);
+    }
+  }
+
+  @Test
+  void interruptedWaiterWithdrawsAndItsLateGrantIsReleased() throws Exception {
+    FakeStream stream = open();
+    FutureTask<Lease> waiter = waitOn(stream);
+    PipelineRequest request = stream.last();
+    cluster.acquire(request.getAcquire());
+    waiter.cancel(true);
+    eventually(() -> !cluster.isLocked("r"));
+    stream.answer(request);
+    assertEquals(
+        request.getAcquire().getRequestId(),
+        cluster.requests(WithdrawRequest.class).get(0).getRequestId());
+  }
+
+  @Test
+  void renewalsPassAStreamThatIsStuck() throws Exception {
+    FakeStream stream = open();
+    Lease lease = client.hold("held", HOUR);
+    waitOn(stream);
+    cluster.advanceMinutes(30);
+    eventually(() -> lease.untilExpiryMs() > 40 * 60_000);
+    assertTrue(stream.last().hasAcquire());
+  }
+
+  @Test
+  void holdLeavesAStreamThatIsStuck() throws Exception {
+    FakeStream stream = open();
+    stream.stuck = true;
+    client.hold("r").close();
+    assertEquals(1, operations(stream, "r").size());
+    eventually(() -> stream.cancelled);
+    assertFalse(cluster.isLocked("r"));
+  }
+
+  @Test
+  void closingEndsAttemptsWithoutTheTimer() throws Exception {
+    var options = ClientOptions.defaults().endpoints(cluster.address(0));
+    var transport = new Transport(options, options.endpoints, NetworkChannels.create(options));
+    var request = AcquireRequest.newBuilder().setResource("r").setWaitMs(Limits.DAY_MS);
+    Callable<?> acquire =
+        () -> transport.run(new Call<>(Rpc.ACQUIRE, request::build, Deadline.after(Limits.DAY_MS)));
+    try {
+      while (cluster.streams.isEmpty() || operations(cluster.streams.get(0), "r").isEmpty()) {
+        acquire.call();
+      }
+      FakeStream stream = cluster.streams.get(0);
+      int sent = stream.requests.size();
+      stream.stuck = true;
+      var waiter = new FutureTask<>(acquire);
+      Threads.daemon("waiter", waiter).start();
+      eventually(() -> stream.requests.size() > sent);
+      transport.beginClosing();
+      assertInstanceOf(
+          ClientClosedException.class,
+          assertThrows(ExecutionException.class, waiter::get).getCause());
+    } finally {
+      transport.close();
+    }
+  }
+
+  @Test
+  void closingWithdrawsWaitersAndEndsTheStream() throws Exception {
+    FakeStream stream = open();
+    FutureTask<Lease> waiter = waitOn(stream);
+    client.close();
+    assertInstanceOf(
+        ClientClosedException.class,
+        assertThrows(ExecutionException.class, waiter::get).getCause());
+    assertFalse(cluster.requests(WithdrawRequest.class).isEmpty());
+    eventually(() -> stream.cancelled);
+  }
+}
