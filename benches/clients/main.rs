@@ -1,7 +1,8 @@
-//! Compares the client libraries with each other and with etcd's, and prints Markdown tables. `benches/clients/run`
-//! builds and starts it.
+//! Compares each client library with the lock library that its users would otherwise pick, and with bare gRPC calls.
+//! `benches/clients/run` builds and starts it, and `docs/benchmarks.md` describes the method.
 //!
-//! It uses the drivers of the conformance suite. Three nodes with their data on disk run on the same machine.
+//! Each contender is a program that knows the command `cycle` of the conformance suite's drivers. The folders of the
+//! languages have those that the suite lacks. All servers run on the same machine, with their data on disk.
 
 #![allow(
     clippy::unwrap_used,
@@ -9,56 +10,121 @@
     reason = "a benchmark reads clocks to measure, and a panic is its failure"
 )]
 
+mod chart;
+#[path = "../common/mod.rs"]
+mod common;
+mod contenders;
 #[expect(dead_code, reason = "only the conformance suite uses some methods")]
 #[path = "../../tests/cluster/languages/driver.rs"]
 mod driver;
 mod leases;
+mod results;
 mod servers;
+mod tables;
 mod throughput;
 
-use std::{env, time::Duration};
+use std::{
+    env, fs,
+    path::{Path, PathBuf},
+    time::Duration,
+};
 
 use clap::Parser;
-use fencepost_testing::{binary::client_program, nodes::Cluster};
 
-use driver::Driver;
+use contenders::{Case, Contender, Language};
+use results::Results;
 
-const CLIENTS: [&str; 6] = ["rust", "go", "java", "typescript", "python", ETCD];
-const ETCD: &str = "etcd";
+const COMMAND: &str = "benches/clients/run";
 
-/// Measures locks a second, and many leases through a failover, for each client
-#[derive(Parser)]
-#[command(bin_name = "benches/clients/run")]
+/// Compares each client library with the usual lock library of its language
+///
+/// A run without arguments takes about 11 minutes; other programs should not run meanwhile. It saves its results as
+/// target/client-benchmark/full.json, and replaces the tables in docs/benchmarks.md and the chart in
+/// docs/benchmarks.svg. Any other run saves partial.json and partial.svg there, and does not change the documents.
+///
+/// FENCEPOST_TEST_BINARY names an optimized `fencepost`, which saves its build. FENCEPOST_TEST_CLIENTS replaces
+/// target/clients, and JAVA_OPTS has flags for the Java clients; with either, a run is partial.
+#[derive(Parser, PartialEq)]
+#[command(bin_name = COMMAND)]
 struct Settings {
-    /// Clients to measure
-    #[arg(default_values = CLIENTS, value_parser = CLIENTS)]
-    clients: Vec<String>,
-    /// Number of measurements of each client and number of holders
-    #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..))]
+    /// Languages to measure
+    #[arg(value_enum, default_values_t = Language::ALL)]
+    languages: Vec<Language>,
+    /// Cases to measure, separated by commas
+    #[arg(long, value_enum, value_delimiter = ',', default_values_t = Case::ALL)]
+    cases: Vec<Case>,
+    /// Leave out the many leases through a failover
+    #[arg(long)]
+    no_leases: bool,
+    /// Number of turns of each library in each case
+    #[arg(long, default_value_t = 5)]
     rounds: u32,
-    /// Duration of a measurement
-    #[arg(long, default_value = "2s", value_parser = humantime::parse_duration)]
+    /// Duration of a turn
+    #[arg(long, default_value = "1s", value_parser = humantime::parse_duration)]
     duration: Duration,
-    /// Duration of the warm-up; five times as long for Java, whose compiler needs it
-    #[arg(long, default_value = "4s", value_parser = humantime::parse_duration)]
+    /// Duration of the warm-up of each JVM. Other programs get a part of it
+    #[arg(long, default_value = "30s", value_parser = humantime::parse_duration)]
     warm_up: Duration,
-    /// Cargo passes this flag.
-    #[arg(long = "bench", hide = true)]
-    _bench: bool,
+    /// Do not measure, but read the results of an earlier run. A relative path starts at the root of the repository
+    #[arg(long, value_name = "FILE")]
+    from: Option<PathBuf>,
+    /// Change the documents, although the run has arguments
+    #[arg(long)]
+    write_docs: bool,
+}
+
+impl Settings {
+    fn contenders(&self) -> impl Iterator<Item = Contender> {
+        let languages = Language::ALL.into_iter();
+        let selected = languages.filter(|language| self.languages.contains(language));
+        selected.flat_map(Language::contenders)
+    }
+
+    fn is_full_run(&self) -> bool {
+        let is_unset = |name: &&str| env::var_os(name).is_none();
+        *self == Self::parse_from([COMMAND])
+            && ["FENCEPOST_TEST_CLIENTS", "JAVA_OPTS"].iter().all(is_unset)
+    }
 }
 
 #[tokio::main(flavor = "current_thread")]
 async fn main() {
-    let settings = Settings::parse();
-    let mut cluster = servers::start_fencepost().await;
-    throughput::measure(&settings, &cluster).await;
-    leases::measure(&settings, &mut cluster).await;
+    // `cargo bench` passes this flag.
+    let settings = Settings::parse_from(env::args().filter(|argument| argument != "--bench"));
+    let root = Path::new(env!("CARGO_MANIFEST_DIR"));
+    let is_full_run = settings.is_full_run();
+    let name = if is_full_run { "full" } else { "partial" };
+    let saved = root.join("target/client-benchmark").join(name);
+    fs::create_dir_all(saved.parent().unwrap()).unwrap();
+    let results = match &settings.from {
+        Some(file) => serde_json::from_slice(&fs::read(file).unwrap()).unwrap(),
+        None => measure(&settings, &saved.with_extension("json")).await,
+    };
+    let (tables, chart) = (tables::write(&results), chart::draw(&results));
+    println!("{tables}\n{}", tables::hand_overs_on_streams(&results));
+    if is_full_run || settings.write_docs {
+        common::markdown::insert(&root.join("docs/benchmarks.md"), COMMAND, &tables).unwrap();
+        fs::write(root.join("docs/benchmarks.svg"), chart).unwrap();
+        eprintln!("wrote docs/benchmarks.md and docs/benchmarks.svg");
+    } else {
+        fs::write(saved.with_extension("svg"), chart).unwrap();
+    }
 }
 
-async fn start_driver(language: &str, cluster: &Cluster) -> Driver {
-    let mut command = client_program(language, "driver");
-    // Replaces the flags by which the Java driver starts quickly and runs slowly.
-    let java_options = env::var_os("JAVA_OPTS").unwrap_or("-server".into());
-    command.env("JAVA_OPTS", java_options);
-    Driver::start(command.env("FENCEPOST_ENDPOINTS", cluster.endpoints())).await
+/// Saves the results to `file` after each part, so that a later failure does not lose them.
+async fn measure(settings: &Settings, file: &Path) -> Results {
+    let save = |results: &Results| fs::write(file, serde_json::to_vec_pretty(results).unwrap());
+    let mut cluster = servers::start_fencepost().await;
+    let mut results = Results::new();
+    results.turns = throughput::measure(settings, &mut cluster).await;
+    save(&results).unwrap();
+    if !settings.no_leases {
+        for client in settings.contenders().filter(|it| it.is_client()) {
+            let failover = leases::measure(client, &mut cluster).await;
+            results.failovers.push(failover);
+            save(&results).unwrap();
+        }
+    }
+    eprintln!("wrote {}", file.display());
+    results
 }

@@ -1,13 +1,16 @@
-//! Three nodes of fencepost and of etcd. Both sync their data to the disk of `TMPDIR`.
+//! Three servers each of fencepost, etcd and ZooKeeper. All sync their data to the disk of `TMPDIR`.
 
-use std::process::Command;
+use std::{fmt::Write as _, fs, net::SocketAddr, process::Command};
 
 use fencepost_testing::{
     nodes::{Cluster, layout::Layout, pages},
     process::Process,
+    running::PATIENCE,
     scratch,
-    waiting::{TIMEOUT, eventually},
+    waiting::eventually,
 };
+
+use crate::{common::zookeeper, contenders::System};
 
 const NODES: [u64; 3] = [1, 2, 3];
 
@@ -31,54 +34,95 @@ pub(crate) fn start_node(cluster: &mut Cluster, node: u64) {
     cluster.start_with(node, &arguments);
 }
 
-pub(crate) struct Etcd {
-    _members: [Process; 3],
-    layout: Layout,
+/// The servers of one system, for the measurements in which none is killed.
+pub(crate) struct Servers {
+    system: System,
+    pub(crate) process_ids: [u32; 3],
+    addresses: [SocketAddr; 3],
+    /// Stops the servers of another system, and then removes their data. The [`Cluster`] owns those of fencepost.
+    _owned: Option<([Process; 3], Layout)>,
 }
 
-impl Etcd {
-    pub(crate) fn start() -> Self {
+impl Servers {
+    pub(crate) fn start(system: System, cluster: &mut Cluster) -> Self {
+        let command = match system {
+            System::Etcd => etcd_command,
+            System::ZooKeeper => zookeeper_command,
+            System::Fencepost => {
+                return Self {
+                    system,
+                    process_ids: NODES.map(|node| cluster.process(node).child.id()),
+                    addresses: NODES.map(|node| cluster.layout.client_address(node)),
+                    _owned: None,
+                };
+            }
+        };
         let layout = Layout::new(None, scratch::on_disk());
-        let peers = NODES.map(|node| format!("{node}=http://{}", layout.peer_address(node)));
-        let members = NODES.map(|node| {
-            let (client, peer) = (layout.client_address(node), layout.peer_address(node));
-            let mut command = Command::new("etcd");
-            command.args([
-                format!("--name={node}"),
-                format!("--data-dir={}", layout.data_dir(node).display()),
-                format!("--listen-client-urls=http://{client}"),
-                format!("--advertise-client-urls=http://{client}"),
-                format!("--listen-peer-urls=http://{peer}"),
-                format!("--initial-advertise-peer-urls=http://{peer}"),
-                format!("--initial-cluster={}", peers.join(",")),
-            ]);
-            Process::with_log(&mut command, &layout.log_file(node))
-        });
+        let start = |node| Process::with_log(&mut command(&layout, node), &layout.log_file(node));
+        let processes = NODES.map(start);
         Self {
-            _members: members,
-            layout,
+            system,
+            process_ids: processes.each_ref().map(|process| process.child.id()),
+            addresses: NODES.map(|node| layout.client_address(node)),
+            _owned: Some((processes, layout)),
         }
     }
 
-    pub(crate) fn endpoints(&self) -> String {
-        NODES
-            .map(|node| self.layout.client_address(node).to_string())
-            .join(",")
-    }
-
-    pub(crate) async fn wait_for_leader(&self) {
-        eventually("etcd has a leader", TIMEOUT, async || {
-            for address in NODES.map(|node| self.layout.client_address(node)) {
-                let (_, metrics) = pages::get(address, "/metrics").await.ok()?;
-                if metrics
-                    .lines()
-                    .any(|line| line == "etcd_server_is_leader 1")
-                {
-                    return Some(());
+    /// Waits for a leader, and returns its address for clients.
+    pub(crate) async fn leader(&self, cluster: &Cluster) -> SocketAddr {
+        let what = format!("{:?} has a leader", self.system);
+        eventually(&what, PATIENCE, async || {
+            for (node, address) in NODES.into_iter().zip(self.addresses) {
+                let is_leader = match self.system {
+                    System::Fencepost => cluster.agreed_leader().await? == node,
+                    System::Etcd => is_etcd_leader(address).await?,
+                    System::ZooKeeper => zookeeper::is_leader(address).await.ok()?,
+                };
+                if is_leader {
+                    return Some(address);
                 }
             }
             None
         })
-        .await;
+        .await
     }
+}
+
+fn etcd_command(layout: &Layout, node: u64) -> Command {
+    let peers = NODES.map(|node| format!("{node}=http://{}", layout.peer_address(node)));
+    let (client, peer) = (layout.client_address(node), layout.peer_address(node));
+    let mut command = Command::new("etcd");
+    command.args([
+        format!("--name={node}"),
+        format!("--data-dir={}", layout.data_dir(node).display()),
+        format!("--listen-client-urls=http://{client}"),
+        format!("--advertise-client-urls=http://{client}"),
+        format!("--listen-peer-urls=http://{peer}"),
+        format!("--initial-advertise-peer-urls=http://{peer}"),
+        format!("--initial-cluster={}", peers.join(",")),
+    ]);
+    command
+}
+
+async fn is_etcd_leader(address: SocketAddr) -> Option<bool> {
+    let (_, metrics) = pages::get(address, "/metrics").await.ok()?;
+    Some(metrics.contains("\netcd_server_is_leader 1\n"))
+}
+
+/// Also writes the files that the server needs.
+fn zookeeper_command(layout: &Layout, node: u64) -> Command {
+    let mut settings = zookeeper::SETTINGS.to_owned();
+    for node in NODES {
+        let (peer, election) = (layout.peer_address(node), layout.http_address(node).port());
+        let client = layout.client_address(node);
+        writeln!(settings, "server.{node}={peer}:{election};{client}").unwrap();
+    }
+    let directory = layout.data_dir(node);
+    fs::create_dir_all(directory.join("data")).unwrap();
+    fs::write(directory.join("data/myid"), node.to_string()).unwrap();
+    fs::write(directory.join("zoo.cfg"), settings).unwrap();
+    let mut command = Command::new("java");
+    command.args(zookeeper::JAVA_ARGUMENTS);
+    command.current_dir(directory);
+    command
 }

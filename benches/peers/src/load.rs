@@ -6,8 +6,9 @@ use anyhow::Result;
 use tokio::task::JoinSet;
 use tokio::time::sleep_until;
 
+use crate::common::machine::cpu_time;
 use crate::results::{Sample, millis};
-use crate::server::{self, Server};
+use crate::server::Server;
 use crate::systems::{Clients, LockClient};
 
 /// The duration of a measurement, and of the warm-up before it.
@@ -81,5 +82,5 @@ async fn run(mut client: Box<dyn LockClient>, begin: Instant, end: Instant) -> R
 /// The CPU times of the servers and of this process.
 fn cpu_times(servers: &[Server]) -> (Duration, Duration) {
     let servers = servers.iter().map(Server::cpu_time).sum();
-    (servers, server::cpu_time("self"))
+    (servers, cpu_time("self"))
 }

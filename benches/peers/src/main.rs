@@ -7,17 +7,16 @@
     reason = "clocks and random numbers are for measurements, and decide nothing"
 )]
 
-mod chart;
+#[path = "../../common/mod.rs"]
+mod common;
 mod load;
-mod number;
 mod results;
 mod run;
 mod server;
 mod systems;
 mod tables;
 
-use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::Result;
@@ -34,8 +33,8 @@ use results::{Peer, Results};
 Starts all servers on this machine, with their data on disk. The systems take turns, in another order in each \
 round. Without --rates-only, fencepost, ZooKeeper and the empty server are also measured with 2,560 clients. \
 A complete run takes about 17 minutes; other programs should not run meanwhile. The results go to \
-target/peers/results.json. Without --quick or --rates-only, they also replace the tables in docs/benchmarks.md and \
-the chart in docs/benchmarks.svg, even if only some systems were measured. FENCEPOST_TEST_BINARY names an optimized \
+target/peers/results.json. Without --quick or --rates-only, they also replace the tables in docs/benchmarks.md, \
+even if only some systems were measured. FENCEPOST_TEST_BINARY names an optimized \
 `fencepost`, which saves its build.
 
 To compare the JSON APIs with single gRPC calls, in about two minutes:
@@ -94,20 +93,12 @@ fn main() -> Result<()> {
         Some(file) => Results::read(file)?,
         None => run::run(&args)?,
     };
-    println!("{}", tables::write(&results));
+    let tables = tables::write(&results);
+    println!("{tables}");
     if !args.quick && !args.rates_only {
-        publish(&results, &args.root.join("docs"))?;
+        let page = args.root.join("docs/benchmarks.md");
+        common::markdown::insert(&page, "benches/peers/run", &tables)?;
+        eprintln!("wrote {}", page.display());
     }
-    Ok(())
-}
-
-/// Writes the tables and the chart.
-fn publish(results: &Results, docs: &Path) -> Result<()> {
-    let page = docs.join("benchmarks.md");
-    let text = tables::insert(&fs::read_to_string(&page)?, &tables::write(results))?;
-    fs::write(&page, text)?;
-    let picture = docs.join("benchmarks.svg");
-    fs::write(&picture, chart::draw(results))?;
-    eprintln!("wrote {} and {}", page.display(), picture.display());
     Ok(())
 }

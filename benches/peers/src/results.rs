@@ -11,7 +11,7 @@ use anyhow::{Context, Result};
 use clap::ValueEnum;
 use serde::{Deserialize, Serialize};
 
-use crate::number::number;
+use crate::common::{machine::processor, number::number, summary::Summary};
 
 /// A system, or one of the ways to call it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, ValueEnum, Serialize, Deserialize)]
@@ -68,15 +68,8 @@ impl Peer {
         }
     }
 
-    pub fn is_fencepost(self) -> bool {
-        matches!(
-            self,
-            Self::Fencepost | Self::FencepostCalls | Self::FencepostJson | Self::FencepostTls
-        )
-    }
-
     /// Whether the system is a cluster whose grants survive the loss of a server.
-    pub fn is_replicated(self) -> bool {
+    fn is_replicated(self) -> bool {
         !matches!(self, Self::Redis | Self::Postgres | Self::Empty)
     }
 
@@ -142,7 +135,7 @@ impl Peer {
 pub enum Workload {
     /// This many clients take different locks, each over a separate connection.
     OwnConnections(usize),
-    /// The same with very many clients, in longer turns. The chart leaves it out.
+    /// The same with very many clients, in longer turns.
     ManyConnections(usize),
     /// This many clients take different locks over one connection.
     OneConnection(usize),
@@ -261,36 +254,6 @@ impl Results {
         let measured = self.measurements.iter();
         let measured = measured.filter(move |m| m.peer == peer && m.workload == workload);
         measured.map(|m| &m.sample)
-    }
-}
-
-fn processor() -> Option<String> {
-    let info = std::fs::read_to_string("/proc/cpuinfo").ok()?;
-    let line = info.lines().find(|line| line.starts_with("model name"))?;
-    Some(line.split_once(':')?.1.trim().to_owned())
-}
-
-/// The median and the range of some values.
-#[derive(Clone, Copy, Debug, PartialEq)]
-pub struct Summary {
-    pub median: f64,
-    pub min: f64,
-    pub max: f64,
-}
-
-impl Summary {
-    /// Returns `None` without values.
-    pub fn of(mut values: Vec<f64>) -> Option<Self> {
-        values.sort_unstable_by(f64::total_cmp);
-        let middle = values.len() / 2;
-        Some(Self {
-            min: *values.first()?,
-            max: *values.last()?,
-            median: match values.len() % 2 {
-                0 => (values[middle - 1] + values[middle]) / 2.0,
-                _ => values[middle],
-            },
-        })
     }
 }
 

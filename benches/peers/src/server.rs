@@ -11,8 +11,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 
-/// The unit of CPU times in `/proc`: `USER_HZ` is 100 on all common platforms.
-const TICK: Duration = Duration::from_millis(10);
+use crate::common::machine::cpu_time;
 
 /// A server with a separate data directory.
 pub struct Server {
@@ -87,17 +86,6 @@ impl Drop for Server {
     fn drop(&mut self) {
         self.stop();
     }
-}
-
-/// Returns the CPU time of a process and of those of its children that have ended. `pid` may be `self`.
-pub fn cpu_time(pid: &str) -> Duration {
-    let stat = fs::read_to_string(format!("/proc/{pid}/stat")).unwrap_or_default();
-    // The name of the program, in parentheses, may contain spaces. The state follows as the third field, and
-    // utime, stime, cutime and cstime are the fields 14 to 17.
-    let (_, fields) = stat.rsplit_once(')').unwrap_or_default();
-    let ticks = fields.split_whitespace().skip(11).take(4);
-    let ticks = ticks.filter_map(|ticks| ticks.parse::<u32>().ok());
-    TICK * ticks.sum::<u32>()
 }
 
 /// Runs a program that prepares the directory of a server.

@@ -1,12 +1,7 @@
 //! The results as Markdown tables.
 
-use anyhow::{Context, Result};
-
-use crate::number::number;
-use crate::results::{Peer, Results, Summary, Workload};
-
-const BEGIN: &str = "<!-- benches/peers/run writes from here -->";
-const END: &str = "<!-- to here -->";
+use crate::common::{markdown::format_table, number::number, summary::Summary};
+use crate::results::{Peer, Results, Workload};
 
 /// The rates that are compared: the first is divided by the second.
 const RATIOS: [(Peer, Peer); 6] = [
@@ -18,14 +13,6 @@ const RATIOS: [(Peer, Peer); 6] = [
     (Peer::FencepostJson, Peer::EtcdJson),
 ];
 
-/// Replaces the text between the markers of `page`.
-pub fn insert(page: &str, tables: &str) -> Result<String> {
-    let missing = || format!("the page has no lines `{BEGIN}` and `{END}`");
-    let (head, rest) = page.split_once(BEGIN).with_context(missing)?;
-    let (_, tail) = rest.split_once(END).with_context(missing)?;
-    Ok(format!("{head}{BEGIN}\n\n{tables}\n{END}{tail}"))
-}
-
 /// Formats all results.
 pub fn write(results: &Results) -> String {
     let (one_lock, own_locks): (Vec<_>, Vec<_>) = results
@@ -34,7 +21,7 @@ pub fn write(results: &Results) -> String {
         .partition(|workload| matches!(workload, Workload::OneLock(_)));
     let rates = table(results, "locks per second", &own_locks, |peer, workload| {
         let rate = results.summary(peer, workload, |sample| sample.pairs_per_second)?;
-        Some(with_range(rate))
+        Some(rate.with_range())
     });
     let latencies = table(
         results,
@@ -79,7 +66,7 @@ pub fn write(results: &Results) -> String {
             "\nThe machine has {} cores ({}). One writer appends and syncs 4 KiB {} times per second.\n",
             results.cores,
             results.processor,
-            with_range(syncs)
+            syncs.with_range()
         );
     }
     text
@@ -87,7 +74,11 @@ pub fn write(results: &Results) -> String {
 
 fn ratios(results: &Results, workloads: &[Workload]) -> String {
     let rows = RATIOS.map(|(peer, other)| {
-        let ratio = |workload: &Workload| results.ratio(peer, other, *workload).map(with_range);
+        let ratio = |workload: &Workload| {
+            results
+                .ratio(peer, other, *workload)
+                .map(Summary::with_range)
+        };
         let name = format!("{} ÷ {}", peer.name(), other.name());
         (name, workloads.iter().map(ratio).collect())
     });
@@ -111,7 +102,7 @@ fn waiting(results: &Results, one_lock: &[Workload]) -> String {
         let cells = one_lock.iter().map(rate).chain([failover]);
         (
             row_name(results, *peer),
-            cells.map(|cell| cell.map(with_range)).collect(),
+            cells.map(|cell| cell.map(Summary::with_range)).collect(),
         )
     });
     format_table("waiting", &columns, rows)
@@ -137,38 +128,4 @@ fn row_name(results: &Results, peer: Peer) -> String {
         Peer::Redis | Peer::Postgres => format!("{name}, one server"),
         _ => name.trim().to_owned(),
     }
-}
-
-/// Leaves out rows without a value. Without rows, there is no table.
-fn format_table(
-    title: &str,
-    columns: &[impl ToString],
-    rows: impl IntoIterator<Item = (String, Vec<Option<String>>)>,
-) -> String {
-    let mut lines = String::new();
-    for (name, cells) in rows {
-        if cells.iter().any(Option::is_some) {
-            let cells: Vec<_> = cells.into_iter().map(Option::unwrap_or_default).collect();
-            lines += &format!("| {name} | {} |\n", cells.join(" | "));
-        }
-    }
-    if lines.is_empty() {
-        return lines;
-    }
-    let header: Vec<_> = columns.iter().map(ToString::to_string).collect();
-    let separator = "---|".repeat(columns.len());
-    format!(
-        "| {title} | {} |\n|---|{separator}\n{lines}",
-        header.join(" | ")
-    )
-}
-
-fn with_range(summary: Summary) -> String {
-    let Summary { median, min, max } = summary;
-    format!(
-        "**{}** ({} to {})",
-        number(median),
-        number(min),
-        number(max)
-    )
 }

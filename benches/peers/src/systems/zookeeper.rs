@@ -6,32 +6,11 @@ use std::path::Path;
 
 use anyhow::{Context, Result};
 use async_trait::async_trait;
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-use tokio::net::TcpStream;
 use zookeeper_client::{Acls, Client, CreateMode, Error, LockPrefix};
 
 use super::{Clients, LockClient, System};
+use crate::common::zookeeper::{JAVA_ARGUMENTS, SETTINGS, is_leader};
 use crate::server::{self, Server};
-
-/// The settings of ZooKeeper's own example, and no limit for the connections from one address.
-const SETTINGS: &str = "\
-tickTime=2000
-initLimit=10
-syncLimit=5
-dataDir=./data
-forceSync=yes
-maxClientCnxns=0
-admin.enableServer=false
-4lw.commands.whitelist=srvr
-";
-
-/// The maximum heap size is that of ZooKeeper's start script.
-const JAVA_OPTIONS: [&str; 4] = [
-    "-Xmx1000m",
-    "-Dorg.slf4j.simpleLogger.defaultLogLevel=warn",
-    "-cp",
-    "/usr/share/java/zookeeper.jar:/usr/share/java/slf4j-simple.jar",
-];
 
 pub struct ZooKeeper {
     servers: Vec<Server>,
@@ -54,9 +33,7 @@ impl ZooKeeper {
             let port = ports[id - 1];
             let settings = format!("{settings}clientPort={port}\nclientPortAddress=127.0.0.1\n");
             fs::write(directory.join("zoo.cfg"), settings)?;
-            let main = "org.apache.zookeeper.server.quorum.QuorumPeerMain";
-            let arguments = [&JAVA_OPTIONS[..], &[main, "./zoo.cfg"]].concat();
-            servers.push(Server::start(&directory, "java", &arguments)?);
+            servers.push(Server::start(&directory, "java", &JAVA_ARGUMENTS)?);
         }
         let endpoint = |port| format!("127.0.0.1:{port}");
         let endpoints = ports[..3].iter().map(endpoint).collect();
@@ -72,11 +49,7 @@ impl System for ZooKeeper {
 
     async fn leader(&self) -> Result<usize> {
         for (index, endpoint) in self.endpoints.iter().enumerate() {
-            let mut connection = TcpStream::connect(endpoint).await?;
-            connection.write_all(b"srvr").await?;
-            let mut status = String::new();
-            connection.read_to_string(&mut status).await?;
-            if status.contains("Mode: leader") {
+            if is_leader(endpoint).await? {
                 return Ok(index);
             }
         }

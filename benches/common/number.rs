@@ -1,7 +1,7 @@
 //! Numbers for tables and the chart.
 
 /// Formats a number with at least two digits, and with commas between thousands.
-pub fn number(value: f64) -> String {
+pub(crate) fn number(value: f64) -> String {
     let decimals = match value {
         _ if value < 1.0 => 2,
         _ if value < 10.0 => 1,
