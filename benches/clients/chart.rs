@@ -11,7 +11,7 @@ const CASES: [Case; 2] = [Case::OneHolder, Case::ManyHolders];
 
 const WIDTH: f64 = 800.0;
 const MARGIN: f64 = 20.0;
-const NAMES_X: f64 = 112.0;
+const NAMES_X: f64 = 120.0;
 const BARS_X: f64 = 290.0;
 const COLUMN_WIDTH: f64 = (WIDTH - MARGIN - BARS_X) / CASES.len() as f64;
 const ROW_HEIGHT: f64 = 21.0;
