@@ -23,8 +23,12 @@ var (
 	noEffect = map[string]string{"effect": "none"}
 )
 
-// openStream makes the first stream ready, and clears the log of calls.
+// openStream makes the first stream ready, at node 1, and clears the log of calls.
 func (f *fake) openStream() {
+	for range 2 { // gRPC may report the leader's connection as ready only after its first response.
+		equal(f, f.inspectCode(), codes.OK)
+		synctest.Wait()
+	}
 	f.wantError(f.Hold(f.Context(), "open", noWork), nil)
 	synctest.Wait()
 	f.logMu.Lock()
@@ -97,7 +101,7 @@ func TestOnlyFirstAttemptsUseTheStream(t *testing.T) {
 }
 
 func TestRefusedStreamIsTriedLessAndLessOften(t *testing.T) {
-	setup{onStream: func(s *fakeStream) error {
+	setup{config: oneNode.config, onStream: func(s *fakeStream) error {
 		if s.number == 9 {
 			time.AfterFunc(1500*ms, func() { s.end <- nil })
 			return nil
@@ -111,7 +115,7 @@ func TestRefusedStreamIsTriedLessAndLessOften(t *testing.T) {
 }
 
 func TestBufferedStreamDelaysNoCall(t *testing.T) {
-	setup{onStream: func(s *fakeStream) error {
+	setup{config: oneNode.config, onStream: func(s *fakeStream) error {
 		s.stuck.Store(true)
 		return nil
 	}}.simulate(t, nil, func(f *fake) {
