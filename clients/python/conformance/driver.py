@@ -269,7 +269,15 @@ class Driver:
         await self.style.close()
         emit("closed", id=id)
 
-    async def cycle(self, id, prefix, holders, duration_ms, wait_ms=0, shared=False):
+    async def cycle(
+        self,
+        id: str,
+        prefix: str,
+        holders: int,
+        duration_ms: int,
+        wait_ms: int = 0,
+        shared: bool = False,
+    ) -> None:
         start = time.monotonic()
         until = start + duration_ms / 1000
         resources = (prefix if shared else f"{prefix}{n}" for n in range(holders))

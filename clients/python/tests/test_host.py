@@ -64,6 +64,7 @@ def run_out_of_memory(*_):
     ids=["client", "gRPC", "start of gRPC's thread"],
 )
 def test_finalizer_in_a_thread_of_the_client_ends_a_hold(cluster, client, monkeypatch, place):
+    monkeypatch.setattr(_channel, "_IDLE_SECONDS", 0)
     hold, results = client.hold("r"), Queue()
     hold.__enter__()
 

@@ -6,9 +6,13 @@ the client's event loop would have to share with that of the application.
 gRPC completes the calls of a channel in a thread that it starts on demand. If that thread cannot
 start, or dies of a MemoryError, these calls never end, and closing the channel blocks for ever. So
 each attempt has a timer of its own, and a channel is closed only after its last call.
+
+That thread also ends when no call is open, and starting it is expensive. So the callback of the
+last call keeps it for a moment, until the next call begins.
 """
 
 import asyncio
+from _thread import get_ident
 from collections.abc import Callable, Mapping
 from contextlib import suppress
 from typing import Any
@@ -20,8 +24,9 @@ from google.rpc import error_details_pb2, status_pb2
 from . import _clock
 from ._errors import FencepostError
 from ._fork import gate, never_finalized
+from ._loop import complete
 from ._node import AttemptError, Code, Connection, Node
-from ._threads import is_client_call, require_real_threads, spawn
+from ._threads import Signal, is_client_call, require_real_threads, spawn
 from .v1.cluster_pb2_grpc import ClusterStub
 from .v1.issuer_pb2 import AcquireRequest, WatchRequest, WatchResponse
 from .v1.issuer_pb2_grpc import IssuerStub
@@ -39,6 +44,8 @@ _OPTIONS = (
 # How long after its deadline gRPC may report the end of a call. On a busy machine, a response that
 # came in time may still wait for the GIL.
 _LATE_SECONDS = 1.0
+# How long gRPC's thread waits for the next call. A fork waits for this too.
+_IDLE_SECONDS = 0.02
 # gRPC has no other sign that a request has not left the process.
 _NOT_CONNECTED = "failed to connect to all addresses"
 
@@ -53,9 +60,13 @@ class Channel(Connection):
         self._metadata = [("authorization", f"Bearer {token}")] if token else []
         # The calls whose end gRPC has not reported yet.
         self._calls: set[Any] = set()
+        # Those of them that gRPC's thread has not seen end. Both threads change this set.
+        self._open: set[Any] = set()
+        self._opened = Signal()
 
     def retire(self) -> None:
         self.is_retired = True
+        self._opened.set()
         if not self._calls and not self.is_closed:
             self.is_closed = True
             if self._channel:
@@ -74,14 +85,14 @@ class Channel(Connection):
         try:
             while True:
                 call = await self._attempt(request, began + timeout, stays_open)
-                if not call.cancelled():
+                if call.code() is Code.OK:
                     break
+                if not call.cancelled():
+                    raise self._error(call)
                 # A fork has cancelled the call. That says nothing about the node.
                 was_sent = True
                 if isinstance(request, AcquireRequest):
                     request.attempt += 1
-            if call.code() is not Code.OK:
-                raise self._error(call)
         except AttemptError as error:
             error.can_have_had_effect |= was_sent
             if error.timed_out:
@@ -97,23 +108,24 @@ class Channel(Connection):
         """Returns a call that has ended."""
         # gRPC adds a timeout to `time.time()`. If that is faked, only the timer ends the call.
         has_deadline = not _clock.is_wall_clock_faked()
-        loop, done = asyncio.get_running_loop(), asyncio.Event()
-        call = await self._start(request, deadline if has_deadline else None, stays_open, done.set)
+        loop = asyncio.get_running_loop()
+        done: asyncio.Future[None] = loop.create_future()
+        call = await self._start(request, deadline if has_deadline else None, stays_open, done)
         try:
-            timer = loop.call_at(deadline + has_deadline * _LATE_SECONDS, done.set)
+            timer = loop.call_at(deadline + has_deadline * _LATE_SECONDS, complete, done)
             try:
-                await done.wait()
+                await done
             finally:
                 timer.cancel()
         finally:
-            was_open = call.cancel()
+            was_open = call in self._calls and call.cancel()
         if was_open:
             raise AttemptError(f"{self._node}: no response", Code.DEADLINE_EXCEEDED)
         return call
 
     async def watch(self, request: WatchRequest, receive: Callable[[WatchResponse], None]) -> Any:
         while True:
-            call = await self._start(request, None, True, lambda: None)
+            call = await self._start(request, None, True, asyncio.Future())
             try:
                 await self._read(call, receive)
             finally:
@@ -142,9 +154,10 @@ class Channel(Connection):
             receive(message)
 
     async def _start(
-        self, request: Message, deadline: float | None, stays_open: bool, on_end: Callable[[], None]
+        self, request: Message, deadline: float | None, stays_open: bool, done: asyncio.Future[None]
     ) -> Any:
-        loop = asyncio.get_running_loop()
+        """Returns a new call, whose end completes `done`."""
+        loop, own_thread = done.get_loop(), get_ident()
         try:  # Threads can be patched at any time, and gRPC would then block the loop for ever.
             require_real_threads()
         except FencepostError as error:
@@ -158,28 +171,38 @@ class Channel(Connection):
             before = is_client_call.set(True)
             try:
                 begin = method if isinstance(request, WatchRequest) else method.future
-                return begin(request, timeout, self._metadata, wait_for_ready=False)
+                call = begin(request, timeout, self._metadata, wait_for_ready=False)
             except (RuntimeError, MemoryError) as error:
                 # The thread may not have started. Such a channel stays in `never_finalized`.
                 self.is_retired = self.is_closed = True
                 raise AttemptError(f"{self._node}: {error!r}") from None
             finally:
                 is_client_call.reset(before)
+            self._calls.add(call)
+            self._open.add(call)
+            self._opened.set()
+            return call
 
         def end(call: Any) -> None:
-            on_end()
+            complete(done)
             self._calls.discard(call)
             if self.is_retired:
                 self.retire()
 
         def wake(call: Any) -> None:
+            self._open.discard(call)
             with suppress(RuntimeError):  # A cancelled call can outlast the loop.
                 loop.call_soon_threadsafe(end, call)
+            if get_ident() != own_thread:
+                self._idle()
 
-        call = await gate.start(start, stays_open=stays_open)
-        self._calls.add(call)
-        call.add_done_callback(wake)
-        return call
+        return await gate.start(start, wake, stays_open=stays_open)
+
+    def _idle(self) -> None:
+        """Keeps gRPC's thread while it has no call, in case another one follows."""
+        self._opened.wait(0)
+        if not self._open and not self.is_retired:
+            self._opened.wait(_IDLE_SECONDS)
 
     def _method(self, name: str) -> Any:
         if not self._methods:

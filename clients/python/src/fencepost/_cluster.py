@@ -21,7 +21,7 @@ ATTEMPT_SECONDS = 1.0
 # Longer than an election. Without a warning, a wrong address would look like a long queue.
 _WARNING_DELAY = 3.0
 _WARNING_INTERVAL = 60.0
-# How long a waiting Acquire counts as a call in progress. This paces a burst of them.
+# The longest that a waiting Acquire counts as a call in progress. This paces a burst of them.
 _SENDING_SECONDS = 0.01
 
 
@@ -55,22 +55,30 @@ class Cluster:
         budget = budget or Budget(self.timeout)
         if not await self._admission.enter(budget):
             raise self._failure(self._last_error, budget)
-        if wait:
-            asyncio.get_running_loop().call_later(_SENDING_SECONDS, self._admission.leave, False)
-            return await self.call_now(request, budget, wait=wait)
-        was_answered = False
+        was_answered = has_left = False
+
+        def leave() -> None:
+            nonlocal has_left
+            if not has_left:
+                has_left = True
+                self._admission.leave(was_answered)
 
         def retry(error: AttemptError) -> bool:
             nonlocal was_answered
             was_answered = not error.retryable
             return error.retryable
 
+        timer = None
         try:
-            reply = await self.call_now(request, budget, retry=retry)
+            if wait:
+                timer = asyncio.get_running_loop().call_later(_SENDING_SECONDS, leave)
+            reply = await self.call_now(request, budget, wait=wait, retry=retry)
             was_answered = True
             return reply
         finally:
-            self._admission.leave(was_answered)
+            leave()
+            if timer:
+                timer.cancel()
 
     async def call_now(
         self,

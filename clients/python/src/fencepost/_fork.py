@@ -9,6 +9,7 @@ import ctypes
 import os
 import threading
 from collections.abc import Callable
+from functools import partial
 from typing import Any
 
 from . import _clock
@@ -35,38 +36,50 @@ class ForkGate:
         self._changed = threading.Condition()
         self._calls: dict[Any, bool] = {}  # each call, and whether it stays open
         self._forking_threads: set[int] = set()
-        self._starting = 0
+        self._delayed = 0  # the calls that wait for the end of a fork
 
-    async def start(self, send: Callable[[], Any], *, stays_open: bool) -> Any:
-        """Calls `send`, which returns a gRPC future, when no fork is in progress."""
-        with self._changed:
-            self._starting += 1
+    async def start(
+        self, send: Callable[[], Any], on_end: Callable[[Any], None], *, stays_open: bool
+    ) -> Any:
+        """Calls `send`, which returns a gRPC future, when no fork is in progress.
+
+        `on_end` gets the call when it has ended, usually in gRPC's thread. A fork waits for it.
+        """
+        is_delayed = False
         try:
             while True:
                 with self._changed:
                     if not self._forking_threads:
                         call = send()
                         self._calls[call] = stays_open
-                        call.add_done_callback(self._remove)
+                        call.add_done_callback(partial(self._remove, on_end))
                         return call
+                    if not is_delayed:
+                        self._delayed, is_delayed = self._delayed + 1, True
                 await _clock.sleep(_POLL_SECONDS)
         finally:
-            with self._changed:
-                self._starting -= 1
-                self._changed.notify_all()
+            if is_delayed:
+                with self._changed:
+                    self._delayed -= 1
+                    self._changed.notify_all()
 
-    def _remove(self, call: Any) -> None:
-        with self._changed:
+    def _remove(self, on_end: Callable[[Any], None], call: Any) -> None:
+        try:
+            on_end(call)
+        finally:
+            # This is atomic. With the mutex, each response would wait while a call starts.
             del self._calls[call]
-            self._changed.notify_all()
+            if self._forking_threads:
+                with self._changed:
+                    self._changed.notify_all()
 
     def close(self) -> None:
         with essential(), self._changed:
             # Calls that the last fork has delayed go first, or a series of forks would starve them.
-            self._changed.wait_for(lambda: not self._starting, _FINISH_SECONDS)
+            self._changed.wait_for(lambda: not self._delayed, _FINISH_SECONDS)
             self._forking_threads.add(threading.get_ident())
-            self._changed.wait_for(lambda: all(self._calls.values()), _FINISH_SECONDS)
-            for call in list(self._calls):
+            self._changed.wait_for(lambda: all(self._calls.copy().values()), _FINISH_SECONDS)
+            for call in self._calls.copy():
                 call.cancel()
             self._changed.wait_for(lambda: not self._calls, _CANCEL_SECONDS)
 

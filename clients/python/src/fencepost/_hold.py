@@ -3,7 +3,6 @@
 import asyncio
 from abc import ABC, abstractmethod
 from contextlib import suppress
-from dataclasses import replace
 from datetime import timedelta
 from typing import Generic, TypeVar
 
@@ -116,7 +115,8 @@ class BaseHold(ABC, Generic[T]):
             raise with_effect(self._cancellation(), False)
         # The name is made only now: forked copies of this object must not share it.
         holder = _settings.unique_holder(self._client._holder)
-        terms = Terms(holder, self._ttl, self._wait, replace(self._limits))
+        limits = Limits(self._limits.at_least, self._limits.at_most)
+        terms = Terms(holder, self._ttl, self._wait, limits)
         self._acquisition = self._holding(terms)
         return self._acquisition
 

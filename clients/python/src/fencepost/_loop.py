@@ -1,10 +1,11 @@
-"""The event loop of the client's thread."""
+"""The event loop of the client's thread, and how it wakes up the tasks of other loops."""
 
 import asyncio
-from _thread import allocate_lock
+from collections import defaultdict
 from contextlib import suppress
 
 from . import _clock
+from ._threads import Signal, log_error
 
 
 class Loop(asyncio.BaseEventLoop):
@@ -22,13 +23,13 @@ class Loop(asyncio.BaseEventLoop):
         super().__init__()
         # In debug mode, asyncio would call log handlers in this thread.
         self.set_debug(False)
-        # Unlocked means "wake up". `SimpleQueue.get` can block for ever after a short timeout.
-        self._wakeup = allocate_lock()
-        self._wakeup.acquire()
+        self._wakeup = Signal()
         self._selector = self
+        # The futures that `wake` has left for the end of this iteration.
+        self._woken: list[asyncio.Future[None]] = []
         with suppress(NotImplementedError):
             self.call_soon_threadsafe(lambda: None)
-        if self._wakeup.locked():
+        if not self._wakeup.wait(0):
             self.close()
             raise RuntimeError("this version of asyncio is not supported; upgrade fencepost")
 
@@ -36,12 +37,61 @@ class Loop(asyncio.BaseEventLoop):
         return _clock.monotonic()
 
     def select(self, timeout: float | None) -> list[object]:
-        self._wakeup.acquire(timeout=-1 if timeout is None else timeout)
+        if self._woken:
+            self._send_woken()
+        self._wakeup.wait(-1 if timeout is None else timeout)
         return []
+
+    def close(self) -> None:
+        super().close()
+        self._send_woken()
+
+    def _send_woken(self) -> None:
+        # A finalizer may append meanwhile. After a MemoryError, the next iteration sends all again.
+        woken, by_loop = self._woken.copy(), defaultdict(list)
+        for future in woken:
+            by_loop[future.get_loop()].append(future)
+        for futures in by_loop.values():
+            _send(futures)
+        del self._woken[: len(woken)]
 
     def _process_events(self, events: list[object]) -> None:
         """`select` returns no events."""
 
     def _write_to_self(self) -> None:
-        with suppress(RuntimeError):  # Another thread was first.
-            self._wakeup.release()
+        self._wakeup.set()
+
+
+def complete(*futures: asyncio.Future[None]) -> None:
+    """Wakes up the tasks that still wait for these futures. It must run in their loop."""
+    for future in futures:
+        if not future.done():
+            future.set_result(None)
+
+
+def wake(future: asyncio.Future[None]) -> None:
+    """Completes a future of any loop, from any thread.
+
+    The client's thread does so once for each iteration and loop. Each time costs a system call,
+    during which it loses the GIL.
+    """
+    try:
+        running = asyncio.get_running_loop()
+    except RuntimeError:
+        running = None
+    if isinstance(running, Loop):
+        running._woken.append(future)
+        running._wakeup.set()  # A finalizer can get here just before the loop sleeps.
+    else:
+        _send([future])
+
+
+def _send(futures: list[asyncio.Future[None]]) -> None:
+    try:
+        futures[0].get_loop().call_soon_threadsafe(complete, *futures)
+    except RuntimeError:  # The loop is closed.
+        pass
+    except MemoryError:
+        raise
+    except Exception as error:  # A broken loop of the application must not stop the renewals.
+        log_error("a task cannot be woken up", error=error)

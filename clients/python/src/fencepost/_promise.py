@@ -7,11 +7,12 @@ its thread anywhere, and then wait for the client, which must not need a mutex o
 import asyncio
 import time
 from _thread import allocate_lock  # Stays real if gevent or eventlet patch `threading` later.
-from collections import deque
 from collections.abc import Callable
 from contextlib import suppress
+from functools import partial
 from typing import Any, Generic, TypeVar
 
+from ._loop import wake
 from ._threads import can_wait, log_error
 
 T = TypeVar("T")
@@ -29,7 +30,7 @@ class Promise(Generic[T]):
     def __init__(self) -> None:
         # `setdefault` is atomic.
         self._state: dict[None, tuple[Any, BaseException | None]] = {}
-        self._listeners: deque[Callable[[], object]] = deque()
+        self._listeners: list[Callable[[], object]] = []
 
     def is_done(self) -> bool:
         return bool(self._state)
@@ -68,19 +69,15 @@ class Promise(Generic[T]):
         """Waits in any event loop. A cancellation does not affect the promise."""
         if self._state:
             return
-        loop, done = asyncio.get_running_loop(), asyncio.Event()
-
-        def wake() -> None:
-            with suppress(RuntimeError):  # The loop is closed.
-                loop.call_soon_threadsafe(done.set)
-
-        self.listen(wake)
+        done: asyncio.Future[None] = asyncio.get_running_loop().create_future()
+        listener = partial(wake, done)
+        self.listen(listener)
         try:
-            await done.wait()
+            await done
         finally:
             if not self._state:
-                with suppress(ValueError, IndexError):  # Another thread is notifying.
-                    self._listeners.remove(wake)
+                with suppress(ValueError):  # Another thread is notifying.
+                    self._listeners.remove(listener)
 
     async def await_within(self, timeout: float) -> None:
         waiting = asyncio.ensure_future(self.await_done())
@@ -92,7 +89,7 @@ class Promise(Generic[T]):
     def _notify(self) -> None:
         while self._listeners:
             try:
-                listener = self._listeners.popleft()
+                listener = self._listeners.pop(0)
             except IndexError:
                 return
             for _ in range(_NOTIFY_ATTEMPTS):

@@ -9,6 +9,7 @@ from collections.abc import Iterable
 from contextlib import suppress
 from dataclasses import dataclass
 from datetime import timedelta
+from functools import cache
 
 from . import _validate
 from ._errors import InvalidArgumentError
@@ -96,13 +97,16 @@ def holder(given: str | None) -> str | None:
 
 def unique_holder(start: str | None) -> str:
     """Returns a new name of at most 55 characters. Access control needs the other 25."""
-    if start is None:
-        try:
-            user = getpass.getuser()
-        except (KeyError, OSError):  # The user of a container may have no name.
-            user = "unknown"
-        start = re.sub(r"[^\w@:.-]", "", f"{user:.16}@{socket.gethostname():.16}:{os.getpid()}")
-    return f"{start:.44}:{secrets.token_hex(5)}"
+    return f"{start or _process_name(os.getpid()):.44}:{secrets.token_hex(5)}"
+
+
+@cache
+def _process_name(pid: int) -> str:
+    try:
+        user = getpass.getuser()
+    except (KeyError, OSError):  # The user of a container may have no name.
+        user = "unknown"
+    return re.sub(r"[^\w@:.-]", "", f"{user:.16}@{socket.gethostname():.16}:{pid}")
 
 
 def credentials(

@@ -28,6 +28,7 @@ _FLUSH_SECONDS = 1.0
 
 class _ThreadState(threading.local):
     is_essential = False
+    has_started = False
     notifier: "Notifier | None" = None
 
 
@@ -56,13 +57,17 @@ def can_wait() -> bool:
     # Daemon threads have stopped when the interpreter finalizes.
     if _current.is_essential or sys.is_finalizing():
         return False
+    # The main thread, and one that was seen at its work, are neither gRPC's nor starting.
+    if _current.has_started or threading.get_ident() == threading.main_thread().ident:
+        return True
     frame = inspect.currentframe()
     while frame:
         # gRPC has threads for the client's channels, and for those of the application.
         if frame.f_globals.get("__package__") == "grpc":
             return not is_client_call.get()
-        if frame.f_code.co_name == "_bootstrap_inner" and _is_starting(frame):
-            return False
+        if frame.f_code.co_name == "_bootstrap_inner":
+            _current.has_started = not _is_starting(frame)
+            return _current.has_started
         frame = frame.f_back
     return True
 
@@ -102,13 +107,33 @@ def require_real_threads() -> None:
     )
 
 
+class Signal:
+    """Wakes up one thread. A `set` before the `wait` counts, and any thread may call it.
+
+    `SimpleQueue.get` can block for ever after a short timeout, and `threading.Event` has a mutex.
+    """
+
+    def __init__(self) -> None:
+        self._lock = allocate_lock()  # Unlocked means "wake up".
+        self._lock.acquire()
+
+    def set(self) -> None:
+        if self._lock.locked():
+            with suppress(RuntimeError):  # Another thread was first.
+                self._lock.release()
+
+    def wait(self, timeout: float = -1) -> bool:
+        """Returns whether the signal was set, and clears it."""
+        return self._lock.acquire(timeout=timeout)
+
+
 class Notifier:
     """A thread that runs the application's code for the client's thread."""
 
     def __init__(self) -> None:
         # gevent replaces the classes of `queue` even if it leaves the threads alone.
         self._queue: deque[Callable[[], object] | None] = deque()
-        self._wakeup = allocate_lock()  # Unlocked means "wake up".
+        self._wakeup = Signal()
         self._thread = threading.Thread(target=self._run, name="fencepost-log", daemon=True)
         self._thread.start()
 
@@ -121,12 +146,11 @@ class Notifier:
 
     def _put(self, function: Callable[[], object] | None) -> None:
         self._queue.append(function)
-        with suppress(RuntimeError):  # It is unlocked already.
-            self._wakeup.release()
+        self._wakeup.set()
 
     def _take(self) -> Callable[[], object] | None:
         while not self._queue:
-            self._wakeup.acquire()
+            self._wakeup.wait()
         return self._queue.popleft()
 
     def _run(self) -> None:
