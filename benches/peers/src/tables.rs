@@ -123,8 +123,10 @@ fn table(
 }
 
 fn row_name(results: &Results, peer: Peer) -> String {
-    let name = format!("{} {}", peer.name(), results.versions[&peer]);
+    let version = &results.versions[&peer];
+    let name = format!("{} {version}", peer.name());
     match peer {
+        Peer::EtcdJson => format!("etcd {version}, JSON gateway"),
         Peer::Redis | Peer::Postgres => format!("{name}, one server"),
         _ => name.trim().to_owned(),
     }
