@@ -67,18 +67,20 @@ export class Acquisition {
   /** Uses one request id. Returns nothing if the acquisition must start again. */
   async #request(signal: AbortSignal): Promise<Grant | undefined> {
     const { cluster } = this.transport;
+    const { resource, holder } = this.#names;
     let key: RequestKey | undefined;
     let firstSent = new Instant();
     let waitMs = this.#remainingWaitMs();
     const request = () => {
       if (!key) {
         const askedAt = { clusterId: cluster.id, appliedIndex: cluster.appliedIndex };
-        key = { ...this.#names, requestId: randomId(16), askedAt, attempt: 0 };
+        key = { resource, holder, requestId: randomId(16), askedAt, attempt: 0 };
         firstSent = new Instant();
         waitMs = this.#remainingWaitMs();
       }
       key.attempt += 1;
-      return { ...key, ttlMs: BigInt(this.#ttlMs), waitMs: BigInt(waitMs) };
+      // V8 is many times slower if fields follow a spread.
+      return { ttlMs: BigInt(this.#ttlMs), waitMs: BigInt(waitMs), ...key };
     };
     const onUnknownEffect = () => this.#unresolved.add(key!);
 
@@ -89,7 +91,7 @@ export class Acquisition {
       if (!(error instanceof StatusError && error.code === status.ABORTED) || signal.aborted) throw error;
       // TOO_OLD, so there is no grant. The header of this response has a current log position for the next request.
       this.#unresolved.delete(key!);
-      await this.transport.call(Issuer.method.inspect, () => ({ resource: this.#names.resource }), { signal });
+      await this.transport.call(Issuer.method.inspect, () => ({ resource }), { signal });
       return undefined;
     }
     if (outcome.case) this.#unresolved.delete(key!);
@@ -147,7 +149,7 @@ export class Acquisition {
   #record({ token }: Granted): GrantKey {
     if (!token?.value) throw new CallFailedError(`the grant of ${this.#names.resource} has no token`);
     this.transport.cluster.observeToken(token.value);
-    this.#granted = { ...this.#names, token: token.value };
+    this.#granted = { token: token.value, ...this.#names };
     return this.#granted;
   }
 

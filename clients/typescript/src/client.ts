@@ -6,7 +6,7 @@ import { toHandle, type Hold, type LeaseGroupHandle, type LeaseHandle } from "./
 import { changes, follow, type CurrentHolder } from "./holders.js";
 import { withJson } from "./json.js";
 import type { Lease } from "./lease.js";
-import { Locks, type HoldTimes, type Session } from "./locks.js";
+import { HOLDER_START_CHARS, Locks, type HoldTimes, type Session } from "./locks.js";
 import { Renewer } from "./renewer.js";
 import { Router } from "./router.js";
 import { resolveSettings, type ClientOptions } from "./settings.js";
@@ -53,7 +53,8 @@ type Work<T, H extends Held = Lease> = (held: H) => T | PromiseLike<T>;
 /** A client of one cluster. It connects at its first call, and does not keep the process alive while it is idle. */
 export class Client {
   readonly #session: Session;
-  readonly #calls = new Map<AbortController, Promise<unknown>>();
+  readonly #calls = new Set<Promise<unknown>>();
+  readonly #closed = new AbortController();
   #closing?: Promise<void>;
 
   constructor(options: ClientOptions = {}) {
@@ -62,7 +63,10 @@ export class Client {
     const transport = given ?? new Router(settings, () => renewer.endAll("the cluster was formed anew"));
     const renewer: Renewer = new Renewer(transport);
     const cleanup = new Cleanup(transport);
-    this.#session = { transport, renewer, cleanup, holderStart: settings.holder, unreleased: new Set() };
+    const holderStart = [...settings.holder].slice(0, HOLDER_START_CHARS).join("");
+    this.#session = { transport, renewer, cleanup, holderStart, unreleased: new Set() };
+    // Keeps the shared listener in place, so that no call pays for adding it.
+    onAbort(this.#closed.signal, () => {});
   }
 
   /**
@@ -177,9 +181,9 @@ export class Client {
     // Listeners of the leases may use the client, so they must run after this assignment.
     this.#closing ??= Promise.resolve().then(async () => {
       const { transport, renewer, cleanup, unreleased } = this.#session;
-      for (const call of this.#calls.keys()) call.abort(new ClientClosedError());
+      this.#closed.abort(new ClientClosedError());
       renewer.endAll("the client was closed");
-      await Promise.allSettled(this.#calls.values());
+      await Promise.allSettled(this.#calls);
       for (const locks of unreleased) void locks.releaseAll();
       await cleanup.close();
       transport.close();
@@ -242,16 +246,19 @@ export class Client {
     locks?: Locks,
   ): Promise<T> {
     for (const signal of signals) this.#throwIfCancelled(signal);
-    const controller = new AbortController();
-    const stops = signals.map((signal) => onAbort(signal, () => controller.abort(signal?.reason)));
-    const result = call(controller.signal);
-    this.#calls.set(controller, result);
+    // A new signal is costly, and most calls need only that of the client.
+    const controller = signals.some(Boolean) ? new AbortController() : undefined;
+    const sources = controller ? [...signals, this.#closed.signal] : [];
+    const stops = sources.map((source) => onAbort(source, () => controller?.abort(source?.reason)));
+    const { signal } = controller ?? this.#closed;
+    const result = call(signal);
+    this.#calls.add(result);
     try {
       return await result;
     } catch (error) {
-      throw error === controller.signal.reason ? error : withEffect(error, locks?.canHaveHadEffect ?? false);
+      throw error === signal.reason ? error : withEffect(error, locks?.canHaveHadEffect ?? false);
     } finally {
-      this.#calls.delete(controller);
+      this.#calls.delete(result);
       for (const stop of stops) stop();
     }
   }

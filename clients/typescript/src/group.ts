@@ -40,15 +40,19 @@ export async function acquireAll(
   const waitEnd = nowMs() + waitMs;
   const ended = new AbortController();
   const waiting = new AbortController();
-  onAbort(signal, () => waiting.abort(signal.reason));
+  const stopListening = onAbort(signal, () => waiting.abort(signal.reason));
   const grants: Grant[] = [];
-  for (const resource of resources) {
-    const grant = await locks.acquire(resource, Math.max(0, waitEnd - nowMs()), waiting.signal);
-    grants.push(grant);
-    onAbort(grant.signal, () => {
-      waiting.abort(lostBeforeUse(grant));
-      ended.abort(grant.signal.reason);
-    });
+  try {
+    for (const resource of resources) {
+      const grant = await locks.acquire(resource, Math.max(0, waitEnd - nowMs()), waiting.signal);
+      grants.push(grant);
+      onAbort(grant.signal, () => {
+        waiting.abort(lostBeforeUse(grant));
+        ended.abort(grant.signal.reason);
+      });
+    }
+  } finally {
+    stopListening();
   }
   const lost = grants.find((grant) => !grant.isLive());
   if (lost) throw signal.reason ?? lostBeforeUse(lost);

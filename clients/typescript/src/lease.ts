@@ -35,8 +35,10 @@ export class Grant {
   renewalError: unknown;
   /** The maximum hold, once the work has started. */
   maximum?: { since: Instant; ms: number };
-  readonly #ended = new AbortController();
-  readonly signal: AbortSignal = this.#ended.signal;
+  /** Runs when the lease ends, before the listeners of `signal`. */
+  onEnd?: () => void;
+  #end?: { why: string; cause: unknown };
+  #controller?: AbortController;
 
   constructor(
     readonly key: GrantKey,
@@ -45,12 +47,33 @@ export class Grant {
     private last: Acknowledgement,
   ) {}
 
+  /** It is made at its first use, because a signal and its reason cost more than the rest of a short hold. */
+  get signal(): AbortSignal {
+    if (!this.#controller) {
+      this.#controller = new AbortController();
+      this.#abortIfEnded();
+    }
+    return this.#controller.signal;
+  }
+
   toLease(): Lease {
-    const fence = { ...this.key, issuer: this.issuer };
+    const { resource, holder, token } = this.key;
+    const { issuer } = this;
+    const getSignal = () => this.signal;
     const check = () => {
       if (!this.isLive()) this.signal.throwIfAborted();
     };
-    return withJson({ ...fence, signal: this.signal, check, headers: () => fencingHeaders(fence) });
+    return withJson({
+      resource,
+      holder,
+      token,
+      issuer,
+      get signal() {
+        return getSignal();
+      },
+      check,
+      headers: () => fencingHeaders({ resource, token, issuer }),
+    });
   }
 
   /** The time until the deadline, which leaves a margin for late timers. */
@@ -66,7 +89,7 @@ export class Grant {
   isLive(): boolean {
     if (this.maximum && this.maximum.since.elapsedMs() >= this.maximum.ms) this.endAtMaximum();
     if (this.remainingMs() <= 0) this.end("its lease was not renewed in time", this.renewalError);
-    return !this.signal.aborted;
+    return !this.#end;
   }
 
   /** A loss is final, so an acknowledgement after the deadline does not count. */
@@ -81,6 +104,15 @@ export class Grant {
   }
 
   end(why: string, cause?: unknown): void {
-    if (!this.signal.aborted) this.#ended.abort(new LeaseLostError(this.key.resource, why, cause ? { cause } : {}));
+    if (this.#end) return;
+    this.#end = { why, cause };
+    this.onEnd?.();
+    this.#abortIfEnded();
+  }
+
+  #abortIfEnded(): void {
+    if (!this.#end) return;
+    const { why, cause } = this.#end;
+    this.#controller?.abort(new LeaseLostError(this.key.resource, why, cause ? { cause } : {}));
   }
 }

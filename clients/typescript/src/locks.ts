@@ -8,7 +8,7 @@ import { after, Instant, nowMs, onAbort } from "./time.js";
 import type { Transport } from "./transport.js";
 
 /** With the random end, a name has 55 characters. This leaves room for the caller's name, which the cluster may add. */
-const HOLDER_START_CHARS = 44;
+export const HOLDER_START_CHARS = 44;
 /** The time between the notification at the maximum hold and the release. */
 const NOTICE_MS = 100;
 /** How long a caller that has cancelled still waits for a release. */
@@ -45,8 +45,7 @@ export class Locks {
     private readonly times: HoldTimes,
   ) {
     // Two holds with the same name would take the lock from each other.
-    const start = [...session.holderStart].slice(0, HOLDER_START_CHARS).join("");
-    this.#holder = `${start}:${randomId(5).toString("hex")}`;
+    this.#holder = `${session.holderStart}:${randomId(5).toString("hex")}`;
     session.unreleased.add(this);
   }
 

@@ -30,7 +30,7 @@ export class Renewer {
   /** Renews `grant` until it ends. */
   add(grant: Grant): void {
     this.#grants.add(grant);
-    grant.signal.addEventListener("abort", () => this.#remove(grant));
+    grant.onEnd = () => this.#remove(grant);
     this.#tickWithin(grant.untilRenewalMs());
   }
 

@@ -133,6 +133,16 @@ test("a loss rejects the hold and releases, but does not hide an error of the wo
   assert.equal(release.requests.length, 3);
 });
 
+test("a signal that is first used after the end of its lease has the reason of this end", async (t) => {
+  const lease = await (await fakeCluster(t)).client.hold("a", (lease) => lease);
+  assert.match(String(lease.signal.reason), /LeaseLostError.*released/);
+  assert.equal({ ...lease }.signal, lease.signal);
+  assert.throws(
+    () => lease.check(),
+    (error) => error === lease.signal.reason,
+  );
+});
+
 test("a failed Release does not fail finished work", async (t) => {
   const { client, release } = await fakeCluster(t);
   release.usually = failure(status.PERMISSION_DENIED);
