@@ -36,6 +36,7 @@ interface Task {
   giveUpAt: number;
   /** The time for the first attempt of its next turn. */
   attemptMs: number;
+  hasFailed?: boolean;
   hasWarned: boolean;
   resolve(wasRevoked: boolean): void;
 }
@@ -126,7 +127,9 @@ export class Cleanup {
       timeoutMs: Math.max(TURN_MS, this.transport.timeoutMs),
       attemptMs: task.attemptMs,
       isBackground: true,
+      isRetry: task.hasFailed,
       onFailure: (error) => {
+        task.hasFailed = true;
         this.#cause = error.message;
         // A node that refuses one request for now may accept the others.
         if (error.code !== status.RESOURCE_EXHAUSTED) this.#unansweredAt = nowMs();

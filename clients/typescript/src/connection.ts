@@ -2,12 +2,15 @@ import { subscribe, unsubscribe } from "node:diagnostics_channel";
 import { isIPv6, type Socket } from "node:net";
 
 import { create, fromBinary, toBinary } from "@bufbuild/protobuf";
-import type { DescMessage, MessageInitShape, MessageShape } from "@bufbuild/protobuf";
+import type { DescMessage, DescMethod, MessageInitShape, MessageShape } from "@bufbuild/protobuf";
 import { Client, connectivityState, Metadata, status } from "@grpc/grpc-js";
 import type { ChannelCredentials, ChannelOptions, ClientUnaryCall, ServiceError } from "@grpc/grpc-js";
 
 import { CallFailedError } from "./errors.js";
-import { StatusError } from "./status.js";
+import { Issuer } from "./gen/fencepost/v1/issuer_pb.js";
+import type { Operation } from "./pipeline.js";
+import { isRetryable, StatusError } from "./status.js";
+import { Streams, type StreamPause } from "./streams.js";
 import { after, nowMs, onAbort } from "./time.js";
 import type { CallLimits, Method } from "./transport.js";
 
@@ -17,11 +20,14 @@ const CONNECT_MS = 5000;
 const STALL_MS = 50;
 /** Fake clocks that advance by themselves do so every 20 ms. */
 const FAKE_TICK_MS = 500;
+const STREAMED_METHODS = [Issuer.method.acquire.localName, Issuer.method.release.localName];
 const NEW_SOCKETS = "net.client.socket";
 const trackedSockets = new WeakSet<Socket>();
 
 export interface SendOptions<Response> extends Pick<CallLimits<Response>, "signal" | "isBackground" | "onMessage"> {
   timeoutMs: number;
+  /** Lets an Acquire or a Release use a `Pipeline`. */
+  mayStream?: boolean;
 }
 
 /**
@@ -34,6 +40,7 @@ export class Connection {
   isRetired = false;
   isClosed = false;
   readonly #client: Client;
+  readonly #streams: Streams;
   /** The function that fails each open call. */
   readonly #calls = new Set<(error: Error) => void>();
   readonly #endHandshake: (abandon: boolean) => void;
@@ -48,8 +55,13 @@ export class Connection {
     security: ChannelCredentials,
     options: ChannelOptions,
     private readonly accessToken: string | undefined,
+    streamPause: StreamPause,
   ) {
     this.#client = new Client(`${address.startsWith("[") ? "ipv6" : "ipv4"}:${address}`, security, options);
+    this.#streams = new Streams(label, streamPause, () => {
+      const { path, encode, decode } = this.#codec(Issuer.method.pipeline);
+      return this.#client.makeBidiStreamRequest(path, encode, decode, this.#metadata(undefined));
+    });
     const cancelTimeout = after(CONNECT_MS, () => this.#retire(), true);
     const stopTracking = trackSocket(address);
     this.#endHandshake = (abandon) => {
@@ -63,40 +75,47 @@ export class Connection {
   send<I extends DescMessage, O extends DescMessage>(
     method: Method<I, O>,
     request: MessageInitShape<I>,
-    { timeoutMs, signal, isBackground, onMessage }: SendOptions<MessageShape<O>>,
+    { timeoutMs, signal, isBackground, onMessage, mayStream }: SendOptions<MessageShape<O>>,
     whileOpen?: (fail: (error: Error) => void) => () => void,
   ): Promise<MessageShape<O>> {
     return new Promise((resolve, reject) => {
-      const finish = () => {
+      let call: Pick<ClientUnaryCall, "cancel" | "getPeer"> | undefined;
+      const finish = (error?: Error) => {
         if (!this.#calls.delete(fail)) return;
+        // Behind a load balancer, a stream would stay at the node that fails.
+        if (isRetryable(error) && error.code !== status.RESOURCE_EXHAUSTED) this.#streams.retire();
         for (const stop of stops) stop?.();
         if (this.isRetired) this.#retire();
       };
       const fail = (error: Error) => {
         reject(error);
-        call.cancel();
+        call?.cancel();
+        finish(error);
+      };
+      const onResponse = (response: unknown) => {
+        resolve(response as MessageShape<O>);
         finish();
       };
       const onStatus = (error: ServiceError) => {
         // A call has a peer as soon as it has a stream.
-        const failure = StatusError.from(this.label, error, call.getPeer() !== this.#client.getChannel().getTarget());
+        const failure = StatusError.from(this.label, error, call?.getPeer() !== this.#client.getChannel().getTarget());
         if (failure.info) this.#received += 1;
         reject(failure);
-        finish();
+        finish(failure);
       };
 
-      const metadata = this.#metadata(onMessage ? undefined : Math.max(1, Math.ceil(timeoutMs)));
-      const path = `/${method.parent.typeName}/${method.name}`;
-      const bytes = toBinary<I>(method.input, create<I>(method.input, request));
-      const encode = (bytes: Uint8Array) => Buffer.from(bytes);
-      const decode = (bytes: Buffer) => {
-        this.#received += 1;
-        return fromBinary<O>(method.output, bytes);
-      };
-      let call: Pick<ClientUnaryCall, "cancel" | "getPeer">;
-      if (onMessage) {
+      const wholeMs = Math.max(1, Math.ceil(timeoutMs));
+      const sendSingly = () => {
+        const { path, encode, decode } = this.#codec(method);
+        const metadata = this.#metadata(onMessage ? undefined : wholeMs);
+        if (!onMessage) {
+          call = this.#client.makeUnaryRequest(path, encode, decode, request, metadata, (error, response) =>
+            error ? onStatus(error) : onResponse(response),
+          );
+          return;
+        }
         call = this.#client
-          .makeServerStreamRequest(path, encode, decode, bytes, metadata)
+          .makeServerStreamRequest(path, encode, decode, request, metadata)
           .on("error", onStatus)
           .on("end", () => fail(new StatusError(`${this.label}: the stream has ended`, status.UNAVAILABLE)))
           .on("data", (response: MessageShape<O>) => {
@@ -106,12 +125,19 @@ export class Connection {
               fail(error as Error);
             }
           });
-      } else {
-        call = this.#client.makeUnaryRequest(path, encode, decode, bytes, metadata, (error, response) => {
-          if (error) return onStatus(error);
-          resolve(response!);
-          finish();
+      };
+      let leaveStream: (() => void) | undefined;
+      if (mayStream && STREAMED_METHODS.includes(method.localName)) {
+        const operation = { case: method.localName, value: request } as Operation["request"];
+        leaveStream = this.#streams.send({
+          request: operation,
+          timeoutMs: wholeMs,
+          onResponse,
+          onFailure: fail,
+          sendSingly,
         });
+      } else {
+        sendSingly();
       }
 
       const received = this.#received;
@@ -123,6 +149,7 @@ export class Connection {
       };
       this.#calls.add(fail);
       const stops = [
+        leaveStream,
         afterReading(timeoutMs, timeOut),
         whileOpen?.(fail),
         onAbort(signal, () => fail(signal?.reason as Error)),
@@ -134,6 +161,22 @@ export class Connection {
   close(error: () => Error): void {
     for (const fail of this.#calls) fail(error());
     this.#retire();
+  }
+
+  #codec<I extends DescMessage, O extends DescMessage>({
+    parent,
+    name,
+    input,
+    output,
+  }: DescMethod & { input: I; output: O }) {
+    return {
+      path: `/${parent.typeName}/${name}`,
+      encode: (request: MessageInitShape<I>) => Buffer.from(toBinary<I>(input, create<I>(input, request))),
+      decode: (bytes: Buffer) => {
+        this.#received += 1;
+        return fromBinary<O>(output, bytes);
+      },
+    };
   }
 
   /** Tells the node the timeout, without starting a timer in grpc-js. Most calls have the same one. */
@@ -148,6 +191,7 @@ export class Connection {
 
   #retire(): void {
     this.isRetired = true;
+    this.#streams.retire();
     if (this.#calls.size > 0 || this.isClosed) return;
     this.isClosed = true;
     this.#client.close();

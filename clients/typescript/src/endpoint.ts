@@ -8,12 +8,15 @@ import { checkNextTick, Connection, isNextTickFake, type SendOptions } from "./c
 import type { Credentials } from "./credentials.js";
 import { Cluster } from "./gen/fencepost/v1/cluster_pb.js";
 import { isRetryable, StatusError, withEffect } from "./status.js";
+import { StreamPause } from "./streams.js";
 import { abortable, sleep } from "./time.js";
 import type { Method } from "./transport.js";
 
 const PROBE_PAUSE_MS = 500;
 const CHANNEL_OPTIONS: ChannelOptions = {
   "grpc.enable_retries": 0,
+  // With a buffer for retries, a write to a stream would seem complete before it has left.
+  "grpc.per_rpc_retry_buffer_size": 0,
   "grpc.enable_channelz": 0,
   "grpc.enable_http_proxy": 0,
   "grpc.service_config_disable_resolution": 1,
@@ -70,7 +73,8 @@ export class Endpoint {
           checkServerIdentity: (_, certificate) => checkServerIdentity(host, certificate),
         })
       : ChannelCredentials.createInsecure();
-    this.#connect = () => new Connection(this.label, address, security, options, accessToken);
+    const streamPause = new StreamPause();
+    this.#connect = () => new Connection(this.label, address, security, options, accessToken, streamPause);
   }
 
   /** Sends a request once. Rejects with a `CallFailedError`, or with the reason of `signal`. */

@@ -34,6 +34,7 @@ export class Router implements Transport {
   readonly timeoutMs: number;
   answeredAt = -Infinity;
   readonly #directory: Directory;
+  readonly #singleCalls: boolean;
   readonly #ordinaryCalls = new Semaphore(CONCURRENT_CALLS_MAX);
   readonly #waitingStarts = new Semaphore(STARTS_PER_TURN);
   #verifying?: Promise<true>;
@@ -42,6 +43,7 @@ export class Router implements Transport {
 
   constructor(settings: Settings, onClusterReplaced: () => void) {
     this.timeoutMs = settings.timeoutMs;
+    this.#singleCalls = settings.singleCalls;
     this.#directory = new Directory(settings);
     this.cluster = new KnownCluster(this.#directory, settings.clusterId, onClusterReplaced);
   }
@@ -72,6 +74,7 @@ export class Router implements Transport {
       attemptMs = ATTEMPT_MS,
       waitMs = 0,
       isBackground,
+      isRetry,
       onFailure,
       onUnknownEffect,
       onMessage,
@@ -114,6 +117,8 @@ export class Router implements Transport {
           probeMs: waitMs > 0 ? PROBE_MS * factor : undefined,
           signal,
           isBackground,
+          // A stream that is full or stuck must not delay a retry.
+          mayStream: !this.#singleCalls && !isRetry && !lastError,
           onMessage: onMessage && ((message) => onMessage(this.#accept(node, message))),
         });
         return this.#accept(node, response);

@@ -24,6 +24,8 @@ export interface ClientOptions {
   keyFile?: string | undefined;
   /** A file with an access token. `FENCEPOST_ACCESS_TOKEN_FILE`. */
   accessTokenFile?: string | undefined;
+  /** Makes a call for each request, and never opens a stream for many. `FENCEPOST_SINGLE_CALLS`; by default false. */
+  singleCalls?: boolean | undefined;
 }
 
 interface TlsFiles {
@@ -37,6 +39,7 @@ export interface Settings {
   endpoints: string[];
   timeoutMs: number;
   holder: string;
+  singleCalls: boolean;
   clusterId?: string;
   tls?: TlsFiles;
 }
@@ -60,6 +63,7 @@ export function resolveSettings(options: ClientOptions, env: Record<string, stri
     "certFile",
     "keyFile",
     "accessTokenFile",
+    "singleCalls",
   ]);
   const variable = (name: string) => env[name]?.trim() || undefined;
   const {
@@ -71,8 +75,10 @@ export function resolveSettings(options: ClientOptions, env: Record<string, stri
     certFile = variable("FENCEPOST_CERT"),
     keyFile = variable("FENCEPOST_KEY"),
     accessTokenFile = variable("FENCEPOST_ACCESS_TOKEN_FILE"),
+    singleCalls = parseSingleCalls(variable("FENCEPOST_SINGLE_CALLS") ?? "false"),
   } = options;
 
+  if (typeof singleCalls !== "boolean") throw new InvalidArgumentError("singleCalls", "must be true or false");
   if (clusterId !== undefined && !/^[\da-f]{32}$/i.test(clusterId)) {
     throw new InvalidArgumentError("clusterId", "must be 32 hexadecimal digits");
   }
@@ -85,6 +91,7 @@ export function resolveSettings(options: ClientOptions, env: Record<string, stri
     endpoints: parseEndpoints(endpoints, caFile !== undefined),
     timeoutMs: validDuration("timeoutMs", timeoutMs, 1),
     holder: validName("holder", holder),
+    singleCalls,
     clusterId: clusterId?.toLowerCase(),
     tls: caFile === undefined ? undefined : { caFile, certFile, keyFile, accessTokenFile },
   };
@@ -121,6 +128,11 @@ function parseTimeout(text: string): number {
   if (rest || Number.isNaN(ms))
     throw new InvalidArgumentError("FENCEPOST_TIMEOUT", "must be a duration with a unit, such as 500ms or 30s");
   return validDuration("FENCEPOST_TIMEOUT", ms, 1);
+}
+
+function parseSingleCalls(text: string): boolean {
+  if (/^(true|1|false|0)$/i.test(text)) return /^(true|1)$/i.test(text);
+  throw new InvalidArgumentError("FENCEPOST_SINGLE_CALLS", `must be true, 1, false or 0, but is "${text}"`);
 }
 
 function processName(user: string): string {

@@ -4,6 +4,7 @@ import { BinaryReader, WireType } from "@bufbuild/protobuf/wire";
 import { status, type ServiceError } from "@grpc/grpc-js";
 
 import { CallFailedError } from "./errors.js";
+import type { PipelineFailure } from "./gen/fencepost/v1/issuer_pb.js";
 
 /** Streams that were reset, proxies, and other servers at an outdated address give these codes. */
 const TRANSPORT_CODES = [status.CANCELLED, status.UNKNOWN, status.INTERNAL, status.UNIMPLEMENTED];
@@ -20,9 +21,14 @@ export class StatusError extends CallFailedError {
   }
 
   static from(address: string, error: ServiceError, wasSent: boolean): StatusError {
-    const info = errorInfo(error);
-    const message = `${address}: ${status[error.code]}: ${error.details}`;
-    return new StatusError(message, error.code, info, wasSent && info?.effect !== "none");
+    const details = Buffer.from(error.metadata.get("grpc-status-details-bin")[0] ?? "");
+    return StatusError.fromFailure(address, { code: error.code, message: error.details, details }, wasSent);
+  }
+
+  static fromFailure(address: string, failure: Omit<PipelineFailure, "$typeName">, wasSent = true): StatusError {
+    const info = errorInfo(failure.details);
+    const message = `${address}: ${status[failure.code]}: ${failure.message}`;
+    return new StatusError(message, failure.code, info, wasSent && info?.effect !== "none");
   }
 }
 
@@ -40,12 +46,10 @@ export function isRetryable(error: unknown): error is StatusError {
 }
 
 /** Reads google.rpc.Status.details (3), Any.value (2) and ErrorInfo.metadata (3), which saves a dependency. */
-function errorInfo(error: ServiceError): Record<string, string> | undefined {
+function errorInfo(details: Uint8Array): Record<string, string> | undefined {
   const text = (message: Uint8Array, number: number) => Buffer.concat(fields(message, number)).toString();
   try {
-    const info = error.metadata
-      .get("grpc-status-details-bin")
-      .flatMap((trailer) => fields(Buffer.from(trailer), 3))
+    const info = fields(details, 3)
       .filter((any) => text(any, 1).endsWith("/google.rpc.ErrorInfo"))
       .flatMap((any) => fields(any, 2))
       .find((info) => text(info, 2) === "fencepost");

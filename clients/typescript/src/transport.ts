@@ -23,6 +23,8 @@ export interface CallLimits<Response = never> {
   waitMs?: number;
   /** Set for cleanup, which limits its own calls, and lets the process exit between attempts. */
   isBackground?: boolean;
+  /** Set if an earlier call with this request has failed. */
+  isRetry?: boolean;
   /** Learns of each attempt that has failed and may be retried. It can throw to end the call. */
   onFailure?: (error: StatusError) => void;
   /** Learns of each attempt that has failed or was cancelled, but can have had an effect. */

@@ -6,12 +6,13 @@ import { promisify } from "node:util";
 import { create, fromBinary, toBinary } from "@bufbuild/protobuf";
 import type { DescMessage, DescMethodUnary, MessageInitShape, MessageShape } from "@bufbuild/protobuf";
 import { BinaryWriter, WireType } from "@bufbuild/protobuf/wire";
-import { Metadata, Server, ServerCredentials } from "@grpc/grpc-js";
-import type { handleUnaryCall, ServerWritableStream, status } from "@grpc/grpc-js";
+import { Metadata, Server, ServerCredentials, status } from "@grpc/grpc-js";
+import type { handleUnaryCall, ServerDuplexStream, ServerWritableStream, ServiceError } from "@grpc/grpc-js";
 
 import { Endpoint } from "../src/endpoint.js";
 import { Cluster } from "../src/gen/fencepost/v1/cluster_pb.js";
-import { Issuer, type WatchRequest, type WatchResponseSchema } from "../src/gen/fencepost/v1/issuer_pb.js";
+import { Issuer } from "../src/gen/fencepost/v1/issuer_pb.js";
+import type { PipelineRequest, WatchRequest, WatchResponseSchema } from "../src/gen/fencepost/v1/issuer_pb.js";
 import { Client, type ClientOptions } from "../src/index.js";
 import "./support.js";
 
@@ -52,7 +53,16 @@ class FakeNode {
   host = "127.0.0.1";
   address = "";
   frozen = false;
+  /** The handlers of the methods, by their names in a Pipeline. */
+  readonly handlers = new Map<string, (request: unknown) => Promise<object>>();
+
+  /** A call that was sent just before the freeze has an extended timeout, and would never end without a response. */
+  answers(timeoutMs: number): boolean {
+    return !this.frozen || timeoutMs > 1.5 * TTL_MS;
+  }
 }
+
+const unchanged = (bytes: Buffer) => bytes;
 
 type Handler<I extends DescMessage, O extends DescMessage> = (
   request: MessageShape<I>,
@@ -66,19 +76,20 @@ function serve<I extends DescMessage, O extends DescMessage>(
 ) {
   const fake = { usually, next: [] as Handler<I, O>[], requests: [] as MessageShape<I>[], nodes: [] as FakeNode[] };
   for (const node of nodes) {
-    const respond = async (bytes: Buffer) => {
-      const request = fromBinary<I>(method.input, bytes);
+    const respond = async (request: MessageShape<I>) => {
       fake.requests.push(request);
       fake.nodes.push(node);
       const response = await (fake.next.shift() ?? fake.usually)(request);
-      return Buffer.from(toBinary<O>(method.output, create<O>(method.output, { ...response, header: node.header })));
+      return create<O>(method.output, { ...response, header: node.header });
     };
+    node.handlers.set(method.localName, (request) => respond(request as MessageShape<I>));
     const handler: handleUnaryCall<Buffer, Buffer> = (call, done) => {
-      // A call that was sent just before the freeze has an extended timeout, and would never end without a response.
-      const isExtended = Number(call.getDeadline()) - Date.now() > 1.5 * TTL_MS;
-      if (!node.frozen || isExtended) respond(call.request).then((response) => done(null, response), done);
+      if (!node.answers(Number(call.getDeadline()) - Date.now())) return;
+      respond(fromBinary<I>(method.input, call.request)).then(
+        (response) => done(null, Buffer.from(toBinary<O>(method.output, response))),
+        done,
+      );
     };
-    const unchanged = (bytes: Buffer) => bytes;
     node.server.register(`/${method.parent.typeName}/${method.name}`, handler, unchanged, unchanged, "unary");
   }
   return fake;
@@ -101,10 +112,50 @@ function serveWatch(nodes: FakeNode[]): FakeWatch[] {
         call.write(Buffer.from(toBinary(output, create(output, { cursor, events, header: node.header }))));
       watches.push({ request: fromBinary(input, call.request), node, call, send });
     };
-    const unchanged = (bytes: Buffer) => bytes;
     node.server.register(`/${parent.typeName}/${name}`, handler, unchanged, unchanged, "serverStream");
   }
   return watches;
+}
+
+interface FakePipeline {
+  call: ServerDuplexStream<Buffer, Buffer>;
+  /** The requests with an operation. */
+  requests: PipelineRequest[];
+  /** While this is set, requests get no response. */
+  isStuck: boolean;
+}
+
+/** Serves Pipeline with the handlers of the single calls. `onOpen` can change each new stream, as a proxy would. */
+function servePipeline(nodes: FakeNode[]) {
+  const { parent, name, input, output } = Issuer.method.pipeline;
+  const fake: { all: FakePipeline[]; onOpen?: (stream: FakePipeline) => void } = { all: [] };
+  for (const node of nodes) {
+    const answer = async ({ operation }: PipelineRequest) => {
+      try {
+        const handler = node.handlers.get(operation.case ?? "") ?? failure(status.INVALID_ARGUMENT);
+        return { case: operation.case, value: await handler(operation.value) };
+      } catch (error) {
+        const { code, message, metadata } = error as ServiceError;
+        return { case: "failure", value: { code, message, details: metadata.get("grpc-status-details-bin")[0] } };
+      }
+    };
+    const handler = (call: FakePipeline["call"]) => {
+      const stream: FakePipeline = { call, requests: [], isStuck: false };
+      fake.all.push(stream);
+      fake.onOpen?.(stream);
+      call.on("data", (bytes: Buffer) => {
+        const request = fromBinary(input, bytes);
+        if (request.operation.case) stream.requests.push(request);
+        if (stream.isStuck || !node.answers(Number(request.timeoutMs))) return;
+        void answer(request).then((answer) => {
+          const response = { id: request.id, answer } as MessageInitShape<typeof output>;
+          call.write(Buffer.from(toBinary(output, create(output, response))));
+        });
+      });
+    };
+    node.server.register(`/${parent.typeName}/${name}`, handler, unchanged, unchanged, "bidi");
+  }
+  return fake;
 }
 
 /** Attempts time out only at frozen nodes, so that a stalled machine causes no retries that a test would count. */
@@ -130,6 +181,7 @@ export async function fakeCluster(t: TestContext, size = 1, options: ClientOptio
     inspect: serve(nodes, Issuer.method.inspect, () => ({})),
     list: serve(nodes, Issuer.method.list, () => ({})),
     watches: serveWatch(nodes),
+    pipelines: servePipeline(nodes),
   };
   let port = 0;
   for (const [index, node] of nodes.entries()) {

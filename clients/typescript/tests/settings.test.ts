@@ -33,6 +33,18 @@ test("bad endpoints and timeouts name their field", () => {
   }
 });
 
+test("single calls are set with true, 1, false or 0", () => {
+  const resolve = (text: string, options = {}) =>
+    resolveSettings(options, { FENCEPOST_SINGLE_CALLS: text }).singleCalls;
+  assert.deepEqual(
+    [" True ", "1", "FALSE", "0", ""].map((text) => resolve(text)),
+    [true, true, false, false, false],
+  );
+  assert.equal(resolve("1", { singleCalls: false }), false);
+  assert.throws(() => resolve("yes"), invalid("FENCEPOST_SINGLE_CALLS"));
+  assert.throws(() => resolve("", { singleCalls: "false" }), invalid("singleCalls"));
+});
+
 test("bad TLS settings fail at once, and show no secret", (t) => {
   const caFile = temporaryFile(t, rootCertificates[0]!);
   const garbage = temporaryFile(t, "two s3cr3t words");
@@ -55,7 +67,17 @@ test("bad TLS settings fail at once, and show no secret", (t) => {
 });
 
 test("empty variables count as unset", () => {
-  const names = ["ENDPOINTS", "TIMEOUT", "CLUSTER_ID", "HOLDER", "CA", "CERT", "KEY", "ACCESS_TOKEN_FILE"];
+  const names = [
+    "ENDPOINTS",
+    "TIMEOUT",
+    "CLUSTER_ID",
+    "HOLDER",
+    "CA",
+    "CERT",
+    "KEY",
+    "ACCESS_TOKEN_FILE",
+    "SINGLE_CALLS",
+  ];
   const env = Object.fromEntries(names.map((name) => [`FENCEPOST_${name}`, ""]));
   assert.deepEqual(resolveSettings({}, env), resolveSettings({}, {}));
 });

@@ -1,0 +1,58 @@
+import { IDLE_MS, Pipeline, type Operation, type PipelineCall, type Retirement } from "./pipeline.js";
+import { nowMs } from "./time.js";
+
+/** A stream costs as much as a call, and soon ends if it is idle. So it opens only after so many calls in a row. */
+export const CALLS_TO_OPEN = 8;
+const PAUSE_MS = 1000;
+const PAUSE_MS_MAX = 60_000;
+
+/** When the next stream may open. The connections to a node share this, because a proxy may end one with its stream. */
+export class StreamPause {
+  until = -Infinity;
+  #nextMs = PAUSE_MS;
+
+  start(why: Retirement): void {
+    if (why !== "unanswered") this.#nextMs = PAUSE_MS;
+    if (why !== "idle") this.until = nowMs() + this.#nextMs;
+    if (why === "unanswered") this.#nextMs = Math.min(2 * this.#nextMs, PAUSE_MS_MAX);
+  }
+}
+
+/** Decides when a connection has a stream. */
+export class Streams {
+  #current?: Pipeline;
+  /** The calls since the last gap in which a stream would have ended. */
+  #callsInRow = 0;
+  #activeAt = -Infinity;
+
+  constructor(
+    private readonly label: string,
+    private readonly pause: StreamPause,
+    private readonly startCall: () => PipelineCall,
+  ) {}
+
+  /** Sends `operation` on a stream or as a single call. Returns the function to run when its caller stops waiting. */
+  send(operation: Operation): () => void {
+    const now = nowMs();
+    this.#callsInRow = now - this.#activeAt > IDLE_MS ? 1 : this.#callsInRow + 1;
+    this.#activeAt = now;
+    if (this.#callsInRow >= CALLS_TO_OPEN && now >= this.pause.until)
+      this.#current ??= new Pipeline(this.label, this.startCall(), (why) => this.#onRetired(why));
+    const pipeline = this.#current;
+    if (pipeline) pipeline.send(operation);
+    else operation.sendSingly();
+    return () => {
+      this.#activeAt = nowMs();
+      pipeline?.leave(operation);
+    };
+  }
+
+  retire(): void {
+    this.#current?.retire();
+  }
+
+  #onRetired(why: Retirement): void {
+    this.#current = undefined;
+    this.pause.start(why);
+  }
+}
