@@ -122,6 +122,7 @@ final class Connection {
           }
         });
     send(probe, false);
+    pipelines.probe(timeoutMs);
   }
 
   void close() {

@@ -15,11 +15,12 @@ import java.util.Map;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.Semaphore;
 import java.util.concurrent.atomic.AtomicLong;
+import java.util.stream.Stream;
 
 /**
  * One stream that carries many attempts. It takes them from its first response until it is retired.
  *
- * <p>Only senders take its monitor, so neither the network thread nor the timer waits for a caller.
+ * <p>Only senders take its monitor, so the network thread never waits for a caller.
  */
 final class Pipeline extends ClientCall.Listener<PipelineResponse> {
   /** The limit for waits, and for other operations. gRPC itself would buffer any number. */
@@ -50,6 +51,9 @@ final class Pipeline extends ClientCall.Listener<PipelineResponse> {
   private volatile boolean hasAnswered;
   private volatile Moment used;
 
+  /** When a response is due. Null unless a probe is in progress. */
+  private volatile Deadline probe;
+
   /** Null until the stream is retired. */
   private volatile Moment retired;
 
@@ -67,7 +71,7 @@ final class Pipeline extends ClientCall.Listener<PipelineResponse> {
             call = channel.newCall(IssuerGrpc.getPipelineMethod(), CallOptions.DEFAULT);
             call.start(this, new Metadata());
             call.request(Integer.MAX_VALUE);
-            call.sendMessage(PipelineRequest.newBuilder().setId(lastId.incrementAndGet()).build());
+            sendEmpty();
           });
     } catch (RuntimeException e) {
       end(Status.INTERNAL.withCause(e));
@@ -98,6 +102,24 @@ final class Pipeline extends ClientCall.Listener<PipelineResponse> {
     return true;
   }
 
+  /**
+   * Probes a stream that has waits. Behind a load balancer, single calls may reach another node.
+   */
+  void probe(long timeoutMs) {
+    if (probe == null && waiting().findAny().isPresent()) {
+      probe = Deadline.after(timeoutMs);
+      sendEmpty();
+    }
+  }
+
+  private Stream<Attempt<?, ?>> waiting() {
+    return unanswered.values().stream().filter(it -> it.probeMs > 0 && !it.response.isDone());
+  }
+
+  private void sendEmpty() {
+    send(PipelineRequest.newBuilder().setId(lastId.incrementAndGet()).build());
+  }
+
   private synchronized void send(PipelineRequest request) {
     try {
       call.sendMessage(request);
@@ -119,6 +141,13 @@ final class Pipeline extends ClientCall.Listener<PipelineResponse> {
 
   /** Cancels a stream that is of no more use, and returns whether it has ended. */
   boolean tick() {
+    Deadline due = probe;
+    if (due != null && due.hasPassed()) {
+      retire();
+      var failure =
+          Status.DEADLINE_EXCEEDED.withDescription("no response to a probe of the stream");
+      waiting().forEach(attempt -> attempt.fail(failure.asRuntimeException()));
+    }
     if (seemsStuck()) {
       retire();
     }
@@ -152,6 +181,7 @@ final class Pipeline extends ClientCall.Listener<PipelineResponse> {
   @Override
   public void onMessage(PipelineResponse response) {
     hasAnswered = true;
+    probe = null;
     onResponse.run();
     Attempt<?, ?> attempt = unanswered.remove(response.getId());
     if (attempt == null) {

@@ -48,6 +48,10 @@ final class Pipelines {
     next.open(channel);
   }
 
+  void probe(long timeoutMs) {
+    open.forEach(pipeline -> pipeline.probe(timeoutMs));
+  }
+
   void retire() {
     open.forEach(Pipeline::retire);
   }

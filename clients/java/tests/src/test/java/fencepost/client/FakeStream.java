@@ -15,8 +15,11 @@ import java.util.function.Function;
 final class FakeStream implements StreamObserver<PipelineRequest> {
   final List<PipelineRequest> requests = new CopyOnWriteArrayList<>();
 
-  /** While it is set, requests are only recorded. */
+  /** While it is set, operations are only recorded. Probes still get a response. */
   volatile boolean stuck;
+
+  /** While it is set, all requests are only recorded. */
+  volatile boolean frozen;
 
   volatile boolean cancelled;
 
@@ -51,13 +54,13 @@ final class FakeStream implements StreamObserver<PipelineRequest> {
   }
 
   synchronized void end(Throwable status) {
-    stuck = true;
+    frozen = true;
     responses.onError(status);
   }
 
   @Override
   public void onNext(PipelineRequest request) {
-    boolean served = !stuck;
+    boolean served = !frozen && !(stuck && (request.hasAcquire() || request.hasRelease()));
     requests.add(request);
     if (served) {
       answer(request);

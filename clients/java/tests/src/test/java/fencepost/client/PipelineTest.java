@@ -143,7 +143,7 @@ class PipelineTest {
 
   @Test
   void bufferedStreamGetsNoAttemptsAndIsCancelled() throws Exception {
-    cluster.onStream = stream -> stream.stuck = true;
+    cluster.onStream = stream -> stream.frozen = true;
     Deadline real = Deadline.after(5_000);
     FakeStream stream = open();
     cluster.advanceMs(4_999);
@@ -241,6 +241,34 @@ class PipelineTest {
           connection.tick();
           return waiter.response.isDone();
         });
+    assertRetired(stream);
+  }
+
+  @Test
+  void waitsNeedAResponseToEachProbeOnTheirStream() throws Exception {
+    FakeStream stream = open();
+    stream.stuck = true;
+    Attempt<?, ?> waiter = send(LONG_MS, 200);
+    Attempt<?, ?> other = send(LONG_MS, 0);
+    eventually(() -> waiter.limit.elapsedMs() >= 500);
+    tick();
+    Deadline answered = Deadline.after(200);
+    eventually(answered::hasPassed);
+    stream.frozen = true;
+    connection.tick();
+    // On a slow machine, the call of Status may have timed out.
+    assertTrue(
+        !waiter.response.isDone()
+            || !assertThrows(ExecutionException.class, waiter::await)
+                .getMessage()
+                .contains("stream"));
+    eventually(
+        () -> {
+          connection.tick();
+          return waiter.response.isDone();
+        });
+    assertEquals(Status.Code.DEADLINE_EXCEEDED, failure(waiter));
+    assertFalse(other.response.isDone());
     assertRetired(stream);
   }
 

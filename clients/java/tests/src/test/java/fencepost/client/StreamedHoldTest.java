@@ -122,7 +122,7 @@ class StreamedHoldTest {
       cluster.script = call -> null;
       FakeStream stream = open();
       FutureTask<Lease> waiter = waitOn(stream);
-      cluster.acquire(stream.last().getAcquire());
+      cluster.acquire(operations(stream, "r").get(0).getAcquire());
       assertTrue(cluster.isLocked("r"));
       cluster.on(AcquireRequest.class, any -> FakeCluster.error(Status.NOT_FOUND, Map.of()));
       stream.end(FakeCluster.error(status, Map.of("reason", "STOPPING")));
@@ -139,7 +139,7 @@ class StreamedHoldTest {
   void interruptedWaiterWithdrawsAndItsLateGrantIsReleased() throws Exception {
     FakeStream stream = open();
     FutureTask<Lease> waiter = waitOn(stream);
-    PipelineRequest request = stream.last();
+    PipelineRequest request = operations(stream, "r").get(0);
     cluster.acquire(request.getAcquire());
     waiter.cancel(true);
     eventually(() -> !cluster.isLocked("r"));
@@ -153,10 +153,11 @@ class StreamedHoldTest {
   void renewalsPassAStreamThatIsStuck() throws Exception {
     FakeStream stream = open();
     Lease lease = client.hold("held", HOUR);
+    stream.frozen = true;
     waitOn(stream);
     cluster.advanceMinutes(30);
     eventually(() -> lease.untilExpiryMs() > 40 * 60_000);
-    assertTrue(stream.last().hasAcquire());
+    assertTrue(stream.requests.stream().noneMatch(PipelineRequest::hasRenew));
   }
 
   @Test
