@@ -38,3 +38,11 @@ test("Jest's fake timers cause no hang, and its workers report errors and leases
   assert.match(messages, /LeaseLostError: a is no longer held/);
   assert.match(messages, /Received:.*"token": "\d{16}"/);
 });
+
+test("Jest finds no open handle of a client that has used a stream and is not closed", async (t) => {
+  const env = await startNode(t);
+  const config = { rootDir: here("programs"), testRegex: "unclosed.cjs$", testTimeout: 60_000, transform: {} };
+  const args = ["--json", "--detectOpenHandles", "--config", JSON.stringify(config)];
+  const { numPassedTests, openHandles } = JSON.parse(await run(tool("jest"), args, { env }));
+  assert.deepEqual([numPassedTests, openHandles], [1, []]);
+});

@@ -11,13 +11,11 @@ import { Issuer } from "./gen/fencepost/v1/issuer_pb.js";
 import type { Operation } from "./pipeline.js";
 import { isRetryable, StatusError } from "./status.js";
 import { Streams, type StreamPause } from "./streams.js";
-import { after, nowMs, onAbort } from "./time.js";
+import { after, afterReading, onAbort } from "./time.js";
 import type { CallLimits, Method } from "./transport.js";
 
 /** grpc-js has no limit for a handshake. Calls that wait for a slower one keep it going. */
 const CONNECT_MS = 5000;
-/** A timer that is so late shows a blocked event loop. The response may have arrived, so it gets this time again. */
-const STALL_MS = 50;
 /** Fake clocks that advance by themselves do so every 20 ms. */
 const FAKE_TICK_MS = 500;
 const STREAMED_METHODS = [Issuer.method.acquire.localName, Issuer.method.release.localName];
@@ -157,6 +155,11 @@ export class Connection {
     });
   }
 
+  /** Fails the waits on each stream that does not answer within `timeoutMs`. */
+  probeStreams(timeoutMs: number): void {
+    this.#streams.probe(timeoutMs);
+  }
+
   /** Also fails the open calls, which grpc-js would leave running. */
   close(error: () => Error): void {
     for (const fail of this.#calls) fail(error());
@@ -212,13 +215,6 @@ export class Connection {
     // grpc-js calls this in the middle of its update, where the channel must not be closed.
     channel.watchConnectivityState(state, Infinity, () => void Promise.resolve().then(() => this.#followState()));
   }
-}
-
-/** Like `after`, but lets Node read its sockets first if the event loop was blocked. */
-function afterReading(ms: number, action: () => void): () => void {
-  const due = nowMs() + ms;
-  let cancel = after(ms, () => (nowMs() - due > STALL_MS ? (cancel = after(STALL_MS, action)) : action()));
-  return () => cancel();
 }
 
 /**

@@ -130,7 +130,10 @@ export class Endpoint {
     while (!signal.aborted) {
       try {
         await sleep(PROBE_PAUSE_MS, signal);
-        await this.attempt(Cluster.method.status, {}, { timeoutMs, signal, connection });
+        const response = this.attempt(Cluster.method.status, {}, { timeoutMs, signal, connection });
+        // A load balancer can send that call to another node than a stream.
+        connection.probeStreams(timeoutMs);
+        await response;
       } catch (error) {
         // A node that refuses the probe is alive, and still reports its waiters.
         const isRefusal =

@@ -5,11 +5,12 @@ import { status, type ClientDuplexStream } from "@grpc/grpc-js";
 
 import type { PipelineRequestSchema, PipelineResponse } from "./gen/fencepost/v1/issuer_pb.js";
 import { StatusError } from "./status.js";
-import { after, nowMs } from "./time.js";
+import { after, afterReading, nowMs } from "./time.js";
 
 /** An open call keeps the process alive, and grpc-js cannot change that. So an idle stream must end almost at once. */
 export const IDLE_MS = 10;
 const OPEN_MS = 5000;
+const PROBE_ID = 0n;
 /** Callers that cancel early never cause a timeout, so a stream is also stuck if their responses are this late. */
 const ABANDONED_MS = 1000;
 /** The limit for waits, and that for other operations. A node accepts more of both. */
@@ -40,6 +41,7 @@ export interface Operation {
 export type Retirement = "unanswered" | "failed" | "idle";
 
 export class Pipeline {
+  isCancelled = false;
   #isOpen = false;
   #isRetired = false;
   #isWriting = false;
@@ -55,7 +57,8 @@ export class Pipeline {
   /** The operations without a response, by id. They count against the limits even if their callers have left. */
   readonly #sent = new Map<number, Operation>();
   readonly #counts = { waits: 0, others: 0 };
-  readonly #cancelOpenTimeout = after(OPEN_MS, () => this.retire(), true);
+  /** Set while a request without an operation has no response. */
+  #cancelProbeTimeout?: () => void;
   #cancelIdleTimeout?: () => void;
 
   constructor(
@@ -66,8 +69,7 @@ export class Pipeline {
     call.on("data", (response: PipelineResponse) => this.#receive(response));
     call.on("error", (error: Error) => this.#fail(error.message));
     call.on("end", () => this.#fail("OK"));
-    // A node refuses a request without an operation. The response shows that no proxy blocks the stream.
-    this.#write({});
+    this.#sendProbe(OPEN_MS);
   }
 
   /** Sends `operation`, as a single call if the stream is not open or full. A call of `leave` must follow. */
@@ -92,7 +94,7 @@ export class Pipeline {
     if (id && this.#sent.has(id)) after(ABANDONED_MS, () => this.#sent.has(id) && this.retire(), true);
     if (this.#unsent.delete(operation)) this.#counts[limitOf(operation)] -= 1;
     if (!(this.#awaited.delete(operation) || this.#expected.delete(operation)) || this.#awaited.size > 0) return;
-    if (this.#isRetired) this.call.cancel();
+    if (this.#isRetired) this.#cancel();
     else if (this.#expected.size === 0) this.#cancelIdleTimeout = after(IDLE_MS, () => this.retire("idle"), true);
   }
 
@@ -100,10 +102,34 @@ export class Pipeline {
   retire(why: Retirement = "failed"): void {
     if (this.#isRetired) return;
     this.#isRetired = true;
-    this.#cancelOpenTimeout();
     this.#cancelIdleTimeout?.();
     this.onRetired(this.#isOpen ? why : "unanswered");
-    if (this.#awaited.size === 0) this.call.cancel();
+    if (this.#awaited.size === 0) this.#cancel();
+  }
+
+  /** Fails the waits, and retires the stream, unless it answers within `timeoutMs`. */
+  probe(timeoutMs: number): void {
+    if (!this.#cancelProbeTimeout && this.#waits().length > 0) this.#sendProbe(timeoutMs);
+  }
+
+  /** A node refuses a request without an operation. The response shows that nothing blocks the stream. */
+  #sendProbe(timeoutMs: number): void {
+    this.call.write({ id: PROBE_ID });
+    this.#cancelProbeTimeout = afterReading(timeoutMs, () => {
+      this.retire();
+      const message = `${this.label}: DEADLINE_EXCEEDED: no response on the stream within ${timeoutMs} ms`;
+      for (const wait of this.#waits()) wait.onFailure(new StatusError(message, status.DEADLINE_EXCEEDED));
+    });
+  }
+
+  #waits(): Operation[] {
+    return [...this.#awaited.keys()].filter((operation) => limitOf(operation) === "waits");
+  }
+
+  #cancel(): void {
+    this.isCancelled = true;
+    this.#cancelProbeTimeout?.();
+    this.call.cancel();
   }
 
   #writeNext(): void {
@@ -135,8 +161,11 @@ export class Pipeline {
   }
 
   #receive({ id, answer }: PipelineResponse): void {
-    this.#isOpen = true;
-    this.#cancelOpenTimeout();
+    if (id === PROBE_ID) {
+      this.#isOpen = true;
+      this.#cancelProbeTimeout?.();
+      this.#cancelProbeTimeout = undefined;
+    }
     const operation = this.#sent.get(Number(id));
     if (!operation) return;
     this.#sent.delete(Number(id));

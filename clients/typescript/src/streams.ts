@@ -21,6 +21,8 @@ export class StreamPause {
 /** Decides when a connection has a stream. */
 export class Streams {
   #current?: Pipeline;
+  /** Also has the retired streams for which callers still wait. */
+  #all: Pipeline[] = [];
   /** The calls since the last gap in which a stream would have ended. */
   #callsInRow = 0;
   #activeAt = -Infinity;
@@ -36,8 +38,10 @@ export class Streams {
     const now = nowMs();
     this.#callsInRow = now - this.#activeAt > IDLE_MS ? 1 : this.#callsInRow + 1;
     this.#activeAt = now;
-    if (this.#callsInRow >= CALLS_TO_OPEN && now >= this.pause.until)
-      this.#current ??= new Pipeline(this.label, this.startCall(), (why) => this.#onRetired(why));
+    if (!this.#current && this.#callsInRow >= CALLS_TO_OPEN && now >= this.pause.until) {
+      this.#current = new Pipeline(this.label, this.startCall(), (why) => this.#onRetired(why));
+      this.#all = [...this.#all.filter(({ isCancelled }) => !isCancelled), this.#current];
+    }
     const pipeline = this.#current;
     if (pipeline) pipeline.send(operation);
     else operation.sendSingly();
@@ -45,6 +49,10 @@ export class Streams {
       this.#activeAt = nowMs();
       pipeline?.leave(operation);
     };
+  }
+
+  probe(timeoutMs: number): void {
+    for (const pipeline of this.#all) pipeline.probe(timeoutMs);
   }
 
   retire(): void {

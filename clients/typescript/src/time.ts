@@ -6,6 +6,9 @@ import * as timers from "node:timers";
 import { deserialize, serialize } from "node:v8";
 import { MessageChannel } from "node:worker_threads";
 
+/** A timer that is so late shows a blocked event loop. The response may have arrived, so it gets this time again. */
+const STALL_MS = 50;
+
 const { setTimeout, clearTimeout } = timers;
 /** Sinon, Vitest and node:test also patch the module, and may have done so before this one was loaded. */
 const hasRealTimers = setTimeout.name === "setTimeout" && !("clock" in setTimeout);
@@ -39,6 +42,13 @@ export function after(ms: number, action: () => void, isBackground = false): () 
   const timer = setTimeout(action, delayMs);
   if (isBackground) timer.unref();
   return () => clearTimeout(timer);
+}
+
+/** Like `after`, but lets Node read its sockets first if the event loop was blocked. */
+export function afterReading(ms: number, action: () => void): () => void {
+  const due = nowMs() + ms;
+  let cancel = after(ms, () => (nowMs() - due > STALL_MS ? (cancel = after(STALL_MS, action)) : action()));
+  return () => cancel();
 }
 
 /** The idle timeout of a socket that never connects is a timer that no library replaces. A port keeps Node running. */

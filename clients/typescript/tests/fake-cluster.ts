@@ -121,6 +121,8 @@ interface FakePipeline {
   call: ServerDuplexStream<Buffer, Buffer>;
   /** The requests with an operation. */
   requests: PipelineRequest[];
+  /** Counts the others. */
+  probes: number;
   /** While this is set, requests get no response. */
   isStuck: boolean;
 }
@@ -140,12 +142,13 @@ function servePipeline(nodes: FakeNode[]) {
       }
     };
     const handler = (call: FakePipeline["call"]) => {
-      const stream: FakePipeline = { call, requests: [], isStuck: false };
+      const stream: FakePipeline = { call, requests: [], probes: 0, isStuck: false };
       fake.all.push(stream);
       fake.onOpen?.(stream);
       call.on("data", (bytes: Buffer) => {
         const request = fromBinary(input, bytes);
         if (request.operation.case) stream.requests.push(request);
+        else stream.probes += 1;
         if (stream.isStuck || !node.answers(Number(request.timeoutMs))) return;
         void answer(request).then((answer) => {
           const response = { id: request.id, answer } as MessageInitShape<typeof output>;

@@ -19,19 +19,22 @@ const BOUNDED = { timeout: 50_000 };
 
 /** Stops the monotonic clock and the timers of streams. `step` moves the clock, and `fire` ends the timers of `ms`. */
 function stopTime(t: TestContext) {
-  const { after, monotonic } = time;
+  const { after, afterReading, monotonic } = time;
   let now = Math.round(monotonic.now());
   const timers = new Map<() => void, number>();
   const realNow = monotonic.now;
   monotonic.now = () => now;
-  time.after = (ms, action, isBackground) => {
-    if (![IDLE_MS, 1000, 5000].includes(ms)) return after(ms, action, isBackground);
-    timers.set(action, ms);
-    return () => timers.delete(action);
-  };
+  const stopped =
+    (real: typeof after): typeof after =>
+    (ms, action, isBackground) => {
+      if (![IDLE_MS, 500, 1000, 5000].includes(ms)) return real(ms, action, isBackground);
+      timers.set(action, ms);
+      return () => timers.delete(action);
+    };
+  Object.assign(time, { after: stopped(after), afterReading: stopped(afterReading) });
   t.after(() => {
     monotonic.now = realNow;
-    time.after = after;
+    Object.assign(time, { after, afterReading });
   });
   const fire = (ms: number) => {
     for (const [action, dueMs] of [...timers]) if (dueMs === ms && timers.delete(action)) action();
@@ -265,6 +268,25 @@ test("a failed probe moves a waiter from its stream to a single call", BOUNDED, 
   await client.hold("a", { waitMs: TTL_MS }, () => {});
   await until(() => stream.call.cancelled);
   assert.deepEqual([stream.requests.length, acquire.requests[1]?.attempt], [1, 2]);
+});
+
+test("a waiter stays while its stream answers probes, and leaves if only the node does", BOUNDED, async (t) => {
+  const { client, hold, open, fire, acquire } = await stoppedCluster(t);
+  const stream = await open();
+  acquire.next.push(noResponse);
+  const waiter = client.hold("waiter", { waitMs: TTL_MS }, () => {});
+  await until(() => stream.probes >= 2);
+  // The response to the probe precedes these.
+  await hold();
+  fire(500);
+  // A retired stream is probed too.
+  acquire.next.push(failure(status.UNAVAILABLE));
+  await hold();
+  assert.equal(resourcesOf(acquire).lastIndexOf("waiter"), 0);
+  stream.isStuck = true;
+  await until(() => (fire(500), resourcesOf(acquire).lastIndexOf("waiter") > 0));
+  await waiter;
+  await until(() => stream.call.cancelled);
 });
 
 for (const isAnswered of [true, false]) {
