@@ -48,12 +48,34 @@ type stream struct {
 	unanswered map[uint64]operation // also those whose callers have left
 	waits      int                  // among the unanswered
 	callers    int
+	probing    bool  // a probe is scheduled
+	silent     bool  // it has had no response since the last probe
 	failure    error // why it has ended
 }
 
 type operation struct {
 	response chan *pb.PipelineResponse // closed if the stream ends first
 	waits    bool
+}
+
+// offer queues a request, unless the queue is full.
+func (s *stream) offer(request *pb.PipelineRequest) bool {
+	select {
+	case s.requests <- request:
+		return true
+	default:
+		return false
+	}
+}
+
+// answer ends an operation. Requests without one have the id 0, which it ignores.
+func (s *stream) answer(response *pb.PipelineResponse) {
+	if op, found := s.unanswered[response.Id]; found {
+		delete(s.unanswered, response.Id)
+		if op.response <- response; op.waits {
+			s.waits--
+		}
+	}
 }
 
 // try makes an attempt until the deadline of ctx. If it has not sent the request, the caller must
@@ -109,17 +131,40 @@ func (p *pipeline) enter(request *pb.PipelineRequest) (*stream, <-chan *pb.Pipel
 	}
 	s.lastID++
 	request.Id = s.lastID
-	select {
-	case s.requests <- request:
-	default:
-		return nil, nil // Only if the node has answered requests that it has not received.
+	if !s.offer(request) {
+		return nil, nil
 	}
 	op := operation{make(chan *pb.PipelineResponse, 1), waits}
 	s.unanswered[request.Id] = op
 	if s.callers++; waits {
 		s.waits++
+		if !s.probing {
+			s.probing = true
+			time.AfterFunc(probeInterval, func() { p.probe(s) })
+		}
 	}
 	return s, op.response
+}
+
+// probe fails the waits of a stream that has not answered since the last probe, and repeats as long
+// as there are any. Behind a load balancer, the probes of the channel may reach another node.
+func (p *pipeline) probe(s *stream) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if s.silent {
+		p.retireLocked(s)
+		failure := &pb.PipelineFailure{Code: int32(codes.DeadlineExceeded), Message: "the stream did not answer a probe"}
+		for id, op := range s.unanswered {
+			if op.waits {
+				s.answer(&pb.PipelineResponse{Id: id, Answer: &pb.PipelineResponse_Failure{Failure: failure}})
+			}
+		}
+	}
+	if s.probing = s.waits > 0; s.probing {
+		s.silent = true
+		s.offer(&pb.PipelineRequest{})
+		time.AfterFunc(probeInterval, func() { p.probe(s) })
+	}
 }
 
 func (p *pipeline) leave(s *stream, err error) {
@@ -139,7 +184,7 @@ func (p *pipeline) leave(s *stream, err error) {
 func (p *pipeline) open() *stream {
 	ctx, cancel := context.WithCancel(p.channel.router.open)
 	s := &stream{cancel: cancel, requests: make(chan *pb.PipelineRequest, 2*maxStreamed), unanswered: map[uint64]operation{}}
-	s.requests <- &pb.PipelineRequest{}
+	s.offer(&pb.PipelineRequest{})
 	s.timer = time.AfterFunc(streamOpenTimeout, func() {
 		p.mu.Lock()
 		defer p.mu.Unlock()
@@ -178,12 +223,8 @@ func (p *pipeline) deliver(s *stream, response *pb.PipelineResponse) {
 		s.ready, p.pause = true, 0
 		s.timer.Reset(streamIdleTimeout)
 	}
-	if op, found := s.unanswered[response.Id]; found {
-		delete(s.unanswered, response.Id)
-		if op.response <- response; op.waits {
-			s.waits--
-		}
-	}
+	s.silent = false
+	s.answer(response)
 }
 
 // end fails the unanswered operations. It drops the code and the details of the stream's status: a
@@ -198,6 +239,7 @@ func (p *pipeline) end(s *stream, err error) {
 	for _, op := range s.unanswered {
 		close(op.response)
 	}
+	s.unanswered, s.waits = nil, 0
 }
 
 // retire retires the current stream, if there is one.

@@ -201,6 +201,24 @@ func TestFailedProbeRetiresTheStream(t *testing.T) {
 	})
 }
 
+// Status succeeds, as behind a load balancer that avoids the node of the stream.
+func TestWaiterLeavesAStuckStream(t *testing.T) {
+	for _, retired := range []bool{false, true} {
+		oneNode.simulate(t, onStreamed("r", (*exchange).hang), func(f *fake) {
+			f.openStream()
+			time.AfterFunc(2200*ms, func() {
+				if f.stream(1).stuck.Store(true); retired {
+					f.router.current.Load().channel.pipeline.retire()
+				}
+			})
+			f.wantError(f.run(noWork, WithWait(time.Minute)), nil)
+			f.wantStreams("Acquire", 1, 0)
+			between(f, f.calls("Acquire")[1].at, 3*time.Second, 3*time.Second+minPause)
+			equal(f, f.stream(1).ended(), 3*time.Second)
+		})
+	}
+}
+
 func TestTimeoutOnAStreamReplacesAForgottenConnection(t *testing.T) {
 	oneNode.simulate(t, nil, func(f *fake) {
 		f.openStream()
@@ -304,29 +322,43 @@ func goroutinesIn(function string) int {
 	return strings.Count(string(stacks[:runtime.Stack(stacks, true)]), function)
 }
 
-func TestBlockedSendDelaysNoRenewalNoCallerAndNotClose(t *testing.T) {
-	setup{server: []grpc.ServerOption{grpc.StaticStreamWindowSize(1 << 16)}}.simulate(t, nil, func(f *fake) {
-		f.openStream()
-		lock, err := f.Lock(f.Context(), "r", WithTTL(testTTL))
-		f.wantError(err, nil)
-		f.stream(1).stuck.Store(true)
-		long := strings.Repeat("🔒", 160)
-		var waiters sync.WaitGroup
-		for range 300 {
-			waiters.Go(func() { f.wantError(f.Hold(f.Context(), long, f.mustNotRun, WithWait(time.Hour)), ErrClosed) })
-		}
-		time.Sleep(2 * testTTL)
-		equal(f, goroutinesIn("(*clientStream).SendMsg("), 1)
-		f.wantError(f.holdWithin(100*ms, "other"), context.DeadlineExceeded)
-		equal(f, f.elapsed(), 2*testTTL+100*ms)
+var smallWindow = setup{server: []grpc.ServerOption{grpc.StaticStreamWindowSize(1 << 16)}}
 
-		f.wantError(lock.Unlock(f.Context()), nil)
-		between(f, f.elapsed()-2*testTTL-100*ms, attemptTimeout, attemptTimeout+minPause)
-		start := f.elapsed()
+// blockStream fills the first stream with holds, until flow control blocks its writer. They last
+// until Close, or until a probe of the stream fails.
+func (f *fake) blockStream() *sync.WaitGroup {
+	f.stream(1).stuck.Store(true)
+	var holds sync.WaitGroup
+	for range 2 * maxAttempts {
+		holds.Go(func() { f.Hold(f.Context(), strings.Repeat("🔒", 160), noWork, WithWait(time.Hour)) })
+	}
+	time.Sleep(2 * queueingTime)
+	equal(f, goroutinesIn("(*clientStream).SendMsg("), 1)
+	return &holds
+}
+
+func TestBlockedStreamDelaysNoRenewal(t *testing.T) {
+	smallWindow.simulate(t, nil, func(f *fake) {
+		f.openStream()
+		f.wantError(f.run(func(context.Context, *Lease) error {
+			defer f.blockStream().Wait()
+			time.Sleep(500 * ms)
+			equal(f, f.calls("Renew")[0].at, 300*ms)
+			return nil
+		}, WithTTL(900*ms)), nil)
+	})
+}
+
+func TestBlockedStreamDelaysNeitherACancellationNorClose(t *testing.T) {
+	smallWindow.simulate(t, nil, func(f *fake) {
+		f.openStream()
+		holds := f.blockStream()
+		end := f.elapsed() + 100*ms
+		f.wantError(f.holdWithin(100*ms, "r"), context.DeadlineExceeded)
 		f.Close()
-		waiters.Wait()
-		equal(f, f.elapsed(), start)
-		equal(f, len(f.calls("Withdraw")), 301)
+		holds.Wait()
+		equal(f, f.elapsed(), end)
+		equal(f, len(f.calls("Withdraw")), 2*maxAttempts+1)
 		synctest.Wait()
 		equal(f, goroutinesIn("(*pipeline)"), 0)
 	})
