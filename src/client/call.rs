@@ -95,7 +95,7 @@ impl Shared {
             Ok(answer) => answer,
             Err(_) => {
                 let now = self.clock.now();
-                self.connections.abort_silent_streams(&address, now);
+                self.connections.retire_streams(&address);
                 let silence = self.timed_out(&address, patience, sent, now);
                 attempts.record_failure(address.clone(), silence);
                 on_silence(self.timeout_error(attempts));

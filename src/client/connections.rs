@@ -41,6 +41,7 @@ pub(crate) struct Connections {
     clock: Arc<dyn Clock>,
     connect_timeout: Duration,
     connections_per_node: usize,
+    uses_streams: bool,
     tls: Option<ClientTls>,
     access_token: AccessToken,
     pools: Mutex<Pools>,
@@ -87,6 +88,7 @@ impl Connections {
             clock,
             connect_timeout: options.connect_timeout,
             connections_per_node: options.connections,
+            uses_streams: options.single_calls == Ok(false),
             tls,
             access_token,
             pools: Mutex::default(),
@@ -105,10 +107,10 @@ impl Connections {
         self.get(address).channel()
     }
 
-    /// Aborts streams to `address` that have received nothing for too long, although a response is due.
-    pub(crate) fn abort_silent_streams(&self, address: &Address, now: BootInstant) {
+    /// Sends no more operations on the current streams to `address`, because a response is overdue.
+    pub(crate) fn retire_streams(&self, address: &Address) {
         for connection in &self.pool(address).connections {
-            connection.abort_silent_streams(now);
+            connection.retire_streams();
         }
     }
 
@@ -175,16 +177,21 @@ impl Connections {
             // Responses to cancelled calls must not close the connection for the others.
             .http2_max_local_error_reset_streams(None);
         let dialer = Dialer::new(&endpoint, self.connect_timeout);
+        let connect = {
+            let (tls, connector) = (self.tls.clone(), self.connector.clone());
+            let (dialer, access_token) = (dialer.clone(), self.access_token.clone());
+            let timeout = self.connect_timeout;
+            move || {
+                access_token.authorize(match (&tls, &connector) {
+                    (Some(tls), _) => tls.connect_lazy_with(endpoint.clone(), &dialer),
+                    (None, Some(custom)) => custom(endpoint.clone().connect_timeout(timeout)),
+                    (None, None) => dialer.connect_lazy(&endpoint),
+                })
+            }
+        };
         let connection = |_| {
-            let channel = match (&self.tls, &self.connector) {
-                (Some(tls), _) => tls.connect_lazy_with(endpoint.clone(), &dialer),
-                (None, Some(custom)) => {
-                    custom(endpoint.clone().connect_timeout(self.connect_timeout))
-                }
-                (None, None) => dialer.connect_lazy(&endpoint),
-            };
-            let channel = self.access_token.authorize(channel);
-            Arc::new(Connection::new(channel, Arc::clone(&self.clock)))
+            let clock = Arc::clone(&self.clock);
+            Arc::new(Connection::new(connect.clone(), clock, self.uses_streams))
         };
         Arc::new(Pool {
             connections: (0..self.connections_per_node).map(connection).collect(),

@@ -180,7 +180,8 @@ pub enum SettingsError {
     /// An endpoint is not a valid address.
     #[error(transparent)]
     Address(#[from] AddressError),
-    /// A file for TLS cannot be used. The message says which one, and why.
+    /// A file for TLS, or a variable that `Options::from_env` has read, cannot be used. The message says which one, and
+    /// why.
     #[error("{0}")]
     Tls(String),
 }
@@ -194,7 +195,7 @@ impl Client {
     ///
     /// # Errors
     ///
-    /// If there is no endpoint, if one of them is not valid, or if a file for TLS cannot be used.
+    /// If there is no endpoint, if one of them is not valid, or if a file for TLS or a variable cannot be used.
     pub fn connect<E: AsRef<str>>(
         endpoints: impl IntoIterator<Item = E>,
         options: Options,
@@ -213,6 +214,7 @@ impl Client {
         options: Options,
     ) -> Result<Self, SettingsError> {
         let mut addresses: Vec<Address> = Vec::new();
+        options.single_calls.clone().map_err(SettingsError::Tls)?;
         let tls = options.open_tls()?;
         for endpoint in endpoints {
             let endpoint = endpoint.as_ref().trim();

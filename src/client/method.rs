@@ -50,7 +50,7 @@ pub(crate) trait Method {
     fn header(response: &Self::Response) -> Option<&v1::ResponseHeader>;
 }
 
-/// Methods that are operations on a [`Connection`](super::pipeline::Connection)'s stream.
+/// Methods that a [`Connection`](super::pipeline::Connection) can send on its stream.
 macro_rules! operations {
     ($($name:ident = $variant:ident($request:ident) -> $response:ident, $policy:ident, $call:ident, $class:expr;)*) => {$(
         pub(crate) struct $name;

@@ -14,6 +14,8 @@ pub struct Options {
     pub(crate) connect_timeout: Duration,
     pub(crate) connections: usize,
     pub(crate) cluster: Option<ClusterId>,
+    /// The error describes an invalid variable.
+    pub(crate) single_calls: Result<bool, String>,
     #[cfg(feature = "tls")]
     pub(crate) ca: Option<PathBuf>,
     /// The certificate and its key.
@@ -37,6 +39,7 @@ impl Default for Options {
             connect_timeout: Duration::from_millis(750),
             connections: 1,
             cluster: None,
+            single_calls: Ok(false),
             #[cfg(feature = "tls")]
             ca: None,
             #[cfg(feature = "tls")]
@@ -85,6 +88,14 @@ impl Options {
     #[must_use]
     pub fn cluster(mut self, cluster: ClusterId) -> Self {
         self.cluster = Some(cluster);
+        self
+    }
+
+    /// Sends each operation as a single call, and opens no `Pipeline` stream. The default is false: the client uses
+    /// streams, which take less CPU time, and falls back to single calls where a proxy refuses or buffers them.
+    #[must_use]
+    pub fn single_calls(mut self, single_calls: bool) -> Self {
+        self.single_calls = Ok(single_calls);
         self
     }
 }

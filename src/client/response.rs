@@ -255,7 +255,7 @@ pub(crate) fn is_timeout(status: &Status) -> bool {
 }
 
 /// Returns whether no connection could be made, so that nothing was sent.
-fn is_connect_error(status: &Status) -> bool {
+pub(crate) fn is_connect_error(status: &Status) -> bool {
     let mut source = status.source();
     while let Some(error) = source {
         if error.is::<ConnectError>() {

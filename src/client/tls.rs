@@ -13,10 +13,23 @@ mod enabled {
 
     pub(crate) use fencepost_tls::ClientTls;
 
+    /// Reads a variable that turns something on.
+    fn switch(name: &str) -> Result<bool, String> {
+        let value = std::env::var_os(name).unwrap_or_default();
+        match value.to_string_lossy().trim().to_ascii_lowercase().as_str() {
+            "true" | "1" => Ok(true),
+            "false" | "0" | "" => Ok(false),
+            _ => Err(format!("{name} is {value:?}: use true, 1, false or 0")),
+        }
+    }
+
     impl Options {
         /// The default options, with the files that the variables `FENCEPOST_CA`, `FENCEPOST_CERT`, `FENCEPOST_KEY`
         /// and `FENCEPOST_ACCESS_TOKEN_FILE` name: see [`ca`](Self::ca), [`certificate`](Self::certificate) and
         /// [`access_token`](Self::access_token). Connections are plain if none of them is set.
+        ///
+        /// `FENCEPOST_SINGLE_CALLS` sets [`single_calls`](Self::single_calls): `true` or `1`, `false` or `0`. Another
+        /// value is an error when the client is created.
         #[must_use]
         pub fn from_env() -> Self {
             let path = |name| std::env::var_os(name).filter(|path| !path.is_empty());
@@ -32,6 +45,7 @@ mod enabled {
                 ca: path("FENCEPOST_CA"),
                 certificate,
                 access_token: path("FENCEPOST_ACCESS_TOKEN_FILE"),
+                single_calls: switch("FENCEPOST_SINGLE_CALLS"),
                 ..Self::default()
             }
         }
@@ -121,6 +135,7 @@ mod enabled {
     use crate::{Options, SettingsError, access_token::AccessToken};
 
     /// There is no value of this type.
+    #[derive(Clone)]
     pub(crate) enum ClientTls {}
 
     impl ClientTls {

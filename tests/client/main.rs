@@ -14,6 +14,7 @@ mod one_cluster;
 mod one_effect;
 mod pipeline;
 mod register;
+mod single_calls;
 mod waiting;
 mod watching;
 

@@ -6,25 +6,37 @@ use fencepost::{Cause, Client, ErrorKind, Options};
 use fencepost_proto::failure::{Failure, Reason};
 use fencepost_testing::{
     fake::{Action, FakeNode, client},
-    waiting::wait_until,
+    waiting::{TIMEOUT, eventually, wait_until},
 };
 use tokio::sync::Notify;
 use tokio::task::JoinSet;
 
 use crate::{LONG_TIMEOUT, SHORT_TIMEOUT, acquire, acquire_grant, waiting_request};
 
-/// A client with a long timeout for each attempt.
-fn patient(node: &FakeNode) -> Client {
+/// A client with a long timeout for each attempt, whose stream is ready.
+async fn patient(node: &FakeNode) -> Client {
     let options = Options::default()
         .attempt_timeout(LONG_TIMEOUT)
         .timeout(LONG_TIMEOUT);
-    Client::connect([&node.address], options).unwrap()
+    let client = Client::connect([&node.address], options).unwrap();
+    use_stream(&client, node).await;
+    client
+}
+
+/// Repeats a read until it arrives on a stream.
+pub(super) async fn use_stream(client: &Client, node: &FakeNode) {
+    let before = node.stream_operations();
+    eventually("the client uses a stream", TIMEOUT, async || {
+        client.list("", 1, None).await.unwrap();
+        (node.stream_operations() > before).then_some(())
+    })
+    .await;
 }
 
 #[tokio::test]
 async fn all_operations_share_one_stream() {
     let node = FakeNode::start(|_, _| Action::Answer).await;
-    let client = client(&[&node.address], LONG_TIMEOUT);
+    let client = patient(&node).await;
     let grant = acquire_grant(&client).await;
     client.renew(&[grant.renewal()]).await.unwrap();
     client.inspect(&grant.resource).await.unwrap();
@@ -34,7 +46,7 @@ async fn all_operations_share_one_stream() {
         .release(resource, holder, grant.token.value())
         .await
         .unwrap();
-    assert_eq!(node.streams(), (1, 1));
+    assert_eq!((node.streams(), node.stream_operations()), ((1, 1), 6));
 }
 
 #[tokio::test]
@@ -46,7 +58,7 @@ async fn answers_may_arrive_out_of_order() {
         _ => Action::Answer,
     })
     .await;
-    let client = patient(&node);
+    let client = patient(&node).await;
     let first_acquire = tokio::spawn({
         let client = client.clone();
         async move { acquire(&client).await.unwrap() }
@@ -71,7 +83,7 @@ async fn all_operations_of_a_broken_stream_are_retried() {
         _ => Action::Answer,
     })
     .await;
-    let client = patient(&node);
+    let client = patient(&node).await;
     let mut calls = JoinSet::new();
     for _ in 0..5 {
         let client = client.clone();
@@ -81,6 +93,7 @@ async fn all_operations_of_a_broken_stream_are_retried() {
         // The start of the lease is known, because the response to the retry is not a replay.
         assert!(call.unwrap().safe_until().is_some());
     }
+    use_stream(&client, &node).await;
     assert_eq!((client.resends(), node.streams()), (5, (2, 1)));
     let mut sends = node.acquires();
     sends.sort_by(|a, b| (&a.request_id, a.attempt).cmp(&(&b.request_id, b.attempt)));
@@ -98,11 +111,11 @@ async fn an_operation_of_a_broken_stream_has_an_unknown_outcome() {
     })
     .await;
     let client = client(&[&node.address], SHORT_TIMEOUT);
+    use_stream(&client, &node).await;
     let error = acquire(&client).await.unwrap_err();
     assert_eq!(error.kind(), &ErrorKind::UnknownOutcome);
-    assert!(error.to_string().contains("closed the stream"), "{error}");
-    let inspection = client.inspect(&"jobs".parse().unwrap()).await;
-    assert!(inspection.is_ok(), "the next call opens another stream");
+    assert!(error.to_string().contains("the stream"), "{error}");
+    use_stream(&client, &node).await;
 }
 
 #[tokio::test]
@@ -112,7 +125,7 @@ async fn a_thousand_waits_do_not_delay_a_renewal() {
         _ => Action::Answer,
     })
     .await;
-    let client = patient(&node);
+    let client = patient(&node).await;
     let grant = acquire_grant(&client).await;
     let mut waits = JoinSet::new();
     for _ in 0..1_000 {
@@ -143,7 +156,7 @@ async fn renewals_are_not_delayed_by_acquires_beyond_the_limit() {
         _ => Action::Answer,
     })
     .await;
-    let client = patient(&node);
+    let client = patient(&node).await;
     let grant = acquire_grant(&client).await;
     let mut calls = JoinSet::new();
     for _ in 0..700 {
@@ -166,18 +179,48 @@ async fn renewals_are_not_delayed_by_acquires_beyond_the_limit() {
 }
 
 #[tokio::test]
-async fn a_node_without_pipeline_support_is_reported() {
-    let node = FakeNode::start(|_, _| Action::Answer).await;
-    node.configure(|node| node.lacks_pipeline = true);
-    let error = acquire(&client(&[&node.address], LONG_TIMEOUT))
-        .await
-        .unwrap_err();
-    assert_eq!(error.kind(), &ErrorKind::BadAnswer);
-    assert!(!error.may_retry());
-    assert!(
-        error.to_string().contains("does not support Pipeline"),
-        "{error}"
-    );
+async fn a_stream_is_left_to_its_waits_when_its_node_is_unavailable() {
+    let node = FakeNode::start(|call, before| match (call, before) {
+        ("acquire", _) => Action::Wait,
+        ("inspect", 0) => Action::Fail(Failure::new(Reason::NoLeader, "no leader is known")),
+        _ => Action::Answer,
+    })
+    .await;
+    let client = patient(&node).await;
+    let mut request = waiting_request(&client, LONG_TIMEOUT);
+    let fail_once = async {
+        wait_until("the request is in the queue", || node.count("acquire") == 1).await;
+        client.inspect(&"jobs".parse().unwrap()).await.unwrap();
+        use_stream(&client, &node).await;
+        assert_eq!((node.count("acquire"), node.streams()), (1, (2, 2)));
+    };
+    tokio::select! {
+        outcome = client.acquire_with(&mut request) => panic!("the wait has ended: {outcome:?}"),
+        () = fail_once => {}
+    }
+    wait_until("the old stream is closed", || node.streams() == (2, 1)).await;
+}
+
+#[tokio::test]
+async fn waits_keep_a_limited_number_of_retired_streams_open() {
+    let node = FakeNode::start(|call, before| match (call, before % 2) {
+        ("acquire", _) => Action::Wait,
+        ("inspect", 0) => Action::Fail(Failure::new(Reason::NoLeader, "no leader is known")),
+        _ => Action::Answer,
+    })
+    .await;
+    let client = patient(&node).await;
+    let mut waits = JoinSet::new();
+    for count in 1..=9 {
+        let waiter = client.clone();
+        let mut request = waiting_request(&client, LONG_TIMEOUT);
+        waits.spawn(async move { waiter.acquire_with(&mut request).await });
+        wait_until("the request waits", || node.count("acquire") == count).await;
+        client.inspect(&"jobs".parse().unwrap()).await.unwrap();
+        use_stream(&client, &node).await;
+    }
+    wait_until("the oldest wait moves", || node.count("acquire") == 10).await;
+    wait_until("its stream is closed", || node.streams() == (10, 9)).await;
 }
 
 #[tokio::test]
@@ -190,7 +233,7 @@ async fn a_failed_operation_has_the_details_of_a_failed_call() {
         _ => Action::Answer,
     })
     .await;
-    let client = client(&[&node.address], LONG_TIMEOUT);
+    let client = patient(&node).await;
     let grant = acquire_grant(&client).await;
     let (resource, holder) = (&grant.resource, &grant.holder);
     let released = client.release(resource, holder, grant.token.value());
@@ -210,7 +253,7 @@ async fn a_failed_operation_has_the_details_of_a_failed_call() {
 #[tokio::test]
 async fn dropping_a_client_closes_its_streams() {
     let node = FakeNode::start(|_, _| Action::Answer).await;
-    let client = patient(&node);
+    let client = patient(&node).await;
     acquire_grant(&client).await;
     drop(client);
     wait_until("no stream is open", || node.streams() == (1, 0)).await;
@@ -220,12 +263,12 @@ async fn dropping_a_client_closes_its_streams() {
 async fn an_idle_client_keeps_no_stream_open() {
     // Without an open stream the client sends no pings, which a proxy could object to (llm-d-kv-cache#359).
     let node = FakeNode::start(|_, _| Action::Answer).await;
-    let client = patient(&node);
+    let client = patient(&node).await;
     acquire_grant(&client).await;
     tokio::time::pause();
     tokio::time::advance(std::time::Duration::from_secs(9)).await;
     tokio::time::resume();
     wait_until("the idle stream is closed", || node.streams() == (1, 0)).await;
-    acquire_grant(&client).await;
+    use_stream(&client, &node).await;
     assert_eq!((client.resends(), node.streams()), (0, (2, 1)));
 }

@@ -30,6 +30,7 @@ pub mod rng;
 pub mod running;
 pub mod scratch;
 pub mod stacks;
+pub mod stream_proxy;
 pub mod test_client;
 pub mod waiting;
 pub mod workload;

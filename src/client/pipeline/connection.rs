@@ -1,9 +1,11 @@
-//! A connection to a node, with the `Pipeline` streams over it. Streams are opened when they are needed.
+//! A connection to a node, with the `Pipeline` streams over it. It opens streams when they are needed, and decides
+//! whether an operation uses one.
 
 use std::pin::pin;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use fencepost_proto::failure::Failure;
 use fencepost_proto::v1::pipeline_request::Operation;
 use fencepost_proto::v1::pipeline_response::Answer;
 use tokio::time::sleep;
@@ -11,21 +13,65 @@ use tokio::time::sleep;
 use crate::access_token::AuthorizedChannel;
 use crate::clock::{BootInstant, Clock};
 
-use super::stream::{PendingOperation, PipelineStream};
+use super::single_calls::{SingleCalls, Slot};
+use super::stream::{PendingOperation, Phase, PipelineStream};
 use super::{OperationClass, OperationError};
+
+/// The pause after a stream that did not work. It doubles with each further one.
+const PAUSE_MIN: Duration = Duration::from_secs(1);
+const PAUSE_MAX: Duration = Duration::from_secs(60);
+
+/// A wait stays where it was sent, and thousands of them may move to a node at once. So they give a new stream this
+/// much time to answer its probe. A waiter keeps its position for 2 s, of which the pings may have taken 1.5 s.
+const WAIT_PATIENCE: Duration = Duration::from_millis(250);
+
+/// Waits keep a retired stream open. Beyond this number of streams, those of the oldest one must retry.
+const RETIRED_MAX: usize = 8;
 
 pub(crate) struct Connection {
     channel: AuthorizedChannel,
     clock: Arc<dyn Clock>,
-    /// The open streams. All but the first exist because it had no room for another wait.
-    streams: Mutex<Vec<Arc<PipelineStream>>>,
+    uses_streams: bool,
+    streams: Mutex<Streams>,
+    single_calls: SingleCalls,
+}
+
+#[derive(Default)]
+struct Streams {
+    /// The oldest comes first. Several are ready only if one had no room for another wait.
+    open: Vec<Arc<PipelineStream>>,
+    /// The length and the end of the last pause, if the last stream did not work.
+    pause: Option<(Duration, BootInstant)>,
+    /// Until when waits prefer the new stream to a single call.
+    patient_until: Option<BootInstant>,
+}
+
+/// How to send an operation.
+enum Route {
+    Stream(Arc<PipelineStream>),
+    /// On this stream if it becomes ready within the duration, or before a single call has room.
+    NewStream(Arc<PipelineStream>, Duration),
+    SingleCall,
+}
+
+enum Submitted<'a> {
+    Stream(PendingOperation),
+    SingleCall(Slot<'a>, Operation),
 }
 
 impl Connection {
-    pub(crate) fn new(channel: AuthorizedChannel, clock: Arc<dyn Clock>) -> Self {
+    /// `connect` creates a channel to the node.
+    pub(crate) fn new(
+        connect: impl Fn() -> AuthorizedChannel + Send + Sync + 'static,
+        clock: Arc<dyn Clock>,
+        uses_streams: bool,
+    ) -> Self {
+        let channel = connect();
         Self {
+            single_calls: SingleCalls::new(channel.clone(), Box::new(connect)),
             channel,
             clock,
+            uses_streams,
             streams: Mutex::default(),
         }
     }
@@ -37,7 +83,7 @@ impl Connection {
 
     /// Sends `operation` and returns its response within `limit`.
     ///
-    /// If the future is dropped, an operation that was not sent yet is cancelled. A wait that was sent keeps
+    /// If the future is dropped, an operation that was not sent yet is cancelled. A wait that was sent on a stream keeps
     /// its slot until the node answers it.
     pub(crate) async fn call(
         &self,
@@ -46,57 +92,151 @@ impl Connection {
         limit: Duration,
     ) -> Result<Answer, OperationError> {
         let mut timeout = pin!(sleep(limit));
-        let mut pending = tokio::select! {
+        let submitted = tokio::select! {
             biased;
-            pending = self.submit(class, operation, limit) => pending,
+            submitted = self.submit(class, operation, limit) => submitted?,
             () = &mut timeout => return Err(OperationError::TimedOut { sent: false }),
         };
-        tokio::select! {
+        // The future of a single call is large, and an operation on a stream should not have to move it.
+        let call = match submitted {
+            Submitted::SingleCall(slot, operation) => Box::pin(slot.call(operation, limit)),
+            Submitted::Stream(mut pending) => {
+                return tokio::select! {
+                    biased;
+                    answer = pending.answer() => answer,
+                    () = &mut timeout => Err(OperationError::TimedOut { sent: pending.cancel_after_timeout() }),
+                };
+            }
+        };
+        let error = tokio::select! {
             biased;
-            answer = pending.answer() => answer,
-            () = &mut timeout => Err(OperationError::TimedOut { sent: pending.cancel_after_timeout(self.clock.now()) }),
+            answer = call => match answer {
+                Err(status) if Failure::from_status(&status).is_none() => OperationError::failed(status),
+                answer => return answer.map_err(OperationError::failed),
+            },
+            () = &mut timeout => OperationError::TimedOut { sent: true },
+        };
+        // The node is slow or down, which also explains why the last stream did not work.
+        self.streams().pause = None;
+        Err(error)
+    }
+
+    /// Retires the streams, because a response is overdue.
+    pub(crate) fn retire_streams(&self) {
+        for stream in &self.streams().open {
+            stream.retire();
         }
     }
 
-    /// Aborts the streams that have received nothing for too long, although a response is due.
-    pub(crate) fn abort_silent_streams(&self, now: BootInstant) {
-        let streams = self.streams.lock().unwrap_or_else(PoisonError::into_inner);
-        streams
-            .iter()
-            .for_each(|stream| stream.abort_if_silent(now));
-    }
-
-    /// Queues `operation` once its class has a free slot.
+    /// Queues `operation` on a stream, or finds room for a single call.
     async fn submit(
         &self,
         class: OperationClass,
         mut operation: Operation,
         limit: Duration,
-    ) -> PendingOperation {
-        loop {
-            let stream = self.stream(class);
-            match stream.submit(class, operation, limit, &*self.clock).await {
-                Ok(pending) => return pending,
-                // The stream was closed in the meantime. The next iteration opens a new one.
-                Err(unsent) => operation = unsent,
+    ) -> Result<Submitted<'_>, OperationError> {
+        let slot = loop {
+            match self.route(class) {
+                Route::Stream(stream) => match stream.submit(class, operation, limit).await {
+                    Ok(pending) => return Ok(Submitted::Stream(pending)),
+                    // The stream was closed, retired or filled in the meantime.
+                    Err(unsent) => operation = unsent,
+                },
+                Route::NewStream(stream, patience) => {
+                    let slot = self.slot_unless_probed(&stream, class, patience.min(limit / 4));
+                    if let Some(slot) = Box::pin(slot).await? {
+                        break slot;
+                    }
+                }
+                Route::SingleCall => break self.single_calls.slot(class).await,
             }
+        };
+        Ok(Submitted::SingleCall(slot, operation))
+    }
+
+    /// Returns the room for a single call, or `None` if the probe of `stream` has a result first.
+    async fn slot_unless_probed(
+        &self,
+        stream: &PipelineStream,
+        class: OperationClass,
+        patience: Duration,
+    ) -> Result<Option<Slot<'_>>, OperationError> {
+        let slot = async {
+            if !patience.is_zero() {
+                sleep(patience).await;
+            }
+            // If the node cannot be reached, all operations then fail together, and certainly have had no effect.
+            stream.connected().await;
+            self.single_calls.slot(class).await
+        };
+        tokio::select! {
+            biased;
+            probed = stream.probed() => match probed {
+                Ok(()) => Ok(None),
+                Err(status) => Err(OperationError::Failed { status, sent: false }),
+            },
+            slot = slot => Ok(Some(slot)),
         }
     }
 
-    /// For a wait, this reserves a slot on the stream.
-    fn stream(&self, class: OperationClass) -> Arc<PipelineStream> {
-        // Each change under the lock is complete, so the list is valid even after a panic in another thread.
-        let mut streams = self.streams.lock().unwrap_or_else(PoisonError::into_inner);
-        streams.retain(|stream| stream.is_open());
-        let has_slot = |stream: &&Arc<PipelineStream>| {
-            class != OperationClass::Wait || stream.try_reserve_wait()
-        };
-        if let Some(stream) = streams.iter().find(has_slot) {
-            return Arc::clone(stream);
+    fn route(&self, class: OperationClass) -> Route {
+        if !self.uses_streams {
+            return Route::SingleCall;
         }
-        let stream = PipelineStream::open(self.channel.clone());
-        streams.push(Arc::clone(&stream));
-        has_slot(&&stream);
+        let mut streams = self.streams();
+        let mut open = streams.open.iter();
+        if let Some(stream) = open.find(|stream| stream.accepts(class)) {
+            return Route::Stream(Arc::clone(stream));
+        }
+        let now = self.clock.now();
+        streams.remove_closed(now);
+        // A new stream may have become ready in the meantime.
+        let is_usable =
+            |stream: &&Arc<PipelineStream>| stream.phase().is_new() || stream.accepts(class);
+        let stream = match streams.open.iter().find(is_usable) {
+            Some(stream) => Arc::clone(stream),
+            None if streams.pause.is_some_and(|(_, until)| now < until) => {
+                return Route::SingleCall;
+            }
+            None => streams.add(self.channel.clone(), now),
+        };
+        let patient_until = streams.patient_until;
+        let patient_until = patient_until.filter(|_| class == OperationClass::Wait);
+        Route::NewStream(stream, patient_until.unwrap_or(now).since(now))
+    }
+
+    fn streams(&self) -> MutexGuard<'_, Streams> {
+        // Each change under the lock is complete, so the state is valid even after a panic in another thread.
+        self.streams.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Streams {
+    /// Forgets the streams that have ended, and starts a pause if one of them never worked.
+    fn remove_closed(&mut self, now: BootInstant) {
+        self.open.retain(|stream| {
+            match stream.phase() {
+                Phase::Refused => {
+                    let pause = self.pause.map_or(PAUSE_MIN, |(last, _)| last * 2);
+                    let pause = pause.min(PAUSE_MAX);
+                    self.pause = Some((pause, now.plus(pause)));
+                }
+                Phase::Closed => self.pause = None,
+                _ => return true,
+            }
+            false
+        });
+    }
+
+    fn add(&mut self, channel: AuthorizedChannel, now: BootInstant) -> Arc<PipelineStream> {
+        let in_phase = |phase| self.open.iter().filter(move |open| open.phase() == phase);
+        if let Some(oldest) = in_phase(Phase::Retired).rev().nth(RETIRED_MAX) {
+            oldest.abort("the node has failed too often");
+        }
+        let is_known_to_work = in_phase(Phase::Ready).next().is_some();
+        let stream = PipelineStream::open(channel, is_known_to_work);
+        self.open.push(Arc::clone(&stream));
+        self.patient_until = self.pause.is_none().then(|| now.plus(WAIT_PATIENCE));
         stream
     }
 }
@@ -104,11 +244,7 @@ impl Connection {
 impl Drop for Connection {
     /// No caller waits for a response now, because each call borrows the connection.
     fn drop(&mut self) {
-        let streams = self
-            .streams
-            .get_mut()
-            .unwrap_or_else(PoisonError::into_inner);
-        for stream in streams {
+        for stream in &self.streams().open {
             stream.abort("the client was dropped");
         }
     }

@@ -1,7 +1,13 @@
-//! Sends all operations of a client to a node over one `Pipeline` stream.
+//! Sends the operations of a client to a node over one `Pipeline` stream, or as single calls if no stream works.
 //!
 //! A thousand operations in flight need a single HTTP/2 stream, and those that are ready at the same time share
 //! one write.
+//!
+//! # Single calls
+//!
+//! A proxy may refuse or buffer streams. So a new stream first carries a *probe*, a request without an operation, and
+//! takes operations only after the response. Until then they are [single calls](single_calls). If the probe fails, the
+//! [`Connection`] opens the next stream after a pause.
 //!
 //! # Limits
 //!
@@ -12,13 +18,17 @@
 //!
 //! # Failures
 //!
-//! If a stream breaks, each operation in flight fails immediately. It had no effect if the connection had not taken
-//! it yet; otherwise its outcome is unknown. The caller then retries it on a new stream.
+//! If a stream ends, each operation in flight fails immediately. It had no effect if the connection had not taken
+//! it yet; otherwise its outcome is unknown, whatever the status of the stream says. The caller then retries it.
 //!
-//! HTTP/2 pings detect half-open connections. A proxy may still answer pings for a dead node, so a stream that
-//! receives no responses for [`SILENCE_TIMEOUT`](stream::SILENCE_TIMEOUT) is aborted as well.
+//! A load balancer keeps a stream at one node. So a stream is *retired* when its node is silent or unavailable: it takes
+//! no more operations, and ends with its last caller.
+//!
+//! HTTP/2 pings detect half-open connections, but a proxy may answer them for a dead node. So a stream also gets a
+//! probe when it is silent and no timeout would end that soon, as with waits. It is aborted if it stays silent.
 
 mod connection;
+mod single_calls;
 mod stream;
 
 pub(crate) use connection::Connection;

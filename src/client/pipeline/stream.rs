@@ -1,7 +1,8 @@
 //! One `Pipeline` stream: queued requests, operations in flight, and the task that reads the responses.
 
 use std::collections::{BTreeMap, VecDeque};
-use std::pin::Pin;
+use std::convert::Infallible;
+use std::pin::{Pin, pin};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
@@ -10,14 +11,15 @@ use fencepost_proto::v1::issuer_client::IssuerClient;
 use fencepost_proto::v1::pipeline_request::Operation;
 use fencepost_proto::v1::pipeline_response::Answer;
 use fencepost_proto::v1::{PipelineRequest, PipelineResponse};
-use tokio::sync::{Semaphore, oneshot};
+use futures_util::FutureExt as _;
+use tokio::sync::{Notify, Semaphore, oneshot};
 use tokio::task::AbortHandle;
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 use tokio_stream::Stream;
 use tonic::{Code, Status, Streaming};
 
 use crate::access_token::AuthorizedChannel;
-use crate::clock::{BootInstant, Clock};
+use crate::response::is_connect_error;
 
 use super::{OperationClass, OperationError};
 
@@ -32,11 +34,43 @@ const WAITS_MAX: usize = 512;
 /// sends no pings that a proxy could object to.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// A stream is aborted if it has unanswered operations and receives nothing for this time, even if the node
-/// answers pings. This is longer than a commit takes in a cluster with slow disks.
-pub(super) const SILENCE_TIMEOUT: Duration = Duration::from_secs(3);
+/// The time for the response to the first probe, including the connection. A node answers a probe without its disk or
+/// its leader.
+const OPEN_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// The silence before a later probe, and the time for any response after it. As for the pings of HTTP/2, their sum is
+/// below the 2 s for which a waiter keeps its position.
+const PROBE_INTERVAL: Duration = Duration::from_millis(500);
+const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
+
+const SILENT: &str = "the node sent nothing for too long";
 
 type Reply = Result<Answer, OperationError>;
+
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(super) enum Phase {
+    /// The connection has not taken the first probe yet.
+    #[default]
+    Connecting,
+    /// The first probe has no response yet.
+    Probing,
+    Ready,
+    /// It takes no more operations, and ends with its last caller.
+    Retired,
+    Closed,
+    /// It was closed without any response, and not for lack of a connection.
+    Refused,
+}
+
+impl Phase {
+    pub(super) fn is_new(self) -> bool {
+        matches!(self, Self::Connecting | Self::Probing)
+    }
+
+    fn is_closed(self) -> bool {
+        matches!(self, Self::Closed | Self::Refused)
+    }
+}
 
 /// One stream, shared by its callers, the connection that sends its requests, and its task.
 pub(super) struct PipelineStream {
@@ -44,6 +78,8 @@ pub(super) struct PipelineStream {
     request_slots: Semaphore,
     renewal_slots: Semaphore,
     maintenance_slots: Semaphore,
+    /// Is notified when a new stream enters another phase.
+    phase_changed: Notify,
     task: OnceLock<AbortHandle>,
 }
 
@@ -57,9 +93,42 @@ struct StreamState {
     waits: usize,
     /// Wakes the connection when there are new requests.
     waker: Option<Waker>,
-    /// When the first operation other than a wait was submitted since the last response.
-    silent_since: Option<BootInstant>,
-    is_closed: bool,
+    /// A caller has left since the last response. Callers that always leave before their timeout retire no stream.
+    has_lost_caller: bool,
+    phase: Phase,
+    /// Why a new stream found no connection.
+    connect_error: Option<Status>,
+}
+
+impl StreamState {
+    fn accepts(&self, class: OperationClass) -> bool {
+        self.phase == Phase::Ready && (class != OperationClass::Wait || self.waits < WAITS_MAX)
+    }
+
+    fn has_callers(&self) -> bool {
+        let mut operations = self.in_flight.values();
+        operations.any(|operation| operation.reply.is_some())
+    }
+
+    /// Queues a request, and returns its id.
+    fn push(&mut self, operation: Option<Operation>, limit: Duration) -> u64 {
+        self.last_id += 1;
+        self.queue.push_back(PipelineRequest {
+            id: self.last_id,
+            timeout_ms: u64::try_from(limit.as_millis()).unwrap_or(u64::MAX).max(1),
+            operation,
+        });
+        self.last_id
+    }
+}
+
+/// Unlocks the state, and wakes the connection.
+fn wake(mut state: MutexGuard<'_, StreamState>) {
+    let waker = state.waker.take();
+    drop(state);
+    if let Some(waker) = waker {
+        waker.wake();
+    }
 }
 
 struct InFlight {
@@ -77,40 +146,69 @@ impl InFlight {
 }
 
 impl PipelineStream {
-    /// Opens a stream over `channel`. If that fails, the first operation reports it.
-    pub(super) fn open(channel: AuthorizedChannel) -> Arc<Self> {
-        let stream = Arc::new(Self {
-            state: Mutex::default(),
+    fn new(phase: Phase) -> Arc<Self> {
+        Arc::new(Self {
+            state: Mutex::new(StreamState {
+                phase,
+                ..StreamState::default()
+            }),
             request_slots: Semaphore::new(REQUESTS_MAX),
             renewal_slots: Semaphore::new(RENEWALS_MAX),
             maintenance_slots: Semaphore::new(MAINTENANCE_MAX),
+            phase_changed: Notify::new(),
             task: OnceLock::new(),
+        })
+    }
+
+    /// Opens a stream over `channel`. If streams are known to work there, it is ready before its probe has a response.
+    pub(super) fn open(channel: AuthorizedChannel, is_known_to_work: bool) -> Arc<Self> {
+        let stream = Self::new(match is_known_to_work {
+            true => Phase::Ready,
+            false => Phase::Connecting,
         });
-        let task = tokio::spawn(run(channel, Arc::clone(&stream)));
+        stream.state().push(None, OPEN_TIMEOUT);
+        let task = tokio::spawn(run(channel, CloseOnDrop(Arc::clone(&stream))));
         // This is the only place that sets the cell.
         let _ = stream.task.set(task.abort_handle());
         stream
     }
 
-    pub(super) fn is_open(&self) -> bool {
-        !self.state().is_closed
+    pub(super) fn phase(&self) -> Phase {
+        self.state().phase
     }
 
-    /// Reserves a slot for one more wait. Returns false if there is none.
-    pub(super) fn try_reserve_wait(&self) -> bool {
-        let mut state = self.state();
-        let has_slot = state.waits < WAITS_MAX;
-        state.waits += usize::from(has_slot);
-        has_slot
+    /// Returns whether the stream is ready and, for a wait, has a free slot.
+    pub(super) fn accepts(&self, class: OperationClass) -> bool {
+        self.state().accepts(class)
     }
 
-    /// Queues `operation` once its class has a free slot. Returns the operation if the stream is closed.
+    /// Waits until the stream has a connection, or has ended.
+    pub(super) async fn connected(&self) {
+        self.wait_while(|phase| phase == Phase::Connecting).await;
+    }
+
+    /// Waits until the first probe has a response, or the stream has ended. Fails if there was no connection.
+    pub(super) async fn probed(&self) -> Result<(), Status> {
+        self.wait_while(Phase::is_new).await;
+        self.state().connect_error.clone().map_or(Ok(()), Err)
+    }
+
+    async fn wait_while(&self, condition: impl Fn(Phase) -> bool) {
+        loop {
+            let changed = self.phase_changed.notified();
+            if !condition(self.phase()) {
+                return;
+            }
+            changed.await;
+        }
+    }
+
+    /// Queues `operation` once its class has a free slot. Returns the operation if the stream does not accept it.
     pub(super) async fn submit(
         self: &Arc<Self>,
         class: OperationClass,
         operation: Operation,
         limit: Duration,
-        clock: &dyn Clock,
     ) -> Result<PendingOperation, Operation> {
         if let Some(slots) = self.slots(class) {
             match slots.acquire().await {
@@ -120,29 +218,44 @@ impl PipelineStream {
             }
         }
         let mut state = self.state();
-        if state.is_closed {
+        if !state.accepts(class) {
             return Err(operation);
         }
-        state.last_id += 1;
-        let id = state.last_id;
+        state.waits += usize::from(class == OperationClass::Wait);
+        let id = state.push(Some(operation), limit);
         let (reply, answer) = oneshot::channel();
         let reply = Some(reply);
         state.in_flight.insert(id, InFlight { class, reply });
-        state.queue.push_back(PipelineRequest {
-            id,
-            timeout_ms: u64::try_from(limit.as_millis()).unwrap_or(u64::MAX).max(1),
-            operation: Some(operation),
-        });
-        if class != OperationClass::Wait && state.silent_since.is_none() {
-            state.silent_since = Some(clock.now());
-        }
-        let waker = state.waker.take();
-        drop(state);
-        if let Some(waker) = waker {
-            waker.wake();
-        }
+        wake(state);
         let stream = Arc::clone(self);
         Ok(PendingOperation { stream, id, answer })
+    }
+
+    /// Runs while no response arrives. Returns why the stream should end.
+    async fn watch_silence(&self) -> &'static str {
+        let mut idle = pin!(sleep(IDLE_TIMEOUT));
+        loop {
+            sleep(PROBE_INTERVAL).await;
+            if self.probe_if_needed() {
+                sleep(PROBE_TIMEOUT).await;
+                return SILENT;
+            }
+            if idle.as_mut().now_or_never().is_some() && self.close_if_idle() {
+                return "the stream was idle";
+            }
+        }
+    }
+
+    /// Sends a probe if no timeout would reveal soon that the stream is stuck. Returns whether it did.
+    fn probe_if_needed(&self) -> bool {
+        let mut state = self.state();
+        let has_waiters = state.waits > 0 && state.has_callers();
+        let is_needed = has_waiters || state.has_lost_caller;
+        if is_needed {
+            state.push(None, PROBE_TIMEOUT);
+            wake(state);
+        }
+        is_needed
     }
 
     /// Moves all queued requests to `taken`, or registers the waker. Returns false if no further request can
@@ -151,58 +264,93 @@ impl PipelineStream {
         let mut state = self.state();
         if state.queue.is_empty() {
             state.waker = Some(context.waker().clone());
-            return !state.is_closed;
+            return !state.phase.is_closed();
         }
         std::mem::swap(taken, &mut state.queue);
+        if state.phase == Phase::Connecting {
+            state.phase = Phase::Probing;
+            self.phase_changed.notify_waiters();
+        }
         true
     }
 
     fn deliver(&self, response: PipelineResponse) {
         let mut state = self.state();
-        state.silent_since = None;
-        let Some(operation) = state.in_flight.remove(&response.id) else {
-            return;
-        };
-        self.release_slot(&mut state, operation.class);
+        state.has_lost_caller = false;
+        if state.phase.is_new() {
+            state.phase = Phase::Ready;
+            self.phase_changed.notify_waiters();
+        }
+        let operation = state.in_flight.remove(&response.id);
+        if let Some(operation) = &operation {
+            self.release_slot(&mut state, operation.class);
+        }
+        let is_retired = state.phase == Phase::Retired;
         drop(state);
         let reply = match response.answer {
-            Some(Answer::Failure(failure)) => Err(failure.into()),
+            Some(Answer::Failure(failure)) => {
+                let code = Code::from_i32(failure.code);
+                // Before the caller learns of it, so that its retry takes another way.
+                if matches!(code, Code::Unavailable | Code::DeadlineExceeded) {
+                    self.retire();
+                }
+                Err(failure.into())
+            }
             Some(answer) => Ok(answer),
             None => Err(OperationError::failed(Status::internal(
                 "the response contains no answer",
             ))),
         };
-        operation.complete(reply);
+        if let Some(operation) = operation {
+            operation.complete(reply);
+        }
+        if is_retired {
+            self.close_if_idle();
+        }
+    }
+
+    /// Lets a ready stream take no more operations.
+    pub(super) fn retire(&self) {
+        let mut state = self.state();
+        if state.phase != Phase::Ready {
+            return;
+        }
+        state.phase = Phase::Retired;
+        drop(state);
+        self.close_slots();
+        self.close_if_idle();
     }
 
     /// Closes the stream because of `status`. All operations in flight fail.
     fn close(&self, status: &Status) {
         let mut state = self.state();
-        state.is_closed = true;
+        state.phase = match state.phase {
+            Phase::Connecting if is_connect_error(status) => {
+                state.connect_error = Some(status.clone());
+                Phase::Closed
+            }
+            Phase::Connecting | Phase::Probing | Phase::Refused => Phase::Refused,
+            Phase::Ready | Phase::Retired | Phase::Closed => Phase::Closed,
+        };
         let first_unsent = state.queue.front().map_or(u64::MAX, |request| request.id);
         state.queue.clear();
         let in_flight = std::mem::take(&mut state.in_flight);
-        let waker = state.waker.take();
-        drop(state);
-        // Callers that wait for a slot continue on another stream.
-        self.request_slots.close();
-        self.renewal_slots.close();
-        self.maintenance_slots.close();
-        if let Some(waker) = waker {
-            waker.wake();
-        }
+        wake(state);
+        self.close_slots();
+        self.phase_changed.notify_waiters();
         for (id, operation) in in_flight {
-            let status = status.clone();
+            // The code and the details are those of the stream. The node may have executed the operation.
+            let status = Status::unavailable(status.message());
             let sent = id < first_unsent;
             operation.complete(Err(OperationError::Failed { status, sent }));
         }
     }
 
-    pub(super) fn abort_if_silent(&self, now: BootInstant) {
-        let silent_since = self.state().silent_since;
-        if silent_since.is_some_and(|since| now.since(since) >= SILENCE_TIMEOUT) {
-            self.abort("the node sent nothing for too long");
-        }
+    /// Callers that wait for a slot continue elsewhere.
+    fn close_slots(&self) {
+        self.request_slots.close();
+        self.renewal_slots.close();
+        self.maintenance_slots.close();
     }
 
     pub(super) fn abort(&self, reason: &'static str) {
@@ -212,19 +360,19 @@ impl PipelineStream {
         }
     }
 
-    /// Closes the stream if no caller waits for a response. Returns whether it did.
+    /// Aborts the stream if no caller waits for a response. Returns whether it did.
     fn close_if_idle(&self) -> bool {
         let mut state = self.state();
-        let idle = state
-            .in_flight
-            .values()
-            .all(|operation| operation.reply.is_none());
-        state.is_closed |= idle;
-        drop(state);
-        if idle {
-            self.close(&Status::unavailable("the stream was idle"));
+        if state.has_callers() {
+            return false;
         }
-        idle
+        // Under the same lock, so that no operation comes in between.
+        if state.phase == Phase::Ready {
+            state.phase = Phase::Closed;
+        }
+        drop(state);
+        self.abort("the stream was idle");
+        true
     }
 
     /// Cancels operation `id`, because its caller has stopped waiting. Returns whether the request may have
@@ -244,6 +392,12 @@ impl PipelineStream {
                 self.release_slot(&mut state, class);
             }
             None => {}
+        }
+        state.has_lost_caller = true;
+        let is_retired = state.phase == Phase::Retired;
+        drop(state);
+        if is_retired {
+            self.close_if_idle();
         }
         sent
     }
@@ -286,12 +440,12 @@ impl PendingOperation {
         reply.map_err(|_| lost()).flatten()
     }
 
-    /// Cancels the operation because its timeout expired. Returns whether the request may have been sent. If
-    /// the stream has received nothing for too long, it is aborted.
-    pub(super) fn cancel_after_timeout(&mut self, now: BootInstant) -> bool {
+    /// Cancels the operation because its timeout expired, and retires the stream. Returns whether the request may have
+    /// been sent.
+    pub(super) fn cancel_after_timeout(&mut self) -> bool {
         let sent = self.stream.cancel(self.id);
         self.id = 0;
-        self.stream.abort_if_silent(now);
+        self.stream.retire();
         sent
     }
 }
@@ -317,33 +471,40 @@ impl Drop for CloseOnDrop {
 }
 
 /// Opens the stream and delivers its responses until it ends.
-async fn run(channel: AuthorizedChannel, stream: Arc<PipelineStream>) {
-    let _close_on_drop = CloseOnDrop(Arc::clone(&stream));
-    let requests = RequestStream::new(Arc::clone(&stream));
-    let status = match IssuerClient::new(channel).pipeline(requests).await {
-        Ok(answers) => read_responses(answers.into_inner(), &stream).await,
-        Err(status) if status.code() == Code::Unimplemented => Status::unimplemented(
-            "the node does not support Pipeline: its version is older than this client's",
-        ),
-        Err(status) => status,
-    };
-    stream.close(&status);
+async fn run(channel: AuthorizedChannel, close_on_drop: CloseOnDrop) {
+    let Err(status) = read_responses(channel, &close_on_drop.0).await;
+    close_on_drop.0.close(&status);
 }
 
-/// Delivers responses. Returns why the stream ended.
 async fn read_responses(
-    mut answers: Streaming<PipelineResponse>,
-    stream: &PipelineStream,
-) -> Status {
+    channel: AuthorizedChannel,
+    stream: &Arc<PipelineStream>,
+) -> Result<Infallible, Status> {
+    let open = async {
+        let requests = RequestStream::new(Arc::clone(stream));
+        let answers = IssuerClient::new(channel).pipeline(requests).await?;
+        let mut answers = answers.into_inner();
+        receive(&mut answers, stream).await.map(|()| answers)
+    };
+    let opened = timeout(OPEN_TIMEOUT, open).await;
+    let mut answers = opened.map_err(|_| Status::unavailable(SILENT))??;
     loop {
-        match timeout(IDLE_TIMEOUT, answers.message()).await {
-            Ok(Ok(Some(response))) => stream.deliver(response),
-            Ok(Ok(None)) => return Status::unavailable("the node closed the stream"),
-            Ok(Err(status)) => return status,
-            Err(_idle) if stream.close_if_idle() => return Status::unavailable("idle"),
-            Err(_idle) => {}
+        tokio::select! {
+            biased;
+            received = receive(&mut answers, stream) => received?,
+            reason = stream.watch_silence() => return Err(Status::unavailable(reason)),
         }
     }
+}
+
+/// Delivers the next response.
+async fn receive(
+    answers: &mut Streaming<PipelineResponse>,
+    stream: &PipelineStream,
+) -> Result<(), Status> {
+    let response = answers.message().await?;
+    stream.deliver(response.ok_or_else(|| Status::unavailable("the node closed the stream"))?);
+    Ok(())
 }
 
 /// The requests of one stream, as the connection reads them.
@@ -382,33 +543,27 @@ impl Stream for RequestStream {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::clock::BootClock;
     use fencepost_proto::v1::{InspectRequest, InspectResponse};
 
     /// A stream without a connection.
     fn stream() -> Arc<PipelineStream> {
-        Arc::new(PipelineStream {
-            state: Mutex::default(),
-            request_slots: Semaphore::new(REQUESTS_MAX),
-            renewal_slots: Semaphore::new(RENEWALS_MAX),
-            maintenance_slots: Semaphore::new(MAINTENANCE_MAX),
-            task: OnceLock::new(),
-        })
+        PipelineStream::new(Phase::Ready)
     }
 
     async fn submit(stream: &Arc<PipelineStream>, class: OperationClass) -> PendingOperation {
         let operation = Operation::Inspect(InspectRequest::default());
-        let pending = stream.submit(class, operation, Duration::from_secs(1), &BootClock);
+        let pending = stream.submit(class, operation, Duration::from_secs(1));
         match pending.await {
             Ok(pending) => pending,
             Err(_) => panic!("the stream is open"),
         }
     }
 
-    /// The ids of the requests that the connection takes now.
+    /// The ids of the operations that the connection takes now.
     fn taken(stream: &PipelineStream) -> Vec<u64> {
         let mut taken = VecDeque::new();
         stream.take_queued(&mut taken, &Context::from_waker(Waker::noop()));
+        taken.retain(|request| request.operation.is_some());
         taken.iter().map(|request| request.id).collect()
     }
 
@@ -433,7 +588,7 @@ mod tests {
         stream.close(&Status::unavailable("gone"));
         assert!(was_sent(first.answer().await));
         assert!(!was_sent(second.answer().await));
-        assert!(!stream.is_open());
+        assert_eq!(stream.phase(), Phase::Closed);
     }
 
     #[tokio::test]
@@ -454,43 +609,42 @@ mod tests {
     #[tokio::test]
     async fn a_cancelled_wait_keeps_its_slot_until_the_node_answers() {
         let stream = stream();
-        assert!(stream.try_reserve_wait());
         drop(submit(&stream, OperationClass::Wait).await);
         assert_eq!(stream.state().waits, 0, "the wait was never sent");
 
-        assert!(stream.try_reserve_wait());
         let wait = submit(&stream, OperationClass::Wait).await;
-        assert_eq!(taken(&stream), [2]);
+        let id = wait.id;
+        assert_eq!(taken(&stream), [id]);
         drop(wait);
         assert_eq!(stream.state().waits, 1);
-        respond(&stream, 2);
+        respond(&stream, id);
         assert_eq!(stream.state().waits, 0);
         assert!(stream.close_if_idle());
     }
 
     #[tokio::test]
-    async fn a_silent_stream_is_aborted_unless_only_waits_are_in_flight() {
+    async fn a_timeout_retires_the_stream_and_its_last_caller_closes_it() {
         let stream = stream();
-        let later = |after: Duration| BootClock.now().plus(after);
         let mut wait = submit(&stream, OperationClass::Wait).await;
-        assert_eq!(taken(&stream), [1]);
-        assert!(wait.cancel_after_timeout(later(SILENCE_TIMEOUT * 9)));
-        assert!(stream.is_open());
-
         let mut request = submit(&stream, OperationClass::Request).await;
-        assert_eq!(taken(&stream), [2]);
-        assert!(request.cancel_after_timeout(later(SILENCE_TIMEOUT / 2)));
-        assert!(
-            stream.is_open(),
-            "a cluster with slow disks may take as long"
-        );
-        let (mut request, mut other) = (
-            submit(&stream, OperationClass::Request).await,
-            submit(&stream, OperationClass::Maintenance).await,
-        );
-        assert_eq!(taken(&stream), [3, 4]);
-        assert!(request.cancel_after_timeout(later(SILENCE_TIMEOUT)));
-        assert!(!stream.is_open());
-        assert!(was_sent(other.answer().await));
+        assert_eq!(taken(&stream), [1, 2]);
+        assert!(request.cancel_after_timeout());
+        assert_eq!(stream.phase(), Phase::Retired);
+        respond(&stream, 1);
+        assert!(wait.answer().await.is_ok());
+        assert_eq!(stream.phase(), Phase::Closed);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_silent_stream_ends_early_only_if_no_timeout_watches_it() {
+        let stream = stream();
+        let watch = || timeout(IDLE_TIMEOUT * 2, stream.watch_silence());
+        let request = submit(&stream, OperationClass::Request).await;
+        assert!(watch().await.is_err(), "its disks may be slow");
+        drop(request);
+        assert_eq!(watch().await, Ok(SILENT));
+        respond(&stream, 2);
+        let _wait = submit(&stream, OperationClass::Wait).await;
+        assert_eq!(watch().await, Ok(SILENT));
     }
 }

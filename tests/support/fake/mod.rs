@@ -43,7 +43,7 @@ pub enum Action {
     Ended(EndedHow),
     /// Reports that the grant to be renewed does not exist.
     UnknownGrant,
-    /// Closes the stream of the call without a status.
+    /// Closes the stream of the call without a status. A single call fails as it would behind a proxy.
     CloseStream,
     /// Sends these steps to a watch, and then nothing.
     Watch(Vec<watch::Step>),
@@ -104,6 +104,7 @@ struct NodeState {
     timeouts: Vec<Option<String>>,
     streams: usize,
     open_streams: usize,
+    stream_operations: usize,
 }
 
 impl FakeNode {
@@ -164,6 +165,7 @@ impl FakeNode {
             timeouts: Vec::new(),
             streams: 0,
             open_streams: 0,
+            stream_operations: 0,
         })));
         let server = tonic::transport::Server::builder()
             .add_service(IssuerServer::new(node.clone()))
@@ -213,6 +215,11 @@ impl FakeNode {
     pub fn streams(&self) -> (usize, usize) {
         let state = self.node.0.lock().unwrap();
         (state.streams, state.open_streams)
+    }
+
+    /// The number of operations that have arrived on streams.
+    pub fn stream_operations(&self) -> usize {
+        self.node.0.lock().unwrap().stream_operations
     }
 
     /// The `grpc-timeout` of each call so far, or the timeout of the operation.

@@ -4,6 +4,7 @@ use std::pin::Pin;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
+use fencepost_proto::failure::Failure;
 use fencepost_proto::v1::issuer_server::Issuer;
 use fencepost_proto::v1::pipeline_request::Operation;
 use fencepost_proto::v1::pipeline_response::Answer;
@@ -76,13 +77,9 @@ async fn run(node: NodeService, mut requests: Streaming<PipelineRequest>, out: A
 /// Returns `None` if the stream is to be closed.
 async fn process(node: NodeService, request: PipelineRequest) -> Option<PipelineResponse> {
     let timeout = Duration::from_millis(request.timeout_ms);
-    let answer = match request.operation.unwrap() {
-        Operation::Acquire(message) => node.acquire(call(message, timeout)).await.map(acquire),
-        Operation::Renew(message) => node.renew(call(message, timeout)).await.map(renew),
-        Operation::Release(message) => node.release(call(message, timeout)).await.map(release),
-        Operation::Withdraw(message) => node.withdraw(call(message, timeout)).await.map(withdraw),
-        Operation::Inspect(message) => node.inspect(call(message, timeout)).await.map(inspect),
-        Operation::List(message) => node.list(call(message, timeout)).await.map(list),
+    let answer = match request.operation {
+        Some(operation) => execute(&node, operation, timeout).await,
+        None => Err(Failure::invalid("operation", "one of the operations").into_status()),
     };
     let answer = match answer {
         Err(status) if status.message() == CLOSE_STREAM => return None,
@@ -95,6 +92,22 @@ async fn process(node: NodeService, request: PipelineRequest) -> Option<Pipeline
     };
     let (id, answer) = (request.id, Some(answer));
     Some(PipelineResponse { id, answer })
+}
+
+async fn execute(
+    node: &NodeService,
+    operation: Operation,
+    timeout: Duration,
+) -> Result<Answer, Status> {
+    node.0.lock().unwrap().stream_operations += 1;
+    match operation {
+        Operation::Acquire(message) => node.acquire(call(message, timeout)).await.map(acquire),
+        Operation::Renew(message) => node.renew(call(message, timeout)).await.map(renew),
+        Operation::Release(message) => node.release(call(message, timeout)).await.map(release),
+        Operation::Withdraw(message) => node.withdraw(call(message, timeout)).await.map(withdraw),
+        Operation::Inspect(message) => node.inspect(call(message, timeout)).await.map(inspect),
+        Operation::List(message) => node.list(call(message, timeout)).await.map(list),
+    }
 }
 
 fn call<T>(message: T, timeout: Duration) -> Request<T> {
