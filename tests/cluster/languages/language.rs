@@ -24,11 +24,15 @@ pub(super) const TYPESCRIPT: Language = Language::new("typescript");
 /// The variable that turns the test binary into the Rust driver.
 pub(super) const BE_DRIVER: &str = "FENCEPOST_TEST_BE_DRIVER";
 
+/// If this variable is `1`, the clients use no streams, except in the case `streams`.
+const SINGLE_CALLS: &str = "FENCEPOST_TEST_SINGLE_CALLS";
+
 #[derive(Clone, Copy)]
 pub(super) struct Language {
     pub(super) name: &'static str,
     argument: Option<&'static str>,
     timeout: Option<Duration>,
+    single_calls: Option<bool>,
 }
 
 impl Language {
@@ -37,6 +41,7 @@ impl Language {
             name,
             argument: None,
             timeout: None,
+            single_calls: None,
         }
     }
 
@@ -49,6 +54,21 @@ impl Language {
     pub(super) const fn with_timeout(mut self, timeout: Duration) -> Self {
         self.timeout = Some(timeout);
         self
+    }
+
+    /// Turns the client's setting for single calls on or off, whatever [`SINGLE_CALLS`] says.
+    pub(super) const fn with_single_calls(mut self, single_calls: bool) -> Self {
+        self.single_calls = Some(single_calls);
+        self
+    }
+
+    fn has_single_calls(self) -> bool {
+        let from_env = || env::var_os(SINGLE_CALLS).is_some_and(|value| value == "1");
+        self.single_calls.unwrap_or_else(from_env)
+    }
+
+    pub(super) fn uses_streams(self) -> bool {
+        self.name != PYTHON.name && !self.has_single_calls()
     }
 
     /// Whether a hold can have a minimum and a maximum. In Rust, only `fencepost hold` has a minimum.
@@ -72,6 +92,9 @@ impl Language {
             .env("FENCEPOST_ENDPOINTS", endpoints);
         if let Some(timeout) = self.timeout {
             command.env("FENCEPOST_TIMEOUT", format!("{}s", timeout.as_secs()));
+        }
+        if self.has_single_calls() {
+            command.env("FENCEPOST_SINGLE_CALLS", "true");
         }
         command
     }

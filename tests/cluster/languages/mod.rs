@@ -13,6 +13,9 @@
 //! FENCEPOST_TEST_DRIVER=/path/to/driver cargo test --test cluster languages::rust:: -- --include-ignored
 //! ```
 //!
+//! With `FENCEPOST_TEST_SINGLE_CALLS=1`, the clients use no streams. A client that has none needs this variable, and
+//! `--skip streams`.
+//!
 //! A JVM is expensive to start, so each case runs several steps with one driver and one cluster. Steps judge by the
 //! order of events. Those whose subject is a deadline of the protocol run as [`trials`].
 
@@ -40,6 +43,7 @@ mod security;
 mod several;
 mod slot_marks;
 mod slots;
+mod streams;
 mod trials;
 mod wrong;
 
@@ -105,14 +109,15 @@ mod rust {
     }
 
     long_cases! { RUST, #[ignore = "needs up to half a minute"] }
+    cases! { RUST, #[ignore = "needs up to half a minute"], streams::streams }
 }
 
 mod go {
-    package_cases! { GO, #[ignore = "needs .ci/clients/go build"] }
+    package_cases! { GO, #[ignore = "needs .ci/clients/go build"], streams::streams }
 }
 
 mod java {
-    package_cases! { JAVA, #[ignore = "needs .ci/clients/java build"], programs::shedlock }
+    package_cases! { JAVA, #[ignore = "needs .ci/clients/java build"], programs::shedlock, streams::streams }
 }
 
 mod python {
@@ -131,5 +136,8 @@ mod python_async {
 }
 
 mod typescript {
-    package_cases! { TYPESCRIPT, #[ignore = "needs .ci/clients/typescript build"], programs::fastify_service }
+    package_cases! {
+        TYPESCRIPT, #[ignore = "needs .ci/clients/typescript build"],
+        programs::fastify_service, streams::streams
+    }
 }

@@ -3,7 +3,9 @@
 use std::time::Duration;
 
 use fencepost_testing::{
+    nodes::Cluster,
     proxy::{Direction, Proxy},
+    stream_proxy::StreamProxy,
     waiting::{TIMEOUT, eventually},
 };
 use tokio::time::sleep;
@@ -12,6 +14,7 @@ use super::{
     commands::{LONG, NO_WAIT, token},
     fixture::Fixture,
     language::Language,
+    streams::use_stream,
     trials::meets_deadline,
 };
 
@@ -19,10 +22,24 @@ use super::{
 const OBSERVATION: Duration = Duration::from_millis(2_500);
 
 pub(super) async fn bad_network(language: Language) {
-    let (fixture, proxy) = Fixture::with_proxy(language).await;
-    a_lost_grant_is_replayed(&fixture, &proxy).await;
-    a_cancelled_request_releases_its_lost_grant(&fixture, &proxy).await;
-    a_repeated_release_is_no_loss(&fixture, &proxy).await;
+    let mut cluster = Cluster::new(1).await;
+    let streams = StreamProxy::start(cluster.layout.client_address(1)).await;
+    let proxy = Proxy::start(streams.address());
+    let address = proxy.address().to_string();
+    cluster.set_flag("advertise", &address);
+    let fixture = Fixture::new(language, &address, cluster).await;
+    // After a broken connection, a client would make single calls for a while.
+    let hold_responses = async || {
+        if language.uses_streams() {
+            use_stream(&fixture.driver, &streams).await;
+            proxy.hold(Direction::Responses);
+        } else {
+            hold_responses(&fixture, &proxy).await;
+        }
+    };
+    a_lost_grant_is_replayed(&fixture, &proxy, &hold_responses).await;
+    a_cancelled_request_releases_its_lost_grant(&fixture, &proxy, &hold_responses).await;
+    a_repeated_release_is_no_loss(&fixture, &proxy, &hold_responses).await;
     waiting_writes_no_log_entries(&fixture).await;
     a_detached_waiter_joins_the_queue_again(&fixture, &proxy).await;
     a_waiter_keeps_its_position_on_a_slow_link(&fixture, &proxy).await;
@@ -34,8 +51,12 @@ pub(super) async fn hold_responses(fixture: &Fixture, proxy: &Proxy) {
     proxy.hold(Direction::Responses);
 }
 
-async fn a_lost_grant_is_replayed(fixture: &Fixture, proxy: &Proxy) {
-    hold_responses(fixture, proxy).await;
+async fn a_lost_grant_is_replayed(
+    fixture: &Fixture,
+    proxy: &Proxy,
+    hold_responses: impl AsyncFn(),
+) {
+    hold_responses().await;
     fixture.driver.request("replayed", LONG, NO_WAIT);
     let issued = fixture.wait_for_token("replayed").await;
     proxy.heal();
@@ -48,8 +69,9 @@ async fn a_lost_grant_is_replayed(fixture: &Fixture, proxy: &Proxy) {
 async fn a_cancelled_request_releases_its_lost_grant(
     fixture @ Fixture { driver, .. }: &Fixture,
     proxy: &Proxy,
+    hold_responses: impl AsyncFn(),
 ) {
-    hold_responses(fixture, proxy).await;
+    hold_responses().await;
     driver.request("cancelled", LONG, NO_WAIT);
     fixture.wait_for_grant("cancelled").await;
     driver.send("cancel", "cancelled");
@@ -58,9 +80,13 @@ async fn a_cancelled_request_releases_its_lost_grant(
     fixture.wait_until_free("cancelled").await;
 }
 
-async fn a_repeated_release_is_no_loss(fixture @ Fixture { driver, .. }: &Fixture, proxy: &Proxy) {
+async fn a_repeated_release_is_no_loss(
+    fixture @ Fixture { driver, .. }: &Fixture,
+    proxy: &Proxy,
+    hold_responses: impl AsyncFn(),
+) {
     driver.hold("released", LONG).await;
-    hold_responses(fixture, proxy).await;
+    hold_responses().await;
     driver.send("release", "released");
     fixture.wait_until_free("released").await;
     proxy.heal();
