@@ -75,7 +75,7 @@ async fn burst_until(what: &str, driver: &Driver, condition: impl Fn() -> bool) 
 fn start_burst(driver: &Driver) -> String {
     let id = unique("burst");
     let fields =
-        json!({"prefix": format!("{id}/"), "holders": 2, "duration_ms": BURST.as_millis()});
+        json!({"prefix": format!("{id}/"), "holders": 8, "duration_ms": BURST.as_millis()});
     driver.send_with("cycle", &id, fields);
     id
 }
