@@ -84,6 +84,7 @@ type attempts struct {
 	backoff backoff
 	node    *node // nil before the first attempt
 	urgent  bool  // a waiter may have a position, which it must not lose in the limiter
+	wasCut  bool  // the last attempt failed only because its stream ended
 }
 
 func (c *Client) newAttempts(options callOptions) attempts {
@@ -117,6 +118,7 @@ func (a *attempts) next(ctx context.Context, send sendFunc) (result response, er
 		err = c.cluster.observe(result.GetHeader())
 	}
 	if err != nil {
+		_, a.wasCut = err.(streamEnded)
 		return nil, annotate(a.node.String()+": ", err, "")
 	}
 	c.router.answered(a.node, result.GetHeader().Leader.GetAddress())
@@ -144,8 +146,13 @@ func (a *attempts) send(ctx context.Context, send sendFunc) (response, error) {
 	return send(ctx, ch)
 }
 
-// failed moves to another node, and returns the pause before the next attempt.
+// failed chooses the next node, and returns the pause before the next attempt.
 func (a *attempts) failed(err error) time.Duration {
+	if a.wasCut {
+		// Proxies limit the size and the age of streams. If the node is dead, it refuses the single call.
+		a.wasCut, a.urgent = false, a.options.waits
+		return 0
+	}
 	roundLength := 1
 	if a.node != nil {
 		a.node, roundLength = a.client.router.failed(a.node)

@@ -14,8 +14,8 @@ import (
 )
 
 const (
-	// maxStreamed limits the waits of a stream, and separately its other operations. A node accepts
-	// this many without flow control.
+	// maxStreamed limits the waits of a stream, and separately its other operations. By default, a node
+	// accepts this many without flow control.
 	maxStreamed = 512
 	// streamOpenTimeout is how long a new stream may stay silent: a proxy may buffer it forever.
 	streamOpenTimeout = 5 * time.Second
@@ -52,6 +52,13 @@ type stream struct {
 	silent     bool  // it has had no response since the last probe
 	failure    error // why it has ended
 }
+
+// streamEnded is the error of an attempt whose stream ended before the response.
+type streamEnded string
+
+func (e streamEnded) Error() string { return "the stream has ended: " + string(e) }
+
+func (e streamEnded) GRPCStatus() *status.Status { return status.New(codes.Unavailable, e.Error()) }
 
 type operation struct {
 	response chan *pb.PipelineResponse // closed if the stream ends first
@@ -235,7 +242,7 @@ func (p *pipeline) end(s *stream, err error) {
 	p.retireLocked(s)
 	s.timer.Stop()
 	close(s.requests)
-	s.failure = status.Error(codes.Unavailable, "the stream has ended: "+status.Convert(err).Message())
+	s.failure = streamEnded(status.Convert(err).Message())
 	for _, op := range s.unanswered {
 		close(op.response)
 	}

@@ -157,8 +157,8 @@ func TestEndOfAStreamHasAnUnknownEffect(t *testing.T) {
 			time.AfterFunc(100*ms, func() { f.stream(1).end <- end })
 			failure, _ := errors.AsType[*CallError](f.run(f.mustNotRun))
 			equal(f, failure.CanHaveHadEffect(), true)
-			f.wantCalls("Acquire1 Acquire2 Withdraw2")
-			between(f, f.elapsed(), 100*ms, 100*ms+minPause)
+			f.wantCalls("Acquire1 Acquire1 Withdraw1") // The node has not failed.
+			equal(f, f.elapsed(), 100*ms)
 		})
 	}
 }
