@@ -33,6 +33,9 @@ final class Attempt<Q, R> extends ClientCall.Listener<R> {
 
   final Deadline limit;
 
+  /** Whether the attempt has failed because its stream ended. */
+  volatile boolean streamEnded;
+
   private final Context context;
   private final Rpc<Q, R> rpc;
   private final Q request;

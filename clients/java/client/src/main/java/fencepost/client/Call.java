@@ -31,6 +31,9 @@ final class Call<Q, R> {
   /** Whether the next attempt is a retry. No stream carries one, because it may be stuck. */
   boolean isRetry;
 
+  /** Whether the last attempt has failed because its stream ended. */
+  boolean streamEnded;
+
   /** Whether an attempt can have changed anything in the cluster, or may still do so. */
   boolean canHaveHadEffect;
 

@@ -26,6 +26,9 @@ final class Pipeline extends ClientCall.Listener<PipelineResponse> {
   /** The limit for waits, and for other operations. gRPC itself would buffer any number. */
   static final int OPERATIONS_MAX = 512;
 
+  /** Well below the number of responses that {@link #open} asks gRPC for. */
+  private static final long REQUESTS_MAX = 1 << 30;
+
   private static final long OPENING_MS = 5_000;
   private static final long IDLE_MS = 10_000;
   private static final long ABANDONED_MS = 1_000;
@@ -148,7 +151,7 @@ final class Pipeline extends ClientCall.Listener<PipelineResponse> {
           Status.DEADLINE_EXCEEDED.withDescription("no response to a probe of the stream");
       waiting().forEach(attempt -> attempt.fail(failure.asRuntimeException()));
     }
-    if (seemsStuck()) {
+    if (seemsStuck() || lastId.get() >= REQUESTS_MAX) {
       retire();
     }
     if (isAwaited()) {
@@ -215,6 +218,7 @@ final class Pipeline extends ClientCall.Listener<PipelineResponse> {
     for (Long id : unanswered.keySet()) {
       Attempt<?, ?> attempt = unanswered.remove(id);
       if (attempt != null) {
+        attempt.streamEnded = true;
         attempt.fail(failure.asRuntimeException());
       }
     }

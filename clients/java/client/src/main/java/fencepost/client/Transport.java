@@ -96,6 +96,7 @@ final class Transport {
     long surveyMs = Math.max(call.backoff.attemptMs(), ATTEMPT_MS);
     Deadline settled = Deadline.after(3 * surveyMs);
     Node node = null;
+    call.streamEnded = false;
     try {
       if (!cluster.isVerified()) {
         discovery.verify(context, surveyMs, call);
@@ -118,14 +119,19 @@ final class Transport {
       var failure = e.withAdvice(e.isRetryable() && !e.isFromNode() ? router.advice() : "");
       call.pauseMs = -1;
       if (call.retry.test(failure)) {
-        int roundLength = node == null ? 1 : router.failed(node);
-        router.search();
         if (node != null && settled.hasPassed()) {
           // The attempt has waited at a healthy node, so this is a new outage.
           call.backoff.reset();
           call.warning = Deadline.after(WARN_AFTER_MS);
         }
-        call.pauseMs = call.backoff.pauseAfter(failure, roundLength);
+        if (call.streamEnded) {
+          // Proxies cut streams to healthy nodes. A dead one refuses the retry immediately.
+          call.pauseMs = 0;
+        } else {
+          int roundLength = node == null ? 1 : router.failed(node);
+          router.search();
+          call.pauseMs = call.backoff.pauseAfter(failure, roundLength);
+        }
       }
       throw failure;
     }
@@ -173,6 +179,7 @@ final class Transport {
       return new Reply<>(response, sent);
     } catch (ExecutionException e) {
       var failure = CallFailedException.of(node, e.getCause());
+      call.streamEnded = attempt.streamEnded;
       if (!attempt.canHaveBeenSent() || (attempt.wasRefused() && !failure.canHaveHadEffect())) {
         call.canHaveHadEffect = hadEffect;
       }

@@ -246,30 +246,31 @@ class PipelineTest {
 
   @Test
   void waitsNeedAResponseToEachProbeOnTheirStream() throws Exception {
-    FakeStream stream = open();
-    stream.stuck = true;
-    Attempt<?, ?> waiter = send(LONG_MS, 200);
-    Attempt<?, ?> other = send(LONG_MS, 0);
-    eventually(() -> waiter.limit.elapsedMs() >= 500);
-    tick();
-    Deadline answered = Deadline.after(200);
-    eventually(answered::hasPassed);
-    stream.frozen = true;
-    connection.tick();
-    // On a slow machine, the call of Status may have timed out.
-    assertTrue(
-        !waiter.response.isDone()
-            || !assertThrows(ExecutionException.class, waiter::await)
-                .getMessage()
-                .contains("stream"));
-    eventually(
-        () -> {
-          connection.tick();
-          return waiter.response.isDone();
-        });
-    assertEquals(Status.Code.DEADLINE_EXCEEDED, failure(waiter));
-    assertFalse(other.response.isDone());
-    assertRetired(stream);
+    String message;
+    // On a slow machine, the call of Status may time out first.
+    do {
+      cluster.advanceMs(1_000);
+      FakeStream stream = open();
+      stream.stuck = true;
+      Attempt<?, ?> waiter = send(LONG_MS, 200);
+      Attempt<?, ?> other = send(LONG_MS, 0);
+      eventually(() -> waiter.limit.elapsedMs() >= 500);
+      tick();
+      eventually(Deadline.after(200)::hasPassed);
+      stream.frozen = true;
+      connection.tick();
+      boolean survived = !waiter.response.isDone();
+      eventually(
+          () -> {
+            connection.tick();
+            return waiter.response.isDone();
+          });
+      message = assertThrows(ExecutionException.class, waiter::await).getMessage();
+      assertTrue(survived || !message.contains("probe of the stream"));
+      assertEquals(Status.Code.DEADLINE_EXCEEDED, failure(waiter));
+      assertFalse(other.response.isDone());
+      assertRetired(stream);
+    } while (!message.contains("probe of the stream"));
   }
 
   @Test

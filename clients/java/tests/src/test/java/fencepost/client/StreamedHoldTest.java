@@ -30,8 +30,7 @@ import org.junit.jupiter.api.Timeout;
 class StreamedHoldTest {
   private static final HoldOptions HOUR = HoldOptions.defaults().withTtl(Duration.ofHours(1));
   private final FakeCluster cluster = new FakeCluster();
-  private final FencepostClient client =
-      cluster.client(options -> options.endpoints(cluster.address(0)));
+  private FencepostClient client = cluster.client(options -> options.endpoints(cluster.address(0)));
 
   @BeforeEach
   void serveStreams() {
@@ -47,9 +46,10 @@ class StreamedHoldTest {
   private FakeStream open() throws Exception {
     while (true) {
       String resource = "opening/" + cluster.lastToken;
+      Deadline timeout = Deadline.after(Transport.ATTEMPT_MS);
       client.hold(resource).close();
       for (FakeStream stream : cluster.streams) {
-        if (operations(stream, resource).size() == 2) {
+        if (operations(stream, resource).size() == 2 && !timeout.hasPassed()) {
           return stream;
         }
       }
@@ -65,12 +65,19 @@ class StreamedHoldTest {
         .toList();
   }
 
-  /** Starts a waiter for "r", whose Acquire stays unanswered on the stream. */
-  private FutureTask<Lease> waitOn(FakeStream stream) throws Exception {
-    stream.stuck = true;
+  /** Starts a waiter for "r", whose first attempt is granted on the stream, but not answered. */
+  private FutureTask<Lease> waitOn(FakeStream stream, Object responseToRetries) throws Exception {
+    long token = cluster.lastToken.get();
+    cluster.on(
+        AcquireRequest.class,
+        request -> {
+          cluster.acquire(request);
+          return request.getAttempt() == 1 ? FakeCluster.SILENCE : responseToRetries;
+        });
     var waiter = new FutureTask<>(() -> client.hold("r", HOUR.withWait(Duration.ofHours(1))));
     Threads.daemon("waiter", waiter).start();
-    eventually(() -> !operations(stream, "r").isEmpty());
+    eventually(() -> cluster.lastToken.get() > token);
+    assertEquals(1, operations(stream, "r").size());
     return waiter;
   }
 
@@ -121,10 +128,7 @@ class StreamedHoldTest {
     for (Status status : List.of(Status.UNAVAILABLE, Status.INVALID_ARGUMENT)) {
       cluster.script = call -> null;
       FakeStream stream = open();
-      FutureTask<Lease> waiter = waitOn(stream);
-      cluster.acquire(operations(stream, "r").get(0).getAcquire());
-      assertTrue(cluster.isLocked("r"));
-      cluster.on(AcquireRequest.class, any -> FakeCluster.error(Status.NOT_FOUND, Map.of()));
+      FutureTask<Lease> waiter = waitOn(stream, FakeCluster.error(Status.NOT_FOUND, Map.of()));
       stream.end(FakeCluster.error(status, Map.of("reason", "STOPPING")));
       Throwable error = assertThrows(ExecutionException.class, waiter::get).getCause();
       var failure = assertInstanceOf(CallFailedException.class, error);
@@ -136,14 +140,29 @@ class StreamedHoldTest {
   }
 
   @Test
+  void retryAfterTheEndOfAStreamStaysAtItsNode() throws Exception {
+    client = cluster.client();
+    FakeStream stream = open();
+    int node = cluster.lastNode(AcquireRequest.class);
+    Deadline firstTimeout = Deadline.after(900);
+    FutureTask<Lease> waiter = waitOn(stream, null);
+    stream.end(Status.UNAVAILABLE.asException());
+    waiter.get().check();
+    assertTrue(cluster.lastNode(AcquireRequest.class) == node || firstTimeout.hasPassed());
+  }
+
+  @Test
   void interruptedWaiterWithdrawsAndItsLateGrantIsReleased() throws Exception {
     FakeStream stream = open();
-    FutureTask<Lease> waiter = waitOn(stream);
+    Deadline firstTimeout = Deadline.after(900);
+    FutureTask<Lease> waiter = waitOn(stream, FakeCluster.SILENCE);
     PipelineRequest request = operations(stream, "r").get(0);
-    cluster.acquire(request.getAcquire());
     waiter.cancel(true);
     eventually(() -> !cluster.isLocked("r"));
+    cluster.script = call -> null;
     stream.answer(request);
+    client.hold("s").close();
+    assertTrue(operations(stream, "s").size() == 2 || firstTimeout.hasPassed());
     assertEquals(
         request.getAcquire().getRequestId(),
         cluster.requests(WithdrawRequest.class).get(0).getRequestId());
@@ -153,8 +172,8 @@ class StreamedHoldTest {
   void renewalsPassAStreamThatIsStuck() throws Exception {
     FakeStream stream = open();
     Lease lease = client.hold("held", HOUR);
+    waitOn(stream, FakeCluster.SILENCE);
     stream.frozen = true;
-    waitOn(stream);
     cluster.advanceMinutes(30);
     eventually(() -> lease.untilExpiryMs() > 40 * 60_000);
     assertTrue(stream.requests.stream().noneMatch(PipelineRequest::hasRenew));
@@ -199,7 +218,7 @@ class StreamedHoldTest {
   @Test
   void closingWithdrawsWaitersAndEndsTheStream() throws Exception {
     FakeStream stream = open();
-    FutureTask<Lease> waiter = waitOn(stream);
+    FutureTask<Lease> waiter = waitOn(stream, FakeCluster.SILENCE);
     client.close();
     assertInstanceOf(
         ClientClosedException.class,
