@@ -166,13 +166,15 @@ impl Attempts {
                 self.tls_refusals.remove(&address);
             }
         }
-        self.tried.push(address);
+        if !matches!(error.next, NextStep::TrySameNode) {
+            self.tried.push(address);
+        }
         let final_error = match error.next {
             NextStep::Fail(kind) => Some(kind),
             _ if error.outcome_unknown && self.retry_policy == RetryPolicy::Never => {
                 Some(ErrorKind::UnknownOutcome)
             }
-            NextStep::TryNextNode => None,
+            NextStep::TryNextNode | NextStep::TrySameNode => None,
             NextStep::BackOff(delay) => {
                 self.backoff = Some(BackoffReason::Overloaded(delay));
                 None

@@ -155,6 +155,9 @@ impl Shared {
             Err(OperationError::Failed { status, sent }) => {
                 (self.status_error(&status, address, sent_at, now), sent)
             }
+            Err(OperationError::StreamCut { detail, sent }) => {
+                (response::stream_cut(detail, address), sent)
+            }
             Err(OperationError::TimedOut { sent }) => {
                 (self.timed_out(address, timeout, sent_at, now), sent)
             }

@@ -365,6 +365,8 @@ pub(crate) enum NextStep {
     Fail(ErrorKind),
     /// Tries the next node, and the same one again later.
     TryNextNode,
+    /// Only a stream has failed, and the node may be healthy.
+    TrySameNode,
     /// Backs off because the cluster is overloaded, for the delay that it asked for.
     BackOff(Option<Duration>),
 }

@@ -19,6 +19,9 @@ use super::tls::tls_failure;
 /// The error of h2 for an answer of HTTP/1.
 const HTTP1_AS_FRAME: &str = "frame with invalid size";
 
+/// The error of h2 for RST_STREAM.
+const RESET_RECEIVED: &str = "stream error received";
+
 impl Shared {
     /// Checks the header of a response and learns the leader from it. Here and below, `sent` is when the attempt began.
     pub(crate) fn check_header(
@@ -236,6 +239,15 @@ pub(super) fn unsupported(status: &Status, address: &Address) -> AttemptError {
     }
 }
 
+pub(super) fn stream_cut(detail: String, address: &Address) -> AttemptError {
+    let address = address.clone();
+    AttemptError {
+        cause: Cause::ConnectionBroken { address, detail },
+        outcome_unknown: true,
+        next: NextStep::TrySameNode,
+    }
+}
+
 fn node_error(failure: &Failure, address: &Address) -> AttemptError {
     AttemptError {
         cause: Cause::NodeError {
@@ -264,6 +276,11 @@ pub(crate) fn is_connect_error(status: &Status) -> bool {
         source = error.source();
     }
     false
+}
+
+/// Returns whether the other side has ended or reset a call, and its connection is intact.
+pub(crate) fn is_end_of_call(status: &Status) -> bool {
+    status.source().is_none() || root_cause(status).starts_with(RESET_RECEIVED)
 }
 
 /// The innermost cause of a failed connection: the error of the operating system.

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use fencepost::{Client, Environment, ErrorKind, Options};
 use fencepost_proto::failure::{Failure, Reason};
+use fencepost_proto::v1::Member;
 use fencepost_testing::{
     binary::rerun_test,
     fake::{Action, FakeNode},
@@ -167,15 +168,125 @@ async fn the_status_of_a_stream_is_not_that_of_its_operations() {
 }
 
 #[tokio::test]
+async fn an_operation_of_a_cut_stream_is_retried_at_the_same_node() {
+    for fault in [
+        StreamFault::Reset,
+        StreamFault::End(Status::unavailable("too old")),
+    ] {
+        let other = FakeNode::start(|_, _| Action::Answer).await;
+        let node = FakeNode::start(|call, before| match (call, before) {
+            ("acquire", 0) => Action::NoAnswer,
+            _ => Action::Answer,
+        })
+        .await;
+        let member = Member {
+            client_address: other.address.clone(),
+            ..Member::default()
+        };
+        node.configure(|node| node.members = vec![member]);
+        let setup = Setup::new(node, StreamPolicy::Forward, Options::default()).await;
+        use_stream(&setup.client, &setup.node).await;
+        let cut = async {
+            wait_until("the acquire arrives", || setup.node.count("acquire") == 1).await;
+            setup.proxy.inject(fault);
+        };
+        tokio::join!(acquire_grant(&setup.client), cut);
+        assert_eq!(
+            (setup.node.count("acquire"), other.count("acquire")),
+            (2, 0)
+        );
+        assert_eq!(
+            setup.proxy.traffic().streams,
+            1,
+            "the retry is a single call"
+        );
+    }
+}
+
+#[tokio::test]
+async fn a_pause_is_over_when_the_next_call_comes_much_later() {
+    let setup = Setup::with_policy(StreamPolicy::BufferResponses).await;
+    acquire_grant(&setup.client).await;
+    wait_until("the stream is open", || setup.node.streams() == (1, 1)).await;
+    setup.proxy.set_policy(StreamPolicy::Forward);
+    setup.proxy.inject(StreamFault::Reset);
+    wait_until("it is closed", || setup.node.streams() == (1, 0)).await;
+    // This is no operation, and its response follows the reset.
+    setup.client.status().await.unwrap();
+    setup.clock.advance(60 * SECOND);
+    use_stream(&setup.client, &setup.node).await;
+}
+
+fn spawn_waits(client: &Client, count: usize) -> JoinSet<bool> {
+    let wait = |_| {
+        let client = client.clone();
+        let mut request = waiting_request(&client, LONG_TIMEOUT);
+        async move { client.acquire_with(&mut request).await.is_ok() }
+    };
+    (0..count).map(wait).collect()
+}
+
+#[tokio::test]
+async fn waits_become_single_calls_if_a_second_stream_is_refused() {
+    let node = FakeNode::start_with("acquire", || Action::Wait).await;
+    let setup = Setup::new(node, StreamPolicy::Forward, Options::default()).await;
+    use_stream(&setup.client, &setup.node).await;
+    setup
+        .proxy
+        .set_policy(StreamPolicy::Refuse(Code::Unavailable));
+    let _waits = spawn_waits(&setup.client, 513);
+    wait_until("all requests wait", || setup.node.count("acquire") >= 513).await;
+    assert!(setup.proxy.traffic().single_calls > 0);
+}
+
+#[tokio::test]
+async fn single_waits_leave_a_silent_node_behind_a_proxy() {
+    let node = FakeNode::start(|call, before| match (call, before) {
+        ("acquire", 0..3) | ("status", 1) => Action::NoAnswer,
+        _ => Action::Answer,
+    })
+    .await;
+    let options = Options::default().single_calls(true);
+    let setup = Setup::new(node, StreamPolicy::Forward, options).await;
+    let waits = spawn_waits(&setup.client, 3);
+    assert_eq!(in_time(waits.join_all()).await, [true; 3]);
+    assert_eq!(setup.client.resends(), 3);
+}
+
+#[tokio::test]
+async fn renewals_pass_those_that_are_stuck_on_one_extra_connection() {
+    let node = FakeNode::start(|call, before| match (call, before) {
+        ("renew", 0..24) => Action::NoAnswer,
+        _ => Action::Answer,
+    })
+    .await;
+    let options = Options::default().single_calls(true);
+    let setup = Setup::new(node, StreamPolicy::Forward, options).await;
+    let renewals = [acquire_grant(&setup.client).await.renewal()];
+    let renew = |_| {
+        let (client, renewals) = (setup.client.clone(), renewals.clone());
+        async move { client.renew(&renewals).await.is_ok() }
+    };
+    let mut stuck: JoinSet<_> = (0..24).map(renew).collect();
+    wait_until("the renewals are stuck", || setup.node.count("renew") == 24).await;
+    for number in 0..3 {
+        assert!(renew(number).await);
+    }
+    assert!(stuck.try_join_next().is_none());
+    assert_eq!(setup.proxy.traffic().connections, 2);
+}
+
+#[tokio::test]
 async fn a_renewal_leaves_a_stalled_stream() {
     let setup = Setup::with_policy(StreamPolicy::Forward).await;
     use_stream(&setup.client, &setup.node).await;
-    let _lock = hold(&setup.client, "jobs", 1_800).await;
+    let _lock = hold(&setup.client, "jobs", 90_000).await;
     setup.proxy.inject(StreamFault::Stall);
-    setup.clock.advance(Duration::from_millis(600));
-    wait_until("the stream is closed", || setup.node.streams() == (1, 0)).await;
-    setup.clock.advance(Duration::from_millis(300));
-    wait_until("a renewal arrives", || setup.node.count("renew") == 1).await;
+    setup.clock.advance(30 * SECOND);
+    wait_until("a renewal is overdue", || setup.client.leader().is_none()).await;
+    setup.clock.advance(SECOND);
+    wait_until("the next one arrives", || setup.node.count("renew") == 1).await;
+    wait_until("both streams are open", || setup.node.streams() == (2, 2)).await;
 }
 
 #[tokio::test]

@@ -65,9 +65,10 @@ pub enum StreamFault {
     End(Status),
 }
 
-/// What callers have sent to the service `Issuer` so far.
+/// The connections of callers so far, and what they have sent to the service `Issuer`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Traffic {
+    pub connections: usize,
     pub single_calls: usize,
     /// Includes those that were refused.
     pub streams: usize,
@@ -132,6 +133,7 @@ impl Shared {
         let mut connections = JoinSet::new();
         loop {
             let (caller, _) = listener.accept().await.unwrap();
+            self.traffic.lock().unwrap().connections += 1;
             connections.spawn(Arc::clone(&self).serve(caller));
             while connections.try_join_next().is_some() {}
         }

@@ -17,7 +17,7 @@ use super::single_calls::{SingleCalls, Slot};
 use super::stream::{PendingOperation, Phase, PipelineStream};
 use super::{OperationClass, OperationError};
 
-/// The pause after a stream that did not work. It doubles with each further one.
+/// The pause after a stream that did not work, from when it was opened. It doubles with each further one.
 const PAUSE_MIN: Duration = Duration::from_secs(1);
 const PAUSE_MAX: Duration = Duration::from_secs(60);
 
@@ -42,8 +42,8 @@ struct Streams {
     open: Vec<Arc<PipelineStream>>,
     /// The length and the end of the last pause, if the last stream did not work.
     pause: Option<(Duration, BootInstant)>,
-    /// Until when waits prefer the new stream to a single call.
-    patient_until: Option<BootInstant>,
+    /// When the newest stream was opened.
+    opened_at: Option<BootInstant>,
 }
 
 /// How to send an operation.
@@ -117,7 +117,9 @@ impl Connection {
             () = &mut timeout => OperationError::TimedOut { sent: true },
         };
         // The node is slow or down, which also explains why the last stream did not work.
-        self.streams().pause = None;
+        let mut streams = self.streams();
+        streams.remove_closed(self.clock.now());
+        streams.pause = None;
         Err(error)
     }
 
@@ -200,9 +202,12 @@ impl Connection {
             }
             None => streams.add(self.channel.clone(), now),
         };
-        let patient_until = streams.patient_until;
-        let patient_until = patient_until.filter(|_| class == OperationClass::Wait);
-        Route::NewStream(stream, patient_until.unwrap_or(now).since(now))
+        let age = now.since(streams.opened_at.unwrap_or(now));
+        let patience = match class == OperationClass::Wait && streams.pause.is_none() {
+            true => WAIT_PATIENCE.saturating_sub(age),
+            false => Duration::ZERO,
+        };
+        Route::NewStream(stream, patience)
     }
 
     fn streams(&self) -> MutexGuard<'_, Streams> {
@@ -212,14 +217,19 @@ impl Connection {
 }
 
 impl Streams {
-    /// Forgets the streams that have ended, and starts a pause if one of them never worked.
+    /// Forgets the streams that have ended, and starts a pause if one of them never worked, or was cut soon.
     fn remove_closed(&mut self, now: BootInstant) {
+        let opened_at = self.opened_at.unwrap_or(now);
         self.open.retain(|stream| {
             match stream.phase() {
                 Phase::Refused => {
                     let pause = self.pause.map_or(PAUSE_MIN, |(last, _)| last * 2);
                     let pause = pause.min(PAUSE_MAX);
-                    self.pause = Some((pause, now.plus(pause)));
+                    self.pause = Some((pause, opened_at.plus(pause)));
+                }
+                Phase::Cut => {
+                    let until = opened_at.plus(PAUSE_MIN);
+                    self.pause = (now < until).then_some((PAUSE_MIN, until));
                 }
                 Phase::Closed => self.pause = None,
                 _ => return true,
@@ -233,10 +243,10 @@ impl Streams {
         if let Some(oldest) = in_phase(Phase::Retired).rev().nth(RETIRED_MAX) {
             oldest.abort("the node has failed too often");
         }
-        let is_known_to_work = in_phase(Phase::Ready).next().is_some();
+        let is_known_to_work = self.pause.is_none() && in_phase(Phase::Ready).next().is_some();
         let stream = PipelineStream::open(channel, is_known_to_work);
         self.open.push(Arc::clone(&stream));
-        self.patient_until = self.pause.is_none().then(|| now.plus(WAIT_PATIENCE));
+        self.opened_at = Some(now);
         stream
     }
 }

@@ -33,8 +33,17 @@ mod stream;
 
 pub(crate) use connection::Connection;
 
+use std::time::Duration;
+
 use fencepost_proto::v1::PipelineFailure;
 use tonic::{Code, Status};
+
+/// The silence before a probe, and the time for a response after it. As for the pings of HTTP/2, their sum is below the
+/// 2 s for which a waiter keeps its position.
+const PROBE_INTERVAL: Duration = Duration::from_millis(500);
+const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
+
+const SILENT: &str = "the node sent nothing for too long";
 
 /// Operations that share a limit.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -55,6 +64,12 @@ pub(crate) enum OperationError {
     /// The operation or its connection failed.
     Failed {
         status: Status,
+        /// Whether the request may have left this machine.
+        sent: bool,
+    },
+    /// The node or a proxy has ended the stream, but not the connection. The node may be healthy.
+    StreamCut {
+        detail: String,
         /// Whether the request may have left this machine.
         sent: bool,
     },

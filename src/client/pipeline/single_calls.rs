@@ -3,24 +3,35 @@
 //! A proxy may allow only 100 calls on a connection, and further ones wait in the order of their arrival. So the client
 //! stays below this limit, and a renewal always finds room.
 
+use std::pin::pin;
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::time::Duration;
 
+use fencepost_proto::v1::StatusRequest;
+use fencepost_proto::v1::cluster_client::ClusterClient;
 use fencepost_proto::v1::issuer_client::IssuerClient;
 use fencepost_proto::v1::pipeline_request::Operation;
 use fencepost_proto::v1::pipeline_response::Answer;
-use tokio::sync::{Semaphore, SemaphorePermit};
+use tokio::sync::{Notify, Semaphore, SemaphorePermit};
+use tokio::time::{sleep, timeout};
 use tonic::{Request, Status};
 
 use crate::access_token::AuthorizedChannel;
 
-use super::OperationClass;
+use super::{OperationClass, PROBE_INTERVAL, PROBE_TIMEOUT, SILENT};
 
 /// The maximum number of calls of each class on the main connection.
 const CALLS_MAX: usize = 24;
 
-/// Waits can take hours, so further ones open other connections, each for at most this many.
-const WAITS_MAX: usize = 100;
+/// Waits can take hours, and a renewal must not wait for one that is stuck. So further ones use extra connections, each
+/// for at most this many.
+const EXTRA_CALLS_MAX: usize = 4 * CALLS_MAX;
+
+/// An extra connection ends when a check after this time finds it unused.
+const EXTRA_CHECK_INTERVAL: Duration = Duration::from_secs(10);
+
+/// The timeout of a probe doubles up to this, because the node may only be slow.
+const PROBE_TIMEOUT_MAX: Duration = Duration::from_secs(8);
 
 /// tonic panics if a timeout does not fit into its header.
 const TIMEOUT_MAX: Duration = Duration::from_hours(99_999_999);
@@ -29,67 +40,116 @@ const TIMEOUT_MAX: Duration = Duration::from_hours(99_999_999);
 pub(super) type Connect = Box<dyn Fn() -> AuthorizedChannel + Send + Sync>;
 
 pub(super) struct SingleCalls {
-    channel: AuthorizedChannel,
+    main: Arc<ProbedChannel>,
     request_slots: Semaphore,
     renewal_slots: Semaphore,
     maintenance_slots: Semaphore,
     wait_slots: Semaphore,
     connect: Connect,
-    /// Each of these connections ends with its last wait.
-    wait_channels: Mutex<Vec<Weak<AuthorizedChannel>>>,
+    /// Each is owned by its calls, and by the task that checks whether it has any.
+    extra: Mutex<Vec<Weak<ProbedChannel>>>,
 }
 
 /// The room for one call.
-pub(super) enum Slot<'a> {
-    Main {
-        channel: &'a AuthorizedChannel,
-        _permit: SemaphorePermit<'a>,
-    },
-    Extra(Arc<AuthorizedChannel>),
+pub(super) struct Slot<'a> {
+    channel: Arc<ProbedChannel>,
+    class: OperationClass,
+    /// `None` on an extra connection.
+    _permit: Option<SemaphorePermit<'a>>,
 }
 
 impl SingleCalls {
     pub(super) fn new(channel: AuthorizedChannel, connect: Connect) -> Self {
         Self {
-            channel,
+            main: ProbedChannel::new(channel),
             request_slots: Semaphore::new(CALLS_MAX),
             renewal_slots: Semaphore::new(CALLS_MAX),
             maintenance_slots: Semaphore::new(CALLS_MAX),
             wait_slots: Semaphore::new(CALLS_MAX),
             connect,
-            wait_channels: Mutex::default(),
+            extra: Mutex::default(),
         }
     }
 
     /// Waits until `class` has room for another call.
     pub(super) async fn slot(&self, class: OperationClass) -> Slot<'_> {
         let permit = match class {
-            OperationClass::Request => self.request_slots.acquire().await,
-            OperationClass::Renewal => self.renewal_slots.acquire().await,
-            OperationClass::Maintenance => self.maintenance_slots.acquire().await,
-            OperationClass::Wait => match self.wait_slots.try_acquire() {
-                Ok(permit) => Ok(permit),
-                Err(_) => return Slot::Extra(self.wait_channel()),
-            },
+            OperationClass::Request => self.request_slots.acquire().await.ok(),
+            OperationClass::Maintenance => self.maintenance_slots.acquire().await.ok(),
+            OperationClass::Renewal => self.renewal_slots.try_acquire().ok(),
+            OperationClass::Wait => self.wait_slots.try_acquire().ok(),
         };
-        Slot::Main {
-            channel: &self.channel,
-            _permit: permit.expect("nothing closes the semaphores"),
+        let channel = match permit {
+            Some(_) => Arc::clone(&self.main),
+            None => self.extra_channel(),
+        };
+        Slot {
+            channel,
+            class,
+            _permit: permit,
         }
     }
 
-    fn wait_channel(&self) -> Arc<AuthorizedChannel> {
+    fn extra_channel(&self) -> Arc<ProbedChannel> {
         // Each change under the lock is complete, so the list is valid even after a panic in another thread.
-        let channels = self.wait_channels.lock();
-        let mut channels = channels.unwrap_or_else(PoisonError::into_inner);
+        let mut channels = self.extra.lock().unwrap_or_else(PoisonError::into_inner);
         channels.retain(|channel| channel.strong_count() > 0);
-        let has_room = |channel: &&Weak<_>| channel.strong_count() < WAITS_MAX;
+        let has_room = |channel: &&Weak<_>| channel.strong_count() <= EXTRA_CALLS_MAX;
         let channel = channels.iter().filter(has_room).find_map(Weak::upgrade);
         channel.unwrap_or_else(|| {
-            let channel = Arc::new((self.connect)());
+            let channel = ProbedChannel::new((self.connect)());
             channels.push(Arc::downgrade(&channel));
+            let kept = Arc::clone(&channel);
+            tokio::spawn(async move {
+                sleep(EXTRA_CHECK_INTERVAL).await;
+                while Arc::strong_count(&kept) > 1 {
+                    sleep(EXTRA_CHECK_INTERVAL).await;
+                }
+            });
             channel
         })
+    }
+}
+
+/// A channel whose waits share a probe. A proxy may answer the pings of HTTP/2 for a dead node.
+struct ProbedChannel {
+    channel: AuthorizedChannel,
+    /// The wait that has this lock sends the probes.
+    probe_timeout: tokio::sync::Mutex<Duration>,
+    probe_failed: Notify,
+}
+
+impl ProbedChannel {
+    fn new(channel: AuthorizedChannel) -> Arc<Self> {
+        Arc::new(Self {
+            channel,
+            probe_timeout: PROBE_TIMEOUT.into(),
+            probe_failed: Notify::new(),
+        })
+    }
+
+    /// Returns when a `Status` call has had no response in time.
+    async fn silence(&self) {
+        let probes = async {
+            let mut limit = self.probe_timeout.lock().await;
+            let mut client = ClusterClient::new(self.channel.clone());
+            loop {
+                sleep(PROBE_INTERVAL).await;
+                let mut probe = pin!(client.status(StatusRequest {}));
+                if timeout(PROBE_TIMEOUT, &mut probe).await.is_ok() {
+                    *limit = PROBE_TIMEOUT;
+                } else if timeout(*limit - PROBE_TIMEOUT, probe).await.is_err() {
+                    break;
+                }
+            }
+            *limit = PROBE_TIMEOUT_MAX.min(*limit * 2);
+            self.probe_failed.notify_waiters();
+        };
+        tokio::select! {
+            biased;
+            () = self.probe_failed.notified() => {}
+            () = probes => {}
+        }
     }
 }
 
@@ -100,24 +160,33 @@ impl Slot<'_> {
         operation: Operation,
         limit: Duration,
     ) -> Result<Answer, Status> {
-        let mut client = IssuerClient::new(match &self {
-            Self::Main { channel, .. } => AuthorizedChannel::clone(channel),
-            Self::Extra(channel) => AuthorizedChannel::clone(channel),
-        });
-        macro_rules! call {
-            ($($variant:ident => $method:ident),*) => {
-                match operation {$(
-                    Operation::$variant(message) => {
-                        let mut request = Request::new(message);
-                        request.set_timeout(limit.min(TIMEOUT_MAX));
-                        Answer::$variant(client.$method(request).await?.into_inner())
-                    }
-                )*}
-            };
+        tokio::select! {
+            biased;
+            answer = send(self.channel.channel.clone(), operation, limit) => answer,
+            () = self.channel.silence(), if self.class == OperationClass::Wait => Err(Status::unavailable(SILENT)),
         }
-        Ok(call!(
-            Acquire => acquire, Renew => renew, Release => release,
-            Withdraw => withdraw, Inspect => inspect, List => list
-        ))
     }
+}
+
+async fn send(
+    channel: AuthorizedChannel,
+    operation: Operation,
+    limit: Duration,
+) -> Result<Answer, Status> {
+    let mut client = IssuerClient::new(channel);
+    macro_rules! call {
+        ($($variant:ident => $method:ident),*) => {
+            match operation {$(
+                Operation::$variant(message) => {
+                    let mut request = Request::new(message);
+                    request.set_timeout(limit.min(TIMEOUT_MAX));
+                    Answer::$variant(client.$method(request).await?.into_inner())
+                }
+            )*}
+        };
+    }
+    Ok(call!(
+        Acquire => acquire, Renew => renew, Release => release,
+        Withdraw => withdraw, Inspect => inspect, List => list
+    ))
 }

@@ -1,7 +1,6 @@
 //! One `Pipeline` stream: queued requests, operations in flight, and the task that reads the responses.
 
 use std::collections::{BTreeMap, VecDeque};
-use std::convert::Infallible;
 use std::pin::{Pin, pin};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::task::{Context, Poll, Waker};
@@ -19,9 +18,9 @@ use tokio_stream::Stream;
 use tonic::{Code, Status, Streaming};
 
 use crate::access_token::AuthorizedChannel;
-use crate::response::is_connect_error;
+use crate::response::{is_connect_error, is_end_of_call};
 
-use super::{OperationClass, OperationError};
+use super::{OperationClass, OperationError, PROBE_INTERVAL, PROBE_TIMEOUT, SILENT};
 
 /// The maximum number of operations of each class in flight on one stream. A node accepts twice as many, so
 /// it never has to stop reading.
@@ -38,13 +37,6 @@ const IDLE_TIMEOUT: Duration = Duration::from_secs(10);
 /// its leader.
 const OPEN_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// The silence before a later probe, and the time for any response after it. As for the pings of HTTP/2, their sum is
-/// below the 2 s for which a waiter keeps its position.
-const PROBE_INTERVAL: Duration = Duration::from_millis(500);
-const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
-
-const SILENT: &str = "the node sent nothing for too long";
-
 type Reply = Result<Answer, OperationError>;
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -58,6 +50,8 @@ pub(super) enum Phase {
     /// It takes no more operations, and ends with its last caller.
     Retired,
     Closed,
+    /// It has worked, until the node or a proxy ended it.
+    Cut,
     /// It was closed without any response, and not for lack of a connection.
     Refused,
 }
@@ -68,7 +62,7 @@ impl Phase {
     }
 
     fn is_closed(self) -> bool {
-        matches!(self, Self::Closed | Self::Refused)
+        matches!(self, Self::Closed | Self::Cut | Self::Refused)
     }
 }
 
@@ -95,6 +89,7 @@ struct StreamState {
     waker: Option<Waker>,
     /// A caller has left since the last response. Callers that always leave before their timeout retire no stream.
     has_lost_caller: bool,
+    has_responded: bool,
     phase: Phase,
     /// Why a new stream found no connection.
     connect_error: Option<Status>,
@@ -277,6 +272,7 @@ impl PipelineStream {
     fn deliver(&self, response: PipelineResponse) {
         let mut state = self.state();
         state.has_lost_caller = false;
+        state.has_responded = true;
         if state.phase.is_new() {
             state.phase = Phase::Ready;
             self.phase_changed.notify_waiters();
@@ -321,16 +317,18 @@ impl PipelineStream {
         self.close_if_idle();
     }
 
-    /// Closes the stream because of `status`. All operations in flight fail.
-    fn close(&self, status: &Status) {
+    /// Closes the stream because of `status`. All operations in flight fail. `is_cut` if the other side has ended it.
+    fn close(&self, status: &Status, is_cut: bool) {
         let mut state = self.state();
         state.phase = match state.phase {
             Phase::Connecting if is_connect_error(status) => {
                 state.connect_error = Some(status.clone());
                 Phase::Closed
             }
-            Phase::Connecting | Phase::Probing | Phase::Refused => Phase::Refused,
-            Phase::Ready | Phase::Retired | Phase::Closed => Phase::Closed,
+            phase if phase.is_closed() => phase,
+            _ if !state.has_responded => Phase::Refused,
+            _ if is_cut => Phase::Cut,
+            _ => Phase::Closed,
         };
         let first_unsent = state.queue.front().map_or(u64::MAX, |request| request.id);
         state.queue.clear();
@@ -340,9 +338,14 @@ impl PipelineStream {
         self.phase_changed.notify_waiters();
         for (id, operation) in in_flight {
             // The code and the details are those of the stream. The node may have executed the operation.
-            let status = Status::unavailable(status.message());
-            let sent = id < first_unsent;
-            operation.complete(Err(OperationError::Failed { status, sent }));
+            let (detail, sent) = (status.message().to_owned(), id < first_unsent);
+            operation.complete(Err(match is_cut {
+                true => OperationError::StreamCut { detail, sent },
+                false => {
+                    let status = Status::unavailable(detail);
+                    OperationError::Failed { status, sent }
+                }
+            }));
         }
     }
 
@@ -354,7 +357,7 @@ impl PipelineStream {
     }
 
     pub(super) fn abort(&self, reason: &'static str) {
-        self.close(&Status::unavailable(reason));
+        self.close(&Status::unavailable(reason), false);
         if let Some(task) = self.task.get() {
             task.abort();
         }
@@ -464,35 +467,39 @@ struct CloseOnDrop(Arc<PipelineStream>);
 
 impl Drop for CloseOnDrop {
     fn drop(&mut self) {
-        self.0.close(&Status::cancelled(
-            "the runtime of the stream has shut down",
-        ));
+        self.0.abort("the runtime of the stream has shut down");
     }
 }
 
 /// Opens the stream and delivers its responses until it ends.
 async fn run(channel: AuthorizedChannel, close_on_drop: CloseOnDrop) {
-    let Err(status) = read_responses(channel, &close_on_drop.0).await;
-    close_on_drop.0.close(&status);
+    let stream = &close_on_drop.0;
+    match read_responses(channel, stream).await {
+        Ok(reason) => stream.abort(reason),
+        Err(status) => stream.close(&status, is_end_of_call(&status)),
+    }
 }
 
+/// Returns why the client gives the stream up, or fails if it ends otherwise.
 async fn read_responses(
     channel: AuthorizedChannel,
     stream: &Arc<PipelineStream>,
-) -> Result<Infallible, Status> {
+) -> Result<&'static str, Status> {
     let open = async {
         let requests = RequestStream::new(Arc::clone(stream));
         let answers = IssuerClient::new(channel).pipeline(requests).await?;
         let mut answers = answers.into_inner();
         receive(&mut answers, stream).await.map(|()| answers)
     };
-    let opened = timeout(OPEN_TIMEOUT, open).await;
-    let mut answers = opened.map_err(|_| Status::unavailable(SILENT))??;
+    let Ok(opened) = timeout(OPEN_TIMEOUT, open).await else {
+        return Ok(SILENT);
+    };
+    let mut answers = opened?;
     loop {
         tokio::select! {
             biased;
             received = receive(&mut answers, stream) => received?,
-            reason = stream.watch_silence() => return Err(Status::unavailable(reason)),
+            reason = stream.watch_silence() => return Ok(reason),
         }
     }
 }
@@ -585,7 +592,8 @@ mod tests {
         let mut first = submit(&stream, OperationClass::Request).await;
         assert_eq!(taken(&stream), [1]);
         let mut second = submit(&stream, OperationClass::Maintenance).await;
-        stream.close(&Status::unavailable("gone"));
+        respond(&stream, 9);
+        stream.abort("gone");
         assert!(was_sent(first.answer().await));
         assert!(!was_sent(second.answer().await));
         assert_eq!(stream.phase(), Phase::Closed);
