@@ -125,7 +125,8 @@ export class Connection {
           });
       };
       let leaveStream: (() => void) | undefined;
-      if (mayStream && STREAMED_METHODS.includes(method.localName)) {
+      // In an outage, each stream would end without a response, and double the pause before the next.
+      if (mayStream && this.#wasReady && STREAMED_METHODS.includes(method.localName)) {
         const operation = { case: method.localName, value: request } as Operation["request"];
         leaveStream = this.#streams.send({
           request: operation,

@@ -4,7 +4,7 @@ import type { MessageInitShape } from "@bufbuild/protobuf";
 import { status, type ClientDuplexStream } from "@grpc/grpc-js";
 
 import type { PipelineRequestSchema, PipelineResponse } from "./gen/fencepost/v1/issuer_pb.js";
-import { StatusError } from "./status.js";
+import { StatusError, StreamEndedError } from "./status.js";
 import { after, afterReading, nowMs } from "./time.js";
 
 /** An open call keeps the process alive, and grpc-js cannot change that. So an idle stream must end almost at once. */
@@ -13,7 +13,7 @@ const OPEN_MS = 5000;
 const PROBE_ID = 0n;
 /** Callers that cancel early never cause a timeout, so a stream is also stuck if their responses are this late. */
 const ABANDONED_MS = 1000;
-/** The limit for waits, and that for other operations. A node accepts more of both. */
+/** The limit for waits, and that for other operations. By default, a node accepts more of both. */
 const OPERATIONS_MAX = 512;
 /**
  * grpc-js writes about one message of a stream in each turn of the event loop, but any number of single calls. If the
@@ -57,7 +57,7 @@ export class Pipeline {
   /** The operations without a response, by id. They count against the limits even if their callers have left. */
   readonly #sent = new Map<number, Operation>();
   readonly #counts = { waits: 0, others: 0 };
-  /** Set while a request without an operation has no response. */
+  /** Set from a request without an operation until the next response. */
   #cancelProbeTimeout?: () => void;
   #cancelIdleTimeout?: () => void;
 
@@ -112,7 +112,7 @@ export class Pipeline {
     if (!this.#cancelProbeTimeout && this.#waits().length > 0) this.#sendProbe(timeoutMs);
   }
 
-  /** A node refuses a request without an operation. The response shows that nothing blocks the stream. */
+  /** A node refuses a request without an operation. Any response shows that nothing blocks the stream. */
   #sendProbe(timeoutMs: number): void {
     this.call.write({ id: PROBE_ID });
     this.#cancelProbeTimeout = afterReading(timeoutMs, () => {
@@ -161,11 +161,9 @@ export class Pipeline {
   }
 
   #receive({ id, answer }: PipelineResponse): void {
-    if (id === PROBE_ID) {
-      this.#isOpen = true;
-      this.#cancelProbeTimeout?.();
-      this.#cancelProbeTimeout = undefined;
-    }
+    this.#isOpen = true;
+    this.#cancelProbeTimeout?.();
+    this.#cancelProbeTimeout = undefined;
     const operation = this.#sent.get(Number(id));
     if (!operation) return;
     this.#sent.delete(Number(id));
@@ -180,7 +178,8 @@ export class Pipeline {
   #fail(cause: string): void {
     this.retire();
     const message = `${this.label}: UNAVAILABLE: the stream has ended: ${cause}`;
-    for (const operation of this.#awaited.keys()) operation.onFailure(new StatusError(message, status.UNAVAILABLE));
+    for (const operation of this.#awaited.keys())
+      operation.onFailure(new StreamEndedError(message, status.UNAVAILABLE));
   }
 }
 

@@ -9,7 +9,7 @@ import { CallFailedError } from "./errors.js";
 import { Issuer, type ResponseHeader } from "./gen/fencepost/v1/issuer_pb.js";
 import { Semaphore } from "./semaphore.js";
 import type { Settings } from "./settings.js";
-import { isRetryable, StatusError } from "./status.js";
+import { isRetryable, StatusError, StreamEndedError } from "./status.js";
 import { abortable, after, nowMs, sleep, within } from "./time.js";
 import type { CallLimits, Method, Transport } from "./transport.js";
 import { warn } from "./warning.js";
@@ -85,6 +85,7 @@ export class Router implements Transport {
     const remainingMs = () => waitEnd + timeoutMs - nowMs();
     let backoff = new Backoff<Endpoint>(isUrgent);
     let lastError: StatusError | undefined;
+    let retryAt: Endpoint | undefined;
     const silence = () => new StatusError("no endpoint has answered", status.DEADLINE_EXCEEDED);
     const timeoutError = (cause: StatusError) => {
       const failure = `${method.name} did not succeed within ${Math.round(waitMs + timeoutMs)} ms`;
@@ -111,7 +112,7 @@ export class Router implements Transport {
           started = nowMs();
         }
         signal?.throwIfAborted();
-        const node = (endpoint = this.#directory.choose(backoff.tried));
+        const node = (endpoint = retryAt ?? this.#directory.choose(backoff.tried));
         const response = await node.attempt(method, request(), {
           timeoutMs: Math.min(limitMs, remainingMs()),
           probeMs: waitMs > 0 ? PROBE_MS * factor : undefined,
@@ -127,15 +128,19 @@ export class Router implements Transport {
         if (endpoint && !hadNoEffect) onUnknownEffect?.();
         // The reason of a signal can be any error, even that of another call.
         signal?.throwIfAborted();
-        if (endpoint && error instanceof StatusError) this.#directory.avoid(endpoint);
-        if (!isRetryable(error)) throw error;
-        lastError = this.#lastFailure = error;
-        onFailure?.(new StatusError(this.#directory.explain(error), error.code, error.info));
         const now = nowMs();
         if (endpoint && waitMs > 0 && now - started > HEALTHY_MS) {
           backoff = new Backoff(isUrgent);
           failingSince = now;
         }
+        // Proxies also cut the streams of healthy nodes. A dead node refuses the single call that follows.
+        retryAt = error instanceof StreamEndedError ? endpoint : undefined;
+        if (endpoint && !retryAt && error instanceof StatusError) this.#directory.avoid(endpoint);
+        if (!isRetryable(error)) throw error;
+        lastError = error;
+        if (retryAt && remainingMs() > 0) continue;
+        this.#lastFailure = error;
+        onFailure?.(new StatusError(this.#directory.explain(error), error.code, error.info));
         if (now < waitEnd && now - failingSince > Math.min(timeoutMs, WARNING_DELAY_MS))
           this.warn(error, onMessage && "a change of holder");
 

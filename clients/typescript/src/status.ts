@@ -32,6 +32,9 @@ export class StatusError extends CallFailedError {
   }
 }
 
+/** An attempt has failed only because its `Pipeline` has ended. */
+export class StreamEndedError extends StatusError {}
+
 /** Returns the error of one attempt as that of a whole operation. It makes a copy, because calls can share an error. */
 export function withEffect(error: unknown, canHaveHadEffect: boolean): unknown {
   if (error instanceof StatusError) return new StatusError(error.message, error.code, error.info, canHaveHadEffect);

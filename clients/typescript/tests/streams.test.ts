@@ -5,6 +5,7 @@ import { test, type TestContext } from "node:test";
 
 import { status } from "@grpc/grpc-js";
 
+import { Directory } from "../src/directory.js";
 import { Endpoint } from "../src/endpoint.js";
 import { Issuer } from "../src/gen/fencepost/v1/issuer_pb.js";
 import { ClientClosedError, type ClientOptions } from "../src/index.js";
@@ -42,8 +43,8 @@ function stopTime(t: TestContext) {
   return { step: (ms: number) => void (now += ms), fire };
 }
 
-async function stoppedCluster(t: TestContext, options?: ClientOptions) {
-  const cluster = await fakeCluster(t, 1, options);
+async function stoppedCluster(t: TestContext, options?: ClientOptions, size = 1) {
+  const cluster = await fakeCluster(t, size, options);
   const hold = () => cluster.client.hold("a", (lease) => lease.token);
   /** Makes more calls in a row than a stream needs to open. */
   const load = async () => {
@@ -138,6 +139,17 @@ test("behind a proxy that refuses streams, calls succeed and the pause grows", B
   }
 });
 
+test("an outage starts no pause", BOUNDED, async (t) => {
+  const { node } = await stoppedCluster(t);
+  node.server.forceShutdown();
+  const pauses = t.mock.method(StreamPause.prototype, "start");
+  const endpoint = new Endpoint(node.address, node.address, {});
+  t.after(() => endpoint.close());
+  const send = () => endpoint.attempt(Issuer.method.acquire, {}, { timeoutMs: TTL_MS, mayStream: true });
+  for (let n = 0; n < CALLS_TO_OPEN; n++) await assert.rejects(send(), { code: status.UNAVAILABLE });
+  assert.equal(pauses.mock.callCount(), 0);
+});
+
 test("the pause grows to a minute, and a stream that has worked resets it", (t) => {
   stopTime(t);
   const pause = new StreamPause();
@@ -198,6 +210,28 @@ for (const code of [status.OK, status.UNAVAILABLE, status.PERMISSION_DENIED]) {
     assert.equal(withdraw.requests[0]?.attempt, 2);
   });
 }
+
+test("the calls on a stream that ends are retried at once, at the same node", BOUNDED, async (t) => {
+  const { client, open, nodes, acquire, release } = await stoppedCluster(t, {}, 2);
+  const leases = [await client.acquire("a"), await client.acquire("b")];
+  const stream = await open();
+  const node = acquire.nodes.at(-1)!;
+  acquire.next.push(noResponse);
+  release.next.push(noResponse, noResponse);
+  const calls = Promise.all([client.acquire("c"), ...leases.map((lease) => lease.release())]);
+  await until(() => stream.requests.length === 3);
+  // New calls now go to the other node.
+  node.header.leader.address = nodes.find((other) => other !== node)!.address;
+  await client.inspect("a");
+  const spies = [t.mock.method(Directory.prototype, "avoid"), t.mock.method(time, "sleep")];
+  stream.call.end();
+  await calls;
+  assert.deepEqual(
+    [...acquire.nodes.slice(-2), ...release.nodes.slice(-4)].map(({ address }) => address),
+    Array(6).fill(node.address),
+  );
+  assert.deepEqual([stream.requests.length, ...spies.map(({ mock }) => mock.callCount())], [3, 0, 0]);
+});
 
 for (const code of [status.UNAVAILABLE, status.DEADLINE_EXCEEDED]) {
   test(`${status[code]} retires a stream, which ends after its last caller`, BOUNDED, async (t) => {
@@ -270,13 +304,17 @@ test("a failed probe moves a waiter from its stream to a single call", BOUNDED, 
   assert.deepEqual([stream.requests.length, acquire.requests[1]?.attempt], [1, 2]);
 });
 
-test("a waiter stays while its stream answers probes, and leaves if only the node does", BOUNDED, async (t) => {
+test("a waiter stays while its stream has any response, and leaves if only the node does", BOUNDED, async (t) => {
   const { client, hold, open, fire, acquire } = await stoppedCluster(t);
   const stream = await open();
   acquire.next.push(noResponse);
   const waiter = client.hold("waiter", { waitMs: TTL_MS }, () => {});
-  await until(() => stream.probes >= 2);
-  // The response to the probe precedes these.
+  await until(() => acquire.requests.length);
+  const { probes } = stream;
+  stream.isStuck = true;
+  await until(() => stream.probes > probes);
+  // The probe gets no response, but this hold does.
+  stream.isStuck = false;
   await hold();
   fire(500);
   // A retired stream is probed too.
