@@ -256,6 +256,8 @@ export class Client {
     try {
       return await result;
     } catch (error) {
+      // Callers may add fields to an error, so each gets its own.
+      if (error === this.#closed.signal.reason) throw new ClientClosedError();
       throw error === signal.reason ? error : withEffect(error, locks?.canHaveHadEffect ?? false);
     } finally {
       this.#calls.delete(result);

@@ -29,6 +29,13 @@ export interface Acknowledgement {
   leaseMs: number;
 }
 
+/** Without this method, `console.log` would show the getter of a signal, and not its state. */
+const INSPECT = Symbol.for("nodejs.util.inspect.custom");
+
+function copy(this: object): object {
+  return { ...this };
+}
+
 /** The client's side of a `Lease`. */
 export class Grant {
   /** Why renewals have failed since the last acknowledgement. */
@@ -59,11 +66,11 @@ export class Grant {
   toLease(): Lease {
     const { resource, holder, token } = this.key;
     const { issuer } = this;
-    const getSignal = () => this.signal;
+    let getSignal = () => this.signal;
     const check = () => {
       if (!this.isLive()) this.signal.throwIfAborted();
     };
-    return withJson({
+    const lease = withJson({
       resource,
       holder,
       token,
@@ -71,9 +78,13 @@ export class Grant {
       get signal() {
         return getSignal();
       },
+      set signal(signal) {
+        getSignal = () => signal;
+      },
       check,
       headers: () => fencingHeaders({ resource, token, issuer }),
     });
+    return Object.defineProperty(lease, INSPECT, { value: copy });
   }
 
   /** The time until the deadline, which leaves a margin for late timers. */

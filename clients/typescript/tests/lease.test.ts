@@ -1,12 +1,13 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { setTimeout } from "node:timers/promises";
+import { inspect } from "node:util";
 
 import { status } from "@grpc/grpc-js";
 
 import { Endpoint } from "../src/endpoint.js";
 import { EndedHow } from "../src/gen/fencepost/v1/issuer_pb.js";
-import { LeaseLostError, type Client, type Lease } from "../src/index.js";
+import { ClientClosedError, LeaseLostError, type Client, type Lease } from "../src/index.js";
 import { Grant } from "../src/lease.js";
 import { StatusError } from "../src/status.js";
 import { Instant, monotonic } from "../src/time.js";
@@ -141,6 +142,33 @@ test("a signal that is first used after the end of its lease has the reason of t
     () => lease.check(),
     (error) => error === lease.signal.reason,
   );
+});
+
+test("the signal of a lease is logged and replaced like a plain property", async (t) => {
+  const lease = await (await fakeCluster(t)).client.hold("a", (lease) => lease);
+  assert.match(inspect(lease), /signal: AbortSignal { aborted: true }/);
+  assert.deepEqual(Object.keys(JSON.parse(JSON.stringify(lease)) as object), ["resource", "holder", "token", "issuer"]);
+  const { signal } = new AbortController();
+  assert.equal(Object.assign(lease, { signal }).signal, signal);
+});
+
+test("a signal that is first used after a loss has the reason of the loss, not of the release", async (t) => {
+  const { client } = await fakeCluster(t);
+  const step = steppable(t, Date);
+  let held: Lease | undefined;
+  await assert.rejects(client.hold("a", (lease) => ((held = lease), step(TTL_MS))));
+  assert.match(String(held?.signal.reason), /not renewed in time/);
+});
+
+test("each hold that close cancels has its own error", async (t) => {
+  const { client, acquire } = await fakeCluster(t);
+  acquire.usually = noResponse;
+  const holds = ["a", "b"].map((resource) => client.acquire(resource).catch((error: unknown) => error));
+  await until(() => acquire.requests.length === 2);
+  await client.close();
+  const [first, second] = await Promise.all(holds);
+  assert.ok(first instanceof ClientClosedError && second instanceof ClientClosedError);
+  assert.notEqual(first, second);
 });
 
 test("a failed Release does not fail finished work", async (t) => {
