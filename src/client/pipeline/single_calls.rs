@@ -28,7 +28,7 @@ const CALLS_MAX: usize = 24;
 const EXTRA_CALLS_MAX: usize = 4 * CALLS_MAX;
 
 /// An extra connection ends when a check after this time finds it unused.
-const EXTRA_CHECK_INTERVAL: Duration = Duration::from_secs(10);
+const EXTRA_CHECK_INTERVAL: Duration = Duration::from_secs(2);
 
 /// The timeout of a probe doubles up to this, because the node may only be slow.
 const PROBE_TIMEOUT_MAX: Duration = Duration::from_secs(8);
