@@ -41,6 +41,7 @@ const COMMAND: &str = "benches/clients/run";
 /// A run without arguments takes about 11 minutes; other programs should not run meanwhile. It saves its results as
 /// target/client-benchmark/full.json, and replaces the tables in docs/benchmarks.md and the chart in
 /// docs/benchmarks.svg. Any other run saves partial.json and partial.svg there, and does not change the documents.
+/// Neither does a run during which a leader changes.
 ///
 /// FENCEPOST_TEST_BINARY names an optimized `fencepost`, which saves its build. FENCEPOST_TEST_CLIENTS replaces
 /// target/clients, and JAVA_OPTS has flags for the Java clients; with either, a run is partial.
@@ -96,13 +97,13 @@ async fn main() {
     let name = if is_full_run { "full" } else { "partial" };
     let saved = root.join("target/client-benchmark").join(name);
     fs::create_dir_all(saved.parent().unwrap()).unwrap();
-    let results = match &settings.from {
+    let results: Results = match &settings.from {
         Some(file) => serde_json::from_slice(&fs::read(file).unwrap()).unwrap(),
         None => measure(&settings, &saved.with_extension("json")).await,
     };
     let (tables, chart) = (tables::write(&results), chart::draw(&results));
     println!("{tables}\n{}", tables::hand_overs_on_streams(&results));
-    if is_full_run || settings.write_docs {
+    if (is_full_run && !results.has_leader_changed) || settings.write_docs {
         common::markdown::insert(&root.join("docs/benchmarks.md"), COMMAND, &tables).unwrap();
         fs::write(root.join("docs/benchmarks.svg"), chart).unwrap();
         eprintln!("wrote docs/benchmarks.md and docs/benchmarks.svg");
@@ -116,7 +117,7 @@ async fn measure(settings: &Settings, file: &Path) -> Results {
     let save = |results: &Results| fs::write(file, serde_json::to_vec_pretty(results).unwrap());
     let mut cluster = servers::start_fencepost().await;
     let mut results = Results::new();
-    results.turns = throughput::measure(settings, &mut cluster).await;
+    throughput::measure(settings, &mut cluster, &mut results).await;
     save(&results).unwrap();
     if !settings.no_leases {
         for client in settings.contenders().filter(|it| it.is_client()) {

@@ -15,6 +15,8 @@ pub(crate) struct Results {
     pub(crate) processor: String,
     pub(crate) turns: Vec<Turn>,
     pub(crate) failovers: Vec<Failover>,
+    /// The other libraries then called a follower, which is unfair.
+    pub(crate) has_leader_changed: bool,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -45,6 +47,7 @@ impl Results {
             processor: processor().unwrap_or_default(),
             turns: Vec::new(),
             failovers: Vec::new(),
+            has_leader_changed: false,
         }
     }
 

@@ -10,7 +10,7 @@ use crate::{
     common::machine::cpu_time,
     contenders::{Case, Contender, Language, System},
     driver::Driver,
-    results::Turn,
+    results::{Results, Turn},
     servers::Servers,
 };
 
@@ -21,7 +21,7 @@ const WAIT: Duration = Duration::from_secs(20);
 /// The load before each turn. Meanwhile, a client opens its stream again, which it has closed while it was idle.
 const LEAD_IN: Duration = Duration::from_millis(100);
 
-pub(crate) async fn measure(settings: &Settings, cluster: &mut Cluster) -> Vec<Turn> {
+pub(crate) async fn measure(settings: &Settings, cluster: &mut Cluster, results: &mut Results) {
     let mut systems = BTreeMap::new();
     for system in settings.contenders().map(Contender::system) {
         let start = || Servers::start(system, cluster);
@@ -38,12 +38,12 @@ pub(crate) async fn measure(settings: &Settings, cluster: &mut Cluster) -> Vec<T
         }
         runners.push(runner);
     }
-    let mut turns = Vec::new();
     for round in 1..=settings.rounds {
         eprintln!("round {round} of {}", settings.rounds);
         for case in &settings.cases {
             for runner in runners.iter().filter(|it| it.cases.contains(case)) {
-                turns.push(runner.take_turn(*case, settings.duration).await);
+                let turn = runner.take_turn(*case, settings.duration).await;
+                results.turns.push(turn);
             }
         }
         // Each could affect the next one.
@@ -53,9 +53,9 @@ pub(crate) async fn measure(settings: &Settings, cluster: &mut Cluster) -> Vec<T
         if runner.servers.leader(cluster).await != runner.leader {
             let contender = runner.contender;
             eprintln!("warning: the leader has changed, which may have slowed {contender}");
+            results.has_leader_changed = true;
         }
     }
-    turns
 }
 
 /// The processes of one contender. The first one runs the cases that need only one.

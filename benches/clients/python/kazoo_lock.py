@@ -1,6 +1,6 @@
 """Measures kazoo's Lock. All holders share one client, and each has a thread.
 
-A free lock takes three calls: it creates a node, lists its siblings, and deletes the node.
+A free lock takes four calls: it looks for an earlier node, creates one, lists all, and deletes it.
 """
 
 import time
@@ -14,7 +14,6 @@ def main() -> None:
     client = KazooClient(hosts=server())
     client.start(timeout=60)
     threads = ThreadPoolExecutor(1024)
-    # A new Lock makes further calls to create its path, so each holder keeps one.
     locks = {}
 
     def hold(holder: int, cycle: Cycle) -> int:

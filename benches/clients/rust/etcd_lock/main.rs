@@ -22,7 +22,7 @@ use serde_json::json;
 /// Longer than a run, so that no lease needs a renewal.
 const LEASE_SECONDS: i64 = 86_400;
 
-type Result<T> = std::result::Result<T, Box<dyn Error>>;
+type Result<T> = std::result::Result<T, Box<dyn Error + Send + Sync>>;
 
 #[derive(Deserialize)]
 struct Cycle {
@@ -52,7 +52,9 @@ async fn main() -> Result<()> {
             };
             hold_until(client.clone(), name, leases[number], end)
         });
-        let count: u64 = try_join_all(holders).await?.iter().sum();
+        // On a worker thread, as in the driver of fencepost.
+        let counts = tokio::spawn(try_join_all(holders)).await??;
+        let count: u64 = counts.iter().sum();
         let elapsed_ms = started.elapsed().as_millis();
         let event =
             json!({"event": "cycled", "id": cycle.id, "count": count, "elapsed_ms": elapsed_ms});
