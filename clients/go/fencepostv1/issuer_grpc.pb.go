@@ -114,7 +114,8 @@ type IssuerClient interface {
 	// effect in any order: await a response before sending a request that depends on it. Reusing the number of
 	// a request in progress fails the second request. HTTP/2 flow control slows down a caller with too many
 	// requests in progress, and a node whose responses are not read. Closing the stream ends no lease. Waiters
-	// lose their open calls, as after any lost connection.
+	// lose their open calls, as after any lost connection. A request without an operation gets a failure at
+	// once, and so tests whether the stream works.
 	Pipeline(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[PipelineRequest, PipelineResponse], error)
 	// Streams the events of one resource, or of all resources with a prefix: each event once and in order, from
 	// now or from the cursor of an earlier message, at any node. A message contains all matching events of one
@@ -274,7 +275,8 @@ type IssuerServer interface {
 	// effect in any order: await a response before sending a request that depends on it. Reusing the number of
 	// a request in progress fails the second request. HTTP/2 flow control slows down a caller with too many
 	// requests in progress, and a node whose responses are not read. Closing the stream ends no lease. Waiters
-	// lose their open calls, as after any lost connection.
+	// lose their open calls, as after any lost connection. A request without an operation gets a failure at
+	// once, and so tests whether the stream works.
 	Pipeline(grpc.BidiStreamingServer[PipelineRequest, PipelineResponse]) error
 	// Streams the events of one resource, or of all resources with a prefix: each event once and in order, from
 	// now or from the cursor of an earlier message, at any node. A message contains all matching events of one

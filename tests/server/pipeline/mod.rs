@@ -124,11 +124,22 @@ async fn invalid_requests_are_answered_by_their_id_and_the_stream_continues() {
             (field, "none")
         );
     }
+    granted_token(&stream.ask(0, acquire("é", "שלום", TTL)).await);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_request_without_an_operation_is_answered_and_not_counted() {
+    let nodes = Nodes::start(1).await;
+    let mut stream = Stream::open(nodes.issuer(0)).await;
     stream.send_raw(PipelineRequest::default());
     let (code, _, metadata) = failure_info(stream.answer(0).await);
     assert_eq!(
         (code, metadata["field"].as_str()),
         (Code::InvalidArgument, "operation")
     );
-    granted_token(&stream.ask(0, acquire("é", "שלום", TTL)).await);
+    // Only this one counts.
+    failure_info(stream.ask(0, inspect("")).await);
+    let (_, metrics) = crate::probes::get(&nodes, 0, "/metrics").await;
+    let counted = "fencepost_failures_total{reason=\"INVALID_FIELD\"} 1";
+    assert!(metrics.lines().any(|line| line == counted), "{metrics}");
 }

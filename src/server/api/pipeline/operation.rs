@@ -114,7 +114,8 @@ pub(super) async fn handle(
         Some(operation) => execute(api, operation, context).await,
         None => {
             let empty = Failure::invalid("operation", "one of the operations of a PipelineRequest");
-            Err(api.failure_status(empty))
+            // Clients probe their streams in this way, so it does not count as a failed call.
+            Err(empty.into_status())
         }
     };
     let answer = Some(answer.unwrap_or_else(|status| failure_answer(&status)));

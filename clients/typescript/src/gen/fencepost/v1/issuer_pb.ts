@@ -1635,7 +1635,8 @@ export const Issuer: GenService<{
    * effect in any order: await a response before sending a request that depends on it. Reusing the number of
    * a request in progress fails the second request. HTTP/2 flow control slows down a caller with too many
    * requests in progress, and a node whose responses are not read. Closing the stream ends no lease. Waiters
-   * lose their open calls, as after any lost connection.
+   * lose their open calls, as after any lost connection. A request without an operation gets a failure at
+   * once, and so tests whether the stream works.
    *
    * @generated from rpc fencepost.v1.Issuer.Pipeline
    */
