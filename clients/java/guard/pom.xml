@@ -3,7 +3,7 @@
   <parent>
     <groupId>fencepost</groupId>
     <artifactId>fencepost-parent</artifactId>
-    <version>0.1.2</version>
+    <version>0.1.3</version>
   </parent>
   <artifactId>fencepost-guard</artifactId>
   <description>Refuses stale fencing tokens in JDBC, JPA, Spring and Jakarta Servlet applications</description>

@@ -3,7 +3,7 @@
   <parent>
     <groupId>fencepost</groupId>
     <artifactId>fencepost-parent</artifactId>
-    <version>0.1.2</version>
+    <version>0.1.3</version>
   </parent>
   <artifactId>fencepost-protocol</artifactId>
   <description>Generated messages and gRPC stubs of fencepost</description>
