@@ -1,6 +1,7 @@
 """Databases with the tables `accounts`, `entries` and `fencing_marks`, and a second holder."""
 
 import os
+import re
 import secrets
 import sqlite3
 import time
@@ -15,7 +16,7 @@ from sqlalchemy.ext.asyncio import create_async_engine
 
 from fencepost.guard import Fence, create_table_sql
 from fencepost.guard.dbapi import fenced
-from tests_long.conftest import PATIENCE, eventually
+from tests_long.conftest import PACKAGE, PATIENCE, eventually
 
 DIALECTS = ["postgresql", "mysql", "sqlite"]
 SERVERS = {
@@ -28,9 +29,16 @@ SERVERS = {
 }
 _DRIVERS = {"postgresql": "psycopg", "mysql": "pymysql", "sqlite": "pysqlite"}
 _ASYNC_DRIVERS = {"postgresql": "asyncpg", "mysql": "aiomysql", "sqlite": "aiosqlite"}
+_BLOCKS = re.findall(r"(?s)```python\n(.*?)```", (PACKAGE / "README.md").read_text())
 
 
-def only(*dialects):
+def example(text: str) -> str:
+    """Returns the README's only block of code that contains the text."""
+    (block,) = (block for block in _BLOCKS if text in block)
+    return block
+
+
+def only(*dialects: str) -> pytest.MarkDecorator:
     return pytest.mark.parametrize("dialect", dialects)
 
 

@@ -15,7 +15,14 @@ from models import Entry
 from support import fence, only
 
 from fencepost import InvalidArgumentError
-from fencepost.guard import Fence, MissingTableError, StaleTokenError, TransactionError, fence_of
+from fencepost.guard import (
+    Fence,
+    MissingTableError,
+    StaleTokenError,
+    TransactionError,
+    dbapi,
+    fence_of,
+)
 from fencepost.guard.django import FencingMiddleware, fenced, raise_mark
 from fencepost.testing import MemoryCluster
 
@@ -70,9 +77,50 @@ def test_migration_follows_the_routers(db, other):
 
 
 def test_admitted_token_costs_only_its_statements(db):
-    with transaction.atomic(), CaptureQueriesContext(connection) as queries, fenced(fence(5)):
+    def count(block):
+        with transaction.atomic(), CaptureQueriesContext(connection) as queries, block:
+            pass
+        return len(queries)
+
+    assert count(fenced(fence(5))) - count(transaction.atomic()) == (
+        3 if db.dialect == "mysql" else 1
+    )
+
+
+@only("sqlite")
+def test_advice_for_a_missing_table_fits_the_project(db):
+    db.run("DROP TABLE fencing_marks")
+    with pytest.raises(MissingTableError, match="--no-migrations") as caught, fenced(fence(5)):
         pass
-    assert len(queries) == (3 if db.dialect == "mysql" else 1)
+    assert "INSTALLED_APPS" not in str(caught.value)
+    with (
+        override_settings(INSTALLED_APPS=[]),
+        pytest.raises(MissingTableError, match="INSTALLED_APPS"),
+        fenced(fence(5)),
+    ):
+        pass
+
+
+def test_caught_error_undoes_its_block_but_no_call_of_raise_mark(db):
+    with transaction.atomic():
+        with fenced(fence(5, "a")):
+            add(1)
+        with suppress(KeyError), fenced(fence(6, "b")), fenced(fence(7, "c")):
+            raise_mark(fence(8, "d"))
+            add(2)
+            raise KeyError
+        add(3)
+    assert (db.entries(), db.marks()) == ([1, 3], [5, 8])
+
+
+@only("postgresql")
+def test_caught_timeout_of_the_mark_undoes_only_its_block(db):
+    with db.connect() as holder, dbapi.fenced(holder, fence(5)), transaction.atomic():
+        add(1)
+        connection.cursor().execute("SET LOCAL lock_timeout = 1")
+        with pytest.raises(DatabaseError, match="lock timeout"), fenced(fence(6)):
+            add(2)
+    assert db.entries() == [1]
 
 
 def test_refusal_unlocks_the_mark_and_survives_a_savepoint(db):

@@ -1,7 +1,6 @@
 """Runs the README's examples of guards, with a real node and the real schema tools."""
 
 import os
-import re
 import subprocess
 import textwrap
 from contextlib import closing
@@ -21,18 +20,11 @@ from django.test import Client, override_settings
 from django.urls import path
 from fastapi.testclient import TestClient
 from sqlalchemy.orm import Session, declarative_base
-from support import fence, only
+from support import example, fence, only
 
 import fencepost
 from fencepost.guard import GuardedTable, StaleTokenError, dbapi, fence_of
-from tests_long.conftest import PACKAGE, PATIENCE
-
-BLOCKS = re.findall(r"(?s)```python\n(.*?)```", (PACKAGE / "README.md").read_text())
-
-
-def example(text):
-    (block,) = (block for block in BLOCKS if text in block)
-    return block
+from tests_long.conftest import PATIENCE
 
 
 def run(text, **names):

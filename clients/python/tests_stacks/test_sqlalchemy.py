@@ -472,3 +472,16 @@ async def test_async_engine_scoped_session_and_cancellation(db):
     await scoped.remove()
     await engine.dispose()
     assert (db.entries(), db.marks()) == ([2], [6])
+
+
+@only("postgresql")
+@pytest.mark.filterwarnings("error::RuntimeWarning")
+def test_block_warns_if_a_savepoint_has_begun_the_transaction(db, session):
+    with session.begin(), session.begin_nested(), fenced(session, fence(5)):
+        add(session, 1)
+    with session.begin_nested():
+        add(session, 2)
+    with pytest.warns(RuntimeWarning, match="unless you commit"), fenced(session, fence(5)):
+        add(session, 3)
+    session.commit()
+    assert db.entries() == [1, 2, 3]

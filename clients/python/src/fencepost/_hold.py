@@ -14,6 +14,7 @@ from ._limits import Limits
 from ._promise import Promise
 from ._runtime import Owner
 from ._threads import can_wait, require_waiting
+from .guard._locked_marks import current_caller
 
 T = TypeVar("T")
 
@@ -116,7 +117,7 @@ class BaseHold(ABC, Generic[T]):
         # The name is made only now: forked copies of this object must not share it.
         holder = _settings.unique_holder(self._client._holder)
         limits = Limits(self._limits.at_least, self._limits.at_most)
-        terms = Terms(holder, self._ttl, self._wait, limits)
+        terms = Terms(holder, self._ttl, self._wait, limits, current_caller())
         self._acquisition = self._holding(terms)
         return self._acquisition
 

@@ -11,11 +11,18 @@ from ._lease import Grant
 from ._limits import Limits
 from ._operation import Operation, Services
 from ._renewer import REVOKED
+from .guard._locked_marks import has_locked
 
 # Between the notification of a holder that has reached its maximum, and the release.
 _NOTICE_SECONDS = 0.1
 # Timers stand still during a suspend. The loss itself is reported by the renewer's faster timer.
 _TICK_SECONDS = 1.0
+# How long a caller waits for a lock whose mark it has locked. The holder may not need that mark.
+_DEADLOCK_SECONDS = 2.0
+_DEADLOCK = (
+    "your open transaction has locked its mark, so that holder cannot write;"
+    " take the lock outside the transaction, which may be that of Django's ATOMIC_REQUESTS"
+)
 
 
 class Terms(NamedTuple):
@@ -25,6 +32,7 @@ class Terms(NamedTuple):
     ttl: float
     wait: float
     limits: Limits
+    caller: int
 
 
 class Holding(Operation[list[Grant]]):
@@ -65,7 +73,15 @@ class Holding(Operation[list[Grant]]):
 
     async def _take(self, services: Services, resource: str, wait: float) -> Grant:
         """Acquires a lock for the caller."""
-        holder, ttl, _, limits = self.terms
+        holder, ttl, _, limits, caller = self.terms
+        if wait > _DEADLOCK_SECONDS and has_locked(caller, resource):
+            try:
+                return await self._take(services, resource, _DEADLOCK_SECONDS)
+            except NotAcquiredError as error:
+                if has_locked(caller, resource):  # Another thread can end the transaction.
+                    message = f"{error}; {_DEADLOCK}"
+                    raise NotAcquiredError(resource, error.holder, message=message) from None
+            wait = self._remaining_wait()
         grant = await self._acquire(Acquisition(services, resource, holder, ttl, wait, limits))
         self._grants.append(grant)
         return grant

@@ -1,5 +1,6 @@
 """How each DB-API driver shows its transaction, and begins one that only the block can commit."""
 
+import warnings
 from abc import ABC, abstractmethod
 from collections.abc import AsyncIterator, Iterator
 from contextlib import (
@@ -9,7 +10,7 @@ from contextlib import (
     contextmanager,
     suppress,
 )
-from functools import lru_cache
+from functools import cache, lru_cache
 from typing import Any
 
 from .._errors import InvalidArgumentError
@@ -122,6 +123,15 @@ class _Postgres(Driver):
             raise TransactionError(ENDED_INSIDE)
 
 
+@cache
+def _warn_of_hidden_savepoints() -> None:
+    message = (
+        "this psycopg has no `_num_transactions`, so `raise_mark` cannot refuse a nested"
+        " transaction, whose rollback would undo the mark; update fencepost"
+    )
+    warnings.warn(message, RuntimeWarning, stacklevel=2)
+
+
 class Psycopg(_Postgres):
     def __init__(self, connection: Any) -> None:
         super().__init__(connection)
@@ -130,6 +140,8 @@ class Psycopg(_Postgres):
             raise TransactionError("a pipeline hides the transaction; enter it after the guard")
         # The number of open `transaction()` blocks.
         self._depth: int | None = getattr(connection, "_num_transactions", None)
+        if self._depth is None:
+            _warn_of_hidden_savepoints()
 
     def _status(self) -> int:
         return int(self.connection.pgconn.transaction_status)

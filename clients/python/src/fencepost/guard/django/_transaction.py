@@ -4,17 +4,23 @@ from collections.abc import Callable, Collection, Iterator
 from contextlib import contextmanager, suppress
 from typing import Any
 
+from django.apps import apps
 from django.db import DEFAULT_DB_ALIAS, DatabaseError, connections, transaction
 
-from ..._errors import InvalidArgumentError
+from ..._errors import FencepostError, InvalidArgumentError
 from .._block import IN_SAVEPOINT, NO_TRANSACTION, NOT_COMMITTED, Block, refuse_write
 from .._cursor import Session, run
 from .._dialects import dialect_named
 from .._drivers import IN_ERROR, has_lost_transaction
 from .._errors import TransactionError
+from .._locked_marks import record_locked
 from .._marks import TABLE, Marks, Tokens
 
-_MIGRATE = 'add "fencepost.guard.django" to INSTALLED_APPS and run `manage.py migrate`, or '
+_INSTALL = 'add "fencepost.guard.django" to INSTALLED_APPS and run `manage.py migrate`, or '
+_MIGRATE = (
+    "run `manage.py migrate` for this database; if a router, MIGRATION_MODULES, the test setting"
+    " MIGRATE or --no-migrations skips the migration, execute `create_table_sql(...)`, or "
+)
 _IS_SYNC = "Django has no asynchronous transactions; use `with fenced` inside `sync_to_async`"
 _MANUAL = "the guard needs Django to manage the transaction; turn autocommit on, and use `atomic`"
 
@@ -50,13 +56,21 @@ def raise_mark(
     if not connection.in_atomic_block:
         raise TransactionError(NO_TRANSACTION)
     with _aborting(connection):
-        if any(connection.savepoint_ids[_test_blocks(connection) :]):
+        joined = _watch_of(connection).joined
+        if any(
+            sid and sid not in joined
+            for sid in connection.savepoint_ids[_test_blocks(connection) :]
+        ):
             raise TransactionError(IN_SAVEPOINT)
-        _raise(connection, _marks(tokens, table, issuer))
+        marks = _marks(tokens, table, issuer)
+        _raise(connection, marks)
+        for lasting in joined.values():
+            lasting.append(marks)
 
 
 def _marks(tokens: Tokens, table: str, issuer: str | None) -> Marks:
-    return Marks(tokens, table, issuer, _MIGRATE if table == TABLE else "")
+    advice = _MIGRATE if "fencepost" in apps.app_configs else _INSTALL
+    return Marks(tokens, table, issuer, advice if table == TABLE else "")
 
 
 def _managed_connection(alias: str) -> Any:
@@ -77,13 +91,31 @@ def _test_blocks(connection: Any) -> int:
 def _block(alias: str, marks: Marks, unfenced: Collection[str]) -> Iterator[None]:
     connection = _managed_connection(alias)
     begins = len(connection.atomic_blocks) == _test_blocks(connection)
-    with transaction.atomic(alias, savepoint=begins), _writing_only_to([alias, *unfenced]):
-        with _aborting(connection):
+    atomic = transaction.atomic(alias) if begins else _savepoint(connection)
+    with atomic, _writing_only_to([alias, *unfenced]):
+        # An error of the database, such as a lock timeout, undoes only this block.
+        with _aborting(connection, FencepostError):
             _raise(connection, marks)
         yield
         # Both Django and PostgreSQL would roll back without an error.
         if begins and (connection.needs_rollback or _has_failed(connection)):
             raise TransactionError(NOT_COMMITTED)
+
+
+@contextmanager
+def _savepoint(connection: Any) -> Iterator[None]:
+    """A nested `atomic` in which `raise_mark` still fences the rest of the transaction."""
+    joined, sid = _watch_of(connection).joined, None
+    try:
+        with transaction.atomic(connection.alias):
+            sid = connection.savepoint_ids[-1]
+            joined[sid] = []
+            yield
+    finally:
+        for marks in joined.pop(sid, ()):  # A rollback may have undone them.
+            if not connection.needs_rollback:
+                with _aborting(connection):
+                    _raise(connection, marks)
 
 
 @contextmanager
@@ -108,13 +140,29 @@ def _raise(connection: Any, marks: Marks) -> None:
     _watch_of(connection).fenced = connection.atomic_blocks[0]
     with connection.cursor() as cursor:
         run(marks.raise_all(Session(cursor, dialect), dialect))
+    if not _test_blocks(connection):  # A test may count its callbacks.
+        connection.on_commit(pending := _Pending(connection))
+        record_locked(marks, pending)
+
+
+class _Pending:
+    """An empty `on_commit` callback. Django drops it when a commit or rollback unlocks the mark."""
+
+    def __init__(self, connection: Any) -> None:
+        self._connection = connection
+
+    def __call__(self) -> None: ...
+
+    @property
+    def is_active(self) -> bool:
+        return any(self in entry for entry in self._connection.run_on_commit)
 
 
 @contextmanager
-def _aborting(connection: Any) -> Iterator[None]:
+def _aborting(connection: Any, after: type[BaseException] = BaseException) -> Iterator[None]:
     try:
         yield
-    except BaseException:
+    except after:
         # This unlocks the mark. It also removes the savepoints, so that the end of a nested block
         # cannot clear the flag below.
         with suppress(Exception):
@@ -134,6 +182,8 @@ class _Watch:
         self.may_write: list[bool] = []
         # The outermost `atomic` block of the last fenced transaction.
         self.fenced: object = None
+        # The savepoint of each open block that has joined, and the marks of `raise_mark` inside it.
+        self.joined: dict[str | None, list[Marks]] = {}
 
     def __call__(
         self, execute: Callable[..., Any], sql: str, params: Any, many: bool, context: Any

@@ -1,12 +1,13 @@
 """The two forms of the guard, for a synchronous session or connection."""
 
+import warnings
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from typing import Any
 
 from sqlalchemy import Connection, Engine
-from sqlalchemy.exc import DBAPIError, InvalidRequestError, UnboundExecutionError
-from sqlalchemy.orm import PassiveFlag, Session, SessionTransactionOrigin, attributes
+from sqlalchemy.exc import DBAPIError, UnboundExecutionError
+from sqlalchemy.orm import Session, SessionTransactionOrigin
 
 from ..._errors import InvalidArgumentError
 from .._block import ENDED_INSIDE, IN_SAVEPOINT, NO_TRANSACTION, NOT_COMMITTED, UNKNOWN_OWNER
@@ -14,16 +15,21 @@ from .._cursor import Steps, as_texts, numbered, run
 from .._dialects import dialect_named
 from .._drivers import autocommits
 from .._errors import TransactionError
+from .._locked_marks import record_locked
 from .._marks import Marks
-from ._watch import Call, Handle, Watch, watch_of
+from ._reload import reload
+from ._replaced import replacing_values
+from ._watch import Call, Handle, Watch, watch_of, with_savepoints
 
 _UNSAVED = (
     "the session has unsaved changes to rows that it read before the mark was raised;"
     " change them after the call"
 )
+_BEGUN_BY_SAVEPOINT = (
+    "the block joins a transaction that `begin_nested()` may have begun, so its writes are lost"
+    " unless you commit; put `with session.begin()` around both"
+)
 _AUTOCOMMIT = "the connection commits each statement; use another isolation level than AUTOCOMMIT"
-# This also loads a relationship with lazy="raise".
-_LOAD = PassiveFlag.PASSIVE_OFF | PassiveFlag.NO_RAISE
 
 
 @contextmanager
@@ -100,19 +106,25 @@ def _has_owner(handle: Handle) -> bool:
     if isinstance(handle, Session):
         transaction = handle.get_transaction()
         if transaction and transaction.origin is not SessionTransactionOrigin.AUTOBEGIN:
+            # `begin_nested()` also sets this origin. A refusal would stop programs that commit.
+            if transaction in with_savepoints and not _is_in_with_block(handle):
+                warnings.warn(_BEGUN_BY_SAVEPOINT, RuntimeWarning, stacklevel=5)
             return True
         if not handle.in_nested_transaction():
             return False
     elif handle.get_transaction() is None:
         return False
-    else:
-        # A connection does not record who has begun its transaction, only the open `with` blocks.
-        manager = getattr(handle, "_trans_context_manager", None)
-        while manager is not None:
-            if manager is handle.get_transaction():
-                return True
-            manager = getattr(manager, "_outer_trans_ctx", None)
+    elif _is_in_with_block(handle):  # A connection does not record who has begun its transaction.
+        return True
     raise TransactionError(UNKNOWN_OWNER)
+
+
+def _is_in_with_block(handle: Handle) -> bool:
+    """Returns whether a `with` will end the transaction."""
+    manager = getattr(handle, "_trans_context_manager", None)
+    while manager is not None and manager is not handle.get_transaction():
+        manager = getattr(manager, "_outer_trans_ctx", None)
+    return manager is not None
 
 
 def _raise(handle: Handle, watch: Watch, call: Call) -> Connection:
@@ -125,6 +137,7 @@ def _raise(handle: Handle, watch: Watch, call: Call) -> Connection:
         raise TransactionError(_AUTOCOMMIT)
     watch.fence(handle, connection)
     run(call.marks.raise_all(_Executor(connection), dialect))
+    record_locked(call.marks, connection.get_nested_transaction() or connection.get_transaction())
     # If an enclosing block has raised the same marks, the session has read its rows after that.
     if isinstance(handle, Session) and not any(
         outer.bind is call.bind and outer.marks.rows() >= call.marks.rows()
@@ -133,29 +146,12 @@ def _raise(handle: Handle, watch: Watch, call: Call) -> Connection:
         if handle.deleted or any(handle.is_modified(row) for row in handle.dirty):
             raise TransactionError(_UNSAVED)
         # Asynchronous code cannot load on access, and neither can code after the session's end.
-        if connection.dialect.is_async or not handle.expire_on_commit:
-            _reload(handle)
-        else:
-            handle.expire_all()
+        with replacing_values(handle):
+            if connection.dialect.is_async or not handle.expire_on_commit:
+                reload(handle)
+            else:
+                handle.expire_all()
     return connection
-
-
-def _reload(session: Session) -> None:
-    """Loads again what the session's objects have loaded. One whose row is gone stays expired."""
-    loaded = [
-        (state.obj(), state.mapper, {*state.dict}) for state in session.identity_map.all_states()
-    ]
-    session.expire_all()
-    with session.no_autoflush:
-        for row, mapper, names in loaded:
-            if columns := names.intersection(mapper.column_attrs.keys()):
-                with suppress(InvalidRequestError):
-                    session.refresh(row, columns)
-        # `refresh` would reset the relationships of the objects that it loads eagerly.
-        for row, mapper, names in loaded:
-            for name in names.intersection(mapper.relationships.keys()):
-                with suppress(InvalidRequestError):
-                    attributes.get_history(row, name, _LOAD)
 
 
 def _connection(handle: Handle, bind: Engine | None) -> Connection:

@@ -7,11 +7,11 @@ and adding them to each session or connection is slow. They change only fenced t
 from collections.abc import Collection, Iterator
 from contextlib import suppress
 from typing import NamedTuple
-from weakref import WeakKeyDictionary, ref
+from weakref import WeakKeyDictionary, WeakSet, ref
 
 from sqlalchemy import Connection, Engine, event
 from sqlalchemy.engine import ExceptionContext
-from sqlalchemy.orm import Session
+from sqlalchemy.orm import Session, SessionTransaction
 from sqlalchemy.pool import SingletonThreadPool, StaticPool
 
 from .._block import ENDED_INSIDE, NEEDS_ROLLBACK, NOT_COMMITTED, is_write, refuse_write
@@ -86,6 +86,8 @@ class Watch:
 _watches: WeakKeyDictionary[Handle, Watch] = WeakKeyDictionary()
 # The sessions that have used each connection.
 _sessions: WeakKeyDictionary[Connection, list[ref[Session]]] = WeakKeyDictionary()
+# The transactions that have had a savepoint.
+with_savepoints: WeakSet[SessionTransaction] = WeakSet()
 
 
 def watch_of(handle: Handle) -> Watch:
@@ -107,6 +109,12 @@ def _watches_on(connection: Connection) -> Iterator[tuple[Handle, Watch]]:
 def _on_begin(session: Session, _transaction: object, connection: Connection) -> None:
     others = [other for other in _sessions.get(connection, ()) if other() not in (None, session)]
     _sessions[connection] = [*others, ref(session)]
+
+
+@event.listens_for(Session, "after_transaction_create")
+def _on_transaction(_session: Session, transaction: SessionTransaction) -> None:
+    if transaction.nested and transaction.parent:
+        with_savepoints.add(transaction.parent)
 
 
 @event.listens_for(Session, "before_commit")

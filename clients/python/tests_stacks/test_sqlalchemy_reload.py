@@ -1,0 +1,143 @@
+"""What the guard's reload costs, and what happens to the values that it replaces."""
+
+import gc
+from collections.abc import Iterator
+from typing import Any
+from uuid import UUID, uuid4
+
+import pytest
+from shop import Base, Cart, Item, Note, Tag, fill
+from sqlalchemy import event, orm, select
+from sqlalchemy.ext.asyncio import AsyncSession
+from sqlalchemy.orm import Session, attributes, selectinload
+from support import Database, fence, only
+
+from fencepost.guard import TransactionError
+from fencepost.guard.sqlalchemy import fenced, raise_mark
+
+pytestmark = pytest.mark.filterwarnings("ignore:This collection has been invalidated")
+
+
+@pytest.fixture
+def session(db: Database) -> Iterator[Session]:
+    engine = db.engine()
+    with engine.begin() as connection:
+        Base.metadata.create_all(connection)
+        fill(connection, 600)
+    with Session(engine, expire_on_commit=False) as session:
+        yield session
+    engine.dispose()
+
+
+def first_cart(session: Session) -> Cart:
+    return session.scalars(select(Cart).filter_by(id=1)).one()
+
+
+@pytest.mark.anyio
+@pytest.mark.usefixtures("session")
+async def test_objects_are_loaded_in_batches_and_with_their_options(db: Database) -> None:
+    engine, statements = db.async_engine(), []
+    async with AsyncSession(engine, expire_on_commit=False) as session:
+        query = select(Cart).options(selectinload(Cart.notes.and_(Note.id < 1000)))
+        carts = (await session.scalars(query.order_by(Cart.id))).all()
+        await session.commit()
+        db.run("UPDATE carts SET total = 7", "INSERT INTO notes VALUES (999, 1), (1000, 1)")
+        event.listen(engine.sync_engine, "before_cursor_execute", lambda *_: statements.append(1))
+        async with fenced(session, fence(5)):
+            assert {cart.total for cart in carts} == {7}
+            assert {note.id for note in carts[0].notes} == {1, 999}
+    await engine.dispose()
+    assert len(statements) < 10
+
+
+@only("sqlite")
+@pytest.mark.parametrize("name", ["tracked", "plain", "notes", "items", "tags"])
+@pytest.mark.parametrize("is_expired_again", [False, True])
+def test_change_of_a_replaced_value_is_refused(
+    session: Session, name: str, is_expired_again: bool
+) -> None:
+    def change() -> None:
+        if name == "tags":
+            value.pop()
+        elif isinstance(value, list):
+            value.append(Note(id=0) if name == "notes" else Item(id=0))
+        else:
+            value["key"] = 1
+            attributes.flag_modified(cart, name)
+        if is_expired_again:
+            raise_mark(session, fence(5, "another"))
+
+    cart = first_cart(session)
+    value = getattr(cart, name)
+    with fenced(session, fence(5)):
+        pass
+    with pytest.raises(TransactionError, match=f"Cart.{name}|unsaved"), fenced(session, fence(5)):
+        change()
+
+
+@only("sqlite")
+def test_replaced_value_is_accepted_if_its_change_is_saved(db: Database, session: Session) -> None:
+    cart = first_cart(session)
+    plain, tags = cart.plain, cart.tags
+    with fenced(session, fence(5)):
+        plain["key"] = 1
+        cart.plain = plain
+        tags.append(Tag(id=0))
+    assert db.run("SELECT plain FROM carts WHERE id = 1") == ['{"key": 1}']
+    assert db.run("SELECT cart_id FROM tags WHERE id = 0") == [1]
+
+
+@only("sqlite")
+def test_replaced_values_keep_no_objects_alive(session: Session) -> None:
+    cart = first_cart(session)
+    assert cart.items[0].cart is cart
+    with fenced(session, fence(5)):
+        del cart
+    gc.collect()
+    assert not session.identity_map.all_states()
+
+
+class Unusual(orm.DeclarativeBase):
+    pass
+
+
+class Part(Unusual):
+    __tablename__ = "parts"
+    id: orm.Mapped[UUID] = orm.mapped_column(primary_key=True, default=uuid4)
+    size: orm.Mapped[int] = orm.mapped_column(primary_key=True)
+    price: orm.Mapped[int] = orm.mapped_column(default=1, deferred=True)
+    doubled: orm.Mapped[int] = orm.query_expression()
+    __mapper_args__: Any = {"polymorphic_on": "size", "polymorphic_identity": 1}  # noqa: RUF012
+
+
+class LargePart(Part):
+    __mapper_args__: Any = {"polymorphic_identity": 2}  # noqa: RUF012
+
+
+def test_batch_with_composite_keys_subclasses_and_expressions(
+    db: Database, session: Session
+) -> None:
+    Unusual.metadata.create_all(session.get_bind())
+    session.add_all([Part(), Part(), LargePart(), LargePart()])
+    session.commit()
+    session.close()
+    options = orm.undefer(Part.price), orm.with_expression(Part.doubled, Part.price * 2)
+    parts = session.scalars(select(Part).options(*options)).all()
+    session.commit()
+    db.run("UPDATE parts SET price = 7")
+    with session, fenced(session, fence(5)):
+        pass
+    assert [(part.price, part.doubled) for part in parts] == [(7, 14)] * 4
+
+
+@only("sqlite")
+@pytest.mark.parametrize(
+    "loader", ["contains_eager", "joinedload", "subqueryload", "immediateload"]
+)
+def test_batch_gives_each_object_its_own_children(session: Session, loader: str) -> None:
+    option = getattr(orm, loader)(Cart.notes).load_only(Note.cart_id)
+    query = select(Cart).join(Cart.notes).options(option)
+    carts = session.scalars(query.where(Cart.id < 3).order_by(Cart.id)).unique().all()
+    with session, fenced(session, fence(5)):
+        pass
+    assert [[note.id for note in cart.notes] for cart in carts] == [[1], [2]]
