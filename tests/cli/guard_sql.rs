@@ -1,5 +1,7 @@
 //! `fencepost guard sql` prints SQL, or explains invalid names.
 
+use fencepost_guards::enforcement::{Dialect, FenceFunctionScript, RequiredFenceScript};
+
 use crate::fencepost;
 
 async fn printed(args: &[&str]) -> String {
@@ -190,6 +192,77 @@ async fn invalid_options_are_usage_errors_and_print_nothing() {
             run.stderr
         );
         assert!(run.stdout.is_empty(), "{args:?}: {}", run.stdout);
+    }
+}
+
+#[tokio::test]
+async fn a_required_fence_has_the_options_of_the_library() {
+    let plan = RequiredFenceScript::new(Dialect::Postgres, "marks", "t", "t/{id}").unwrap();
+    let function = FenceFunctionScript::new(Dialect::Postgres, "marks").unwrap();
+    let required = "--require-fence t --resource t/{id}";
+    for (what, options, sql) in [
+        (required, "", plan.apply()),
+        (required, "--observe", plan.clone().observe().apply()),
+        (
+            required,
+            "--exempt-inserts",
+            plan.clone().exempt_inserts().apply(),
+        ),
+        (required, "--observe --undo", plan.undo()),
+        ("--fence-function", "", function.apply()),
+        ("--fence-function", "--undo", function.undo()),
+    ] {
+        let line = format!("--dialect postgres --guard-table marks {what} {options}");
+        let args: Vec<_> = line.split_whitespace().collect();
+        assert_eq!(printed(&args).await, sql, "{line}");
+    }
+}
+
+#[tokio::test]
+async fn a_required_fence_refuses_options_that_do_not_fit() {
+    let refuses = async |line: &str, part: &str| {
+        let line = format!("guard sql --dialect {line}");
+        let run = fencepost(&line.split(' ').collect::<Vec<_>>()).await;
+        assert_eq!((run.code, &*run.stdout), (Some(2), ""), "{line}");
+        let message = run.stderr.split("Usage:").next().unwrap();
+        assert!(message.contains(part), "{line}: {message}");
+    };
+    for what in ["--require-fence t --resource t", "--fence-function"] {
+        refuses(&format!("postgres {what}"), "--guard-table").await;
+        for dialect in ["mysql", "mariadb", "sqlite"] {
+            refuses(
+                &format!("{dialect} --guard-table m {what}"),
+                "need PostgreSQL",
+            )
+            .await;
+        }
+        for option in [
+            "--table t",
+            "--token-column c",
+            "--key id",
+            "--unique c",
+            "--add-column",
+            "--equal-tokens allow",
+            "--unnamed-token allow",
+            "--deletes refuse",
+            "--no-triggers",
+            "--issuer-table i",
+            "--drop-marks --undo",
+        ] {
+            let name = option.split(' ').next().unwrap();
+            refuses(&format!("postgres --guard-table m {what} {option}"), name).await;
+        }
+    }
+    for (options, part) in [
+        ("--require-fence t", "--resource"),
+        ("--resource t", "--require-fence"),
+        ("--observe", "--require-fence"),
+        ("--exempt-inserts", "--require-fence"),
+        ("--observe --table t", "--observe"),
+        ("--observe --fence-function", "--observe"),
+        ("--require-fence public.m --resource t", "itself"),
+    ] {
+        refuses(&format!("postgres --guard-table m {options}"), part).await;
     }
 }
 

@@ -5,7 +5,7 @@
 
 use std::{collections::BTreeSet, fs, path::Path};
 
-use fencepost_testing::{binary, running::Running, scratch};
+use fencepost_testing::{binary, databases, running::Running, scratch};
 
 use crate::{dev, finish};
 
@@ -53,7 +53,7 @@ fn normalize(session: &str) -> Vec<String> {
 }
 
 /// Types the commands of a page into one shell, and compares the output.
-async fn follow(page: &str, port: u16) {
+async fn follow(page: &str, port: u16, variables: &[(&str, &str)]) {
     let directory = scratch::in_memory();
     let (_cluster, export) = start_cluster(page, directory.path(), port);
 
@@ -78,19 +78,21 @@ async fn follow(page: &str, port: u16) {
     // `sqlite3` reads settings from the home directory.
     shell.env("HOME", directory.path()).env("LC_ALL", "C");
     shell.env("NO_COLOR", "1").env("FENCEPOST_TIMEOUT", "50s");
+    shell.envs(variables.iter().copied());
     let printed = finish(&mut shell).await.stdout;
     assert_eq!(normalize(&printed), normalize(&shown), "\n{printed}");
 }
 
 #[tokio::test]
 async fn the_quick_start_prints_what_the_readme_shows() {
-    follow(README, dev::port(6)).await;
+    follow(README, dev::port(6), &[]).await;
 }
 
 #[tokio::test]
-#[ignore = "needs sqlite3"]
+#[ignore = "needs sqlite3 and PostgreSQL"]
 async fn the_tutorial_prints_what_the_page_shows() {
-    follow(TUTORIAL, dev::port(7)).await;
+    let url = databases::postgres().fresh("tutorial").await;
+    follow(TUTORIAL, dev::port(7), &[("DATABASE_URL", &url)]).await;
 }
 
 #[test]

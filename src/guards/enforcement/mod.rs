@@ -33,6 +33,9 @@
 //! - Anyone who may change the schema can disable a trigger, and some operations fire none (`TRUNCATE` and
 //!   cascading foreign keys in MySQL and MariaDB). Each script lists those of its database.
 //!
+//! In PostgreSQL, [`RequiredFenceScript`] protects a table without a token column: it requires a fenced
+//! transaction for each write.
+//!
 //! A refusal is a database error with a text and a code that [`TriggerRefusal`] parses.
 
 mod error;
@@ -41,14 +44,17 @@ mod name;
 mod plan;
 mod postgres;
 mod refusal;
+mod required;
 mod script;
 mod sqlite;
 mod tables;
+mod template;
 
 pub use error::EnforcementError;
 pub use name::Dialect;
 pub use plan::{Deletes, Enforcement, UnnamedToken};
 pub use refusal::TriggerRefusal;
+pub use required::{FenceFunctionScript, RequiredFenceScript};
 pub use script::{Script, Step};
 pub use tables::{GuardTableScript, IssuerTableScript};
 

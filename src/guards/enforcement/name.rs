@@ -155,7 +155,7 @@ fn invalid_reason(dialect: Dialect, text: &str) -> Option<&'static str> {
 }
 
 /// Characters that display text in another order than it runs (CVE-2021-42574), and line separators.
-fn is_bidi_or_line_separator(c: char) -> bool {
+pub(super) fn is_bidi_or_line_separator(c: char) -> bool {
     matches!(c, '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}' | '\u{200e}' | '\u{200f}' | '\u{2028}' | '\u{2029}')
 }
 
@@ -182,6 +182,7 @@ pub(super) fn literal(dialect: Dialect, text: &str) -> String {
 pub(super) struct Table {
     schema: Option<Name>,
     name: Name,
+    names_schema: bool,
 }
 
 impl Table {
@@ -198,10 +199,12 @@ impl Table {
         match &parts[..] {
             [table] => Ok(Self {
                 schema: default_schema(dialect),
+                names_schema: false,
                 name: Name::parse(dialect, "table", table)?,
             }),
             [schema, table] => Ok(Self {
                 schema: Some(Name::parse(dialect, "schema", schema)?),
+                names_schema: true,
                 name: Name::parse(dialect, "table", table)?,
             }),
             _ => Err(wrong(
@@ -227,6 +230,15 @@ impl Table {
         self.schema.as_ref()
     }
 
+    pub(super) fn postgres_schema(&self) -> &Name {
+        self.schema().expect("PostgreSQL has a default schema")
+    }
+
+    /// Whether the schema was given, and is not the default.
+    pub(super) fn names_schema(&self) -> bool {
+        self.names_schema
+    }
+
     /// The quoted name of a function or trigger that belongs to this table, in the same schema.
     pub(super) fn object_name(&self, part: &str) -> String {
         self.in_schema(&self.name.derived(part))
@@ -236,6 +248,7 @@ impl Table {
     pub(super) fn related_table(&self, part: &str) -> Self {
         Self {
             schema: self.schema.clone(),
+            names_schema: self.names_schema,
             name: self.name.derived(part),
         }
     }

@@ -34,6 +34,10 @@ pub enum TriggerRefusal {
     /// The statement would have changed the issuer of a mark.
     #[error("fencepost: issuer change refused: tokens of two issuers do not compare")]
     IssuerChange,
+    /// The table [requires a fence](super::RequiredFenceScript), and the transaction has not raised the mark of
+    /// the row's resource. The database's message continues with the table, the resource and the remedy.
+    #[error("fencepost: write without a fence")]
+    Unfenced,
 }
 
 impl TriggerRefusal {
@@ -47,6 +51,7 @@ impl TriggerRefusal {
             Self::Delete => "ZF003",
             Self::KeyChange => "ZF004",
             Self::IssuerChange => "ZF005",
+            Self::Unfenced => "ZF006",
         }
     }
 
@@ -60,6 +65,7 @@ impl TriggerRefusal {
             Self::Delete,
             Self::KeyChange,
             Self::IssuerChange,
+            Self::Unfenced,
         ];
         if let Some(refused) = fixed
             .into_iter()
@@ -111,6 +117,7 @@ mod tests {
             TriggerRefusal::Delete,
             TriggerRefusal::KeyChange,
             TriggerRefusal::IssuerChange,
+            TriggerRefusal::Unfenced,
         ] {
             let message = format!("error returned: '{refused}' (SQLSTATE ZF00x)");
             assert_eq!(

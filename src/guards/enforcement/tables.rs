@@ -2,18 +2,13 @@
 
 use fencepost_core::guard::EqualTokens;
 
-use super::{
-    Dialect, Enforcement, EnforcementError, Script, UnnamedToken,
-    name::{Name, split},
-};
+use super::{Dialect, Enforcement, EnforcementError, Script, UnnamedToken, name::Name};
 
 /// A table of marks, for data whose own tables cannot change. Its triggers ensure that a mark never falls,
 /// keeps its issuer and is never deleted.
 #[derive(Debug, Clone)]
 pub struct GuardTableScript {
     plan: Enforcement,
-    /// Whether the caller has named a schema.
-    has_schema: bool,
 }
 
 impl GuardTableScript {
@@ -25,8 +20,7 @@ impl GuardTableScript {
     pub fn new(dialect: Dialect, table: &str) -> Result<Self, EnforcementError> {
         let mut plan = enforcement_of(dialect, table)?;
         plan.immutable_column = Some(Name::column(dialect, "issuer")?);
-        let has_schema = split(table, '.').is_some_and(|parts| parts.len() > 1);
-        Ok(Self { plan, has_schema })
+        Ok(Self { plan })
     }
 
     /// Generates the statements that create the table, if it does not exist, and its triggers. They first
@@ -45,7 +39,7 @@ impl GuardTableScript {
     /// a schema follows the search path, as the other tables of a migration do.
     #[must_use]
     pub fn table_if_missing(&self) -> String {
-        let table = match self.has_schema {
+        let table = match self.plan.table.names_schema() {
             true => self.plan.table.quoted(),
             false => self.plan.table.without_schema(),
         };
@@ -148,7 +142,10 @@ fn grant_columns(dialect: Dialect) -> String {
     )
 }
 
-fn enforcement_of(dialect: Dialect, table: &str) -> Result<Enforcement, EnforcementError> {
+pub(super) fn enforcement_of(
+    dialect: Dialect,
+    table: &str,
+) -> Result<Enforcement, EnforcementError> {
     Enforcement::of_table(dialect, table)?
         .token_column("token")?
         .key(&["resource"])

@@ -9,6 +9,7 @@ mod page;
 mod races;
 mod refused;
 mod repair;
+mod required;
 mod schemas;
 mod tables;
 mod tools;

@@ -64,6 +64,14 @@ pub(super) fn run_script(
     database: &TestDatabase,
     script: &(impl Display + ?Sized),
 ) -> Result<(), String> {
+    warnings_of(database, script).map(|warnings| assert_eq!(warnings, "", "{script}"))
+}
+
+/// Runs the script in the tool, and returns its warnings or its errors.
+pub(super) fn warnings_of(
+    database: &TestDatabase,
+    script: &(impl Display + ?Sized),
+) -> Result<String, String> {
     let mut command = tool(database);
     let mut child = command
         .spawn()
@@ -74,8 +82,7 @@ pub(super) fn run_script(
     let output = child.wait_with_output().unwrap();
     let stderr = String::from_utf8(output.stderr).unwrap();
     if output.status.success() {
-        assert_eq!(stderr, "", "{script}");
-        Ok(())
+        Ok(stderr)
     } else {
         Err(stderr)
     }
@@ -128,6 +135,18 @@ on_each_database! {
         let (applied, _database) = running.await.unwrap();
         applied.unwrap();
         assert!(has_waited);
+    }
+
+    /// The setting is the advice of `docs/guards/sql-triggers.md`.
+    [postgres, mariadb]
+    async fn a_timeout_of_the_session_ends_the_wait_behind_a_reader(dialect) {
+        let (database, mut reader) = TestDatabase::guarded(dialect, "dump", |plan| plan).await;
+        reader.all(&["BEGIN", ALL]).await;
+        let script = Enforcement::of_table(dialect, "accounts").unwrap().apply().unwrap();
+        let setting = if dialect == Dialect::Postgres { "lock_timeout" } else { "lock_wait_timeout" };
+        let error = run_script(&database, &format!("SET {setting} = 1;\n{script}")).unwrap_err();
+        assert!(error.contains("timeout"), "{error}");
+        reader.refused("UPDATE accounts SET fencing_token = 6").await;
     }
 
     [postgres, mariadb, sqlite3]

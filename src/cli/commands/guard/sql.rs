@@ -5,8 +5,8 @@ use std::io::{self, Write};
 use clap::ValueEnum;
 use fencepost_core::guard::EqualTokens;
 use fencepost_guards::enforcement::{
-    Deletes, Dialect, Enforcement, EnforcementError, GuardTableScript, IssuerTableScript, Script,
-    UnnamedToken,
+    Deletes, Dialect, Enforcement, EnforcementError, FenceFunctionScript, GuardTableScript,
+    IssuerTableScript, RequiredFenceScript, Script, UnnamedToken,
 };
 
 use crate::output::exit::{self, Failure, USAGE};
@@ -16,13 +16,19 @@ Prints commented SQL for review, and applies nothing. The same options with --un
 the triggers. Columns, tables and marks stay unless --drop-marks is set, because fencepost cannot know \
 whether they existed before.
 
-When the triggers are in place, a statement fails as a whole if its token is lower than that of a row, \
+With --require-fence, PostgreSQL refuses each write whose transaction has not raised the mark of the row's \
+resource (SQLSTATE ZF006). The output is one statement for any migration tool. On a running system, begin \
+with --observe.
+
+With the triggers of --table, a statement fails as a whole if its token is lower than that of a row, \
 whatever its WHERE clause says: \"fencepost: stale fencing token: presented 5, required 7\" (SQLSTATE \
 ZF001). Statements that set no token (ZF002; not in MySQL and MariaDB, see --unnamed-token), DELETEs (ZF003) \
 and changes of the key (ZF004) fail, too.
 
 Examples:
   fencepost guard sql --dialect postgres --guard-table fencing_marks --no-triggers   # for a migration
+  fencepost guard sql --dialect postgres --guard-table fencing_marks \\
+      --require-fence accounts --resource 'accounts/{id}'
   fencepost guard sql --dialect postgres --table accounts --add-column | psql -v ON_ERROR_STOP=1
   fencepost guard sql --dialect mariadb --table bank.accounts --key account_no --equal-tokens refuse
   fencepost guard sql --dialect sqlite --table accounts --unique email --unique tenant,number
@@ -31,14 +37,32 @@ Examples:
   fencepost guard sql --dialect postgres --guard-table fencing_marks   # a table of marks, with triggers
   fencepost guard sql --dialect postgres --issuer-table lock_grants    # tokens without a cluster";
 
+/// The options that do not fit a required fence or its function.
+const NOT_FOR_FENCES: [&str; 11] = [
+    "table",
+    "token_column",
+    "key-columns",
+    "unique",
+    "add_column",
+    "equal_tokens",
+    "unnamed_token",
+    "deletes",
+    "no_triggers",
+    "issuer_table",
+    "drop_marks",
+];
+
 #[derive(Debug, clap::Args)]
 #[command(after_help = AFTER_HELP)]
 #[command(
     override_usage = "fencepost guard sql --dialect <DIALECT> --table <NAME> [OPTIONS]
-       fencepost guard sql --dialect <DIALECT> --guard-table <NAME> [--no-triggers]"
+       fencepost guard sql --dialect <DIALECT> --guard-table <NAME> [--no-triggers]
+       fencepost guard sql --dialect postgres --guard-table <NAME> --fence-function
+       fencepost guard sql --dialect postgres --guard-table <NAME> --require-fence <TABLE>
+           --resource <TEMPLATE> [--exempt-inserts] [--observe]"
 )]
 #[command(group = clap::ArgGroup::new("what").required(true).multiple(true)
-    .args(["table", "guard_table", "issuer_table"]))]
+    .args(["table", "guard_table", "issuer_table", "require_fence", "fence_function"]))]
 pub(crate) struct Args {
     /// Database that the SQL is for
     #[arg(long)]
@@ -78,7 +102,7 @@ pub(crate) struct Args {
     #[arg(long, value_name = "POLICY", default_value = "refuse")]
     deletes: DeletePolicy,
     /// Create a table of marks with this name, usually fencing_marks, for fenced transactions. An existing
-    /// table keeps its marks and gets the triggers
+    /// table keeps its marks and gets the triggers. With --require-fence or --fence-function, it must exist
     #[arg(long, value_name = "NAME")]
     guard_table: Option<String>,
     /// With --guard-table, print only the CREATE TABLE statement. It is all that fenced transactions need,
@@ -96,6 +120,33 @@ pub(crate) struct Args {
     /// accepted if you create them again
     #[arg(long, requires = "undo")]
     drop_marks: bool,
+    #[command(flatten)]
+    fence: FenceArgs,
+}
+
+#[derive(Debug, clap::Args)]
+#[command(next_help_heading = "Required fences (PostgreSQL)")]
+#[group(requires = "guard_table", conflicts_with_all = NOT_FOR_FENCES)]
+struct FenceArgs {
+    /// Table whose rows may change only in a fenced transaction, named as for --table. It needs no token column
+    #[arg(long, value_name = "TABLE", requires = "resource")]
+    require_fence: Option<String>,
+    /// Name of the lock that protects a row: a constant, or text with columns in braces, such as
+    /// 'accounts/{id}'. Write a brace itself twice
+    #[arg(long, value_name = "TEMPLATE", requires = "require_fence")]
+    resource: Option<String>,
+    /// Accept new rows without a fence, as for keys that the database assigns. A stale writer can then create
+    /// a deleted row again
+    #[arg(long, requires = "require_fence")]
+    exempt_inserts: bool,
+    /// Accept writes without a fence, and report them as warnings in the server's log. To refuse them, apply
+    /// the script again without this option
+    #[arg(long, requires = "require_fence")]
+    observe: bool,
+    /// Create fencepost_fence(resource, issuer, token), which fences a transaction without a library, and
+    /// protect the marks. --require-fence includes this
+    #[arg(long, conflicts_with_all = ["require_fence", "resource", "exempt_inserts", "observe"])]
+    fence_function: bool,
 }
 
 #[derive(Debug, Clone, Copy, ValueEnum)]
@@ -151,9 +202,8 @@ impl ScriptKind {
 pub(crate) fn run(args: &Args) -> exit::CommandResult {
     let usage = |error| Failure::new(USAGE, error);
     let mut stdout = io::stdout().lock();
-    if let (true, Some(table)) = (args.no_triggers, &args.guard_table) {
-        let table = GuardTableScript::new(args.dialect.into(), table).map_err(usage)?;
-        return Ok(writeln!(stdout, "{};", table.table_if_missing())?);
+    if let Some(migration) = migration(args).map_err(usage)? {
+        return Ok(write!(stdout, "{migration}")?);
     }
     let scripts = scripts(args).map_err(usage)?;
     for (position, script) in scripts.iter().enumerate() {
@@ -161,6 +211,33 @@ pub(crate) fn run(args: &Args) -> exit::CommandResult {
         write!(stdout, "{gap}{script}")?;
     }
     Ok(())
+}
+
+/// The single statement for a migration tool, if the options ask for one.
+fn migration(args: &Args) -> Result<Option<String>, EnforcementError> {
+    let (dialect, fence) = (args.dialect.into(), &args.fence);
+    let Some(marks) = &args.guard_table else {
+        return Ok(None);
+    };
+    if args.no_triggers {
+        let table = GuardTableScript::new(dialect, marks)?;
+        return Ok(Some(table.table_if_missing() + ";\n"));
+    }
+    if fence.fence_function {
+        let plan = FenceFunctionScript::new(dialect, marks)?;
+        return Ok(Some(if args.undo { plan.undo() } else { plan.apply() }));
+    }
+    let (Some(table), Some(resource)) = (&fence.require_fence, &fence.resource) else {
+        return Ok(None);
+    };
+    let mut plan = RequiredFenceScript::new(dialect, marks, table, resource)?;
+    if fence.exempt_inserts {
+        plan = plan.exempt_inserts();
+    }
+    if fence.observe {
+        plan = plan.observe();
+    }
+    Ok(Some(if args.undo { plan.undo() } else { plan.apply() }))
 }
 
 fn scripts(args: &Args) -> Result<Vec<Script>, EnforcementError> {

@@ -8,12 +8,7 @@ use super::{
 /// Checks the catalogue and raises an error for anything that is missing.
 pub(super) fn preflight(plan: &Enforcement) -> String {
     let table = regclass(&plan.table);
-    let mut checks = format!(
-        "  IF to_regclass({table}) IS NULL THEN\n    \
-             RAISE EXCEPTION USING MESSAGE = 'fencepost: there is no table ' || {table},\n      \
-             HINT = 'Names are case-sensitive. Name a table outside of public as SCHEMA.NAME.';\n  \
-         END IF;\n"
-    );
+    let mut checks = check_exists(&table);
     for column in plan.key.iter().chain(&plan.immutable_column) {
         checks += &check_column(
             &table,
@@ -29,7 +24,10 @@ pub(super) fn preflight(plan: &Enforcement) -> String {
         "must exist, as bigint NOT NULL and not generated, to carry the token; --add-column creates it",
     );
     checks += &check_rows(&table);
-    checks += &check_key(plan, &table);
+    checks += &stop(
+        &lacks_key(plan, &table),
+        "the columns of the key are not a primary key, nor a unique key that is NOT NULL and not deferrable; name one with --key",
+    );
     checks += &check_owners(plan, &table);
     if plan.deletes == Deletes::KeepMark {
         checks += &check_renamed(plan, &table);
@@ -38,14 +36,23 @@ pub(super) fn preflight(plan: &Enforcement) -> String {
     dollar_quoted("DO ", &body, "")
 }
 
-fn stop(condition: &str, text: &str) -> String {
+pub(super) fn check_exists(table: &str) -> String {
+    format!(
+        "  IF to_regclass({table}) IS NULL THEN\n    \
+             RAISE EXCEPTION USING MESSAGE = 'fencepost: there is no table ' || {table},\n      \
+             HINT = 'Names are case-sensitive. Name a table outside of public as SCHEMA.NAME.';\n  \
+         END IF;\n"
+    )
+}
+
+pub(super) fn stop(condition: &str, text: &str) -> String {
     format!(
         "  IF {condition} THEN\n    RAISE EXCEPTION USING MESSAGE = 'fencepost: {text}';\n  END IF;\n"
     )
 }
 
 /// Stops if the query finds a table, and names it at the start of the message.
-fn stop_at_table(query: &str, text: &str) -> String {
+pub(super) fn stop_at_table(query: &str, text: &str) -> String {
     format!("  culprit := ({query});\n")
         + &stop("culprit IS NOT NULL", &format!("' || culprit || ' {text}"))
 }
@@ -58,31 +65,35 @@ fn check_rows(table: &str) -> String {
              OR oid IN (SELECT relid FROM pg_partition_tree({table}) WHERE isleaf))"
         ),
         "is temporary or unlogged, so that a crash would lose its marks",
-    ) + &stop_at_table(
+    ) + &check_heirs(table, UPDATE)
+}
+
+/// Refuses a table that inherits from this one, and lacks the trigger.
+pub(super) fn check_heirs(table: &str, trigger: &str) -> String {
+    stop_at_table(
         &format!(
             "SELECT min(c.oid::regclass::text) FROM pg_catalog.pg_inherits JOIN pg_catalog.pg_class c ON c.oid = inhrelid\n    \
              WHERE inhparent = {table}::regclass AND NOT c.relispartition\n    \
-             AND NOT EXISTS (SELECT FROM pg_catalog.pg_trigger WHERE tgrelid = c.oid AND tgname = '{UPDATE}')"
+             AND NOT EXISTS (SELECT FROM pg_catalog.pg_trigger WHERE tgrelid = c.oid AND tgname = '{trigger}')"
         ),
         "inherits from the table, and its rows would not be checked; guard it first",
     )
 }
 
+/// The condition that no unique index has the columns of the key.
+///
 /// The columns after the first `indnkeyatts` are those of INCLUDE. An index with another collation, or with the
 /// operator class of another type, can tell values apart that the column, and so the triggers, take for equal.
-fn check_key(plan: &Enforcement, table: &str) -> String {
+pub(super) fn lacks_key(plan: &Enforcement, table: &str) -> String {
     let (key, columns) = (join_columns(&plan.key, ", ", Name::literal), plan.key.len());
-    stop(
-        &format!(
-            "NOT EXISTS (SELECT FROM pg_catalog.pg_index i WHERE i.indrelid = {table}::regclass AND i.indisunique AND i.indimmediate\n    \
+    format!(
+        "NOT EXISTS (SELECT FROM pg_catalog.pg_index i WHERE i.indrelid = {table}::regclass AND i.indisunique AND i.indimmediate\n    \
              AND i.indisvalid AND i.indpred IS NULL AND i.indnkeyatts = {columns} AND {columns} = (SELECT count(DISTINCT a.attnum)\n    \
              FROM generate_series(0, i.indnkeyatts - 1) n JOIN pg_catalog.pg_attribute a ON a.attrelid = i.indrelid AND a.attnum = i.indkey[n]\n    \
              LEFT JOIN pg_catalog.pg_collation c ON c.oid = a.attcollation\n    \
              WHERE a.attnotnull AND a.attname IN ({key}) AND (c.collisdeterministic OR a.attcollation = i.indcollation[n])\n    \
              AND NOT EXISTS (SELECT FROM pg_catalog.pg_opclass own JOIN pg_catalog.pg_opclass used USING (opcmethod)\n    \
              WHERE own.opcdefault AND own.opcintype = a.atttypid AND used.oid = i.indclass[n] AND used.opcintype <> a.atttypid)))"
-        ),
-        "the columns of the key are not a primary key, nor a unique key that is NOT NULL and not deferrable; name one with --key",
     )
 }
 
@@ -128,7 +139,7 @@ fn check_renamed(plan: &Enforcement, table: &str) -> String {
     )
 }
 
-fn check_column(table: &str, column: &Name, and: &str, trouble: &str) -> String {
+pub(super) fn check_column(table: &str, column: &Name, and: &str, trouble: &str) -> String {
     let column = column.literal();
     stop(
         &format!(

@@ -7,6 +7,7 @@
 //! table's other triggers changed it.
 
 mod checks;
+pub(super) mod fence;
 mod marks;
 
 use super::{
@@ -31,6 +32,12 @@ const INSERT: &str = "zz_fencepost_3_insert";
 const DELETE: &str = "zz_fencepost_4_delete";
 const TRUNCATE: &str = "zz_fencepost_5_truncate";
 const KEEP: &str = "zz_fencepost_6_keep";
+
+/// Any stale token, for its SQLSTATE.
+const STALE_REFUSAL: TriggerRefusal = TriggerRefusal::Stale {
+    presented: 0,
+    required: 0,
+};
 
 pub(super) fn apply(plan: &Enforcement) -> Script {
     let mut script = plan.apply_script(LIMITS, "bigint");
@@ -117,12 +124,17 @@ fn dollar_quoted(before: &str, body: &str, after: &str) -> String {
     format!("{before}{tag}\n{body}\n{tag}{after}")
 }
 
-/// A trigger function. It looks up operators in `pg_catalog` only, regardless of the caller's search path.
+/// A trigger function.
 fn function(plan: &Enforcement, part: &str, options: &str, body: &str) -> String {
+    let signature = plan.table.object_name(part) + "()";
+    create_function(&signature, "trigger", options, body)
+}
+
+/// The function looks up operators in `pg_catalog` only, regardless of the caller's search path.
+fn create_function(signature: &str, result: &str, options: &str, body: &str) -> String {
     let head = format!(
-        "CREATE OR REPLACE FUNCTION {}() RETURNS trigger LANGUAGE plpgsql{options}\n  \
-         SET search_path = pg_catalog, pg_temp AS ",
-        plan.table.object_name(part)
+        "CREATE OR REPLACE FUNCTION {signature} RETURNS {result} LANGUAGE plpgsql{options}\n  \
+         SET search_path = pg_catalog, pg_temp AS "
     );
     dollar_quoted(&head, body, "")
 }
@@ -160,14 +172,11 @@ fn raise_with(refused: &TriggerRefusal, message: &str) -> String {
 }
 
 fn raise_stale(presented: &str, required: &str) -> String {
-    let some = TriggerRefusal::Stale {
-        presented: 0,
-        required: 0,
-    };
-    raise_with(
-        &some,
-        &format!("'{STALE}' || {presented} || '{REQUIRED}' || ({required})"),
-    )
+    raise_with(&STALE_REFUSAL, &stale_message(presented, required))
+}
+
+fn stale_message(presented: &str, required: &str) -> String {
+    format!("'{STALE}' || {presented} || '{REQUIRED}' || ({required})")
 }
 
 fn insert(plan: &Enforcement, script: &mut Script) {

@@ -1,0 +1,111 @@
+//! Stops a migration whose triggers would miss writes, or refuse valid ones.
+
+use super::{
+    super::{
+        super::{
+            Enforcement, RequiredFenceScript,
+            name::{Name, Table},
+        },
+        checks::{check_column, check_exists, check_heirs, lacks_key, stop, stop_at_table},
+        regclass,
+    },
+    marks::fence_serves_another,
+    migration::function_oid,
+    table::{ROWS, from_triggers_that_need, function},
+};
+
+pub(super) fn marks(plan: &Enforcement) -> String {
+    let marks = regclass(&plan.table);
+    let exists = stop(
+        &format!("to_regclass({marks}) IS NULL"),
+        &format!(
+            "there is no table of marks ' || {marks}\n      \
+             || '; name the one that your programs use with --guard-table, or create it first with --no-triggers"
+        ),
+    );
+    let is_plain = stop(
+        &format!(
+            "(SELECT relkind <> 'r' OR relpersistence <> 'p' FROM pg_class WHERE oid = {marks}::regclass)\n    \
+             OR EXISTS (SELECT FROM pg_inherits WHERE {marks}::regclass IN (inhparent, inhrelid))"
+        ),
+        "the table of marks must be a plain, logged table, without partitions or inheritance",
+    );
+    let has_columns = stop(
+        &format!(
+            "3 <> (SELECT count(*) FROM pg_attribute WHERE attrelid = {marks}::regclass AND attnotnull\n    \
+             AND (attname = 'token' AND atttypid = 'bigint'::regtype OR attname IN ('resource', 'issuer')\n    \
+             AND atttypid IN ('text'::regtype, 'varchar'::regtype) AND (SELECT collisdeterministic FROM pg_collation WHERE oid = attcollation)))\n    \
+             OR {}",
+            lacks_key(plan, &marks)
+        ),
+        &format!(
+            "' || {marks} || ' is not a table of marks; it needs the columns and the key that --no-triggers prints"
+        ),
+    );
+    format!(
+        "  -- Stops unless the table of marks is there, and fits.\n{exists}{is_plain}{has_columns}"
+    )
+}
+
+pub(super) fn table(plan: &RequiredFenceScript) -> String {
+    let table = regclass(&plan.table);
+    let mut checks = "  -- Stops unless the triggers can check all rows of the table.\n".to_owned();
+    checks += &check_exists(&table);
+    checks += &stop_at_table(
+        &format!(
+            "SELECT oid::regclass::text FROM pg_class WHERE oid = {table}::regclass AND (relkind NOT IN ('r', 'p') OR relispartition)"
+        ),
+        "is a view, a foreign table or a partition; name the table that has all rows",
+    );
+    checks += &check_heirs(&table, ROWS);
+    checks += &stop_at_table(
+        &format!(
+            "SELECT min(tgrelid::regclass::text) FROM pg_trigger WHERE tgname = '{ROWS}' AND tgparentid = 0\n    \
+             AND tgfoid = {} AND tgrelid <> {table}::regclass",
+            function_oid(&function(&plan.table))
+        ),
+        "was renamed, and still uses the function of this table; first apply or undo the script for its new name",
+    );
+    // No trigger can read a virtual column, and the one for moved rows cannot read a stored one either.
+    let (readable, trouble) = match plan.exempts_inserts {
+        true => (" AND attgenerated = ''", "generated"),
+        false => (" AND attgenerated <> 'v'", "virtual"),
+    };
+    let trouble =
+        format!("does not exist, or is {trouble}; the names in --resource are case-sensitive");
+    for column in plan.columns() {
+        checks += &check_column(&table, column, readable, &trouble);
+        checks += &check_type(&table, column);
+    }
+    checks
+}
+
+/// Two sessions must not take one row for two resources. The catalogue cannot tell which types are safe: it calls
+/// the output of floats and `bytea` immutable, although settings change it. A domain has the output of its base.
+fn check_type(table: &str, column: &Name) -> String {
+    check_column(
+        table,
+        column,
+        " AND (SELECT proname FROM pg_type t JOIN pg_proc p ON p.oid = typoutput WHERE t.oid = atttypid)\n    \
+         IN ('int2out', 'int4out', 'int8out', 'numeric_out', 'textout', 'varcharout', 'bpcharout', 'nameout', 'citextout',\n    \
+         'uuid_out', 'boolout', 'enum_out')",
+        "has a type whose text may depend on the session; use integers, numeric, text, uuid, boolean or an enum in --resource",
+    )
+}
+
+pub(super) fn function_is_free(marks: &Table) -> String {
+    stop(
+        &fence_serves_another(marks),
+        "fencepost_fence serves another table of marks in this schema; move one of them to another schema",
+    )
+}
+
+pub(super) fn marks_are_unused(marks: &Table) -> String {
+    stop_at_table(
+        &format!(
+            "SELECT min(coalesce(pg_partition_root(tgrelid), tgrelid::regclass)::text)\n      {}",
+            from_triggers_that_need(marks)
+        ),
+        "still requires a fence in these marks; undo that first",
+    )
+}
