@@ -98,3 +98,12 @@ export async function until(condition: () => Promise<unknown>): Promise<void> {
     await setTimeout(20);
   }
 }
+
+/** Returns a list that collects the guard's warnings until the test ends. */
+export function warnings(t: TestContext): string[] {
+  const messages: string[] = [];
+  t.mock.method(process, "emitWarning", (message: string, type: unknown) => {
+    if (type === "FencepostWarning") messages.push(message);
+  });
+  return messages;
+}

@@ -1,6 +1,7 @@
 // What the guard uses of a database or a transaction of Drizzle.
 
 import { InvalidArgumentError } from "../../errors.js";
+import { warnMissing } from "../transactions/missing.js";
 import type { Dialect, Statement } from "../transactions/statement.js";
 
 // An import would make Drizzle a dependency of this package's build.
@@ -17,7 +18,7 @@ export interface Handle {
   execute?(query: object): PromiseLike<unknown>;
   run?(query: object): unknown;
   all?(query: object): unknown;
-  // These are private. Without `resultKind`, SQLite is refused. The others only add checks.
+  // These are private. Without `resultKind`, SQLite is refused. Without another, the guard warns.
   resultKind?: "sync" | "async";
   nestedIndex?: number;
   session?: Session;
@@ -50,6 +51,7 @@ export function send(tx: Handle, { text, values, returns }: Statement): unknown 
 
 /** Returns the names that Drizzle has given the savepoints around `tx`. */
 export function savepointsOf(tx: Handle): string[] {
+  if (tx.rollback && tx.nestedIndex === undefined) warnMissing("nestedIndex of Drizzle", "see a nested transaction");
   const first = dialectOf(tx) === "sqlite" ? 0 : 1;
   return Array.from({ length: tx.nestedIndex ?? 0 }, (_, level) => `sp${first + level}`);
 }

@@ -6,12 +6,13 @@ import { types } from "node:util";
 import { TransactionError } from "../errors.js";
 import type { Marks } from "../transactions/arguments.js";
 import { raiseAll } from "../transactions/marks.js";
+import { warnMissing } from "../transactions/missing.js";
 import { command } from "../transactions/statement.js";
 import { abortStatements, endedInBlock, noTransaction, refuseNested } from "../transactions/transaction.js";
 import { savepointsOf, send, type Handle, type Session } from "./drizzle-handle.js";
 
-/** The refusal in each session's open blocks. A database and all its transactions share one session. */
-const blocks = new WeakMap<object, { failure?: Error }>();
+/** The refusal and the marks of each session's open blocks. A database and all its transactions share one session. */
+const blocks = new WeakMap<object, { failure?: Error; raised: Marks[] }>();
 
 /** better-sqlite3 makes this savepoint if the database itself, not `tx`, begins a transaction inside another. */
 const DRIVER_SAVEPOINT = "`\t_bs3.\t`";
@@ -23,7 +24,7 @@ const notSynchronous = () =>
 
 export function fencedSync<T>(db: Handle, marks: Marks, settings: unknown, work: (tx: Handle) => T): T {
   if (types.isAsyncFunction(work)) throw notSynchronous();
-  if (db.rollback) return runBlock(db, marks, work);
+  if (db.rollback) return runBlock(db, marks, () => undoOnError(db, work));
   return db.transaction((tx) => runBlock(tx, marks, work), settings);
 }
 
@@ -35,7 +36,7 @@ export function raiseMarkSync(tx: Handle, marks: Marks): void {
 function runBlock<T>(tx: Handle, marks: Marks, work: (tx: Handle) => T): T {
   const session = tx.session ?? tx;
   const outer = blocks.get(session);
-  const block = outer ?? {};
+  const block = outer ?? { raised: [] };
   blocks.set(session, block);
   try {
     raise(tx, marks);
@@ -53,8 +54,27 @@ function runBlock<T>(tx: Handle, marks: Marks, work: (tx: Handle) => T): T {
   }
 }
 
+/** Runs a block that has joined in a savepoint, as transactions/joined-block.ts does for asynchronous drivers. */
+function undoOnError<T>(tx: Handle, work: (tx: Handle) => T): T {
+  const block = blocks.get(tx.session ?? tx)!;
+  const earlier = block.raised.length;
+  const isOpen = () => !block.failure && !hasEnded(tx);
+  send(tx, command("SAVEPOINT fencepost"));
+  try {
+    return work(tx);
+  } catch (error) {
+    if (!isOpen()) throw error;
+    send(tx, command("ROLLBACK TO SAVEPOINT fencepost"));
+    for (const marks of block.raised.splice(earlier)) raise(tx, marks);
+    throw error;
+  } finally {
+    if (isOpen()) send(tx, command("RELEASE SAVEPOINT fencepost"));
+  }
+}
+
 function raise(tx: Handle, marks: Marks): void {
   if (!tx.rollback || hasEnded(tx)) throw noTransaction();
+  blocks.get(tx.session ?? tx)?.raised.push(marks);
   const steps = raiseAll("sqlite", marks);
   try {
     for (let step = steps.next(); !step.done;) {
@@ -93,5 +113,7 @@ function abort(tx: Handle, reason: Error): never {
 }
 
 function hasEnded(tx: Handle): boolean {
-  return (tx.session?.client as { inTransaction?: boolean } | undefined)?.inTransaction === false;
+  const open = (tx.session?.client as { inTransaction?: boolean } | undefined)?.inTransaction;
+  if (open === undefined) warnMissing("inTransaction of Drizzle's driver", "see that a transaction has ended");
+  return open === false;
 }

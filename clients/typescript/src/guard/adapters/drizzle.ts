@@ -6,11 +6,14 @@ import { parseBlock, parseMarks } from "../transactions/arguments.js";
 import type { Block, BlockOptions, Fences, MarkOptions, Marks } from "../transactions/arguments.js";
 import { exclusively, inUse, mysqlConnection, pgConnection, watching } from "../transactions/connection.js";
 import type { Connection, MysqlConnection, PgClient } from "../transactions/connection.js";
+import { joinBlock } from "../transactions/joined-block.js";
+import { warnMissing } from "../transactions/missing.js";
 import { command, controlsTransaction, mysqlResult } from "../transactions/statement.js";
 import { abortInSql, afterBlock, endedInBlock, notCommitted, noTransaction } from "../transactions/transaction.js";
 import { raiseOnly, runBlock, type Transaction } from "../transactions/transaction.js";
 import { commitGate, type CommitGate } from "./drizzle-commit.js";
 import { dialectOf, savepointsOf, send, type Handle, type Session } from "./drizzle-handle.js";
+import { closeAtReconnect, closeWhen, pendingIf, scopeOf } from "./drizzle-postgres-js.js";
 import { fencedSync, raiseMarkSync } from "./drizzle-sync.js";
 
 /** A database or a transaction of Drizzle. */
@@ -50,7 +53,8 @@ export function fenced<Db extends DrizzleHandle, T>(
     const { marks, settings, work } = parse();
     dialectOf(handle);
     if (!handle.rollback) return begin(handle, marks, settings, work);
-    return join(handle, (transaction) => runBlock(transaction, "guest", marks, () => watch(handle, work)));
+    const watched = (run: () => Promise<T>) => watch(handle, run, true);
+    return join(handle, (transaction) => joinBlock(transaction, marks, () => work(handle), watched));
   })() as Result<Db, T>;
 }
 
@@ -77,27 +81,33 @@ async function begin<T>(db: Handle, marks: Marks, settings: unknown, work: (tx: 
 async function own<T>(db: Handle, marks: Marks, settings: unknown, work: (tx: Handle) => T): Promise<Awaited<T>> {
   let block: Promise<Awaited<T>> | undefined;
   let client: Partial<EventEmitter> | undefined;
+  let ended = false;
   const ignore = () => {};
   const run = async (tx: Handle): Promise<Awaited<T>> => {
     // Without a listener, pg would crash the process when the server ends the transaction of a paused holder.
     client = connectionOf(tx)?.driver;
     client?.on?.("error", ignore);
+    closeWhen(scopeOf(tx), () => ended);
+    // On a single connection, the database has the same session.
+    const shared = !db.session || tx.session === db.session;
     try {
-      const result = await runBlock(transactionOf(tx), "owner", marks, () => watch(tx, work));
+      const result = await runBlock(transactionOf(tx), "owner", marks, () => watch(tx, work, shared));
       if (dialectOf(tx) === "postgres") await checkCommit(tx);
       return result;
     } finally {
-      // On a single connection, the database has the same session.
-      if (db.session && tx.session && tx.session !== db.session) close(tx.session);
+      if (tx.session && !shared) close(tx.session);
     }
   };
   try {
-    return await db.transaction((tx) => (block = run(tx)), settings);
+    return await db.transaction((tx) => pendingIf(() => ended, (block = run(tx))), settings);
   } catch (error) {
+    // Postgres.js rejects as soon as the connection closes, while the block may still run.
+    ended = true;
     // If Drizzle's rollback fails, its error replaces that of the block.
     await block;
     throw error;
   } finally {
+    ended = true;
     client?.off?.("error", ignore);
   }
 }
@@ -123,7 +133,7 @@ async function checkCommit(tx: Handle): Promise<void> {
 }
 
 /** Runs `work`. With pg and mysql2, its queries go through a watcher. */
-async function watch<T>(tx: Handle, work: (tx: Handle) => T): Promise<Awaited<T>> {
+async function watch<T>(tx: Handle, work: (tx: Handle) => T, shared: boolean): Promise<Awaited<T>> {
   const [connection, session] = [connectionOf(tx), tx.session];
   // An enclosing block has a watcher already.
   if (!session || !connection || session.client !== connection.driver) return await work(tx);
@@ -135,7 +145,7 @@ async function watch<T>(tx: Handle, work: (tx: Handle) => T): Promise<Awaited<T>
       session.client = connection.driver;
     }
   };
-  return watching(connection, withWatcher, true);
+  return watching(connection, withWatcher, shared);
 }
 
 /** Runs `use` in the application's transaction, whose end waits for it where there is a gate. */
@@ -159,12 +169,16 @@ async function openTransaction(tx: Handle): Promise<Transaction> {
 
 function transactionOf(tx: Handle): Transaction {
   const [dialect, savepoints, connection] = [dialectOf(tx), savepointsOf(tx), connectionOf(tx)];
+  if (tx.rollback && !(tx.session?.prepareQuery && (connection || scopeOf(tx) || tx.session.tx?.rollback))) {
+    warnMissing("a session of Drizzle with a known driver", "refuse queries after the transaction has ended");
+  }
   const transaction: Transaction = {
     dialect,
     identity: connection?.identity ?? tx.session ?? tx,
     nested: savepoints.length > 0,
     async run(statement) {
       const response = await send(tx, statement);
+      closeAtReconnect(scopeOf(tx), response);
       if (dialect === "mysql") return mysqlResult(statement, response);
       return Array.isArray(response) ? (response as unknown[]) : (response as { rows?: unknown } | undefined)?.rows;
     },

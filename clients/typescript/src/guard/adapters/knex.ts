@@ -6,6 +6,8 @@ import { InvalidArgumentError } from "../../errors.js";
 import { parseBlock, parseMarks } from "../transactions/arguments.js";
 import type { Block, BlockOptions, Fences, MarkOptions } from "../transactions/arguments.js";
 import { hasRolledBack } from "../transactions/database-errors.js";
+import { joinBlock } from "../transactions/joined-block.js";
+import { warnMissing } from "../transactions/missing.js";
 import { drained, enqueue } from "../transactions/mysql-queue.js";
 import { controlsTransaction, mysqlIsIdle, mysqlResult, type Dialect } from "../transactions/statement.js";
 import { endedInBlock, fail, notCommitted, noTransaction, raiseOnly, runBlock } from "../transactions/transaction.js";
@@ -24,10 +26,15 @@ export async function fenced<T>(
   ...block: Block<BlockOptions<Knex.TransactionConfig>, Knex.Transaction, T>
 ): Promise<Awaited<T>> {
   const { marks, settings, work } = parseBlock(fences, block, "transaction");
-  dialectOf(knex);
+  const dialect = dialectOf(knex);
   if (knex.isTransaction) {
     const trx = knex as Knex.Transaction;
-    return runBlock(transactionOf(trx), "guest", marks, () => watching(trx, work));
+    return joinBlock(
+      transactionOf(trx),
+      marks,
+      () => work(trx),
+      (run) => watching(trx, run),
+    );
   }
 
   const trx = await knex.transaction(settings);
@@ -35,7 +42,11 @@ export async function fenced<T>(
     const result = await runBlock(transactionOf(trx), "owner", marks, () => watching(trx, work));
     // `commit` hides its error, which only `executionPromise` has.
     const committed = (await trx.commit()) as { response?: { command?: string } } | undefined;
+    if (!("executionPromise" in (trx as object))) warnMissing("executionPromise of Knex", "report a failed commit");
     await trx.executionPromise;
+    if (dialect === "postgres" && !committed?.response?.command) {
+      warnMissing("the response to Knex's commit", "report that PostgreSQL has rolled back");
+    }
     if (committed?.response?.command === "ROLLBACK") throw notCommitted();
     return result;
   } catch (error) {
@@ -56,12 +67,21 @@ function transactionOf(trx: Knex.Transaction): Transaction {
   const levels = [trx];
   for (let outer = trx.parentTransaction; outer; outer = outer.parentTransaction) levels.push(outer);
   const outermost = levels.at(-1) ?? trx;
+  // Without `parentTransaction`, only the source of its rollback shows that a transaction is nested.
+  if (outermost.rollback.toString().includes("rollbackTo")) {
+    warnMissing("parentTransaction of Knex", "refuse a mark in a nested transaction, or end the outer one");
+  }
   return {
     dialect,
     identity: outermost,
     nested: levels.length > 1,
     async run(statement) {
-      const response: unknown = await trx.raw(statement.text, statement.values);
+      // The event has the driver's response, which the application's `postProcessResponse` may replace.
+      let response: unknown;
+      const keep = (_: unknown, query: { response?: unknown }) => (response = query.response);
+      const processed: unknown = await trx.raw(statement.text, statement.values).on("query-response", keep);
+      if (!response && dialect === "mysql") warnMissing("the response in Knex's events", "see a transaction end");
+      response ??= processed;
       if (dialect === "mysql") return mysqlResult(statement, response);
       return dialect === "postgres" ? (response as { rows: unknown }).rows : response;
     },

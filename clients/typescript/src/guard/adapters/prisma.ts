@@ -4,10 +4,13 @@ import { InvalidArgumentError } from "../../errors.js";
 import { TransactionError } from "../errors.js";
 import { parseBlock, parseMarks } from "../transactions/arguments.js";
 import type { Block, BlockOptions, Fences, MarkOptions } from "../transactions/arguments.js";
+import { joinBlock } from "../transactions/joined-block.js";
+import { warnMissing } from "../transactions/missing.js";
 import { drained, enqueue } from "../transactions/mysql-queue.js";
 import { controlsTransaction, numbered, type Dialect } from "../transactions/statement.js";
 import { abortInSql, endedInBlock, fail, notCommitted, noTransaction } from "../transactions/transaction.js";
 import { raiseOnly, runBlock, type Transaction } from "../transactions/transaction.js";
+import { isRebatched, leftTransaction, SCOPE, watchRequests, type Internals, type Request } from "./prisma-requests.js";
 
 /** A `PrismaClient`, with or without extensions, or the client of an interactive transaction. */
 export interface PrismaHandle {
@@ -20,23 +23,24 @@ type TransactionOf<Client> = TransactionArguments<Client>[0] extends (tx: infer 
 
 interface Operation {
   args: unknown;
+  __internalParams?: Request;
   query: (args: unknown) => Promise<unknown>;
 }
 
-interface Client extends PrismaHandle {
+interface Client extends PrismaHandle, Internals {
+  /** Only a client without extensions has it. */
+  $on?: unknown;
   /** A transaction does not have it. */
   $extends?(extension: { query: { $allOperations(operation: Operation): Promise<unknown> } }): Client;
   $transaction<T>(work: (tx: Client) => Promise<T>, settings: unknown): Promise<T>;
-  // These are private. Without the provider, the client is refused. Without the others, an abort uses SQL,
+  // These are private. Without the provider, the client is refused. Without the others, the guard warns and aborts in SQL,
   // and SQLite is refused: SQL alone cannot stop its commit and leave Prisma's connection usable.
   _activeProvider?: string;
   _engine?: { transaction(action: "rollback", headers: object, transaction: { id: string }): Promise<unknown> };
-  [SCOPE]?: { txId: string; scopeState?: { stack?: unknown[] } };
   /** Releases without nested transactions have this instead. */
   [ID]?: string;
 }
 
-const SCOPE = Symbol.for("prisma.client.transaction.scope_context");
 const ID = Symbol.for("prisma.client.transaction.id");
 const DIALECTS: Record<string, Dialect> = { postgresql: "postgres", mysql: "mysql", sqlite: "sqlite" };
 
@@ -52,12 +56,19 @@ export async function fenced<Prisma extends PrismaHandle, T>(
   const { marks, settings, work } = parseBlock(fences, block, "transaction");
   const client = prisma as PrismaHandle as Client;
   const dialect = dialectOf(client);
-  if (!client.$extends) return runBlock(transactionOf(client), "guest", marks, () => work(client as never));
+  if (!client.$extends) return joinBlock(transactionOf(client), marks, () => work(client as never));
 
   // Prisma does not notice if the database ends its transaction, so an extension watches the block's queries.
   let transaction: Transaction | undefined;
   let firstError: unknown;
-  async function $allOperations({ args, query }: Operation): Promise<unknown> {
+  const extended = !client.$on;
+  async function $allOperations({ args, query, __internalParams: request }: Operation): Promise<unknown> {
+    if (!request?.transaction) warnMissing("__internalParams of Prisma", "see the batch of an extension");
+    // `query` would run in the transaction, but without the rest of the batch, such as the setting of a tenant.
+    if (extended && request && isRebatched(request)) {
+      if (transaction) await fail(transaction, leftTransaction());
+      throw leftTransaction();
+    }
     const controls = controlsTransaction(Array.isArray(args) ? args[0] : (args as { sql?: unknown } | undefined)?.sql);
     try {
       // An abort in SQL also passes here, and must not wait for the statement that has caused it.
@@ -72,7 +83,7 @@ export async function fenced<Prisma extends PrismaHandle, T>(
   }
 
   return client.$extends({ query: { $allOperations } }).$transaction(async (tx): Promise<Awaited<T>> => {
-    const owned = transactionOf(tx);
+    const owned = transactionOf(tx, extended);
     const result = await runBlock(owned, "owner", marks, async () => {
       transaction = owned;
       const returned = await work(tx as never);
@@ -93,30 +104,38 @@ export async function raiseMark(tx: PrismaHandle, fences: Fences, options?: Mark
   await raiseOnly(transactionOf(tx as Client), marks);
 }
 
-function transactionOf(tx: Client): Transaction {
+/** `watched` can be false if only the guard's extension sees the queries. */
+function transactionOf(tx: Client, watched = true): Transaction {
   const dialect = dialectOf(tx);
   const scope = tx[SCOPE];
-  const depth = scope?.scopeState?.stack?.length ?? 1;
-  if (tx.$extends || depth === 0) throw noTransaction();
+  const depth = () => scope?.scopeState?.stack?.length ?? 1;
+  if (tx.$extends || depth() === 0) throw noTransaction();
   const id = scope?.txId ?? tx[ID];
-  if (dialect === "sqlite" && !(id && tx._engine)) {
+  if (dialect === "sqlite" && !(id && tx._engine?.transaction)) {
     throw new TransactionError("the guard cannot roll back this SQLite transaction; pass the unwrapped tx of Prisma 7");
   }
+  if (!id || !tx._engine?.transaction) warnMissing("Prisma's engine or transaction id", "fail a refused commit");
+  if (!scope?.scopeState?.stack && !tx[ID]) warnMissing("Prisma's stack of scopes", "see a nested transaction");
   const transaction: Transaction = {
     dialect,
     identity: scope?.scopeState ?? tx,
-    nested: depth > 1,
-    run({ text, values, returns }) {
+    nested: depth() > 1,
+    async run({ text, values, returns }) {
       const sql = dialect === "postgres" ? numbered(text) : text;
-      return returns === "rows" ? tx.$queryRawUnsafe(sql, ...values) : tx.$executeRawUnsafe(sql, ...values);
+      const before = watch?.sent;
+      const result = await tx[returns === "rows" ? "$queryRawUnsafe" : "$executeRawUnsafe"](sql, ...values);
+      // A result from a cache or another client would admit a token without locking its mark.
+      if (watch && watch.sent === before) throw leftTransaction();
+      return result;
     },
     // After the engine's rollback, Prisma refuses further queries and the commit. Each call ends one level.
     async abort() {
       const rollBack = async () => tx._engine!.transaction("rollback", {}, { id: id! });
-      for (let level = depth; level > 1; level--) await rollBack().catch(() => {});
+      for (let level = depth(); level > 1; level--) await rollBack().catch(() => {});
       await rollBack().catch(() => abortInSql(transaction));
     },
   };
+  const watch = watched ? watchRequests(tx, transaction) : undefined;
   return transaction;
 }
 

@@ -2,6 +2,7 @@
 // whether one is open, and watches what a block sends.
 
 import { TransactionError } from "../errors.js";
+import { warnMissing } from "./missing.js";
 import { drained, enqueue } from "./mysql-queue.js";
 import { controlsTransaction, mysqlIsIdle, mysqlResult, numbered } from "./statement.js";
 import { abortInSql, abortStatements, afterBlock, endedInBlock, fail, type Transaction } from "./transaction.js";
@@ -47,6 +48,7 @@ const busy = new WeakSet<object>();
 
 export function pgConnection(handle: PgClient, savepoints: string[] = []): Connection {
   const client = (watched.get(handle) ?? handle) as PgClient;
+  if (!client.getTransactionStatus) warnMissing("getTransactionStatus of pg", "see each end of a transaction");
   const connection: Connection = {
     dialect: "postgres",
     driver: client,
@@ -56,7 +58,7 @@ export function pgConnection(handle: PgClient, savepoints: string[] = []): Conne
     abort: () => abortInSql(connection, savepoints),
     async state() {
       // pg reports an error before it knows the status that follows it.
-      const status = client.readyForQuery === false ? undefined : client.getTransactionStatus?.();
+      const status = client.readyForQuery ? client.getTransactionStatus?.() : undefined;
       if (status) return PG_STATES[status as keyof typeof PG_STATES];
       try {
         await client.query("SAVEPOINT fencepost; RELEASE SAVEPOINT fencepost");

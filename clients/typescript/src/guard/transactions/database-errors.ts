@@ -1,5 +1,6 @@
 // Recognizes errors of the databases, in the wrappers of drivers and ORMs.
 
+import { warnMissing } from "./missing.js";
 import type { Dialect } from "./statement.js";
 
 interface Wrapper {
@@ -35,8 +36,16 @@ export function isOldSnapshot(error: unknown): boolean {
 
 /** Whether MySQL has rolled back the whole transaction, so that each later statement would commit by itself. */
 export function hasRolledBack(error: unknown): boolean {
-  return ["1020", "1213"].includes(original(error).code);
+  const { code } = original(error);
+  if (["P2010", "P2034"].includes(code)) warnMissing("the driver's error in that of Prisma", "see a deadlock");
+  return ["1020", "1213"].includes(code);
 }
+
+/** Whether PostgreSQL ignores statements, because an earlier one has failed. */
+export const hasFailed = (error: unknown): boolean => original(error).code === "25P02";
+
+/** Whether MySQL cannot run the statement as a prepared one. */
+export const isUnpreparable = (error: unknown): boolean => original(error).code === "1295";
 
 /** Whether a trigger of `fencepost guard sql` has refused the token. */
 export function isTriggerRefusal(error: unknown): boolean {

@@ -104,7 +104,7 @@ function* refusal(dialect: Dialect, table: string, { resource, issuer, token }: 
     if (mysql) return new OldSnapshotError(resource);
   }
   return new FencepostError(
-    `${table} has not stored a valid token; look for a trigger, a row policy or a wrong column`,
+    `${table} has not stored a valid token; look for a trigger, a row policy, a wrong column, or a hook that changes results`,
   );
 }
 

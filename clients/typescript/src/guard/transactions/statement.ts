@@ -1,5 +1,7 @@
 // Statements and their results, independent of a driver.
 
+import { warnMissing } from "./missing.js";
+
 export type Dialect = "postgres" | "mysql" | "sqlite";
 
 export interface Statement {
@@ -30,7 +32,10 @@ export function firstValue(rows: unknown): string | undefined {
 
 /** Takes the response of a MySQL driver, and returns the result of `statement`. */
 export function mysqlResult(statement: Statement, response: unknown): unknown {
-  const [result] = response as [{ affectedRows?: unknown } | undefined];
+  const [result] = response as [{ affectedRows?: unknown; serverStatus?: unknown } | undefined];
+  if (result?.affectedRows !== undefined && result.serverStatus === undefined) {
+    warnMissing("the serverStatus of mysql2", "see that a statement has ended the transaction");
+  }
   return statement.returns === "rows" ? result : result?.affectedRows;
 }
 

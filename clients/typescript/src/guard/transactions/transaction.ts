@@ -18,8 +18,16 @@ export interface Transaction {
   abort(reason: Error): Promise<unknown>;
 }
 
-/** Why a transaction must not commit. An entry lasts as long as the outermost block, because connections are reused. */
-const blocks = new WeakMap<object, { failure?: Error; aborted?: Promise<unknown> }>();
+export interface BlockState {
+  /** Why the transaction must not commit. */
+  failure?: Error;
+  aborted?: Promise<unknown>;
+  /** The marks of the calls that have joined the transaction. */
+  raised: Marks[];
+}
+
+/** An entry lasts as long as the outermost block, because connections are reused. */
+const blocks = new WeakMap<object, BlockState>();
 
 export const noTransaction = () =>
   new TransactionError("there is no open transaction; pass the handle of one, or let fenced() begin it");
@@ -59,14 +67,14 @@ export async function runBlock<T>(
   transaction: Transaction,
   role: "owner" | "guest",
   marks: Marks,
-  work: () => T,
+  work: (block: BlockState) => T,
 ): Promise<Awaited<T>> {
   const outer = blocks.get(transaction.identity);
-  const block = outer ?? {};
+  const block = outer ?? { raised: [] };
   blocks.set(transaction.identity, block);
   try {
     await (role === "owner" ? raise : raiseOrAbort)(transaction, marks);
-    const result = await work();
+    const result = await work(block);
     if (block.failure) throw block.failure;
     return result;
   } catch (error) {
@@ -80,7 +88,7 @@ export async function runBlock<T>(
 
 /** Aborts the transaction once, and makes its open blocks reject. It never rejects, so that `reason` is not masked. */
 export async function fail(transaction: Transaction, reason: Error): Promise<void> {
-  const block = blocks.get(transaction.identity) ?? {};
+  const block = blocks.get(transaction.identity) ?? { raised: [] };
   if (!block.failure) {
     block.failure = reason;
     block.aborted = transaction.abort(reason).catch(() => {});
@@ -118,11 +126,12 @@ export function abortStatements(dialect: Dialect, savepoints: string[]): string[
   return ["ROLLBACK AND CHAIN", "SET TRANSACTION READ ONLY", ...restore, failing];
 }
 
-async function raiseOrAbort(transaction: Transaction, marks: Marks): Promise<void> {
+export async function raiseOrAbort(transaction: Transaction, marks: Marks): Promise<void> {
   const earlier = blocks.get(transaction.identity)?.failure;
   if (earlier) throw earlier;
   try {
     await raise(transaction, marks);
+    blocks.get(transaction.identity)?.raised.push(marks);
   } catch (error) {
     await fail(transaction, error as Error);
     throw error;

@@ -1,0 +1,54 @@
+// Postgres.js 3 keeps using the connection of a transaction after its pool has reconnected it. A late query would commit
+// without the mark, and a late commit or rollback would end the transaction of another task.
+
+import { TransactionError } from "../errors.js";
+import { warnMissing } from "../transactions/missing.js";
+import type { Handle } from "./drizzle-handle.js";
+
+/** Postgres.js makes one for each transaction and each savepoint. Drizzle uses only these functions. */
+interface Scope {
+  unsafe: (...args: unknown[]) => unknown;
+  savepoint: (work: (scope: Scope) => unknown) => Promise<unknown>;
+}
+
+const guarded = new WeakSet<Scope>();
+
+export function scopeOf(tx: Handle): Scope | undefined {
+  const client = tx.session?.client;
+  return client && "unsafe" in client && "savepoint" in client ? (client as Scope) : undefined;
+}
+
+/** Refuses the queries of a scope and its savepoints once the transaction has `ended`. */
+export function closeWhen(scope: Scope | undefined, ended: () => boolean): void {
+  if (!scope) return;
+  guarded.add(scope);
+  const { unsafe, savepoint } = scope;
+  const check = () => {
+    if (ended()) throw new TransactionError("the transaction has ended or lost its connection; begin a new one");
+  };
+  scope.unsafe = (...args) => (check(), unsafe(...args));
+  scope.savepoint = (work) =>
+    new Promise((resolve, reject) => {
+      check();
+      savepoint((inner) => {
+        closeWhen(inner, ended);
+        const result = (async () => await work(inner))();
+        result.then(check, check).catch(reject);
+        return pendingIf(ended, result);
+      }).then(resolve, reject);
+    });
+}
+
+/** The guard cannot see the end of the application's transaction, but a response names the server's current process. */
+export function closeAtReconnect(scope: Scope | undefined, response: unknown): void {
+  if (!scope || guarded.has(scope)) return;
+  const { state } = response as { state?: { pid?: number } };
+  const pid = state?.pid;
+  if (pid === undefined) warnMissing("the state of a result of Postgres.js", "see a reconnect");
+  closeWhen(scope, () => state?.pid !== pid);
+}
+
+/** Returns `result`, but never settles if the transaction has `ended`, so that the driver sends nothing more. */
+export function pendingIf<T>(ended: () => boolean, result: Promise<T>): Promise<T> {
+  return result.finally(() => (ended() ? new Promise(() => {}) : undefined));
+}
