@@ -3,8 +3,12 @@ package guard
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
+	"log/slog"
+	"reflect"
 	"strings"
+	"sync"
 	"time"
 )
 
@@ -110,11 +114,24 @@ func RaiseMarkPgx[Tx pgxTx[Conn, Tag, Row], Conn pgxConn[Wire], Wire pgxWire, Ta
 		return errNoTransaction
 	}
 	m, err := newPgxMarks(fence, options)
-	// Only the name of its private type shows that a transaction is nested.
-	if strings.Contains(typeOf(unwrap(tx, "Tx")).Name(), "NestedTx") {
+	if isNestedPgx(typeOf(unwrap(tx, "Tx"))) {
 		err = fmt.Errorf("%w: a rollback of this nested transaction would undo the mark; raise it in the outermost one, or use FencedPgx", ErrTransaction)
 	}
 	return joinPgx(ctx, open, m, err)
+}
+
+// unknownPgxTypes has the types that isNestedPgx has warned of.
+var unknownPgxTypes sync.Map
+
+// isNestedPgx reads the name of a private type, which alone shows that a transaction is nested.
+func isNestedPgx(tx reflect.Type) bool {
+	nested := strings.Contains(tx.Name(), "NestedTx")
+	if name := tx.String(); !nested && name != "pgx.dbTx" && name != "pgxpool.Tx" {
+		if _, warned := unknownPgxTypes.LoadOrStore(tx, nil); !warned {
+			slog.Warn("fencepost: RaiseMarkPgx cannot see whether a transaction of this type is nested; use FencedPgx", "type", name)
+		}
+	}
+	return nested
 }
 
 func newPgxMarks(fence Fence, options []Option) (marks, error) {
@@ -145,7 +162,9 @@ func joinPgx[Tx pgxTx[Conn, Tag, Row], Conn pgxConn[Wire], Wire pgxWire, Tag pgx
 	if _, failure := tx.Exec(ctx, pgxAbort); sqlState(failure) == "" {
 		// The server has not received it. With unread rows, a connection can only be closed. It
 		// must stay open if tx has ended, because its pool may have passed it on.
-		if failure != nil && strings.Contains(failure.Error(), "conn busy") {
+		// Only an error of the connection has this method, as in pgconn.SafeToRetry.
+		var unsent interface{ SafeToRetry() bool }
+		if errors.As(failure, &unsent) || failure != nil && strings.Contains(failure.Error(), "conn busy") {
 			_ = tx.Conn().Close(ctx)
 		} else {
 			_ = tx.Rollback(ctx)

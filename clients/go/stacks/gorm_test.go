@@ -1,6 +1,7 @@
 package stacks_test
 
 import (
+	"context"
 	"errors"
 	"testing"
 
@@ -133,4 +134,31 @@ func TestDBResolverKeepsTheMarkWithTheWrites(t *testing.T) {
 		second.expectState(10, 5)
 		replica.expectState(500, 0)
 	}
+}
+
+func TestCancelledGORMBlockUndoesItsWritesAndKeepsAllMarks(t *testing.T) {
+	eachDatabase(t, func(f fixture) {
+		ctx, cancel := context.WithCancel(f.ctx)
+		defer cancel()
+		f.expect(f.gorm(gorm.Config{}).Transaction(func(tx *gorm.DB) error {
+			f.expect(guard.FencedGORM(ctx, tx, token(5), func(tx *gorm.DB) error {
+				defer cancel()
+				f.expect(guard.RaiseMarkGORM(ctx, tx, token(6)), "ok")
+				return depositGORM(tx)
+			}), "other")
+			return depositGORM(tx)
+		}), "ok")
+		f.expectState(10, 6)
+	})
+}
+
+func TestGORMBlockPrefersItsContextToThatOfTheSession(t *testing.T) {
+	f := newFixture(t, "sqlite")
+	ended, cancel := context.WithCancel(context.WithValue(f.ctx, tenantKey{}, 1))
+	cancel()
+	db := f.gorm(gorm.Config{}).WithContext(ended)
+	f.expect(guard.FencedGORM(context.WithValue(f.ctx, tenantKey{}, 2), db, token(5), func(tx *gorm.DB) error {
+		return tx.Exec("UPDATE accounts SET balance = ?", tx.Statement.Context.Value(tenantKey{})).Error
+	}), "ok")
+	f.expectState(2, 5)
 }

@@ -3,10 +3,13 @@ package stacks_test
 import (
 	"context"
 	"errors"
+	"log"
+	"strings"
 	"testing"
 
 	"fencepost.invalid/fencepost/guard"
 	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/jackc/pgx/v5/pgxpool"
 )
 
@@ -84,7 +87,7 @@ func TestPgxTransactionCannotCommitIfTheRaiseWasNotSent(t *testing.T) {
 			nested := f.pgxBegin(tx)
 			unread := must(nested.Query(f.ctx, "SELECT 1"))
 			defer unread.Close()
-			return pgxBlock(nested).deposit(f.ctx, token(5))
+			return pgxBlock(renamedTx{nested}).deposit(f.ctx, token(5))
 		},
 	} {
 		tx := f.pgxBegin(pool)
@@ -94,4 +97,40 @@ func TestPgxTransactionCannotCommitIfTheRaiseWasNotSent(t *testing.T) {
 	}
 	f.expect(pgxBlock(pool).deposit(f.ctx, token(1)), "ok")
 	f.expectState(10, 1)
+}
+
+type hiddenTx = pgx.Tx
+
+// renamedTx stands for a release of pgx with other private names and messages.
+type renamedTx struct{ hiddenTx }
+
+type rewordedError struct{ error }
+
+func (rewordedError) Error() string   { return "another message" }
+func (e rewordedError) Unwrap() error { return e.error }
+
+func (tx renamedTx) Exec(ctx context.Context, query string, args ...any) (pgconn.CommandTag, error) {
+	tag, err := tx.hiddenTx.Exec(ctx, query, args...)
+	if err != nil {
+		err = rewordedError{err}
+	}
+	return tag, err
+}
+
+func TestOnlyAnUnknownPgxTransactionGetsOneWarning(t *testing.T) {
+	var logged strings.Builder
+	defer log.SetOutput(log.Writer())
+	log.SetOutput(&logged)
+	f := newFixture(t, "postgres")
+	conn := must(pgx.Connect(f.ctx, f.url))
+	defer conn.Close(f.ctx)
+	for _, db := range []pgxDB{conn, f.pgxPool("")} {
+		tx := f.pgxBegin(db)
+		f.expect(guard.RaiseMarkPgx(f.ctx, tx, token(5)), "ok")
+		f.expect(guard.RaiseMarkPgx(f.ctx, renamedTx{tx}, token(5)), "ok")
+		f.expect(tx.Commit(f.ctx), "ok")
+	}
+	if text := logged.String(); strings.Count(text, "WARN") != 1 || !strings.Contains(text, "renamedTx") {
+		t.Fatal("got the log", text)
+	}
 }
