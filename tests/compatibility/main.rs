@@ -7,6 +7,7 @@ mod data_directories;
 mod guards;
 mod interface;
 mod join;
+mod openapi;
 mod recorded_cluster;
 mod shell;
 

@@ -18,6 +18,10 @@ trap 'rm -rf "$work"' EXIT
 mkdir "$work/record"
 ln -s "$binary" "$work/fencepost"
 git -C ../.. archive "$commit" src | tar -xC "$work"
+# Releases before 0.1.2 have no JSON API.
+if git cat-file -e "$commit:proto/openapi.yaml" 2>/dev/null; then
+    git show "$commit:proto/openapi.yaml" >"$work/record/openapi.yaml"
+fi
 
 network=127.63.$((16#${commit:0:2}))
 ./record-cluster.sh "$binary" "$network.1" TERM "$work/record/stopped.tar.gz"

@@ -4,6 +4,7 @@ use std::fs;
 
 use fencepost_testing::{nodes::pages, waiting::block_until};
 use rustix::process::Signal;
+use ureq::tls::{Certificate, TlsConfig};
 
 use super::{
     Inventory, assert_nothing_vanished,
@@ -264,8 +265,14 @@ fn inspection_and_slots_keep_their_fields() {
     assert_nothing_vanished("json-inspection.txt", &session.offered);
 }
 
-#[test]
-fn access_control_keeps_its_fields() {
+/// The variables with the certificate of an operator.
+const OPERATOR: [(&str, &str); 2] = [
+    ("FENCEPOST_CERT", "ops.pem"),
+    ("FENCEPOST_KEY", "ops-key.pem"),
+];
+
+/// Starts a node with access control, and calls it as an operator. The caller `app` has the file `token`, and `limits`.
+fn secured_session(limits: &str) -> Session {
     let mut shell = shell();
     shell.text("cert ca");
     shell.text("cert node 127.0.0.1 --out node");
@@ -274,28 +281,73 @@ fn access_control_keeps_its_fields() {
     let (token, hash) = token.trim().split_once('\n').unwrap();
     let rules = format!(
         "[ops]\ncertificates = ['ops']\noperate = true\n\
-         [app]\ntokens = ['{hash}']\nread = ['a']\nhold = ['a']\nadmit = ['a']\n"
+         [app]\ntokens = ['{hash}']\nread = ['a']\nhold = ['a']\nadmit = ['a']\n{limits}"
     );
     fs::write(shell.path("access.toml"), rules).unwrap();
     fs::write(shell.path("token"), token).unwrap();
-    let operator = [
-        ("FENCEPOST_CERT", "ops.pem".into()),
-        ("FENCEPOST_KEY", "ops-key.pem".into()),
-    ];
     shell.variables.push(("FENCEPOST_CA", "ca.pem".into()));
-    shell.variables.extend(operator.clone());
+    shell
+        .variables
+        .extend(OPERATOR.map(|(name, file)| (name, file.into())));
     let tls =
         "--tls-cert node.pem --tls-key node-key.pem --tls-ca ca.pem --access-file access.toml";
-    let mut session = Session::start(shell, tls);
+    Session::start(shell, tls)
+}
+
+fn secured_metrics(session: &Session) -> String {
+    let ca = Certificate::from_pem(&fs::read(session.shell.path("ca.pem")).unwrap()).unwrap();
+    let tls = TlsConfig::builder().root_certs([ca].into()).build();
+    let config = ureq::Agent::config_builder().proxy(None).tls_config(tls);
+    let url = format!(
+        "https://{}/metrics",
+        session.addresses["http"].as_str().unwrap()
+    );
+    let response = config.build().new_agent().get(url).call().unwrap();
+    response.into_body().read_to_string().unwrap()
+}
+
+fn forget_operator(session: &mut Session) {
+    let variables = &mut session.shell.variables;
+    variables.retain(|(name, _)| OPERATOR.iter().all(|(other, _)| other != name));
+}
+
+#[test]
+fn shared_clusters_keep_their_fields() {
+    let mut session = secured_session("max_grants = 1\nmax_waiters = 1\nmax_ttl = '1h'\n");
+    let as_operator = session.shell.variables.clone();
+    forget_operator(&mut session);
+    session
+        .shell
+        .text("acquire a --ttl 1h --access-token-file token");
+    session.run(
+        "acquire, above the limit",
+        "acquire a --ttl 2h --access-token-file token",
+    );
+    session.run("whoami", "whoami --access-token-file token");
+    session.shell.variables = as_operator;
+    session.run("callers", "callers");
+
+    let page = secured_metrics(&session);
+    let is_secured =
+        |line: &&str| line.contains("fencepost_caller_") || line.contains("fencepost_tls_");
+    let lines: Vec<_> = page.lines().filter(is_secured).collect();
+    assert_nothing_vanished("metrics-access.txt", &metrics(&lines.join("\n")));
+
+    session.run("revoke --prefix, dry run", "revoke --prefix a --dry-run");
+    session.run("revoke --caller", "revoke --caller app --yes");
+    session.run("revoke --prefix, no match", "revoke --prefix a --yes");
+    assert_nothing_vanished("json-callers.txt", &session.offered);
+}
+
+#[test]
+fn access_control_keeps_its_fields() {
+    let mut session = secured_session("");
     session.shell.text("raise-floor 1");
     session.run(
         "list, other cluster",
         &format!("list --cluster-id {}", "1".repeat(32)),
     );
-    session
-        .shell
-        .variables
-        .retain(|variable| !operator.contains(variable));
+    forget_operator(&mut session);
     session.run("whoami", "whoami --access-token-file token");
     session.run("acquire, denied", "acquire b --access-token-file token");
     block_until("the refusal is in the audit log", || {
