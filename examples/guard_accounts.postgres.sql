@@ -36,6 +36,11 @@ BEGIN
     AND attgenerated = '' AND attidentity <> 'a') THEN
     RAISE EXCEPTION USING MESSAGE = 'fencepost: column ' || 'fencing_token' || ' of the table must exist, as bigint NOT NULL and not generated, to carry the token; --add-column creates it';
   END IF;
+  culprit := (SELECT min(conname::text) FROM pg_catalog.pg_constraint JOIN pg_catalog.pg_attribute ON attrelid = conrelid AND attnum = conkey[1]
+    WHERE conrelid = '"public"."accounts"'::regclass AND contype = 'n' AND NOT convalidated AND attname IN ('id', 'fencing_token'));
+  IF culprit IS NOT NULL THEN
+    RAISE EXCEPTION USING MESSAGE = 'fencepost: ' || culprit || ' is NOT VALID, so that the key or the token may be NULL; run ALTER TABLE ... VALIDATE CONSTRAINT first';
+  END IF;
   culprit := (SELECT min(oid::regclass::text) FROM pg_catalog.pg_class WHERE relpersistence <> 'p' AND (oid = '"public"."accounts"'::regclass
     OR oid IN (SELECT relid FROM pg_partition_tree('"public"."accounts"') WHERE isleaf)));
   IF culprit IS NOT NULL THEN

@@ -123,10 +123,13 @@ async fn table_kind(
     Ok((schema, unfit.map(str::to_owned)))
 }
 
+/// A NOT NULL constraint that is NOT VALID, as PostgreSQL 18 allows, does not count.
 async fn columns(connection: &mut PgConnection, oid: &str) -> Result<Vec<Column>, SqlError> {
     let mut sql = Statement::<Postgres>::new(
         "SELECT CAST(a.attname AS text), format_type(a.atttypid, a.atttypmod), \
-         CAST(a.attnotnull AS text), CAST(a.attgenerated <> '' OR a.attidentity = 'a' AS text), \
+         CAST(a.attnotnull AND NOT EXISTS (SELECT 1 FROM pg_constraint n WHERE n.conrelid = a.attrelid \
+         AND n.contype = 'n' AND NOT n.convalidated AND n.conkey[1] = a.attnum) AS text), \
+         CAST(a.attgenerated <> '' OR a.attidentity = 'a' AS text), \
          CAST(base.typcategory AS text), CAST(base.typname AS text), \
          CAST(coalesce(l.collisdeterministic, true) AS text) \
          FROM pg_attribute a JOIN pg_type t ON t.oid = a.atttypid \

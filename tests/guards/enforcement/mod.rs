@@ -15,6 +15,7 @@ mod tables;
 mod tools;
 mod undo;
 mod unfit;
+mod version_18;
 
 use std::str::FromStr as _;
 

@@ -134,6 +134,8 @@ const MYSQL_CAUSES: Causes = &[
     ("(id VARCHAR(20) NOT NULL, TOKEN, UNIQUE (id(5)))", NO_KEY),
     ("(id INT PRIMARY KEY, p INT, TOKEN, FOREIGN KEY (p) REFERENCES parent (id) ON DELETE CASCADE)", "CASCADE"),
     ("(id INT PRIMARY KEY, TOKEN, FOREIGN KEY (id) REFERENCES parent (id) ON UPDATE CASCADE)", "CASCADE"),
+    ("(id INT UNIQUE, TOKEN, FOREIGN KEY (id) REFERENCES parent (id) ON DELETE SET NULL)", "SET NULL"),
+    ("(id INT UNIQUE, TOKEN, FOREIGN KEY (id) REFERENCES parent (id) ON UPDATE SET NULL)", "SET NULL"),
 ];
 
 #[rustfmt::skip]
@@ -161,7 +163,7 @@ on_each_database! {
             ),
             Dialect::MariaDb | Dialect::MySql => (
                 "CREATE TABLE parent (id INT PRIMARY KEY);
-                 CREATE TABLE t (ID INT NOT NULL UNIQUE, p INT, TOKEN, FOREIGN KEY (p) REFERENCES parent (id) ON UPDATE CASCADE);
+                 CREATE TABLE t (ID INT NOT NULL UNIQUE, p INT, TOKEN, FOREIGN KEY (p) REFERENCES parent (id) ON UPDATE CASCADE ON DELETE SET NULL);
                  CREATE TABLE versioned (id INT PRIMARY KEY, TOKEN, s TIMESTAMP(6) AS ROW START, e TIMESTAMP(6) AS ROW END,
                    PERIOD FOR SYSTEM_TIME (s, e)) WITH SYSTEM VERSIONING",
                 &["t", "versioned"],

@@ -36,7 +36,12 @@ impl Postgres {
     }
 
     fn start_with(durability: Durability, port: Option<u16>) -> Self {
-        let directories = ["/usr/lib/postgresql/*/bin", "/usr/pgsql-*/bin"];
+        // The directory with the programs of another version.
+        let chosen = std::env::var("FENCEPOST_POSTGRES_PROGRAMS");
+        let directories = match &chosen {
+            Ok(directory) => vec![directory.as_str()],
+            Err(_) => vec!["/usr/lib/postgresql/*/bin", "/usr/pgsql-*/bin"],
+        };
         let initdb = program("initdb", "postgresql", &directories);
         let postgres = program("postgres", "postgresql", &directories);
         let directory = ServerDirectory::new("postgres", durability);

@@ -124,14 +124,15 @@ fn check_foreign_keys(plan: &Enforcement) -> String {
     stop(
         &format!(
             "EXISTS (SELECT 1 FROM information_schema.referential_constraints r WHERE r.constraint_schema = {} AND r.table_name = {}\n      \
-             AND (r.delete_rule = 'CASCADE' OR r.update_rule = 'CASCADE' AND r.constraint_name IN (SELECT constraint_name\n      \
+             AND (r.delete_rule = 'CASCADE' OR (r.update_rule IN ('CASCADE', 'SET NULL') OR r.delete_rule = 'SET NULL')\n      \
+             AND r.constraint_name IN (SELECT constraint_name\n      \
              FROM information_schema.key_column_usage WHERE {} AND column_name IN ({}))))",
             schema(&plan.table),
             plan.table.name().literal(),
             of_table(&plan.table),
             join_columns(&plan.key, ", ", Name::literal)
         ),
-        "a foreign key with CASCADE deletes rows or changes their key without a trigger, which loses marks; use RESTRICT",
+        "a foreign key with CASCADE or SET NULL frees a key without a trigger, which loses its mark; use RESTRICT",
     )
 }
 

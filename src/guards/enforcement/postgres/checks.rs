@@ -23,6 +23,7 @@ pub(super) fn preflight(plan: &Enforcement) -> String {
         " AND atttypid = 'bigint'::regtype AND attnotnull\n    AND attgenerated = '' AND attidentity <> 'a'",
         "must exist, as bigint NOT NULL and not generated, to carry the token; --add-column creates it",
     );
+    checks += &check_validated(plan, &table);
     checks += &check_rows(&table);
     checks += &stop(
         &lacks_key(plan, &table),
@@ -51,15 +52,30 @@ pub(super) fn stop(condition: &str, text: &str) -> String {
     )
 }
 
-/// Stops if the query finds a table, and names it at the start of the message.
-pub(super) fn stop_at_table(query: &str, text: &str) -> String {
+/// Stops if the query finds a table or a constraint, and names it at the start of the message.
+pub(super) fn stop_if_found(query: &str, text: &str) -> String {
     format!("  culprit := ({query});\n")
         + &stop("culprit IS NOT NULL", &format!("' || culprit || ' {text}"))
 }
 
+/// From PostgreSQL 18 on, a column with `attnotnull` can still have NULL in old rows.
+fn check_validated(plan: &Enforcement, table: &str) -> String {
+    let (key, token) = (
+        join_columns(&plan.key, ", ", Name::literal),
+        plan.token.literal(),
+    );
+    stop_if_found(
+        &format!(
+            "SELECT min(conname::text) FROM pg_catalog.pg_constraint JOIN pg_catalog.pg_attribute ON attrelid = conrelid AND attnum = conkey[1]\n    \
+             WHERE conrelid = {table}::regclass AND contype = 'n' AND NOT convalidated AND attname IN ({key}, {token})"
+        ),
+        "is NOT VALID, so that the key or the token may be NULL; run ALTER TABLE ... VALIDATE CONSTRAINT first",
+    )
+}
+
 /// Refuses a table with rows that a crash loses, or that fire no trigger.
 fn check_rows(table: &str) -> String {
-    stop_at_table(
+    stop_if_found(
         &format!(
             "SELECT min(oid::regclass::text) FROM pg_catalog.pg_class WHERE relpersistence <> 'p' AND (oid = {table}::regclass\n    \
              OR oid IN (SELECT relid FROM pg_partition_tree({table}) WHERE isleaf))"
@@ -70,7 +86,7 @@ fn check_rows(table: &str) -> String {
 
 /// Refuses a table that inherits from this one, and lacks the trigger.
 pub(super) fn check_heirs(table: &str, trigger: &str) -> String {
-    stop_at_table(
+    stop_if_found(
         &format!(
             "SELECT min(c.oid::regclass::text) FROM pg_catalog.pg_inherits JOIN pg_catalog.pg_class c ON c.oid = inhrelid\n    \
              WHERE inhparent = {table}::regclass AND NOT c.relispartition\n    \

@@ -6,7 +6,7 @@ use super::{
             Enforcement, RequiredFenceScript,
             name::{Name, Table},
         },
-        checks::{check_column, check_exists, check_heirs, lacks_key, stop, stop_at_table},
+        checks::{check_column, check_exists, check_heirs, lacks_key, stop, stop_if_found},
         regclass,
     },
     marks::fence_serves_another,
@@ -51,14 +51,14 @@ pub(super) fn table(plan: &RequiredFenceScript) -> String {
     let table = regclass(&plan.table);
     let mut checks = "  -- Stops unless the triggers can check all rows of the table.\n".to_owned();
     checks += &check_exists(&table);
-    checks += &stop_at_table(
+    checks += &stop_if_found(
         &format!(
             "SELECT oid::regclass::text FROM pg_class WHERE oid = {table}::regclass AND (relkind NOT IN ('r', 'p') OR relispartition)"
         ),
         "is a view, a foreign table or a partition; name the table that has all rows",
     );
     checks += &check_heirs(&table, ROWS);
-    checks += &stop_at_table(
+    checks += &stop_if_found(
         &format!(
             "SELECT min(tgrelid::regclass::text) FROM pg_trigger WHERE tgname = '{ROWS}' AND tgparentid = 0\n    \
              AND tgfoid = {} AND tgrelid <> {table}::regclass",
@@ -101,7 +101,7 @@ pub(super) fn function_is_free(marks: &Table) -> String {
 }
 
 pub(super) fn marks_are_unused(marks: &Table) -> String {
-    stop_at_table(
+    stop_if_found(
         &format!(
             "SELECT min(coalesce(pg_partition_root(tgrelid), tgrelid::regclass)::text)\n      {}",
             from_triggers_that_need(marks)
