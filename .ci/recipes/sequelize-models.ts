@@ -1,0 +1,5 @@
+import { Model } from "sequelize";
+
+export class Account extends Model {
+  declare balance: number;
+}

@@ -1,0 +1,13 @@
+<?php
+// The program for PDO: see stacks.test.ts.
+require $argv[1];
+
+$db = new PDO('pgsql:');
+while ($line = fgets(STDIN)) {
+    try {
+        deposit($db, json_decode($line, true), 1);
+        echo "written\n";
+    } catch (Throwable $error) {
+        echo is_stale($error) ? 'stale' : json_encode($error->getMessage()), "\n";
+    }
+}
