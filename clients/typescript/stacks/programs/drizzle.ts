@@ -1,10 +1,12 @@
+import { createRequire } from "node:module";
+
 import { eq } from "drizzle-orm";
 import { drizzle as onLibsql } from "drizzle-orm/libsql";
 import * as mysql from "drizzle-orm/mysql-core";
 import { drizzle as onMysql2 } from "drizzle-orm/mysql2";
 import { drizzle as onPg } from "drizzle-orm/node-postgres";
 import * as pg from "drizzle-orm/pg-core";
-import { drizzle as onPostgresJs } from "drizzle-orm/postgres-js";
+import { drizzle } from "drizzle-orm/postgres-js";
 import * as sqlite from "drizzle-orm/sqlite-core";
 import { fenced, raiseMark } from "fencepost/guard/drizzle";
 
@@ -26,6 +28,13 @@ export const sqliteTables = {
   accounts: sqlite.sqliteTable("accounts", { id: sqlite.integer(), balance: sqlite.integer().notNull() }),
   entries: sqlite.sqliteTable("entries", { id: sqlite.integer() }),
 };
+
+/** Postgres.js 4 is an ES module, whose client Drizzle's CommonJS build cannot create. */
+export function onPostgresJs(url: string, options: object = {}): ReturnType<typeof drizzle<Record<string, never>>> {
+  type Connect = (url: string, options: object) => ReturnType<typeof drizzle>["$client"];
+  const postgres = createRequire(__filename)("postgres") as Connect & { default?: Connect };
+  return drizzle({ client: (postgres.default ?? postgres)(url, options) });
+}
 
 export function drizzleStack(url?: string, postgresDriver: "pg" | "postgres.js" = "pg"): Stack<Database> {
   const { dialect, address } = locate(url);

@@ -68,7 +68,7 @@ warnsOnce("__internalParams", "postgres", ({ url }, t) => {
   const client = prisma(url, t);
   const extend = client.$extends.bind(client);
   const $extends = ({ query: guard }: { query: { $allOperations(operation: object): Promise<unknown> } }) =>
-    extend({ query: { $allOperations: ({ args, query }) => guard.$allOperations({ args, query }) } });
+    extend({ query: { $allOperations: (operation) => guard.$allOperations(without(operation, "__internalParams")) } });
   return onPrisma.fenced(Object.create(client, { $extends: { value: $extends } }) as typeof client, fence(1n), nothing);
 });
 

@@ -7,10 +7,9 @@ import { setImmediate } from "node:timers/promises";
 
 import { sql } from "drizzle-orm";
 import type { PgDatabase, PgQueryResultHKT } from "drizzle-orm/pg-core";
-import { drizzle } from "drizzle-orm/postgres-js";
 import { fenced, raiseMark } from "fencepost/guard/drizzle";
 
-import { drizzleStack, pgTables } from "../programs/drizzle.js";
+import { drizzleStack, onPostgresJs, pgTables } from "../programs/drizzle.js";
 import { ADD, database, fence } from "./support.js";
 
 type Handle = PgDatabase<PgQueryResultHKT>;
@@ -31,7 +30,7 @@ for (const [name, form] of Object.entries({ ...owners, ...guests })) {
   test(`Postgres.js: ${name} sends no query after a reconnect`, { timeout: 60_000 }, async (t) => {
     const { url, admit, balance } = await database(t, "postgres");
     const events = new EventEmitter();
-    const db = drizzle({ connection: { url, max: 1, onclose: () => events.emit("closed"), onnotice() {} } });
+    const db = onPostgresJs(url, { max: 1, onclose: () => events.emit("closed"), onnotice() {} });
     t.after(() => db.$client.end({ timeout: 1 }));
     const paused = assert.rejects(
       form(db, async (tx) => {
