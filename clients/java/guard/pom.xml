@@ -24,6 +24,12 @@
       <version>${jackson.version}</version>
       <scope>provided</scope>
     </dependency>
+    <dependency>
+      <groupId>org.checkerframework</groupId>
+      <artifactId>checker-qual</artifactId>
+      <version>3.49.5</version>
+      <scope>provided</scope>
+    </dependency>
     <!-- Only for JpaGuard and SpringGuard. These are the older of the two supported major versions. -->
     <dependency>
       <groupId>org.hibernate.orm</groupId>

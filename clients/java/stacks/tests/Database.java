@@ -8,6 +8,8 @@ import java.io.File;
 import java.sql.Connection;
 import java.sql.DriverManager;
 import java.sql.SQLException;
+import java.util.ArrayList;
+import java.util.List;
 import java.util.Optional;
 import java.util.UUID;
 
@@ -35,6 +37,9 @@ record Database(String dialect, String url) {
       String dialect = postgres ? "postgres" : scheme;
       String port = System.getenv(postgres ? "POSTGRES_PORT" : "MYSQL_PORT");
       String url = "jdbc:" + scheme + "://127.0.0.1:" + port + "/%s?user=%s";
+      if (scheme.equals("mariadb")) {
+        url += "&sslMode=disable"; // The private server has no TLS, which driver 4 expects.
+      }
       String user = postgres ? "postgres" : "root";
       new Database(dialect, url.formatted(postgres ? "postgres" : "guards", user))
           .execute("CREATE DATABASE " + name);
@@ -68,6 +73,26 @@ record Database(String dialect, String url) {
     try (var statement = connection.createStatement()) {
       statement.execute(sql);
     }
+  }
+
+  /** Returns the sorted rows, without the column {@code version}, which counts flushes. */
+  static List<String> rows(Connection connection, List<String> tables) throws SQLException {
+    var rows = new ArrayList<String>();
+    for (String table : tables) {
+      try (var statement = connection.createStatement()) {
+        var row = statement.executeQuery("SELECT * FROM " + table);
+        while (row.next()) {
+          var text = new StringBuilder(table);
+          for (int i = 1; i <= row.getMetaData().getColumnCount(); i++) {
+            if (!row.getMetaData().getColumnName(i).equals("version")) {
+              text.append('|').append(row.getString(i));
+            }
+          }
+          rows.add(text.toString());
+        }
+      }
+    }
+    return rows.stream().sorted().toList();
   }
 
   void execute(String sql) throws SQLException {

@@ -119,6 +119,7 @@ class JpaTest {
     open("postgresql");
     Account account = loadEarlier();
     List<Entry> old = account.entries;
+    database.deposit(token(1));
     FencedBlock<RuntimeException> block = () -> old.add(Entry.of(1, account));
     assertThrows(TransactionMisuseException.class, () -> guard.fenced(session, token(5), block));
     assertEquals(1, database.mark());
@@ -207,7 +208,7 @@ class JpaTest {
 
   @ParameterizedTest
   @MethodSource("drivers")
-  void changesUnderOneMarkNeedAFlushOnlyBeforeAnotherMark(String driver) throws Exception {
+  void changesUnderOneMarkSurviveAnotherMark(String driver) throws Exception {
     open(driver);
     guard.fenced(
         session,
@@ -225,8 +226,8 @@ class JpaTest {
           account().balance += 1;
           guard.raiseMark(session, token("other", 5));
         };
-    assertThrows(
-        TransactionMisuseException.class, () -> guard.fenced(session, token(5), unflushed));
+    guard.fenced(session, token(5), unflushed);
+    assertEquals(104, database.balance());
   }
 
   @ParameterizedTest

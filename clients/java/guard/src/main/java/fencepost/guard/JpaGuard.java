@@ -10,8 +10,8 @@ import org.hibernate.engine.spi.SessionImplementor;
  * Fences the transactions of a Hibernate {@code EntityManager} or {@code Session}. If Spring
  * manages them, prefer {@link SpringGuard}. Instances are immutable.
  *
- * <p>After it has raised a mark, the guard reloads the session's entities. It refuses a session
- * with unsaved changes to them.
+ * <p>After it has raised a mark, the guard reloads the entities that have changed in the database.
+ * It refuses unsaved changes to them, and at a transaction's first mark to any loaded entity.
  *
  * <p>The exceptions are those of {@link JdbcGuard}, and Hibernate's. After a failure to raise a
  * mark, the transaction can only roll back, and the session is empty.

@@ -1,6 +1,6 @@
 package fencepost.guard;
 
-import java.util.ArrayList;
+import java.lang.ref.WeakReference;
 import java.util.Collections;
 import java.util.HashSet;
 import java.util.List;
@@ -8,21 +8,19 @@ import java.util.Map;
 import java.util.Set;
 import java.util.WeakHashMap;
 import org.hibernate.SessionEventListener;
-import org.hibernate.collection.spi.PersistentCollection;
 import org.hibernate.engine.spi.SessionImplementor;
 
 /** The marks and blocks in the current transaction of one Hibernate session. */
 @SuppressWarnings("serial") // Hibernate does not serialize a session's listeners.
 final class SessionMarks implements SessionEventListener {
   /**
-   * A session cannot list or remove its listeners. A value refers to its key only during a
-   * transaction.
+   * A session cannot list or remove its listeners. It keeps the value alive, which refers to it.
    */
-  private static final Map<SessionImplementor, SessionMarks> ALL =
+  private static final Map<SessionImplementor, WeakReference<SessionMarks>> ALL =
       Collections.synchronizedMap(new WeakHashMap<>());
 
   private final Set<String> locked = new HashSet<>();
-  private final List<PersistentCollection<?>> replaced = new ArrayList<>();
+  private final ReplacedValues replaced = new ReplacedValues();
   private int openBlocks;
   private boolean endedInsideBlock;
 
@@ -33,12 +31,13 @@ final class SessionMarks implements SessionEventListener {
 
   static SessionMarks of(SessionImplementor session) {
     return ALL.computeIfAbsent(
-        session,
-        key -> {
-          var marks = new SessionMarks();
-          key.addEventListeners(marks);
-          return marks;
-        });
+            session,
+            key -> {
+              var marks = new SessionMarks();
+              key.addEventListeners(marks);
+              return new WeakReference<>(marks);
+            })
+        .get();
   }
 
   void raise(SessionImplementor session, MarksTable table, FencingTokens tokens) {
@@ -55,9 +54,10 @@ final class SessionMarks implements SessionEventListener {
       int timeout = session.getJdbcCoordinator().determineRemainingTransactionTimeOutPeriod();
       // Unlike a native query, doWork does not flush.
       session.doWork(connection -> table.raise(connection, prepared, timeout));
+      boolean firstMark = locked.isEmpty();
       // No other holder can have written while this transaction had the marks locked.
       if (locked.addAll(table.keys(prepared))) {
-        replaced.addAll(SessionCache.reload(session));
+        new SessionCache(session, firstMark).reload(replaced);
       }
     } catch (RuntimeException e) {
       if (openBlocks > 0 && refusal == null) {
@@ -108,22 +108,18 @@ final class SessionMarks implements SessionEventListener {
   @Override
   public void transactionCompletion(boolean successful) {
     locked.clear();
-    replaced.clear();
+    replaced.trim();
     endedInsideBlock = openBlocks > 0;
   }
 
   @Override
-  public void end() {
-    replaced.clear();
+  public void flushStart() {
+    replaced.check();
   }
 
   @Override
-  public void flushStart() {
-    if (replaced.stream().anyMatch(PersistentCollection::isDirty)) {
-      throw new TransactionMisuseException(
-          "a changed collection was read before the mark, so Hibernate would not save it: get it"
-              + " from its entity after the call");
-    }
+  public void partialFlushStart() {
+    replaced.check();
   }
 
   @Override
