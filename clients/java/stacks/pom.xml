@@ -6,6 +6,9 @@
   <description>The class path of .ci/clients/java stacks. Spring Boot chooses the versions.</description>
   <properties>
     <boot.version>4.2.1</boot.version>
+    <shedlock.version>7.2.1</shedlock.version>
+    <mybatis.version>3.5.19</mybatis.version>
+    <mybatis-spring.version>4.0.0</mybatis-spring.version>
   </properties>
   <dependencyManagement>
     <dependencies>
@@ -56,6 +59,16 @@
       <artifactId>hibernate-community-dialects</artifactId>
     </dependency>
     <dependency>
+      <groupId>org.mybatis</groupId>
+      <artifactId>mybatis</artifactId>
+      <version>${mybatis.version}</version>
+    </dependency>
+    <dependency>
+      <groupId>org.mybatis</groupId>
+      <artifactId>mybatis-spring</artifactId>
+      <version>${mybatis-spring.version}</version>
+    </dependency>
+    <dependency>
       <groupId>org.flywaydb</groupId>
       <artifactId>flyway-database-postgresql</artifactId>
     </dependency>
@@ -65,8 +78,13 @@
     </dependency>
     <dependency>
       <groupId>net.javacrumbs.shedlock</groupId>
+      <artifactId>shedlock-core</artifactId>
+      <version>${shedlock.version}</version>
+    </dependency>
+    <dependency>
+      <groupId>net.javacrumbs.shedlock</groupId>
       <artifactId>shedlock-spring</artifactId>
-      <version>7.2.1</version>
+      <version>${shedlock.version}</version>
     </dependency>
     <dependency>
       <groupId>org.postgresql</groupId>
@@ -114,7 +132,81 @@
       <id>boot-3</id>
       <properties>
         <boot.version>3.5.16</boot.version>
+        <mybatis-spring.version>3.0.5</mybatis-spring.version>
       </properties>
+    </profile>
+    <!-- .ci/clients/java newest raises all version properties, in a copy of this file. -->
+    <profile>
+      <id>newest</id>
+      <properties>
+        <hibernate.version>0</hibernate.version>
+        <flyway.version>0</flyway.version>
+        <postgresql.version>0</postgresql.version>
+        <mariadb.version>0</mariadb.version>
+        <mysql.version>0</mysql.version>
+        <sqlite.version>0</sqlite.version>
+        <h2.version>0</h2.version>
+        <hikari.version>0</hikari.version>
+      </properties>
+      <dependencyManagement>
+        <dependencies>
+          <dependency>
+            <groupId>org.hibernate.orm</groupId>
+            <artifactId>hibernate-core</artifactId>
+            <version>${hibernate.version}</version>
+          </dependency>
+          <dependency>
+            <groupId>org.hibernate.orm</groupId>
+            <artifactId>hibernate-community-dialects</artifactId>
+            <version>${hibernate.version}</version>
+          </dependency>
+          <dependency>
+            <groupId>org.flywaydb</groupId>
+            <artifactId>flyway-core</artifactId>
+            <version>${flyway.version}</version>
+          </dependency>
+          <dependency>
+            <groupId>org.flywaydb</groupId>
+            <artifactId>flyway-database-postgresql</artifactId>
+            <version>${flyway.version}</version>
+          </dependency>
+          <dependency>
+            <groupId>org.flywaydb</groupId>
+            <artifactId>flyway-mysql</artifactId>
+            <version>${flyway.version}</version>
+          </dependency>
+          <dependency>
+            <groupId>org.postgresql</groupId>
+            <artifactId>postgresql</artifactId>
+            <version>${postgresql.version}</version>
+          </dependency>
+          <dependency>
+            <groupId>org.mariadb.jdbc</groupId>
+            <artifactId>mariadb-java-client</artifactId>
+            <version>${mariadb.version}</version>
+          </dependency>
+          <dependency>
+            <groupId>com.mysql</groupId>
+            <artifactId>mysql-connector-j</artifactId>
+            <version>${mysql.version}</version>
+          </dependency>
+          <dependency>
+            <groupId>org.xerial</groupId>
+            <artifactId>sqlite-jdbc</artifactId>
+            <version>${sqlite.version}</version>
+          </dependency>
+          <dependency>
+            <groupId>com.h2database</groupId>
+            <artifactId>h2</artifactId>
+            <version>${h2.version}</version>
+          </dependency>
+          <dependency>
+            <groupId>com.zaxxer</groupId>
+            <artifactId>HikariCP</artifactId>
+            <version>${hikari.version}</version>
+          </dependency>
+        </dependencies>
+      </dependencyManagement>
     </profile>
   </profiles>
   <build>
@@ -123,6 +215,11 @@
         <groupId>org.codehaus.mojo</groupId>
         <artifactId>exec-maven-plugin</artifactId>
         <version>3.5.0</version>
+      </plugin>
+      <plugin>
+        <groupId>org.codehaus.mojo</groupId>
+        <artifactId>versions-maven-plugin</artifactId>
+        <version>2.18.0</version>
       </plugin>
     </plugins>
   </build>

@@ -103,5 +103,6 @@ public final class MarksTable {
       }
       throw e;
     }
+    MyBatisSessions.clearCaches();
   }
 }

@@ -7,6 +7,7 @@ import java.util.List;
 import java.util.Map;
 import org.springframework.transaction.support.TransactionSynchronization;
 import org.springframework.transaction.support.TransactionSynchronizationManager;
+import org.springframework.util.ClassUtils;
 
 /**
  * The marks of one Spring transaction. It stops the commit after a refusal, because a rollback to a
@@ -15,6 +16,15 @@ import org.springframework.transaction.support.TransactionSynchronizationManager
 final class SpringMarks implements TransactionSynchronization {
   private static final ThreadLocal<List<SpringMarks>> SUSPENDED =
       ThreadLocal.withInitial(ArrayList::new);
+
+  static {
+    if (!ClassUtils.hasMethod(
+        TransactionSynchronization.class, "savepointRollback", Object.class)) {
+      Transactions.warnOnce(
+          "Spring lacks TransactionSynchronization.savepointRollback, so the guard cannot detect"
+              + " that a nested transaction undoes a mark: use Spring 6.2 or 7");
+    }
+  }
 
   private final Object resourceFactory;
   private final SpringResource resource;
@@ -111,12 +121,28 @@ final class SpringMarks implements TransactionSynchronization {
   @Override
   public void savepointRollback(Object savepoint) {
     long target = savepointAt.getOrDefault(savepoint, 0L);
-    lockedAt.values().removeIf(time -> time > target);
+    if (lockedAt.values().removeIf(time -> time > target)) {
+      refuseQueuedWrites();
+    }
     if (neededAt > target) {
       refuse(
           new TransactionMisuseException(
               "a rollback to a savepoint has undone the mark: raise it in the outermost"
                   + " transaction, or call fenced inside the nested one"));
+    }
+  }
+
+  /** They would outlast the rollback, and arrive without their mark. */
+  private void refuseQueuedWrites() {
+    try {
+      if (MyBatisSessions.flush()) {
+        refuse(
+            new TransactionMisuseException(
+                "a rollback to a savepoint has undone the mark while MyBatis had queued writes:"
+                    + " call flushStatements before and at the end of the nested transaction"));
+      }
+    } catch (TransactionMisuseException e) {
+      refuse(e);
     }
   }
 

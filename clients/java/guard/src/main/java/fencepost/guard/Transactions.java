@@ -4,11 +4,15 @@ import java.lang.reflect.Method;
 import java.sql.Connection;
 import java.sql.SQLException;
 import java.sql.Statement;
+import java.util.Set;
+import java.util.concurrent.ConcurrentHashMap;
 
 /** Keeps a connection from committing writes that no mark protects. */
 final class Transactions {
   /** The method of PostgreSQL's driver that needs no round trip, or null. */
   private static final Method POSTGRES_STATE = findPostgresState();
+
+  private static final Set<String> WARNED = ConcurrentHashMap.newKeySet();
 
   private Transactions() {}
 
@@ -91,6 +95,13 @@ final class Transactions {
     }
   }
 
+  /** Reports that a check is impossible with the application's libraries. */
+  static void warnOnce(String message) {
+    if (WARNED.add(message)) {
+      System.getLogger("fencepost.guard").log(System.Logger.Level.WARNING, message);
+    }
+  }
+
   private static void checkPostgres(Connection connection) throws SQLException {
     String state = postgresState(connection);
     if (state.equals("IDLE")) {
@@ -98,6 +109,12 @@ final class Transactions {
     }
     if (!state.equals("OPEN")) {
       execute(connection, "SELECT 1");
+      if (!state.equals("FAILED")) {
+        warnOnce(
+            "the connection lacks pgjdbc's BaseConnection.getTransactionState, so the guard cannot"
+                + " detect that fenced code has ended its transaction: use pgjdbc 42, and a pool"
+                + " that supports unwrap");
+      }
     }
   }
 
