@@ -1,7 +1,5 @@
 //! `fencepost_fence`, and the protection of the marks.
 
-use fencepost_testing::waiting::{TIMEOUT, eventually};
-
 use super::*;
 
 const STALE: TriggerRefusal = TriggerRefusal::Stale {
@@ -55,11 +53,7 @@ async fn an_older_holder_waits_for_the_first_mark_and_is_refused() {
     let (database, mut newer) = database(&[&accounts().apply(), "BEGIN", FENCE]).await;
     let (mut older, late) = (database.session().await, call("'accounts/1', 'prod', 6"));
     let commit = async {
-        let waiters = "SELECT pid FROM pg_locks WHERE NOT granted AND pg_backend_pid() = ANY (pg_blocking_pids(pid))";
-        eventually("it waits", TIMEOUT, async || {
-            newer.rows(waiters).await.pop()
-        })
-        .await;
+        newer.wait_until_it_blocks().await;
         newer.all(&["COMMIT"]).await;
     };
     assert_eq!(tokio::join!(older.refused(&late), commit).0, STALE);
@@ -110,4 +104,19 @@ async fn a_second_table_of_marks_fences_only_its_own_tables() {
         .all(&[&second.undo(), &function("second").undo(), ALLOW])
         .await;
     session.assert_requires_fence().await;
+}
+
+#[tokio::test]
+#[ignore = "needs PostgreSQL"]
+async fn it_follows_renamed_marks_with_any_collation() {
+    let second =
+        marks("second").table_if_missing() + ";" + &require_in("second", "accounts", "a").apply();
+    let change = "ALTER TABLE fencing_marks RENAME TO first";
+    let collate = "ALTER TABLE fencing_marks ALTER resource TYPE varchar COLLATE \"POSIX\"";
+    let (_database, mut session) =
+        database(&[collate, &function(MARKS).apply(), &second, change]).await;
+    session
+        .commits(&[&function("first").apply(), FENCE, FENCE])
+        .await;
+    assert_eq!(session.rows("SELECT token FROM first").await, ["7"]);
 }

@@ -4,7 +4,10 @@ use std::process::Command;
 
 use fencepost_guards::enforcement::Enforcement;
 
-use super::{super::tools::run_script, *};
+use super::{
+    super::tools::{run_script, warnings_of},
+    *,
+};
 
 #[tokio::test]
 #[ignore = "needs PostgreSQL"]
@@ -110,41 +113,6 @@ async fn no_undo_breaks_another_table() {
 
 #[tokio::test]
 #[ignore = "needs PostgreSQL"]
-async fn it_passes_a_dump_and_gives_up_behind_other_locks() {
-    let dump = "LOCK accounts, fencing_marks IN ACCESS SHARE MODE";
-    let (database, mut other) = database(&["BEGIN", dump]).await;
-    let mut session = database.session().await;
-    session
-        .all(&[
-            "SET statement_timeout = '60s'",
-            &accounts().apply(),
-            &accounts().apply(),
-        ])
-        .await;
-    session
-        .fails_with(&accounts().undo(), "fencepost: lock timeout")
-        .await;
-    session.assert_requires_fence().await;
-
-    // Its mark has no note, so it would lose a valid write.
-    other
-        .all(&[
-            "COMMIT",
-            &accounts().undo(),
-            &function(MARKS).undo(),
-            "BEGIN",
-            &fence("accounts/1"),
-        ])
-        .await;
-    session.all(&["SET lock_timeout = '10ms'"]).await;
-    session
-        .fails_with(&accounts().apply(), "fencepost: lock timeout")
-        .await;
-    other.all(&[WRITE, "COMMIT"]).await;
-}
-
-#[tokio::test]
-#[ignore = "needs PostgreSQL"]
 async fn a_changed_table_refuses_writes_until_the_script_is_applied_again() {
     let (database, mut session) = database(&[&accounts().apply()]).await;
     session.commits(&[FENCE, WRITE]).await;
@@ -201,4 +169,17 @@ async fn a_restored_dump_has_the_rows_and_requires_the_fence() {
     session
         .fails_with("DROP TABLE fencing_marks", "depend on it")
         .await;
+}
+
+#[tokio::test]
+#[ignore = "needs PostgreSQL"]
+async fn an_undo_warns_of_a_wrong_name() {
+    let (database, _) = database(&[]).await;
+    for script in [require("Accounts", "a").undo(), function("Marks").undo()] {
+        assert!(
+            warnings_of(&database, &script)
+                .unwrap()
+                .contains("there is no table")
+        );
+    }
 }

@@ -1,6 +1,7 @@
 //! Required fences in PostgreSQL, and the function `fencepost_fence`.
 
 mod function;
+mod locks;
 mod migrations;
 mod observing;
 mod resources;
@@ -10,6 +11,7 @@ mod writes;
 use fencepost_guards::enforcement::{
     Dialect, FenceFunctionScript, GuardTableScript, RequiredFenceScript, TriggerRefusal,
 };
+use fencepost_testing::waiting::{TIMEOUT, eventually};
 
 use super::{Session, TestDatabase};
 
@@ -91,6 +93,15 @@ impl Session {
     async fn assert_requires_fence(&mut self) {
         self.lacks_fence(&[WRITE]).await;
         self.commits(&[FENCE, WRITE]).await;
+    }
+
+    /// Waits until another session waits for a lock of this one.
+    async fn wait_until_it_blocks(&mut self) {
+        let waiters = "SELECT pid FROM pg_locks WHERE NOT granted AND pg_backend_pid() = ANY (pg_blocking_pids(pid))";
+        eventually("a session waits", TIMEOUT, async || {
+            self.rows(waiters).await.pop()
+        })
+        .await;
     }
 
     async fn balances(&mut self) -> Vec<String> {

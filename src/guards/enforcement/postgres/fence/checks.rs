@@ -93,6 +93,15 @@ fn check_type(table: &str, column: &Name) -> String {
     )
 }
 
+/// An undo may follow a DROP TABLE, but a wrong name must not look like success.
+pub(super) fn warn_if_missing(table: &Table) -> String {
+    let table = regclass(table);
+    format!(
+        "  IF to_regclass({table}) IS NULL THEN\n    \
+         RAISE WARNING USING MESSAGE = 'fencepost: there is no table ' || {table} || '; names are case-sensitive';\n  END IF;\n"
+    )
+}
+
 pub(super) fn function_is_free(marks: &Table) -> String {
     stop(
         &fence_serves_another(marks),

@@ -13,7 +13,7 @@ use super::{
     note::{self, ALLOW_UNFENCED, ALLOWS_UNFENCED},
 };
 
-const NOTE: &str = "zz_fencepost_marks_note";
+pub(super) const NOTE: &str = "zz_fencepost_marks_note";
 /// The name, the events, the level and the function of each trigger. The usual statement for marks fires only the first.
 const TRIGGERS: [(&str, &str, &str, &str); 3] = [
     (NOTE, "AFTER INSERT OR UPDATE OF token", "ROW", "note"),
@@ -44,7 +44,7 @@ pub(super) fn apply(marks: &Table) -> String {
     }
     steps += &format!(
         "  -- A schema has one fencepost_fence, which stays with its first table of marks.\n  \
-         IF NOT ({}) THEN\n{}  END IF;\n",
+         IF NOT {} THEN\n{}  END IF;\n",
         fence_serves_another(marks),
         indent(&functions(marks))
     );
@@ -68,14 +68,14 @@ pub(super) fn undo(marks: &Table) -> String {
         |(name, _, _, _)| format!("  DROP TRIGGER IF EXISTS {name} ON {};\n", marks.quoted());
     let (note, protect) = (function(marks, "note"), function(marks, "protect"));
     let (fence, allow) = (beside(marks, FENCE), beside(marks, ALLOW));
-    let (serves_another, has_another) = (fence_serves_another(marks), schema_has_another(marks));
+    let (serves_another, others) = (fence_serves_another(marks), others_in_schema(marks));
     TRIGGERS.map(drop).concat()
         + &format!(
             "  DROP FUNCTION IF EXISTS {note}, {protect};
-  IF NOT ({serves_another}) THEN
+  IF NOT {serves_another} THEN
     DROP FUNCTION IF EXISTS {fence};
   END IF;
-  IF NOT {has_another} THEN
+  IF NOT EXISTS ({others}) THEN
     DROP FUNCTION IF EXISTS {allow};
   END IF;\n"
         )
@@ -88,18 +88,18 @@ pub(super) fn allow_call(marks: &Table) -> String {
 
 /// The condition that the schema's `fencepost_fence` raises the marks of another table that is still in use.
 pub(super) fn fence_serves_another(marks: &Table) -> String {
-    format!(
-        "EXISTS (SELECT FROM pg_proc WHERE oid = {}\n    AND strpos(prosrc, {} || ' AS mark') = 0) AND {}",
-        function_oid(&beside(marks, FENCE)),
-        regclass(marks),
-        schema_has_another(marks)
-    )
+    let is_in_body = format!(
+        r#"strpos((SELECT prosrc FROM pg_proc WHERE oid = {}), '."' || replace(relname, '"', '""') || '" AS mark') > 0"#,
+        function_oid(&beside(marks, FENCE))
+    );
+    format!("EXISTS ({}\n    AND {is_in_body})", others_in_schema(marks))
 }
 
-fn schema_has_another(marks: &Table) -> String {
+/// A query for the other tables of marks in the same schema.
+fn others_in_schema(marks: &Table) -> String {
     format!(
-        "EXISTS (SELECT FROM pg_trigger JOIN pg_class c ON c.oid = tgrelid\n    \
-         JOIN pg_namespace n ON n.oid = relnamespace WHERE tgname = '{NOTE}' AND nspname = {} AND relname <> {})",
+        "SELECT FROM pg_trigger JOIN pg_class c ON c.oid = tgrelid\n    \
+         JOIN pg_namespace n ON n.oid = relnamespace WHERE tgname = '{NOTE}' AND nspname = {} AND relname <> {}",
         marks.postgres_schema().literal(),
         marks.name().literal()
     )

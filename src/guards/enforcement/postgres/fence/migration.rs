@@ -11,15 +11,13 @@ use super::super::{
     checks::stop,
     dollar_quoted, regclass,
 };
-
-/// Writers queue behind a migration that waits for a lock. Autovacuum gives way after `deadlock_timeout`, which is
-/// 1 s by default.
-const LOCK_TIMEOUT: &str = "2s";
+use super::locks::PATIENT_TIMEOUT;
 
 /// Lasts until an error undoes it, or the code restores the path.
 pub(super) const SET_PATH: &str = "SET LOCAL search_path = pg_catalog, pg_temp";
 
-/// Joins steps in PL/pgSQL, which may use the variables `culprit` and `item`. The header must not contain names.
+/// Joins steps in PL/pgSQL, which may use the variables `culprit`, `item` and `old_timeout`. The header must not
+/// contain names.
 pub(super) fn statement(header: &str, tables: &[&Table], steps: &[String]) -> String {
     let in_public: String = tables.iter().map(|table| check_schema(table)).collect();
     let steps = steps.join("\n");
@@ -36,7 +34,7 @@ BEGIN
   {SET_PATH};
   SET LOCAL client_min_messages = warning;
   IF old_timeout = '0' THEN
-    SET LOCAL lock_timeout = '{LOCK_TIMEOUT}';
+    SET LOCAL lock_timeout = '{PATIENT_TIMEOUT}';
   END IF;
 {in_public}
 {steps}
@@ -44,7 +42,7 @@ BEGIN
   PERFORM set_config('search_path', old_path, true);
 EXCEPTION WHEN lock_not_available THEN
   RAISE lock_not_available USING
-    MESSAGE = 'fencepost: lock timeout: a long transaction or a dump uses the tables; nothing has changed, so try again later',
+    MESSAGE = 'fencepost: lock timeout: a long transaction, a dump or another migration uses the tables; nothing has changed, so try again later',
     HINT = 'To wait longer, set lock_timeout first. Other users of the tables then wait, too.';
 END"
     );

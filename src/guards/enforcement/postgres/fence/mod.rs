@@ -11,6 +11,7 @@
 //! | [`marks`] | what all tables share: the triggers on the marks, and the functions that programs call |
 //! | [`table`] | the triggers on one table with data |
 //! | [`checks`] | the conditions under which a migration stops |
+//! | [`locks`] | the locks that it takes first |
 //! | [`migration`] | the statement around all this, and the creation of functions and triggers |
 //!
 //! Two functions run for each write, and PostgreSQL prepares their expressions again in each transaction. So a valid
@@ -21,6 +22,7 @@
 //! function runs with its owner's rights. Any session can forge a note: this guards against mistakes.
 
 mod checks;
+mod locks;
 mod marks;
 mod migration;
 mod note;
@@ -32,8 +34,8 @@ const LIMITS: &str = "\
 A migration or a repair calls fencepost_allow_unfenced() first, which lasts until its transaction ends.
 This guards against mistakes, not against a user who may run any SQL. The triggers do not fire while they are
 disabled, with session_replication_role = replica, or for ALTER TABLE and DROP TABLE, also of a partition.
-Apply this again after you add a partition or an inheriting table, rename a table or a schema, or change a column
-of the resource.";
+Apply this again after you add a partition, rebuild or rename a table, or change a column of the resource.
+A table that inherits from this one needs its own script.";
 
 pub(in super::super) fn apply_requirement(plan: &RequiredFenceScript) -> String {
     let verb = if plan.observes { "report" } else { "refuse" };
@@ -44,6 +46,11 @@ pub(in super::super) fn apply_requirement(plan: &RequiredFenceScript) -> String 
     let steps = [
         checks::marks(&plan.marks),
         checks::table(plan),
+        locks::take_turn(&plan.marks.table),
+        locks::to_create(&[
+            (&plan.marks.table, marks::NOTE),
+            (&plan.table, table::TRUNCATE),
+        ]),
         marks::apply(&plan.marks.table),
         table::apply(plan),
     ];
@@ -53,7 +60,12 @@ pub(in super::super) fn apply_requirement(plan: &RequiredFenceScript) -> String 
 pub(in super::super) fn undo_requirement(table: &Table) -> String {
     let header = "fencepost: let one table accept writes without a fence again. The marks stay protected, and other\n\
                   tables and fencepost_fence keep working.";
-    migration::statement(header, &[table], &[table::undo(table)])
+    let steps = [
+        checks::warn_if_missing(table),
+        locks::to_drop(table, table::TRUNCATE),
+        table::undo(table),
+    ];
+    migration::statement(header, &[table], &steps)
 }
 
 pub(in super::super) fn apply_function(plan: &Enforcement) -> String {
@@ -61,6 +73,8 @@ pub(in super::super) fn apply_function(plan: &Enforcement) -> String {
     let steps = [
         checks::marks(plan),
         checks::function_is_free(&plan.table),
+        locks::take_turn(&plan.table),
+        locks::to_create(&[(&plan.table, marks::NOTE)]),
         marks::apply(&plan.table),
     ];
     migration::statement(header, &[&plan.table], &steps)
@@ -69,6 +83,12 @@ pub(in super::super) fn apply_function(plan: &Enforcement) -> String {
 pub(in super::super) fn undo_function(table: &Table) -> String {
     let header =
         "fencepost: drop fencepost_fence and the triggers that came with it. All marks are kept.";
-    let steps = [checks::marks_are_unused(table), marks::undo(table)];
+    let steps = [
+        checks::warn_if_missing(table),
+        locks::take_turn(table),
+        checks::marks_are_unused(table),
+        locks::to_drop(table, marks::NOTE),
+        marks::undo(table),
+    ];
     migration::statement(header, &[table], &steps)
 }

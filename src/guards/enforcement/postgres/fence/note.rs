@@ -25,10 +25,10 @@ pub(super) fn setting(resource: &str) -> String {
 }
 
 /// The note of a mark in a table of marks. Names of tables have no tab. With the quotes and the parentheses, no
-/// note is the beginning of another.
+/// note is the beginning of another. Names have the collation "C", which could conflict with that of the marks.
 pub(super) fn text(schema: &str, table: &str, resource: &str) -> String {
     format!(
-        r"pg_catalog.concat_ws(E'\t', '(', pg_catalog.pg_current_xact_id(), {schema}, {table}, pg_catalog.quote_literal({resource}), ')')"
+        r#"pg_catalog.concat_ws(E'\t', '(', pg_catalog.pg_current_xact_id(), {schema}, {table}, pg_catalog.quote_literal({resource} COLLATE pg_catalog."C"), ')')"#
     )
 }
 

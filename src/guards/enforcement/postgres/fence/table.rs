@@ -9,6 +9,7 @@ use super::{
         },
         regclass,
     },
+    locks::with_partitions,
     marks::allow_call,
     migration::{SET_PATH, function_oid, indent, inert_literal, trigger, trigger_function},
     note::{self, ALLOWS_UNFENCED},
@@ -19,7 +20,7 @@ pub(super) const ROWS: &str = "zz_fencepost_required_rows";
 /// An UPDATE that moves a row to another partition fires [`ROWS`] as a DELETE and an INSERT. If inserts are exempt,
 /// only a trigger before the UPDATE can check the new resource.
 const MOVES: &str = "zz_fencepost_required_moves";
-const TRUNCATE: &str = "zz_fencepost_required_truncate";
+pub(super) const TRUNCATE: &str = "zz_fencepost_required_truncate";
 
 pub(super) fn apply(plan: &RequiredFenceScript) -> String {
     let (table, function) = (&plan.table, function(&plan.table));
@@ -69,15 +70,6 @@ pub(super) fn from_triggers_that_need(marks: &Table) -> String {
         "FROM pg_trigger t JOIN pg_depend ON classid = 'pg_trigger'::regclass AND objid = t.oid\n      \
          WHERE tgname = '{TRUNCATE}' AND refclassid = 'pg_class'::regclass AND refobjid = to_regclass({})",
         regclass(marks)
-    )
-}
-
-/// A query for the `oid` and the `name` of a table and its local partitions.
-fn with_partitions(table: &Table) -> String {
-    let table = format!("to_regclass({})", regclass(table));
-    format!(
-        "SELECT oid, oid::regclass::text AS name FROM pg_class WHERE relkind <> 'f'\n    \
-         AND oid IN (SELECT {table} UNION SELECT relid FROM pg_partition_tree({table}))"
     )
 }
 
