@@ -4,6 +4,7 @@
 //!     cargo bench --bench guards                     # all of them, about five minutes
 //!     cargo bench --bench guards -- postgres memory  # some of them
 //!     cargo bench --bench guards -- stacks           # ORMs of other languages, only on request
+//!     cargo bench --bench guards -- required         # required fences, only on request
 //!
 //! `postgres`, `mariadb` and `redis` fail if their server is not installed.
 //!
@@ -26,6 +27,7 @@ mod memory;
 mod object;
 mod postgres;
 mod redis;
+mod required;
 mod rounds;
 mod sql;
 mod sqlite;
@@ -65,7 +67,7 @@ fn main() {
         .filter(|argument| argument != "--bench")
         .collect();
     let names = MEASUREMENTS.map(|(name, _)| name);
-    let names = [&names[..], &["stacks"]].concat();
+    let names = [&names[..], &["stacks", "required"]].concat();
     let unknown = selected.iter().find(|name| !names.contains(&name.as_str()));
     assert!(
         unknown.is_none(),
@@ -86,6 +88,9 @@ fn main() {
     }
     if selected.iter().any(|selected| selected == "stacks") {
         runtime.block_on(stacks::measure());
+    }
+    if selected.iter().any(|selected| selected == "required") {
+        runtime.block_on(required::measure());
     }
 }
 
