@@ -90,9 +90,21 @@ impl Database {
 
     /// Creates the table of marks as users do.
     pub(super) async fn migrate(&self) {
+        self.apply(&["--no-triggers"]).await;
+    }
+
+    /// From now on, PostgreSQL accepts a write to either table only under the lock `accounts/1`.
+    pub(super) async fn require_fence(&self) {
+        for (table, resource) in [("accounts", "accounts/{id}"), ("entries", "accounts/1")] {
+            self.apply(&["--require-fence", table, "--resource", resource])
+                .await;
+        }
+    }
+
+    async fn apply(&self, options: &[&str]) {
         let dialect = self.url.split(':').next().unwrap();
         let mut command = fencepost(&["guard", "sql", "--dialect", dialect]);
-        command.args(["--guard-table", TABLE, "--no-triggers"]);
+        command.args(["--guard-table", TABLE]).args(options);
         let sql = String::from_utf8(command.output().unwrap().stdout).unwrap();
         self.execute(&sql).await;
     }

@@ -102,3 +102,26 @@ pub(super) async fn names(app: &mut Application, database: &Database) {
         assert_eq!(database.mark(&fence).await, Some(fence.token.as_i64()));
     }
 }
+
+/// One writer forgets the call, and one has the wrong lock. An ORM may send their writes only at the end of the block.
+pub(super) async fn without_the_right_fence(app: &mut Application, database: &Database) {
+    for begin in ["begin", &fenced(&fence("accounts/2", 1))] {
+        app.all(&[begin]).await;
+        let write = Write::new(app.read().await + 1);
+        let (written, ended) = (app.run(&write.command).await, app.run("end").await);
+        let failure = written
+            .and(ended)
+            .expect_err("the database refuses the write");
+        assert!(
+            failure.message.contains("write without a fence"),
+            "{failure:?}"
+        );
+        assert!(!write.arrived(database).await);
+
+        app.all(&[&fenced(&fence("accounts/1", 1))]).await;
+        let write = Write::increment(app).await;
+        app.all(&["end"]).await;
+        assert!(write.arrived(database).await);
+    }
+    late_holder(app, database, "accounts/1").await;
+}
