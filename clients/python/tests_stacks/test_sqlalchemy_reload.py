@@ -7,7 +7,7 @@ from uuid import UUID, uuid4
 
 import pytest
 from shop import Base, Cart, Item, Note, Tag, fill
-from sqlalchemy import event, orm, select
+from sqlalchemy import bindparam, event, orm, select
 from sqlalchemy.ext.asyncio import AsyncSession
 from sqlalchemy.orm import Session, attributes, selectinload
 from support import Database, fence, only
@@ -134,6 +134,7 @@ def test_batch_with_composite_keys_subclasses_and_expressions(
 @pytest.mark.parametrize(
     "loader", ["contains_eager", "joinedload", "subqueryload", "immediateload"]
 )
+@pytest.mark.filterwarnings("ignore:the guard loads")
 def test_batch_gives_each_object_its_own_children(session: Session, loader: str) -> None:
     option = getattr(orm, loader)(Cart.notes).load_only(Note.cart_id)
     query = select(Cart).join(Cart.notes).options(option)
@@ -141,3 +142,79 @@ def test_batch_gives_each_object_its_own_children(session: Session, loader: str)
     with session, fenced(session, fence(5)):
         pass
     assert [[note.id for note in cart.notes] for cart in carts] == [[1], [2]]
+
+
+@only("sqlite")
+@pytest.mark.parametrize("option", [selectinload(Cart.items), orm.load_only(Cart.total)])
+def test_objects_of_a_query_for_two_classes(db: Database, session: Session, option: Any) -> None:
+    query = select(Cart, Note).join(Cart.notes).where(Cart.id < 3).options(option)
+    rows = session.execute(query).all()
+    session.commit()
+    db.run("UPDATE carts SET total = 7", "UPDATE notes SET cart_id = 9")
+    with session, fenced(session, fence(5)):
+        pass
+    assert [(cart.total, note.cart_id) for cart, note in rows] == [(7, 9)] * 2
+
+
+@only("sqlite")
+@pytest.mark.parametrize("expires", [False, True])
+@pytest.mark.parametrize("is_known", [False, True])
+@pytest.mark.parametrize("loader", ["contains_eager", "joinedload"])
+def test_only_contains_eager_gives_a_warning(
+    session: Session, recwarn: pytest.WarningsRecorder, expires: bool, is_known: bool, loader: str
+) -> None:
+    session.expire_on_commit = expires
+    carts = [first_cart(session)] if is_known else []
+    query = select(Cart).join(Cart.notes).options(getattr(orm, loader)(Cart.notes))
+    carts += session.scalars(query.where(Note.id == 1)).unique()
+    with fenced(session, fence(5)):
+        assert carts[0].notes
+    if loader == "contains_eager":
+        assert "Cart.notes again, without any filter" in str(recwarn.pop(RuntimeWarning).message)
+    assert RuntimeWarning not in {warning.category for warning in recwarn}
+
+
+@only("sqlite")
+@pytest.mark.parametrize("expires", [False, True])
+def test_change_that_is_flagged_too_late_gives_a_warning(session: Session, expires: bool) -> None:
+    session.expire_on_commit = expires
+    cart = first_cart(session)
+    cart.plain["key"] = 1
+    with fenced(session, fence(5)), fenced(session, fence(5, "another")):
+        cart.total += 1
+        attributes.flag_modified(cart, "plain")
+        with pytest.warns(RuntimeWarning, match="Cart.plain is flagged"):
+            session.flush()
+
+
+@only("sqlite")
+@pytest.mark.filterwarnings("error::RuntimeWarning")
+def test_flag_after_the_write_of_another_holder_is_accepted(db: Database, session: Session) -> None:
+    cart = first_cart(session)
+    session.commit()
+    db.run("""UPDATE carts SET plain = '{"other": 1}'""")
+    for _ in range(2):
+        with fenced(session, fence(5)):
+            cart.plain["key"] = 1
+            attributes.flag_modified(cart, "plain")
+    assert db.run("SELECT plain FROM carts WHERE id = 1") == ['{"other": 1, "key": 1}']
+
+
+@only("sqlite")
+def test_option_with_a_parameter_of_its_query(session: Session) -> None:
+    query = select(Cart).options(orm.with_loader_criteria(Cart, Cart.id < bindparam("end")))
+    carts = session.scalars(query, {"end": 3}).all()
+    with session, fenced(session, fence(5)):
+        pass
+    assert {cart.id for cart in carts} == {1, 2}
+
+
+@only("sqlite")
+def test_deleted_row_can_leave_a_replaced_collection(db: Database, session: Session) -> None:
+    cart = first_cart(session)
+    notes = cart.notes
+    with fenced(session, fence(5)):
+        session.delete(notes.pop())
+        session.flush()
+        cart.total += 1
+    assert db.run("SELECT count(*) FROM notes WHERE id = 1") == [0]

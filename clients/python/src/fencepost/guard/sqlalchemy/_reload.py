@@ -3,9 +3,10 @@
 from collections import defaultdict
 from collections.abc import Iterator
 from contextlib import suppress
+from typing import Any
 
-from sqlalchemy import Executable, select, tuple_
-from sqlalchemy.exc import InvalidRequestError
+from sqlalchemy import Executable, Select, select, tuple_
+from sqlalchemy.exc import InvalidRequestError, SQLAlchemyError
 from sqlalchemy.orm import PassiveFlag, Session, attributes
 
 # This also loads a relationship with lazy="raise".
@@ -44,9 +45,17 @@ def _batch_queries(session: Session) -> Iterator[Executable]:
             groups[state.mapper, state.load_options].append(state.identity)
     for (mapper, options), keys in groups.items():
         query = select(mapper).options(*options)
-        # An option such as `contains_eager` needs a join that only the original query had.
-        if len(keys) == 1 or (options and len(query.get_final_froms()) > 1):
+        if len(keys) == 1 or (options and not _is_complete(query)):
             continue
         for start in range(0, len(keys), _BATCH_ROWS):
             in_batch = tuple_(*mapper.primary_key).in_(keys[start : start + _BATCH_ROWS])
             yield query.where(in_batch)
+
+
+def _is_complete(query: Select[Any]) -> bool:
+    """Returns whether the options need no class, parameter or join of their original query."""
+    try:
+        query.compile().construct_params()
+        return len(query.get_final_froms()) == 1
+    except SQLAlchemyError:
+        return False

@@ -12,10 +12,11 @@ from weakref import WeakKeyDictionary
 
 from sqlalchemy import event
 from sqlalchemy.ext.mutable import Mutable
-from sqlalchemy.orm import InstanceState, Session
+from sqlalchemy.orm import InstanceState, Session, was_deleted
 from sqlalchemy.util import IdentitySet
 
 from .._errors import TransactionError
+from ._dropped import before_expiry
 
 
 class _Old(NamedTuple):
@@ -39,6 +40,8 @@ def replacing_values(session: Session) -> Iterator[None]:
         for name, value in state.dict.items()
         if isinstance(value, dict | list | set | Mutable) and name in state.mapper.attrs
     }
+    for old in values.values():
+        before_expiry(old.state, old.name, old.value)
     yield
     # A dict has no weak references. If only the tuple and `getrefcount` refer to it, it is unused.
     # A variable may still have a part of a column's value, so that stays until the next call.
@@ -54,10 +57,13 @@ def _has_changed(state: InstanceState[Any], name: str, value: Any, contents: Any
     relationship = state.mapper.relationships.get(name)
     if relationship is None:
         return name in state.committed_state and _contents(state, name, value) != contents
+    current = _contents(state, name, value)
+    deleted = state.session.deleted if state.session else ()
+    lacks_row = any(row not in deleted and not was_deleted(row) for row in contents - current)
     # A reverse relationship saves an addition, unless the flush takes the object for an orphan.
     if relationship.back_populates and not relationship.cascade.delete_orphan:
-        return bool(contents - _contents(state, name, value))
-    return not relationship.viewonly and _contents(state, name, value) != contents
+        return lacks_row
+    return not relationship.viewonly and (lacks_row or bool(current - contents))
 
 
 def _contents(state: InstanceState[Any], name: str, value: Any) -> object:
