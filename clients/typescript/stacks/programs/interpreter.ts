@@ -102,7 +102,10 @@ function parseFences(fields: string[]): Fence[] {
 
 function report(error: unknown): string {
   const kind = Object.entries(KINDS).find(([, type]) => error instanceof type)?.[0] ?? "other";
-  return `error\t${kind}\t${(error as Error).message.replace(/\s+/g, " ")}`;
+  // Drizzle has the database's message only in the cause.
+  const { message, cause } = error as Error;
+  const text = cause instanceof Error ? `${message}: ${cause.message}` : message;
+  return `error\t${kind}\t${text.replace(/\s+/g, " ")}`;
 }
 
 export const BUSY_TIMEOUT_MS = 60_000;
