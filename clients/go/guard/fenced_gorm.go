@@ -6,8 +6,6 @@ import (
 	"database/sql"
 	"database/sql/driver"
 	"fmt"
-	"slices"
-	"sync"
 )
 
 // gormDB describes *gorm.DB, so that this module does not depend on GORM. An interface cannot
@@ -23,9 +21,9 @@ type gormDB[Self any] interface {
 	Name() string
 }
 
-// FencedGORM is [Fenced] for a *gorm.DB. It joins the transaction of db, also a nested one. As
-// in db.Transaction, an error of work then undoes only the writes of work. If there is no
-// transaction, it begins one. tx has the context ctx, and the values that only the context of db has.
+// FencedGORM is [Fenced] for a *gorm.DB. It joins the transaction of db, also a nested one, and
+// makes no savepoint. If there is none, it begins one. tx has the context ctx, and the values
+// that only the context of db has.
 //
 // The guard's statements do not pass GORM's callbacks or its logger. A DryRun session gets
 // [ErrTransaction].
@@ -45,7 +43,7 @@ func FencedGORM[GormDB gormDB[GormDB]](ctx context.Context, db GormDB, fence Fen
 		if err := joinGORM(ctx, db, pool, m, err); err != nil {
 			return err
 		}
-		return nestGORM(ctx, db, pool, work)
+		return runGORM(ctx, db, work)
 	}
 	if err != nil {
 		return err
@@ -71,30 +69,6 @@ func (c sessionContext) Value(key any) any {
 		return value
 	}
 	return c.session.Value(key)
-}
-
-// innerMarks maps each transaction that is in nestGORM to the []marks that were raised since.
-var innerMarks sync.Map
-
-// nestGORM runs work in a savepoint. After a rollback to it, it raises the marks of calls inside
-// work again, because they protect the rest of the transaction.
-func nestGORM[GormDB gormDB[GormDB]](ctx context.Context, db GormDB, tx DB, work func(GormDB) error) error {
-	earlier, nested := innerMarks.LoadOrStore(tx, []marks(nil))
-	if !nested {
-		defer innerMarks.Delete(tx)
-	}
-	// The rollback must also run after ctx has ended.
-	lasting := context.WithoutCancel(ctx)
-	err := db.WithContext(lasting).Transaction(func(GormDB) error { return runGORM(ctx, db, work) })
-	if raised, ok := innerMarks.Load(tx); ok && err != nil {
-		for i, m := range raised.([]marks) {
-			if i >= len(earlier.([]marks)) && m.raise(lasting, sqlTransaction{tx}) != nil {
-				db.Rollback()
-				break
-			}
-		}
-	}
-	return err
 }
 
 // runGORM also fails if work has left an error in tx. Such a session skips its statements, but GORM
@@ -144,8 +118,6 @@ func joinGORM[GormDB gormDB[GormDB]](ctx context.Context, db GormDB, tx DB, m ma
 	}
 	if err != nil {
 		db.Rollback()
-	} else if raised, ok := innerMarks.Load(tx); ok {
-		innerMarks.Store(tx, append(slices.Clip(raised.([]marks)), m))
 	}
 	return explainEnd(ctx, err)
 }

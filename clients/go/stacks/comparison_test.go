@@ -107,7 +107,13 @@ func (f fixture) compareGORM(db *gorm.DB) {
 			f.expect(db.Raw("SELECT * FROM accounts ORDER BY id").Scan(&rows).Error, "ok")
 			return fmt.Sprint(rows, " failed: ", err != nil)
 		}
-		own := outcome(func(db *gorm.DB, work func(*gorm.DB) error) error { return db.Transaction(work) })
+		own := outcome(func(db *gorm.DB, work func(*gorm.DB) error) error {
+			// A block that joins promises to make no savepoint.
+			if _, joins := db.Statement.ConnPool.(gorm.TxCommitter); joins {
+				return work(db)
+			}
+			return db.Transaction(work)
+		})
 		refused := false
 		fenced := outcome(func(db *gorm.DB, work func(*gorm.DB) error) error {
 			ran := false

@@ -136,7 +136,7 @@ func TestDBResolverKeepsTheMarkWithTheWrites(t *testing.T) {
 	}
 }
 
-func TestCancelledGORMBlockUndoesItsWritesAndKeepsAllMarks(t *testing.T) {
+func TestJoinedGORMBlockLeavesItsWritesAndMarksToTheOwner(t *testing.T) {
 	eachDatabase(t, func(f fixture) {
 		ctx, cancel := context.WithCancel(f.ctx)
 		defer cancel()
@@ -148,7 +148,7 @@ func TestCancelledGORMBlockUndoesItsWritesAndKeepsAllMarks(t *testing.T) {
 			}), "other")
 			return depositGORM(tx)
 		}), "ok")
-		f.expectState(10, 6)
+		f.expectState(20, 6)
 	})
 }
 
