@@ -55,8 +55,8 @@ function suite<Handle>(
       // These limits are in the README.
       const postgresJs = name.includes("Postgres.js");
       const masked = postgresJs || stack.limits?.includes("hidden-savepoints");
-      await assert.rejects(stack.fenced(db, [fence(1n, "outer")], propagating), postgresJs ? /savepoint/ : stale);
-      await assert.rejects(stack.fenced(db, [fence(1n, "outer")], swallowing), postgresJs ? /rolled back/ : stale);
+      await assert.rejects(stack.fenced(db, [fence(1n, "outer")], propagating), stale);
+      await assert.rejects(stack.fenced(db, [fence(1n, "outer")], swallowing), stale);
       await assert.rejects(stack.begin(db, propagating), masked ? /savepoint/i : stale);
       await stack.begin(db, swallowing).catch(ignore);
       assert.equal(await balance(), 0);

@@ -58,6 +58,20 @@ for (const [form, run] of Object.entries(forms)) {
   });
 }
 
+test("an extension may send its own raw queries elsewhere, but not those of the block", async (t) => {
+  const { base, balance } = await open(t);
+  const logging = base.$extends({
+    query: { $allOperations: ({ args, query }) => base.$queryRaw`SELECT 1`.then(() => query(args)) },
+  });
+  await fenced(logging, fence(1n), (tx) => tx.$executeRawUnsafe(ADD));
+  const moving = base.$extends({ query: { $executeRawUnsafe: ({ args }) => base.$executeRawUnsafe(...args) } });
+  await assert.rejects(
+    fenced(moving, fence(1n), (tx) => tx.$executeRawUnsafe(ADD)),
+    outside,
+  );
+  assert.equal(await balance(), 1);
+});
+
 test("a paused holder writes nothing through an extension after its timeout", async (t) => {
   const { base, admit, untouched } = await open(t);
   const paused: Work = (tx) => admit(2n).then(() => remove(tx));

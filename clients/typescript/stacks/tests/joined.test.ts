@@ -7,7 +7,7 @@ import { drizzle } from "drizzle-orm/better-sqlite3";
 import { fenced, raiseMark } from "fencepost/guard/drizzle";
 import * as onPrisma from "fencepost/guard/prisma";
 
-import { drizzleStack } from "../programs/drizzle.js";
+import { drizzleStack, onPostgresJs } from "../programs/drizzle.js";
 import type { Stack } from "../programs/interpreter.js";
 import { knexStack } from "../programs/knex.js";
 import { prismaClient, prismaStack } from "../programs/prisma.js";
@@ -53,6 +53,20 @@ for (const [name, create] of Object.entries(stacks)) {
     await assert.rejects(stack.begin(stack.database, swallowing));
   });
 }
+
+test("Postgres.js: a failed block keeps the mark of a nested transaction", async (t) => {
+  const { url, admit } = await database(t, "postgres");
+  const db = onPostgresJs(url, { max: 1 });
+  t.after(() => db.$client.end({ timeout: 1 }));
+  await db.transaction(async (tx) => {
+    const failing = async () => {
+      await tx.transaction((nested) => fenced(nested, fence(5n, "b"), () => Promise.resolve()));
+      throw failure;
+    };
+    await assert.rejects(fenced(tx, fence(5n), failing), failure);
+  });
+  await assert.rejects(admit(4n, "b"), stale);
+});
 
 test("better-sqlite3: a failed block undoes its writes, and keeps all marks", async (t) => {
   const { file, admit, balance } = await database(t, "sqlite");

@@ -12,10 +12,16 @@ interface Scope {
 }
 
 const guarded = new WeakSet<Scope>();
+const parents = new WeakMap<Scope, Scope>();
 
 export function scopeOf(tx: Handle): Scope | undefined {
   const client = tx.session?.client;
   return client && "unsafe" in client && "savepoint" in client ? (client as Scope) : undefined;
+}
+
+/** Returns the outermost known scope, which identifies the transaction in all its savepoints. */
+export function outermost(scope: Scope | undefined): Scope | undefined {
+  return scope && (outermost(parents.get(scope)) ?? scope);
 }
 
 /** Refuses the queries of a scope and its savepoints once the transaction has `ended`. */
@@ -31,6 +37,7 @@ export function closeWhen(scope: Scope | undefined, ended: () => boolean): void 
     new Promise((resolve, reject) => {
       check();
       savepoint((inner) => {
+        parents.set(inner, scope);
         closeWhen(inner, ended);
         const result = (async () => await work(inner))();
         result.then(check, check).catch(reject);

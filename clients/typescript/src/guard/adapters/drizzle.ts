@@ -13,7 +13,7 @@ import { abortInSql, afterBlock, endedInBlock, notCommitted, noTransaction } fro
 import { raiseOnly, runBlock, type Transaction } from "../transactions/transaction.js";
 import { commitGate, type CommitGate } from "./drizzle-commit.js";
 import { dialectOf, savepointsOf, send, type Handle, type Session } from "./drizzle-handle.js";
-import { closeAtReconnect, closeWhen, pendingIf, scopeOf } from "./drizzle-postgres-js.js";
+import { closeAtReconnect, closeWhen, outermost, pendingIf, scopeOf } from "./drizzle-postgres-js.js";
 import { fencedSync, raiseMarkSync } from "./drizzle-sync.js";
 
 /** A database or a transaction of Drizzle. */
@@ -174,7 +174,7 @@ function transactionOf(tx: Handle): Transaction {
   }
   const transaction: Transaction = {
     dialect,
-    identity: connection?.identity ?? tx.session ?? tx,
+    identity: connection?.identity ?? outermost(scopeOf(tx)) ?? tx.session ?? tx,
     nested: savepoints.length > 0,
     async run(statement) {
       const response = await send(tx, statement);

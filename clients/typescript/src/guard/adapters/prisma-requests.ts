@@ -2,6 +2,7 @@
 // later extension sees that, so the guard wraps the private methods before and after all extensions.
 
 import { AsyncLocalStorage } from "node:async_hooks";
+import { isDeepStrictEqual } from "node:util";
 
 import { TransactionError } from "../errors.js";
 import { warnMissing } from "../transactions/missing.js";
@@ -12,6 +13,7 @@ export const SCOPE = Symbol.for("prisma.client.transaction.scope_context");
 export interface Request {
   action: string;
   model?: string;
+  args?: unknown;
   transaction?: { kind: "itx" | "batch"; id: unknown };
 }
 
@@ -71,13 +73,20 @@ function beforeExtensions(next: Method): Method {
   };
 }
 
+/** Whether an extension may send this write in the place of the original. Raw queries have no model. */
+function replaces(request: Request, original: Request): boolean {
+  if (request.model !== original.model || READS.test(request.action)) return false;
+  if (request.model !== undefined || request.transaction?.kind === "batch") return true;
+  return isDeepStrictEqual(request.args, original.args);
+}
+
 function afterExtensions(next: Method): Method {
   return async function (request) {
     const call = calls.getStore();
     if (call && request.transaction?.id === call.watch.id) {
       call.done = true;
       call.watch.sent++;
-    } else if (call && !call.done && request.model === call.request.model && !READS.test(request.action)) {
+    } else if (call && !call.done && replaces(request, call.request)) {
       // Other writes, such as an entry in an audit log, are the extension's own. An abort in SQL passes here again.
       const [error, first] = [leftTransaction(), !call.watch.refused];
       call.watch.refused = true;
