@@ -442,7 +442,7 @@ components:
           enum: [released, expired, revoked, superseded, null]
     Unknown:
       type: object
-      description: The grant has ended long ago, or resource, holder and token do not belong together.
+      description: The token was never issued, its grant is live but has another resource or holder, or it ended long ago.
       required: [outcome, message]
       properties:
         outcome: { type: string, enum: [unknown] }

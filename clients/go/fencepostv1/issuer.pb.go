@@ -1328,8 +1328,8 @@ func (x *Ended) GetHow() EndedHow {
 	return EndedHow_ENDED_HOW_UNSPECIFIED
 }
 
-// The token was never issued to this holder for this resource, or its grant ended so long ago that the
-// cluster has forgotten it.
+// The token was never issued, its grant is live but has another resource or holder, or its grant ended so
+// long ago that the cluster has forgotten it.
 type Unknown struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	unknownFields protoimpl.UnknownFields
@@ -1413,7 +1413,8 @@ func (x *RenewRequest) GetItems() []*RenewItem {
 
 type RenewItem struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// If resource, holder and token do not belong together, the outcome is `unknown`.
+	// If the grant is live but has another resource or holder, the outcome is `unknown`. If it has ended, the
+	// token alone determines the outcome: resource and holder are not compared.
 	Resource string `protobuf:"bytes,1,opt,name=resource,proto3" json:"resource,omitempty"`
 	Holder   string `protobuf:"bytes,2,opt,name=holder,proto3" json:"holder,omitempty"`
 	// Token.value of the grant.
@@ -1684,9 +1685,10 @@ func (x *Renewed) GetLeaseMs() uint64 {
 }
 
 type ReleaseRequest struct {
-	state    protoimpl.MessageState `protogen:"open.v1"`
-	Resource string                 `protobuf:"bytes,1,opt,name=resource,proto3" json:"resource,omitempty"`
-	Holder   string                 `protobuf:"bytes,2,opt,name=holder,proto3" json:"holder,omitempty"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// As in RenewItem, resource and holder are compared only while the grant is live.
+	Resource string `protobuf:"bytes,1,opt,name=resource,proto3" json:"resource,omitempty"`
+	Holder   string `protobuf:"bytes,2,opt,name=holder,proto3" json:"holder,omitempty"`
 	// Token.value of the grant. A release never affects a grant with another token.
 	Token         uint64 `protobuf:"varint,3,opt,name=token,proto3" json:"token,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -1833,7 +1835,7 @@ type isReleaseResponse_Outcome interface {
 }
 
 type ReleaseResponse_Released struct {
-	// The grant is released, by this call or an earlier copy.
+	// The grant is released, by this call or an earlier one.
 	Released *Released `protobuf:"bytes,2,opt,name=released,proto3,oneof"`
 }
 

@@ -598,8 +598,8 @@ export const EndedSchema: GenMessage<Ended> = /*@__PURE__*/
   messageDesc(file_fencepost_v1_issuer, 13);
 
 /**
- * The token was never issued to this holder for this resource, or its grant ended so long ago that the
- * cluster has forgotten it.
+ * The token was never issued, its grant is live but has another resource or holder, or its grant ended so
+ * long ago that the cluster has forgotten it.
  *
  * @generated from message fencepost.v1.Unknown
  */
@@ -637,7 +637,8 @@ export const RenewRequestSchema: GenMessage<RenewRequest> = /*@__PURE__*/
  */
 export type RenewItem = Message<"fencepost.v1.RenewItem"> & {
   /**
-   * If resource, holder and token do not belong together, the outcome is `unknown`.
+   * If the grant is live but has another resource or holder, the outcome is `unknown`. If it has ended, the
+   * token alone determines the outcome: resource and holder are not compared.
    *
    * @generated from field: string resource = 1;
    */
@@ -758,6 +759,8 @@ export const RenewedSchema: GenMessage<Renewed> = /*@__PURE__*/
  */
 export type ReleaseRequest = Message<"fencepost.v1.ReleaseRequest"> & {
   /**
+   * As in RenewItem, resource and holder are compared only while the grant is live.
+   *
    * @generated from field: string resource = 1;
    */
   resource: string;
@@ -796,7 +799,7 @@ export type ReleaseResponse = Message<"fencepost.v1.ReleaseResponse"> & {
    */
   outcome: {
     /**
-     * The grant is released, by this call or an earlier copy.
+     * The grant is released, by this call or an earlier one.
      *
      * @generated from field: fencepost.v1.Released released = 2;
      */
