@@ -20,7 +20,7 @@ use std::{
 use fencepost::Environment;
 use fencepost_testing::{
     checks::{RequiredEvent, RunCounts, RunHistory, RunInfo},
-    history::{audit::NodeAudit, recorder::Recorder, watches::WatchRecord},
+    history::{audit::NodeAudit, export, recorder::Recorder, watches::WatchRecord},
     nodes::{Cluster, client::NodeClient},
     rng::Rng,
     test_client::TestClient,
@@ -151,6 +151,7 @@ async fn run_with(
         )
         .await;
     }
+    export::write_if_requested(&recorder.history());
     let last = cluster.wait_until_caught_up().await;
     let watches = finish_watches(watchers, &state, last).await;
     let node_failures = stop_all(&mut cluster).await;

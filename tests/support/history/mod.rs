@@ -10,6 +10,7 @@
 pub mod applied;
 pub mod audit;
 pub mod calls;
+pub mod export;
 pub mod recorder;
 pub mod watches;
 
