@@ -216,8 +216,8 @@ pub struct Ended {
     #[prost(enumeration = "EndedHow", tag = "2")]
     pub how: i32,
 }
-/// The token was never issued to this holder for this resource, or its grant ended so long ago that the
-/// cluster has forgotten it.
+/// The token was never issued, its grant is live but has another resource or holder, or its grant ended so
+/// long ago that the cluster has forgotten it.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Unknown {}
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -228,7 +228,8 @@ pub struct RenewRequest {
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RenewItem {
-    /// If resource, holder and token do not belong together, the outcome is `unknown`.
+    /// If the grant is live but has another resource or holder, the outcome is `unknown`. If it has ended, the
+    /// token alone determines the outcome: resource and holder are not compared.
     #[prost(string, tag = "1")]
     pub resource: ::prost::alloc::string::String,
     #[prost(string, tag = "2")]
@@ -278,6 +279,7 @@ pub struct Renewed {
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ReleaseRequest {
+    /// As in RenewItem, resource and holder are compared only while the grant is live.
     #[prost(string, tag = "1")]
     pub resource: ::prost::alloc::string::String,
     #[prost(string, tag = "2")]
@@ -297,7 +299,7 @@ pub struct ReleaseResponse {
 pub mod release_response {
     #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Oneof)]
     pub enum Outcome {
-        /// The grant is released, by this call or an earlier copy.
+        /// The grant is released, by this call or an earlier one.
         #[prost(message, tag = "2")]
         Released(super::Released),
         /// The grant had already ended in another way.
