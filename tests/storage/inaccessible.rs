@@ -77,6 +77,41 @@ fn missing_permissions_are_no_damage() {
 }
 
 #[test]
+fn the_parents_need_not_be_readable() {
+    in_child("the_parents_need_not_be_readable", || {
+        let parent = tempfile::tempdir().unwrap();
+        fs::set_permissions(&parent, Permissions::from_mode(0o300)).unwrap();
+        for name in ["data", "data", "nested/data"] {
+            open(&parent.path().join(name)).unwrap();
+        }
+        fs::set_permissions(&parent, Permissions::from_mode(0o700)).unwrap();
+    });
+}
+
+#[test]
+#[ignore = "needs strace"]
+fn a_new_directory_in_an_unreadable_parent_is_durable_before_it_gets_an_identity() {
+    let run = Command::new("strace")
+        .args(["-f", "-y", "-e", "trace=syncfs,fsync"])
+        .arg(std::env::current_exe().unwrap())
+        .args(["--exact", "inaccessible::the_parents_need_not_be_readable"])
+        .output()
+        .unwrap();
+    assert!(run.status.success(), "{run:?}");
+    let trace = String::from_utf8(run.stderr).unwrap();
+    let mut steps: Vec<_> = trace
+        .lines()
+        .filter_map(|line| {
+            ["syncfs(", "IDENTITY"]
+                .into_iter()
+                .find(|step| line.contains(step))
+        })
+        .collect();
+    steps.dedup();
+    assert_eq!(steps, ["syncfs(", "IDENTITY"].repeat(2), "{trace}");
+}
+
+#[test]
 fn too_few_file_descriptors_are_no_damage() {
     in_child("too_few_file_descriptors_are_no_damage", || {
         let (template, expected) = template();

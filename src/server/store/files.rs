@@ -36,28 +36,41 @@ pub(super) fn create_dir(dir: &Path) -> Result<(), OpenError> {
     let created = DirBuilder::new().recursive(true).mode(0o700).create(dir);
     created.map_err(|e| OpenError::io("create", dir, e))?;
     let absolute = fs::canonicalize(dir).map_err(|e| OpenError::io("find", dir, e))?;
-    match absolute.parent() {
-        Some(parent) => sync_dir(parent).map_err(|e| OpenError::io("sync", parent, e)),
-        None => Ok(()),
+    let parent = absolute.parent().unwrap_or(&absolute);
+    match sync_dir(parent) {
+        // For a new directory, `sync_ancestors` uses a slower method.
+        Err(e) if e.kind() == io::ErrorKind::PermissionDenied => Ok(()),
+        synced => synced.map_err(|e| OpenError::io("sync", parent, e)),
     }
 }
 
-/// Makes the path to a new data directory durable. [`create_dir`] syncs only its last name, but this start or an
+/// Makes the path to a new data directory durable. [`create_dir`] syncs at most its last name, but this start or an
 /// interrupted one may have created more of them.
 pub(super) fn sync_ancestors(dir: &Path) -> io::Result<()> {
     let dir = fs::canonicalize(dir)?;
     let device = fs::metadata(&dir)?.dev();
-    for ancestor in dir.ancestors().skip(2) {
+    for ancestor in dir.ancestors().skip(1) {
         if fs::metadata(ancestor)?.dev() != device {
             break;
         }
         match sync_dir(ancestor) {
-            // The node can read the directories that it created.
-            Err(e) if e.kind() == io::ErrorKind::PermissionDenied => break,
+            Err(e) if e.kind() == io::ErrorKind::PermissionDenied => return sync_file_system(&dir),
             synced => synced?,
         }
     }
     Ok(())
+}
+
+/// Syncs the whole file system of `dir`, including directories that this process may enter but not open.
+#[cfg(target_os = "linux")]
+fn sync_file_system(dir: &Path) -> io::Result<()> {
+    Ok(rustix::fs::syncfs(File::open(dir)?)?)
+}
+
+#[cfg(not(target_os = "linux"))]
+fn sync_file_system(dir: &Path) -> io::Result<()> {
+    rustix::fs::sync();
+    sync_dir(dir)
 }
 
 /// Makes created, renamed and deleted names in a directory durable.
