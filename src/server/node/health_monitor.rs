@@ -262,10 +262,7 @@ impl ProbeHandler for HealthMonitor {
         if let Some(why) = self.raft.why_stuck().or_else(|| self.raft.why_no_part()) {
             return Err(why);
         }
-        if self.raft.leadership().borrow().leader.is_none() {
-            return Err("no leader is known".to_owned());
-        }
-        self.raft.contact(clock::now()).check()?;
+        self.raft.check_reaches_leader(clock::now())?;
         let caught_up = self.raft.check_caught_up(clock::now());
         caught_up.map_err(|behind| behind.to_string())?;
         if self.raft.awaits_promotion() {

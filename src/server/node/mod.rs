@@ -272,6 +272,11 @@ impl Node {
             waits::report_open_calls(raft, waits).await;
             Ok(())
         });
+        let raft = self.raft.clone();
+        self.tasks.spawn(async move {
+            raft.probe_leader().await;
+            Ok(())
+        });
         let (raft, waits) = (self.raft.clone(), Arc::clone(&self.waits));
         let counts = Arc::clone(metrics);
         self.tasks.spawn(async move {

@@ -38,6 +38,16 @@ impl Timing {
         2 * self.election_max
     }
 
+    /// For any contact with the cluster, before a node ends its watches and its waiting calls count as unacknowledged.
+    pub(in crate::raft) fn recent_contact_timeout(&self) -> Duration {
+        2 * self.election_max
+    }
+
+    /// From the last heartbeat of a leader to the first one of its successor: the lease, a random timeout, and the votes.
+    pub(in crate::raft) fn failover_timeout(&self) -> Duration {
+        3 * self.election_max
+    }
+
     /// For a reply that waits for the other node's disk: to a vote request, to entries, to a transfer. Sending the request
     /// again would not make the disk faster, and pings detect a broken connection sooner.
     pub(in crate::raft) fn disk_reply_timeout(&self) -> Duration {

@@ -64,6 +64,8 @@ pub enum NotCaughtUp {
 
 #[derive(Default)]
 pub(super) struct LagTracker {
+    /// The highest commit index that any leader has sent since the start.
+    pub(super) committed: Option<u64>,
     is_fresh: bool,
     current_as_of: Option<Instant>,
     /// An earlier commit index that is not applied yet, and when it was seen.

@@ -17,6 +17,7 @@
 //! | Was a member already lost under earlier leaders? (`record_absence`) | Heartbeats for its old data directory that reach the new node at its address, even refused ones. | When they arrived. | `members::replacement` on the leader, which gets it in a Hello reply |
 //! | Does this follower have a leader? (`contact`) | Entries that it accepted, and heartbeats while Raft did not wait for the disk. Nothing while the disk is stuck. | When it accepted them. | Health checks, waiting calls |
 //! | Does this leader have a quorum? (`contact`) | The last request that a quorum has answered. | When it was sent. | The same |
+//! | Is this node ready during an election? (`serving_contact`) | The later of the two above. | The same. | Health checks |
 //! | Which followers are fast? (`is_spare`, `rank_follower`) | Replies to entries, which include the disk. | From request to reply. | `network` |
 //! | Do the clocks agree? (`compare_clocks`) | Replies to votes and heartbeats. | When they arrived. | `proposals::token_floor` |
 //! | How slow is the network? (`round_trip`) | Replies to Hello calls, which need no disk. | From request to reply. | `elections::leader_exit` |

@@ -38,6 +38,8 @@ pub(in crate::raft) struct Liveness {
 
     /// When this node last accepted a heartbeat or entries.
     leader_heard_at: Mutex<Option<Instant>>,
+    /// When a quorum last answered this node as the leader, as [`Self::serving_contact`] has seen it.
+    quorum_heard_at: Mutex<Option<Instant>>,
     /// The newest leader whose heartbeat Raft did not answer in time. Raft may not know it yet.
     announced_leader: watch::Sender<Option<Vote>>,
     /// What the leader with this vote said last about the order of campaigns.
@@ -79,6 +81,7 @@ impl Liveness {
             disk,
             metrics,
             leader_heard_at: Mutex::default(),
+            quorum_heard_at: Mutex::default(),
             announced_leader: watch::Sender::default(),
             election_rank: Mutex::default(),
             lag: Mutex::default(),
@@ -111,7 +114,30 @@ impl Liveness {
 
     /// Like [`Self::contact`], but within two election timeouts.
     pub(in crate::raft) fn recent_contact(&self, now: Instant) -> ClusterContact {
-        self.contact_within(2 * self.local.timing().election_max, now)
+        self.contact_within(self.local.timing().recent_contact_timeout(), now)
+    }
+
+    /// How long a node waits for the end of an election before it is no longer ready.
+    pub(in crate::raft) fn election_grace(&self) -> Duration {
+        CONTACT_TIMEOUT.max(self.local.timing().failover_timeout())
+    }
+
+    /// Like [`Self::contact`], but an election does not interrupt it, even if this node changes its role. Call it regularly.
+    pub(in crate::raft) fn serving_contact(&self, now: Instant) -> ClusterContact {
+        let quorum_silence = self.metrics.read(|metrics| {
+            let last_ack = metrics.last_quorum_acked;
+            last_ack.map(|last_ack| last_ack.into_inner().elapsed())
+        });
+        if let Some(silence) = quorum_silence.flatten() {
+            *lock(&self.quorum_heard_at) = now.checked_sub(silence);
+            return self.contact(now);
+        }
+        let as_leader = *lock(&self.quorum_heard_at);
+        let heard_at = as_leader.max(*lock(&self.leader_heard_at));
+        match heard_at {
+            Some(at) if now <= at + self.election_grace() => ClusterContact::InTouch,
+            _ => self.contact(now),
+        }
     }
 
     fn contact_within(&self, within: Duration, now: Instant) -> ClusterContact {
@@ -141,13 +167,14 @@ impl Liveness {
     /// Checks that this node has applied what was committed until a moment ago. It compares with earlier calls.
     pub(in crate::raft) fn check_caught_up(&self, now: Instant) -> Result<(), NotCaughtUp> {
         let checked = self.metrics.read(|metrics| {
-            // Not persisted: after a start it is unknown until a leader sends it.
-            let committed = metrics
-                .cluster_committed
-                .ok_or(NotCaughtUp::CommitIndexUnknown)?
-                .index;
+            let mut lag = lock(&self.lag);
+            // Raft does not know it after a start or an election, until a leader sends it.
+            lag.committed = lag
+                .committed
+                .max(metrics.cluster_committed.map(|id| id.index));
+            let committed = lag.committed.ok_or(NotCaughtUp::CommitIndexUnknown)?;
             let applied = metrics.last_applied.map_or(0, |id| id.index);
-            if lock(&self.lag).update(applied, committed, now) {
+            if lag.update(applied, committed, now) {
                 return Ok(());
             }
             Err(NotCaughtUp::Lagging { applied, committed })

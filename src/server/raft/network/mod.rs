@@ -14,7 +14,7 @@
 //! 4. The reply is validated before openraft sees it, and recorded in `liveness`. The receiver may also send a `refusal`.
 //!
 //! Three calls are not part of Raft. `hello` asks any node who it is, even one without a cluster. `forward` passes a
-//! client's call to the leader, and `open_calls` reports to it which callers still wait.
+//! client's call to the leader, and `open_calls` reports to it which callers still wait. `leader_probe` tests that they arrive.
 //!
 //! With TLS, only nodes can connect: their certificates have the cluster's peer name. Without it, anyone who can
 //! reach the peer port is trusted. When a node's certificates are replaced, it opens new connections.
@@ -28,6 +28,7 @@ pub(super) mod convert;
 mod flow_control;
 mod forward;
 mod hello;
+mod leader_probe;
 pub(super) mod open_calls;
 mod peer_network;
 mod refusal;
@@ -58,6 +59,7 @@ use voter_logs::VoterLogs;
 pub(super) use hello::{
     Answers, HelloError, MemberList, PeerIntroduction, introduction, is_valid_address,
 };
+pub(super) use leader_probe::LeaderProbe;
 pub(super) use refusal::Refusal;
 pub(super) use snapshot::{IncomingSnapshot, receive_head};
 

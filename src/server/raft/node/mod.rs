@@ -39,7 +39,7 @@ use crate::{
         identity::{LocalNode, Participation},
         liveness::{CurrentLeader, Liveness},
         members::MemberChanges,
-        network::Network,
+        network::{LeaderProbe, Network},
         peer_port::PeerPort,
         proposals::{Proposer, ReadBarrier, floor_ahead},
     },
@@ -63,6 +63,7 @@ struct Groups {
     disk: Arc<Disk>,
     liveness: Arc<Liveness>,
     leader: Arc<CurrentLeader>,
+    leader_probe: LeaderProbe,
     network: Network,
     port: Arc<PeerPort>,
     proposer: Arc<Proposer>,
@@ -330,6 +331,33 @@ impl RaftNode {
     #[must_use]
     pub fn recent_contact(&self, now: Instant) -> ClusterContact {
         self.groups.liveness.recent_contact(now)
+    }
+
+    /// The silence after which [`RaftNode::recent_contact`] ends.
+    pub(crate) fn recent_contact_timeout(&self) -> Duration {
+        self.groups.local.timing().recent_contact_timeout()
+    }
+
+    /// Tests the path to the leader for as long as this node runs.
+    pub(crate) async fn probe_leader(&self) {
+        let groups = &self.groups;
+        groups.leader_probe.run(&*groups.open_calls).await;
+    }
+
+    /// Checks that calls reach a leader with a quorum, or did so until an election began. It needs
+    /// [`RaftNode::probe_leader`].
+    pub(crate) fn check_reaches_leader(&self, now: Instant) -> Result<(), String> {
+        let groups = &self.groups;
+        if let Err(why) = groups.liveness.serving_contact(now).check() {
+            let leader = groups.leader.hint();
+            return Err(leader.map_or("no leader is known", |_| why).to_owned());
+        }
+        groups.leader_probe.check(now)
+    }
+
+    /// Why calls fail although this node hears from a leader.
+    pub(crate) fn why_leader_fails(&self) -> Option<String> {
+        self.groups.leader_probe.failure()
     }
 
     /// Checks that this node has applied what was committed until a moment ago. Call it regularly: it
