@@ -35,7 +35,7 @@ use crate::{
     clock::{self, GapDetector},
     raft::{ClusterContact, Leadership, OpenCall, ProposeError, RaftNode, Role},
     telemetry::Metrics,
-    waits::{WaiterLiveness, Waits},
+    waits::{DETACHED_AFTER, WaiterLiveness, Waits},
 };
 
 /// How often the leader checks for expired leases and waits. This is a small part of the 500 ms by which a
@@ -69,12 +69,9 @@ pub(crate) async fn run(raft: RaftNode, waits: Arc<Waits>, metrics: Arc<Metrics>
     for outcome in ["expired", "void"] {
         metrics.expiries(outcome);
     }
-    while Leadership::wait_until_leader(&mut leadership)
-        .await
-        .is_some()
-    {
+    while let Some(term) = Leadership::wait_until_leader(&mut leadership).await {
         LeaderTasks::new(&raft, &waits, &metrics)
-            .run(&mut leadership)
+            .run(term, &mut leadership)
             .await;
     }
 }
@@ -97,6 +94,11 @@ struct LeaderTasks<'a> {
     metrics: &'a Metrics,
     /// Waiters without an open call whose removal has not been proposed yet.
     detached: Vec<OpenCall>,
+    /// The end of the log when this leadership began.
+    inherited_index: Option<u64>,
+    /// Until then, the waiters of earlier leaders stay. Their calls may be open at a leader that is cut off, which
+    /// acknowledges reports until it misses its quorum. Only after that do their callers retry here.
+    grace_end: Instant,
     /// Leases that a proposal in flight would end. No other proposal may contain them. The same applies to
     /// the items in `withdrawing` and `promoting`.
     expiring: BTreeSet<TokenValue>,
@@ -124,6 +126,8 @@ impl<'a> LeaderTasks<'a> {
             waits,
             metrics,
             detached: Vec::new(),
+            inherited_index: raft.status().last_log_index,
+            grace_end: now + raft.recent_contact_timeout() + DETACHED_AFTER,
             expiring: BTreeSet::new(),
             expiry_batches: 0,
             withdrawing: BTreeSet::new(),
@@ -134,7 +138,7 @@ impl<'a> LeaderTasks<'a> {
         }
     }
 
-    async fn run(mut self, leadership: &mut watch::Receiver<Leadership>) {
+    async fn run(mut self, term: u64, leadership: &mut watch::Receiver<Leadership>) {
         let mut in_flight = FuturesUnordered::new();
         loop {
             let now = clock::now();
@@ -146,7 +150,8 @@ impl<'a> LeaderTasks<'a> {
             let (waits, next) = (self.waits, self.next_check(now));
             tokio::select! {
                 changed = leadership.changed() => {
-                    if changed.is_err() || leadership.borrow().role != Role::Leader {
+                    let current = leadership.borrow();
+                    if changed.is_err() || current.role != Role::Leader || current.term != term {
                         return;
                     }
                 }
@@ -187,6 +192,14 @@ impl<'a> LeaderTasks<'a> {
         let waiters = self.raft.state().read(waiters).unwrap_or_default();
         if let Some(liveness) = liveness.as_mut() {
             self.detached = liveness.detached(waiters, now);
+        }
+        if now < self.grace_end {
+            self.raft.state().read(|replica| {
+                let queued_at =
+                    |waiter: &OpenCall| replica.machine().queued_at_index(&waiter.request);
+                self.detached
+                    .retain(|waiter| queued_at(waiter) > self.inherited_index);
+            });
         }
         let took = clock::now().saturating_duration_since(now);
         self.next_liveness_check = now + LIVENESS_CHECK_INTERVAL.max(took * LIVENESS_CHECK_SHARE);

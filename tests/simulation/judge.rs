@@ -10,7 +10,7 @@ use fencepost_testing::{
     history::Invocation,
 };
 
-use crate::{log, observer, scenario::Scenario, script::Script};
+use crate::{log, observer, script::Script};
 
 pub(crate) fn apply_all_checks(history: &RunHistory) {
     let mut invocations = history.operations.iter().map(|op| &op.invocation);
@@ -43,7 +43,7 @@ pub(crate) fn apply_protocol_checks(
     let (scenario, calls) = (&script.control.scenario, script.clients.recorder.calls());
     let circumstances = Circumstances {
         resolution: scenario.step,
-        impairments: [observer::impairments(), late_notices(scenario, history)].concat(),
+        impairments: observer::impairments(),
         isolations: observer::isolations(),
         healthy,
         call_time: scenario.call_time(),
@@ -58,25 +58,6 @@ pub(crate) fn apply_protocol_checks(
     for (situation, times) in history.situations() {
         log::count(&situation, times);
     }
-}
-
-/// A deposed leader acknowledges open calls for two election timeouts. With timeouts of a second, its successor may detach
-/// a waiter before the waiter's node has ended the call. So all nodes count as impaired after such an election.
-fn late_notices(scenario: &Scenario, history: &RunHistory) -> Vec<(u64, Range<Duration>)> {
-    if !scenario.flags.contains(&("election-max", "1s")) {
-        return Vec::new();
-    }
-    let mut periods = Vec::new();
-    let lines = || history.audits.iter().flat_map(|audit| &audit.lines);
-    for first in history.applied.terms.values().skip(1) {
-        let times = lines()
-            .filter(|line| line.index == *first)
-            .map(|line| line.seen_at);
-        let elected = times.min().unwrap();
-        let nodes = history.audits.iter().map(|audit| audit.node);
-        periods.extend(nodes.map(|node| (node, elected..elected + Duration::from_secs(1))));
-    }
-    periods
 }
 
 fn report(name: &str, result: &CheckResult) {

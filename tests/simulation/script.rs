@@ -178,20 +178,25 @@ impl Script {
     }
 }
 
-async fn wait_until_ready(host: Host) {
-    let is_ready = async || {
+/// Asks `/readyz`. An error has the response, or says why there is none.
+pub(crate) async fn check_ready(host: Host) -> Result<(), String> {
+    let exchange = async {
         let mut stream = TcpStream::connect(address(host, HTTP_PORT)).await?;
         stream
             .write_all(b"GET /readyz HTTP/1.1\r\nhost: node\r\n\r\n")
             .await?;
         let mut response = String::new();
         stream.read_to_string(&mut response).await?;
-        io::Result::Ok(response.starts_with("HTTP/1.1 200"))
+        io::Result::Ok(response)
     };
-    while !matches!(
-        timeout(Duration::from_secs(2), is_ready()).await,
-        Ok(Ok(true))
-    ) {
+    match timeout(Duration::from_secs(2), exchange).await {
+        Ok(Ok(response)) if response.starts_with("HTTP/1.1 200") => Ok(()),
+        other => Err(format!("{other:?}")),
+    }
+}
+
+async fn wait_until_ready(host: Host) {
+    while check_ready(host).await.is_err() {
         sleep(POLL_INTERVAL).await;
     }
 }

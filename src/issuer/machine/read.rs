@@ -234,6 +234,12 @@ impl Machine {
         Some(&self.queues.get(request)?.waiter.resource)
     }
 
+    /// Returns the index of the entry with which a waiting request entered its queue.
+    #[must_use]
+    pub fn queued_at_index(&self, request: &RequestKey) -> Option<u64> {
+        Some(self.queues.get(request)?.first_index)
+    }
+
     /// Returns at most `max` resources that have a queue and no live grant, sorted by name. The leader
     /// proposes to grant them to the first waiter.
     #[must_use]

@@ -9,7 +9,7 @@ use fencepost_issuer::RequestKey;
 
 use crate::raft::OpenCall;
 
-/// A waiter is removed from its queue if no node has reported it for this long. Nodes report every 500 ms.
+/// A waiter is removed from its queue if no node has reported it for this long.
 pub(crate) const DETACHED_AFTER: Duration = Duration::from_secs(2);
 
 /// The leader's record of when each waiter was last reported. A new leader starts without records, and treats all

@@ -9,8 +9,8 @@
 //! that no entry is missed. Several calls may wait for one request, because a caller that lost its connection may
 //! retry before the disconnect is noticed. All of them are answered.
 //!
-//! Twice a second the node reports its open calls to the leader. If the leader does not acknowledge this for a
-//! second, the node ends the calls, so that their callers can retry elsewhere before they lose their positions.
+//! Every 400 ms, and after a retry, the node reports its open calls to the leader. If the leader does not acknowledge this
+//! for a second, the node ends the calls, so that their callers can retry elsewhere before they lose their positions.
 //!
 //! # At the leader
 //!
@@ -41,7 +41,7 @@ use crate::{
 };
 use counters::QueueCounters;
 
-pub(crate) use liveness::WaiterLiveness;
+pub(crate) use liveness::{DETACHED_AFTER, WaiterLiveness};
 
 pub use calls::{WaitError, WaitHandle, WaitOutcome, WaitingCalls};
 pub use clients::WaitingClient;
@@ -54,6 +54,8 @@ pub struct Waits {
     liveness: Mutex<Option<WaiterLiveness>>,
     /// Wakes the leader: a resource may be free and have a queue.
     pub(crate) resource_freed: Notify,
+    /// Brings the next report forward: a caller has returned, and its request may be close to its removal.
+    pub(crate) call_retried: Notify,
     pub(crate) counters: QueueCounters,
 }
 
@@ -65,6 +67,7 @@ impl Waits {
             calls: WaitingCalls::default(),
             liveness: Mutex::default(),
             resource_freed: Notify::new(),
+            call_retried: Notify::new(),
             counters: QueueCounters::new(metrics),
         }
     }

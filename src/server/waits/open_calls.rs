@@ -14,9 +14,11 @@ use crate::{
     raft::{ClusterContact, OpenCall, RaftNode},
 };
 
-const REPORT_INTERVAL: Duration = Duration::from_millis(500);
+/// If this node crashes just before a report, its callers have 1.6 s left: the promised 1.5 s, and one [`RETRY_DELAY`].
+const REPORT_INTERVAL: Duration = Duration::from_millis(400);
 
-/// The delay after a failed report. It allows several attempts before the calls end.
+/// The delay after a failed report. It allows several attempts before the calls end. Retries of callers cause reports at
+/// most this often.
 const RETRY_DELAY: Duration = Duration::from_millis(100);
 
 /// How long the leader may leave reports unacknowledged before this node ends the calls. This is half the
@@ -39,6 +41,7 @@ pub async fn report_open_calls(raft: RaftNode, waits: Arc<Waits>) {
     let mut leader = leader_id(&raft);
     let mut in_flight = FuturesUnordered::new();
     let mut next = clock::now();
+    let mut last_sent = next;
     // When the last acknowledged report was sent, or when this process resumed after a pause.
     let mut last_acknowledged: Option<Instant> = None;
     let mut gaps = GapDetector::new(next, GAP_MAX);
@@ -51,6 +54,7 @@ pub async fn report_open_calls(raft: RaftNode, waits: Arc<Waits>) {
             let calls = waits.calls().open_calls();
             if !calls.is_empty() {
                 in_flight.push(send_report(&raft, calls, now));
+                last_sent = now;
             }
             next = now + REPORT_INTERVAL;
         }
@@ -80,6 +84,8 @@ pub async fn report_open_calls(raft: RaftNode, waits: Arc<Waits>) {
                 Some(sent) => last_acknowledged = last_acknowledged.max(Some(sent)),
                 None => next = next.min(clock::now() + RETRY_DELAY),
             },
+            () = waits.call_retried.notified() => next = next.min(last_sent + RETRY_DELAY),
+            () = tokio::time::sleep_until(next.into()), if next > now => {}
             () = tokio::time::sleep(CHECK_INTERVAL) => {}
         }
     }

@@ -1,12 +1,15 @@
-//! Scripted cases on three nodes with the default settings. Simulated time makes them quick, and their bounds exact.
+//! Scripted cases, mostly on three nodes with the default settings. Simulated time makes them quick, and their bounds exact.
 
 mod leases;
 mod members;
 mod moves;
+mod readiness;
+mod reads;
 mod restarts;
 mod slow_disks;
 mod snapshots;
 mod transfers;
+mod waiters;
 
 use std::{thread, time::Duration};
 
@@ -50,6 +53,23 @@ pub(crate) fn quiet(seed: u64) -> Scenario {
         member_change: None,
         ..Scenario::new(seed)
     }
+}
+
+/// With the timeouts that the guide gives for round trips of 300 ms. Few heartbeats and steps keep long cases quick.
+fn patient(seed: u64) -> Scenario {
+    Scenario {
+        flags: vec![
+            ("heartbeat", "200ms"),
+            ("election-min", "3s"),
+            ("election-max", "6s"),
+        ],
+        step: ms(8),
+        ..quiet(seed)
+    }
+}
+
+const fn ms(millis: u64) -> Duration {
+    Duration::from_millis(millis)
 }
 
 impl Script {

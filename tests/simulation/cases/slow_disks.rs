@@ -1,16 +1,12 @@
 //! A cluster elects a leader and keeps it although its syncs are slow.
 
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use futures_util::future::join_all;
 use tokio::time::sleep;
 
-use super::{check, quiet};
+use super::{check, ms, quiet};
 use crate::control::Condition::{Killed, SlowDisk};
-
-const fn ms(millis: u64) -> Duration {
-    Duration::from_millis(millis)
-}
 
 #[test]
 fn a_leader_is_elected_with_syncs_of_500_ms() {

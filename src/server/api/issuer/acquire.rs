@@ -25,6 +25,7 @@ use crate::{
         validate,
     },
     clock,
+    raft::{OpenCall, OpenCallsHandler},
     waits::{WaitError, WaitHandle, WaitOutcome, WaitingClient},
 };
 
@@ -68,8 +69,7 @@ impl Method for Acquire {
 
     /// After a failover, thousands of waiters repeat their requests. Each may have a grant by now, whose lease runs.
     fn turn(api: &Api, validated: &Self::Validated) -> (Priority, usize) {
-        let acquire = &validated.acquire;
-        match acquire.wait_ms > 0 && !validated.is_first_copy && api.knows_request(acquire) {
+        match api.is_returning_waiter(validated) {
             true => (Priority::Renewal, 1),
             false => (Self::PRIORITY, 1),
         }
@@ -84,14 +84,19 @@ impl Method for Acquire {
         if validated.wait_ms == 0 {
             return Ok(None);
         }
+        let is_queued = api.knows_request(validated);
         let client = client.map(|address| WaitingClient {
             address,
             resource: validated.resource.clone(),
             nodes: api.raft.membership().members.len(),
-            is_queued: api.knows_request(validated),
+            is_queued,
         });
         let calls = api.waits.calls();
         let waiting = calls.register(validated.request, validated.attempt, client, clock::now());
+        if is_queued {
+            // The forwarded call may first need a connection or a turn, and a leader before 0.1.3 does not count it.
+            api.waits.call_retried.notify_one();
+        }
         waiting.map(Some).map_err(|why| match why {
             WaitError::Stopping => node_stopping(),
             WaitError::TooMany { .. } | WaitError::TooManyFromClient { .. } => {
@@ -115,6 +120,12 @@ impl Method for Acquire {
         deadline: Instant,
     ) -> Result<Self::Response, CallError> {
         let acquire = &validated.acquire;
+        if api.is_returning_waiter(validated) {
+            // A caller that does not count its attempts changes nothing in the queue, so its retry must count as a report.
+            let (request, attempt) = (acquire.request, acquire.attempt);
+            api.waits
+                .record_open_calls(&[OpenCall { request, attempt }]);
+        }
         api.check_space_for(acquire)?;
         // A wait may last for hours, but entering the queue may not.
         let proposal_deadline = match acquire.wait_ms {
@@ -201,6 +212,11 @@ impl Api {
             Err(_) if self.knows_request(validated) => Ok(()),
             checked => checked,
         }
+    }
+
+    fn is_returning_waiter(&self, validated: &ValidatedAcquire) -> bool {
+        let acquire = &validated.acquire;
+        acquire.wait_ms > 0 && !validated.is_first_copy && self.knows_request(acquire)
     }
 
     fn knows_request(&self, acquire: &fencepost_issuer::Acquire) -> bool {

@@ -18,7 +18,7 @@ use crate::{
 const KEPT_MIN: Duration = Duration::from_millis(1_850);
 
 /// The same 2 s, one interval of the reports, and one of the leader's checks.
-const KEPT_MAX: Duration = Duration::from_millis(2_750);
+const KEPT_MAX: Duration = Duration::from_millis(2_650);
 
 pub(super) fn check(history: &CallHistory<'_>) -> CheckResult {
     let (mut checked, mut violations) = (0, Vec::new());

@@ -1,0 +1,122 @@
+//! `/readyz` fails after seconds in which calls could not succeed, and not because of an election or a slow disk.
+
+use std::time::{Duration, Instant};
+
+use futures_util::future::join_all;
+use tokio::time::sleep;
+
+use super::{check, ms, patient, quiet};
+use crate::{
+    control::{
+        Condition::{Blocked, Delayed, Killed, Paused, SlowDisk},
+        Host,
+    },
+    scenario::Scenario,
+    script::{Script, check_ready},
+};
+
+async fn assert_ready_for(time: Duration, hosts: &[Host]) {
+    let end = Instant::now() + time;
+    let checks = hosts.iter().map(async |host| {
+        while Instant::now() < end {
+            assert_eq!(check_ready(*host).await, Ok(()), "node {host}");
+            sleep(time / 80).await;
+        }
+    });
+    join_all(checks).await;
+}
+
+/// Both the health check and a call must name the cause.
+async fn assert_unready(script: &Script, host: Host, cause: &str) {
+    let page = check_ready(host).await.unwrap_err();
+    assert!(page.contains(cause), "{page}");
+    let failure = script.node(host).inspect("any").await.unwrap_err();
+    assert!(failure.message().contains(cause), "{failure}");
+}
+
+#[test]
+fn an_idle_follower_that_cannot_call_the_leader_is_not_ready() {
+    check(quiet, |mut script| async move {
+        let [leader, follower, other] = script.start().await;
+        script.wait_until_caught_up().await;
+        let blocked = script.control.impose([Blocked(follower, leader)]);
+        assert_ready_for(ms(3_500), &[follower]).await;
+        assert_ready_for(ms(1_600), &[leader, other]).await;
+        assert_unready(&script, follower, "cannot reach the leader").await;
+        drop(blocked);
+        sleep(ms(2_500)).await;
+        assert_eq!(check_ready(follower).await, Ok(()));
+    });
+}
+
+#[test]
+fn a_follower_whose_leader_has_no_majority_is_not_ready() {
+    let five_nodes = |seed| Scenario {
+        nodes: 5,
+        ..quiet(seed)
+    };
+    check(five_nodes, |mut script| async move {
+        script.wait_until_caught_up().await;
+        let leader = script.control.leader().unwrap();
+        let [follower, others @ ..] = [0, 1, 2, 3].map(|n| (leader + n) % 5 + 1);
+        let killed = script.control.impose(others.map(Killed));
+        sleep(ms(6_000)).await;
+        for _ in 0..30 {
+            let page = check_ready(follower).await.unwrap_err();
+            assert!(page.contains("no contact with a majority"), "{page}");
+            sleep(ms(100)).await;
+        }
+        drop(killed);
+        script.verify().await;
+    });
+}
+
+#[test]
+fn nodes_stay_ready_through_transfers_with_slow_disks() {
+    check(quiet, |mut script| async move {
+        let hosts @ [leader, one, other] = script.start().await;
+        script.wait_until_caught_up().await;
+        let _slow = script
+            .control
+            .impose(hosts.map(|host| SlowDisk(host, ms(100))));
+        for (from, to) in [(leader, one), (one, other)] {
+            let node = script.node(from);
+            let (transferred, ()) = tokio::join!(
+                node.transfer_leader(to.into()),
+                assert_ready_for(ms(4_000), &hosts)
+            );
+            transferred.unwrap();
+        }
+    });
+}
+
+#[test]
+fn nodes_stay_ready_with_syncs_of_a_second() {
+    check(quiet, |mut script| async move {
+        let hosts = script.start().await;
+        script.wait_until_caught_up().await;
+        let _slow = script
+            .control
+            .impose(hosts.map(|host| SlowDisk(host, ms(1_000))));
+        let grants = async {
+            for _ in 0..5 {
+                script.grant().await;
+            }
+        };
+        tokio::join!(grants, assert_ready_for(ms(7_000), &hosts));
+    });
+}
+
+#[test]
+fn distant_followers_stay_ready_while_they_replace_a_frozen_leader() {
+    check(patient, |mut script| async move {
+        let hosts @ [leader, one, other] = script.start().await;
+        script.wait_until_caught_up().await;
+        let _far = script
+            .control
+            .impose(hosts.map(|host| Delayed(host, ms(150))));
+        let _paused = script.control.impose([Paused(leader)]);
+        assert_ready_for(ms(22_000), &[one, other]).await;
+        assert_ne!(script.control.leader(), Some(leader));
+    });
+}
