@@ -46,6 +46,11 @@ impl JsonConnection {
         self.0.write_all(bytes.as_ref()).await
     }
 
+    /// Closes only the sending side.
+    pub async fn half_close(&mut self) -> io::Result<()> {
+        self.0.shutdown().await
+    }
+
     pub async fn receive(&mut self) -> io::Result<JsonResponse> {
         let first = self.line().await?;
         let status = first.split(' ').nth(1).and_then(|code| code.parse().ok());

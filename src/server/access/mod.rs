@@ -4,6 +4,7 @@
 //! must not decide differently about the same log entry. The leader trusts the caller's name in a
 //! forwarded call. It applies the limits of a caller from its own file, also before Raft is involved.
 
+mod authorization;
 mod limits;
 mod reload;
 mod rules;
@@ -14,14 +15,15 @@ use std::{
     sync::{Arc, Weak},
 };
 
+use authorization::Authorization;
 use fencepost_proto::failure::{Failure, Reason};
-use rules::TokenHash;
+use http::HeaderMap;
 use tokio::sync::watch;
 use tonic::{Extensions, Request, metadata::MetadataMap};
 
 use crate::{
     audit::{self, AuditLog, CallRecord},
-    port::{ConnectionBudget, ConnectionInfo, TlsClient},
+    port::{ConnectionBudget, ConnectionInfo, InputEnd, TlsClient},
     telemetry::{Counter, Gauge, Metrics},
 };
 
@@ -34,7 +36,8 @@ pub struct CallOrigin {
     /// The address of the client. `None` for programs that embed the services.
     pub client: Option<IpAddr>,
     tls: Option<TlsClient>,
-    token: Option<TokenHash>,
+    token: Option<Authorization>,
+    input_end: Option<InputEnd>,
     memory: Option<ConnectionBudget>,
 }
 
@@ -47,18 +50,20 @@ impl CallOrigin {
     /// Not generic, so that it is compiled once and not for each method.
     fn from_parts(metadata: &MetadataMap, extensions: &Extensions) -> Self {
         let connection = extensions.get::<ConnectionInfo>();
-        let header = metadata.get("authorization");
         CallOrigin {
             client: connection.map(ConnectionInfo::client),
             tls: connection.and_then(ConnectionInfo::tls).cloned(),
             memory: extensions.get().cloned(),
-            // A header of any other form is hashed as well, and then refused as an unknown token.
-            token: header.map(|header| {
-                let header = header.to_str().unwrap_or_default();
-                let (scheme, token) = header.split_once(' ').unwrap_or_default();
-                let is_bearer = scheme.eq_ignore_ascii_case("bearer");
-                rules::token_hash(if is_bearer { token.trim() } else { header })
-            }),
+            token: Authorization::of(metadata.as_ref()),
+            input_end: extensions.get().cloned(),
+        }
+    }
+
+    /// Completes when a caller with HTTP/1 has closed at least its sending side.
+    pub(crate) async fn input_ended(&self) {
+        match &self.input_end {
+            Some(end) => end.0.cancelled().await,
+            None => std::future::pending().await,
         }
     }
 }
@@ -109,6 +114,17 @@ impl AccessControl {
 
     pub(crate) fn current(&self) -> Arc<AccessRules> {
         Arc::clone(&self.rules.borrow())
+    }
+
+    /// Returns whether a request has an access token with any rights. Fails if it has a wrong one.
+    pub(crate) fn check_token(&self, headers: &HeaderMap) -> Result<bool, Failure> {
+        let Some(token) = Authorization::of(headers) else {
+            return Ok(false);
+        };
+        let rules = self.current();
+        let caller = token.caller(&rules)?;
+        let lists = [&caller.read, &caller.hold, &caller.admit];
+        Ok(caller.operate || lists.iter().any(|entries| !entries.is_empty()))
     }
 
     /// Returns the caller, if it has all the permissions that its call needs.
@@ -202,11 +218,10 @@ fn identify(rules: &AccessRules, origin: &CallOrigin) -> Result<Arc<Caller>, Fai
     let Some(tls) = &origin.tls else {
         return unknown("this node identifies its callers, which requires TLS");
     };
-    let token = origin.token.as_ref().map(|token| rules.by_token(token));
-    if token == Some(None) {
-        return unknown("the access file does not contain the access token of this call");
-    }
-    let mut callers = rules.by_certificate(&tls.names).chain(token.flatten());
+    let by_token = origin.token.as_ref().map(|token| token.caller(rules));
+    let mut callers = rules
+        .by_certificate(&tls.names)
+        .chain(by_token.transpose()?);
     let Some(caller) = callers.next() else {
         if tls.names.is_empty() {
             return unknown(

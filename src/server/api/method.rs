@@ -258,6 +258,7 @@ impl Api {
                 biased;
                 answer = answer => answer,
                 refusal = self.wait_for_refusal(M::NAME, &*request, context.origin) => Err(refusal),
+                () = context.origin.input_ended() => Err(caller_left()),
             }
         } else {
             answer.await
@@ -384,7 +385,9 @@ impl Api {
         };
         let now = clock::now();
         if now >= leader_deadline {
-            return Err(self.failure_status(no_leader(hint, self.raft.why_no_part())));
+            let leader_failure = self.raft.why_leader_fails();
+            let advice = leader_failure.map(|why| format!("{why}: retry, or use another node"));
+            return Err(self.failure_status(no_leader(hint, self.raft.why_no_part().or(advice))));
         }
         let next = (now + LEADER_CHECK_INTERVAL).min(leader_deadline);
         let mut leadership = self.raft.leadership();
@@ -518,10 +521,19 @@ pub(super) fn node_stopping() -> Failure {
     )
 }
 
-fn no_leader(hint: Option<LeaderHint>, why_no_part: Option<String>) -> Failure {
+/// A node cannot tell a caller that has gone from one that has closed only its sending side.
+fn caller_left() -> Failure {
+    Failure::new(
+        Reason::UnknownOutcome,
+        "the caller has closed its side of the connection, which ends a wait in the queue: keep the connection open until \
+         the response arrives",
+    )
+}
+
+fn no_leader(hint: Option<LeaderHint>, why: Option<String>) -> Failure {
     let default = "no leader could be reached in time: an election is in progress, or a majority \
                    of the nodes is unreachable; retry, or use another node";
-    let message = why_no_part.unwrap_or_else(|| default.to_owned());
+    let message = why.unwrap_or_else(|| default.to_owned());
     let leader = hint
         .map(|hint| hint.client_address)
         .filter(|address| !address.is_empty());

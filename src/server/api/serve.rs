@@ -113,7 +113,11 @@ pub(crate) async fn serve_on(
     shutdown: CancellationToken,
 ) {
     let connection_limit = api.connection_limit.clone();
-    let router = router(api.clone(), health).with_json(json::service(api, admission));
+    let mut router = router(api.clone(), health);
+    if let Some(access) = api.access.clone() {
+        router = router.with_token_check(Box::new(move |headers| access.check_token(headers)));
+    }
+    let router = router.with_json(json::service(api, admission));
     port::serve_on(HTTP2, tls, listener, connection_limit, router, shutdown).await;
 }
 

@@ -17,8 +17,14 @@ use super::stream::{MessageTimeout, SMALL_BYTES, StreamUsage};
 
 const RETRY_AFTER: Duration = Duration::from_millis(50);
 
-pub(super) fn out_of_memory() -> Failure {
-    let message = "this node's memory for callers is used up: retry later, or use another node";
+pub(super) fn out_of_memory(stream: &StreamUsage) -> Failure {
+    let message = match stream.budget().has_only_own() {
+        true => {
+            "this connection has neither a client certificate nor an access token with rights, so it may have only two \
+                 small calls at a time"
+        }
+        false => "this node's memory for callers is used up: retry later, or use another node",
+    };
     Failure::new(Reason::Overloaded, message).retry_after(RETRY_AFTER)
 }
 
@@ -55,7 +61,7 @@ impl RequestBody {
             && more > 0
         {
             if !self.stream.try_reserve(more, true) {
-                return Err(out_of_memory().into_status());
+                return Err(out_of_memory(&self.stream).into_status());
             }
             self.held = largest;
         }

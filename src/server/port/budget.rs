@@ -94,6 +94,10 @@ impl ConnectionBudget {
         self.0.has_only_own.store(true, Ordering::Relaxed);
     }
 
+    pub(super) fn has_only_own(&self) -> bool {
+        self.0.has_only_own.load(Ordering::Relaxed)
+    }
+
     /// Lets this connection use the shared bytes.
     pub fn share(&self) {
         self.0.has_only_own.store(false, Ordering::Relaxed);
@@ -106,6 +110,8 @@ impl ConnectionBudget {
         let fits = self.has_room(0, can_wait);
         if !fits {
             self.release(bytes);
+        }
+        if !fits && !self.has_only_own() {
             tracing::warn!(
                 bytes = self.shared_bytes(),
                 "the memory for callers is used up: connections that hold much of it are refused"
@@ -123,7 +129,7 @@ impl ConnectionBudget {
             .shared_bytes()
             .checked_sub(self.pool().held.load(Ordering::Relaxed) + bytes);
         let least = if can_wait { self.shared_part(held) } else { 0 };
-        let may_share = !self.0.has_only_own.load(Ordering::Relaxed);
+        let may_share = !self.has_only_own();
         held <= self.pool().limits.connection_bytes
             || (may_share && left.is_some_and(|left| left >= least))
     }

@@ -5,7 +5,7 @@ use std::{
     net::IpAddr,
     pin::{Pin, pin},
     sync::Arc,
-    task::{Context, Poll},
+    task::{Context, Poll, ready},
     time::Duration,
 };
 
@@ -22,6 +22,9 @@ use super::{
     pace::Pace,
 };
 use crate::{clock, limit::Limit};
+
+/// How far [`Connection::poll_input_end`] reads beyond a request: enough for a stray line break, or a few more requests.
+const READ_AHEAD_BYTES_MAX: usize = 1 << 10;
 
 /// What a connection must do in time.
 #[derive(Clone, Copy, Debug)]
@@ -61,7 +64,7 @@ pub struct Connection {
     timeouts: ConnectionTimeouts,
     read: usize,
     has_received: bool,
-    /// What [`Connection::is_http1`] has read. The next reads return it.
+    /// What [`Connection::is_http1`] or [`Connection::poll_input_end`] has read. The next reads return it.
     peeked: Vec<u8>,
     /// `None` once there is nothing to wait for.
     timer: Option<Pin<Box<Sleep>>>,
@@ -112,6 +115,20 @@ impl Connection {
         self.peeked = first.to_vec();
         // The preface of HTTP/2 looks like a request with this method.
         Ok(first[0].is_ascii_alphabetic() && first != *b"PRI ")
+    }
+
+    /// Ready if the input ends while a JSON request is being answered. Before that, the request itself reads.
+    pub(super) fn poll_input_end(&mut self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        while self.slot.usage().has_json_calls() && self.peeked.len() < READ_AHEAD_BYTES_MAX {
+            let mut bytes = [0; 256];
+            let mut buffer = ReadBuf::new(&mut bytes);
+            ready!(self.poll_receive(context, &mut buffer))?;
+            if buffer.filled().is_empty() {
+                return Poll::Ready(Ok(()));
+            }
+            self.peeked.extend_from_slice(buffer.filled());
+        }
+        Poll::Pending
     }
 
     /// Logs a TLS handshake at a port without TLS. To HTTP, it is only an invalid request.
@@ -176,6 +193,16 @@ impl AsyncRead for Connection {
             buffer.put_slice(self.peeked.drain(..count).as_slice());
             return Poll::Ready(Ok(()));
         }
+        self.poll_receive(context, buffer)
+    }
+}
+
+impl Connection {
+    fn poll_receive(
+        &mut self,
+        context: &mut Context<'_>,
+        buffer: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
         let Connection { pace, slot, .. } = &mut *self;
         let is_paused = pace
             .poll_ready(slot.usage().refusals(), context)
@@ -206,9 +233,7 @@ impl AsyncRead for Connection {
             }
         }
     }
-}
 
-impl Connection {
     fn after_write<T>(
         &mut self,
         context: &mut Context<'_>,

@@ -61,6 +61,7 @@ pub(crate) async fn serve_once_on(
                 service_fn(move |request: Request<Incoming>| routes.clone().call(request));
             let mut exchange = Builder::new()
                 .keep_alive(false)
+                .half_close(true)
                 .max_buf_size(BUFFER_BYTES)
                 // `Connection` has its own timeout.
                 .header_read_timeout(None)

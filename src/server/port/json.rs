@@ -11,14 +11,17 @@ use std::{
 use bytes::Bytes;
 use fencepost_proto::failure::Failure;
 use futures_util::future::BoxFuture;
-use http::header::CONTENT_TYPE;
+use http::{
+    Method,
+    header::{CONTENT_LENGTH, CONTENT_TYPE},
+};
 use http_body::Body as _;
 use hyper::{Request, Response, StatusCode, body::Incoming};
 use tonic::body::Body;
 
 use super::{
     ConnectionInfo,
-    body::{ResponseBody, incomplete, out_of_memory},
+    body::{ResponseBody, incomplete},
     stream::{MessageTimeout, StreamUsage},
 };
 
@@ -43,29 +46,41 @@ pub(crate) struct JsonService {
 pub(super) fn is_grpc<B>(request: &Request<B>) -> bool {
     let kind = request.headers().get(CONTENT_TYPE);
     kind.is_some_and(|kind| kind.as_bytes().starts_with(b"application/grpc"))
+        && request.method() != Method::HEAD
+        && !request.uri().path().starts_with(JsonService::PREFIX)
 }
 
 impl JsonService {
+    /// How the paths of the service begin. No gRPC service has such a name.
+    pub(crate) const PREFIX: &str = "/v1/";
+
     pub(super) async fn answer(
         &self,
         stream: Arc<StreamUsage>,
         connection: ConnectionInfo,
         request: Request<Incoming>,
+        admission: Result<(), Failure>,
     ) -> Response<ResponseBody> {
         // A request that is incomplete, or whose response is not read, must not keep a holder from connecting.
         stream.end_call();
         let (mut head, body) = request.into_parts();
-        let body = match stream.is_admitted() && stream.try_reserve_headers(&head.headers) {
-            true => self.read(body, &stream).await,
-            false => Err(out_of_memory()),
+        let (is_head, is_refused) = (head.method == Method::HEAD, admission.is_err());
+        let body = match admission {
+            Ok(()) => self.read(body, &stream).await,
+            Err(refusal) => Err(refusal),
         };
         head.extensions.insert(stream.budget().clone());
         head.extensions.insert(connection);
         let call = stream.connection().json_call();
-        let response = (self.call)(Request::from_parts(head, body)).await;
+        let mut response = (self.call)(Request::from_parts(head, body)).await;
         drop(call);
-        if response.status() == StatusCode::TOO_MANY_REQUESTS {
+        if is_refused || response.status() == StatusCode::TOO_MANY_REQUESTS {
             stream.connection().record_refusal();
+        }
+        if is_head {
+            // hyper omits the content only with HTTP/1.
+            let length = std::mem::take(response.body_mut()).len();
+            response.headers_mut().insert(CONTENT_LENGTH, length.into());
         }
         response.map(|bytes| ResponseBody::new(Body::new(axum::body::Body::from(bytes)), stream))
     }

@@ -1,13 +1,18 @@
 //! HTTP/1 connections that stay open, and have one request at a time.
 
-use std::{convert::Infallible, future::poll_fn, pin::pin, sync::Arc, time::Duration};
+use std::{future::poll_fn, pin::pin, sync::Arc, time::Duration};
 
 use hyper::{Request, Response, body::Incoming, server::conn::http1::Builder, service::service_fn};
 use hyper_util::rt::TokioIo;
 
 use super::{
-    Connection, ConnectionBudget, body::ResponseBody, connection::drive, http1::BUFFER_BYTES,
-    open_connections::ConnectionUsage, stream::StreamUsage,
+    Connection, ConnectionBudget,
+    body::ResponseBody,
+    connection::drive,
+    half_close::{InputEnd, SharedConnection},
+    http1::BUFFER_BYTES,
+    open_connections::ConnectionUsage,
+    stream::StreamUsage,
 };
 
 /// Serves a connection until it ends, or has neither sent a request nor read a response for `idle_timeout`. When `closing`
@@ -20,18 +25,26 @@ pub(super) async fn serve<F: Future<Output = Response<ResponseBody>>>(
     closing: impl Future<Output = Duration>,
 ) {
     let usage = connection.usage();
-    let service = service_fn(|request| async {
+    let (connection, input_end) = (SharedConnection::new(connection), InputEnd::default());
+    let service = service_fn(|mut request: Request<Incoming>| async {
+        request.extensions_mut().insert(input_end.clone());
         let stream = StreamUsage::new(budget.clone(), Arc::clone(&usage));
         // Boxed, so that an idle connection does not keep the memory.
-        Ok::<_, Infallible>(Box::pin(answer(stream, request)).await)
+        let response = Box::pin(answer(stream, request));
+        tokio::select! {
+            biased;
+            response = response => Ok(response),
+            error = connection.watch(&input_end) => Err(error),
+        }
     });
     let connection = Builder::new()
+        .half_close(true)
         .max_buf_size(BUFFER_BYTES)
         // The next response then waits until this one is sent, so a caller cannot pile them up.
         .writev(true)
         // hyper's timeout does not cover a caller that stops reading.
         .header_read_timeout(None)
-        .serve_connection(TokioIo::new(connection), service);
+        .serve_connection(TokioIo::new(&connection), service);
     let abort = async {
         tokio::select! {
             biased;

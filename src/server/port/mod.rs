@@ -21,6 +21,7 @@ mod body;
 mod budget;
 mod connection;
 mod connection_limit;
+mod half_close;
 mod handshake;
 mod http1;
 mod http2;
@@ -37,6 +38,7 @@ mod streaming_methods;
 pub use budget::{Budget, BudgetLimits, ConnectionBudget};
 pub use connection::{Connection, ConnectionInfo, ConnectionTimeouts, TlsClient};
 pub use connection_limit::{ConnectionCounts, ConnectionLimit};
+pub(crate) use half_close::InputEnd;
 #[allow(deprecated, reason = "released")]
 pub use http1::serve_once;
 pub(crate) use http1::serve_once_on;

@@ -2,11 +2,12 @@
 
 use std::convert::Infallible;
 
+use fencepost_proto::failure::Failure;
 use tonic::{
     body::Body,
     codegen::{
         BoxFuture, Service,
-        http::{Request, Response},
+        http::{HeaderMap, Request, Response},
     },
     server::NamedService,
     service::Routes,
@@ -16,11 +17,15 @@ use super::JsonService;
 
 type ResponseFuture = BoxFuture<Response<Body>, Infallible>;
 
+/// Returns whether the headers of a request have an access token with any rights. Fails if they have a wrong one.
+type TokenCheck = Box<dyn Fn(&HeaderMap) -> Result<bool, Failure> + Send + Sync>;
+
 /// The services of a port.
 pub(crate) struct Router {
     routes: Routes,
     direct: Option<Direct>,
     json: Option<JsonService>,
+    token_check: TokenCheck,
 }
 
 struct Direct {
@@ -35,6 +40,7 @@ impl Router {
             routes: routes.prepare(),
             direct: None,
             json: None,
+            token_check: Box::new(|_| Ok(false)),
         }
     }
 
@@ -55,6 +61,15 @@ impl Router {
     pub(crate) fn with_json(mut self, service: JsonService) -> Self {
         self.json = Some(service);
         self
+    }
+
+    pub(crate) fn with_token_check(mut self, check: TokenCheck) -> Self {
+        self.token_check = check;
+        self
+    }
+
+    pub(super) fn check_token(&self, headers: &HeaderMap) -> Result<bool, Failure> {
+        (self.token_check)(headers)
     }
 
     pub(super) fn json(&self) -> Option<&JsonService> {

@@ -2,6 +2,7 @@
 
 use std::{convert::Infallible, sync::Arc, time::Duration};
 
+use fencepost_proto::failure::Failure;
 use fencepost_tls::{Caller, PortTls};
 use hyper::{Request, Response, body::Incoming};
 use tokio::net::TcpListener;
@@ -9,13 +10,15 @@ use tokio_util::{sync::CancellationToken, task::TaskTracker};
 use tonic::{Code, body::Body, service::Routes};
 
 use super::{
-    Budget, ConnectionInfo, ConnectionLimit, Http2Settings, Listener, Router, TlsClient,
+    Budget, ConnectionBudget, ConnectionInfo, ConnectionLimit, Http2Settings, Listener, Router,
+    TlsClient,
     body::{RequestBody, ResponseBody, out_of_memory},
     handshake::NewConnection,
     http2,
     json::is_grpc,
     keep_alive,
     open_connections::client_network,
+    stream::StreamUsage,
 };
 
 /// Serves callers until `shutdown`, then waits for the calls in progress. If the future is dropped, these
@@ -118,12 +121,43 @@ impl Port {
             time_left
         };
         if let Some(json) = http1 {
-            let answer = |stream, request| json.answer(stream, info.clone(), request);
-            keep_alive::serve(json.idle_timeout, connection, budget, answer, ending).await;
+            let answer = |stream: Arc<StreamUsage>, request| {
+                self.identify(&budget, &request);
+                let admission = self.admit(&stream, &request);
+                json.answer(stream, info.clone(), request, admission)
+            };
+            keep_alive::serve(
+                json.idle_timeout,
+                connection,
+                budget.clone(),
+                answer,
+                ending,
+            )
+            .await;
         } else {
-            let answer = |request| Arc::clone(&self).handle_request(info.clone(), request);
-            http2::serve(self.settings, connection, budget, answer, ending).await;
+            let answer = |request| {
+                self.identify(&budget, &request);
+                Arc::clone(&self).handle_request(info.clone(), request)
+            };
+            http2::serve(self.settings, connection, budget.clone(), answer, ending).await;
         }
+    }
+
+    /// Lets a caller with an access token use the shared memory. Many more streams may begin before the first body arrives,
+    /// so this cannot wait for the task of the stream.
+    fn identify(&self, budget: &ConnectionBudget, request: &Request<Incoming>) {
+        if budget.has_only_own() && matches!(self.router.check_token(request.headers()), Ok(true)) {
+            budget.share();
+        }
+    }
+
+    /// Refuses a request for which there is no memory. If a wrong access token is the cause, the failure says so.
+    fn admit(&self, stream: &StreamUsage, request: &Request<Incoming>) -> Result<(), Failure> {
+        if stream.is_admitted() && stream.try_reserve_headers(request.headers()) {
+            return Ok(());
+        }
+        self.router.check_token(request.headers())?;
+        Err(out_of_memory(stream))
     }
 
     async fn handle_request(
@@ -132,20 +166,22 @@ impl Port {
         request: Request<Incoming>,
     ) -> Result<Response<ResponseBody>, Infallible> {
         let stream = http2::current_stream();
+        let admission = self.admit(&stream, &request);
         if let Some(json) = self.router.json().filter(|_| !is_grpc(&request)) {
-            return Ok(Box::pin(json.answer(stream, connection_info, request)).await);
+            return Ok(Box::pin(json.answer(stream, connection_info, request, admission)).await);
         }
-        let response = if stream.is_admitted() && stream.try_reserve_headers(request.headers()) {
+        let is_refused = admission.is_err();
+        let response = if let Err(refusal) = admission {
+            refusal.into_status().into_http()
+        } else {
             let is_streaming = self.settings.is_streaming(request.uri().path());
             let mut request = request
                 .map(|body| Body::new(RequestBody::new(body, Arc::clone(&stream), is_streaming)));
             request.extensions_mut().insert(stream.budget().clone());
             request.extensions_mut().insert(connection_info);
             self.router.call(request).await?
-        } else {
-            out_of_memory().into_status().into_http()
         };
-        if is_exhausted(&response) {
+        if is_refused || is_exhausted(&response) {
             stream.connection().record_refusal();
         }
         Ok(response.map(|body| ResponseBody::new(body, stream)))

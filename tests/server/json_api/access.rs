@@ -19,6 +19,13 @@ use crate::{
     nodes::acquire,
 };
 
+/// What the access file has for a token.
+pub(super) fn token_entry(token: &str) -> String {
+    let hash = Sha256::digest(token);
+    let digits: String = hash.iter().map(|byte| format!("{byte:02x}")).collect();
+    format!("sha256:{digits}")
+}
+
 /// Sends a request with HTTP/2.
 async fn send(
     channel: &Channel,
@@ -93,13 +100,10 @@ async fn a_caller_with_a_certificate_has_its_rights_and_limits() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_caller_with_an_access_token_needs_only_http1_and_tls() {
     let files = files();
-    let hash: String = Sha256::digest(b"secret")
-        .iter()
-        .map(|byte| format!("{byte:02x}"))
-        .collect();
+    let entry = token_entry("secret");
     files.write(
         "access.toml",
-        &format!("[nightly]\ntokens = ['sha256:{hash}']\nhold = ['*']"),
+        &format!("[nightly]\ntokens = ['{entry}']\nhold = ['*']"),
     );
     let nodes = files.start_nodes(1).await;
     let ca = Certificate::from_pem(&fs::read(files.path("ca.pem")).unwrap()).unwrap();

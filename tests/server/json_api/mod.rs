@@ -1,7 +1,9 @@
 //! The JSON API at the client port.
 
 mod access;
+mod bursts;
 mod connections;
+mod half_close;
 mod input;
 mod locks;
 mod slow_calls;

@@ -31,8 +31,6 @@ use wait_limit::WaitLimit;
 
 pub(crate) use admission::JsonAdmission;
 
-const PREFIX: &str = "/v1/";
-
 /// Enough for a lease with the longest names, even if each character is escaped.
 const BODY_BYTES_MAX: usize = 4 << 10;
 
@@ -66,7 +64,7 @@ impl JsonApi {
         if let Err(refusal) = self.admission.check_sender(&request) {
             return response::failure(&count(&self.api, refusal));
         }
-        let name = request.uri().path().strip_prefix(PREFIX);
+        let name = request.uri().path().strip_prefix(JsonService::PREFIX);
         let Some(operation) = name.and_then(Operation::named) else {
             return response::wrong_path();
         };

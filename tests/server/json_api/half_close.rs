@@ -1,0 +1,69 @@
+//! A caller that closes its sending side gets its response, but does not wait in a queue.
+
+use fencepost_testing::json_api::request;
+use serde_json::json;
+use tokio::{
+    io::{AsyncReadExt, AsyncWriteExt},
+    net::TcpStream,
+};
+
+use super::{connect, expect, receive, wait_for_queue};
+use crate::nodes::Nodes;
+
+#[tokio::test(flavor = "multi_thread")]
+async fn all_complete_requests_are_answered() {
+    let nodes = Nodes::start(1).await;
+    for (count, wait_ms) in [(1, 0), (1, 60_000), (3, 0)] {
+        let mut connection = connect(&nodes, 0).await;
+        for n in 0..count {
+            let job = json!({"resource": format!("{count}/{wait_ms}/{n}"), "wait_ms": wait_ms});
+            connection.send(request("acquire", job)).await.unwrap();
+        }
+        connection.half_close().await.unwrap();
+        for _ in 0..count {
+            assert_eq!(receive(&mut connection).await.status, 200);
+        }
+        assert!(connection.receive().await.is_err());
+    }
+    for _ in 0..20 {
+        let mut probe = TcpStream::connect(nodes.node(0).addresses().http)
+            .await
+            .unwrap();
+        probe
+            .write_all(b"GET /healthz HTTP/1.0\r\n\r\n")
+            .await
+            .unwrap();
+        probe.shutdown().await.unwrap();
+        let mut response = String::new();
+        probe.read_to_string(&mut response).await.unwrap();
+        assert!(response.ends_with("ok\n"), "{response}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_waiter_leaves_even_if_bytes_follow_its_request() {
+    let nodes = Nodes::start(1).await;
+    let job = json!({"resource": "r", "ttl_ms": 600_000, "wait_ms": 600_000});
+    expect(&nodes, 0, "acquire", &job, 200).await;
+    let inspect = request("inspect", r#"{"resource": "r"}"#);
+    let mut waiters = Vec::new();
+    for (count, (at_once, later)) in (1..).zip([("", ""), ("\r\n", ""), ("", inspect.as_str())]) {
+        let mut waiter = connect(&nodes, 0).await;
+        waiter
+            .send(request("acquire", &job) + at_once)
+            .await
+            .unwrap();
+        wait_for_queue(&nodes, 0, count).await;
+        waiter.send(later).await.unwrap();
+        waiters.push(waiter);
+    }
+    for waiter in &mut waiters {
+        waiter.half_close().await.unwrap();
+        let response = receive(waiter).await;
+        assert_eq!(response.status, 503);
+        let message = response.body["message"].as_str().unwrap();
+        assert!(message.contains("keep the connection open"), "{message}");
+    }
+    assert_eq!(receive(&mut waiters[2]).await.body["free"], false);
+    wait_for_queue(&nodes, 0, 0).await;
+}
