@@ -87,6 +87,39 @@ async fn leader_crashes_do_not_restart_leases() {
     verify_history(&mut cluster, &recorder, &SAFETY_CHECKS).await;
 }
 
+/// With a single node, only `COMMIT-TIMES` knows the age of a lease. One grant is in the log, and later in a snapshot.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_restart_of_the_only_node_does_not_restart_leases() {
+    let mut cluster = Cluster::new(1).await;
+    cluster.set_flag("snapshot-entries", "100");
+    cluster.start_all();
+    cluster.wait_for_grant(1, RESOURCE).await;
+    let age_ms = async |cluster: &Cluster| {
+        let inspect = async || cluster.client(1).inspect(RESOURCE).await.ok()?.grant;
+        let grant = eventually("the node shows the grant", TIMEOUT, inspect).await;
+        grant.ttl_ms.saturating_sub(grant.remaining_ms)
+    };
+    for has_snapshot in [false, true] {
+        eventually("the grant is in the snapshot or not", TIMEOUT, async || {
+            cluster.wait_for_grant(1, "other").await;
+            ((cluster.status(1).await?.snapshot_index > 0) == has_snapshot).then_some(())
+        })
+        .await;
+        eventually("the lease has aged", TIMEOUT, async || {
+            (age_ms(&cluster).await > 3_000).then_some(())
+        })
+        .await;
+        cluster.kill(1);
+        let killed_at = Instant::now();
+        cluster.start(1);
+        let age = Duration::from_millis(age_ms(&cluster).await);
+        assert!(
+            age > killed_at.elapsed(),
+            "the lease is only {age:?} old; from a snapshot: {has_snapshot}"
+        );
+    }
+}
+
 /// CurvineIO/curvine#676: the leader dies after the commit and before the response. A retry at the next leader
 /// must return the same grant.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
