@@ -56,7 +56,7 @@ func ConfigFromEnv() (Config, error) {
 	if text := get("TIMEOUT"); text != "" {
 		timeout, err := time.ParseDuration(strings.ReplaceAll(text, " ", ""))
 		if err != nil || timeout <= 0 {
-			return Config{}, invalid("FENCEPOST_TIMEOUT", "must be a positive duration such as 500ms, 30s or 1m, not %q", text)
+			return Config{}, invalid("FENCEPOST_TIMEOUT", "must be a positive duration such as 500ms, 30s or 1m, not %q", shown(text))
 		}
 		config.Timeout = timeout
 	}
@@ -65,7 +65,7 @@ func ConfigFromEnv() (Config, error) {
 		config.SingleCalls = true
 	case "false", "0", "":
 	default:
-		return Config{}, invalid("FENCEPOST_SINGLE_CALLS", "must be true, 1, false or 0, not %q", text)
+		return Config{}, invalid("FENCEPOST_SINGLE_CALLS", "must be true, 1, false or 0, not %q", shown(text))
 	}
 	return config, nil
 }
@@ -113,13 +113,13 @@ func parseEndpoints(texts []string, hasCA bool) ([]string, error) {
 		}
 		match := endpointPattern.FindStringSubmatch(text)
 		if match == nil {
-			return nil, invalid("Endpoints", "%.300q must be host:port", text)
+			return nil, invalid("Endpoints", "%.300q must be host:port", shown(text))
 		}
 		if strings.HasPrefix(text, "https://") && !hasCA {
-			return nil, invalid("Endpoints", "%.300q needs TLS: set FENCEPOST_CA or Config.CAFile", text)
+			return nil, invalid("Endpoints", "%.300q needs TLS: set FENCEPOST_CA or Config.CAFile", shown(text))
 		}
 		if port, err := strconv.ParseUint(match[2], 10, 16); err != nil || port == 0 {
-			return nil, invalid("Endpoints", "the port of %.300q must be 1 to 65535", text)
+			return nil, invalid("Endpoints", "the port of %.300q must be 1 to 65535", shown(text))
 		}
 		if !slices.Contains(addresses, match[1]) {
 			addresses = append(addresses, match[1])
@@ -129,4 +129,14 @@ func parseEndpoints(texts []string, hasCA bool) ([]string, error) {
 		return nil, invalid("Endpoints", "must contain at least one host:port")
 	}
 	return addresses, nil
+}
+
+var possibleSecret = regexp.MustCompile(`[\w+/]{32}`)
+
+// shown returns a setting for an error, unless it may be a misplaced token or key.
+func shown(text string) string {
+	if possibleSecret.MatchString(text) {
+		return "<hidden>"
+	}
+	return text
 }

@@ -143,6 +143,26 @@ func TestEachPartOfABundleMayHaveAByteOrderMark(t *testing.T) {
 	equal(t, err, nil)
 }
 
+func TestBlocksOfABundleNeedNotStartALine(t *testing.T) {
+	text, err := os.ReadFile(selfSigned(t))
+	equal(t, err, nil)
+	for _, between := range []string{"", "\t", "\n\t"} {
+		file := writeFile(t, between+strings.ReplaceAll(string(text), "\n-----BEGIN", between+"-----BEGIN"))
+		_, err = (&Config{CAFile: file, CertFile: file, KeyFile: file}).credentials()
+		equal(t, err, nil)
+	}
+}
+
+func TestErrorsHideAMisplacedToken(t *testing.T) {
+	for _, name := range strings.Fields("ENDPOINTS TIMEOUT SINGLE_CALLS") {
+		t.Run(name, func(t *testing.T) {
+			t.Setenv("FENCEPOST_"+name, "fencepost_"+strings.Repeat("5e", 32))
+			_, err := FromEnv()
+			equal(t, strings.Contains(err.Error(), "5e5e"), false)
+		})
+	}
+}
+
 func TestEncryptedKeyIsNamed(t *testing.T) {
 	ca := selfSigned(t)
 	for _, start := range []string{"-----BEGIN ENCRYPTED PRIVATE KEY-----\n", "-----BEGIN EC PRIVATE KEY-----\nProc-Type: 4,ENCRYPTED\n"} {

@@ -25,6 +25,9 @@ const (
 
 var encryptedKey = regexp.MustCompile(`BEGIN ENCRYPTED PRIVATE KEY|Proc-Type: *4,ENCRYPTED`)
 
+// Package pem skips a block that does not start a line. Vault omits the last newline, and AWS adds a tab.
+var misplacedBlock = regexp.MustCompile(`(?m)(^[ \t]|-----)[ \t]*(-----BEGIN )`)
+
 func (c *Config) credentials() ([]grpc.DialOption, error) {
 	hasCertificate := c.CertFile != "" || c.KeyFile != ""
 	if c.CAFile == "" {
@@ -136,7 +139,8 @@ func readFile(field, path string, limit int) ([]byte, error) {
 		return nil, invalid(field, "must be at most %d KiB", limit>>10)
 	}
 	// A bundle of concatenated files can have a byte order mark before each part.
-	return bytes.ReplaceAll(data, []byte("\uFEFF"), nil), nil
+	data = bytes.ReplaceAll(data, []byte("\uFEFF"), nil)
+	return misplacedBlock.ReplaceAll(data, []byte("$1\n$2")), nil
 }
 
 // isTLSFailure reports whether the settings for TLS do not fit a node. A certificate for another

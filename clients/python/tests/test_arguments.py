@@ -93,3 +93,19 @@ def test_encrypted_key_is_named(tmp_path: Path, start: str) -> None:
     file.write_text(f"-----BEGIN CERTIFICATE-----\n-----BEGIN {start}")
     with pytest.raises(InvalidArgumentError, match="invalid key: the key is encrypted"):
         Client(ca=file, cert=file, key=file)
+
+
+@pytest.mark.parametrize("between", [b"", b"\t", b"\n\t"])
+def test_blocks_of_a_bundle_need_not_start_a_line(tmp_path: Path, between: bytes) -> None:
+    ca, block = tmp_path / "ca.pem", b"-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----"
+    ca.write_bytes(block + between + block)
+    read = _settings.credentials(ca, None, None, None).ca
+    assert read.startswith(block + b"\n")
+    assert read.endswith(b"\n" + block)
+
+
+@pytest.mark.parametrize("name", ["FENCEPOST_ENDPOINTS", "FENCEPOST_TIMEOUT"])
+def test_errors_hide_a_misplaced_token(monkeypatch: pytest.MonkeyPatch, name: str) -> None:
+    monkeypatch.setenv(name, "fencepost_" + "5e" * 32)
+    with pytest.raises(InvalidArgumentError, match="<hidden>"):
+        Client()

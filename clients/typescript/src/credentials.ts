@@ -21,7 +21,7 @@ export function readCredentials({ tls }: Settings, previous: Credentials = {}): 
   const { caFile, certFile, keyFile, accessTokenFile } = tls;
   const ca = readCertificates("caFile", caFile);
   const cert = certFile && readCertificates("certFile", certFile);
-  const key = keyFile && readSmallFile("keyFile", keyFile);
+  const key = keyFile && readPem("keyFile", keyFile);
   if (keyFile && !key) throw new InvalidArgumentError("keyFile", "is empty");
   if (key && /BEGIN ENCRYPTED PRIVATE KEY|Proc-Type: *4,ENCRYPTED/.test(key))
     throw new InvalidArgumentError("keyFile", 'contains an encrypted key; decrypt it with "openssl pkey"');
@@ -38,13 +38,18 @@ export function readCredentials({ tls }: Settings, previous: Credentials = {}): 
 }
 
 function readCertificates(field: string, path: string): string {
-  const pem = readSmallFile(field, path);
+  const pem = readPem(field, path);
   try {
     new X509Certificate(pem);
   } catch {
     throw new InvalidArgumentError(field, "must contain a certificate in PEM format");
   }
   return pem;
+}
+
+/** Node skips a block that does not start a line. Vault omits the last newline, and AWS adds a tab. */
+function readPem(field: string, path: string): string {
+  return readSmallFile(field, path).replace(/(^[ \t]|-----)[ \t]*(-----BEGIN )/gm, "$1\n$2");
 }
 
 /** Returns the text of a file, without whitespace at its ends, and without the byte order marks of a bundle's parts. */

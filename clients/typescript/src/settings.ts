@@ -108,9 +108,14 @@ function parseEndpoints(list: string | readonly string[], hasCa: boolean): strin
   return [...endpoints];
 }
 
+/** Returns a setting for an error, unless it may be a misplaced token or key. */
+function hideSecret(text: string): string {
+  return /[\w+/]{32}/.test(text) ? "<hidden>" : text;
+}
+
 function parseEndpoint(text: string, hasCa: boolean): string {
   // A URL may have a password before its host.
-  const shown = text.slice(text.lastIndexOf("@") + 1).slice(0, 300);
+  const shown = hideSecret(text.slice(text.lastIndexOf("@") + 1)).slice(0, 300);
   const refusal = (advice: string) => new InvalidArgumentError("endpoints", `contains "${shown}": ${advice}`);
   if (text.startsWith("https://") && !hasCa) throw refusal("this needs TLS, so set caFile or FENCEPOST_CA");
   const [, host, ipv6, digits] = /^(?:https?:\/\/)?([\w.-]{1,253}|\[(.+)\]):(\d+)\/?$/.exec(text) ?? [];
@@ -132,7 +137,7 @@ function parseTimeout(text: string): number {
 
 function parseSingleCalls(text: string): boolean {
   if (/^(true|1|false|0)$/i.test(text)) return /^(true|1)$/i.test(text);
-  throw new InvalidArgumentError("FENCEPOST_SINGLE_CALLS", `must be true, 1, false or 0, but is "${text}"`);
+  throw new InvalidArgumentError("FENCEPOST_SINGLE_CALLS", `must be true, 1, false or 0, but is "${hideSecret(text)}"`);
 }
 
 function processName(user: string): string {

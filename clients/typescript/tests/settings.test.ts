@@ -92,6 +92,11 @@ test("https:// needs a CA, whose parts may have byte order marks", (t) => {
   assert.ok(readCredentials(settings).text?.startsWith(parts.join("\n")));
 });
 
+test("errors hide a misplaced token", () => {
+  for (const name of ["FENCEPOST_ENDPOINTS", "FENCEPOST_SINGLE_CALLS"])
+    assert.throws(() => resolveSettings({}, { [name]: `fencepost_${"5e".repeat(32)}` }), /"<hidden>"/);
+});
+
 test("an encrypted key is named", (t) => {
   const caFile = temporaryFile(t, rootCertificates[0]!);
   for (const start of ["ENCRYPTED PRIVATE KEY-----\n", "EC PRIVATE KEY-----\nProc-Type: 4,ENCRYPTED\n"]) {

@@ -2,6 +2,7 @@ import assert from "node:assert/strict";
 import { generateKeyPairSync, sign, X509Certificate } from "node:crypto";
 import { writeFileSync } from "node:fs";
 import { test, type TestContext } from "node:test";
+import { rootCertificates } from "node:tls";
 import { promisify } from "node:util";
 
 import { ServerCredentials } from "@grpc/grpc-js";
@@ -57,6 +58,17 @@ async function call(t: TestContext, altName: Buffer, ca?: string, host = "127.0.
 test("the certificate must have the configured name, not the address that DNS has returned", async (t) => {
   assert.equal((await call(t, dnsName("all.test"), undefined, "all.test")).header?.issuer, "test");
   await assert.rejects(call(t, ipAddress(127, 0, 0, 1), undefined, "all.test"), /does not match/);
+});
+
+test("the CAs of a bundle need not start a line", async (t) => {
+  const { port, cert } = await serve(t, ipAddress(127, 0, 0, 1));
+  for (const between of ["", "\t", "\n\t"]) {
+    const caFile = temporaryFile(t, rootCertificates[0]!.trim() + between + cert);
+    const address = `127.0.0.1:${port}`;
+    const endpoint = new Endpoint(address, address, readCredentials(resolveSettings({ caFile }, {})));
+    const status = endpoint.attempt(Cluster.method.status, {}, { timeoutMs: 60_000 }).finally(() => endpoint.close());
+    assert.equal((await status).header?.issuer, "test");
+  }
 });
 
 test("a failure reloads the files", async (t) => {

@@ -53,6 +53,11 @@ def _variable(field: str) -> str | None:
     return os.environ.get(f"FENCEPOST_{field.upper()}", "").strip() or None
 
 
+def _shown(text: str) -> str:
+    """Quotes a setting for an error, unless it may be a misplaced token or key."""
+    return "<hidden>" if re.search(r"[\w+/]{32}", text) else repr(text)
+
+
 def endpoints(given: str | Iterable[str] | None, *, has_ca: bool = False) -> list[str]:
     if given is None:
         given = _variable("endpoints") or _DEV_ENDPOINTS
@@ -63,10 +68,11 @@ def endpoints(given: str | Iterable[str] | None, *, has_ca: bool = False) -> lis
     for text in filter(None, (str(part).strip() for part in parts)):
         match = _ENDPOINT.fullmatch(text)
         if not match or not 1 <= int(match[2]) <= 65535:
-            reason = f"{text!r} is not host:port, with a port from 1 to 65535"
+            reason = f"{_shown(text)} is not host:port, with a port from 1 to 65535"
             raise InvalidArgumentError("endpoints", reason)
         if text.startswith("https://") and not has_ca:
-            raise InvalidArgumentError("endpoints", f"{text!r} needs TLS: set ca or FENCEPOST_CA")
+            reason = f"{_shown(text)} needs TLS: set ca or FENCEPOST_CA"
+            raise InvalidArgumentError("endpoints", reason)
         addresses.append(f"{match[1]}:{match[2]}")
     if not addresses:
         raise InvalidArgumentError("endpoints", "must have at least one host:port")
@@ -77,7 +83,9 @@ def timeout(given: float | timedelta | None) -> float:
     if given is None:
         text = _variable("timeout") or "10s"
         if not re.fullmatch(f"(?:{_DURATION_PART})+", text):
-            reason = f"FENCEPOST_TIMEOUT must be a duration such as 500ms or 10s, not {text!r}"
+            reason = (
+                f"FENCEPOST_TIMEOUT must be a duration such as 500ms or 10s, not {_shown(text)}"
+            )
             raise InvalidArgumentError("timeout", reason)
         given = sum(float(n) * _UNITS[unit] for n, unit in re.findall(_DURATION_PART, text))
     return _validate.seconds("timeout", given, 0.001)
@@ -149,6 +157,8 @@ def _read(field: str, path: File | None, pattern: bytes, expected: str) -> bytes
         raise InvalidArgumentError(field, f"the file has more than {_FILE_BYTES_MAX} bytes")
     # A bundle of concatenated files can have a byte order mark before each part.
     data = data.replace(b"\xef\xbb\xbf", b"")
+    # gRPC skips a block that does not start a line. Vault omits a newline, and AWS adds a tab.
+    data = re.sub(rb"(?m)(^[ \t]|-----)[ \t]*(-----BEGIN )", rb"\1\n\2", data)
     if field == "key" and _ENCRYPTED_KEY.search(data):
         raise InvalidArgumentError(field, "the key is encrypted; decrypt it with `openssl pkey`")
     if not re.fullmatch(pattern, data, re.DOTALL):

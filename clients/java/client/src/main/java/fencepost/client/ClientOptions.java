@@ -172,8 +172,7 @@ public final class ClientOptions {
       case "false", "0" -> false;
       default ->
           throw new InvalidArgumentException(
-              "singleCalls",
-              "(FENCEPOST_SINGLE_CALLS) must be true, 1, false or 0, but is " + text);
+              "singleCalls", "(FENCEPOST_SINGLE_CALLS) must be true, 1, false or 0");
     };
   }
 

@@ -54,6 +54,7 @@ class OptionsTest {
         assertThrows(
             InvalidArgumentException.class, () -> ClientOptions.fromEnv(Map.of(name, "yes")));
     assertTrue(error.getMessage().contains(name), error.getMessage());
+    assertFalse(error.getMessage().contains("yes"), "the value may be a misplaced secret");
   }
 
   @Test
