@@ -210,7 +210,9 @@ fn run(cli: Cli) -> exit::CommandResult {
         Command::HoldHelper(args) => hold::run_helper(args),
         Command::Renew(args) => caller::run(connection, |caller| renew::run(args, caller)),
         Command::Release(args) => caller::run(connection, |caller| release::run(args, caller)),
-        Command::Inspect(args) => caller::run(connection, |caller| inspect::run(args, caller)),
+        Command::Inspect(args) => caller::run(connection, |caller| {
+            inspect::run(args, caller, connection.ca.is_some())
+        }),
         Command::List(args) => caller::run(connection, |caller| list::run(args, caller)),
         Command::History(args) => history::run(args, connection),
         Command::Watch(args) => caller::run(connection, |caller| watch::run(args, caller)),

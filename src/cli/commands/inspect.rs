@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use fencepost::{Client, Error, LiveGrant, Waiter};
+use fencepost::{CallerIdentity, Client, Error, LiveGrant, Waiter};
 use fencepost_core::resource::ResourceName;
 use serde::Serialize;
 
@@ -13,7 +13,7 @@ use crate::output::{OutputFormat, exit};
 use crate::session::caller::{Caller, NextStep};
 use crate::session::page_size;
 use crate::session::permissions::readable;
-use crate::session::queue::{find_slot_holders, slot_held_by};
+use crate::session::queue::{find_slot_holders, list_slot_holders, slot_held_by};
 use crate::text::duration::{self, millis};
 use crate::text::shell::quote;
 use crate::text::time::utc;
@@ -39,12 +39,32 @@ struct InspectedLock {
     now_unix_ms: Option<u64>,
 }
 
-pub(crate) async fn run(args: Args, caller: Caller) -> exit::CommandResult {
+pub(crate) async fn run(args: Args, caller: Caller, has_tls: bool) -> exit::CommandResult {
+    let report = |error| caller.report_error(&error, &NextStep::none());
+    let is_human = caller.output == OutputFormat::Human;
+    // The rights decide what to ask for, because a denied call would appear in the audit log. Access control needs TLS.
+    let identity = match has_tls && is_human {
+        true => caller.client.who_am_i().await.map_err(report)?,
+        false => None,
+    };
+    let name = &args.resource;
+    let shows_slots = is_human && may_read(identity.as_ref(), &format!("{name}/slots/"));
+    if shows_slots && !may_read(identity.as_ref(), name.as_str()) {
+        let holders = list_slot_holders(&caller, name).await.map_err(report)?;
+        let note = semaphore_note(name, &holders);
+        let text = format!(
+            "You may read only the resources below {}.\n\n{}",
+            quote(name.as_str()),
+            note.as_deref()
+                .unwrap_or("If it is a semaphore, all its slots are free.")
+        );
+        return caller.print(&text, &());
+    }
     let lock = match describe(&caller.client, &args.resource).await {
         Err(error) if error.is_unsupported() => inspect(&caller.client, &args.resource).await,
         lock => lock,
     };
-    let lock = lock.map_err(|error| caller.report_error(&error, &NextStep::none()))?;
+    let lock = lock.map_err(report)?;
     let waiters = lock.waiters.as_ref();
     let json = InspectJson {
         resource: args.resource.as_str(),
@@ -55,29 +75,27 @@ pub(crate) async fn run(args: Args, caller: Caller) -> exit::CommandResult {
     };
     let summary = lock.summary(&args.resource);
     let mut details = lock.queue_table();
-    if lock.grant.is_none() && caller.output == OutputFormat::Human {
-        details.extend(semaphore_note(&caller, &args.resource).await);
+    if lock.grant.is_none() && shows_slots {
+        let holders = find_slot_holders(&caller, name).await;
+        details.extend(semaphore_note(name, &holders));
     }
     caller.print(&format!("{summary}\n\n{details}"), &json)
 }
 
+fn may_read(identity: Option<&CallerIdentity>, name: &str) -> bool {
+    let covers = |scope: &str| scope == name || (scope.ends_with('/') && name.starts_with(scope));
+    let scopes = identity.and_then(readable);
+    scopes.is_none_or(|scopes| scopes.into_iter().any(covers))
+}
+
 /// Describes the semaphore `name` if it has holders. The resource with this name is free even if all slots are held.
-async fn semaphore_note(caller: &Caller, name: &ResourceName) -> Option<String> {
-    let prefix = format!("{}/slots/", name.as_str());
-    // A denied call would appear in the audit log.
-    let identity = caller.client.who_am_i().await.ok()?;
-    let scopes = identity.as_ref().and_then(readable);
-    let covers = |scope: &&str| scope.ends_with('/') && prefix.starts_with(scope);
-    if scopes.is_some_and(|scopes| !scopes.iter().any(covers)) {
-        return None;
-    }
-    let holders = find_slot_holders(caller, name).await;
+fn semaphore_note(name: &ResourceName, holders: &[LiveGrant]) -> Option<String> {
     let slots: Vec<_> = holders.iter().map(slot_held_by).collect();
     (!slots.is_empty()).then(|| {
         format!(
             "It is also the name of a semaphore:\n\n  {}\n\nTo see its waiters, run: fencepost inspect {}",
             slots.join("\n  "),
-            quote(&format!("{prefix}queue"))
+            quote(&format!("{name}/slots/queue"))
         )
     })
 }

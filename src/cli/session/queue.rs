@@ -148,16 +148,24 @@ pub(crate) async fn find_holder(caller: &Caller, resource: &ResourceName) -> Opt
 
 /// As [`find_holder`], for the slots of the semaphore `name`.
 pub(crate) async fn find_slot_holders(caller: &Caller, name: &ResourceName) -> Vec<LiveGrant> {
+    match tokio::time::timeout(LOOKUP_TIMEOUT, list_slot_holders(caller, name)).await {
+        Ok(Ok(holders)) => holders,
+        _ => Vec::new(),
+    }
+}
+
+/// Like [`find_slot_holders`], for commands that need the result.
+pub(crate) async fn list_slot_holders(
+    caller: &Caller,
+    name: &ResourceName,
+) -> Result<Vec<LiveGrant>, Error> {
     let prefix = format!("{}/slots/", name.as_str());
-    let page = caller.client.list(&prefix, SLOTS_PAGE_SIZE, None);
-    let Ok(Ok(page)) = tokio::time::timeout(LOOKUP_TIMEOUT, page).await else {
-        return Vec::new();
-    };
+    let page = caller.client.list(&prefix, SLOTS_PAGE_SIZE, None).await?;
     let is_slot = |grant: &LiveGrant| {
         let number = grant.resource.as_str().strip_prefix(&prefix);
         number.is_some_and(|number| number.parse::<u32>().is_ok())
     };
-    page.grants.into_iter().filter(is_slot).collect()
+    Ok(page.grants.into_iter().filter(is_slot).collect())
 }
 
 /// A sentence about one slot of a semaphore.
