@@ -17,8 +17,11 @@ impl AccessToken {
     pub(crate) fn read(path: &std::path::Path) -> Result<Self, String> {
         use fencepost_core::{input_file, limits::SMALL_FILE_BYTES_MAX};
 
-        let cannot_use =
-            |why: &str| format!("cannot use the access token in {}: {why}", path.display());
+        let cannot_use = |why: &str| match path.exists() {
+            true => format!("cannot use the access token in {}: {why}", path.display()),
+            // The path may be the token itself, which can have any form.
+            false => format!("cannot open the access token file: {why}; give a path, not a token"),
+        };
         let text = input_file::read_text(path, SMALL_FILE_BYTES_MAX)
             .map_err(|error| cannot_use(&error.to_string()))?;
         let token = text.trim();

@@ -4,6 +4,8 @@ use std::fmt;
 use std::str::FromStr;
 use std::sync::Arc;
 
+use fencepost_core::secrets;
+
 /// The longest address, in bytes: a DNS name has at most 253, and a port at most five digits.
 const ADDRESS_BYTES_MAX: usize = 300;
 
@@ -21,7 +23,10 @@ impl Address {
     /// Parses an endpoint of a client. `https://` promises TLS, so it is valid only if the client `has_tls`.
     pub(crate) fn from_endpoint(text: &str, has_tls: bool) -> Result<Self, AddressError> {
         let error = |why| AddressError {
-            address: text.chars().take(ADDRESS_BYTES_MAX).collect(),
+            address: secrets::hide(text)
+                .chars()
+                .take(ADDRESS_BYTES_MAX)
+                .collect(),
             why,
         };
         let authority = match text.split_once("://") {
@@ -89,7 +94,7 @@ impl fmt::Debug for Address {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("invalid endpoint {address:?}: {why}")]
 pub struct AddressError {
-    /// The text, cut at 300 characters.
+    /// The text without tokens and keys, cut at 300 characters.
     pub address: String,
     /// What is wrong, and what to write.
     pub why: &'static str,

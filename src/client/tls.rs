@@ -7,6 +7,7 @@ mod enabled {
     use std::error::Error;
     use std::path::PathBuf;
 
+    use fencepost_core::secrets;
     use fencepost_tls::{HandshakeError, TlsFiles};
 
     use crate::{Options, SettingsError, access_token::AccessToken};
@@ -19,7 +20,9 @@ mod enabled {
         match value.to_string_lossy().trim().to_ascii_lowercase().as_str() {
             "true" | "1" => Ok(true),
             "false" | "0" | "" => Ok(false),
-            _ => Err(format!("{name} is {value:?}: use true, 1, false or 0")),
+            _ => Err(secrets::hide(&format!(
+                "{name} is {value:?}: use true, 1, false or 0"
+            ))),
         }
     }
 

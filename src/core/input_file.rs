@@ -73,13 +73,20 @@ pub fn require_regular(path: &Path) -> io::Result<()> {
     Err(io::Error::new(io::ErrorKind::InvalidInput, message))
 }
 
-/// Describes an error of a parser in bounded space. It may quote a line of any length, and ends with the reason.
+/// Describes an error of the TOML parser in bounded space, by its position and its reason. It omits the line and the value
+/// that the parser quotes, because any text may be an access token.
 pub fn describe_parse_error(error: &impl std::fmt::Display) -> String {
     const KEPT_BYTES: usize = 500;
     let text = error.to_string();
-    let text = text.trim_end();
+    let is_margin = |c: char| c == ' ' || c.is_ascii_digit();
+    let is_prose = |line: &&str| !line.trim_start_matches(is_margin).starts_with('|');
+    let mut text = text.lines().filter(is_prose).collect::<Vec<_>>().join("\n");
+    if let Some((start, end)) = text.find(" string \"").zip(text.rfind('"')) {
+        text.replace_range(start..=end, " string");
+    }
+    let text = crate::secrets::hide(text.trim_end()).replace('\n', ": ");
     if text.len() <= 2 * KEPT_BYTES {
-        return text.to_owned();
+        return text;
     }
     let start = &text[..text.floor_char_boundary(KEPT_BYTES)];
     let end = &text[text.ceil_char_boundary(text.len() - KEPT_BYTES)..];

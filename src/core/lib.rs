@@ -25,7 +25,11 @@ pub mod id;
 pub mod input_file;
 mod legacy;
 pub mod limits;
+#[doc(hidden)]
+pub mod pem;
 pub mod resource;
+#[doc(hidden)]
+pub mod secrets;
 pub mod sequencer;
 #[doc(hidden)]
 pub mod slew;

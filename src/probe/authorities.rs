@@ -5,7 +5,7 @@
 
 use std::path::PathBuf;
 
-use fencepost_core::{input_file, limits::PEM_FILE_BYTES_MAX};
+use fencepost_core::{input_file, limits::PEM_FILE_BYTES_MAX, pem};
 use ureq::tls::{Certificate, PemItem, RootCerts, parse_pem};
 
 /// Returns the authorities in these files, or the public ones if there are no files.
@@ -33,11 +33,11 @@ fn certificates(bytes: &[u8]) -> Result<Vec<Certificate<'static>>, String> {
     }
     let mut found = Vec::new();
     let mut has_key = false;
-    for item in parse_pem(bytes) {
+    for item in parse_pem(&pem::separate_blocks(bytes)) {
         match item {
             Ok(PemItem::Certificate(certificate)) => found.push(certificate),
             Ok(_) => has_key = true,
-            Err(error) => return Err(format!("it is not well-formed PEM ({error})")),
+            Err(_) => return Err(pem::MALFORMED.to_owned()),
         }
     }
     if found.is_empty() {
@@ -82,6 +82,10 @@ mod tests {
         for (bytes, part) in [
             (Vec::new(), "empty"),
             (b" \n".to_vec(), "empty"),
+            (
+                [" ", &block("CERTIFICATE", "AAAA")].concat().into_bytes(),
+                "certificate 1",
+            ),
             (b"hello".to_vec(), "-----BEGIN CERTIFICATE-----"),
             (vec![0x30, 0x82, 1, 0], "openssl x509 -inform der"),
             (block("PRIVATE KEY", "AAAA").into_bytes(), "a key"),

@@ -21,7 +21,7 @@ use tonic::{
     transport::{Channel, Endpoint},
 };
 
-use crate::keys;
+use crate::{causes, keys};
 
 /// No TLS connection is possible because of a certificate or a setting. A retry does not help.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -131,16 +131,6 @@ fn is_interruption(error: &Error) -> bool {
     )
 }
 
-pub(crate) fn is_unsupported_signature(error: &Error) -> bool {
-    matches!(
-        error,
-        Error::InvalidCertificate(
-            CertificateError::UnsupportedSignatureAlgorithmContext { .. }
-                | CertificateError::UnsupportedSignatureAlgorithmForPublicKeyContext { .. }
-        )
-    )
-}
-
 /// Returns `a.example` for `DnsName("a.example")`, as rustls writes the names in a certificate.
 fn plain_name(name: &str) -> &str {
     let inner = name.split_once('(').map_or(name, |(_, inner)| inner);
@@ -188,7 +178,7 @@ fn describe(error: &Error, is_peer: bool) -> String {
             keys::UNSUPPORTED_SIGNATURE
         ),
         Error::AlertReceived(Alert::UnsupportedCertificate) => {
-            "refuses this program's certificate: it needs the extended key usage clientAuth".to_owned()
+            "refuses this program's certificate: it needs the extended key usage clientAuth, which its CAs must allow".to_owned()
         }
         Error::AlertReceived(Alert::UnknownCA) => {
             "refuses this program's certificate, because it does not know its CA: use a certificate from one of \
@@ -201,12 +191,13 @@ fn describe(error: &Error, is_peer: bool) -> String {
         Error::AlertReceived(Alert::NoApplicationProtocol) => {
             "does not speak gRPC: use the port for gRPC".to_owned()
         }
+        Error::AlertReceived(Alert::ProtocolVersion) => "does not offer TLS 1.3: turn it on there".to_owned(),
         Error::AlertReceived(alert) => {
             format!("refuses the connection ({alert:?}): its log says why")
         }
-        error if is_unsupported_signature(error) => {
-            format!("has a certificate that cannot be verified: {}", keys::UNSUPPORTED_SIGNATURE)
-        }
-        error => format!("cannot be used with TLS: {error}"),
+        error => match causes::describe_converted(error) {
+            Some(cause) => format!("has a certificate that cannot be verified: {cause}"),
+            None => format!("cannot be used with TLS: {error}"),
+        },
     }
 }

@@ -7,13 +7,14 @@ use std::{
     time::Duration,
 };
 
-use fencepost_core::{input_file, limits::PEM_FILE_BYTES_MAX};
+use fencepost_core::{input_file, limits::PEM_FILE_BYTES_MAX, pem, secrets};
 use tokio_rustls::rustls::{
     RootCertStore,
     pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject},
 };
+use webpki::EndEntityCert;
 
-use crate::keys;
+use crate::{causes, keys};
 
 /// How often the files are compared with those in use. Notifications of the file system would miss secrets that
 /// Kubernetes replaces.
@@ -35,7 +36,13 @@ pub struct TlsFiles {
 /// A file cannot be used. The message says which one, why, and what to do.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
-pub struct TlsError(pub(crate) String);
+pub struct TlsError(String);
+
+impl TlsError {
+    pub(crate) fn new(message: impl AsRef<str>) -> Self {
+        Self(secrets::hide(message.as_ref()))
+    }
+}
 
 /// The contents of all files.
 #[derive(Clone, PartialEq, Eq)]
@@ -50,6 +57,8 @@ pub(crate) struct Credentials {
     /// The same CAs, with their dates.
     pub(crate) cas: Vec<CertificateDer<'static>>,
     pub(crate) certificate: Option<OwnCertificate>,
+    /// The parts of the files that have no effect.
+    pub(crate) warnings: Vec<String>,
 }
 
 pub(crate) struct OwnCertificate {
@@ -97,17 +106,38 @@ impl TlsFiles {
     }
 
     pub(crate) fn parse(&self, contents: &Contents) -> Result<Credentials, TlsError> {
+        // Releases skip a block that does not start a line. If such a block is unusable, a node must still start.
+        self.parse_with(contents, pem::separate_blocks)
+            .or_else(|error| self.parse_with(contents, <[u8]>::to_vec).or(Err(error)))
+    }
+
+    fn parse_with(
+        &self,
+        contents: &Contents,
+        prepare: fn(&[u8]) -> Vec<u8>,
+    ) -> Result<Credentials, TlsError> {
         let mut roots = RootCertStore::empty();
-        let cas = certificates(&self.ca, &contents.ca)?;
-        for ca in &cas {
-            let added = roots.add(ca.clone());
-            added.map_err(|error| unusable(&self.ca, &format!("one of its CAs: {error}")))?;
+        let mut warnings = Vec::new();
+        let cas = certificates(&self.ca, &prepare(&contents.ca), &mut warnings)?;
+        for (ca, place) in cas.iter().zip(1..) {
+            roots.add(ca.clone()).map_err(|error| {
+                let why = causes::describe_converted(&error).unwrap_or_else(|| error.to_string());
+                unusable(&self.ca, &format!("one of its CAs: {why}"))
+            })?;
+            if let Err(webpki::Error::UnsupportedCriticalExtension) = EndEntityCert::try_from(ca) {
+                warnings.push(format!(
+                    "{}: CA {place} has a critical extension that fencepost cannot check; only name constraints \
+                     restrict a trusted CA",
+                    self.ca.display()
+                ));
+            }
         }
         let certificate = match self.certificate.as_ref().zip(contents.certificate.as_ref()) {
             None => None,
             Some(((path, key_path), (chain, key))) => {
-                let chain = certificates(path, chain)?;
-                let (key, signer) = keys::parse(key).map_err(|why| unusable(key_path, &why))?;
+                let chain = certificates(path, &prepare(chain), &mut warnings)?;
+                let (key, signer) =
+                    keys::parse(&prepare(key)).map_err(|why| unusable(key_path, &why))?;
                 keys::check_chain(&chain, &*signer).map_err(|why| unusable(path, &why))?;
                 Some(OwnCertificate { chain, key })
             }
@@ -115,6 +145,7 @@ impl TlsFiles {
         Ok(Credentials {
             roots: Arc::new(roots),
             cas,
+            warnings,
             certificate,
         })
     }
@@ -127,30 +158,43 @@ impl TlsFiles {
 }
 
 fn unusable(path: &Path, why: &str) -> TlsError {
-    TlsError(format!("cannot use {}: {why}", path.display()))
+    TlsError::new(format!("cannot use {}: {why}", path.display()))
 }
 
 fn read(path: &Path) -> Result<Vec<u8>, TlsError> {
     if path.as_os_str().is_empty() {
-        return Err(TlsError(
-            "a certificate and its key need each other: name both files".to_owned(),
+        return Err(TlsError::new(
+            "a certificate and its key need each other: name both files",
         ));
     }
     input_file::read_unmarked(path, PEM_FILE_BYTES_MAX).map_err(|error| unreadable(path, &error))
 }
 
 fn unreadable(path: &Path, error: &io::Error) -> TlsError {
-    TlsError(format!("cannot read {}: {error}", path.display()))
+    TlsError::new(format!("cannot read {}: {error}", path.display()))
 }
 
-/// Returns the certificates in a file, at least one.
-fn certificates(path: &Path, pem: &[u8]) -> Result<Vec<CertificateDer<'static>>, TlsError> {
-    let all: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(pem).collect();
-    match all {
-        Ok(all) if all.is_empty() => {
-            Err(unusable(path, "it contains no certificate in PEM format"))
-        }
-        Ok(all) => Ok(all),
-        Err(error) => Err(unusable(path, &error.to_string())),
+/// Returns the certificates in a file, at least one. Adds a warning if the parser has skipped any.
+fn certificates(
+    path: &Path,
+    bytes: &[u8],
+    warnings: &mut Vec<String>,
+) -> Result<Vec<CertificateDer<'static>>, TlsError> {
+    let all: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(bytes).collect();
+    let all = all.map_err(|_| unusable(path, pem::MALFORMED))?;
+    if all.is_empty() {
+        return Err(unusable(path, "it contains no certificate in PEM format"));
     }
+    let text = String::from_utf8_lossy(bytes);
+    let lines = text.lines().filter(|line| !line.starts_with('#'));
+    let boundaries = lines.flat_map(|line| line.matches("CERTIFICATE-----"));
+    if boundaries.count() > 2 * all.len() {
+        warnings.push(format!(
+            "{}: only {} of its certificates can be read; each must be complete, and start with the line \
+             -----BEGIN CERTIFICATE-----",
+            path.display(),
+            all.len()
+        ));
+    }
+    Ok(all)
 }

@@ -11,6 +11,8 @@
 //! Only TLS 1.3 is supported. There is no session resumption, because rustls does not verify the certificate of
 //! a client again when it resumes a session.
 
+#[doc(hidden)]
+pub mod causes;
 mod certificate;
 #[doc(hidden)]
 pub mod chain;

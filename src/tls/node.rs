@@ -16,12 +16,11 @@ use tonic::transport::{Channel, Endpoint};
 use webpki::EndEntityCert;
 
 use crate::{
-    TLS_13_EXPECTED,
+    TLS_13_EXPECTED, causes,
     client::prepare,
     connect,
     expiry::{Expiry, ExpiryLog},
     files::{Credentials, OwnCertificate, TlsError, TlsFiles},
-    keys,
     peers::PeerVerifier,
     port::{Port, PortTls},
     provider,
@@ -70,6 +69,14 @@ impl NodeTls {
         NodeConfig::new(files, credentials, &parse_peer_name(peer_name)?).map(drop)
     }
 
+    /// Describes the parts of usable files that have no effect.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn warnings(files: &TlsFiles) -> Vec<String> {
+        let parsed = files.read_again().and_then(|read| files.parse(&read));
+        parsed.map(|parsed| parsed.warnings).unwrap_or_default()
+    }
+
     /// Checks that clients accept the node's certificate at `address`, which is `host:port`.
     ///
     /// # Errors
@@ -92,7 +99,10 @@ impl NodeTls {
             (files.clone(), peer_name.clone(), files.check_interval);
         let client_address = Arc::new(OnceLock::<String>::new());
         let advertised = Arc::clone(&client_address);
-        let make = move |credentials, used: Option<&NodeConfig>| {
+        let make = move |credentials: Credentials, used: Option<&NodeConfig>| {
+            for warning in &credentials.warnings {
+                tracing::warn!(%warning, "a part of a file for TLS has no effect");
+            }
             let config = NodeConfig::new(&paths, credentials, &name)?;
             // A node must be able to start with a certificate that is not valid now, but no other one makes place for
             // it.
@@ -187,9 +197,8 @@ impl NodeConfig {
     ) -> Result<Self, TlsError> {
         let roots = credentials.roots;
         let own = credentials.certificate;
-        let own =
-            own.ok_or_else(|| TlsError("a node needs a certificate and its key".to_owned()))?;
-        let no_ca = |error| TlsError(format!("cannot use {}: {error}", files.ca.display()));
+        let own = own.ok_or_else(|| TlsError::new("a node needs a certificate and its key"))?;
+        let no_ca = |error| TlsError::new(format!("cannot use {}: {error}", files.ca.display()));
         let peers = Arc::new(PeerVerifier::new(&roots, peer_name.clone()).map_err(no_ca)?);
         let clients = WebPkiClientVerifier::builder_with_provider(roots, provider())
             .allow_unauthenticated()
@@ -248,7 +257,7 @@ fn check_address(certificate: Option<&CertificateDer<'_>>, address: &str) -> Res
         {
             Ok(())
         }
-        _ => Err(TlsError(format!(
+        _ => Err(TlsError::new(format!(
             "the node's certificate lacks {host}, the address that it advertises to clients: add it to the subject \
              alternative names, or set --advertise to a name that the certificate has"
         ))),
@@ -257,7 +266,8 @@ fn check_address(certificate: Option<&CertificateDer<'_>>, address: &str) -> Res
 
 fn parse_peer_name(name: &str) -> Result<ServerName<'static>, TlsError> {
     let parsed = DnsName::try_from(name.to_owned());
-    let parsed = parsed.map_err(|_| TlsError(format!("the peer name {name:?} is not a DNS name")));
+    let parsed =
+        parsed.map_err(|_| TlsError::new(format!("the peer name {name:?} is not a DNS name")));
     parsed.map(ServerName::DnsName)
 }
 
@@ -293,19 +303,22 @@ fn config_to_peers(own: OwnCertificate, peers: Arc<PeerVerifier>) -> Result<Clie
 
 /// Why other nodes would refuse this node's certificate.
 fn describe_own(error: &Error, files: &TlsFiles, peer_name: &ServerName<'_>) -> String {
+    let cause = causes::describe_converted(error);
     match error {
         Error::InvalidCertificate(
             CertificateError::UnknownIssuer | CertificateError::BadSignature,
-        ) => format!("it comes from none of the CAs in {}", files.ca.display()),
+        ) => format!(
+            "it comes from none of the CAs in {}: {}",
+            files.ca.display(),
+            cause.as_deref().unwrap_or(
+                "its intermediate CAs must follow it, and names of issuers must match byte for byte"
+            )
+        ),
         Error::InvalidCertificate(CertificateError::NotValidForNameContext { .. }) => format!(
             "it lacks the DNS name {}, by which nodes recognise each other; it must be a subject alternative name, \
              because the common name is ignored",
             peer_name.to_str()
         ),
-        Error::InvalidCertificate(
-            CertificateError::InvalidPurpose | CertificateError::InvalidPurposeContext { .. },
-        ) => "a node needs the extended key usages serverAuth and clientAuth".to_owned(),
-        error if connect::is_unsupported_signature(error) => keys::UNSUPPORTED_SIGNATURE.to_owned(),
-        error => error.to_string(),
+        error => cause.unwrap_or_else(|| error.to_string()),
     }
 }

@@ -17,7 +17,7 @@ use tokio::{
 use tokio_rustls::{
     TlsAcceptor,
     rustls::{
-        Error,
+        Error, PeerIncompatible,
         pki_types::{CertificateDer, UnixTime},
     },
     server::TlsStream,
@@ -25,6 +25,7 @@ use tokio_rustls::{
 use tokio_util::sync::PollSemaphore;
 
 use crate::{
+    causes,
     connect::HandshakeError,
     node::NodeTls,
     peers::{expiry, is_trusted, names_and_uris},
@@ -148,7 +149,7 @@ impl PortTls {
                 // Closing with unread data could discard the alert that tells the caller why.
                 refuse(stream, b"").await;
                 Err(HandshakeError {
-                    why: format!("refused a connection: {cause}"),
+                    why: format!("refused a connection: {}", describe(cause)),
                 })
             }
         }
@@ -196,6 +197,22 @@ async fn wait_until(time: Option<UnixTime>) {
     };
     while let Some(left) = time.as_secs().checked_sub(UnixTime::now().as_secs()) {
         tokio::time::sleep(Duration::from_secs(left + 1).min(CHECK_INTERVAL)).await;
+    }
+}
+
+fn describe(error: &Error) -> String {
+    match error {
+        Error::PeerIncompatible(
+            PeerIncompatible::SupportedVersionsExtensionRequired
+            | PeerIncompatible::Tls12NotOffered
+            | PeerIncompatible::Tls12NotOfferedOrEnabled
+            // rustls checks this first, and versions before 1.2 lack the extension.
+            | PeerIncompatible::SignatureAlgorithmsExtensionRequired,
+        ) => "the caller offers only TLS 1.2 or older, and this port requires TLS 1.3".to_owned(),
+        error => match causes::describe_converted(error) {
+            Some(cause) => format!("cannot verify the caller's certificate: {cause}"),
+            None => error.to_string(),
+        },
     }
 }
 

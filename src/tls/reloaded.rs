@@ -45,7 +45,7 @@ impl<T: Send + Sync + 'static> Reloaded<T> {
         };
         let started = Reloader::start("fencepost-tls", interval, watcher, contents);
         let reloader =
-            started.map_err(|error| TlsError(format!("cannot start a thread: {error}")))?;
+            started.map_err(|error| TlsError::new(format!("cannot start a thread: {error}")))?;
         Ok(Self {
             current,
             has_failed,

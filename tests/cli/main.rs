@@ -5,6 +5,7 @@
     reason = "tests read clocks for timeouts, and fail by a panic"
 )]
 
+mod access_file;
 mod acquire_in_scripts;
 mod bench;
 mod callers;
@@ -17,6 +18,7 @@ mod dev;
 mod election;
 mod failures;
 mod fake_cluster;
+mod foreign_tls;
 mod guard_help;
 mod guard_register;
 mod guard_sql;
@@ -30,6 +32,7 @@ mod input_files;
 mod inspect;
 mod lock_services;
 mod membership;
+mod misplaced_secrets;
 mod node_addresses;
 mod output;
 mod queue;

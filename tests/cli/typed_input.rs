@@ -15,7 +15,7 @@ use crate::{Run, finish};
 const CHECK: &str = "check() { name=$1; shift; fencepost serve --check --data-dir data --peers 1=127.0.0.1:7200 \
     --tls-ca ca.pem --access-file access.toml --tls-cert $name.pem --tls-key $name-key.pem \"$@\"; }";
 
-async fn run(dir: &Path, script: &str) -> Run {
+pub(crate) async fn run(dir: &Path, script: &str) -> Run {
     let mut shell = binary::shell("bash");
     shell.args(["-ec", &format!("{CHECK}\n{script}")]);
     shell.current_dir(dir);
@@ -23,7 +23,7 @@ async fn run(dir: &Path, script: &str) -> Run {
 }
 
 /// Runs each script, and compares its exit code and a part of its output.
-async fn expect(dir: &Path, start: &str, cases: &[(&str, i32, &str)]) {
+pub(crate) async fn expect(dir: &Path, start: &str, cases: &[(&str, i32, &str)]) {
     for (script, code, part) in cases {
         let run = run(dir, &format!("{start}\n{script}")).await;
         let printed = run.stdout + &run.stderr;
@@ -36,7 +36,7 @@ async fn expect(dir: &Path, start: &str, cases: &[(&str, i32, &str)]) {
 }
 
 /// Starts a node with TLS. Also returns the commands that set the variables of its client.
-async fn secured_node() -> (Cluster, String) {
+pub(crate) async fn secured_node() -> (Cluster, String) {
     let mut cluster = Cluster::new(1).await;
     cluster.use_tls();
     cluster.start_all();

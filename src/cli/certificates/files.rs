@@ -7,7 +7,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use fencepost_core::{input_file, limits::PEM_FILE_BYTES_MAX};
+use fencepost_core::{input_file, limits::PEM_FILE_BYTES_MAX, pem};
 use rustls::pki_types::{CertificateDer, pem::PemObject as _};
 
 use crate::output::exit::{Failure, UNEXPECTED, USAGE};
@@ -82,6 +82,7 @@ fn write(path: &Path, text: &str, mode: u32, force: bool) -> Result<(), Failure>
 pub(crate) fn read(path: &Path) -> Result<Vec<u8>, Failure> {
     let fail = |why: String| Failure::new(USAGE, format_args!("{}: {why}", path.display()));
     input_file::read_unmarked(path, PEM_FILE_BYTES_MAX)
+        .map(|bytes| pem::separate_blocks(&bytes))
         .map_err(|error| fail(format!("it cannot be read: {error}")))
 }
 
@@ -89,7 +90,7 @@ pub(crate) fn read(path: &Path) -> Result<Vec<u8>, Failure> {
 pub(crate) fn read_certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, Failure> {
     let fail = |why: String| Failure::new(USAGE, format_args!("{}: {why}", path.display()));
     let found: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(&read(path)?).collect();
-    let found = found.map_err(|error| fail(format!("it is not well-formed PEM ({error})")))?;
+    let found = found.map_err(|_| fail(pem::MALFORMED.to_owned()))?;
     match found.is_empty() {
         true => Err(fail("it contains no certificate in PEM format".to_owned())),
         false => Ok(found),

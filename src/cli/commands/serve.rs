@@ -8,6 +8,7 @@ use std::{
 };
 
 use clap::{Arg, ArgAction, ArgMatches, Command, FromArgMatches};
+use fencepost_core::secrets::hide_certain;
 use fencepost_server::{
     config::{
         Config, ConfigErrors, Sources, report,
@@ -226,6 +227,7 @@ fn report_node_error(error: &NodeError, config: &Config) -> Failure {
     if config.log_format == LogFormat::Json
         && tracing::enabled!(target: LOG_TARGET, tracing::Level::ERROR)
     {
+        let (error, data_dir) = (failure.message(), hide_certain(&data_dir.to_string()));
         tracing::error!(target: LOG_TARGET, %error, %data_dir, "the node has stopped");
         return failure.without_message();
     }

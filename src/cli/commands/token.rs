@@ -5,6 +5,7 @@ use std::io::Write as _;
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::PathBuf;
 
+use fencepost_core::secrets::TOKEN_PREFIX;
 use sha2::{Digest, Sha256};
 
 use crate::output::exit::{self, Failure, USAGE};
@@ -29,13 +30,10 @@ pub(crate) struct Args {
     file: Option<PathBuf>,
 }
 
-/// Makes it easy to find tokens in files where they do not belong.
-const PREFIX: &str = "fencepost_";
-
 #[expect(clippy::disallowed_methods, reason = "a secret must be random")]
 pub(crate) fn run(args: &Args) -> exit::CommandResult {
     let secret: [u8; 32] = rand::random();
-    let token = format!("{PREFIX}{}", hex(&secret));
+    let token = format!("{TOKEN_PREFIX}{}", hex(&secret));
     let hash = format!("sha256:{}", hex(&Sha256::digest(token.as_bytes())));
     let mut stdout = console::stdout(OutputFormat::Human);
     let Some(path) = &args.file else {

@@ -3,6 +3,7 @@
 //! A test compares this list with `docs/command-line.md` and `docs/repairing-a-cluster.md`. Numbers are never reused.
 
 use super::console;
+use fencepost_core::secrets;
 use std::fmt;
 use std::io::{self, Write};
 use std::process::ExitCode;
@@ -63,7 +64,7 @@ impl Failure {
     pub(crate) fn new(code: u8, message: impl fmt::Display) -> Self {
         Self {
             code,
-            message: message.to_string(),
+            message: without_secrets(code, &message.to_string()),
             hints: Vec::new(),
         }
     }
@@ -97,8 +98,17 @@ impl Failure {
 
     /// Adds a line that says what to do next.
     pub(crate) fn hint(mut self, hint: impl fmt::Display) -> Self {
-        self.hints.push(hint.to_string());
+        self.hints
+            .push(without_secrets(self.code, &hint.to_string()));
         self
+    }
+}
+
+/// The results of calls name resources, which may look random, and commands to copy. Other failures may quote any input.
+fn without_secrets(code: u8, text: &str) -> String {
+    match code {
+        USAGE | CONFIGURATION | HOLD_FAILED => secrets::hide(text),
+        _ => secrets::hide_certain(text),
     }
 }
 
@@ -117,8 +127,15 @@ impl From<io::Error> for Failure {
 
 /// Prints a usage error or a help page. `code` is the exit code of a usage error.
 pub(crate) fn usage(error: &clap::Error, code: u8) -> ExitCode {
+    // Errors quote arguments, and help pages show the values of variables.
+    let text = error.render().to_string();
+    let shown = secrets::hide(&text);
     // There is no other place to report a write error.
-    let _ = error.print();
+    let _ = match error.use_stderr() {
+        _ if shown == text => error.print(),
+        true => write!(console::stderr(), "{shown}"),
+        false => write!(io::stdout(), "{shown}"),
+    };
     match error.exit_code() {
         0 => ExitCode::SUCCESS,
         _ => ExitCode::from(code),

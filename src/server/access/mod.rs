@@ -8,6 +8,7 @@ mod authorization;
 mod limits;
 mod reload;
 mod rules;
+mod warnings;
 
 use std::{
     net::IpAddr,

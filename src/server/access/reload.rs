@@ -18,6 +18,7 @@ impl AccessControl {
     /// Applies each change of the file, until the future is dropped. If the new contents have a mistake, the
     /// old rules stay.
     pub async fn reload(self) -> Infallible {
+        self.log_warnings();
         loop {
             let (is_reading, reads) = watch::channel(false);
             let file = AccessFile {
@@ -35,6 +36,12 @@ impl AccessControl {
             self.reload_failures.inc();
             tracing::error!(path = %self.path.display(), %error, "cannot reload the access file: the old rules stay");
             tokio::time::sleep(RELOAD_INTERVAL).await;
+        }
+    }
+
+    fn log_warnings(&self) {
+        for warning in &self.current().warnings {
+            tracing::warn!(path = %self.path.display(), %warning, "an entry of the access file has no effect");
         }
     }
 
@@ -87,6 +94,7 @@ impl Reload for AccessFile {
         tracing::info!(%path, "loaded the changed access file");
         self.access.hash.set(rules.hash);
         self.access.rules.send_replace(Arc::clone(rules));
+        self.access.log_warnings();
         Ok(())
     }
 

@@ -7,14 +7,15 @@ use std::{
     sync::Arc,
 };
 
-use fencepost_core::input_file;
 use fencepost_core::limits::{ACCESS_FILE_BYTES_MAX, CALLER_CHARS_MAX, RESOURCE_NAME_CHARS_MAX};
+use fencepost_core::{input_file, secrets};
 use fencepost_proto::failure::Failure;
 use serde::Deserialize;
 use sha2::{Digest, Sha256};
 use toml_parser::lexer::TokenKind;
 
 use super::limits::{self, CallerLimits};
+use super::warnings;
 
 /// The SHA-256 hash of an access token. The file has no token itself.
 pub(super) type TokenHash = [u8; 32];
@@ -26,7 +27,7 @@ const HASH_PREFIX: &str = "sha256:";
 const CONTAINERS_MAX: usize = 100_000;
 
 /// The name that stands for all resources.
-const EVERYTHING: &str = "*";
+pub(super) const EVERYTHING: &str = "*";
 
 /// What a call needs: a right, and where.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -158,6 +159,8 @@ pub struct AccessRules {
     by_token: HashMap<TokenHash, Arc<Caller>>,
     /// Identifies the contents of the file, which must be the same on all nodes.
     pub(super) hash: u64,
+    /// Describes each entry that can never have an effect.
+    pub(crate) warnings: Vec<String>,
 }
 
 #[derive(Deserialize)]
@@ -196,7 +199,7 @@ impl AccessRules {
     ///
     /// The path, followed by why the file cannot be read or by its first mistake.
     pub fn read(path: &Path) -> Result<Self, String> {
-        Self::load(path).map_err(|why| format!("{}: {why}", path.display()))
+        Self::load(path).map_err(|why| secrets::hide(&format!("{}: {why}", path.display())))
     }
 
     /// Like [`Self::read`], for callers that report the path themselves.
@@ -213,7 +216,7 @@ impl AccessRules {
     /// The first mistake, with the caller and the key that it concerns.
     pub fn parse(text: &str) -> Result<Self, String> {
         check_containers(text)?;
-        let tables: BTreeMap<String, CallerTable> =
+        let tables: BTreeMap<toml::Spanned<String>, CallerTable> =
             toml::from_str(text).map_err(|error| input_file::describe_parse_error(&error))?;
         if tables.is_empty() {
             return Err("it names no caller, so no call would be accepted".to_owned());
@@ -223,17 +226,24 @@ impl AccessRules {
             by_certificate: HashMap::new(),
             by_token: HashMap::new(),
             hash: content_hash(text),
+            warnings: Vec::new(),
         };
         for (name, table) in tables {
-            rules
-                .add(&name, table)
-                .map_err(|error| format!("[{name}]: {error}"))?;
+            // An invalid name may be a token of any form.
+            check_caller_name(name.get_ref()).map_err(|error| {
+                let line = text[..name.span().start].split('\n').count();
+                format!("line {line}: {error}")
+            })?;
+            let name = name.get_ref();
+            let in_table = |message| secrets::hide(&format!("[{name}]: {message}"));
+            let warnings = rules.add(name, table).map_err(in_table)?;
+            rules.warnings.extend(warnings.into_iter().map(in_table));
         }
         Ok(rules)
     }
 
-    fn add(&mut self, name: &str, table: CallerTable) -> Result<(), String> {
-        check_caller_name(name)?;
+    /// Returns the warnings about the table.
+    fn add(&mut self, name: &str, table: CallerTable) -> Result<Vec<String>, String> {
         for (key, entries) in [
             ("read", &table.read),
             ("hold", &table.hold),
@@ -260,8 +270,8 @@ impl AccessRules {
             admit: table.admit,
             operate: table.operate,
         });
-        for certificate in table.certificates {
-            check_certificate_name(&certificate)?;
+        for certificate in &table.certificates {
+            check_certificate_name(certificate)?;
             if let Some(other) = self
                 .by_certificate
                 .insert(certificate.clone(), Arc::clone(&caller))
@@ -272,6 +282,7 @@ impl AccessRules {
                 ));
             }
         }
+        let mut hashes = Vec::new();
         for token in table.tokens {
             let hash = parse_hash(&token).ok_or_else(|| {
                 // It may be the token itself, which is secret.
@@ -281,11 +292,15 @@ impl AccessRules {
                 )
             })?;
             if let Some(other) = self.by_token.insert(hash, Arc::clone(&caller)) {
-                return Err(format!("the token {token} is also in [{}]", other.name));
+                return Err(format!("an entry of tokens is also in [{}]", other.name));
             }
+            hashes.push(hash);
         }
+        let mut warnings = warnings::about_credentials(&table.certificates, &hashes);
+        warnings.extend(warnings::about_rights(&caller));
+        warnings.extend(warnings::about_limits(&caller, limits));
         self.by_name.insert(name.to_owned(), (caller, limits));
-        Ok(())
+        Ok(warnings)
     }
 
     /// The names of all callers in order, with their limits.

@@ -15,10 +15,10 @@ mod values;
 
 use std::{collections::BTreeMap, fmt, net::SocketAddr, path::PathBuf, time::Duration};
 
-use fencepost_core::resource::IssuerName;
+use fencepost_core::{resource::IssuerName, secrets};
 use fencepost_tls::{NodeTls, TlsFiles};
 
-use crate::telemetry::LogFormat;
+use crate::{access::AccessRules, telemetry::LogFormat};
 
 pub use report::report;
 pub use sources::{RawValue, Source, Sources};
@@ -36,7 +36,7 @@ impl ConfigError {
     fn general(message: impl Into<String>) -> Self {
         ConfigError {
             setting: None,
-            message: message.into(),
+            message: secrets::hide(&message.into()),
         }
     }
 }
@@ -168,13 +168,19 @@ impl Config {
             .advertise
             .clone()
             .unwrap_or_else(|| self.listen.to_string());
-        let checks = self
-            .tls
-            .iter()
-            .map(|files| NodeTls::check_client_address(files, &address));
-        checks
-            .filter_map(Result::err)
-            .map(|error| error.to_string())
-            .collect()
+        let mut warnings = Vec::new();
+        if let Some(files) = &self.tls {
+            let checked = NodeTls::check_client_address(files, &address);
+            warnings.extend(checked.err().map(|error| error.to_string()));
+            warnings.extend(NodeTls::warnings(files));
+        }
+        // A pipe can be read only once.
+        if let Some(path) = self.access_file.as_ref().filter(|path| path.is_file())
+            && let Ok(rules) = AccessRules::read(path)
+        {
+            let in_file = |warning| format!("{}: {warning}", path.display());
+            warnings.extend(rules.warnings.iter().map(in_file));
+        }
+        warnings
     }
 }

@@ -1,5 +1,7 @@
 //! The output of `serve --check`: the effective value and source of each setting.
 
+use fencepost_core::secrets::hide_certain;
+
 use super::{Config, settings::SETTINGS};
 
 /// Formats one line per setting, in the order of the help: key, value, source.
@@ -7,7 +9,11 @@ pub fn report(config: &Config) -> String {
     let rows: Vec<_> = SETTINGS
         .iter()
         .map(|setting| match config.raw_values.get(setting.name) {
-            Some(raw) => (setting.key(), quoted(&raw.text), raw.source.to_string()),
+            Some(raw) => (
+                setting.key(),
+                quoted(&hide_certain(&raw.text)),
+                raw.source.to_string(),
+            ),
             None => (
                 format!("# {}", setting.key()),
                 String::new(),

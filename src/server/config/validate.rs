@@ -69,7 +69,7 @@ impl Validator {
         }
         self.errors.push(ConfigError {
             setting: Some((setting.name, source)),
-            message: message.into(),
+            ..ConfigError::general(message)
         });
     }
 

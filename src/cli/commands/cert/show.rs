@@ -7,7 +7,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use fencepost_tls::keys;
+use fencepost_tls::{causes::describe, keys};
 use rustls::{
     crypto::ring::default_provider,
     pki_types::{CertificateDer, TrustAnchor, UnixTime},
@@ -357,24 +357,4 @@ fn verify(
         None,
     );
     verified.map(drop)
-}
-
-fn describe(error: &webpki::Error) -> String {
-    use webpki::Error;
-    match error {
-        Error::CertExpired { .. } => "it, or its CA, has expired".to_owned(),
-        Error::CertNotValidYet { .. } => "it is not valid yet; compare the clocks".to_owned(),
-        Error::InvalidSignatureForPublicKey => {
-            "another CA with the same name has signed it".to_owned()
-        }
-        Error::RequiredEkuNotFoundContext(_) => {
-            "its extended key usage does not allow this; nodes need serverAuth and clientAuth, callers clientAuth"
-                .to_owned()
-        }
-        Error::UnsupportedSignatureAlgorithmContext(_) | Error::UnsupportedSignatureAlgorithmForPublicKeyContext(_) => {
-            keys::UNSUPPORTED_SIGNATURE.to_owned()
-        }
-        Error::UnsupportedCertVersion => "it is not an X.509 certificate of version 3".to_owned(),
-        other => format!("it is not valid ({other})"),
-    }
 }
