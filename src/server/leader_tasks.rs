@@ -35,7 +35,7 @@ use crate::{
     clock::{self, GapDetector},
     raft::{ClusterContact, Leadership, OpenCall, ProposeError, RaftNode, Role},
     telemetry::Metrics,
-    waits::{DETACHED_AFTER, WaiterLiveness, Waits},
+    waits::{InheritedWaiters, WaiterLiveness, Waits},
 };
 
 /// How often the leader checks for expired leases and waits. This is a small part of the 500 ms by which a
@@ -94,11 +94,9 @@ struct LeaderTasks<'a> {
     metrics: &'a Metrics,
     /// Waiters without an open call whose removal has not been proposed yet.
     detached: Vec<OpenCall>,
-    /// The end of the log when this leadership began.
-    inherited_index: Option<u64>,
-    /// Until then, the waiters of earlier leaders stay. Their calls may be open at a leader that is cut off, which
-    /// acknowledges reports until it misses its quorum. Only after that do their callers retry here.
-    grace_end: Instant,
+    inherited: InheritedWaiters,
+    /// Grants that are due, but that `inherited` keeps. They are also in `expiring`, so that no proposal contains them.
+    postponed: Vec<TokenValue>,
     /// Leases that a proposal in flight would end. No other proposal may contain them. The same applies to
     /// the items in `withdrawing` and `promoting`.
     expiring: BTreeSet<TokenValue>,
@@ -126,8 +124,8 @@ impl<'a> LeaderTasks<'a> {
             waits,
             metrics,
             detached: Vec::new(),
-            inherited_index: raft.status().last_log_index,
-            grace_end: now + raft.recent_contact_timeout() + DETACHED_AFTER,
+            inherited: InheritedWaiters::new(raft, now),
+            postponed: Vec::new(),
             expiring: BTreeSet::new(),
             expiry_batches: 0,
             withdrawing: BTreeSet::new(),
@@ -193,14 +191,13 @@ impl<'a> LeaderTasks<'a> {
         if let Some(liveness) = liveness.as_mut() {
             self.detached = liveness.detached(waiters, now);
         }
-        if now < self.grace_end {
-            self.raft.state().read(|replica| {
-                let queued_at =
-                    |waiter: &OpenCall| replica.machine().queued_at_index(&waiter.request);
-                self.detached
-                    .retain(|waiter| queued_at(waiter) > self.inherited_index);
-            });
-        }
+        self.raft.state().read(|replica| {
+            let is_kept = |request| {
+                self.inherited
+                    .keeps_position(replica.machine(), &request, now)
+            };
+            self.detached.retain(|waiter| !is_kept(waiter.request));
+        });
         let took = clock::now().saturating_duration_since(now);
         self.next_liveness_check = now + LIVENESS_CHECK_INTERVAL.max(took * LIVENESS_CHECK_SHARE);
     }
@@ -208,7 +205,8 @@ impl<'a> LeaderTasks<'a> {
     /// Returns the next task to propose; `None` if there is none, or too many are in flight.
     fn next_task(&mut self, now: Instant) -> Option<LeaderTask> {
         if self.expiry_batches < BATCHES_IN_FLIGHT_MAX {
-            let due = self.due_leases(now);
+            let mut due = self.due_leases(now);
+            self.postpone_inherited(&mut due, now);
             if !due.is_empty() {
                 return Some(LeaderTask::Expire(due));
             }
@@ -246,6 +244,22 @@ impl<'a> LeaderTasks<'a> {
         due.filter(|lease| !self.expiring.contains(&lease.token))
             .take(EXPIRIES_PER_COMMAND_MAX)
             .collect()
+    }
+
+    fn postpone_inherited(&mut self, due: &mut Vec<DueLease>, now: Instant) {
+        if due.is_empty() && self.postponed.is_empty() {
+            return;
+        }
+        self.raft.state().read(|replica| {
+            let is_kept = |token| self.inherited.keeps_grant(replica.machine(), token, now);
+            for token in self.postponed.extract_if(.., |token| !is_kept(*token)) {
+                self.expiring.remove(&token);
+            }
+            for lease in due.extract_if(.., |lease| is_kept(lease.token)) {
+                self.expiring.insert(lease.token);
+                self.postponed.push(lease.token);
+            }
+        });
     }
 
     fn free_resource(&self) -> Option<ResourceName> {

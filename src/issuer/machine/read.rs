@@ -240,6 +240,13 @@ impl Machine {
         Some(self.queues.get(request)?.first_index)
     }
 
+    /// Like [`Self::queued_at_index`], for a grant from the queue that still has to be claimed.
+    #[must_use]
+    pub fn unclaimed_queued_at_index(&self, token: TokenValue) -> Option<u64> {
+        let live = self.grants.get(token)?;
+        (live.grant.after_wait && live.grant.renewals == 0).then_some(live.request.first_index)
+    }
+
     /// Returns at most `max` resources that have a queue and no live grant, sorted by name. The leader
     /// proposes to grant them to the first waiter.
     #[must_use]

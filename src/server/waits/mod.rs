@@ -16,7 +16,7 @@
 //!
 //! The leader records when each waiter was last reported. It proposes `Withdraw` for waiters that were not
 //! reported for two seconds and for expired waits, and `Promote` for free resources with a queue. The log decides
-//! the result.
+//! the result. A new leader gives [`inherited`] waiters more time.
 //!
 //! # What is left out
 //!
@@ -26,6 +26,7 @@
 mod calls;
 mod clients;
 mod counters;
+mod inherited;
 mod liveness;
 mod open_calls;
 mod sink;
@@ -41,7 +42,8 @@ use crate::{
 };
 use counters::QueueCounters;
 
-pub(crate) use liveness::{DETACHED_AFTER, WaiterLiveness};
+pub(crate) use inherited::InheritedWaiters;
+pub(crate) use liveness::WaiterLiveness;
 
 pub use calls::{WaitError, WaitHandle, WaitOutcome, WaitingCalls};
 pub use clients::WaitingClient;

@@ -1,6 +1,9 @@
 //! Waiters keep their positions with long timeouts, and if they do not count their attempts.
 
-use fencepost_proto::v1::{AcquireRequest, AcquireResponse, WatchRequest, watch_request::What};
+use fencepost_proto::v1::{
+    AcquireRequest, AcquireResponse, ReleaseRequest, WatchRequest, acquire_response::Outcome,
+    watch_request::What,
+};
 use tokio::{task::JoinHandle, time::sleep};
 use tonic::Status;
 
@@ -48,6 +51,38 @@ fn a_waiter_at_a_leader_that_is_cut_off_keeps_its_position() {
         let _retry = script.wait_at(one, "live");
         sleep(ms(14_000)).await;
         assert_eq!(script.position(one, "live").await, 1);
+    });
+}
+
+#[test]
+fn a_waiter_at_a_leader_that_is_cut_off_keeps_its_turn() {
+    check(patient, |mut script| async move {
+        let [leader, one, other] = script.start().await;
+        let call = script.wait_at(leader, "live");
+        sleep(ms(500)).await;
+        let links = [one, other].map(|host| [Cut(leader, host), Cut(host, leader)]);
+        let _cut = script.control.impose(links.concat());
+        while script.control.leader() == Some(leader) {
+            sleep(ms(50)).await;
+        }
+        let node = script.node(script.control.leader().unwrap());
+        let grant = async || node.inspect("any").await.unwrap().grant;
+        let first = grant().await.unwrap();
+        let release = ReleaseRequest {
+            resource: first.resource,
+            holder: first.holder,
+            token: first.token.unwrap().value,
+        };
+        node.release(release).await.unwrap();
+        sleep(ms(7_000)).await;
+        assert!(call.is_finished(), "the old leader still has the call");
+        let retry = script.wait_at(one, "live").await.unwrap().unwrap();
+        assert!(
+            matches!(retry.outcome, Some(Outcome::Granted(_))),
+            "{retry:?}"
+        );
+        sleep(ms(700)).await;
+        assert_eq!(grant().await, None, "the grant was never claimed");
     });
 }
 
