@@ -207,7 +207,7 @@ pub(crate) fn vary(usual: Duration, rng: &mut Rng) -> Duration {
 }
 
 /// The local and the remote end of each.
-fn connections(host: Host) -> Vec<(SocketAddr, SocketAddr)> {
+pub(crate) fn connections(host: Host) -> Vec<(SocketAddr, SocketAddr)> {
     let sockets = turmoil_net::netstat(ip(host)).entries.into_iter();
     sockets
         .filter_map(|it| Some((it.local, it.peer?)))

@@ -9,8 +9,9 @@ use super::{check, ms, patient, quiet};
 use crate::{
     control::{
         Condition::{Blocked, Delayed, Killed, Paused, SlowDisk},
-        Host,
+        Host, PEER_PORT, address,
     },
+    network::connections,
     scenario::Scenario,
     script::{Script, check_ready},
 };
@@ -91,9 +92,9 @@ fn nodes_stay_ready_through_transfers_with_slow_disks() {
 }
 
 #[test]
-fn nodes_stay_ready_with_syncs_of_a_second() {
+fn nodes_with_syncs_of_a_second_stay_ready_even_if_the_leader_dies() {
     check(quiet, |mut script| async move {
-        let hosts = script.start().await;
+        let hosts @ [leader, followers @ ..] = script.start().await;
         script.wait_until_caught_up().await;
         let _slow = script
             .control
@@ -104,6 +105,9 @@ fn nodes_stay_ready_with_syncs_of_a_second() {
             }
         };
         tokio::join!(grants, assert_ready_for(ms(7_000), &hosts));
+        let _killed = script.control.impose([Killed(leader)]);
+        assert_ready_for(ms(12_000), &followers).await;
+        assert_ne!(script.control.leader(), Some(leader));
     });
 }
 
@@ -118,5 +122,24 @@ fn distant_followers_stay_ready_while_they_replace_a_frozen_leader() {
         let _paused = script.control.impose([Paused(leader)]);
         assert_ready_for(ms(22_000), &[one, other]).await;
         assert_ne!(script.control.leader(), Some(leader));
+    });
+}
+
+/// Otherwise a firewall that refuses only new connections would fail the calls of a ready node.
+#[test]
+fn the_first_forwarded_call_needs_no_new_connection() {
+    check(patient, |mut script| async move {
+        let [old, leader, follower] = script.start().await;
+        script
+            .node(old)
+            .transfer_leader(leader.into())
+            .await
+            .unwrap();
+        sleep(ms(1_500)).await;
+        let before = connections(follower);
+        script.node(follower).inspect("any").await.unwrap();
+        let mut opened = connections(follower);
+        opened.retain(|ends| ends.1 == address(leader, PEER_PORT) && !before.contains(ends));
+        assert_eq!(opened, []);
     });
 }

@@ -21,7 +21,7 @@ use crate::{
     peer_v1 as wire,
     peer_v1::DiskState,
     raft::{
-        NodeRecord,
+        NodeRecord, STUCK_AFTER,
         adapter::{SharedMetrics, TypeConfig, Vote},
         disk::Disk,
         identity::LocalNode,
@@ -119,7 +119,9 @@ impl Liveness {
 
     /// How long a node waits for the end of an election before it is no longer ready.
     pub(in crate::raft) fn election_grace(&self) -> Duration {
-        CONTACT_TIMEOUT.max(self.local.timing().failover_timeout())
+        const SYNCS_PER_ELECTION: u32 = 12;
+        let sync_time = Duration::from_millis(self.disk.sync_ms().into()).min(STUCK_AFTER);
+        CONTACT_TIMEOUT.max(self.local.timing().failover_timeout()) + SYNCS_PER_ELECTION * sync_time
     }
 
     /// Like [`Self::contact`], but an election does not interrupt it, even if this node changes its role. Call it regularly.

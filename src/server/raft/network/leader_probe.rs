@@ -10,7 +10,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use super::Network;
+use super::{Network, connections::Traffic};
 use crate::raft::{OpenCallsHandler, ReportOpenCallsError, Role, liveness::CurrentLeader};
 
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -51,25 +51,44 @@ impl LeaderProbe {
                     Ok(()) => self.results().failure = None,
                     Err(_) => return,
                 },
-                () = self.probe_and_pause(own_handler) => {}
+                () = self.probe_regularly(own_handler) => {}
+                () = self.keep_forwarding_open(own_handler) => {}
             }
         }
     }
 
-    async fn probe_and_pause(&self, own_handler: &dyn OpenCallsHandler) {
-        let now = || self.network.local.now().into_std();
-        let deadline = now() + self.timeout();
-        let probe = self
-            .network
-            .report_open_calls(&self.leader, own_handler, &[], deadline);
-        let error = probe.await.err();
-        let failure = error.as_ref().and_then(|error| self.explain(error));
-        self.results().failure = failure;
-        if error.is_some() {
-            return tokio::time::sleep(RETRY_DELAY).await;
+    async fn probe_regularly(&self, own_handler: &dyn OpenCallsHandler) {
+        loop {
+            let error = self.send(Traffic::Vouch, own_handler).await.err();
+            let failure = error.as_ref().and_then(|error| self.explain(error));
+            self.results().failure = failure;
+            if error.is_some() {
+                tokio::time::sleep(RETRY_DELAY).await;
+                continue;
+            }
+            self.results().succeeded_at = Some(self.network.local.now().into_std());
+            tokio::time::sleep(INTERVAL).await;
         }
-        self.results().succeeded_at = Some(now());
-        tokio::time::sleep(INTERVAL).await;
+    }
+
+    /// A firewall may refuse only new connections, so that of the calls must be as old as that of the probes. Its results do
+    /// not count, because load delays them.
+    async fn keep_forwarding_open(&self, own_handler: &dyn OpenCallsHandler) {
+        loop {
+            let _ = self.send(Traffic::Forward, own_handler).await;
+            tokio::time::sleep(INTERVAL).await;
+        }
+    }
+
+    async fn send(
+        &self,
+        traffic: Traffic,
+        own_handler: &dyn OpenCallsHandler,
+    ) -> Result<(), ReportOpenCallsError> {
+        let deadline = self.network.local.now().into_std() + self.timeout();
+        self.network
+            .report_over(traffic, &self.leader, own_handler, &[], deadline)
+            .await
     }
 
     fn explain(&self, error: &ReportOpenCallsError) -> Option<String> {

@@ -45,6 +45,18 @@ impl Network {
         calls: &[OpenCall],
         deadline: Instant,
     ) -> Result<(), ReportOpenCallsError> {
+        self.report_over(Traffic::Vouch, current, own_handler, calls, deadline)
+            .await
+    }
+
+    pub(super) async fn report_over(
+        &self,
+        traffic: Traffic,
+        current: &CurrentLeader,
+        own_handler: &dyn OpenCallsHandler,
+        calls: &[OpenCall],
+        deadline: Instant,
+    ) -> Result<(), ReportOpenCallsError> {
         let leader = current.hint().ok_or(ReportOpenCallsError::NoLeader)?;
         if leader.node_id == self.local.node_id() {
             return into_result(own_handler.record_open_calls(calls));
@@ -55,7 +67,7 @@ impl Network {
         });
         let (address, instance) = member.ok_or(ReportOpenCallsError::NoLeader)?;
         let envelope = self.envelope(leader.node_id, instance);
-        let client = self.connections.client(&address, Traffic::Vouch);
+        let client = self.connections.client(&address, traffic);
         let mut client =
             client.map_err(|bad| ReportOpenCallsError::Unreachable(bad.to_string()))?;
         let call = client.vouch(wire::VouchRequest {
