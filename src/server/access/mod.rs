@@ -60,7 +60,14 @@ impl CallOrigin {
         }
     }
 
-    /// Completes when a caller with HTTP/1 has closed at least its sending side.
+    /// Whether a caller with HTTP/1 has closed at least its sending side.
+    pub(crate) fn has_input_ended(&self) -> bool {
+        self.input_end
+            .as_ref()
+            .is_some_and(|end| end.0.is_cancelled())
+    }
+
+    /// Waits for [`Self::has_input_ended`].
     pub(crate) async fn input_ended(&self) {
         match &self.input_end {
             Some(end) => end.0.cancelled().await,
@@ -254,7 +261,7 @@ fn missing_right(caller: &Caller, needed: Permission<'_>) -> Failure {
         }
         Scope::Prefix(_) | Scope::Cluster => {
             let entries: Vec<_> = caller.read.iter().chain(&caller.hold).collect();
-            format!("only has {entries:?}")
+            fencepost_core::secrets::hide_certain(&format!("only has {entries:?}"))
         }
     };
     let message =

@@ -320,6 +320,10 @@ impl Api {
                 }
             };
             self.wait_to_retry(error, leader_deadline).await?;
+            if context.origin.has_input_ended() {
+                // The caller may have given up, and would never release its lock.
+                return Err(self.failure_status(no_leader(None, self.why_no_leader())));
+            }
         }
     }
 
@@ -373,6 +377,12 @@ impl Api {
         })
     }
 
+    fn why_no_leader(&self) -> Option<String> {
+        let leader_failure = self.raft.why_leader_fails();
+        let advice = leader_failure.map(|why| format!("{why}: retry, or use another node"));
+        self.raft.why_no_part().or(advice)
+    }
+
     /// Waits until there may be another leader. Fails if the call must end with `error` instead.
     async fn wait_to_retry(
         &self,
@@ -385,9 +395,7 @@ impl Api {
         };
         let now = clock::now();
         if now >= leader_deadline {
-            let leader_failure = self.raft.why_leader_fails();
-            let advice = leader_failure.map(|why| format!("{why}: retry, or use another node"));
-            return Err(self.failure_status(no_leader(hint, self.raft.why_no_part().or(advice))));
+            return Err(self.failure_status(no_leader(hint, self.why_no_leader())));
         }
         let next = (now + LEADER_CHECK_INTERVAL).min(leader_deadline);
         let mut leadership = self.raft.leadership();
@@ -522,7 +530,7 @@ pub(super) fn node_stopping() -> Failure {
 }
 
 /// A node cannot tell a caller that has gone from one that has closed only its sending side.
-fn caller_left() -> Failure {
+pub(super) fn caller_left() -> Failure {
     Failure::new(
         Reason::UnknownOutcome,
         "the caller has closed its side of the connection, which ends a wait in the queue: keep the connection open until \

@@ -1,13 +1,13 @@
 //! A caller that closes its sending side gets its response, but does not wait in a queue.
 
-use fencepost_testing::json_api::request;
-use serde_json::json;
+use fencepost_testing::json_api::{JsonConnection, request};
+use serde_json::{Value, json};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::TcpStream,
 };
 
-use super::{connect, expect, receive, wait_for_queue};
+use super::{REQUEST_ID, connect, expect, receive, wait_for_queue};
 use crate::nodes::Nodes;
 
 #[tokio::test(flavor = "multi_thread")]
@@ -66,4 +66,60 @@ async fn a_waiter_leaves_even_if_bytes_follow_its_request() {
     }
     assert_eq!(receive(&mut waiters[2]).await.body["free"], false);
     wait_for_queue(&nodes, 0, 0).await;
+}
+
+/// Sends an acquire and its end together: the nodes share the thread of the test, and neither step has to wait.
+async fn acquire_and_leave(nodes: &Nodes, job: &Value) -> JsonConnection {
+    let mut connection = connect(nodes, 0).await;
+    connection.send(request("acquire", job)).await.unwrap();
+    connection.half_close().await.unwrap();
+    connection
+}
+
+#[tokio::test]
+async fn a_grant_is_not_claimed_for_a_waiter_that_may_have_gone() {
+    let nodes = Nodes::start(1).await;
+    let lease = expect(&nodes, 0, "acquire", &json!({"resource": "r"}), 200).await;
+    let job =
+        json!({"resource": "r", "ttl_ms": 600_000, "wait_ms": 600_000, "request_id": REQUEST_ID});
+    assert_eq!(
+        receive(&mut acquire_and_leave(&nodes, &job).await)
+            .await
+            .status,
+        503
+    );
+    expect(&nodes, 0, "release", &lease, 200).await;
+    assert_ne!(
+        receive(&mut acquire_and_leave(&nodes, &job).await)
+            .await
+            .status,
+        200
+    );
+    expect(
+        &nodes,
+        0,
+        "acquire",
+        &json!({"resource": "r", "wait_ms": 20_000}),
+        200,
+    )
+    .await;
+}
+
+#[tokio::test]
+async fn a_caller_that_may_have_gone_does_not_wait_for_a_leader() {
+    let mut nodes = Nodes::prepare(3);
+    nodes.run(0).await.unwrap();
+    let job = json!({"resource": "r"});
+    let mut staying = connect(&nodes, 0).await;
+    staying.send(request("acquire", &job)).await.unwrap();
+    let two_calls = async {
+        for _ in 0..2 {
+            let response = receive(&mut acquire_and_leave(&nodes, &job).await).await;
+            assert_eq!(response.body["reason"], "NO_LEADER");
+        }
+    };
+    tokio::select! {
+        () = two_calls => {}
+        _ = receive(&mut staying) => panic!("they have waited like a caller that stays"),
+    }
 }

@@ -18,7 +18,7 @@ use crate::{
         Api,
         guard::Admit,
         issuer::{Acquire, Inspect, Release, Renew},
-        method::{CallContext, Method},
+        method::{CallContext, Method, caller_left},
     },
     clock,
 };
@@ -81,6 +81,9 @@ impl Call<'_> {
         let is_fresh = self.elapsed() < Duration::from_millis(granted.lease_ms / 3);
         if is_fresh && !granted.after_wait && !granted.replayed {
             return self.lease(&grant, granted.lease_ms);
+        }
+        if granted.after_wait && self.origin.has_input_ended() {
+            return Err(count(self.api, caller_left()));
         }
         // Only a renewal says how long this grant lasts. It also claims one from the queue, which would end after 2 s.
         let forgotten = || response::ended(v1::EndedHow::Unspecified.into());
