@@ -8,12 +8,18 @@ pub const TOKEN_PREFIX: &str = "fencepost_";
 
 const HIDDEN: &str = "<hidden>";
 
+/// Hides the tokens of `fencepost token`. It removes only hexadecimal digits, so JSON stays valid.
+#[must_use]
+pub fn hide_tokens(text: &str) -> String {
+    hide_after(text, TOKEN_PREFIX, |c| c.is_ascii_hexdigit())
+}
+
 /// Hides what is certainly secret: tokens of `fencepost token`, and private keys in PEM format. For text in which
 /// random names are legitimate.
 #[must_use]
 pub fn hide_certain(text: &str) -> String {
     let is_in_key = |c: char| c.is_ascii_alphanumeric() || c.is_whitespace() || "+/=\\".contains(c);
-    let mut text = hide_after(text, TOKEN_PREFIX, |c| c.is_ascii_hexdigit());
+    let mut text = hide_tokens(text);
     for kind in ["", "EC ", "RSA ", "ENCRYPTED ", "OPENSSH "] {
         text = hide_after(&text, &format!("BEGIN {kind}PRIVATE KEY-----"), is_in_key);
     }

@@ -142,3 +142,13 @@ async fn a_failed_reload_logs_no_token() {
         "{line}"
     );
 }
+
+#[tokio::test]
+async fn the_log_hides_a_token_in_any_message() {
+    let (cluster, export) = secured_node().await;
+    let script = format!("{export}; fencepost guard high-water fencepost_{DIGITS}");
+    run(cluster.layout.dir(), &script).await;
+    let line = cluster.wait_for_warning(1, "refused a call").await;
+    assert!(line.contains("fencepost_<hidden>"), "{line}");
+    assert!(!cluster.read_log(1).contains(DIGITS));
+}

@@ -14,6 +14,8 @@ use std::{
     time::Duration,
 };
 
+use fencepost_core::secrets::hide_tokens;
+
 use crate::write_queue::WriteQueue;
 
 /// About 1,500 lines. At the default level, a node logs fewer in an hour of trouble.
@@ -84,7 +86,8 @@ impl Write for LogQueue {
     fn write(&mut self, line: &[u8]) -> io::Result<usize> {
         // A line that the rate limit has left out is empty.
         if !line.is_empty() {
-            self.push(line.to_vec());
+            // A misplaced token can be a valid setting, such as the name of a host.
+            self.push(hide_tokens(&String::from_utf8_lossy(line)).into_bytes());
         }
         Ok(line.len())
     }
