@@ -4,7 +4,7 @@ info:
   version: "1"
   summary: Locks with fencing tokens, for programs without a client library.
   description: |
-    Status 200 from `acquire` or `renew` means that you hold the lock. docs/locks-over-http.md has the rules and examples.
+    Status 200 with a token from `acquire` or `renew` means that you hold the lock. docs/locks-over-http.md has the rules and examples.
 
     Send a call to the client port of any node. A body has at most 4 KiB, and no field twice. A field that is `null` counts as
     absent. Names are compared exactly, and their lengths count Unicode scalar values.
