@@ -1,7 +1,7 @@
-# shellcheck shell=bash
+# shellcheck shell=bash disable=SC2034 # the scripts that include this file use its variables
 # Runs the scripts of docs/locks-over-http.md, and checks what they have done.
 
-readonly page="$root/docs/locks-over-http.md" examples=(deploy.sh shop.sql sales.{sh,php,rb} door.sh free.sh tls.sh)
+readonly page="${root:?}/docs/locks-over-http.md" examples=(deploy.sh shop.sql sales.{sh,php,rb} door.sh free.sh tls.sh)
 readonly languages=(sh php rb) peers=1=127.0.0.1:7200,2=127.0.0.1:7201,3=127.0.0.1:7202
 declare -A job_pids
 
@@ -65,7 +65,7 @@ new_shop() {
 
 # run_job LANGUAGE
 run_job() (
-    cd "$1"
+    cd "$1" || exit
     case "$1" in
     sh) bash ../sales.sh ;;
     php) php -d auto_prepend_file=../work.php -d error_reporting=-1 ../sales.php ;;
