@@ -20,7 +20,9 @@ impl AccessToken {
         let cannot_use = |why: &str| match path.exists() {
             true => format!("cannot use the access token in {}: {why}", path.display()),
             // The path may be the token itself, which can have any form.
-            false => format!("cannot open the access token file: {why}; give a path, not a token"),
+            false => format!(
+                "cannot open the access token file: {why}; its path is not shown, because it may be a token"
+            ),
         };
         let text = input_file::read_text(path, SMALL_FILE_BYTES_MAX)
             .map_err(|error| cannot_use(&error.to_string()))?;

@@ -8,6 +8,9 @@ pub const TOKEN_PREFIX: &str = "fencepost_";
 
 const HIDDEN: &str = "<hidden>";
 
+/// A path in mixed case looks like Base64, but no secret ends like this.
+const FILE_EXTENSIONS: [&str; 5] = [".pem", ".crt", ".cer", ".key", ".toml"];
+
 /// Hides the tokens of `fencepost token`. It removes only hexadecimal digits, so JSON stays valid.
 #[must_use]
 pub fn hide_tokens(text: &str) -> String {
@@ -31,9 +34,19 @@ pub fn hide_certain(text: &str) -> String {
 pub fn hide(text: &str) -> String {
     let ends_word = |c: char| !c.is_ascii_alphanumeric() && !"+/-_".contains(c);
     let mut shown = String::new();
-    for part in hide_certain(text).split_inclusive(ends_word) {
+    let text = hide_certain(text);
+    let mut rest = text.as_str();
+    for part in text.split_inclusive(ends_word) {
         let word = part.trim_end_matches(ends_word);
-        shown.push_str(if looks_random(word) { HIDDEN } else { word });
+        let is_file = FILE_EXTENSIONS
+            .iter()
+            .any(|end| rest[word.len()..].starts_with(end));
+        rest = &rest[part.len()..];
+        shown.push_str(if looks_random(word) && !is_file {
+            HIDDEN
+        } else {
+            word
+        });
         shown.push_str(&part[word.len()..]);
     }
     shown
@@ -73,6 +86,7 @@ mod tests {
         for text in [
             "cannot read /Users/JOHN/Library/CA/Prod/node-key.pem: é",
             "fencepost_access_file_hash FENCEPOST_ACCESS_TOKEN_FILE",
+            "cannot read /etc/ssl/certs/DigiCertGlobalRootG2CA.pem",
             "cluster 0123456789abcdef0123456789abcdef",
             "/var/lib/volumes/0123456789abcdef0123456789abcdef0123456789abcdef/_data",
             "orders-production-fencepost-0.orders-production-fencepost-headless:7100",

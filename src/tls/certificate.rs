@@ -21,14 +21,16 @@ const COMMON_NAME: &[u8] = &[0x55, 0x04, 0x03];
 /// The object identifier of the authority key identifier (2.5.29.35).
 const AUTHORITY_KEY: &[u8] = &[0x55, 0x1d, 0x23];
 
+/// The object identifier of the key usage (2.5.29.15).
+const KEY_USAGE: &[u8] = &[0x55, 0x1d, 0x0f];
+
 /// A certificate of any version. Times are in seconds since 1970.
 pub(crate) struct Certificate<'a> {
     pub(crate) not_before: u64,
     pub(crate) not_after: u64,
     serial: &'a [u8],
     issuer: &'a [u8],
-    /// With this, OpenSSL accepts no renewed issuer.
-    issuer_serial: Option<&'a [u8]>,
+    extensions: &'a [u8],
     subject: &'a [u8],
     key: &'a [u8],
     signed: &'a [u8],
@@ -51,9 +53,9 @@ impl<'a> Certificate<'a> {
             issuer,
             subject: fields.next()?.contents,
             key: fields.next()?.whole,
-            issuer_serial: fields
+            extensions: fields
                 .find(|field| field.tag == EXTENSIONS)
-                .and_then(|extensions| issuer_serial(extensions.contents)),
+                .map_or(&[], |extensions| extensions.contents),
             signed: signed.whole,
             // The first byte counts the unused bits.
             signature: signature.contents.get(1..)?,
@@ -72,9 +74,28 @@ impl<'a> Certificate<'a> {
         };
         self.subject == child.issuer
             && child
-                .issuer_serial
+                .issuer_serial()
                 .is_none_or(|serial| serial == self.serial)
             && RawPublicKeyEntity::try_from(&key).is_ok_and(verify)
+    }
+
+    /// With this, OpenSSL accepts no renewed issuer.
+    fn issuer_serial(&self) -> Option<&[u8]> {
+        let mut fields = elements(extension(self.extensions, AUTHORITY_KEY)?);
+        Some(fields.find(|field| field.tag == ISSUER_SERIAL)?.contents)
+    }
+
+    /// The key usage that this certificate needs but excludes. webpki does not check it, even if it is critical.
+    pub(crate) fn missing_key_usage(&self, is_ca: bool) -> Option<&'static str> {
+        let (bit, name) = match is_ca {
+            true => (0x04, "keyCertSign"),
+            false => (0x80, "digitalSignature"),
+        };
+        // The first byte counts the unused bits.
+        let usages = extension(self.extensions, KEY_USAGE)?.get(1);
+        usages
+            .is_none_or(|usages| usages & bit == 0)
+            .then_some(name)
     }
 
     pub(crate) fn is_root(&self) -> bool {
@@ -93,13 +114,13 @@ impl<'a> Certificate<'a> {
     }
 }
 
-fn issuer_serial(extensions: &[u8]) -> Option<&[u8]> {
+/// Returns the contents of the extension with this identifier.
+fn extension<'a>(extensions: &'a [u8], identifier: &[u8]) -> Option<&'a [u8]> {
     let value = elements(elements(extensions).next()?.contents).find_map(|extension| {
         let mut parts = elements(extension.contents);
-        (parts.next()?.contents == AUTHORITY_KEY).then(|| parts.last())?
+        (parts.next()?.contents == identifier).then(|| parts.last())?
     })?;
-    let mut fields = elements(elements(value.contents).next()?.contents);
-    Some(fields.find(|field| field.tag == ISSUER_SERIAL)?.contents)
+    Some(elements(value.contents).next()?.contents)
 }
 
 struct Element<'a> {

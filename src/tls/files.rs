@@ -14,7 +14,7 @@ use tokio_rustls::rustls::{
 };
 use webpki::EndEntityCert;
 
-use crate::{causes, keys};
+use crate::{causes, certificate::Certificate, keys};
 
 /// How often the files are compared with those in use. Notifications of the file system would miss secrets that
 /// Kubernetes replaces.
@@ -106,9 +106,16 @@ impl TlsFiles {
     }
 
     pub(crate) fn parse(&self, contents: &Contents) -> Result<Credentials, TlsError> {
-        // Releases skip a block that does not start a line. If such a block is unusable, a node must still start.
-        self.parse_with(contents, pem::separate_blocks)
-            .or_else(|error| self.parse_with(contents, <[u8]>::to_vec).or(Err(error)))
+        // Releases skip a block that does not start a line. A node must still start if such a block is unusable, or if it is
+        // a former certificate before the present one.
+        let own = |parsed: &Credentials| parsed.certificate.as_ref()?.chain.first().cloned();
+        let separated = self.parse_with(contents, pem::separate_blocks);
+        match self.parse_with(contents, <[u8]>::to_vec) {
+            Ok(released) if separated.as_ref().ok().map(own) != Some(own(&released)) => {
+                Ok(released)
+            }
+            _ => separated,
+        }
     }
 
     fn parse_with(
@@ -119,6 +126,7 @@ impl TlsFiles {
         let mut roots = RootCertStore::empty();
         let mut warnings = Vec::new();
         let cas = certificates(&self.ca, &prepare(&contents.ca), &mut warnings)?;
+        warn_of_key_usages(&self.ca, &cas, 1, &mut warnings);
         for (ca, place) in cas.iter().zip(1..) {
             roots.add(ca.clone()).map_err(|error| {
                 let why = causes::describe_converted(&error).unwrap_or_else(|| error.to_string());
@@ -136,6 +144,7 @@ impl TlsFiles {
             None => None,
             Some(((path, key_path), (chain, key))) => {
                 let chain = certificates(path, &prepare(chain), &mut warnings)?;
+                warn_of_key_usages(path, &chain, 2, &mut warnings);
                 let (key, signer) =
                     keys::parse(&prepare(key)).map_err(|why| unusable(key_path, &why))?;
                 keys::check_chain(&chain, &*signer).map_err(|why| unusable(path, &why))?;
@@ -154,6 +163,25 @@ impl TlsFiles {
     pub(crate) fn certificate_error(&self, why: &str) -> TlsError {
         let path = self.certificate.as_ref().map_or(&self.ca, |(path, _)| path);
         unusable(path, why)
+    }
+}
+
+/// Releases accept these certificates, so this is no error. `first_ca` counts from 1.
+fn warn_of_key_usages(
+    path: &Path,
+    certificates: &[CertificateDer<'_>],
+    first_ca: usize,
+    warnings: &mut Vec<String>,
+) {
+    for (der, place) in certificates.iter().zip(1..) {
+        let certificate = Certificate::parse(der);
+        if let Some(usage) = certificate.and_then(|it| it.missing_key_usage(place >= first_ca)) {
+            warnings.push(format!(
+                "{}: the key usage of certificate {place} lacks {usage}; fencepost does not enforce this, but other \
+                 clients may refuse it",
+                path.display()
+            ));
+        }
     }
 }
 

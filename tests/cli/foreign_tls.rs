@@ -105,6 +105,23 @@ async fn a_refused_chain_gets_its_cause_and_the_rule() {
             10,
             "CA:FALSE",
         ),
+        (
+            "CA=keyUsage=critical,digitalSignature chain; check n",
+            0,
+            "certificate 2 lacks keyCertSign",
+        ),
+        (
+            "OWN=keyUsage=keyEncipherment chain; check n",
+            0,
+            "certificate 1 lacks digitalSignature",
+        ),
+        // Releases skip the indented certificate, which has the same key and another CA.
+        (
+            "chain; old=$(openssl x509 <n.pem | sed 's/^/ /'); key sub; chain; new=$(<n.pem)
+             printf '%s\n' \"$old\" \"$new\" >n.pem; check n",
+            0,
+            "only 2 of its certificates",
+        ),
         (&strict_root, 0, "CA 1 has a critical extension"),
     ];
     expect(&own, CHAIN, &cases).await;

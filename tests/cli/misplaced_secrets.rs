@@ -4,7 +4,7 @@ use std::{fs, path::Path};
 
 use fencepost::{Client, Options};
 use fencepost_server::config::{Config, Sources, settings::SETTINGS};
-use fencepost_testing::{running::PATIENCE, scratch, waiting::eventually};
+use fencepost_testing::{nodes::Cluster, running::PATIENCE, scratch, waiting::eventually};
 
 use crate::typed_input::{run, secured_node};
 
@@ -144,11 +144,25 @@ async fn a_failed_reload_logs_no_token() {
 }
 
 #[tokio::test]
-async fn the_log_hides_a_token_in_any_message() {
+async fn a_refusal_and_its_log_line_hide_a_token() {
     let (cluster, export) = secured_node().await;
-    let script = format!("{export}; fencepost guard high-water fencepost_{DIGITS}");
-    run(cluster.layout.dir(), &script).await;
+    let script = format!("{export}; fencepost guard high-water fencepost_{DIGITS} --output json");
+    let json = run(cluster.layout.dir(), &script).await.stdout;
+    assert!(json.contains("denied") && !json.contains(DIGITS), "{json}");
     let line = cluster.wait_for_warning(1, "refused a call").await;
     assert!(line.contains("fencepost_<hidden>"), "{line}");
     assert!(!cluster.read_log(1).contains(DIGITS));
+}
+
+#[tokio::test]
+async fn the_log_hides_a_token_in_a_valid_setting() {
+    let mut cluster = Cluster::new(1).await;
+    cluster.use_tls();
+    let file = cluster.layout.dir().join(format!("fencepost_{DIGITS}"));
+    fs::write(&file, "[unused]").unwrap();
+    let arguments = cluster.initial_member_args(1).into_iter();
+    let arguments = arguments.map(|it| it.replace("access.toml", &format!("fencepost_{DIGITS}")));
+    cluster.start_with(1, &Vec::from_iter(arguments));
+    let line = cluster.wait_for_warning(1, "has no effect").await;
+    assert!(line.contains("fencepost_<hidden>"), "{line}");
 }

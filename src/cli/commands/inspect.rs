@@ -53,7 +53,7 @@ pub(crate) async fn run(args: Args, caller: Caller, has_tls: bool) -> exit::Comm
         let holders = list_slot_holders(&caller, name).await.map_err(report)?;
         let note = semaphore_note(name, &holders);
         let text = format!(
-            "You may read only the resources below {}.\n\n{}",
+            "You may not read {} itself.\n\n{}",
             quote(name.as_str()),
             note.as_deref()
                 .unwrap_or("If it is a semaphore, all its slots are free.")

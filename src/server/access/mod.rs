@@ -17,6 +17,7 @@ use std::{
 };
 
 use authorization::Authorization;
+use fencepost_core::secrets::hide_certain;
 use fencepost_proto::failure::{Failure, Reason};
 use http::HeaderMap;
 use tokio::sync::watch;
@@ -261,10 +262,10 @@ fn missing_right(caller: &Caller, needed: Permission<'_>) -> Failure {
         }
         Scope::Prefix(_) | Scope::Cluster => {
             let entries: Vec<_> = caller.read.iter().chain(&caller.hold).collect();
-            fencepost_core::secrets::hide_certain(&format!("only has {entries:?}"))
+            format!("only has {entries:?}")
         }
     };
     let message =
         format!("`{name}` may not {key} {scope}: its section of the access file {remedy}");
-    Failure::new(Reason::PermissionDenied, message)
+    Failure::new(Reason::PermissionDenied, hide_certain(&message))
 }

@@ -31,6 +31,7 @@ async fn burst(mut channel: Channel, token: Option<&str>, is_grpc: bool) -> Vec<
             Bytes::from(r#"{"resource": "r"}"#),
         ),
     };
+    #[expect(clippy::async_yields_async, reason = "the response is awaited later")]
     let mut send = async |request: http::request::Builder, body: Body| {
         poll_fn(|context| channel.poll_ready(context))
             .await
