@@ -147,6 +147,9 @@ def find_faults(row: Row, nodes: list[str]) -> list[str]:
     messages: dict[int, str | None] = {}
     clients: list[Callable[[str, str, Row, bytes], tuple[int, str]]] = [by_curl, by_httpx]
     for send, node, version in itertools.product(clients, nodes, ["1.1", "2"]):
+        if (send, version) == (by_httpx, "2") and len(row.body) > 1 << 20:
+            # httpx ignores the response and the reset while it waits for flow control, and never returns.
+            continue
         name = uuid.uuid4().hex
         body = acquire(node, name) if row.body == "LEASE" else row.body.replace("NEW", name)
         status, text = send(node, version, row, body.encode())
