@@ -1,0 +1,16 @@
+# shellcheck shell=bash
+# The releases with which the subcommand `api` of each client compares its public API.
+
+# shellcheck disable=SC2034 # Used by the scripts that source this file.
+readonly client_releases=(1d1e29cdc0cc2a40e43d2ac462f390a5272f564d 17cd6728cb6501011a7c153bba166b3174cb8ead)
+releases_repository=$(cd "$(dirname "${BASH_SOURCE[0]}")/../.." && pwd)
+
+# extract_release COMMIT DIRECTORY PATH...: the paths are relative to the top of the repository, and stay so in DIRECTORY.
+extract_release() {
+    git -C "$releases_repository" cat-file -e "$1^{commit}" || {
+        echo "commit $1 is missing; run 'git fetch --unshallow'" >&2
+        return 1
+    }
+    mkdir -p "$2"
+    git -C "$releases_repository" archive "$1" "${@:3}" | tar -x -C "$2"
+}
