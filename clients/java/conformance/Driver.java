@@ -11,12 +11,14 @@ import fencepost.client.CallFailedException;
 import fencepost.client.ClientClosedException;
 import fencepost.client.ClientOptions;
 import fencepost.client.CurrentHolder;
+import fencepost.client.Event;
 import fencepost.client.FencepostClient;
 import fencepost.client.HoldOptions;
 import fencepost.client.Holders;
 import fencepost.client.Lease;
 import fencepost.client.LeaseGroup;
 import fencepost.client.LeaseLostException;
+import fencepost.client.Listener;
 import fencepost.client.LockState;
 import fencepost.client.MemoryCluster;
 import fencepost.client.NotAcquiredException;
@@ -39,6 +41,8 @@ import java.util.concurrent.ExecutionException;
 import java.util.concurrent.ExecutorService;
 import java.util.concurrent.Executors;
 import java.util.concurrent.Future;
+import java.util.concurrent.Semaphore;
+import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.concurrent.atomic.AtomicLong;
 
 /** Lets the conformance suite use the client: one JSON command or event a line. */
@@ -62,8 +66,14 @@ public final class Driver {
 
   /** Runs commands until the input ends. */
   public static void main(String[] arguments) {
-    var memory = List.of(arguments).contains("--memory") ? new MemoryCluster() : null;
+    List<String> flags = List.of(arguments);
+    var memory = flags.contains("--memory") ? MemoryCluster.isolated() : null;
     var options = ClientOptions.fromEnv();
+    if (flags.contains("--events")) {
+      options.listener(Driver::print);
+    } else if (flags.contains("--stuck-listener")) {
+      options.listener(stuckListener());
+    }
     try (var client = memory == null ? FencepostClient.create(options) : memory.client(options)) {
       var driver = new Driver(client, memory);
       OUT.println(JSON.toJson(new HashMap<>(Map.of("event", "ready"))));
@@ -73,6 +83,31 @@ public final class Driver {
           .forEach(line -> driver.dispatch(JsonParser.parseString(line).getAsJsonObject()));
     }
     System.exit(0);
+  }
+
+  private static void print(Event event) {
+    var line = new JsonObject();
+    line.addProperty("event", "heard");
+    line.addProperty("id", "listener");
+    line.addProperty("kind", event.kind().toString());
+    line.addProperty("resource", event.resource());
+    line.addProperty("token", event.token() == 0 ? null : Long.toString(event.token()));
+    line.addProperty("duration_ms", event.duration().toMillis());
+    line.addProperty("ttl_ms", event.ttl().toMillis());
+    line.addProperty("node", event.node());
+    line.addProperty("error", event.error() != null);
+    OUT.println(line);
+  }
+
+  /** Returns a listener that throws at the first event, and never finishes the second. */
+  private static Listener stuckListener() {
+    var hasThrown = new AtomicBoolean();
+    return event -> {
+      if (!hasThrown.getAndSet(true)) {
+        throw new IllegalStateException("the listener fails on purpose");
+      }
+      new Semaphore(0).acquireUninterruptibly();
+    };
   }
 
   private void dispatch(JsonObject fields) {

@@ -42,7 +42,7 @@ class TestTransactionTest {
     var fixture = new Account();
     fixture.id = 2;
     Account account = accounts.save(fixture);
-    try (var cluster = new MemoryCluster();
+    try (var cluster = MemoryCluster.isolated();
         LeaseGroup group = cluster.client().holdAll(List.of("accounts/1", "accounts/2"))) {
       guard.fenced(group, () -> account.balance += 1);
       guard.raiseMark(group.lease("accounts/2"));

@@ -38,7 +38,7 @@ final class Cleanup {
   /** Shared by the probing jobs, so that the timeout grows for a slow node. */
   private final Backoff outageBackoff = new Backoff(Transport.ATTEMPT_MS);
 
-  private Deadline nextWarning = Deadline.after(0);
+  private final RateLimit lateWarnings = new RateLimit(WARNING_INTERVAL_MS);
   private int threads;
   private int failed;
   private boolean inOutage;
@@ -212,8 +212,7 @@ final class Cleanup {
         giveUp(job, job.failure);
       } else if (!job.warned
           && job.end.elapsedMs() >= transport.timeoutMs
-          && nextWarning.hasPassed()) {
-        nextWarning = Deadline.after(WARNING_INTERVAL_MS);
+          && lateWarnings.allows()) {
         transport.warnings.add(
             "cannot release " + job.resource + " yet; retrying in the background: " + job.failure);
         job.warned = true;

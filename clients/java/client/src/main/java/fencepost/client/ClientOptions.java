@@ -40,6 +40,7 @@ public final class ClientOptions {
   Path certificate;
   Path key;
   Path accessTokenFile;
+  Listener listener;
 
   private ClientOptions() {}
 
@@ -153,6 +154,15 @@ public final class ClientOptions {
   /** Identifies the client by the access token in this file. Needs {@link #ca}. */
   public ClientOptions accessTokenFile(Path file) {
     accessTokenFile = required("accessTokenFile", file);
+    return this;
+  }
+
+  /**
+   * Sets the one listener for the client's events. It runs on a separate thread, and cannot delay a
+   * renewal. If it is 65,536 events behind, the client drops new ones.
+   */
+  public ClientOptions listener(Listener listener) {
+    this.listener = required("listener", listener);
     return this;
   }
 

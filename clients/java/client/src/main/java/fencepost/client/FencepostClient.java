@@ -40,7 +40,11 @@ public final class FencepostClient implements AutoCloseable {
     try {
       transport.threads.startReserve();
       keeper.start();
+      if (transport.events != null) {
+        transport.events.start();
+      }
     } catch (RuntimeException | Error e) {
+      keeper.close();
       transport.close();
       throw e;
     }
@@ -78,9 +82,16 @@ public final class FencepostClient implements AutoCloseable {
    */
   public Lease hold(String resource, HoldOptions options)
       throws NotAcquiredException, InterruptedException {
+    return holdOne(resource, options, false);
+  }
+
+  private Lease holdOne(String resource, HoldOptions options, boolean isElection)
+      throws NotAcquiredException, InterruptedException {
     Sequencer.checkResource(resource);
     return acquire(
+        List.of(resource),
         options,
+        isElection,
         hold -> {
           Lease lease = new Acquisition(hold, resource, options).run();
           // Counting from the request lets a TTL that equals the maximum do without renewals.
@@ -115,7 +126,11 @@ public final class FencepostClient implements AutoCloseable {
   public Lease holdSlot(String resource, int slots, HoldOptions options)
       throws NotAcquiredException, InterruptedException {
     SlotSearch.check(resource, slots);
-    return acquire(options, hold -> new SlotSearch(hold, resource, slots, options).run());
+    return acquire(
+        List.of(resource),
+        options,
+        false,
+        hold -> new SlotSearch(hold, resource, slots, options).run());
   }
 
   /** Acquires the locks of several resources if all are free. */
@@ -140,28 +155,52 @@ public final class FencepostClient implements AutoCloseable {
   public LeaseGroup holdAll(Collection<String> resources, HoldOptions options)
       throws NotAcquiredException, InterruptedException {
     List<String> sorted = GroupAcquisition.sorted(resources);
-    return acquire(options, hold -> new GroupAcquisition(hold, sorted, options).run());
+    return acquire(
+        sorted, options, false, hold -> new GroupAcquisition(hold, sorted, options).run());
   }
 
   private interface Acquirer<T> {
     T run(Hold hold) throws NotAcquiredException, InterruptedException;
   }
 
-  /** Runs one hold under a new holder name. Closing the client waits for it. */
-  private <T> T acquire(HoldOptions options, Acquirer<T> acquirer)
+  /**
+   * Runs a hold under a new holder name, and reports its outcome. Closing the client waits for it.
+   * An election starts again after the longest wait of the protocol, and after an outage.
+   */
+  private <T> T acquire(
+      List<String> resources, HoldOptions options, boolean isElection, Acquirer<T> acquirer)
       throws NotAcquiredException, InterruptedException {
     required("options", options).check();
-    var hold = new Hold(transport, keeper, cleanup, Identities.holder(holderStart));
-    acquiring.add(hold);
-    try {
-      return acquirer.run(hold);
-    } catch (NotAcquiredException | InterruptedException | RuntimeException | Error e) {
-      hold.abandon(e);
-      throw e;
-    } finally {
-      acquiring.remove(hold);
-      hold.done.countDown();
+    Events events = transport.events;
+    long startNanos = events == null ? 0 : System.nanoTime();
+    while (true) {
+      var hold = new Hold(transport, keeper, cleanup, Identities.holder(holderStart));
+      acquiring.add(hold);
+      try {
+        T result = acquirer.run(hold);
+        if (events != null) {
+          hold.emitAcquired(startNanos);
+        }
+        return result;
+      } catch (NotAcquiredException | InterruptedException | RuntimeException | Error e) {
+        hold.abandon(e);
+        if (isElection && isTemporary(e)) {
+          continue;
+        }
+        if (events != null) {
+          events.notAcquired(resources, System.nanoTime() - startNanos, e);
+        }
+        throw e;
+      } finally {
+        acquiring.remove(hold);
+        hold.done.countDown();
+      }
     }
+  }
+
+  private static boolean isTemporary(Throwable outcome) {
+    return outcome instanceof NotAcquiredException
+        || (outcome instanceof CallFailedException failure && failure.isRetryable());
   }
 
   /**
@@ -175,16 +214,10 @@ public final class FencepostClient implements AutoCloseable {
   /** Like {@link #elect(String)}, with options. It ignores their wait. */
   public Lease elect(String resource, HoldOptions options) throws InterruptedException {
     required("options", options);
-    while (true) {
-      try {
-        return hold(resource, options.withWait(Duration.ofMillis(Limits.DAY_MS)));
-      } catch (NotAcquiredException e) {
-        // The longest wait of the protocol has ended, so join the queue again.
-      } catch (CallFailedException e) {
-        if (!e.isRetryable()) {
-          throw e;
-        }
-      }
+    try {
+      return holdOne(resource, options.withWait(Duration.ofMillis(Limits.DAY_MS)), true);
+    } catch (NotAcquiredException e) {
+      throw new AssertionError("an election has no time limit", e);
     }
   }
 
@@ -205,7 +238,8 @@ public final class FencepostClient implements AutoCloseable {
    * minimum hold. Stop your work first.
    *
    * <p>It waits for about one timeout at most, also on an interrupted thread. It then logs a
-   * warning for each resource that may still be locked.
+   * warning for each resource that may still be locked. A listener gets one more second for its
+   * events.
    */
   @Override
   public void close() {
@@ -221,6 +255,9 @@ public final class FencepostClient implements AutoCloseable {
       cleanup.close();
       transport.close();
       keeper.close();
+    }
+    if (transport.events != null) {
+      transport.events.close(); // outside the monitor, because the listener may call this method
     }
     transport.warnings.flush();
   }

@@ -53,6 +53,11 @@ final class Hold {
     }
   }
 
+  /** Tells the listener of the caller's leases. A queue lock is no longer among them. */
+  void emitAcquired(long startNanos) {
+    leases.forEach(lease -> lease.emitAcquired(startNanos));
+  }
+
   /** Releases all leases after a failure, and waits briefly for the cleanup. */
   void abandon(Throwable failure) {
     // This loop needs no memory. If the rest fails, the keeper releases the leases.

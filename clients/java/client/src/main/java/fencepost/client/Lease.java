@@ -4,6 +4,7 @@ import static fencepost.guard.InvalidArgumentException.required;
 import static java.util.concurrent.TimeUnit.MILLISECONDS;
 
 import com.fasterxml.jackson.annotation.JsonProperty;
+import fencepost.client.Event.Kind;
 import fencepost.guard.FencingTokens;
 import fencepost.guard.Sequencer;
 import fencepost.v1.IssuerOuterClass.Ended;
@@ -42,9 +43,6 @@ public final class Lease implements AutoCloseable, FencingTokens {
   /** Whether the keeper has a renewal in progress. */
   transient volatile boolean renewing;
 
-  /** Why renewals have failed since the last success, or null. */
-  transient volatile CallFailedException renewalFailure;
-
   private final transient Transport transport;
   private final transient LeaseKeeper keeper;
   private final transient Cleanup cleanup;
@@ -67,6 +65,13 @@ public final class Lease implements AutoCloseable, FencingTokens {
   /** When the keeper begins the cleanup, or null. */
   private transient Deadline giveUpAt;
 
+  /** Why renewals have failed since the last success, or null. */
+  private transient CallFailedException renewalFailure;
+
+  /** Whether a listener has got ACQUIRED, but not yet LOST or RELEASED. */
+  private transient boolean emitsEvents;
+
+  private transient long acquiredNanos;
   private transient CleanupJob job;
   private transient String lossReason;
   private transient boolean closed;
@@ -167,6 +172,11 @@ public final class Lease implements AutoCloseable, FencingTokens {
           return RenewRequest.newBuilder().addItems(grant).build();
         };
     var call = new Call<>(Rpc.RENEW, request, Deadline.after(transport.timeoutMs));
+    call.retry =
+        failure -> {
+          renewalFailed(failure);
+          return failure.isRetryable();
+        };
     var reply = transport.run(call.urgent(LeaseKeeper.attemptMs(ttlMs)));
     synchronized (state) {
       renewed(LeaseKeeper.outcome(reply.response(), 0), reply.sent());
@@ -269,6 +279,7 @@ public final class Lease implements AutoCloseable, FencingTokens {
         }
       } finally {
         closed = true;
+        emitEnd();
       }
       return true;
     }
@@ -315,6 +326,7 @@ public final class Lease implements AutoCloseable, FencingTokens {
   /** Returns the cleanup of a lease that has ended. Only the first call adds it to the queue. */
   CleanupJob giveUp() {
     synchronized (state) {
+      emitEnd();
       if (job == null) {
         job = cleanup.add(CleanupJob.release(grant, keepUntil, cleanupMs));
       }
@@ -388,8 +400,47 @@ public final class Lease implements AutoCloseable, FencingTokens {
       if (!outcome.hasRenewed()) {
         lose(describe(outcome.getEnded()));
       } else if (isHeld() && sent.nanos() - validity.start().nanos() > 0) {
+        Interval previous = validity;
         validity = next;
         renewalFailure = null;
+        emitRenewal(Kind.RENEWED, previous, null);
+      }
+    }
+  }
+
+  void renewalFailed(CallFailedException failure) {
+    synchronized (state) {
+      renewalFailure = failure;
+      emitRenewal(Kind.RENEWAL_FAILED, validity, failure);
+    }
+  }
+
+  /** Starts the events of this lease. Its monitor keeps them in order. */
+  void emitAcquired(long startNanos) {
+    synchronized (state) {
+      acquiredNanos = System.nanoTime();
+      transport.events.ofLease(Kind.ACQUIRED, this, acquiredNanos - startNanos, null);
+      emitsEvents = true;
+      emitEnd();
+    }
+  }
+
+  private void emitRenewal(Kind kind, Interval left, Throwable error) {
+    if (emitsEvents) {
+      transport.events.ofLease(kind, this, MILLISECONDS.toNanos(Math.max(left.safeMs(), 0)), error);
+    }
+  }
+
+  /** Emits the last event, if the lease has ended. */
+  private void emitEnd() {
+    if (emitsEvents && (closed || lossReason != null)) {
+      try {
+        var loss = lossReason == null ? null : new LeaseLostException(resource, lossReason);
+        Kind kind = loss == null ? Kind.RELEASED : Kind.LOST;
+        transport.events.ofLease(kind, this, System.nanoTime() - acquiredNanos, loss);
+        emitsEvents = false;
+      } catch (OutOfMemoryError e) {
+        // Closing must work with a full heap. The next tick, or giveUp, tries again.
       }
     }
   }
@@ -404,6 +455,7 @@ public final class Lease implements AutoCloseable, FencingTokens {
   }
 
   private void notifyHolder() {
+    emitEnd();
     while (lossReason != null && !callbacks.isEmpty() && report(callbacks.get(0), lossReason)) {
       callbacks.remove(0);
     }

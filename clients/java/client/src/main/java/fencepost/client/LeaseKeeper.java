@@ -190,7 +190,7 @@ final class LeaseKeeper {
     var call = new Call<>(Rpc.RENEW, () -> request(batch), Deadline.after(ttls.getMax()));
     call.retry =
         failure -> {
-          batch.forEach(lease -> lease.renewalFailure = failure);
+          batch.forEach(lease -> lease.renewalFailed(failure));
           return !isDeniedInPart(failure, batch);
         };
     try {

@@ -6,13 +6,15 @@ import fencepost.guard.Sequencer;
 import java.util.List;
 import java.util.Optional;
 import java.util.concurrent.CopyOnWriteArrayList;
+import java.util.concurrent.atomic.AtomicLong;
+import java.util.function.LongSupplier;
 
 /**
  * A cluster for tests, without sockets. Its clients are ordinary ones, which compete for its locks.
  * Leases and waits take real time. All methods are thread-safe.
  *
  * <pre>{@code
- * try (var cluster = new MemoryCluster()) {
+ * try (var cluster = MemoryCluster.isolated()) {
  *   cluster.occupy("reports");
  *   assertThrows(NotAcquiredException.class, () -> cluster.client().hold("reports"));
  * }
@@ -22,18 +24,58 @@ public final class MemoryCluster implements AutoCloseable {
   /** A client needs an address, but never connects to this one. */
   private static final List<String> ENDPOINTS = List.of("0.0.0.0:0");
 
+  // Clusters share these, so that a test database accepts the tokens of each later one. Real tokens
+  // start at the wall clock in microseconds, so isolated ones are 54 years behind them.
+  private static final LongSupplier CLOCK_TOKENS = tokens(0);
+  private static final LongSupplier ISOLATED_TOKENS = tokens(1_700_000_000_000_000L);
+
   private final MemoryNode node;
   private final List<FencepostClient> clients = new CopyOnWriteArrayList<>();
 
-  /** Creates a cluster with the issuer {@code fencepost}. */
+  /**
+   * Creates a cluster with the issuer {@code fencepost}.
+   *
+   * @deprecated Its tokens make those of a real cluster stale. Use {@link #isolated()}.
+   */
+  @Deprecated
   public MemoryCluster() {
     this("fencepost");
   }
 
-  /** Creates a cluster with the issuer that your guards require. */
+  /**
+   * Creates a cluster with the issuer that your guards require.
+   *
+   * @deprecated Its tokens make those of a real cluster stale. Use {@link #isolated(String)}.
+   */
+  @Deprecated
   public MemoryCluster(String issuer) {
+    this(issuer, CLOCK_TOKENS);
+  }
+
+  private MemoryCluster(String issuer, LongSupplier tokens) {
     new Sequencer(1, "r", Optional.of(required("issuer", issuer))); // checks the name
-    node = new MemoryNode(issuer);
+    node = new MemoryNode(issuer, tokens);
+  }
+
+  /**
+   * Creates a cluster with the issuer {@code memory}. Its tokens are lower than all real ones, so a
+   * test cannot make real holders stale.
+   */
+  public static MemoryCluster isolated() {
+    return isolated("memory");
+  }
+
+  /** Like {@link #isolated()}, with the issuer that your guards require. */
+  public static MemoryCluster isolated(String issuer) {
+    return new MemoryCluster(issuer, ISOLATED_TOKENS);
+  }
+
+  private static LongSupplier tokens(long offsetMicros) {
+    var last = new AtomicLong();
+    return () -> {
+      long floor = System.currentTimeMillis() * 1_000 - offsetMicros;
+      return last.updateAndGet(token -> Math.max(token + 1, floor));
+    };
   }
 
   /** Returns a new client. */
@@ -41,11 +83,12 @@ public final class MemoryCluster implements AutoCloseable {
     return client(ClientOptions.defaults());
   }
 
-  /** Returns a new client with the holder name and the timeout of the options. */
+  /** Returns a new client with the holder name, the timeout and the listener of the options. */
   public FencepostClient client(ClientOptions options) {
     var own = ClientOptions.defaults();
     own.holder = required("options", options).holder;
     own.timeoutMs = options.timeoutMs;
+    own.listener = options.listener;
     own.singleCalls = true;
     var client =
         new FencepostClient(own, ENDPOINTS, (endpoint, address) -> new MemoryChannel(node));

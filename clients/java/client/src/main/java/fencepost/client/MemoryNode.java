@@ -34,15 +34,12 @@ import java.util.List;
 import java.util.Map;
 import java.util.Set;
 import java.util.concurrent.CompletableFuture;
-import java.util.concurrent.atomic.AtomicLong;
 import java.util.function.Consumer;
 import java.util.function.LongConsumer;
+import java.util.function.LongSupplier;
 
 /** The locking rules of a {@link MemoryCluster}, for the requests that this client makes. */
 final class MemoryNode {
-  /** Shared, so that a test database accepts the tokens of each later cluster. */
-  private static final AtomicLong LAST_TOKEN = new AtomicLong();
-
   /** How often to look for expired leases and waits while a call is open. */
   private static final long TICK_MS = 10;
 
@@ -57,12 +54,14 @@ final class MemoryNode {
   }
 
   private final ResponseHeader header;
+  private final LongSupplier tokens;
   private final Map<String, Lock> locks = new HashMap<>();
   private final Map<Consumer<Object>, String> watches = new HashMap<>();
   private final Set<Long> revoked = new HashSet<>();
   private boolean ticking;
 
-  MemoryNode(String issuer) {
+  MemoryNode(String issuer, LongSupplier tokens) {
+    this.tokens = tokens;
     String id = HexFormat.of().formatHex(Identities.requestId().toByteArray());
     header = ResponseHeader.newBuilder().setClusterId(id).setIssuer(issuer).build();
   }
@@ -232,8 +231,7 @@ final class MemoryNode {
   }
 
   private Granted.Builder grant(Lock lock, AcquireRequest request) {
-    long clockMicros = MILLISECONDS.toMicros(System.currentTimeMillis());
-    long token = LAST_TOKEN.updateAndGet(last -> Math.max(last + 1, clockMicros));
+    long token = tokens.getAsLong();
     lock.request = request;
     lock.grant =
         Grant.newBuilder()

@@ -35,6 +35,11 @@ final class Transport {
   final long timeoutMs;
   final Threads threads;
   final Warnings warnings;
+
+  /** Null without a listener. */
+  final Events events;
+
+  private final AnsweringNode answering;
   private final InstantSource wallClock;
   private final boolean singleCalls;
   private final Router router;
@@ -43,7 +48,7 @@ final class Transport {
   private final CallLimit cleanupLimit = new CallLimit();
   private final Context.CancellableContext untilClosing = Context.ROOT.withCancellation();
   private final CountDownLatch closing = new CountDownLatch(1);
-  private Deadline nextWarning = Deadline.after(0);
+  private final RateLimit failureWarnings = new RateLimit(WARNING_INTERVAL_MS);
 
   Transport(ClientOptions options, List<String> endpoints, Channels channels) {
     timeoutMs = options.timeoutMs;
@@ -51,6 +56,8 @@ final class Transport {
     singleCalls = options.singleCalls;
     threads = new Threads(options.threadFactory);
     warnings = new Warnings(threads);
+    events = options.listener == null ? null : new Events(options.listener, warnings);
+    answering = new AnsweringNode(events);
     cluster = new KnownCluster(options.clusterId);
     router = new Router(endpoints, channels, options.resolver, threads);
     discovery = new Discovery(cluster, router, threads);
@@ -75,7 +82,7 @@ final class Transport {
           if (call.deadline.hasPassed()) {
             throw failure;
           }
-          if (call.warning.hasPassed() && mayWarn()) {
+          if (call.warning.hasPassed() && failureWarnings.allows()) {
             warnings.add("a call keeps failing; retrying: " + failure.getMessage());
           }
         }
@@ -137,15 +144,6 @@ final class Transport {
     }
   }
 
-  /** Allows one warning in each interval, however many calls fail. */
-  private synchronized boolean mayWarn() {
-    boolean due = nextWarning.hasPassed();
-    if (due) {
-      nextWarning = Deadline.after(WARNING_INTERVAL_MS);
-    }
-    return due;
-  }
-
   /** Sends the request, and leaves the limit, if the call has entered one. */
   private <Q, R> Reply<R> send(Context context, Node node, Call<Q, R> call, CallLimit limit)
       throws InterruptedException {
@@ -175,7 +173,9 @@ final class Transport {
         throw new CallFailedException(
             Status.UNAVAILABLE, node + " is not part of cluster " + cluster.id());
       }
-      router.answered(node, header);
+      if (answering.accept(node, attempt.startNanos)) {
+        router.answered(node, header);
+      }
       return new Reply<>(response, sent);
     } catch (ExecutionException e) {
       var failure = CallFailedException.of(node, e.getCause());

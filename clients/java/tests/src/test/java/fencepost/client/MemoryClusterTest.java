@@ -14,7 +14,7 @@ import org.junit.jupiter.api.Timeout;
 
 @Timeout(120)
 class MemoryClusterTest {
-  private final MemoryCluster cluster = new MemoryCluster("test");
+  private final MemoryCluster cluster = MemoryCluster.isolated("test");
   private final FencepostClient client = cluster.client();
 
   @AfterEach
@@ -76,10 +76,27 @@ class MemoryClusterTest {
   }
 
   @Test
-  void tokensStartAtTheClockAndIncreaseAcrossClusters() {
+  @SuppressWarnings("deprecation")
+  void deprecatedClustersKeepTheirIssuerAndStartAtTheClock() throws Exception {
     long micros = System.currentTimeMillis() * 1_000;
+    try (var old = new MemoryCluster()) {
+      Lease first = old.client().hold("r");
+      assertEquals(Optional.of("fencepost"), first.sequencer().issuer());
+      assertTrue(first.token() >= micros && new MemoryCluster("prod").occupy("r") > first.token());
+    }
+    assertTrue(cluster.occupy("r") < micros, "the counters are separate");
+  }
+
+  @Test
+  void isolatedTokensAreBelowRealOnesAndIncreaseAcrossClusters() throws Exception {
+    long start = System.currentTimeMillis() * 1_000 - 1_700_000_000_000_000L;
     long first = cluster.occupy("r");
-    assertTrue(first >= micros && new MemoryCluster().occupy("r") > first);
+    assertTrue(start <= first && first < start + 3_600_000_000L);
+    try (var other = MemoryCluster.isolated()) {
+      Lease second = other.client().hold("r");
+      assertEquals(Optional.of("memory"), second.sequencer().issuer());
+      assertTrue(second.token() > first);
+    }
   }
 
   @Test

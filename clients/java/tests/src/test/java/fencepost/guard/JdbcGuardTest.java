@@ -85,7 +85,7 @@ class JdbcGuardTest {
 
   @Test
   void takesLeasesAndGroups() throws Exception {
-    try (var cluster = new MemoryCluster()) {
+    try (var cluster = MemoryCluster.isolated()) {
       Lease late = cluster.client().hold("b");
       late.close();
       LeaseGroup group = cluster.client().holdAll(List.of("b", "a"));

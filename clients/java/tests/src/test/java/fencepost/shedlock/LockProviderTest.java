@@ -253,7 +253,7 @@ class LockProviderTest {
 
   @Test
   void fakedClockEndsTheMinimumInMemory() throws Exception {
-    try (var memory = new MemoryCluster()) {
+    try (var memory = MemoryCluster.isolated()) {
       var own = new FencepostLockProvider(memory.client());
       SimpleLock lock = own.lock(configuration("r", HOUR, Duration.ofMinutes(5))).orElseThrow();
       assertTrue(own.lock(configuration("r", HOUR, Duration.ZERO)).isEmpty());
