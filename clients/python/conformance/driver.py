@@ -38,6 +38,32 @@ def announce(id: str, held: fencepost.Lease | fencepost.LeaseGroup) -> None:
         emit("held", id=id, holder=held.holder, headers=held.headers(), **name(held))
 
 
+def print_event(event: fencepost.Event) -> None:
+    emit(
+        "heard",
+        id="listener",
+        kind=event.kind,
+        resource=event.resource,
+        token=event.token and str(event.token),
+        duration_ms=round(event.duration * 1000),
+        ttl_ms=round(event.ttl * 1000),
+        node=event.node,
+        error=event.error is not None,
+    )
+
+
+class StuckListener:
+    """Raises at the first event, and never finishes the second."""
+
+    has_raised = False
+
+    def __call__(self, _: fencepost.Event) -> None:
+        if self.has_raised:
+            threading.Event().wait()
+        self.has_raised = True
+        raise RuntimeError("this listener fails on purpose")
+
+
 def options(ttl_ms, **fields):
     """Returns the arguments of a hold. A command may have fields for other kinds of hold."""
     names = [
@@ -320,12 +346,15 @@ def main():
     parser.add_argument("--async", dest="style", action="store_const", const=Tasks, default=Threads)
     parser.add_argument("--wrong", choices=FAULTS)
     parser.add_argument("--memory", action="store_true")
+    for flag, listener in {"--events": print_event, "--stuck-listener": StuckListener()}.items():
+        parser.add_argument(flag, dest="listener", action="store_const", const=listener)
     arguments = parser.parse_args()
     logging.basicConfig()
     if arguments.wrong:
         FAULTS[arguments.wrong]()
-    memory = MemoryCluster() if arguments.memory else None
-    client = memory.client() if memory else fencepost.Client()
+    memory = MemoryCluster.isolated() if arguments.memory else None
+    new_client = memory.client if memory else fencepost.Client
+    client = new_client(listener=arguments.listener)
     asyncio.run(serve(Driver(arguments.style(client), memory)))
 
 

@@ -80,14 +80,18 @@ class FakeCluster:
 
 
 class FakeNode(issuer_pb2_grpc.IssuerServicer, cluster_pb2_grpc.ClusterServicer):
-    def __init__(self, cluster, host="127.0.0.1", port=0):
+    def __init__(self, cluster, host="127.0.0.1", port=0, tls=None):
         self.cluster = cluster
         self.cluster_id = "a" * 32
         self.frozen = False
         self.server = grpc.server(ThreadPoolExecutor(16), options=[("grpc.so_reuseport", 0)])
         issuer_pb2_grpc.add_IssuerServicer_to_server(self, self.server)
         cluster_pb2_grpc.add_ClusterServicer_to_server(self, self.server)
-        self.host, self.port = host, self.server.add_insecure_port(f"{host}:{port}")
+        self.host = host
+        if tls:
+            self.port = self.server.add_secure_port(f"{host}:{port}", tls)
+        else:
+            self.port = self.server.add_insecure_port(f"{host}:{port}")
         self.address = f"{host}:{self.port}"
         self.server.start()
 

@@ -59,7 +59,7 @@ def test_access_token_needs_tls_and_stays_secret(tmp_path):
     ca, token = tmp_path / "ca.pem", tmp_path / "token"
     ca.write_text("-----BEGIN CERTIFICATE-----\n")
     token.write_bytes(b"\xef\xbb\xbfs3cret\r\n")
-    credentials = _settings.credentials(ca, None, None, token)
+    credentials = _settings.credentials(ca, None, None, token).current
     assert credentials.access_token == "s3cret"
     assert "s3cret" not in repr(credentials)
     with pytest.raises(InvalidArgumentError, match="invalid ca"):
@@ -82,7 +82,7 @@ def test_https_needs_a_ca_whose_parts_may_have_byte_order_marks(tmp_path: Path) 
     ca, part = tmp_path / "ca.pem", b"-----BEGIN CERTIFICATE-----\n"
     ca.write_bytes((b"\xef\xbb\xbf" + part) * 2)
     settings = Client("https://a:1/, ", ca=ca)._runtime._settings
-    assert (settings.endpoints, settings.credentials.ca) == (["a:1"], part * 2)
+    assert (settings.endpoints, settings.credentials.current.tls["ca"]) == (["a:1"], part * 2)
 
 
 @pytest.mark.parametrize(
@@ -99,7 +99,7 @@ def test_encrypted_key_is_named(tmp_path: Path, start: str) -> None:
 def test_blocks_of_a_bundle_need_not_start_a_line(tmp_path: Path, between: bytes) -> None:
     ca, block = tmp_path / "ca.pem", b"-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----"
     ca.write_bytes(block + between + block)
-    read = _settings.credentials(ca, None, None, None).ca
+    read = _settings.credentials(ca, None, None, None).current.tls["ca"]
     assert read.startswith(block + b"\n")
     assert read.endswith(b"\n" + block)
 

@@ -3,9 +3,9 @@ import subprocess
 import sys
 
 import pytest
-from fake_cluster import PATIENCE, TOKEN, eventually, fail
+from fake_cluster import PATIENCE, TOKEN, eventually, fail, hang
 
-from fencepost import CallFailedError, Client, LeaseLostError, _cluster, _nodes
+from fencepost import CallFailedError, Client, LeaseLostError, _cluster, _node, _nodes
 from fencepost._backoff import Backoff
 from fencepost._node import AttemptError, Code
 
@@ -18,6 +18,34 @@ def test_exhaustion_is_retried_only_after_the_time_that_the_node_names(cluster, 
     first, second = cluster.calls["Inspect"]
     assert second.time - first.time >= 0.2
     assert raised.value.code == 8
+
+
+def rate_limit(call):
+    call.abort(Code.RESOURCE_EXHAUSTED, "the limit of a proxy")
+
+
+def test_exhaustion_of_a_proxy_is_retried_also_in_the_cleanup(cluster, client):
+    cluster.script("Acquire", rate_limit)
+    cluster.script("Release", rate_limit)
+    with client.hold("r"):
+        pass
+    assert [request.attempt for request in cluster.requests("Acquire")] == [1, 2]
+    assert len(cluster.calls["Release"]) == 2
+
+
+def test_refused_probes_cancel_no_open_call(cluster, client, background, monkeypatch):
+    monkeypatch.setattr(_node, "PROBE_SECONDS", 0.02)
+    cluster.script("Acquire", hang)
+    cluster.script("Watch", hang)
+    background(client.elect("r").__enter__)
+    with client.holders("r") as holders:
+        next(holders)
+        cluster.await_calls("Acquire")
+        cluster.await_calls("Watch")
+        refusals = [rate_limit, fail("RESOURCE_EXHAUSTED"), fail("UNAUTHENTICATED")]
+        cluster.script("Status", *refusals, None)
+        eventually(lambda: not cluster.steps["Status"])
+    assert len(cluster.calls["Acquire"]) == len(cluster.calls["Watch"]) == 1
 
 
 def test_channel_whose_thread_cannot_start_blocks_neither_calls_nor_the_exit(cluster):

@@ -110,11 +110,19 @@ def test_admitted_token_costs_one_statement(db):
 
 
 def test_leases_and_groups_are_tokens(db, committed):
-    with MemoryCluster().client() as client, client.hold_all(["b", "a"]) as group:
+    with MemoryCluster.isolated().client() as client, client.hold_all(["b", "a"]) as group:
         write(db, group)
         write(db, group["a"])
-    marks = [(lease.resource, "fencepost", lease.token) for lease in group.values()]
+    marks = [(lease.resource, "memory", lease.token) for lease in group.values()]
     assert committed("fencing_marks") == marks
+
+
+def test_error_says_how_to_remove_the_mark_of_a_test(db):
+    with MemoryCluster.isolated().client() as client, client.hold("r") as lease:
+        write(db, lease)
+    with pytest.raises(ForeignTokenError, match=r'"memory"; if a test has left .* TRIGGER USER\)$'):
+        write(db, fence(5))
+    assert str(ForeignTokenError("memory", "prod")).endswith('"prod"')
 
 
 def test_configured_issuer_is_assumed_and_required(db, committed):

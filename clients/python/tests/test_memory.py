@@ -23,7 +23,7 @@ from fencepost.testing import MemoryCluster
 
 @pytest.fixture
 def memory():
-    return MemoryCluster()
+    return MemoryCluster.isolated()
 
 
 @pytest.fixture
@@ -36,7 +36,14 @@ def test_client_needs_neither_sockets_nor_variables(memory, monkeypatch):
     monkeypatch.setenv("FENCEPOST_CA", "missing")
     monkeypatch.setattr(socket, "socket", None)
     with memory.client() as client, client.hold("r") as lease:
-        assert lease.token < MemoryCluster().occupy("r")
+        assert lease.token < MemoryCluster.isolated().occupy("r")
+
+
+@pytest.mark.filterwarnings("error")
+def test_only_the_deprecated_constructor_resembles_a_real_cluster(client):
+    with MemoryCluster().client() as other, other.hold("r") as old, client.hold("r") as lease:
+        assert (old.issuer, lease.issuer) == ("fencepost", "memory")
+        assert old.token - lease.token == pytest.approx(1.7e15)
 
 
 def test_occupy_takes_a_lock_and_revoke_passes_it_to_the_waiter(memory, client, background):

@@ -66,7 +66,7 @@ def test_two_schedulers_whose_clocks_differ_run_the_example_once_a_period(start,
 
 
 def test_decorated_task_keeps_its_name_and_signature():
-    app, client = Celery(broker="memory://"), MemoryCluster().client()
+    app, client = Celery(broker="memory://"), MemoryCluster.isolated().client()
 
     @app.task(bind=True)
     @client.locked(lambda task, account: f"accounts/{account}")

@@ -69,7 +69,7 @@ def test_frozen_time_stops_neither_renewals_nor_timeouts(run, library, date, is_
             async with client.hold("frozen", wait=0.2):
                 pass
 
-        real, memory = fencepost.Client(), MemoryCluster().client()
+        real, memory = fencepost.Client(), MemoryCluster.isolated().client()
         with real, memory, real.hold("frozen", ttl=3), memory.hold("frozen", ttl=3):
             move(86_400)
             time.sleep(3.5)

@@ -242,7 +242,7 @@ def test_wrong_use():
 def test_both_forms_inside_a_test_case(db):
     class Case(TestCase):
         def runTest(self):  # noqa: N802
-            with MemoryCluster().client() as client:
+            with MemoryCluster.isolated().client() as client:
                 with client.hold("r") as old, fenced(old):
                     add(1)
                 with client.hold("r") as lease:

@@ -22,7 +22,7 @@ CAUSE = "take the lock outside the transaction"
 @pytest.fixture
 def client(monkeypatch: pytest.MonkeyPatch) -> Iterator[Client]:
     monkeypatch.setattr("fencepost._holding._DEADLOCK_SECONDS", 0.05)
-    cluster = MemoryCluster()
+    cluster = MemoryCluster.isolated()
     cluster.occupy("busy")
     with cluster.client() as client:
         yield client

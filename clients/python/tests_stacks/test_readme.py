@@ -183,7 +183,7 @@ def assert_keeps_the_contract(put, url="/accounts/1"):
 @only("sqlite")
 @pytest.mark.usefixtures("django_databases")
 def test_django_middleware(db):
-    names = run("FENCING_MIDDLEWARE", MIDDLEWARE=["django.middleware.csrf.CsrfViewMiddleware"])
+    names = run("MIDDLEWARE +=", MIDDLEWARE=["django.middleware.csrf.CsrfViewMiddleware"])
     settings = {name: value for name, value in names.items() if name.isupper()}
     routes = run("urlpatterns", Account=models.Account)["urlpatterns"]
     with override_settings(ROOT_URLCONF=(*routes, path("login", HttpResponse)), **settings):
@@ -194,6 +194,21 @@ def test_django_middleware(db):
             assert put("/accounts/01/?balance=8", headers=headers).status_code == status
         assert Client().post("/login").status_code == 200
     assert_has_fenced(db, 7)
+
+
+@only("sqlite")
+@pytest.mark.usefixtures("django_databases")
+def test_django_middleware_that_observes(db, caplog):
+    names = run("MIDDLEWARE +=", MIDDLEWARE=[])
+    settings = {name: value for name, value in names.items() if name.isupper()}
+    view = run("has_fence", **run("urlpatterns", Account=models.Account), **settings)["set_balance"]
+    with override_settings(ROOT_URLCONF=(path("<int:pk>", view, name="account"),), **settings):
+        for token, status in [(5, 200), (4, 409)]:
+            headers = fence(token, "accounts/1").headers()
+            assert Client().put("/1?balance=7", headers=headers).status_code == status
+        assert Client().put("/1?balance=8").status_code == 200
+    assert "missing token for /1" in caplog.text
+    assert_has_fenced(db, 8)
 
 
 @only("sqlite")

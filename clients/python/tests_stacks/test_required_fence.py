@@ -198,7 +198,11 @@ def test_recipe_of_the_readme(db: Database, fixture_file: str) -> None:
         with recipe["unfenced"]():
             call_command("loaddata", fixture_file)
         account = Account.objects.get(pk=3)
-        with MemoryCluster().client() as client, client.hold("accounts/3") as lease, fenced(lease):
+        with (
+            MemoryCluster.isolated().client() as client,
+            client.hold("accounts/3") as lease,
+            fenced(lease),
+        ):
             account.save()
         with pytest.raises(DatabaseError, match=REFUSAL):
             account.save()

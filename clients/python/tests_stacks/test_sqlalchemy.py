@@ -373,7 +373,7 @@ def test_second_database_needs_its_own_call(db, other, engine, has_read):
 
 @only("postgresql", "mysql")
 def test_both_forms_inside_the_transaction_of_a_test(db, engine):
-    with engine.connect() as connection, MemoryCluster().client() as client:
+    with engine.connect() as connection, MemoryCluster.isolated().client() as client:
         outer = connection.begin()
         session = Session(connection, join_transaction_mode="create_savepoint")
         with client.hold("r") as old, fenced(session, old):

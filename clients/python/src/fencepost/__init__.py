@@ -15,6 +15,7 @@ from ._errors import (
     LeaseLostError,
     NotAcquiredError,
 )
+from ._events import Event
 from ._lease import Lease
 from ._lease_group import LeaseGroup
 
@@ -23,6 +24,7 @@ __all__ = [
     "Client",
     "ClientClosedError",
     "CurrentHolder",
+    "Event",
     "FencepostError",
     "GroupHold",
     "Hold",

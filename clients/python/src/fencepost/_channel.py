@@ -22,6 +22,7 @@ from google.protobuf.message import DecodeError, Message
 from google.rpc import error_details_pb2, status_pb2
 
 from . import _clock
+from ._credentials import Credentials
 from ._errors import FencepostError
 from ._fork import gate, never_finalized
 from ._loop import complete
@@ -34,6 +35,7 @@ from .v1.issuer_pb2_grpc import IssuerStub
 _OPTIONS = (
     ("grpc.enable_retries", 0),
     ("grpc.enable_http_proxy", 0),
+    # Otherwise, a new channel could share the connection of the one that it replaces.
     ("grpc.use_local_subchannel_pool", 1),
     ("grpc.initial_reconnect_backoff_ms", 100),
     ("grpc.max_reconnect_backoff_ms", 1000),
@@ -56,8 +58,7 @@ class Channel(Connection):
         self._node = node
         self._channel: grpc.Channel | None = None
         self._methods: dict[str, Any] = {}
-        token = node.credentials and node.credentials.access_token
-        self._metadata = [("authorization", f"Bearer {token}")] if token else []
+        self._tls = node.credentials.tls if node.credentials else None
         # The calls whose end gRPC has not reported yet.
         self._calls: set[Any] = set()
         # Those of them that gRPC's thread has not seen end. Both threads change this set.
@@ -79,7 +80,7 @@ class Channel(Connection):
         self.retire()
 
     async def send(self, request: Message, timeout: float) -> Any:
-        began = _clock.monotonic()
+        began, credentials = _clock.monotonic(), self._node.credentials
         stays_open = isinstance(request, AcquireRequest) and request.wait_ms > 0
         was_sent = False
         try:
@@ -88,7 +89,7 @@ class Channel(Connection):
                 if call.code() is Code.OK:
                     break
                 if not call.cancelled():
-                    raise self._error(call)
+                    raise self._error(call, credentials)
                 # A fork has cancelled the call. That says nothing about the node.
                 was_sent = True
                 if isinstance(request, AcquireRequest):
@@ -124,6 +125,7 @@ class Channel(Connection):
         return call
 
     async def watch(self, request: WatchRequest, receive: Callable[[WatchResponse], None]) -> Any:
+        credentials = self._node.credentials
         while True:
             call = await self._start(request, None, True, asyncio.Future())
             try:
@@ -131,7 +133,7 @@ class Channel(Connection):
             finally:
                 was_open = call.cancel()
             if was_open or not call.cancelled():
-                raise self._error(call)
+                raise self._error(call, credentials)
 
     async def _read(self, call: Any, receive: Callable[[WatchResponse], None]) -> None:
         """Reads a stream to its end. This needs a thread, because gRPC's iterator blocks."""
@@ -168,10 +170,12 @@ class Channel(Connection):
                 raise AttemptError(f"{self._node}: the channel is being replaced", was_sent=False)
             method = self._method(request.DESCRIPTOR.name.removesuffix("Request"))
             timeout = None if deadline is None else deadline - _clock.monotonic()
+            token = self._node.credentials and self._node.credentials.access_token
+            metadata = [("authorization", f"Bearer {token}")] if token else []
             before = is_client_call.set(True)
             try:
                 begin = method if isinstance(request, WatchRequest) else method.future
-                call = begin(request, timeout, self._metadata, wait_for_ready=False)
+                call = begin(request, timeout, metadata, wait_for_ready=False)
             except (RuntimeError, MemoryError) as error:
                 # The thread may not have started. Such a channel stays in `never_finalized`.
                 self.is_retired = self.is_closed = True
@@ -211,22 +215,21 @@ class Channel(Connection):
                 spawn("fencepost-check", lambda: None)
             except RuntimeError as error:
                 raise AttemptError(f"{self._node}: {error}", was_sent=False) from None
-            target, credentials = f"dns:///{self._node.address}", self._node.credentials
+            target, tls = f"dns:///{self._node.address}", self._tls
             # TLS checks the certificate against the authority.
             options = [*_OPTIONS, ("grpc.default_authority", self._node.endpoint)]
-            if credentials is None:
+            if tls is None:
                 channel = grpc.insecure_channel(target, options)
             else:
-                tls = grpc.ssl_channel_credentials(
-                    credentials.ca, credentials.key, credentials.cert
-                )
-                channel = grpc.secure_channel(target, tls, options)
+                security = grpc.ssl_channel_credentials(tls["ca"], tls.get("key"), tls.get("cert"))
+                channel = grpc.secure_channel(target, security, options)
             self._channel = channel
             never_finalized.add(channel)
             self._methods = vars(IssuerStub(channel)) | vars(ClusterStub(channel))
         return self._methods[name]
 
-    def _error(self, call: Any) -> AttemptError:
+    def _error(self, call: Any, credentials: Credentials | None) -> AttemptError:
+        """Returns the error of a call, at whose start the node had `credentials`."""
         code, details, info = call.code(), call.details(), _error_info(call)
         if info is not None:
             self._received_at = _clock.monotonic()
@@ -234,7 +237,9 @@ class Channel(Connection):
         message = f"{self._node}: {code.name}: {details}"
         # A stream must not end, not even with OK.
         code = Code.UNAVAILABLE if code is Code.OK else code
-        return AttemptError(message, code, info, was_sent=was_sent)
+        current = self._node.credentials
+        is_old = current is not None and (current != credentials or current.tls != self._tls)
+        return AttemptError(message, code, info, was_sent=was_sent, had_old_credentials=is_old)
 
 
 def _error_info(call: Any) -> Mapping[str, str] | None:

@@ -8,8 +8,10 @@ from datetime import timedelta
 from typing import Any, Literal, NoReturn, ParamSpec, TypeVar, overload
 
 from . import _settings, _validate
+from ._credentials import File
 from ._decorator import current_lease, decorate
 from ._errors import InvalidArgumentError
+from ._events import Listener
 from ._group import GroupHold
 from ._hold import Hold, finish
 from ._holders import CurrentHolder, Holders
@@ -44,6 +46,7 @@ class Client:
     """A client of one cluster. Threads and event loops can share it. It connects at first use.
 
     An omitted argument is read from its variable, such as FENCEPOST_ENDPOINTS or FENCEPOST_CA.
+    The client uses changed files of credentials within 20 s.
 
     Args:
         endpoints: All nodes, as a list or as "host:port,host:port". The default is those of
@@ -55,6 +58,7 @@ class Client:
         cert: A PEM file with the certificate of this client.
         key: A PEM file with the private key of that certificate.
         access_token_file: A file with the access token of this client.
+        listener: Gets each `Event`, in order and in a separate thread. It must not be async.
     """
 
     def __init__(
@@ -64,10 +68,11 @@ class Client:
         timeout: float | timedelta | None = None,
         cluster_id: str | None = None,
         holder: str | None = None,
-        ca: _settings.File | None = None,
-        cert: _settings.File | None = None,
-        key: _settings.File | None = None,
-        access_token_file: _settings.File | None = None,
+        ca: File | None = None,
+        cert: File | None = None,
+        key: File | None = None,
+        access_token_file: File | None = None,
+        listener: Listener | None = None,
     ) -> None:
         credentials = _settings.credentials(ca, cert, key, access_token_file)
         settings = _settings.Settings(
@@ -76,11 +81,18 @@ class Client:
             _settings.cluster_id(cluster_id),
             credentials,
         )
-        self._open(settings, _settings.holder(holder), Transport())
+        self._open(settings, _settings.holder(holder), Transport(), listener)
 
-    def _open(self, settings: _settings.Settings, holder: str | None, transport: Transport) -> None:
+    def _open(
+        self,
+        settings: _settings.Settings,
+        holder: str | None,
+        transport: Transport,
+        listener: Listener | None,
+    ) -> None:
+        _validate.sync_function("listener", listener)
         self._holder = holder
-        self._runtime = Runtime(settings, transport)
+        self._runtime = Runtime(settings, transport, listener)
         # An unreachable client is closed, but not at exit: daemon threads may still use its locks.
         weakref.finalize(self, self._runtime.close, is_patient=True).atexit = False
 

@@ -1,6 +1,7 @@
 """Calls to the cluster: chooses a node for each attempt, and retries."""
 
 import asyncio
+import itertools
 from collections.abc import Callable, Coroutine
 from typing import Any, NamedTuple
 
@@ -10,6 +11,7 @@ from . import _clock
 from ._admission import Admission, Budget
 from ._backoff import Backoff
 from ._errors import CallFailedError
+from ._events import Events
 from ._identity import Identity
 from ._node import PROBE_SECONDS, AttemptError, Code, Connection, Node
 from ._nodes import Nodes
@@ -36,10 +38,12 @@ class Cluster:
         settings: Settings,
         connect: Callable[[Node], Connection],
         on_replaced: Callable[[], None],
+        events: Events | None,
     ) -> None:
         self.timeout = settings.timeout
         self.identity = Identity(settings.cluster_id, on_replaced)
-        self._nodes = Nodes(settings, connect)
+        self._nodes = Nodes(settings, connect, events)
+        self._attempts = itertools.count(1)
         self._admission = Admission()
         self._verification: asyncio.Task[Exception | None] | None = None
         self._last_error = AttemptError("no response", Code.DEADLINE_EXCEEDED)
@@ -96,6 +100,7 @@ class Cluster:
 
         async def attempt(node: Node, backoff: Backoff) -> Reply:
             connection, sent, message = node.connection(), _clock.now(), request()
+            number = next(self._attempts)
             timeout = attempt_timeout * backoff.timeout_scale
             if wait:
                 timeout = longest_wait(wait) + self.timeout
@@ -108,7 +113,7 @@ class Cluster:
                 if not error.can_have_had_effect:
                     budget.can_have_had_effect = had_effect
                 raise
-            self._accept(node, response)
+            self._accept(node, number, response)
             return Reply(response, sent)
 
         return await self._retry(attempt, budget, retry)
@@ -120,11 +125,11 @@ class Cluster:
 
         async def attempt(node: Node, backoff: Backoff) -> Any:
             def advance(response: WatchResponse) -> None:
-                self._accept(node, response)
+                self._accept(node, number, response)
                 receive(response)
                 request.after.CopyFrom(response.cursor)
 
-            connection = node.connection()
+            connection, number = node.connection(), next(self._attempts)
             await _while_alive(connection, connection.watch(request, advance), backoff)
 
         # Another node may have room for a watch.
@@ -150,6 +155,10 @@ class Cluster:
                 node = self._nodes.choose(backoff.tried)
                 return await attempt(node, backoff)
             except AttemptError as error:
+                if error.needs_new_credentials:  # The node itself has not failed.
+                    if retry(error) and budget.remaining() > 0:
+                        continue
+                    raise self._failure(error, budget) from None
                 if error.retryable:
                     self._last_error = error
                 if node:
@@ -168,10 +177,10 @@ class Cluster:
                     warn("the cluster is unavailable; retrying: %s", self.explain(error))
             await _clock.sleep(pause)
 
-    def _accept(self, node: Node, response: Any) -> None:
+    def _accept(self, node: Node, attempt: int, response: Any) -> None:
         if not self.identity.accepts(node, response.header):
             raise AttemptError(f"{node} belongs to another cluster")
-        self._nodes.prefer(node, response.header)
+        self._nodes.record_response(node, attempt, response.header)
 
     def _failure(self, error: AttemptError, budget: Budget) -> CallFailedError:
         code = int(error.code.value[0])
@@ -182,6 +191,8 @@ class Cluster:
 
         async def verify() -> Exception | None:
             try:
+                if self._nodes.reloader:
+                    await self._nodes.reloader.start()
                 self._nodes.prefer(*await self.identity.verify(self._nodes, timeout))
             except Exception as error:
                 return error

@@ -50,10 +50,6 @@ class GroupHold(BaseHold[LeaseGroup]):
 
 
 class _GroupHolding(Holding):
-    def __init__(self, resources: list[str], terms: Terms) -> None:
-        super().__init__(terms)
-        self._resources = resources
-
     async def work(self, services: Services) -> None:
         loop = asyncio.get_running_loop()
 
@@ -67,7 +63,7 @@ class _GroupHolding(Holding):
             if not self.result.is_done():
                 loop.call_soon_threadsafe(give_up, loss)
 
-        for resource in self._resources:
+        for resource in self._names:
             grant = await self._take(services, resource, self._remaining_wait())
             grant.listen(on_lost)
         self._require_leases()

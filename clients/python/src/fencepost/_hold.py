@@ -171,7 +171,7 @@ class Hold(BaseHold[Lease]):
         super().__init__(client, _validate.name("resource", resource), ttl, wait, limits)
 
     def _holding(self, terms: Terms) -> Holding:
-        return SingleHolding(self._name, terms)
+        return SingleHolding([self._name], terms)
 
     def _value(self, leases: list[Lease]) -> Lease:
         return leases[0]

@@ -1,12 +1,14 @@
 """The base of all holds in the client's thread: one or more acquisitions with one holder name."""
 
 import asyncio
+from collections.abc import Sequence
 from typing import NamedTuple
 
 from . import _clock
 from ._acquire import Acquisition
 from ._cleanup import Job
-from ._errors import LeaseLostError, NotAcquiredError
+from ._errors import LeaseLostError, NotAcquiredError, with_effect
+from ._events import Event, Events
 from ._lease import Grant
 from ._limits import Limits
 from ._operation import Operation, Services
@@ -38,10 +40,13 @@ class Terms(NamedTuple):
 class Holding(Operation[list[Grant]]):
     """Holds locks until it is stopped, or reaches its maximum."""
 
-    def __init__(self, terms: Terms) -> None:
+    def __init__(self, names: Sequence[str], terms: Terms) -> None:
         super().__init__()
         self.terms = terms
-        self._wait_end = _clock.monotonic() + terms.wait
+        # What the caller asks for: one name for each grant.
+        self._names = names
+        self._began = _clock.monotonic()
+        self._wait_end = self._began + terms.wait
         # All that may need a cleanup.
         self._parts: list[Acquisition] = []
         # The grants for the caller.
@@ -59,6 +64,16 @@ class Holding(Operation[list[Grant]]):
 
     def clean_up(self, services: Services) -> list[Job]:
         return [job for part in self._parts if (job := part.clean_up())]
+
+    def report_end(self, events: Events, error: Exception | None) -> None:
+        if error and not self.result.is_done() and (missing := self._names[len(self._grants) :]):
+            is_busy = isinstance(error, NotAcquiredError) and error.resource == missing[0]
+            cause = None if is_busy else with_effect(error, self.can_have_had_effect())
+            wait = _clock.monotonic() - self._began
+            events.emit(Event(kind="not_acquired", resource=missing[0], duration=wait, error=cause))
+        # The thread that has ended a lease may be paused until the client has closed.
+        for grant in self._grants:
+            grant.report_end()
 
     def _remaining_wait(self) -> float:
         return max(0, self._wait_end - _clock.monotonic())
@@ -84,6 +99,8 @@ class Holding(Operation[list[Grant]]):
             wait = self._remaining_wait()
         grant = await self._acquire(Acquisition(services, resource, holder, ttl, wait, limits))
         self._grants.append(grant)
+        if self.events:
+            grant.report_to(self.events, _clock.monotonic() - self._began)
         return grant
 
     def _require_leases(self) -> None:
@@ -107,12 +124,8 @@ class Holding(Operation[list[Grant]]):
 
 
 class SingleHolding(Holding):
-    def __init__(self, resource: str, terms: Terms) -> None:
-        super().__init__(terms)
-        self._resource = resource
-
     async def work(self, services: Services) -> None:
-        await self._take(services, self._resource, self.terms.wait)
+        await self._take(services, self._names[0], self.terms.wait)
         await self._hold()
 
 

@@ -7,7 +7,8 @@ from collections.abc import Callable
 from contextlib import suppress
 
 from . import _clock, _validate
-from ._errors import FencepostError, LeaseLostError
+from ._errors import CallFailedError, FencepostError, LeaseLostError
+from ._events import Events, LeaseEvents
 from ._limits import Limits
 from ._promise import Promise
 from ._threads import defer, require_real_threads
@@ -26,13 +27,16 @@ class Grant:
         self.ttl = lease_ms / 1000
         self.limits = Limits()
         self.failure = ""  # of the last attempt to renew
+        self._events: LeaseEvents | None = None
         self._pid = os.getpid()
         self._end_reason: Promise[str] = Promise()
 
     def remaining(self, now: _clock.Instant) -> float:
         """Returns the seconds until the deadline: shortly before the expiry, or the maximum."""
-        until_expiry = self.ttl - min(self.ttl / 20, 0.1) - now.since(self.sent)
-        return min(until_expiry, self.limits.until_maximum(now))
+        return min(self._until_expiry(now), self.limits.until_maximum(now))
+
+    def _until_expiry(self, now: _clock.Instant) -> float:
+        return self.ttl - min(self.ttl / 20, 0.1) - now.since(self.sent)
 
     def loss(self) -> LeaseLostError | None:
         """Reads the clock, and returns an error if the lease has ended."""
@@ -50,7 +54,26 @@ class Grant:
 
     def extend(self, sent: _clock.Instant, lease_ms: int) -> None:
         if not self.loss():
+            if self._events:
+                self._events.emit("renewed", self._until_expiry(_clock.now()))
             self.ttl, self.sent, self.failure = lease_ms / 1000, sent, ""
+
+    def record_failure(self, message: str, code: int | None = None) -> None:
+        """Records a failed attempt to renew."""
+        self.failure = message
+        if self._events:
+            error = CallFailedError(message, code, False)
+            self._events.emit("renewal_failed", self._until_expiry(_clock.now()), error)
+
+    def report_to(self, events: Events, wait: float) -> None:
+        """Emits "acquired", and from now on the other events of this lease."""
+        self._events = LeaseEvents(events, self.fence, self.ttl)
+        self._events.emit("acquired", wait)
+        self._end_reason.listen(self.report_end)
+
+    def report_end(self) -> None:
+        if self._events and (loss := self.loss()):
+            self._events.end(None if loss.reason == _RELEASED else loss)
 
     def end(self, reason: str = _RELEASED) -> None:
         """Ends the lease. The first reason is final."""

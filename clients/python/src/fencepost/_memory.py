@@ -20,11 +20,17 @@ from ._promise import Promise
 from ._renewer import REVOKED
 from ._runtime import Transport
 from ._threads import essential
+from .guard._errors import MEMORY_ISSUER
 from .v1 import issuer_pb2 as pb
 from .v1.cluster_pb2 import StatusRequest, StatusResponse
 
-# Shared by all clusters. `next` is atomic.
-_tokens = itertools.count(time.time_ns() // 1000)
+_MICROSECONDS = time.time_ns() // 1000
+# All clusters of an issuer share its tokens. `next` is atomic.
+_TOKENS = {
+    "fencepost": itertools.count(_MICROSECONDS),
+    # Below all real tokens, because a token column has no issuer. Tests may fake an early date.
+    MEMORY_ISSUER: itertools.count(max(_MICROSECONDS - 1_700_000_000_000_000, 1)),
+}
 
 
 @dataclass(eq=False)
@@ -39,6 +45,7 @@ class _Claim:
 
 @dataclass
 class _Resource:
+    tokens: Iterator[int]
     owner: _Claim | None = None
     queue: list[_Claim] = field(default_factory=list)
     last_token: int = 0
@@ -48,7 +55,7 @@ class _Resource:
         """Ends the grant, and gives the resource to the first waiter."""
         self.owner = self.queue.pop(0) if self.queue else None
         if self.owner:
-            self.owner.token = self.last_token = next(_tokens)
+            self.owner.token = self.last_token = next(self.tokens)
             self.renew(self.owner, 0)
         else:
             self.announce()
@@ -72,9 +79,9 @@ class _Resource:
 
 
 class MemoryTransport(Transport):
-    def __init__(self) -> None:
-        self.header = pb.ResponseHeader(cluster_id=secrets.token_hex(16), issuer="fencepost")
-        self.resources: defaultdict[str, _Resource] = defaultdict(_Resource)
+    def __init__(self, issuer: str) -> None:
+        self.header = pb.ResponseHeader(cluster_id=secrets.token_hex(16), issuer=issuer)
+        self.resources: dict[str, _Resource] = defaultdict(lambda: _Resource(_TOKENS[issuer]))
         self._mutex = threading.RLock()
 
     def connect(self, node: Node) -> Connection:

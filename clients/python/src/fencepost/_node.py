@@ -10,7 +10,7 @@ import grpc
 from google.protobuf.message import Message
 
 from . import _clock
-from ._settings import Credentials
+from ._credentials import Credentials
 from .v1.cluster_pb2 import StatusRequest
 from .v1.issuer_pb2 import WatchRequest, WatchResponse
 
@@ -20,7 +20,14 @@ Code = grpc.StatusCode
 PROBE_SECONDS = 0.5
 
 # Streams that were reset, proxies, and other servers at an outdated address give these codes.
-_TRANSPORT_CODES = (Code.CANCELLED, Code.INTERNAL, Code.UNKNOWN, Code.UNIMPLEMENTED)
+_TRANSPORT_CODES = (
+    Code.CANCELLED,
+    Code.INTERNAL,
+    Code.UNKNOWN,
+    Code.UNIMPLEMENTED,
+    Code.RESOURCE_EXHAUSTED,
+)
+_ACCESS_CODES = (Code.UNAUTHENTICATED, Code.PERMISSION_DENIED)
 
 
 class AttemptError(Exception):
@@ -33,6 +40,7 @@ class AttemptError(Exception):
         info: Mapping[str, str] | None = None,
         *,
         was_sent: bool = True,
+        had_old_credentials: bool = False,
     ) -> None:
         super().__init__(message)
         self.code = code
@@ -44,7 +52,10 @@ class AttemptError(Exception):
         self.timed_out = code in (Code.DEADLINE_EXCEEDED, Code.CANCELLED)
         delay = (info or {}).get("retry_after_ms", "")
         self.retry_after = int(delay) / 1000 if delay.isdecimal() else 0.0
-        self.retryable = self.unavailable or (code is Code.RESOURCE_EXHAUSTED and delay.isdecimal())
+        # A node ends open calls when their credentials are removed from its access file.
+        self.needs_new_credentials = had_old_credentials and code in _ACCESS_CODES
+        is_throttled = code is Code.RESOURCE_EXHAUSTED and delay.isdecimal()
+        self.retryable = self.unavailable or is_throttled or self.needs_new_credentials
 
 
 class Connection(ABC):
@@ -88,7 +99,8 @@ class Connection(ABC):
         try:
             await self.send(StatusRequest(), timeout)
         except AttemptError as error:
-            if error.unavailable:
+            # A rate limit says nothing about the calls that are open.
+            if error.unavailable and error.code is not Code.RESOURCE_EXHAUSTED:
                 # This ends a waiting call, which was sent even if the probe was not.
                 error.can_have_had_effect = True
                 return error
@@ -124,6 +136,12 @@ class Node:
             draining = [each for each in self.connections if not each.is_closed]
             self.connections = [*draining, self._connect(self)]
         return self.connections[-1]
+
+    def use(self, credentials: Credentials) -> None:
+        """Sets the credentials of new attempts. Only new TLS files need a new connection."""
+        if self.credentials and self.credentials.tls != credentials.tls:
+            self.connections[-1].retire()
+        self.credentials = credentials
 
     def close(self) -> None:
         self.closed = True

@@ -12,7 +12,10 @@ from contextlib import suppress
 from ipaddress import ip_address
 
 from . import _clock
+from ._credentials import Credentials
+from ._events import Event, Events
 from ._node import AttemptError, Connection, Node
+from ._reloader import Reloader
 from ._settings import Settings
 from ._threads import spawn
 from .v1.issuer_pb2 import ResponseHeader
@@ -29,12 +32,17 @@ _CLOSE_SECONDS = 1.0
 
 
 class Nodes:
-    def __init__(self, settings: Settings, connect: Callable[[Node], Connection]) -> None:
+    def __init__(
+        self, settings: Settings, connect: Callable[[Node], Connection], events: Events | None
+    ) -> None:
         self._connect = connect
+        self._events = events
         self.all: list[Node] = []
         # The lookups in progress. Each returns the nodes that it has added.
         self.lookups: dict[str, asyncio.Task[list[Node]]] = {}
-        self._credentials = settings.credentials
+        files = settings.credentials
+        self._credentials = files.current if files else None
+        self.reloader = Reloader(files, self._use) if files else None
         self._names = [endpoint for endpoint in settings.endpoints if not _is_ip(endpoint)]
         self._addresses = {
             endpoint: [] if endpoint in self._names else [endpoint]
@@ -43,12 +51,16 @@ class Nodes:
         self._dns_errors: dict[str, str] = {}
         self._preferred: Node | None = None
         self._answering: Node | None = None
+        # The number of the newest attempt that was answered, and the address of its node.
+        self._newest_attempt, self._newest_address = 0, ""
         self._refresh_until = -math.inf
         self._timer: asyncio.TimerHandle | None = None
         self._update()
 
     async def close(self) -> None:
         self._refresh_until = -math.inf
+        if self.reloader:
+            self.reloader.close()
         for node in self.all:
             node.close()
         deadline = _clock.monotonic() + _CLOSE_SECONDS
@@ -61,6 +73,15 @@ class Nodes:
         if self._preferred in untried:
             return self._preferred
         return min(untried, key=lambda node: node.failed_at)
+
+    def record_response(self, node: Node, attempt: int, header: ResponseHeader) -> None:
+        """Stays at the node, unless a later attempt has found another one that still works."""
+        if attempt > self._newest_attempt:
+            if self._events and self._newest_address not in ("", node.address):
+                self._events.emit(Event(kind="node_changed", node=node.address))
+            self._newest_attempt, self._newest_address = attempt, node.address
+        if node.address == self._newest_address or not self._preferred:
+            self.prefer(node, header)
 
     def prefer(self, answered: Node, header: ResponseHeader) -> None:
         self._preferred = self._answering = answered
@@ -108,11 +129,17 @@ class Nodes:
         self._timer = None
         if _clock.monotonic() < self._refresh_until:
             self._timer = asyncio.get_running_loop().call_later(_REFRESH_INTERVAL, self._tick)
-            self._credentials = self._credentials and self._credentials.reread()
+            if self.reloader:
+                self.reloader.poll_now()
             self._update()
             for name in self._names:
                 if name not in self.lookups:
                     self.lookups[name] = asyncio.create_task(self._look_up(name))
+
+    def _use(self, credentials: Credentials) -> None:
+        self._credentials = credentials
+        for node in self.all:
+            node.use(credentials)
 
     async def _look_up(self, name: str) -> list[Node]:
         loop = asyncio.get_running_loop()
@@ -133,8 +160,7 @@ class Nodes:
         """Replaces outdated nodes, except one that still answers. Returns the new ones."""
         for node in self.all:
             is_listed = node.address in self._addresses[node.endpoint]
-            is_current = is_listed and node.credentials == self._credentials
-            if not is_current and node is not self._answering:
+            if not is_listed and node is not self._answering:
                 node.close()
         kept = {(node.endpoint, node.address): node for node in self.all if not node.closed}
         added = [

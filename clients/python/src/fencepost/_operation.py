@@ -9,6 +9,7 @@ from typing import Any, Generic, NamedTuple, TypeVar
 from ._cleanup import Cleanup, Job
 from ._cluster import Cluster
 from ._errors import FencepostError, with_effect
+from ._events import Events
 from ._lease import Grant
 from ._promise import Promise
 from ._renewer import Renewer
@@ -37,6 +38,7 @@ class Operation(ABC, Generic[T]):
     def __init__(self) -> None:
         self.result: Promise[T] = Promise()
         self.finished: Promise[None] = Promise()
+        self.events: Events | None = None
         self._error: Exception | None = None
         self._patience = math.inf
         self._working: asyncio.Task[Any] | None = None
@@ -52,6 +54,9 @@ class Operation(ABC, Generic[T]):
 
     def can_have_had_effect(self) -> bool:
         return False
+
+    def report_end(self, events: Events, error: Exception | None) -> None:
+        """Emits the events that are still missing. It can be called again."""
 
     def stop(self, reason: FencepostError, patience: float = math.inf) -> None:
         """Ends the work. The caller waits at most `patience` seconds for the cleanup."""
@@ -70,6 +75,8 @@ class Operation(ABC, Generic[T]):
     def finish(self, error: Exception | None = None) -> None:
         while self._timers:
             self._timers.pop().cancel()
+        if self.events:
+            self.report_end(self.events, self._error or error)
         if not self.result.is_done():
             error = self._error or error or FencepostError("the call ended without a result")
             self.result.fail(with_effect(error, self.can_have_had_effect()))

@@ -126,8 +126,8 @@ class Renewer:
         def retry(error: AttemptError) -> bool:
             failure = self._cluster.explain(error)
             for grant in batch:
-                grant.failure = failure
-            return len(batch) == 1 or error.code is not Code.PERMISSION_DENIED
+                grant.record_failure(failure, int(error.code.value[0]))
+            return error.retryable or len(batch) == 1 or error.code is not Code.PERMISSION_DENIED
 
         try:
             response, sent = await self._cluster.call_now(
@@ -139,6 +139,8 @@ class Renewer:
         except CallFailedError as error:
             if error.code is None:
                 warn("%d leases cannot be renewed: %s", len(batch), error)
+                for grant in batch:
+                    grant.record_failure(str(error))
             else:
                 # A permission that was withdrawn for one resource fails the whole call.
                 for half in filter(None, (batch[::2], batch[1::2])):

@@ -21,6 +21,7 @@ from ._channel import Channel
 from ._cleanup import Cleanup
 from ._cluster import Cluster
 from ._errors import CallFailedError, ClientClosedError, FencepostError, with_effect
+from ._events import Events, Listener
 from ._fork import never_finalized
 from ._lease import Grant
 from ._loop import Loop
@@ -52,10 +53,11 @@ class Transport:
 class Runtime:
     """Starts a thread at the first operation of each process. A forked child has its own."""
 
-    def __init__(self, settings: Settings, transport: Transport) -> None:
+    def __init__(self, settings: Settings, transport: Transport, listener: Listener | None) -> None:
         self.timeout = settings.timeout
         self._settings = settings
         self._transport = transport
+        self._listener = listener
         self._workers: dict[int, _Worker] = {}
         self._closed = False
 
@@ -64,6 +66,7 @@ class Runtime:
         if self._closed:
             raise with_effect(ClientClosedError(_CLOSED), False)
         worker = self._workers.get(os.getpid()) or self._start_worker()
+        operation.events = worker.events
         # A worker that ends sets `end` first, and then finishes the operations that it finds.
         worker.operations[operation] = None
         if worker.end:
@@ -96,7 +99,7 @@ class Runtime:
 
     def _start_worker(self) -> "_Worker":
         try:
-            started = _Worker(self._settings, self._transport)
+            started = _Worker(self._settings, self._transport, self._listener)
         except RuntimeError as error:
             raise CallFailedError(
                 f"the client's thread cannot start: {error}", None, False
@@ -115,7 +118,7 @@ class Owner(Protocol):
 
 
 class _Worker:
-    def __init__(self, settings: Settings, transport: Transport) -> None:
+    def __init__(self, settings: Settings, transport: Transport, listener: Listener | None) -> None:
         self.pid = os.getpid()
         # The unfinished operations, with their tasks once they have started.
         self.operations: dict[Operation[Any], asyncio.Task[None] | None] = {}
@@ -123,18 +126,23 @@ class _Worker:
         self.closing: Promise[bool] = Promise()
         self.finished: Promise[None] = Promise()
         self.end: FencepostError | None = None
-        cluster = Cluster(settings, transport.connect, self._on_replaced)
-        self.services = Services(cluster, Renewer(cluster), Cleanup(cluster), transport.on_grant)
         self._loop = Loop()
         self._loop.set_exception_handler(self._on_error)
-        self._notifier = _threads.Notifier()
-        never_finalized.add(self)
+        self._notifier = _threads.Notifier("fencepost-log")
+        self.events: Events | None = None
         try:
+            if listener is not None:
+                self.events = Events(listener)
+            cluster = Cluster(settings, transport.connect, self._on_replaced, self.events)
+            self.services = Services(
+                cluster, Renewer(cluster), Cleanup(cluster), transport.on_grant
+            )
+            never_finalized.add(self)
             _threads.spawn("fencepost", self._run)
         except Exception:
             never_finalized.discard(self)
             self._loop.close()
-            self._notifier.close()
+            self._close_notifiers()
             raise
 
     def call(self, function: Callable[..., object], *arguments: object) -> None:
@@ -173,11 +181,16 @@ class _Worker:
         finally:
             try:
                 self._abort(reason)
-                self._notifier.close()
+                self._close_notifiers()
             finally:
                 self.finished.set(None)
                 never_finalized.discard(self)
                 self._loop.close()
+
+    def _close_notifiers(self) -> None:
+        if self.events:
+            self.events.close()
+        self._notifier.close()
 
     def _run_loop(self) -> None:
         serving = self._loop.create_task(self._serve())

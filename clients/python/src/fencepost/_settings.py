@@ -6,39 +6,18 @@ import re
 import secrets
 import socket
 from collections.abc import Iterable
-from contextlib import suppress
 from dataclasses import dataclass
 from datetime import timedelta
 from functools import cache
 
 from . import _validate
+from ._credentials import CredentialFiles, File
 from ._errors import InvalidArgumentError
-
-File = str | os.PathLike[str]
 
 _DEV_ENDPOINTS = "127.0.0.1:7100,127.0.0.1:7101,127.0.0.1:7102"
 _ENDPOINT = re.compile(r"(?:https?://)?([\w.-]{1,253}|\[[\da-fA-F:.]+\]):(\d{1,5})/?", re.ASCII)
-_ENCRYPTED_KEY = re.compile(rb"BEGIN ENCRYPTED PRIVATE KEY|Proc-Type: *4,ENCRYPTED")
 _UNITS = {"ms": 0.001, "sec": 1, "s": 1, "min": 60, "m": 60, "h": 3600}
 _DURATION_PART = rf"(\d+(?:\.\d+)?) *({'|'.join(_UNITS)}) *"
-# Enough for a bundle of all public CAs.
-_FILE_BYTES_MAX = 1 << 20
-
-
-@dataclass(frozen=True, repr=False)
-class Credentials:
-    ca: bytes
-    cert: bytes | None
-    key: bytes | None
-    access_token: str | None
-    files: tuple[File | None, ...]
-
-    def reread(self) -> "Credentials":
-        """Returns what the files contain now, or `self` if they are invalid or are pipes."""
-        if all(os.path.isfile(os.path.expanduser(file)) for file in self.files if file):
-            with suppress(InvalidArgumentError):
-                return _read_credentials(*self.files) or self
-        return self
 
 
 @dataclass(frozen=True)
@@ -46,7 +25,7 @@ class Settings:
     endpoints: list[str]
     timeout: float
     cluster_id: str | None
-    credentials: Credentials | None
+    credentials: CredentialFiles | None
 
 
 def _variable(field: str) -> str | None:
@@ -119,48 +98,8 @@ def _process_name(pid: int) -> str:
 
 def credentials(
     ca: File | None, cert: File | None, key: File | None, access_token_file: File | None
-) -> Credentials | None:
+) -> CredentialFiles | None:
     given = {"ca": ca, "cert": cert, "key": key, "access_token_file": access_token_file}
-    return _read_credentials(*(_variable(f) if path is None else path for f, path in given.items()))
-
-
-def _read_credentials(*files: File | None) -> Credentials | None:
-    ca, cert, key, access_token_file = files
-    certificate = rb".*-----BEGIN CERTIFICATE-----.*"
-    private_key = rb".*-----BEGIN (RSA |EC )?PRIVATE KEY-----.*"
-    ca_pem = _read("ca", ca, certificate, "a PEM certificate")
-    cert_pem = _read("cert", cert, certificate, "a PEM certificate")
-    key_pem = _read("key", key, private_key, "a PEM private key")
-    token = _read("access_token_file", access_token_file, rb"\s*[!-~]+\s*", "only one token")
-    if bool(cert_pem) != bool(key_pem):
-        raise InvalidArgumentError("key" if cert_pem else "cert", "set both cert and key")
-    if ca_pem:
-        access_token = token.strip().decode() if token else None
-        return Credentials(ca_pem, cert_pem, key_pem, access_token, files)
-    if cert_pem or token:
-        raise InvalidArgumentError("ca", "must be set to use a certificate or an access token")
-    return None
-
-
-def _read(field: str, path: File | None, pattern: bytes, expected: str) -> bytes | None:
-    """Returns the contents of a file. Errors omit the path, which may be a misplaced secret."""
-    if path is None:
-        return None
-    try:
-        with open(os.path.expanduser(path), "rb") as file:
-            data = file.read(_FILE_BYTES_MAX + 1)
-    except OSError as error:
-        raise InvalidArgumentError(field, f"cannot read the file: {error.strerror}") from None
-    except (TypeError, ValueError):
-        raise InvalidArgumentError(field, "must be the path of a file") from None
-    if len(data) > _FILE_BYTES_MAX:
-        raise InvalidArgumentError(field, f"the file has more than {_FILE_BYTES_MAX} bytes")
-    # A bundle of concatenated files can have a byte order mark before each part.
-    data = data.replace(b"\xef\xbb\xbf", b"")
-    # gRPC skips a block that does not start a line. Vault omits a newline, and AWS adds a tab.
-    data = re.sub(rb"(?m)(^[ \t]|-----)[ \t]*(-----BEGIN )", rb"\1\n\2", data)
-    if field == "key" and _ENCRYPTED_KEY.search(data):
-        raise InvalidArgumentError(field, "the key is encrypted; decrypt it with `openssl pkey`")
-    if not re.fullmatch(pattern, data, re.DOTALL):
-        raise InvalidArgumentError(field, f"the file must contain {expected}")
-    return data
+    paths = {field: _variable(field) if path is None else path for field, path in given.items()}
+    files = {field: path for field, path in paths.items() if path is not None}
+    return CredentialFiles(files) if files else None

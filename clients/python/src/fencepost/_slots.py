@@ -53,7 +53,7 @@ class SlotHold(Hold):
 
 class _SlotSearch(Holding):
     def __init__(self, name: str, slots: int, terms: Terms) -> None:
-        super().__init__(terms)
+        super().__init__([name], terms)
         self._name = name
         self._prefix = f"{name}/slots/"
         self._queue = f"{self._prefix}queue"

@@ -22,7 +22,7 @@ logger = logging.getLogger("fencepost")
 
 # Bounds the memory behind a blocked log handler. A full cleanup queue can still be reported.
 _DEFERRED_MAX = 20_000
-# How long closing waits for log handlers.
+# How long closing waits for log handlers, and for the listener.
 _FLUSH_SECONDS = 1.0
 
 
@@ -130,21 +130,24 @@ class Signal:
 class Notifier:
     """A thread that runs the application's code for the client's thread."""
 
-    def __init__(self) -> None:
+    def __init__(self, name: str) -> None:
         # gevent replaces the classes of `queue` even if it leaves the threads alone.
         self._queue: deque[Callable[[], object] | None] = deque()
         self._wakeup = Signal()
-        self._thread = threading.Thread(target=self._run, name="fencepost-log", daemon=True)
+        self._thread = threading.Thread(target=self._run, name=name, daemon=True)
         self._thread.start()
 
     def serve_this_thread(self) -> None:
         _current.notifier = self
 
     def close(self) -> None:
-        self._put(None)
+        self.put(None)
         self._thread.join(_FLUSH_SECONDS)
 
-    def _put(self, function: Callable[[], object] | None) -> None:
+    def backlog(self) -> int:
+        return len(self._queue)
+
+    def put(self, function: Callable[[], object] | None) -> None:
         self._queue.append(function)
         self._wakeup.set()
 
@@ -163,7 +166,7 @@ class Notifier:
 def defer(function: Callable[[], object]) -> None:
     """Calls `function`, but not in a thread that renews."""
     if notifier := _current.notifier:
-        notifier._put(function)
+        notifier.put(function)
     else:
         with suppress(Exception):
             function()
@@ -172,7 +175,7 @@ def defer(function: Callable[[], object]) -> None:
 def log(level: int, message: str, *values: object, error: BaseException | None = None) -> None:
     """Logs without blocking or failing."""
     with suppress(MemoryError):
-        if not _current.notifier or len(_current.notifier._queue) < _DEFERRED_MAX:
+        if not _current.notifier or _current.notifier.backlog() < _DEFERRED_MAX:
             defer(partial(logger.log, level, message, *values, exc_info=error))
 
 

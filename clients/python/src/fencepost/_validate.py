@@ -11,6 +11,7 @@ NAME_CHARS_MAX = 80
 TOKEN_MAX = 2**63 - 1
 SECONDS_MAX = 24 * 60 * 60
 
+_NOT_ASYNC = "must not be async; pass a function that calls asyncio.run_coroutine_threadsafe"
 _FORBIDDEN = re.compile(r"[\x00-\x1f\x7f-\x9f\ud800-\udfff]")
 
 
@@ -47,3 +48,18 @@ def seconds(field: str, value: object, least: float, most: float = SECONDS_MAX) 
 def callback(value: object) -> None:
     if not callable(value) or inspect.iscoroutinefunction(value):
         raise InvalidArgumentError("callback", "must be a function that is not async")
+
+
+def sync_function(field: str, value: object) -> None:
+    """Checks an optional function, whose result is not awaited."""
+    if value is not None and not callable(value):
+        raise InvalidArgumentError(field, "must be callable")
+    if any(map(inspect.iscoroutinefunction, (value, type(value).__call__))):
+        raise InvalidArgumentError(field, _NOT_ASYNC)
+
+
+def sync_result(field: str, result: object) -> None:
+    """Checks what `sync_function` cannot see: a lambda or a decorator can return a coroutine."""
+    if inspect.iscoroutine(result):
+        result.close()
+        raise InvalidArgumentError(field, _NOT_ASYNC)

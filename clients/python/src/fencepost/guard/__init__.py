@@ -6,7 +6,7 @@ The modules `django`, `sqlalchemy`, `dbapi` and `asyncpg` fence the transactions
 from ._asgi import FencingMiddleware
 from ._errors import ForeignTokenError, MissingTableError, OldSnapshotError, TransactionError
 from ._fence import Fence, StaleTokenError
-from ._http import fence_of
+from ._http import fence_of, has_fence
 from ._marks import create_table_sql
 from ._sql import GuardedTable, RowNotFoundError
 from ._wsgi import WSGIFencingMiddleware
@@ -24,4 +24,5 @@ __all__ = [
     "WSGIFencingMiddleware",
     "create_table_sql",
     "fence_of",
+    "has_fence",
 ]

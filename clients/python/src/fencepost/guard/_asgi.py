@@ -28,6 +28,9 @@ class FencingMiddleware:
             403. Without it, the handler must write only to `fence_of(request).resource`.
         issuer: The only issuer to accept. Another one gets 403, and a missing one 400.
         ignore: Returns true for requests that need no token, such as a login.
+        observe: Lets requests with unacceptable headers pass without a fence; see `has_fence`. It
+            gets "missing", "invalid" or "foreign", the scope, and the message of the refusal that
+            it replaces. It must not be async.
     """
 
     def __init__(
@@ -37,11 +40,14 @@ class FencingMiddleware:
         resource_of: Callable[[Scope], str | None] | None = None,
         issuer: str | None = None,
         ignore: Callable[[Scope], bool] | None = None,
+        observe: Callable[[str, Scope, str], object] | None = None,
     ) -> None:
         if not callable(app):
             raise InvalidArgumentError("app", "must be callable")
         self._app = app
-        self._contract = Contract(resource_of=resource_of, issuer=issuer, ignore=ignore)
+        self._contract = Contract(
+            resource_of=resource_of, issuer=issuer, ignore=ignore, observe=observe
+        )
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         if scope["type"] == "http" and not isinstance(scope["headers"], list):

@@ -2,6 +2,13 @@
 
 from .._errors import FencepostError, InvalidArgumentError
 
+# The issuer of `MemoryCluster.isolated`.
+MEMORY_ISSUER = "memory"
+_RECOVERY = (
+    "; if a test has left this mark, stop all holders and delete it (a protected mark in"
+    " PostgreSQL: between ALTER TABLE ... DISABLE TRIGGER USER and ENABLE TRIGGER USER)"
+)
+
 
 class ForeignTokenError(FencepostError):
     """The token is of the issuer `presented`, but the mark or the guard has `expected`."""
@@ -12,9 +19,10 @@ class ForeignTokenError(FencepostError):
         self.expected = expected
 
     def __str__(self) -> str:
+        advice = _RECOVERY if self.expected == MEMORY_ISSUER else ""
         return (
             f'foreign fencing token: issued by "{self.presented}",'
-            f' but this resource is fenced by "{self.expected}"'
+            f' but this resource is fenced by "{self.expected}"{advice}'
         )
 
 

@@ -7,6 +7,7 @@ from typing import Any, NamedTuple
 
 from .. import _validate
 from .._errors import FencepostError, InvalidArgumentError
+from .._threads import log_error
 from ._driver_errors import is_missing_savepoint
 from ._errors import ForeignTokenError, MissingIssuerError
 from ._fence import ISSUER, RESOURCE, TOKEN, Fence, StaleTokenError, parse_headers
@@ -19,10 +20,11 @@ _NO_ISSUER = f"{ISSUER} is missing"
 
 
 class _RejectedError(FencepostError):
-    def __init__(self, status: int, message: str) -> None:
+    def __init__(self, status: int, message: str, result: str = "missing") -> None:
         super().__init__(status, message)
         self.status = status
         self.message = message
+        self.result = result  # for `observe`
 
     def __str__(self) -> str:
         return self.message
@@ -33,6 +35,17 @@ def fence_of(request: object) -> Fence:
 
     `request` is an ASGI scope, a WSGI environ, or a request of Starlette, Django or Flask.
     """
+    if fence := _stored_fence(request):
+        return fence
+    raise _RejectedError(400, _NO_TOKEN)
+
+
+def has_fence(request: object) -> bool:
+    """Returns whether `fence_of(request)` succeeds. A request that `observe` has got has none."""
+    return _stored_fence(request) is not None
+
+
+def _stored_fence(request: object) -> Fence | None:
     if not isinstance(request, Mapping):
         request = getattr(request, "META", None) or getattr(request, "environ", None)
     if not isinstance(request, Mapping):
@@ -40,8 +53,6 @@ def fence_of(request: object) -> Fence:
     if FENCE_KEY not in request:
         raise RuntimeError("FencingMiddleware is not installed, or ignores this request")
     fence: Fence | None = request[FENCE_KEY]
-    if fence is None:
-        raise _RejectedError(400, _NO_TOKEN)
     return fence
 
 
@@ -68,6 +79,7 @@ class Contract:
         resource_of: Callable[[Any], str | None] | None = None,
         issuer: str | None = None,
         ignore: Callable[[Any], bool] | None = None,
+        observe: Callable[[str, Any, str], object] | None = None,
     ) -> None:
         for field, function in {"resource_of": resource_of, "ignore": ignore}.items():
             if function is not None and not callable(function):
@@ -75,11 +87,13 @@ class Contract:
             # A coroutine is always true, so an async `ignore` would exempt all requests.
             if inspect.iscoroutinefunction(function):
                 raise InvalidArgumentError(field, "must not be async")
+        _validate.sync_function("observe", observe)
         if issuer is not None:
             _validate.name("issuer", issuer, _validate.NAME_CHARS_MAX)
         self._resource_of = resource_of
         self._issuer = issuer
         self._ignore = ignore
+        self._observe = observe
 
     def ignores(self, request: object) -> bool:
         ignored = self._ignore and self._ignore(request)
@@ -92,20 +106,37 @@ class Contract:
         self, request: object, method: str, headers: Iterable[tuple[bytes, bytes]]
     ) -> Fence | None:
         try:
+            return self._require_fence(request, method, headers)
+        except _RejectedError as rejection:
+            if self._observe is None:
+                raise
+            result, message = rejection.result, rejection.message
+        try:
+            _validate.sync_result("observe", self._observe(result, request, message))
+        except Exception as error:
+            log_error("the callback `observe` has failed", error=error)
+        return None
+
+    def _require_fence(
+        self, request: object, method: str, headers: Iterable[tuple[bytes, bytes]]
+    ) -> Fence | None:
+        try:
             fence = parse_headers(headers)
         except InvalidArgumentError as error:
-            raise _RejectedError(400, str(error)) from None
+            raise _RejectedError(400, str(error), "invalid") from None
         if fence is None:
             if method in _SAFE_METHODS:
                 return None
-            raise _RejectedError(400, _NO_TOKEN)
-        if self._resource_of and self._resource_of(request) != fence.resource:
+            raise _RejectedError(400, _NO_TOKEN, "missing")
+        if self._resource_of and (target := self._resource_of(request)) != fence.resource:
             reason = f"it is for {fence.resource}, which is not the target of this request"
-            raise _RejectedError(403, f"foreign fencing token: {reason}")
+            result = "invalid" if target is None else "foreign"
+            raise _RejectedError(403, f"foreign fencing token: {reason}", result)
         if self._issuer and fence.issuer is None:
-            raise _RejectedError(400, _NO_ISSUER)
+            raise _RejectedError(400, _NO_ISSUER, "invalid")
         if self._issuer and fence.issuer != self._issuer:
-            raise _RejectedError(403, f"foreign fencing token: the issuer must be {self._issuer}")
+            reason = f"the issuer must be {self._issuer}"
+            raise _RejectedError(403, f"foreign fencing token: {reason}", "foreign")
         return fence
 
 

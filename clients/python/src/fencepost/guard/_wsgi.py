@@ -15,7 +15,7 @@ App = Callable[[Environ, StartResponse], Iterable[bytes]]
 
 
 class WSGIFencingMiddleware:
-    """`FencingMiddleware` for a WSGI application. `resource_of` and `ignore` get the environ.
+    """`FencingMiddleware` for a WSGI application. Its functions get the environ.
 
     The application must let errors pass. In Flask, set PROPAGATE_EXCEPTIONS.
     """
@@ -27,11 +27,14 @@ class WSGIFencingMiddleware:
         resource_of: Callable[[Environ], str | None] | None = None,
         issuer: str | None = None,
         ignore: Callable[[Environ], bool] | None = None,
+        observe: Callable[[str, Environ, str], object] | None = None,
     ) -> None:
         if not callable(app):
             raise InvalidArgumentError("app", "must be callable")
         self._app = app
-        self._contract = Contract(resource_of=resource_of, issuer=issuer, ignore=ignore)
+        self._contract = Contract(
+            resource_of=resource_of, issuer=issuer, ignore=ignore, observe=observe
+        )
 
     def __call__(self, environ: Environ, start_response: StartResponse) -> Iterable[bytes]:
         if self._contract.ignores(environ):

@@ -11,13 +11,13 @@ from ..._errors import InvalidArgumentError
 from .._http import FENCE_KEY, Contract, headers_in, refusal_for
 
 _SETTING = "FENCING_MIDDLEWARE"
-_FUNCTIONS = ("resource_of", "ignore")
+_FUNCTIONS = ("resource_of", "ignore", "observe")
 
 
 class FencingMiddleware(MiddlewareMixin):
     """`fencepost.guard.FencingMiddleware` for the setting MIDDLEWARE, with sync and async views.
 
-    The setting FENCING_MIDDLEWARE is a dict of the options `resource_of`, `issuer` and `ignore`.
+    The setting FENCING_MIDDLEWARE is a dict of `resource_of`, `issuer`, `ignore` and `observe`.
     The functions, or their dotted paths, get the request with its `resolver_match`.
     """
 

@@ -1,0 +1,52 @@
+"""Checks certificates and keys. gRPC accepts any bytes, and then fails each connection."""
+
+import os
+import re
+import ssl
+import sys
+import tempfile
+from contextlib import ExitStack
+from pathlib import Path
+
+from ._errors import InvalidArgumentError
+
+_BEGIN = b"-----BEGIN"
+_BLOCK = re.compile(rb"-----BEGIN ([^-]+)-----[^-]*-----END \1-----")
+
+
+def check_blocks(field: str, data: bytes) -> None:
+    rest = _BLOCK.sub(b"", data)
+    last_line = rest.rpartition(b"\n")[2]
+    if _BEGIN in rest or (last_line and _BEGIN.startswith(last_line)):
+        raise InvalidArgumentError(field, "the file has an unfinished PEM block")
+    if field != "key":
+        context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+        try:
+            context.load_verify_locations(cadata=data.decode("ascii", "ignore"))
+        except ssl.SSLError:
+            raise InvalidArgumentError(field, "the file has a damaged certificate") from None
+
+
+def check_pair(cert: bytes, key: bytes) -> None:
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    with ExitStack() as stack:
+        try:
+            context.load_cert_chain(_as_file(cert, stack), _as_file(key, stack), password="")
+        except ssl.SSLError as error:
+            reason = f"it is damaged, or does not match the certificate: {error}"
+            raise InvalidArgumentError("key", reason) from None
+
+
+def _as_file(data: bytes, stack: ExitStack) -> Path:
+    """Returns a private copy, because `ssl` loads keys only from paths.
+
+    In Linux, the copy is in memory: a container may have no writable directory.
+    """
+    if sys.platform == "linux" and hasattr(os, "memfd_create"):
+        descriptor = os.memfd_create("fencepost")
+        stack.callback(os.close, descriptor)
+        path = Path(f"/proc/self/fd/{descriptor}")
+    else:
+        path = Path(stack.enter_context(tempfile.TemporaryDirectory()), "pem")
+    path.write_bytes(data)
+    return path
