@@ -1,6 +1,8 @@
 package fencepost.guard;
 
 import static fencepost.guard.InvalidArgumentException.required;
+import static jakarta.servlet.http.HttpServletResponse.SC_BAD_REQUEST;
+import static jakarta.servlet.http.HttpServletResponse.SC_FORBIDDEN;
 import static java.nio.charset.StandardCharsets.UTF_8;
 
 import jakarta.servlet.DispatcherType;
@@ -36,7 +38,25 @@ import java.util.stream.Stream;
  * admitted request can continue at a target without a resource, such as a view.
  */
 public final class FencingFilter implements Filter {
+  /** Receives the requests that an observing filter passes on without a token. */
+  @FunctionalInterface
+  public interface Observer {
+    /**
+     * Runs once for such a request, before its handler. The filter logs an exception, and
+     * continues.
+     *
+     * @param result {@code missing}, {@code invalid} or {@code foreign}
+     * @param message the error that an enforcing filter would send
+     */
+    void report(String result, HttpServletRequest request, String message);
+  }
+
+  private record Refusal(String result, int status, String message) {}
+
   private static final String ATTRIBUTE = Sequencer.class.getName();
+  private static final String REPORTED = Observer.class.getName();
+  private static final String FOREIGN_RESOURCE =
+      "foreign fencing token: it is for another resource";
   private static final Set<String> SAFE_METHODS = Set.of("GET", "HEAD", "OPTIONS", "TRACE");
   private static final String FOREIGN_ISSUER = "foreign fencing token: it is from another issuer";
   private static final long JSON_NUMBER_MAX = 1L << 53;
@@ -47,6 +67,9 @@ public final class FencingFilter implements Filter {
   private final Function<HttpServletRequest, String> resourceOf;
   private final Optional<String> issuer;
 
+  /** Null if the filter enforces. */
+  private final Observer observer;
+
   /**
    * Creates a filter that accepts any issuer.
    *
@@ -54,23 +77,34 @@ public final class FencingFilter implements Filter {
    *     there is none
    */
   public FencingFilter(Function<HttpServletRequest, String> resourceOf) {
-    this(resourceOf, Optional.empty());
+    this(resourceOf, Optional.empty(), null);
   }
 
-  private FencingFilter(Function<HttpServletRequest, String> resourceOf, Optional<String> issuer) {
+  private FencingFilter(
+      Function<HttpServletRequest, String> resourceOf, Optional<String> issuer, Observer observer) {
     this.resourceOf = required("resourceOf", resourceOf);
     this.issuer = issuer;
+    this.observer = observer;
   }
 
   /** Returns a filter that also requires this name in X-Fencing-Issuer. */
   public FencingFilter withIssuer(String name) {
     return new FencingFilter(
-        resourceOf, Optional.of(Names.check("issuer", name, Names.ISSUER_CHARS_MAX)));
+        resourceOf, Optional.of(Names.check("issuer", name, Names.ISSUER_CHARS_MAX)), observer);
   }
 
   /**
-   * Returns what the request presented. It is empty if no token was needed or the filter did not
-   * run.
+   * Returns a filter for a rollout. It reports missing, invalid and foreign headers, and passes the
+   * request on without a {@link #sequencer}. It still sends the refusals of the handler's guard,
+   * such as the 409.
+   */
+  public FencingFilter observe(Observer observer) {
+    return new FencingFilter(resourceOf, issuer, required("observer", observer));
+  }
+
+  /**
+   * Returns what the request presented. It is empty if no token was needed, the filter has only
+   * reported the request, or it did not run.
    */
   public static Optional<Sequencer> sequencer(ServletRequest request) {
     return Optional.ofNullable((Sequencer) required("request", request).getAttribute(ATTRIBUTE));
@@ -117,9 +151,9 @@ public final class FencingFilter implements Filter {
     if (refusal instanceof StaleTokenException stale) {
       refuse(response, stale);
     } else if (refusal instanceof ForeignTokenException) {
-      reject(response, HttpServletResponse.SC_FORBIDDEN, FOREIGN_ISSUER);
+      reject(response, SC_FORBIDDEN, FOREIGN_ISSUER);
     } else if (refusal != null) {
-      reject(response, HttpServletResponse.SC_BAD_REQUEST, Sequencer.ISSUER_HEADER + " is missing");
+      reject(response, SC_BAD_REQUEST, Sequencer.ISSUER_HEADER + " is missing");
     }
     return refusal != null;
   }
@@ -147,11 +181,38 @@ public final class FencingFilter implements Filter {
         && values(request, Sequencer.TOKEN_HEADER).isEmpty()) {
       return true;
     }
+    Refusal refusal = check(request);
+    if (refusal == null) {
+      return true;
+    }
+    if (observer == null) {
+      return reject(response, refusal.status, refusal.message);
+    }
+    request.removeAttribute(ATTRIBUTE); // An earlier dispatch may have had another target.
+    if (request.getAttribute(REPORTED) == null) {
+      request.setAttribute(REPORTED, true);
+      report(request, refusal);
+    }
+    return true;
+  }
+
+  private void report(HttpServletRequest request, Refusal refusal) {
+    try {
+      observer.report(refusal.result, request, refusal.message);
+    } catch (Throwable e) { // Kotlin also throws checked exceptions.
+      System.getLogger("fencepost.guard")
+          .log(System.Logger.Level.WARNING, "the observer has failed; the request continues", e);
+    }
+  }
+
+  /** Returns what is wrong with the headers, or stores their sequencer and returns null. */
+  private Refusal check(HttpServletRequest request) {
     Sequencer presented;
     try {
       presented = parse(request);
     } catch (InvalidArgumentException e) {
-      return reject(response, HttpServletResponse.SC_BAD_REQUEST, e.getMessage());
+      boolean missing = values(request, Sequencer.TOKEN_HEADER).isEmpty();
+      return new Refusal(missing ? "missing" : "invalid", SC_BAD_REQUEST, e.getMessage());
     }
     String target = resourceOf.apply(request);
     boolean continues =
@@ -159,16 +220,13 @@ public final class FencingFilter implements Filter {
             && request.getDispatcherType() != DispatcherType.REQUEST
             && presented.equals(request.getAttribute(ATTRIBUTE));
     if (!continues && !presented.resource().equals(target)) {
-      return reject(
-          response,
-          HttpServletResponse.SC_FORBIDDEN,
-          "foreign fencing token: it is for another resource");
+      return new Refusal(target == null ? "invalid" : "foreign", SC_FORBIDDEN, FOREIGN_RESOURCE);
     }
     if (issuer.isPresent() && !issuer.equals(presented.issuer())) {
-      return reject(response, HttpServletResponse.SC_FORBIDDEN, FOREIGN_ISSUER);
+      return new Refusal("foreign", SC_FORBIDDEN, FOREIGN_ISSUER);
     }
     request.setAttribute(ATTRIBUTE, presented);
-    return true;
+    return null;
   }
 
   private Sequencer parse(HttpServletRequest request) {

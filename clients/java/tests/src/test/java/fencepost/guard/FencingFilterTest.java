@@ -3,6 +3,7 @@ package fencepost.guard;
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
+import fencepost.client.Log;
 import jakarta.servlet.DispatcherType;
 import jakarta.servlet.Filter;
 import jakarta.servlet.ServletException;
@@ -25,6 +26,7 @@ import java.util.Enumeration;
 import java.util.List;
 import java.util.Map;
 import java.util.Optional;
+import java.util.concurrent.CopyOnWriteArrayList;
 import java.util.stream.Stream;
 import org.apache.catalina.core.StandardContext;
 import org.apache.catalina.startup.Tomcat;
@@ -40,12 +42,31 @@ class FencingFilterTest {
   private static final String RESOURCE = "café/1+1, 100%";
   private static final Map<String, String> VALID =
       new Sequencer(Long.MAX_VALUE, RESOURCE, Optional.of("prod")).headers();
+  private static final List<String> REPORTS = new CopyOnWriteArrayList<>();
   private static final Tomcat TOMCAT = new Tomcat();
   private static final HttpClient HTTP =
       HttpClient.newBuilder().version(HttpClient.Version.HTTP_1_1).build();
 
   @BeforeAll
   static void start(@TempDir Path directory) throws Exception {
+    TOMCAT.setSilent(true);
+    TOMCAT.setBaseDir(directory.toString());
+    TOMCAT.setPort(0);
+    TOMCAT.getConnector().setProperty("address", "127.0.0.1");
+    var filter = new FencingFilter(FencingFilterTest::resourceOf);
+    addApplication("", filter.withIssuer("prod"));
+    addApplication("/observed", filter.observe(FencingFilterTest::report).withIssuer("prod"));
+    TOMCAT.start();
+  }
+
+  private static void report(String result, HttpServletRequest request, String message) {
+    if (request.getServletPath().equals("/throwing")) {
+      throw new IllegalStateException();
+    }
+    REPORTS.add(result + " {\"error\":\"" + message + "\"}");
+  }
+
+  private static void addApplication(String path, FencingFilter filter) {
     Filter earlier =
         (request, response, chain) -> {
           ((HttpServletResponse) response).setHeader("Vary", "Origin");
@@ -53,11 +74,7 @@ class FencingFilterTest {
           chain.doFilter(
               http.getServletPath().equals("/wrapped") ? new OnlyGetHeader(http) : http, response);
         };
-    TOMCAT.setSilent(true);
-    TOMCAT.setBaseDir(directory.toString());
-    TOMCAT.setPort(0);
-    TOMCAT.getConnector().setProperty("address", "127.0.0.1");
-    var application = (StandardContext) TOMCAT.addContext("", null);
+    var application = (StandardContext) TOMCAT.addContext(path, null);
     application.setClearReferencesThreadLocals(false);
     application.setClearReferencesRmiTargets(false);
     var errorPage = new ErrorPage();
@@ -67,7 +84,6 @@ class FencingFilterTest {
         (classes, context) -> {
           var first = context.addFilter("earlier", earlier);
           first.addMappingForUrlPatterns(null, true, "/*");
-          var filter = new FencingFilter(FencingFilterTest::resourceOf).withIssuer("prod");
           var second = context.addFilter("fencing", filter);
           second.addMappingForUrlPatterns(EnumSet.allOf(DispatcherType.class), true, "/*");
           var handler = context.addServlet("handler", new Handler());
@@ -75,7 +91,6 @@ class FencingFilterTest {
           Stream.of(first, second, handler).forEach(part -> part.setAsyncSupported(true));
         },
         null);
-    TOMCAT.start();
   }
 
   @AfterAll
@@ -195,6 +210,43 @@ class FencingFilterTest {
       var response = sendTo(path, "PUT", "X-Fencing-Token", "1");
       assertEquals(409, response.statusCode(), path);
       assertTrue(response.body().startsWith("{\"error\":\"stale"), response.body());
+    }
+  }
+
+  private static void assertReported(String result, String path, String header, String... values)
+      throws Exception {
+    REPORTS.clear();
+    assertEquals("none", sendTo("/observed" + path, "PUT", header, values).body());
+    assertEquals(List.of(result + " " + sendTo(path, "PUT", header, values).body()), REPORTS);
+  }
+
+  @Test
+  void observingFilterReportsOnceAndPassesNoToken() throws Exception {
+    assertReported("missing", "/", "X-Fencing-Token");
+    assertReported("missing", "/async?/", "X-Fencing-Token");
+    assertReported("invalid", "/", "X-Fencing-Token", "0");
+    assertReported("invalid", "/", "X-Resource-Id");
+    assertReported("invalid", "/", "X-Fencing-Issuer");
+    assertReported("invalid", "/view", "");
+    assertReported("foreign", "/", "X-Resource-Id", "other");
+    assertReported("foreign", "/", "X-Fencing-Issuer", "other");
+    assertReported("foreign", "/forward?/other", "");
+  }
+
+  @Test
+  void observingFilterPassesValidTokensAndRefusesStaleWrites() throws Exception {
+    REPORTS.clear();
+    assertEquals(RESOURCE, sendTo("/observed/", "PUT", "").body());
+    assertEquals("none", sendTo("/observed/", "GET", "X-Fencing-Token").body());
+    assertEquals(409, sendTo("/observed/", "PUT", "X-Fencing-Token", "1").statusCode());
+    assertEquals(List.of(), REPORTS);
+  }
+
+  @Test
+  void throwingObserverFailsNoRequest() throws Exception {
+    try (var log = new Log("fencepost.guard")) {
+      assertEquals("none", sendTo("/observed/throwing", "PUT", "X-Fencing-Token").body());
+      assertEquals(1, log.count("the observer has failed"));
     }
   }
 

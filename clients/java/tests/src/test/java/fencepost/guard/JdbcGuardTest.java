@@ -96,6 +96,7 @@ class JdbcGuardTest {
     assertEquals(2, count("fencing_marks"));
     assertEquals(0, count("entries"));
     assertInvalid("tokens", () -> guard.fenced(source, FencingTokens.of(), c -> {}));
+    assertInvalid("tokens", () -> guard.fenced(source, null, c -> {}));
   }
 
   @Test
@@ -105,6 +106,17 @@ class JdbcGuardTest {
     assertThrows(ForeignTokenException.class, () -> prod.fenced(source, token(5, "test"), c -> {}));
     prod.fenced(source, token(5, null), c -> {});
     assertThrows(StaleTokenException.class, () -> guard.fenced(source, token(4, "prod"), c -> {}));
+  }
+
+  @Test
+  void errorForTheMarkOfATestSaysHowToRecover() throws Exception {
+    try (var cluster = MemoryCluster.isolated()) {
+      guard.fenced(source, cluster.client().hold("r"), c -> {});
+    }
+    Executable real = () -> guard.fenced(source, token(5, "prod"), c -> {});
+    String message = assertThrows(ForeignTokenException.class, real).getMessage();
+    assertTrue(message.contains("\"memory\"; if a test has left this mark"), message);
+    assertTrue(new ForeignTokenException("memory", "prod").getMessage().endsWith("\"prod\""));
   }
 
   @Test
