@@ -12,6 +12,7 @@ import io.grpc.ClientStreamTracer;
 import io.grpc.Context;
 import io.grpc.Metadata;
 import io.grpc.Status;
+import io.grpc.StatusRuntimeException;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ExecutionException;
 import java.util.concurrent.TimeoutException;
@@ -145,7 +146,9 @@ final class Attempt<Q, R> extends ClientCall.Listener<R> {
           && (code == Status.Code.UNAVAILABLE || code == Status.Code.DEADLINE_EXCEEDED)) {
         pipeline.retire();
       }
-      response.completeExceptionally(error);
+      boolean denied = code == Status.Code.UNAUTHENTICATED || code == Status.Code.PERMISSION_DENIED;
+      boolean outdated = denied && connection != null && connection.hasOldCredentials();
+      response.completeExceptionally(outdated ? new OldCredentialsException(error) : error);
     }
   }
 
@@ -174,6 +177,15 @@ final class Attempt<Q, R> extends ClientCall.Listener<R> {
         connection.received();
       }
       fail((status.isOk() ? Status.INTERNAL : status).asRuntimeException(trailers));
+    }
+  }
+
+  /** A node has refused credentials that the client has replaced since, so a retry may succeed. */
+  static final class OldCredentialsException extends StatusRuntimeException {
+    private static final long serialVersionUID = 1;
+
+    OldCredentialsException(Throwable refusal) {
+      super(Status.fromThrowable(refusal), Status.trailersFromThrowable(refusal));
     }
   }
 

@@ -31,13 +31,15 @@ public final class CallFailedException extends FencepostException {
     super(message, !"none".equals(details.get("effect")));
     grpcError = cause;
     this.code = code;
-    fromNode = !details.isEmpty();
+    fromNode = details.containsKey("effect");
     String retryAfter = details.getOrDefault("retry_after_ms", "");
     retryAfterMs = retryAfter.matches("[0-9]{1,12}") ? Long.parseLong(retryAfter) : -1;
     retryable =
         switch (code) {
           case UNAVAILABLE, DEADLINE_EXCEEDED -> true;
-          case RESOURCE_EXHAUSTED -> retryAfterMs >= 0;
+          case UNAUTHENTICATED, PERMISSION_DENIED -> hadOldCredentials();
+          // A proxy's rate limit and ENHANCE_YOUR_CALM of HTTP/2 have this code too.
+          case RESOURCE_EXHAUSTED -> !fromNode || retryAfterMs >= 0;
           // Nodes always send details. Without them, these codes report a broken connection, or
           // another service that has the address now.
           case CANCELLED, INTERNAL, UNKNOWN, UNIMPLEMENTED -> !fromNode;
@@ -84,6 +86,10 @@ public final class CallFailedException extends FencepostException {
 
   boolean isRetryable() {
     return retryable;
+  }
+
+  boolean hadOldCredentials() {
+    return grpcError instanceof Attempt.OldCredentialsException;
   }
 
   boolean isFromNode() {

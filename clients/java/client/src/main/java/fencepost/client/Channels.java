@@ -4,6 +4,7 @@ import io.grpc.ManagedChannel;
 import java.time.InstantSource;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.Future;
+import java.util.function.Consumer;
 
 /** Where the channels of a client come from: the network, or a {@link MemoryCluster}. */
 interface Channels {
@@ -25,8 +26,13 @@ interface Channels {
     return InstantSource.system();
   }
 
-  /** Uses the newest certificates for later channels. */
-  default void reloadCredentials() {}
+  /** Reads the files of the credentials again, for later channels. It may block. */
+  default void reloadCredentials(Consumer<String> warn) {}
+
+  /** Returns a number that changes when later channels get other credentials. */
+  default int credentialsVersion() {
+    return 0;
+  }
 
   default void close() {}
 }

@@ -31,6 +31,7 @@ public final class ClientOptions {
   InstantSource wallClock = InstantSource.system();
   Endpoint.Resolver resolver = InetAddress::getAllByName;
   ThreadFactory threadFactory = Thread::new;
+  long reloadMs = Credentials.RELOAD_MS;
   int failedCleanupMax = Cleanup.FAILED_MAX;
 
   // These are null unless they are set.

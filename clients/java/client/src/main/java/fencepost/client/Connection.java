@@ -17,6 +17,7 @@ final class Connection {
 
   private final Channels channels;
   private final int generation;
+  private final int credentialsVersion;
   private final ManagedChannel channel;
   private final Pipelines pipelines;
   private final Set<Attempt<?, ?>> attempts = ConcurrentHashMap.newKeySet();
@@ -32,6 +33,7 @@ final class Connection {
   Connection(Channels channels, String endpoint, String address) {
     this.channels = channels;
     generation = channels.generation();
+    credentialsVersion = channels.credentialsVersion();
     channel = channels.open(endpoint, address);
     pipelines = new Pipelines(channel, channels.wallClock(), this::received);
   }
@@ -54,6 +56,10 @@ final class Connection {
   /** Returns whether a NAT may have forgotten the connection, or an Error has damaged it. */
   boolean isSuspect() {
     return silent || generation != channels.generation();
+  }
+
+  boolean hasOldCredentials() {
+    return credentialsVersion != channels.credentialsVersion();
   }
 
   void send(Attempt<?, ?> attempt, boolean mayStream) {

@@ -1,35 +1,36 @@
 package fencepost.client;
 
-import static java.nio.charset.StandardCharsets.UTF_8;
-
 import fencepost.guard.InvalidArgumentException;
 import io.grpc.ChannelCredentials;
 import io.grpc.InsecureChannelCredentials;
 import io.grpc.Metadata;
 import io.grpc.TlsChannelCredentials;
-import java.io.ByteArrayInputStream;
 import java.io.IOException;
-import java.io.InputStream;
-import java.nio.file.FileSystemException;
-import java.nio.file.Files;
-import java.nio.file.Path;
-import java.util.Objects;
-import java.util.regex.Pattern;
-import java.util.stream.Collectors;
-import java.util.stream.Stream;
+import java.util.ArrayList;
+import java.util.List;
+import java.util.function.Consumer;
 
-/** The contents of the files for TLS and access control. */
+/**
+ * The contents of the files for TLS and access control, which can change while the client runs.
+ * Later contents are checked more strictly than the first, because they replace some that work.
+ */
 final class Credentials {
-  private static final int FILE_BYTES_MAX = 1 << 20;
-  private static final Pattern ENCRYPTED_KEY =
-      Pattern.compile("BEGIN ENCRYPTED PRIVATE KEY|Proc-Type: *4,ENCRYPTED");
+  static final long RELOAD_MS = 5_000;
+
+  /** A generated token continues with 64 hexadecimal digits. */
+  private static final String TOKEN_START = "fencepost_";
+
+  private static final String TOKEN_WARNING =
+      "the access token file has changed and cannot be used; the old token stays in use";
+  private static final String TLS_WARNING =
+      "the TLS files have changed and cannot be used; the old ones stay in use";
   private static final Metadata.Key<String> AUTHORIZATION =
       Metadata.Key.of("authorization", Metadata.ASCII_STRING_MARSHALLER);
 
-  private final Path ca;
-  private final Path certificate;
-  private final Path key;
-  private final String accessToken;
+  private final Unit tokenUnit;
+  private final Unit tlsUnit;
+  private volatile int version;
+  private volatile String accessToken;
   private volatile ChannelCredentials channel;
 
   Credentials(ClientOptions options) {
@@ -41,34 +42,37 @@ final class Credentials {
       throw new InvalidArgumentException(
           "endpoints", "with https:// need TLS: set FENCEPOST_CA or ClientOptions.ca");
     }
-    accessToken =
-        options.accessTokenFile == null ? null : read("accessTokenFile", options.accessTokenFile);
-    if (accessToken != null && !accessToken.matches("[!-~]+")) {
-      throw new InvalidArgumentException(
-          "accessTokenFile", "must contain one token and nothing else");
+    var tokenFiles = new ArrayList<CredentialFile>();
+    if (options.accessTokenFile != null) {
+      tokenFiles.add(CredentialFile.read("accessTokenFile", options.accessTokenFile));
+      accessToken = token(tokenFiles.get(0));
     }
-    ca = options.ca;
-    certificate = options.certificate;
-    key = options.key;
-    channel = ca == null ? InsecureChannelCredentials.create() : tls();
+    var tlsFiles = new ArrayList<CredentialFile>();
+    if (options.ca != null) {
+      tlsFiles.add(CredentialFile.read("ca", options.ca));
+    }
+    if (options.certificate != null) {
+      tlsFiles.add(CredentialFile.read("certificate", options.certificate));
+      tlsFiles.add(CredentialFile.read("key", options.key));
+    }
+    channel = tlsFiles.isEmpty() ? InsecureChannelCredentials.create() : tls(tlsFiles);
+    tokenUnit = new Unit(tokenFiles, TOKEN_WARNING);
+    tlsUnit = new Unit(tlsFiles, TLS_WARNING);
+  }
+
+  /** Returns a number that increases after each change. */
+  int version() {
+    return version;
   }
 
   ChannelCredentials channel() {
     return channel;
   }
 
-  /** Reads the PEM files again, unless one is a pipe, which can be read only once. */
-  void reload() {
-    if (ca != null
-        && Stream.of(ca, certificate, key)
-            .filter(Objects::nonNull)
-            .allMatch(Files::isRegularFile)) {
-      try {
-        channel = tls();
-      } catch (InvalidArgumentException e) {
-        // While the files are being replaced, the previous ones stay in use.
-      }
-    }
+  /** Reads the files again. It may block. */
+  synchronized void reload(Consumer<String> warn) {
+    tokenUnit.reload(this::replaceToken, warn);
+    tlsUnit.reload(this::replaceTls, warn);
   }
 
   /** Returns the headers for each call. */
@@ -80,13 +84,38 @@ final class Credentials {
     return headers;
   }
 
-  private ChannelCredentials tls() {
+  private void replaceToken(List<CredentialFile> files) {
+    String token = token(files.get(0));
+    if (TOKEN_START.startsWith(token) || token.matches(TOKEN_START + "\\p{XDigit}{0,63}")) {
+      throw new InvalidArgumentException("accessTokenFile", "has only the start of a token");
+    }
+    accessToken = token;
+  }
+
+  private void replaceTls(List<CredentialFile> files) {
+    ChannelCredentials next = tls(files);
+    files.stream().filter(file -> !tlsUnit.inUse.contains(file)).forEach(Pem::checkComplete);
+    if (files.size() > 1) {
+      Pem.checkPair(files.get(1), files.get(2));
+    }
+    channel = next;
+  }
+
+  private static String token(CredentialFile file) {
+    if (!file.content().matches("[!-~]+")) {
+      throw new InvalidArgumentException(file.field(), "must contain one token and nothing else");
+    }
+    return file.content();
+  }
+
+  /** Takes the CA, and optionally a certificate and its key. */
+  private static ChannelCredentials tls(List<CredentialFile> files) {
     var builder = TlsChannelCredentials.newBuilder();
     try {
-      builder.trustManager(pem("ca", ca, "CERTIFICATE"));
-      if (certificate != null) {
+      builder.trustManager(Pem.select(files.get(0), Pem.CERTIFICATE));
+      if (files.size() > 1) {
         builder.keyManager(
-            pem("certificate", certificate, "CERTIFICATE"), pem("key", key, "PRIVATE KEY"));
+            Pem.select(files.get(1), Pem.CERTIFICATE), Pem.select(files.get(2), Pem.KEY));
       }
     } catch (IOException e) {
       throw new IllegalStateException("cannot read from memory", e);
@@ -102,41 +131,38 @@ final class Credentials {
     return tls;
   }
 
-  /**
-   * Returns only the blocks with a label. gRPC refuses a certificate file that also has the key.
-   */
-  static InputStream pem(String field, Path file, String label) {
-    String content = read(field, file);
-    if (field.equals("key") && ENCRYPTED_KEY.matcher(content).find()) {
-      throw new InvalidArgumentException(
-          field, "is encrypted; decrypt it with \"openssl pkey\": " + file);
-    }
-    String text =
-        Pattern.compile(
-                "-----BEGIN %1$s-----.*?-----END %1$s-----".formatted(label), Pattern.DOTALL)
-            .matcher(content)
-            .results()
-            .map(block -> block.group() + "\n")
-            .collect(Collectors.joining());
-    if (text.isEmpty()) {
-      throw new InvalidArgumentException(
-          field, "must be a PEM file with BEGIN " + label + ": " + file);
-    }
-    return new ByteArrayInputStream(text.getBytes(UTF_8));
-  }
+  /** Files that are replaced together. It compares contents, because Kubernetes swaps symlinks. */
+  private final class Unit {
+    private final String warning;
+    private List<CredentialFile> inUse;
+    private List<CredentialFile> lastRead;
 
-  private static String read(String field, Path file) {
-    try (InputStream stream = Files.newInputStream(file)) {
-      byte[] bytes = stream.readNBytes(FILE_BYTES_MAX + 1);
-      if (bytes.length > FILE_BYTES_MAX) {
-        throw new InvalidArgumentException(field, "is larger than 1 MiB: " + file);
+    /** The last contents that were used or warned about. */
+    private List<CredentialFile> handled;
+
+    Unit(List<CredentialFile> files, String warning) {
+      this.warning = warning;
+      inUse = files;
+      lastRead = files;
+      handled = files;
+    }
+
+    void reload(Consumer<List<CredentialFile>> replace, Consumer<String> warn) {
+      List<CredentialFile> files = lastRead.stream().map(CredentialFile::readAgain).toList();
+      // Until two reads agree, a writer may be in the middle of its work.
+      if (files.equals(lastRead) && !files.equals(handled)) {
+        try {
+          if (!files.equals(inUse)) {
+            replace.accept(files);
+            inUse = files;
+            version++;
+          }
+        } catch (InvalidArgumentException e) {
+          warn.accept(warning + ": " + e.getMessage());
+        }
+        handled = files;
       }
-      return new String(bytes, UTF_8).replaceFirst("^\uFEFF", "").strip();
-    } catch (IOException e) {
-      // Without the path, because people put the secret itself there by mistake.
-      String reason = e instanceof FileSystemException named ? named.getReason() : e.getMessage();
-      throw new InvalidArgumentException(
-          field, "cannot be read: " + Objects.toString(reason, e.getClass().getSimpleName()));
+      lastRead = files;
     }
   }
 }

@@ -43,6 +43,9 @@ public final class Lease implements AutoCloseable, FencingTokens {
   /** Whether the keeper has a renewal in progress. */
   transient volatile boolean renewing;
 
+  /** Why renewals have failed since the last success, or null. */
+  transient volatile CallFailedException renewalFailure;
+
   private final transient Transport transport;
   private final transient LeaseKeeper keeper;
   private final transient Cleanup cleanup;
@@ -64,9 +67,6 @@ public final class Lease implements AutoCloseable, FencingTokens {
 
   /** When the keeper begins the cleanup, or null. */
   private transient Deadline giveUpAt;
-
-  /** Why renewals have failed since the last success, or null. */
-  private transient CallFailedException renewalFailure;
 
   /** Whether a listener has got ACQUIRED, but not yet LOST or RELEASED. */
   private transient boolean emitsEvents;
@@ -403,7 +403,7 @@ public final class Lease implements AutoCloseable, FencingTokens {
         Interval previous = validity;
         validity = next;
         renewalFailure = null;
-        emitRenewal(Kind.RENEWED, previous, null);
+        emitRenewal(previous, null);
       }
     }
   }
@@ -411,7 +411,7 @@ public final class Lease implements AutoCloseable, FencingTokens {
   void renewalFailed(CallFailedException failure) {
     synchronized (state) {
       renewalFailure = failure;
-      emitRenewal(Kind.RENEWAL_FAILED, validity, failure);
+      emitRenewal(validity, failure);
     }
   }
 
@@ -425,8 +425,9 @@ public final class Lease implements AutoCloseable, FencingTokens {
     }
   }
 
-  private void emitRenewal(Kind kind, Interval left, Throwable error) {
+  private void emitRenewal(Interval left, Throwable error) {
     if (emitsEvents) {
+      Kind kind = error == null ? Kind.RENEWED : Kind.RENEWAL_FAILED;
       transport.events.ofLease(kind, this, MILLISECONDS.toNanos(Math.max(left.safeMs(), 0)), error);
     }
   }

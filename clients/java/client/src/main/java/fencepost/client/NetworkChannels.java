@@ -10,6 +10,7 @@ import io.grpc.ManagedChannel;
 import io.grpc.ManagedChannelBuilder;
 import io.grpc.stub.MetadataUtils;
 import java.time.InstantSource;
+import java.util.function.Consumer;
 
 /**
  * Opens channels to nodes with the transport that gRPC finds. An application may have replaced
@@ -92,7 +93,12 @@ class NetworkChannels implements Channels {
   }
 
   @Override
-  public void reloadCredentials() {
-    credentials.reload();
+  public void reloadCredentials(Consumer<String> warn) {
+    credentials.reload(warn);
+  }
+
+  @Override
+  public int credentialsVersion() {
+    return credentials.version();
   }
 }

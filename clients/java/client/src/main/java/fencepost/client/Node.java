@@ -41,16 +41,14 @@ final class Node {
   }
 
   /**
-   * Replaces a connection that is suspect or has failed. gRPC would back off for up to two minutes,
-   * keep a certificate that has expired, and never leave its panic mode.
+   * Replaces a connection that has old credentials, is suspect or has failed. gRPC would back off
+   * for up to two minutes, and never leave its panic mode.
    */
   private synchronized Connection connection() {
     boolean failed = current.state() == ConnectivityState.TRANSIENT_FAILURE;
-    if (!closed && (failed || current.isSuspect()) && reconnect.hasPassed()) {
+    boolean mustReconnect = (failed || current.isSuspect()) && reconnect.hasPassed();
+    if (!closed && (mustReconnect || current.hasOldCredentials())) {
       reconnect = Deadline.after(RECONNECT_MS);
-      if (failed) {
-        channels.reloadCredentials();
-      }
       Connection old = current;
       var next = new Connection(channels, endpoint, address);
       replaced.add(old);
@@ -58,6 +56,13 @@ final class Node {
       next.connect();
     }
     return current;
+  }
+
+  /** Connects with changed credentials now, so that no renewal waits for the handshake. */
+  void useNewCredentials() {
+    if (current.hasOldCredentials()) {
+      connection();
+    }
   }
 
   boolean isAt(String hostAndPort) {

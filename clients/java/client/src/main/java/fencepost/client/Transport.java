@@ -15,6 +15,7 @@ import java.util.List;
 import java.util.concurrent.CountDownLatch;
 import java.util.concurrent.ExecutionException;
 import java.util.concurrent.TimeoutException;
+import java.util.concurrent.atomic.AtomicBoolean;
 
 /** Makes calls to the cluster, with retries and failover. Each call blocks its thread. */
 final class Transport {
@@ -49,6 +50,11 @@ final class Transport {
   private final Context.CancellableContext untilClosing = Context.ROOT.withCancellation();
   private final CountDownLatch closing = new CountDownLatch(1);
   private final RateLimit failureWarnings = new RateLimit(WARNING_INTERVAL_MS);
+  private final AtomicBoolean reloading = new AtomicBoolean();
+  private final Runnable reloader = this::reloadCredentials;
+
+  /** Null if the client has no credentials. */
+  private final RateLimit reloads;
 
   Transport(ClientOptions options, List<String> endpoints, Channels channels) {
     timeoutMs = options.timeoutMs;
@@ -61,6 +67,7 @@ final class Transport {
     cluster = new KnownCluster(options.clusterId);
     router = new Router(endpoints, channels, options.resolver, threads);
     discovery = new Discovery(cluster, router, threads);
+    reloads = options.ca == null ? null : new RateLimit(options.reloadMs);
     Rpc.warmUp();
   }
 
@@ -131,8 +138,9 @@ final class Transport {
           call.backoff.reset();
           call.warning = Deadline.after(WARN_AFTER_MS);
         }
-        if (call.streamEnded) {
-          // Proxies cut streams to healthy nodes. A dead one refuses the retry immediately.
+        if (call.streamEnded || failure.hadOldCredentials()) {
+          // Neither says that the node has failed: proxies also cut streams to healthy ones. A dead
+          // one refuses the retry immediately.
           call.pauseMs = 0;
         } else {
           int roundLength = node == null ? 1 : router.failed(node);
@@ -221,10 +229,25 @@ final class Transport {
     return run(new Call<>(Rpc.INSPECT, request::build, deadline)).response();
   }
 
-  /** Does what is due: timeouts, probes, lookups and warnings. It does not block. */
+  /** Does what is due: timeouts, probes, lookups, reloads and warnings. It does not block. */
   void tick() {
     warnings.tick();
     router.tick();
+    if (reloads != null
+        && reloads.allows()
+        && !reloading.getAndSet(true)
+        && !threads.tryWork(reloader)) {
+      reloading.set(false);
+    }
+  }
+
+  private void reloadCredentials() {
+    try {
+      router.channels.reloadCredentials(warnings::add);
+      router.nodes().forEach(Node::useNewCredentials);
+    } finally {
+      reloading.set(false);
+    }
   }
 
   /** Ends all present and future calls, except those that clean up. */

@@ -10,7 +10,6 @@ import fencepost.v1.IssuerOuterClass.AcquireRequest;
 import fencepost.v1.IssuerOuterClass.InspectRequest;
 import io.grpc.Context;
 import io.grpc.InsecureServerCredentials;
-import io.grpc.TlsServerCredentials;
 import java.net.InetAddress;
 import java.net.UnknownHostException;
 import java.nio.file.Files;
@@ -224,16 +223,7 @@ class EndpointTest {
     Path trusted = SelfSigned.write(directory.resolve("trusted"), NAME);
     Path own = SelfSigned.write(directory.resolve("own"), "other.test");
     cluster.close();
-    cluster =
-        new FakeCluster(
-            true,
-            TlsServerCredentials.newBuilder()
-                .keyManager(
-                    Credentials.pem("", trusted, "CERTIFICATE"),
-                    Credentials.pem("", trusted, "PRIVATE KEY"))
-                .trustManager(Credentials.pem("", trusted, "CERTIFICATE"))
-                .clientAuth(TlsServerCredentials.ClientAuth.REQUIRE)
-                .build());
+    cluster = new FakeCluster(true, SelfSigned.server(trusted, trusted));
     Duration brief = Duration.ofMillis(700);
     failure(
         cluster.client(

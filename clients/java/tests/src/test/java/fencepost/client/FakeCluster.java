@@ -26,6 +26,7 @@ import fencepost.v1.IssuerOuterClass.RenewResponse;
 import fencepost.v1.IssuerOuterClass.ResponseHeader;
 import fencepost.v1.IssuerOuterClass.WithdrawRequest;
 import fencepost.v1.IssuerOuterClass.WithdrawResponse;
+import io.grpc.Attributes;
 import io.grpc.Context;
 import io.grpc.Contexts;
 import io.grpc.Grpc;
@@ -37,6 +38,7 @@ import io.grpc.ServerCallHandler;
 import io.grpc.ServerCredentials;
 import io.grpc.ServerInterceptor;
 import io.grpc.ServerServiceDefinition;
+import io.grpc.ServerTransportFilter;
 import io.grpc.Status;
 import io.grpc.StatusRuntimeException;
 import io.grpc.netty.shaded.io.grpc.netty.NettyServerBuilder;
@@ -55,12 +57,14 @@ import java.util.List;
 import java.util.Map;
 import java.util.Objects;
 import java.util.Set;
+import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.CopyOnWriteArrayList;
 import java.util.concurrent.atomic.AtomicLong;
 import java.util.function.BooleanSupplier;
 import java.util.function.Consumer;
 import java.util.function.Function;
 import java.util.function.UnaryOperator;
+import javax.net.ssl.SSLSession;
 
 /**
  * Two gRPC nodes with one table of locks and no queue. Leases expire by a wall clock that only the
@@ -77,6 +81,11 @@ public final class FakeCluster implements AutoCloseable {
   /** The client's end of the connection, during a script. */
   static final Context.Key<SocketAddress> PEER = Context.key("peer");
 
+  /** The header with the access token, and the TLS session, during a script. */
+  static final Context.Key<String> AUTHORIZATION = Context.key("authorization");
+
+  static final Context.Key<SSLSession> SESSION = Context.key("session");
+
   private record Entry(AcquireRequest request, long token, long ttlMs, long sinceMs) {}
 
   final List<Call> calls = new CopyOnWriteArrayList<>();
@@ -87,6 +96,9 @@ public final class FakeCluster implements AutoCloseable {
   volatile Function<Call, Object> script = call -> null;
 
   volatile String leader = "";
+
+  /** The clients' ends of the open connections. */
+  final Set<SocketAddress> connections = ConcurrentHashMap.newKeySet();
 
   /** Includes those that were refused. */
   final List<FakeStream> streams = new CopyOnWriteArrayList<>();
@@ -132,6 +144,7 @@ public final class FakeCluster implements AutoCloseable {
     var options =
         ClientOptions.defaults().endpoints(address(0), address(1)).timeout(Duration.ofMinutes(1));
     options.wallClock = clock();
+    options.reloadMs = 0;
     var client = FencepostClient.create(change.apply(options));
     clients.add(client);
     return client;
@@ -187,6 +200,11 @@ public final class FakeCluster implements AutoCloseable {
 
   String ip(int node) {
     return onePort ? "127.0.0." + (node + 1) : "127.0.0.1";
+  }
+
+  /** Sends GOAWAY on the connections of a node, whose open calls continue. */
+  void goAway(int node) {
+    servers.get(node).shutdown();
   }
 
   /** Makes both nodes refuse all calls, or serve them again. */
@@ -315,6 +333,7 @@ public final class FakeCluster implements AutoCloseable {
       return NettyServerBuilder.forAddress(new InetSocketAddress(ip(node), port), credentials)
           .directExecutor()
           .intercept(new PeerRecorder())
+          .addTransportFilter(new ConnectionRecorder())
           .addService(issuer.build())
           .addService(cluster.build())
           .build()
@@ -366,12 +385,32 @@ public final class FakeCluster implements AutoCloseable {
     servers.forEach(Server::shutdownNow);
   }
 
+  private final class ConnectionRecorder extends ServerTransportFilter {
+    @Override
+    public Attributes transportReady(Attributes transport) {
+      connections.add(transport.get(Grpc.TRANSPORT_ATTR_REMOTE_ADDR));
+      return transport;
+    }
+
+    @Override
+    public void transportTerminated(Attributes transport) {
+      if (transport != null) { // It is null after a failed handshake.
+        connections.remove(transport.get(Grpc.TRANSPORT_ATTR_REMOTE_ADDR));
+      }
+    }
+  }
+
   private static final class PeerRecorder implements ServerInterceptor {
     @Override
     public <Q, R> ServerCall.Listener<Q> interceptCall(
         ServerCall<Q, R> call, Metadata headers, ServerCallHandler<Q, R> next) {
       SocketAddress peer = call.getAttributes().get(Grpc.TRANSPORT_ATTR_REMOTE_ADDR);
-      return Contexts.interceptCall(Context.current().withValue(PEER, peer), call, headers, next);
+      SSLSession session = call.getAttributes().get(Grpc.TRANSPORT_ATTR_SSL_SESSION);
+      String token =
+          headers.get(Metadata.Key.of("authorization", Metadata.ASCII_STRING_MARSHALLER));
+      var context =
+          Context.current().withValues(PEER, peer, SESSION, session, AUTHORIZATION, token);
+      return Contexts.interceptCall(context, call, headers, next);
     }
   }
 }

@@ -11,6 +11,7 @@ import fencepost.v1.IssuerOuterClass.AcquireRequest;
 import fencepost.v1.IssuerOuterClass.AcquireResponse;
 import fencepost.v1.IssuerOuterClass.PipelineRequest.OperationCase;
 import fencepost.v1.IssuerOuterClass.ReleaseResponse;
+import io.grpc.ConnectivityState;
 import io.grpc.Context;
 import io.grpc.Status;
 import java.util.ArrayList;
@@ -228,6 +229,41 @@ class PipelineTest {
       assertEquals(sent + 2, stream.requests.size());
       assertRetired(stream);
     }
+  }
+
+  @Test
+  void goAwayRetiresTheStreamAndLetsItsOperationsFinish() throws Exception {
+    FakeStream stream = open();
+    stream.stuck = true;
+    Attempt<?, ?> pending = send(LONG_MS, 0);
+    settle();
+    cluster.goAway(0);
+    eventually(() -> connection.state() != ConnectivityState.READY);
+    channels.caughtUp().get();
+    connection.tick();
+    stream.stuck = false;
+    assertEquals(Status.Code.UNAVAILABLE, failure(send(LONG_MS, 0)), "it needs a new connection");
+    stream.answer(stream.last());
+    pending.await();
+    connection.tick();
+    eventually(cluster.connections::isEmpty);
+  }
+
+  @Test
+  void probeThatMeetsARateLimitCancelsNoWaiter() throws Exception {
+    open().stuck = true;
+    Attempt<?, ?> waiter = send(LONG_MS, LONG_MS);
+    Status limit = Status.RESOURCE_EXHAUSTED;
+    cluster.calls.clear();
+    cluster.script =
+        call ->
+            cluster.calls.size() == 1 ? limit.asException() : FakeCluster.error(limit, Map.of());
+    eventually(
+        () -> {
+          connection.tick();
+          assertFalse(waiter.response.isDone());
+          return cluster.calls.size() > 2;
+        });
   }
 
   @Test

@@ -2,6 +2,9 @@ package fencepost.client;
 
 import static org.junit.jupiter.api.Assertions.assertEquals;
 
+import io.grpc.ServerCredentials;
+import io.grpc.TlsServerCredentials;
+import java.io.IOException;
 import java.nio.file.Files;
 import java.nio.file.Path;
 import java.security.KeyStore;
@@ -15,16 +18,21 @@ final class SelfSigned {
 
   /** Writes a PEM file with a certificate for the name and its key, which also serves as the CA. */
   static Path write(Path file, String name) throws Exception {
+    return write(file, name, "EC");
+  }
+
+  static Path write(Path file, String name, String algorithm) throws Exception {
     var keytool =
         new ProcessBuilder(
             Path.of(System.getProperty("java.home"), "bin", "keytool").toString(),
+            "-J-XX:TieredStopAtLevel=1",
             "-genkeypair",
             "-keyalg",
-            "EC",
+            algorithm,
             "-dname",
             "CN=" + name,
             "-ext",
-            "SAN=dns:" + name,
+            (name.matches("[0-9.]+") ? "SAN=ip:" : "SAN=dns:") + name,
             "-storepass",
             PASSWORD,
             "-keystore",
@@ -35,6 +43,16 @@ final class SelfSigned {
         file,
         pem("CERTIFICATE", store.getCertificate("mykey").getEncoded())
             + pem("PRIVATE KEY", store.getKey("mykey", PASSWORD.toCharArray()).getEncoded()));
+  }
+
+  /** Returns the credentials of a node that requires one of the trusted certificates. */
+  static ServerCredentials server(Path own, Path trusted) throws IOException {
+    var file = CredentialFile.read("own", own);
+    return TlsServerCredentials.newBuilder()
+        .keyManager(Pem.select(file, Pem.CERTIFICATE), Pem.select(file, Pem.KEY))
+        .trustManager(Pem.select(CredentialFile.read("trusted", trusted), Pem.CERTIFICATE))
+        .clientAuth(TlsServerCredentials.ClientAuth.REQUIRE)
+        .build();
   }
 
   private static String pem(String label, byte[] content) {

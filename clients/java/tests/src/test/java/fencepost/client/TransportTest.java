@@ -70,6 +70,17 @@ class TransportTest {
   }
 
   @Test
+  void retriesTheRateLimitOfAProxyAlsoInCleanup() throws Exception {
+    cluster.script =
+        call ->
+            cluster.requests(call.request().getClass()).size() <= 2
+                ? Status.RESOURCE_EXHAUSTED.asException()
+                : null;
+    client.hold("r").close();
+    FakeCluster.eventually(() -> !cluster.isLocked("r"));
+  }
+
+  @Test
   void endsAtTheTimeout() {
     cluster.script = call -> FakeCluster.SILENCE;
     var impatient = cluster.client(options -> options.timeout(Duration.ofMillis(50)));

@@ -1,0 +1,102 @@
+package fencepost.client;
+
+import static java.nio.charset.StandardCharsets.UTF_8;
+
+import fencepost.guard.InvalidArgumentException;
+import java.io.ByteArrayInputStream;
+import java.io.InputStream;
+import java.security.GeneralSecurityException;
+import java.security.KeyFactory;
+import java.security.PrivateKey;
+import java.security.PublicKey;
+import java.security.Signature;
+import java.security.cert.CertificateFactory;
+import java.security.interfaces.RSAKey;
+import java.security.spec.PKCS8EncodedKeySpec;
+import java.util.Base64;
+import java.util.List;
+import java.util.regex.MatchResult;
+import java.util.regex.Pattern;
+import java.util.stream.Collectors;
+
+/** Reads PEM files, and checks what gRPC would notice only in a handshake. */
+final class Pem {
+  static final String CERTIFICATE = "CERTIFICATE";
+  static final String KEY = "PRIVATE KEY";
+
+  private static final Pattern BEGIN = Pattern.compile("-----BEGIN");
+  private static final Pattern END = Pattern.compile("-----END [^-\n]+-----");
+  private static final Pattern ENCRYPTED_KEY =
+      Pattern.compile("BEGIN ENCRYPTED PRIVATE KEY|Proc-Type: *4,ENCRYPTED");
+
+  private Pem() {}
+
+  /**
+   * Returns only the blocks with a label. gRPC refuses a certificate file that also has the key.
+   */
+  static InputStream select(CredentialFile file, String label) {
+    String text =
+        blocks(file, label).stream()
+            .map(block -> block.group() + "\n")
+            .collect(Collectors.joining());
+    return new ByteArrayInputStream(text.getBytes(UTF_8));
+  }
+
+  private static List<MatchResult> blocks(CredentialFile file, String label) {
+    if (label.equals(KEY) && ENCRYPTED_KEY.matcher(file.content()).find()) {
+      throw new InvalidArgumentException(
+          file.field(), "is encrypted; decrypt it with \"openssl pkey\": " + file.path());
+    }
+    String block = "(?s)-----BEGIN %1$s-----(.*?)-----END %1$s-----".formatted(label);
+    List<MatchResult> blocks = Pattern.compile(block).matcher(file.content()).results().toList();
+    if (blocks.isEmpty()) {
+      throw new InvalidArgumentException(
+          file.field(), "must be a PEM file with BEGIN " + label + ": " + file.path());
+    }
+    return blocks;
+  }
+
+  /** Refuses a file that ends within a block. Its earlier blocks may be half of a chain. */
+  static void checkComplete(CredentialFile file) {
+    String text = file.content();
+    String lastLine = text.substring(text.lastIndexOf('\n') + 1);
+    if (BEGIN.matcher(text).results().count() != END.matcher(text).results().count()
+        || BEGIN.pattern().startsWith(lastLine)) {
+      throw new InvalidArgumentException(file.field(), "has an unfinished block: " + file.path());
+    }
+  }
+
+  /** Refuses a key that does not belong to the first certificate. */
+  static void checkPair(CredentialFile certificate, CredentialFile key) {
+    try {
+      PublicKey certified =
+          CertificateFactory.getInstance("X.509")
+              .generateCertificate(select(certificate, CERTIFICATE))
+              .getPublicKey();
+      var encoded =
+          new PKCS8EncodedKeySpec(Base64.getMimeDecoder().decode(blocks(key, KEY).get(0).group(1)));
+      if (isPair(
+          certified, KeyFactory.getInstance(certified.getAlgorithm()).generatePrivate(encoded))) {
+        return;
+      }
+    } catch (GeneralSecurityException | IllegalArgumentException e) {
+      // For example, the key is for another algorithm.
+    }
+    throw new InvalidArgumentException("key", "does not match the certificate: " + key.path());
+  }
+
+  private static boolean isPair(PublicKey certified, PrivateKey key)
+      throws GeneralSecurityException {
+    if (certified instanceof RSAKey a && key instanceof RSAKey b) {
+      return a.getModulus().equals(b.getModulus());
+    }
+    String algorithm = certified.getAlgorithm();
+    var signature = Signature.getInstance(algorithm.equals("EC") ? "SHA256withECDSA" : algorithm);
+    signature.initSign(key);
+    signature.update(certified.getEncoded());
+    byte[] signed = signature.sign();
+    signature.initVerify(certified);
+    signature.update(certified.getEncoded());
+    return signature.verify(signed);
+  }
+}

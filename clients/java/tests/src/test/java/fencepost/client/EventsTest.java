@@ -1,0 +1,241 @@
+package fencepost.client;
+
+import static fencepost.client.FakeCluster.eventually;
+import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertFalse;
+import static org.junit.jupiter.api.Assertions.assertInstanceOf;
+import static org.junit.jupiter.api.Assertions.assertNull;
+import static org.junit.jupiter.api.Assertions.assertSame;
+import static org.junit.jupiter.api.Assertions.assertThrows;
+import static org.junit.jupiter.api.Assertions.assertTrue;
+
+import fencepost.client.Event.Kind;
+import fencepost.guard.InvalidArgumentException;
+import fencepost.v1.IssuerOuterClass.AcquireRequest;
+import io.grpc.Status;
+import java.time.Duration;
+import java.util.Collections;
+import java.util.List;
+import java.util.concurrent.BlockingQueue;
+import java.util.concurrent.Callable;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.FutureTask;
+import java.util.concurrent.LinkedBlockingQueue;
+import org.junit.jupiter.api.AfterEach;
+import org.junit.jupiter.api.Test;
+import org.junit.jupiter.api.Timeout;
+
+@Timeout(120)
+class EventsTest {
+  private static final Duration TTL = Duration.ofHours(1);
+  private static final HoldOptions HOUR = HoldOptions.defaults().withTtl(TTL);
+
+  private final BlockingQueue<Event> heard = new LinkedBlockingQueue<>();
+  private final MemoryCluster memory = MemoryCluster.isolated();
+  private final FakeCluster cluster = new FakeCluster();
+  private final FencepostClient client = inMemory(heard::add);
+
+  @AfterEach
+  void stop() {
+    memory.close();
+    cluster.close();
+  }
+
+  private FencepostClient inMemory(Listener listener) {
+    return memory.client(ClientOptions.defaults().listener(listener));
+  }
+
+  private Event next(String kind, String resource) throws InterruptedException {
+    Event event = heard.take();
+    assertEquals(kind + " " + resource, event.kind() + " " + event.resource());
+    return event;
+  }
+
+  private void assertNoMore(FencepostClient source) throws Exception {
+    source.hold("last", HOUR);
+    next("acquired", "last");
+  }
+
+  private static <T> FutureTask<T> start(Callable<T> call) {
+    var task = new FutureTask<>(call);
+    Threads.daemon("caller", task).start();
+    return task;
+  }
+
+  @Test
+  void eachLeaseEndsWithOneEvent() throws Exception {
+    Lease lease = client.hold("a", HOUR.withAtLeast(TTL));
+    Event acquired = next("acquired", "a");
+    assertEquals(lease.token(), acquired.token());
+    assertEquals(TTL, acquired.ttl());
+    Thread.sleep(20);
+    lease.close();
+    lease.close();
+    assertTrue(next("released", "a").duration().toMillis() >= 20);
+
+    Lease revoked = client.elect("b", HOUR);
+    next("acquired", "b");
+    memory.revoke("b");
+    assertInstanceOf(LeaseLostException.class, next("lost", "b").error());
+    assertThrows(LeaseLostException.class, revoked::close);
+
+    assertNoMore(client);
+    client.close();
+    next("lost", "last");
+  }
+
+  @Test
+  void notAcquiredHasAnErrorOnlyAfterAFailure() throws Exception {
+    memory.occupy("r");
+    assertThrows(InvalidArgumentException.class, () -> client.hold(" "));
+    assertThrows(NotAcquiredException.class, () -> client.hold("r", Duration.ofMillis(30)));
+    Event busy = next("not_acquired", "r");
+    assertNull(busy.error());
+    assertTrue(busy.duration().toMillis() >= 30);
+    Thread.currentThread().interrupt();
+    var cancelled = assertThrows(InterruptedException.class, () -> client.elect("r"));
+    assertSame(cancelled, next("not_acquired", "r").error());
+  }
+
+  @Test
+  void semaphoreHidesItsQueueLock() throws Exception {
+    memory.occupy("s/slots/0");
+    assertThrows(NotAcquiredException.class, () -> client.holdSlot("s", 1, Duration.ofMillis(20)));
+    next("not_acquired", "s");
+    start(() -> client.holdSlot("s", 1, HOUR.withWait(TTL)));
+    while (client.inspect("s/slots/queue").holder().isEmpty()) {
+      Thread.sleep(1);
+    }
+    Thread.sleep(20);
+    memory.revoke("s/slots/0");
+    assertTrue(next("acquired", "s/slots/0").duration().toMillis() >= 20);
+    assertNoMore(client);
+  }
+
+  @Test
+  void groupHasEventsForEachResource() throws Exception {
+    client.holdAll(List.of("b", "a"), HOUR).close();
+    memory.occupy("b");
+    assertThrows(NotAcquiredException.class, () -> client.holdAll(List.of("b", "a")));
+    for (String kind : List.of("acquired", "released", "not_acquired")) {
+      next(kind, "a");
+      next(kind, "b");
+    }
+    assertNoMore(client);
+  }
+
+  @Test
+  void renewalsReportTheTimeThatWasLeft() throws Exception {
+    cluster
+        .client(options -> options.endpoints(cluster.address(0)).listener(heard::add))
+        .hold("r", HOUR);
+    next("acquired", "r");
+    cluster.setOutage(true);
+    cluster.advanceMinutes(45);
+    assertInstanceOf(CallFailedException.class, next("renewal_failed", "r").error());
+    Event event = next("renewal_failed", "r");
+    cluster.setOutage(false);
+    while (event.kind() == Kind.RENEWAL_FAILED) {
+      assertEquals(14, event.duration().toMinutes());
+      event = heard.take();
+    }
+    assertEquals(Kind.RENEWED, event.kind());
+    assertEquals(14, event.duration().toMinutes());
+  }
+
+  @Test
+  void failoverNamesTheNewNode() throws Exception {
+    var remote = cluster.client(options -> options.listener(heard::add));
+    remote.hold("r", HOUR);
+    next("acquired", "r");
+    int first = cluster.lastNode(AcquireRequest.class);
+    cluster.script = call -> call.node() == first ? Status.UNAVAILABLE.asException() : null;
+    remote.inspect("r");
+    assertEquals(cluster.address(1 - first), next("node_changed", "").node());
+    assertNoMore(remote);
+  }
+
+  @Test
+  void lateResponseOfTheFormerNodeIsNoChange() {
+    Channels channels = (endpoint, address) -> new MemoryChannel(null);
+    var former = new Node("a:1", "a:1", channels);
+    var answering = new AnsweringNode(null);
+    assertTrue(answering.accept(former, System.nanoTime()));
+    long earlier = System.nanoTime() - 1;
+    assertTrue(answering.accept(new Node("b:1", "b:1", channels), System.nanoTime()));
+    assertFalse(answering.accept(former, earlier));
+    assertTrue(answering.accept(former, System.nanoTime()));
+  }
+
+  @Test
+  void stuckListenerDelaysNeitherRenewalsNorCallbacksNorClosing() throws Exception {
+    var end = new CompletableFuture<Void>();
+    var stuck = cluster.client(options -> options.listener(event -> end.join()));
+    var lost = new CompletableFuture<LeaseLostException>();
+    stuck.hold("r", HOUR).onLost(lost::complete);
+    for (int i = 0; i < 2; i++) {
+      cluster.advanceMinutes(25);
+      eventually(() -> cluster.remainingMinutes("r") == 60);
+    }
+    start(
+            () -> {
+              stuck.close();
+              return null;
+            })
+        .get();
+    assertTrue(lost.get().getMessage().endsWith("the client was closed"));
+    end.complete(null);
+  }
+
+  @Test
+  void fullQueueDropsNewEventsWithOneWarning() throws Exception {
+    var warnings = new Warnings(new Threads(Thread::new));
+    var events = new Events(heard::add, warnings);
+    try (var log = new Log("fencepost.client")) {
+      events.notAcquired(Collections.nCopies(Events.QUEUE_MAX, "kept"), 0, null);
+      events.notAcquired(List.of("dropped", "dropped"), 0, null);
+      warnings.flush();
+      assertEquals(1, log.count("new events are dropped"));
+    }
+    events.start();
+    for (int i = 0; i < Events.QUEUE_MAX; i++) {
+      next("not_acquired", "kept");
+    }
+    events.nodeChanged("a:1");
+    events.close();
+    next("node_changed", "");
+  }
+
+  @Test
+  void throwingListenerGetsLaterEventsWithOneWarning() throws Exception {
+    try (var log = new Log("fencepost.client")) {
+      var throwing =
+          inMemory(
+              event -> {
+                heard.add(event);
+                Thread.currentThread().interrupt();
+                throw new AssertionError();
+              });
+      throwing.hold("r", HOUR).close();
+      next("acquired", "r");
+      next("released", "r");
+      assertNoMore(throwing);
+      assertEquals(1, log.count("the listener has failed"));
+    }
+  }
+
+  @Test
+  void listenerCanCloseTheClientAndItsThreadThenEnds() throws Exception {
+    var worker = new CompletableFuture<Thread>();
+    inMemory(
+            event -> {
+              memory.close();
+              heard.add(event);
+              worker.complete(Thread.currentThread());
+            })
+        .hold("r", HOUR);
+    worker.get().join();
+    next("acquired", "r");
+    next("lost", "r");
+  }
+}
