@@ -75,7 +75,7 @@ func (r *recorder) open(t *testing.T) *sql.DB {
 }
 
 func (r *recorder) fenced(t *testing.T, fence Fence, options ...Option) error {
-	return Fenced(t.Context(), r.open(t), fence, func(*sql.Tx) error { return r.record("work", nil) }, options...)
+	return Fenced(context.Background(), r.open(t), fence, func(*sql.Tx) error { return r.record("work", nil) }, options...)
 }
 
 func (r *recorder) expect(t *testing.T, want ...string) {
@@ -155,7 +155,7 @@ func TestBadArgumentsBeginNoTransactionAndEndAnOpenOne(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		for _, err := range []error{blockErr, RaiseMark(t.Context(), tx, c.fence, c.options...)} {
+		for _, err := range []error{blockErr, RaiseMark(context.Background(), tx, c.fence, c.options...)} {
 			if !strings.HasPrefix(fmt.Sprint(err), c.want) {
 				t.Errorf("got %v, want %s", err, c.want)
 			}
@@ -174,7 +174,7 @@ func TestHiddenTransactionIsRefusedAndRolledBack(t *testing.T) {
 		DB
 		driver.Tx
 	}
-	if err := RaiseMark(t.Context(), struct{ hidden }{tx}, validToken, inPostgres); !errors.As(err, new(*InvalidError)) {
+	if err := RaiseMark(context.Background(), struct{ hidden }{tx}, validToken, inPostgres); !errors.As(err, new(*InvalidError)) {
 		t.Error("got", err)
 	}
 	db.expect(t, "BEGIN", "ROLLBACK")
@@ -190,5 +190,13 @@ func TestHandlerOfATokenWithoutAnIssuerResponds400(t *testing.T) {
 	})).ServeHTTP(w, r)
 	if w.Code != 400 || !strings.Contains(w.Body.String(), "issuer") {
 		t.Errorf("got %d %s", w.Code, w.Body)
+	}
+}
+
+func TestErrorForTheMarkOfATestSaysHowToRecover(t *testing.T) {
+	for err, want := range map[*ForeignTokenError]bool{{"prod", "memory"}: true, {"memory", "prod"}: false} {
+		if strings.Contains(err.Error(), "; if a test has left this mark, stop all holders") != want {
+			t.Errorf("got %v", err)
+		}
 	}
 }

@@ -9,6 +9,8 @@ package guard
 import (
 	"errors"
 	"fmt"
+
+	"fencepost.invalid/fencepost/internal/name"
 )
 
 // ErrNotFound means that no row has the key.
@@ -47,7 +49,14 @@ type ForeignTokenError struct {
 	Expected string
 }
 
-func (e *ForeignTokenError) Error() string { return foreign("issuer", e.Presented, e.Expected).Error }
+func (e *ForeignTokenError) Error() string {
+	message := foreign("issuer", e.Presented, e.Expected)
+	if e.Expected == name.MemoryIssuer {
+		message += "; if a test has left this mark, stop all holders and delete it (a protected mark in PostgreSQL: " +
+			"between ALTER TABLE ... DISABLE TRIGGER USER and ENABLE TRIGGER USER)"
+	}
+	return message
+}
 
 // InvalidError reports a bad argument or header. Nothing was written.
 type InvalidError struct {

@@ -19,7 +19,20 @@ type Middleware struct {
 	// Resource returns the resource that a request addresses, which the token must be for. If it is nil,
 	// the handler must choose what it writes by [Sequencer.Resource].
 	Resource func(*http.Request) string
+	// Observe turns refusals into reports, for a rollout. It gets each request that Wrap would refuse,
+	// with the message of that refusal. The handler then runs without a token, even if Observe panics.
+	Observe func(result Result, r *http.Request, message string)
 }
+
+// A Result says why [Middleware] would refuse a request.
+type Result string
+
+// The results have the same names in all languages.
+const (
+	ResultMissing Result = "missing" // The request has no token.
+	ResultInvalid Result = "invalid" // A header is malformed or repeated, or the token lacks a name.
+	ResultForeign Result = "foreign" // The token is for another issuer or resource.
+)
 
 type sequencerKey struct{}
 
@@ -31,24 +44,51 @@ func FromContext(ctx context.Context) (s Sequencer, ok bool) {
 }
 
 // Wrap responds with 400 to missing, repeated or malformed headers, and with 403 to a token of
-// another issuer or resource. GET, HEAD, OPTIONS and TRACE need no token.
+// another issuer or resource. GET, HEAD, OPTIONS and TRACE need no token. See also [Middleware.Observe].
 func (m Middleware) Wrap(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if isSafe(r.Method) && len(headerValues(r.Header, tokenHeader)) == 0 {
 			next.ServeHTTP(w, r)
 			return
 		}
-		switch s, err := parseSequencer(r.Header, m.Issuer != ""); {
-		case err != nil:
-			respond(w, http.StatusBadRequest, errorBody{Error: err.Error()})
-		case m.Issuer != "" && s.Issuer != m.Issuer:
-			respond(w, http.StatusForbidden, foreign("issuer", s.Issuer, m.Issuer))
-		case m.Resource != nil && s.Resource != m.Resource(r):
-			respond(w, http.StatusForbidden, foreign("resource", s.Resource, m.Resource(r)))
-		default:
+		switch s, result, message := m.read(r); {
+		case result == "":
 			next.ServeHTTP(w, r.WithContext(context.WithValue(r.Context(), sequencerKey{}, s)))
+		case m.Observe != nil:
+			m.report(result, r, message)
+			// This also hides a token that an outer middleware has accepted.
+			next.ServeHTTP(w, r.WithContext(context.WithValue(r.Context(), sequencerKey{}, nil)))
+		case result == ResultForeign:
+			respond(w, http.StatusForbidden, errorBody{Error: message})
+		default:
+			respond(w, http.StatusBadRequest, errorBody{Error: message})
 		}
 	})
+}
+
+// read returns an empty result if the headers are acceptable.
+func (m Middleware) read(r *http.Request) (_ Sequencer, _ Result, message string) {
+	s, err := parseSequencer(r.Header, m.Issuer != "")
+	switch {
+	case err != nil && len(headerValues(r.Header, tokenHeader)) == 0:
+		return s, ResultMissing, err.Error()
+	case err != nil:
+		return s, ResultInvalid, err.Error()
+	case m.Issuer != "" && s.Issuer != m.Issuer:
+		return s, ResultForeign, foreign("issuer", s.Issuer, m.Issuer)
+	case m.Resource != nil && s.Resource != m.Resource(r):
+		return s, ResultForeign, foreign("resource", s.Resource, m.Resource(r))
+	}
+	return s, "", ""
+}
+
+func (m Middleware) report(result Result, r *http.Request, message string) {
+	defer func() {
+		if value := recover(); value != nil {
+			slog.ErrorContext(r.Context(), "guard: Observe has panicked", "method", r.Method, "path", r.URL.Path, "panic", value)
+		}
+	}()
+	m.Observe(result, r, message)
 }
 
 func isSafe(method string) bool {
@@ -93,8 +133,8 @@ type errorBody struct {
 	Required  any    `json:"required,omitempty"`
 }
 
-func foreign(what, presented, expected string) errorBody {
-	return errorBody{Error: fmt.Sprintf("foreign fencing token: its %s is %q, not %.200q", what, presented, expected)}
+func foreign(what, presented, expected string) string {
+	return fmt.Sprintf("foreign fencing token: its %s is %q, not %.200q", what, presented, expected)
 }
 
 // jsonToken returns a string above 2^53, because many JSON parsers have only floats.

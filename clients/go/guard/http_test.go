@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"log"
 	"log/slog"
 	"math"
 	"net/http"
@@ -125,5 +126,43 @@ func TestErrorsBecomeResponses(t *testing.T) {
 		if got := fmt.Sprint(w.Code, w.Header()[requiredHeader], w.Body); got != want+"\n" {
 			t.Errorf("got %s, want %s", got, want)
 		}
+	}
+}
+
+func TestObservedRequestsPassWithoutAToken(t *testing.T) {
+	enforcing := Middleware{Issuer: "prod", Resource: func(*http.Request) string { return "r" }}
+	for want, headers := range map[Result][]http.Header{
+		"missing": {nil, {resourceHeader: {"r"}}},
+		"invalid": {{tokenHeader: {"5"}}, Sequencer{"prod", "r", 0}.Header(), Sequencer{"", "r", 5}.Header()},
+		"foreign": {Sequencer{"test", "r", 5}.Header(), Sequencer{"prod", "s", 5}.Header()},
+	} {
+		for _, header := range headers {
+			observing, got := enforcing, ""
+			observing.Observe = func(result Result, r *http.Request, message string) {
+				got += fmt.Sprintf("%s %s {\"error\":%q}\n", result, r.Method, message)
+			}
+			refusal, _ := serve(enforcing, "PUT", header, nil)
+			if _, seen := serve(observing, "PUT", header, nil); seen == nil || *seen != (Sequencer{}) || got != fmt.Sprint(want, " PUT ", refusal.Body) {
+				t.Errorf("%v: the handler saw %v, and the report is %s", header, seen, got)
+			}
+		}
+	}
+}
+
+func TestObservingLeavesTokensAndReadsAlone(t *testing.T) {
+	m := Middleware{Observe: func(result Result, _ *http.Request, _ string) { t.Errorf("reported as %s", result) }}
+	serve(m, "GET", nil, nil)
+	if w, seen := serve(m, "PUT", validToken.Header(), &StaleError{5, 6}); w.Code != 409 || *seen != validToken {
+		t.Errorf("got %d, and the handler saw %v", w.Code, seen)
+	}
+}
+
+func TestPanicOfObserveIsOnlyLogged(t *testing.T) {
+	var out strings.Builder
+	defer log.SetOutput(log.Writer())
+	log.SetOutput(&out)
+	m := Middleware{Observe: func(Result, *http.Request, string) { panic("bug") }}
+	if _, seen := serve(m, "PUT", nil, nil); seen == nil || !strings.Contains(out.String(), "panic=bug") {
+		t.Errorf("the handler saw %v, and the log is %q", seen, &out)
 	}
 }

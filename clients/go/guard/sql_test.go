@@ -126,7 +126,7 @@ func TestBadArgumentsRunNoStatement(t *testing.T) {
 	var db scripted
 	table, key := Table{Dialect: SQLite, Name: "t"}, Columns{"id": 1}
 	for field, errs := range map[string][]error{
-		"db":          {table.Update(t.Context(), nil, 1, key, nil), table.Update(t.Context(), (*sql.DB)(nil), 1, key, nil)},
+		"db":          {table.Update(context.Background(), nil, 1, key, nil), table.Update(context.Background(), (*sql.DB)(nil), 1, key, nil)},
 		"Dialect":     {db.update(Table{Name: "t"}, 1, key, nil)},
 		"Name":        {db.update(Table{SQLite, "a`b", ""}, 1, key, nil), db.update(Table{SQLite, "a.b.c", ""}, 1, key, nil)},
 		"TokenColumn": {db.update(Table{SQLite, "t", strings.Repeat("x", 64)}, 1, key, nil)},
@@ -135,7 +135,8 @@ func TestBadArgumentsRunNoStatement(t *testing.T) {
 		"values":      {db.update(table, 1, key, Columns{"Fencing_Token": 0}), db.update(table, 1, key, Columns{"a\n": 0})},
 	} {
 		for _, err := range errs {
-			if invalid, ok := errors.AsType[*InvalidError](err); !ok || invalid.Field != field || db.log != nil {
+			var invalid *InvalidError
+			if !errors.As(err, &invalid) || invalid.Field != field || db.log != nil {
 				t.Errorf("got %v after %q, want an invalid %s", err, db.log, field)
 			}
 		}

@@ -16,6 +16,9 @@ const (
 	MaxIssuer   = 80
 )
 
+// MemoryIssuer is the issuer of an isolated cluster in memory.
+const MemoryIssuer = "memory"
+
 // Check returns the rule that text breaks, or nil.
 func Check(text string, limit int) error {
 	switch length := utf8.RuneCountInString(text); {
