@@ -28,7 +28,9 @@ var errStartAgain = &CallError{"Acquire", status.New(codes.DeadlineExceeded,
 
 func randomBytes(count int) []byte {
 	data := make([]byte, count)
-	rand.Read(data)
+	if _, err := rand.Read(data); err != nil {
+		panic(err) // Since Go 1.24, Read itself ends the program.
+	}
 	return data
 }
 
@@ -133,7 +135,7 @@ func (c *Client) request(ctx context.Context, lease *Lease, request *pb.AcquireR
 		if request.Attempt == 0 {
 			request.AskedAt, firstSent = c.cluster.askedAt(), c.now()
 		} else {
-			request = proto.CloneOf(request) // A stream may still have the first attempt.
+			request = proto.Clone(request).(*pb.AcquireRequest) // A stream may still have the first attempt.
 		}
 		request.Attempt++
 		result, sent, err := sendAcquire(ctx, ch, request)

@@ -1,3 +1,5 @@
+//go:build go1.26
+
 package fencepost
 
 import (
@@ -118,7 +120,7 @@ func TestWaiterLeavesAFrozenNodeWithTheSameRequest(t *testing.T) {
 		f.wantCalls("Acquire1 Acquire2 Renew2 Release2")
 		calls := f.calls("Acquire")
 		between(f, calls[1].at, time.Second, time.Second+minPause)
-		want := proto.CloneOf(calls[0].acquire())
+		want := proto.Clone(calls[0].acquire()).(*pb.AcquireRequest)
 		want.Attempt = 2
 		equal(f, proto.Equal(calls[1].acquire(), want), true)
 	})

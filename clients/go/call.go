@@ -33,7 +33,7 @@ type callOptions struct {
 	limiter  *limiter         // nil for renewals
 }
 
-func deadlineIn(duration time.Duration) *time.Time { return new(time.Now().Add(duration)) }
+func deadlineIn(duration time.Duration) *time.Time { return pointerTo(time.Now().Add(duration)) }
 
 func (o *callOptions) timeLeft() time.Duration {
 	if o.deadline == nil {
@@ -84,7 +84,7 @@ type attempts struct {
 	backoff backoff
 	node    *node // nil before the first attempt
 	urgent  bool  // a waiter may have a position, which it must not lose in the limiter
-	wasCut  bool  // the last attempt failed only because its stream ended
+	wasCut  bool  // the last attempt failed only because its stream ended or its credentials were old
 }
 
 func (c *Client) newAttempts(options callOptions) attempts {
@@ -94,8 +94,11 @@ func (c *Client) newAttempts(options callOptions) attempts {
 // next makes one attempt.
 func (a *attempts) next(ctx context.Context, send sendFunc) (result response, err error) {
 	c := a.client
+	generation := c.credentials.generation.Load()
 	defer func() {
-		if err != nil && isRetryable(err) && errorInfo(err) == nil {
+		if c.credentials.isOutdatedRefusal(err, generation) {
+			a.wasCut, err = true, withCode(codes.Unavailable, err)
+		} else if err != nil && isRetryable(err) && errorInfo(err) == nil {
 			err = annotate("", err, c.router.advice())
 		}
 	}()
@@ -113,6 +116,10 @@ func (a *attempts) next(ctx context.Context, send sendFunc) (result response, er
 			defer func() { limiter.leave(err == nil) }()
 		}
 	}
+	var reported *node
+	if c.events != nil {
+		reported = c.events.node.Load()
+	}
 	a.node = cmp.Or(a.node, c.router.current.Load())
 	if result, err = a.send(ctx, send); err == nil {
 		err = c.cluster.observe(result.GetHeader())
@@ -120,6 +127,9 @@ func (a *attempts) next(ctx context.Context, send sendFunc) (result response, er
 	if err != nil {
 		_, a.wasCut = err.(streamEnded)
 		return nil, annotate(a.node.String()+": ", err, "")
+	}
+	if c.events != nil {
+		c.events.answered(a.node, reported)
 	}
 	c.router.answered(a.node, result.GetHeader().Leader.GetAddress())
 	return result, nil
@@ -156,7 +166,7 @@ func (a *attempts) failed(err error) time.Duration {
 	roundLength := 1
 	if a.node != nil {
 		a.node, roundLength = a.client.router.failed(a.node)
-		a.urgent = a.options.waits && status.Code(err) != codes.ResourceExhausted
+		a.urgent = a.options.waits && (status.Code(err) != codes.ResourceExhausted || errorInfo(err) == nil)
 	}
 	a.client.router.search()
 	return a.backoff.failed(err, roundLength)

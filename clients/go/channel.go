@@ -25,6 +25,7 @@ const probeInterval = 500 * time.Millisecond
 type transport interface {
 	grpc.ClientConnInterface
 	GetState() connectivity.State
+	WaitForStateChange(context.Context, connectivity.State) bool
 	Connect()
 	Close() error
 }
@@ -52,7 +53,7 @@ func (c bubbleConn) Read(buffer []byte) (int, error) {
 	return c.Conn.Read(buffer)
 }
 
-func grpcConnector(dial dialFunc, credentials []grpc.DialOption) connectFunc {
+func grpcConnector(dial dialFunc, credentials *clientCredentials) connectFunc {
 	return func(endpoint, address string, onRead func()) (transport, error) {
 		return grpc.NewClient("passthrough:///"+url.PathEscape(address), append([]grpc.DialOption{
 			grpc.WithAuthority(endpoint), // the name that TLS verifies
@@ -65,9 +66,9 @@ func grpcConnector(dial dialFunc, credentials []grpc.DialOption) connectFunc {
 			}),
 			// Replaces a forgotten connection if callers cancel every attempt before it times out.
 			grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: 10 * time.Second, Timeout: 10 * time.Second}),
-			// With dynamic windows, gRPC sends a ping after nearly every response.
-			grpc.WithStaticStreamWindowSize(1 << 20),
-			grpc.WithStaticConnWindowSize(1 << 20),
+			// These turn off dynamic windows, with which gRPC sends a ping after nearly every response.
+			grpc.WithInitialWindowSize(1 << 20),
+			grpc.WithInitialConnWindowSize(1 << 20),
 			grpc.WithContextDialer(func(ctx context.Context, address string) (net.Conn, error) {
 				conn, err := dial(ctx, address)
 				if err != nil {
@@ -75,7 +76,7 @@ func grpcConnector(dial dialFunc, credentials []grpc.DialOption) connectFunc {
 				}
 				return &observedConn{conn, onRead}, nil
 			}),
-		}, credentials...)...)
+		}, credentials.dialOptions()...)...)
 	}
 }
 
@@ -160,7 +161,19 @@ func (ch *channel) reportSilence(started time.Time, err error) {
 func (ch *channel) status(timeout time.Duration) (*pb.StatusResponse, error) {
 	ctx, cancel := context.WithTimeout(ch.router.open, timeout)
 	defer cancel()
-	return pb.NewClusterClient(ch).Status(ctx, &pb.StatusRequest{})
+	state, err := pb.NewClusterClient(ch).Status(ctx, &pb.StatusRequest{})
+	if err == nil {
+		ch.awaitReportedState(ctx) // Otherwise the router could skip a leader that has just answered.
+	}
+	return state, err
+}
+
+// awaitReportedState is for a caller that has got a connection. gRPC gives a new one to calls before
+// it reports the state Ready.
+func (ch *channel) awaitReportedState(ctx context.Context) {
+	if state := ch.GetState(); state == connectivity.Connecting || state == connectivity.TransientFailure {
+		ch.WaitForStateChange(ctx, state)
+	}
 }
 
 // sendProbed sends a call that stays open, and fails it if the node stops answering. Otherwise a
@@ -207,6 +220,8 @@ func (ch *channel) probe() {
 	state, err := ch.status(timeout)
 	switch {
 	case err == nil && state.InTouch:
+		return
+	case status.Code(err) == codes.ResourceExhausted: // A rate limit says nothing about the open calls.
 		return
 	case err == nil:
 		err = status.Error(codes.Unavailable, "the node has no contact with its cluster")

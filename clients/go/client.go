@@ -33,7 +33,9 @@ type Client struct {
 	limiter      *limiter
 	renewer      *renewer
 	cleaner      *cleaner
-	log          logger
+	credentials  *ownedCredentials
+	events       *reporter // nil without a listener
+	log          *logger
 	inBubble     bool // the client belongs to a bubble of testing/synctest
 
 	mu      sync.Mutex      // orders the start of an operation and Close
@@ -68,7 +70,7 @@ func newClient(config Config, env environment) (*Client, error) {
 	if err := config.normalize(); err != nil {
 		return nil, err
 	}
-	credentials, err := config.credentials()
+	credentials, fileSets, err := config.credentials()
 	if err != nil {
 		return nil, err
 	}
@@ -78,7 +80,12 @@ func newClient(config Config, env environment) (*Client, error) {
 		holderPrefix: fmt.Sprintf("%.*s:", maxHolderPrefix, config.Holder),
 		router:       &router{connect: grpcConnector(env.dial, credentials), singleCalls: config.SingleCalls, epoch: time.Now()},
 		limiter:      newLimiter(),
+		credentials:  credentials.own(),
+		log:          &logger{},
 		inBubble:     isInBubble(),
+	}
+	if config.Listener != nil {
+		c.events = newReporter(config.Listener, c.log)
 	}
 	if env.memory != nil {
 		c.router.connect = func(string, string, func()) (transport, error) { return memoryTransport{env.memory}, nil }
@@ -96,6 +103,9 @@ func newClient(config Config, env environment) (*Client, error) {
 	for _, address := range config.Endpoints {
 		c.router.endpoints = append(c.router.endpoints, &endpoint{address: address, lookup: env.lookup, router: c.router})
 	}
+	for _, set := range fileSets {
+		credentials.watch(set, c.router, c.log)
+	}
 	return c, nil
 }
 
@@ -103,7 +113,8 @@ func newClient(config Config, env environment) (*Client, error) {
 // lock, and Close does not wait for it to return. A lock stays for the rest of [WithAtLeast].
 //
 // In an outage, Close waits until the newest release is [Config.Timeout] old, and at least for 2 s.
-// It then logs the resources that stay locked until their leases expire.
+// It then logs the resources that stay locked until their leases expire. It waits at most 1 s for
+// [Config.Listener].
 //
 // Close may be called repeatedly and from any goroutine. It returns nil.
 func (c *Client) Close() error {
@@ -116,6 +127,9 @@ func (c *Client) Close() error {
 	}
 	c.cleaner.close()
 	c.router.close()
+	if c.events != nil {
+		c.events.queue.flush(context.Background())
+	}
 	c.log.flush(context.Background())
 	return nil
 }
@@ -143,6 +157,11 @@ func (c *Client) operate(ctx context.Context, operation func(context.Context) er
 	if err == nil {
 		err = operation(inner)
 	}
+	return callerError(ctx, err)
+}
+
+// callerError replaces the cancellation of an operation with its cause.
+func callerError(ctx context.Context, err error) error {
 	if errors.Is(err, context.Canceled) {
 		return cmp.Or(ctx.Err(), ErrClosed)
 	}

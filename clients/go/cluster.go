@@ -150,7 +150,7 @@ type answer struct {
 // lookups, because they may lead to the known cluster.
 func (c *cluster) survey(timeout time.Duration) <-chan answer {
 	answers := make(chan answer)
-	var group sync.WaitGroup
+	var group waitGroup
 	ask := func(n *node) {
 		state, err := n.status(c.router.open, timeout)
 		if err = cmp.Or(err, checkMember(state.GetHeader())); err != nil {

@@ -15,6 +15,8 @@ import (
 )
 
 // Config has the settings of a [Client]. The zero value connects to "fencepost dev".
+//
+// The client reads the files every 5 s, and uses changed contents once two reads agree.
 type Config struct {
 	// Endpoints are the nodes of one cluster, as host:port. The client calls no others, so list all,
 	// or a name that has the addresses of all.
@@ -29,12 +31,15 @@ type Config struct {
 	Holder string
 	// CAFile turns on TLS. Nodes must have a certificate from a CA in this PEM file.
 	CAFile string
-	// CertFile and KeyFile identify the client by a certificate. Each new connection reads them again.
+	// CertFile and KeyFile identify the client by a certificate.
 	CertFile, KeyFile string
 	// AccessTokenFile identifies the client by the access token in this file.
 	AccessTokenFile string
 	// SingleCalls turns off the stream that acquires and releases share. They then take more CPU time.
 	SingleCalls bool
+	// Listener receives the client's events in order, one at a time, in the background. It may block,
+	// panic or call the client. While 65,536 events wait for it, the client drops new ones.
+	Listener func(Event) `json:"-" toml:"-" xml:"-" yaml:"-"`
 }
 
 // ConfigFromEnv reads FENCEPOST_ENDPOINTS, FENCEPOST_TIMEOUT, FENCEPOST_CLUSTER_ID, FENCEPOST_HOLDER,

@@ -1,15 +1,13 @@
+//go:build go1.26
+
 package fencepost
 
 import (
-	"crypto/ed25519"
-	"crypto/rand"
 	"crypto/tls"
-	"crypto/x509"
-	"encoding/pem"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"os"
-	"path/filepath"
 	"reflect"
 	"strings"
 	"testing"
@@ -26,25 +24,6 @@ func wantInvalid(t testing.TB, err error, field string) {
 	if bad, ok := errors.AsType[*InvalidError](err); !ok || bad.Field != field || strings.Contains(err.Error(), "secret") {
 		t.Errorf("got %v, want an invalid %s and no secret", err, field)
 	}
-}
-
-func writeFile(t *testing.T, text string) string {
-	path := filepath.Join(t.TempDir(), "file")
-	equal(t, os.WriteFile(path, []byte(text), 0o600), nil)
-	return path
-}
-
-// selfSigned returns a file with a certificate and its key, which also serves as the CA.
-func selfSigned(t *testing.T) string {
-	public, private, err := ed25519.GenerateKey(nil)
-	equal(t, err, nil)
-	template := &x509.Certificate{DNSNames: []string{"node"}, NotAfter: time.Now().Add(time.Hour)}
-	cert, err := x509.CreateCertificate(rand.Reader, template, template, public, private)
-	equal(t, err, nil)
-	key, err := x509.MarshalPKCS8PrivateKey(private)
-	equal(t, err, nil)
-	return writeFile(t, string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: cert}))+
-		string(pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: key})))
 }
 
 func TestBadArgumentsNameTheFieldAndSendNothing(t *testing.T) {
@@ -139,7 +118,7 @@ func TestEachPartOfABundleMayHaveAByteOrderMark(t *testing.T) {
 	text, err := os.ReadFile(selfSigned(t))
 	equal(t, err, nil)
 	file := writeFile(t, strings.ReplaceAll(string(text), "-----BEGIN", "\uFEFF-----BEGIN"))
-	_, err = (&Config{CAFile: file, CertFile: file, KeyFile: file}).credentials()
+	_, _, err = (&Config{CAFile: file, CertFile: file, KeyFile: file}).credentials()
 	equal(t, err, nil)
 }
 
@@ -148,7 +127,7 @@ func TestBlocksOfABundleNeedNotStartALine(t *testing.T) {
 	equal(t, err, nil)
 	for _, between := range []string{"", "\t", "\n\t"} {
 		file := writeFile(t, between+strings.ReplaceAll(string(text), "\n-----BEGIN", between+"-----BEGIN"))
-		_, err = (&Config{CAFile: file, CertFile: file, KeyFile: file}).credentials()
+		_, _, err = (&Config{CAFile: file, CertFile: file, KeyFile: file}).credentials()
 		equal(t, err, nil)
 	}
 }
@@ -200,14 +179,7 @@ func TestTLSIdentifiesBothSides(t *testing.T) {
 	})
 }
 
-func TestReplacedCertificateIsUsedIfValid(t *testing.T) {
-	file := selfSigned(t)
-	pair := &keyPair{certFile: file, keyFile: file}
-	first, _ := pair.get(nil)
-	equal(t, os.Rename(selfSigned(t), file), nil)
-	second, _ := pair.get(nil)
-	equal(t, second.Leaf.Equal(first.Leaf), false)
-	equal(t, os.Truncate(file, 10), nil)
-	third, _ := pair.get(nil)
-	equal(t, third, second)
+func TestSettingsWithAListenerCanBeEncoded(t *testing.T) {
+	_, err := json.Marshal(Config{Listener: func(Event) {}})
+	equal(t, err, nil)
 }

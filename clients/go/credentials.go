@@ -1,20 +1,20 @@
 package fencepost
 
 import (
-	"bytes"
 	"context"
 	"crypto/tls"
 	"crypto/x509"
-	"errors"
-	"io"
-	"os"
 	"regexp"
+	"runtime"
 	"strings"
 	"sync/atomic"
+	"time"
 
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/credentials/insecure"
+	"google.golang.org/grpc/status"
 )
 
 // The same limits as in the commands.
@@ -23,124 +23,158 @@ const (
 	maxTokenBytes = 64 << 10
 )
 
+// reloadInterval lets a change take effect within 10 s, because it needs two reads.
+const reloadInterval = 5 * time.Second
+
 var encryptedKey = regexp.MustCompile(`BEGIN ENCRYPTED PRIVATE KEY|Proc-Type: *4,ENCRYPTED`)
 
-// Package pem skips a block that does not start a line. Vault omits the last newline, and AWS adds a tab.
-var misplacedBlock = regexp.MustCompile(`(?m)(^[ \t]|-----)[ \t]*(-----BEGIN )`)
+var (
+	blockEnd   = regexp.MustCompile(`-----END [^-\n]*-----`)
+	shortToken = regexp.MustCompile(`^fencepost_[[:xdigit:]]{0,63}$`)
+)
 
-func (c *Config) credentials() ([]grpc.DialOption, error) {
+// clientCredentials has what the files last contained in a usable form. Secrets are in functions, so
+// that tools that print values by reflection cannot reach them.
+type clientCredentials struct {
+	tls   atomic.Pointer[tls.Config]    // nil without TLS
+	token atomic.Pointer[func() string] // nil without a token
+	// generation counts the changes. An attempt that has read it uses no older credentials.
+	generation atomic.Uint64
+	abandoned  atomic.Bool // the client was collected without Close
+}
+
+// credentials reads the files, and returns them for [clientCredentials.watch].
+func (c *Config) credentials() (*clientCredentials, []*fileSet, error) {
+	current := &clientCredentials{}
 	hasCertificate := c.CertFile != "" || c.KeyFile != ""
 	if c.CAFile == "" {
 		if hasCertificate || c.AccessTokenFile != "" {
-			return nil, invalid("CAFile", "must be set, because certificates and access tokens need TLS")
+			return nil, nil, invalid("CAFile", "must be set, because certificates and access tokens need TLS")
 		}
-		return []grpc.DialOption{grpc.WithTransportCredentials(insecure.NewCredentials())}, nil
+		return current, nil, nil
 	}
-	ca, err := readFile("CAFile", c.CAFile, maxPEMBytes)
-	if err != nil {
-		return nil, err
-	}
-	settings := &tls.Config{RootCAs: x509.NewCertPool()}
-	if !settings.RootCAs.AppendCertsFromPEM(ca) {
-		return nil, invalid("CAFile", "contains no certificate in PEM format")
-	}
+	files := []credentialFile{{field: "CAFile", path: c.CAFile, limit: maxPEMBytes}}
 	if hasCertificate {
-		pair := &keyPair{certFile: c.CertFile, keyFile: c.KeyFile}
-		if err := pair.load(); err != nil {
-			return nil, err
-		}
-		settings.GetClientCertificate = pair.get
+		files = append(files, credentialFile{field: "CertFile", path: c.CertFile, limit: maxPEMBytes},
+			credentialFile{field: "KeyFile", path: c.KeyFile, limit: maxPEMBytes})
 	}
-	options := []grpc.DialOption{grpc.WithTransportCredentials(credentials.NewTLS(settings))}
+	sets := []*fileSet{{
+		files:     files,
+		isPartial: isPartialPEM,
+		load:      current.loadTLS,
+		applyTo:   (*node).reconnect,
+		warning:   "the TLS files have changed and cannot be used; the old ones stay in use",
+	}}
 	if c.AccessTokenFile != "" {
-		token, err := readAccessToken(c.AccessTokenFile)
-		if err != nil {
-			return nil, err
+		sets = append(sets, &fileSet{
+			files:     []credentialFile{{field: "AccessTokenFile", path: c.AccessTokenFile, limit: maxTokenBytes}},
+			isPartial: isPartialToken,
+			load:      current.loadToken,
+			applyTo:   (*node).retireStream,
+			warning:   "the access token file has changed and cannot be used; the old token stays in use",
+		})
+	}
+	for _, set := range sets {
+		if err := set.open(); err != nil {
+			return nil, nil, err
 		}
-		options = append(options, grpc.WithPerRPCCredentials(token))
 	}
-	return options, nil
+	return current, sets, nil
 }
 
-// keyPair is a client certificate whose files may be replaced while the program runs.
-type keyPair struct {
-	certFile, keyFile string
-	latest            atomic.Pointer[tls.Certificate]
-}
-
-func (p *keyPair) load() error {
-	cert, err := readFile("CertFile", p.certFile, maxPEMBytes)
-	if err != nil {
-		return err
+// loadTLS takes the CA, and optionally the certificate and its key.
+func (c *clientCredentials) loadTLS(texts []string) error {
+	settings := &tls.Config{RootCAs: x509.NewCertPool()}
+	if !settings.RootCAs.AppendCertsFromPEM([]byte(texts[0])) {
+		return invalid("CAFile", "contains no certificate in PEM format")
 	}
-	key, err := readFile("KeyFile", p.keyFile, maxPEMBytes)
-	if err != nil {
-		return err
+	if len(texts) > 1 {
+		cert, key := []byte(texts[1]), []byte(texts[2])
+		if encryptedKey.Match(key) {
+			return invalid("KeyFile", "the key is encrypted; decrypt it with \"openssl pkey\"")
+		}
+		pair, err := tls.X509KeyPair(cert, key)
+		if err != nil {
+			return invalid("CertFile", "%v", err)
+		}
+		settings.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return &pair, nil }
 	}
-	if encryptedKey.Match(key) {
-		return invalid("KeyFile", "the key is encrypted; decrypt it with \"openssl pkey\"")
-	}
-	pair, err := tls.X509KeyPair(cert, key)
-	if err != nil {
-		return invalid("CertFile", "%v", err)
-	}
-	p.latest.Store(&pair)
+	c.tls.Store(settings)
 	return nil
 }
 
-func (p *keyPair) get(*tls.CertificateRequestInfo) (*tls.Certificate, error) {
-	if isRegular(p.certFile) && isRegular(p.keyFile) { // A pipe can be read only once.
-		_ = p.load() // While only one file has been replaced, the previous pair stays in use.
-	}
-	return p.latest.Load(), nil
-}
-
-func isRegular(path string) bool {
-	info, err := os.Stat(path)
-	return err == nil && info.Mode().IsRegular()
-}
-
-// An accessToken is a function, so that tools that print values by reflection cannot reach it.
-type accessToken func() string
-
-func readAccessToken(path string) (accessToken, error) {
-	data, err := readFile("AccessTokenFile", path, maxTokenBytes)
-	if err != nil {
-		return nil, err
-	}
-	token := strings.TrimSpace(string(data))
+func (c *clientCredentials) loadToken(texts []string) error {
+	token := strings.TrimSpace(texts[0])
 	if token == "" || strings.ContainsFunc(token, func(r rune) bool { return r <= ' ' || r > '~' }) {
-		return nil, invalid("AccessTokenFile", "must contain one token and nothing else")
+		return invalid("AccessTokenFile", "must contain one token and nothing else")
 	}
-	return func() string { return token }, nil
+	c.token.Store(pointerTo(func() string { return token }))
+	return nil
 }
 
-func (t accessToken) GetRequestMetadata(context.Context, ...string) (map[string]string, error) {
-	return map[string]string{"authorization": "Bearer " + t()}, nil
+// isPartialPEM reports whether a block is unfinished. Package pem would skip it.
+func isPartialPEM(text string) bool {
+	const begin = "-----BEGIN"
+	lastLine := text[strings.LastIndexByte(text, '\n')+1:]
+	return strings.Count(text, begin) > len(blockEnd.FindAllString(text, -1)) || lastLine != "" && strings.HasPrefix(begin, lastLine)
 }
 
-func (accessToken) RequireTransportSecurity() bool { return true }
+func isPartialToken(text string) bool {
+	token := strings.TrimSpace(text)
+	return strings.HasPrefix("fencepost_", token) || shortToken.MatchString(token)
+}
 
-// readFile omits the path from its errors, because people put the secret itself there by mistake.
-func readFile(field, path string, limit int) ([]byte, error) {
-	if path == "" {
-		return nil, invalid(field, "must be set")
+// dialOptions gives a channel the current TLS settings for its lifetime, and each call the current token.
+func (c *clientCredentials) dialOptions() []grpc.DialOption {
+	settings := c.tls.Load()
+	if settings == nil {
+		return []grpc.DialOption{grpc.WithTransportCredentials(insecure.NewCredentials())}
 	}
-	file, err := os.Open(path)
-	if err != nil {
-		return nil, invalid(field, "cannot open the file: %v", errors.Unwrap(err))
+	options := []grpc.DialOption{grpc.WithTransportCredentials(credentials.NewTLS(settings))}
+	if c.token.Load() != nil {
+		options = append(options, grpc.WithPerRPCCredentials(c))
 	}
-	defer file.Close()
-	data, err := io.ReadAll(io.LimitReader(file, int64(limit)+1))
-	if err != nil {
-		return nil, invalid(field, "cannot read the file: %v", errors.Unwrap(err))
-	}
-	if len(data) > limit {
-		return nil, invalid(field, "must be at most %d KiB", limit>>10)
-	}
-	// A bundle of concatenated files can have a byte order mark before each part.
-	data = bytes.ReplaceAll(data, []byte("\uFEFF"), nil)
-	return misplacedBlock.ReplaceAll(data, []byte("$1\n$2")), nil
+	return options
+}
+
+func (c *clientCredentials) GetRequestMetadata(context.Context, ...string) (map[string]string, error) {
+	return map[string]string{"authorization": "Bearer " + (*c.token.Load())()}, nil
+}
+
+func (*clientCredentials) RequireTransportSecurity() bool { return true }
+
+// watch polls the files until the client is closed or collected. It must not refer to the client.
+func (c *clientCredentials) watch(set *fileSet, r *router, log *logger) {
+	time.AfterFunc(reloadInterval, func() {
+		if r.open.Err() != nil || c.abandoned.Load() {
+			return
+		}
+		if loaded, err := set.poll(); err != nil {
+			log.warn(set.warning, "error", err)
+		} else if loaded {
+			for _, n := range r.nodes() {
+				set.applyTo(n)
+			}
+			c.generation.Add(1)
+		}
+		c.watch(set, r, log)
+	})
+}
+
+// isOutdatedRefusal reports whether err refuses credentials that have been replaced since.
+func (c *clientCredentials) isOutdatedRefusal(err error, generation uint64) bool {
+	code := status.Code(err)
+	return (code == codes.Unauthenticated || code == codes.PermissionDenied) && c.generation.Load() != generation
+}
+
+// ownedCredentials is collected with its client. A finalizer of the client would never run, because
+// the client is part of a cycle.
+type ownedCredentials struct{ *clientCredentials }
+
+func (c *clientCredentials) own() *ownedCredentials {
+	owned := &ownedCredentials{c}
+	runtime.SetFinalizer(owned, func(owned *ownedCredentials) { owned.abandoned.Store(true) })
+	return owned
 }
 
 // isTLSFailure reports whether the settings for TLS do not fit a node. A certificate for another

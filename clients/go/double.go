@@ -12,7 +12,7 @@ import (
 func init() {
 	double.NewClient = func(settings any, cluster double.Cluster) (any, error) {
 		config, start := settings.(Config), time.Now()
-		return newClient(Config{Endpoints: []string{"memory:1"}, Holder: config.Holder, Timeout: config.Timeout, SingleCalls: true}, environment{
+		return newClient(Config{Endpoints: []string{"memory:1"}, Holder: config.Holder, Timeout: config.Timeout, Listener: config.Listener, SingleCalls: true}, environment{
 			now:    func() time.Duration { return time.Since(start) },
 			lookup: func(_ context.Context, host string) ([]string, error) { return []string{host}, nil },
 			memory: cluster,
@@ -25,3 +25,5 @@ type memoryTransport struct{ double.Cluster }
 func (memoryTransport) GetState() connectivity.State { return connectivity.Ready }
 func (memoryTransport) Connect()                     {}
 func (memoryTransport) Close() error                 { return nil }
+
+func (memoryTransport) WaitForStateChange(context.Context, connectivity.State) bool { return false }

@@ -76,7 +76,7 @@ func (e *endpoint) update() {
 			}
 			i, nodes = len(nodes), append(nodes, n)
 		}
-		nodes[i].listedAt.Store(new(e.started))
+		nodes[i].listedAt.Store(pointerTo(e.started))
 	}
 	e.nodes = nodes
 }

@@ -11,7 +11,6 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"google.golang.org/genproto/googleapis/rpc/errdetails"
@@ -63,7 +62,7 @@ func (e *exchange) fail(code codes.Code, metadata map[string]string) {
 	e.err = s.Err()
 }
 
-// fake is a client with three scripted nodes. Time is simulated, so tests can assert exact times.
+// fake is a client with three scripted nodes.
 type fake struct {
 	*testing.T
 	*Client
@@ -133,53 +132,46 @@ func addressesOf(nodes ...int) (ips []string) {
 	return ips
 }
 
-func simulate(t *testing.T, script func(*exchange), test func(*fake)) {
-	setup{}.simulate(t, script, test)
-}
-
-func (s setup) simulate(t *testing.T, script func(*exchange), test func(*fake)) {
-	synctest.Test(t, func(t *testing.T) {
-		f := &fake{T: t, start: time.Now(), script: script, counts: map[string]int{}}
-		if s.config.Endpoints == nil {
-			s.config.Endpoints = []string{"node:1", "node:2", "node:3"}
+// run starts the nodes for a test, which must close the client.
+func (s setup) run(t *testing.T, script func(*exchange), test func(*fake)) {
+	f := &fake{T: t, start: time.Now(), script: script, counts: map[string]int{}}
+	if s.config.Endpoints == nil {
+		s.config.Endpoints = []string{"node:1", "node:2", "node:3"}
+	}
+	if s.lookup == nil {
+		s.lookup = func(context.Context, string) ([]string, error) { return addressesOf(1), nil }
+	}
+	if s.latency == nil {
+		s.latency = func() time.Duration { return 0 }
+	}
+	var listeners [3]*bufconn.Listener
+	for i := range listeners {
+		listeners[i] = bufconn.Listen(1 << 18)
+		server := grpc.NewServer(append(s.server, grpc.UnaryInterceptor(f.serve(i+1)))...)
+		pb.RegisterIssuerServer(server, fakeIssuer{fake: f, node: i + 1, onStream: s.onStream})
+		pb.RegisterClusterServer(server, pb.UnimplementedClusterServer{})
+		go server.Serve(listeners[i])
+		defer server.Stop()
+	}
+	now := func() time.Duration { return f.elapsed() + time.Duration(f.suspended.Load()) }
+	var err error
+	f.Client, err = newClient(s.config, environment{now: now, lookup: s.lookup, dial: func(ctx context.Context, address string) (net.Conn, error) {
+		target := netip.MustParseAddrPort(address)
+		node := int(target.Addr().As4()[3]) * int(target.Port())
+		switch {
+		case node > len(listeners):
+			return nil, errors.New("connection refused")
+		case s.isOff != nil && s.isOff(node):
+			<-ctx.Done()
+			return nil, ctx.Err()
 		}
-		if s.lookup == nil {
-			s.lookup = func(context.Context, string) ([]string, error) { return addressesOf(1), nil }
-		}
-		if s.latency == nil {
-			s.latency = func() time.Duration { return 0 }
-		}
-		var listeners [3]*bufconn.Listener
-		for i := range listeners {
-			listeners[i] = bufconn.Listen(1 << 18)
-			server := grpc.NewServer(append(s.server, grpc.UnaryInterceptor(f.serve(i+1)))...)
-			pb.RegisterIssuerServer(server, fakeIssuer{fake: f, node: i + 1, onStream: s.onStream})
-			pb.RegisterClusterServer(server, pb.UnimplementedClusterServer{})
-			go server.Serve(listeners[i])
-			defer server.Stop()
-		}
-		now := func() time.Duration { return f.elapsed() + time.Duration(f.suspended.Load()) }
-		var err error
-		f.Client, err = newClient(s.config, environment{now: now, lookup: s.lookup, dial: func(ctx context.Context, address string) (net.Conn, error) {
-			target := netip.MustParseAddrPort(address)
-			node := int(target.Addr().As4()[3]) * int(target.Port())
-			switch {
-			case node > len(listeners):
-				return nil, errors.New("connection refused")
-			case s.isOff != nil && s.isOff(node):
-				<-ctx.Done()
-				return nil, ctx.Err()
-			}
-			number := f.dials.Add(1)
-			sleep(ctx, 2*s.latency())
-			conn, err := listeners[node-1].DialContext(ctx)
-			return &link{conn, func() bool { return number <= f.forgotten.Load() }, s.latency, nil}, err
-		}})
-		f.wantError(err, nil)
-		defer time.Sleep(time.Minute) // Lets gRPC's goroutines end.
-		defer f.Close()
-		test(f)
-	})
+		number := f.dials.Add(1)
+		sleep(ctx, 2*s.latency())
+		conn, err := listeners[node-1].DialContext(ctx)
+		return &link{conn, func() bool { return number <= f.forgotten.Load() }, s.latency, nil}, err
+	}})
+	f.wantError(err, nil)
+	test(f)
 }
 
 func (f *fake) serve(node int) grpc.UnaryServerInterceptor {
@@ -252,7 +244,7 @@ func (f *fake) forget() { f.forgotten.Store(f.dials.Load()) }
 func (f *fake) elapsed() time.Duration { return time.Since(f.start) }
 
 func (f *fake) run(work func(context.Context, *Lease) error, options ...Option) error {
-	return f.Hold(f.Context(), "r", work, append([]Option{WithTTL(testTTL)}, options...)...)
+	return f.Hold(context.Background(), "r", work, append([]Option{WithTTL(testTTL)}, options...)...)
 }
 
 func noWork(context.Context, *Lease) error { return nil }

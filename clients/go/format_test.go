@@ -1,3 +1,5 @@
+//go:build go1.26
+
 package fencepost
 
 import (
@@ -75,7 +77,7 @@ func TestErrorsAreLoggedWithTheirMessage(t *testing.T) {
 }
 
 func TestAccessTokenIsNotPrinted(t *testing.T) {
-	token, err := readAccessToken(writeFile(t, "secret"))
+	current, _, err := (&Config{CAFile: selfSigned(t), AccessTokenFile: writeFile(t, "secret")}).credentials()
 	equal(t, err, nil)
-	equal(t, strings.Contains(fmt.Sprintf("%#v", token), "secret"), false)
+	equal(t, strings.Contains(fmt.Sprintf("%#v %#v", current, any(*current.token.Load())), "secret"), false)
 }

@@ -60,7 +60,7 @@ func (c *Client) HoldAll(ctx context.Context, resources []string, work func(cont
 	if err := cmp.Or(checkResources(resources), h.apply(options), checkWork(work)); err != nil {
 		return err
 	}
-	return h.run(ctx, func(inner context.Context) (err error) {
+	return h.run(ctx, resources, func(inner context.Context) (err error) {
 		inner, cancel := context.WithCancel(inner)
 		defer cancel()
 		defer context.AfterFunc(h.held, cancel)()

@@ -1,3 +1,5 @@
+//go:build go1.26
+
 package fencepost_test
 
 import (
@@ -25,7 +27,7 @@ type memory struct {
 
 func inMemory(t *testing.T, test func(memory)) {
 	synctest.Test(t, func(t *testing.T) {
-		cluster := fenceposttest.NewMemoryCluster()
+		cluster := fenceposttest.NewIsolatedCluster()
 		defer cluster.Close()
 		test(memory{t, cluster.Client(), cluster})
 	})
@@ -226,7 +228,7 @@ func TestSlowLoopSeesTheLatestHolderAndMayClose(t *testing.T) {
 // A goroutine that is left behind would fail the bubble.
 func TestLeavingTheLoopEndsTheWatch(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		for range fenceposttest.NewMemoryCluster().Client().Holders(context.Background(), "r") {
+		for range fenceposttest.NewIsolatedCluster().Client().Holders(context.Background(), "r") {
 			return
 		}
 		t.Error("there was no value")

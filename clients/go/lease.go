@@ -34,6 +34,8 @@ type Lease struct {
 	renewalFailure    error         // since the last acknowledged renewal
 	ended             error         // final
 	cleanup           *cleanup      // final
+	reporting         bool          // from the event "acquired" until the last one
+	acquiredAt        time.Duration
 }
 
 func (h *hold) newLease(resource string, ttl time.Duration, notify context.CancelCauseFunc) *Lease {
@@ -123,7 +125,8 @@ func (l *Lease) applyRenewal(sent time.Duration, outcome *pb.RenewOutcome) {
 	defer l.mu.Unlock()
 	if renewed := outcome.GetRenewed(); renewed == nil {
 		l.loseLocked(endReason(outcome.GetEnded()))
-	} else if l.checkLocked(l.client.now()) == nil {
+	} else if now := l.client.now(); l.checkLocked(now) == nil {
+		l.reportLocked(EventRenewed, l.deadline-now, nil)
 		l.confirm(sent, renewed.LeaseMs)
 	}
 }
@@ -132,6 +135,10 @@ func (l *Lease) recordFailure(err error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.renewalFailure = err
+	if l.reporting {
+		failure := &CallError{method: "Renew", status: status.Convert(err)}
+		l.reportLocked(EventRenewalFailed, max(l.deadline-l.client.now(), 0), failure)
+	}
 }
 
 func (l *Lease) lose(reason error) {
@@ -144,6 +151,7 @@ func (l *Lease) loseLocked(reason error) {
 	if l.ended == nil {
 		l.ended = l.lossError(reason)
 		l.notify(l.ended)
+		l.reportEndLocked(EventLost, l.ended)
 	}
 }
 
@@ -159,6 +167,7 @@ func (l *Lease) finish() error {
 	l.loseAt = never
 	if loss == nil || loss == errReleased {
 		l.ended = errReleased
+		l.reportEndLocked(EventReleased, nil)
 		return nil
 	}
 	return loss

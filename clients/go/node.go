@@ -46,6 +46,32 @@ func (n *node) close() {
 	_ = ch.Close() // Fails only if it is closed already.
 }
 
+// reconnect replaces the channel. The old one closes when its calls have finished.
+func (n *node) reconnect() {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if n.closed {
+		return
+	}
+	old := n.channel
+	fresh, err := newChannel(old.router, n.endpoint, n.address)
+	if err != nil {
+		return // gRPC checks only the address and the options, which it has accepted before.
+	}
+	if old.GetState() != connectivity.Idle {
+		fresh.Connect() // While idle, even a dead node would count as usable.
+	}
+	n.channel = fresh
+	old.pipeline.retire()
+	old.done()
+}
+
+func (n *node) retireStream() {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.channel.pipeline.retire()
+}
+
 func (n *node) String() string {
 	if n.address == n.endpoint {
 		return n.address
@@ -112,7 +138,7 @@ func (n *node) suspect(since time.Duration) {
 		defer n.mu.Unlock()
 		if winner != old {
 			loser := winner
-			if !n.closed {
+			if !n.closed && n.channel == old { // After reconnect, the winner may have old credentials.
 				n.channel, loser = winner, old
 			}
 			loser.pipeline.retire()

@@ -37,7 +37,7 @@ func isRetryable(err error) bool {
 		return true
 	case codes.ResourceExhausted:
 		_, ok := retryAfter(err)
-		return ok
+		return ok || errorInfo(err) == nil // A proxy's rate limit and ENHANCE_YOUR_CALM have no details.
 	case codes.Canceled, codes.Internal, codes.Unknown, codes.Unimplemented:
 		// Without details, the stream broke, or another service has the address now.
 		return errorInfo(err) == nil
@@ -85,5 +85,12 @@ func isTemporary(err error) bool {
 func annotate(before string, err error, after string) error {
 	failure := status.Convert(err).Proto()
 	failure.Message = before + failure.Message + after
+	return status.ErrorProto(failure)
+}
+
+// withCode changes the code of a status, and keeps its message and details.
+func withCode(code codes.Code, err error) error {
+	failure := status.Convert(err).Proto()
+	failure.Code = int32(code)
 	return status.ErrorProto(failure)
 }

@@ -4,7 +4,6 @@ import (
 	"context"
 	"slices"
 	"strings"
-	"sync"
 	"sync/atomic"
 	"time"
 )
@@ -16,7 +15,13 @@ const avoidFor = 5 * time.Second
 // recent is the time of an event, if there was one.
 type recent struct{ atomic.Pointer[time.Time] }
 
-func (r *recent) mark() { r.Store(new(time.Now())) }
+func (r *recent) mark() { r.Store(pointerTo(time.Now())) }
+
+// markUnlessWithin succeeds for one caller in each interval.
+func (r *recent) markUnlessWithin(interval time.Duration) bool {
+	last := r.Load()
+	return (last == nil || time.Since(*last) >= interval) && r.CompareAndSwap(last, pointerTo(time.Now()))
+}
 
 func (r *recent) within(duration time.Duration) bool {
 	at := r.Load()
@@ -118,7 +123,7 @@ func (r *router) close() {
 	r.disconnect()
 	closed := make(chan struct{})
 	go func() {
-		var group sync.WaitGroup
+		var group waitGroup
 		for _, n := range r.nodes() {
 			group.Go(n.close)
 		}

@@ -7,6 +7,7 @@ import (
 
 	statuspb "google.golang.org/genproto/googleapis/rpc/status"
 	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/connectivity"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
@@ -209,6 +210,8 @@ func (p *pipeline) run(ctx context.Context, s *stream) error {
 	if err != nil {
 		return err
 	}
+	p.channel.awaitReportedState(ctx)
+	go p.retireAfterGoAway(ctx, s)
 	go func() {
 		for request := range s.requests {
 			_ = call.Send(request) // If it fails, so does Recv.
@@ -255,6 +258,16 @@ func (p *pipeline) retire() {
 	defer p.mu.Unlock()
 	if p.current != nil {
 		p.retireLocked(p.current)
+	}
+}
+
+// retireAfterGoAway lets a proxy close its old connection. gRPC keeps open calls there, and shows
+// GOAWAY only as a change of the state.
+func (p *pipeline) retireAfterGoAway(ctx context.Context, s *stream) {
+	if p.channel.WaitForStateChange(ctx, connectivity.Ready) {
+		p.mu.Lock()
+		defer p.mu.Unlock()
+		p.retireLocked(s)
 	}
 }
 

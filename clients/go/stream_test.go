@@ -1,3 +1,5 @@
+//go:build go1.26
+
 package fencepost
 
 import (
@@ -25,10 +27,6 @@ var (
 
 // openStream makes the first stream ready, at node 1, and clears the log of calls.
 func (f *fake) openStream() {
-	for range 2 { // gRPC may report the leader's connection as ready only after its first response.
-		equal(f, f.inspectCode(), codes.OK)
-		synctest.Wait()
-	}
 	f.wantError(f.Hold(f.Context(), "open", noWork), nil)
 	synctest.Wait()
 	f.logMu.Lock()

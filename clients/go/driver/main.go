@@ -63,9 +63,11 @@ func (c command) emit(event string, f fields) {
 
 func (c command) fail(err error) {
 	f := fields{"kind": "failed", "message": err.Error(), "effect": false}
-	if invalid, ok := errors.AsType[*fencepost.InvalidError](err); ok {
+	var invalid *fencepost.InvalidError
+	var call *fencepost.CallError
+	if errors.As(err, &invalid) {
 		f["kind"], f["field"] = "invalid", invalid.Field
-	} else if call, ok := errors.AsType[*fencepost.CallError](err); ok {
+	} else if errors.As(err, &call) {
 		f["code"], f["effect"] = int(call.GRPCStatus().Code()), call.CanHaveHadEffect()
 	} else if errors.Is(err, fencepost.ErrClosed) {
 		f["kind"] = "closed"
@@ -207,7 +209,11 @@ func forEach(prefix string, count int, f func(resource string) error) error {
 	var group sync.WaitGroup
 	errs := make([]error, count)
 	for i := range count {
-		group.Go(func() { errs[i] = f(prefix + strconv.Itoa(i)) })
+		group.Add(1)
+		go func() {
+			defer group.Done()
+			errs[i] = f(prefix + strconv.Itoa(i))
+		}()
 	}
 	group.Wait()
 	return cmp.Or(errs...)
@@ -246,14 +252,41 @@ func (c command) cycle(client *fencepost.Client) {
 	c.emit("cycled", fields{"count": count.Load(), "elapsed_ms": time.Since(start).Milliseconds()})
 }
 
+func printEvent(e fencepost.Event) {
+	command{ID: "listener"}.emit("heard", fields{
+		"kind":        e.Kind,
+		"resource":    e.Resource,
+		"token":       holderFields("", e.Token)["token"],
+		"duration_ms": e.Duration.Milliseconds(),
+		"ttl_ms":      e.TTL.Milliseconds(),
+		"node":        e.Node,
+		"error":       e.Error != nil,
+	})
+}
+
+func stuckListener() func(fencepost.Event) {
+	var first sync.Once
+	return func(fencepost.Event) {
+		first.Do(func() { panic("the listener is broken") })
+		select {}
+	}
+}
+
 func main() {
 	inMemory := flag.Bool("memory", false, "use a MemoryCluster")
+	events := flag.Bool("events", false, "print what a listener receives")
+	stuck := flag.Bool("stuck-listener", false, "use a listener that panics once and then blocks")
 	flag.Parse()
 	config, err := fencepost.ConfigFromEnv()
 	if err != nil {
 		log.Fatal(err)
 	}
-	memory, newClient := fenceposttest.NewMemoryCluster(), fencepost.New
+	if *events {
+		config.Listener = printEvent
+	} else if *stuck {
+		config.Listener = stuckListener()
+	}
+	memory, newClient := fenceposttest.NewIsolatedCluster(), fencepost.New
 	if *inMemory {
 		newClient = memory.NewClient
 	}

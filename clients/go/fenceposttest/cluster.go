@@ -11,7 +11,7 @@ import (
 )
 
 // A MemoryCluster makes ordinary clients whose calls stay in memory. They share its locks, with
-// queues, expiry and increasing tokens of the issuer "fencepost". It is safe for concurrent use.
+// queues, expiry and increasing tokens. It is safe for concurrent use.
 //
 // It follows the fake clock of testing/synctest, if it is made and used in one bubble.
 type MemoryCluster struct {
@@ -21,9 +21,17 @@ type MemoryCluster struct {
 	clients []*fencepost.Client
 }
 
-// NewMemoryCluster returns a cluster in which all resources are free.
+// NewIsolatedCluster returns a cluster in which all resources are free. Its issuer is "memory", and
+// its tokens are below those of real clusters, so a test cannot make real holders stale.
+func NewIsolatedCluster() *MemoryCluster {
+	return &MemoryCluster{issuer: &issuer{tokens: isolatedTokens, locks: map[string]*lock{}}}
+}
+
+// NewMemoryCluster returns a cluster with the issuer "fencepost", whose tokens start at the wall clock.
+//
+// Deprecated: Its marks in a database make the holders of a real cluster stale. Use [NewIsolatedCluster].
 func NewMemoryCluster() *MemoryCluster {
-	return &MemoryCluster{issuer: &issuer{locks: map[string]*lock{}}}
+	return &MemoryCluster{issuer: &issuer{tokens: defaultTokens, locks: map[string]*lock{}}}
 }
 
 // Client returns a new client with the default settings.
@@ -32,7 +40,7 @@ func (m *MemoryCluster) Client() *fencepost.Client {
 	return client
 }
 
-// NewClient is [fencepost.New] for this cluster. It uses only Holder and Timeout of the settings.
+// NewClient is [fencepost.New] for this cluster. It uses only the settings Holder, Timeout and Listener.
 func (m *MemoryCluster) NewClient(config fencepost.Config) (*fencepost.Client, error) {
 	made, err := double.NewClient(config, connection{m.issuer})
 	if err != nil {

@@ -1,9 +1,9 @@
+//go:build go1.26
+
 package fenceposttest_test
 
 import (
 	"context"
-	"errors"
-	"fmt"
 	"slices"
 	"sync"
 	"testing"
@@ -14,27 +14,9 @@ import (
 	"fencepost.invalid/fencepost/fenceposttest"
 )
 
-func ExampleMemoryCluster() {
-	cluster := fenceposttest.NewMemoryCluster()
-	defer cluster.Close()
-	client := cluster.Client()
-	work := func(ctx context.Context, lease *fencepost.Lease) error {
-		cluster.Revoke("reports")
-		return lease.Check()
-	}
-
-	cluster.Occupy("reports")
-	fmt.Println(errors.Is(client.Hold(context.Background(), "reports", work), fencepost.ErrNotAcquired))
-	cluster.Revoke("reports")
-	fmt.Println(errors.Is(client.Hold(context.Background(), "reports", work), fencepost.ErrLost))
-	// Output:
-	// true
-	// true
-}
-
 func TestWaitersGetTheLockInOrderUnlessTheyLeave(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		cluster := fenceposttest.NewMemoryCluster()
+		cluster := fenceposttest.NewIsolatedCluster()
 		defer cluster.Close()
 		last := cluster.Occupy("r")
 		var order []int
@@ -65,7 +47,7 @@ func TestWaitersGetTheLockInOrderUnlessTheyLeave(t *testing.T) {
 }
 
 func TestOccupyTakesTheLockFromItsHolder(t *testing.T) {
-	cluster := fenceposttest.NewMemoryCluster()
+	cluster := fenceposttest.NewIsolatedCluster()
 	defer cluster.Close()
 	client := cluster.Client()
 	handle, _ := client.Lock(t.Context(), "r")
@@ -88,4 +70,28 @@ func TestTokensIncreaseAcrossClustersAndBubbles(t *testing.T) {
 			t.Errorf("%d follows %d", second, first)
 		}
 	})
+}
+
+func TestIsolatedClustersHaveTheirOwnIssuerAndLowTokens(t *testing.T) {
+	var heard []int64
+	first := fenceposttest.NewIsolatedCluster().Occupy("r")
+	if age := time.Since(time.UnixMicro(first + 1.7e15)); age.Abs() > time.Hour {
+		t.Errorf("the token is %v from its start", age)
+	}
+	synctest.Test(t, func(t *testing.T) {
+		client, _ := fenceposttest.NewIsolatedCluster().NewClient(fencepost.Config{Listener: func(e fencepost.Event) { heard = append(heard, e.Token) }})
+		handle, _ := client.Lock(t.Context(), "r")
+		client.Close()
+		if handle.Issuer() != "memory" || !slices.Equal(heard, []int64{first + 1, first + 1}) {
+			t.Errorf("got the issuer %s, and the tokens %v after %d", handle.Issuer(), heard, first)
+		}
+	})
+}
+
+func TestDeprecatedClusterKeepsItsIssuer(t *testing.T) {
+	cluster := fenceposttest.NewMemoryCluster()
+	defer cluster.Close()
+	if handle, _ := cluster.Client().Lock(t.Context(), "r"); handle.Issuer() != "fencepost" {
+		t.Errorf("got the issuer %s", handle.Issuer())
+	}
 }

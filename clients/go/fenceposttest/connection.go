@@ -38,7 +38,7 @@ func (c connection) Invoke(ctx context.Context, method string, request, reply an
 	if err != nil {
 		return err
 	}
-	message, header := result.ProtoReflect(), &pb.ResponseHeader{ClusterId: "memory", Issuer: "fencepost"}
+	message, header := result.ProtoReflect(), &pb.ResponseHeader{ClusterId: "memory", Issuer: c.tokens.issuer}
 	message.Set(message.Descriptor().Fields().ByName("header"), protoreflect.ValueOfMessage(header.ProtoReflect()))
 	proto.Merge(reply.(proto.Message), result)
 	return nil

@@ -5,29 +5,37 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"google.golang.org/grpc/status"
 
 	pb "fencepost.invalid/fencepost/fencepostv1"
+	"fencepost.invalid/fencepost/internal/name"
 )
 
-// tokens is shared by all clusters, because a test's database may outlive one. It starts at the real
-// time, which a bubble of testing/synctest does not have.
-var tokens = struct {
-	sync.Mutex
-	last int64
-}{last: time.Now().UnixMicro()}
+// isolatedOffset, in microseconds, keeps tokens about 54 years behind those of real clusters.
+const isolatedOffset = 1_700_000_000_000_000
 
-func nextToken() uint64 {
-	tokens.Lock()
-	defer tokens.Unlock()
-	tokens.last++
-	return uint64(tokens.last)
+// All clusters of an issuer share its tokens, because a test's database may outlive one. They start
+// from the real time, which a bubble of testing/synctest does not have.
+var (
+	defaultTokens  = &tokenSource{issuer: "fencepost", start: time.Now().UnixMicro()}
+	isolatedTokens = &tokenSource{issuer: name.MemoryIssuer, start: max(time.Now().UnixMicro()-isolatedOffset, 0)}
+)
+
+type tokenSource struct {
+	issuer string
+	start  int64
+	count  atomic.Int64
 }
+
+func (s *tokenSource) next() uint64 { return uint64(s.start + s.count.Add(1)) }
 
 // An issuer has the locking rules. No call to it is lost or repeated, so it needs no request ids.
 type issuer struct {
+	tokens *tokenSource
+
 	mu      sync.Mutex
 	locks   map[string]*lock // only those that are held
 	changed chan struct{}    // closed at the next change of a holder; nil if no watch waits
@@ -97,7 +105,7 @@ func (s *issuer) replace(resource string, next *grant) {
 		delete(s.locks, resource)
 		return
 	}
-	l.grant, s.locks[resource], next.token = next, l, nextToken()
+	l.grant, s.locks[resource], next.token = next, l, s.tokens.next()
 	if next.ttl != 0 {
 		s.extend(resource, next)
 		close(next.granted)

@@ -139,7 +139,7 @@ func TestBlockReportsThatSQLHasEndedItsTransaction(t *testing.T) {
 
 func TestLeasesHandlesAndGroupsAreFences(t *testing.T) {
 	eachBlock(t, func(f fixture, _ string, fenced block) {
-		cluster := fenceposttest.NewMemoryCluster()
+		cluster := fenceposttest.NewIsolatedCluster()
 		defer cluster.Close()
 		client := cluster.Client()
 		late := must(client.Lock(f.ctx, "b"))

@@ -26,7 +26,7 @@ func (c lateClock) Until(at time.Time) time.Duration { return at.Sub(c.Now()) }
 
 func TestTwoSchedulersWithDifferentClocksRunTheJobOnceAMinute(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		cluster := fenceposttest.NewMemoryCluster()
+		cluster := fenceposttest.NewIsolatedCluster()
 		defer cluster.Close()
 		start := time.Now() // A bubble starts at a full minute.
 		var mu sync.Mutex

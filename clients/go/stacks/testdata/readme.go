@@ -102,7 +102,26 @@ func overHTTP(_ context.Context, lease *fencepost.Lease) error {
 			return fmt.Errorf("got %d %s, want %d", w.Code, w.Body, status)
 		}
 	}
+
+	// README: Guard a web service, block 2
+	for fence, status := range map[guard.Sequencer]int{valid: 200, stale: 409, foreign: 200, unnamed: 200} {
+		w, r := httptest.NewRecorder(), httptest.NewRequest("POST", "/accounts/1/reset", nil)
+		r.Header = fence.Header()
+		if http.DefaultServeMux.ServeHTTP(w, r); w.Code != status {
+			return fmt.Errorf("got %d %s while observing, want %d", w.Code, w.Body, status)
+		}
+	}
 	return nil
+}
+
+type executor interface {
+	Exec(string, ...any) (sql.Result, error)
+}
+
+// reset counts its calls in the balance.
+func reset(r *http.Request, db executor) error {
+	_, err := db.Exec("UPDATE accounts SET balance = balance + 1 WHERE id = $1", r.PathValue("id"))
+	return err
 }
 
 func main() {
@@ -111,5 +130,5 @@ func main() {
 	expect(hold(withGORM), 30)
 	expect(withGroup(), 0)
 	expect(hold(saveOldCopy), 7)
-	expect(hold(overHTTP), 100)
+	expect(hold(overHTTP), 103)
 }

@@ -1,0 +1,127 @@
+package fencepost
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+)
+
+// Package pem skips a block that does not start a line. Vault omits the last newline, and AWS adds a tab.
+var misplacedBlock = regexp.MustCompile(`(?m)(^[ \t]|-----)[ \t]*(-----BEGIN )`)
+
+// A credentialFile may be replaced while the program runs.
+type credentialFile struct {
+	field, path string
+	limit       int
+	isPipe      bool // or anything else that can be read only once
+}
+
+// A fileSet has files that take effect together. It compares their contents, because Kubernetes
+// swaps symbolic links, and times say nothing then.
+type fileSet struct {
+	files     []credentialFile
+	isPartial func(text string) bool
+	load      func(texts []string) error // changes nothing if it fails
+	applyTo   func(*node)                // makes new attempts use what was loaded
+	warning   string
+
+	inUse []string
+	// What the last read has found, and what two reads in a row last agreed on.
+	lastRead, settled string
+}
+
+// open reads and loads the files for the first time. With nothing to fall back on, it also accepts
+// files that seem partial.
+func (s *fileSet) open() error {
+	for i, file := range s.files {
+		data, err := readFile(file.field, file.path, file.limit)
+		if err != nil {
+			return err
+		}
+		s.inUse = append(s.inUse, string(data))
+		s.files[i].path, s.files[i].isPipe = absolute(file.path), !isRegular(file.path)
+	}
+	return s.load(s.inUse)
+}
+
+// poll loads a change once two reads in a row agree. It returns an error once for each unusable state.
+func (s *fileSet) poll() (loaded bool, _ error) {
+	texts, err := s.read()
+	previous := s.lastRead
+	s.lastRead = fmt.Sprint(texts, err)
+	if s.lastRead != previous || s.lastRead == s.settled {
+		return false, nil
+	}
+	s.settled = s.lastRead
+	if err != nil || slices.Equal(texts, s.inUse) {
+		return false, err
+	}
+	for i, text := range texts {
+		if text != s.inUse[i] && s.isPartial(text) {
+			return false, invalid(s.files[i].field, "the file is incomplete")
+		}
+	}
+	if err := s.load(texts); err != nil {
+		return false, err
+	}
+	s.inUse = texts
+	return true, nil
+}
+
+func (s *fileSet) read() ([]string, error) {
+	texts := slices.Clone(s.inUse)
+	for i, file := range s.files {
+		if file.isPipe {
+			continue
+		}
+		if info, err := os.Stat(file.path); err == nil && !info.Mode().IsRegular() { // Opening a pipe can block.
+			return nil, invalid(file.field, "is no longer a regular file")
+		}
+		data, err := readFile(file.field, file.path, file.limit)
+		if err != nil {
+			return nil, err
+		}
+		texts[i] = string(data)
+	}
+	return texts, nil
+}
+
+// absolute keeps a path valid after os.Chdir. [filepath.Abs] would resolve ".." without following links.
+func absolute(path string) string {
+	if directory, err := os.Getwd(); err == nil && !filepath.IsAbs(path) && isRegular(directory+"/"+path) {
+		return directory + "/" + path
+	}
+	return path
+}
+
+func isRegular(path string) bool {
+	info, err := os.Stat(path)
+	return err == nil && info.Mode().IsRegular()
+}
+
+// readFile omits the path from its errors, because people put the secret itself there by mistake.
+func readFile(field, path string, limit int) ([]byte, error) {
+	if path == "" {
+		return nil, invalid(field, "must be set")
+	}
+	file, err := os.Open(path)
+	if err != nil {
+		return nil, invalid(field, "cannot open the file: %v", errors.Unwrap(err))
+	}
+	defer file.Close()
+	data, err := io.ReadAll(io.LimitReader(file, int64(limit)+1))
+	if err != nil {
+		return nil, invalid(field, "cannot read the file: %v", errors.Unwrap(err))
+	}
+	if len(data) > limit {
+		return nil, invalid(field, "must be at most %d KiB", limit>>10)
+	}
+	// A bundle of concatenated files can have a byte order mark before each part.
+	data = bytes.ReplaceAll(data, []byte("\uFEFF"), nil)
+	return misplacedBlock.ReplaceAll(data, []byte("$1\n$2")), nil
+}

@@ -1,0 +1,132 @@
+package fencepost
+
+import (
+	"errors"
+	"sync"
+	"sync/atomic"
+	"time"
+)
+
+const (
+	// maxEvents bounds the backlog of a blocked listener to about 10 MiB.
+	maxEvents               = 1 << 16
+	listenerWarningInterval = time.Minute
+)
+
+// An EventKind says what has happened. Later releases may add kinds.
+type EventKind string
+
+// Each EventAcquired is followed by one EventLost or one EventReleased.
+const (
+	// EventAcquired has the time since the hold began.
+	EventAcquired EventKind = "acquired"
+	// EventNotAcquired has the time since the hold began, and an error if it failed or was cancelled.
+	EventNotAcquired EventKind = "not_acquired"
+	// EventRenewed has the time that was left until the previous deadline.
+	EventRenewed EventKind = "renewed"
+	// EventRenewalFailed has the time left, and the error of one attempt.
+	EventRenewalFailed EventKind = "renewal_failed"
+	// EventLost has the time held, and an error that wraps [ErrLost].
+	EventLost EventKind = "lost"
+	// EventReleased has the time held. The release itself may still be in progress.
+	EventReleased EventKind = "released"
+	// EventNodeChanged means that another node than before has answered a call.
+	EventNodeChanged EventKind = "node_changed"
+)
+
+// An Event is what [Config.Listener] receives. Fields that do not apply are zero.
+type Event struct {
+	_ [0]func() // Forbids comparisons and unkeyed literals, so that a release can add any field.
+
+	Kind     EventKind `json:"kind"`
+	Resource string    `json:"resource"`
+	Token    int64     `json:"token,string"`
+	// Duration depends on the [EventKind].
+	Duration time.Duration `json:"duration"`
+	TTL      time.Duration `json:"ttl"`
+	// Node is the IP address and the port of the new node.
+	Node  string `json:"node"`
+	Error error  `json:"error"`
+}
+
+// A reporter passes events to the listener. A client without a listener has none.
+type reporter struct {
+	queue                 callbackQueue
+	listener              func(Event)
+	log                   *logger
+	droppedAt, panickedAt recent
+
+	mu   sync.Mutex           // keeps the changes of the node in order
+	node atomic.Pointer[node] // nil until one has answered
+}
+
+func newReporter(listener func(Event), log *logger) *reporter {
+	r := &reporter{listener: listener, log: log}
+	r.queue.onPanic = func(value any) {
+		if r.panickedAt.markUnlessWithin(listenerWarningInterval) {
+			log.warn("the listener has panicked", "panic", value)
+		}
+	}
+	return r
+}
+
+func (r *reporter) report(event Event) {
+	if !r.queue.offer(func() { r.listener(event) }, maxEvents) && r.droppedAt.markUnlessWithin(listenerWarningInterval) {
+		r.log.warn("the listener is too slow; dropping events", "limit", maxEvents)
+	}
+}
+
+// answered records a response of n to an attempt that began when r.node was before. If the node has
+// changed since then, the response is late and does not count.
+func (r *reporter) answered(n, before *node) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.node.CompareAndSwap(before, n) && before != nil && before.address != n.address {
+		r.report(Event{Kind: EventNodeChanged, Node: n.address})
+	}
+}
+
+// reportOutcome reports, at most once, how the acquisition has ended.
+func (h *hold) reportOutcome(resources []string, err error) {
+	c := h.client
+	if _, isInvalid := err.(*InvalidError); c.events == nil || h.reported || isInvalid {
+		return
+	}
+	h.reported = true
+	if err == nil {
+		for _, lease := range h.leases {
+			lease.reportAcquired(h.beganAt)
+		}
+		return
+	}
+	if errors.Is(err, ErrNotAcquired) {
+		err = nil
+	}
+	for _, resource := range resources {
+		c.events.report(Event{Kind: EventNotAcquired, Resource: resource, Duration: c.now() - h.beganAt, Error: err})
+	}
+}
+
+// reportAcquired starts the events of a lease. One that the caller never gets has none.
+func (l *Lease) reportAcquired(beganAt time.Duration) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.reporting, l.acquiredAt = true, l.client.now()
+	l.reportLocked(EventAcquired, l.acquiredAt-beganAt, nil)
+	if l.ended != nil {
+		l.reportEndLocked(EventLost, l.ended)
+	}
+}
+
+func (l *Lease) reportEndLocked(kind EventKind, err error) {
+	if l.reporting {
+		l.reportLocked(kind, l.client.now()-l.acquiredAt, err)
+		l.reporting = false
+	}
+}
+
+func (l *Lease) reportLocked(kind EventKind, duration time.Duration, err error) {
+	if l.reporting {
+		l.client.events.report(Event{Kind: kind, Resource: l.resource, Token: l.Token(), Duration: duration, TTL: l.ttl, Error: err})
+	}
+}
