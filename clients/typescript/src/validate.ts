@@ -36,6 +36,11 @@ export function validToken(token: unknown, field = "token"): bigint {
   throw new InvalidArgumentError(field, `must be an integer (bigint) from 1 to ${TOKEN_MAX}`);
 }
 
+export function checkCallback(field: string, callback: unknown): void {
+  if (callback !== undefined && typeof callback !== "function")
+    throw new InvalidArgumentError(field, "must be a function");
+}
+
 /** Refuses misspelled options, which could otherwise turn off a wait or TLS in silence. */
 export function checkOptions<T>(options: T, known: (keyof T & string)[], field = "options"): void {
   if (typeof options !== "object" || options === null) throw new InvalidArgumentError(field, "must be an object");

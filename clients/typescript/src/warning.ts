@@ -1,10 +1,22 @@
+const LIMITED_INTERVAL_SECONDS = 60;
+
 /** Emits a process warning. */
-export function warn(message: string): void {
+export function warn(message: string, ...causes: unknown[]): void {
   try {
-    process.emitWarning(message, "FencepostWarning");
+    process.emitWarning([message, ...causes.map(String)].join(": "), "FencepostWarning");
   } catch {
     // Loggers replace this function. Their failure must not end a wait or a cleanup.
   }
+}
+
+/** Returns a function that emits a warning at most once a minute. */
+export function limitedWarning(message: string): (...causes: unknown[]) => void {
+  let warnedAt = -Infinity;
+  return (...causes) => {
+    if (process.uptime() - warnedAt < LIMITED_INTERVAL_SECONDS) return;
+    warnedAt = process.uptime();
+    warn(message, ...causes);
+  };
 }
 
 const exitActions = new Set<() => void>();

@@ -6,7 +6,7 @@ import { InvalidArgumentError } from "../errors.js";
 import { withJson } from "../json.js";
 import { validName, validToken, type NameKind } from "../validate.js";
 
-const TOKEN = "x-fencing-token";
+export const TOKEN = "x-fencing-token";
 export const ISSUER = "x-fencing-issuer";
 const RESOURCE = "x-resource-id";
 
