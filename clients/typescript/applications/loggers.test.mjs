@@ -33,7 +33,7 @@ for (const [name, log] of Object.entries(LOGGERS)) {
     };
     // Tokens of this time are beyond 2^53, and the second one is odd.
     const now = t.mock.method(Date, "now", () => 2 ** 50);
-    const cluster = new MemoryCluster();
+    const cluster = MemoryCluster.isolated();
     cluster.occupy("other");
     now.mock.restore();
     const group = await cluster.client().acquireAll(["a", "b"]);

@@ -42,7 +42,7 @@ test("a refusal ends the holders", async (t) => {
 });
 
 test("a slow reader gets the last holder, and a signal or closing ends the wait for the next", async () => {
-  const cluster = new MemoryCluster();
+  const cluster = MemoryCluster.isolated();
   const client = cluster.client();
   const cancellation = new AbortController();
   const [cancelled, closed] = [client.holders("a", { signal: cancellation.signal }), client.holders("a")];

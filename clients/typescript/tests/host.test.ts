@@ -166,7 +166,7 @@ for (const order of ["before", "after"]) {
         require("node:test").mock.timers.tick(86400000);
         return lease.signal.aborted || require("events").once(lease.signal, "abort");
       };
-      const clients = [new Client({ endpoints: "${node.address}", timeoutMs: 60000 }), new MemoryCluster().client()];
+      const clients = [new Client({ endpoints: "${node.address}", timeoutMs: 60000 }), MemoryCluster.isolated().client()];
       for (const client of clients) client.hold("a", { atMostMs: 100 }, work).catch((error) => console.log(error.message));`);
     assert.match(output, /^(.*maximum hold.*\n?){2}$/);
   });

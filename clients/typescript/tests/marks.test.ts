@@ -48,11 +48,22 @@ test("the first token decides the issuer, unless the guard has one", async () =>
   await assert.rejects(raise(fence(4n, "new", "test"), { issuer: "the prod" }), foreign);
 });
 
+test("the error for a mark that a test has left says how to recover", async () => {
+  const { raise } = await open();
+  await MemoryCluster.isolated()
+    .client()
+    .hold("a", (lease) => raise(lease));
+  await assert.rejects(raise(fence(5n, "a", "prod")), /"memory"; if a test has left this mark, .* TRIGGER USER\)$/);
+  await assert.rejects(raise(fence(5n, "b", "memory"), { issuer: "prod" }), /fenced by "prod"$/);
+});
+
 test("the marks of a group or a list are raised in the order of their UTF-8 bytes", async () => {
   const { raise, sent } = await open();
   const names = ["Z", "a", "\u{FF5E}", "\u{1F512}"];
   await raise(names.toReversed().map((name) => fence(1n, name)));
-  await new MemoryCluster().client().holdAll(["c", "b"], (group) => raise(group));
+  await MemoryCluster.isolated()
+    .client()
+    .holdAll(["c", "b"], (group) => raise(group));
   assert.deepEqual(
     sent.map(({ values }) => values[0]),
     [...names, "b", "c"],

@@ -12,7 +12,7 @@ import { invalid, runScript, until } from "./support.js";
 const WAIT = { waitMs: 50_000 };
 
 function memory() {
-  const cluster = new MemoryCluster();
+  const cluster = MemoryCluster.isolated();
   const client = cluster.client();
   return { cluster, client, isFree: async (resource: string) => !(await client.inspect(resource)).grant };
 }
@@ -20,15 +20,25 @@ function memory() {
 test("clients of a MemoryCluster wait in order, and tokens increase across clusters", async () => {
   const { cluster, client } = memory();
   assert.ok(client instanceof Client);
-  const tokens = [BigInt(Date.now() - 1) * 1000n, cluster.occupy("a", "other")];
+  const tokens = [BigInt(Date.now() - 1) * 1000n - 1_700_000_000_000_000n, cluster.occupy("a", "other")];
   await assert.rejects(client.acquire("a"), { name: "NotAcquiredError", holder: "other" });
   await assert.rejects(client.acquire("a", { waitMs: 1 }), NotAcquiredError);
   const holds = [client, cluster.client()].map((each) => each.hold("a", WAIT, ({ token }) => token));
   await until(async () => (await client.inspect("a")).waiters === 2);
   cluster.revoke("a");
-  tokens.push(...(await Promise.all(holds)), new MemoryCluster().occupy("a"));
+  tokens.push(...(await Promise.all(holds)), MemoryCluster.isolated().occupy("a"));
   assert.ok(tokens.slice(1).every((token, index) => token > tokens[index]!));
   assert.throws(() => cluster.occupy(""), invalid("resource"));
+});
+
+test("an isolated cluster has its own issuer and low tokens, and the deprecated one has neither", async () => {
+  const clock = BigInt(Date.now()) * 1000n;
+  const describe = (cluster: MemoryCluster) =>
+    cluster.client().hold("a", ({ issuer, token }) => [issuer, token >= clock]);
+  assert.deepEqual(await describe(new MemoryCluster()), ["fencepost", true]);
+  assert.deepEqual(await describe(MemoryCluster.isolated()), ["memory", false]);
+  assert.deepEqual(await describe(MemoryCluster.isolated({ issuer: "prod" })), ["prod", false]);
+  assert.throws(() => MemoryCluster.isolated({ issuer: "" }), invalid("issuer"));
 });
 
 for (const end of ["revoke", "occupy"] as const) {

@@ -13,7 +13,7 @@ import { invalid, steppable, until } from "./support.js";
 const AT_LEAST = { atLeastMs: TTL_MS };
 
 test("bad limits name their field", async () => {
-  const client = new MemoryCluster().client();
+  const client = MemoryCluster.isolated().client();
   for (const field of ["atLeastMs", "atMostMs"]) {
     for (const ms of [0, 99, NaN, 86_400_001, "500", null]) {
       await assert.rejects(client.acquire("a", { [field]: ms }), invalid(field));
@@ -64,7 +64,7 @@ test("a hold that fails before its work starts keeps nothing", async (t) => {
 });
 
 test("a hung job is notified at the maximum, and then loses its locks", async () => {
-  const client = new MemoryCluster().client();
+  const client = MemoryCluster.isolated().client();
   const hold = client.holdAll(["a", "b"], { atMostMs: 100 }, async ({ signal }) => {
     if (!signal.aborted) await once(signal, "abort");
     assert.ok((await client.inspect("a")).grant);
@@ -74,7 +74,7 @@ test("a hung job is notified at the maximum, and then loses its locks", async ()
 });
 
 test("check notices the maximum before any timer", async (t) => {
-  const client = new MemoryCluster().client();
+  const client = MemoryCluster.isolated().client();
   const lease = await client.acquire("a", { ttlMs: TTL_MS, atMostMs: 60_000 });
   steppable(t, Date)(60_000);
   assert.throws(() => lease.check(), /maximum/);
@@ -82,7 +82,7 @@ test("check notices the maximum before any timer", async (t) => {
 });
 
 test("the next period finds the lock free, although the TTL is longer", async () => {
-  const client = new MemoryCluster().client();
+  const client = MemoryCluster.isolated().client();
   const started = performance.now();
   await client.hold("a", { ttlMs: TTL_MS, atLeastMs: 200 }, () => {});
   await until(async () => !(await client.inspect("a")).grant);

@@ -2,7 +2,7 @@ import { Client, FencepostError } from "fencepost";
 import { StaleTokenError } from "fencepost/guard";
 import { MemoryCluster } from "fencepost/testing";
 
-const holds = [new Client(), new MemoryCluster().client()].map((client) =>
+const holds = [new Client(), MemoryCluster.isolated().client()].map((client) =>
   client.hold("a", ({ token }) => typeof token),
 );
 Promise.all(holds).then((types) => {

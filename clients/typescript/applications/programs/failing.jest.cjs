@@ -4,8 +4,11 @@ const { expect, test } = require("@jest/globals");
 const { MemoryCluster } = require("fencepost/testing");
 
 test("a loss", () => {
-  const cluster = new MemoryCluster();
+  const cluster = MemoryCluster.isolated();
   return cluster.client().hold("a", () => cluster.revoke("a"));
 });
 
-test("a comparison", () => new MemoryCluster().client().holdAll(["a"], (group) => expect(group).toBe(null)));
+test("a comparison", () =>
+  MemoryCluster.isolated()
+    .client()
+    .holdAll(["a"], (group) => expect(group).toBe(null)));

@@ -4,7 +4,7 @@ const assert = require("node:assert/strict");
 const { once } = require("node:events");
 
 module.exports = async function useLocks({ Client, MemoryCluster, advance, fakesNextTick }) {
-  const clients = [new MemoryCluster().client()];
+  const clients = [MemoryCluster.isolated().client()];
   if (fakesNextTick) await assert.rejects(new Client().acquire("a"), /fake timers have replaced process.nextTick/);
   else clients.push(new Client({ timeoutMs: 60_000 }));
 

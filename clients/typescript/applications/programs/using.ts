@@ -1,7 +1,7 @@
 import { MemoryCluster } from "fencepost/testing";
 
 async function main() {
-  const client = new MemoryCluster().client();
+  const client = MemoryCluster.isolated().client();
   {
     await using lease = await client.acquire("a");
     console.log(lease.resource);

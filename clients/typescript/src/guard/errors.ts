@@ -1,5 +1,9 @@
 import { FencepostError, InvalidArgumentError } from "../errors.js";
 
+const TEST_MARK_ADVICE =
+  "; if a test has left this mark, stop all holders and delete it " +
+  "(a protected mark in PostgreSQL: between ALTER TABLE ... DISABLE TRIGGER USER and ENABLE TRIGGER USER)";
+
 /** A newer holder has written, so this write was refused. Stop: a retry cannot succeed. */
 export class StaleTokenError extends FencepostError {
   override name = "StaleTokenError";
@@ -29,7 +33,8 @@ export class ForeignTokenError extends FencepostError {
     readonly presented: string,
     readonly expected: string,
   ) {
-    super(`foreign fencing token: issued by "${presented}", but this resource is fenced by "${expected}"`);
+    const advice = expected === "memory" ? TEST_MARK_ADVICE : "";
+    super(`foreign fencing token: issued by "${presented}", but this resource is fenced by "${expected}"${advice}`);
   }
 }
 

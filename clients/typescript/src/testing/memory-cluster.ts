@@ -1,22 +1,44 @@
 import { Client } from "../client.js";
 import { resolveSettings, type ClientOptions } from "../settings.js";
+import { wallMs } from "../time.js";
 import { TRANSPORT } from "../transport.js";
 import { checkOptions, validName } from "../validate.js";
 import { MemoryIssuer } from "./memory-issuer.js";
 import { MemoryTransport } from "./memory-transport.js";
 
+/** Returns a source of increasing tokens, which follow the wall clock in microseconds since `epoch`. */
+function tokensSince(epoch: bigint): () => bigint {
+  let last = 0n;
+  return () => {
+    const clock = BigInt(Math.floor(wallMs())) * 1000n - epoch;
+    return (last = clock > last ? clock : last + 1n);
+  };
+}
+
+// Clusters share these, so that a guard that outlives one of them admits the tokens of the next.
+const nextClockToken = tokensSince(0n);
+const nextIsolatedToken = tokensSince(1_700_000_000_000_000n);
+
 export interface MemoryClusterOptions {
-  /** The issuer of its leases; by default "fencepost". */
+  /** The issuer of its leases; by default "memory", or "fencepost" with the deprecated constructor. */
   issuer?: string | undefined;
 }
 
 /** A cluster for tests. It opens no connection, and its leases and waits run in real time, also under fake timers. */
 export class MemoryCluster {
-  readonly #issuer: MemoryIssuer;
+  #issuer: MemoryIssuer;
 
+  /** @deprecated Use `MemoryCluster.isolated()`. After a write with these tokens, a real cluster's holders are stale. */
   constructor(options: MemoryClusterOptions = {}) {
     checkOptions(options, ["issuer"]);
-    this.#issuer = new MemoryIssuer(validName("issuer", options.issuer ?? "fencepost"));
+    this.#issuer = new MemoryIssuer(validName("issuer", options.issuer ?? "fencepost"), nextClockToken);
+  }
+
+  /** Returns a cluster with the issuer "memory". Its tokens are below all real ones, because a token column has no issuer. */
+  static isolated(options: MemoryClusterOptions = {}): MemoryCluster {
+    const cluster = new MemoryCluster(options);
+    cluster.#issuer = new MemoryIssuer(options.issuer ?? "memory", nextIsolatedToken);
+    return cluster;
   }
 
   /** Returns a new client of this cluster. It ignores the environment, and the options for connections. */

@@ -6,7 +6,7 @@ import type { MessageInitShape } from "@bufbuild/protobuf";
 import { LeftHow, WatchEventKind } from "../gen/fencepost/v1/issuer_pb.js";
 import type * as v1 from "../gen/fencepost/v1/issuer_pb.js";
 import type { GrantKey } from "../lease.js";
-import { after, nowMs, wallMs } from "../time.js";
+import { after, nowMs } from "../time.js";
 import { DAY_MS } from "../validate.js";
 
 type AcquireResponse = MessageInitShape<typeof v1.AcquireResponseSchema>;
@@ -24,9 +24,6 @@ interface Lock {
   waiters: Map<string, { ttlMs: number; respond(response: AcquireResponse): void }>;
 }
 
-/** Shared by all clusters, so that a guard that outlives one of them admits the tokens of the next. */
-let lastToken = 0n;
-
 const outcome = <const Case, const Value>(kind: Case, value: Value) => ({ outcome: { case: kind, value } });
 const granted = ({ token, ttlMs }: Lock, afterWait = false) =>
   outcome("granted", { token: { value: token }, leaseMs: BigInt(ttlMs), afterWait });
@@ -35,7 +32,10 @@ export class MemoryIssuer {
   readonly #locks = new Map<string, Lock>();
   readonly #watchers = new Set<{ resource: string; notify: Watcher }>();
 
-  constructor(readonly name: string) {}
+  constructor(
+    readonly name: string,
+    private readonly nextToken: () => bigint,
+  ) {}
 
   acquire({ resource, holder, ttlMs, waitMs }: v1.AcquireRequest): AcquireResponse | Promise<AcquireResponse> {
     const lock = this.#locks.get(resource);
@@ -132,8 +132,7 @@ export class MemoryIssuer {
   #grant(resource: string, holder: string, ttlMs: number): Lock {
     const previous = this.#locks.get(resource);
     previous?.cancelExpiry?.();
-    const clock = BigInt(Math.floor(wallMs())) * 1000n;
-    const token = (lastToken = clock > lastToken ? clock : lastToken + 1n);
+    const token = this.nextToken();
     const waiters: Lock["waiters"] = previous?.waiters ?? new Map<never, never>();
     const lock: Lock = { holder, token, ttlMs, expiresAt: Infinity, waiters };
     this.#locks.set(resource, lock);

@@ -68,10 +68,12 @@ function suite<Handle>(
       const { stack, db, save, knex, balance } = await open(t);
       const rollback = new Error("the end of the test");
       const undone = stack.begin(db, async (tx) => {
-        await new MemoryCluster().client().holdAll(["a", "b"], async ({ leases }) => {
-          await stack.fenced(tx, [leases[0]], save);
-          await stack.raise(tx, [leases[1]]);
-        });
+        await MemoryCluster.isolated()
+          .client()
+          .holdAll(["a", "b"], async ({ leases }) => {
+            await stack.fenced(tx, [leases[0]], save);
+            await stack.raise(tx, [leases[1]]);
+          });
         assert.equal(await stack.read(tx), 7n);
         throw rollback;
       });
