@@ -10,7 +10,7 @@ import {
   LeaseLostError,
   NotAcquiredError,
 } from "fencepost";
-import type { Lease, LeaseGroup } from "fencepost";
+import type { Event, Lease, LeaseGroup, Listener } from "fencepost";
 import { MemoryCluster } from "fencepost/testing";
 
 /** Each operation has only some of these fields. */
@@ -31,12 +31,28 @@ interface Command {
   shared?: boolean;
 }
 
-const memory = process.argv.includes("--memory") ? new MemoryCluster() : undefined;
-const client = memory?.client() ?? new Client();
+const memory = process.argv.includes("--memory") ? MemoryCluster.isolated() : undefined;
+const listener = chooseListener();
+const client = memory?.client({ listener }) ?? new Client({ listener });
 const blocks = new Map<string, Block>();
 
 function emit(event: string, id?: string, fields: object = {}): void {
   console.log(JSON.stringify({ event, id, ...fields }));
+}
+
+function printEvent({ kind, resource, token, durationMs, ttlMs, node, error }: Event): void {
+  const times = { duration_ms: Math.round(durationMs), ttl_ms: ttlMs };
+  emit("heard", "listener", { kind, resource, token: String(token), ...times, node, error: error !== undefined });
+}
+
+function chooseListener(): Listener | undefined {
+  if (process.argv.includes("--events")) return printEvent;
+  if (!process.argv.includes("--stuck-listener")) return undefined;
+  let calls = 0;
+  return () => {
+    if (++calls === 1) throw new Error("the listener of the driver fails");
+    return new Promise(() => {});
+  };
 }
 
 const nameOf = ({ resource, token }: Lease) => ({ resource, token: String(token) });

@@ -4,7 +4,7 @@ import { ClientClosedError } from "./errors.js";
 import { EndedHow, Issuer } from "./gen/fencepost/v1/issuer_pb.js";
 import type { GrantKey } from "./lease.js";
 import { ATTEMPT_MS } from "./router.js";
-import { isRetryable, StatusError } from "./status.js";
+import { isNodeAtLimit, isRetryable, StatusError } from "./status.js";
 import { after, nowMs, onAbort, within } from "./time.js";
 import type { CallLimits, Transport } from "./transport.js";
 import { TTL_MS_MIN } from "./validate.js";
@@ -132,7 +132,7 @@ export class Cleanup {
         task.hasFailed = true;
         this.#cause = error.message;
         // A node that refuses one request for now may accept the others.
-        if (error.code !== status.RESOURCE_EXHAUSTED) this.#unansweredAt = nowMs();
+        if (!isNodeAtLimit(error)) this.#unansweredAt = nowMs();
         this.#reviewLater();
         const isOutdated = !this.#tasks.has(task) || (keepsLock && restMs() <= 0);
         if ((this.#retrying ??= task) === task && !isOutdated) return;

@@ -1,5 +1,12 @@
 import { Cleanup } from "./cleanup.js";
-import { CallFailedError, ClientClosedError, InvalidArgumentError, LeaseLostError } from "./errors.js";
+import {
+  CallFailedError,
+  ClientClosedError,
+  InvalidArgumentError,
+  LeaseLostError,
+  NotAcquiredError,
+} from "./errors.js";
+import { EventQueue } from "./events.js";
 import { Issuer } from "./gen/fencepost/v1/issuer_pb.js";
 import { acquireAll, sortedResources, type LeaseGroup } from "./group.js";
 import { toHandle, type Hold, type LeaseGroupHandle, type LeaseHandle } from "./handle.js";
@@ -60,11 +67,12 @@ export class Client {
   constructor(options: ClientOptions = {}) {
     const given = (options as { [TRANSPORT]?: Transport } | null)?.[TRANSPORT];
     const settings = resolveSettings(options, given ? {} : process.env);
-    const transport = given ?? new Router(settings, () => renewer.endAll("the cluster was formed anew"));
+    const events = settings.listener && new EventQueue(settings.listener);
+    const transport = given ?? new Router(settings, () => renewer.endAll("the cluster was formed anew"), events);
     const renewer: Renewer = new Renewer(transport);
     const cleanup = new Cleanup(transport);
     const holderStart = [...settings.holder].slice(0, HOLDER_START_CHARS).join("");
-    this.#session = { transport, renewer, cleanup, holderStart, unreleased: new Set() };
+    this.#session = { transport, renewer, cleanup, events, holderStart, unreleased: new Set() };
     // Keeps the shared listener in place, so that no call pays for adding it.
     onAbort(this.#closed.signal, () => {});
   }
@@ -176,29 +184,33 @@ export class Client {
   /**
    * Leaves all queues and releases all locks, except within their minimum hold. It does not wait for running work, which
    * loses its lease. In an outage, it gives up after the client's timeout, and warns of what may stay locked.
+   * It then waits at most 1 s for the listener.
    */
   close(): Promise<void> {
     // Listeners of the leases may use the client, so they must run after this assignment.
     this.#closing ??= Promise.resolve().then(async () => {
-      const { transport, renewer, cleanup, unreleased } = this.#session;
+      const { transport, renewer, cleanup, events, unreleased } = this.#session;
       this.#closed.abort(new ClientClosedError());
       renewer.endAll("the client was closed");
       await Promise.allSettled(this.#calls);
       for (const locks of unreleased) void locks.releaseAll();
       await cleanup.close();
       transport.close();
+      await events?.close();
     });
     return this.#closing;
   }
 
   #holdOne(resource: string, waitMs: number, options: ElectOptions): Promise<Hold<Lease>> {
     validName("resource", resource);
-    return this.#hold(options, async (locks, signal) => (await locks.acquire(resource, waitMs, signal)).toLease());
+    return this.#hold(resource, options, async (locks, signal) =>
+      (await locks.acquire(resource, waitMs, signal)).toLease(),
+    );
   }
 
   #holdSlot(resource: string, slots: number, options: HoldOptions): Promise<Hold<Lease>> {
     const request = { ...validSemaphore(resource, slots), waitMs: waitOf(options) };
-    return this.#hold(options, (locks, signal) =>
+    return this.#hold(resource, options, (locks, signal) =>
       new SlotSearch(this.#session.transport, locks, request, signal).run(),
     );
   }
@@ -206,23 +218,26 @@ export class Client {
   #holdAll(resources: readonly string[], options: HoldOptions): Promise<Hold<LeaseGroup>> {
     const sorted = sortedResources(resources);
     const waitMs = waitOf(options);
-    return this.#hold(options, (locks, signal) => acquireAll(locks, sorted, waitMs, signal));
+    return this.#hold(sorted, options, (locks, signal) => acquireAll(locks, sorted, waitMs, signal));
   }
 
   /** Starts a hold with the result of `acquire`. If that fails, it releases everything that is left in `locks`. */
   async #hold<H extends Held>(
+    resources: string | string[],
     options: ElectOptions,
     acquire: (locks: Locks, signal: AbortSignal) => Promise<H>,
   ): Promise<Hold<H>> {
     const times = timesOf(options);
     const { signal } = options;
-    this.#throwIfCancelled(signal);
+    checkSignal(signal);
     const locks = new Locks(this.#session, times);
     let held: H;
     try {
       held = await this.#cancellable([signal], (signal) => acquire(locks, signal), locks);
       this.#throwIfCancelled(signal);
     } catch (error) {
+      const isBusy = error instanceof NotAcquiredError && error !== signal?.reason;
+      locks.reportNotAcquired(resources, isBusy ? undefined : error);
       // After a call has failed, its withdrawal will probably take long too.
       const waits = locks.knowsToken() || !(error instanceof CallFailedError);
       await (waits ? locks.releaseWithin(FAILED_WAIT_MS, signal) : void locks.releaseAll());
@@ -266,8 +281,7 @@ export class Client {
   }
 
   #throwIfCancelled(signal: AbortSignal | undefined): void {
-    if (signal && typeof signal.throwIfAborted !== "function")
-      throw new InvalidArgumentError("signal", "must be an AbortSignal");
+    checkSignal(signal);
     if (this.#closing) throw new ClientClosedError();
     signal?.throwIfAborted();
   }
@@ -291,6 +305,11 @@ async function runWork<T, H extends Held>(work: Work<T, H> | undefined, start: (
   const loss = await hold.end();
   if (loss) throw loss;
   return result;
+}
+
+function checkSignal(signal: AbortSignal | undefined): void {
+  if (signal && typeof signal.throwIfAborted !== "function")
+    throw new InvalidArgumentError("signal", "must be an AbortSignal");
 }
 
 function lossOf(held: Held): Error | undefined {

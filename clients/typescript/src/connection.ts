@@ -9,7 +9,7 @@ import type { ChannelCredentials, ChannelOptions, ClientUnaryCall, ServiceError 
 import { CallFailedError } from "./errors.js";
 import { Issuer } from "./gen/fencepost/v1/issuer_pb.js";
 import type { Operation } from "./pipeline.js";
-import { isRetryable, StatusError } from "./status.js";
+import { isNodeAtLimit, isRetryable, StatusError } from "./status.js";
 import { Streams, type StreamPause } from "./streams.js";
 import { after, afterReading, onAbort } from "./time.js";
 import type { CallLimits, Method } from "./transport.js";
@@ -31,8 +31,8 @@ export interface SendOptions<Response> extends Pick<CallLimits<Response>, "signa
 /**
  * One connection to a node, as a channel of gRPC.
  *
- * A connection that has ended, or may be dead, is retired: it gets no new calls, and closes after its last one. The
- * timers of grpc-js decide nothing here, because test libraries replace them.
+ * A connection that has ended, has received GOAWAY, has old credentials or may be dead is retired: it gets no new calls,
+ * and closes after its last one. The timers of grpc-js decide nothing here, because test libraries replace them.
  */
 export class Connection {
   isRetired = false;
@@ -60,7 +60,7 @@ export class Connection {
       const { path, encode, decode } = this.#codec(Issuer.method.pipeline);
       return this.#client.makeBidiStreamRequest(path, encode, decode, this.#metadata(undefined));
     });
-    const cancelTimeout = after(CONNECT_MS, () => this.#retire(), true);
+    const cancelTimeout = after(CONNECT_MS, () => this.retire(), true);
     const stopTracking = trackSocket(address);
     this.#endHandshake = (abandon) => {
       cancelTimeout();
@@ -81,9 +81,9 @@ export class Connection {
       const finish = (error?: Error) => {
         if (!this.#calls.delete(fail)) return;
         // Behind a load balancer, a stream would stay at the node that fails.
-        if (isRetryable(error) && error.code !== status.RESOURCE_EXHAUSTED) this.#streams.retire();
+        if (isRetryable(error) && !isNodeAtLimit(error)) this.#streams.retire();
         for (const stop of stops) stop?.();
-        if (this.isRetired) this.#retire();
+        if (this.isRetired) this.retire();
       };
       const fail = (error: Error) => {
         reject(error);
@@ -161,10 +161,19 @@ export class Connection {
     this.#streams.probe(timeoutMs);
   }
 
+  retire(): void {
+    this.isRetired = true;
+    this.#streams.retire();
+    if (this.#calls.size > 0 || this.isClosed) return;
+    this.isClosed = true;
+    this.#client.close();
+    this.#endHandshake(!this.#wasReady);
+  }
+
   /** Also fails the open calls, which grpc-js would leave running. */
   close(error: () => Error): void {
     for (const fail of this.#calls) fail(error());
-    this.#retire();
+    this.retire();
   }
 
   #codec<I extends DescMessage, O extends DescMessage>({
@@ -193,15 +202,6 @@ export class Connection {
     return metadata;
   }
 
-  #retire(): void {
-    this.isRetired = true;
-    this.#streams.retire();
-    if (this.#calls.size > 0 || this.isClosed) return;
-    this.isClosed = true;
-    this.#client.close();
-    this.#endHandshake(!this.#wasReady);
-  }
-
   #followState(): void {
     if (this.isClosed) return;
     const channel = this.#client.getChannel();
@@ -211,7 +211,7 @@ export class Connection {
       this.#received += 1;
       this.#endHandshake(false);
     } else if (this.#wasReady) {
-      return this.#retire();
+      return this.retire();
     }
     // grpc-js calls this in the middle of its update, where the channel must not be closed.
     channel.watchConnectivityState(state, Infinity, () => void Promise.resolve().then(() => this.#followState()));

@@ -1,65 +1,137 @@
-import { X509Certificate } from "node:crypto";
-import { readFileSync, statSync } from "node:fs";
-import { createSecureContext, type SecureContext } from "node:tls";
+// Keeps the credentials of a client up to date with their files.
 
-import { InvalidArgumentError } from "./errors.js";
+import { resolve } from "node:path";
+import type { SecureContext } from "node:tls";
+import { isDeepStrictEqual } from "node:util";
+
+import * as files from "./credential-files.js";
+import type { Texts } from "./credential-files.js";
 import type { Settings } from "./settings.js";
+import { after, nowMs } from "./time.js";
+import { warn } from "./warning.js";
 
-/** Enough for a bundle of all public CAs. */
-const FILE_BYTES_MAX = 1 << 20;
+export const READ_INTERVAL_MS = 5000;
+/** Two reads that follow each other more closely would not show that a writer has finished. */
+const READ_GAP_MS = 500;
 
 export interface Credentials {
   tls?: SecureContext;
   accessToken?: string;
-  /** The contents of all files. */
-  text?: string;
 }
 
-/** Reads the files for TLS and the access token. Returns `previous` if they have not changed. */
-export function readCredentials({ tls }: Settings, previous: Credentials = {}): Credentials {
-  if (!tls) return previous;
-  const { caFile, certFile, keyFile, accessTokenFile } = tls;
-  const ca = readCertificates("caFile", caFile);
-  const cert = certFile && readCertificates("certFile", certFile);
-  const key = keyFile && readPem("keyFile", keyFile);
-  if (keyFile && !key) throw new InvalidArgumentError("keyFile", "is empty");
-  if (key && /BEGIN ENCRYPTED PRIVATE KEY|Proc-Type: *4,ENCRYPTED/.test(key))
-    throw new InvalidArgumentError("keyFile", 'contains an encrypted key; decrypt it with "openssl pkey"');
-  const accessToken = accessTokenFile && readSmallFile("accessTokenFile", accessTokenFile);
-  if (accessTokenFile && !/^[!-~]+$/.test(accessToken ?? ""))
-    throw new InvalidArgumentError("accessTokenFile", "must contain one token and nothing else");
-  const text = [ca, cert, key, accessToken].join("\0");
-  if (text === previous.text) return previous;
-  try {
-    return { tls: createSecureContext({ ca, cert, key }), accessToken, text };
-  } catch (error) {
-    throw new InvalidArgumentError("keyFile", `must contain the key of the certificate (${(error as Error).message})`);
+interface Format<T> {
+  parse(texts: Texts): T;
+  parseChanged(texts: Texts, previous: Texts): T;
+  warning: string;
+}
+
+const TLS: Format<SecureContext> = {
+  parse: files.parseTls,
+  parseChanged: files.parseChangedTls,
+  warning: "the TLS files have changed and cannot be used; the old ones stay in use",
+};
+const TOKEN: Format<string> = {
+  parse: files.parseToken,
+  parseChanged: files.parseChangedToken,
+  warning: "the access token file has changed and cannot be used; the old token stays in use",
+};
+
+/** Reads the files in the background. It compares their contents, because Kubernetes swaps symbolic links. */
+export class CredentialsReloader {
+  current: Credentials = {};
+  readonly #tls?: FileSet<SecureContext>;
+  readonly #token?: FileSet<string>;
+  /** When the last read ended, by `nowMs`. `Infinity` during a read. */
+  #readAt = -Infinity;
+  #cancelTimer?: () => void;
+  #closed = false;
+
+  /** Throws if the files cannot be used. */
+  constructor(
+    { tls }: Settings,
+    private readonly onChange: (credentials: Credentials) => void,
+  ) {
+    if (!tls) return;
+    const { caFile, certFile, keyFile, accessTokenFile } = tls;
+    this.#tls = new FileSet(TLS, certFile && keyFile ? { caFile, certFile, keyFile } : { caFile });
+    if (accessTokenFile) this.#token = new FileSet(TOKEN, { accessTokenFile });
+    this.current = { tls: this.#tls.value, accessToken: this.#token?.value };
+    this.#cancelTimer = reloadLater(new WeakRef(this));
+  }
+
+  /** Starts the next read now, unless one has just run. */
+  reloadEarly(): void {
+    if (nowMs() - this.#readAt >= READ_GAP_MS) void this.reload();
+  }
+
+  /** Reads the files once, and schedules the next read. It never rejects. */
+  async reload(): Promise<void> {
+    if (!this.#tls) return;
+    this.#cancelTimer?.();
+    this.#readAt = Infinity;
+    const changes = await Promise.all([this.#tls.reload(), this.#token?.reload()]);
+    if (this.#closed) return;
+    this.#readAt = nowMs();
+    this.#cancelTimer = reloadLater(new WeakRef(this));
+    if (!changes.includes(true)) return;
+    this.current = { tls: this.#tls.value, accessToken: this.#token?.value };
+    this.onChange(this.current);
+  }
+
+  close(): void {
+    this.#closed = true;
+    this.#cancelTimer?.();
   }
 }
 
-function readCertificates(field: string, path: string): string {
-  const pem = readPem(field, path);
-  try {
-    new X509Certificate(pem);
-  } catch {
-    throw new InvalidArgumentError(field, "must contain a certificate in PEM format");
-  }
-  return pem;
+/** The reference is weak, so that the reads end with a client that was dropped without `close`. */
+function reloadLater(reloader: WeakRef<CredentialsReloader>): () => void {
+  return after(READ_INTERVAL_MS, () => void reloader.deref()?.reload(), true);
 }
 
-/** Node skips a block that does not start a line. Vault omits the last newline, and AWS adds a tab. */
-function readPem(field: string, path: string): string {
-  return readSmallFile(field, path).replace(/(^[ \t]|-----)[ \t]*(-----BEGIN )/gm, "$1\n$2");
-}
+/** Files that are replaced together. */
+class FileSet<T> {
+  value: T;
+  readonly #paths = new Map<string, string>();
+  #inUse: Texts = {};
+  /** The result of the last read: the contents, or why it failed. */
+  #lastRead?: Texts | string;
+  /** The last result that two reads in a row had. */
+  #confirmed?: Texts | string;
 
-/** Returns the text of a file, without whitespace at its ends, and without the byte order marks of a bundle's parts. */
-function readSmallFile(field: string, path: string): string {
-  try {
-    const file = statSync(path);
-    if (file.isFile() && file.size <= FILE_BYTES_MAX) return readFileSync(path, "utf8").replaceAll("\ufeff", "").trim();
-  } catch (error) {
-    // The message omits the path, because users may pass the secret itself by mistake.
-    throw new InvalidArgumentError(field, `must name a readable file (${(error as NodeJS.ErrnoException).code})`);
+  constructor(
+    private readonly format: Format<T>,
+    paths: Record<string, string>,
+  ) {
+    for (const [field, path] of Object.entries(paths)) {
+      this.#inUse[field] = files.readTextSync(field, path);
+      // The working directory may change. Callers in JavaScript can also pass a URL.
+      this.#paths.set(field, typeof path === "string" ? resolve(path) : path);
+    }
+    this.value = format.parse(this.#inUse);
   }
-  throw new InvalidArgumentError(field, "must name a regular file of at most 1 MiB");
+
+  /** Returns whether `value` has changed. */
+  async reload(): Promise<boolean> {
+    const previous = this.#lastRead;
+    const read = (this.#lastRead = await this.#read().catch((error: Error) => error.message));
+    if (!isDeepStrictEqual(read, previous) || isDeepStrictEqual(read, this.#confirmed)) return false;
+    this.#confirmed = read;
+    if (isDeepStrictEqual(read, this.#inUse)) return false;
+    try {
+      if (typeof read === "string") throw new Error(read);
+      this.value = this.format.parseChanged(read, this.#inUse);
+      this.#inUse = read;
+      return true;
+    } catch (error) {
+      warn(`${this.format.warning}: ${(error as Error).message}`);
+      return false;
+    }
+  }
+
+  async #read(): Promise<Texts> {
+    const texts: Texts = {};
+    for (const [field, path] of this.#paths) texts[field] = await files.readText(field, path);
+    return texts;
+  }
 }

@@ -1,7 +1,7 @@
 import { promises as dns } from "node:dns";
 import { isIP, isIPv6 } from "node:net";
 
-import { readCredentials, type Credentials } from "./credentials.js";
+import { CredentialsReloader } from "./credentials.js";
 import { Endpoint, hostOf } from "./endpoint.js";
 import type { ResponseHeader } from "./gen/fencepost/v1/issuer_pb.js";
 import type { Settings } from "./settings.js";
@@ -28,7 +28,7 @@ export class Directory {
   readonly lookups = new Map<string, Promise<Endpoint[]>>();
   readonly #addresses = new Map<string, string[]>();
   readonly #dnsErrors = new Map<string, string>();
-  #credentials: Credentials;
+  readonly #credentials: CredentialsReloader;
   #preferred?: Endpoint;
   #answering?: Endpoint;
   #refreshUntil = -Infinity;
@@ -36,7 +36,9 @@ export class Directory {
   #closed = false;
 
   constructor(private readonly settings: Settings) {
-    this.#credentials = readCredentials(settings);
+    this.#credentials = new CredentialsReloader(settings, (credentials) => {
+      for (const endpoint of this.endpoints) endpoint.replaceCredentials(credentials);
+    });
     for (const name of settings.endpoints) this.#addresses.set(name, isIP(hostOf(name)) ? [name] : []);
     this.#update();
   }
@@ -87,6 +89,7 @@ export class Directory {
 
   close(): void {
     this.#closed = true;
+    this.#credentials.close();
     for (const endpoint of this.endpoints) endpoint.close();
   }
 
@@ -94,11 +97,7 @@ export class Directory {
     this.#isTickDue = !this.#closed && nowMs() < this.#refreshUntil;
     if (!this.#isTickDue) return;
     after(REFRESH_INTERVAL_MS, () => this.#tick(), true);
-    try {
-      this.#credentials = readCredentials(this.settings, this.#credentials);
-    } catch {
-      // The files may be half replaced. The old credentials stay until the next refresh.
-    }
+    this.#credentials.reloadEarly();
     this.#update();
     for (const name of this.settings.endpoints) {
       if (!isIP(hostOf(name)) && !this.lookups.has(name)) {
@@ -129,14 +128,13 @@ export class Directory {
   #update(): Endpoint[] {
     for (const endpoint of this.endpoints) {
       const isListed = this.#addresses.get(endpoint.name)?.includes(endpoint.address);
-      const isCurrent = isListed && endpoint.credentials === this.#credentials;
-      if (!isCurrent && endpoint !== this.#answering) endpoint.close();
+      if (!isListed && endpoint !== this.#answering) endpoint.close();
     }
     const kept = this.endpoints.filter((endpoint) => !endpoint.closed);
     const added = [...this.#addresses].flatMap(([name, addresses]) =>
       addresses
         .filter((address) => !kept.some((endpoint) => endpoint.name === name && endpoint.address === address))
-        .map((address) => new Endpoint(name, address, this.#credentials)),
+        .map((address) => new Endpoint(name, address, this.#credentials.current)),
     );
     this.endpoints = [...kept, ...added];
     return added;

@@ -7,12 +7,13 @@ import { ChannelCredentials, status, type ChannelOptions } from "@grpc/grpc-js";
 import { checkNextTick, Connection, isNextTickFake, type SendOptions } from "./connection.js";
 import type { Credentials } from "./credentials.js";
 import { Cluster } from "./gen/fencepost/v1/cluster_pb.js";
-import { isRetryable, StatusError, withEffect } from "./status.js";
+import { isRetryable, OldCredentialsError, StatusError, withEffect } from "./status.js";
 import { StreamPause } from "./streams.js";
 import { abortable, sleep } from "./time.js";
 import type { Method } from "./transport.js";
 
 const PROBE_PAUSE_MS = 500;
+const ACCESS_CODES = [status.UNAUTHENTICATED, status.PERMISSION_DENIED];
 const CHANNEL_OPTIONS: ChannelOptions = {
   "grpc.enable_retries": 0,
   // With a buffer for retries, a write to a stream would seem complete before it has left.
@@ -51,7 +52,7 @@ export class Endpoint {
   closed = false;
   /** For messages. */
   readonly label: string;
-  readonly #connect: () => Connection;
+  readonly #streamPause = new StreamPause();
   /** The last is the newest. The others are retired, but may still have calls. */
   #connections: Connection[] = [];
   readonly #probes = new Set<Probe>();
@@ -59,22 +60,9 @@ export class Endpoint {
   constructor(
     readonly name: string,
     readonly address: string,
-    readonly credentials: Credentials,
+    private credentials: Credentials,
   ) {
     this.label = name === address ? name : `${name} at ${address}`;
-    const { tls, accessToken } = credentials;
-    const host = hostOf(name);
-    const options = { ...CHANNEL_OPTIONS, "grpc.default_authority": name };
-    // grpc-js always sends a server name, and Node objects to an IP address there (DEP0123). Nodes ignore the name, and
-    // their certificate is still checked against the configured host.
-    if (tls) options["grpc.ssl_target_name_override"] = isIP(host) ? "fencepost.invalid" : host;
-    const security = tls
-      ? ChannelCredentials.createFromSecureContext(tls, {
-          checkServerIdentity: (_, certificate) => checkServerIdentity(host, certificate),
-        })
-      : ChannelCredentials.createInsecure();
-    const streamPause = new StreamPause();
-    this.#connect = () => new Connection(this.label, address, security, options, accessToken, streamPause);
   }
 
   /** Sends a request once. Rejects with a `CallFailedError`, or with the reason of `signal`. */
@@ -88,7 +76,20 @@ export class Endpoint {
     if (this.closed) throw this.#closedError(false);
     const { probeMs, connection = this.#currentConnection() } = options;
     const probe = probeMs ? (fail: (error: Error) => void) => this.#joinProbe(connection, probeMs, fail) : undefined;
-    return connection.send(method, request, options, probe);
+    const { credentials } = this;
+    try {
+      return await connection.send(method, request, options, probe);
+    } catch (error) {
+      const isDenied = error instanceof StatusError && ACCESS_CODES.includes(error.code);
+      if (!isDenied || credentials === this.credentials) throw error;
+      throw new OldCredentialsError(error.message, status.UNAVAILABLE, error.info, error.canHaveHadEffect);
+    }
+  }
+
+  /** New attempts use a new connection. Open calls finish on theirs. */
+  replaceCredentials(credentials: Credentials): void {
+    this.credentials = credentials;
+    this.#connections.at(-1)?.retire();
   }
 
   close(): void {
@@ -103,8 +104,24 @@ export class Endpoint {
     return this.#connections.at(-1)!;
   }
 
+  #connect(): Connection {
+    const { name, address, credentials } = this;
+    const { tls, accessToken } = credentials;
+    const host = hostOf(name);
+    const options = { ...CHANNEL_OPTIONS, "grpc.default_authority": name };
+    // grpc-js always sends a server name, and Node objects to an IP address there (DEP0123). Nodes ignore the name, and
+    // their certificate is still checked against the configured host.
+    if (tls) options["grpc.ssl_target_name_override"] = isIP(host) ? "fencepost.invalid" : host;
+    const security = tls
+      ? ChannelCredentials.createFromSecureContext(tls, {
+          checkServerIdentity: (_, certificate) => checkServerIdentity(host, certificate),
+        })
+      : ChannelCredentials.createInsecure();
+    return new Connection(this.label, address, security, options, accessToken, this.#streamPause);
+  }
+
   #closedError(wasSent: boolean): StatusError {
-    const message = `${this.label}: the address or the credentials have changed`;
+    const message = `${this.label}: the address has changed`;
     return new StatusError(message, status.UNAVAILABLE, undefined, wasSent);
   }
 
@@ -138,7 +155,7 @@ export class Endpoint {
         // A node that refuses the probe is alive, and still reports its waiters.
         const isRefusal =
           error instanceof StatusError && (error.code === status.RESOURCE_EXHAUSTED || !isRetryable(error));
-        if (isRefusal) continue;
+        if (isRefusal || error instanceof OldCredentialsError) continue;
         const failure = withEffect(error, true) as Error;
         for (const fail of waiters) fail(failure);
       }

@@ -12,6 +12,7 @@ export {
   LeaseLostError,
   NotAcquiredError,
 } from "./errors.js";
+export type { Event, EventKind, Listener } from "./events.js";
 export type { LeaseGroup } from "./group.js";
 export type { LeaseGroupHandle, LeaseHandle } from "./handle.js";
 export type { CurrentHolder } from "./holders.js";

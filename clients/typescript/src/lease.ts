@@ -1,7 +1,8 @@
 import { LeaseLostError } from "./errors.js";
+import type { EventKind, EventQueue } from "./events.js";
 import { fencingHeaders } from "./guard/headers.js";
 import { withJson } from "./json.js";
-import type { Instant } from "./time.js";
+import { Instant } from "./time.js";
 
 /** A lock that this process holds. */
 export interface Lease {
@@ -32,6 +33,8 @@ export interface Acknowledgement {
 /** Without this method, `console.log` would show the getter of a signal, and not its state. */
 const INSPECT = Symbol.for("nodejs.util.inspect.custom");
 
+const RELEASED = "it was released";
+
 function copy(this: object): object {
   return { ...this };
 }
@@ -46,6 +49,8 @@ export class Grant {
   onEnd?: () => void;
   #end?: { why: string; cause: unknown };
   #controller?: AbortController;
+  /** Set once the caller has the lease, if the client has a listener. */
+  #reporting?: { events: EventQueue; since: Instant };
 
   constructor(
     readonly key: GrantKey,
@@ -106,8 +111,25 @@ export class Grant {
   /** A loss is final, so an acknowledgement after the deadline does not count. */
   renewed(acknowledgement: Acknowledgement): void {
     if (!this.isLive()) return;
+    if (this.#reporting) this.#report("renewed", this.remainingMs());
     this.last = acknowledgement;
     this.renewalError = undefined;
+  }
+
+  /** Reports that the caller has got this lease, and then all that happens to it. */
+  reportTo(events: EventQueue, waitedMs: number): void {
+    this.#reporting = { events, since: new Instant() };
+    this.#report("acquired", waitedMs);
+    this.#reportIfEnded();
+  }
+
+  reportFailedRenewal(error: unknown): void {
+    if (this.#reporting && !this.#end) this.#report("renewal_failed", this.remainingMs(), error);
+  }
+
+  release(): void {
+    // Past its deadline, the lease is reported as lost, even if no timer has noticed that.
+    if (!this.#reporting || this.isLive()) this.end(RELEASED);
   }
 
   endAtMaximum(): void {
@@ -117,13 +139,29 @@ export class Grant {
   end(why: string, cause?: unknown): void {
     if (this.#end) return;
     this.#end = { why, cause };
+    this.#reportIfEnded();
     this.onEnd?.();
     this.#abortIfEnded();
   }
 
   #abortIfEnded(): void {
-    if (!this.#end) return;
-    const { why, cause } = this.#end;
-    this.#controller?.abort(new LeaseLostError(this.key.resource, why, cause ? { cause } : {}));
+    if (this.#end) this.#controller?.abort(this.#lossError());
+  }
+
+  #reportIfEnded(): void {
+    if (!this.#end || !this.#reporting) return;
+    const heldMs = this.#reporting.since.elapsedMs();
+    if (this.#end.why === RELEASED) this.#report("released", heldMs);
+    else this.#report("lost", heldMs, this.#lossError());
+  }
+
+  #report(kind: EventKind, ms: number, error?: unknown): void {
+    const { resource, token } = this.key;
+    this.#reporting?.events.add(kind, { resource, token, durationMs: Math.max(0, ms), ttlMs: this.ttlMs, error });
+  }
+
+  #lossError(): LeaseLostError {
+    const { why, cause } = this.#end!;
+    return new LeaseLostError(this.key.resource, why, cause ? { cause } : {});
   }
 }

@@ -1,6 +1,7 @@
 import { Acquisition } from "./acquisition.js";
 import type { Cleanup } from "./cleanup.js";
 import { NotAcquiredError, type LeaseLostError } from "./errors.js";
+import type { EventQueue } from "./events.js";
 import type { Grant } from "./lease.js";
 import { randomId } from "./random.js";
 import type { Renewer } from "./renewer.js";
@@ -19,6 +20,7 @@ export interface Session {
   transport: Transport;
   renewer: Renewer;
   cleanup: Cleanup;
+  events: EventQueue | undefined;
   holderStart: string;
   /** The holds that a closing client must release. */
   unreleased: Set<Locks>;
@@ -36,6 +38,8 @@ export class Locks {
   canHaveHadEffect = false;
   readonly #holder: string;
   readonly #locks = new Map<string, { acquisition: Acquisition; grant?: Grant }>();
+  /** When the hold began, by `nowMs`. Only events need it. */
+  readonly #begunAt: number;
   #keepUntil = -Infinity;
   #cancelMaximum?: () => void;
   #released?: Promise<string | undefined>;
@@ -46,6 +50,7 @@ export class Locks {
   ) {
     // Two holds with the same name would take the lock from each other.
     this.#holder = `${session.holderStart}:${randomId(5).toString("hex")}`;
+    this.#begunAt = session.events ? nowMs() : 0;
     session.unreleased.add(this);
   }
 
@@ -68,8 +73,17 @@ export class Locks {
     return [...this.#locks.values()].some(({ acquisition }) => acquisition.remains().some((key) => "token" in key));
   }
 
-  /** Starts the minimum and the maximum hold. */
+  reportNotAcquired(resources: string | string[], error: unknown): void {
+    const { events } = this.session;
+    if (!events) return;
+    const fields = { durationMs: nowMs() - this.#begunAt, ttlMs: this.times.ttlMs, error };
+    for (const resource of [resources].flat()) events.add("not_acquired", { resource, ...fields });
+  }
+
+  /** Starts the events of the leases, and the minimum and the maximum hold. */
   startWork(): void {
+    const { events } = this.session;
+    if (events) for (const { grant } of this.#locks.values()) grant?.reportTo(events, nowMs() - this.#begunAt);
     const { atLeastMs, atMostMs } = this.times;
     if (atLeastMs) this.#keepUntil = nowMs() + atLeastMs;
     if (!atMostMs) return;
@@ -88,7 +102,7 @@ export class Locks {
     if (!lock) return undefined;
     this.#locks.delete(resource);
     const { acquisition, grant } = lock;
-    grant?.end("it was released");
+    grant?.release();
     const tasks = acquisition
       .remains()
       .map((key) => this.session.cleanup.add(key, acquisition.lifeMs, this.#keepUntil));

@@ -111,7 +111,8 @@ export class Renewer {
     // The call ends with the first lease, so that longer ones do not inherit its short attempts.
     const timeoutMs = Math.min(...grants.map((grant) => grant.remainingMs()));
     const onFailure = (error: Error) => grants.forEach((grant) => (grant.renewalError = error));
-    const limits = { attemptMs, timeoutMs, onFailure, signal: batch.stop.signal };
+    const onAnyFailure = (error: unknown) => batch.grants.forEach((grant) => grant.reportFailedRenewal(error));
+    const limits = { attemptMs, timeoutMs, onFailure, onAnyFailure, signal: batch.stop.signal };
     const { outcomes } = await this.transport.call(Issuer.method.renew, request, limits);
     for (const [index, grant] of grants.entries()) {
       const outcome = outcomes[index]?.outcome;
@@ -125,6 +126,9 @@ export class Renewer {
         grant.end("the cluster does not know its token");
       }
     }
-    if (batch.grants.size > 0) throw new CallFailedError("the response to Renew lacks an outcome");
+    if (batch.grants.size === 0) return;
+    const error = new CallFailedError("the response to Renew lacks an outcome");
+    onAnyFailure(error);
+    throw error;
   }
 }

@@ -6,10 +6,11 @@ import { KnownCluster } from "./cluster.js";
 import { Directory } from "./directory.js";
 import type { Endpoint } from "./endpoint.js";
 import { CallFailedError } from "./errors.js";
+import type { EventQueue } from "./events.js";
 import { Issuer, type ResponseHeader } from "./gen/fencepost/v1/issuer_pb.js";
 import { Semaphore } from "./semaphore.js";
 import type { Settings } from "./settings.js";
-import { isRetryable, StatusError, StreamEndedError } from "./status.js";
+import { isRetryable, OldCredentialsError, StatusError, StreamEndedError } from "./status.js";
 import { abortable, after, nowMs, sleep, within } from "./time.js";
 import type { CallLimits, Method, Transport } from "./transport.js";
 import { warn } from "./warning.js";
@@ -40,8 +41,15 @@ export class Router implements Transport {
   #verifying?: Promise<true>;
   #lastFailure?: StatusError;
   #warnedAt = -Infinity;
+  /** The address of the node that answers the calls. */
+  #node?: string;
+  #nodeChanges = 0;
 
-  constructor(settings: Settings, onClusterReplaced: () => void) {
+  constructor(
+    settings: Settings,
+    onClusterReplaced: () => void,
+    private readonly events?: EventQueue,
+  ) {
     this.timeoutMs = settings.timeoutMs;
     this.#singleCalls = settings.singleCalls;
     this.#directory = new Directory(settings);
@@ -76,6 +84,7 @@ export class Router implements Transport {
       isBackground,
       isRetry,
       onFailure,
+      onAnyFailure,
       onUnknownEffect,
       onMessage,
     } = limits;
@@ -113,6 +122,7 @@ export class Router implements Transport {
         }
         signal?.throwIfAborted();
         const node = (endpoint = retryAt ?? this.#directory.choose(backoff.tried));
+        const nodeChanges = this.#nodeChanges;
         const response = await node.attempt(method, request(), {
           timeoutMs: Math.min(limitMs, remainingMs()),
           probeMs: waitMs > 0 ? PROBE_MS * factor : undefined,
@@ -120,21 +130,22 @@ export class Router implements Transport {
           isBackground,
           // A stream that is full or stuck must not delay a retry.
           mayStream: !this.#singleCalls && !isRetry && !lastError,
-          onMessage: onMessage && ((message) => onMessage(this.#accept(node, message))),
+          onMessage: onMessage && ((message) => onMessage(this.#accept(node, message, nodeChanges))),
         });
-        return this.#accept(node, response);
+        return this.#accept(node, response, nodeChanges);
       } catch (error) {
         const hadNoEffect = error instanceof CallFailedError && !error.canHaveHadEffect && !signal?.aborted;
         if (endpoint && !hadNoEffect) onUnknownEffect?.();
         // The reason of a signal can be any error, even that of another call.
         signal?.throwIfAborted();
+        onAnyFailure?.(error);
         const now = nowMs();
         if (endpoint && waitMs > 0 && now - started > HEALTHY_MS) {
           backoff = new Backoff(isUrgent);
           failingSince = now;
         }
         // Proxies also cut the streams of healthy nodes. A dead node refuses the single call that follows.
-        retryAt = error instanceof StreamEndedError ? endpoint : undefined;
+        retryAt = error instanceof StreamEndedError || error instanceof OldCredentialsError ? endpoint : undefined;
         if (endpoint && !retryAt && error instanceof StatusError) this.#directory.avoid(endpoint);
         if (!isRetryable(error)) throw error;
         lastError = error;
@@ -163,10 +174,16 @@ export class Router implements Transport {
   }
 
   /** Learns from a response. Throws a retryable error if it does not come from the known cluster. */
-  #accept<Response>(endpoint: Endpoint, response: Response): Response {
+  #accept<Response>(endpoint: Endpoint, response: Response, nodeChangesAtStart: number): Response {
     const { header } = response as { header?: ResponseHeader };
     this.cluster.observe(endpoint, header);
-    this.#directory.prefer(endpoint, header);
+    // An attempt from before the last change, such as a watch, must not lead back to the former node.
+    if (endpoint.address !== this.#node && nodeChangesAtStart === this.#nodeChanges) {
+      if (this.#node) this.events?.add("node_changed", { node: endpoint.address });
+      this.#node = endpoint.address;
+      this.#nodeChanges += 1;
+    }
+    if (endpoint.address === this.#node) this.#directory.prefer(endpoint, header);
     this.answeredAt = nowMs();
     this.#lastFailure = undefined;
     return response;

@@ -4,7 +4,8 @@ import { isIPv6 } from "node:net";
 import { hostname } from "node:os";
 
 import { InvalidArgumentError } from "./errors.js";
-import { checkOptions, validDuration, validName } from "./validate.js";
+import type { Listener } from "./events.js";
+import { checkCallback, checkOptions, validDuration, validName } from "./validate.js";
 
 /** An option that is not set comes from the variable in its comment. */
 export interface ClientOptions {
@@ -26,6 +27,8 @@ export interface ClientOptions {
   accessTokenFile?: string | undefined;
   /** Makes a call for each request, and never opens a stream for many. `FENCEPOST_SINGLE_CALLS`; by default false. */
   singleCalls?: boolean | undefined;
+  /** Receives the events of this client, in order. It shares the event loop with the renewals, so it must not block. */
+  listener?: Listener | undefined;
 }
 
 interface TlsFiles {
@@ -42,6 +45,7 @@ export interface Settings {
   singleCalls: boolean;
   clusterId?: string;
   tls?: TlsFiles;
+  listener?: Listener;
 }
 
 const DEV_ENDPOINTS = "127.0.0.1:7100,127.0.0.1:7101,127.0.0.1:7102";
@@ -64,6 +68,7 @@ export function resolveSettings(options: ClientOptions, env: Record<string, stri
     "keyFile",
     "accessTokenFile",
     "singleCalls",
+    "listener",
   ]);
   const variable = (name: string) => env[name]?.trim() || undefined;
   const {
@@ -76,8 +81,10 @@ export function resolveSettings(options: ClientOptions, env: Record<string, stri
     keyFile = variable("FENCEPOST_KEY"),
     accessTokenFile = variable("FENCEPOST_ACCESS_TOKEN_FILE"),
     singleCalls = parseSingleCalls(variable("FENCEPOST_SINGLE_CALLS") ?? "false"),
+    listener,
   } = options;
 
+  checkCallback("listener", listener);
   if (typeof singleCalls !== "boolean") throw new InvalidArgumentError("singleCalls", "must be true or false");
   if (clusterId !== undefined && !/^[\da-f]{32}$/i.test(clusterId)) {
     throw new InvalidArgumentError("clusterId", "must be 32 hexadecimal digits");
@@ -92,6 +99,7 @@ export function resolveSettings(options: ClientOptions, env: Record<string, stri
     timeoutMs: validDuration("timeoutMs", timeoutMs, 1),
     holder: validName("holder", holder),
     singleCalls,
+    listener,
     clusterId: clusterId?.toLowerCase(),
     tls: caFile === undefined ? undefined : { caFile, certFile, keyFile, accessTokenFile },
   };

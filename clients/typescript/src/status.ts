@@ -7,7 +7,13 @@ import { CallFailedError } from "./errors.js";
 import type { PipelineFailure } from "./gen/fencepost/v1/issuer_pb.js";
 
 /** Streams that were reset, proxies, and other servers at an outdated address give these codes. */
-const TRANSPORT_CODES = [status.CANCELLED, status.UNKNOWN, status.INTERNAL, status.UNIMPLEMENTED];
+const TRANSPORT_CODES = [
+  status.CANCELLED,
+  status.UNKNOWN,
+  status.INTERNAL,
+  status.UNIMPLEMENTED,
+  status.RESOURCE_EXHAUSTED,
+];
 
 export class StatusError extends CallFailedError {
   /** `info` is the metadata of the node's ErrorInfo. It is absent if the status comes from the network. */
@@ -35,16 +41,24 @@ export class StatusError extends CallFailedError {
 /** An attempt has failed only because its `Pipeline` has ended. */
 export class StreamEndedError extends StatusError {}
 
+/** A node has refused the credentials of an attempt, and the client has newer ones. */
+export class OldCredentialsError extends StatusError {}
+
 /** Returns the error of one attempt as that of a whole operation. It makes a copy, because calls can share an error. */
 export function withEffect(error: unknown, canHaveHadEffect: boolean): unknown {
   if (error instanceof StatusError) return new StatusError(error.message, error.code, error.info, canHaveHadEffect);
   return error instanceof CallFailedError ? new CallFailedError(error.message, error.code, canHaveHadEffect) : error;
 }
 
+/** Without a node's details, the code comes from a proxy's rate limit, or from ENHANCE_YOUR_CALM in HTTP/2. */
+export function isNodeAtLimit(error: StatusError): boolean {
+  return error.code === status.RESOURCE_EXHAUSTED && error.info !== undefined;
+}
+
 export function isRetryable(error: unknown): error is StatusError {
   if (!(error instanceof StatusError)) return false;
   if (error.code === status.UNAVAILABLE || error.code === status.DEADLINE_EXCEEDED) return true;
-  if (error.code === status.RESOURCE_EXHAUSTED) return error.info?.retry_after_ms !== undefined;
+  if (isNodeAtLimit(error)) return error.info?.retry_after_ms !== undefined;
   return !error.info && TRANSPORT_CODES.includes(error.code);
 }
 

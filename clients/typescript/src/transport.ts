@@ -27,6 +27,8 @@ export interface CallLimits<Response = never> {
   isRetry?: boolean;
   /** Learns of each attempt that has failed and may be retried. It can throw to end the call. */
   onFailure?: (error: StatusError) => void;
+  /** Learns of each attempt that has failed, also if the error is final or the retry is immediate. */
+  onAnyFailure?: (error: unknown) => void;
   /** Learns of each attempt that has failed or was cancelled, but can have had an effect. */
   onUnknownEffect?: () => void;
   /** Receives the messages of a stream. Such a call ends only with an error. */

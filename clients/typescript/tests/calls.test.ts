@@ -7,7 +7,7 @@ import { Backoff } from "../src/backoff.js";
 import { KnownCluster } from "../src/cluster.js";
 import { ATTEMPT_MS } from "../src/router.js";
 import { monotonic } from "../src/time.js";
-import { failure, fakeCluster, TOKEN } from "./fake-cluster.js";
+import { delayed, failure, fakeCluster, granted, rateLimited, TOKEN, TTL_MS } from "./fake-cluster.js";
 import { runScript, until } from "./support.js";
 
 const OTHER_CLUSTER = "b".repeat(32);
@@ -19,13 +19,33 @@ test("inspect returns the grant and the length of the queue", async (t) => {
   assert.deepEqual(await client.inspect("a"), { grant: undefined, waiters: 0 });
 });
 
-test("RESOURCE_EXHAUSTED is retried only with retry_after_ms, and not earlier", async (t) => {
+test("a node's RESOURCE_EXHAUSTED is retried only with retry_after_ms, and not earlier", async (t) => {
   const { client, inspect } = await fakeCluster(t);
   inspect.next.push(failure(status.RESOURCE_EXHAUSTED), failure(status.RESOURCE_EXHAUSTED, { retry_after_ms: "400" }));
   await assert.rejects(client.inspect("a"), { code: status.RESOURCE_EXHAUSTED });
   const started = performance.now();
   await client.inspect("a");
   assert.ok(performance.now() - started > 350);
+});
+
+test("a proxy's RESOURCE_EXHAUSTED is retried, also in cleanup, and can have had an effect", async (t) => {
+  const { client, acquire, withdraw } = await fakeCluster(t);
+  acquire.next.push(rateLimited, failure(status.INVALID_ARGUMENT, { effect: "none" }));
+  withdraw.next.push(rateLimited);
+  await assert.rejects(client.acquire("a"), { code: status.INVALID_ARGUMENT, canHaveHadEffect: true });
+  await until(() => withdraw.requests.length === 2);
+});
+
+test("a probe that gets RESOURCE_EXHAUSTED cancels no waiter", async (t) => {
+  const { client, acquire, nodeStatus } = await fakeCluster(t);
+  const slow = delayed(granted());
+  acquire.next.push(slow.handler);
+  nodeStatus.next.push(nodeStatus.usually, rateLimited, failure(status.RESOURCE_EXHAUSTED, { retry_after_ms: "1" }));
+  const waiter = client.acquire("a", { waitMs: TTL_MS });
+  await until(() => nodeStatus.requests.length > 3);
+  slow.respond();
+  await waiter;
+  assert.equal(acquire.requests.length, 1);
 });
 
 test("a short call ends its wait for the survey, but does not shorten the survey", async (t) => {

@@ -47,12 +47,26 @@ export function failure(code: status, info: Record<string, string> = {}): () => 
   };
 }
 
+/** A handler that fails without an ErrorInfo, as a proxy does. */
+export function rateLimited(): never {
+  throw Object.assign(new Error("too many requests"), { code: status.RESOURCE_EXHAUSTED });
+}
+
+/** Returns a handler, and the function that lets it respond. */
+export function delayed<T>(response: T) {
+  let respond = () => {};
+  const promise = new Promise<T>((resolve) => (respond = () => resolve(response)));
+  return { handler: () => promise, respond };
+}
+
 class FakeNode {
   readonly server = new Server();
   readonly header = { clusterId: "a".repeat(32), issuer: "test", appliedIndex: 1n, leader: { address: "" } };
   host = "127.0.0.1";
   address = "";
   frozen = false;
+  /** The header of the last single call. */
+  authorization: unknown;
   /** The handlers of the methods, by their names in a Pipeline. */
   readonly handlers = new Map<string, (request: unknown) => Promise<object>>();
 
@@ -85,6 +99,7 @@ function serve<I extends DescMessage, O extends DescMessage>(
     node.handlers.set(method.localName, (request) => respond(request as MessageShape<I>));
     const handler: handleUnaryCall<Buffer, Buffer> = (call, done) => {
       if (!node.answers(Number(call.getDeadline()) - Date.now())) return;
+      [node.authorization] = call.metadata.get("authorization");
       respond(fromBinary<I>(method.input, call.request)).then(
         (response) => done(null, Buffer.from(toBinary<O>(method.output, response))),
         done,

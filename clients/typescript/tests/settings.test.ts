@@ -3,7 +3,8 @@ import { test } from "node:test";
 import { rootCertificates } from "node:tls";
 import { inspect } from "node:util";
 
-import { readCredentials } from "../src/credentials.js";
+import { readTextSync } from "../src/credential-files.js";
+import { CredentialsReloader } from "../src/credentials.js";
 import { Client, type ClientOptions } from "../src/index.js";
 import { resolveSettings } from "../src/settings.js";
 import { invalid, temporaryFile } from "./support.js";
@@ -18,7 +19,9 @@ test("variables work as people write them, and options take precedence", (t) => 
   };
   const settings = resolveSettings({}, env);
   const { endpoints, timeoutMs, clusterId } = settings;
-  const { accessToken } = readCredentials(settings);
+  const reloader = new CredentialsReloader(settings, () => {});
+  reloader.close();
+  const { accessToken } = reloader.current;
   assert.deepEqual(endpoints, ["a:1", "b:2", "[::1]:3"]);
   assert.deepEqual([timeoutMs, clusterId, accessToken], [61_500, undefined, "secret"]);
   assert.deepEqual(resolveSettings({ endpoints: ["c:4"] }, env).endpoints, ["c:4"]);
@@ -89,7 +92,7 @@ test("https:// needs a CA, whose parts may have byte order marks", (t) => {
   const caFile = temporaryFile(t, parts.map((part) => `\ufeff${part}\n`).join(""));
   const settings = resolveSettings({ endpoints, caFile }, {});
   assert.deepEqual(settings.endpoints, ["a:1"]);
-  assert.ok(readCredentials(settings).text?.startsWith(parts.join("\n")));
+  assert.equal(readTextSync("caFile", caFile), parts.join("\n"));
 });
 
 test("errors hide a misplaced token", () => {

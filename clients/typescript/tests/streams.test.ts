@@ -11,7 +11,7 @@ import { Issuer } from "../src/gen/fencepost/v1/issuer_pb.js";
 import { ClientClosedError, type ClientOptions } from "../src/index.js";
 import { IDLE_MS } from "../src/pipeline.js";
 import { CALLS_TO_OPEN, StreamPause } from "../src/streams.js";
-import { failure, fakeCluster, granted, noResponse, resourcesOf, TOKEN, TTL_MS } from "./fake-cluster.js";
+import { delayed, failure, fakeCluster, granted, noResponse, resourcesOf, TOKEN, TTL_MS } from "./fake-cluster.js";
 import { runScript, steppable, until } from "./support.js";
 
 /** An import would make a copy, in which `after` cannot be replaced. */
@@ -59,13 +59,6 @@ async function stoppedCluster(t: TestContext, options?: ClientOptions, size = 1)
     return all[index];
   };
   return { ...cluster, ...stopTime(t), hold, load, open };
-}
-
-/** Returns a handler, and the function that lets it respond. */
-function delayed<T>(response: T) {
-  let respond = () => {};
-  const promise = new Promise<T>((resolve) => (respond = () => resolve(response)));
-  return { handler: () => promise, respond };
 }
 
 test("only calls in a row open a stream", BOUNDED, async (t) => {
@@ -250,6 +243,27 @@ for (const code of [status.UNAVAILABLE, status.DEADLINE_EXCEEDED]) {
     assert.equal(resourcesOf(acquire).filter((resource) => resource === "slow").length, 1);
     step(1);
     await open();
+  });
+}
+
+for (const cause of ["GOAWAY", "a change of credentials"]) {
+  test(`${cause} retires a stream, whose waiter stays`, BOUNDED, async (t) => {
+    const { client, node, open, acquire } = await stoppedCluster(t);
+    const choices = t.mock.method(Directory.prototype, "choose");
+    const stream = await open();
+    const slow = delayed(granted());
+    acquire.next.push(slow.handler);
+    const waiter = client.hold("slow", { waitMs: TTL_MS }, () => {});
+    await until(() => stream.requests.length === 1);
+    const retirements = t.mock.method(StreamPause.prototype, "start");
+    if (cause === "GOAWAY") node.server.drain(node.address, TTL_MS);
+    else choices.mock.calls[0]!.result!.replaceCredentials({});
+    await until(() => retirements.mock.callCount() === 1);
+    assert.ok(!stream.call.cancelled);
+    slow.respond();
+    await waiter;
+    await until(() => stream.call.cancelled);
+    assert.deepEqual([stream.requests.length, acquire.requests.length], [1, 1]);
   });
 }
 

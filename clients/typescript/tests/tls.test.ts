@@ -1,5 +1,4 @@
 import assert from "node:assert/strict";
-import { generateKeyPairSync, sign, X509Certificate } from "node:crypto";
 import { writeFileSync } from "node:fs";
 import { test, type TestContext } from "node:test";
 import { rootCertificates } from "node:tls";
@@ -7,37 +6,15 @@ import { promisify } from "node:util";
 
 import { ServerCredentials } from "@grpc/grpc-js";
 
-import { readCredentials } from "../src/credentials.js";
+import { parseTls, readTextSync } from "../src/credential-files.js";
 import { Endpoint } from "../src/endpoint.js";
 import { Cluster } from "../src/gen/fencepost/v1/cluster_pb.js";
 import { Client } from "../src/index.js";
-import { resolveSettings } from "../src/settings.js";
+import { dnsName, ipAddress, selfSigned } from "./certificates.js";
 import { fakeCluster } from "./fake-cluster.js";
 import { temporaryFile } from "./support.js";
 
-/** Encodes an ASN.1 value of up to 255 bytes. */
-function der(tag: number, ...parts: (Buffer | string | number[])[]): Buffer {
-  const body = Buffer.concat(parts.map((part) => Buffer.from(part)));
-  return Buffer.from([tag, ...(body.length < 128 ? [] : [0x81]), body.length, ...body]);
-}
-const sequence = (...parts: Buffer[]) => der(0x30, ...parts);
-const ipAddress = (...bytes: number[]) => der(0x87, bytes);
-const dnsName = (name: string) => der(0x82, name);
-
-/** Node can read certificates, but has no function that makes one. */
-function selfSigned(altName: Buffer): { cert: string; key: string } {
-  const { publicKey, privateKey } = generateKeyPairSync("ed25519");
-  const [version, serial, ed25519] = [der(0xa0, der(2, [2])), der(2, [1]), sequence(der(6, [43, 101, 112]))];
-  const name = sequence(der(0x31, sequence(der(6, [85, 4, 3]), der(0x0c, "test"))));
-  const validity = sequence(der(0x17, "200101000000Z"), der(0x18, "99991231235959Z"));
-  const extensions = der(0xa3, sequence(sequence(der(6, [85, 29, 17]), der(4, sequence(altName)))));
-  const subjectKey = publicKey.export({ type: "spki", format: "der" });
-  const body = sequence(version, serial, ed25519, name, validity, name, subjectKey, extensions);
-  return {
-    cert: new X509Certificate(sequence(body, ed25519, der(3, [0], sign(null, body, privateKey)))).toString(),
-    key: privateKey.export({ type: "pkcs8", format: "pem" }).toString(),
-  };
-}
+const trusting = (caFile: string) => ({ tls: parseTls({ caFile: readTextSync("caFile", caFile) }) });
 
 /** Starts a node at 127.0.0.1 whose certificate has `altName`. By default, the client trusts this certificate. */
 async function serve(t: TestContext, altName: Buffer, ca?: string) {
@@ -50,7 +27,7 @@ async function serve(t: TestContext, altName: Buffer, ca?: string) {
 
 async function call(t: TestContext, altName: Buffer, ca?: string, host = "127.0.0.1") {
   const { port, caFile } = await serve(t, altName, ca);
-  const credentials = readCredentials(resolveSettings({ caFile }, {}));
+  const credentials = trusting(caFile);
   const endpoint = new Endpoint(`${host}:${port}`, `127.0.0.1:${port}`, credentials);
   return endpoint.attempt(Cluster.method.status, {}, { timeoutMs: 60_000 }).finally(() => endpoint.close());
 }
@@ -65,7 +42,7 @@ test("the CAs of a bundle need not start a line", async (t) => {
   for (const between of ["", "\t", "\n\t"]) {
     const caFile = temporaryFile(t, rootCertificates[0]!.trim() + between + cert);
     const address = `127.0.0.1:${port}`;
-    const endpoint = new Endpoint(address, address, readCredentials(resolveSettings({ caFile }, {})));
+    const endpoint = new Endpoint(address, address, trusting(caFile));
     const status = endpoint.attempt(Cluster.method.status, {}, { timeoutMs: 60_000 }).finally(() => endpoint.close());
     assert.equal((await status).header?.issuer, "test");
   }

@@ -1,0 +1,112 @@
+// Reads and checks the files for TLS and the access token.
+
+import { createPrivateKey, X509Certificate } from "node:crypto";
+import { promises as fs, readFileSync, statSync, type Stats } from "node:fs";
+import { createSecureContext, type SecureContext } from "node:tls";
+
+import { InvalidArgumentError } from "./errors.js";
+
+/** Enough for a bundle of all public CAs. */
+const FILE_BYTES_MAX = 1 << 20;
+const PEM_BEGIN = "-----BEGIN";
+const PEM_END = /-----END [^-\n]+-----/;
+
+/** The contents of files, by the names of their options. */
+export type Texts = Record<string, string>;
+
+export function parseTls({ caFile, certFile, keyFile }: Texts): SecureContext {
+  const ca = parseCertificates("caFile", caFile);
+  const cert = parseCertificates("certFile", certFile);
+  const key = keyFile && separateBlocks(keyFile);
+  if (key === "") throw new InvalidArgumentError("keyFile", "is empty");
+  if (key && /BEGIN ENCRYPTED PRIVATE KEY|Proc-Type: *4,ENCRYPTED/.test(key))
+    throw new InvalidArgumentError("keyFile", 'contains an encrypted key; decrypt it with "openssl pkey"');
+  try {
+    return createSecureContext({ ca, cert, key });
+  } catch (error) {
+    throw new InvalidArgumentError("keyFile", `must contain the key of the certificate (${(error as Error).message})`);
+  }
+}
+
+/** Also refuses files that Node accepts, but that are probably half replaced. */
+export function parseChangedTls(texts: Texts, previous: Texts): SecureContext {
+  for (const [field, text] of Object.entries(texts)) {
+    if (text !== previous[field] && hasUnfinishedBlock(text))
+      throw new InvalidArgumentError(field, "has an unfinished PEM block");
+  }
+  const context = parseTls(texts);
+  const [cert, key] = [texts.certFile, texts.keyFile].map((text) => text && separateBlocks(text));
+  // OpenSSL compares a key only with a certificate of the same algorithm.
+  if (cert && key && !new X509Certificate(cert).checkPrivateKey(createPrivateKey(key)))
+    throw new InvalidArgumentError("keyFile", "must contain the key of the certificate");
+  return context;
+}
+
+export function parseToken({ accessTokenFile: token = "" }: Texts): string {
+  if (/^[!-~]+$/.test(token)) return token;
+  throw new InvalidArgumentError("accessTokenFile", "must contain one token and nothing else");
+}
+
+/** Also refuses the start of a generated token. */
+export function parseChangedToken(texts: Texts): string {
+  const token = parseToken(texts);
+  if ("fencepost_".startsWith(token) || /^fencepost_[\da-fA-F]{1,63}$/.test(token))
+    throw new InvalidArgumentError("accessTokenFile", "contains only the start of a token");
+  return token;
+}
+
+function parseCertificates(field: string, text: string | undefined): string | undefined {
+  if (text === undefined) return undefined;
+  const pem = separateBlocks(text);
+  try {
+    new X509Certificate(pem);
+  } catch {
+    throw new InvalidArgumentError(field, "must contain a certificate in PEM format");
+  }
+  return pem;
+}
+
+/** Node skips a block that does not start a line. Vault omits the last newline, and AWS adds a tab. */
+function separateBlocks(pem: string): string {
+  return pem.replace(/(^[ \t]|-----)[ \t]*(-----BEGIN )/gm, "$1\n$2");
+}
+
+function hasUnfinishedBlock(pem: string): boolean {
+  const parts = pem.split(PEM_END);
+  const lastLine = parts.at(-1)!.split("\n").at(-1)!.trim();
+  return pem.split(PEM_BEGIN).length > parts.length || (lastLine !== "" && PEM_BEGIN.startsWith(lastLine));
+}
+
+export function readTextSync(field: string, path: string): string {
+  try {
+    checkFile(field, statSync(path));
+    return clean(readFileSync(path, "utf8"));
+  } catch (error) {
+    throw unreadable(field, error);
+  }
+}
+
+export async function readText(field: string, path: string): Promise<string> {
+  try {
+    checkFile(field, await fs.stat(path));
+    return clean(await fs.readFile(path, "utf8"));
+  } catch (error) {
+    throw unreadable(field, error);
+  }
+}
+
+function checkFile(field: string, file: Stats): void {
+  if (!file.isFile() || file.size > FILE_BYTES_MAX)
+    throw new InvalidArgumentError(field, "must name a regular file of at most 1 MiB");
+}
+
+/** Removes whitespace at the ends, and the byte order marks of a bundle's parts. */
+function clean(text: string): string {
+  return text.replaceAll("\ufeff", "").trim();
+}
+
+/** The message omits the path, because users may pass the secret itself by mistake. */
+function unreadable(field: string, error: unknown): InvalidArgumentError {
+  if (error instanceof InvalidArgumentError) return error;
+  return new InvalidArgumentError(field, `must name a readable file (${(error as NodeJS.ErrnoException).code})`);
+}
