@@ -35,7 +35,7 @@ export default defineConfig(
     },
   },
   {
-    files: ["applications/**"],
+    files: ["api/**", "applications/**"],
     languageOptions: { globals: { console: "readonly", process: "readonly", URL: "readonly" } },
   },
 );
