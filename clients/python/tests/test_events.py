@@ -97,6 +97,16 @@ def test_cancelled_task_has_not_acquired(memory, heard):
     assert isinstance(heard[0].error, HoldCancelledError)
 
 
+def test_hold_that_was_cancelled_before_its_start_has_not_acquired(cluster, client, heard):
+    hold = client.hold("r")
+    hold.cancel()
+    with client, pytest.raises(HoldCancelledError), hold:
+        pass
+    assert summary(heard) == ["not_acquired r"]
+    assert isinstance(heard[0].error, HoldCancelledError)
+    assert not cluster.calls
+
+
 def test_semaphore_reports_only_its_outcome(memory, heard, background):
     memory.occupy("s/slots/0")
     with memory.client(listener=heard.append) as client:

@@ -112,14 +112,16 @@ class BaseHold(ABC, Generic[T]):
     def _prepare(self) -> Holding:
         if self._acquisition:
             raise RuntimeError("a Hold can be entered only once; call Client.hold again")
-        if self._cancelled:
-            raise with_effect(self._cancellation(), False)
         # The name is made only now: forked copies of this object must not share it.
         holder = _settings.unique_holder(self._client._holder)
         limits = Limits(self._limits.at_least, self._limits.at_most)
         terms = Terms(holder, self._ttl, self._wait, limits, current_caller())
-        self._acquisition = self._holding(terms)
-        return self._acquisition
+        acquisition = self._holding(terms)
+        if self._cancelled:
+            self._runtime.report_unstarted(acquisition, self._cancellation())
+            raise with_effect(self._cancellation(), False)
+        self._acquisition = acquisition
+        return acquisition
 
     def _start(self, acquisition: Holding) -> Promise[list[Grant]]:
         self._runtime.start(acquisition)

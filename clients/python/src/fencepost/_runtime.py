@@ -74,6 +74,13 @@ class Runtime:
             raise with_effect(worker.end, False)
         worker.call(worker.start, operation)
 
+    def report_unstarted(self, operation: Operation[Any], reason: FencepostError) -> None:
+        """Lets the listener hear of an operation that ends before its work."""
+        if self._listener is not None:
+            operation.stop(reason)  # No other thread knows it yet.
+            with suppress(FencepostError):
+                self.start(operation)
+
     def call(self, function: Callable[[], None]) -> None:
         """Calls `function` in the loop, if that is running."""
         if worker := self._workers.get(os.getpid()):
