@@ -14,6 +14,7 @@
     <module>protocol</module>
     <module>client</module>
     <module>shedlock</module>
+    <module>spring-boot-starter</module>
     <module>tests</module>
   </modules>
   <properties>

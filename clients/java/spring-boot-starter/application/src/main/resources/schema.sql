@@ -1,0 +1,1 @@
+CREATE TABLE IF NOT EXISTS "fencing_marks" (resource VARCHAR PRIMARY KEY, issuer VARCHAR NOT NULL, token BIGINT NOT NULL);
