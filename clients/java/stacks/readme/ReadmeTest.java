@@ -5,9 +5,11 @@ import static org.junit.jupiter.api.Assertions.assertThrows;
 
 import fencepost.client.FencepostClient;
 import fencepost.client.Lease;
+import fencepost.guard.FencingFilter;
 import fencepost.guard.Sequencer;
 import fencepost.guard.SpringGuard;
 import fencepost.guard.StaleTokenException;
+import fencepost.shedlock.FencepostLockProvider;
 import jakarta.persistence.Entity;
 import jakarta.persistence.EntityManager;
 import jakarta.persistence.EntityManagerFactory;
@@ -20,7 +22,10 @@ import java.nio.file.Files;
 import java.nio.file.Path;
 import java.sql.SQLException;
 import java.time.Duration;
+import java.util.ArrayList;
 import java.util.List;
+import java.util.logging.Level;
+import java.util.logging.Logger;
 import javax.sql.DataSource;
 import net.javacrumbs.shedlock.spring.annotation.EnableSchedulerLock;
 import org.hibernate.SessionFactory;
@@ -33,6 +38,7 @@ import org.junit.jupiter.api.Timeout;
 import org.junit.jupiter.api.io.TempDir;
 import org.springframework.beans.factory.annotation.Autowired;
 import org.springframework.context.ConfigurableApplicationContext;
+import org.springframework.context.annotation.Bean;
 import org.springframework.jdbc.core.JdbcTemplate;
 import org.springframework.mock.web.MockHttpServletRequest;
 import org.springframework.mock.web.MockHttpServletResponse;
@@ -43,10 +49,12 @@ import org.springframework.mock.web.MockHttpServletResponse;
  */
 @Timeout(300)
 class ReadmeTest {
+  private static final String ISSUER = "dev";
   private static Database database;
   private static ConfigurableApplicationContext context;
 
   private final SpringGuard guard = context.getBean(SpringGuard.class);
+  private final FencingFilter filter = new FencingFilter(any -> "accounts/1");
   private final JdbcTemplate jdbc = context.getBean(JdbcTemplate.class);
   private final DataSource dataSource = context.getBean(DataSource.class);
   private final FencepostClient fencepost = context.getBean(FencepostClient.class);
@@ -54,7 +62,16 @@ class ReadmeTest {
   @EnableSchedulerLock(defaultLockAtMostFor = "10m")
   static class Beans {
     // README: spring-bean
-    // README: shedlock-beans
+
+    @Bean
+    FencepostClient fencepost() {
+      return FencepostClient.fromEnv();
+    }
+
+    @Bean
+    FencepostLockProvider lockProvider(FencepostClient client) {
+      return new FencepostLockProvider(client);
+    }
   }
 
   static class Bank {
@@ -155,9 +172,24 @@ class ReadmeTest {
         });
   }
 
+  @Test
+  void observedRequestWritesWithoutAToken() throws Exception {
+    var lines = new ArrayList<String>();
+    Logger log = Logger.getAnonymousLogger();
+    log.setLevel(Level.WARNING);
+    log.setFilter(entry -> !lines.add(entry.getMessage()));
+    // README: observing-filter
+    var put = new MockHttpServletRequest("PUT", "/accounts/1");
+    var response = new MockHttpServletResponse();
+    observing.doFilter(put, response, (in, out) -> handle(put, response, 1, 7));
+    assertEquals(7, database.balance());
+    assertEquals(List.of("missing: X-Fencing-Token is missing"), lines);
+  }
+
   private void handle(
       HttpServletRequest request, HttpServletResponse response, long id, long balance)
       throws IOException {
+    // README: observing-handler
     // README: handler
   }
 
