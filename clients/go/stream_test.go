@@ -320,7 +320,7 @@ func goroutinesIn(function string) int {
 	return strings.Count(string(stacks[:runtime.Stack(stacks, true)]), function)
 }
 
-var smallWindow = setup{server: []grpc.ServerOption{grpc.StaticStreamWindowSize(1 << 16)}}
+var smallWindow = setup{server: []grpc.ServerOption{grpc.InitialWindowSize(1 << 16)}}
 
 // blockStream fills the first stream with holds, until flow control blocks its writer. They last
 // until Close, or until a probe of the stream fails.
