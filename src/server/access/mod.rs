@@ -131,9 +131,7 @@ impl AccessControl {
             return Ok(false);
         };
         let rules = self.current();
-        let caller = token.caller(&rules)?;
-        let lists = [&caller.read, &caller.hold, &caller.admit];
-        Ok(caller.operate || lists.iter().any(|entries| !entries.is_empty()))
+        Ok(token.caller(&rules)?.has_any_right())
     }
 
     /// Returns the caller, if it has all the permissions that its call needs.
@@ -166,7 +164,9 @@ impl AccessControl {
             resource: missing.or(needed.first()).and_then(Permission::resource),
             refusal: result.as_ref().err().map(|refusal| &*refusal.message),
         };
-        if let (Ok(_), Some(memory)) = (&result, &origin.memory) {
+        if let (Ok(caller), Some(memory)) = (&result, &origin.memory)
+            && caller.has_any_right()
+        {
             memory.share();
         }
         let is_operation = needed.iter().any(|needed| needed.right == Right::Operate);

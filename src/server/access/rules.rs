@@ -137,6 +137,11 @@ pub struct Caller {
 }
 
 impl Caller {
+    pub(super) fn has_any_right(&self) -> bool {
+        let lists = [&self.read, &self.hold, &self.admit];
+        self.operate || lists.iter().any(|entries| !entries.is_empty())
+    }
+
     pub(super) fn has(&self, needed: Permission<'_>) -> bool {
         let covers = |entries: &[String]| {
             let mut entries = entries.iter();
@@ -270,16 +275,18 @@ impl AccessRules {
             admit: table.admit,
             operate: table.operate,
         });
+        let repeated = |other: Arc<Caller>| match other.name == name {
+            true => "is listed twice".to_owned(),
+            false => format!("is also in [{}]", other.name),
+        };
         for certificate in &table.certificates {
             check_certificate_name(certificate)?;
             if let Some(other) = self
                 .by_certificate
                 .insert(certificate.clone(), Arc::clone(&caller))
             {
-                let other = &other.name;
-                return Err(format!(
-                    "the certificate name `{certificate}` is also in [{other}]"
-                ));
+                let repeated = repeated(other);
+                return Err(format!("the certificate name `{certificate}` {repeated}"));
             }
         }
         let mut hashes = Vec::new();
@@ -292,11 +299,14 @@ impl AccessRules {
                 )
             })?;
             if let Some(other) = self.by_token.insert(hash, Arc::clone(&caller)) {
-                return Err(format!("an entry of tokens is also in [{}]", other.name));
+                return Err(format!("an entry of tokens {}", repeated(other)));
             }
             hashes.push(hash);
         }
         let mut warnings = warnings::about_credentials(&table.certificates, &hashes);
+        if warnings.is_empty() && !caller.has_any_right() {
+            warnings.push("it has no rights: add read, hold, admit or operate".to_owned());
+        }
         warnings.extend(warnings::about_rights(&caller));
         warnings.extend(warnings::about_limits(&caller, limits));
         self.by_name.insert(name.to_owned(), (caller, limits));
@@ -509,6 +519,7 @@ mod tests {
             ("[\"a/b\"]", "without `/`"),
             ("[a]\ntokens = [\"secret\"]", "is not a hash"),
             ("[a]\ncertificates = [\"*.x\"]", "without wildcards"),
+            ("[a]\ncertificates = ['x', 'x']", "`x` is listed twice"),
             (
                 "[a]\ncertificates = [\"x\"]\n[b]\ncertificates = [\"x\"]",
                 "[b]: the certificate name `x` is also in [a]",

@@ -40,13 +40,19 @@ fn is_dns_name_or_uri(name: &str) -> bool {
         let is_plain = |c: char| c.is_ascii_alphanumeric() || signs.contains(c);
         (1..=63).contains(&word.len()) && word.chars().all(is_plain)
     };
-    match name.split_once(':') {
+    let is_label =
+        |label: &str| is_word(label, "-_") && !label.starts_with('-') && !label.ends_with('-');
+    let is_number = |label: &str| label.bytes().all(|byte| byte.is_ascii_digit());
+    match name.to_ascii_lowercase().split_once(':') {
         _ if name.parse::<IpAddr>().is_ok() => false,
         // OpenSSL's labels for names, and hashes.
-        Some(("DNS" | "URI" | "IP" | "email" | "sha256", _)) => false,
+        Some(("dns" | "uri" | "ip" | "email" | "sha256", _)) => false,
         // A number is the port of an address.
         Some((scheme, rest)) => is_word(scheme, "+-.") && rest.parse::<u16>().is_err(),
-        None => name.split_terminator('.').all(|label| is_word(label, "-_")),
+        None => {
+            let labels = || name.split_terminator('.');
+            labels().all(is_label) && !labels().next_back().is_some_and(is_number)
+        }
     }
 }
 

@@ -66,8 +66,8 @@ pub(super) fn call(out: &mut Vec<u8>, call: &CallRecord<'_>, left_out: u64, now_
     line.method = call.method.to_owned();
     line.caller = call.caller.to_owned();
     line.client = call.client.map(|client| client.to_string());
-    line.resource = call.resource.map(str::to_owned);
-    line.why = call.refusal.map(str::to_owned);
+    line.resource = call.resource.map(fencepost_core::secrets::hide_certain);
+    line.why = call.refusal.map(fencepost_core::secrets::hide_certain);
     line.left_out = left_out;
     push(out, &line);
 }

@@ -161,7 +161,7 @@ impl Config {
         !self.is_on("no-json-api")
     }
 
-    /// Returns likely mistakes that do not keep the node from starting. A running node logs them itself.
+    /// Returns likely mistakes that do not keep the node from starting. A running node logs those about its files itself.
     #[must_use]
     pub fn warnings(&self) -> Vec<String> {
         let address = self
@@ -173,6 +173,13 @@ impl Config {
             let checked = NodeTls::check_client_address(files, &address);
             warnings.extend(checked.err().map(|error| error.to_string()));
             warnings.extend(NodeTls::warnings(files));
+            if self.insecure {
+                warnings.push("insecure has no effect, because all ports use TLS".to_owned());
+            }
+        } else if let Some(name) = self.raw_values.get("tls-peer-name")
+            && name.source != Source::Default
+        {
+            warnings.push("tls-peer-name has no effect without tls-cert".to_owned());
         }
         // A pipe can be read only once.
         if let Some(path) = self.access_file.as_ref().filter(|path| path.is_file())

@@ -406,3 +406,19 @@ fn the_directory_decides_the_id_once_it_belongs_to_a_cluster() {
     assert!(is_promoted(THREE));
     assert!(!is_promoted("1=a.example:7200,7=127.0.0.1:7200"));
 }
+
+#[test]
+fn a_setting_without_effect_causes_a_warning() {
+    let config = |sources| Config::from_sources(&sources).unwrap();
+    let named = config(with_flag("tls-peer-name", "node.test"));
+    assert!(named.warnings()[0].contains("tls-peer-name has no effect"));
+    let mut insecure = config(with_flag("insecure", "true"));
+    assert!(insecure.warnings().is_empty());
+    insecure.tls = Some(TlsFiles::new("missing.pem"));
+    assert!(
+        insecure
+            .warnings()
+            .concat()
+            .contains("insecure has no effect")
+    );
+}
