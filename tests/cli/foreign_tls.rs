@@ -37,7 +37,10 @@ async fn blocks_need_not_start_a_line() {
     expect(
         dir,
         &start(""),
-        &[(cut_off, 0, "only 1 of its certificates")],
+        &[
+            (cut_off, 0, "only 1 of its certificates"),
+            ("fencepost cert show <(cat other/ca.pem)", 0, "CA"),
+        ],
     )
     .await;
 }

@@ -80,16 +80,22 @@ fn write(path: &Path, text: &str, mode: u32, force: bool) -> Result<(), Failure>
 }
 
 pub(crate) fn read(path: &Path) -> Result<Vec<u8>, Failure> {
+    read_as_saved(path).map(|bytes| pem::separate_blocks(&bytes))
+}
+
+fn read_as_saved(path: &Path) -> Result<Vec<u8>, Failure> {
     let fail = |why: String| Failure::new(USAGE, format_args!("{}: {why}", path.display()));
     input_file::read_unmarked(path, PEM_FILE_BYTES_MAX)
-        .map(|bytes| pem::separate_blocks(&bytes))
         .map_err(|error| fail(format!("it cannot be read: {error}")))
 }
 
 /// Reads at least one certificate.
 pub(crate) fn read_certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, Failure> {
     let fail = |why: String| Failure::new(USAGE, format_args!("{}: {why}", path.display()));
-    let found: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(&read(path)?).collect();
+    let parse = |bytes: &[u8]| CertificateDer::pem_slice_iter(bytes).collect::<Result<Vec<_>, _>>();
+    let bytes = read_as_saved(path)?;
+    // Like a node, skip an unusable block that does not start a line.
+    let found = parse(&pem::separate_blocks(&bytes)).or_else(|_| parse(&bytes));
     let found = found.map_err(|_| fail(pem::MALFORMED.to_owned()))?;
     match found.is_empty() {
         true => Err(fail("it contains no certificate in PEM format".to_owned())),
