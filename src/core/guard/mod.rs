@@ -144,11 +144,22 @@ pub enum Refusal {
     Foreign(#[from] Foreign),
 }
 
+/// `memory` is the issuer of the test doubles of the clients.
+fn remedy(expected: &IssuerName) -> &'static str {
+    match expected.as_str() {
+        "memory" => {
+            "; if a test has left this mark, stop all holders and delete it (a protected mark in PostgreSQL: between \
+             ALTER TABLE ... DISABLE TRIGGER USER and ENABLE TRIGGER USER)"
+        }
+        _ => "",
+    }
+}
+
 /// Why a sequencer does not belong to this guard.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Foreign {
     /// The token is of another issuer.
-    #[error("issued by \"{presented}\", but this resource is fenced by \"{expected}\"")]
+    #[error("issued by \"{presented}\", but this resource is fenced by \"{expected}\"{}", remedy(.expected))]
     Issuer {
         /// The issuer of the token.
         presented: IssuerName,
@@ -175,4 +186,22 @@ pub struct Mark {
     pub issuer: IssuerName,
     /// The highest admitted token.
     pub token: TokenValue,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_error_for_the_mark_of_a_test_says_how_to_delete_it() {
+        let has_remedy = |presented: &str, expected: &str| {
+            let (presented, expected) = (presented.parse().unwrap(), expected.parse().unwrap());
+            let error = Foreign::Issuer {
+                presented,
+                expected,
+            };
+            error.to_string().contains("DISABLE TRIGGER")
+        };
+        assert!(has_remedy("bank", "memory") && !has_remedy("memory", "bank"));
+    }
 }
