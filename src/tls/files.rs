@@ -1,6 +1,7 @@
 //! Reads certificates and keys from PEM files.
 
 use std::{
+    collections::BTreeMap,
     io,
     path::{Path, PathBuf},
     sync::Arc,
@@ -51,6 +52,9 @@ pub(crate) struct Contents {
     certificate: Option<(Vec<u8>, Vec<u8>)>,
 }
 
+/// The contents of the files that are pipes.
+pub(crate) type Pipes = BTreeMap<PathBuf, Vec<u8>>;
+
 /// What the files contain.
 pub(crate) struct Credentials {
     pub(crate) roots: Arc<RootCertStore>,
@@ -85,24 +89,43 @@ impl TlsFiles {
     }
 
     pub(crate) fn read(&self) -> Result<Contents, TlsError> {
+        self.read_with(read)
+    }
+
+    /// Like [`Self::read`], and also returns what can be read only once.
+    pub(crate) fn read_first(&self) -> Result<(Contents, Pipes), TlsError> {
+        let mut pipes = Pipes::new();
+        let contents = self.read_with(|path| {
+            let bytes = read(path)?;
+            if path.metadata().is_ok_and(|file| !file.is_file()) {
+                pipes.insert(path.to_owned(), bytes.clone());
+            }
+            Ok(bytes)
+        })?;
+        Ok((contents, pipes))
+    }
+
+    /// Like [`Self::read`], but refuses new pipes: waiting for one could stop all further comparisons.
+    pub(crate) fn read_again(&self, pipes: &Pipes) -> Result<Contents, TlsError> {
+        self.read_with(|path| {
+            if let Some(bytes) = pipes.get(path) {
+                return Ok(bytes.clone());
+            }
+            input_file::require_regular(path).map_err(|error| unreadable(path, &error))?;
+            read(path)
+        })
+    }
+
+    fn read_with(
+        &self,
+        mut read: impl FnMut(&Path) -> Result<Vec<u8>, TlsError>,
+    ) -> Result<Contents, TlsError> {
         let certificate = match &self.certificate {
             Some((certificate, key)) => Some((read(certificate)?, read(key)?)),
             None => None,
         };
         let ca = read(&self.ca)?;
         Ok(Contents { ca, certificate })
-    }
-
-    /// Like [`Self::read`], but refuses pipes: waiting for one could stop all further comparisons.
-    pub(crate) fn read_again(&self) -> Result<Contents, TlsError> {
-        let own = self
-            .certificate
-            .iter()
-            .flat_map(|(chain, key)| [chain, key]);
-        for path in own.chain([&self.ca]) {
-            input_file::require_regular(path).map_err(|error| unreadable(path, &error))?;
-        }
-        self.read()
     }
 
     pub(crate) fn parse(&self, contents: &Contents) -> Result<Credentials, TlsError> {

@@ -20,7 +20,7 @@ use crate::{
     client::prepare,
     connect,
     expiry::{Expiry, ExpiryLog},
-    files::{Credentials, OwnCertificate, TlsError, TlsFiles},
+    files::{Credentials, OwnCertificate, Pipes, TlsError, TlsFiles},
     peers::PeerVerifier,
     port::{Port, PortTls},
     provider,
@@ -73,7 +73,9 @@ impl NodeTls {
     #[doc(hidden)]
     #[must_use]
     pub fn warnings(files: &TlsFiles) -> Vec<String> {
-        let parsed = files.read_again().and_then(|read| files.parse(&read));
+        let parsed = files
+            .read_again(&Pipes::new())
+            .and_then(|read| files.parse(&read));
         parsed.map(|parsed| parsed.warnings).unwrap_or_default()
     }
 

@@ -1,4 +1,4 @@
-//! Applies changes of files at run time: certificates, and the access file of a node. For the crates of fencepost only.
+//! Applies changes of files at run time: certificates, access tokens, and the access file of a node. For the crates of fencepost only.
 //!
 //! A thread reads the files at an interval and compares their contents, because notifications miss the files that
 //! Kubernetes mounts. A change may be only half written, so it counts once two reads in a row have the same result. If it

@@ -8,7 +8,7 @@ use std::sync::{
 use tokio::sync::watch;
 
 use crate::{
-    files::{Contents, Credentials, TlsError, TlsFiles},
+    files::{Contents, Credentials, Pipes, TlsError, TlsFiles},
     reload::{Reload, Reloader},
 };
 
@@ -31,13 +31,14 @@ impl<T: Send + Sync + 'static> Reloaded<T> {
         make: impl Fn(Credentials, Option<&T>) -> Result<T, TlsError> + Send + 'static,
         inspect: impl FnMut(&T) + Send + 'static,
     ) -> Result<Self, TlsError> {
-        let contents = files.read()?;
+        let (contents, pipes) = files.read_first()?;
         let value = Arc::new(make(files.parse(&contents)?, None)?);
         let (sender, current) = watch::channel(Version { number: 0, value });
         let has_failed = Arc::new(AtomicBool::new(false));
         let interval = files.check_interval;
         let watcher = Watcher {
             files,
+            pipes,
             make,
             inspect,
             sender,
@@ -81,6 +82,7 @@ impl<T: Send + Sync + 'static> Reloaded<T> {
 
 struct Watcher<T, M, I> {
     files: TlsFiles,
+    pipes: Pipes,
     make: M,
     inspect: I,
     sender: watch::Sender<Version<T>>,
@@ -97,7 +99,7 @@ where
     type Error = TlsError;
 
     fn read(&mut self) -> Result<Contents, TlsError> {
-        self.files.read_again()
+        self.files.read_again(&self.pipes)
     }
 
     fn apply(&mut self, contents: &Contents) -> Result<(), TlsError> {
