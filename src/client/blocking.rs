@@ -50,7 +50,9 @@ impl BlockingClient {
         let work = async move {
             // An error means that the client was dropped.
             let _ = stopped.await;
-            background.finish().await;
+            background.finish_cleanup().await;
+            background.keeper.stop_here();
+            background.flush_events().await;
         };
         let builder = thread::Builder::new().name("fencepost".to_owned());
         let thread = builder.spawn(move || runtime.block_on(work))?;

@@ -58,7 +58,7 @@ impl Shared {
             attempts.is_in_flight = false;
             match response {
                 Ok(response) => {
-                    self.refresh_members(&address, sent);
+                    self.record_response(&address, sent);
                     return Ok(Answer { response, sent });
                 }
                 Err(error) => {
@@ -104,13 +104,20 @@ impl Shared {
         };
         match answer {
             Ok(response) => {
-                self.refresh_members(&address, sent);
+                self.record_response(&address, sent);
                 Ok(Answer { response, sent })
             }
             Err(error) => Err(match attempts.record_failure(address.clone(), error) {
                 Some(kind) => self.error(attempts, kind),
                 None => self.timeout_error(attempts),
             }),
+        }
+    }
+
+    fn record_response(self: &Arc<Self>, address: &Address, sent: BootInstant) {
+        self.refresh_members(address, sent);
+        if let Some(events) = &self.events {
+            events.record_response(address, sent);
         }
     }
 

@@ -50,12 +50,14 @@ pub(crate) struct Connections {
 #[derive(Default)]
 struct Pools {
     by_node: HashMap<(runtime::Id, Address), Arc<Pool>>,
-    /// The version of the certificates that they use.
-    tls_version: u64,
+    /// The version of the certificates and the access token that they use.
+    credentials: u64,
+    /// When this version replaced another one.
+    replaced_at: Option<BootInstant>,
 }
 
 /// The maximum number of pools. Leader hints can name any number of addresses, and a program can start any
-/// number of runtimes, so the client drops all pools at this limit, and when its certificates change. Calls in progress
+/// number of runtimes, so the client drops all pools at this limit, and when its credentials change. Calls in progress
 /// keep theirs.
 const POOLS_MAX: usize = 64;
 
@@ -156,12 +158,28 @@ impl Connections {
         self.pools.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn pool(&self, address: &Address) -> Arc<Pool> {
+    /// Returns whether an attempt that was `sent` may have had other credentials than the next one will have.
+    pub(crate) fn has_newer_credentials(&self, sent: BootInstant) -> bool {
+        self.current_pools().replaced_at.is_some_and(|at| sent < at)
+    }
+
+    /// The pools, without those whose credentials have been replaced.
+    fn current_pools(&self) -> MutexGuard<'_, Pools> {
         let mut pools = self.pools();
-        let tls_version = self.tls.as_ref().map_or(0, ClientTls::version);
-        if pools.tls_version != tls_version || pools.by_node.len() >= POOLS_MAX {
+        let credentials =
+            self.tls.as_ref().map_or(0, ClientTls::version) + self.access_token.version();
+        if pools.credentials != credentials {
             pools.by_node.clear();
-            pools.tls_version = tls_version;
+            pools.credentials = credentials;
+            pools.replaced_at = Some(self.clock.now());
+        }
+        pools
+    }
+
+    fn pool(&self, address: &Address) -> Arc<Pool> {
+        let mut pools = self.current_pools();
+        if pools.by_node.len() >= POOLS_MAX {
+            pools.by_node.clear();
         }
         let pool = pools.by_node.entry(key(address));
         Arc::clone(pool.or_insert_with(|| self.connect(address, None)))

@@ -21,7 +21,7 @@
 //! ```
 //!
 //! [`Client::hold_slot`] holds one slot of a semaphore, and [`Client::hold_all`] several resources. Programs without
-//! async code use [`BlockingClient`].
+//! async code use [`BlockingClient`]. [`Options::listener`] is for metrics.
 //!
 //! The resource must reject stale tokens. `fencepost-guards` has guards for databases, files and services.
 //!
@@ -55,8 +55,8 @@
 //!
 //! # TLS
 //!
-//! [`Options::ca`] turns on TLS, and [`Options::certificate`] identifies the client. The client notices when these files
-//! change: a program need not restart for a new certificate. The feature `tls` is on by default; a program that turns it
+//! [`Options::ca`] turns on TLS, and [`Options::certificate`] or [`Options::access_token`] identifies the client. It uses
+//! changed files within 20 s, and keeps its leases. The feature `tls` is on by default; a program that turns it
 //! off builds neither rustls nor ring.
 
 mod access_token;
@@ -75,6 +75,7 @@ mod connections;
 mod convert;
 mod cursor;
 mod error;
+mod events;
 mod feedback;
 mod history;
 mod hold;
@@ -113,6 +114,7 @@ pub use cluster::ClusterMismatch;
 pub use connections::Connector;
 pub use cursor::{Cursor, CursorError};
 pub use error::{Cause, Error, ErrorKind};
+pub use events::{Event, EventKind};
 pub use history::{GrantEnd, GrantHistory, GrantRecord, GrantStart};
 pub use hold::{
     CurrentHolder, HeldLock, HeldLocks, Hold, HoldAll, HoldError, HoldSlot, Holders, LockLost,
@@ -184,6 +186,9 @@ pub enum SettingsError {
     /// why.
     #[error("{0}")]
     Tls(String),
+    /// The operating system cannot start the thread for the listener.
+    #[error("cannot start a thread: {0}")]
+    Thread(String),
 }
 
 impl Client {
@@ -240,7 +245,10 @@ impl Client {
             tls,
             options.read_access_token()?,
         );
-        let shared = Shared::new(options, environment.clock, rng, connections, router);
+        let start = |listener| events::EventQueue::start(listener, &environment.clock);
+        let events = options.listener.clone().map(start).transpose();
+        let events = events.map_err(|error| SettingsError::Thread(error.to_string()))?;
+        let shared = Shared::new(options, environment.clock, rng, connections, router, events);
         Ok(Self {
             shared: Arc::new(shared),
             keeper: Arc::default(),

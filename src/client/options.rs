@@ -6,6 +6,8 @@ use std::time::Duration;
 
 use fencepost_core::grant::ClusterId;
 
+use crate::events::{Event, Listener};
+
 /// Options of a [`Client`](super::Client). The defaults suit a cluster in one region.
 #[derive(Debug, Clone)]
 pub struct Options {
@@ -14,6 +16,7 @@ pub struct Options {
     pub(crate) connect_timeout: Duration,
     pub(crate) connections: usize,
     pub(crate) cluster: Option<ClusterId>,
+    pub(crate) listener: Option<Listener>,
     /// The error describes an invalid variable.
     pub(crate) single_calls: Result<bool, String>,
     #[cfg(feature = "tls")]
@@ -39,6 +42,7 @@ impl Default for Options {
             connect_timeout: Duration::from_millis(750),
             connections: 1,
             cluster: None,
+            listener: None,
             single_calls: Ok(false),
             #[cfg(feature = "tls")]
             ca: None,
@@ -88,6 +92,20 @@ impl Options {
     #[must_use]
     pub fn cluster(mut self, cluster: ClusterId) -> Self {
         self.cluster = Some(cluster);
+        self
+    }
+
+    /// Calls `listener` for each [`Event`] of the client's holds, in order, on a separate thread. A listener that is slow or
+    /// panics delays no renewal. While 65,536 events wait for it, the client drops further ones.
+    ///
+    /// ```
+    /// let options = fencepost::Options::default().listener(|event| {
+    ///     println!("{}: {:?}", event.kind.as_str(), event.duration);
+    /// });
+    /// ```
+    #[must_use]
+    pub fn listener(mut self, listener: impl Fn(Event) + Send + Sync + 'static) -> Self {
+        self.listener = Some(Listener::new(Box::new(listener)));
         self
     }
 

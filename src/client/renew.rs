@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use fencepost_core::grant::Ttl;
+use fencepost_core::limits::{TTL_MS_MAX, TTL_MS_MIN};
 use fencepost_core::resource::{Holder, ResourceName};
 use fencepost_core::token::TokenValue;
 use fencepost_proto::v1::{self, release_response, renew_outcome};
@@ -50,6 +51,28 @@ impl Client {
             .call_once::<Renew>(&mut attempts, request, patience, on_silence);
         let answer = call.await?;
         self.decode_renewals(&attempts, renewals, answer)
+    }
+
+    /// The last renewal of a grant. Each attempt asks for the time that is left until `end`.
+    pub(super) async fn renew_until(
+        &self,
+        grant: &Renewal,
+        end: BootInstant,
+        timeout: Duration,
+    ) -> Result<RenewOutcome, Error> {
+        let mut attempts = self.shared.attempts_for::<Renew>(timeout);
+        let request = |now| {
+            let rest = u64::try_from(end.since(now).as_nanos().div_ceil(1_000_000));
+            let ttl_ms = rest.unwrap_or(u64::MAX).clamp(TTL_MS_MIN, TTL_MS_MAX);
+            let items = vec![v1::RenewItem {
+                ttl_ms,
+                ..renew_item(grant)
+            }];
+            v1::RenewRequest { items }
+        };
+        let answer = self.shared.call::<Renew>(&mut attempts, request).await?;
+        let mut outcomes = self.decode_renewals(&attempts, std::slice::from_ref(grant), answer)?;
+        Ok(outcomes.remove(0))
     }
 
     fn decode_renewals(

@@ -144,7 +144,14 @@ impl Shared {
             if let Some(leader) = &failure.leader {
                 view.router.learn_leader(leader, None, now);
             }
-            return node_error(&failure, address);
+            let mut error = node_error(&failure, address);
+            // A wait or a watch can outlast the credentials with which it began.
+            if matches!(error.next, NextStep::Fail(ErrorKind::Denied))
+                && self.connections.has_newer_credentials(sent)
+            {
+                error.next = NextStep::TrySameNode;
+            }
+            return error;
         }
         view.router.mark_unreachable(address, now);
         self.connections.leave(address, sent, now);

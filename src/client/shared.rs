@@ -12,6 +12,7 @@ use super::clock::{BootInstant, Clock};
 use super::cluster::{ClusterConflict, KnownCluster};
 use super::connections::Connections;
 use super::error::{Cause, Error, ErrorKind};
+use super::events::EventQueue;
 use super::method::Method;
 use super::options::Options;
 use super::rng::Rng;
@@ -28,6 +29,8 @@ pub(crate) struct Shared {
     /// One task verifies the endpoints while the others wait.
     pub(crate) verifying: tokio::sync::Mutex<()>,
     pub(crate) cleanup: Cleanup,
+    /// `None` without a listener.
+    pub(crate) events: Option<Arc<EventQueue>>,
     /// Grants with lower tokens are lost, because their cluster was replaced.
     pub(crate) lowest_token: watch::Sender<u64>,
     view: Mutex<ClusterView>,
@@ -50,6 +53,7 @@ impl Shared {
         rng: Rng,
         connections: Connections,
         router: Router,
+        events: Option<Arc<EventQueue>>,
     ) -> Self {
         Self {
             cleanup: Cleanup::new(options.timeout),
@@ -57,6 +61,7 @@ impl Shared {
             clock,
             rng,
             connections,
+            events,
             resends: AtomicU64::new(0),
             verified: AtomicBool::new(false),
             verifying: tokio::sync::Mutex::new(()),

@@ -6,6 +6,7 @@ use tonic::Status;
 mod enabled {
     use std::error::Error;
     use std::path::PathBuf;
+    use std::time::Duration;
 
     use fencepost_core::secrets;
     use fencepost_tls::{HandshakeError, TlsFiles};
@@ -13,6 +14,9 @@ mod enabled {
     use crate::{Options, SettingsError, access_token::AccessToken};
 
     pub(crate) use fencepost_tls::ClientTls;
+
+    /// A change of a file is in use after two such intervals, well within the promised 20 s.
+    const CHECK_INTERVAL: Duration = Duration::from_secs(5);
 
     /// Reads a variable that turns something on.
     fn switch(name: &str) -> Result<bool, String> {
@@ -73,8 +77,8 @@ mod enabled {
             self
         }
 
-        /// Identifies this client by the access token in a file, as `fencepost token` writes it. The client reads it
-        /// once. Needs a [`ca`](Self::ca).
+        /// Identifies this client by the access token in a file, as `fencepost token` writes it. The client notices
+        /// when the file changes. Needs a [`ca`](Self::ca).
         #[must_use]
         pub fn access_token(mut self, file: impl Into<PathBuf>) -> Self {
             self.access_token = Some(file.into());
@@ -88,7 +92,9 @@ mod enabled {
                     "an access token needs the CA file of the cluster, because it must stay secret"
                         .to_owned(),
                 )),
-                (Some(file), Some(_)) => AccessToken::read(file).map_err(SettingsError::Tls),
+                (Some(file), Some(_)) => {
+                    AccessToken::open(file, self.check_interval()).map_err(SettingsError::Tls)
+                }
             }
         }
 
@@ -105,18 +111,20 @@ mod enabled {
             if let Some((certificate, key)) = &self.certificate {
                 files = files.certificate(certificate, key);
             }
-            if let Some(interval) = self.tls_check_interval {
-                files.check_interval = interval;
-            }
+            files.check_interval = self.check_interval();
             let tls = ClientTls::open(files);
             tls.map(Some)
                 .map_err(|error| SettingsError::Tls(error.to_string()))
         }
 
+        fn check_interval(&self) -> Duration {
+            self.tls_check_interval.unwrap_or(CHECK_INTERVAL)
+        }
+
         /// How often the client compares the files with those in use. For tests.
         #[doc(hidden)]
         #[must_use]
-        pub fn tls_check_interval(mut self, interval: std::time::Duration) -> Self {
+        pub fn tls_check_interval(mut self, interval: Duration) -> Self {
             self.tls_check_interval = Some(interval);
             self
         }

@@ -2,6 +2,8 @@
 
 use std::fs;
 
+use fencepost_testing::waiting::wait_until;
+
 use crate::typed_input::{expect, run, secured_node};
 
 const EMPTY_TOKEN: &str =
@@ -20,6 +22,10 @@ const TABLES: &[(&str, &str)] = &[
     ("certificates = ['DNS:ops.test']", "never matches"),
     ("certificates = ['ops@example.test']", "never matches"),
     ("certificates = ['ops.test:7100']", "never matches"),
+    ("certificates = ['dns:ops']", "never matches"),
+    ("certificates = ['-ops.test']", "never matches"),
+    ("certificates = ['10.0.0.256']", "never matches"),
+    ("+hold = []", "no rights"),
     ("+hold = ['a/ ']", "blank"),
     ("+admit = ['a\tb']", "control character"),
     ("+hold = ['fencepost_0123456789abcdef']", "a secret"),
@@ -92,8 +98,29 @@ async fn the_right_to_hold_a_semaphore_is_enough_to_inspect_it() {
             "transfers/slots/0 is held by team/",
         ),
         ("fencepost inspect other", 3, "may not read"),
+        (
+            "fencepost inspect fencepost_0123456789abcdef",
+            3,
+            "may not read",
+        ),
     ];
     expect(cluster.layout.dir(), &start, &cases).await;
     cluster.wait_for_warning(1, "may not read `other`").await;
     assert!(!cluster.read_log(1).contains("may not read `transfers`"));
+    let audit = || fs::read_to_string(cluster.layout.audit_log(1)).unwrap();
+    wait_until("the refusal is audited", || audit().contains("<hidden>")).await;
+    assert!(!audit().contains("0123456789abcdef"));
+}
+
+#[tokio::test]
+async fn hold_warns_of_an_unusable_key_also_if_its_ca_is_a_pipe() {
+    let (cluster, export) = secured_node().await;
+    let hold = "fencepost hold job --ca <(cat ca.pem) 2>log -- sh -c '
+        : >ops-key.pem; for _ in $(seq 200); do [ -s log ] || sleep 0.2; done' && grep ops-key.pem log";
+    expect(
+        cluster.layout.dir(),
+        &export,
+        &[(hold, 0, "the old ones stay in use")],
+    )
+    .await;
 }

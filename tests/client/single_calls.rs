@@ -361,3 +361,26 @@ fn the_variable_is_read_leniently_and_named_in_an_error() {
         assert!(printed.contains(&expected), "{value:?}: {printed}");
     }
 }
+
+#[tokio::test]
+async fn an_old_stream_stays_in_use_until_its_successor_works() {
+    let setup = Setup::with_policy(StreamPolicy::Forward).await;
+    let call_until = async |what, is_done: &dyn Fn() -> bool| {
+        eventually(what, TIMEOUT, async || {
+            acquire_grant(&setup.client).await;
+            tokio::time::sleep(SECOND / 10).await;
+            is_done().then_some(())
+        })
+        .await;
+    };
+    let traffic = || setup.proxy.traffic();
+    call_until("a stream works", &|| traffic().operations > 0).await;
+    let single_calls = traffic().single_calls;
+    setup.proxy.set_policy(StreamPolicy::Reset);
+    call_until("it is old", &|| traffic().streams == 2).await;
+    setup.expect_refusal(2).await;
+    setup.proxy.set_policy(StreamPolicy::Forward);
+    setup.clock.advance(SECOND);
+    call_until("it is replaced", &|| setup.node.streams() == (2, 1)).await;
+    assert_eq!(traffic().single_calls, single_calls);
+}

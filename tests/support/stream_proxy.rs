@@ -74,6 +74,10 @@ pub struct Traffic {
     pub streams: usize,
     /// Requests on streams, except for those without an operation.
     pub operations: usize,
+    /// Connections that have received GOAWAY, and still have calls.
+    pub draining: usize,
+    /// Calls that [`StreamProxy::throttle`] has refused.
+    pub throttled: usize,
 }
 
 impl StreamProxy {
@@ -87,6 +91,8 @@ impl StreamProxy {
             faults: broadcast::Sender::new(16),
             traffic: Mutex::default(),
             streamed: Mutex::default(),
+            reloads: broadcast::Sender::new(1),
+            throttled: Mutex::default(),
         });
         Self {
             address: listener.local_addr().unwrap(),
@@ -108,6 +114,17 @@ impl StreamProxy {
         let _ = self.shared.faults.send(fault);
     }
 
+    /// Sends GOAWAY on all connections, and lets their calls finish.
+    pub fn reload(&self) {
+        let mut traffic = self.shared.traffic.lock().unwrap();
+        traffic.draining += self.shared.reloads.send(()).unwrap();
+    }
+
+    /// Refuses the next calls of `method`, one for each refusal: with a status, or else with `ENHANCE_YOUR_CALM`.
+    pub fn throttle(&self, method: &'static str, refusals: Vec<Option<Status>>) {
+        *self.shared.throttled.lock().unwrap() = (method, refusals);
+    }
+
     pub fn traffic(&self) -> Traffic {
         *self.shared.traffic.lock().unwrap()
     }
@@ -125,6 +142,8 @@ struct Shared {
     traffic: Mutex<Traffic>,
     /// The resources of the Acquires on streams.
     streamed: Mutex<HashSet<String>>,
+    reloads: broadcast::Sender<()>,
+    throttled: Mutex<(&'static str, Vec<Option<Status>>)>,
 }
 
 impl Shared {
@@ -154,18 +173,41 @@ impl Shared {
             .handshake(caller)
             .await?;
         let mut calls = JoinSet::new();
+        let (mut reloads, mut reloaded) = (self.reloads.subscribe(), 0);
         loop {
             let call = tokio::select! {
+                biased;
+                Ok(()) = reloads.recv() => {
+                    reloaded += 1;
+                    caller.graceful_shutdown();
+                    continue;
+                }
+                _ = &mut node_connection => break,
                 call = caller.accept() => call,
-                ended = &mut node_connection => return Ok(ended?),
             };
-            let Some((request, head)) = call.transpose()? else {
-                return Ok(());
+            let Some(Ok((request, head))) = call else {
+                break;
             };
             let reply = Reply { head, body: None };
             calls.spawn(Arc::clone(&self).handle(node.clone(), request, reply));
             while calls.try_join_next().is_some() {}
         }
+        let mut traffic = self.traffic.lock().unwrap();
+        traffic.draining -= reloaded + reloads.len();
+        drop(reloads);
+        Ok(())
+    }
+
+    /// Returns whether it has refused the call.
+    fn throttle(&self, path: &str, reply: &mut Reply) -> Result<bool, h2::Error> {
+        let (method, refusals) = &mut *self.throttled.lock().unwrap();
+        match refusals.pop_if(|_| path.ends_with(*method)) {
+            None => return Ok(false),
+            Some(Some(status)) => reply.end(status)?,
+            Some(None) => reply.head.send_reset(Reason::ENHANCE_YOUR_CALM),
+        }
+        self.traffic.lock().unwrap().throttled += 1;
+        Ok(true)
     }
 
     /// Returning before the end of a call resets it on both sides.
@@ -175,6 +217,9 @@ impl Shared {
         request: Request<RecvStream>,
         mut reply: Reply,
     ) -> Result<(), h2::Error> {
+        if self.throttle(request.uri().path(), &mut reply)? {
+            return Ok(());
+        }
         let method = request.uri().path().strip_prefix("/fencepost.v1.Issuer/");
         if method != Some("Pipeline") {
             self.traffic.lock().unwrap().single_calls += usize::from(method.is_some());

@@ -3,6 +3,7 @@
 //! The [`queue`] decides what to call. Each call is a task, which starts the next calls when it ends. No task stays, so
 //! cleanup ties a client to no runtime, and neither a slow log nor a panic here affects the renewals.
 
+mod minimum;
 mod queue;
 
 pub(crate) use queue::{BRIEF_WAIT, CleanupResult, Job, Request};
@@ -15,11 +16,13 @@ use tokio::runtime::Handle;
 use tokio::sync::Notify;
 
 use super::Client;
+use minimum::MinimumHolds;
 use queue::{Call, CleanupQueue, JobId, Warning};
 
 pub(crate) struct Cleanup {
     queue: Mutex<CleanupQueue>,
     emptied: Notify,
+    pub(crate) minimum_holds: MinimumHolds,
 }
 
 impl Cleanup {
@@ -28,6 +31,7 @@ impl Cleanup {
         Self {
             queue: Mutex::new(CleanupQueue::new(timeout)),
             emptied: Notify::new(),
+            minimum_holds: MinimumHolds::default(),
         }
     }
 
@@ -58,6 +62,7 @@ impl Client {
     ///
     /// It waits at most for the [timeout](super::Options::timeout), and only 2 s for calls that have already failed for
     /// this long. It then logs a warning for each resource that is left. The client goes on trying while its runtime runs.
+    /// A [listener](super::Options::listener) gets one more second for its last events.
     ///
     /// ```no_run
     /// # async fn example(client: fencepost::Client, lock: fencepost::HeldLock) {
@@ -66,14 +71,25 @@ impl Client {
     /// # }
     /// ```
     pub async fn finish(&self) {
+        self.finish_cleanup().await;
+        self.flush_events().await;
+    }
+
+    pub(crate) async fn finish_cleanup(&self) {
         let cleanup = &self.shared.cleanup;
         let emptied = cleanup.emptied.notified();
-        let Some(wait) = cleanup.queue().final_wait(self.now()) else {
-            return;
-        };
-        if tokio::time::timeout(wait, emptied).await.is_err() {
+        let wait = cleanup.queue().final_wait(self.now());
+        if let Some(wait) = wait
+            && tokio::time::timeout(wait, emptied).await.is_err()
+        {
             cleanup.queue().report_rest("no node has answered in time");
             cleanup.publish();
+        }
+    }
+
+    pub(crate) async fn flush_events(&self) {
+        if let Some(events) = &self.shared.events {
+            events.flush().await;
         }
     }
 
@@ -124,7 +140,7 @@ impl RunningCall {
             tokio::time::sleep(call.delay).await;
         }
         let result = match &call.request {
-            Request::Release(grant) => client.release_within(grant, call.timeout).await.map(Some),
+            Request::Release(grant) => client.end_hold(grant, call.timeout).await.map(Some),
             Request::Withdraw(withdrawal) => {
                 let withdrawn = client.withdraw_and_release(withdrawal, call.timeout);
                 withdrawn.await.map(|()| None)

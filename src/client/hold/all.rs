@@ -12,7 +12,7 @@ use fencepost_core::grant::Ttl;
 use fencepost_core::resource::{Holder, ResourceName};
 use futures_util::future::{join_all, select_all};
 
-use super::{HeldLock, HoldError, HolderChoice, LockLost};
+use super::{HeldLock, HoldError, HolderChoice, LockLost, PendingHold};
 use crate::cleanup::BRIEF_WAIT;
 use crate::{Client, Error, ReleaseOutcome};
 
@@ -28,6 +28,7 @@ pub struct HoldAll {
     holder: HolderChoice,
     ttl: Ttl,
     wait: Duration,
+    at_least: Option<Ttl>,
 }
 
 /// The locks of [`Client::hold_all`]. If one is lost, the whole hold is lost. The others are still renewed until you
@@ -68,6 +69,7 @@ impl Client {
             holder: HolderChoice::Unique(None),
             ttl: Ttl::default(),
             wait: Duration::ZERO,
+            at_least: None,
         }
     }
 }
@@ -82,6 +84,12 @@ impl HoldAll {
     /// Waits for at most `wait` for all resources together, up to 24 h. Zero, the default, does not wait.
     pub fn wait(mut self, wait: Duration) -> Self {
         self.wait = wait;
+        self
+    }
+
+    /// Keeps all resources for at least this time, if it gets all; see [`Hold::at_least`](super::Hold::at_least).
+    pub fn at_least(mut self, minimum: Ttl) -> Self {
+        self.at_least = Some(minimum);
         self
     }
 
@@ -104,7 +112,12 @@ impl HoldAll {
         }
         let mut held = HeldLocks { locks: Vec::new() };
         match self.acquire_into(&mut held).await {
-            Ok(()) => Ok(held),
+            Ok(()) => {
+                for lock in &held.locks {
+                    lock.keep_at_least(self.at_least);
+                }
+                Ok(held)
+            }
             Err(error) => {
                 // The releases continue in the background.
                 let _ = tokio::time::timeout(BRIEF_WAIT, held.release()).await;
@@ -117,9 +130,13 @@ impl HoldAll {
         let holder = self.holder.choose(&self.client);
         let (start, mut wait) = (self.client.now(), self.wait);
         for resource in &self.resources {
-            let hold = self.client.hold(resource).ttl(self.ttl).wait(wait);
-            let lock = held.while_held(hold.acquire(&holder)).await;
-            held.locks.push(lock.map_err(HoldError::ended_early)??);
+            let mut hold = self.client.hold(resource).ttl(self.ttl).wait(wait);
+            hold.at_least = self.at_least;
+            let pending = PendingHold::new(&self.client, resource, start);
+            let result = held.while_held(hold.acquire(&holder)).await;
+            let result = result.map_err(HoldError::ended_early).flatten();
+            pending.end(&result);
+            held.locks.push(result?);
             wait = self.wait.saturating_sub(self.client.now().since(start));
         }
         held.check().map_err(HoldError::ended_early)

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::task::Poll;
 use std::time::Duration;
 
+use fencepost_core::grant::Ttl;
 use fencepost_core::resource::{Holder, ResourceName};
 use fencepost_core::sequencer::Sequencer;
 use fencepost_core::token::Token;
@@ -34,7 +35,7 @@ use super::schedule::LeaseId;
 #[must_use = "dropping the lock releases it"]
 pub struct HeldLock {
     client: Client,
-    lease: Arc<Lease>,
+    pub(super) lease: Arc<Lease>,
     id: LeaseId,
     released: bool,
 }
@@ -48,6 +49,14 @@ impl HeldLock {
             lease,
             id,
             released: false,
+        }
+    }
+
+    /// The work starts now, and with it the minimum hold.
+    pub(super) fn keep_at_least(&self, minimum: Option<Ttl>) {
+        if let Some(minimum) = minimum {
+            let holds = &self.client.shared.cleanup.minimum_holds;
+            holds.insert(self.client.now(), self.token().value(), minimum);
         }
     }
 
@@ -221,7 +230,8 @@ impl HeldLock {
     }
 
     /// Releases the lock and returns the outcome. Renewals stop immediately. If the future is dropped, the release
-    /// continues in the background.
+    /// continues in the background. Within a [minimum hold](super::Hold::at_least), `Released` means that the lease ends
+    /// with it.
     ///
     /// # Errors
     ///
@@ -245,7 +255,10 @@ impl HeldLock {
         caller: Option<oneshot::Sender<CleanupResult>>,
         runtime: Option<&Handle>,
     ) {
-        self.lease.mark_lost(LossReason::Released);
+        // A lease that has expired unnoticed was lost, not released.
+        if self.check().is_ok() {
+            self.lease.mark_lost(LossReason::Released);
+        }
         let request = Request::Release(self.lease.grant.renewal());
         let job = Job {
             caller,

@@ -76,6 +76,14 @@ impl LeaseKeeper {
         self.state().schedule.sent_ttls.remove(token);
     }
 
+    /// Marks all leases as lost if they are renewed on the current runtime, which is about to shut down.
+    pub(crate) fn stop_here(&self) {
+        let mut state = self.state();
+        if state.runtime.as_ref().map(Handle::id) == Some(Handle::current().id()) {
+            state.schedule.lose_all();
+        }
+    }
+
     /// Starts the background task, or wakes it because there is new work.
     fn wake_task(client: &Client) {
         let runtime = Handle::current();

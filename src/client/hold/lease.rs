@@ -1,12 +1,15 @@
 //! The state of one lease, shared by its handle and the background task: its deadline, and whether it is lost.
 //!
 //! All of it changes in one step. Every observer (a future, the background task, an arriving renewal) therefore
-//! comes to the same result, and a lease that one of them has found lost stays lost.
+//! comes to the same result, and a lease that one of them has found lost stays lost. Events are sent within this
+//! step, so they are in order.
 
 use super::lost::{LockLost, LossReason};
 use crate::clock::BootInstant;
-use crate::{AcquiredGrant, Error};
-use std::sync::Arc;
+use crate::events::EventQueue;
+use crate::{AcquiredGrant, Error, Event, EventKind};
+use std::fmt::Display;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use fencepost_core::limits::{TTL_MS_MAX, UNCLAIMED_LEASE_MS};
@@ -19,6 +22,8 @@ pub(super) const MARGIN_MAX: Duration = Duration::from_millis(100);
 pub(super) struct Lease {
     pub(super) grant: AcquiredGrant,
     state: watch::Sender<LeaseState>,
+    /// With the time at which the application got the lock. Empty before that, and without a listener.
+    events: OnceLock<(Arc<EventQueue>, BootInstant)>,
 }
 
 #[derive(Debug, Clone)]
@@ -89,7 +94,50 @@ impl Lease {
             ..LeaseState::new(now.plus(lease), lease)
         });
         let (state, _) = watch::channel(state);
-        Self { grant, state }
+        Self {
+            grant,
+            state,
+            events: OnceLock::new(),
+        }
+    }
+
+    /// Reports that a hold which began at `start` has acquired this lease, and from now on what happens to it.
+    pub(super) fn report_to(&self, events: &Arc<EventQueue>, start: BootInstant) {
+        let state = self.state.borrow();
+        let (_, now) = self
+            .events
+            .get_or_init(|| (Arc::clone(events), events.clock.now()));
+        self.report(&state, EventKind::Acquired, None, |_| now.since(start));
+        self.report_end(&state);
+    }
+
+    fn report_end(&self, state: &LeaseState) {
+        if let Some((lost, (_, acquired_at))) = state.lost().zip(self.events.get()) {
+            let held = |now: BootInstant| now.since(*acquired_at);
+            match lost.reason {
+                LossReason::Released => self.report(state, EventKind::Released, None, held),
+                _ => self.report(state, EventKind::Lost, Some(lost), held),
+            }
+        }
+    }
+
+    /// `duration` gets the current time.
+    fn report(
+        &self,
+        state: &LeaseState,
+        kind: EventKind,
+        error: Option<&dyn Display>,
+        duration: impl FnOnce(BootInstant) -> Duration,
+    ) {
+        if let Some((events, _)) = self.events.get() {
+            events.send(Event {
+                resource: Some(self.grant.resource.clone()),
+                token: Some(self.grant.token),
+                ttl: state.lease,
+                error: error.map(ToString::to_string),
+                ..Event::new(kind, duration(events.clock.now()))
+            });
+        }
     }
 
     /// The state at `now`. The clock decides first: an expired lease is lost, even if a renewal succeeds later.
@@ -129,6 +177,9 @@ impl Lease {
             let renewed = LeaseState::new(safe_until, lease);
             let is_latest = state.lost.is_none() && state.start() <= renewed.start();
             if is_latest {
+                self.report(state, EventKind::Renewed, None, |_| {
+                    state.lost_at.since(now)
+                });
                 *state = renewed;
             }
             is_latest
@@ -155,9 +206,13 @@ impl Lease {
     }
 
     /// Records a failed renewal, which says nothing about the lease itself.
-    pub(super) fn record_failure(&self, cause: &Arc<Error>) {
+    pub(super) fn record_failure(&self, cause: &Arc<Error>, is_new: bool) {
         self.state.send_if_modified(|state| {
             state.cause = Some(Arc::clone(cause));
+            if is_new && state.lost.is_none() {
+                let left = |now| state.lost_at.since(now);
+                self.report(state, EventKind::RenewalFailed, Some(cause), left);
+            }
             false
         });
     }
@@ -184,6 +239,7 @@ impl Lease {
                 .take()
                 .filter(|_| reason == LossReason::NotRenewed),
         });
+        self.report_end(state);
     }
 
     pub(super) fn subscribe(&self) -> watch::Receiver<LeaseState> {

@@ -7,6 +7,7 @@ mod holders;
 mod keeper;
 mod lease;
 mod lost;
+mod pending;
 mod schedule;
 mod sent_ttls;
 mod slots;
@@ -32,6 +33,7 @@ use super::cleanup::BRIEF_WAIT;
 use super::clock::BootInstant;
 use super::outcome::{AcquireOutcome, AcquiredGrant};
 use super::{Client, Error, ErrorKind};
+use pending::PendingHold;
 
 /// The shortest remaining wait for which the client rejoins the queue.
 const REQUEUE_WAIT_MIN: Duration = Duration::from_secs(1);
@@ -51,6 +53,7 @@ pub struct Hold {
     holder: HolderChoice,
     ttl: Ttl,
     wait: Duration,
+    at_least: Option<Ttl>,
 }
 
 /// How the holder is named.
@@ -97,6 +100,7 @@ impl Client {
             holder: HolderChoice::Unique(None),
             ttl: Ttl::default(),
             wait: Duration::ZERO,
+            at_least: None,
         }
     }
 
@@ -107,7 +111,9 @@ impl Client {
     ///
     /// Outside of a tokio runtime.
     pub fn keep_alive(&self, grant: AcquiredGrant) -> HeldLock {
-        HeldLock::new(self, grant)
+        let lock = HeldLock::new(self, grant);
+        PendingHold::new(self, lock.resource(), self.now()).acquired(&lock);
+        lock
     }
 }
 
@@ -127,6 +133,16 @@ impl Hold {
     /// turn. It then rejoins the queue, at its end, for the rest of the time.
     pub fn wait(mut self, wait: Duration) -> Self {
         self.wait = wait;
+        self
+    }
+
+    /// Keeps the resource locked for at least this time from when the hold returns, 100 ms to 24 h. A scheduled job that ends
+    /// early then does not run again on a machine whose clock is late.
+    ///
+    /// It also applies if the lock is dropped or lost. It raises the [TTL](Self::ttl) to this time, so it survives a crash.
+    /// A release does not wait for it.
+    pub fn at_least(mut self, minimum: Ttl) -> Self {
+        self.at_least = Some(minimum);
         self
     }
 
@@ -162,10 +178,18 @@ impl Hold {
         // All attempts have the same name, so that a later one takes over a grant whose response was lost.
         let holder = self.choose_holder();
         let mut next_warning = BootInstant::from_boot(Duration::ZERO);
+        let pending = self.begin();
         loop {
             match self.acquire(&holder).await {
-                Ok(lock) => return Ok(lock),
-                Err(HoldError::Failed(error)) if !error.may_retry() => return Err(error),
+                Ok(lock) => {
+                    pending.acquired(&lock);
+                    lock.keep_at_least(self.at_least);
+                    return Ok(lock);
+                }
+                Err(HoldError::Failed(error)) if !error.may_retry() => {
+                    pending.failed(&error);
+                    return Err(error);
+                }
                 Err(HoldError::Failed(error)) => {
                     let (now, resource) = (self.client.now(), self.resource.as_str());
                     if now >= next_warning {
@@ -179,6 +203,16 @@ impl Hold {
             }
             tokio::time::sleep(RETRY_DELAY).await;
         }
+    }
+
+    fn begin(&self) -> PendingHold<'_> {
+        PendingHold::new(&self.client, &self.resource, self.client.now())
+    }
+
+    /// The TTL, which must cover the minimum hold.
+    fn lease(&self) -> Ttl {
+        self.at_least
+            .map_or(self.ttl, |minimum| minimum.max(self.ttl))
     }
 
     fn choose_holder(&self) -> Holder {
@@ -221,12 +255,12 @@ impl Hold {
 
     async fn acquire_once(&self, holder: &Holder, wait: Duration) -> Result<HeldLock, HoldError> {
         let (client, resource) = (&self.client, self.resource.clone());
-        let request = client.acquire_request(resource.clone(), holder.clone(), self.ttl);
+        let request = client.acquire_request(resource.clone(), holder.clone(), self.lease());
         let mut request = request.wait(wait);
         match client.acquire_with(&mut request).await {
             // There is no await between the response and the handle, so a dropped future leaves no lease that
             // would be renewed.
-            Ok(AcquireOutcome::Granted(grant)) => claim(client, client.keep_alive(grant)).await,
+            Ok(AcquireOutcome::Granted(grant)) => claim(client, HeldLock::new(client, grant)).await,
             Ok(AcquireOutcome::HeldByOther(by)) => {
                 let by = Box::new(by);
                 Err(HoldError::HeldByOther { resource, by })
@@ -279,7 +313,12 @@ impl IntoFuture for Hold {
     /// Dropping the future is safe: nothing is renewed, and a grant whose answer did not arrive is released or
     /// expires.
     fn into_future(self) -> Self::IntoFuture {
-        Box::pin(async move { self.acquire(&self.choose_holder()).await })
+        Box::pin(async move {
+            let pending = self.begin();
+            let result = self.acquire(&self.choose_holder()).await;
+            pending.end(&result);
+            result.inspect(|lock| lock.keep_at_least(self.at_least))
+        })
     }
 }
 

@@ -10,6 +10,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use fencepost_core::grant::EndedHow;
@@ -77,6 +78,8 @@ pub(super) struct RenewalBatch {
     pub(super) patience: Duration,
     /// The timeout of the call, which is never shorter than the time until `lost_at`.
     pub(super) timeout: Duration,
+    /// A call can be late and then fail, which is one event.
+    has_failed: AtomicBool,
 }
 
 #[derive(Default)]
@@ -236,6 +239,7 @@ impl Schedule {
             lost_at: now,
             patience: RESEND_DELAY,
             timeout: longest,
+            has_failed: AtomicBool::new(false),
         };
         for (lease, lost_at, id) in chunk {
             if let Some(entry) = self.leases.get_mut(id) {
@@ -328,7 +332,8 @@ impl Schedule {
     /// cause.
     pub(super) fn record_failure(&self, batch: &RenewalBatch, cause: &Arc<Error>) {
         let leases = batch.ids.iter().filter_map(|id| self.leases.get(id));
-        leases.for_each(|entry| entry.lease.record_failure(cause));
+        let is_new = !batch.has_failed.swap(true, Ordering::Relaxed);
+        leases.for_each(|entry| entry.lease.record_failure(cause, is_new));
     }
 }
 

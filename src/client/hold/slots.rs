@@ -93,6 +93,12 @@ impl HoldSlot {
         self
     }
 
+    /// Keeps the slot for at least this time; see [`Hold::at_least`].
+    pub fn at_least(mut self, minimum: Ttl) -> Self {
+        self.hold = self.hold.at_least(minimum);
+        self
+    }
+
     /// Begins the holder name with `name`; see [`Hold::named`].
     pub fn named(mut self, name: &Holder) -> Self {
         self.hold = self.hold.named(name);
@@ -133,7 +139,10 @@ impl IntoFuture for HoldSlot {
     fn into_future(self) -> Self::IntoFuture {
         Box::pin(async move {
             self.validate()?;
-            SlotSearch::new(self).run().await
+            let pending = self.hold.begin();
+            let result = SlotSearch::new(self.clone()).run().await;
+            pending.end(&result);
+            result.inspect(|lock| lock.keep_at_least(self.hold.at_least))
         })
     }
 }
@@ -290,7 +299,7 @@ impl SlotSearch {
         let semaphore = &self.request.hold;
         let name = format!("{}{INFIX}{part}", semaphore.resource.as_str());
         let resource = ResourceName::new(name).expect("the name leaves room for its longest part");
-        semaphore.client.hold(&resource).ttl(semaphore.ttl)
+        semaphore.client.hold(&resource).ttl(semaphore.lease())
     }
 
     fn left(&self, how: LeftHow) -> HoldError {

@@ -38,7 +38,7 @@ pub(crate) struct Connection {
 
 #[derive(Default)]
 struct Streams {
-    /// The oldest comes first. Several are ready only if one had no room for another wait.
+    /// The oldest comes first. Several are ready only if one is old, or had no room for another wait.
     open: Vec<Arc<PipelineStream>>,
     /// The length and the end of the last pause, if the last stream did not work.
     pause: Option<(Duration, BootInstant)>,
@@ -186,9 +186,12 @@ impl Connection {
             return Route::SingleCall;
         }
         let mut streams = self.streams();
-        let mut open = streams.open.iter();
-        if let Some(stream) = open.find(|stream| stream.accepts(class)) {
-            return Route::Stream(Arc::clone(stream));
+        let first = streams.accepting(class).next().cloned();
+        if let Some(stream) = first {
+            return Route::Stream(match stream.is_old() {
+                true => self.replace(&mut streams, stream, class),
+                false => stream,
+            });
         }
         let now = self.clock.now();
         streams.remove_closed(now);
@@ -197,10 +200,14 @@ impl Connection {
             |stream: &&Arc<PipelineStream>| stream.phase().is_new() || stream.accepts(class);
         let stream = match streams.open.iter().find(is_usable) {
             Some(stream) => Arc::clone(stream),
-            None if streams.pause.is_some_and(|(_, until)| now < until) => {
+            None if streams.is_paused(now) => {
                 return Route::SingleCall;
             }
-            None => streams.add(self.channel.clone(), now),
+            None => {
+                let is_known_to_work =
+                    streams.pause.is_none() && streams.in_phase(Phase::Ready).next().is_some();
+                streams.add(self.channel.clone(), now, is_known_to_work)
+            }
         };
         let age = now.since(streams.opened_at.unwrap_or(now));
         let patience = match class == OperationClass::Wait && streams.pause.is_none() {
@@ -210,6 +217,33 @@ impl Connection {
         Route::NewStream(stream, patience)
     }
 
+    /// Returns the successor of an old stream. Until one works, the old one stays in use: a proxy may have no room for more.
+    fn replace(
+        &self,
+        streams: &mut Streams,
+        old: Arc<PipelineStream>,
+        class: OperationClass,
+    ) -> Arc<PipelineStream> {
+        // Age alone must not make waits retry.
+        if old.has_waits() && streams.in_phase(Phase::Retired).count() >= RETIRED_MAX / 2 {
+            return old;
+        }
+        let is_opening = streams.open.iter().any(|stream| stream.phase().is_new());
+        if let Some(successor) = streams
+            .accepting(class)
+            .find(|other| !Arc::ptr_eq(other, &old))
+        {
+            old.retire();
+            return Arc::clone(successor);
+        }
+        let now = self.clock.now();
+        streams.remove_closed(now);
+        if !is_opening && !streams.is_paused(now) {
+            streams.add(self.channel.clone(), now, false);
+        }
+        old
+    }
+
     fn streams(&self) -> MutexGuard<'_, Streams> {
         // Each change under the lock is complete, so the state is valid even after a panic in another thread.
         self.streams.lock().unwrap_or_else(PoisonError::into_inner)
@@ -217,6 +251,18 @@ impl Connection {
 }
 
 impl Streams {
+    fn accepting(&self, class: OperationClass) -> impl Iterator<Item = &Arc<PipelineStream>> {
+        self.open.iter().filter(move |open| open.accepts(class))
+    }
+
+    fn is_paused(&self, now: BootInstant) -> bool {
+        self.pause.is_some_and(|(_, until)| now < until)
+    }
+
+    fn in_phase(&self, phase: Phase) -> impl DoubleEndedIterator<Item = &Arc<PipelineStream>> {
+        self.open.iter().filter(move |open| open.phase() == phase)
+    }
+
     /// Forgets the streams that have ended, and starts a pause if one of them never worked, or was cut soon.
     fn remove_closed(&mut self, now: BootInstant) {
         let opened_at = self.opened_at.unwrap_or(now);
@@ -238,12 +284,15 @@ impl Streams {
         });
     }
 
-    fn add(&mut self, channel: AuthorizedChannel, now: BootInstant) -> Arc<PipelineStream> {
-        let in_phase = |phase| self.open.iter().filter(move |open| open.phase() == phase);
-        if let Some(oldest) = in_phase(Phase::Retired).rev().nth(RETIRED_MAX) {
+    fn add(
+        &mut self,
+        channel: AuthorizedChannel,
+        now: BootInstant,
+        is_known_to_work: bool,
+    ) -> Arc<PipelineStream> {
+        if let Some(oldest) = self.in_phase(Phase::Retired).rev().nth(RETIRED_MAX) {
             oldest.abort("the node has failed too often");
         }
-        let is_known_to_work = self.pause.is_none() && in_phase(Phase::Ready).next().is_some();
         let stream = PipelineStream::open(channel, is_known_to_work);
         self.open.push(Arc::clone(&stream));
         self.opened_at = Some(now);

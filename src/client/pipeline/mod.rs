@@ -24,6 +24,9 @@
 //! A load balancer keeps a stream at one node. So a stream is *retired* when its node is silent or unavailable: it takes
 //! no more operations, and ends with its last caller.
 //!
+//! A proxy that reloads sends GOAWAY, and waits for the end of its streams. tonic does not report this, so a stream is
+//! also replaced when it is 10 s old. Its successor then takes a new connection.
+//!
 //! HTTP/2 pings detect half-open connections, but a proxy may answer them for a dead node. So a stream also gets a
 //! probe when it is silent and no timeout would end that soon, as with waits. It is aborted if it stays silent.
 

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 use std::pin::{Pin, pin};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
@@ -36,6 +37,9 @@ const IDLE_TIMEOUT: Duration = Duration::from_secs(10);
 /// The time for the response to the first probe, including the connection. A node answers a probe without its disk or
 /// its leader.
 const OPEN_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// After this time, a stream is old, and its connection replaces it.
+const AGE_MAX: Duration = Duration::from_secs(10);
 
 type Reply = Result<Answer, OperationError>;
 
@@ -74,6 +78,7 @@ pub(super) struct PipelineStream {
     maintenance_slots: Semaphore,
     /// Is notified when a new stream enters another phase.
     phase_changed: Notify,
+    is_old: AtomicBool,
     task: OnceLock<AbortHandle>,
 }
 
@@ -151,6 +156,7 @@ impl PipelineStream {
             renewal_slots: Semaphore::new(RENEWALS_MAX),
             maintenance_slots: Semaphore::new(MAINTENANCE_MAX),
             phase_changed: Notify::new(),
+            is_old: AtomicBool::new(false),
             task: OnceLock::new(),
         })
     }
@@ -170,6 +176,14 @@ impl PipelineStream {
 
     pub(super) fn phase(&self) -> Phase {
         self.state().phase
+    }
+
+    pub(super) fn has_waits(&self) -> bool {
+        self.state().waits > 0
+    }
+
+    pub(super) fn is_old(&self) -> bool {
+        self.is_old.load(Ordering::Relaxed)
     }
 
     /// Returns whether the stream is ready and, for a wait, has a free slot.
@@ -474,7 +488,15 @@ impl Drop for CloseOnDrop {
 /// Opens the stream and delivers its responses until it ends.
 async fn run(channel: AuthorizedChannel, close_on_drop: CloseOnDrop) {
     let stream = &close_on_drop.0;
-    match read_responses(channel, stream).await {
+    let mut responses = pin!(read_responses(channel, stream));
+    let ended = match timeout(AGE_MAX, &mut responses).await {
+        Ok(ended) => ended,
+        Err(_) => {
+            stream.is_old.store(true, Ordering::Relaxed);
+            responses.await
+        }
+    };
+    match ended {
         Ok(reason) => stream.abort(reason),
         Err(status) => stream.close(&status, is_end_of_call(&status)),
     }

@@ -49,6 +49,8 @@ pub(super) struct Watcher {
 
 struct OpenStream {
     address: Address,
+    /// When the request was sent, and when the node accepted it.
+    sent: BootInstant,
     since: BootInstant,
     stream: Streaming<WatchResponse>,
 }
@@ -148,7 +150,7 @@ impl Watcher {
             Ok(Ok(None)) => stream_ended(&open.address),
             Ok(Err(status)) => self
                 .shared
-                .status_error(&status, &open.address, open.since, now),
+                .status_error(&status, &open.address, open.sent, now),
             Err(_) => self.shared.timed_out(&open.address, limit, open.since, now),
         };
         self.delay_after_short_stream(open.since, now).await;
@@ -230,6 +232,7 @@ impl Watcher {
                     let since = self.shared.clock.now();
                     return Ok(OpenStream {
                         address,
+                        sent: now,
                         since,
                         stream,
                     });

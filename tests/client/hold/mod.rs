@@ -2,7 +2,9 @@
 
 mod blocking;
 mod cleanup;
+mod events;
 mod lost;
+mod minimum;
 mod names;
 mod release;
 mod renew;
@@ -52,15 +54,17 @@ impl Clock for ManualClock {
 
 /// A client of `node` that uses `clock` and a fixed seed.
 pub(super) fn client_on(clock: Arc<dyn Clock>, node: &FakeNode) -> Client {
+    client_with(Options::default(), clock, node)
+}
+
+fn client_with(options: Options, clock: Arc<dyn Clock>, node: &FakeNode) -> Client {
     let environment = Environment {
         clock,
         seed: Some(7),
         ..Environment::default()
     };
     // Tests count calls, so a delay of the machine must not cause a second attempt.
-    let options = Options::default()
-        .attempt_timeout(SHORT_TIMEOUT)
-        .timeout(LONG_TIMEOUT);
+    let options = options.attempt_timeout(SHORT_TIMEOUT).timeout(LONG_TIMEOUT);
     Client::connect_with(environment, [&node.address], options).unwrap()
 }
 

@@ -1,0 +1,126 @@
+//! Reads the access token from its file, and again when the file changes.
+
+use std::fmt::Display;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+
+use fencepost_core::{input_file, limits::SMALL_FILE_BYTES_MAX, secrets::TOKEN_PREFIX};
+use fencepost_tls::reload::{Reload, Reloader};
+use tokio::sync::watch;
+
+use super::{AccessToken, Header};
+
+/// The hexadecimal digits of a token of `fencepost token`.
+const TOKEN_DIGITS: usize = 64;
+
+impl AccessToken {
+    pub(crate) fn open(path: &Path, interval: Duration) -> Result<Self, String> {
+        let token = read(path)?;
+        let (sender, current) = watch::channel((header(path, &token)?, 0));
+        let file = TokenFile {
+            path: path.to_owned(),
+            sender,
+        };
+        // A pipe can be read only once.
+        let reloader = path
+            .is_file()
+            .then(|| Reloader::start("fencepost-token", interval, file, token))
+            .transpose()
+            .map_err(|error| format!("cannot start a thread: {error}"))?;
+        Ok(Self {
+            current: Some(current),
+            _reloader: reloader.map(Arc::new),
+        })
+    }
+}
+
+struct TokenFile {
+    path: PathBuf,
+    sender: watch::Sender<(Header, u64)>,
+}
+
+impl Reload for TokenFile {
+    type Contents = String;
+    type Error = String;
+
+    fn read(&mut self) -> Result<String, String> {
+        input_file::require_regular(&self.path).map_err(|error| unusable(&self.path, error))?;
+        read(&self.path)
+    }
+
+    fn apply(&mut self, token: &String) -> Result<(), String> {
+        let header = header(&self.path, token)?;
+        if is_cut_off(token) {
+            return Err(unusable(&self.path, "the token is incomplete"));
+        }
+        self.sender
+            .send_modify(|current| *current = (header, current.1 + 1));
+        tracing::info!("the access token file has changed, and is now in use");
+        Ok(())
+    }
+
+    fn report(&mut self, result: Result<(), String>, is_new: bool) {
+        if is_new && let Err(error) = result {
+            tracing::warn!(%error, "the access token file has changed and cannot be used; the old token stays in use");
+        }
+    }
+}
+
+fn read(path: &Path) -> Result<String, String> {
+    let text = input_file::read_text(path, SMALL_FILE_BYTES_MAX);
+    Ok(text
+        .map_err(|error| unusable(path, error))?
+        .trim()
+        .to_owned())
+}
+
+fn header(path: &Path, token: &str) -> Result<Header, String> {
+    if token.is_empty() || token.contains(char::is_whitespace) {
+        return Err(unusable(
+            path,
+            "the file must contain one token and nothing else",
+        ));
+    }
+    let mut header: Header = format!("Bearer {token}")
+        .parse()
+        .map_err(|_| unusable(path, "it has characters that no token has"))?;
+    header.set_sensitive(true);
+    Ok(header)
+}
+
+/// Returns whether this is only the start of a token of `fencepost token`. Other tokens have no known length.
+fn is_cut_off(token: &str) -> bool {
+    match token.strip_prefix(TOKEN_PREFIX) {
+        Some(digits) => {
+            digits.len() < TOKEN_DIGITS && digits.bytes().all(|digit| digit.is_ascii_hexdigit())
+        }
+        None => TOKEN_PREFIX.starts_with(token),
+    }
+}
+
+fn unusable(path: &Path, why: impl Display) -> String {
+    match path.exists() {
+        true => format!("cannot use the access token in {}: {why}", path.display()),
+        // The path may be the token itself, which can have any form.
+        false => format!(
+            "cannot open the access token file: {why}; its path is not shown, because it may be a token"
+        ),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_start_of_a_token_is_cut_off_and_other_tokens_are_not() {
+        let token = format!("{TOKEN_PREFIX}{}", "0f".repeat(32));
+        assert!((0..token.len()).all(|end| is_cut_off(&token[..end])));
+        assert!(
+            ![&token, "0f0f", "fencepost_team"]
+                .into_iter()
+                .any(is_cut_off)
+        );
+    }
+}

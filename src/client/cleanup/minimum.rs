@@ -1,0 +1,55 @@
+//! Minimum holds. Each release that the client makes for a hold passes here, also one after a loss or a late renewal.
+
+use std::collections::BTreeMap;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use fencepost_core::grant::Ttl;
+use fencepost_core::token::TokenValue;
+
+use crate::{BootInstant, Client, Error, ReleaseOutcome, RenewOutcome, Renewal};
+
+#[derive(Default)]
+pub(crate) struct MinimumHolds(Mutex<Ends>);
+
+#[derive(Default)]
+struct Ends {
+    by_token: BTreeMap<TokenValue, BootInstant>,
+    /// Past ends are removed when there are more than this many.
+    prune_above: usize,
+}
+
+impl MinimumHolds {
+    pub(crate) fn insert(&self, now: BootInstant, token: TokenValue, minimum: Ttl) {
+        let mut ends = self.ends();
+        ends.by_token.insert(token, now.plus(minimum.as_duration()));
+        if ends.by_token.len() > ends.prune_above {
+            ends.by_token.retain(|_, end| now < *end);
+            ends.prune_above = 2 * ends.by_token.len();
+        }
+    }
+
+    fn ends(&self) -> MutexGuard<'_, Ends> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Client {
+    /// Releases a grant, or lets its lease end with its minimum hold.
+    pub(super) async fn end_hold(
+        &self,
+        grant: &Renewal,
+        timeout: Duration,
+    ) -> Result<ReleaseOutcome, Error> {
+        let holds = &self.shared.cleanup.minimum_holds;
+        let end = holds.ends().by_token.get(&grant.token).copied();
+        let Some(end) = end.filter(|end| self.now() < *end) else {
+            return self.release_within(grant, timeout).await;
+        };
+        Ok(match self.renew_until(grant, end, timeout).await? {
+            RenewOutcome::Renewed { .. } => ReleaseOutcome::Released,
+            RenewOutcome::Ended(ended) => ReleaseOutcome::Ended(ended),
+            RenewOutcome::Unknown => ReleaseOutcome::Unknown,
+        })
+    }
+}

@@ -1,0 +1,82 @@
+//! What a client reports to its [listener](crate::Options::listener).
+
+mod queue;
+
+pub(crate) use queue::{EventQueue, Listener};
+
+use std::time::Duration;
+
+use fencepost_core::resource::ResourceName;
+use fencepost_core::token::Token;
+
+use crate::Address;
+
+/// Something that has happened to a hold or to the client; see [`Options::listener`](crate::Options::listener).
+#[derive(Debug, Clone)]
+#[non_exhaustive]
+pub struct Event {
+    /// What has happened.
+    pub kind: EventKind,
+    /// The resource. Names are unlimited in number, so they make bad labels for metrics.
+    pub resource: Option<ResourceName>,
+    /// The token, if there is a lease.
+    pub token: Option<Token>,
+    /// The time that [`kind`](Self::kind) names, or zero.
+    pub duration: Duration,
+    /// The TTL, or zero if there is no lease.
+    pub ttl: Duration,
+    /// The new node, for [`EventKind::NodeChanged`].
+    pub node: Option<Address>,
+    /// The message of a failure or a loss.
+    pub error: Option<String>,
+}
+
+/// The kind of an [`Event`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+#[non_exhaustive]
+pub enum EventKind {
+    /// A hold has its lock. The duration is its wait. Either `Lost` or `Released` follows, once.
+    Acquired,
+    /// A hold has ended without its lock. The duration is its wait. It has an error if it failed or was cancelled.
+    NotAcquired,
+    /// The duration is what was left of the lease when the renewal was acknowledged.
+    Renewed,
+    /// One attempt has failed, and the client goes on trying. The duration is what is left of the lease.
+    RenewalFailed,
+    /// The lock is lost. The duration is the time for which it was held.
+    Lost,
+    /// The lock was released or dropped. The duration is the time for which it was held.
+    Released,
+    /// Another node answers the calls.
+    NodeChanged,
+}
+
+impl EventKind {
+    /// The name in all languages, such as `not_acquired`.
+    #[must_use]
+    pub const fn as_str(self) -> &'static str {
+        match self {
+            Self::Acquired => "acquired",
+            Self::NotAcquired => "not_acquired",
+            Self::Renewed => "renewed",
+            Self::RenewalFailed => "renewal_failed",
+            Self::Lost => "lost",
+            Self::Released => "released",
+            Self::NodeChanged => "node_changed",
+        }
+    }
+}
+
+impl Event {
+    pub(crate) fn new(kind: EventKind, duration: Duration) -> Self {
+        Self {
+            kind,
+            resource: None,
+            token: None,
+            duration,
+            ttl: Duration::ZERO,
+            node: None,
+            error: None,
+        }
+    }
+}

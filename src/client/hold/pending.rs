@@ -1,0 +1,63 @@
+//! Reports whether a hold gets its lock.
+
+use std::sync::Arc;
+
+use fencepost_core::resource::ResourceName;
+
+use super::{HeldLock, HoldError};
+use crate::events::EventQueue;
+use crate::{BootInstant, Client, Error, ErrorKind, Event, EventKind};
+
+/// A hold of the application that has no result yet. Dropping it reports a cancellation.
+pub(super) struct PendingHold<'a> {
+    resource: &'a ResourceName,
+    /// With the start of the hold. `None` without a listener, and after the report.
+    events: Option<(&'a Arc<EventQueue>, BootInstant)>,
+}
+
+impl<'a> PendingHold<'a> {
+    pub(super) fn new(client: &'a Client, resource: &'a ResourceName, start: BootInstant) -> Self {
+        let events = client.shared.events.as_ref();
+        Self {
+            resource,
+            events: events.map(|events| (events, start)),
+        }
+    }
+
+    pub(super) fn end(mut self, result: &Result<HeldLock, HoldError>) {
+        match result {
+            Ok(lock) => self.acquired(lock),
+            Err(HoldError::Failed(error)) => self.failed(error),
+            Err(_) => self.not_acquired(|| None),
+        }
+    }
+
+    pub(super) fn acquired(mut self, lock: &HeldLock) {
+        if let Some((events, start)) = self.events.take() {
+            lock.lease.report_to(events, start);
+        }
+    }
+
+    pub(super) fn failed(mut self, error: &Error) {
+        match error.kind() {
+            ErrorKind::Invalid { .. } => self.events = None,
+            _ => self.not_acquired(|| Some(error.to_string())),
+        }
+    }
+
+    fn not_acquired(&mut self, error: impl FnOnce() -> Option<String>) {
+        if let Some((events, start)) = self.events.take() {
+            events.send(Event {
+                resource: Some(self.resource.clone()),
+                error: error(),
+                ..Event::new(EventKind::NotAcquired, events.clock.now().since(start))
+            });
+        }
+    }
+}
+
+impl Drop for PendingHold<'_> {
+    fn drop(&mut self) {
+        self.not_acquired(|| Some("the hold was cancelled".to_owned()));
+    }
+}
