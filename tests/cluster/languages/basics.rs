@@ -82,7 +82,7 @@ async fn a_hold_is_one_grant_and_one_release(fixture @ Fixture { driver, .. }: &
     assert_eq!(events, ["granted", "released"]);
 }
 
-async fn a_lease_has_fencing_headers(Fixture { driver, .. }: &Fixture<impl Backend>) {
+async fn a_lease_has_fencing_headers<B: Backend>(Fixture { driver, .. }: &Fixture<B>) {
     let held = driver.hold("café/100% new", LONG).await;
     let headers = held["headers"].as_object().unwrap().iter();
     let headers: BTreeMap<String, &Value> = headers
@@ -90,7 +90,7 @@ async fn a_lease_has_fencing_headers(Fixture { driver, .. }: &Fixture<impl Backe
         .collect();
     assert_eq!(headers["x-fencing-token"], &held["token"]);
     assert_eq!(headers["x-resource-id"], "caf%C3%A9/100%25%20new");
-    assert_eq!(headers["x-fencing-issuer"], "fencepost");
+    assert_eq!(headers["x-fencing-issuer"], B::ISSUER);
 }
 
 async fn holds_of_one_client_exclude_each_other(

@@ -19,7 +19,7 @@ const CLIENT_TIMEOUT: Duration = Duration::from_secs(2);
 pub(super) async fn cleanup(language: Language) {
     let (fixture, proxy) = Fixture::with_proxy(language.with_timeout(CLIENT_TIMEOUT)).await;
     a_caller_that_cancels_waits_for_no_node(&fixture, &proxy).await;
-    cleanup_outlasts_an_outage(&fixture, &proxy, language).await;
+    cleanup_outlasts_an_outage(&fixture, &proxy).await;
     closing_in_an_outage_names_the_resource(&fixture, &proxy).await;
 }
 
@@ -50,19 +50,12 @@ async fn a_caller_that_cancels_waits_for_no_node(
     .await;
 }
 
-async fn cleanup_outlasts_an_outage(
-    fixture @ Fixture { driver, .. }: &Fixture,
-    proxy: &Proxy,
-    language: Language,
-) {
-    let mut held = vec!["released"];
+async fn cleanup_outlasts_an_outage(fixture @ Fixture { driver, .. }: &Fixture, proxy: &Proxy) {
+    let held = ["released", "job"];
     driver.hold("released", LONG).await;
-    if language.has_hold_limits() {
-        let fields = json!({"resource": "job", "ttl_ms": LONG.as_millis(), "wait_ms": LONG.as_millis(), "at_least_ms": 600_000});
-        driver.send_with("hold", "job", fields);
-        driver.expect("job", "held").await;
-        held.push("job");
-    }
+    let fields = json!({"resource": "job", "ttl_ms": LONG.as_millis(), "wait_ms": LONG.as_millis(), "at_least_ms": 600_000});
+    driver.send_with("hold", "job", fields);
+    driver.expect("job", "held").await;
     hold_responses(fixture, proxy).await;
     driver.request("unanswered", LONG, NO_WAIT);
     fixture.wait_for_grant("unanswered").await;
@@ -78,14 +71,12 @@ async fn cleanup_outlasts_an_outage(
     proxy.heal();
     fixture.wait_until_free("released").await;
     fixture.wait_until_free("unanswered").await;
-    if language.has_hold_limits() {
-        fixture.wait_for_renewal("job", 0).await;
-        let rest = fixture.wait_for_grant("job").await.ttl_ms;
-        assert!(
-            (500_000..598_000).contains(&rest),
-            "the last TTL is {rest} ms"
-        );
-    }
+    fixture.wait_for_renewal("job", 0).await;
+    let rest = fixture.wait_for_grant("job").await.ttl_ms;
+    assert!(
+        (500_000..598_000).contains(&rest),
+        "the last TTL is {rest} ms"
+    );
 }
 
 async fn closing_in_an_outage_names_the_resource(Fixture { driver, .. }: &Fixture, proxy: &Proxy) {

@@ -27,7 +27,10 @@
 //! `effect`, true if the call can have had one, and `code`, if there is a gRPC status). The library's warnings go to
 //! standard error.
 //!
-//! With the argument `--memory`, the client belongs to a `MemoryCluster` with the issuer `fencepost`. These commands act
+//! With the argument `--events`, a listener prints `heard` {kind, resource, token, duration_ms, ttl_ms, node, error} with the id
+//! `listener`; `error` is true or false. With `--stuck-listener`, it throws at its first event, and never finishes the second.
+//!
+//! With the argument `--memory`, the client belongs to a `MemoryCluster` with the issuer `memory`. These commands act
 //! on this cluster, also after `close`:
 //!
 //! | `op` and fields | `event` and fields |
@@ -147,12 +150,28 @@ impl Driver {
             .count()
     }
 
-    /// Waits until a line on standard error contains `text`.
+    /// What the listener has heard so far.
+    pub(super) fn heard(&self) -> Vec<Value> {
+        let unread = &self.output.lock().unwrap().unread;
+        unread
+            .iter()
+            .filter(|event| event["event"] == "heard")
+            .cloned()
+            .collect()
+    }
+
+    /// The number of lines on standard error that contain `text`.
+    pub(super) fn warnings(&self, text: &str) -> usize {
+        let transcript = &self.output.lock().unwrap().transcript;
+        let lines = transcript.iter();
+        lines
+            .filter(|(_, line)| line.starts_with('!') && line.contains(text))
+            .count()
+    }
+
     pub(super) async fn wait_for_warning(&self, text: &str) {
         wait_until(&format!("a warning names {text}"), || {
-            let transcript = &self.output.lock().unwrap().transcript;
-            let mut lines = transcript.iter();
-            lines.any(|(_, line)| line.starts_with('!') && line.contains(text))
+            self.warnings(text) > 0
         })
         .await;
     }

@@ -153,6 +153,8 @@ impl Fixture {
 
 /// Where the locks are: in real nodes, or in the [memory](super::memory) of the driver.
 pub(super) trait Backend: Sized {
+    const ISSUER: &str;
+
     async fn inspect(fixture: &Fixture<Self>, resource: &str) -> InspectResponse;
     async fn occupy(fixture: &Fixture<Self>, resource: &str) -> u64;
     async fn vacate(fixture: &Fixture<Self>, resource: &str);
@@ -162,6 +164,8 @@ pub(super) trait Backend: Sized {
 }
 
 impl Backend for Cluster {
+    const ISSUER: &str = "fencepost";
+
     async fn inspect(fixture: &Fixture, resource: &str) -> InspectResponse {
         let inspect = async |node: &NodeClient| node.inspect(resource).await.ok();
         fixture

@@ -71,8 +71,8 @@ impl Language {
         self.name != PYTHON.name && !self.has_single_calls()
     }
 
-    /// Whether a hold can have a minimum and a maximum. In Rust, only `fencepost hold` has a minimum.
-    pub(super) fn has_hold_limits(self) -> bool {
+    /// Whether a hold can have a maximum. Rust programs use `tokio::time::timeout`.
+    pub(super) fn has_maximum_hold(self) -> bool {
         self.name != RUST.name
     }
 
@@ -84,7 +84,7 @@ impl Language {
             clean_command(path)
         } else {
             let mut command = rerun_test("languages::rust::basics");
-            command.arg("--quiet").env(BE_DRIVER, "1");
+            command.args(["--quiet", "--"]).env(BE_DRIVER, "1");
             command
         };
         command

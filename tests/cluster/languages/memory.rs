@@ -15,6 +15,9 @@ use super::{
     scheduled, several, slots,
 };
 
+/// The tokens of a real cluster start at the clock, in microseconds. This is the year 2023.
+const REAL_TOKEN_MIN: u64 = 1_700_000_000_000_000;
+
 pub(super) async fn in_memory(language: Language) {
     let mut command = language.command(&unused_address());
     let fixture = &Fixture {
@@ -26,7 +29,8 @@ pub(super) async fn in_memory(language: Language) {
     basics::without_a_network(fixture).await;
     several::without_a_network(fixture).await;
     slots::without_a_network(fixture).await;
-    scheduled::without_a_network(fixture).await;
+    scheduled::minimum(fixture).await;
+    scheduled::maximum(fixture).await;
     following::each_change_is_reported(fixture).await;
     basics::closing_withdraws_and_releases(fixture).await;
 }
@@ -36,7 +40,7 @@ async fn a_revocation_is_a_loss_immediately(fixture @ Fixture { driver, .. }: &F
     fixture.revoke("revoked").await;
     assert!(!driver.check("revoked").await);
     let second = fixture.occupy("revoked").await;
-    assert!(second > first);
+    assert!(first < second && second < REAL_TOKEN_MIN);
     driver.release_lost("revoked").await;
     assert_eq!(fixture.wait_for_token("revoked").await, second);
 }
@@ -54,6 +58,8 @@ impl Fixture<Memory> {
 }
 
 impl Backend for Memory {
+    const ISSUER: &str = "memory";
+
     async fn inspect(fixture: &Fixture<Self>, resource: &str) -> InspectResponse {
         let state = fixture.command("observe", resource, "inspected").await;
         let grant = state["holder"].as_str().map(|holder| Grant {

@@ -25,6 +25,7 @@ mod commands;
 mod contention;
 mod driver;
 mod endpoints;
+mod events;
 mod failover;
 mod fixture;
 mod following;
@@ -37,6 +38,7 @@ mod names;
 mod network;
 mod outage;
 mod programs;
+mod rotation;
 mod rust_driver;
 mod scheduled;
 mod security;
@@ -44,6 +46,7 @@ mod several;
 mod slot_marks;
 mod slots;
 mod streams;
+mod throttling;
 mod trials;
 mod wrong;
 
@@ -69,7 +72,8 @@ macro_rules! long_cases {
             endpoints::one_endpoint, endpoints::two_clusters,
             failover::failed_nodes, failover::many_leases_on_five_nodes,
             loss::lost_locks, network::bad_network, outage::all_nodes_down, security::tls_and_access,
-            several::several_resources, slot_marks::late_holder_of_a_slot, slots::semaphores
+            several::several_resources, slot_marks::late_holder_of_a_slot, slots::semaphores,
+            events::events, scheduled::scheduled_jobs, throttling::throttling
         }
         cases! {
             $language, #[ignore = "needs root for a name server, and the driver"],
@@ -85,7 +89,7 @@ macro_rules! package_cases {
         long_cases! { $language, #[$attribute] }
         cases! {
             $language, #[$attribute],
-            basics::basics, memory::in_memory, programs::example, programs::service, scheduled::scheduled_jobs
+            basics::basics, memory::in_memory, programs::example, programs::service
             $(, $file::$case)*
         }
     };

@@ -7,12 +7,15 @@ use std::{
     collections::{BTreeMap, HashMap},
     env,
     fmt::Display,
-    io, thread,
+    io,
+    sync::atomic::{AtomicBool, Ordering},
+    thread,
     time::{Duration, Instant},
 };
 
 use fencepost::{
-    Client, Error, ErrorKind, HeldLock, HoldError, Options, grant::Ttl, resource::ResourceName,
+    Client, Error, ErrorKind, Event, HeldLock, Hold, HoldAll, HoldError, HoldSlot, Options,
+    grant::Ttl, resource::ResourceName,
 };
 use futures_util::{
     StreamExt as _, TryStreamExt as _,
@@ -40,6 +43,7 @@ struct Command {
     prefix: String,
     ttl_ms: u64,
     wait_ms: u64,
+    at_least_ms: Option<u64>,
     duration_ms: u64,
     count: u32,
     holders: u32,
@@ -51,7 +55,7 @@ type Outcome<T = Value> = Result<T, Value>;
 
 pub(super) async fn run() {
     let endpoints = env::var("FENCEPOST_ENDPOINTS").unwrap();
-    let client = Client::connect(endpoints.split(','), Options::from_env()).unwrap();
+    let client = Client::connect(endpoints.split(','), options()).unwrap();
     let (sender, mut lines) = mpsc::unbounded_channel();
     thread::spawn(move || {
         io::stdin()
@@ -88,6 +92,35 @@ pub(super) async fn run() {
     drop(senders);
     tasks.join_all().await;
     client.finish().await;
+}
+
+fn options() -> Options {
+    let options = Options::from_env();
+    match env::args().next_back().as_deref() {
+        Some("--events") => options.listener(print_heard),
+        Some("--stuck-listener") => options.listener(|_| {
+            static HAS_PANICKED: AtomicBool = AtomicBool::new(false);
+            assert!(HAS_PANICKED.swap(true, Ordering::Relaxed), "on purpose");
+            loop {
+                thread::park();
+            }
+        }),
+        _ => options,
+    }
+}
+
+fn print_heard(event: Event) {
+    let heard = json!({
+        "event": "heard",
+        "kind": event.kind.as_str(),
+        "resource": event.resource.map(|resource| resource.as_str().to_owned()),
+        "token": event.token.map(|token| token.value().to_string()),
+        "duration_ms": event.duration.as_millis(),
+        "ttl_ms": event.ttl.as_millis(),
+        "node": event.node.map(|node| node.to_string()),
+        "error": event.error.is_some(),
+    });
+    print("listener", heard);
 }
 
 async fn execute(client: Client, command: Command, ops: UnboundedReceiver<String>) {
@@ -150,9 +183,12 @@ async fn acquire(client: &Client, command: &Command) -> Outcome<Vec<HeldLock>> {
         return Ok(locks);
     }
     let wait = Duration::from_millis(command.wait_ms);
+    let minimum = command.at_least_ms.map(Ttl::from_ms).transpose();
+    let minimum = minimum.map_err(|error| invalid("at_least", error))?;
     if command.op == "hold_all" {
         let resources = command.resources.iter().map(|resource| parse(resource));
         let hold = client.hold_all(&resources.collect::<Outcome<Vec<_>>>()?);
+        let hold = minimum.into_iter().fold(hold, HoldAll::at_least);
         let held = hold.ttl(ttl).wait(wait).await.map_err(not_held)?;
         let lease = |lock: &HeldLock| json!({"resource": lock.resource().as_str(), "token": lock.token().value().to_string()});
         let leases: Vec<_> = held.locks().iter().map(lease).collect();
@@ -161,10 +197,12 @@ async fn acquire(client: &Client, command: &Command) -> Outcome<Vec<HeldLock>> {
     }
     let resource = parse(&command.resource)?;
     let hold = client.hold(&resource).ttl(ttl);
+    let hold = minimum.into_iter().fold(hold, Hold::at_least);
     let lock = match command.op.as_str() {
         "elect" => hold.until_held().await.map_err(failed)?,
         "hold_slot" => {
             let hold = client.hold_slot(&resource, command.slots);
+            let hold = minimum.into_iter().fold(hold, HoldSlot::at_least);
             hold.ttl(ttl).wait(wait).await.map_err(not_held)?
         }
         _ => hold.wait(wait).await.map_err(not_held)?,

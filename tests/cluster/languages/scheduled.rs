@@ -17,16 +17,25 @@ const HOUR_MS: u64 = 3_600_000;
 
 pub(super) async fn scheduled_jobs(language: Language) {
     let fixture = &Fixture::with_nodes(language, 1).await;
-    without_a_network(fixture).await;
+    minimum(fixture).await;
+    if language.has_maximum_hold() {
+        maximum(fixture).await;
+    }
     the_lease_covers_the_minimum_from_the_start(fixture).await;
     closing_keeps_the_minimum(fixture).await;
 }
 
-pub(super) async fn without_a_network(fixture: &Fixture<impl Backend>) {
+pub(super) async fn minimum(fixture: &Fixture<impl Backend>) {
     bad_limits_name_their_field(&fixture.driver).await;
     a_late_scheduler_skips_a_short_job(fixture).await;
     the_next_period_finds_the_lock_free(fixture).await;
     a_job_that_did_not_start_keeps_nothing(fixture).await;
+}
+
+pub(super) async fn maximum(fixture @ Fixture { driver, .. }: &Fixture<impl Backend>) {
+    let below_the_minimum = json!({"at_least_ms": HOUR_MS, "at_most_ms": SECOND_MS});
+    let (id, _) = request(driver, "hold", below_the_minimum);
+    driver.expect_invalid(&id, "at_").await;
     a_hung_job_is_notified_and_then_loses_its_lock(fixture).await;
 }
 
@@ -55,16 +64,9 @@ async fn hold(driver: &Driver, op: &str, fields: Value) -> (String, Vec<String>)
 }
 
 async fn bad_limits_name_their_field(driver: &Driver) {
-    for (field, limits) in [
-        ("at_least", json!({"at_least_ms": 99})),
-        ("at_least", json!({"at_least_ms": 24 * HOUR_MS + 1})),
-        (
-            "at_",
-            json!({"at_least_ms": HOUR_MS, "at_most_ms": SECOND_MS}),
-        ),
-    ] {
-        let (id, _) = request(driver, "hold", limits);
-        driver.expect_invalid(&id, field).await;
+    for minimum in [99, 24 * HOUR_MS + 1] {
+        let (id, _) = request(driver, "hold", json!({"at_least_ms": minimum}));
+        driver.expect_invalid(&id, "at_least").await;
     }
 }
 

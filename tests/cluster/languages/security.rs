@@ -73,7 +73,7 @@ async fn acts_as(driver: &Driver, caller: &str) {
     }
 }
 
-async fn start_secured_node() -> Cluster {
+pub(super) async fn start_secured_node() -> Cluster {
     let mut cluster = Cluster::new(1).await;
     let dir = cluster.layout.dir().to_owned();
     let ip = cluster.layout.client_address(1).ip();
@@ -99,7 +99,7 @@ async fn start_secured_node() -> Cluster {
     cluster
 }
 
-fn run(dir: &Path, arguments: &str) -> String {
+pub(super) fn run(dir: &Path, arguments: &str) -> String {
     let arguments: Vec<_> = arguments.split(' ').collect();
     let output = fencepost(&arguments).current_dir(dir).output().unwrap();
     assert!(output.status.success(), "{output:?}");

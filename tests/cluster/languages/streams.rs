@@ -42,6 +42,7 @@ pub(super) async fn streams(language: Language) {
     a_cancelled_waiter_leaves_the_queue(&fixture, &proxy).await;
     a_waiter_on_a_cut_stream_keeps_its_position(&fixture, &proxy).await;
     a_lease_survives_a_stalled_stream(&fixture, &proxy).await;
+    a_busy_stream_ends_after_goaway(&fixture, &proxy).await;
 
     let streams = proxy.traffic().streams;
     proxy.set_policy(StreamPolicy::BufferResponses);
@@ -219,4 +220,20 @@ async fn a_lease_survives_a_stalled_stream(Fixture { driver, .. }: &Fixture, pro
         .await
     })
     .await;
+}
+
+async fn a_busy_stream_ends_after_goaway(Fixture { driver, .. }: &Fixture, proxy: &StreamProxy) {
+    let burst = use_stream(driver, proxy).await;
+    proxy.reload();
+    driver.expect(&burst, "cycled").await;
+    eventually("the old connection ends", TIMEOUT, async || {
+        let resource = unique("busy");
+        driver.hold(&resource, LONG).await;
+        driver.release_held(&resource).await;
+        sleep(BURST).await;
+        (proxy.traffic().draining == 0).then_some(())
+    })
+    .await;
+    let burst = use_stream(driver, proxy).await;
+    driver.expect(&burst, "cycled").await;
 }
