@@ -496,3 +496,17 @@ tests:
         eval_time: 24h
         exp_samples:
           - {labels: '{guard="g1"}', value: 1}
+
+  - name: FencepostLateRenewals
+    interval: 1m
+    input_series:
+      - {series: 'fencepost_client_late_renewals_total{job="shop",instance="a"}', values: 0x4 1x25}
+      - {series: 'fencepost_client_late_renewals_total{job="shop",instance="b"}', values: 3x30}
+    alert_rule_test:
+      - {alertname: FencepostLateRenewals, eval_time: 4m, exp_alerts: []}
+      - {alertname: FencepostLateRenewals, eval_time: 25m, exp_alerts: []}
+    promql_expr_test:
+      - expr: sum without (alertname, alertstate, severity) (ALERTS{alertname="FencepostLateRenewals",alertstate="firing"})
+        eval_time: 5m
+        exp_samples:
+          - {labels: '{job="shop",instance="a"}', value: 1}

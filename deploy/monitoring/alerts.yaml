@@ -258,3 +258,12 @@ groups:
         annotations:
           summary: "Guard {{ $labels.guard }} of {{ $labels.instance }} only observes."
           runbook_url: docs/monitoring.md#fencepostguardnotenforcing
+
+  - name: fencepost-clients
+    rules:
+      - alert: FencepostLateRenewals
+        expr: sum by (job, instance) (increase(fencepost_client_late_renewals_total[15m])) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} of {{ $labels.job }} renews leases too close to their end."
+          runbook_url: docs/monitoring.md#fencepostlaterenewals

@@ -9,6 +9,9 @@ const DASHBOARD: &str = "deploy/monitoring/dashboard.json";
 const TESTS: &str = ".ci/deploy/alerts-test.yaml";
 const PAGE: &str = "docs/monitoring.md";
 
+/// Has the metrics of clients.
+const LISTENER: &str = "tests/opentelemetry/main.rs";
+
 /// The label of a node's cluster, and the start of the names of recording rules.
 const CLUSTER_LABEL: &str = "fencepost_cluster";
 
@@ -17,7 +20,9 @@ fn unknown_metrics(tree: &Tree) -> Vec<String> {
     let exists = |name: &str| {
         let stems = ["", "_bucket", "_total"].map(|suffix| name.strip_suffix(suffix));
         let is_recorded = tree.text(RULES).contains(&format!("record: {name}\n"));
+        let instrument = name.trim_end_matches("_total").replace('_', ".");
         name == CLUSTER_LABEL
+            || tree.text(LISTENER).contains(&format!("\"{instrument}\""))
             || is_recorded
             || stems
                 .into_iter()

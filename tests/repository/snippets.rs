@@ -13,6 +13,7 @@ const GUIDES: [(&str, &str, &[&str]); 4] = [
             "examples/leader_election.rs",
             "examples/guarded_write.rs",
             "examples/blocking.rs",
+            "tests/opentelemetry/main.rs",
         ],
     ),
     (
