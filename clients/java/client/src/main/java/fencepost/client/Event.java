@@ -7,7 +7,7 @@ import java.util.Locale;
 public final class Event {
   /** What has happened. Each ACQUIRED is followed by one LOST or one RELEASED. */
   public enum Kind {
-    /** The caller has got a lease. The duration is its wait. */
+    /** A hold has got a lock, or one of its locks. The duration is its wait. */
     ACQUIRED,
     /** A hold has ended without the lock. The duration is its wait. */
     NOT_ACQUIRED,

@@ -4,7 +4,6 @@ import static java.util.concurrent.TimeUnit.MILLISECONDS;
 
 import fencepost.client.Event.Kind;
 import java.lang.System.Logger.Level;
-import java.util.List;
 import java.util.concurrent.BlockingQueue;
 import java.util.concurrent.LinkedBlockingQueue;
 
@@ -43,9 +42,9 @@ final class Events {
     add(new Event(kind, lease.resource(), lease.token(), nanos, lease.ttlMs, "", error));
   }
 
-  void notAcquired(List<String> resources, long nanos, Throwable outcome) {
-    Throwable error = outcome instanceof NotAcquiredException ? null : outcome;
-    resources.forEach(name -> add(new Event(Kind.NOT_ACQUIRED, name, 0, nanos, 0, "", error)));
+  void notAcquired(String resource, long nanos, Throwable outcome) {
+    Throwable error = outcome instanceof NotAcquiredException ? outcome.getCause() : outcome;
+    add(new Event(Kind.NOT_ACQUIRED, resource, 0, nanos, 0, "", error));
   }
 
   void nodeChanged(String address) {

@@ -89,11 +89,12 @@ public final class FencepostClient implements AutoCloseable {
       throws NotAcquiredException, InterruptedException {
     Sequencer.checkResource(resource);
     return acquire(
-        List.of(resource),
+        resource,
         options,
         isElection,
         hold -> {
           Lease lease = new Acquisition(hold, resource, options).run();
+          hold.emitAcquired(lease);
           // Counting from the request lets a TTL that equals the maximum do without renewals.
           hold.begin(List.of(lease), options, lease.renewedAt());
           return lease;
@@ -127,10 +128,7 @@ public final class FencepostClient implements AutoCloseable {
       throws NotAcquiredException, InterruptedException {
     SlotSearch.check(resource, slots);
     return acquire(
-        List.of(resource),
-        options,
-        false,
-        hold -> new SlotSearch(hold, resource, slots, options).run());
+        resource, options, false, hold -> new SlotSearch(hold, resource, slots, options).run());
   }
 
   /** Acquires the locks of several resources if all are free. */
@@ -156,7 +154,7 @@ public final class FencepostClient implements AutoCloseable {
       throws NotAcquiredException, InterruptedException {
     List<String> sorted = GroupAcquisition.sorted(resources);
     return acquire(
-        sorted, options, false, hold -> new GroupAcquisition(hold, sorted, options).run());
+        sorted.get(0), options, false, hold -> new GroupAcquisition(hold, sorted, options).run());
   }
 
   private interface Acquirer<T> {
@@ -167,30 +165,22 @@ public final class FencepostClient implements AutoCloseable {
    * Runs a hold under a new holder name, and reports its outcome. Closing the client waits for it.
    * An election starts again after the longest wait of the protocol, and after an outage.
    */
-  private <T> T acquire(
-      List<String> resources, HoldOptions options, boolean isElection, Acquirer<T> acquirer)
+  private <T> T acquire(String first, HoldOptions options, boolean isElection, Acquirer<T> acquirer)
       throws NotAcquiredException, InterruptedException {
     required("options", options).check();
-    Events events = transport.events;
-    long startNanos = events == null ? 0 : System.nanoTime();
+    long startNanos = transport.events == null ? 0 : System.nanoTime();
     while (true) {
-      var hold = new Hold(transport, keeper, cleanup, Identities.holder(holderStart));
+      var hold = new Hold(transport, keeper, cleanup, Identities.holder(holderStart), startNanos);
+      hold.wanted = first;
       acquiring.add(hold);
       try {
-        T result = acquirer.run(hold);
-        if (events != null) {
-          hold.emitAcquired(startNanos);
-        }
-        return result;
+        return acquirer.run(hold);
       } catch (NotAcquiredException | InterruptedException | RuntimeException | Error e) {
         hold.abandon(e);
-        if (isElection && isTemporary(e)) {
-          continue;
+        if (!isElection || !isTemporary(e)) {
+          hold.emitNotAcquired(e);
+          throw e;
         }
-        if (events != null) {
-          events.notAcquired(resources, System.nanoTime() - startNanos, e);
-        }
-        throw e;
       } finally {
         acquiring.remove(hold);
         hold.done.countDown();

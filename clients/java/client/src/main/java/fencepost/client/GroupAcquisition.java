@@ -96,8 +96,10 @@ final class GroupAcquisition {
   private Void acquireEach() throws NotAcquiredException, InterruptedException {
     Deadline waitEnd = Deadline.after(options.waitMs);
     for (String resource : resources) {
+      hold.wanted = resource;
       HoldOptions rest = options.withWait(Duration.ofMillis(waitEnd.remainingMs()));
       Lease lease = new Acquisition(hold, resource, rest).run();
+      hold.emitAcquired(lease);
       leases.add(lease);
       lease.onLost(loss -> task.cancel(true));
     }

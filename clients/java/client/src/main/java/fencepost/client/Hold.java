@@ -14,11 +14,18 @@ final class Hold {
   private final List<Lease> leases = new CopyOnWriteArrayList<>();
   private final List<CleanupJob> jobs = new CopyOnWriteArrayList<>();
 
-  Hold(Transport transport, LeaseKeeper keeper, Cleanup cleanup, String holder) {
+  /** When the caller began to wait. It is 0 without a listener. */
+  private final long startNanos;
+
+  /** The resource or the semaphore that the hold is acquiring, or null if it has all. */
+  volatile String wanted;
+
+  Hold(Transport transport, LeaseKeeper keeper, Cleanup cleanup, String holder, long startNanos) {
     this.transport = transport;
     this.keeper = keeper;
     this.cleanup = cleanup;
     this.holder = holder;
+    this.startNanos = startNanos;
   }
 
   /** Has the keeper renew a lease. */
@@ -53,9 +60,17 @@ final class Hold {
     }
   }
 
-  /** Tells the listener of the caller's leases. A queue lock is no longer among them. */
-  void emitAcquired(long startNanos) {
-    leases.forEach(lease -> lease.emitAcquired(startNanos));
+  void emitAcquired(Lease lease) {
+    wanted = null;
+    if (transport.events != null) {
+      lease.emitAcquired(startNanos);
+    }
+  }
+
+  void emitNotAcquired(Throwable outcome) {
+    if (transport.events != null && wanted != null) {
+      transport.events.notAcquired(wanted, System.nanoTime() - startNanos, outcome);
+    }
   }
 
   /** Releases all leases after a failure, and waits briefly for the cleanup. */

@@ -74,6 +74,7 @@ final class SlotSearch {
     Lease lease = slot.orElseThrow(() -> NotAcquiredException.noSlot(name));
     try {
       lease.check();
+      hold.emitAcquired(lease);
       hold.begin(List.of(lease), options, transport.now());
       return lease;
     } catch (LeaseLostException loss) {

@@ -47,7 +47,7 @@ class CredentialsTest {
   @BeforeAll
   static void makeCertificates(@TempDir Path shared) throws Exception {
     first = Files.readString(SelfSigned.write(shared.resolve("first"), "127.0.0.1"));
-    second = Files.readString(SelfSigned.write(shared.resolve("second"), "second"));
+    second = Files.readString(SelfSigned.write(shared.resolve("second"), "other.test"));
     rsa = Files.readString(SelfSigned.write(shared.resolve("rsa"), "rsa", "RSA"));
   }
 
@@ -186,7 +186,7 @@ class CredentialsTest {
       eventually(() -> Collections.disjoint(old, cluster.connections));
       cluster.script =
           call ->
-              caller().equals("CN=second Bearer " + TOKEN)
+              caller().equals("CN=other.test Bearer " + TOKEN)
                   ? null
                   : FakeCluster.error(Status.UNAUTHENTICATED, Map.of());
       cluster.advanceMinutes(25);

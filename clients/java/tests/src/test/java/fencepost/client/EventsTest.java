@@ -14,7 +14,6 @@ import fencepost.guard.InvalidArgumentException;
 import fencepost.v1.IssuerOuterClass.AcquireRequest;
 import io.grpc.Status;
 import java.time.Duration;
-import java.util.Collections;
 import java.util.List;
 import java.util.concurrent.BlockingQueue;
 import java.util.concurrent.Callable;
@@ -117,10 +116,13 @@ class EventsTest {
     client.holdAll(List.of("b", "a"), HOUR).close();
     memory.occupy("b");
     assertThrows(NotAcquiredException.class, () -> client.holdAll(List.of("b", "a")));
-    for (String kind : List.of("acquired", "released", "not_acquired")) {
+    for (String kind : List.of("acquired", "released")) {
       next(kind, "a");
       next(kind, "b");
     }
+    next("acquired", "a");
+    next("released", "a");
+    next("not_acquired", "b");
     assertNoMore(client);
   }
 
@@ -192,8 +194,9 @@ class EventsTest {
     var warnings = new Warnings(new Threads(Thread::new));
     var events = new Events(heard::add, warnings);
     try (var log = new Log("fencepost.client")) {
-      events.notAcquired(Collections.nCopies(Events.QUEUE_MAX, "kept"), 0, null);
-      events.notAcquired(List.of("dropped", "dropped"), 0, null);
+      for (int i = 0; i < Events.QUEUE_MAX + 2; i++) {
+        events.notAcquired(i < Events.QUEUE_MAX ? "kept" : "dropped", 0, null);
+      }
       warnings.flush();
       assertEquals(1, log.count("new events are dropped"));
     }

@@ -91,7 +91,7 @@ class OptionsTest {
     assertEquals(List.of("host:1"), options.endpoints);
     assertInvalid("endpoints", () -> FencepostClient.create(options));
 
-    Path pem = SelfSigned.write(directory.resolve("pem"), "host");
+    Path pem = SelfSigned.write(directory.resolve("pem"), "other.test");
     Files.writeString(pem, Files.readString(pem).replace("-----BEGIN", "\uFEFF-----BEGIN"));
     FencepostClient.create(options.ca(pem).certificate(pem, pem)).close();
 
@@ -125,7 +125,7 @@ class OptionsTest {
     String damaged = "-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----";
     options.ca(Files.writeString(directory.resolve("ca"), damaged));
     assertInvalid("ca", () -> FencepostClient.create(options));
-    options.ca(SelfSigned.write(directory.resolve("valid"), "ca.test"));
+    options.ca(SelfSigned.write(directory.resolve("valid"), "other.test"));
     assertEquals(
         "Bearer secret",
         new Credentials(options)

@@ -9,10 +9,15 @@ import java.nio.file.Files;
 import java.nio.file.Path;
 import java.security.KeyStore;
 import java.util.Base64;
+import java.util.HashMap;
+import java.util.Map;
 
 /** Makes certificates with the JDK's keytool. */
 final class SelfSigned {
   private static final String PASSWORD = "password";
+
+  /** Each run of keytool takes about a second. */
+  private static final Map<String, String> MADE = new HashMap<>();
 
   private SelfSigned() {}
 
@@ -22,6 +27,14 @@ final class SelfSigned {
   }
 
   static Path write(Path file, String name, String algorithm) throws Exception {
+    String id = name + " " + algorithm;
+    if (!MADE.containsKey(id)) {
+      MADE.put(id, make(file, name, algorithm));
+    }
+    return Files.writeString(file, MADE.get(id));
+  }
+
+  private static String make(Path file, String name, String algorithm) throws Exception {
     var keytool =
         new ProcessBuilder(
             Path.of(System.getProperty("java.home"), "bin", "keytool").toString(),
@@ -39,10 +52,8 @@ final class SelfSigned {
             file.toString());
     assertEquals(0, keytool.start().waitFor());
     var store = KeyStore.getInstance(file.toFile(), PASSWORD.toCharArray());
-    return Files.writeString(
-        file,
-        pem("CERTIFICATE", store.getCertificate("mykey").getEncoded())
-            + pem("PRIVATE KEY", store.getKey("mykey", PASSWORD.toCharArray()).getEncoded()));
+    return pem("CERTIFICATE", store.getCertificate("mykey").getEncoded())
+        + pem("PRIVATE KEY", store.getKey("mykey", PASSWORD.toCharArray()).getEncoded());
   }
 
   /** Returns the credentials of a node that requires one of the trusted certificates. */
