@@ -243,6 +243,7 @@ export class Client {
       await (waits ? locks.releaseWithin(FAILED_WAIT_MS, signal) : void locks.releaseAll());
       throw error;
     }
+    locks.reportAcquired();
     locks.startWork();
 
     const end = async () => {

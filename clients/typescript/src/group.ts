@@ -46,6 +46,7 @@ export async function acquireAll(
     for (const resource of resources) {
       const grant = await locks.acquire(resource, Math.max(0, waitEnd - nowMs()), waiting.signal);
       grants.push(grant);
+      locks.reportAcquired();
       onAbort(grant.signal, () => {
         waiting.abort(lostBeforeUse(grant));
         ended.abort(grant.signal.reason);

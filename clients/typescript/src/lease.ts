@@ -49,7 +49,7 @@ export class Grant {
   onEnd?: () => void;
   #end?: { why: string; cause: unknown };
   #controller?: AbortController;
-  /** Set once the caller has the lease, if the client has a listener. */
+  /** Set from the event "acquired" on. The queue lock of a semaphore has no events. */
   #reporting?: { events: EventQueue; since: Instant };
 
   constructor(
@@ -116,7 +116,11 @@ export class Grant {
     this.renewalError = undefined;
   }
 
-  /** Reports that the caller has got this lease, and then all that happens to it. */
+  get isReported(): boolean {
+    return this.#reporting !== undefined;
+  }
+
+  /** Reports this lease as acquired, and then all that happens to it. */
   reportTo(events: EventQueue, waitedMs: number): void {
     this.#reporting = { events, since: new Instant() };
     this.#report("acquired", waitedMs);

@@ -73,17 +73,26 @@ export class Locks {
     return [...this.#locks.values()].some(({ acquisition }) => acquisition.remains().some((key) => "token" in key));
   }
 
+  /** Starts the events of the leases that have none yet. */
+  reportAcquired(): void {
+    const { events } = this.session;
+    if (!events) return;
+    for (const { grant } of this.#locks.values()) {
+      if (grant && !grant.isReported) grant.reportTo(events, nowMs() - this.#begunAt);
+    }
+  }
+
+  /** Reports the one of `resources` at which the hold has stopped. */
   reportNotAcquired(resources: string | string[], error: unknown): void {
     const { events } = this.session;
     if (!events) return;
-    const fields = { durationMs: nowMs() - this.#begunAt, ttlMs: this.times.ttlMs, error };
-    for (const resource of [resources].flat()) events.add("not_acquired", { resource, ...fields });
+    const resource = [resources].flat().find((name) => !this.#locks.get(name)?.grant?.isReported);
+    const durationMs = nowMs() - this.#begunAt;
+    if (resource) events.add("not_acquired", { resource, durationMs, ttlMs: this.times.ttlMs, error });
   }
 
-  /** Starts the events of the leases, and the minimum and the maximum hold. */
+  /** Starts the minimum and the maximum hold. */
   startWork(): void {
-    const { events } = this.session;
-    if (events) for (const { grant } of this.#locks.values()) grant?.reportTo(events, nowMs() - this.#begunAt);
     const { atLeastMs, atMostMs } = this.times;
     if (atLeastMs) this.#keepUntil = nowMs() + atLeastMs;
     if (!atMostMs) return;

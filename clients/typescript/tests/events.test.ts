@@ -68,9 +68,9 @@ test("a hold without the lock has an error only if it has failed or was cancelle
   cluster.occupy("b");
   await assert.rejects(client.acquire("b", { ttlMs: 0 }), invalid("ttlMs"));
   await assert.rejects(client.acquire("b", { signal: {} as never }), invalid("signal"));
-  await assert.rejects(client.acquireAll(["a", "b"]));
+  await assert.rejects(client.acquireAll(["a", "b", "c"]));
   await assert.rejects(client.acquire("b", { signal: AbortSignal.abort() }));
-  await expect("not_acquired a", "not_acquired b", "not_acquired b AbortError");
+  await expect("acquired a", "not_acquired b", "released a", "not_acquired b AbortError");
 });
 
 test("a semaphore reports neither its queue lock nor its tries", async () => {
