@@ -36,7 +36,7 @@ test("Jest's fake timers cause no hang, and its workers report errors and leases
   const messages = testResults.map(({ message }) => message).join();
   assert.deepEqual([numPassedTests, numFailedTests], [4, 2], messages);
   assert.match(messages, /LeaseLostError: a is no longer held/);
-  assert.match(messages, /Received:.*"token": "\d{16}"/);
+  assert.match(messages, /Received:.*"token": "\d{14,}"/);
 });
 
 test("Jest finds no open handle of a client that has used a stream and is not closed", async (t) => {

@@ -115,8 +115,20 @@ const services = {
   ],
 };
 
-for (const [index, [name, [create, listen]]] of Object.entries(services).entries()) {
-  test(`the service for ${name} admits only the newest token of its row`, async (t) => {
+const [forFastify, forExpress] = examples("Guard a service");
+const routes = [
+  ["for Fastify admits only the newest token of its row", services.Fastify, forFastify, ["204\n409\n403\n", 6]],
+  ["for Express admits only the newest token of its row", services.Express, forExpress, ["204\n409\n403\n", 6]],
+  [
+    "that observes refuses only the stale token",
+    services.Express,
+    examples("Observe first")[0],
+    ["204\n409\n204\n", 7],
+  ],
+] as const;
+
+for (const [behaviour, [create, listen], route, expected] of routes) {
+  test(`the service ${behaviour}`, async (t) => {
     const { url, balance } = await database(t, "postgres");
     const imports = `import { fenced } from "fencepost/guard/pg"; import { fencingHeaders } from "fencepost/guard";`;
     const requests = `const { issuer } = await client.hold("ready", (lease) => lease);
@@ -125,16 +137,7 @@ for (const [index, [name, [create, listen]]] of Object.entries(services).entries
       const request = { method: "PUT", headers: { ...fence, "content-type": "application/json" }, body: '{"balance":' + token + "}" };
       console.log(String((await fetch("http://127.0.0.1:" + server.address().port + "/accounts/" + id, request)).status));
     }`;
-    const statuses = await runModule(
-      url,
-      CLIENT,
-      PG,
-      imports,
-      create,
-      examples("Guard a service")[index],
-      listen,
-      requests,
-    );
-    assert.deepEqual([statuses, await balance()], ["204\n409\n403\n", 6]);
+    const statuses = await runModule(url, CLIENT, PG, imports, create, route, listen, requests);
+    assert.deepEqual([statuses, await balance()], expected);
   });
 }

@@ -1,0 +1,53 @@
+import assert from "node:assert/strict";
+import { mkdirSync, readFileSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
+import { test } from "node:test";
+import { setTimeout } from "node:timers/promises";
+
+import { metrics } from "@opentelemetry/api";
+import { MeterProvider, MetricReader } from "@opentelemetry/sdk-metrics";
+
+import { here, startNode } from "./support.mjs";
+
+const TTL_MS = 3_000_000;
+
+/** Runs the example, and returns its client. */
+async function runExample() {
+  const readme = readFileSync(join(process.env.PACKAGE_SOURCE, "README.md"), "utf8");
+  const [, example] = /^## Events and metrics$.*?^```js\n(.*?)^```/ms.exec(readme);
+  mkdirSync(here("build"), { recursive: true });
+  writeFileSync(here("build/metrics.mjs"), `import { Client } from "fencepost"; ${example} export { client };`);
+  return (await import("./build/metrics.mjs")).client;
+}
+
+test("the README's listener records durations and late renewals", { timeout: 120_000 }, async (t) => {
+  Object.assign(process.env, await startNode(t));
+  const reader = new MetricReader();
+  metrics.setGlobalMeterProvider(new MeterProvider({ readers: [reader] }));
+  const collect = async (name) => {
+    const { scopeMetrics } = (await reader.collect()).resourceMetrics;
+    return scopeMetrics[0]?.metrics.find(({ descriptor }) => descriptor.name === `fencepost.client.${name}`);
+  };
+  const durationsOf = async (event) =>
+    (await collect("event.duration"))?.dataPoints.find(({ attributes }) => attributes.event === event);
+  const { now } = Date;
+  let offsetMs = 0;
+  t.mock.method(Date, "now", () => now() + offsetMs);
+
+  const client = await runExample();
+  t.after(() => client.close());
+  await client.hold("a", { ttlMs: TTL_MS }, async () => {
+    // A step of the wall clock makes a renewal due. Only the second one is late.
+    for (const [index, share] of [0.4, 0.8].entries()) {
+      offsetMs += share * TTL_MS;
+      while ((await durationsOf("renewed"))?.value.count !== index + 1)
+        await setTimeout(20, undefined, { signal: t.signal });
+      assert.equal((await collect("late.renewals")).dataPoints[0].value, index);
+    }
+  });
+  const { attributes, value } = await durationsOf("renewed");
+  assert.deepEqual(attributes, { event: "renewed" });
+  assert.deepEqual(value.buckets, { boundaries: [0.01, 0.1, 1, 10, 100, 1000], counts: [0, 0, 0, 0, 0, 1, 1] });
+  assert.equal((await durationsOf("acquired")).value.count, 1);
+  assert.equal((await collect("event.duration")).descriptor.unit, "s");
+});
