@@ -1,6 +1,6 @@
 //! Access tokens, certificates and CAs change while clients run. The test mostly waits, so all languages share it.
 
-use std::{fs, path::Path, time::Duration};
+use std::{fs, path::Path, process::Command, time::Duration};
 
 use fencepost_testing::{
     binary::fencepost,
@@ -38,7 +38,7 @@ const CALLERS: [(&str, &[(&str, &str)]); 2] = [
 ];
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-#[ignore = "needs the drivers of all languages, and a minute"]
+#[ignore = "needs the drivers of all languages, openssl, and a minute"]
 async fn leases_waits_and_watches_survive_new_credentials() {
     let mut cluster = start_secured_node().await;
     let dir = &cluster.layout.dir().to_owned();
@@ -78,6 +78,7 @@ async fn leases_waits_and_watches_survive_new_credentials() {
         driver.hold(&unique(resource), LONG).await;
     }
 
+    give_both_cas_one_name(dir);
     let cas = read("ca.pem") + &read("other/ca.pem");
     write("clients-ca.pem", &cas);
     sleep(TTL).await;
@@ -123,6 +124,18 @@ async fn start_clients(cluster: &Cluster) -> Vec<(Driver, String)> {
         .await;
     }
     clients
+}
+
+/// As with cert-manager, only the key of the new CA differs.
+fn give_both_cas_one_name(dir: &Path) {
+    let script = r#"name=$(openssl x509 -in ca.pem -noout -subject -nameopt compat)
+        openssl req -x509 -key other/ca-key.pem -subj "${name#subject=}" -out other/ca.pem"#;
+    let output = Command::new("sh")
+        .args(["-ec", script])
+        .current_dir(dir)
+        .output()
+        .unwrap();
+    assert!(output.status.success(), "{output:?}");
 }
 
 fn is_refused(dir: &Path, cluster: &Cluster, token: &str) -> bool {

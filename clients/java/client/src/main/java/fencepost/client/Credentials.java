@@ -112,7 +112,7 @@ final class Credentials {
   private static ChannelCredentials tls(List<CredentialFile> files) {
     var builder = TlsChannelCredentials.newBuilder();
     try {
-      builder.trustManager(Pem.select(files.get(0), Pem.CERTIFICATE));
+      builder.trustManager(Pem.trustManagers(files.get(0)));
       if (files.size() > 1) {
         builder.keyManager(
             Pem.select(files.get(1), Pem.CERTIFICATE), Pem.select(files.get(2), Pem.KEY));
@@ -125,8 +125,7 @@ final class Credentials {
       NetworkChannels.parse(tls);
     } catch (RuntimeException e) {
       // gRPC does not say which file it refuses.
-      throw new InvalidArgumentException(
-          "ca", "or the certificate or key is damaged: " + e.getMessage());
+      throw new InvalidArgumentException("certificate", "or its key is damaged: " + e.getMessage());
     }
     return tls;
   }

@@ -4,9 +4,11 @@ import static java.nio.charset.StandardCharsets.UTF_8;
 
 import fencepost.guard.InvalidArgumentException;
 import java.io.ByteArrayInputStream;
+import java.io.IOException;
 import java.io.InputStream;
 import java.security.GeneralSecurityException;
 import java.security.KeyFactory;
+import java.security.KeyStore;
 import java.security.PrivateKey;
 import java.security.PublicKey;
 import java.security.Signature;
@@ -18,6 +20,8 @@ import java.util.List;
 import java.util.regex.MatchResult;
 import java.util.regex.Pattern;
 import java.util.stream.Collectors;
+import javax.net.ssl.TrustManager;
+import javax.net.ssl.TrustManagerFactory;
 
 /** Reads PEM files, and checks what gRPC would notice only in a handshake. */
 final class Pem {
@@ -40,6 +44,23 @@ final class Pem {
             .map(block -> block.group() + "\n")
             .collect(Collectors.joining());
     return new ByteArrayInputStream(text.getBytes(UTF_8));
+  }
+
+  /** Trusts each CA. gRPC would keep only one for each name, but a successor can have the same. */
+  static TrustManager[] trustManagers(CredentialFile file) {
+    try {
+      var store = KeyStore.getInstance(KeyStore.getDefaultType());
+      store.load(null, null);
+      var parser = CertificateFactory.getInstance("X.509");
+      for (var ca : parser.generateCertificates(select(file, CERTIFICATE))) {
+        store.setCertificateEntry("ca-" + store.size(), ca);
+      }
+      var factory = TrustManagerFactory.getInstance(TrustManagerFactory.getDefaultAlgorithm());
+      factory.init(store);
+      return factory.getTrustManagers();
+    } catch (GeneralSecurityException | IOException e) {
+      throw new InvalidArgumentException(file.field(), "is damaged: " + e.getMessage());
+    }
   }
 
   private static List<MatchResult> blocks(CredentialFile file, String label) {
