@@ -86,28 +86,24 @@ func (r *reporter) answered(n, before *node) {
 	}
 }
 
-// reportOutcome reports, at most once, how the acquisition has ended.
-func (h *hold) reportOutcome(resources []string, err error) {
-	c := h.client
-	if _, isInvalid := err.(*InvalidError); c.events == nil || h.reported || isInvalid {
+// reportOutcome reports, at most once, how the acquisition of the awaited resource has ended.
+func (h *hold) reportOutcome(err error) {
+	c, resource := h.client, h.awaited
+	if _, isInvalid := err.(*InvalidError); c.events == nil || resource == "" || isInvalid {
 		return
 	}
-	h.reported = true
+	h.awaited = ""
 	if err == nil {
-		for _, lease := range h.leases {
-			lease.reportAcquired(h.beganAt)
-		}
+		h.leases[len(h.leases)-1].reportAcquired(h.beganAt)
 		return
 	}
 	if errors.Is(err, ErrNotAcquired) {
 		err = nil
 	}
-	for _, resource := range resources {
-		c.events.report(Event{Kind: EventNotAcquired, Resource: resource, Duration: c.now() - h.beganAt, Error: err})
-	}
+	c.events.report(Event{Kind: EventNotAcquired, Resource: resource, Duration: c.now() - h.beganAt, Error: err})
 }
 
-// reportAcquired starts the events of a lease. One that the caller never gets has none.
+// reportAcquired starts the events of a lease. The queue lock of a semaphore has none.
 func (l *Lease) reportAcquired(beganAt time.Duration) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -75,7 +75,7 @@ func TestNotAcquiredNamesWhatTheCallerAskedFor(t *testing.T) {
 		ctx, cancel := context.WithCancel(f.Context())
 		cancel()
 		f.wantError(f.Hold(ctx, "r", f.mustNotRun), context.Canceled)
-	}, "not_acquired a 0s", "not_acquired b 0s", "not_acquired s 2s", "not_acquired r 0s!")
+	}, "acquired a 0s", "not_acquired b 0s", "released a 0s", "not_acquired s 2s", "not_acquired r 0s!")
 }
 
 func TestSlotsAndGroupsHaveEventsForEachLease(t *testing.T) {

@@ -60,15 +60,17 @@ func (c *Client) HoldAll(ctx context.Context, resources []string, work func(cont
 	if err := cmp.Or(checkResources(resources), h.apply(options), checkWork(work)); err != nil {
 		return err
 	}
-	return h.run(ctx, resources, func(inner context.Context) (err error) {
+	return h.run(ctx, resources[0], func(inner context.Context) (err error) {
 		inner, cancel := context.WithCancel(inner)
 		defer cancel()
 		defer context.AfterFunc(h.held, cancel)()
 		waitEnd := time.Now().Add(h.wait)
 		for _, resource := range resources {
+			h.awaited = resource
 			if err = h.acquire(inner, resource, max(time.Until(waitEnd), 0)); err != nil {
 				break
 			}
+			h.reportOutcome(nil)
 		}
 		return cmp.Or(h.checkAcquired(ctx), err)
 	}, func() error { return work(h.held, &Group{h.leases}) })

@@ -25,7 +25,7 @@ func (c *Client) Lock(ctx context.Context, resource string, options ...Option) (
 	if err := cmp.Or(checkResource(resource), h.apply(options)); err != nil {
 		return nil, err
 	}
-	err := h.lock(ctx, context.WithoutCancel(ctx), []string{resource}, func(ctx context.Context) error { return h.acquire(ctx, resource, h.wait) })
+	err := h.lock(ctx, context.WithoutCancel(ctx), resource, func(ctx context.Context) error { return h.acquire(ctx, resource, h.wait) })
 	if err != nil {
 		return nil, err
 	}

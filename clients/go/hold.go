@@ -22,7 +22,7 @@ func (c *Client) Hold(ctx context.Context, resource string, work func(context.Co
 	if err := cmp.Or(checkResource(resource), h.apply(options), checkWork(work)); err != nil {
 		return err
 	}
-	return h.run(ctx, []string{resource}, func(ctx context.Context) error { return h.acquire(ctx, resource, h.wait) }, h.withLease(work))
+	return h.run(ctx, resource, func(ctx context.Context) error { return h.acquire(ctx, resource, h.wait) }, h.withLease(work))
 }
 
 // Lead runs work as the elected leader, for one term. It is [Client.Hold] with a wait that has no
@@ -33,7 +33,7 @@ func (c *Client) Lead(ctx context.Context, resource string, work func(context.Co
 	if err := cmp.Or(checkResource(resource), h.apply(options), checkWork(work)); err != nil {
 		return err
 	}
-	return h.run(ctx, []string{resource}, func(ctx context.Context) error { return h.campaign(ctx, resource) }, h.withLease(work))
+	return h.run(ctx, resource, func(ctx context.Context) error { return h.campaign(ctx, resource) }, h.withLease(work))
 }
 
 func checkWork[T any](work func(context.Context, T) error) error {
@@ -55,8 +55,8 @@ type hold struct {
 	abandoned []*cleanup
 	grace     time.Duration
 	// These are set only with a listener.
-	beganAt  time.Duration
-	reported bool
+	beganAt time.Duration
+	awaited string // the resource whose outcome is reported next, or empty
 }
 
 func (c *Client) newHold() *hold {
@@ -68,8 +68,8 @@ func (h *hold) withLease(work func(context.Context, *Lease) error) func() error 
 }
 
 // run calls work between lock and unlock. It also unlocks after a panic or runtime.Goexit.
-func (h *hold) run(ctx context.Context, resources []string, acquire func(context.Context) error, work func() error) (err error) {
-	if err := h.lock(ctx, ctx, resources, acquire); err != nil {
+func (h *hold) run(ctx context.Context, resource string, acquire func(context.Context) error, work func() error) (err error) {
+	if err := h.lock(ctx, ctx, resource, acquire); err != nil {
 		return err
 	}
 	defer func() { err = holdError(err, h.unlock(ctx)) }()
@@ -77,16 +77,16 @@ func (h *hold) run(ctx context.Context, resources []string, acquire func(context
 }
 
 // lock calls acquire, which adds the leases. After a success, the minimum and the maximum count,
-// and the caller must unlock. The context of the work derives from parent. The resources are
-// those that the caller has named.
-func (h *hold) lock(ctx, parent context.Context, resources []string, acquire func(context.Context) error) error {
+// and the caller must unlock. The context of the work derives from parent. The resource is
+// the first that the caller has named.
+func (h *hold) lock(ctx, parent context.Context, resource string, acquire func(context.Context) error) error {
 	c := h.client
 	h.held, h.notify = context.WithCancelCause(parent)
 	if c.events != nil {
-		h.beganAt = c.now()
+		h.beganAt, h.awaited = c.now(), resource
 	}
 	err := c.operate(ctx, func(inner context.Context) (err error) {
-		defer func() { h.reportOutcome(resources, callerError(ctx, err)) }() // Close waits for the event.
+		defer func() { h.reportOutcome(callerError(ctx, err)) }() // Close waits for the event.
 		if err := cmp.Or(acquire(inner), c.checkCancelled(ctx)); err != nil {
 			return err
 		}
@@ -100,7 +100,7 @@ func (h *hold) lock(ctx, parent context.Context, resources []string, acquire fun
 		return nil
 	})
 	if err != nil {
-		h.reportOutcome(resources, err) // The operation may not have started.
+		h.reportOutcome(err) // The operation may not have started.
 		for _, lease := range h.leases {
 			lease.finish()
 			h.abandon(lease.release(), cleanupGrace)

@@ -38,7 +38,7 @@ func (c *Client) HoldSlot(ctx context.Context, resource string, slots int, work 
 		return err
 	}
 	search := &slotSearch{hold: h, name: resource, slots: slots}
-	return h.run(ctx, []string{resource}, func(inner context.Context) error {
+	return h.run(ctx, resource, func(inner context.Context) error {
 		return cmp.Or(search.find(inner), h.checkAcquired(ctx))
 	}, h.withLease(work))
 }
