@@ -3,14 +3,17 @@ package fencepost.spring;
 import fencepost.client.FencepostClient;
 import java.time.Duration;
 import java.util.List;
+import java.util.Optional;
 import java.util.concurrent.Executor;
 import org.springframework.boot.context.properties.bind.Binder;
 import org.springframework.boot.task.SimpleAsyncTaskSchedulerCustomizer;
+import org.springframework.boot.task.ThreadPoolTaskSchedulerCustomizer;
 import org.springframework.context.ApplicationListener;
 import org.springframework.context.ConfigurableApplicationContext;
 import org.springframework.context.event.ContextClosedEvent;
 import org.springframework.scheduling.TaskScheduler;
 import org.springframework.scheduling.concurrent.SimpleAsyncTaskScheduler;
+import org.springframework.scheduling.concurrent.ThreadPoolTaskScheduler;
 
 /**
  * Lets tasks end before a client closes and releases their locks.
@@ -20,7 +23,11 @@ import org.springframework.scheduling.concurrent.SimpleAsyncTaskScheduler;
  * only when it is destroyed, and Spring does not know that its tasks need a client.
  */
 final class ShutdownOrder
-    implements ApplicationListener<ContextClosedEvent>, SimpleAsyncTaskSchedulerCustomizer {
+    implements ApplicationListener<ContextClosedEvent>,
+        SimpleAsyncTaskSchedulerCustomizer,
+        ThreadPoolTaskSchedulerCustomizer {
+  private static final String AWAIT = "spring.task.scheduling.shutdown.await-termination";
+
   /** Spring Boot's default. */
   private static final Duration PHASE_TIMEOUT = Duration.ofSeconds(30);
 
@@ -53,15 +60,31 @@ final class ShutdownOrder
   /** By default, the scheduler for virtual threads would not wait for cron and fixed-rate jobs. */
   @Override
   public void customize(SimpleAsyncTaskScheduler scheduler) {
-    Binder settings = Binder.get(context.getEnvironment());
-    if (!settings
-        .bind("spring.task.scheduling.shutdown.await-termination", Boolean.class)
-        .isBound()) {
-      Duration timeout =
-          settings
-              .bind("spring.lifecycle.timeout-per-shutdown-phase", Duration.class)
-              .orElse(PHASE_TIMEOUT);
-      scheduler.setTaskTerminationTimeout(timeout.toMillis());
+    missingWait().ifPresent(wait -> scheduler.setTaskTerminationTimeout(wait.toMillis()));
+  }
+
+  /** With {@code await-termination} but no period, this scheduler would not wait at all. */
+  @Override
+  public void customize(ThreadPoolTaskScheduler scheduler) {
+    if (settings().bind(AWAIT, Boolean.class).orElse(false)) {
+      missingWait().ifPresent(wait -> scheduler.setAwaitTerminationMillis(wait.toMillis()));
     }
+  }
+
+  /** Returns how long to wait for jobs, unless the application has set this or turned it off. */
+  private Optional<Duration> missingWait() {
+    Binder settings = settings();
+    boolean hasPeriod = settings.bind(AWAIT + "-period", Duration.class).isBound();
+    if (settings.bind(AWAIT, Boolean.class).map(awaits -> !awaits || hasPeriod).orElse(false)) {
+      return Optional.empty();
+    }
+    return Optional.of(
+        settings
+            .bind("spring.lifecycle.timeout-per-shutdown-phase", Duration.class)
+            .orElse(PHASE_TIMEOUT));
+  }
+
+  private Binder settings() {
+    return Binder.get(context.getEnvironment());
   }
 }
