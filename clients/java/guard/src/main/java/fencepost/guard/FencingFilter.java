@@ -150,8 +150,8 @@ public final class FencingFilter implements Filter {
     Throwable refusal = refusalIn(request, required("error", error)).orElse(null);
     if (refusal instanceof StaleTokenException stale) {
       refuse(response, stale);
-    } else if (refusal instanceof ForeignTokenException) {
-      reject(response, SC_FORBIDDEN, FOREIGN_ISSUER);
+    } else if (refusal instanceof ForeignTokenException foreign) {
+      reject(response, SC_FORBIDDEN, FOREIGN_ISSUER + foreign.advice());
     } else if (refusal != null) {
       reject(response, SC_BAD_REQUEST, Sequencer.ISSUER_HEADER + " is missing");
     }

@@ -16,4 +16,9 @@ public final class ForeignTokenException extends RuntimeException {
                 .formatted(presentedIssuer, expectedIssuer)
             + ("memory".equals(expectedIssuer) ? TEST_MARK_ADVICE : ""));
   }
+
+  /** Returns how to recover, or an empty text. It needs no escapes in JSON. */
+  String advice() {
+    return getMessage().endsWith(TEST_MARK_ADVICE) ? TEST_MARK_ADVICE : "";
+  }
 }

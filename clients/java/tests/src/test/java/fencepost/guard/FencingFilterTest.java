@@ -166,6 +166,7 @@ class FencingFilterTest {
     assertEquals(403, response.statusCode());
     assertEquals(
         "{\"error\":\"foreign fencing token: it is from another issuer\"}", response.body());
+    assertTrue(sendTo("/test-mark", "PUT", "").body().contains("if a test has left this mark"));
   }
 
   @Test
@@ -288,6 +289,7 @@ class FencingFilterTest {
         case "/forward" -> request.getRequestDispatcher(next).forward(request, response);
         case "/async" -> request.startAsync().dispatch(next);
         case "/foreign" -> throw new ServletException(new ForeignTokenException("prod", "\""));
+        case "/test-mark" -> throw new ForeignTokenException("prod", "memory");
         case "/unavailable" -> response.sendError(503);
         case "/started" -> {
           request.startAsync().setTimeout(0);
