@@ -19,9 +19,6 @@ type Middleware struct {
 	// Resource returns the resource that a request addresses, which the token must be for. If it is nil,
 	// the handler must choose what it writes by [Sequencer.Resource].
 	Resource func(*http.Request) string
-	// Observe turns refusals into reports, for a rollout. It gets each request that Wrap would refuse,
-	// with the message of that refusal. The handler then runs without a token, even if Observe panics.
-	Observe func(result Result, r *http.Request, message string)
 }
 
 // A Result says why [Middleware] would refuse a request.
@@ -45,7 +42,14 @@ func FromContext(ctx context.Context) (s Sequencer, ok bool) {
 
 // Wrap responds with 400 to missing, repeated or malformed headers, and with 403 to a token of
 // another issuer or resource. GET, HEAD, OPTIONS and TRACE need no token. See also [Middleware.Observe].
-func (m Middleware) Wrap(next http.Handler) http.Handler {
+func (m Middleware) Wrap(next http.Handler) http.Handler { return m.Observe(next, nil) }
+
+// An Observer gets a request that [Middleware.Wrap] would refuse, with the message of that refusal.
+type Observer func(result Result, r *http.Request, message string)
+
+// Observe is [Middleware.Wrap] for a rollout: it turns refusals into reports. The handler then runs
+// without a token, even if the observer panics. With a nil observer, it refuses.
+func (m Middleware) Observe(next http.Handler, observer Observer) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if isSafe(r.Method) && len(headerValues(r.Header, tokenHeader)) == 0 {
 			next.ServeHTTP(w, r)
@@ -54,8 +58,8 @@ func (m Middleware) Wrap(next http.Handler) http.Handler {
 		switch s, result, message := m.read(r); {
 		case result == "":
 			next.ServeHTTP(w, r.WithContext(context.WithValue(r.Context(), sequencerKey{}, s)))
-		case m.Observe != nil:
-			m.report(result, r, message)
+		case observer != nil:
+			observer.report(result, r, message)
 			// This also hides a token that an outer middleware has accepted.
 			next.ServeHTTP(w, r.WithContext(context.WithValue(r.Context(), sequencerKey{}, nil)))
 		case result == ResultForeign:
@@ -82,13 +86,13 @@ func (m Middleware) read(r *http.Request) (_ Sequencer, _ Result, message string
 	return s, "", ""
 }
 
-func (m Middleware) report(result Result, r *http.Request, message string) {
+func (o Observer) report(result Result, r *http.Request, message string) {
 	defer func() {
 		if value := recover(); value != nil {
-			slog.ErrorContext(r.Context(), "guard: Observe has panicked", "method", r.Method, "path", r.URL.Path, "panic", value)
+			slog.ErrorContext(r.Context(), "guard: the observer has panicked", "method", r.Method, "path", r.URL.Path, "panic", value)
 		}
 	}()
-	m.Observe(result, r, message)
+	o(result, r, message)
 }
 
 func isSafe(method string) bool {

@@ -15,7 +15,9 @@ import (
 )
 
 // serve returns the response, and what the handler saw if it ran.
-func serve(m Middleware, method string, header http.Header, result error) (w *httptest.ResponseRecorder, seen *Sequencer) {
+func serve(m interface {
+	Wrap(http.Handler) http.Handler
+}, method string, header http.Header, result error) (w *httptest.ResponseRecorder, seen *Sequencer) {
 	w, r := httptest.NewRecorder(), httptest.NewRequest(method, "/", nil)
 	r.Header = header
 	m.Wrap(HandlerFunc(func(_ http.ResponseWriter, r *http.Request) error {
@@ -129,6 +131,13 @@ func TestErrorsBecomeResponses(t *testing.T) {
 	}
 }
 
+type observed struct {
+	Middleware
+	observer Observer
+}
+
+func (o observed) Wrap(next http.Handler) http.Handler { return o.Observe(next, o.observer) }
+
 func TestObservedRequestsPassWithoutAToken(t *testing.T) {
 	enforcing := Middleware{Issuer: "prod", Resource: func(*http.Request) string { return "r" }}
 	for want, headers := range map[Result][]http.Header{
@@ -137,8 +146,8 @@ func TestObservedRequestsPassWithoutAToken(t *testing.T) {
 		"foreign": {Sequencer{"test", "r", 5}.Header(), Sequencer{"prod", "s", 5}.Header()},
 	} {
 		for _, header := range headers {
-			observing, got := enforcing, ""
-			observing.Observe = func(result Result, r *http.Request, message string) {
+			observing, got := observed{Middleware: enforcing}, ""
+			observing.observer = func(result Result, r *http.Request, message string) {
 				got += fmt.Sprintf("%s %s {\"error\":%q}\n", result, r.Method, message)
 			}
 			refusal, _ := serve(enforcing, "PUT", header, nil)
@@ -150,7 +159,7 @@ func TestObservedRequestsPassWithoutAToken(t *testing.T) {
 }
 
 func TestObservingLeavesTokensAndReadsAlone(t *testing.T) {
-	m := Middleware{Observe: func(result Result, _ *http.Request, _ string) { t.Errorf("reported as %s", result) }}
+	m := observed{observer: func(result Result, _ *http.Request, _ string) { t.Errorf("reported as %s", result) }}
 	serve(m, "GET", nil, nil)
 	if w, seen := serve(m, "PUT", validToken.Header(), &StaleError{5, 6}); w.Code != 409 || *seen != validToken {
 		t.Errorf("got %d, and the handler saw %v", w.Code, seen)
@@ -161,7 +170,7 @@ func TestPanicOfObserveIsOnlyLogged(t *testing.T) {
 	var out strings.Builder
 	defer log.SetOutput(log.Writer())
 	log.SetOutput(&out)
-	m := Middleware{Observe: func(Result, *http.Request, string) { panic("bug") }}
+	m := observed{observer: func(Result, *http.Request, string) { panic("bug") }}
 	if _, seen := serve(m, "PUT", nil, nil); seen == nil || !strings.Contains(out.String(), "panic=bug") {
 		t.Errorf("the handler saw %v, and the log is %q", seen, &out)
 	}
