@@ -15,6 +15,7 @@ fn connect(node: &FakeNode) -> Client {
     let bounds = vec![0.01, 0.1, 1.0, 10.0, 100.0, 1000.0];
     let events = events.with_unit("s").with_boundaries(bounds).build();
     let late = meter.u64_counter("fencepost.client.late.renewals").build();
+    late.add(0, &[]); // The alert needs a first value.
     let options = Options::from_env().listener(move |event| {
         let kind = opentelemetry::KeyValue::new("event", event.kind.as_str());
         events.record(event.duration.as_secs_f64(), &[kind]);

@@ -20,6 +20,7 @@ def test_listener_of_the_readme_records_metrics(endpoint, monkeypatch):
         (scope,) = reader.get_metrics_data().resource_metrics[0].scope_metrics
         return {each.name: each for each in scope.metrics}[f"fencepost.client.{name}"]
 
+    assert metric("late.renewals").data.data_points[0].value == 0
     for left, late in [(19, 0), (9, 1)]:
         names["record"](Event(kind="renewed", duration=left, ttl=30))
         assert [point.value for point in metric("late.renewals").data.data_points] == [late]

@@ -14,12 +14,11 @@ func Instrument(ctx context.Context, meter metric.Meter, config *fencepost.Confi
 	durations, _ := meter.Float64Histogram("fencepost.client.event.duration", metric.WithUnit("s"),
 		metric.WithExplicitBucketBoundaries(0.01, 0.1, 1, 10, 100, 1000))
 	late, _ := meter.Int64Counter("fencepost.client.late.renewals")
+	late.Add(ctx, 0) // The alert needs a first value.
 	config.Listener = func(e fencepost.Event) {
 		durations.Record(ctx, e.Duration.Seconds(), metric.WithAttributes(attribute.String("event", string(e.Kind))))
 		if e.Kind == fencepost.EventRenewed && e.Duration < e.TTL/3 {
 			late.Add(ctx, 1)
-		} else if e.Kind == fencepost.EventRenewed {
-			late.Add(ctx, 0) // An alert needs the series before its first increase.
 		}
 	}
 }
