@@ -12,7 +12,7 @@ import { warn } from "./warning.js";
 
 export const READ_INTERVAL_MS = 5000;
 /** Two reads that follow each other more closely would not show that a writer has finished. */
-const READ_GAP_MS = 500;
+const READ_GAP_MS = 250;
 
 export interface Credentials {
   tls?: SecureContext;
@@ -59,20 +59,20 @@ export class CredentialsReloader {
     this.#cancelTimer = reloadLater(new WeakRef(this));
   }
 
-  /** Starts the next read now, unless one has just run. */
+  /** Starts the next read now, unless one has just run. Another follows soon, to confirm a change. */
   reloadEarly(): void {
-    if (nowMs() - this.#readAt >= READ_GAP_MS) void this.reload();
+    if (nowMs() - this.#readAt >= READ_GAP_MS) void this.reload(READ_GAP_MS);
   }
 
   /** Reads the files once, and schedules the next read. It never rejects. */
-  async reload(): Promise<void> {
+  async reload(nextMs = READ_INTERVAL_MS): Promise<void> {
     if (!this.#tls) return;
     this.#cancelTimer?.();
     this.#readAt = Infinity;
     const changes = await Promise.all([this.#tls.reload(), this.#token?.reload()]);
     if (this.#closed) return;
     this.#readAt = nowMs();
-    this.#cancelTimer = reloadLater(new WeakRef(this));
+    this.#cancelTimer = reloadLater(new WeakRef(this), nextMs);
     if (!changes.includes(true)) return;
     this.current = { tls: this.#tls.value, accessToken: this.#token?.value };
     this.onChange(this.current);
@@ -85,8 +85,8 @@ export class CredentialsReloader {
 }
 
 /** The reference is weak, so that the reads end with a client that was dropped without `close`. */
-function reloadLater(reloader: WeakRef<CredentialsReloader>): () => void {
-  return after(READ_INTERVAL_MS, () => void reloader.deref()?.reload(), true);
+function reloadLater(reloader: WeakRef<CredentialsReloader>, delayMs = READ_INTERVAL_MS): () => void {
+  return after(delayMs, () => void reloader.deref()?.reload(), true);
 }
 
 /** Files that are replaced together. */

@@ -42,7 +42,7 @@ function reloading(t: TestContext) {
     for (let n = 0; n < times; n++) await reloader.reload();
     return reloader.current;
   };
-  return { files, read, initial: reloader.current, warnings: collectWarnings(t) };
+  return { files, read, reloader, initial: reloader.current, warnings: collectWarnings(t) };
 }
 
 test("a change counts when two reads in a row agree, also behind a new link", async (t) => {
@@ -55,6 +55,13 @@ test("a change counts when two reads in a row agree, also behind a new link", as
   assert.equal(await read(1), initial);
   assert.notEqual((await read(1)).tls, initial.tls);
   assert.deepEqual(warnings, []);
+});
+
+test("an early read is confirmed without waiting for the interval", async (t) => {
+  const { files, reloader } = reloading(t);
+  writeFileSync(files.accessTokenFile, NEW_TOKEN);
+  reloader.reloadEarly();
+  await until(() => reloader.current.accessToken === NEW_TOKEN);
 });
 
 const ecKey = generateKeyPairSync("ec", { namedCurve: "P-256" }).privateKey.export({ type: "pkcs8", format: "pem" });
