@@ -5,6 +5,7 @@ import re
 import ssl
 import sys
 import tempfile
+import threading
 from contextlib import ExitStack
 from pathlib import Path
 
@@ -13,6 +14,15 @@ from ._errors import InvalidArgumentError
 _BEGIN = b"-----BEGIN"
 _BLOCK = re.compile(rb"-----BEGIN ([^-]+)-----[^-]*-----END \1-----")
 
+# A fork waits for a check. Otherwise the child could inherit a locked mutex of OpenSSL.
+_checking = threading.RLock()
+if hasattr(os, "register_at_fork"):
+    os.register_at_fork(
+        before=_checking.acquire,
+        after_in_parent=_checking.release,
+        after_in_child=_checking.release,
+    )
+
 
 def check_blocks(field: str, data: bytes) -> None:
     rest = _BLOCK.sub(b"", data)
@@ -20,16 +30,17 @@ def check_blocks(field: str, data: bytes) -> None:
     if _BEGIN in rest or (last_line and _BEGIN.startswith(last_line)):
         raise InvalidArgumentError(field, "the file has an unfinished PEM block")
     if field != "key":
-        context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
         try:
-            context.load_verify_locations(cadata=data.decode("ascii", "ignore"))
+            with _checking:
+                context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+                context.load_verify_locations(cadata=data.decode("ascii", "ignore"))
         except ssl.SSLError:
             raise InvalidArgumentError(field, "the file has a damaged certificate") from None
 
 
 def check_pair(cert: bytes, key: bytes) -> None:
-    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-    with ExitStack() as stack:
+    with _checking, ExitStack() as stack:
+        context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
         try:
             context.load_cert_chain(_as_file(cert, stack), _as_file(key, stack), password="")
         except ssl.SSLError as error:
