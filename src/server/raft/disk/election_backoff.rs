@@ -9,6 +9,8 @@
 
 use std::time::{Duration, Instant};
 
+use super::STUCK_AFTER;
+
 /// The backoff, in times of one vote: for the voters, for the winner, and for writes that were queued before theirs.
 const BACKOFF_VOTES: u32 = 3;
 
@@ -33,7 +35,8 @@ impl ElectionBackoff {
     pub(super) fn on_vote_saved(&mut self, took: Duration, sync: Duration, now: Instant) {
         // A disk that hung once and works again needs no backoff.
         let usual = self.previous_vote.max(sync * SYNCS_PER_VOTE);
-        self.previous_vote = took;
+        // It can also hang twice in a row, and the length of a hang says nothing about its speed.
+        self.previous_vote = took.min(STUCK_AFTER);
         self.until = end_of_backoff(took.min(usual), now);
     }
 
@@ -76,6 +79,7 @@ mod tests {
         assert_eq!(backoff_after(&[(1_000, 500)]), 3_000);
         assert_eq!(backoff_after(&[(1_000, 500), (4, 2)]), 0);
         assert_eq!(backoff_after(&[(4, 2), (60_000, 2)]), 0);
+        assert_eq!(backoff_after(&[(9_000, 2), (19_000, 2)]), 9_000);
         // Only the database is slow.
         assert_eq!(backoff_after(&[(400, 2), (400, 2)]), 1_200);
         assert_eq!(backoff_after(&[(60_000, 30_000)]), 15_000);
