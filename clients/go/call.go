@@ -22,15 +22,15 @@ const (
 type response interface{ GetHeader() *pb.ResponseHeader }
 
 // A sendFunc makes one attempt of a call.
-type sendFunc func(context.Context, *channel) (response, error)
+type sendFunc func(context.Context, *connection) (response, error)
 
 type callOptions struct {
-	method   string
-	deadline *time.Time       // for all attempts together, or nil; the limiter postpones it
-	timeout  time.Duration    // for each of the first attempts; 0 means attemptTimeout
-	waits    bool             // an attempt stays open, and the timeout applies to its probes
-	retry    func(error) bool // nil means isRetryable
-	limiter  *limiter         // nil for renewals
+	method    string
+	deadline  *time.Time       // for all attempts together, or nil; the call limit postpones it
+	timeout   time.Duration    // for each of the first attempts; 0 means attemptTimeout
+	waits     bool             // an attempt stays open, and the timeout applies to its probes
+	retry     func(error) bool // nil means isRetryable
+	callLimit *callLimit       // nil for renewals
 }
 
 func deadlineIn(duration time.Duration) *time.Time { return pointerTo(time.Now().Add(duration)) }
@@ -83,7 +83,7 @@ type attempts struct {
 	options callOptions
 	backoff backoff
 	node    *node // nil before the first attempt
-	urgent  bool  // a waiter may have a position, which it must not lose in the limiter
+	urgent  bool  // a waiter may have a position, which it must not lose in the call limit
 	wasCut  bool  // the last attempt failed only because its stream ended or its credentials were old
 }
 
@@ -105,15 +105,15 @@ func (a *attempts) next(ctx context.Context, send sendFunc) (result response, er
 	if err := c.cluster.verify(ctx, a.options.timeLeft(), max(a.backoff.timeout, attemptTimeout)); err != nil {
 		return nil, err
 	}
-	if limiter := a.options.limiter; limiter != nil && !a.urgent {
-		if err := limiter.enter(ctx, a.options.deadline); err != nil {
+	if permits := a.options.callLimit; permits != nil && !a.urgent {
+		if err := permits.enter(ctx, a.options.deadline); err != nil {
 			return nil, err
 		}
 		if a.options.waits {
-			leave := limiter.leaveSoon()
+			leave := permits.leaveSoon()
 			defer func() { leave(err == nil) }()
 		} else {
-			defer func() { limiter.leave(err == nil) }()
+			defer func() { permits.leave(err == nil) }()
 		}
 	}
 	var reported *node
@@ -145,15 +145,15 @@ func (a *attempts) send(ctx context.Context, send sendFunc) (response, error) {
 		ctx, cancel = context.WithTimeout(ctx, limit)
 		defer cancel()
 	}
-	ch, err := a.node.use(ctx, timeout)
+	conn, err := a.node.use(ctx, timeout)
 	if err != nil {
 		return nil, err
 	}
-	defer ch.done()
+	defer conn.done()
 	if a.options.waits {
-		return ch.sendProbed(ctx, timeout, send)
+		return conn.sendProbed(ctx, timeout, send)
 	}
-	return send(ctx, ch)
+	return send(ctx, conn)
 }
 
 // failed chooses the next node, and returns the pause before the next attempt.

@@ -25,8 +25,8 @@ const (
 	cancelGrace = 250 * time.Millisecond
 )
 
-// A cleanup frees a resource: it withdraws a request, or it ends a grant.
-type cleanup struct {
+// A cleanupJob frees a resource: it withdraws a request, or it ends a grant.
+type cleanupJob struct {
 	resource, holder string
 	withdrawal       *pb.WithdrawRequest // used while the token is unknown
 	token            uint64
@@ -36,46 +36,46 @@ type cleanup struct {
 	addedAt, giveUpAt time.Time
 	done              chan struct{}
 
-	// The cleaner's mutex guards these until done is closed.
+	// The cleanup's mutex guards these until done is closed.
 	ended   *pb.Ended // how the grant had already ended, if it had
 	failure error     // of the last attempt
 	warned  bool
 }
 
-func (job *cleanup) send(ctx context.Context, ch *channel, now clock) (response, error) {
+func (job *cleanupJob) send(ctx context.Context, conn *connection, now clock) (response, error) {
 	switch {
 	case job.token == 0:
-		return ch.Withdraw(ctx, job.withdrawal)
+		return conn.Withdraw(ctx, job.withdrawal)
 	case job.keepUntil != 0 && now() < job.keepUntil:
 		item := &pb.RenewItem{Resource: job.resource, Holder: job.holder, Token: job.token, TtlMs: toMillis(max(job.keepUntil-now(), minTTL))}
-		return ch.Renew(ctx, &pb.RenewRequest{Items: []*pb.RenewItem{item}})
+		return conn.Renew(ctx, &pb.RenewRequest{Items: []*pb.RenewItem{item}})
 	}
 	request := &pb.ReleaseRequest{Resource: job.resource, Holder: job.holder, Token: job.token}
 	if !job.triedRelease {
 		job.triedRelease = true
-		if result, sent, err := ch.pipeline.try(ctx, &pb.PipelineRequest{Operation: &pb.PipelineRequest_Release{Release: request}}); sent {
+		if result, sent, err := conn.pipeline.try(ctx, &pb.PipelineRequest{Operation: &pb.PipelineRequest_Release{Release: request}}); sent {
 			return result.GetRelease(), err
 		}
 	}
-	return ch.Release(ctx, request)
+	return conn.Release(ctx, request)
 }
 
-// A cleaner sends all cleanup of a client, which outlives the callers.
+// cleanup sends all cleanup jobs of a client, which outlive the callers.
 //
-// Each cleanup gets one attempt of its own. Those that fail join a queue and take turns, so an
+// Each job gets one attempt of its own. Those that fail join a queue and take turns, so an
 // outage costs one call at a time. When the cluster answers one, all others get an attempt again.
-type cleaner struct {
-	client  *Client
-	limiter *limiter // not that of other calls, so that a release passes a burst of requests
+type cleanup struct {
+	client    *Client
+	callLimit *callLimit // not that of other calls, so that a release passes a burst of requests
 
 	mu                 sync.Mutex
-	unfinished         map[*cleanup]struct{}
-	queue              []*cleanup
+	unfinished         map[*cleanupJob]struct{}
+	queue              []*cleanupJob
 	retrying, watching bool
 }
 
 // add registers a cleanup that is useful for this long. The caller must then start or attempt it.
-func (q *cleaner) add(job *cleanup, useful time.Duration) *cleanup {
+func (q *cleanup) add(job *cleanupJob, useful time.Duration) *cleanupJob {
 	job.addedAt, job.done = time.Now(), make(chan struct{})
 	job.giveUpAt = job.addedAt.Add(max(useful, q.client.timeout))
 	q.mu.Lock()
@@ -84,11 +84,11 @@ func (q *cleaner) add(job *cleanup, useful time.Duration) *cleanup {
 	return job
 }
 
-func (q *cleaner) start(job *cleanup) { go q.attempt(q.client.router.open, job, attemptTimeout) }
+func (q *cleanup) start(job *cleanupJob) { go q.attempt(q.client.router.open, job, attemptTimeout) }
 
 // attempt gives a cleanup its own attempt. If ctx ends first, it starts again in the background.
-func (q *cleaner) attempt(ctx context.Context, job *cleanup, timeout time.Duration) {
-	a := q.client.newAttempts(callOptions{timeout: timeout, limiter: q.limiter})
+func (q *cleanup) attempt(ctx context.Context, job *cleanupJob, timeout time.Duration) {
+	a := q.client.newAttempts(callOptions{timeout: timeout, callLimit: q.callLimit})
 	switch err := q.send(ctx, &a, job); {
 	case err == nil || q.client.router.open.Err() != nil:
 	case ctx.Err() != nil:
@@ -100,10 +100,10 @@ func (q *cleaner) attempt(ctx context.Context, job *cleanup, timeout time.Durati
 }
 
 // send finishes the cleanup, or returns a temporary error.
-func (q *cleaner) send(ctx context.Context, a *attempts, job *cleanup) error {
+func (q *cleanup) send(ctx context.Context, a *attempts, job *cleanupJob) error {
 	a.options.deadline = deadlineIn(max(q.client.timeout, a.backoff.timeout))
-	result, err := a.next(ctx, func(ctx context.Context, ch *channel) (response, error) {
-		return job.send(ctx, ch, q.client.now)
+	result, err := a.next(ctx, func(ctx context.Context, conn *connection) (response, error) {
+		return job.send(ctx, conn, q.client.now)
 	})
 	var ended *pb.Ended
 	switch result := result.(type) {
@@ -132,12 +132,12 @@ func (q *cleaner) send(ctx context.Context, a *attempts, job *cleanup) error {
 	return nil
 }
 
-func (q *cleaner) isUnfinishedLocked(job *cleanup) bool {
+func (q *cleanup) isUnfinishedLocked(job *cleanupJob) bool {
 	_, found := q.unfinished[job]
 	return found
 }
 
-func (q *cleaner) finishLocked(job *cleanup, ended *pb.Ended) {
+func (q *cleanup) finishLocked(job *cleanupJob, ended *pb.Ended) {
 	if q.isUnfinishedLocked(job) {
 		delete(q.unfinished, job)
 		job.ended = ended
@@ -145,7 +145,7 @@ func (q *cleaner) finishLocked(job *cleanup, ended *pb.Ended) {
 	}
 }
 
-func (q *cleaner) giveUpLocked(job *cleanup, reason string) {
+func (q *cleanup) giveUpLocked(job *cleanupJob, reason string) {
 	if q.isUnfinishedLocked(job) {
 		job.warned = true
 		q.client.log.warn("gave up freeing a resource; it may stay locked until its lease expires",
@@ -154,7 +154,7 @@ func (q *cleaner) giveUpLocked(job *cleanup, reason string) {
 	}
 }
 
-func (q *cleaner) enqueue(job *cleanup, failure error) {
+func (q *cleanup) enqueue(job *cleanupJob, failure error) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	if !q.isUnfinishedLocked(job) {
@@ -162,8 +162,8 @@ func (q *cleaner) enqueue(job *cleanup, failure error) {
 	}
 	job.failure = failure
 	if q.queue = append(q.queue, job); len(q.queue) > maxFailedCleanups {
-		first := slices.MinFunc(q.queue, func(a, b *cleanup) int { return a.giveUpAt.Compare(b.giveUpAt) })
-		q.queue = slices.DeleteFunc(q.queue, func(job *cleanup) bool { return job == first })
+		first := slices.MinFunc(q.queue, func(a, b *cleanupJob) int { return a.giveUpAt.Compare(b.giveUpAt) })
+		q.queue = slices.DeleteFunc(q.queue, func(job *cleanupJob) bool { return job == first })
 		q.giveUpLocked(first, "too many are pending")
 	}
 	if !q.retrying {
@@ -177,9 +177,9 @@ func (q *cleaner) enqueue(job *cleanup, failure error) {
 }
 
 // retry runs until the queue is empty.
-func (q *cleaner) retry() {
+func (q *cleanup) retry() {
 	open := q.client.router.open
-	a := q.client.newAttempts(callOptions{limiter: q.limiter})
+	a := q.client.newAttempts(callOptions{callLimit: q.callLimit})
 	for pause := minPause; ; {
 		sleep(open, pause)
 		q.mu.Lock()
@@ -208,11 +208,11 @@ func (q *cleaner) retry() {
 }
 
 // watch gives up what is too old, and warns about one cleanup. It repeats while any has failed.
-func (q *cleaner) watch() {
+func (q *cleanup) watch() {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	q.watching = false
-	var overdue *cleanup
+	var overdue *cleanupJob
 	for job := range q.unfinished {
 		switch {
 		case job.failure == nil:
@@ -225,7 +225,7 @@ func (q *cleaner) watch() {
 			}
 		}
 	}
-	q.queue = slices.DeleteFunc(q.queue, func(job *cleanup) bool { return !q.isUnfinishedLocked(job) })
+	q.queue = slices.DeleteFunc(q.queue, func(job *cleanupJob) bool { return !q.isUnfinishedLocked(job) })
 	if overdue != nil {
 		q.warnLocked(overdue)
 	}
@@ -234,11 +234,11 @@ func (q *cleaner) watch() {
 	}
 }
 
-func (q *cleaner) needsWarningLocked(job *cleanup) bool {
+func (q *cleanup) needsWarningLocked(job *cleanupJob) bool {
 	return q.isUnfinishedLocked(job) && !job.warned && time.Since(job.addedAt) >= q.client.timeout
 }
 
-func (q *cleaner) warnLocked(job *cleanup) {
+func (q *cleanup) warnLocked(job *cleanupJob) {
 	job.warned = true
 	q.client.log.warn("cannot free a resource; retrying in the background",
 		"resource", job.resource, "pending", len(q.unfinished), "error", cmp.Or(job.failure, errNoAnswer))
@@ -246,7 +246,7 @@ func (q *cleaner) warnLocked(job *cleanup) {
 
 // wait waits for a caller's cleanup until end. The program may exit next, so it then logs the
 // warnings that are due, and waits for the handler.
-func (q *cleaner) wait(ctx context.Context, jobs []*cleanup, end time.Time) {
+func (q *cleanup) wait(ctx context.Context, jobs []*cleanupJob, end time.Time) {
 	for _, job := range jobs {
 		await(ctx, job.done, time.Until(end))
 	}
@@ -265,7 +265,7 @@ func (q *cleaner) wait(ctx context.Context, jobs []*cleanup, end time.Time) {
 }
 
 // close waits until each cleanup is one timeout old, and then gives up the rest.
-func (q *cleaner) close() {
+func (q *cleanup) close() {
 	q.mu.Lock()
 	jobs := slices.Collect(maps.Keys(q.unfinished))
 	q.mu.Unlock()

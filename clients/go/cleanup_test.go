@@ -113,7 +113,7 @@ func TestCleanupWithoutACallerWarnsOnceASecond(t *testing.T) {
 	logged := recordLog(t)
 	simulate(t, on("Release", outage(0, time.Hour)), func(f *fake) {
 		for i := range 50 {
-			f.cleaner.start(f.cleaner.add(&cleanup{resource: strconv.Itoa(i), token: 1}, time.Hour))
+			f.cleanup.start(f.cleanup.add(&cleanupJob{resource: strconv.Itoa(i), token: 1}, time.Hour))
 		}
 		time.Sleep(20 * time.Second)
 		between(f, logged("cannot free", "resource="), 9, 11)
@@ -253,8 +253,8 @@ func TestFullQueueGivesUpTheCleanupThatEndsFirst(t *testing.T) {
 	logged := recordLog(t)
 	simulate(t, on("Release", outage(0, time.Hour)), func(f *fake) {
 		for i := range maxFailedCleanups + 1 {
-			job := &cleanup{resource: strconv.Itoa(i), token: 1}
-			f.cleaner.enqueue(f.cleaner.add(job, time.Minute+time.Duration(i-5).Abs()), errNoAnswer)
+			job := &cleanupJob{resource: strconv.Itoa(i), token: 1}
+			f.cleanup.enqueue(f.cleanup.add(job, time.Minute+time.Duration(i-5).Abs()), errNoAnswer)
 		}
 		synctest.Wait()
 		equal(f, logged("gave up"), 1)

@@ -29,12 +29,12 @@ type Client struct {
 	timeout      time.Duration
 	holderPrefix string
 	router       *router
-	cluster      *cluster
-	limiter      *limiter
+	cluster      *knownCluster
+	callLimit    *callLimit
 	renewer      *renewer
-	cleaner      *cleaner
+	cleanup      *cleanup
 	credentials  *ownedCredentials
-	events       *reporter // nil without a listener
+	events       *eventQueue // nil without a listener
 	log          *logger
 	inBubble     bool // the client belongs to a bubble of testing/synctest
 
@@ -79,21 +79,21 @@ func newClient(config Config, env environment) (*Client, error) {
 		timeout:      config.Timeout,
 		holderPrefix: fmt.Sprintf("%.*s:", maxHolderPrefix, config.Holder),
 		router:       &router{connect: grpcConnector(env.dial, credentials), singleCalls: config.SingleCalls, epoch: time.Now()},
-		limiter:      newLimiter(),
+		callLimit:    newCallLimit(),
 		credentials:  credentials.own(),
 		log:          &logger{},
 		inBubble:     isInBubble(),
 	}
 	if config.Listener != nil {
-		c.events = newReporter(config.Listener, c.log)
+		c.events = newEventQueue(config.Listener, c.log)
 	}
 	if env.memory != nil {
 		c.router.connect = func(string, string, func()) (transport, error) { return memoryTransport{env.memory}, nil }
 	}
 	c.open, c.close = context.WithCancel(context.Background())
 	c.renewer = &renewer{client: c, leases: map[*Lease]bool{}, wakeAt: never}
-	c.cleaner = &cleaner{client: c, limiter: newLimiter(), unfinished: map[*cleanup]struct{}{}}
-	c.cluster = &cluster{
+	c.cleanup = &cleanup{client: c, callLimit: newCallLimit(), unfinished: map[*cleanupJob]struct{}{}}
+	c.cluster = &knownCluster{
 		router:     c.router,
 		pinned:     config.ClusterID,
 		onReplaced: func() { c.renewer.loseAll(errors.New("the cluster was replaced by a new one")) },
@@ -125,7 +125,7 @@ func (c *Client) Close() error {
 	for _, lease := range c.renewer.loseAll(ErrClosed) {
 		lease.release()
 	}
-	c.cleaner.close()
+	c.cleanup.close()
 	c.router.close()
 	if c.events != nil {
 		c.events.queue.flush(context.Background())
@@ -200,9 +200,9 @@ func (c *Client) Inspect(ctx context.Context, resource string) (state LockState,
 }
 
 func (c *Client) inspect(ctx context.Context, resource string, options callOptions) (*pb.InspectResponse, error) {
-	options.method, options.limiter = "Inspect", c.limiter
-	result, err := c.call(ctx, options, func(ctx context.Context, ch *channel) (response, error) {
-		return ch.Inspect(ctx, &pb.InspectRequest{Resource: resource})
+	options.method, options.callLimit = "Inspect", c.callLimit
+	result, err := c.call(ctx, options, func(ctx context.Context, conn *connection) (response, error) {
+		return conn.Inspect(ctx, &pb.InspectRequest{Resource: resource})
 	})
 	state, _ := result.(*pb.InspectResponse)
 	c.cluster.observeToken(state.GetGrant().GetToken().GetValue())

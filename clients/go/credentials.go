@@ -124,7 +124,7 @@ func isPartialToken(text string) bool {
 	return strings.HasPrefix("fencepost_", token) || shortToken.MatchString(token)
 }
 
-// dialOptions gives a channel the current TLS settings for its lifetime, and each call the current token.
+// dialOptions gives a connection the current TLS settings for its lifetime, and each call the current token.
 func (c *clientCredentials) dialOptions() []grpc.DialOption {
 	settings := c.tls.Load()
 	if settings == nil {

@@ -21,10 +21,10 @@ import (
 // twoReads is the longest time until a change takes effect.
 const twoReads = 2*reloadInterval + ms
 
-func (f *fake) firstChannel() *channel {
-	ch, _ := f.router.nodes()[0].use(f.Context(), never)
-	ch.done()
-	return ch
+func (f *fake) firstConnection() *connection {
+	conn, _ := f.router.nodes()[0].use(f.Context(), never)
+	conn.done()
+	return conn
 }
 
 func TestChangedTokenReachesRenewalsAndABusyStream(t *testing.T) {
@@ -50,7 +50,7 @@ func TestOldConnectionClosesAfterItsWaiter(t *testing.T) {
 	s, certificate := withTLS(t), textOf(t, selfSigned(t))
 	s.simulate(t, onStreamed("r", func(e *exchange) { e.delay(2 * twoReads) }), func(f *fake) {
 		f.openStream()
-		old := f.firstChannel()
+		old := f.firstConnection()
 		f.replace(s.config.CertFile, certificate)
 		f.wantError(f.run(noWork, WithWait(time.Minute)), nil)
 		f.wantCalls("Acquire1 Renew1 Release1")

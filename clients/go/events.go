@@ -49,8 +49,8 @@ type Event struct {
 	Error error  `json:"error"`
 }
 
-// A reporter passes events to the listener. A client without a listener has none.
-type reporter struct {
+// An eventQueue passes events to the listener. A client without a listener has none.
+type eventQueue struct {
 	queue                 callbackQueue
 	listener              func(Event)
 	log                   *logger
@@ -60,29 +60,29 @@ type reporter struct {
 	node atomic.Pointer[node] // nil until one has answered
 }
 
-func newReporter(listener func(Event), log *logger) *reporter {
-	r := &reporter{listener: listener, log: log}
-	r.queue.onPanic = func(value any) {
-		if r.panickedAt.markUnlessWithin(listenerWarningInterval) {
+func newEventQueue(listener func(Event), log *logger) *eventQueue {
+	q := &eventQueue{listener: listener, log: log}
+	q.queue.onPanic = func(value any) {
+		if q.panickedAt.markUnlessWithin(listenerWarningInterval) {
 			log.warn("the listener has panicked", "panic", value)
 		}
 	}
-	return r
+	return q
 }
 
-func (r *reporter) report(event Event) {
-	if !r.queue.offer(func() { r.listener(event) }, maxEvents) && r.droppedAt.markUnlessWithin(listenerWarningInterval) {
-		r.log.warn("the listener is too slow; dropping events", "limit", maxEvents)
+func (q *eventQueue) report(event Event) {
+	if !q.queue.offer(func() { q.listener(event) }, maxEvents) && q.droppedAt.markUnlessWithin(listenerWarningInterval) {
+		q.log.warn("the listener is too slow; dropping events", "limit", maxEvents)
 	}
 }
 
-// answered records a response of n to an attempt that began when r.node was before. If the node has
+// answered records a response of n to an attempt that began when q.node was before. If the node has
 // changed since then, the response is late and does not count.
-func (r *reporter) answered(n, before *node) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if r.node.CompareAndSwap(before, n) && before != nil && before.address != n.address {
-		r.report(Event{Kind: EventNodeChanged, Node: n.address})
+func (q *eventQueue) answered(n, before *node) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if q.node.CompareAndSwap(before, n) && before != nil && before.address != n.address {
+		q.report(Event{Kind: EventNodeChanged, Node: n.address})
 	}
 }
 

@@ -52,7 +52,7 @@ type hold struct {
 	notify context.CancelCauseFunc
 	leases []*Lease
 	// abandoned is the cleanup that the hold waits for if it fails, and grace is how long.
-	abandoned []*cleanup
+	abandoned []*cleanupJob
 	grace     time.Duration
 	// These are set only with a listener.
 	beganAt time.Duration
@@ -109,13 +109,13 @@ func (h *hold) lock(ctx, parent context.Context, resource string, acquire func(c
 		if len(h.abandoned) > 0 {
 			waiting, cancel := c.patience(ctx)
 			defer cancel()
-			c.cleaner.wait(waiting, h.abandoned, time.Now().Add(h.grace))
+			c.cleanup.wait(waiting, h.abandoned, time.Now().Add(h.grace))
 		}
 	}
 	return err
 }
 
-func (h *hold) abandon(job *cleanup, grace time.Duration) {
+func (h *hold) abandon(job *cleanupJob, grace time.Duration) {
 	h.abandoned, h.grace = append(h.abandoned, job), max(h.grace, grace)
 }
 
@@ -129,16 +129,16 @@ func (h *hold) unlock(ctx context.Context) (loss error) {
 	waiting, cancel := c.patience(ctx)
 	defer cancel()
 	first, isNew := h.leases[0].end()
-	jobs := []*cleanup{first}
+	jobs := []*cleanupJob{first}
 	for _, lease := range h.leases[1:] {
 		jobs = append(jobs, lease.release())
 	}
 	end := time.Now().Add(c.timeout) // Each job is then old enough for its warning.
 	// Most holds have one lease, whose release needs no other goroutine.
 	if isNew {
-		c.cleaner.attempt(waiting, first, min(attemptTimeout, c.timeout))
+		c.cleanup.attempt(waiting, first, min(attemptTimeout, c.timeout))
 	}
-	c.cleaner.wait(waiting, jobs, end)
+	c.cleanup.wait(waiting, jobs, end)
 	for _, lease := range h.leases {
 		// An expiry came after the check above. A revocation may have come at any time since the last renewal.
 		if job := lease.cleanup; await(waiting, job.done, 0) && loss == nil && isRevocation(job.ended) {

@@ -75,7 +75,7 @@ func (f *follower) run(ctx context.Context) error {
 		f.cursor = &pb.Cursor{ClusterId: state.Header.ClusterId, Index: state.Header.AppliedIndex}
 		f.publish()
 
-		options = callOptions{method: "Watch", waits: true, timeout: urgentTimeout, retry: isTemporary, limiter: c.limiter}
+		options = callOptions{method: "Watch", waits: true, timeout: urgentTimeout, retry: isTemporary, callLimit: c.callLimit}
 		if _, err := c.call(ctx, options, f.watch); status.Code(err) != codes.OutOfRange { // HISTORY_LOST
 			return err
 		}
@@ -84,8 +84,8 @@ func (f *follower) run(ctx context.Context) error {
 }
 
 // watch applies the events after the cursor until the stream fails.
-func (f *follower) watch(ctx context.Context, ch *channel) (response, error) {
-	stream, err := ch.Watch(ctx, &pb.WatchRequest{What: &pb.WatchRequest_Resource{Resource: f.resource}, After: f.cursor})
+func (f *follower) watch(ctx context.Context, conn *connection) (response, error) {
+	stream, err := conn.Watch(ctx, &pb.WatchRequest{What: &pb.WatchRequest_Resource{Resource: f.resource}, After: f.cursor})
 	for err == nil {
 		var message *pb.WatchResponse
 		if message, err = stream.Recv(); err == nil {

@@ -127,13 +127,13 @@ func TestSlowLinkKeepsItsConnection(t *testing.T) {
 	s.simulate(t, nil, func(f *fake) {
 		f.wantError(f.run(func(ctx context.Context, _ *Lease) error {
 			synctest.Wait()
-			first := f.router.current.Load().channel
+			first := f.router.current.Load().connection
 			latency.Store(int64(550 * ms))
 			sleep(ctx, testTTL)
-			ch, err := f.router.current.Load().use(ctx, time.Second)
+			conn, err := f.router.current.Load().use(ctx, time.Second)
 			f.wantError(err, nil)
-			defer ch.done()
-			equal(f, ch, first)
+			defer conn.done()
+			equal(f, conn, first)
 			return nil
 		}), nil)
 	})

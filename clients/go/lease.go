@@ -33,7 +33,7 @@ type Lease struct {
 	keepUntil, loseAt time.Duration // the ends of the minimum and the maximum hold
 	renewalFailure    error         // since the last acknowledged renewal
 	ended             error         // final
-	cleanup           *cleanup      // final
+	cleanup           *cleanupJob   // final
 	reporting         bool          // from the event "acquired" until the last one
 	acquiredAt        time.Duration
 }
@@ -174,21 +174,21 @@ func (l *Lease) finish() error {
 }
 
 // end returns the cleanup of a lease that is marked as ended. The caller must start a new one.
-func (l *Lease) end() (_ *cleanup, isNew bool) {
+func (l *Lease) end() (_ *cleanupJob, isNew bool) {
 	defer l.client.renewer.remove(l) // Until then, Close finds the lease; from then on, its cleanup.
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if isNew = l.cleanup == nil; isNew {
-		l.cleanup = l.client.cleaner.add(&cleanup{resource: l.resource, holder: l.holder, token: l.token, keepUntil: l.keepUntil}, l.ttl)
+		l.cleanup = l.client.cleanup.add(&cleanupJob{resource: l.resource, holder: l.holder, token: l.token, keepUntil: l.keepUntil}, l.ttl)
 	}
 	return l.cleanup, isNew
 }
 
 // release starts the cleanup in the background, unless it has started.
-func (l *Lease) release() *cleanup {
+func (l *Lease) release() *cleanupJob {
 	job, isNew := l.end()
 	if isNew {
-		l.client.cleaner.start(job)
+		l.client.cleanup.start(job)
 	}
 	return job
 }

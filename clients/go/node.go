@@ -26,42 +26,42 @@ type node struct {
 	listedAt          atomic.Pointer[time.Time] // the start of the last lookup that returned the address
 	failedAt          recent
 
-	mu      sync.Mutex
-	channel *channel
-	racing  chan struct{} // nil unless the channel is suspected; closed when the race is decided
-	closed  bool
+	mu         sync.Mutex
+	connection *connection
+	racing     chan struct{} // nil unless the connection is suspected; closed when the race is decided
+	closed     bool
 }
 
 func newNode(r *router, endpoint, address string) (*node, error) {
-	ch, err := newChannel(r, endpoint, address)
-	return &node{endpoint: endpoint, address: address, channel: ch}, err
+	conn, err := newConnection(r, endpoint, address)
+	return &node{endpoint: endpoint, address: address, connection: conn}, err
 }
 
-// close ends the calls on the current channel. It can block for 5 s.
+// close ends the calls on the current connection. It can block for 5 s.
 func (n *node) close() {
 	n.mu.Lock()
 	n.closed = true
-	ch := n.channel
+	conn := n.connection
 	n.mu.Unlock()
-	_ = ch.Close() // Fails only if it is closed already.
+	_ = conn.Close() // Fails only if it is closed already.
 }
 
-// reconnect replaces the channel. The old one closes when its calls have finished.
+// reconnect replaces the connection. The old one closes when its calls have finished.
 func (n *node) reconnect() {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if n.closed {
 		return
 	}
-	old := n.channel
-	fresh, err := newChannel(old.router, n.endpoint, n.address)
+	old := n.connection
+	fresh, err := newConnection(old.router, n.endpoint, n.address)
 	if err != nil {
 		return // gRPC checks only the address and the options, which it has accepted before.
 	}
 	if old.GetState() != connectivity.Idle {
 		fresh.Connect() // While idle, even a dead node would count as usable.
 	}
-	n.channel = fresh
+	n.connection = fresh
 	old.pipeline.retire()
 	old.done()
 }
@@ -69,7 +69,7 @@ func (n *node) reconnect() {
 func (n *node) retireStream() {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	n.channel.pipeline.retire()
+	n.connection.pipeline.retire()
 }
 
 func (n *node) String() string {
@@ -90,12 +90,12 @@ func (n *node) isListedSince(at time.Time) bool {
 func (n *node) isUsable() bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	state := n.channel.GetState()
+	state := n.connection.GetState()
 	return state == connectivity.Ready || state == connectivity.Idle
 }
 
-// use returns the channel for an attempt, and waits for a race first. The caller must call done.
-func (n *node) use(ctx context.Context, timeout time.Duration) (*channel, error) {
+// use returns the connection for an attempt, and waits for a race first. The caller must call done.
+func (n *node) use(ctx context.Context, timeout time.Duration) (*connection, error) {
 	n.mu.Lock()
 	if racing := n.racing; racing != nil {
 		n.mu.Unlock()
@@ -105,25 +105,25 @@ func (n *node) use(ctx context.Context, timeout time.Duration) (*channel, error)
 		n.mu.Lock()
 	}
 	defer n.mu.Unlock()
-	n.channel.users.Add(1)
-	return n.channel, nil
+	n.connection.users.Add(1)
+	return n.connection, nil
 }
 
 func (n *node) status(ctx context.Context, timeout time.Duration) (*pb.StatusResponse, error) {
 	started := time.Now()
-	ch, err := n.use(ctx, timeout)
+	conn, err := n.use(ctx, timeout)
 	if err != nil {
 		return nil, err
 	}
-	defer ch.done()
-	return ch.status(timeout - time.Since(started))
+	defer conn.done()
+	return conn.status(timeout - time.Since(started))
 }
 
 // suspect starts a race if the node's connection has received nothing since a time.
 func (n *node) suspect(since time.Duration) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	old := n.channel
+	old := n.connection
 	if n.racing != nil || !old.isSilentSince(since) || old.GetState() == connectivity.Idle {
 		return
 	}
@@ -138,21 +138,21 @@ func (n *node) suspect(since time.Duration) {
 		defer n.mu.Unlock()
 		if winner != old {
 			loser := winner
-			if !n.closed && n.channel == old { // After reconnect, the winner may have old credentials.
-				n.channel, loser = winner, old
+			if !n.closed && n.connection == old { // After reconnect, the winner may have old credentials.
+				n.connection, loser = winner, old
 			}
 			loser.pipeline.retire()
-			loser.done() // Calls on the old channel may still finish.
+			loser.done() // Calls on the old connection may still finish.
 		}
 		close(n.racing)
 		n.racing = nil
 	}()
 }
 
-// race returns the first to receive anything: the old channel, or a new one. If a NAT has forgotten
+// race returns the first to receive anything: the old connection, or a new one. If a NAT has forgotten
 // the old one, only a new one can. If the link is slow, the old one wins, and the next attempt does
 // not pay for a handshake.
-func (n *node) race(old *channel) *channel {
+func (n *node) race(old *connection) *connection {
 	open := old.router.open
 	for limit := attemptTimeout; open.Err() == nil; limit = min(2*limit, maxConnectTime) {
 		go func() {
@@ -166,7 +166,7 @@ func (n *node) race(old *channel) *channel {
 		if await(open, old.alive, headStart) {
 			break
 		}
-		fresh, err := newChannel(old.router, n.endpoint, n.address)
+		fresh, err := newConnection(old.router, n.endpoint, n.address)
 		if err != nil {
 			break
 		}

@@ -120,9 +120,9 @@ func (s *slotSearch) list(ctx context.Context) (map[string]bool, error) {
 	held := map[string]bool{}
 	request := &pb.ListRequest{Prefix: s.prefix(), PageSize: maxListPage}
 	for {
-		options := callOptions{method: "List", deadline: deadlineIn(max(time.Until(s.waitEnd), s.client.timeout)), limiter: s.client.limiter}
-		result, err := s.client.call(ctx, options, func(ctx context.Context, ch *channel) (response, error) {
-			return ch.List(ctx, request)
+		options := callOptions{method: "List", deadline: deadlineIn(max(time.Until(s.waitEnd), s.client.timeout)), callLimit: s.client.callLimit}
+		result, err := s.client.call(ctx, options, func(ctx context.Context, conn *connection) (response, error) {
+			return conn.List(ctx, request)
 		})
 		if err != nil {
 			return nil, err

@@ -206,7 +206,7 @@ func TestWaiterLeavesAStuckStream(t *testing.T) {
 			f.openStream()
 			time.AfterFunc(2200*ms, func() {
 				if f.stream(1).stuck.Store(true); retired {
-					f.router.current.Load().channel.pipeline.retire()
+					f.router.current.Load().connection.pipeline.retire()
 				}
 			})
 			f.wantError(f.run(noWork, WithWait(time.Minute)), nil)

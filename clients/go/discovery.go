@@ -20,9 +20,9 @@ const (
 	tokensPerTerm = 1 << 16
 )
 
-// cluster makes sure that a client uses one cluster. Otherwise two holders could get the same lock
+// knownCluster makes sure that a client uses one cluster. Otherwise two holders could get the same lock
 // from different ones.
-type cluster struct {
+type knownCluster struct {
 	router     *router
 	pinned     string // the id in the configuration, if any
 	onReplaced func()
@@ -36,20 +36,20 @@ type cluster struct {
 	doubtedAt               time.Time // when another cluster ended the verification
 }
 
-func (c *cluster) askedAt() *pb.AskedAt {
+func (c *knownCluster) askedAt() *pb.AskedAt {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return &pb.AskedAt{ClusterId: c.id, AppliedIndex: c.appliedIndex}
 }
 
-func (c *cluster) observeToken(token uint64) {
+func (c *knownCluster) observeToken(token uint64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.lastToken = max(c.lastToken, token)
 }
 
 // observe records the header of a response. It fails unless the node belongs to the cluster.
-func (c *cluster) observe(header *pb.ResponseHeader) error {
+func (c *knownCluster) observe(header *pb.ResponseHeader) error {
 	if err := checkMember(header); err != nil {
 		return err
 	}
@@ -72,7 +72,7 @@ func checkMember(header *pb.ResponseHeader) error {
 	return nil
 }
 
-func (c *cluster) state() (id string, verified, disputed bool) {
+func (c *knownCluster) state() (id string, verified, disputed bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.id, c.verified, c.disputed
@@ -80,7 +80,7 @@ func (c *cluster) state() (id string, verified, disputed bool) {
 
 // verify succeeds if the client knows which cluster to use. It asks the endpoints before the first
 // call, and after another cluster has answered.
-func (c *cluster) verify(ctx context.Context, limit, timeout time.Duration) error {
+func (c *knownCluster) verify(ctx context.Context, limit, timeout time.Duration) error {
 	if _, verified, _ := c.state(); verified {
 		return nil
 	}
@@ -131,7 +131,7 @@ func (c *cluster) verify(ctx context.Context, limit, timeout time.Duration) erro
 }
 
 // isConfirmed reports whether a node of another cluster counts. At an outdated address, it does not.
-func (c *cluster) isConfirmed(n *node) bool {
+func (c *knownCluster) isConfirmed(n *node) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return n.isListedSince(c.doubtedAt)
@@ -148,7 +148,7 @@ type answer struct {
 
 // survey asks all nodes, and closes the channel after the last answer. It waits for running
 // lookups, because they may lead to the known cluster.
-func (c *cluster) survey(timeout time.Duration) <-chan answer {
+func (c *knownCluster) survey(timeout time.Duration) <-chan answer {
 	answers := make(chan answer)
 	var group waitGroup
 	ask := func(n *node) {
@@ -173,7 +173,7 @@ func (c *cluster) survey(timeout time.Duration) <-chan answer {
 }
 
 // drain reads the answers that came too late. In the first survey, they still reveal a second cluster.
-func (c *cluster) drain(answers <-chan answer, first bool) {
+func (c *knownCluster) drain(answers <-chan answer, first bool) {
 	for a := range answers {
 		c.mu.Lock()
 		if first && a.err == nil && c.id != "" && a.Header.ClusterId != c.id {
@@ -204,7 +204,7 @@ func surveyError(failures []error) error {
 
 // decide completes the verification. It follows another cluster only if the known one no longer
 // answers, the issuer is the same, and the new tokens are higher.
-func (c *cluster) decide(members []answer) error {
+func (c *knownCluster) decide(members []answer) error {
 	first := members[0].Header
 	id := cmp.Or(c.pinned, first.ClusterId)
 	var tokensAbove uint64

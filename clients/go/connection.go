@@ -93,12 +93,12 @@ func (c *observedConn) Read(buffer []byte) (int, error) {
 	return count, err
 }
 
-// A channel is one connection to a node. gRPC opens it again if it is closed, but not if it is silent.
-type channel struct {
+// A connection is one gRPC channel to a node. gRPC opens it again if it is closed, but not if it is silent.
+type connection struct {
 	pb.IssuerClient
 	transport
 	router *router
-	users  atomic.Int64 // the calls, and the node until it replaces the channel
+	users  atomic.Int64 // the calls, and the node until it replaces the connection
 	readAt atomic.Int64 // since the router's epoch
 	alive  chan struct{}
 
@@ -114,87 +114,89 @@ type waiter struct {
 	cancel       context.CancelCauseFunc
 }
 
-func newChannel(r *router, endpoint, address string) (_ *channel, err error) {
-	ch := &channel{router: r, alive: make(chan struct{}, 1)}
-	ch.IssuerClient = pb.NewIssuerClient(ch)
-	ch.pipeline.channel = ch
-	ch.users.Store(1)
-	ch.transport, err = r.connect(endpoint, address, func() {
-		ch.readAt.Store(int64(time.Since(r.epoch)))
-		ch.signalAlive()
+func newConnection(r *router, endpoint, address string) (_ *connection, err error) {
+	conn := &connection{router: r, alive: make(chan struct{}, 1)}
+	conn.IssuerClient = pb.NewIssuerClient(conn)
+	conn.pipeline.connection = conn
+	conn.users.Store(1)
+	conn.transport, err = r.connect(endpoint, address, func() {
+		conn.readAt.Store(int64(time.Since(r.epoch)))
+		conn.signalAlive()
 	})
-	return ch, err
+	return conn, err
 }
 
-func (ch *channel) signalAlive() {
+func (conn *connection) signalAlive() {
 	select {
-	case ch.alive <- struct{}{}:
+	case conn.alive <- struct{}{}:
 	default:
 	}
 }
 
-func (ch *channel) isSilentSince(at time.Duration) bool { return time.Duration(ch.readAt.Load()) <= at }
+func (conn *connection) isSilentSince(at time.Duration) bool {
+	return time.Duration(conn.readAt.Load()) <= at
+}
 
-// done closes the channel after its last user. gRPC can block for 5 s while it closes a stuck connection.
-func (ch *channel) done() {
-	if ch.users.Add(-1) == 0 {
-		go ch.Close()
+// done closes the connection after its last user. gRPC can block for 5 s while it closes a stuck connection.
+func (conn *connection) done() {
+	if conn.users.Add(-1) == 0 {
+		go conn.Close()
 	}
 }
 
 // Invoke makes each single call.
-func (ch *channel) Invoke(ctx context.Context, method string, request, reply any, options ...grpc.CallOption) error {
+func (conn *connection) Invoke(ctx context.Context, method string, request, reply any, options ...grpc.CallOption) error {
 	started := time.Now()
-	err := ch.transport.Invoke(ctx, method, request, reply, options...)
-	ch.reportSilence(started, err)
+	err := conn.transport.Invoke(ctx, method, request, reply, options...)
+	conn.reportSilence(started, err)
 	return err
 }
 
 // reportSilence tells the router if an attempt has timed out, and nothing has arrived since it started.
-func (ch *channel) reportSilence(started time.Time, err error) {
-	if since := started.Sub(ch.router.epoch); status.Code(err) == codes.DeadlineExceeded && ch.isSilentSince(since) {
-		ch.router.suspect(since)
+func (conn *connection) reportSilence(started time.Time, err error) {
+	if since := started.Sub(conn.router.epoch); status.Code(err) == codes.DeadlineExceeded && conn.isSilentSince(since) {
+		conn.router.suspect(since)
 	}
 }
 
 // status is shared by several calls, so none may cancel it.
-func (ch *channel) status(timeout time.Duration) (*pb.StatusResponse, error) {
-	ctx, cancel := context.WithTimeout(ch.router.open, timeout)
+func (conn *connection) status(timeout time.Duration) (*pb.StatusResponse, error) {
+	ctx, cancel := context.WithTimeout(conn.router.open, timeout)
 	defer cancel()
-	state, err := pb.NewClusterClient(ch).Status(ctx, &pb.StatusRequest{})
+	state, err := pb.NewClusterClient(conn).Status(ctx, &pb.StatusRequest{})
 	if err == nil {
-		ch.awaitReportedState(ctx) // Otherwise the router could skip a leader that has just answered.
+		conn.awaitReportedState(ctx) // Otherwise the router could skip a leader that has just answered.
 	}
 	return state, err
 }
 
 // awaitReportedState is for a caller that has got a connection. gRPC gives a new one to calls before
 // it reports the state Ready.
-func (ch *channel) awaitReportedState(ctx context.Context) {
-	if state := ch.GetState(); state == connectivity.Connecting || state == connectivity.TransientFailure {
-		ch.WaitForStateChange(ctx, state)
+func (conn *connection) awaitReportedState(ctx context.Context) {
+	if state := conn.GetState(); state == connectivity.Connecting || state == connectivity.TransientFailure {
+		conn.WaitForStateChange(ctx, state)
 	}
 }
 
 // sendProbed sends a call that stays open, and fails it if the node stops answering. Otherwise a
 // frozen node would cost the waiter its position.
-func (ch *channel) sendProbed(ctx context.Context, probeTimeout time.Duration, send sendFunc) (response, error) {
+func (conn *connection) sendProbed(ctx context.Context, probeTimeout time.Duration, send sendFunc) (response, error) {
 	probed, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	w := &waiter{probeTimeout, cancel}
-	ch.mu.Lock()
-	if ch.waiters == nil {
-		ch.waiters = map[*waiter]struct{}{}
-		time.AfterFunc(probeInterval, ch.probe)
+	conn.mu.Lock()
+	if conn.waiters == nil {
+		conn.waiters = map[*waiter]struct{}{}
+		time.AfterFunc(probeInterval, conn.probe)
 	}
-	ch.waiters[w] = struct{}{}
-	ch.mu.Unlock()
+	conn.waiters[w] = struct{}{}
+	conn.mu.Unlock()
 
-	result, err := send(probed, ch)
+	result, err := send(probed, conn)
 
-	ch.mu.Lock()
-	delete(ch.waiters, w)
-	ch.mu.Unlock()
+	conn.mu.Lock()
+	delete(conn.waiters, w)
+	conn.mu.Unlock()
 	if err != nil && probed.Err() != nil && ctx.Err() == nil {
 		err = context.Cause(probed)
 	}
@@ -202,22 +204,22 @@ func (ch *channel) sendProbed(ctx context.Context, probeTimeout time.Duration, s
 }
 
 // probe checks the node once for all its waiters, and repeats as long as there are any.
-func (ch *channel) probe() {
-	ch.mu.Lock()
-	waiters := maps.Clone(ch.waiters)
+func (conn *connection) probe() {
+	conn.mu.Lock()
+	waiters := maps.Clone(conn.waiters)
 	if len(waiters) == 0 {
-		ch.waiters = nil
-		ch.mu.Unlock()
+		conn.waiters = nil
+		conn.mu.Unlock()
 		return
 	}
-	ch.mu.Unlock()
-	defer time.AfterFunc(probeInterval, ch.probe)
+	conn.mu.Unlock()
+	defer time.AfterFunc(probeInterval, conn.probe)
 
 	var timeout time.Duration
 	for w := range waiters {
 		timeout = max(timeout, w.probeTimeout)
 	}
-	state, err := ch.status(timeout)
+	state, err := conn.status(timeout)
 	switch {
 	case err == nil && state.InTouch:
 		return
@@ -228,7 +230,7 @@ func (ch *channel) probe() {
 	case status.Code(err) != codes.DeadlineExceeded:
 		err = status.Error(codes.Unavailable, status.Convert(err).Message())
 	}
-	ch.pipeline.retire()
+	conn.pipeline.retire()
 	for w := range waiters {
 		w.cancel(err)
 	}

@@ -8,7 +8,7 @@ import (
 )
 
 const (
-	// maxAttempts is how many attempts of one limiter may be in progress. That fills the batches of
+	// maxAttempts is how many attempts of one call limit may be in progress. That fills the batches of
 	// a node, which still answers a renewal behind them in time.
 	maxAttempts = 128
 	// queueingTime is how long a call that stays open counts as in progress. A node does not
@@ -16,20 +16,20 @@ const (
 	queueingTime = 100 * time.Millisecond
 )
 
-// A limiter keeps a burst of calls in the client, in order, where it delays no renewal.
-type limiter struct {
+// A callLimit keeps a burst of calls in the client, in order, where it delays no renewal.
+type callLimit struct {
 	permits    chan struct{}
 	epoch      time.Time
 	progressAt atomic.Int64 // when the cluster last accepted an attempt, since epoch
 }
 
-func newLimiter() *limiter {
-	return &limiter{permits: make(chan struct{}, maxAttempts), epoch: time.Now()}
+func newCallLimit() *callLimit {
+	return &callLimit{permits: make(chan struct{}, maxAttempts), epoch: time.Now()}
 }
 
 // enter waits for a permit. It postpones the deadline, if there is one, for as long as the attempts
 // ahead make progress.
-func (l *limiter) enter(ctx context.Context, deadline *time.Time) error {
+func (l *callLimit) enter(ctx context.Context, deadline *time.Time) error {
 	select {
 	case l.permits <- struct{}{}:
 		return nil
@@ -61,7 +61,7 @@ func (l *limiter) enter(ctx context.Context, deadline *time.Time) error {
 	}
 }
 
-func (l *limiter) leave(succeeded bool) {
+func (l *callLimit) leave(succeeded bool) {
 	if succeeded {
 		l.progressAt.Store(int64(time.Since(l.epoch)))
 	}
@@ -69,7 +69,7 @@ func (l *limiter) leave(succeeded bool) {
 }
 
 // leaveSoon returns a function like leave, which runs by itself after queueingTime.
-func (l *limiter) leaveSoon() func(succeeded bool) {
+func (l *callLimit) leaveSoon() func(succeeded bool) {
 	var once sync.Once
 	timer := time.AfterFunc(queueingTime, func() { once.Do(func() { l.leave(true) }) })
 	return func(succeeded bool) {

@@ -1,19 +1,12 @@
 package fencepost
 
 import (
-	"math/rand/v2"
 	"strconv"
 	"time"
 
 	"google.golang.org/genproto/googleapis/rpc/errdetails"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
-)
-
-const (
-	minPause          = 30 * time.Millisecond
-	maxPause          = 500 * time.Millisecond
-	maxAttemptTimeout = 16 * time.Second
 )
 
 // errorInfo returns nil if the error comes from the network or a proxy instead of a node.
@@ -43,37 +36,6 @@ func isRetryable(err error) bool {
 		return errorInfo(err) == nil
 	}
 	return false
-}
-
-// backoff has the pause and the timeout for the attempts of one call. A round is one attempt at
-// each node.
-type backoff struct {
-	pause, timeout time.Duration
-
-	// The current round.
-	failures            int
-	timedOut, responded bool
-}
-
-// failed records an attempt, and returns the pause before the next.
-func (b *backoff) failed(err error, roundLength int) time.Duration {
-	pause := b.pause - rand.N(b.pause/4)
-	if status.Code(err) == codes.DeadlineExceeded {
-		b.timedOut = true
-	} else if errorInfo(err) != nil {
-		b.responded = true
-	}
-	if b.failures++; b.failures >= roundLength {
-		timeout := b.timeout
-		if b.timedOut && !b.responded { // The nodes or the link may be slow instead of dead.
-			timeout = min(2*timeout, maxAttemptTimeout)
-		}
-		*b = backoff{pause: min(2*b.pause, maxPause), timeout: timeout}
-	}
-	if requested, ok := retryAfter(err); ok {
-		return max(pause, requested)
-	}
-	return pause
 }
 
 // isTemporary reports whether a caller without a deadline should try again after err.

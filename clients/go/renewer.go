@@ -158,9 +158,9 @@ func (c *Client) renew(ctx context.Context, options callOptions, leases []*Lease
 		request.Items = append(request.Items, &pb.RenewItem{Resource: lease.resource, Holder: lease.holder, Token: lease.token})
 	}
 	options.method = "Renew"
-	result, err := c.call(ctx, options, func(ctx context.Context, ch *channel) (response, error) {
+	result, err := c.call(ctx, options, func(ctx context.Context, conn *connection) (response, error) {
 		sent = c.now()
-		result, err := ch.Renew(ctx, request)
+		result, err := conn.Renew(ctx, request)
 		if err == nil && len(result.Outcomes) != len(leases) {
 			err = status.Errorf(codes.Internal, "the response has %d outcomes for %d leases", len(result.Outcomes), len(leases))
 		}

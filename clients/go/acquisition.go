@@ -108,14 +108,14 @@ func (h *hold) obtain(ctx context.Context, lease *Lease, wait time.Duration) err
 
 // withdraw takes a request out of the queue, or releases its grant. The token is 0 if it is unknown.
 func (h *hold) withdraw(sent *pb.AcquireRequest, token uint64) {
-	job := h.client.cleaner.add(&cleanup{resource: sent.Resource, holder: sent.Holder, token: token, withdrawal: &pb.WithdrawRequest{
+	job := h.client.cleanup.add(&cleanupJob{resource: sent.Resource, holder: sent.Holder, token: token, withdrawal: &pb.WithdrawRequest{
 		Resource:  sent.Resource,
 		Holder:    sent.Holder,
 		RequestId: sent.RequestId,
 		Attempt:   sent.Attempt,
 		AskedAt:   sent.AskedAt,
 	}}, fromMillis(sent.TtlMs+sent.WaitMs))
-	h.client.cleaner.start(job)
+	h.client.cleanup.start(job)
 	if token != 0 {
 		h.abandon(job, cleanupGrace)
 	} else {
@@ -126,19 +126,19 @@ func (h *hold) withdraw(sent *pb.AcquireRequest, token uint64) {
 // request sends one request id until it has an outcome. It returns the last attempt, and whether any
 // can have had an effect. After a failure, the lease has a token if a grant may still be live.
 func (c *Client) request(ctx context.Context, lease *Lease, request *pb.AcquireRequest, deadline *time.Time) (_ *pb.AcquireRequest, hasEffect bool, _ error) {
-	options := callOptions{method: "Acquire", deadline: deadline, limiter: c.limiter}
+	options := callOptions{method: "Acquire", deadline: deadline, callLimit: c.callLimit}
 	if request.WaitMs > 0 {
 		options.waits, options.timeout = true, urgentTimeout
 	}
 	var firstSent time.Duration
-	result, err := c.call(ctx, options, func(ctx context.Context, ch *channel) (response, error) {
+	result, err := c.call(ctx, options, func(ctx context.Context, conn *connection) (response, error) {
 		if request.Attempt == 0 {
 			request.AskedAt, firstSent = c.cluster.askedAt(), c.now()
 		} else {
 			request = proto.Clone(request).(*pb.AcquireRequest) // A stream may still have the first attempt.
 		}
 		request.Attempt++
-		result, sent, err := sendAcquire(ctx, ch, request)
+		result, sent, err := sendAcquire(ctx, conn, request)
 		hasEffect = hasEffect || err == nil || sent && errorInfo(err).GetMetadata()["effect"] != "none"
 		return result, err
 	})
@@ -154,14 +154,14 @@ func (c *Client) request(ctx context.Context, lease *Lease, request *pb.AcquireR
 }
 
 // sendAcquire makes one attempt, and reports whether it may have reached the node.
-func sendAcquire(ctx context.Context, ch *channel, request *pb.AcquireRequest) (_ *pb.AcquireResponse, sent bool, _ error) {
+func sendAcquire(ctx context.Context, conn *connection, request *pb.AcquireRequest) (_ *pb.AcquireResponse, sent bool, _ error) {
 	if request.Attempt == 1 {
-		if result, sent, err := ch.pipeline.try(ctx, &pb.PipelineRequest{Operation: &pb.PipelineRequest_Acquire{Acquire: request}}); sent {
+		if result, sent, err := conn.pipeline.try(ctx, &pb.PipelineRequest{Operation: &pb.PipelineRequest_Acquire{Acquire: request}}); sent {
 			return result.GetAcquire(), true, err
 		}
 	}
 	var receiver peer.Peer // gRPC sets it only if the attempt got a stream of HTTP/2.
-	result, err := ch.Acquire(ctx, request, grpc.Peer(&receiver))
+	result, err := conn.Acquire(ctx, request, grpc.Peer(&receiver))
 	return result, receiver.Addr != nil, err
 }
 

@@ -26,10 +26,10 @@ const (
 	maxStreamPause = time.Minute
 )
 
-// A pipeline sends attempts on the current stream of a channel, which costs less than single calls.
+// A pipeline sends attempts on the current stream of a connection, which costs less than single calls.
 // It is only for first attempts, so that a stuck stream cannot delay a retry or a renewal.
 type pipeline struct {
-	channel *channel
+	connection *connection
 
 	mu      sync.Mutex // also guards the streams
 	current *stream    // nil between streams; all others are retired
@@ -91,7 +91,7 @@ func (s *stream) answer(response *pb.PipelineResponse) {
 func (p *pipeline) try(ctx context.Context, request *pb.PipelineRequest) (_ *pb.PipelineResponse, sent bool, err error) {
 	deadline, _ := ctx.Deadline()
 	now := time.Now()
-	if p.channel.router.singleCalls || !now.Before(deadline) {
+	if p.connection.router.singleCalls || !now.Before(deadline) {
 		return nil, false, nil
 	}
 	request.TimeoutMs = toMillis(deadline.Sub(now))
@@ -111,7 +111,7 @@ func (p *pipeline) try(ctx context.Context, request *pb.PipelineRequest) (_ *pb.
 		// Without this, callers that always cancel before the timeout would keep a stuck stream.
 		time.AfterFunc(attemptTimeout, func() { p.retireIfUnanswered(s, request.Id) })
 		err = status.FromContextError(ctx.Err()).Err()
-		p.channel.reportSilence(now, err)
+		p.connection.reportSilence(now, err)
 		return nil, true, err
 	}
 }
@@ -155,7 +155,7 @@ func (p *pipeline) enter(request *pb.PipelineRequest) (*stream, <-chan *pb.Pipel
 }
 
 // probe fails the waits of a stream that has not answered since the last probe, and repeats as long
-// as there are any. Behind a load balancer, the probes of the channel may reach another node.
+// as there are any. Behind a load balancer, the probes of the connection may reach another node.
 func (p *pipeline) probe(s *stream) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -190,7 +190,7 @@ func (p *pipeline) leave(s *stream, err error) {
 // open starts a stream in the background. Its first request has no operation, and the node's
 // refusal proves that messages pass in both directions.
 func (p *pipeline) open() *stream {
-	ctx, cancel := context.WithCancel(p.channel.router.open)
+	ctx, cancel := context.WithCancel(p.connection.router.open)
 	s := &stream{cancel: cancel, requests: make(chan *pb.PipelineRequest, 2*maxStreamed), unanswered: map[uint64]operation{}}
 	s.offer(&pb.PipelineRequest{})
 	s.timer = time.AfterFunc(streamOpenTimeout, func() {
@@ -206,11 +206,11 @@ func (p *pipeline) open() *stream {
 
 // run passes on requests and responses until the stream ends.
 func (p *pipeline) run(ctx context.Context, s *stream) error {
-	call, err := p.channel.Pipeline(ctx)
+	call, err := p.connection.Pipeline(ctx)
 	if err != nil {
 		return err
 	}
-	p.channel.awaitReportedState(ctx)
+	p.connection.awaitReportedState(ctx)
 	go p.retireAfterGoAway(ctx, s)
 	go func() {
 		for request := range s.requests {
@@ -264,7 +264,7 @@ func (p *pipeline) retire() {
 // retireAfterGoAway lets a proxy close its old connection. gRPC keeps open calls there, and shows
 // GOAWAY only as a change of the state.
 func (p *pipeline) retireAfterGoAway(ctx context.Context, s *stream) {
-	if p.channel.WaitForStateChange(ctx, connectivity.Ready) {
+	if p.connection.WaitForStateChange(ctx, connectivity.Ready) {
 		p.mu.Lock()
 		defer p.mu.Unlock()
 		p.retireLocked(s)
