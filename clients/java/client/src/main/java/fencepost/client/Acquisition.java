@@ -21,7 +21,7 @@ final class Acquisition {
   private static final long CLAIM_ATTEMPT_MS = 500;
 
   private final Hold hold;
-  private final Transport transport;
+  private final Calls calls;
   private final HoldOptions options;
   private final Deadline waitEnd;
   private final Deadline deadline;
@@ -39,14 +39,14 @@ final class Acquisition {
   Acquisition(Hold hold, String resource, HoldOptions options) {
     this.hold = hold;
     this.options = options;
-    transport = hold.transport;
+    calls = hold.calls;
     request =
         AcquireRequest.newBuilder()
             .setResource(resource)
             .setHolder(hold.holder)
             .setTtlMs(options.leaseMs());
     waitEnd = Deadline.after(options.waitMs);
-    deadline = Deadline.after(Limits.longestWaitMs(options.waitMs) + transport.timeoutMs);
+    deadline = Deadline.after(Limits.longestWaitMs(options.waitMs) + calls.timeoutMs);
   }
 
   Lease run() throws NotAcquiredException, InterruptedException {
@@ -72,14 +72,14 @@ final class Acquisition {
     call = new Call<>(Rpc.ACQUIRE, this::nextAttempt, deadline);
     AcquireResponse response;
     try {
-      response = transport.run(call).response();
+      response = calls.run(call).response();
     } catch (CallFailedException e) {
       if (e.code() != Status.Code.ABORTED) {
         throw e;
       }
       // TOO_OLD: the next request needs a newer log position.
       call = null;
-      transport.inspect(request.getResource(), deadline);
+      calls.inspect(request.getResource(), deadline);
       return Optional.empty();
     }
     if (response.hasGranted()) {
@@ -104,10 +104,10 @@ final class Acquisition {
     if (firstSent == null) {
       request
           .setRequestId(Identities.requestId())
-          .setAskedAt(transport.cluster.askedAt())
+          .setAskedAt(calls.cluster.askedAt())
           .setWaitMs(waitEnd.remainingMs())
           .setAttempt(0);
-      firstSent = transport.now();
+      firstSent = calls.now();
     }
     if (request.getWaitMs() > 0) {
       // A retry has 2 s to keep the position in the queue.
@@ -120,7 +120,7 @@ final class Acquisition {
   private Optional<Lease> claim(ResponseHeader header, Granted granted)
       throws InterruptedException {
     grant = item(request.getResource(), request.getHolder(), granted);
-    transport.cluster.sawToken(grant.getToken());
+    calls.cluster.sawToken(grant.getToken());
     // The age is read afterwards, because loading the classes of the first lease takes time.
     var lease =
         new Lease(hold, header, grant, options, new Interval(firstSent, granted.getLeaseMs()));
@@ -132,10 +132,10 @@ final class Acquisition {
     do {
       var renewal =
           new Call<>(Rpc.RENEW, RenewRequest.newBuilder().addItems(grant)::build, deadline);
-      var reply = transport.run(renewal.urgent(CLAIM_ATTEMPT_MS));
-      RenewOutcome outcome = LeaseKeeper.outcome(reply.response(), 0);
+      var reply = calls.run(renewal.urgent(CLAIM_ATTEMPT_MS));
+      RenewOutcome outcome = Renewer.outcome(reply.response(), 0);
       if (outcome.getEnded().getHow() == EndedHow.ENDED_HOW_EXPIRED
-          || !header.getClusterId().equals(transport.cluster.id())) {
+          || !header.getClusterId().equals(calls.cluster.id())) {
         call = null;
         return Optional.empty();
       }

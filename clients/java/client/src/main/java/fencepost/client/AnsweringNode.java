@@ -3,7 +3,7 @@ package fencepost.client;
 /** Remembers which node answers the calls of a client, and reports each change to the listener. */
 final class AnsweringNode {
   /** Null without a listener. */
-  private final Events events;
+  private final EventQueue events;
 
   /** Null until the first response. */
   private String address;
@@ -11,7 +11,7 @@ final class AnsweringNode {
   /** The last {@link System#nanoTime} at which the client is known to have used that node. */
   private long usedNanos;
 
-  AnsweringNode(Events events) {
+  AnsweringNode(EventQueue events) {
     this.events = events;
   }
 

@@ -195,7 +195,7 @@ final class Attempt<Q, R> extends ClientCall.Listener<R> {
         ClientStreamTracer.StreamInfo info, Metadata headers) {
       return new ClientStreamTracer() {
         @Override
-        public void streamCreated(Attributes transport, Metadata sent) {
+        public void streamCreated(Attributes calls, Metadata sent) {
           hasStream = true;
         }
       };

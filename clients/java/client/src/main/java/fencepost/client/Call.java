@@ -22,7 +22,7 @@ final class Call<Q, R> {
 
   final Deadline deadline;
   Priority priority = Priority.ORDINARY;
-  Backoff backoff = new Backoff(Transport.ATTEMPT_MS);
+  Backoff backoff = new Backoff(Calls.ATTEMPT_MS);
   Predicate<CallFailedException> retry = CallFailedException::isRetryable;
 
   /** Selects the message of a stream that ends the call. */
@@ -41,7 +41,7 @@ final class Call<Q, R> {
   long pauseMs;
 
   /** When to warn about a call that keeps failing. */
-  Deadline warning = Deadline.after(Transport.WARN_AFTER_MS);
+  Deadline warning = Deadline.after(Calls.WARN_AFTER_MS);
 
   Call(Rpc<Q, R> rpc, Supplier<Q> request, Deadline deadline) {
     this.rpc = rpc;

@@ -31,12 +31,12 @@ final class Cleanup {
   private static final long PAUSE_MAX_MS = 1_000;
   private static final long WARNING_INTERVAL_MS = 1_000;
 
-  private final Transport transport;
+  private final Calls calls;
   private final int failedMax;
   private final Set<CleanupJob> jobs = new LinkedHashSet<>();
 
   /** Shared by the probing jobs, so that the timeout grows for a slow node. */
-  private final Backoff outageBackoff = new Backoff(Transport.ATTEMPT_MS);
+  private final Backoff outageBackoff = new Backoff(Calls.ATTEMPT_MS);
 
   private final RateLimit lateWarnings = new RateLimit(WARNING_INTERVAL_MS);
   private int threads;
@@ -45,14 +45,14 @@ final class Cleanup {
   private boolean probing;
   private boolean closed;
 
-  Cleanup(Transport transport, int failedMax) {
-    this.transport = transport;
+  Cleanup(Calls calls, int failedMax) {
+    this.calls = calls;
     this.failedMax = failedMax;
   }
 
   /** Returns how long to retry the cleanup of a hold. */
   long retryMs(HoldOptions options) {
-    return Math.max(options.leaseMs() + options.waitMs, transport.timeoutMs);
+    return Math.max(options.leaseMs() + options.waitMs, calls.timeoutMs);
   }
 
   /** Adds a job, which starts with {@link #await} or the next {@link #tick}. */
@@ -74,7 +74,7 @@ final class Cleanup {
       try {
         // The usual release needs no second thread. A short wait would cut its attempt off.
         if (awaited.size() == 1 && waitMs > BRIEF_WAIT_MS && claim(awaited.get(0))) {
-          run(awaited.get(0), new Backoff(Transport.ATTEMPT_MS), deadline);
+          run(awaited.get(0), new Backoff(Calls.ATTEMPT_MS), deadline);
         }
         awaitUntil(awaited, deadline);
         return;
@@ -120,9 +120,9 @@ final class Cleanup {
   }
 
   private boolean start(CleanupJob job, boolean isProbe) {
-    long attemptMs = job.failure == null ? Transport.ATTEMPT_MS : outageBackoff.attemptMs();
+    long attemptMs = job.failure == null ? Calls.ATTEMPT_MS : outageBackoff.attemptMs();
     Backoff backoff = isProbe ? outageBackoff : new Backoff(attemptMs);
-    job.running = transport.threads.tryWork(() -> work(job, backoff, isProbe));
+    job.running = calls.threads.tryWork(() -> work(job, backoff, isProbe));
     threads += job.running ? 1 : 0;
     return job.running;
   }
@@ -147,7 +147,7 @@ final class Cleanup {
   /** Makes one attempt at a job that is marked as running. Returns the pause before the next. */
   private long run(CleanupJob job, Backoff backoff, Deadline deadline) throws InterruptedException {
     try {
-      job.attempt(transport, backoff, deadline);
+      job.attempt(calls, backoff, deadline);
       synchronized (this) {
         inOutage = false;
         remove(job);
@@ -194,7 +194,7 @@ final class Cleanup {
 
   private void giveUp(CleanupJob job, String reason) {
     if (remove(job)) {
-      transport.warnings.add(
+      calls.warnings.add(
           "gave up releasing "
               + job.resource
               + ", which may be locked until it expires: "
@@ -210,10 +210,8 @@ final class Cleanup {
       }
       if (job.end.hasPassed()) {
         giveUp(job, job.failure);
-      } else if (!job.warned
-          && job.end.elapsedMs() >= transport.timeoutMs
-          && lateWarnings.allows()) {
-        transport.warnings.add(
+      } else if (!job.warned && job.end.elapsedMs() >= calls.timeoutMs && lateWarnings.allows()) {
+        calls.warnings.add(
             "cannot release " + job.resource + " yet; retrying in the background: " + job.failure);
         job.warned = true;
       }
@@ -225,8 +223,8 @@ final class Cleanup {
   synchronized void close() {
     dispatch();
     long newestMs =
-        jobs.stream().mapToLong(job -> job.end.elapsedMs()).min().orElse(transport.timeoutMs);
-    Deadline end = Deadline.after(Math.max(transport.timeoutMs - newestMs, BRIEF_WAIT_MS));
+        jobs.stream().mapToLong(job -> job.end.elapsedMs()).min().orElse(calls.timeoutMs);
+    Deadline end = Deadline.after(Math.max(calls.timeoutMs - newestMs, BRIEF_WAIT_MS));
     Threads.uninterruptibly(
         () -> {
           while (!jobs.isEmpty() && !end.hasPassed()) {

@@ -65,9 +65,8 @@ final class CleanupJob {
   }
 
   /** Makes one attempt at each call that is still needed. The job is complete if this returns. */
-  void attempt(Transport transport, Backoff backoff, Deadline deadline)
-      throws InterruptedException {
-    var sender = new Sender(transport, backoff, deadline);
+  void attempt(Calls calls, Backoff backoff, Deadline deadline) throws InterruptedException {
+    var sender = new Sender(calls, backoff, deadline);
     if (grant == null) {
       grant = withdraw(sender);
       if (grant == null) {
@@ -82,7 +81,7 @@ final class CleanupJob {
               .setToken(grant.getToken());
       ended = sender.send(Rpc.RELEASE, request::build).getEnded();
     } else {
-      ended = LeaseKeeper.outcome(sender.send(Rpc.RENEW, this::lastRenewal), 0).getEnded();
+      ended = Renewer.outcome(sender.send(Rpc.RENEW, this::lastRenewal), 0).getEnded();
     }
   }
 
@@ -108,12 +107,12 @@ final class CleanupJob {
   }
 
   private final class Sender {
-    private final Transport transport;
+    private final Calls calls;
     private final Backoff backoff;
     private final Deadline deadline;
 
-    Sender(Transport transport, Backoff backoff, Deadline deadline) {
-      this.transport = transport;
+    Sender(Calls calls, Backoff backoff, Deadline deadline) {
+      this.calls = calls;
       this.backoff = backoff;
       this.deadline = deadline;
     }
@@ -125,7 +124,7 @@ final class CleanupJob {
       call.isRetry = attempted;
       attempted = true;
       try {
-        return transport.attempt(call).response();
+        return calls.attempt(call).response();
       } finally {
         pauseMs = call.pauseMs;
       }

@@ -24,8 +24,8 @@ import java.util.concurrent.ConcurrentHashMap;
  * {@link CallFailedException} and {@link ClientClosedException}.
  */
 public final class FencepostClient implements AutoCloseable {
-  final LeaseKeeper keeper;
-  private final Transport transport;
+  final Renewer renewer;
+  private final Calls calls;
   private final Cleanup cleanup;
   private final String holderStart;
 
@@ -34,18 +34,18 @@ public final class FencepostClient implements AutoCloseable {
 
   FencepostClient(ClientOptions options, List<String> endpoints, Channels channels) {
     holderStart = options.holder == null ? Identities.process() : options.holder;
-    transport = new Transport(options, endpoints, channels);
-    cleanup = new Cleanup(transport, options.failedCleanupMax);
-    keeper = new LeaseKeeper(transport, cleanup);
+    calls = new Calls(options, endpoints, channels);
+    cleanup = new Cleanup(calls, options.failedCleanupMax);
+    renewer = new Renewer(calls, cleanup);
     try {
-      transport.threads.startReserve();
-      keeper.start();
-      if (transport.events != null) {
-        transport.events.start();
+      calls.threads.startReserve();
+      renewer.start();
+      if (calls.events != null) {
+        calls.events.start();
       }
     } catch (RuntimeException | Error e) {
-      keeper.close();
-      transport.close();
+      renewer.close();
+      calls.close();
       throw e;
     }
   }
@@ -168,9 +168,9 @@ public final class FencepostClient implements AutoCloseable {
   private <T> T acquire(String first, HoldOptions options, boolean isElection, Acquirer<T> acquirer)
       throws NotAcquiredException, InterruptedException {
     required("options", options).check();
-    long startNanos = transport.events == null ? 0 : System.nanoTime();
+    long startNanos = calls.events == null ? 0 : System.nanoTime();
     while (true) {
-      var hold = new Hold(transport, keeper, cleanup, Identities.holder(holderStart), startNanos);
+      var hold = new Hold(calls, renewer, cleanup, Identities.holder(holderStart), startNanos);
       hold.wanted = first;
       acquiring.add(hold);
       try {
@@ -214,13 +214,13 @@ public final class FencepostClient implements AutoCloseable {
   /** Returns who holds a resource, and how many wait for it. */
   public LockState inspect(String resource) throws InterruptedException {
     Sequencer.checkResource(resource);
-    return new LockState(transport.inspect(resource, Deadline.after(transport.timeoutMs)));
+    return new LockState(calls.inspect(resource, Deadline.after(calls.timeoutMs)));
   }
 
   /** Follows the holder of a resource, for example the leader of an election. It makes no call. */
   public Holders holders(String resource) {
     Sequencer.checkResource(resource);
-    return new Holders(transport, resource);
+    return new Holders(calls, resource);
   }
 
   /**
@@ -234,21 +234,21 @@ public final class FencepostClient implements AutoCloseable {
   @Override
   public void close() {
     synchronized (this) {
-      transport.beginClosing();
-      keeper.stop();
+      calls.beginClosing();
+      renewer.stop();
       // Waiters go first, or the releases would pass locks to them.
-      Deadline end = Deadline.after(Math.max(transport.timeoutMs, Cleanup.BRIEF_WAIT_MS));
+      Deadline end = Deadline.after(Math.max(calls.timeoutMs, Cleanup.BRIEF_WAIT_MS));
       for (Hold hold : List.copyOf(acquiring)) {
         Threads.uninterruptibly(() -> hold.done.await(end.remainingMs(), MILLISECONDS));
       }
-      keeper.giveUpAll();
+      renewer.giveUpAll();
       cleanup.close();
-      transport.close();
-      keeper.close();
+      calls.close();
+      renewer.close();
     }
-    if (transport.events != null) {
-      transport.events.close(); // outside the monitor, because the listener may call this method
+    if (calls.events != null) {
+      calls.events.close(); // outside the monitor, because the listener may call this method
     }
-    transport.warnings.flush();
+    calls.warnings.flush();
   }
 }

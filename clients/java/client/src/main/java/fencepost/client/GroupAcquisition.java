@@ -85,10 +85,10 @@ final class GroupAcquisition {
     var group = new LeaseGroup(leases);
     try {
       group.check();
-      hold.begin(leases, options, hold.transport.now());
+      hold.begin(leases, options, hold.calls.now());
       return group;
     } catch (LeaseLostException loss) {
-      hold.transport.checkOpen();
+      hold.calls.checkOpen();
       throw NotAcquiredException.lost(loss.resource, loss);
     }
   }

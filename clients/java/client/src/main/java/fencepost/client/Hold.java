@@ -6,8 +6,8 @@ import java.util.concurrent.CountDownLatch;
 
 /** One call for a lock, a slot or a group, with all that it must give up if it fails. */
 final class Hold {
-  final Transport transport;
-  final LeaseKeeper keeper;
+  final Calls calls;
+  final Renewer renewer;
   final Cleanup cleanup;
   final String holder;
   final CountDownLatch done = new CountDownLatch(1);
@@ -20,19 +20,19 @@ final class Hold {
   /** The resource or the semaphore that the hold is acquiring, or null if it has all. */
   volatile String wanted;
 
-  Hold(Transport transport, LeaseKeeper keeper, Cleanup cleanup, String holder, long startNanos) {
-    this.transport = transport;
-    this.keeper = keeper;
+  Hold(Calls calls, Renewer renewer, Cleanup cleanup, String holder, long startNanos) {
+    this.calls = calls;
+    this.renewer = renewer;
     this.cleanup = cleanup;
     this.holder = holder;
     this.startNanos = startNanos;
   }
 
-  /** Has the keeper renew a lease. */
+  /** Has the renewer renew a lease. */
   void keep(Lease lease) {
     leases.add(lease);
     try {
-      keeper.add(lease);
+      renewer.add(lease);
     } catch (ClientClosedException e) {
       leases.remove(lease); // The acquisition releases the grant.
       throw e;
@@ -55,27 +55,27 @@ final class Hold {
     Deadline minimum = Deadline.after(options.atLeastMs);
     var maximum = new Interval(start, options.atMostMs);
     result.forEach(lease -> lease.begin(minimum, maximum));
-    if (maximum.remainingMs() < LeaseKeeper.TICK_MS) {
-      keeper.wake();
+    if (maximum.remainingMs() < Renewer.TICK_MS) {
+      renewer.wake();
     }
   }
 
   void emitAcquired(Lease lease) {
     wanted = null;
-    if (transport.events != null) {
+    if (calls.events != null) {
       lease.emitAcquired(startNanos);
     }
   }
 
   void emitNotAcquired(Throwable outcome) {
-    if (transport.events != null && wanted != null) {
-      transport.events.notAcquired(wanted, System.nanoTime() - startNanos, outcome);
+    if (calls.events != null && wanted != null) {
+      calls.events.notAcquired(wanted, System.nanoTime() - startNanos, outcome);
     }
   }
 
   /** Releases all leases after a failure, and waits briefly for the cleanup. */
   void abandon(Throwable failure) {
-    // This loop needs no memory. If the rest fails, the keeper releases the leases.
+    // This loop needs no memory. If the rest fails, the renewer releases the leases.
     for (int i = 0; i < leases.size(); i++) {
       leases.get(i).markClosed(0);
     }

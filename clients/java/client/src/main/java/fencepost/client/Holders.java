@@ -18,13 +18,13 @@ public final class Holders {
   /** The pause after a node has refused a watch. */
   private static final long PAUSE_MS = 250;
 
-  private final Transport transport;
+  private final Calls calls;
   private final String resource;
   private boolean started;
   private Optional<CurrentHolder> last = Optional.empty();
 
-  Holders(Transport transport, String resource) {
-    this.transport = transport;
+  Holders(Calls calls, String resource) {
+    this.calls = calls;
     this.resource = resource;
   }
 
@@ -35,8 +35,8 @@ public final class Holders {
    */
   public Optional<CurrentHolder> next() throws InterruptedException {
     while (true) {
-      Deadline deadline = Deadline.after(started ? Limits.FOREVER_MS : transport.timeoutMs);
-      InspectResponse state = transport.inspect(resource, deadline);
+      Deadline deadline = Deadline.after(started ? Limits.FOREVER_MS : calls.timeoutMs);
+      InspectResponse state = calls.inspect(resource, deadline);
       Grant grant = state.getGrant();
       Optional<CurrentHolder> current =
           state.hasGrant()
@@ -51,7 +51,7 @@ public final class Holders {
         if (e.code() != Status.Code.OUT_OF_RANGE && e.code() != Status.Code.RESOURCE_EXHAUSTED) {
           throw e;
         }
-        transport.pause(PAUSE_MS);
+        calls.pause(PAUSE_MS);
       }
     }
   }
@@ -63,7 +63,7 @@ public final class Holders {
     var call = new Call<>(Rpc.WATCH, request::build, Deadline.after(Limits.FOREVER_MS));
     Optional<CurrentHolder> before = last;
     call.isAwaited = message -> !apply(before, message).equals(before);
-    return apply(before, transport.run(call).response());
+    return apply(before, calls.run(call).response());
   }
 
   private static Optional<CurrentHolder> apply(

@@ -40,14 +40,14 @@ public final class Lease implements AutoCloseable, FencingTokens {
   final transient RenewItem grant;
   final transient long ttlMs;
 
-  /** Whether the keeper has a renewal in progress. */
+  /** Whether the renewer has a renewal in progress. */
   transient volatile boolean renewing;
 
   /** Why renewals have failed since the last success, or null. */
   transient volatile CallFailedException renewalFailure;
 
-  private final transient Transport transport;
-  private final transient LeaseKeeper keeper;
+  private final transient Calls calls;
+  private final transient Renewer renewer;
   private final transient Cleanup cleanup;
   private final transient long cleanupMs;
   private final transient String clusterId;
@@ -65,7 +65,7 @@ public final class Lease implements AutoCloseable, FencingTokens {
   /** The end of the minimum hold. A step of the wall clock must not shorten it. */
   private transient Deadline keepUntil = Deadline.after(0);
 
-  /** When the keeper begins the cleanup, or null. */
+  /** When the renewer begins the cleanup, or null. */
   private transient Deadline giveUpAt;
 
   /** Whether a listener has got ACQUIRED, but not yet LOST or RELEASED. */
@@ -77,8 +77,8 @@ public final class Lease implements AutoCloseable, FencingTokens {
   private transient boolean closed;
 
   Lease(Hold hold, ResponseHeader header, RenewItem grant, HoldOptions options, Interval validity) {
-    transport = hold.transport;
-    keeper = hold.keeper;
+    calls = hold.calls;
+    renewer = hold.renewer;
     cleanup = hold.cleanup;
     this.grant = grant;
     this.validity = validity;
@@ -171,19 +171,19 @@ public final class Lease implements AutoCloseable, FencingTokens {
           check();
           return RenewRequest.newBuilder().addItems(grant).build();
         };
-    var call = new Call<>(Rpc.RENEW, request, Deadline.after(transport.timeoutMs));
+    var call = new Call<>(Rpc.RENEW, request, Deadline.after(calls.timeoutMs));
     call.retry =
         failure -> {
           renewalFailed(failure);
           return failure.isRetryable();
         };
-    var reply = transport.run(call.urgent(LeaseKeeper.attemptMs(ttlMs)));
+    var reply = calls.run(call.urgent(Renewer.attemptMs(ttlMs)));
     synchronized (state) {
-      renewed(LeaseKeeper.outcome(reply.response(), 0), reply.sent());
+      renewed(Renewer.outcome(reply.response(), 0), reply.sent());
       check();
       limit = new Interval(reply.sent(), atMostMs);
     }
-    keeper.wake();
+    renewer.wake();
   }
 
   /**
@@ -197,9 +197,9 @@ public final class Lease implements AutoCloseable, FencingTokens {
     long atMostMs = Limits.check("atMost", atMost, 0, Limits.FOREVER_MS);
     synchronized (state) {
       check();
-      limit = new Interval(transport.now(), atMostMs);
+      limit = new Interval(calls.now(), atMostMs);
     }
-    keeper.wake();
+    renewer.wake();
   }
 
   /**
@@ -260,7 +260,7 @@ public final class Lease implements AutoCloseable, FencingTokens {
 
   /**
    * Ends the renewals, and returns false if the lease was closed before. This works with a full
-   * heap, which may be why the caller's block has ended; the keeper then does the rest.
+   * heap, which may be why the caller's block has ended; the renewer then does the rest.
    */
   boolean markClosed(long restMs) {
     synchronized (state) {
@@ -287,7 +287,7 @@ public final class Lease implements AutoCloseable, FencingTokens {
 
   private static void finishClosing(List<Lease> leases) {
     Lease first = leases.get(0);
-    first.cleanup.await(leases.stream().map(Lease::giveUp).toList(), first.transport.timeoutMs);
+    first.cleanup.await(leases.stream().map(Lease::giveUp).toList(), first.calls.timeoutMs);
     leases.forEach(Lease::checkEnd);
   }
 
@@ -331,7 +331,7 @@ public final class Lease implements AutoCloseable, FencingTokens {
         job = cleanup.add(CleanupJob.release(grant, keepUntil, cleanupMs));
       }
       if (callbacks.isEmpty()) {
-        keeper.remove(this);
+        renewer.remove(this);
       }
       return job;
     }
@@ -373,7 +373,7 @@ public final class Lease implements AutoCloseable, FencingTokens {
       } else if (expiring) {
         CallFailedException failure = renewalFailure;
         lose("it was not renewed in time" + (failure == null ? "" : ": " + failure.getMessage()));
-      } else if (!clusterId.equals(transport.cluster.id())) {
+      } else if (!clusterId.equals(calls.cluster.id())) {
         lose("the cluster was formed anew");
       }
       return lossReason == null;
@@ -419,7 +419,7 @@ public final class Lease implements AutoCloseable, FencingTokens {
   void emitAcquired(long startNanos) {
     synchronized (state) {
       acquiredNanos = System.nanoTime();
-      transport.events.ofLease(Kind.ACQUIRED, this, acquiredNanos - startNanos, null);
+      calls.events.ofLease(Kind.ACQUIRED, this, acquiredNanos - startNanos, null);
       emitsEvents = true;
       emitEnd();
     }
@@ -428,7 +428,7 @@ public final class Lease implements AutoCloseable, FencingTokens {
   private void emitRenewal(Interval left, Throwable error) {
     if (emitsEvents) {
       Kind kind = error == null ? Kind.RENEWED : Kind.RENEWAL_FAILED;
-      transport.events.ofLease(kind, this, MILLISECONDS.toNanos(Math.max(left.safeMs(), 0)), error);
+      calls.events.ofLease(kind, this, MILLISECONDS.toNanos(Math.max(left.safeMs(), 0)), error);
     }
   }
 
@@ -438,7 +438,7 @@ public final class Lease implements AutoCloseable, FencingTokens {
       try {
         var loss = lossReason == null ? null : new LeaseLostException(resource, lossReason);
         Kind kind = loss == null ? Kind.RELEASED : Kind.LOST;
-        transport.events.ofLease(kind, this, System.nanoTime() - acquiredNanos, loss);
+        calls.events.ofLease(kind, this, System.nanoTime() - acquiredNanos, loss);
         emitsEvents = false;
       } catch (OutOfMemoryError e) {
         // Closing must work with a full heap. The next tick, or giveUp, tries again.
@@ -464,7 +464,7 @@ public final class Lease implements AutoCloseable, FencingTokens {
 
   private boolean report(Consumer<? super LeaseLostException> callback, String reason) {
     var loss = new LeaseLostException(resource, reason);
-    return transport.threads.tryCallback(() -> callback.accept(loss));
+    return calls.threads.tryCallback(() -> callback.accept(loss));
   }
 
   static String describe(Ended ended) {

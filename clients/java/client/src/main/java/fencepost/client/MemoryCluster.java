@@ -115,7 +115,7 @@ public final class MemoryCluster implements AutoCloseable {
   }
 
   private void loseLease(long token) {
-    clients.forEach(client -> client.keeper.revoke(token));
+    clients.forEach(client -> client.renewer.revoke(token));
   }
 
   /** Closes the clients of this cluster. */

@@ -32,7 +32,7 @@ final class SlotSearch {
   /** How long the caller waits for the release of the queue lock. */
   private static final long QUEUE_RELEASE_MS = 1_000;
 
-  private final Transport transport;
+  private final Calls calls;
   private final Hold hold;
   private final String name;
   private final String prefix;
@@ -44,7 +44,7 @@ final class SlotSearch {
 
   SlotSearch(Hold hold, String name, int slots, HoldOptions options) {
     this.hold = hold;
-    transport = hold.transport;
+    calls = hold.calls;
     this.name = name;
     this.slots = slots;
     this.options = options;
@@ -75,10 +75,10 @@ final class SlotSearch {
     try {
       lease.check();
       hold.emitAcquired(lease);
-      hold.begin(List.of(lease), options, transport.now());
+      hold.begin(List.of(lease), options, calls.now());
       return lease;
     } catch (LeaseLostException loss) {
-      transport.checkOpen();
+      calls.checkOpen();
       throw NotAcquiredException.lost(name, loss);
     }
   }
@@ -94,7 +94,7 @@ final class SlotSearch {
         hold.release(turn.get(), QUEUE_RELEASE_MS);
         return slot;
       }
-      transport.pause(Math.min(LIST_INTERVAL_MS, waitEnd.remainingMs()));
+      calls.pause(Math.min(LIST_INTERVAL_MS, waitEnd.remainingMs()));
     }
   }
 
@@ -122,8 +122,8 @@ final class SlotSearch {
     var held = new HashSet<String>();
     var request = ListRequest.newBuilder().setPrefix(prefix).setPageSize(PAGE_SIZE);
     do {
-      Deadline deadline = Deadline.after(Math.max(waitEnd.remainingMs(), transport.timeoutMs));
-      ListResponse page = transport.run(new Call<>(Rpc.LIST, request::build, deadline)).response();
+      Deadline deadline = Deadline.after(Math.max(waitEnd.remainingMs(), calls.timeoutMs));
+      ListResponse page = calls.run(new Call<>(Rpc.LIST, request::build, deadline)).response();
       page.getGrantsList().forEach(grant -> held.add(grant.getResource()));
       request.setPageToken(page.getNextPageToken());
     } while (!request.getPageToken().isEmpty());

@@ -11,7 +11,7 @@ import java.util.concurrent.ThreadPoolExecutor;
  *
  * <p>The pools have no queue, so a task that blocks delays no other. They keep a few threads in
  * reserve for a time when the process cannot start any. If a task still finds none, its owner tries
- * again at the next tick of the {@link LeaseKeeper}.
+ * again at the next tick of the {@link Renewer}.
  */
 final class Threads {
   private final ThreadPoolExecutor workers;

@@ -59,17 +59,17 @@ class BusyHostTest {
   /** Makes a first call, and lets the client continue once the call has been given more time. */
   private static void assertStartIsExcluded(
       ClientOptions options, Channels channels, CountDownLatch loaded) throws Exception {
-    var transport = new Transport(options, options.endpoints, channels);
+    var calls = new Calls(options, options.endpoints, channels);
     try {
       Deadline deadline = Deadline.after(60_000);
-      var call = new FutureTask<>(() -> transport.inspect("r", deadline));
+      var call = new FutureTask<>(() -> calls.inspect("r", deadline));
       Threads.daemon("first", call).start();
       eventually(() -> deadline.remainingMs() + deadline.elapsedMs() > 60_200);
       loaded.countDown();
       call.get();
     } finally {
       loaded.countDown();
-      transport.close();
+      calls.close();
     }
   }
 
@@ -236,7 +236,7 @@ class BusyHostTest {
     eventually(() -> cluster.requests(InspectRequest.class).size() >= CallLimit.ATTEMPTS_MAX);
     assertRenewed(lease);
     int sent = cluster.requests(InspectRequest.class).size();
-    long rounds = 1 + firstTimeout.elapsedMs() / Transport.ATTEMPT_MS;
+    long rounds = 1 + firstTimeout.elapsedMs() / Calls.ATTEMPT_MS;
     assertTrue(sent <= rounds * CallLimit.ATTEMPTS_MAX, sent + " calls");
     cluster.setOutage(false);
     for (var call : calls) {

@@ -192,16 +192,16 @@ class EventsTest {
   @Test
   void fullQueueDropsNewEventsWithOneWarning() throws Exception {
     var warnings = new Warnings(new Threads(Thread::new));
-    var events = new Events(heard::add, warnings);
+    var events = new EventQueue(heard::add, warnings);
     try (var log = new Log("fencepost.client")) {
-      for (int i = 0; i < Events.QUEUE_MAX + 2; i++) {
-        events.notAcquired(i < Events.QUEUE_MAX ? "kept" : "dropped", 0, null);
+      for (int i = 0; i < EventQueue.QUEUE_MAX + 2; i++) {
+        events.notAcquired(i < EventQueue.QUEUE_MAX ? "kept" : "dropped", 0, null);
       }
       warnings.flush();
       assertEquals(1, log.count("new events are dropped"));
     }
     events.start();
-    for (int i = 0; i < Events.QUEUE_MAX; i++) {
+    for (int i = 0; i < EventQueue.QUEUE_MAX; i++) {
       next("not_acquired", "kept");
     }
     events.nodeChanged("a:1");

@@ -46,7 +46,7 @@ class StreamedHoldTest {
   private FakeStream open() throws Exception {
     while (true) {
       String resource = "opening/" + cluster.lastToken;
-      Deadline timeout = Deadline.after(Transport.ATTEMPT_MS);
+      Deadline timeout = Deadline.after(Calls.ATTEMPT_MS);
       client.hold(resource).close();
       for (FakeStream stream : cluster.streams) {
         if (operations(stream, resource).size() == 2 && !timeout.hasPassed()) {
@@ -192,10 +192,10 @@ class StreamedHoldTest {
   @Test
   void closingEndsAttemptsWithoutTheTimer() throws Exception {
     var options = ClientOptions.defaults().endpoints(cluster.address(0));
-    var transport = new Transport(options, options.endpoints, NetworkChannels.create(options));
+    var calls = new Calls(options, options.endpoints, NetworkChannels.create(options));
     var request = AcquireRequest.newBuilder().setResource("r").setWaitMs(Limits.DAY_MS);
     Callable<?> acquire =
-        () -> transport.run(new Call<>(Rpc.ACQUIRE, request::build, Deadline.after(Limits.DAY_MS)));
+        () -> calls.run(new Call<>(Rpc.ACQUIRE, request::build, Deadline.after(Limits.DAY_MS)));
     try {
       while (cluster.streams.isEmpty() || operations(cluster.streams.get(0), "r").isEmpty()) {
         acquire.call();
@@ -206,12 +206,12 @@ class StreamedHoldTest {
       var waiter = new FutureTask<>(acquire);
       Threads.daemon("waiter", waiter).start();
       eventually(() -> stream.requests.size() > sent);
-      transport.beginClosing();
+      calls.beginClosing();
       assertInstanceOf(
           ClientClosedException.class,
           assertThrows(ExecutionException.class, waiter::get).getCause());
     } finally {
-      transport.close();
+      calls.close();
     }
   }
 

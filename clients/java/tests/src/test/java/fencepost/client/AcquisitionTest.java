@@ -33,7 +33,7 @@ import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.Timeout;
 
 @Timeout(120)
-class AcquireTest {
+class AcquisitionTest {
   private static final Duration HOUR = Duration.ofHours(1);
   private static final HoldOptions LONG = HoldOptions.defaults().withTtl(HOUR).withWait(HOUR);
   private final FakeCluster cluster = new FakeCluster();

@@ -11,7 +11,7 @@ import java.util.concurrent.LinkedBlockingQueue;
  * Passes events to the listener on a separate thread. Adding one never blocks, so callers may hold
  * a monitor. A client without a listener has no instance.
  */
-final class Events {
+final class EventQueue {
   /** Enough for a burst of all leases of a large client. Without errors, they take about 5 MB. */
   static final int QUEUE_MAX = 65_536;
 
@@ -29,7 +29,7 @@ final class Events {
   private final RateLimit failureWarnings = new RateLimit(WARNING_INTERVAL_MS);
   private volatile boolean closed;
 
-  Events(Listener listener, Warnings warnings) {
+  EventQueue(Listener listener, Warnings warnings) {
     this.listener = listener;
     this.warnings = warnings;
   }

@@ -20,7 +20,7 @@ import org.junit.jupiter.api.Timeout;
 import org.junit.jupiter.api.function.Executable;
 
 @Timeout(120)
-class TransportTest {
+class CallTest {
   private static final String OTHER = "b".repeat(32);
   private final FakeCluster cluster = new FakeCluster();
   private final FencepostClient client = cluster.client();

@@ -18,7 +18,7 @@ import java.util.concurrent.TimeoutException;
 import java.util.concurrent.atomic.AtomicBoolean;
 
 /** Makes calls to the cluster, with retries and failover. Each call blocks its thread. */
-final class Transport {
+final class Calls {
   static final long ATTEMPT_MS = 1_000;
 
   /** Longer than a failover. */
@@ -38,7 +38,7 @@ final class Transport {
   final Warnings warnings;
 
   /** Null without a listener. */
-  final Events events;
+  final EventQueue events;
 
   private final AnsweringNode answering;
   private final InstantSource wallClock;
@@ -56,13 +56,13 @@ final class Transport {
   /** Null if the client has no credentials. */
   private final RateLimit reloads;
 
-  Transport(ClientOptions options, List<String> endpoints, Channels channels) {
+  Calls(ClientOptions options, List<String> endpoints, Channels channels) {
     timeoutMs = options.timeoutMs;
     wallClock = options.wallClock;
     singleCalls = options.singleCalls;
     threads = new Threads(options.threadFactory);
     warnings = new Warnings(threads);
-    events = options.listener == null ? null : new Events(options.listener, warnings);
+    events = options.listener == null ? null : new EventQueue(options.listener, warnings);
     answering = new AnsweringNode(events);
     cluster = new KnownCluster(options.clusterId);
     router = new Router(endpoints, channels, options.resolver, threads);

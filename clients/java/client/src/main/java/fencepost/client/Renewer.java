@@ -20,10 +20,10 @@ import java.util.concurrent.locks.LockSupport;
  * <p>One timer thread reads the clock and waits for no call, so a node that hangs cannot delay the
  * notice of a loss. Each batch of renewals runs on a pool thread.
  *
- * <p>The timer also drives the transport and the cleanup queue. Each tick derives its work from the
+ * <p>The timer also drives the calls and the cleanup queue. Each tick derives its work from the
  * current state, so after an OutOfMemoryError, the next one does what is left.
  */
-final class LeaseKeeper {
+final class Renewer {
   /** Timers do not count a suspend, so the thread reads the clock at least this often. */
   static final long TICK_MS = 100;
 
@@ -33,7 +33,7 @@ final class LeaseKeeper {
   private static final String REVOKED = "it was revoked";
   private static final int RENEW_ITEMS_MAX = 400;
 
-  private final Transport transport;
+  private final Calls calls;
   private final Cleanup cleanup;
   private final Set<Lease> leases = ConcurrentHashMap.newKeySet();
 
@@ -45,8 +45,8 @@ final class LeaseKeeper {
   private boolean stopped;
   private volatile boolean closed;
 
-  LeaseKeeper(Transport transport, Cleanup cleanup) {
-    this.transport = transport;
+  Renewer(Calls calls, Cleanup cleanup) {
+    this.calls = calls;
     this.cleanup = cleanup;
   }
 
@@ -55,7 +55,7 @@ final class LeaseKeeper {
   }
 
   static long attemptMs(long ttlMs) {
-    return Math.min(Transport.ATTEMPT_MS, ttlMs / 6);
+    return Math.min(Calls.ATTEMPT_MS, ttlMs / 6);
   }
 
   /** Returns an outcome of a response. A missing one counts as an unknown grant. */
@@ -123,7 +123,7 @@ final class LeaseKeeper {
         if (nextTick.hasPassed()) {
           nextTick = Deadline.after(TICK_MS / 2);
           cleanup.tick();
-          transport.tick();
+          calls.tick();
         }
       } catch (RuntimeException | Error e) {
         // The next tick tries again.
@@ -161,7 +161,7 @@ final class LeaseKeeper {
     var batch = new ArrayList<>(leasesDue);
     Runnable task = () -> renew(batch);
     setRenewing(batch, true);
-    if (!transport.threads.tryWork(task)) {
+    if (!calls.threads.tryWork(task)) {
       setRenewing(batch, false);
     }
   }
@@ -194,7 +194,7 @@ final class LeaseKeeper {
           return !isDeniedInPart(failure, batch);
         };
     try {
-      var reply = transport.run(call.urgent(attemptMs(ttls.getMin())));
+      var reply = calls.run(call.urgent(attemptMs(ttls.getMin())));
       for (int i = 0; i < batch.size(); i++) {
         batch.get(i).renewed(outcome(reply.response(), i), reply.sent());
       }

@@ -21,7 +21,7 @@ import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.function.Executable;
 import org.junit.jupiter.api.io.TempDir;
 
-class OptionsTest {
+class SettingsTest {
   private static void assertInvalid(String field, Executable call) {
     assertEquals(field, assertThrows(InvalidArgumentException.class, call).field());
   }

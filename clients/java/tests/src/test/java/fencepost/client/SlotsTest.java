@@ -27,7 +27,7 @@ import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.Timeout;
 
 @Timeout(120)
-class SlotTest {
+class SlotsTest {
   private static final String QUEUE = "s/slots/queue";
   private static final Duration HOUR = Duration.ofHours(1);
   private static final HoldOptions LONG = HoldOptions.defaults().withTtl(HOUR).withWait(HOUR);
