@@ -4,7 +4,7 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 from fake_cluster import PATIENCE, FakeCluster
 
-from fencepost import Client, _channel, _clock, _identity, _operation
+from fencepost import Client, _clock, _connection, _discovery, _operation
 
 
 class Clock:
@@ -33,7 +33,7 @@ def clock(monkeypatch):
 @pytest.fixture
 def cluster(monkeypatch, clock):
     cluster = FakeCluster()
-    send = _channel.Channel.send
+    send = _connection.GrpcConnection.send
 
     def send_patiently(channel, request, timeout):
         # Only frozen nodes time out, so that a stall of this process causes no extra attempts.
@@ -41,8 +41,8 @@ def cluster(monkeypatch, clock):
         frozen = any(fake.frozen and fake.address == address for fake in cluster.nodes)
         return send(channel, request, timeout if frozen else 2 * PATIENCE)
 
-    monkeypatch.setattr(_channel.Channel, "send", send_patiently)
-    monkeypatch.setattr(_identity, "_GRACE", PATIENCE)
+    monkeypatch.setattr(_connection.GrpcConnection, "send", send_patiently)
+    monkeypatch.setattr(_discovery, "_GRACE", PATIENCE)
     monkeypatch.setattr(_operation, "CANCELLED_SECONDS", PATIENCE)
     monkeypatch.setattr(_operation, "FAILED_SECONDS", PATIENCE)
     yield cluster

@@ -71,7 +71,7 @@ def test_cleanup_warns_and_ends_with_the_ttl(cluster, monkeypatch, caplog):
     with Client(cluster.endpoints, timeout=PATIENCE) as client:
         with client.hold("job", ttl=1):
             (worker,) = client._runtime._workers.values()
-            worker.services.cluster.timeout = 0.05
+            worker.services.calls.timeout = 0.05
             Outage(cluster, "Release")
         eventually(lambda: "job may stay locked" in caplog.text)
     assert "job may still be locked" in caplog.text
@@ -83,7 +83,7 @@ def test_unreachable_client_finishes_its_cleanup(cluster, monkeypatch):
     client = Client(cluster.endpoints, timeout=PATIENCE)
     with client.hold("r", ttl=600):
         (worker,) = client._runtime._workers.values()
-        client._runtime.timeout = worker.services.cluster.timeout = 0.01
+        client._runtime.timeout = worker.services.calls.timeout = 0.01
     del client
     gc.collect()
     eventually(worker.closing.is_done)

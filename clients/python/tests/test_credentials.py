@@ -10,7 +10,7 @@ import grpc
 import pytest
 from fake_cluster import PATIENCE, FakeNode, eventually, fail, hang
 
-from fencepost import CallFailedError, Client, _credentials, _nodes, _reloader
+from fencepost import CallFailedError, Client, _credentials, _reloader, _router
 from fencepost._credentials import CredentialFiles
 
 TOKEN = "access_token_file"
@@ -169,7 +169,7 @@ def test_old_connection_finishes_its_wait_and_closes(cluster, client, paths, pem
     entered = background(client.elect("r").__enter__)
     cluster.await_calls("Acquire")
     (worker,) = client._runtime._workers.values()
-    (old,) = worker.services.cluster._nodes.all[0].connections
+    (old,) = worker.services.calls._router.all[0].connections
     write(paths, pems["new"])
     eventually(lambda: presented(cluster, client) == ["new", "old"])
     proceed.set()
@@ -216,7 +216,7 @@ def test_unusable_file_is_logged(cluster, client, paths, caplog):
 def test_first_call_and_failures_do_not_wait_for_the_next_poll(cluster, client, paths, monkeypatch):
     monkeypatch.setattr(_reloader, "_POLL_SECONDS", 2 * PATIENCE)
     monkeypatch.setattr(_reloader, "_START_SECONDS", PATIENCE)
-    monkeypatch.setattr(_nodes, "_REFRESH_INTERVAL", 0.02)
+    monkeypatch.setattr(_router, "_REFRESH_INTERVAL", 0.02)
     paths[TOKEN].write_text("second")
     assert presented(cluster, client) == ["old", "second"]
     cluster.script("Inspect", fail("UNAUTHENTICATED"))

@@ -144,7 +144,7 @@ def test_late_response_does_not_change_the_node_back(cluster, heard, background)
 
 
 def test_events_that_race_with_the_end_are_not_delivered(heard):
-    with closing(_events.Events(heard.append)) as events:
+    with closing(_events.EventQueue(heard.append)) as events:
         lease = _events.LeaseEvents(events, Fence(token=1, resource="r"), 30)
         for kind in ("released", "renewed", "released"):
             lease.emit(kind, 1)

@@ -26,9 +26,9 @@ from fencepost import (
     InvalidArgumentError,
     LeaseLostError,
     NotAcquiredError,
-    _admission,
-    _channel,
+    _call_limit,
     _clock,
+    _connection,
     _fork,
     _loop,
     _runtime,
@@ -64,7 +64,7 @@ def run_out_of_memory(*_):
     ids=["client", "gRPC", "start of gRPC's thread"],
 )
 def test_finalizer_in_a_thread_of_the_client_ends_a_hold(cluster, client, monkeypatch, place):
-    monkeypatch.setattr(_channel, "_IDLE_SECONDS", 0)
+    monkeypatch.setattr(_connection, "_IDLE_SECONDS", 0)
     hold, results = client.hold("r"), Queue()
     hold.__enter__()
 
@@ -182,9 +182,9 @@ def test_thread_that_cannot_continue_reports_its_leases(client, monkeypatch):
 
 def test_call_survives_the_death_of_the_thread_of_grpc(cluster, monkeypatch):
     monkeypatch.undo()  # Attempts have their real timeouts.
-    monkeypatch.setattr(_channel, "_LATE_SECONDS", 0)
+    monkeypatch.setattr(_connection, "_LATE_SECONDS", 0)
     monkeypatch.setattr(threading, "excepthook", lambda _: None)
-    monkeypatch.setattr(_channel, "gate", _fork.ForkGate())
+    monkeypatch.setattr(_connection, "gate", _fork.ForkGate())
     with Client(cluster.endpoints[:1], timeout=PATIENCE) as client:
         client.inspect("r")
         once(monkeypatch, sys.modules["grpc._channel"], "_handle_event", run_out_of_memory)
@@ -244,7 +244,7 @@ def test_mock_of_sleep_does_not_reach_the_client(cluster, client, monkeypatch):
 
 
 def test_renewal_passes_a_burst(cluster, clock, monkeypatch):
-    monkeypatch.setattr(_admission, "CALLS_MAX", 2)
+    monkeypatch.setattr(_call_limit, "CALLS_MAX", 2)
     proceed = threading.Event()
     cluster.script("Inspect", *[lambda _: proceed.wait(PATIENCE) and None] * 20)
 
@@ -263,17 +263,17 @@ def test_renewal_passes_a_burst(cluster, clock, monkeypatch):
 
 @pytest.mark.parametrize("is_answered", [True, False])
 def test_time_in_the_queue_counts_only_without_answers(monkeypatch, is_answered):
-    monkeypatch.setattr(_admission, "CALLS_MAX", 1)
+    monkeypatch.setattr(_call_limit, "CALLS_MAX", 1)
     now = [0]
     monkeypatch.setattr(_clock, "monotonic", lambda: now[0])
 
     async def queue():
-        admission = _admission.Admission()
-        assert await admission.enter(_admission.Budget(10))
-        second = asyncio.create_task(admission.enter(_admission.Budget(10)))
+        call_limit = _call_limit.CallLimit()
+        assert await call_limit.enter(_call_limit.Budget(10))
+        second = asyncio.create_task(call_limit.enter(_call_limit.Budget(10)))
         await asyncio.sleep(0)
         now[0] = 11
-        admission.leave(is_answered)
+        call_limit.leave(is_answered)
         return await second
 
     assert asyncio.run(queue()) == is_answered

@@ -15,7 +15,7 @@ from unittest.mock import Mock
 import pytest
 from fake_cluster import PATIENCE, FakeCluster, eventually, hang
 
-from fencepost import Client, _admission, _channel, _cluster, _fork, _loop, _settings, _threads
+from fencepost import Client, _call, _call_limit, _connection, _fork, _loop, _settings, _threads
 
 Background = Callable[..., Future[Any]]
 
@@ -35,7 +35,7 @@ def await_callback(_: object) -> None:
 def test_consecutive_calls_share_the_thread_of_grpc_which_ends_with_the_client(
     cluster: FakeCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(_channel, "_IDLE_SECONDS", 2 * PATIENCE)
+    monkeypatch.setattr(_connection, "_IDLE_SECONDS", 2 * PATIENCE)
     grpc_channel, threads = import_module("grpc._channel"), set()
     handle_event = grpc_channel._handle_event
 
@@ -56,7 +56,7 @@ def test_consecutive_calls_share_the_thread_of_grpc_which_ends_with_the_client(
 def test_idle_thread_of_grpc_delays_no_open_call(
     cluster: FakeCluster, client: Client, background: Background, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(_channel, "_IDLE_SECONDS", 2 * PATIENCE)
+    monkeypatch.setattr(_connection, "_IDLE_SECONDS", 2 * PATIENCE)
     proceed = threading.Event()
     cluster.script("Inspect", lambda _: proceed.wait(PATIENCE) and None, await_callback)
     slow = background(client.inspect, "slow")
@@ -69,8 +69,8 @@ def test_idle_thread_of_grpc_delays_no_open_call(
 def test_fork_waits_until_the_thread_of_grpc_is_no_longer_kept(
     cluster: FakeCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(_channel, "_IDLE_SECONDS", 2 * PATIENCE)
-    monkeypatch.setattr(_channel, "gate", gate := _fork.ForkGate())
+    monkeypatch.setattr(_connection, "_IDLE_SECONDS", 2 * PATIENCE)
+    monkeypatch.setattr(_connection, "gate", gate := _fork.ForkGate())
     monkeypatch.setattr(_fork, "gate", gate)
     monkeypatch.setattr(_fork, "_FINISH_SECONDS", 2 * PATIENCE)
     cluster.script("Inspect", await_callback)
@@ -89,15 +89,15 @@ def test_fork_waits_until_the_thread_of_grpc_is_no_longer_kept(
 def test_waiting_hold_leaves_the_calls_in_progress_once(
     cluster: FakeCluster, background: Background, monkeypatch: pytest.MonkeyPatch, is_answered: bool
 ) -> None:
-    monkeypatch.setattr(_admission, "CALLS_MAX", 1)
-    monkeypatch.setattr(_cluster, "_SENDING_SECONDS", 2 * PATIENCE if is_answered else 0)
+    monkeypatch.setattr(_call_limit, "CALLS_MAX", 1)
+    monkeypatch.setattr(_call, "_SENDING_SECONDS", 2 * PATIENCE if is_answered else 0)
     cluster.script("Acquire", None if is_answered else hang)
     with Client(cluster.endpoints, timeout=PATIENCE) as client:
         background(client.elect("r").__enter__)
         cluster.await_calls("Acquire")
         background(client.inspect, "r").result(PATIENCE / 2)
         (worker,) = client._runtime._workers.values()
-    assert worker.services.cluster._admission._free == 1
+    assert worker.services.calls._call_limit._free == 1
 
 
 def wake_in_one_iteration(loop: _loop.Loop, futures: list[asyncio.Future[None]]) -> None:

@@ -12,8 +12,8 @@ from dataclasses import dataclass, field
 from google.protobuf.message import Message
 
 from . import _clock
-from ._admission import CALLS_MAX, Budget
-from ._cluster import ATTEMPT_SECONDS, Cluster
+from ._call import ATTEMPT_SECONDS, Calls
+from ._call_limit import CALLS_MAX, Budget
 from ._errors import CallFailedError
 from ._limits import Limits
 from ._node import AttemptError, Code
@@ -31,7 +31,7 @@ _UNEXPECTED_PAUSE = 0.1
 
 
 @dataclass(eq=False)
-class Job:
+class CleanupJob:
     """Ends one request or grant. It withdraws `request` unless it has a token."""
 
     request: pb.AcquireRequest
@@ -72,23 +72,23 @@ class Job:
 
 
 class Cleanup:
-    def __init__(self, cluster: Cluster) -> None:
-        self._cluster = cluster
+    def __init__(self, calls: Calls) -> None:
+        self._calls = calls
         # All unfinished jobs, the oldest first. Each is in one of the queues, or in a task.
-        self._jobs: dict[Job, None] = {}
-        self._new: deque[Job] = deque()
-        self._failed: dict[Job, None] = {}
+        self._jobs: dict[CleanupJob, None] = {}
+        self._new: deque[CleanupJob] = deque()
+        self._failed: dict[CleanupJob, None] = {}
         self._tasks: set[asyncio.Task[None]] = set()
         self._retrying: asyncio.Task[None] | None = None
-        self._retried: Job | None = None  # the job of that task
+        self._retried: CleanupJob | None = None  # the job of that task
         self._is_failing = False
         # Follows a slow cluster, so that not each job has to find that out.
         self._attempt_timeout = ATTEMPT_SECONDS
         self._timer: asyncio.TimerHandle | None = None
 
-    def add(self, job: Job) -> None:
+    def add(self, job: CleanupJob) -> None:
         lifetime = (job.request.ttl_ms + job.request.wait_ms) / 1000
-        job.expires = job.created + max(lifetime, self._cluster.timeout)
+        job.expires = job.created + max(lifetime, self._calls.timeout)
         self._jobs[job] = None
         if self._is_failing and len(self._tasks) >= CALLS_MAX:
             self._park(job)
@@ -114,7 +114,7 @@ class Cleanup:
     async def drain(self, is_patient: bool) -> None:
         """Waits for the jobs: briefly, or for as long as they are retried."""
         newest = max((job.created for job in self._jobs), default=0)
-        seconds = max(newest + self._cluster.timeout - _clock.monotonic(), _CLOSE_SECONDS_MIN)
+        seconds = max(newest + self._calls.timeout - _clock.monotonic(), _CLOSE_SECONDS_MIN)
         budget = Budget(math.inf if is_patient else seconds)
         while self._jobs and budget.remaining() > 0:
             await next(reversed(self._jobs)).done.await_within(budget.remaining())
@@ -129,7 +129,7 @@ class Cleanup:
         for job in list(self._jobs):
             _warn_of(job, reason)
 
-    async def _send(self, job: Job) -> None:
+    async def _send(self, job: CleanupJob) -> None:
         """Makes one attempt, or as the retrying task, as many as it takes to get a response."""
         task = asyncio.current_task()
         is_retrying, is_refused = task is self._retrying, False
@@ -141,7 +141,7 @@ class Cleanup:
 
         def retry(error: AttemptError) -> bool:
             nonlocal job, is_refused
-            job.failure, is_refused = self._cluster.explain(error), not error.retryable
+            job.failure, is_refused = self._calls.explain(error), not error.retryable
             if is_refused or not is_retrying:
                 return False
             self._park(job)
@@ -151,7 +151,7 @@ class Cleanup:
             return True
 
         try:
-            response, sent = await self._cluster.call_now(
+            response, sent = await self._calls.call_now(
                 request, Budget(math.inf), attempt_timeout=self._attempt_timeout, retry=retry
             )
             self._is_failing = False
@@ -181,12 +181,12 @@ class Cleanup:
                 self._tasks.discard(task)
             self.resume()
 
-    def _take_failed(self) -> Job:
+    def _take_failed(self) -> CleanupJob:
         job = next(iter(self._failed))
         del self._failed[job]
         return job
 
-    def _park(self, job: Job) -> None:
+    def _park(self, job: CleanupJob) -> None:
         if not job.done.is_done():
             self._failed[job] = None
         retried = self._retried
@@ -204,23 +204,21 @@ class Cleanup:
         for job in list(self._jobs):
             if now >= job.expires:
                 self._give_up(job, "the cleanup has run out of time")
-            elif now - job.created >= self._cluster.timeout and not (
-                job.was_reported or has_warned
-            ):
+            elif now - job.created >= self._calls.timeout and not (job.was_reported or has_warned):
                 job.was_reported = has_warned = True
                 warn("%s may still be locked; retrying: %s", job.request.resource, job.failure)
 
-    def _give_up(self, job: Job, reason: str) -> None:
+    def _give_up(self, job: CleanupJob, reason: str) -> None:
         if not job.done.is_done():
             _warn_of(job, reason)
             self._finish(job)
 
-    def _finish(self, job: Job) -> None:
+    def _finish(self, job: CleanupJob) -> None:
         self._jobs.pop(job, None)
         self._failed.pop(job, None)
         job.done.set(None)
 
 
-def _warn_of(job: Job, reason: str) -> None:
+def _warn_of(job: CleanupJob, reason: str) -> None:
     message = "%s may stay locked until its lease expires, because %s: %s"
     warn(message, job.request.resource, reason, job.failure)

@@ -292,6 +292,6 @@ class _Inspect(Operation[Inspection]):
         self._request = InspectRequest(resource=resource)
 
     async def work(self, services: Services) -> None:
-        response, _ = await services.cluster.call(lambda: self._request)
+        response, _ = await services.calls.call(lambda: self._request)
         token, holder = response.grant.token.value or None, response.grant.holder or None
         self.result.set(Inspection(token=token, holder=holder, waiters=response.queue))

@@ -43,7 +43,7 @@ class Event:
 Listener = Callable[[Event], object]
 
 
-class Events:
+class EventQueue:
     """Calls the listener in a separate thread. Any thread may emit, without a mutex."""
 
     def __init__(self, listener: Listener) -> None:
@@ -82,7 +82,7 @@ class Events:
 class LeaseEvents:
     """Emits the events of one lease. The listener gets none after the first end."""
 
-    def __init__(self, events: Events, fence: Fence, ttl: float) -> None:
+    def __init__(self, events: EventQueue, fence: Fence, ttl: float) -> None:
         self.is_end_delivered = False
         self._is_end_emitted = False
         self._events = events

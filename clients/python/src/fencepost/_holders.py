@@ -6,7 +6,7 @@ import weakref
 from dataclasses import dataclass
 
 from . import _clock, _validate
-from ._admission import Budget
+from ._call_limit import Budget
 from ._errors import CallFailedError, HoldCancelledError
 from ._node import Code
 from ._operation import Operation, Services
@@ -123,16 +123,16 @@ class _Following(Operation[None]):
         self.change.set(None)
 
     async def work(self, services: Services) -> None:
-        cluster = services.cluster
-        inspect, budget = pb.InspectRequest(resource=self._resource), Budget(cluster.timeout)
+        calls = services.calls
+        inspect, budget = pb.InspectRequest(resource=self._resource), Budget(calls.timeout)
         while True:
-            state, _ = await cluster.call(lambda: inspect, budget)
+            state, _ = await calls.call(lambda: inspect, budget)
             self._publish(_holder(state.grant) if state.HasField("grant") else None)
             budget = Budget(math.inf)
             after = pb.Cursor(cluster_id=state.header.cluster_id, index=state.header.applied_index)
             watch = pb.WatchRequest(resource=self._resource, after=after)
             try:
-                await cluster.watch(watch, self._receive, budget)
+                await calls.watch(watch, self._receive, budget)
             except CallFailedError as error:
                 if error.code != Code.OUT_OF_RANGE.value[0]:  # HISTORY_LOST
                     raise

@@ -5,10 +5,10 @@ from collections.abc import Sequence
 from typing import NamedTuple
 
 from . import _clock
-from ._acquire import Acquisition
-from ._cleanup import Job
+from ._acquisition import Acquisition
+from ._cleanup import CleanupJob
 from ._errors import LeaseLostError, NotAcquiredError, with_effect
-from ._events import Event, Events
+from ._events import Event, EventQueue
 from ._lease import Grant
 from ._limits import Limits
 from ._operation import Operation, Services
@@ -62,10 +62,10 @@ class Holding(Operation[list[Grant]]):
     def can_have_had_effect(self) -> bool:
         return any(part.budget.can_have_had_effect for part in self._parts)
 
-    def clean_up(self, services: Services) -> list[Job]:
+    def clean_up(self, services: Services) -> list[CleanupJob]:
         return [job for part in self._parts if (job := part.clean_up())]
 
-    def report_end(self, events: Events, error: Exception | None) -> None:
+    def report_end(self, events: EventQueue, error: Exception | None) -> None:
         if error and not self.result.is_done() and (missing := self._names[len(self._grants) :]):
             is_busy = isinstance(error, NotAcquiredError) and error.resource == missing[0]
             cause = None if is_busy else with_effect(error, self.can_have_had_effect())

@@ -8,7 +8,7 @@ from contextlib import suppress
 
 from . import _clock, _validate
 from ._errors import CallFailedError, FencepostError, LeaseLostError
-from ._events import Events, LeaseEvents
+from ._events import EventQueue, LeaseEvents
 from ._limits import Limits
 from ._promise import Promise
 from ._threads import defer, require_real_threads
@@ -65,7 +65,7 @@ class Grant:
             error = CallFailedError(message, code, False)
             self._events.emit("renewal_failed", self._until_expiry(_clock.now()), error)
 
-    def report_to(self, events: Events, wait: float) -> None:
+    def report_to(self, events: EventQueue, wait: float) -> None:
         """Emits "acquired", and from now on the other events of this lease."""
         self._events = LeaseEvents(events, self.fence, self.ttl)
         self._events.emit("acquired", wait)

@@ -6,10 +6,10 @@ from abc import ABC, abstractmethod
 from collections.abc import Callable
 from typing import Any, Generic, NamedTuple, TypeVar
 
-from ._cleanup import Cleanup, Job
-from ._cluster import Cluster
+from ._call import Calls
+from ._cleanup import Cleanup, CleanupJob
 from ._errors import FencepostError, with_effect
-from ._events import Events
+from ._events import EventQueue
 from ._lease import Grant
 from ._promise import Promise
 from ._renewer import Renewer
@@ -22,7 +22,7 @@ FAILED_SECONDS = 2.0
 
 
 class Services(NamedTuple):
-    cluster: Cluster
+    calls: Calls
     renewer: Renewer
     cleanup: Cleanup
     on_grant: Callable[[Grant], None]
@@ -38,7 +38,7 @@ class Operation(ABC, Generic[T]):
     def __init__(self) -> None:
         self.result: Promise[T] = Promise()
         self.finished: Promise[None] = Promise()
-        self.events: Events | None = None
+        self.events: EventQueue | None = None
         self._error: Exception | None = None
         self._patience = math.inf
         self._working: asyncio.Task[Any] | None = None
@@ -48,14 +48,14 @@ class Operation(ABC, Generic[T]):
     async def work(self, services: Services) -> None:
         """Sets `result`, and may continue until it is stopped."""
 
-    def clean_up(self, services: Services) -> list[Job]:
+    def clean_up(self, services: Services) -> list[CleanupJob]:
         """Starts to undo what `work` has left in the cluster."""
         return []
 
     def can_have_had_effect(self) -> bool:
         return False
 
-    def report_end(self, events: Events, error: Exception | None) -> None:
+    def report_end(self, events: EventQueue, error: Exception | None) -> None:
         """Emits the events that are still missing. It can be called again."""
 
     def stop(self, reason: FencepostError, patience: float = math.inf) -> None:
@@ -97,13 +97,13 @@ class Operation(ABC, Generic[T]):
             if has_failed:
                 # A Withdraw after a failed call would rarely succeed in time.
                 jobs = [job for job in jobs if job.token]
-            limit = services.cluster.timeout if self.result.is_done() else FAILED_SECONDS
+            limit = services.calls.timeout if self.result.is_done() else FAILED_SECONDS
             self._finish_after(jobs, min(limit, self._patience))
         except Exception as error:
             self.finish(error)
             raise
 
-    def _finish_after(self, jobs: list[Job], limit: float) -> None:
+    def _finish_after(self, jobs: list[CleanupJob], limit: float) -> None:
         def check() -> None:
             if all(job.done.is_done() for job in jobs):
                 self.finish()

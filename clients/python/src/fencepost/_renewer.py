@@ -5,8 +5,8 @@ import math
 from collections import defaultdict
 
 from . import _clock
-from ._admission import Budget
-from ._cluster import ATTEMPT_SECONDS, Cluster
+from ._call import ATTEMPT_SECONDS, Calls
+from ._call_limit import Budget
 from ._errors import CallFailedError
 from ._lease import Grant
 from ._node import AttemptError, Code
@@ -44,8 +44,8 @@ def renew_request(grants: list[Grant]) -> pb.RenewRequest:
 
 
 class Renewer:
-    def __init__(self, cluster: Cluster) -> None:
-        self._cluster = cluster
+    def __init__(self, calls: Calls) -> None:
+        self._calls = calls
         # Each grant, with its renewal if one is in progress.
         self._grants: dict[Grant, asyncio.Task[None] | None] = {}
         self._timer: asyncio.TimerHandle | None = None
@@ -124,13 +124,13 @@ class Renewer:
             return renew_request(batch)
 
         def retry(error: AttemptError) -> bool:
-            failure = self._cluster.explain(error)
+            failure = self._calls.explain(error)
             for grant in batch:
                 grant.record_failure(failure, int(error.code.value[0]))
             return error.retryable or len(batch) == 1 or error.code is not Code.PERMISSION_DENIED
 
         try:
-            response, sent = await self._cluster.call_now(
+            response, sent = await self._calls.call_now(
                 request,
                 Budget(math.inf),
                 attempt_timeout=min(ATTEMPT_SECONDS, batch[0].ttl / 6),

@@ -17,11 +17,11 @@ from contextlib import suppress
 from typing import Any, Protocol
 
 from . import _clock, _threads
-from ._channel import Channel
+from ._call import Calls
 from ._cleanup import Cleanup
-from ._cluster import Cluster
+from ._connection import GrpcConnection
 from ._errors import CallFailedError, ClientClosedError, FencepostError, with_effect
-from ._events import Events, Listener
+from ._events import EventQueue, Listener
 from ._fork import never_finalized
 from ._lease import Grant
 from ._loop import Loop
@@ -44,7 +44,7 @@ class Transport:
     """How a client reaches its cluster. `MemoryCluster` has another one."""
 
     def connect(self, node: Node) -> Connection:
-        return Channel(node)
+        return GrpcConnection(node)
 
     def on_grant(self, grant: Grant) -> None:
         """Sees each grant before its holder does."""
@@ -136,14 +136,12 @@ class _Worker:
         self._loop = Loop()
         self._loop.set_exception_handler(self._on_error)
         self._notifier = _threads.Notifier("fencepost-log")
-        self.events: Events | None = None
+        self.events: EventQueue | None = None
         try:
             if listener is not None:
-                self.events = Events(listener)
-            cluster = Cluster(settings, transport.connect, self._on_replaced, self.events)
-            self.services = Services(
-                cluster, Renewer(cluster), Cleanup(cluster), transport.on_grant
-            )
+                self.events = EventQueue(listener)
+            calls = Calls(settings, transport.connect, self._on_replaced, self.events)
+            self.services = Services(calls, Renewer(calls), Cleanup(calls), transport.on_grant)
             never_finalized.add(self)
             _threads.spawn("fencepost", self._run)
         except Exception:
@@ -226,7 +224,7 @@ class _Worker:
         for task in others:
             task.cancel()
         await asyncio.gather(*others, return_exceptions=True)
-        await self.services.cluster.close()
+        await self.services.calls.close()
 
     def _abort(self, reason: str) -> None:
         """Ends all leases and operations that are left. It does not need the loop."""

@@ -8,9 +8,9 @@ from contextlib import suppress
 from datetime import timedelta
 
 from . import _clock, _validate
-from ._acquire import Acquisition
-from ._admission import Budget
-from ._cluster import Cluster
+from ._acquisition import Acquisition
+from ._call import Calls
+from ._call_limit import Budget
 from ._errors import InvalidArgumentError, NotAcquiredError
 from ._hold import Hold
 from ._holding import Holding, Terms
@@ -62,7 +62,7 @@ class _SlotSearch(Holding):
         self._warned = False
 
     async def work(self, services: Services) -> None:
-        held = await self._list(services.cluster)
+        held = await self._list(services.calls)
         if self._queue not in held:
             await self._try_slots(held, services)
         if not self._grants and self.terms.wait:
@@ -79,7 +79,7 @@ class _SlotSearch(Holding):
         queue = Acquisition(services, self._queue, holder, _QUEUE_TTL, wait, Limits())
         await self._acquire(queue)
         while True:
-            await self._try_slots(await self._list(services.cluster), services)
+            await self._try_slots(await self._list(services.calls), services)
             if self._grants or not self._remaining_wait():
                 break
             await _clock.sleep(min(_LIST_INTERVAL, self._remaining_wait()))
@@ -95,13 +95,13 @@ class _SlotSearch(Holding):
                     await self._take(services, slot, 0)
                     return
 
-    async def _list(self, cluster: Cluster) -> set[str]:
+    async def _list(self, calls: Calls) -> set[str]:
         """Returns the held resources below the prefix. Outlasts an outage until the wait ends."""
         held: set[str] = set()
         request = ListRequest(prefix=self._prefix, page_size=_PAGE_SIZE)
         while True:
-            budget = Budget(max(self._remaining_wait(), cluster.timeout))
-            page, _ = await cluster.call(lambda: request, budget)
+            budget = Budget(max(self._remaining_wait(), calls.timeout))
+            page, _ = await calls.call(lambda: request, budget)
             held.update(grant.resource for grant in page.grants)
             if not page.next_page_token:
                 break

@@ -9,7 +9,7 @@ from collections.abc import Callable
 from . import _clock
 from ._errors import CallFailedError
 from ._node import AttemptError, Node
-from ._nodes import Nodes
+from ._router import Router
 from .v1.cluster_pb2 import StatusRequest, StatusResponse
 from .v1.issuer_pb2 import ResponseHeader
 
@@ -18,7 +18,7 @@ _GRACE = 0.2
 _TOKENS_PER_TERM = 1 << 16
 
 
-class Identity:
+class KnownCluster:
     def __init__(self, required_id: str | None, on_replaced: Callable[[], None]) -> None:
         self.cluster_id = required_id or ""
         self.issuer = ""
@@ -40,17 +40,17 @@ class Identity:
         self.applied_index = max(self.applied_index, header.applied_index)
         return True
 
-    async def verify(self, nodes: Nodes, timeout: float) -> tuple[Node, ResponseHeader]:
+    async def verify(self, router: Router, timeout: float) -> tuple[Node, ResponseHeader]:
         """Returns a node of the cluster, and its header.
 
         A conflict between clusters lasts until one of their addresses is no longer in DNS.
         """
-        nodes.refresh()
+        router.refresh()
         if any(node.closed for node in self._strangers):
             self._strangers, self._conflict = {}, ""
         if self._conflict:
             raise CallFailedError(self._conflict)
-        statuses = await self._read_statuses(nodes, timeout)
+        statuses = await self._read_statuses(router, timeout)
         own = {n: s for n, s in statuses.items() if s.header.cluster_id == self.cluster_id}
         node, status = max((own or statuses).items(), key=lambda item: _token_floor(item[1]))
         if problem := self._problem(status):
@@ -65,7 +65,7 @@ class Identity:
                 raise AttemptError(f"{problem}; DNS may be out of date")
         if not own:
             if self.cluster_id:
-                if not any(map(nodes.is_confirmed, statuses)):
+                if not any(map(router.is_confirmed, statuses)):
                     self._strangers = {}
                     raise AttemptError(f"{node} is in another cluster, but DNS does not confirm it")
                 self._on_replaced()
@@ -75,7 +75,7 @@ class Identity:
             self.applied_index, *(s.header.applied_index for s in own.values())
         )
         self.last_token = max(self.last_token, *(s.last_token for s in own.values()))
-        for each in nodes.all:
+        for each in router.all:
             if each not in own:
                 each.failed_at = _clock.monotonic()
         self._strangers, self.verified = {}, True
@@ -96,7 +96,7 @@ class Identity:
                 return "the new cluster has another issuer, or lower tokens"
         return None
 
-    async def _read_statuses(self, nodes: Nodes, timeout: float) -> dict[Node, StatusResponse]:
+    async def _read_statuses(self, router: Router, timeout: float) -> dict[Node, StatusResponse]:
         statuses: dict[Node, StatusResponse] = {}
         errors: list[AttemptError] = []
         enough: asyncio.Future[None] = asyncio.Future()
@@ -105,7 +105,7 @@ class Identity:
             try:
                 statuses[node] = await node.connection().send(StatusRequest(), timeout)
             except AttemptError as error:
-                nodes.avoid(node)
+                router.avoid(node)
                 errors.append(error)
             else:
                 # A known cluster counts as replaced only if none of its nodes answers.
@@ -120,7 +120,7 @@ class Identity:
         async def survey() -> None:
             await asyncio.gather(*map(read, known), *map(read_added, lookups))
 
-        known, lookups = nodes.all, list(nodes.lookups.values())
+        known, lookups = router.all, list(router.lookups.values())
         self._survey = asyncio.create_task(survey())
         await asyncio.wait([self._survey, enough], return_when=asyncio.FIRST_COMPLETED)
         if not statuses:

@@ -52,7 +52,7 @@ _IDLE_SECONDS = 0.02
 _NOT_CONNECTED = "failed to connect to all addresses"
 
 
-class Channel(Connection):
+class GrpcConnection(Connection):
     def __init__(self, node: Node) -> None:
         super().__init__()
         self._node = node

@@ -7,7 +7,7 @@ import grpc
 import pytest
 from fake_cluster import PATIENCE, FakeNode, eventually, fail, hang
 
-from fencepost import CallFailedError, Client, _nodes
+from fencepost import CallFailedError, Client, _router
 
 
 class Dns:
@@ -35,7 +35,7 @@ def dns(cluster, monkeypatch):
     cluster.nodes[1:] = [FakeNode(cluster, f"127.0.0.{n}", cluster.nodes[0].port) for n in (2, 3)]
     dns = Dns(cluster.nodes)
     monkeypatch.setattr(socket, "getaddrinfo", dns.getaddrinfo)
-    monkeypatch.setattr(_nodes, "_REFRESH_INTERVAL", 0.02)
+    monkeypatch.setattr(_router, "_REFRESH_INTERVAL", 0.02)
     yield dns
     dns.running.set()
 

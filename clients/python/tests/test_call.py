@@ -5,7 +5,7 @@ import sys
 import pytest
 from fake_cluster import PATIENCE, TOKEN, eventually, fail, hang
 
-from fencepost import CallFailedError, Client, LeaseLostError, _cluster, _node, _nodes
+from fencepost import CallFailedError, Client, LeaseLostError, _call, _node, _router
 from fencepost._backoff import Backoff
 from fencepost._node import AttemptError, Code
 
@@ -94,7 +94,7 @@ def test_call_ends_at_its_timeout(cluster):
 
 
 def test_long_wait_warns_that_the_cluster_is_down(cluster, client, background, caplog, monkeypatch):
-    monkeypatch.setattr(_cluster, "_WARNING_DELAY", 0.1)
+    monkeypatch.setattr(_call, "_WARNING_DELAY", 0.1)
     for node in cluster.nodes:
         node.server.stop(None).wait()
     entered = background(client.hold("r", wait=3600).__enter__)
@@ -109,7 +109,7 @@ def test_other_server_at_an_address_is_skipped(cluster, client):
 
 
 def test_leader_is_preferred_unless_it_has_just_failed(cluster, client, monkeypatch):
-    monkeypatch.setattr(_nodes, "_AVOID_SECONDS", PATIENCE)
+    monkeypatch.setattr(_router, "_AVOID_SECONDS", PATIENCE)
     cluster.leader = cluster.endpoints[2]
     cluster.script("Inspect", None, fail("UNAVAILABLE"))
     for _ in range(3):

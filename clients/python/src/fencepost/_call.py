@@ -8,13 +8,13 @@ from typing import Any, NamedTuple
 from google.protobuf.message import Message
 
 from . import _clock
-from ._admission import Admission, Budget
 from ._backoff import Backoff
+from ._call_limit import Budget, CallLimit
+from ._discovery import KnownCluster
 from ._errors import CallFailedError
-from ._events import Events
-from ._identity import Identity
+from ._events import EventQueue
 from ._node import PROBE_SECONDS, AttemptError, Code, Connection, Node
-from ._nodes import Nodes
+from ._router import Router
 from ._settings import Settings
 from ._threads import warn
 from .v1.issuer_pb2 import AcquireRequest, WatchRequest, WatchResponse
@@ -32,32 +32,32 @@ class Reply(NamedTuple):
     sent: _clock.Instant  # of the attempt that was answered
 
 
-class Cluster:
+class Calls:
     def __init__(
         self,
         settings: Settings,
         connect: Callable[[Node], Connection],
         on_replaced: Callable[[], None],
-        events: Events | None,
+        events: EventQueue | None,
     ) -> None:
         self.timeout = settings.timeout
-        self.identity = Identity(settings.cluster_id, on_replaced)
-        self._nodes = Nodes(settings, connect, events)
+        self.cluster = KnownCluster(settings.cluster_id, on_replaced)
+        self._router = Router(settings, connect, events)
         self._attempts = itertools.count(1)
-        self._admission = Admission()
+        self._call_limit = CallLimit()
         self._verification: asyncio.Task[Exception | None] | None = None
         self._last_error = AttemptError("no response", Code.DEADLINE_EXCEEDED)
         self._warn_at = 0.0
 
     async def close(self) -> None:
-        await self._nodes.close()
+        await self._router.close()
 
     async def call(
         self, request: Callable[[], Message], budget: Budget | None = None, *, wait: float = 0
     ) -> Reply:
         """Like `call_now`, but after the earlier calls of a burst."""
         budget = budget or Budget(self.timeout)
-        if not await self._admission.enter(budget):
+        if not await self._call_limit.enter(budget):
             raise self._failure(self._last_error, budget)
         was_answered = has_left = False
 
@@ -65,7 +65,7 @@ class Cluster:
             nonlocal has_left
             if not has_left:
                 has_left = True
-                self._admission.leave(was_answered)
+                self._call_limit.leave(was_answered)
 
         def retry(error: AttemptError) -> bool:
             nonlocal was_answered
@@ -138,7 +138,7 @@ class Cluster:
         )
 
     def explain(self, error: AttemptError) -> str:
-        return self._nodes.explain(error)
+        return self._router.explain(error)
 
     async def _retry(
         self,
@@ -150,9 +150,9 @@ class Cluster:
         while True:
             node = None
             try:
-                if not self.identity.verified:
+                if not self.cluster.verified:
                     await self._verify(ATTEMPT_SECONDS * backoff.timeout_scale, budget)
-                node = self._nodes.choose(backoff.tried)
+                node = self._router.choose(backoff.tried)
                 return await attempt(node, backoff)
             except AttemptError as error:
                 if error.needs_new_credentials:  # The node itself has not failed.
@@ -162,13 +162,15 @@ class Cluster:
                 if error.retryable:
                     self._last_error = error
                 if node:
-                    self._nodes.avoid(node)
+                    self._router.avoid(node)
                 timeouts += error.timed_out
                 # A NAT forgets all connections. Trying each of five would outlast a lease.
                 if error.timed_out and timeouts == 2:
-                    for each in self._nodes.all:
+                    for each in self._router.all:
                         each.connections[-1].retire_if_silent(began)
-                pause = backoff.record([node] if node else self._nodes.all, error, self._nodes.all)
+                pause = backoff.record(
+                    [node] if node else self._router.all, error, self._router.all
+                )
                 if not retry(error) or pause >= budget.remaining():
                     raise self._failure(error, budget) from None
                 now = _clock.monotonic()
@@ -178,9 +180,9 @@ class Cluster:
             await _clock.sleep(pause)
 
     def _accept(self, node: Node, attempt: int, response: Any) -> None:
-        if not self.identity.accepts(node, response.header):
+        if not self.cluster.accepts(node, response.header):
             raise AttemptError(f"{node} belongs to another cluster")
-        self._nodes.record_response(node, attempt, response.header)
+        self._router.record_response(node, attempt, response.header)
 
     def _failure(self, error: AttemptError, budget: Budget) -> CallFailedError:
         code = int(error.code.value[0])
@@ -191,9 +193,9 @@ class Cluster:
 
         async def verify() -> Exception | None:
             try:
-                if self._nodes.reloader:
-                    await self._nodes.reloader.start()
-                self._nodes.prefer(*await self.identity.verify(self._nodes, timeout))
+                if self._router.reloader:
+                    await self._router.reloader.start()
+                self._router.prefer(*await self.cluster.verify(self._router, timeout))
             except Exception as error:
                 return error
             return None

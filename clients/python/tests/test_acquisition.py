@@ -1,7 +1,7 @@
 import pytest
 from fake_cluster import PATIENCE, TOKEN, fail, granted, hang
 
-from fencepost import CallFailedError, Client, Inspection, NotAcquiredError, _channel
+from fencepost import CallFailedError, Client, Inspection, NotAcquiredError, _connection
 from fencepost.v1 import issuer_pb2 as pb
 
 WAITED_OUT = {"left": {"how": pb.LEFT_HOW_WAITED_OUT}}
@@ -98,9 +98,9 @@ def test_election_outlasts_the_timeout_and_the_longest_wait(cluster):
 
 
 def test_call_outlasts_a_wait_that_the_cluster_has_extended(cluster, monkeypatch):
-    timeouts, send = [], _channel.Channel.send
+    timeouts, send = [], _connection.GrpcConnection.send
     monkeypatch.setattr(
-        _channel.Channel, "send", lambda *call: timeouts.append(call[2]) or send(*call)
+        _connection.GrpcConnection, "send", lambda *call: timeouts.append(call[2]) or send(*call)
     )
     with Client(cluster.endpoints) as client, client.hold("r", wait=86_400):
         assert max(timeouts) > 86_400 + 86_400 / 256 - PATIENCE

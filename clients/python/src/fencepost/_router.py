@@ -13,7 +13,7 @@ from ipaddress import ip_address
 
 from . import _clock
 from ._credentials import Credentials
-from ._events import Event, Events
+from ._events import Event, EventQueue
 from ._node import AttemptError, Connection, Node
 from ._reloader import Reloader
 from ._settings import Settings
@@ -31,9 +31,9 @@ _SLOW_SECONDS = 0.25
 _CLOSE_SECONDS = 1.0
 
 
-class Nodes:
+class Router:
     def __init__(
-        self, settings: Settings, connect: Callable[[Node], Connection], events: Events | None
+        self, settings: Settings, connect: Callable[[Node], Connection], events: EventQueue | None
     ) -> None:
         self._connect = connect
         self._events = events

@@ -4,9 +4,9 @@ import math
 import secrets
 
 from . import _clock
-from ._admission import Budget
-from ._cleanup import Job
-from ._cluster import longest_wait
+from ._call import longest_wait
+from ._call_limit import Budget
+from ._cleanup import CleanupJob
 from ._errors import CallFailedError, NotAcquiredError
 from ._lease import Grant
 from ._limits import Limits
@@ -34,8 +34,8 @@ class Acquisition:
         limits: Limits,
     ) -> None:
         self.resource = resource
-        self.budget = Budget(longest_wait(wait) + services.cluster.timeout)
-        self.job: Job | None = None
+        self.budget = Budget(longest_wait(wait) + services.calls.timeout)
+        self.job: CleanupJob | None = None
         self._services = services
         self._holder = holder
         self._ttl = ttl
@@ -56,20 +56,20 @@ class Acquisition:
         self._services.renewer.add(grant)
         return grant
 
-    def clean_up(self) -> Job | None:
+    def clean_up(self) -> CleanupJob | None:
         """Ends the lease, and returns the job that withdraws or releases, if one is needed."""
         if self._grant:
             self._grant.end()
             self._services.renewer.remove(self._grant)
         if not self.job and self.budget.can_have_had_effect:
-            self.job = Job(self._request, self._token, self._limits)
+            self.job = CleanupJob(self._request, self._token, self._limits)
             self._services.cleanup.add(self.job)
         return self.job
 
     async def _acquire(self, wait: float) -> Grant | None:
         """Acquires with a new request id. Returns None if the hold must start again."""
-        cluster, budget = self._services.cluster, self.budget
-        identity = cluster.identity
+        calls, budget = self._services.calls, self.budget
+        cluster = calls.cluster
         request = pb.AcquireRequest(
             resource=self.resource,
             holder=self._holder,
@@ -83,20 +83,20 @@ class Acquisition:
             nonlocal first_sent
             if request.attempt == 0:
                 first_sent = _clock.now()
-                request.asked_at.cluster_id = identity.cluster_id
-                request.asked_at.applied_index = identity.applied_index
+                request.asked_at.cluster_id = cluster.cluster_id
+                request.asked_at.applied_index = cluster.applied_index
                 self._request, self._token = request, 0
             request.attempt += 1
             return request
 
         try:
-            reply = await cluster.call(next_attempt, budget, wait=wait)
+            reply = await calls.call(next_attempt, budget, wait=wait)
         except CallFailedError as error:
             if error.code != Code.ABORTED.value[0]:
                 raise
             # TOO_OLD: the header of a linearizable read has a current `asked_at`.
             inspect = pb.InspectRequest(resource=self.resource)
-            await cluster.call(lambda: inspect, budget)
+            await calls.call(lambda: inspect, budget)
             return None
 
         response: pb.AcquireResponse = reply.response
@@ -105,8 +105,8 @@ class Acquisition:
             case "granted":
                 granted = response.granted
                 self._token = granted.token.value
-                identity.last_token = max(identity.last_token, self._token)
-                fence = Fence(token=self._token, resource=self.resource, issuer=identity.issuer)
+                cluster.last_token = max(cluster.last_token, self._token)
+                fence = Fence(token=self._token, resource=self.resource, issuer=cluster.issuer)
                 grant = Grant(fence, self._holder, first_sent, granted.lease_ms)
                 is_old = _clock.now().since(first_sent) >= self._ttl / 3
                 if granted.after_wait or granted.replayed or is_old:
@@ -129,7 +129,7 @@ class Acquisition:
         """Renews a grant whose remaining time is unknown or short. Returns None if it expired."""
         request = renew_request([grant])
         while self.budget.remaining() > 0:
-            response, sent = await self._services.cluster.call_now(
+            response, sent = await self._services.calls.call_now(
                 lambda: request, self.budget, attempt_timeout=_CLAIM_ATTEMPT_SECONDS
             )
             outcome: pb.RenewOutcome = response.outcomes[0]

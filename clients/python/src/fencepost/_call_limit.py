@@ -21,7 +21,7 @@ class Budget:
         return self.deadline - _clock.monotonic()
 
 
-class Admission:
+class CallLimit:
     """Admits calls in order. Their time stands still while the calls ahead of them are answered."""
 
     def __init__(self) -> None:
