@@ -20,8 +20,8 @@ export default defineConfig(
   },
   {
     files: ["src/**/*.ts"],
-    ignores: ["src/time.ts", "src/guard/**"],
-    // Test libraries replace these. src/time.ts has the real ones.
+    ignores: ["src/clock.ts", "src/guard/**"],
+    // Test libraries replace these. src/clock.ts has the real ones.
     rules: {
       "no-restricted-globals": [
         "error",

@@ -1,13 +1,13 @@
 import { status } from "@grpc/grpc-js";
 
 import type { RequestKey } from "./cleanup.js";
+import { Instant, nowMs, sleep } from "./clock.js";
 import { CallFailedError, NotAcquiredError } from "./errors.js";
 import { EndedHow, Issuer, LeftHow } from "./gen/fencepost/v1/issuer_pb.js";
 import type { AcquireResponse, Granted, RenewOutcome } from "./gen/fencepost/v1/issuer_pb.js";
 import { Grant, type GrantKey } from "./lease.js";
 import { randomId } from "./random.js";
 import { isRetryable, StatusError } from "./status.js";
-import { Instant, nowMs, sleep } from "./time.js";
 import type { Transport } from "./transport.js";
 import { DAY_MS } from "./validate.js";
 

@@ -1,12 +1,12 @@
 import { status } from "@grpc/grpc-js";
 
+import { ATTEMPT_MS } from "./call.js";
+import { after, nowMs, onAbort, within } from "./clock.js";
 import { ClientClosedError } from "./errors.js";
 import { EndedHow, Issuer } from "./gen/fencepost/v1/issuer_pb.js";
 import type { GrantKey } from "./lease.js";
-import { ATTEMPT_MS } from "./router.js";
 import { isNodeAtLimit, isRetryable, StatusError } from "./status.js";
-import { after, nowMs, onAbort, within } from "./time.js";
-import type { CallLimits, Transport } from "./transport.js";
+import type { CallParameters, Transport } from "./transport.js";
 import { TTL_MS_MIN } from "./validate.js";
 import { beforeExit, warn } from "./warning.js";
 
@@ -27,7 +27,7 @@ export interface RequestKey {
   attempt: number;
 }
 
-interface Task {
+interface CleanupJob {
   /** A request to withdraw, or a grant to release. */
   key: RequestKey | GrantKey;
   /** The end of the minimum hold. This and the other times are by `nowMs`. */
@@ -44,16 +44,16 @@ interface Task {
 /**
  * Sends all withdrawals, releases and last renewals of a client, and retries them in the background.
  *
- * The first task that fails continues to retry. Other tasks that fail are parked, and so are new ones while the cluster
- * answers nothing. When any task succeeds, they all continue.
+ * The first job that fails continues to retry. Other jobs that fail are parked, and so are new ones while the cluster
+ * answers nothing. When any job succeeds, they all continue.
  */
 export class Cleanup {
-  readonly #tasks = new Set<Task>();
-  readonly #ready = new Set<Task>();
-  readonly #parked = new Set<Task>();
+  readonly #jobs = new Set<CleanupJob>();
+  readonly #ready = new Set<CleanupJob>();
+  readonly #parked = new Set<CleanupJob>();
   readonly #closed = new AbortController();
   #running = 0;
-  #retrying?: Task;
+  #retrying?: CleanupJob;
   #unansweredAt = -Infinity;
   #cause = "";
   #isReviewDue = false;
@@ -72,31 +72,31 @@ export class Cleanup {
     return new Promise((resolve) => {
       const addedAt = nowMs();
       const giveUpAt = addedAt + Math.max(retryMs, this.transport.timeoutMs);
-      const task = { key, keepUntil, addedAt, giveUpAt, attemptMs: ATTEMPT_MS, hasWarned: false, resolve };
-      this.#tasks.add(task);
-      this.#ready.add(task);
+      const job = { key, keepUntil, addedAt, giveUpAt, attemptMs: ATTEMPT_MS, hasWarned: false, resolve };
+      this.#jobs.add(job);
+      this.#ready.add(job);
       this.#dispatch();
     });
   }
 
   /** Waits for a limited time, and gives up the rest. */
   async close(): Promise<void> {
-    const newest = [...this.#tasks].at(-1);
+    const newest = [...this.#jobs].at(-1);
     if (newest) {
       const waitMs = Math.max(CLOSE_MS_MIN, newest.addedAt + this.transport.timeoutMs - nowMs());
       await within(waitMs, new Promise<void>((resolve) => (this.#onEmpty = resolve)));
     }
-    for (const task of this.#tasks) this.#giveUp(task, "the client was closed");
+    for (const job of this.#jobs) this.#giveUp(job, "the client was closed");
     this.#closed.abort(new ClientClosedError());
   }
 
   #dispatch(): void {
     const isOutage = this.#retrying && this.transport.answeredAt < this.#unansweredAt;
-    for (const task of this.#ready) {
+    for (const job of this.#ready) {
       if (!isOutage && this.#running >= CONCURRENT_CALLS_MAX) break;
-      this.#ready.delete(task);
-      if (isOutage) this.#park(task);
-      else void this.#run(task);
+      this.#ready.delete(job);
+      if (isOutage) this.#park(job);
+      else void this.#run(job);
     }
     const [next] = this.#retrying ? [] : this.#parked;
     if (!next) return;
@@ -104,60 +104,60 @@ export class Cleanup {
     void this.#run((this.#retrying = next));
   }
 
-  async #run(task: Task): Promise<void> {
+  async #run(job: CleanupJob): Promise<void> {
     this.#running += 1;
     try {
-      this.#finish(task, await this.#send(task));
+      this.#finish(job, await this.#send(job));
       for (const parked of this.#parked) this.#ready.add(parked);
       this.#parked.clear();
     } catch (error) {
-      if (isRetryable(error)) this.#park(task);
-      else this.#giveUp(task, (error as Error).message);
+      if (isRetryable(error)) this.#park(job);
+      else this.#giveUp(job, (error as Error).message);
     }
     this.#running -= 1;
-    if (this.#retrying === task) this.#retrying = undefined;
+    if (this.#retrying === job) this.#retrying = undefined;
     this.#dispatch();
   }
 
-  async #send(task: Task): Promise<boolean> {
-    const restMs = () => Math.ceil(task.keepUntil - nowMs());
+  async #send(job: CleanupJob): Promise<boolean> {
+    const restMs = () => Math.ceil(job.keepUntil - nowMs());
     const keepsLock = restMs() > 0;
-    const limits: CallLimits<unknown> = {
+    const parameters: CallParameters<unknown> = {
       signal: this.#closed.signal,
       timeoutMs: Math.max(TURN_MS, this.transport.timeoutMs),
-      attemptMs: task.attemptMs,
+      attemptMs: job.attemptMs,
       isBackground: true,
-      isRetry: task.hasFailed,
+      isRetry: job.hasFailed,
       onFailure: (error) => {
-        task.hasFailed = true;
+        job.hasFailed = true;
         this.#cause = error.message;
         // A node that refuses one request for now may accept the others.
         if (!isNodeAtLimit(error)) this.#unansweredAt = nowMs();
         this.#reviewLater();
-        const isOutdated = !this.#tasks.has(task) || (keepsLock && restMs() <= 0);
-        if ((this.#retrying ??= task) === task && !isOutdated) return;
-        // The node may only be slow. With the same time again, only the task that retries would ever succeed.
-        if (error.code === status.DEADLINE_EXCEEDED) task.attemptMs = Math.min(2 * task.attemptMs, TURN_MS);
+        const isOutdated = !this.#jobs.has(job) || (keepsLock && restMs() <= 0);
+        if ((this.#retrying ??= job) === job && !isOutdated) return;
+        // The node may only be slow. With the same time again, only the job that retries would ever succeed.
+        if (error.code === status.DEADLINE_EXCEEDED) job.attemptMs = Math.min(2 * job.attemptMs, TURN_MS);
         throw error;
       },
     };
-    if ("requestId" in task.key) {
-      const token = await this.#withdraw(task.key, limits);
+    if ("requestId" in job.key) {
+      const token = await this.#withdraw(job.key, parameters);
       if (!token) return false;
-      task.key = { resource: task.key.resource, holder: task.key.holder, token };
+      job.key = { resource: job.key.resource, holder: job.key.holder, token };
     }
-    const { key } = task;
+    const { key } = job;
     const lastRenewal = () => ({ items: [{ ...key, ttlMs: BigInt(Math.max(TTL_MS_MIN, restMs())) }] });
     const outcome = keepsLock
-      ? (await this.transport.call(Issuer.method.renew, lastRenewal, limits)).outcomes[0]?.outcome
-      : (await this.transport.call(Issuer.method.release, () => key, limits)).outcome;
+      ? (await this.transport.call(Issuer.method.renew, lastRenewal, parameters)).outcomes[0]?.outcome
+      : (await this.transport.call(Issuer.method.release, () => key, parameters)).outcome;
     return outcome?.case === "ended" && outcome.value.how === EndedHow.REVOKED;
   }
 
   /** Returns the token if the request was granted. */
-  async #withdraw(key: RequestKey, limits: CallLimits<unknown>): Promise<bigint | undefined> {
+  async #withdraw(key: RequestKey, parameters: CallParameters<unknown>): Promise<bigint | undefined> {
     try {
-      const { outcome } = await this.transport.call(Issuer.method.withdraw, () => key, limits);
+      const { outcome } = await this.transport.call(Issuer.method.withdraw, () => key, parameters);
       return outcome.case === "granted" ? outcome.value.token?.value : undefined;
     } catch (error) {
       // TOO_OLD. The cluster remembers a request while its grant lives.
@@ -166,13 +166,13 @@ export class Cleanup {
     }
   }
 
-  #park(task: Task): void {
-    if (!this.#tasks.has(task)) return;
-    this.#parked.add(task);
+  #park(job: CleanupJob): void {
+    if (!this.#jobs.has(job)) return;
+    this.#parked.add(job);
     this.#reviewLater();
-    // The task that retries has failed too.
+    // The job that retries has failed too.
     if (this.#parked.size < this.failedMax) return;
-    let first = task;
+    let first = job;
     for (const other of this.#parked) if (other.giveUpAt < first.giveUpAt) first = other;
     this.#giveUp(first, `more than ${this.failedMax} requests have failed`);
   }
@@ -189,21 +189,21 @@ export class Cleanup {
   }
 
   #warnOfAll(): void {
-    for (const task of this.#tasks) {
-      if (!task.hasWarned)
-        warn(`${task.key.resource} may stay locked until its lease expires, because the process ends: ${this.#cause}`);
-      task.hasWarned = true;
+    for (const job of this.#jobs) {
+      if (!job.hasWarned)
+        warn(`${job.key.resource} may stay locked until its lease expires, because the process ends: ${this.#cause}`);
+      job.hasWarned = true;
     }
   }
 
-  /** Gives up the tasks whose time has ended, and warns of one that has failed for the client's timeout. */
+  /** Gives up the jobs whose time has ended, and warns of one that has failed for the client's timeout. */
   #review(): void {
     this.#isReviewDue = false;
     const now = nowMs();
     const failed = this.#retrying ? [this.#retrying, ...this.#parked] : [...this.#parked];
-    for (const task of failed) if (now >= task.giveUpAt) this.#giveUp(task, this.#cause);
-    const remaining = failed.filter((task) => this.#tasks.has(task));
-    const late = remaining.find((task) => !task.hasWarned && now - task.addedAt >= this.transport.timeoutMs);
+    for (const job of failed) if (now >= job.giveUpAt) this.#giveUp(job, this.#cause);
+    const remaining = failed.filter((job) => this.#jobs.has(job));
+    const late = remaining.find((job) => !job.hasWarned && now - job.addedAt >= this.transport.timeoutMs);
     if (late) {
       late.hasWarned = true;
       warn(`${late.key.resource} may still be locked; its release continues in the background: ${this.#cause}`);
@@ -211,15 +211,15 @@ export class Cleanup {
     if (remaining.length > 0) this.#reviewLater();
   }
 
-  #giveUp(task: Task, why: string): void {
-    if (!this.#tasks.has(task)) return;
-    warn(`${task.key.resource} may stay locked until its lease expires, because its release was given up: ${why}`);
-    this.#finish(task, false);
+  #giveUp(job: CleanupJob, why: string): void {
+    if (!this.#jobs.has(job)) return;
+    warn(`${job.key.resource} may stay locked until its lease expires, because its release was given up: ${why}`);
+    this.#finish(job, false);
   }
 
-  #finish(task: Task, wasRevoked: boolean): void {
-    for (const tasks of [this.#tasks, this.#ready, this.#parked]) tasks.delete(task);
-    task.resolve(wasRevoked);
-    if (this.#tasks.size === 0) this.#onEmpty?.();
+  #finish(job: CleanupJob, wasRevoked: boolean): void {
+    for (const jobs of [this.#jobs, this.#ready, this.#parked]) jobs.delete(job);
+    job.resolve(wasRevoked);
+    if (this.#jobs.size === 0) this.#onEmpty?.();
   }
 }

@@ -1,4 +1,6 @@
+import { Calls } from "./call.js";
 import { Cleanup } from "./cleanup.js";
+import { onAbort } from "./clock.js";
 import {
   CallFailedError,
   ClientClosedError,
@@ -9,17 +11,15 @@ import {
 import { EventQueue } from "./events.js";
 import { Issuer } from "./gen/fencepost/v1/issuer_pb.js";
 import { acquireAll, sortedResources, type LeaseGroup } from "./group.js";
-import { toHandle, type Hold, type LeaseGroupHandle, type LeaseHandle } from "./handle.js";
+import { toHandle, type StartedHold, type LeaseGroupHandle, type LeaseHandle } from "./handle.js";
+import { HOLDER_START_CHARS, Hold, type HoldTimes, type Session } from "./hold.js";
 import { changes, follow, type CurrentHolder } from "./holders.js";
 import { withJson } from "./json.js";
 import type { Lease } from "./lease.js";
-import { HOLDER_START_CHARS, Locks, type HoldTimes, type Session } from "./locks.js";
 import { Renewer } from "./renewer.js";
-import { Router } from "./router.js";
 import { resolveSettings, type ClientOptions } from "./settings.js";
 import { SlotSearch, validSemaphore } from "./slots.js";
 import { withEffect } from "./status.js";
-import { onAbort } from "./time.js";
 import { TRANSPORT, type Transport } from "./transport.js";
 import { checkOptions, TTL_MS_MIN, validDuration, validName } from "./validate.js";
 
@@ -68,7 +68,7 @@ export class Client {
     const given = (options as { [TRANSPORT]?: Transport } | null)?.[TRANSPORT];
     const settings = resolveSettings(options, given ? {} : process.env);
     const events = settings.listener && new EventQueue(settings.listener);
-    const transport = given ?? new Router(settings, () => renewer.endAll("the cluster was formed anew"), events);
+    const transport = given ?? new Calls(settings, () => renewer.endAll("the cluster was formed anew"), events);
     const renewer: Renewer = new Renewer(transport);
     const cleanup = new Cleanup(transport);
     const holderStart = [...settings.holder].slice(0, HOLDER_START_CHARS).join("");
@@ -193,7 +193,7 @@ export class Client {
       this.#closed.abort(new ClientClosedError());
       renewer.endAll("the client was closed");
       await Promise.allSettled(this.#calls);
-      for (const locks of unreleased) void locks.releaseAll();
+      for (const hold of unreleased) void hold.releaseAll();
       await cleanup.close();
       transport.close();
       await events?.close();
@@ -201,65 +201,65 @@ export class Client {
     return this.#closing;
   }
 
-  #holdOne(resource: string, waitMs: number, options: ElectOptions): Promise<Hold<Lease>> {
+  #holdOne(resource: string, waitMs: number, options: ElectOptions): Promise<StartedHold<Lease>> {
     validName("resource", resource);
-    return this.#hold(resource, options, async (locks, signal) =>
-      (await locks.acquire(resource, waitMs, signal)).toLease(),
+    return this.#hold(resource, options, async (hold, signal) =>
+      (await hold.acquire(resource, waitMs, signal)).toLease(),
     );
   }
 
-  #holdSlot(resource: string, slots: number, options: HoldOptions): Promise<Hold<Lease>> {
+  #holdSlot(resource: string, slots: number, options: HoldOptions): Promise<StartedHold<Lease>> {
     const request = { ...validSemaphore(resource, slots), waitMs: waitOf(options) };
-    return this.#hold(resource, options, (locks, signal) =>
-      new SlotSearch(this.#session.transport, locks, request, signal).run(),
+    return this.#hold(resource, options, (hold, signal) =>
+      new SlotSearch(this.#session.transport, hold, request, signal).run(),
     );
   }
 
-  #holdAll(resources: readonly string[], options: HoldOptions): Promise<Hold<LeaseGroup>> {
+  #holdAll(resources: readonly string[], options: HoldOptions): Promise<StartedHold<LeaseGroup>> {
     const sorted = sortedResources(resources);
     const waitMs = waitOf(options);
-    return this.#hold(sorted, options, (locks, signal) => acquireAll(locks, sorted, waitMs, signal));
+    return this.#hold(sorted, options, (hold, signal) => acquireAll(hold, sorted, waitMs, signal));
   }
 
-  /** Starts a hold with the result of `acquire`. If that fails, it releases everything that is left in `locks`. */
+  /** Starts a hold with the result of `acquire`. If that fails, it releases everything that is left in `hold`. */
   async #hold<H extends Held>(
     resources: string | string[],
     options: ElectOptions,
-    acquire: (locks: Locks, signal: AbortSignal) => Promise<H>,
-  ): Promise<Hold<H>> {
+    acquire: (hold: Hold, signal: AbortSignal) => Promise<H>,
+  ): Promise<StartedHold<H>> {
     const times = timesOf(options);
     const { signal } = options;
     checkSignal(signal);
-    const locks = new Locks(this.#session, times);
+    const hold = new Hold(this.#session, times);
     let held: H;
     try {
-      held = await this.#cancellable([signal], (signal) => acquire(locks, signal), locks);
+      held = await this.#cancellable([signal], (signal) => acquire(hold, signal), hold);
       this.#throwIfCancelled(signal);
     } catch (error) {
       const isBusy = error instanceof NotAcquiredError && error !== signal?.reason;
-      locks.reportNotAcquired(resources, isBusy ? undefined : error);
+      hold.reportNotAcquired(resources, isBusy ? undefined : error);
       // After a call has failed, its withdrawal will probably take long too.
-      const waits = locks.knowsToken() || !(error instanceof CallFailedError);
-      await (waits ? locks.releaseWithin(FAILED_WAIT_MS, signal) : void locks.releaseAll());
+      const waits = hold.knowsToken() || !(error instanceof CallFailedError);
+      await (waits ? hold.releaseWithin(FAILED_WAIT_MS, signal) : void hold.releaseAll());
       throw error;
     }
-    locks.reportAcquired();
-    locks.startWork();
+    hold.reportAcquired();
+    hold.startWork();
 
     const end = async () => {
       const loss = lossOf(held);
       const waitMs = Math.min(this.#session.transport.timeoutMs, loss ? FAILED_WAIT_MS : Infinity);
-      const revoked = await locks.releaseWithin(waitMs, signal);
+      const revoked = await hold.releaseWithin(waitMs, signal);
       return loss ?? (revoked ? new LeaseLostError(revoked, "the cluster reports it as revoked") : undefined);
     };
     return { held, end };
   }
 
-  /** Runs `call` with a signal that aborts with any of `signals`, or when the client closes. A read has no `locks`. */
+  /** Runs `call` with a signal that aborts with any of `signals`, or when the client closes. A read has no `hold`. */
   async #cancellable<T>(
     signals: (AbortSignal | undefined)[],
     call: (signal: AbortSignal) => Promise<T>,
-    locks?: Locks,
+    hold?: Hold,
   ): Promise<T> {
     for (const signal of signals) this.#throwIfCancelled(signal);
     // A new signal is costly, and most calls need only that of the client.
@@ -274,7 +274,7 @@ export class Client {
     } catch (error) {
       // Callers may add fields to an error, so each gets its own.
       if (error === this.#closed.signal.reason) throw new ClientClosedError();
-      throw error === signal.reason ? error : withEffect(error, locks?.canHaveHadEffect ?? false);
+      throw error === signal.reason ? error : withEffect(error, hold?.canHaveHadEffect ?? false);
     } finally {
       this.#calls.delete(result);
       for (const stop of stops) stop();
@@ -289,7 +289,10 @@ export class Client {
 }
 
 /** Runs `work` in the hold that `start` returns, and ends the hold. */
-async function runWork<T, H extends Held>(work: Work<T, H> | undefined, start: () => Promise<Hold<H>>): Promise<T> {
+async function runWork<T, H extends Held>(
+  work: Work<T, H> | undefined,
+  start: () => Promise<StartedHold<H>>,
+): Promise<T> {
   if (typeof work !== "function") throw new InvalidArgumentError("work", "must be a function");
   const hold = await start();
   let result: T;

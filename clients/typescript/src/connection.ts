@@ -6,13 +6,13 @@ import type { DescMessage, DescMethod, MessageInitShape, MessageShape } from "@b
 import { Client, connectivityState, Metadata, status } from "@grpc/grpc-js";
 import type { ChannelCredentials, ChannelOptions, ClientUnaryCall, ServiceError } from "@grpc/grpc-js";
 
+import { after, afterReading, onAbort } from "./clock.js";
 import { CallFailedError } from "./errors.js";
 import { Issuer } from "./gen/fencepost/v1/issuer_pb.js";
 import type { Operation } from "./pipeline.js";
+import { Pipelines, type StreamPause } from "./pipelines.js";
 import { isNodeAtLimit, isRetryable, StatusError } from "./status.js";
-import { Streams, type StreamPause } from "./streams.js";
-import { after, afterReading, onAbort } from "./time.js";
-import type { CallLimits, Method } from "./transport.js";
+import type { CallParameters, Method } from "./transport.js";
 
 /** grpc-js has no limit for a handshake. Calls that wait for a slower one keep it going. */
 const CONNECT_MS = 5000;
@@ -22,7 +22,7 @@ const STREAMED_METHODS = [Issuer.method.acquire.localName, Issuer.method.release
 const NEW_SOCKETS = "net.client.socket";
 const trackedSockets = new WeakSet<Socket>();
 
-export interface SendOptions<Response> extends Pick<CallLimits<Response>, "signal" | "isBackground" | "onMessage"> {
+export interface SendOptions<Response> extends Pick<CallParameters<Response>, "signal" | "isBackground" | "onMessage"> {
   timeoutMs: number;
   /** Lets an Acquire or a Release use a `Pipeline`. */
   mayStream?: boolean;
@@ -38,7 +38,7 @@ export class Connection {
   isRetired = false;
   isClosed = false;
   readonly #client: Client;
-  readonly #streams: Streams;
+  readonly #pipelines: Pipelines;
   /** The function that fails each open call. */
   readonly #calls = new Set<(error: Error) => void>();
   readonly #endHandshake: (abandon: boolean) => void;
@@ -56,7 +56,7 @@ export class Connection {
     streamPause: StreamPause,
   ) {
     this.#client = new Client(`${address.startsWith("[") ? "ipv6" : "ipv4"}:${address}`, security, options);
-    this.#streams = new Streams(label, streamPause, () => {
+    this.#pipelines = new Pipelines(label, streamPause, () => {
       const { path, encode, decode } = this.#codec(Issuer.method.pipeline);
       return this.#client.makeBidiStreamRequest(path, encode, decode, this.#metadata(undefined));
     });
@@ -81,7 +81,7 @@ export class Connection {
       const finish = (error?: Error) => {
         if (!this.#calls.delete(fail)) return;
         // Behind a load balancer, a stream would stay at the node that fails.
-        if (isRetryable(error) && !isNodeAtLimit(error)) this.#streams.retire();
+        if (isRetryable(error) && !isNodeAtLimit(error)) this.#pipelines.retire();
         for (const stop of stops) stop?.();
         if (this.isRetired) this.retire();
       };
@@ -128,7 +128,7 @@ export class Connection {
       // In an outage, each stream would end without a response, and double the pause before the next.
       if (mayStream && this.#wasReady && STREAMED_METHODS.includes(method.localName)) {
         const operation = { case: method.localName, value: request } as Operation["request"];
-        leaveStream = this.#streams.send({
+        leaveStream = this.#pipelines.send({
           request: operation,
           timeoutMs: wholeMs,
           onResponse,
@@ -158,12 +158,12 @@ export class Connection {
 
   /** Fails the waits on each stream that does not answer within `timeoutMs`. */
   probeStreams(timeoutMs: number): void {
-    this.#streams.probe(timeoutMs);
+    this.#pipelines.probe(timeoutMs);
   }
 
   retire(): void {
     this.isRetired = true;
-    this.#streams.retire();
+    this.#pipelines.retire();
     if (this.#calls.size > 0 || this.isClosed) return;
     this.isClosed = true;
     this.#client.close();

@@ -4,10 +4,10 @@ import { resolve } from "node:path";
 import type { SecureContext } from "node:tls";
 import { isDeepStrictEqual } from "node:util";
 
+import { after, nowMs } from "./clock.js";
 import * as files from "./credential-files.js";
 import type { Texts } from "./credential-files.js";
 import type { Settings } from "./settings.js";
-import { after, nowMs } from "./time.js";
 import { warn } from "./warning.js";
 
 export const READ_INTERVAL_MS = 5000;

@@ -2,8 +2,8 @@
 
 import { AsyncResource } from "node:async_hooks";
 
+import { nowMs, sleep, within } from "./clock.js";
 import { withJson } from "./json.js";
-import { nowMs, sleep, within } from "./time.js";
 import { limitedWarning } from "./warning.js";
 
 /** Enough for a burst of tens of thousands of leases. */

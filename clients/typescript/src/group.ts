@@ -1,10 +1,10 @@
 // The hold of several resources, which are acquired one after the other.
 
+import { nowMs, onAbort } from "./clock.js";
 import { InvalidArgumentError } from "./errors.js";
+import { lostBeforeUse, type Hold } from "./hold.js";
 import { withJson } from "./json.js";
 import type { Grant, Lease } from "./lease.js";
-import { lostBeforeUse, type Locks } from "./locks.js";
-import { nowMs, onAbort } from "./time.js";
 import { validName } from "./validate.js";
 
 const RESOURCES_MAX = 64;
@@ -32,7 +32,7 @@ export function sortedResources(resources: unknown): string[] {
 }
 
 export async function acquireAll(
-  locks: Locks,
+  hold: Hold,
   resources: string[],
   waitMs: number,
   signal: AbortSignal,
@@ -44,9 +44,9 @@ export async function acquireAll(
   const grants: Grant[] = [];
   try {
     for (const resource of resources) {
-      const grant = await locks.acquire(resource, Math.max(0, waitEnd - nowMs()), waiting.signal);
+      const grant = await hold.acquire(resource, Math.max(0, waitEnd - nowMs()), waiting.signal);
       grants.push(grant);
-      locks.reportAcquired();
+      hold.reportAcquired();
       onAbort(grant.signal, () => {
         waiting.abort(lostBeforeUse(grant));
         ended.abort(grant.signal.reason);

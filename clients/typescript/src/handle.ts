@@ -24,13 +24,13 @@ export interface LeaseHandle extends Lease, Releaser {}
 export interface LeaseGroupHandle extends LeaseGroup, Releaser {}
 
 /** A hold whose work may start. */
-export interface Hold<H extends Lease | LeaseGroup> {
+export interface StartedHold<H extends Lease | LeaseGroup> {
   held: H;
   /** Releases the locks, and returns the error of a loss. */
   end(): Promise<Error | undefined>;
 }
 
-export function toHandle<H extends Lease | LeaseGroup>(hold: Hold<H>): H & Releaser {
+export function toHandle<H extends Lease | LeaseGroup>(hold: StartedHold<H>): H & Releaser {
   let ending: Promise<Error | undefined> | undefined;
   let hasThrown = false;
   const check = () => {

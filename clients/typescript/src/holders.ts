@@ -2,10 +2,10 @@
 
 import { status } from "@grpc/grpc-js";
 
+import { sleep } from "./clock.js";
 import { Issuer, WatchEventKind, type WatchResponse } from "./gen/fencepost/v1/issuer_pb.js";
 import { withJson } from "./json.js";
 import { isRetryable, StatusError } from "./status.js";
-import { sleep } from "./time.js";
 import type { Transport } from "./transport.js";
 import { DAY_MS } from "./validate.js";
 

@@ -1,8 +1,8 @@
+import { Instant } from "./clock.js";
 import { LeaseLostError } from "./errors.js";
 import type { EventKind, EventQueue } from "./events.js";
 import { fencingHeaders } from "./guard/headers.js";
 import { withJson } from "./json.js";
-import { Instant } from "./time.js";
 
 /** A lock that this process holds. */
 export interface Lease {

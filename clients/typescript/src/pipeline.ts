@@ -3,9 +3,9 @@
 import type { MessageInitShape } from "@bufbuild/protobuf";
 import { status, type ClientDuplexStream } from "@grpc/grpc-js";
 
+import { after, afterReading, nowMs } from "./clock.js";
 import type { PipelineRequestSchema, PipelineResponse } from "./gen/fencepost/v1/issuer_pb.js";
 import { StatusError, StreamEndedError } from "./status.js";
-import { after, afterReading, nowMs } from "./time.js";
 
 /** An open call keeps the process alive, and grpc-js cannot change that. So an idle stream must end almost at once. */
 export const IDLE_MS = 10;

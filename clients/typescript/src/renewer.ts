@@ -1,10 +1,10 @@
 import { status } from "@grpc/grpc-js";
 
+import { ATTEMPT_MS } from "./call.js";
+import { after, Instant, nowMs, sleep } from "./clock.js";
 import { CallFailedError } from "./errors.js";
 import { EndedHow, Issuer } from "./gen/fencepost/v1/issuer_pb.js";
 import type { Grant } from "./lease.js";
-import { ATTEMPT_MS } from "./router.js";
-import { after, Instant, nowMs, sleep } from "./time.js";
 import type { Transport } from "./transport.js";
 
 /** The protocol's limit for one Renew. */

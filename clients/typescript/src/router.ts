@@ -1,210 +1,148 @@
-import type { DescMessage, MessageInitShape, MessageShape } from "@bufbuild/protobuf";
-import { status } from "@grpc/grpc-js";
+import { promises as dns } from "node:dns";
+import { isIP, isIPv6 } from "node:net";
 
-import { Backoff } from "./backoff.js";
-import { KnownCluster } from "./cluster.js";
-import { Directory } from "./directory.js";
-import type { Endpoint } from "./endpoint.js";
-import { CallFailedError } from "./errors.js";
-import type { EventQueue } from "./events.js";
-import { Issuer, type ResponseHeader } from "./gen/fencepost/v1/issuer_pb.js";
-import { Semaphore } from "./semaphore.js";
+import { after, nowMs } from "./clock.js";
+import { CredentialsReloader } from "./credentials.js";
+import type { ResponseHeader } from "./gen/fencepost/v1/issuer_pb.js";
+import { Node, hostOf } from "./node.js";
 import type { Settings } from "./settings.js";
-import { isRetryable, OldCredentialsError, StatusError, StreamEndedError } from "./status.js";
-import { abortable, after, nowMs, sleep, within } from "./time.js";
-import type { CallLimits, Method, Transport } from "./transport.js";
-import { warn } from "./warning.js";
+import type { StatusError } from "./status.js";
 
-export const ATTEMPT_MS = 1000;
-const PROBE_MS = 500;
-/** In a larger burst, all attempts could time out while they wait for each other, and so could their retries. */
-const CONCURRENT_CALLS_MAX = 64;
-/** How many waiting attempts start in one turn of the event loop. Thousands would block it for seconds. */
-const STARTS_PER_TURN = 64;
-/** Cleanup must notice soon that a node accepts calls again. */
-const BACKGROUND_PAUSE_MS_MAX = 1000;
-/** A waiting attempt that stayed open for so long was healthy, so its failure begins a new outage. */
-const HEALTHY_MS = 10_000;
-/** Longer than an election. */
-const WARNING_DELAY_MS = 3000;
-const WARNING_INTERVAL_MS = 60_000;
+/** How long a node that has failed is not preferred, although others still name it as the leader. */
+const AVOID_MS = 5000;
+const REFRESH_INTERVAL_MS = 1000;
+/** How long refreshes continue after a failure. This covers the longest attempt that can follow. */
+const REFRESH_MS = 20_000;
+/** Errors mention a lookup that has taken so long. */
+const SLOW_LOOKUP_MS = 250;
 
-/** Chooses a node for each call, and retries at the others. */
-export class Router implements Transport {
-  readonly cluster: KnownCluster;
-  readonly timeoutMs: number;
-  answeredAt = -Infinity;
-  readonly #directory: Directory;
-  readonly #singleCalls: boolean;
-  readonly #ordinaryCalls = new Semaphore(CONCURRENT_CALLS_MAX);
-  readonly #waitingStarts = new Semaphore(STARTS_PER_TURN);
-  #verifying?: Promise<true>;
-  #lastFailure?: StatusError;
-  #warnedAt = -Infinity;
-  /** The address of the node that answers the calls. */
-  #node?: string;
-  #nodeChanges = 0;
+/**
+ * Finds the addresses of the configured names, and chooses one for each attempt.
+ *
+ * Each address has its own channel. The resolver of gRPC would stay at a frozen address, and make calls wait for DNS.
+ * Here, calls use the known addresses during a lookup.
+ */
+export class Router {
+  nodes: Node[] = [];
+  /** The lookups in progress. Each returns the nodes that it has added. */
+  readonly lookups = new Map<string, Promise<Node[]>>();
+  readonly #addresses = new Map<string, string[]>();
+  readonly #dnsErrors = new Map<string, string>();
+  readonly #credentials: CredentialsReloader;
+  #preferred?: Node;
+  #answering?: Node;
+  #refreshUntil = -Infinity;
+  #isTickDue = false;
+  #closed = false;
 
-  constructor(
-    settings: Settings,
-    onClusterReplaced: () => void,
-    private readonly events?: EventQueue,
-  ) {
-    this.timeoutMs = settings.timeoutMs;
-    this.#singleCalls = settings.singleCalls;
-    this.#directory = new Directory(settings);
-    this.cluster = new KnownCluster(this.#directory, settings.clusterId, onClusterReplaced);
+  constructor(private readonly settings: Settings) {
+    this.#credentials = new CredentialsReloader(settings, (credentials) => {
+      for (const node of this.nodes) node.replaceCredentials(credentials);
+    });
+    for (const name of settings.endpoints) this.#addresses.set(name, isIP(hostOf(name)) ? [name] : []);
+    this.#update();
   }
 
-  call<I extends DescMessage, O extends DescMessage>(
-    method: Method<I, O>,
-    request: () => MessageInitShape<I>,
-    limits: CallLimits<MessageShape<O>> = {},
-  ): Promise<MessageShape<O>> {
-    const queued = nowMs();
-    // A waiter has 1.5 s to reach another node, and a renewal has the rest of its lease.
-    const isUrgent = Boolean(limits.waitMs) || method.name === Issuer.method.renew.name;
-    // The time behind other calls does not count while the cluster answers them.
-    const retry = () => this.#retry(method, request, limits, Math.max(queued, this.answeredAt), isUrgent);
-    return isUrgent || limits.isBackground ? retry() : this.#ordinaryCalls.run(retry, limits.signal);
+  choose(tried: Set<Node>): Node {
+    const untried = this.nodes.filter((node) => !tried.has(node));
+    // Calls choose only after a node has answered, and a name never loses all its addresses.
+    return untried.find((each) => each === this.#preferred) ?? healthiest(untried) ?? healthiest(this.nodes)!;
   }
 
-  async #retry<I extends DescMessage, O extends DescMessage>(
-    method: Method<I, O>,
-    request: () => MessageInitShape<I>,
-    limits: CallLimits<MessageShape<O>>,
-    begun: number,
-    isUrgent: boolean,
-  ): Promise<MessageShape<O>> {
-    const {
-      signal,
-      timeoutMs = this.timeoutMs,
-      attemptMs = ATTEMPT_MS,
-      waitMs = 0,
-      isBackground,
-      isRetry,
-      onFailure,
-      onAnyFailure,
-      onUnknownEffect,
-      onMessage,
-    } = limits;
-    let failingSince = begun;
-    // The cluster allows for slow clocks, so its waits are slightly longer.
-    const waitEnd = begun + waitMs + waitMs / 256;
-    const remainingMs = () => waitEnd + timeoutMs - nowMs();
-    let backoff = new Backoff<Endpoint>(isUrgent);
-    let lastError: StatusError | undefined;
-    let retryAt: Endpoint | undefined;
-    const silence = () => new StatusError("no endpoint has answered", status.DEADLINE_EXCEEDED);
-    const timeoutError = (cause: StatusError) => {
-      const failure = `${method.name} did not succeed within ${Math.round(waitMs + timeoutMs)} ms`;
-      return new StatusError(`${failure}: ${this.#directory.explain(cause)}`, cause.code, cause.info);
-    };
-    // The calls ahead have used up the time. An attempt without any would only need cleanup.
-    if (!isUrgent && remainingMs() <= 0) throw timeoutError(this.#lastFailure ?? silence());
+  prefer(answering: Node, header: ResponseHeader | undefined): void {
+    this.#preferred = this.#answering = answering;
+    this.#refreshUntil = -Infinity;
+    const hint = header?.leader?.address;
+    const leaders = this.nodes.filter(({ name, address }) => name === hint || address === hint);
+    const leader = leaders.includes(answering) ? undefined : healthiest(leaders);
+    if (leader && nowMs() - leader.failedAt > AVOID_MS) this.#preferred = leader;
+  }
 
-    for (;;) {
-      signal?.throwIfAborted();
-      let started = nowMs();
-      const factor = backoff.timeoutFactor;
-      const limitMs = attemptMs * factor + Math.max(0, waitEnd - started);
-      let endpoint: Endpoint | undefined;
-      try {
-        if (!this.cluster.verified) {
-          // Only the wait ends with the call. In a shorter survey, a slow cluster would seem replaced.
-          const verified = abortable(this.#verify(ATTEMPT_MS * factor), signal);
-          if (!(await within(remainingMs(), verified, isBackground))) throw lastError ?? silence();
-        }
-        if (waitMs > 0) {
-          await this.#waitingStarts.acquire(signal);
-          after(0, () => this.#waitingStarts.release());
-          started = nowMs();
-        }
-        signal?.throwIfAborted();
-        const node = (endpoint = retryAt ?? this.#directory.choose(backoff.tried));
-        const nodeChanges = this.#nodeChanges;
-        const response = await node.attempt(method, request(), {
-          timeoutMs: Math.min(limitMs, remainingMs()),
-          probeMs: waitMs > 0 ? PROBE_MS * factor : undefined,
-          signal,
-          isBackground,
-          // A stream that is full or stuck must not delay a retry.
-          mayStream: !this.#singleCalls && !isRetry && !lastError,
-          onMessage: onMessage && ((message) => onMessage(this.#accept(node, message, nodeChanges))),
-        });
-        return this.#accept(node, response, nodeChanges);
-      } catch (error) {
-        const hadNoEffect = error instanceof CallFailedError && !error.canHaveHadEffect && !signal?.aborted;
-        if (endpoint && !hadNoEffect) onUnknownEffect?.();
-        // The reason of a signal can be any error, even that of another call.
-        signal?.throwIfAborted();
-        onAnyFailure?.(error);
-        const now = nowMs();
-        if (endpoint && waitMs > 0 && now - started > HEALTHY_MS) {
-          backoff = new Backoff(isUrgent);
-          failingSince = now;
-        }
-        // Proxies also cut the streams of healthy nodes. A dead node refuses the single call that follows.
-        retryAt = error instanceof StreamEndedError || error instanceof OldCredentialsError ? endpoint : undefined;
-        if (endpoint && !retryAt && error instanceof StatusError) this.#directory.avoid(endpoint);
-        if (!isRetryable(error)) throw error;
-        lastError = error;
-        if (retryAt && remainingMs() > 0) continue;
-        this.#lastFailure = error;
-        onFailure?.(new StatusError(this.#directory.explain(error), error.code, error.info));
-        if (now < waitEnd && now - failingSince > Math.min(timeoutMs, WARNING_DELAY_MS))
-          this.warn(error, onMessage && "a change of holder");
+  avoid(failed: Node): void {
+    failed.failedAt = nowMs();
+    if (this.#preferred === failed) this.#preferred = undefined;
+    if (this.#answering === failed) this.#answering = undefined;
+    this.refresh();
+  }
 
-        // A node that runs out of time reports this just before the deadline, possibly as UNAVAILABLE.
-        const timedOut = error.code === status.DEADLINE_EXCEEDED || now - started > limitMs / 2;
-        const { endpoints } = this.#directory;
-        const backoffMs = backoff.next(endpoint ? [endpoint] : endpoints, timedOut, endpoints);
-        const askedMs = Number(error.info?.retry_after_ms) || 0;
-        const pauseMs = Math.max(backoffMs, isBackground ? Math.min(askedMs, BACKGROUND_PAUSE_MS_MAX) : askedMs);
-        const isLast = pauseMs >= remainingMs();
-        await sleep(Math.min(pauseMs, remainingMs()), signal, isBackground);
-        if (isLast || remainingMs() <= 0) throw timeoutError(error);
+  /** Returns whether the address is configured, or in a current answer of DNS. */
+  isConfirmed({ name, address }: Node): boolean {
+    return !this.#dnsErrors.has(name) && this.#addresses.get(name)!.includes(address);
+  }
+
+  /** Returns the message of an error, and its possible causes if no node has sent it. */
+  explain(error: StatusError): string {
+    if (error.info) return error.message;
+    return [
+      error.message,
+      ...[...this.#dnsErrors].map(([name, problem]) => `DNS lookup of ${name}: ${problem}`),
+      `check that the cluster runs at the endpoints (FENCEPOST_ENDPOINTS): ${this.settings.endpoints.join(",")}`,
+      ...(this.settings.tls ? [] : ["if it requires TLS, set caFile (FENCEPOST_CA)"]),
+    ].join("; ");
+  }
+
+  /** Looks up the names and reads the credentials, repeatedly until a node answers. */
+  refresh(): void {
+    this.#refreshUntil = nowMs() + REFRESH_MS;
+    if (!this.#isTickDue) this.#tick();
+  }
+
+  close(): void {
+    this.#closed = true;
+    this.#credentials.close();
+    for (const node of this.nodes) node.close();
+  }
+
+  #tick(): void {
+    this.#isTickDue = !this.#closed && nowMs() < this.#refreshUntil;
+    if (!this.#isTickDue) return;
+    after(REFRESH_INTERVAL_MS, () => this.#tick(), true);
+    this.#credentials.reloadEarly();
+    this.#update();
+    for (const name of this.settings.endpoints) {
+      if (!isIP(hostOf(name)) && !this.lookups.has(name)) {
+        const lookup = this.#lookUp(name).finally(() => this.lookups.delete(name));
+        this.lookups.set(name, lookup);
       }
     }
   }
 
-  close(): void {
-    this.cluster.close();
-    this.#directory.close();
-  }
-
-  /** Learns from a response. Throws a retryable error if it does not come from the known cluster. */
-  #accept<Response>(endpoint: Endpoint, response: Response, nodeChangesAtStart: number): Response {
-    const { header } = response as { header?: ResponseHeader };
-    this.cluster.observe(endpoint, header);
-    // An attempt from before the last change, such as a watch, must not lead back to the former node.
-    if (endpoint.address !== this.#node && nodeChangesAtStart === this.#nodeChanges) {
-      if (this.#node) this.events?.add("node_changed", { node: endpoint.address });
-      this.#node = endpoint.address;
-      this.#nodeChanges += 1;
+  async #lookUp(name: string): Promise<Node[]> {
+    const cancelSlow = after(SLOW_LOOKUP_MS, () => this.#dnsErrors.set(name, "no answer yet"), true);
+    try {
+      const found = await dns.lookup(hostOf(name), { all: true });
+      const port = name.slice(name.lastIndexOf(":"));
+      const addresses = found.map(({ address }) => (isIPv6(address) ? `[${address}]` : address) + port);
+      this.#addresses.set(name, [...new Set(addresses)]);
+      this.#dnsErrors.delete(name);
+      return this.#closed ? [] : this.#update();
+    } catch (error) {
+      this.#dnsErrors.set(name, (error as Error).message);
+      return [];
+    } finally {
+      cancelSlow();
     }
-    if (endpoint.address === this.#node) this.#directory.prefer(endpoint, header);
-    this.answeredAt = nowMs();
-    this.#lastFailure = undefined;
-    return response;
   }
 
-  /** Concurrent calls share one verification. */
-  #verify(timeoutMs: number): Promise<true> {
-    this.#verifying ??= this.cluster
-      .verify(timeoutMs)
-      .then(({ endpoint, header }) => {
-        this.#directory.prefer(endpoint, header);
-        return true as const;
-      })
-      .finally(() => (this.#verifying = undefined));
-    return this.#verifying;
+  /** Replaces outdated nodes, except one that still answers. Returns the new ones. */
+  #update(): Node[] {
+    for (const node of this.nodes) {
+      const isListed = this.#addresses.get(node.name)?.includes(node.address);
+      if (!isListed && node !== this.#answering) node.close();
+    }
+    const kept = this.nodes.filter((node) => !node.closed);
+    const added = [...this.#addresses].flatMap(([name, addresses]) =>
+      addresses
+        .filter((address) => !kept.some((node) => node.name === name && node.address === address))
+        .map((address) => new Node(name, address, this.#credentials.current)),
+    );
+    this.nodes = [...kept, ...added];
+    return added;
   }
+}
 
-  /** Without a warning, a wrong address would look like a long queue. */
-  warn(error: StatusError, awaited = "a lock"): void {
-    if (nowMs() - this.#warnedAt < WARNING_INTERVAL_MS) return;
-    this.#warnedAt = nowMs();
-    warn(`still waiting for ${awaited}, but the cluster is unavailable: ${this.#directory.explain(error)}`);
-  }
+/** Returns the first of the nodes whose last failure is the oldest. */
+function healthiest(nodes: Node[]): Node | undefined {
+  const oldest = Math.min(...nodes.map(({ failedAt }) => failedAt));
+  return nodes.find(({ failedAt }) => failedAt === oldest);
 }

@@ -3,12 +3,12 @@
 
 import type { MessageInitShape } from "@bufbuild/protobuf";
 
+import { abortable, nowMs, sleep, within } from "./clock.js";
 import { InvalidArgumentError, NotAcquiredError } from "./errors.js";
 import { Issuer, type ListRequestSchema, type ListResponse } from "./gen/fencepost/v1/issuer_pb.js";
+import { lostBeforeUse, type Hold } from "./hold.js";
 import type { Grant, Lease } from "./lease.js";
-import { lostBeforeUse, type Locks } from "./locks.js";
 import { isRetryable } from "./status.js";
-import { abortable, nowMs, sleep, within } from "./time.js";
 import type { Transport } from "./transport.js";
 import { validName } from "./validate.js";
 import { warn } from "./warning.js";
@@ -50,7 +50,7 @@ export class SlotSearch {
 
   constructor(
     private readonly transport: Transport,
-    private readonly locks: Locks,
+    private readonly hold: Hold,
     private readonly request: SlotRequest,
     private readonly signal: AbortSignal,
   ) {
@@ -81,7 +81,7 @@ export class SlotSearch {
       }
     } finally {
       // A slow release continues in the background. A cancelled hold releases this lock with the others.
-      if (!this.signal.aborted) await within(QUEUE_RELEASE_MS, abortable(this.locks.release(this.#queue), this.signal));
+      if (!this.signal.aborted) await within(QUEUE_RELEASE_MS, abortable(this.hold.release(this.#queue), this.signal));
     }
   }
 
@@ -97,10 +97,10 @@ export class SlotSearch {
   /** Returns nothing if another holder has the resource. */
   async #acquire(resource: string, waitMs: number, ttlMs?: number): Promise<Grant | undefined> {
     try {
-      return await this.locks.acquire(resource, waitMs, this.signal, ttlMs);
+      return await this.hold.acquire(resource, waitMs, this.signal, ttlMs);
     } catch (error) {
       if (!(error instanceof NotAcquiredError) || this.signal.aborted) throw error;
-      void this.locks.release(resource);
+      void this.hold.release(resource);
       return undefined;
     }
   }

@@ -1,19 +1,18 @@
-// How a client reaches its cluster: through the `Router`, or in memory.
+// How a client reaches its cluster: through `Calls`, or in memory.
 
 import type { DescMessage, DescMethodServerStreaming, DescMethodUnary } from "@bufbuild/protobuf";
 import type { MessageInitShape, MessageShape } from "@bufbuild/protobuf";
 
-import type { KnownCluster } from "./cluster.js";
 import type { Grant } from "./lease.js";
 import type { StatusError } from "./status.js";
 
-/** The key of a client's option that replaces the `Router`. */
+/** The key of a client's option that replaces `Calls`. */
 export const TRANSPORT = Symbol("transport");
 
 export type Method<I extends DescMessage, O extends DescMessage> =
   DescMethodUnary<I, O> | DescMethodServerStreaming<I, O>;
 
-export interface CallLimits<Response = never> {
+export interface CallParameters<Response = never> {
   signal?: AbortSignal;
   /** The time for all attempts; by default that of the client. */
   timeoutMs?: number;
@@ -35,8 +34,16 @@ export interface CallLimits<Response = never> {
   onMessage?: (response: Response) => void;
 }
 
+/** What a transport has learned about its cluster. */
+export interface ClusterView {
+  readonly id: string;
+  readonly issuer: string;
+  readonly appliedIndex: bigint;
+  observeToken(token: bigint): void;
+}
+
 export interface Transport {
-  readonly cluster: Pick<KnownCluster, "id" | "issuer" | "appliedIndex" | "observeToken">;
+  readonly cluster: ClusterView;
   readonly timeoutMs: number;
   /** When the cluster last answered a call, by `nowMs`. */
   readonly answeredAt: number;
@@ -44,7 +51,7 @@ export interface Transport {
   call<I extends DescMessage, O extends DescMessage>(
     method: Method<I, O>,
     request: () => MessageInitShape<I>,
-    limits?: CallLimits<MessageShape<O>>,
+    parameters?: CallParameters<MessageShape<O>>,
   ): Promise<MessageShape<O>>;
   /** Reports that a wait continues in an outage. */
   warn?(error: StatusError): void;

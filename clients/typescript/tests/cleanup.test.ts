@@ -3,12 +3,12 @@ import { test } from "node:test";
 
 import { status } from "@grpc/grpc-js";
 
+import { Calls } from "../src/call.js";
 import { Cleanup } from "../src/cleanup.js";
-import { Endpoint } from "../src/endpoint.js";
-import { Router } from "../src/router.js";
+import { monotonic } from "../src/clock.js";
+import { Node } from "../src/node.js";
 import { resolveSettings } from "../src/settings.js";
 import { StatusError } from "../src/status.js";
-import { monotonic } from "../src/time.js";
 import { failure, fakeCluster, granted, noResponse, outcome, resourcesOf, TOKEN, TTL_MS } from "./fake-cluster.js";
 import { collectWarnings, runScript, steppable, until } from "./support.js";
 
@@ -37,9 +37,9 @@ test("a Release outlasts the timeout, with a warning, until the TTL has passed",
 test("an outage retries one request, and keeps a limited number", async (t) => {
   const { node, release } = await fakeCluster(t);
   const warnings = collectWarnings(t);
-  const router = new Router(resolveSettings({ endpoints: node.address, timeoutMs: 60_000 }, {}), () => {});
-  t.after(() => router.close());
-  const cleanup = new Cleanup(router, 3);
+  const calls = new Calls(resolveSettings({ endpoints: node.address, timeoutMs: 60_000 }, {}), () => {});
+  t.after(() => calls.close());
+  const cleanup = new Cleanup(calls, 3);
   const add = (resource: string, ms: number) => cleanup.add({ resource, holder: "h", token: TOKEN }, ms);
   release.usually = outage;
   const tasks = [add("first", TTL_MS)];
@@ -57,9 +57,9 @@ test("releases at a slow node get more time together, not one after the other", 
   const { client } = await fakeCluster(t);
   const leases = await Promise.all(Array.from({ length: 20 }, (_, n) => client.acquire(`r${n}`)));
   // eslint-disable-next-line @typescript-eslint/unbound-method -- bound below; the fake cluster restores it
-  const { attempt } = Endpoint.prototype;
+  const { attempt } = Node.prototype;
   let timeouts = 0;
-  Endpoint.prototype.attempt = function (method, request, options) {
+  Node.prototype.attempt = function (method, request, options) {
     if (options.timeoutMs > 1500) return attempt.bind(this)(method, request, options);
     timeouts += 1;
     return Promise.reject(new StatusError("too slow", status.DEADLINE_EXCEEDED));

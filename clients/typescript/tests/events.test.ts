@@ -5,10 +5,10 @@ import { setImmediate } from "node:timers/promises";
 
 import { status } from "@grpc/grpc-js";
 
+import { monotonic } from "../src/clock.js";
 import { EventQueue, QUEUED_MAX } from "../src/events.js";
 import { Client, type Event } from "../src/index.js";
 import { MemoryCluster } from "../src/testing/index.js";
-import { monotonic } from "../src/time.js";
 import { delayed, failure, fakeCluster, granted, noResponse, TOKEN, TTL_MS } from "./fake-cluster.js";
 import { collectWarnings, invalid, runScript, steppable, until } from "./support.js";
 

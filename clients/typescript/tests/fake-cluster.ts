@@ -9,11 +9,11 @@ import { BinaryWriter, WireType } from "@bufbuild/protobuf/wire";
 import { Metadata, Server, ServerCredentials, status } from "@grpc/grpc-js";
 import type { handleUnaryCall, ServerDuplexStream, ServerWritableStream, ServiceError } from "@grpc/grpc-js";
 
-import { Endpoint } from "../src/endpoint.js";
 import { Cluster } from "../src/gen/fencepost/v1/cluster_pb.js";
 import { Issuer } from "../src/gen/fencepost/v1/issuer_pb.js";
 import type { PipelineRequest, WatchRequest, WatchResponseSchema } from "../src/gen/fencepost/v1/issuer_pb.js";
 import { Client, type ClientOptions } from "../src/index.js";
+import { Node } from "../src/node.js";
 import "./support.js";
 
 /** A `number` cannot represent this token. */
@@ -179,9 +179,9 @@ function servePipeline(nodes: FakeNode[]) {
 /** Attempts time out only at frozen nodes, so that a stalled machine causes no retries that a test would count. */
 function extendTimeouts(t: TestContext, nodes: FakeNode[]): void {
   // eslint-disable-next-line @typescript-eslint/unbound-method -- called with its `this` below
-  const { attempt } = Endpoint.prototype;
-  t.after(() => (Endpoint.prototype.attempt = attempt));
-  Endpoint.prototype.attempt = function (method, request, options) {
+  const { attempt } = Node.prototype;
+  t.after(() => (Node.prototype.attempt = attempt));
+  Node.prototype.attempt = function (method, request, options) {
     const isFrozen = nodes.some((node) => node.frozen && node.address === this.address);
     return attempt.bind(this)(method, request, isFrozen ? options : { ...options, timeoutMs: 2 * TTL_MS });
   };

@@ -3,9 +3,9 @@ import { test } from "node:test";
 
 import { status } from "@grpc/grpc-js";
 
+import { monotonic } from "../src/clock.js";
 import { EndedHow } from "../src/gen/fencepost/v1/issuer_pb.js";
 import { ClientClosedError, LeaseLostError, NotAcquiredError } from "../src/index.js";
-import { monotonic } from "../src/time.js";
 import { failure, fakeCluster, granted, noResponse, outcome, resourcesOf, TTL_MS } from "./fake-cluster.js";
 import { invalid, steppable, until } from "./support.js";
 

@@ -7,10 +7,10 @@ import { test, type TestContext } from "node:test";
 
 import { status } from "@grpc/grpc-js";
 
-import { Endpoint } from "../src/endpoint.js";
+import { monotonic } from "../src/clock.js";
 import { Cluster } from "../src/gen/fencepost/v1/cluster_pb.js";
 import { Issuer } from "../src/gen/fencepost/v1/issuer_pb.js";
-import { monotonic } from "../src/time.js";
+import { Node } from "../src/node.js";
 import { failure, fakeCluster, noResponse, TTL_MS } from "./fake-cluster.js";
 import { collectWarnings, runScript, steppable, until } from "./support.js";
 
@@ -34,7 +34,7 @@ async function listen(t: TestContext, onSocket: (socket: Socket) => void) {
 /** Returns an endpoint whose connections pass through a proxy. */
 async function proxied(t: TestContext) {
   // eslint-disable-next-line @typescript-eslint/unbound-method -- bound below; the fake cluster replaces it
-  const { attempt } = Endpoint.prototype;
+  const { attempt } = Node.prototype;
   const cluster = await fakeCluster(t);
   const { address, sockets } = await listen(t, (socket) => {
     const upstream = connect(Number(cluster.node.address.split(":")[1]), "127.0.0.1").on("error", () => {});
@@ -43,7 +43,7 @@ async function proxied(t: TestContext) {
       .pipe(upstream)
       .pipe(socket);
   });
-  const endpoint = new Endpoint(address, address, {});
+  const endpoint = new Node(address, address, {});
   t.after(() => endpoint.close());
   const send = attempt.bind(endpoint);
   return { ...cluster, sockets, send, ask: (timeoutMs: number) => send(Cluster.method.status, {}, { timeoutMs }) };
@@ -88,7 +88,7 @@ test("a refused connection had no effect", async () => {
   await once(server, "listening");
   const address = `127.0.0.1:${(server.address() as AddressInfo).port}`;
   await once(server.close(), "close");
-  const endpoint = new Endpoint(address, address, {});
+  const endpoint = new Node(address, address, {});
   const attempt = endpoint.attempt(Issuer.method.acquire, {}, { timeoutMs: TTL_MS }).finally(() => endpoint.close());
   await assert.rejects(attempt, { code: status.UNAVAILABLE, canHaveHadEffect: false });
 });
@@ -97,7 +97,7 @@ test("a node that is frozen in the TLS handshake does not keep the process alive
   const { address } = await listen(t, () => {});
   const output = await runScript(`
     const { Cluster } = require("../src/gen/fencepost/v1/cluster_pb");
-    new (require("../src/endpoint").Endpoint)("${address}", "${address}", { tls: require("tls").createSecureContext() })
+    new (require("../src/node").Node)("${address}", "${address}", { tls: require("tls").createSecureContext() })
       .attempt(Cluster.method.status, {}, { timeoutMs: 300, isBackground: true })
       .catch(({ code }) => console.log(code));`);
   assert.equal(output, String(status.DEADLINE_EXCEEDED));
@@ -126,7 +126,7 @@ test("a burst of waiters starts over many turns of the event loop, and may share
   await client.inspect("a");
   const warnings = collectWarnings(t);
   acquire.usually = noResponse;
-  const attempts = t.mock.method(Endpoint.prototype, "attempt");
+  const attempts = t.mock.method(Node.prototype, "attempt");
   const cancellation = new AbortController();
   const options = { waitMs: TTL_MS, signal: cancellation.signal };
   const holds = Promise.allSettled(Array.from({ length: 200 }, () => client.acquire("a", options)));

@@ -5,12 +5,12 @@ import { inspect } from "node:util";
 
 import { status } from "@grpc/grpc-js";
 
-import { Endpoint } from "../src/endpoint.js";
+import { Instant, monotonic } from "../src/clock.js";
 import { EndedHow } from "../src/gen/fencepost/v1/issuer_pb.js";
 import { ClientClosedError, LeaseLostError, type Client, type Lease } from "../src/index.js";
 import { Grant } from "../src/lease.js";
+import { Node } from "../src/node.js";
 import { StatusError } from "../src/status.js";
-import { Instant, monotonic } from "../src/time.js";
 import { failure, fakeCluster, granted, noResponse, outcome, renewed, TTL_MS } from "./fake-cluster.js";
 import { steppable, until } from "./support.js";
 
@@ -98,8 +98,8 @@ test("a lease outlives one in its batch whose TTL is too short for the network",
 
   let timeouts = 0;
   // eslint-disable-next-line @typescript-eslint/unbound-method -- called with its `this` below
-  const { attempt } = Endpoint.prototype;
-  Endpoint.prototype.attempt = function (method, request, options) {
+  const { attempt } = Node.prototype;
+  Node.prototype.attempt = function (method, request, options) {
     if (options.timeoutMs > 500) return attempt.bind(this)(method, request, options);
     timeouts += 1;
     return Promise.reject(new StatusError("the network is slow", status.DEADLINE_EXCEEDED));

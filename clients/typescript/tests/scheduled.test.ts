@@ -4,9 +4,9 @@ import { test } from "node:test";
 
 import { status } from "@grpc/grpc-js";
 
+import { monotonic } from "../src/clock.js";
 import { LeaseLostError, NotAcquiredError } from "../src/index.js";
 import { MemoryCluster } from "../src/testing/index.js";
-import { monotonic } from "../src/time.js";
 import { failure, fakeCluster, granted, outcome, resourcesOf, TTL_MS } from "./fake-cluster.js";
 import { invalid, steppable, until } from "./support.js";
 

@@ -3,8 +3,8 @@ import { test } from "node:test";
 
 import { status } from "@grpc/grpc-js";
 
+import { monotonic } from "../src/clock.js";
 import { ClientClosedError, NotAcquiredError, type Lease } from "../src/index.js";
-import { monotonic } from "../src/time.js";
 import { failure, fakeCluster, granted, outcome, resourcesOf, TTL_MS } from "./fake-cluster.js";
 import { invalid, steppable, until } from "./support.js";
 

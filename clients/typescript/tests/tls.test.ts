@@ -7,9 +7,9 @@ import { promisify } from "node:util";
 import { ServerCredentials } from "@grpc/grpc-js";
 
 import { parseTls, readTextSync } from "../src/credential-files.js";
-import { Endpoint } from "../src/endpoint.js";
 import { Cluster } from "../src/gen/fencepost/v1/cluster_pb.js";
 import { Client } from "../src/index.js";
+import { Node } from "../src/node.js";
 import { dnsName, ipAddress, selfSigned } from "./certificates.js";
 import { fakeCluster } from "./fake-cluster.js";
 import { temporaryFile } from "./support.js";
@@ -28,7 +28,7 @@ async function serve(t: TestContext, altName: Buffer, ca?: string) {
 async function call(t: TestContext, altName: Buffer, ca?: string, host = "127.0.0.1") {
   const { port, caFile } = await serve(t, altName, ca);
   const credentials = trusting(caFile);
-  const endpoint = new Endpoint(`${host}:${port}`, `127.0.0.1:${port}`, credentials);
+  const endpoint = new Node(`${host}:${port}`, `127.0.0.1:${port}`, credentials);
   return endpoint.attempt(Cluster.method.status, {}, { timeoutMs: 60_000 }).finally(() => endpoint.close());
 }
 
@@ -42,7 +42,7 @@ test("the CAs of a bundle need not start a line", async (t) => {
   for (const between of ["", "\t", "\n\t"]) {
     const caFile = temporaryFile(t, rootCertificates[0]!.trim() + between + cert);
     const address = `127.0.0.1:${port}`;
-    const endpoint = new Endpoint(address, address, trusting(caFile));
+    const endpoint = new Node(address, address, trusting(caFile));
     const status = endpoint.attempt(Cluster.method.status, {}, { timeoutMs: 60_000 }).finally(() => endpoint.close());
     assert.equal((await status).header?.issuer, "test");
   }

@@ -1,6 +1,6 @@
 import { Client } from "../client.js";
+import { wallMs } from "../clock.js";
 import { resolveSettings, type ClientOptions } from "../settings.js";
-import { wallMs } from "../time.js";
 import { TRANSPORT } from "../transport.js";
 import { checkOptions, validName } from "../validate.js";
 import { MemoryIssuer } from "./memory-issuer.js";

@@ -3,10 +3,10 @@
 
 import type { MessageInitShape } from "@bufbuild/protobuf";
 
+import { after, nowMs } from "../clock.js";
 import { LeftHow, WatchEventKind } from "../gen/fencepost/v1/issuer_pb.js";
 import type * as v1 from "../gen/fencepost/v1/issuer_pb.js";
 import type { GrantKey } from "../lease.js";
-import { after, nowMs } from "../time.js";
 import { DAY_MS } from "../validate.js";
 
 type AcquireResponse = MessageInitShape<typeof v1.AcquireResponseSchema>;

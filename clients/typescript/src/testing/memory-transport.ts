@@ -1,12 +1,12 @@
 import { create, type DescMessage, type MessageInitShape, type MessageShape } from "@bufbuild/protobuf";
 import { status } from "@grpc/grpc-js";
 
+import { abortable, sleep } from "../clock.js";
 import { Issuer } from "../gen/fencepost/v1/issuer_pb.js";
 import type * as v1 from "../gen/fencepost/v1/issuer_pb.js";
 import type { Grant } from "../lease.js";
 import { StatusError } from "../status.js";
-import { abortable, sleep } from "../time.js";
-import type { CallLimits, Method, Transport } from "../transport.js";
+import type { CallParameters, Method, Transport } from "../transport.js";
 import type { MemoryIssuer } from "./memory-issuer.js";
 
 /** After so many calls, one lets the event loop run. A loop of holds would otherwise starve all timers. */
@@ -28,7 +28,7 @@ export class MemoryTransport implements Transport {
   async call<I extends DescMessage, O extends DescMessage>(
     method: Method<I, O>,
     request: () => MessageInitShape<I>,
-    { signal, onMessage, onUnknownEffect }: CallLimits<MessageShape<O>> = {},
+    { signal, onMessage, onUnknownEffect }: CallParameters<MessageShape<O>> = {},
   ): Promise<MessageShape<O>> {
     if (++this.#calls % CALLS_PER_TURN === 0) await sleep(0, signal);
     signal?.throwIfAborted();

@@ -5,22 +5,22 @@ import { test, type TestContext } from "node:test";
 
 import { status } from "@grpc/grpc-js";
 
-import { Directory } from "../src/directory.js";
-import { Endpoint } from "../src/endpoint.js";
 import { Issuer } from "../src/gen/fencepost/v1/issuer_pb.js";
 import { ClientClosedError, type ClientOptions } from "../src/index.js";
+import { Node } from "../src/node.js";
 import { IDLE_MS } from "../src/pipeline.js";
-import { CALLS_TO_OPEN, StreamPause } from "../src/streams.js";
+import { CALLS_TO_OPEN, StreamPause } from "../src/pipelines.js";
+import { Router } from "../src/router.js";
 import { delayed, failure, fakeCluster, granted, noResponse, resourcesOf, TOKEN, TTL_MS } from "./fake-cluster.js";
 import { runScript, steppable, until } from "./support.js";
 
 /** An import would make a copy, in which `after` cannot be replaced. */
-const time = createRequire(__filename)("../src/time.js") as typeof import("../src/time.js");
+const clock = createRequire(__filename)("../src/clock.js") as typeof import("../src/clock.js");
 const BOUNDED = { timeout: 50_000 };
 
 /** Stops the monotonic clock and the timers of streams. `step` moves the clock, and `fire` ends the timers of `ms`. */
 function stopTime(t: TestContext) {
-  const { after, afterReading, monotonic } = time;
+  const { after, afterReading, monotonic } = clock;
   let now = Math.round(monotonic.now());
   const timers = new Map<() => void, number>();
   const realNow = monotonic.now;
@@ -32,10 +32,10 @@ function stopTime(t: TestContext) {
       timers.set(action, ms);
       return () => timers.delete(action);
     };
-  Object.assign(time, { after: stopped(after), afterReading: stopped(afterReading) });
+  Object.assign(clock, { after: stopped(after), afterReading: stopped(afterReading) });
   t.after(() => {
     monotonic.now = realNow;
-    Object.assign(time, { after, afterReading });
+    Object.assign(clock, { after, afterReading });
   });
   const fire = (ms: number) => {
     for (const [action, dueMs] of [...timers]) if (dueMs === ms && timers.delete(action)) action();
@@ -136,7 +136,7 @@ test("an outage starts no pause", BOUNDED, async (t) => {
   const { node } = await stoppedCluster(t);
   node.server.forceShutdown();
   const pauses = t.mock.method(StreamPause.prototype, "start");
-  const endpoint = new Endpoint(node.address, node.address, {});
+  const endpoint = new Node(node.address, node.address, {});
   t.after(() => endpoint.close());
   const send = () => endpoint.attempt(Issuer.method.acquire, {}, { timeoutMs: TTL_MS, mayStream: true });
   for (let n = 0; n < CALLS_TO_OPEN; n++) await assert.rejects(send(), { code: status.UNAVAILABLE });
@@ -146,7 +146,7 @@ test("an outage starts no pause", BOUNDED, async (t) => {
 test("the pause grows to a minute, and a stream that has worked resets it", (t) => {
   stopTime(t);
   const pause = new StreamPause();
-  const seconds = (why: "unanswered" | "failed") => (pause.start(why), (pause.until - time.nowMs()) / 1000);
+  const seconds = (why: "unanswered" | "failed") => (pause.start(why), (pause.until - clock.nowMs()) / 1000);
   assert.deepEqual(
     Array.from({ length: 8 }, () => seconds("unanswered")),
     [1, 2, 4, 8, 16, 32, 60, 60],
@@ -216,7 +216,7 @@ test("the calls on a stream that ends are retried at once, at the same node", BO
   // New calls now go to the other node.
   node.header.leader.address = nodes.find((other) => other !== node)!.address;
   await client.inspect("a");
-  const spies = [t.mock.method(Directory.prototype, "avoid"), t.mock.method(time, "sleep")];
+  const spies = [t.mock.method(Router.prototype, "avoid"), t.mock.method(clock, "sleep")];
   stream.call.end();
   await calls;
   assert.deepEqual(
@@ -249,7 +249,7 @@ for (const code of [status.UNAVAILABLE, status.DEADLINE_EXCEEDED]) {
 for (const cause of ["GOAWAY", "a change of credentials"]) {
   test(`${cause} retires a stream, whose waiter stays`, BOUNDED, async (t) => {
     const { client, node, open, acquire } = await stoppedCluster(t);
-    const choices = t.mock.method(Directory.prototype, "choose");
+    const choices = t.mock.method(Router.prototype, "choose");
     const stream = await open();
     const slow = delayed(granted());
     acquire.next.push(slow.handler);
@@ -371,7 +371,7 @@ for (const [kind, waitMs] of [
 ] as const) {
   test(`a stream takes 512 ${kind}, which count until their responses`, BOUNDED, async (t) => {
     const { open, node, acquire } = await stoppedCluster(t);
-    const endpoint = new Endpoint(node.address, node.address, {});
+    const endpoint = new Node(node.address, node.address, {});
     t.after(() => endpoint.close());
     const send = (waitMs: bigint, signal?: AbortSignal) =>
       endpoint.attempt(Issuer.method.acquire, { waitMs }, { timeoutMs: TTL_MS, mayStream: true, signal });
@@ -451,7 +451,7 @@ test("a stream does not keep the process alive, also under mock timers", async (
   const output = await runScript(`
     require("node:test").mock.timers.enable();
     const client = new (require("../src").Client)({ endpoints: "${node.address}", timeoutMs: 60000 });
-    const { after, monotonic } = require("../src/time");
+    const { after, monotonic } = require("../src/clock");
     monotonic.now = () => 0;
     const report = () => console.log(process.getActiveResourcesInfo().includes("TCPSocketWrap"));
     Promise.all(Array.from({ length: 16 }, () => client.hold("a", () => {}))).then(() => after(50, report));`);

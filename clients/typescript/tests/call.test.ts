@@ -4,9 +4,9 @@ import { test } from "node:test";
 import { status } from "@grpc/grpc-js";
 
 import { Backoff } from "../src/backoff.js";
-import { KnownCluster } from "../src/cluster.js";
-import { ATTEMPT_MS } from "../src/router.js";
-import { monotonic } from "../src/time.js";
+import { ATTEMPT_MS } from "../src/call.js";
+import { monotonic } from "../src/clock.js";
+import { KnownCluster } from "../src/discovery.js";
 import { delayed, failure, fakeCluster, granted, rateLimited, TOKEN, TTL_MS } from "./fake-cluster.js";
 import { runScript, until } from "./support.js";
 

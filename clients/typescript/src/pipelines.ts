@@ -1,5 +1,5 @@
+import { nowMs } from "./clock.js";
 import { IDLE_MS, Pipeline, type Operation, type PipelineCall, type Retirement } from "./pipeline.js";
-import { nowMs } from "./time.js";
 
 /** A stream costs as much as a call, and soon ends if it is idle. So it opens only after so many calls in a row. */
 export const CALLS_TO_OPEN = 8;
@@ -19,7 +19,7 @@ export class StreamPause {
 }
 
 /** Decides when a connection has a stream. */
-export class Streams {
+export class Pipelines {
   #current?: Pipeline;
   /** Also has the retired streams for which callers still wait. */
   #all: Pipeline[] = [];

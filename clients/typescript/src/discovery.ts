@@ -1,19 +1,19 @@
 import { status } from "@grpc/grpc-js";
 
-import type { Directory } from "./directory.js";
-import type { Endpoint } from "./endpoint.js";
+import { after, sleep } from "./clock.js";
 import { CallFailedError, ClientClosedError } from "./errors.js";
 import { Cluster, type StatusResponse } from "./gen/fencepost/v1/cluster_pb.js";
 import type { ResponseHeader } from "./gen/fencepost/v1/issuer_pb.js";
+import type { Node } from "./node.js";
+import type { Router } from "./router.js";
 import { isRetryable, StatusError } from "./status.js";
-import { after, sleep } from "./time.js";
 
 /** How long the other endpoints may take after the first has answered. */
 const GRACE_MS = 200;
 /** Each Raft term adds 2^16 to the tokens. */
 const TOKEN_TERM_SHIFT = 16n;
 
-export type NodeStatus = StatusResponse & { header: ResponseHeader; endpoint: Endpoint };
+export type NodeStatus = StatusResponse & { header: ResponseHeader; node: Node };
 
 /**
  * The cluster that a client belongs to.
@@ -30,21 +30,21 @@ export class KnownCluster {
   verified = false;
   #lastToken = 0n;
   /** No call succeeds until the address of one of these nodes is no longer in DNS. */
-  #conflict?: { error: CallFailedError; nodes: NodeStatus[] };
+  #conflict?: { error: CallFailedError; answers: NodeStatus[] };
   #survey?: AbortController;
 
   constructor(
-    private readonly directory: Directory,
+    private readonly router: Router,
     private readonly requiredId: string | undefined,
     private readonly onReplaced: () => void,
   ) {}
 
   /** Learns from a response. Throws a retryable error if it does not come from the known cluster. */
-  observe(endpoint: Endpoint, header: ResponseHeader | undefined): void {
-    assertMember(endpoint, header);
+  observe(node: Node, header: ResponseHeader | undefined): void {
+    assertMember(node, header);
     if (header.clusterId !== this.id) {
       this.verified = false;
-      throw new StatusError(`${endpoint.label} belongs to cluster ${header.clusterId}`, status.UNAVAILABLE);
+      throw new StatusError(`${node.label} belongs to cluster ${header.clusterId}`, status.UNAVAILABLE);
     }
     if (header.appliedIndex > this.appliedIndex) this.appliedIndex = header.appliedIndex;
   }
@@ -55,34 +55,34 @@ export class KnownCluster {
 
   /** Asks all endpoints for their cluster, and returns the first response. */
   async verify(timeoutMs: number): Promise<NodeStatus> {
-    this.directory.refresh();
-    if (this.#conflict?.nodes.every(({ endpoint }) => !endpoint.closed)) throw this.#conflict.error;
+    this.router.refresh();
+    if (this.#conflict?.answers.every(({ node }) => !node.closed)) throw this.#conflict.error;
     const expected = this.id || this.requiredId;
     const all = await this.#askAll(timeoutMs, expected);
     const own = all.filter(({ header }) => header.clusterId === expected);
     // An address from DNS may be out of date, and may now belong to another cluster.
-    const mayPass = expected && all.every((node) => own.includes(node) || node.endpoint.address !== node.endpoint.name);
-    const nodes = mayPass && own.length > 0 ? own : all;
-    const first = nodes[0]!;
+    const mayPass = expected && all.every((answer) => own.includes(answer) || answer.node.address !== answer.node.name);
+    const answers = mayPass && own.length > 0 ? own : all;
+    const first = answers[0]!;
     const { clusterId, issuer } = first.header;
     const conflict = (problem: string) => {
-      const members = nodes.map((node) => `${node.endpoint.label} belongs to cluster ${node.header.clusterId}`);
+      const members = answers.map((answer) => `${answer.node.label} belongs to cluster ${answer.header.clusterId}`);
       const message = `${problem}: ${members.join(", ")}`;
       if (mayPass) return new StatusError(`${message}; DNS may be out of date`, status.UNAVAILABLE);
-      this.#conflict = { error: new CallFailedError(message), nodes };
+      this.#conflict = { error: new CallFailedError(message), answers };
       return this.#conflict.error;
     };
-    if (nodes.some((node) => node.header.clusterId !== clusterId))
+    if (answers.some((answer) => answer.header.clusterId !== clusterId))
       throw conflict("the endpoints belong to different clusters");
     if (this.requiredId && clusterId !== this.requiredId) throw conflict(`only cluster ${this.requiredId} may answer`);
     if (this.id && clusterId !== this.id) {
       if (issuer !== this.issuer) throw conflict(`the cluster after ${this.id} has another issuer`);
-      const issuing = nodes.filter((node) => node.floor > 0n || node.lastToken > 0n);
+      const issuing = answers.filter((answer) => answer.floor > 0n || answer.lastToken > 0n);
       if (issuing.length === 0) throw new StatusError("the new cluster issues no tokens yet", status.UNAVAILABLE);
-      if (issuing.every((node) => node.floor + (node.term << TOKEN_TERM_SHIFT) <= this.#lastToken)) {
+      if (issuing.every((answer) => answer.floor + (answer.term << TOKEN_TERM_SHIFT) <= this.#lastToken)) {
         throw conflict(`the cluster after ${this.id} issues lower tokens`);
       }
-      if (!nodes.some(({ endpoint }) => this.directory.isConfirmed(endpoint)))
+      if (!answers.some(({ node }) => this.router.isConfirmed(node)))
         throw conflict("DNS does not confirm the address of a new cluster");
       this.appliedIndex = 0n;
       this.onReplaced();
@@ -90,11 +90,11 @@ export class KnownCluster {
     this.id = clusterId;
     this.issuer = issuer;
     this.verified = true;
-    for (const node of nodes) {
-      this.observe(node.endpoint, node.header);
-      this.observeToken(node.lastToken);
+    for (const answer of answers) {
+      this.observe(answer.node, answer.header);
+      this.observeToken(answer.lastToken);
     }
-    for (const node of all) if (!nodes.includes(node)) this.directory.avoid(node.endpoint);
+    for (const answer of all) if (!answers.includes(answer)) this.router.avoid(answer.node);
     return first;
   }
 
@@ -105,35 +105,35 @@ export class KnownCluster {
   /** Returns at least one response. */
   async #askAll(timeoutMs: number, expected: string | undefined): Promise<NodeStatus[]> {
     const survey = (this.#survey = new AbortController());
-    const nodes: NodeStatus[] = [];
+    const answers: NodeStatus[] = [];
     const errors: unknown[] = [];
     let cancelGrace: (() => void) | undefined;
-    const ask = async (endpoint: Endpoint) => {
+    const ask = async (node: Node) => {
       try {
-        const response = await endpoint.attempt(Cluster.method.status, {}, { timeoutMs, signal: survey.signal });
-        assertMember(endpoint, response.header);
-        nodes.push({ ...response, header: response.header, endpoint });
+        const response = await node.attempt(Cluster.method.status, {}, { timeoutMs, signal: survey.signal });
+        assertMember(node, response.header);
+        answers.push({ ...response, header: response.header, node });
         // Before the client leaves a cluster, its nodes get the full timeout.
         if (!expected || response.header.clusterId === expected) cancelGrace ??= after(GRACE_MS, () => survey.abort());
       } catch (error) {
-        this.directory.avoid(endpoint);
+        this.router.avoid(node);
         errors.push(error);
       }
     };
-    const askAdded = async (lookup: Promise<Endpoint[]>) => {
+    const askAdded = async (lookup: Promise<Node[]>) => {
       const timeout = sleep(timeoutMs, survey.signal).catch(() => {});
       await Promise.all(((await Promise.race([lookup, timeout])) ?? []).map(ask));
     };
-    await Promise.all([...this.directory.endpoints.map(ask), ...[...this.directory.lookups.values()].map(askAdded)]);
+    await Promise.all([...this.router.nodes.map(ask), ...[...this.router.lookups.values()].map(askAdded)]);
     cancelGrace?.();
     survey.abort();
-    if (nodes.length > 0) return nodes;
+    if (answers.length > 0) return answers;
     errors.unshift(new StatusError("no endpoint has an address", status.UNAVAILABLE));
     throw errors.find((error) => !isRetryable(error)) ?? errors.at(-1);
   }
 }
 
-function assertMember({ label }: Endpoint, header: ResponseHeader | undefined): asserts header is ResponseHeader {
+function assertMember({ label }: Node, header: ResponseHeader | undefined): asserts header is ResponseHeader {
   if (header?.clusterId) return;
   throw new StatusError(`${label}: ${header?.whyNoPart || "the node is not part of a cluster"}`, status.UNAVAILABLE);
 }

@@ -4,12 +4,12 @@ import { checkServerIdentity } from "node:tls";
 import type { DescMessage, MessageInitShape, MessageShape } from "@bufbuild/protobuf";
 import { ChannelCredentials, status, type ChannelOptions } from "@grpc/grpc-js";
 
+import { abortable, sleep } from "./clock.js";
 import { checkNextTick, Connection, isNextTickFake, type SendOptions } from "./connection.js";
 import type { Credentials } from "./credentials.js";
 import { Cluster } from "./gen/fencepost/v1/cluster_pb.js";
+import { StreamPause } from "./pipelines.js";
 import { isRetryable, OldCredentialsError, StatusError, withEffect } from "./status.js";
-import { StreamPause } from "./streams.js";
-import { abortable, sleep } from "./time.js";
 import type { Method } from "./transport.js";
 
 const PROBE_PAUSE_MS = 500;
@@ -46,7 +46,7 @@ interface Probe {
 export const hostOf = (name: string) => name.replace(/^\[|\]?:\d+$/g, "");
 
 /** One node: one IP `address` of a configured `name`. Both have a port. */
-export class Endpoint {
+export class Node {
   /** When an attempt last failed here, by `nowMs`. */
   failedAt = -Infinity;
   closed = false;

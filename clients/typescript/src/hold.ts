@@ -1,11 +1,11 @@
 import { Acquisition } from "./acquisition.js";
 import type { Cleanup } from "./cleanup.js";
+import { after, Instant, nowMs, onAbort } from "./clock.js";
 import { NotAcquiredError, type LeaseLostError } from "./errors.js";
 import type { EventQueue } from "./events.js";
 import type { Grant } from "./lease.js";
 import { randomId } from "./random.js";
 import type { Renewer } from "./renewer.js";
-import { after, Instant, nowMs, onAbort } from "./time.js";
 import type { Transport } from "./transport.js";
 
 /** With the random end, a name has 55 characters. This leaves room for the caller's name, which the cluster may add. */
@@ -23,7 +23,7 @@ export interface Session {
   events: EventQueue | undefined;
   holderStart: string;
   /** The holds that a closing client must release. */
-  unreleased: Set<Locks>;
+  unreleased: Set<Hold>;
 }
 
 export interface HoldTimes {
@@ -33,7 +33,7 @@ export interface HoldTimes {
 }
 
 /** The locks of one hold, which share a holder name. There is at most one for each resource. */
-export class Locks {
+export class Hold {
   /** Whether any request was granted, or may still be. */
   canHaveHadEffect = false;
   readonly #holder: string;

@@ -1,7 +1,7 @@
-import { abortable } from "./time.js";
+import { abortable } from "./clock.js";
 
 /** Limits how many tasks run at once. The others wait in order. */
-export class Semaphore {
+export class CallLimit {
   readonly #waiting = new Set<() => void>();
 
   constructor(private free: number) {}

@@ -1,0 +1,210 @@
+import type { DescMessage, MessageInitShape, MessageShape } from "@bufbuild/protobuf";
+import { status } from "@grpc/grpc-js";
+
+import { Backoff } from "./backoff.js";
+import { CallLimit } from "./call-limit.js";
+import { abortable, after, nowMs, sleep, within } from "./clock.js";
+import { KnownCluster } from "./discovery.js";
+import { CallFailedError } from "./errors.js";
+import type { EventQueue } from "./events.js";
+import { Issuer, type ResponseHeader } from "./gen/fencepost/v1/issuer_pb.js";
+import type { Node } from "./node.js";
+import { Router } from "./router.js";
+import type { Settings } from "./settings.js";
+import { isRetryable, OldCredentialsError, StatusError, StreamEndedError } from "./status.js";
+import type { CallParameters, Method, Transport } from "./transport.js";
+import { warn } from "./warning.js";
+
+export const ATTEMPT_MS = 1000;
+const PROBE_MS = 500;
+/** In a larger burst, all attempts could time out while they wait for each other, and so could their retries. */
+const CONCURRENT_CALLS_MAX = 64;
+/** How many waiting attempts start in one turn of the event loop. Thousands would block it for seconds. */
+const STARTS_PER_TURN = 64;
+/** Cleanup must notice soon that a node accepts calls again. */
+const BACKGROUND_PAUSE_MS_MAX = 1000;
+/** A waiting attempt that stayed open for so long was healthy, so its failure begins a new outage. */
+const HEALTHY_MS = 10_000;
+/** Longer than an election. */
+const WARNING_DELAY_MS = 3000;
+const WARNING_INTERVAL_MS = 60_000;
+
+/** Chooses a node for each call, and retries at the others. */
+export class Calls implements Transport {
+  readonly cluster: KnownCluster;
+  readonly timeoutMs: number;
+  answeredAt = -Infinity;
+  readonly #router: Router;
+  readonly #singleCalls: boolean;
+  readonly #ordinaryCalls = new CallLimit(CONCURRENT_CALLS_MAX);
+  readonly #waitingStarts = new CallLimit(STARTS_PER_TURN);
+  #verifying?: Promise<true>;
+  #lastFailure?: StatusError;
+  #warnedAt = -Infinity;
+  /** The address of the node that answers the calls. */
+  #answering?: string;
+  #nodeChanges = 0;
+
+  constructor(
+    settings: Settings,
+    onClusterReplaced: () => void,
+    private readonly events?: EventQueue,
+  ) {
+    this.timeoutMs = settings.timeoutMs;
+    this.#singleCalls = settings.singleCalls;
+    this.#router = new Router(settings);
+    this.cluster = new KnownCluster(this.#router, settings.clusterId, onClusterReplaced);
+  }
+
+  call<I extends DescMessage, O extends DescMessage>(
+    method: Method<I, O>,
+    request: () => MessageInitShape<I>,
+    parameters: CallParameters<MessageShape<O>> = {},
+  ): Promise<MessageShape<O>> {
+    const queued = nowMs();
+    // A waiter has 1.5 s to reach another node, and a renewal has the rest of its lease.
+    const isUrgent = Boolean(parameters.waitMs) || method.name === Issuer.method.renew.name;
+    // The time behind other calls does not count while the cluster answers them.
+    const retry = () => this.#retry(method, request, parameters, Math.max(queued, this.answeredAt), isUrgent);
+    return isUrgent || parameters.isBackground ? retry() : this.#ordinaryCalls.run(retry, parameters.signal);
+  }
+
+  async #retry<I extends DescMessage, O extends DescMessage>(
+    method: Method<I, O>,
+    request: () => MessageInitShape<I>,
+    parameters: CallParameters<MessageShape<O>>,
+    begun: number,
+    isUrgent: boolean,
+  ): Promise<MessageShape<O>> {
+    const {
+      signal,
+      timeoutMs = this.timeoutMs,
+      attemptMs = ATTEMPT_MS,
+      waitMs = 0,
+      isBackground,
+      isRetry,
+      onFailure,
+      onAnyFailure,
+      onUnknownEffect,
+      onMessage,
+    } = parameters;
+    let failingSince = begun;
+    // The cluster allows for slow clocks, so its waits are slightly longer.
+    const waitEnd = begun + waitMs + waitMs / 256;
+    const remainingMs = () => waitEnd + timeoutMs - nowMs();
+    let backoff = new Backoff<Node>(isUrgent);
+    let lastError: StatusError | undefined;
+    let retryAt: Node | undefined;
+    const silence = () => new StatusError("no endpoint has answered", status.DEADLINE_EXCEEDED);
+    const timeoutError = (cause: StatusError) => {
+      const failure = `${method.name} did not succeed within ${Math.round(waitMs + timeoutMs)} ms`;
+      return new StatusError(`${failure}: ${this.#router.explain(cause)}`, cause.code, cause.info);
+    };
+    // The calls ahead have used up the time. An attempt without any would only need cleanup.
+    if (!isUrgent && remainingMs() <= 0) throw timeoutError(this.#lastFailure ?? silence());
+
+    for (;;) {
+      signal?.throwIfAborted();
+      let started = nowMs();
+      const factor = backoff.timeoutFactor;
+      const limitMs = attemptMs * factor + Math.max(0, waitEnd - started);
+      let node: Node | undefined;
+      try {
+        if (!this.cluster.verified) {
+          // Only the wait ends with the call. In a shorter survey, a slow cluster would seem replaced.
+          const verified = abortable(this.#verify(ATTEMPT_MS * factor), signal);
+          if (!(await within(remainingMs(), verified, isBackground))) throw lastError ?? silence();
+        }
+        if (waitMs > 0) {
+          await this.#waitingStarts.acquire(signal);
+          after(0, () => this.#waitingStarts.release());
+          started = nowMs();
+        }
+        signal?.throwIfAborted();
+        const chosen = (node = retryAt ?? this.#router.choose(backoff.tried));
+        const nodeChanges = this.#nodeChanges;
+        const response = await chosen.attempt(method, request(), {
+          timeoutMs: Math.min(limitMs, remainingMs()),
+          probeMs: waitMs > 0 ? PROBE_MS * factor : undefined,
+          signal,
+          isBackground,
+          // A stream that is full or stuck must not delay a retry.
+          mayStream: !this.#singleCalls && !isRetry && !lastError,
+          onMessage: onMessage && ((message) => onMessage(this.#accept(chosen, message, nodeChanges))),
+        });
+        return this.#accept(chosen, response, nodeChanges);
+      } catch (error) {
+        const hadNoEffect = error instanceof CallFailedError && !error.canHaveHadEffect && !signal?.aborted;
+        if (node && !hadNoEffect) onUnknownEffect?.();
+        // The reason of a signal can be any error, even that of another call.
+        signal?.throwIfAborted();
+        onAnyFailure?.(error);
+        const now = nowMs();
+        if (node && waitMs > 0 && now - started > HEALTHY_MS) {
+          backoff = new Backoff(isUrgent);
+          failingSince = now;
+        }
+        // Proxies also cut the streams of healthy nodes. A dead node refuses the single call that follows.
+        retryAt = error instanceof StreamEndedError || error instanceof OldCredentialsError ? node : undefined;
+        if (node && !retryAt && error instanceof StatusError) this.#router.avoid(node);
+        if (!isRetryable(error)) throw error;
+        lastError = error;
+        if (retryAt && remainingMs() > 0) continue;
+        this.#lastFailure = error;
+        onFailure?.(new StatusError(this.#router.explain(error), error.code, error.info));
+        if (now < waitEnd && now - failingSince > Math.min(timeoutMs, WARNING_DELAY_MS))
+          this.warn(error, onMessage && "a change of holder");
+
+        // A node that runs out of time reports this just before the deadline, possibly as UNAVAILABLE.
+        const timedOut = error.code === status.DEADLINE_EXCEEDED || now - started > limitMs / 2;
+        const { nodes } = this.#router;
+        const backoffMs = backoff.next(node ? [node] : nodes, timedOut, nodes);
+        const askedMs = Number(error.info?.retry_after_ms) || 0;
+        const pauseMs = Math.max(backoffMs, isBackground ? Math.min(askedMs, BACKGROUND_PAUSE_MS_MAX) : askedMs);
+        const isLast = pauseMs >= remainingMs();
+        await sleep(Math.min(pauseMs, remainingMs()), signal, isBackground);
+        if (isLast || remainingMs() <= 0) throw timeoutError(error);
+      }
+    }
+  }
+
+  close(): void {
+    this.cluster.close();
+    this.#router.close();
+  }
+
+  /** Learns from a response. Throws a retryable error if it does not come from the known cluster. */
+  #accept<Response>(node: Node, response: Response, nodeChangesAtStart: number): Response {
+    const { header } = response as { header?: ResponseHeader };
+    this.cluster.observe(node, header);
+    // An attempt from before the last change, such as a watch, must not lead back to the former node.
+    if (node.address !== this.#answering && nodeChangesAtStart === this.#nodeChanges) {
+      if (this.#answering) this.events?.add("node_changed", { node: node.address });
+      this.#answering = node.address;
+      this.#nodeChanges += 1;
+    }
+    if (node.address === this.#answering) this.#router.prefer(node, header);
+    this.answeredAt = nowMs();
+    this.#lastFailure = undefined;
+    return response;
+  }
+
+  /** Concurrent calls share one verification. */
+  #verify(timeoutMs: number): Promise<true> {
+    this.#verifying ??= this.cluster
+      .verify(timeoutMs)
+      .then(({ node, header }) => {
+        this.#router.prefer(node, header);
+        return true as const;
+      })
+      .finally(() => (this.#verifying = undefined));
+    return this.#verifying;
+  }
+
+  /** Without a warning, a wrong address would look like a long queue. */
+  warn(error: StatusError, awaited = "a lock"): void {
+    if (nowMs() - this.#warnedAt < WARNING_INTERVAL_MS) return;
+    this.#warnedAt = nowMs();
+    warn(`still waiting for ${awaited}, but the cluster is unavailable: ${this.#router.explain(error)}`);
+  }
+}
