@@ -51,7 +51,7 @@ impl BlockingClient {
             // An error means that the client was dropped.
             let _ = stopped.await;
             background.finish_cleanup().await;
-            background.keeper.stop_here();
+            background.renewer.stop_here();
             background.flush_events().await;
         };
         let builder = thread::Builder::new().name("fencepost".to_owned());

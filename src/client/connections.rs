@@ -3,12 +3,12 @@
 //! Each address of a DNS name may be another node. The client uses one of them at a time, and
 //! [leaves](Connections::leave) it where it would otherwise try the next endpoint.
 
-use super::access_token::{AccessToken, AuthorizedChannel};
 use super::address::Address;
 use super::clock::{BootInstant, Clock};
-use super::options::Options;
+use super::credentials::access_token::{AccessToken, AuthorizedChannel};
+use super::credentials::tls::ClientTls;
 use super::pipeline::Connection;
-use super::tls::ClientTls;
+use super::settings::Options;
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, LazyLock, Mutex, MutexGuard, PoisonError};

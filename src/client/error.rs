@@ -6,8 +6,8 @@ use std::time::Duration;
 use fencepost_proto::failure::{Effect, Failure, Reason};
 
 use super::address::Address;
-use super::cluster::ClusterMismatch;
 use super::cursor::Cursor;
+use super::known_cluster::ClusterMismatch;
 
 /// A failed call. A regular outcome, such as a lock that another holder has, is not an error.
 #[derive(Debug)]

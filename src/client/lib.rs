@@ -59,8 +59,7 @@
 //! changed files within 20 s, and keeps its leases. The feature `tls` is on by default; a program that turns it
 //! off builds neither rustls nor ring.
 
-mod access_token;
-mod acquire;
+mod acquisition;
 mod address;
 mod admin;
 mod attempts;
@@ -70,20 +69,21 @@ mod call;
 mod callers;
 mod cleanup;
 mod clock;
-mod cluster;
 mod connections;
 mod convert;
+mod credentials;
 mod cursor;
+mod discovery;
 mod error;
 mod events;
 mod feedback;
 mod history;
 mod hold;
 mod holder;
+mod known_cluster;
 mod legacy;
 mod locks;
 mod method;
-mod options;
 mod outcome;
 mod pipeline;
 mod read;
@@ -93,10 +93,9 @@ mod request;
 mod response;
 mod rng;
 mod router;
+mod settings;
 mod shared;
 mod status;
-mod tls;
-mod verify;
 mod watch;
 mod withdraw;
 
@@ -110,7 +109,6 @@ pub use admin::ReplaceOutcome;
 pub use blocking::BlockingClient;
 pub use callers::{CallerList, CallerUsage, UsageCounts};
 pub use clock::{BootClock, BootInstant, Clock, Sleep};
-pub use cluster::ClusterMismatch;
 pub use connections::Connector;
 pub use cursor::{Cursor, CursorError};
 pub use error::{Cause, Error, ErrorKind};
@@ -121,8 +119,8 @@ pub use hold::{
     LossReason,
 };
 pub use holder::process_holder;
+pub use known_cluster::ClusterMismatch;
 pub use locks::{ContendedPage, Lock, LockCounts, LockDetails, LockPage, Waiter};
-pub use options::Options;
 pub use outcome::{
     AcquireOutcome, AcquiredGrant, EndedGrant, HeldBy, Inspection, LiveGrant, ReleaseOutcome,
     RenewOutcome, Renewal, RevokeOutcome, WithdrawOutcome,
@@ -130,6 +128,7 @@ pub use outcome::{
 pub use read::Page;
 pub use register::{AdmitOutcome, AheadToken, GuardRegister, GuardRegisterError, ReportOutcome};
 pub use request::{AcquireRequest, RequestKey, RequestKeyError};
+pub use settings::Options;
 pub use status::{CallerIdentity, Leader, Member, NodeStatus, Role};
 pub use watch::{Change, EventBatch, Watch, WatchEvent, WatchOptions};
 
@@ -137,9 +136,9 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use cluster::KnownCluster;
 use convert::DecodeError;
 use fencepost_core::grant::ClusterId;
+use known_cluster::KnownCluster;
 use method::Method;
 use shared::Shared;
 
@@ -147,7 +146,7 @@ use shared::Shared;
 #[derive(Clone)]
 pub struct Client {
     shared: Arc<Shared>,
-    keeper: Arc<hold::LeaseKeeper>,
+    renewer: Arc<hold::Renewer>,
 }
 
 /// The clock, the random numbers and the network that a client uses. A simulation provides its own.
@@ -251,7 +250,7 @@ impl Client {
         let shared = Shared::new(options, environment.clock, rng, connections, router, events);
         Ok(Self {
             shared: Arc::new(shared),
-            keeper: Arc::default(),
+            renewer: Arc::default(),
         })
     }
 

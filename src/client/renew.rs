@@ -25,12 +25,12 @@ impl Client {
     ///
     /// A failure says nothing about any of the grants. Renew them again: the call is safe to repeat.
     pub async fn renew(&self, renewals: &[Renewal]) -> Result<Vec<RenewOutcome>, Error> {
-        self.keeper.record_ttls(self.now(), renewals);
+        self.renewer.record_ttls(self.now(), renewals);
         let mut attempts = self.shared.attempts::<Renew>();
         let request = |_| renew_request(renewals);
         let answer = self.shared.call::<Renew>(&mut attempts, request).await?;
         let mut outcomes = self.decode_renewals(&attempts, renewals, answer)?;
-        self.keeper
+        self.renewer
             .limit_deadlines(self.now(), renewals, &mut outcomes);
         Ok(outcomes)
     }
@@ -142,7 +142,7 @@ impl Client {
             .call_within::<Release, _>(timeout, request, decode)
             .await?;
         if outcome != ReleaseOutcome::Unknown {
-            self.keeper.forget_ttls(grant.token);
+            self.renewer.forget_ttls(grant.token);
         }
         Ok(outcome)
     }

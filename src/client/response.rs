@@ -11,10 +11,10 @@ use tonic::{Code, ConnectError, Status};
 use super::address::Address;
 use super::attempts::AttemptError;
 use super::clock::BootInstant;
-use super::cluster::{self, ClusterConflict, HeaderError};
+use super::credentials::tls::tls_failure;
 use super::error::{Cause, ErrorKind, NextStep, is_outcome_unknown, next_step};
+use super::known_cluster::{self, ClusterConflict, HeaderError};
 use super::shared::{ClusterView, Shared};
-use super::tls::tls_failure;
 
 /// The error of h2 for an answer of HTTP/1.
 const HTTP1_AS_FRAME: &str = "frame with invalid size";
@@ -44,16 +44,17 @@ impl Shared {
             self.connections.leave(address, sent, now);
             return Err(unconfirmed_address(address));
         }
-        let error = match cluster::check_header(cluster, self.options.cluster, header, address) {
-            Ok(()) => {
-                router.mark_reachable(address);
-                if let Some(leader) = header.and_then(|header| header.leader.as_ref()) {
-                    router.learn_leader(&leader.address, Some(leader.term), now);
+        let error =
+            match known_cluster::check_header(cluster, self.options.cluster, header, address) {
+                Ok(()) => {
+                    router.mark_reachable(address);
+                    if let Some(leader) = header.and_then(|header| header.leader.as_ref()) {
+                        router.learn_leader(&leader.address, Some(leader.term), now);
+                    }
+                    return Ok(());
                 }
-                return Ok(());
-            }
-            Err(error) => error,
-        };
+                Err(error) => error,
+            };
         let is_misdirected = self.connections.may_be_misdirected(address, sent);
         if is_misdirected || matches!(error, HeaderError::Forming(_)) {
             self.connections.leave(address, sent, now);

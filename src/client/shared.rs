@@ -9,14 +9,14 @@ use tokio::sync::watch;
 use super::attempts::Attempts;
 use super::cleanup::Cleanup;
 use super::clock::{BootInstant, Clock};
-use super::cluster::{ClusterConflict, KnownCluster};
 use super::connections::Connections;
 use super::error::{Cause, Error, ErrorKind};
 use super::events::EventQueue;
+use super::known_cluster::{ClusterConflict, KnownCluster};
 use super::method::Method;
-use super::options::Options;
 use super::rng::Rng;
 use super::router::Router;
+use super::settings::Options;
 
 pub(crate) struct Shared {
     pub(crate) options: Options,

@@ -7,13 +7,13 @@
 
 mod cancellation;
 mod deadlines;
+mod discovery;
 mod effects;
 mod hold;
-mod leader;
-mod one_cluster;
 mod one_effect;
 mod pipeline;
 mod register;
+mod router;
 mod single_calls;
 mod waiting;
 mod watching;

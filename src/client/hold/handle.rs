@@ -18,9 +18,9 @@ use crate::cleanup::{CleanupResult, Job, Request};
 use crate::clock::BootInstant;
 use crate::{AcquiredGrant, Client, Error, ErrorKind, ReleaseOutcome};
 
-use super::keeper::LeaseKeeper;
 use super::lease::{Lease, LeaseState};
 use super::lost::{LockLost, LossReason};
+use super::renewer::Renewer;
 use super::schedule::LeaseId;
 
 /// A held lock. The client renews its lease in the background, after each third of the TTL and then every 100
@@ -43,7 +43,7 @@ pub struct HeldLock {
 impl HeldLock {
     pub(super) fn new(client: &Client, grant: AcquiredGrant) -> Self {
         let lease = Arc::new(Lease::new(grant, client.now()));
-        let id = LeaseKeeper::keep(client, Arc::clone(&lease));
+        let id = Renewer::keep(client, Arc::clone(&lease));
         Self {
             client: client.clone(),
             lease,
@@ -238,7 +238,7 @@ impl HeldLock {
     /// If no node answered in time. The client then goes on trying in the background, for one TTL.
     pub async fn release(mut self) -> Result<ReleaseOutcome, Error> {
         self.released = true;
-        let (_, renewing) = self.client.keeper.remove(self.id);
+        let (_, renewing) = self.client.renewer.remove(self.id);
         // The runtime of the renewals may shut down in the meantime. That of the caller runs.
         for runtime in [renewing, Handle::try_current().ok()] {
             let (caller, result) = oneshot::channel();
@@ -289,7 +289,7 @@ impl Drop for HeldLock {
         if self.released {
             return;
         }
-        let (was_kept, runtime) = self.client.keeper.remove(self.id);
+        let (was_kept, runtime) = self.client.renewer.remove(self.id);
         // After any other loss, the grant has ended, or the background task has released it.
         let is_orphaned = || {
             self.check()

@@ -1,23 +1,23 @@
 //! Locks that the client keeps alive in the background.
 
-mod all;
 mod error;
+mod group;
 mod handle;
 mod holders;
-mod keeper;
 mod lease;
 mod lost;
 mod pending;
+mod renewer;
 mod schedule;
 mod sent_ttls;
 mod slots;
 
-pub use all::{HeldLocks, HoldAll};
 pub use error::HoldError;
+pub use group::{HeldLocks, HoldAll};
 pub use handle::HeldLock;
 pub use holders::{CurrentHolder, Holders};
-pub(super) use keeper::LeaseKeeper;
 pub use lost::{LockLost, LossReason};
+pub(super) use renewer::Renewer;
 pub use slots::HoldSlot;
 
 use std::fmt;

@@ -10,8 +10,8 @@ use fencepost_proto::v1::pipeline_request::Operation;
 use fencepost_proto::v1::pipeline_response::Answer;
 use tokio::time::sleep;
 
-use crate::access_token::AuthorizedChannel;
 use crate::clock::{BootInstant, Clock};
+use crate::credentials::access_token::AuthorizedChannel;
 
 use super::single_calls::{SingleCalls, Slot};
 use super::stream::{PendingOperation, Phase, PipelineStream};

@@ -16,7 +16,7 @@ use tokio::sync::{Notify, Semaphore, SemaphorePermit};
 use tokio::time::{sleep, timeout};
 use tonic::{Request, Status};
 
-use crate::access_token::AuthorizedChannel;
+use crate::credentials::access_token::AuthorizedChannel;
 
 use super::{OperationClass, PROBE_INTERVAL, PROBE_TIMEOUT, SILENT};
 

@@ -7,7 +7,7 @@ mod lost;
 mod minimum;
 mod names;
 mod release;
-mod renew;
+mod renewer;
 mod shortest_ttl;
 mod slots;
 mod waiting;

@@ -1,27 +1,25 @@
-//! One `Pipeline` stream: queued requests, operations in flight, and the task that reads the responses.
+//! One `Pipeline` stream: its queued requests, its operations in flight, and their limits.
+
+mod phases;
+
+pub(super) use phases::Phase;
 
 use std::collections::{BTreeMap, VecDeque};
-use std::pin::{Pin, pin};
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::pin::Pin;
+use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
-use fencepost_proto::v1::issuer_client::IssuerClient;
 use fencepost_proto::v1::pipeline_request::Operation;
 use fencepost_proto::v1::pipeline_response::Answer;
 use fencepost_proto::v1::{PipelineRequest, PipelineResponse};
-use futures_util::FutureExt as _;
 use tokio::sync::{Notify, Semaphore, oneshot};
 use tokio::task::AbortHandle;
-use tokio::time::{sleep, timeout};
 use tokio_stream::Stream;
-use tonic::{Code, Status, Streaming};
+use tonic::{Code, Status};
 
-use crate::access_token::AuthorizedChannel;
-use crate::response::{is_connect_error, is_end_of_call};
-
-use super::{OperationClass, OperationError, PROBE_INTERVAL, PROBE_TIMEOUT, SILENT};
+use super::{OperationClass, OperationError};
 
 /// The maximum number of operations of each class in flight on one stream. A node accepts twice as many, so
 /// it never has to stop reading.
@@ -30,45 +28,7 @@ const RENEWALS_MAX: usize = 256;
 const MAINTENANCE_MAX: usize = 256;
 const WAITS_MAX: usize = 512;
 
-/// A stream without operations in flight is closed after this time. An idle client has no open stream, and so
-/// sends no pings that a proxy could object to.
-const IDLE_TIMEOUT: Duration = Duration::from_secs(10);
-
-/// The time for the response to the first probe, including the connection. A node answers a probe without its disk or
-/// its leader.
-const OPEN_TIMEOUT: Duration = Duration::from_secs(3);
-
-/// After this time, a stream is old, and its connection replaces it.
-const AGE_MAX: Duration = Duration::from_secs(10);
-
 type Reply = Result<Answer, OperationError>;
-
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(super) enum Phase {
-    /// The connection has not taken the first probe yet.
-    #[default]
-    Connecting,
-    /// The first probe has no response yet.
-    Probing,
-    Ready,
-    /// It takes no more operations, and ends with its last caller.
-    Retired,
-    Closed,
-    /// It has worked, until the node or a proxy ended it.
-    Cut,
-    /// It was closed without any response, and not for lack of a connection.
-    Refused,
-}
-
-impl Phase {
-    pub(super) fn is_new(self) -> bool {
-        matches!(self, Self::Connecting | Self::Probing)
-    }
-
-    fn is_closed(self) -> bool {
-        matches!(self, Self::Closed | Self::Cut | Self::Refused)
-    }
-}
 
 /// One stream, shared by its callers, the connection that sends its requests, and its task.
 pub(super) struct PipelineStream {
@@ -161,55 +121,13 @@ impl PipelineStream {
         })
     }
 
-    /// Opens a stream over `channel`. If streams are known to work there, it is ready before its probe has a response.
-    pub(super) fn open(channel: AuthorizedChannel, is_known_to_work: bool) -> Arc<Self> {
-        let stream = Self::new(match is_known_to_work {
-            true => Phase::Ready,
-            false => Phase::Connecting,
-        });
-        stream.state().push(None, OPEN_TIMEOUT);
-        let task = tokio::spawn(run(channel, CloseOnDrop(Arc::clone(&stream))));
-        // This is the only place that sets the cell.
-        let _ = stream.task.set(task.abort_handle());
-        stream
-    }
-
-    pub(super) fn phase(&self) -> Phase {
-        self.state().phase
-    }
-
     pub(super) fn has_waits(&self) -> bool {
         self.state().waits > 0
-    }
-
-    pub(super) fn is_old(&self) -> bool {
-        self.is_old.load(Ordering::Relaxed)
     }
 
     /// Returns whether the stream is ready and, for a wait, has a free slot.
     pub(super) fn accepts(&self, class: OperationClass) -> bool {
         self.state().accepts(class)
-    }
-
-    /// Waits until the stream has a connection, or has ended.
-    pub(super) async fn connected(&self) {
-        self.wait_while(|phase| phase == Phase::Connecting).await;
-    }
-
-    /// Waits until the first probe has a response, or the stream has ended. Fails if there was no connection.
-    pub(super) async fn probed(&self) -> Result<(), Status> {
-        self.wait_while(Phase::is_new).await;
-        self.state().connect_error.clone().map_or(Ok(()), Err)
-    }
-
-    async fn wait_while(&self, condition: impl Fn(Phase) -> bool) {
-        loop {
-            let changed = self.phase_changed.notified();
-            if !condition(self.phase()) {
-                return;
-            }
-            changed.await;
-        }
     }
 
     /// Queues `operation` once its class has a free slot. Returns the operation if the stream does not accept it.
@@ -238,33 +156,6 @@ impl PipelineStream {
         wake(state);
         let stream = Arc::clone(self);
         Ok(PendingOperation { stream, id, answer })
-    }
-
-    /// Runs while no response arrives. Returns why the stream should end.
-    async fn watch_silence(&self) -> &'static str {
-        let mut idle = pin!(sleep(IDLE_TIMEOUT));
-        loop {
-            sleep(PROBE_INTERVAL).await;
-            if self.probe_if_needed() {
-                sleep(PROBE_TIMEOUT).await;
-                return SILENT;
-            }
-            if idle.as_mut().now_or_never().is_some() && self.close_if_idle() {
-                return "the stream was idle";
-            }
-        }
-    }
-
-    /// Sends a probe if no timeout would reveal soon that the stream is stuck. Returns whether it did.
-    fn probe_if_needed(&self) -> bool {
-        let mut state = self.state();
-        let has_waiters = state.waits > 0 && state.has_callers();
-        let is_needed = has_waiters || state.has_lost_caller;
-        if is_needed {
-            state.push(None, PROBE_TIMEOUT);
-            wake(state);
-        }
-        is_needed
     }
 
     /// Moves all queued requests to `taken`, or registers the waker. Returns false if no further request can
@@ -319,77 +210,11 @@ impl PipelineStream {
         }
     }
 
-    /// Lets a ready stream take no more operations.
-    pub(super) fn retire(&self) {
-        let mut state = self.state();
-        if state.phase != Phase::Ready {
-            return;
-        }
-        state.phase = Phase::Retired;
-        drop(state);
-        self.close_slots();
-        self.close_if_idle();
-    }
-
-    /// Closes the stream because of `status`. All operations in flight fail. `is_cut` if the other side has ended it.
-    fn close(&self, status: &Status, is_cut: bool) {
-        let mut state = self.state();
-        state.phase = match state.phase {
-            Phase::Connecting if is_connect_error(status) => {
-                state.connect_error = Some(status.clone());
-                Phase::Closed
-            }
-            phase if phase.is_closed() => phase,
-            _ if !state.has_responded => Phase::Refused,
-            _ if is_cut => Phase::Cut,
-            _ => Phase::Closed,
-        };
-        let first_unsent = state.queue.front().map_or(u64::MAX, |request| request.id);
-        state.queue.clear();
-        let in_flight = std::mem::take(&mut state.in_flight);
-        wake(state);
-        self.close_slots();
-        self.phase_changed.notify_waiters();
-        for (id, operation) in in_flight {
-            // The code and the details are those of the stream. The node may have executed the operation.
-            let (detail, sent) = (status.message().to_owned(), id < first_unsent);
-            operation.complete(Err(match is_cut {
-                true => OperationError::StreamCut { detail, sent },
-                false => {
-                    let status = Status::unavailable(detail);
-                    OperationError::Failed { status, sent }
-                }
-            }));
-        }
-    }
-
     /// Callers that wait for a slot continue elsewhere.
     fn close_slots(&self) {
         self.request_slots.close();
         self.renewal_slots.close();
         self.maintenance_slots.close();
-    }
-
-    pub(super) fn abort(&self, reason: &'static str) {
-        self.close(&Status::unavailable(reason), false);
-        if let Some(task) = self.task.get() {
-            task.abort();
-        }
-    }
-
-    /// Aborts the stream if no caller waits for a response. Returns whether it did.
-    fn close_if_idle(&self) -> bool {
-        let mut state = self.state();
-        if state.has_callers() {
-            return false;
-        }
-        // Under the same lock, so that no operation comes in between.
-        if state.phase == Phase::Ready {
-            state.phase = Phase::Closed;
-        }
-        drop(state);
-        self.abort("the stream was idle");
-        true
     }
 
     /// Cancels operation `id`, because its caller has stopped waiting. Returns whether the request may have
@@ -476,66 +301,6 @@ impl Drop for PendingOperation {
     }
 }
 
-/// Closes the stream even if its task is dropped, as when the runtime shuts down.
-struct CloseOnDrop(Arc<PipelineStream>);
-
-impl Drop for CloseOnDrop {
-    fn drop(&mut self) {
-        self.0.abort("the runtime of the stream has shut down");
-    }
-}
-
-/// Opens the stream and delivers its responses until it ends.
-async fn run(channel: AuthorizedChannel, close_on_drop: CloseOnDrop) {
-    let stream = &close_on_drop.0;
-    let mut responses = pin!(read_responses(channel, stream));
-    let ended = match timeout(AGE_MAX, &mut responses).await {
-        Ok(ended) => ended,
-        Err(_) => {
-            stream.is_old.store(true, Ordering::Relaxed);
-            responses.await
-        }
-    };
-    match ended {
-        Ok(reason) => stream.abort(reason),
-        Err(status) => stream.close(&status, is_end_of_call(&status)),
-    }
-}
-
-/// Returns why the client gives the stream up, or fails if it ends otherwise.
-async fn read_responses(
-    channel: AuthorizedChannel,
-    stream: &Arc<PipelineStream>,
-) -> Result<&'static str, Status> {
-    let open = async {
-        let requests = RequestStream::new(Arc::clone(stream));
-        let answers = IssuerClient::new(channel).pipeline(requests).await?;
-        let mut answers = answers.into_inner();
-        receive(&mut answers, stream).await.map(|()| answers)
-    };
-    let Ok(opened) = timeout(OPEN_TIMEOUT, open).await else {
-        return Ok(SILENT);
-    };
-    let mut answers = opened?;
-    loop {
-        tokio::select! {
-            biased;
-            received = receive(&mut answers, stream) => received?,
-            reason = stream.watch_silence() => return Ok(reason),
-        }
-    }
-}
-
-/// Delivers the next response.
-async fn receive(
-    answers: &mut Streaming<PipelineResponse>,
-    stream: &PipelineStream,
-) -> Result<(), Status> {
-    let response = answers.message().await?;
-    stream.deliver(response.ok_or_else(|| Status::unavailable("the node closed the stream"))?);
-    Ok(())
-}
-
 /// The requests of one stream, as the connection reads them.
 ///
 /// When the connection has room, it takes all queued requests at once, so that they need few frames and writes.
@@ -571,8 +336,11 @@ impl Stream for RequestStream {
 
 #[cfg(test)]
 mod tests {
+    use super::phases::IDLE_TIMEOUT;
     use super::*;
+    use crate::pipeline::SILENT;
     use fencepost_proto::v1::{InspectRequest, InspectResponse};
+    use tokio::time::timeout;
 
     /// A stream without a connection.
     fn stream() -> Arc<PipelineStream> {

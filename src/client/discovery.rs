@@ -15,8 +15,8 @@ use tracing::warn;
 use super::address::Address;
 use super::attempts::{AttemptError, Attempts};
 use super::clock::BootInstant;
-use super::cluster::{ClusterConflict, ClusterMismatch, Succession};
 use super::error::{Cause, Error, ErrorKind, NextStep};
+use super::known_cluster::{ClusterConflict, ClusterMismatch, Succession};
 use super::method::{Method, ShowStatus};
 use super::shared::Shared;
 

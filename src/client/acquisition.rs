@@ -15,7 +15,7 @@ use super::method::{Acquire, Inspect};
 use super::outcome::{AcquireOutcome, AcquiredGrant};
 use super::request::AcquireRequest;
 use super::withdraw::WithdrawOnDrop;
-use super::{Client, cluster::KnownCluster};
+use super::{Client, known_cluster::KnownCluster};
 
 impl Client {
     /// Acquires `resource` for `holder`, without waiting if another holder has it.

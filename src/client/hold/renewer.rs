@@ -19,13 +19,13 @@ use tokio::task::JoinSet;
 
 /// The state that the handles of one client share with its background task.
 #[derive(Default)]
-pub(crate) struct LeaseKeeper {
-    state: Mutex<KeeperState>,
+pub(crate) struct Renewer {
+    state: Mutex<RenewerState>,
     changed: Notify,
 }
 
 #[derive(Default)]
-struct KeeperState {
+struct RenewerState {
     schedule: Schedule,
     /// The runtime of the background task, while it runs.
     runtime: Option<Handle>,
@@ -33,15 +33,15 @@ struct KeeperState {
 
 type BatchResult = Result<Vec<RenewOutcome>, Option<Arc<Error>>>;
 
-impl LeaseKeeper {
-    fn state(&self) -> MutexGuard<'_, KeeperState> {
+impl Renewer {
+    fn state(&self) -> MutexGuard<'_, RenewerState> {
         // Each change under the lock is complete, so the state is valid even after a panic in another thread.
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     pub(super) fn keep(client: &Client, lease: Arc<Lease>) -> LeaseId {
         let now = client.now();
-        let id = client.keeper.state().schedule.insert(now, lease);
+        let id = client.renewer.state().schedule.insert(now, lease);
         Self::wake_task(client);
         id
     }
@@ -87,19 +87,19 @@ impl LeaseKeeper {
     /// Starts the background task, or wakes it because there is new work.
     fn wake_task(client: &Client) {
         let runtime = Handle::current();
-        let mut state = client.keeper.state();
+        let mut state = client.renewer.state();
         let was_running = state.runtime.is_some();
         state.runtime.get_or_insert(runtime);
         drop(state);
         if !was_running {
             // Not under the lock: a runtime that has ended drops the task immediately, and `on_drop` locks.
             let on_drop = MarkLostOnDrop {
-                keeper: Arc::clone(&client.keeper),
+                renewer: Arc::clone(&client.renewer),
                 finished: false,
             };
             tokio::spawn(run(client.clone(), on_drop));
         }
-        client.keeper.changed.notify_one();
+        client.renewer.changed.notify_one();
     }
 
     /// Stops renewing a lease. Returns whether it was still renewed, and the runtime for its release. That of the renewals
@@ -136,7 +136,7 @@ impl LeaseKeeper {
 
 /// Marks all leases as lost if the task is dropped before it has finished.
 struct MarkLostOnDrop {
-    keeper: Arc<LeaseKeeper>,
+    renewer: Arc<Renewer>,
     /// The task ended because there was no work. Another one may already be running.
     finished: bool,
 }
@@ -146,18 +146,18 @@ impl Drop for MarkLostOnDrop {
         if self.finished {
             return;
         }
-        let mut state = self.keeper.state();
+        let mut state = self.renewer.state();
         state.runtime = None;
         state.schedule.lose_all();
     }
 }
 
 async fn run(client: Client, mut on_drop: MarkLostOnDrop) {
-    let keeper = Arc::clone(&client.keeper);
+    let renewer = Arc::clone(&client.renewer);
     let mut calls = JoinSet::new();
     let mut lowest_token = client.shared.lowest_token.subscribe();
     let mut slews = SlewDetector::default();
-    while let Some((due, next)) = keeper.take_due(client.now(), calls.is_empty()) {
+    while let Some((due, next)) = renewer.take_due(client.now(), calls.is_empty()) {
         if let Some(slew) = slews.check() {
             tracing::warn!("{slew}");
         }
@@ -179,10 +179,10 @@ async fn run(client: Client, mut on_drop: MarkLostOnDrop) {
             // After a suspension of the machine or the process, leases that expired in the meantime come first.
             biased;
             () = sleep => continue,
-            () = keeper.changed.notified() => continue,
+            () = renewer.changed.notified() => continue,
             Ok(()) = lowest_token.changed() => {
                 let lowest = *lowest_token.borrow_and_update();
-                keeper.state().schedule.lose_below(lowest);
+                renewer.state().schedule.lose_below(lowest);
                 continue;
             }
             Some(completed) = calls.join_next() => completed,
@@ -190,7 +190,7 @@ async fn run(client: Client, mut on_drop: MarkLostOnDrop) {
         // If a call panicked, its leases are renewed again after their resend delay.
         if let Ok((batch, outcomes)) = completed {
             let now = client.now();
-            let late = keeper
+            let late = renewer
                 .state()
                 .schedule
                 .apply_outcomes(now, &batch, outcomes);
@@ -202,7 +202,7 @@ async fn run(client: Client, mut on_drop: MarkLostOnDrop) {
 
 async fn renew(client: Client, batch: RenewalBatch) -> (RenewalBatch, BatchResult) {
     let clock = Arc::clone(&client.shared.clock);
-    let on_silence = |error| client.keeper.record_failure(&batch, error);
+    let on_silence = |error| client.renewer.record_failure(&batch, error);
     let renewing = client.renew_once(&batch.renewals, batch.patience, batch.timeout, on_silence);
     let outcomes = tokio::select! {
         outcomes = renewing => outcomes.map_err(|error| Some(Arc::new(error))),
