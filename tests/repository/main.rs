@@ -4,6 +4,7 @@
 //! one runs it on a small example with a problem, to prove that the check still works.
 
 mod alerts;
+mod client_parts;
 mod documents;
 mod exit_codes;
 mod failure_kinds;
