@@ -190,7 +190,7 @@ func (c *Client) accept(ctx context.Context, lease *Lease, outcome *pb.AcquireRe
 
 // claim renews a grant whose lease began at an unknown time.
 func (c *Client) claim(ctx context.Context, lease *Lease, deadline *time.Time) error {
-	outcomes, sent, err := c.renew(ctx, callOptions{deadline: deadline, timeout: urgentTimeout}, []*Lease{lease})
+	outcomes, sent, err := c.renew(ctx, callOptions{deadline: deadline, timeout: urgentTimeout}, func() []*Lease { return []*Lease{lease} })
 	if err != nil {
 		return err
 	}
@@ -205,8 +205,9 @@ func (c *Client) claim(ctx context.Context, lease *Lease, deadline *time.Time) e
 	return nil
 }
 
+// endedBeforeUse gets nil if the cluster does not know the grant, which then expired long ago.
 func endedBeforeUse(ended *pb.Ended) error {
-	if ended.GetHow() == pb.EndedHow_ENDED_HOW_EXPIRED {
+	if ended == nil || ended.GetHow() == pb.EndedHow_ENDED_HOW_EXPIRED {
 		return errStartAgain
 	}
 	return &CallError{method: "Acquire", status: status.New(codes.Aborted, endReason(ended).Error())}

@@ -103,6 +103,19 @@ func TestEndedRequestStartsAgainWithTheRestOfTheWait(t *testing.T) {
 	}
 }
 
+func TestForgottenGrantStartsAgain(t *testing.T) {
+	simulate(t, func(e *exchange) {
+		if e.is("Acquire", 1) {
+			e.granted().AfterWait = true
+		} else if e.method == "Renew" {
+			e.response = &pb.RenewResponse{Outcomes: []*pb.RenewOutcome{{Outcome: &pb.RenewOutcome_Unknown{Unknown: &pb.Unknown{}}}}}
+		}
+	}, func(f *fake) {
+		f.wantError(f.run(noWork, WithWait(time.Minute)), nil)
+		f.wantCalls("Acquire1 Renew1 Acquire1 Release1")
+	})
+}
+
 func TestStartingAgainEndsAtTheTimeout(t *testing.T) {
 	simulate(t, on("Acquire", func(e *exchange) { e.fail(codes.Aborted, nil) }), func(f *fake) {
 		equal(f, status.Code(f.run(f.mustNotRun)), codes.DeadlineExceeded)

@@ -97,8 +97,8 @@ func (h *hold) reportOutcome(err error) {
 		h.leases[len(h.leases)-1].reportAcquired(h.beganAt)
 		return
 	}
-	if errors.Is(err, ErrNotAcquired) {
-		err = nil
+	if errors.Is(err, ErrNotAcquired) && checkAll(h.leases) == nil {
+		err = nil // A busy lock is no failure, but the loss of a lease is.
 	}
 	c.events.report(Event{Kind: EventNotAcquired, Resource: resource, Duration: c.now() - h.beganAt, Error: err})
 }

@@ -4,12 +4,16 @@ import (
 	"context"
 	"io"
 	"iter"
+	"time"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
 	pb "fencepost.invalid/fencepost/fencepostv1"
 )
+
+// restartPause is the time between a watch whose history is lost and the next Inspect.
+const restartPause = 250 * time.Millisecond
 
 // CurrentHolder is a value of [Client.Holders]. It is zero while the resource is free.
 type CurrentHolder struct {
@@ -79,7 +83,7 @@ func (f *follower) run(ctx context.Context) error {
 		if _, err := c.call(ctx, options, f.watch); status.Code(err) != codes.OutOfRange { // HISTORY_LOST
 			return err
 		}
-		sleep(ctx, listInterval)
+		sleep(ctx, restartPause)
 	}
 }
 

@@ -27,6 +27,7 @@ func watches(scripts ...func(*pb.WatchRequest, grpc.ServerStream) error) setup {
 }
 
 func TestHoldersResumesAndInspectsAfterLostHistory(t *testing.T) {
+	lostAt := make(chan time.Time, 1)
 	grant := func(stream grpc.ServerStream, token uint64) {
 		time.Sleep(time.Second)
 		event := &pb.WatchEvent{Kind: pb.WatchEventKind_WATCH_EVENT_KIND_GRANTED, Holder: "h", Token: &pb.Token{Value: token}}
@@ -42,6 +43,7 @@ func TestHoldersResumesAndInspectsAfterLostHistory(t *testing.T) {
 	}, func(request *pb.WatchRequest, stream grpc.ServerStream) error {
 		equal(t, request.After.Index, 100)
 		grant(stream, 2)
+		lostAt <- time.Now()
 		return status.Error(codes.OutOfRange, "history lost")
 	}, func(*pb.WatchRequest, grpc.ServerStream) error {
 		return status.Error(codes.PermissionDenied, "no longer allowed")
@@ -63,5 +65,6 @@ func TestHoldersResumesAndInspectsAfterLostHistory(t *testing.T) {
 			}
 		}
 		equal(f, want, 5)
+		equal(f, f.calls("Inspect")[1].at, (<-lostAt).Sub(f.start)+250*ms)
 	})
 }

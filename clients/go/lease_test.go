@@ -108,6 +108,22 @@ func TestThousandLeasesSurviveAFailoverInBatches(t *testing.T) {
 	})
 }
 
+func TestRetryOfARenewalOmitsAnEndedLease(t *testing.T) {
+	simulate(t, func(e *exchange) {
+		if e.is("Renew", 1) {
+			e.hang()
+		}
+	}, func(f *fake) {
+		var group sync.WaitGroup
+		group.Go(func() { f.wantError(f.Hold(f.Context(), "ended", workFor(1200*ms), WithTTL(testTTL)), nil) })
+		f.wantError(f.run(workFor(2*time.Second)), nil)
+		group.Wait()
+		for attempt, items := range []int{2, 1} {
+			equal(f, len(f.calls("Renew")[attempt].request.(*pb.RenewRequest).Items), items)
+		}
+	})
+}
+
 func TestDeniedRenewalLosesOnlyItsLease(t *testing.T) {
 	simulate(t, on("Renew", func(e *exchange) {
 		for _, item := range e.request.(*pb.RenewRequest).Items {

@@ -126,7 +126,11 @@ func (r *renewer) renew(batch []*Lease, timeout time.Duration) {
 			return !isDeniedInPart(err, batch) && slices.ContainsFunc(batch, func(l *Lease) bool { return l.Check() == nil })
 		},
 	}
-	outcomes, sent, err := c.renew(c.router.open, options, batch)
+	outcomes, sent, err := c.renew(c.router.open, options, func() []*Lease {
+		// A renewal of a lease that has ended would keep its resource locked.
+		batch = slices.DeleteFunc(batch, func(l *Lease) bool { return l.Check() != nil })
+		return batch
+	})
 	if isDeniedInPart(err, batch) {
 		go r.renew(batch[:len(batch)/2], timeout)
 		go r.renew(batch[len(batch)/2:], timeout)
@@ -150,19 +154,23 @@ func isDeniedInPart(err error, batch []*Lease) bool {
 	return len(batch) > 1 && status.Code(err) == codes.PermissionDenied
 }
 
-// renew returns one outcome for each lease, and when the acknowledged attempt was sent.
-func (c *Client) renew(ctx context.Context, options callOptions, leases []*Lease) (_ []*pb.RenewOutcome, sent time.Duration, _ error) {
-	request := &pb.RenewRequest{}
-	for _, lease := range leases {
-		// No TTL: a delayed copy of a renewal must not change the lease.
-		request.Items = append(request.Items, &pb.RenewItem{Resource: lease.resource, Holder: lease.holder, Token: lease.token})
-	}
+// renew asks for the leases before each attempt. It returns one outcome for each lease of the
+// acknowledged attempt, and when that was sent.
+func (c *Client) renew(ctx context.Context, options callOptions, leases func() []*Lease) (_ []*pb.RenewOutcome, sent time.Duration, _ error) {
 	options.method = "Renew"
 	result, err := c.call(ctx, options, func(ctx context.Context, conn *connection) (response, error) {
+		request := &pb.RenewRequest{}
+		for _, lease := range leases() {
+			// No TTL: a delayed copy of a renewal must not change the lease.
+			request.Items = append(request.Items, &pb.RenewItem{Resource: lease.resource, Holder: lease.holder, Token: lease.token})
+		}
+		if len(request.Items) == 0 {
+			return nil, ErrLost
+		}
 		sent = c.now()
 		result, err := conn.Renew(ctx, request)
-		if err == nil && len(result.Outcomes) != len(leases) {
-			err = status.Errorf(codes.Internal, "the response has %d outcomes for %d leases", len(result.Outcomes), len(leases))
+		if err == nil && len(result.Outcomes) != len(request.Items) {
+			err = status.Errorf(codes.Internal, "the response has %d outcomes for %d leases", len(result.Outcomes), len(request.Items))
 		}
 		return result, err
 	})
