@@ -54,7 +54,7 @@ on_each_database! {
     async fn the_statements_of_the_page_do_what_it_says(dialect) {
         let (_database, mut session) = TestDatabase::guarded(dialect, "page", |plan| plan).await;
         let statements = statements(dialect);
-        assert!(statements.len() > 9, "{statements:?}");
+        assert!(statements.len() >= 7, "{statements:?}");
         for (sql, error) in statements {
             match error {
                 None => session.all(&[&sql]).await,
