@@ -94,5 +94,8 @@ fn mutated_headers_keep_the_properties() {
 fn ci_fuzzes_every_target() {
     let names = TARGETS.map(|(name, _)| name).join(" ");
     let line = format!("readonly fuzz_targets=\"{names}\"");
-    assert!(include_str!("../../.ci/run").contains(&line), "{line}");
+    assert!(
+        include_str!("../../.ci/steps/faults.sh").contains(&line),
+        "{line}"
+    );
 }

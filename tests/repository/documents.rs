@@ -95,8 +95,11 @@ fn missing_commands(tree: &Tree) -> Vec<String> {
     if !tree.text(START).lines().any(runs_tests) {
         problems.push(format!("{START} has no command `cargo test`"));
     }
-    if !tree.text(".ci/run").contains("cargo test --locked") {
-        problems.push(".ci/run does not run `cargo test --locked`".to_owned());
+    if !tree
+        .text(".ci/steps/tests.sh")
+        .contains("cargo test --locked")
+    {
+        problems.push(".ci/steps/tests.sh does not run `cargo test --locked`".to_owned());
     }
     problems
 }
@@ -169,6 +172,9 @@ fn unlisted_pages_are_detected() {
 
 #[test]
 fn another_command_in_ci_is_detected() {
-    let tree = Tree::from_files(&[("README.md", "cargo test\n"), (".ci/run", "cargo build")]);
-    assert_one(&missing_commands(&tree), &[".ci/run"]);
+    let tree = Tree::from_files(&[
+        ("README.md", "cargo test\n"),
+        (".ci/steps/tests.sh", "cargo build"),
+    ]);
+    assert_one(&missing_commands(&tree), &[".ci/steps/tests.sh"]);
 }

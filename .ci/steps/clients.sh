@@ -1,0 +1,71 @@
+# shellcheck shell=bash
+# The client libraries and the web page.
+
+step_clients() {
+    each_client check build
+}
+
+# Needs what the step `clients` has built.
+step_conformance() {
+    suite_tests cluster "$conformance_tests" "${stack_tests}quick::"
+}
+
+# The conformance suite without streams.
+step_single_calls() {
+    each_client build
+    FENCEPOST_TEST_SINGLE_CALLS=1 suite_tests cluster "$conformance_tests" --skip ::streams
+}
+
+# Other versions of dependencies, and slow checks.
+step_clients_long() {
+    FENCEPOST_BINARY="$(debug_binary)" each_client long
+}
+
+# Programs for the released clients still compile.
+step_client_apis() {
+    each_client api
+}
+
+# The Rust listener of docs/using-locks.md. A separate package, so that no other build compiles OpenTelemetry.
+step_opentelemetry() {
+    local package=(--locked --manifest-path tests/opentelemetry/Cargo.toml --target-dir target)
+    cargo clippy "${package[@]}" --all-targets -- -D warnings
+    cargo test "${package[@]}"
+}
+
+# Compiles the programs of benches/clients, and runs each case once.
+step_client_benchmark() {
+    install_protoc
+    cargo clippy --locked --manifest-path benches/clients/rust/Cargo.toml --target-dir target --features etcd-client --all-targets -- -D warnings
+    rm -f target/clients/{go/etcd-lock,java/curator-lock,{python,typescript}/bare-calls}
+    FENCEPOST_TEST_BINARY="$(debug_binary)" benches/clients/run --rounds 1 --duration 200ms --warm-up 1s
+}
+
+# Runs subcommands of each script in .ci/clients. Two languages run at a time, because each often waits for downloads.
+each_client() {
+    export -f one_client
+    printf '%s\n' "${languages[@]}" | xargs -P 2 -I{} bash -c 'one_client "$@"' - {} "$@"
+}
+
+one_client() {
+    local language="$1" command output
+    for command in "${@:2}"; do
+        SECONDS=0
+        output="$(".ci/clients/$language" "$command" 2>&1)" || {
+            printf '%s\n' "$output" "FAILED: .ci/clients/$language $command"
+            return 1
+        }
+        printf '%s\n' "$output" "   $language $command: $SECONDS s"
+    done
+}
+
+step_page() {
+    .ci/ui check
+}
+
+# FENCEPOST_SCREENSHOTS names a directory for pictures of the page.
+step_browser() {
+    from_apt chromium chromium
+    [[ -z "${FENCEPOST_SCREENSHOTS:-}" || -d /usr/share/fonts/opentype/inter ]] || apt_install fonts-inter
+    FENCEPOST_BINARY="$(debug_binary)" .ci/ui test
+}

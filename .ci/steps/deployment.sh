@@ -1,0 +1,110 @@
+# shellcheck shell=bash
+# The files of deploy/, and upgrades.
+
+readonly helm=kubernetes-helm=4.2.0 old_helm=kubernetes-helm=3.19.0 kubernetes_version=1.34.3
+# The releases that can be upgraded node by node.
+readonly old_commits=(eb3ddfbfe52905de8edfb6a97c258178d50efe58 1d1e29cdc0cc2a40e43d2ac462f390a5272f564d 17cd6728cb6501011a7c153bba166b3174cb8ead)
+readonly rolling_upgrade_test=${upgrade_tests}a_rolling_upgrade
+
+step_chart() {
+    from_conda "$helm" helm
+    FENCEPOST_BINARY="$(debug_binary)" .ci/deploy/chart values three five
+}
+
+step_alerts() {
+    install_prometheus
+    promtool check config deploy/monitoring/prometheus.yaml
+    promtool test rules .ci/deploy/alerts-test.yaml
+}
+
+step_monitoring() {
+    install_prometheus
+    FENCEPOST_BINARY="$(debug_binary)" .ci/deploy/monitoring
+}
+
+# promtool has its own package only from Debian 13 on.
+install_prometheus() {
+    { command -v prometheus && command -v promtool; } >/dev/null || apt_install '?exact-name(prometheus)|?exact-name(promtool)'
+}
+
+step_logrotate() {
+    from_apt logrotate logrotate
+    FENCEPOST_BINARY="$(debug_binary)" .ci/deploy/logrotate
+}
+
+step_packages() {
+    from_apt dpkg-shlibdeps dpkg-dev
+    from_apt systemd-nspawn systemd-container
+    prepare_debian
+    FENCEPOST_BINARY="$(release_binary)" .ci/deploy/packages
+}
+
+step_compose() {
+    from_apt dockerd docker.io
+    from_apt docker docker-cli
+    from_conda docker-compose=5.5.1 docker-compose
+    from_conda docker-buildx=0.34.1 docker-buildx
+    prepare_debian
+    FENCEPOST_BINARY="$(release_binary)" .ci/deploy/compose
+}
+
+step_kubernetes() {
+    from_conda "kubernetes-server=$kubernetes_version" kube-apiserver kube-controller-manager
+    from_conda "kubernetes-client=$kubernetes_version" kubectl
+    local binary package
+    binary="$(debug_binary)"
+    # Helm 3 sends patches, and Helm 4 uses server-side apply.
+    for package in "$old_helm" "$helm"; do
+        from_conda "$package" helm
+        FENCEPOST_BINARY="$binary" .ci/deploy/helm-commands
+    done
+    FENCEPOST_BINARY="$binary" .ci/deploy/api-server
+    FENCEPOST_BINARY="$binary" .ci/deploy/chart lost_volume grow
+}
+
+# A minimal system of the release that this machine runs, so that programs from here run there.
+prepare_debian() {
+    local release
+    release="$(sed -n 's/^VERSION_CODENAME=//p' /etc/os-release)"
+    export FENCEPOST_CI_DEBIAN="$tools/system-$release"
+    [[ ! -d "$FENCEPOST_CI_DEBIAN" ]] || return 0
+    from_apt debootstrap debootstrap
+    local new
+    new="$(mktemp -d "$FENCEPOST_CI_DEBIAN.XXXXXX")"
+    chmod 755 "$new"
+    # With its own mounts, an interrupted run leaves none behind.
+    PATH="$PATH:/usr/sbin" unshare --mount debootstrap --variant=minbase --include=binutils,dbus,systemd "$release" "$new" | tail -n 1
+    rm "$new"/var/cache/apt/archives/*.deb
+    mv "$new" "$FENCEPOST_CI_DEBIAN"
+}
+
+# A rolling upgrade from each of old_commits, and back. FENCEPOST_OLD_BINARY names another build instead.
+step_upgrade() {
+    if [[ -n "${FENCEPOST_OLD_BINARY:-}" ]]; then
+        long_test cluster "$rolling_upgrade_test"
+        return
+    fi
+    local commit old tests="$upgrade_tests"
+    for commit in "${old_commits[@]}"; do
+        echo "   from ${commit:0:7}"
+        old="$tools/fencepost-$commit"
+        [[ -x "$old" ]] || build_old_commit "$commit" "$old"
+        FENCEPOST_OLD_BINARY="$old" long_test cluster "$tests"
+        # The other tests are about calls that only the oldest release lacks.
+        tests="$rolling_upgrade_test"
+    done
+}
+
+build_old_commit() {
+    local old_commit="$1" binary="$2" tree="$tools/old-tree"
+    git cat-file -e "$old_commit^{commit}" || {
+        echo "commit $old_commit is missing; run 'git fetch --unshallow', or set FENCEPOST_OLD_BINARY" >&2
+        return 1
+    }
+    rm -rf "$tree"
+    mkdir -p "$tree"
+    git archive "$old_commit" | tar -x -C "$tree"
+    (cd "$tree" && cargo build --locked --bin fencepost --target-dir target)
+    mv "$tree/target/debug/fencepost" "$binary"
+    rm -rf "$tree"
+}

@@ -1,0 +1,73 @@
+# shellcheck shell=bash
+# The guards with real drivers, frameworks and stores. All steps are long.
+
+# The recipes of docs/guards/other-stacks.md.
+step_recipes() {
+    php -r 'exit((int) !extension_loaded("pdo_pgsql"));' &>/dev/null || apt_install php-cli php-pgsql
+    ruby -r active_record -r pg -e '' 2>/dev/null || apt_install ruby ruby-activerecord ruby-pg
+    from_apt pg_ctlcluster postgresql
+    from_apt mariadbd mariadb-server # .ci/databases starts both
+    from_apt pgbouncer pgbouncer
+    from_apt shellcheck shellcheck
+    from_apt ip iproute2
+    from_apt curl curl
+    from_conda mongodb=8.0.23 mongod
+    local packages="$tools/recipes"
+    if ! cmp -s .ci/recipes/package-lock.json "$packages/node_modules/.installed-lock"; then
+        install -D -m 644 -t "$packages" .ci/recipes/package{,-lock}.json
+        (cd "$packages" && npm ci --ignore-scripts --no-audit --no-fund && cp package-lock.json node_modules/.installed-lock)
+    fi
+    FENCEPOST_BINARY="$(debug_binary)" .ci/recipes/run "$packages"
+}
+
+# The guards of the clients with real drivers, frameworks and proxies.
+step_hosts() {
+    .ci/hosts-sql
+    .ci/hosts-http
+}
+
+# Fenced transactions in all ORMs and drivers: the tests of each language, then the scenario that they share.
+step_stacks() {
+    local binary language
+    binary="$(debug_binary)"
+    for language in "${languages[@]}"; do
+        FENCEPOST_BINARY="$binary" .ci/databases ".ci/clients/$language" stacks
+    done
+    suite_tests cluster "${stack_tests}all::"
+}
+
+# The adapters use private members of their libraries, so a new release can break them.
+step_newest() {
+    local binary language
+    binary="$(debug_binary)"
+    for language in "${languages[@]}"; do
+        FENCEPOST_BINARY="$binary" .ci/databases ".ci/clients/$language" newest
+    done
+}
+
+# The scripts of `guard sql` on the oldest and the newest PostgreSQL. Other tests need MERGE and ICU, which the oldest lacks.
+step_postgres_versions() {
+    with_postgres 13.23 enforcement::required::
+    with_postgres 18.6 enforcement:: --skip mariadb --skip sqlite
+}
+
+# The server does not run as root, so it may be unable to read $tools.
+with_postgres() (
+    directory="$(mktemp -d)"
+    trap 'rm -rf "$directory"' EXIT
+    chmod 755 "$directory"
+    micromamba create -q -y -p "$directory/postgres" --override-channels -c conda-forge "postgresql=$1"
+    FENCEPOST_POSTGRES_PROGRAMS="$directory/postgres/bin" PATH="$directory/postgres/bin:$PATH" suite_tests guards "${@:2}"
+)
+
+# A separate package, so that no other build compiles an S3 client.
+step_s3() {
+    from_conda minio-server=2025.01.20.14.49.07 minio
+    local package=(--locked --manifest-path tests/s3/Cargo.toml --target-dir target/s3)
+    cargo clippy "${package[@]}" --all-targets -- -D warnings
+    NO_PROXY=127.0.0.1 cargo test "${package[@]}"
+}
+
+step_experiment() {
+    long_test experiment "$experiment_tests"
+}

@@ -1,0 +1,33 @@
+# shellcheck shell=bash
+# The JSON API, as other tools call it.
+
+readonly undici_version=6.29.2
+
+# Checks a node against proto/openapi.yaml, and that all versions of HTTP get the same responses.
+step_openapi() {
+    check_description quick
+}
+
+step_openapi_long() {
+    check_description long
+}
+
+check_description() {
+    local environment="$PWD/target/schemathesis"
+    .ci/clients/python environment "$environment" -r "$PWD/.ci/json-api/requirements.txt"
+    FENCEPOST_BINARY="$(debug_binary)" .ci/json-api/description "$environment/bin" "$1"
+    FENCEPOST_BINARY="$(debug_binary)" .ci/json-api/protocols "$environment/bin/python"
+}
+
+# The examples of docs/locks-over-http.md.
+step_http_examples() {
+    php -r 'new PDO("sqlite::memory:");' &>/dev/null || apt_install php-cli php-sqlite3
+    ruby -r sqlite3 -e '' 2>/dev/null || apt_install ruby ruby-sqlite3
+    from_apt haproxy haproxy
+    from_apt nginx nginx
+    local packages="$tools/undici-$undici_version"
+    [[ -d "$packages/node_modules/undici" ]] ||
+        npm install --silent --ignore-scripts --no-audit --no-fund --prefix "$packages" "undici@$undici_version"
+    FENCEPOST_BINARY="$(debug_binary)" .ci/json-api/examples "$packages"
+    FENCEPOST_BINARY="$(debug_binary)" .ci/json-api/proxies
+}

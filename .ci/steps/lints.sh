@@ -1,0 +1,84 @@
+# shellcheck shell=bash
+# Checks that run no test.
+
+step_fmt() {
+    cargo fmt --all --check
+}
+
+step_clippy() {
+    cargo clippy --locked --workspace --all-targets -- -D warnings
+    # `--all-targets` leaves out a benchmark with `bench = false`.
+    cargo clippy --locked --workspace --bench clients -- -D warnings
+}
+
+# The second workspace, without a build: its format, and that its lock file is complete and has the product's versions.
+step_side() {
+    local advice="update tests/side/Cargo.lock as tests/side/Cargo.toml says" different
+    cargo fmt --all --check --manifest-path tests/side/Cargo.toml
+    different="$(join <(locked_crates Cargo.lock) <(locked_crates tests/side/Cargo.lock) |
+        awk '$2 != $3 { print $1 ": the product has " $2 ", tests/side has " $3 }')"
+    if [[ -n "$different" ]] || ! cargo update --quiet --locked --workspace --manifest-path tests/side/Cargo.toml; then
+        printf '%s\n' "$different" "$advice" >&2
+        return 1
+    fi
+}
+
+# Prints lines such as `syn@2 2.0.1` and `rand@0.10 0.10.3`. Cargo takes one version from each such range.
+locked_crates() {
+    awk -F '"' '/^name = / { name = $2 }
+        /^version = / { version = $2 }
+        /^source = / { match(version, /^(0\.)*[0-9]+/); print name "@" substr(version, 1, RLENGTH), version }' "$1" |
+        sort -k 1b,1
+}
+
+# The benchmarks that have their own dependencies. The steps `clippy` and `page` check the others.
+step_benches() {
+    install_protoc # etcd's client generates its code with it
+    local package
+    for package in benches/peers benches/clients/rust; do
+        cargo clippy --locked --manifest-path "$package/Cargo.toml" --target-dir target --all-targets -- -D warnings
+    done
+    .ci/clients/go etcd
+}
+
+# Users generate their stubs with protoc. The Rust code comes from another compiler, and the other clients use only some files.
+step_protos() {
+    install_protoc
+    protoc -I proto --descriptor_set_out=/dev/null proto/fencepost/v1/*.proto
+}
+
+# With the examples, dependencies have the same features as for clippy, and are not checked again.
+step_docs() {
+    RUSTDOCFLAGS="-D warnings" cargo doc --locked --workspace --lib --examples --no-deps --document-private-items
+}
+
+# What a program gets that adds the client, and what the binary links.
+step_dependencies() {
+    depends fencepost 'aws-lc-rs|axum|clap|openraft|openraft-rt|prometheus-client|sled|sqlx|turmoil-net'
+    depends fencepost-cli 'libsqlite3-sys|redis|sqlx|turmoil-net'
+}
+
+# The crates behind a package, and none of those that `unwanted` names.
+depends() {
+    local package="$1" unwanted="$2" tree
+    tree="$(cargo tree --locked -p "$package" -e normal,build --prefix none | cut -d' ' -f1 | sort -u)"
+    if grep -xE "$unwanted" <<<"$tree"; then
+        echo "$package pulls in the crates above" >&2
+        return 1
+    fi
+    echo "   $package: $(wc -l <<<"$tree") crates"
+}
+
+step_deny() {
+    cargo-deny --locked check bans licenses sources
+}
+
+step_scripts() {
+    git grep -z -l -E '^#!.*(ba|/)sh$' -- .ci benches clients deploy tests ':!*.rs' |
+        xargs -0 shellcheck --external-sources --check-sourced
+}
+
+# The long step `planted` needs them.
+step_patches() {
+    git apply --check tests/simulation/planted/*.patch
+}

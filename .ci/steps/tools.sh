@@ -1,0 +1,80 @@
+# shellcheck shell=bash
+# Installs what the steps need.
+
+readonly deny_version=0.19.0
+
+# strace is for the test that watches a node's system calls, mkfs and mount for the disks whose power is cut, iproute2 and nftables for
+# the networks that tests cut, venv for the Python client, the databases and lock services for the guards: tests start private ones of
+# their own, so no service is to run.
+step_tools() {
+    local missing=()
+    command -v strace >/dev/null || missing+=(strace)
+    command -v systemd-analyze >/dev/null || missing+=(systemd)
+    command -v openssl >/dev/null || missing+=(openssl)
+    command -v ip >/dev/null || missing+=(iproute2)
+    command -v nft >/dev/null || missing+=(nftables)
+    python3 -c 'import venv, ensurepip' 2>/dev/null || missing+=(python3-venv)
+    compgen -G '/usr/lib/postgresql/*/bin/postgres' >/dev/null || missing+=(postgresql)
+    PATH="$PATH:/usr/sbin" command -v mariadbd >/dev/null || missing+=(mariadb-server)
+    command -v redis-server >/dev/null || missing+=(redis-server)
+    command -v sqlite3 >/dev/null || missing+=(sqlite3)
+    command -v etcd >/dev/null || missing+=(etcd-server)
+    command -v etcdctl >/dev/null || missing+=(etcd-client)
+    # Debian's package zookeeper would also install a desktop Java.
+    [[ -e /usr/share/java/zookeeper.jar ]] || missing+=(libzookeeper-java)
+    command -v java >/dev/null || missing+=(default-jre-headless)
+    /usr/bin/python3 -c 'import kazoo' 2>/dev/null || missing+=(python3-kazoo)
+    command -v mkfs.ext4 >/dev/null || missing+=(e2fsprogs)
+    command -v shellcheck >/dev/null || missing+=(shellcheck)
+    command -v mount >/dev/null || missing+=(mount)
+    command -v curl >/dev/null || missing+=(curl)
+    command -v ps >/dev/null || missing+=(procps)
+    command -v jq >/dev/null || missing+=(jq)
+    /usr/bin/python3 -c 'import yaml' 2>/dev/null || missing+=(python3-yaml)
+    [[ -e /usr/share/zoneinfo/Europe/Berlin ]] || missing+=(tzdata)
+    ((${#missing[@]} == 0)) || apt_install "${missing[@]}"
+    [[ "$(cargo-deny --version 2>/dev/null)" == "cargo-deny $deny_version" ]] || install_deny
+}
+
+apt_install() {
+    apt-get update -q
+    DEBIAN_FRONTEND=noninteractive RUNLEVEL=1 apt-get install -q -y --no-install-recommends "$@"
+}
+
+# from_apt COMMAND PACKAGE: for tools that only one step needs.
+from_apt() {
+    PATH="$PATH:/usr/sbin" command -v "$1" >/dev/null || apt_install "$2"
+}
+
+# from_conda PACKAGE=VERSION COMMAND...: without micromamba, the machine must have the commands.
+from_conda() {
+    local package="$1" prefix="$tools/${1/=/-}" command
+    for command in "${@:2}"; do
+        if command -v micromamba >/dev/null; then
+            [[ -x "$prefix/bin/$command" ]] || micromamba create -q -y -p "$prefix" --override-channels -c conda-forge "$package"
+            mkdir -p "$tools/bin"
+            ln -sf "$prefix/bin/$command" "$tools/bin/"
+        elif ! command -v "$command" >/dev/null; then
+            echo "this step needs $command ($package): install it, or micromamba" >&2
+            return 1
+        fi
+    done
+}
+
+# From conda-forge if the machine has micromamba. Otherwise a development build, which takes two minutes on two cores.
+install_deny() {
+    mkdir -p "$tools/bin"
+    if command -v micromamba >/dev/null &&
+        micromamba create -q -y -p "$tools/deny" --override-channels -c conda-forge "cargo-deny=$deny_version"; then
+        ln -sf "$tools/deny/bin/cargo-deny" "$tools/bin/"
+    else
+        cargo install --quiet --force --locked --no-default-features --profile dev --config profile.dev.debug=0 \
+            --version "$deny_version" --root "$tools" --target-dir "$tools/build" cargo-deny
+        rm -rf "$tools/build"
+    fi
+}
+
+install_protoc() {
+    from_apt protoc protobuf-compiler
+    [[ -e /usr/include/google/protobuf/descriptor.proto ]] || apt_install libprotobuf-dev
+}
