@@ -3,7 +3,7 @@
 //! The pages are made from the definitions, not from the output of `--help`. So they do not depend on the terminal, the
 //! environment or the version.
 
-use std::{env, fs, path::Path};
+use std::{env, fs, iter, path::Path};
 
 use clap::{Arg, ArgAction, Command};
 use fencepost_server::config::settings::{SETTINGS, Setting, SettingKind, find_setting};
@@ -35,70 +35,97 @@ fn page(title: &str, source: &str, blocks: &[String]) -> String {
 fn commands_page() -> String {
     let mut root = crate::command();
     root.build();
-    let mut blocks = vec![COMMANDS_INTRODUCTION.to_owned()];
-    describe_command(&root, &[], &mut blocks);
+    let commands = with_descendants(&root);
+    let exceptions = commands.iter().filter(|it| !has_options_of(it, &root));
+    let mut blocks = vec![
+        COMMANDS_INTRODUCTION.to_owned(),
+        format!(
+            "All commands take the options of {}, except {}.",
+            link(&root),
+            comma_list(exceptions.copied().map(link))
+        ),
+    ];
+    for (index, command) in commands.iter().enumerate() {
+        describe_command(command, &commands[..index], &mut blocks);
+    }
     page("Commands", "src/cli", &blocks)
 }
 
-/// Appends the section of a command, and then those of its subcommands.
-fn describe_command(command: &Command, ancestors: &[&Command], blocks: &mut Vec<String>) {
-    let level = if ancestors.len() < 2 { "##" } else { "###" };
-    blocks.push(format!("{level} {}", full_name(command)));
-    let about = command.get_long_about().or(command.get_about());
-    blocks.extend(about.map(|about| sentence(&about.to_string())));
-    let usage = command.clone().render_usage().to_string();
-    let usage = usage.trim_start_matches("Usage:").lines().map(str::trim);
-    blocks.push(code_block(usage));
+/// Returns a command and all visible ones below it, in the order of the page.
+fn with_descendants(command: &Command) -> Vec<&Command> {
+    let descendants = subcommands(command).into_iter().flat_map(with_descendants);
+    iter::once(command).chain(descendants).collect()
+}
 
+fn subcommands(command: &Command) -> Vec<&Command> {
     let visible = command.get_subcommands().filter(|sub| !sub.is_hide_set());
     let mut subcommands: Vec<_> = visible.collect();
     subcommands.sort_by_key(|sub| sub.get_display_order());
-    blocks.extend(bullets(subcommands.iter().map(|sub| {
-        let about = sub.get_about().map(ToString::to_string);
-        format!("{}: {}", link(sub), sentence(&about.unwrap_or_default()))
-    })));
-    describe_arguments(command, ancestors, blocks);
+    subcommands
+}
+
+/// Appends the section of a command. `earlier` has the commands above it on the page, the root first.
+fn describe_command(command: &Command, earlier: &[&Command], blocks: &mut Vec<String>) {
+    let name = full_name(command);
+    let is_nested = name.split(' ').count() > 2;
+    let level = if is_nested { "###" } else { "##" };
+    blocks.push(format!("{level} {name}"));
+    let about = command.get_long_about().or(command.get_about());
+    blocks.extend(about.map(|about| sentence(&about.to_string())));
+    let usage = command.clone().render_usage().to_string();
+    let usage = usage.trim_start_matches("Usage:").trim();
+    // Without arguments, the usage would only repeat the heading.
+    if usage != format!("{name} [OPTIONS]") {
+        blocks.push(code_block(usage.lines().map(str::trim)));
+    }
+
+    let links = comma_list(subcommands(command).into_iter().map(link));
+    if !links.is_empty() {
+        blocks.push(format!("Commands: {links}."));
+    }
+    describe_arguments(command, earlier, blocks);
     if let Some(text) = command.get_after_long_help().or(command.get_after_help()) {
         blocks.extend(paragraphs(&text.to_string()));
     }
-
-    let ancestors = [ancestors, &[command]].concat();
-    for subcommand in subcommands {
-        describe_command(subcommand, &ancestors, blocks);
-    }
 }
 
-/// Appends the arguments of a command. Settings, and options that it shares with an ancestor, are only linked.
-fn describe_arguments(command: &Command, ancestors: &[&Command], blocks: &mut Vec<String>) {
-    let entries = |command| arguments(command).map(argument).collect::<Vec<_>>();
-    let (settings, others): (Vec<_>, Vec<_>) =
+/// Appends the arguments of a command, without the common options. Settings, and options that an earlier command has
+/// too, are only linked.
+fn describe_arguments(command: &Command, earlier: &[&Command], blocks: &mut Vec<String>) {
+    let (settings, mut own): (Vec<_>, Vec<_>) =
         arguments(command).partition(|arg| setting_of(command, arg).is_some());
-    let mut own: Vec<_> = others.into_iter().map(argument).collect();
+    if let Some(root) = earlier.first().filter(|root| has_options_of(command, root)) {
+        own.retain(|arg| !has_option(root, arg));
+    }
 
-    let all = entries(command);
-    let mut shared_with = Vec::new();
-    for ancestor in ancestors {
-        let inherited = entries(ancestor);
-        let is_shared = inherited.iter().all(|entry| all.contains(entry));
-        if is_shared && own.iter().any(|entry| inherited.contains(entry)) {
-            own.retain(|entry| !inherited.contains(entry));
-            shared_with.push(link(ancestor));
+    let mut references = Vec::new();
+    for other in earlier {
+        let shared = own.extract_if(.., |arg| has_option(other, arg));
+        let names = shared.filter_map(Arg::get_long);
+        let names = comma_list(names.map(|name| format!("`--{name}`")));
+        if !names.is_empty() {
+            references.push(format!("{names}: See {}.", link(other)));
         }
     }
+    blocks.extend(bullets(own.into_iter().map(argument).chain(references)));
 
-    if let Some(list) = bullets(own.into_iter()) {
-        blocks.extend(["Arguments and options:".to_owned(), list]);
-    }
-    if !shared_with.is_empty() {
-        let links = shared_with.join(" and ");
-        blocks.push(format!("It shares the options of {links}."));
-    }
     if !settings.is_empty() {
         let settings = settings.iter().filter_map(|arg| setting_of(command, arg));
         let links = settings.map(|it| format!("[`--{}`](settings.md#{})", it.name, it.key()));
-        let links = links.collect::<Vec<_>>().join(", ");
+        let links = comma_list(links);
         blocks.push(format!("Each setting is also an option: {links}."));
     }
+}
+
+/// Returns whether a command has this long option, with the same help and default.
+fn has_option(command: &Command, option: &Arg) -> bool {
+    let is_same =
+        |arg: &Arg| arg.get_long() == option.get_long() && argument(arg) == argument(option);
+    option.get_long().is_some() && arguments(command).any(is_same)
+}
+
+fn has_options_of(command: &Command, other: &Command) -> bool {
+    arguments(other).all(|option| has_option(command, option))
 }
 
 /// Returns the visible arguments without `--help` and `--version`, the positional ones first.
@@ -168,7 +195,12 @@ fn full_name(command: &Command) -> &str {
 
 fn link(command: &Command) -> String {
     let name = full_name(command);
-    format!("[{name}](#{})", name.replace(' ', "-"))
+    let label = name.trim_start_matches("fencepost ");
+    format!("[{label}](#{})", name.replace(' ', "-"))
+}
+
+fn comma_list(items: impl Iterator<Item = String>) -> String {
+    items.collect::<Vec<_>>().join(", ")
 }
 
 fn bullets(items: impl Iterator<Item = String>) -> Option<String> {
