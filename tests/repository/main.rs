@@ -17,5 +17,6 @@ mod named_pages;
 mod promises;
 mod samples;
 mod snippets;
+mod speed;
 mod test_switches;
 mod tree;
