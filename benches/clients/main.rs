@@ -35,6 +35,7 @@ use contenders::{Case, Contender, Language};
 use results::Results;
 
 const COMMAND: &str = "benches/clients/run";
+const ROOT: &str = env!("CARGO_MANIFEST_DIR");
 
 /// Compares each client library with the usual lock library of its language
 ///
@@ -92,7 +93,7 @@ impl Settings {
 async fn main() {
     // `cargo bench` passes this flag.
     let settings = Settings::parse_from(env::args().filter(|argument| argument != "--bench"));
-    let root = Path::new(env!("CARGO_MANIFEST_DIR"));
+    let root = Path::new(ROOT);
     let is_full_run = settings.is_full_run();
     let name = if is_full_run { "full" } else { "partial" };
     let saved = root.join("target/client-benchmark").join(name);
@@ -102,7 +103,7 @@ async fn main() {
         None => measure(&settings, &saved.with_extension("json")).await,
     };
     let (tables, chart) = (tables::write(&results), chart::draw(&results));
-    println!("{tables}\n{}", tables::hand_overs_on_streams(&results));
+    println!("{tables}\n{}", tables::for_developers(&results));
     if (is_full_run && !results.has_leader_changed) || settings.write_docs {
         common::markdown::insert(&root.join("docs/benchmarks.md"), COMMAND, &tables).unwrap();
         fs::write(root.join("docs/benchmarks.svg"), chart).unwrap();

@@ -13,6 +13,9 @@ use crate::{
 pub(crate) struct Results {
     pub(crate) cores: usize,
     pub(crate) processor: String,
+    /// The other systems, each with its version.
+    #[serde(default)]
+    pub(crate) versions: Vec<String>,
     pub(crate) turns: Vec<Turn>,
     pub(crate) failovers: Vec<Failover>,
     /// The other libraries then called a follower, which is unfair.
@@ -45,6 +48,7 @@ impl Results {
         Self {
             cores: thread::available_parallelism().unwrap().get(),
             processor: processor().unwrap_or_default(),
+            versions: Vec::new(),
             turns: Vec::new(),
             failovers: Vec::new(),
             has_leader_changed: false,

@@ -1,6 +1,6 @@
 //! Three servers each of fencepost, etcd and ZooKeeper. All sync their data to the disk of `TMPDIR`.
 
-use std::{fmt::Write as _, fs, net::SocketAddr, process::Command};
+use std::{fmt::Write as _, fs, net::SocketAddr, path::Path, process::Command};
 
 use fencepost_testing::{
     nodes::{Cluster, layout::Layout, pages},
@@ -10,7 +10,11 @@ use fencepost_testing::{
     waiting::eventually,
 };
 
-use crate::{common::zookeeper, contenders::System};
+use crate::{
+    ROOT,
+    common::{etcd, zookeeper},
+    contenders::System,
+};
 
 const NODES: [u64; 3] = [1, 2, 3];
 
@@ -86,22 +90,35 @@ impl Servers {
         })
         .await
     }
+
+    /// Returns the name of another system, with the version that its leader reports.
+    pub(crate) async fn version(&self, cluster: &Cluster) -> Option<String> {
+        let leader = self.leader(cluster).await;
+        let (name, version) = match self.system {
+            System::Fencepost => return None,
+            System::Etcd => ("etcd", etcd_version(leader).await),
+            System::ZooKeeper => ("ZooKeeper", zookeeper::version(leader).await.unwrap()),
+        };
+        Some(format!("{name} {version}"))
+    }
 }
 
+/// Also creates the server's directory.
 fn etcd_command(layout: &Layout, node: u64) -> Command {
-    let peers = NODES.map(|node| format!("{node}=http://{}", layout.peer_address(node)));
-    let (client, peer) = (layout.client_address(node), layout.peer_address(node));
-    let mut command = Command::new("etcd");
-    command.args([
-        format!("--name={node}"),
-        format!("--data-dir={}", layout.data_dir(node).display()),
-        format!("--listen-client-urls=http://{client}"),
-        format!("--advertise-client-urls=http://{client}"),
-        format!("--listen-peer-urls=http://{peer}"),
-        format!("--initial-advertise-peer-urls=http://{peer}"),
-        format!("--initial-cluster={}", peers.join(",")),
-    ]);
+    let index = usize::try_from(node - 1).unwrap();
+    let peers = NODES.map(|node| layout.peer_address(node));
+    let directory = layout.data_dir(node);
+    fs::create_dir_all(&directory).unwrap();
+    let mut command = Command::new(etcd::program(Path::new(ROOT)));
+    command.args(etcd::arguments(index, &layout.client_address(node), &peers));
+    command.current_dir(directory);
     command
+}
+
+async fn etcd_version(address: SocketAddr) -> String {
+    let (_, page) = pages::get(address, "/version").await.unwrap();
+    let versions: serde_json::Value = serde_json::from_str(&page).unwrap();
+    versions["etcdserver"].as_str().unwrap().to_owned()
 }
 
 async fn is_etcd_leader(address: SocketAddr) -> Option<bool> {
@@ -122,7 +139,7 @@ fn zookeeper_command(layout: &Layout, node: u64) -> Command {
     fs::write(directory.join("data/myid"), node.to_string()).unwrap();
     fs::write(directory.join("zoo.cfg"), settings).unwrap();
     let mut command = Command::new("java");
-    command.args(zookeeper::JAVA_ARGUMENTS);
+    command.args(zookeeper::java_arguments(Path::new(ROOT)));
     command.current_dir(directory);
     command
 }

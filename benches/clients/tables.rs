@@ -17,30 +17,44 @@ pub(crate) fn write(results: &Results) -> String {
         Some(format!("{servers} / {clients}"))
     };
     let cpu_title = "CPU time per lock: servers / clients, µs";
-    let machine = format!(
-        "The machine has {} cores ({}).\n",
-        results.cores, results.processor
-    );
     let mut tables = vec![
         against_usual_libraries(results),
         by_contender(results, "locks per second", rate),
-        against_limits(results),
         by_contender(results, cpu_title, cpu_times),
         failovers(results),
-        machine,
+        setup(results),
     ];
     tables.retain(|table| !table.is_empty());
     tables.join("\n")
 }
 
-/// Formats what streams change for hand-overs. This is a check for developers, which the documents leave out.
-pub(crate) fn hand_overs_on_streams(results: &Results) -> String {
+/// Formats further ratios, which show developers what limits a client. The documents leave them out.
+pub(crate) fn for_developers(results: &Results) -> String {
+    [against_limits(results), hand_overs_on_streams(results)].join("\n")
+}
+
+fn hand_overs_on_streams(results: &Results) -> String {
     let rows = Language::ALL.map(|language| {
         let [own, other] = [Api::Client, Api::SingleCalls].map(|api| language.with(api));
         let ratio = results.ratio(own, other, Case::HandOvers);
         (own.to_string(), vec![ratio.map(Summary::with_range)])
     });
     format_table("hand-overs", &["÷ its single calls"], rows)
+}
+
+/// Names the machine and the other systems.
+fn setup(results: &Results) -> String {
+    let mut text = format!(
+        "The machine has {} cores ({}).",
+        results.cores, results.processor
+    );
+    if !results.versions.is_empty() {
+        text += &format!(
+            " The other libraries call {}.",
+            results.versions.join(" and ")
+        );
+    }
+    text + "\n"
 }
 
 fn clients(results: &Results) -> impl Iterator<Item = Contender> {

@@ -27,6 +27,9 @@ pub(crate) async fn measure(settings: &Settings, cluster: &mut Cluster, results:
         let start = || Servers::start(system, cluster);
         systems.entry(system).or_insert_with(start);
     }
+    for servers in systems.values() {
+        results.versions.extend(servers.version(cluster).await);
+    }
     let mut runners = Vec::new();
     for contender in settings.contenders() {
         eprintln!("warming up {contender}");

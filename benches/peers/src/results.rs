@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::fs::File;
 use std::path::Path;
-use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
@@ -98,35 +97,6 @@ impl Peer {
                 Self::FencepostCalls | Self::FencepostJson | Self::EtcdJson
             )
     }
-
-    /// The version of the installed package.
-    fn version(self) -> Result<String> {
-        let package = match self {
-            Self::Fencepost
-            | Self::FencepostCalls
-            | Self::FencepostJson
-            | Self::FencepostTls
-            | Self::Empty => {
-                return Ok(String::new());
-            }
-            Self::Etcd | Self::EtcdJson => "etcd-server",
-            Self::Zookeeper => "libzookeeper-java",
-            Self::Redis => "redis-server",
-            Self::Postgres => "postgresql-[0-9]*",
-        };
-        let query = [
-            "--show",
-            "--showformat=${source:Upstream-Version}\n",
-            package,
-        ];
-        let output = Command::new("dpkg-query").args(query).output()?;
-        let versions = String::from_utf8(output.stdout)?;
-        // Packages that are known but not installed have no version.
-        let newest = versions.lines().rfind(|version| !version.is_empty());
-        Ok(newest
-            .with_context(|| format!("the package {package} is not installed"))?
-            .to_owned())
-    }
 }
 
 /// What the clients do.
@@ -190,10 +160,9 @@ pub struct Results {
 }
 
 impl Results {
-    pub fn new(peers: impl Iterator<Item = Peer>) -> Result<Self> {
-        let versions = peers.map(|peer| Ok((peer, peer.version()?)));
+    pub fn new(versions: BTreeMap<Peer, String>) -> Result<Self> {
         Ok(Self {
-            versions: versions.collect::<Result<_>>()?,
+            versions,
             measurements: Vec::new(),
             cores: std::thread::available_parallelism()?.get(),
             processor: processor().unwrap_or_default(),

@@ -48,12 +48,12 @@ pub async fn run(args: &Args) -> Result<Results> {
     fs::create_dir_all(&data)?;
     check_file_system(&data)?;
     let systems = start(args, &data)?;
-    let mut results = Results::new(systems.keys().copied())?;
     let timing = Timing {
         warm_up: WARM_UP,
         duration: args.duration,
     };
     warm_up(&systems, &args.clients, args.duration).await?;
+    let mut results = Results::new(versions(&systems).await?)?;
     for round in 0..args.rounds {
         let syncs = disk_syncs_per_second(&data)?;
         eprintln!(
@@ -95,6 +95,14 @@ async fn warm_up(systems: &Systems, clients: &[usize], duration: Duration) -> Re
         load::measure(clients, system.servers(), timing).await?;
     }
     Ok(())
+}
+
+async fn versions(systems: &Systems) -> Result<BTreeMap<Peer, String>> {
+    let mut versions = BTreeMap::new();
+    for (peer, system) in systems {
+        versions.insert(*peer, system.version().await?);
+    }
+    Ok(versions)
 }
 
 async fn measure_round(
@@ -202,7 +210,7 @@ fn start(args: &Args, data: &Path) -> Result<Systems> {
     let mut etcd = || -> Result<Arc<Etcd>> {
         Ok(Arc::clone(match &members {
             Some(members) => members,
-            None => members.insert(Arc::new(Etcd::start(data)?)),
+            None => members.insert(Arc::new(Etcd::start(data, &args.root)?)),
         }))
     };
     let mut systems = Systems::new();
@@ -217,7 +225,7 @@ fn start(args: &Args, data: &Path) -> Result<Systems> {
             }),
             Peer::Etcd => etcd()?,
             Peer::EtcdJson => Arc::new(EtcdGateway(etcd()?)),
-            Peer::Zookeeper => Arc::new(ZooKeeper::start(data)?),
+            Peer::Zookeeper => Arc::new(ZooKeeper::start(data, &args.root)?),
             Peer::Redis => Arc::new(Redis::start(data)?),
             Peer::Postgres => Arc::new(Postgres::start(data)?),
             Peer::Empty => Arc::new(Empty::start(data)?),

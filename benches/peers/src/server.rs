@@ -21,7 +21,11 @@ pub struct Server {
 
 impl Server {
     /// Starts `program`, and appends its output to `log` in `directory`.
-    pub fn start(directory: &Path, program: &str, arguments: &[&str]) -> Result<Self> {
+    pub fn start(
+        directory: &Path,
+        program: impl AsRef<OsStr>,
+        arguments: &[impl AsRef<OsStr>],
+    ) -> Result<Self> {
         let log = File::options()
             .create(true)
             .append(true)

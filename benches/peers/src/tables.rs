@@ -4,11 +4,10 @@ use crate::common::{markdown::format_table, number::number, summary::Summary};
 use crate::results::{Peer, Results, Workload};
 
 /// The rates that are compared: the first is divided by the second.
-const RATIOS: [(Peer, Peer); 6] = [
+const RATIOS: [(Peer, Peer); 5] = [
     (Peer::Fencepost, Peer::Etcd),
     (Peer::Fencepost, Peer::Zookeeper),
     (Peer::FencepostCalls, Peer::Zookeeper),
-    (Peer::FencepostCalls, Peer::Empty),
     (Peer::FencepostJson, Peer::FencepostCalls),
     (Peer::FencepostJson, Peer::EtcdJson),
 ];

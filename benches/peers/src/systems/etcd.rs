@@ -12,6 +12,7 @@ use tonic::transport::Endpoint;
 
 use super::json::JsonConnection;
 use super::{Clients, LockClient, System};
+use crate::common::etcd;
 use crate::server::{self, Server};
 
 /// Longer than a run, so that no lease needs a renewal.
@@ -23,35 +24,17 @@ pub struct Etcd {
 }
 
 impl Etcd {
-    pub fn start(parent: &Path) -> Result<Self> {
+    pub fn start(parent: &Path, root: &Path) -> Result<Self> {
         let ports: [u16; 6] = server::free_ports()?;
-        let url = |port| format!("http://127.0.0.1:{port}");
-        let endpoints: Vec<_> = ports[..3].iter().map(url).collect();
-        let peers: Vec<_> = ports[3..].iter().map(url).collect();
-        let cluster = format!("1={},2={},3={}", peers[0], peers[1], peers[2]);
+        let address = |index: usize| format!("127.0.0.1:{}", ports[index]);
+        let (clients, peers) = ([0, 1, 2].map(address), [3, 4, 5].map(address));
         let mut servers = Vec::new();
-        for (name, (client, peer)) in ["1", "2", "3"].iter().zip(endpoints.iter().zip(&peers)) {
-            let directory = server::create_directory(parent, &format!("etcd-{name}"))?;
-            servers.push(Server::start(
-                &directory,
-                "etcd",
-                &[
-                    "--name",
-                    name,
-                    "--data-dir=data",
-                    "--listen-client-urls",
-                    client,
-                    "--advertise-client-urls",
-                    client,
-                    "--listen-peer-urls",
-                    peer,
-                    "--initial-advertise-peer-urls",
-                    peer,
-                    "--initial-cluster",
-                    &cluster,
-                ],
-            )?);
+        for (index, client) in clients.iter().enumerate() {
+            let directory = server::create_directory(parent, &format!("etcd-{}", index + 1))?;
+            let arguments = etcd::arguments(index, client, &peers);
+            servers.push(Server::start(&directory, etcd::program(root), &arguments)?);
         }
+        let endpoints = clients.map(|client| format!("http://{client}")).to_vec();
         Ok(Self { servers, endpoints })
     }
 
@@ -67,6 +50,11 @@ impl Etcd {
 impl System for Etcd {
     fn servers(&self) -> &[Server] {
         &self.servers
+    }
+
+    async fn version(&self) -> Result<String> {
+        let status = self.client(0).await?.status().await?;
+        Ok(status.version().to_owned())
     }
 
     async fn leader(&self) -> Result<usize> {
@@ -161,6 +149,10 @@ pub struct EtcdGateway(pub Arc<Etcd>);
 impl System for EtcdGateway {
     fn servers(&self) -> &[Server] {
         self.0.servers()
+    }
+
+    async fn version(&self) -> Result<String> {
+        self.0.version().await
     }
 
     async fn leader(&self) -> Result<usize> {

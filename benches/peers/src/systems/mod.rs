@@ -37,6 +37,11 @@ pub type Clients = Vec<Box<dyn LockClient>>;
 pub trait System: Sync {
     fn servers(&self) -> &[Server];
 
+    /// The version that a running server reports. It is empty for the programs of this repository.
+    async fn version(&self) -> Result<String> {
+        Ok(String::new())
+    }
+
     /// The index of the leader among the servers.
     async fn leader(&self) -> Result<usize> {
         Ok(0)

@@ -69,7 +69,7 @@ impl Postgres {
             "-N",
             "300",
         ];
-        let server = Server::start(&directory, &format!("{programs}/postgres"), &arguments)?;
+        let server = Server::start(&directory, format!("{programs}/postgres"), &arguments)?;
         Ok(Self {
             server: [server],
             url: format!("host=127.0.0.1 port={port} user=postgres"),
@@ -92,6 +92,14 @@ fn newest_programs(parent: &str) -> Result<String> {
 impl System for Postgres {
     fn servers(&self) -> &[Server] {
         &self.server
+    }
+
+    async fn version(&self) -> Result<String> {
+        let (_client, connection) = tokio_postgres::connect(&self.url, NoTls).await?;
+        // The name of the distribution may follow the number.
+        let build = connection.parameter("server_version");
+        let version = build.and_then(|build| build.split(' ').next());
+        Ok(version.context("PostgreSQL reports no version")?.to_owned())
     }
 
     async fn connect(&self, _: usize, resources: &[String]) -> Result<Clients> {

@@ -2,9 +2,9 @@
 
 use std::path::Path;
 
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
 use async_trait::async_trait;
-use redis::{Client, Script, aio::MultiplexedConnection};
+use redis::{Client, InfoDict, Script, aio::MultiplexedConnection};
 
 use super::{Clients, LockClient, System};
 use crate::server::{self, Server};
@@ -56,6 +56,14 @@ impl Redis {
 impl System for Redis {
     fn servers(&self) -> &[Server] {
         &self.server
+    }
+
+    async fn version(&self) -> Result<String> {
+        let client = Client::open(self.url.as_str())?;
+        let mut connection = client.get_multiplexed_async_connection().await?;
+        let info: InfoDict = redis::cmd("INFO").query_async(&mut connection).await?;
+        info.get("redis_version")
+            .context("Redis reports no version")
     }
 
     async fn connect(&self, _: usize, resources: &[String]) -> Result<Clients> {

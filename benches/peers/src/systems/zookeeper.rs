@@ -9,7 +9,7 @@ use async_trait::async_trait;
 use zookeeper_client::{Acls, Client, CreateMode, Error, LockPrefix};
 
 use super::{Clients, LockClient, System};
-use crate::common::zookeeper::{JAVA_ARGUMENTS, SETTINGS, is_leader};
+use crate::common::zookeeper::{SETTINGS, is_leader, java_arguments, version};
 use crate::server::{self, Server};
 
 pub struct ZooKeeper {
@@ -18,7 +18,7 @@ pub struct ZooKeeper {
 }
 
 impl ZooKeeper {
-    pub fn start(parent: &Path) -> Result<Self> {
+    pub fn start(parent: &Path, root: &Path) -> Result<Self> {
         let ports: [u16; 9] = server::free_ports()?;
         let mut settings = SETTINGS.to_owned();
         for id in 1..=3 {
@@ -33,7 +33,7 @@ impl ZooKeeper {
             let port = ports[id - 1];
             let settings = format!("{settings}clientPort={port}\nclientPortAddress=127.0.0.1\n");
             fs::write(directory.join("zoo.cfg"), settings)?;
-            servers.push(Server::start(&directory, "java", &JAVA_ARGUMENTS)?);
+            servers.push(Server::start(&directory, "java", &java_arguments(root))?);
         }
         let endpoint = |port| format!("127.0.0.1:{port}");
         let endpoints = ports[..3].iter().map(endpoint).collect();
@@ -45,6 +45,10 @@ impl ZooKeeper {
 impl System for ZooKeeper {
     fn servers(&self) -> &[Server] {
         &self.servers
+    }
+
+    async fn version(&self) -> Result<String> {
+        Ok(version(&self.endpoints[0]).await?)
     }
 
     async fn leader(&self) -> Result<usize> {
