@@ -134,7 +134,9 @@ final class Acquisition {
           new Call<>(Rpc.RENEW, RenewRequest.newBuilder().addItems(grant)::build, deadline);
       var reply = calls.run(renewal.urgent(CLAIM_ATTEMPT_MS));
       RenewOutcome outcome = Renewer.outcome(reply.response(), 0);
+      // After a long outage, the cluster may have forgotten that the grant expired.
       if (outcome.getEnded().getHow() == EndedHow.ENDED_HOW_EXPIRED
+          || outcome.hasUnknown()
           || !header.getClusterId().equals(calls.cluster.id())) {
         call = null;
         return Optional.empty();

@@ -77,6 +77,9 @@ final class Cleanup {
           run(awaited.get(0), new Backoff(Calls.ATTEMPT_MS), deadline);
         }
         awaitUntil(awaited, deadline);
+        if (waitMs >= calls.timeoutMs && warnAboutAll(awaited)) {
+          calls.warnings.awaitWritten(); // The program may end next.
+        }
         return;
       } catch (InterruptedException e) {
         Thread.currentThread().interrupt();
@@ -93,6 +96,25 @@ final class Cleanup {
         job.done.await(deadline.remainingMs(), MILLISECONDS);
       }
     }
+  }
+
+  /** Warns about the unfinished jobs. Returns whether any job has a warning, also an older one. */
+  private synchronized boolean warnAboutAll(List<CleanupJob> awaited) {
+    boolean warned = false;
+    for (CleanupJob job : awaited) {
+      if (!job.warned && jobs.contains(job)) {
+        warnAbout(job);
+      }
+      warned |= job.warned;
+    }
+    return warned;
+  }
+
+  private void warnAbout(CleanupJob job) {
+    String cause = job.failure == null ? "no response" : job.failure;
+    calls.warnings.add(
+        "cannot release " + job.resource + " yet; retrying in the background: " + cause);
+    job.warned = true;
   }
 
   private synchronized boolean claim(CleanupJob job) {
@@ -194,6 +216,7 @@ final class Cleanup {
 
   private void giveUp(CleanupJob job, String reason) {
     if (remove(job)) {
+      job.warned = true;
       calls.warnings.add(
           "gave up releasing "
               + job.resource
@@ -211,9 +234,7 @@ final class Cleanup {
       if (job.end.hasPassed()) {
         giveUp(job, job.failure);
       } else if (!job.warned && job.end.elapsedMs() >= calls.timeoutMs && lateWarnings.allows()) {
-        calls.warnings.add(
-            "cannot release " + job.resource + " yet; retrying in the background: " + job.failure);
-        job.warned = true;
+        warnAbout(job);
       }
     }
     dispatch();

@@ -9,6 +9,11 @@ import java.util.concurrent.atomic.AtomicBoolean;
 final class Warnings {
   static final System.Logger LOG = System.getLogger("fencepost.client");
 
+  /** How long a caller waits for a log handler, which may be blocked or be that caller. */
+  private static final long WRITE_WAIT_MS = 1_000;
+
+  private static final long POLL_MS = 5;
+
   /** Enough to name each resource of a full cleanup queue. Further lines are dropped. */
   private final Queue<String> lines = new LinkedBlockingQueue<>(2 * Cleanup.FAILED_MAX);
 
@@ -27,6 +32,15 @@ final class Warnings {
   void tick() {
     if (!lines.isEmpty() && !writing.getAndSet(true) && !threads.tryCallback(writer)) {
       writing.set(false);
+    }
+  }
+
+  /** Waits briefly until all lines are logged. */
+  void awaitWritten() throws InterruptedException {
+    Deadline end = Deadline.after(WRITE_WAIT_MS);
+    while ((!lines.isEmpty() || writing.get()) && !end.hasPassed()) {
+      tick();
+      Thread.sleep(POLL_MS);
     }
   }
 

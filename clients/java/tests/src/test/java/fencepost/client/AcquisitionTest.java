@@ -14,8 +14,11 @@ import fencepost.v1.IssuerOuterClass.AcquireResponse;
 import fencepost.v1.IssuerOuterClass.Granted;
 import fencepost.v1.IssuerOuterClass.Left;
 import fencepost.v1.IssuerOuterClass.LeftHow;
+import fencepost.v1.IssuerOuterClass.RenewOutcome;
 import fencepost.v1.IssuerOuterClass.RenewRequest;
+import fencepost.v1.IssuerOuterClass.RenewResponse;
 import fencepost.v1.IssuerOuterClass.Token;
+import fencepost.v1.IssuerOuterClass.Unknown;
 import fencepost.v1.IssuerOuterClass.WithdrawRequest;
 import io.grpc.Context;
 import io.grpc.Status;
@@ -114,6 +117,26 @@ class AcquisitionTest {
                         .setAfterWait(true)
                         .setLeaseMs(2_000)
                         .setToken(Token.newBuilder().setValue(1))));
+  }
+
+  @Test
+  void startsAgainIfGrantFromQueueIsForgotten() throws Exception {
+    var unknown = RenewOutcome.newBuilder().setUnknown(Unknown.getDefaultInstance()).build();
+    cluster.script =
+        call -> {
+          if (call.request() instanceof RenewRequest request
+              && request.getItems(0).getToken() == 1) {
+            return RenewResponse.newBuilder().addOutcomes(unknown);
+          }
+          if (call.request() instanceof AcquireRequest request
+              && request.getRequestId().equals(acquires().get(0).getRequestId())) {
+            var token = Token.newBuilder().setValue(1);
+            return AcquireResponse.newBuilder()
+                .setGranted(Granted.newBuilder().setAfterWait(true).setToken(token));
+          }
+          return null;
+        };
+    assertEquals(FakeCluster.FLOOR + 1, client.hold("r", LONG).token());
   }
 
   @Test

@@ -60,6 +60,19 @@ class CleanupTest {
   }
 
   @Test
+  void callerThatWaitsReturnsAfterAllItsWarnings() throws Exception {
+    var options = HOUR.withWait(Duration.ofMinutes(1));
+    LeaseGroup group = hastyClient(10).holdAll(List.of("last/a", "last/b"), options);
+    cluster.setOutage(true);
+    Deadline handlerWait = Deadline.after(1_000);
+    group.close();
+    // On a stalled machine, the caller stops waiting for the log.
+    assertTrue(log.count("cannot release last/") == 2 || handlerWait.hasPassed());
+    log.await("cannot release last/b");
+    cluster.setOutage(false);
+  }
+
+  @Test
   void outageRetriesOneRequestAtATime() throws Exception {
     var names = IntStream.range(0, 20).mapToObj(n -> "r" + n).toList();
     LeaseGroup group = client.holdAll(names, HOUR);
