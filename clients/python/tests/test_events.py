@@ -15,6 +15,7 @@ from fencepost import (
     LeaseLostError,
     NotAcquiredError,
     _events,
+    _slots,
     _threads,
 )
 from fencepost.guard import Fence
@@ -119,6 +120,18 @@ def test_semaphore_reports_only_its_outcome(memory, heard, background):
     assert summary(heard) == ["not_acquired s", "acquired s/slots/0", "lost s/slots/0"]
     assert heard[0].duration >= 0.05
     assert heard[0].error is None
+
+
+def test_slot_that_is_lost_before_its_block_was_not_acquired(
+    cluster, client, clock, heard, monkeypatch
+):
+    monkeypatch.setattr(_slots, "_QUEUE_RELEASE_SECONDS", PATIENCE)
+    cluster.listed = ["s/slots/queue"]
+    cluster.script("Release", lambda _: clock.advance(60))
+    with client, pytest.raises(NotAcquiredError), client.hold_slot("s", 1, wait=PATIENCE):
+        pass
+    assert summary(heard) == ["not_acquired s"]
+    assert heard[0].error.resource == "s"
 
 
 def test_group_reports_each_resource_that_it_has_tried(memory, heard):

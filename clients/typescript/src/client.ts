@@ -236,7 +236,7 @@ export class Client {
       held = await this.#cancellable([signal], (signal) => acquire(hold, signal), hold);
       this.#throwIfCancelled(signal);
     } catch (error) {
-      const isBusy = error instanceof NotAcquiredError && error !== signal?.reason;
+      const isBusy = error instanceof NotAcquiredError && error !== signal?.reason && !hold.hasLoss();
       hold.reportNotAcquired(resources, isBusy ? undefined : error);
       // After a call has failed, its withdrawal will probably take long too.
       const waits = hold.knowsToken() || !(error instanceof CallFailedError);

@@ -73,6 +73,10 @@ export class Hold {
     return [...this.#locks.values()].some(({ acquisition }) => acquisition.remains().some((key) => "token" in key));
   }
 
+  hasLoss(): boolean {
+    return [...this.#locks.values()].some(({ grant }) => grant && !grant.isLive());
+  }
+
   /** Starts the events of the leases that have none yet. */
   reportAcquired(): void {
     const { events } = this.session;
@@ -88,7 +92,7 @@ export class Hold {
     if (!events) return;
     const resource = [resources].flat().find((name) => !this.#locks.get(name)?.grant?.isReported);
     const durationMs = nowMs() - this.#begunAt;
-    if (resource) events.add("not_acquired", { resource, durationMs, ttlMs: this.times.ttlMs, error });
+    if (resource) events.add("not_acquired", { resource, durationMs, error });
   }
 
   /** Starts the minimum and the maximum hold. */
@@ -143,7 +147,7 @@ export class Hold {
 }
 
 /** Returns the error of a hold that has lost `grant` before its work could start. */
-export function lostBeforeUse(grant: Grant): NotAcquiredError {
-  const { resource, message } = grant.signal.reason as LeaseLostError;
+export function lostBeforeUse(grant: Grant, resource = grant.key.resource): NotAcquiredError {
+  const { message } = grant.signal.reason as LeaseLostError;
   return new NotAcquiredError(resource, undefined, `${message}; this happened before the hold was complete`);
 }

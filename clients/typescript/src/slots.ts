@@ -67,7 +67,7 @@ export class SlotSearch {
     if (!grant && waitMs > 0) grant = await this.#wait();
     this.signal.throwIfAborted();
     if (!grant) throw new NotAcquiredError(name, undefined, `${name} has no free slot`);
-    if (!grant.isLive()) throw lostBeforeUse(grant);
+    if (!grant.isLive()) throw lostBeforeUse(grant, name);
     return grant.toLease();
   }
 

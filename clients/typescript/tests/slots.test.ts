@@ -108,7 +108,7 @@ test("a slot that is lost during the release of the queue lock is not acquired",
   const suspend = steppable(t, Date);
   list.next.push(() => page("queue"));
   release.next.push(() => (suspend(2 * TTL_MS), {}));
-  await assert.rejects(client.holdSlot("s", 2, WAIT, mustNotRun), NotAcquiredError);
+  await assert.rejects(client.holdSlot("s", 2, WAIT, mustNotRun), { name: "NotAcquiredError", resource: "s" });
   assert.deepEqual(resourcesOf(release), [QUEUE, "s/slots/0"]);
 });
 

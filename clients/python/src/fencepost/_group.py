@@ -55,7 +55,7 @@ class _GroupHolding(Holding):
 
         def give_up(loss: LeaseLostError) -> None:
             if not self.result.is_done():
-                self.stop(incomplete(loss))
+                self.stop(incomplete(loss.resource, loss))
 
         def on_lost(loss: LeaseLostError) -> None:
             # A closing client ends the leases just before it stops its operations, and its reason
@@ -65,6 +65,7 @@ class _GroupHolding(Holding):
 
         for resource in self._names:
             grant = await self._take(services, resource, self._remaining_wait())
+            self._report_acquired()
             grant.listen(on_lost)
         self._require_leases()
         await self._hold()

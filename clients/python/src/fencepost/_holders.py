@@ -21,7 +21,7 @@ _ENDS = (
     pb.WATCH_EVENT_KIND_REVOKED,
     pb.WATCH_EVENT_KIND_SUPERSEDED,
 )
-_RESTART_PAUSE = 0.1
+_RESTART_PAUSE = 0.25
 
 
 @dataclass(frozen=True, kw_only=True)

@@ -51,6 +51,8 @@ class Holding(Operation[list[Grant]]):
         self._parts: list[Acquisition] = []
         # The grants for the caller.
         self._grants: list[Grant] = []
+        # How many of them the listener has heard of.
+        self._reported = 0
 
     def revocation(self) -> LeaseLostError | None:
         """Returns an error if a release has found that an operator had revoked the grant."""
@@ -66,8 +68,8 @@ class Holding(Operation[list[Grant]]):
         return [job for part in self._parts if (job := part.clean_up())]
 
     def report_end(self, events: EventQueue, error: Exception | None) -> None:
-        if error and not self.result.is_done() and (missing := self._names[len(self._grants) :]):
-            is_busy = isinstance(error, NotAcquiredError) and error.resource == missing[0]
+        if error and not self.result.is_done() and (missing := self._names[self._reported :]):
+            is_busy = isinstance(error, NotAcquiredError) and not error.__cause__
             cause = None if is_busy else with_effect(error, self.can_have_had_effect())
             wait = _clock.monotonic() - self._began
             events.emit(Event(kind="not_acquired", resource=missing[0], duration=wait, error=cause))
@@ -99,14 +101,18 @@ class Holding(Operation[list[Grant]]):
             wait = self._remaining_wait()
         grant = await self._acquire(Acquisition(services, resource, holder, ttl, wait, limits))
         self._grants.append(grant)
-        if self.events:
-            grant.report_to(self.events, _clock.monotonic() - self._began)
         return grant
 
+    def _report_acquired(self) -> None:
+        """Starts the events of the newest grant."""
+        if self.events:
+            self._grants[-1].report_to(self.events, _clock.monotonic() - self._began)
+            self._reported += 1
+
     def _require_leases(self) -> None:
-        for grant in self._grants:
+        for name, grant in zip(self._names, self._grants, strict=True):
             if loss := grant.loss():
-                raise incomplete(loss)
+                raise incomplete(name, loss)
 
     async def _hold(self) -> None:
         """Passes the grants to the caller. Returns when they must be released."""
@@ -126,9 +132,12 @@ class Holding(Operation[list[Grant]]):
 class SingleHolding(Holding):
     async def work(self, services: Services) -> None:
         await self._take(services, self._names[0], self.terms.wait)
+        self._report_acquired()
         await self._hold()
 
 
-def incomplete(loss: LeaseLostError) -> NotAcquiredError:
+def incomplete(name: str, loss: LeaseLostError) -> NotAcquiredError:
     message = f"{loss}; this happened before the hold was complete"
-    return NotAcquiredError(loss.resource, None, message=message)
+    error = NotAcquiredError(name, None, message=message)
+    error.__cause__ = loss
+    return error

@@ -71,6 +71,7 @@ class _SlotSearch(Holding):
         if not self._grants:
             raise NotAcquiredError(self._name, None, message=f"{self._name} has no free slot")
         self._require_leases()
+        self._report_acquired()
         await self._hold()
 
     async def _wait(self, services: Services) -> None:
