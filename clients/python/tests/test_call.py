@@ -7,6 +7,7 @@ from fake_cluster import PATIENCE, TOKEN, eventually, fail, hang
 
 from fencepost import CallFailedError, Client, LeaseLostError, _call, _node, _router
 from fencepost._backoff import Backoff
+from fencepost._fork import gate
 from fencepost._node import AttemptError, Code
 
 
@@ -115,6 +116,22 @@ def test_leader_is_preferred_unless_it_has_just_failed(cluster, client, monkeypa
     for _ in range(3):
         client.inspect("r")
     assert [cluster.nodes.index(call.node) for call in cluster.calls["Inspect"]] == [2, 2, 0, 0]
+
+
+def test_fork_moves_a_wait_from_a_retired_connection_to_the_same_node(cluster, client, background):
+    cluster.script("Acquire", hang)
+    entered = background(client.elect("r").__enter__)
+    cluster.await_calls("Acquire")
+    (worker,) = client._runtime._workers.values()
+    old = [node.connections[-1] for node in worker.services.calls._router.all]
+    for connection in old:
+        worker.call(connection.retire)  # as after a change of the TLS files
+    eventually(lambda: all(connection.is_retired for connection in old))
+    gate.close()
+    gate.open()
+    entered.result(PATIENCE)
+    first, second = cluster.calls["Acquire"]
+    assert second.node is first.node
 
 
 def test_nodes_without_a_cluster_are_skipped(cluster, client):

@@ -49,7 +49,7 @@ def test_invalid_setting_names_the_field(field, value):
 
 def test_variables_are_read_as_people_type_them(monkeypatch):
     monkeypatch.setenv("FENCEPOST_ENDPOINTS", "a:1, http://b:2/ ,[::1]:3,a:1,\n")
-    monkeypatch.setenv("FENCEPOST_TIMEOUT", "1m 500ms")
+    monkeypatch.setenv("FENCEPOST_TIMEOUT", "1 minute 500ms")
     assert _settings.endpoints(None) == ["a:1", "b:2", "[::1]:3"]
     assert _settings.timeout(None) == 60.5
     assert _settings.timeout(2) == 2

@@ -155,13 +155,16 @@ class Calls:
                 node = self._router.choose(backoff.tried)
                 return await attempt(node, backoff)
             except AttemptError as error:
-                if error.needs_new_credentials:  # The node itself has not failed.
+                if error.is_outdated:  # The node itself has not failed.
                     if retry(error) and budget.remaining() > 0:
                         continue
                     raise self._failure(error, budget) from None
                 if error.retryable:
                     self._last_error = error
-                if node:
+                may_retry = retry(error)
+                if error.is_from_node and not error.retryable and not may_retry:
+                    self._router.refresh()  # The node works, but the credentials may be old.
+                elif node:
                     self._router.avoid(node)
                 timeouts += error.timed_out
                 # A NAT forgets all connections. Trying each of five would outlast a lease.
@@ -171,7 +174,7 @@ class Calls:
                 pause = backoff.record(
                     [node] if node else self._router.all, error, self._router.all
                 )
-                if not retry(error) or pause >= budget.remaining():
+                if not may_retry or pause >= budget.remaining():
                     raise self._failure(error, budget) from None
                 now = _clock.monotonic()
                 if now > max(backoff.failing_since + _WARNING_DELAY, self._warn_at):

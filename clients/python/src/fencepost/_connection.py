@@ -167,7 +167,12 @@ class GrpcConnection(Connection):
 
         def start() -> Any:
             if self.is_closed or self._node.closed:
-                raise AttemptError(f"{self._node}: the channel is being replaced", was_sent=False)
+                # A retired channel closes when a fork cancels its last call.
+                raise AttemptError(
+                    f"{self._node}: the channel is being replaced",
+                    was_sent=False,
+                    had_old_connection=not self._node.closed,
+                )
             method = self._method(request.DESCRIPTOR.name.removesuffix("Request"))
             timeout = None if deadline is None else deadline - _clock.monotonic()
             token = self._node.credentials and self._node.credentials.access_token

@@ -32,8 +32,8 @@ _FORMATS = {
     _TOKEN: (rb"\s*[!-~]+\s*", "only one token"),
 }
 _ENCRYPTED_KEY = re.compile(rb"BEGIN ENCRYPTED PRIVATE KEY|Proc-Type: *4,ENCRYPTED")
-# Enough for a bundle of all public CAs.
-_FILE_BYTES_MAX = 1 << 20
+# As for the PEM files of the commands.
+_FILE_BYTES_MAX = 4 << 20
 
 
 @dataclass(frozen=True, repr=False)

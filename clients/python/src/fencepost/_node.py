@@ -41,6 +41,7 @@ class AttemptError(Exception):
         *,
         was_sent: bool = True,
         had_old_credentials: bool = False,
+        had_old_connection: bool = False,
     ) -> None:
         super().__init__(message)
         self.code = code
@@ -53,9 +54,9 @@ class AttemptError(Exception):
         delay = (info or {}).get("retry_after_ms", "")
         self.retry_after = int(delay) / 1000 if delay.isdecimal() else 0.0
         # A node ends open calls when their credentials are removed from its access file.
-        self.needs_new_credentials = had_old_credentials and code in _ACCESS_CODES
+        self.is_outdated = had_old_connection or (had_old_credentials and code in _ACCESS_CODES)
         is_throttled = code is Code.RESOURCE_EXHAUSTED and delay.isdecimal()
-        self.retryable = self.unavailable or is_throttled or self.needs_new_credentials
+        self.retryable = self.unavailable or is_throttled or self.is_outdated
 
 
 class Connection(ABC):

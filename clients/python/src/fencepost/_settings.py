@@ -16,8 +16,14 @@ from ._errors import InvalidArgumentError
 
 _DEV_ENDPOINTS = "127.0.0.1:7100,127.0.0.1:7101,127.0.0.1:7102"
 _ENDPOINT = re.compile(r"(?:https?://)?([\w.-]{1,253}|\[[\da-fA-F:.]+\]):(\d{1,5})/?", re.ASCII)
-_UNITS = {"ms": 0.001, "sec": 1, "s": 1, "min": 60, "m": 60, "h": 3600}
-_DURATION_PART = rf"(\d+(?:\.\d+)?) *({'|'.join(_UNITS)}) *"
+_UNITS = {
+    **dict.fromkeys(["ms", "msec", "millis"], 0.001),
+    **dict.fromkeys(["s", "sec", "secs", "second", "seconds"], 1),
+    **dict.fromkeys(["m", "min", "mins", "minute", "minutes"], 60),
+    **dict.fromkeys(["h", "hr", "hrs", "hour", "hours"], 3600),
+    **dict.fromkeys(["d", "day", "days"], 86_400),
+}
+_DURATION_PART = rf"(\d+(?:\.\d+)?) *({'|'.join(_UNITS)})(?![a-z]) *"
 
 
 @dataclass(frozen=True)
