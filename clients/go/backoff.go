@@ -18,6 +18,7 @@ const (
 // each node.
 type backoff struct {
 	pause, timeout time.Duration
+	hadTimeout     bool // in an earlier round
 
 	// The current round.
 	failures            int
@@ -34,10 +35,12 @@ func (b *backoff) failed(err error, roundLength int) time.Duration {
 	}
 	if b.failures++; b.failures >= roundLength {
 		timeout := b.timeout
-		if b.timedOut && !b.responded { // The nodes or the link may be slow instead of dead.
+		// The nodes or the link may be slow instead of dead. One round with both timeouts and refusals
+		// is usual during an election. After that, the refusing node may be isolated.
+		if b.timedOut && (!b.responded || b.hadTimeout) {
 			timeout = min(2*timeout, maxAttemptTimeout)
 		}
-		*b = backoff{pause: min(2*b.pause, maxPause), timeout: timeout}
+		*b = backoff{pause: min(2*b.pause, maxPause), timeout: timeout, hadTimeout: b.hadTimeout || b.timedOut}
 	}
 	if requested, ok := retryAfter(err); ok {
 		return max(pause, requested)

@@ -120,7 +120,8 @@ func (a *attempts) next(ctx context.Context, send sendFunc) (result response, er
 	if c.events != nil {
 		reported = c.events.node.Load()
 	}
-	a.node = cmp.Or(a.node, c.router.current.Load())
+	preferred := c.router.current.Load()
+	a.node = cmp.Or(a.node, preferred)
 	if result, err = a.send(ctx, send); err == nil {
 		err = c.cluster.observe(result.GetHeader())
 	}
@@ -131,7 +132,10 @@ func (a *attempts) next(ctx context.Context, send sendFunc) (result response, er
 	if c.events != nil {
 		c.events.answered(a.node, reported)
 	}
-	c.router.answered(a.node, result.GetHeader().Leader.GetAddress())
+	// A late response, as at the end of a wait, must not lead back to a node that the client has left.
+	if current := c.router.current.Load(); current == preferred || current == a.node {
+		c.router.answered(a.node, result.GetHeader().Leader.GetAddress())
+	}
 	return result, nil
 }
 

@@ -53,6 +53,19 @@ func TestSlowNodesGetLongerAttempts(t *testing.T) {
 	})
 }
 
+func TestRefusalsOfAnIsolatedNodeDoNotKeepAttemptsShort(t *testing.T) {
+	simulate(t, on("Inspect", func(e *exchange) {
+		if e.node == 3 {
+			e.fail(codes.Unavailable, nil)
+		} else {
+			e.delay(1500 * ms)
+		}
+	}), func(f *fake) {
+		equal(f, f.inspectCode(), codes.OK)
+		f.wantCalls("Inspect1 Inspect2 Inspect3 Inspect1 Inspect2 Inspect3 Inspect1")
+	})
+}
+
 func TestSlowNodesGetLongerProbes(t *testing.T) {
 	simulate(t, func(e *exchange) {
 		if e.delay(700 * ms); e.method == "Acquire" {
@@ -194,7 +207,7 @@ func TestStoppedClusterIsReportedEarlyAndOnce(t *testing.T) {
 		defer log.SetOutput(os.Stderr)
 		failures := make(chan error)
 		for range 5 {
-			go func() { failures <- f.run(f.mustNotRun, WithWait(15*time.Second)) }()
+			go func() { failures <- f.run(f.mustNotRun, WithWait(45*time.Second)) }()
 		}
 		equal(f, strings.Contains(<-lines, "FENCEPOST_ENDPOINTS"), true)
 		between(f, f.elapsed(), 3*time.Second, 4*time.Second)

@@ -219,14 +219,10 @@ func (conn *connection) probe() {
 	for w := range waiters {
 		timeout = max(timeout, w.probeTimeout)
 	}
-	state, err := conn.status(timeout)
+	_, err := conn.status(timeout)
 	switch {
-	case err == nil && state.InTouch:
-		return
-	case status.Code(err) == codes.ResourceExhausted: // A rate limit says nothing about the open calls.
-		return
-	case err == nil:
-		err = status.Error(codes.Unavailable, "the node has no contact with its cluster")
+	case err == nil, !isRetryable(err), status.Code(err) == codes.ResourceExhausted:
+		return // A node that answers ends its waits itself if they cannot continue.
 	case status.Code(err) != codes.DeadlineExceeded:
 		err = status.Error(codes.Unavailable, status.Convert(err).Message())
 	}

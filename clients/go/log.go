@@ -6,7 +6,7 @@ import (
 )
 
 const (
-	warningInterval = 30 * time.Second
+	warningInterval = time.Minute
 	// maxWarnings bounds the backlog of a blocked handler. It has room for all cleanup that Close gives up.
 	maxWarnings = 2 * maxFailedCleanups
 )

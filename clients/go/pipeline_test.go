@@ -189,7 +189,7 @@ func TestFailedProbeRetiresTheStream(t *testing.T) {
 	oneNode.simulate(t, func(e *exchange) {
 		onStreamed("r", (*exchange).hang)(e)
 		if e.method == "Status" && e.at == probeInterval {
-			e.response = &pb.StatusResponse{InTouch: false}
+			e.fail(codes.Unavailable, nil)
 		}
 	}, func(f *fake) {
 		f.openStream()

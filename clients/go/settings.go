@@ -59,7 +59,7 @@ func ConfigFromEnv() (Config, error) {
 		config.Endpoints = strings.Split(strings.TrimSuffix(text, ","), ",")
 	}
 	if text := get("TIMEOUT"); text != "" {
-		timeout, err := time.ParseDuration(strings.ReplaceAll(text, " ", ""))
+		timeout, err := parseDuration(text)
 		if err != nil || timeout <= 0 {
 			return Config{}, invalid("FENCEPOST_TIMEOUT", "must be a positive duration such as 500ms, 30s or 1m, not %q", shown(text))
 		}
@@ -73,6 +73,32 @@ func ConfigFromEnv() (Config, error) {
 		return Config{}, invalid("FENCEPOST_SINGLE_CALLS", "must be true, 1, false or 0, not %q", shown(text))
 	}
 	return config, nil
+}
+
+var (
+	durationPart = regexp.MustCompile(`([\d.]+)([a-z]+)`)
+	// longUnits has the units of the commands that package time lacks.
+	longUnits = map[time.Duration][]string{
+		time.Millisecond: {"msec", "millis"},
+		time.Second:      {"sec", "secs", "second", "seconds"},
+		time.Minute:      {"min", "mins", "minute", "minutes"},
+		time.Hour:        {"hr", "hrs", "hour", "hours"},
+		24 * time.Hour:   {"d", "day", "days"},
+	}
+)
+
+func parseDuration(text string) (time.Duration, error) {
+	inSeconds := func(part string) string {
+		match := durationPart.FindStringSubmatch(part)
+		count, err := strconv.ParseFloat(match[1], 64)
+		for unit, names := range longUnits {
+			if err == nil && slices.Contains(names, match[2]) {
+				return fmt.Sprintf("%fs", count*unit.Seconds())
+			}
+		}
+		return part
+	}
+	return time.ParseDuration(durationPart.ReplaceAllStringFunc(strings.ReplaceAll(text, " ", ""), inSeconds))
 }
 
 // normalize validates the settings other than files, and fills in the defaults.

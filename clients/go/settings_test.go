@@ -67,7 +67,7 @@ func TestBadSettingsNameTheField(t *testing.T) {
 
 func TestEnvironmentIsReadAsPeopleTypeIt(t *testing.T) {
 	t.Setenv("FENCEPOST_ENDPOINTS", " a:1, http://b:2/ ,[::1]:3,a:1,\n")
-	t.Setenv("FENCEPOST_TIMEOUT", "1m 30s")
+	t.Setenv("FENCEPOST_TIMEOUT", "1min 29s 1000 millis")
 	config, err := ConfigFromEnv()
 	equal(t, err, nil)
 	equal(t, config.normalize(), nil)
