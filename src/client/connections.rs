@@ -66,7 +66,7 @@ struct Pool {
     next: AtomicUsize,
     /// `None` with the connector of a simulation.
     dialer: Option<Dialer>,
-    /// When it replaced a pool at another address of the same name. Earlier attempts say nothing about this one.
+    /// When it replaced a pool, perhaps at another address of the name. Earlier attempts say nothing about this one.
     moved_at: Option<BootInstant>,
 }
 
@@ -127,6 +127,17 @@ impl Connections {
         if pool.has_carried(sent)
             && !has_just_moved
             && pool.dialer.as_ref().is_some_and(Dialer::avoid_address)
+        {
+            *pool = self.connect(address, Some(now));
+        }
+    }
+
+    /// Lets the next call to `address` use a new connection, unless an operation is in progress there. Pings check only
+    /// the connections that are in use.
+    pub(crate) fn replace_if_idle(&self, address: &Address, now: BootInstant) {
+        let is_idle = |connection: &Arc<Connection>| Arc::strong_count(connection) == 1;
+        if let Some(pool) = self.pools().by_node.get_mut(&key(address))
+            && pool.connections.iter().all(is_idle)
         {
             *pool = self.connect(address, Some(now));
         }

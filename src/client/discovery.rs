@@ -27,6 +27,9 @@ const GRACE: Duration = Duration::from_millis(200);
 /// How often the client reads the members of the cluster. Members change rarely, and never all at once.
 const MEMBERS_INTERVAL: Duration = Duration::from_secs(300);
 
+/// Slow endpoints get at most this many times the timeout of an attempt.
+const TIMEOUT_FACTOR_MAX: u32 = 16;
+
 type Probe = Result<StatusResponse, AttemptError>;
 
 /// What the response of one endpoint says about the cluster.
@@ -38,6 +41,7 @@ enum ProbeResult {
     Denied,
     /// The address is not a client port, or the client's settings for TLS do not fit. A retry does not help.
     Unusable,
+    TimedOut,
     Unknown,
 }
 
@@ -51,11 +55,12 @@ impl Shared {
         let Ok(_lock) = tokio::time::timeout(remaining, self.verifying.lock()).await else {
             return Err(self.timeout_error(attempts));
         };
+        let mut timeout_factor = 1;
         while !self.is_verified(attempts)? {
             let conflict = self.view().conflict.clone();
             let is_done = match conflict {
                 Some(ClusterConflict::Suspected(other)) => self.follow(attempts, other).await?,
-                _ => self.probe_all(attempts).await?,
+                _ => self.probe_all(attempts, &mut timeout_factor).await?,
             };
             if is_done {
                 self.verified.store(true, Ordering::Release);
@@ -157,9 +162,15 @@ impl Shared {
     }
 
     /// Sends a status request to all endpoints at once. Returns true if at least one belongs to a cluster, and
-    /// none to another one.
-    async fn probe_all(self: &Arc<Self>, attempts: &mut Attempts) -> Result<bool, Error> {
-        let timeout = attempts.next_timeout(self.options.attempt_timeout, self.clock.now());
+    /// none to another one. Doubles `timeout_factor` after a timeout, because the node may only be slow.
+    async fn probe_all(
+        self: &Arc<Self>,
+        attempts: &mut Attempts,
+        timeout_factor: &mut u32,
+    ) -> Result<bool, Error> {
+        let timeout = self.options.attempt_timeout.saturating_mul(*timeout_factor);
+        let timeout = attempts.next_timeout(timeout, self.clock.now());
+        let doubled_factor = TIMEOUT_FACTOR_MAX.min(*timeout_factor * 2);
         let mut probes = JoinSet::new();
         let configured = self.view().router.configured().to_vec();
         let (count, mut unusable, mut forming) = (configured.len(), 0, None);
@@ -174,6 +185,7 @@ impl Shared {
                 ProbeResult::Forming(cause) => forming = Some(cause),
                 ProbeResult::Denied => is_denied = true,
                 ProbeResult::Unusable => unusable += 1,
+                ProbeResult::TimedOut => *timeout_factor = doubled_factor,
                 ProbeResult::Unknown => {}
             }
         }
@@ -270,6 +282,7 @@ impl Shared {
                         Ok(ProbeResult::Unusable)
                     }
                     (_, cause @ Cause::Forming { .. }) => Ok(ProbeResult::Forming(cause)),
+                    (_, Cause::NoAnswer { .. }) => Ok(ProbeResult::TimedOut),
                     _ => Ok(ProbeResult::Unknown),
                 }
             }

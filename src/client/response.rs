@@ -108,7 +108,13 @@ impl Shared {
         sent: BootInstant,
         now: BootInstant,
     ) -> AttemptError {
-        self.view().router.mark_unreachable(address, now);
+        let mut view = self.view();
+        view.router.mark_unreachable(address, now);
+        let suspects = view.router.suspects_after_timeout(address);
+        drop(view);
+        for suspect in &suspects {
+            self.connections.replace_if_idle(suspect, now);
+        }
         let cause = match self.connections.missing_address(address) {
             Some(detail) => Cause::Unreachable {
                 address: address.clone(),

@@ -10,7 +10,7 @@ use super::clock::BootInstant;
 use std::time::Duration;
 
 /// How long a node that could not be reached comes last. Other nodes forward calls in the meantime. The time doubles
-/// with each further failure.
+/// with each further failure, because this client also follows hints to addresses that it may never reach.
 const UNREACHABLE_FOR: Duration = Duration::from_secs(2);
 const UNREACHABLE_FOR_MAX: Duration = Duration::from_secs(32);
 
@@ -31,6 +31,8 @@ pub(crate) struct Router {
     unreachable: Vec<UnreachableNode>,
     /// Addresses from hints that belong to another cluster. Hints that name them are ignored.
     distrusted: Vec<Address>,
+    /// The first two nodes that have timed out since the last response.
+    silent: Vec<Address>,
 }
 
 #[derive(Debug)]
@@ -53,6 +55,7 @@ impl Router {
             next_index,
             unreachable: Vec::new(),
             distrusted: Vec::new(),
+            silent: Vec::new(),
         }
     }
 
@@ -171,8 +174,21 @@ impl Router {
         }
     }
 
+    /// `address` has timed out. Returns the other nodes if it is the second one since the last response: a NAT may have
+    /// forgotten all connections, and a timeout at each of five nodes can outlast a lease.
+    pub(crate) fn suspects_after_timeout(&mut self, address: &Address) -> Vec<Address> {
+        if self.silent.len() == 2 || self.silent.contains(address) {
+            return Vec::new();
+        }
+        self.silent.push(address.clone());
+        let nodes = self.configured.iter().chain(&self.members);
+        let is_suspect = |node: &&Address| self.silent.len() == 2 && !self.silent.contains(node);
+        nodes.filter(is_suspect).cloned().collect()
+    }
+
     /// `address` has answered.
     pub(crate) fn mark_reachable(&mut self, address: &Address) {
+        self.silent.clear();
         self.unreachable.retain(|node| node.address != *address);
     }
 

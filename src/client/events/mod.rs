@@ -25,7 +25,8 @@ pub struct Event {
     pub duration: Duration,
     /// The TTL, or zero if there is no lease.
     pub ttl: Duration,
-    /// The new node, for [`EventKind::NodeChanged`].
+    /// The new node, for [`EventKind::NodeChanged`]: an endpoint, or the address that a member advertises. A DNS name
+    /// is not resolved, because the client treats it as one node.
     pub node: Option<Address>,
     /// The message of a failure or a loss.
     pub error: Option<String>,

@@ -16,6 +16,9 @@
 //! order of their arrival. Calls that wait in a queue open further streams instead, because they can take
 //! hours.
 //!
+//! The wait for a slot is part of an attempt, because the slots belong to one node and the next may have room. After
+//! such a timeout, the client avoids the node only until its next response.
+//!
 //! # Failures
 //!
 //! If a stream ends, each operation in flight fails immediately. It had no effect if the connection had not taken
