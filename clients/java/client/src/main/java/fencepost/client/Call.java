@@ -37,6 +37,11 @@ final class Call<Q, R> {
   /** Whether an attempt can have changed anything in the cluster, or may still do so. */
   boolean canHaveHadEffect;
 
+  final long startNanos = System.nanoTime();
+
+  /** How many attempts have timed out. */
+  int timeouts;
+
   /** The pause after the last attempt, or -1 if its failure is final. */
   long pauseMs;
 

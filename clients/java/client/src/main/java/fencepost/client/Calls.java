@@ -24,7 +24,7 @@ final class Calls {
   /** Longer than a failover. */
   static final long WARN_AFTER_MS = 3_000;
 
-  private static final long WARNING_INTERVAL_MS = 30_000;
+  private static final long WARNING_INTERVAL_MS = 60_000;
 
   /** After this time, an attempt that may wait no longer counts towards the {@link CallLimit}. */
   private static final long WAITING_AFTER_MS = 100;
@@ -143,12 +143,20 @@ final class Calls {
           // one refuses the retry immediately.
           call.pauseMs = 0;
         } else {
+          suspectConnections(call, failure);
           int roundLength = node == null ? 1 : router.failed(node);
           router.search();
           call.pauseMs = call.backoff.pauseAfter(failure, roundLength);
         }
       }
       throw failure;
+    }
+  }
+
+  /** A NAT forgets all connections, and a timeout at each of five nodes can outlast a lease. */
+  private void suspectConnections(Call<?, ?> call, CallFailedException failure) {
+    if (failure.code() == Status.Code.DEADLINE_EXCEEDED && ++call.timeouts == 2) {
+      router.nodes().forEach(node -> node.suspectIfSilentSince(call.startNanos));
     }
   }
 

@@ -203,11 +203,11 @@ public final class ClientOptions {
 
   private static double unitMs(String unit) {
     return switch (unit) {
-      case "ms", "msec" -> 1;
+      case "ms", "msec", "millis" -> 1;
       case "s", "sec", "secs", "second", "seconds" -> 1_000;
       case "m", "min", "mins", "minute", "minutes" -> 60_000;
-      case "h", "hr", "hour", "hours" -> 3_600_000;
-      case "d", "day" -> Limits.DAY_MS;
+      case "h", "hr", "hrs", "hour", "hours" -> 3_600_000;
+      case "d", "day", "days" -> Limits.DAY_MS;
       default -> Double.NaN;
     };
   }

@@ -89,8 +89,13 @@ final class Connection {
         code == Status.Code.DEADLINE_EXCEEDED
             || code == Status.Code.INTERNAL
             || code == Status.Code.UNKNOWN;
-    if (unexplained
-        && receivedNanos - attempt.startNanos <= 0
+    if (unexplained) {
+      suspectIfSilentSince(attempt.startNanos);
+    }
+  }
+
+  void suspectIfSilentSince(long nanos) {
+    if (receivedNanos - nanos <= 0
         && (hasReceived || (handshake != null && handshake.hasPassed()))) {
       silent = true;
     }
@@ -120,8 +125,9 @@ final class Connection {
     probe.response.whenComplete(
         (response, error) -> {
           nextProbe = Deadline.after(PROBE_PAUSE_MS);
-          // A node that refuses the probe because of its load is alive.
+          // A node that refuses the probe is alive, and ends its waits itself if it must.
           if (error != null
+              && CallFailedException.of(null, error).isRetryable()
               && Status.fromThrowable(error).getCode() != Status.Code.RESOURCE_EXHAUSTED) {
             pipelines.retire();
             waiting.forEach(attempt -> attempt.fail(error));

@@ -17,7 +17,7 @@ import java.util.Objects;
  * @param isRegular whether it was a regular file at the start. A pipe can be read only once.
  */
 record CredentialFile(String field, Path path, boolean isRegular, String text, String problem) {
-  private static final int BYTES_MAX = 1 << 20;
+  private static final int BYTES_MAX = 4 << 20;
 
   static CredentialFile read(String field, Path path) {
     return new CredentialFile(field, path, Files.isRegularFile(path), null, null).load();
@@ -45,7 +45,7 @@ record CredentialFile(String field, Path path, boolean isRegular, String text, S
     try (InputStream stream = Files.newInputStream(path)) {
       byte[] bytes = stream.readNBytes(BYTES_MAX + 1);
       if (bytes.length > BYTES_MAX) {
-        return withProblem("is larger than 1 MiB: " + path);
+        return withProblem("is larger than 4 MiB: " + path);
       }
       String stripped = new String(bytes, UTF_8).replaceFirst("^\uFEFF", "").strip();
       return new CredentialFile(field, path, isRegular, stripped, null);

@@ -10,6 +10,7 @@ import java.util.Comparator;
 import java.util.LinkedHashMap;
 import java.util.List;
 import java.util.Map;
+import java.util.concurrent.BlockingQueue;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ExecutionException;
 import java.util.concurrent.Future;
@@ -129,7 +130,12 @@ final class Discovery {
 
   private void decide(long timeoutMs) throws InterruptedException {
     if (!cluster.isVerified()) {
-      Map<Node, StatusResponse> members = askAll(timeoutMs);
+      boolean isFirst = cluster.id().isEmpty();
+      var replies = new LinkedBlockingQueue<Reply>();
+      CompletableFuture<Void> asked =
+          all(router.endpoints.stream().map(each -> ask(each, timeoutMs, replies::add)))
+              .whenComplete((done, error) -> replies.add(LAST));
+      Map<Node, StatusResponse> members = awaitMembers(replies, timeoutMs);
       Node first =
           members.keySet().stream()
               .min(Comparator.comparing(router.nodes()::indexOf))
@@ -137,13 +143,21 @@ final class Discovery {
       // Other threads use the current node as soon as the cluster is verified.
       router.answered(first, members.get(first).getHeader());
       cluster.verify(members);
+      if (isFirst) {
+        asked.thenRun(() -> replies.forEach(this::compareLate));
+      }
     }
   }
 
-  private Map<Node, StatusResponse> askAll(long timeoutMs) throws InterruptedException {
-    var replies = new LinkedBlockingQueue<Reply>();
-    all(router.endpoints.stream().map(each -> ask(each, timeoutMs, replies::add)))
-        .whenComplete((done, error) -> replies.add(LAST));
+  /** A reply that came too late for the first call still reveals a second cluster. */
+  private void compareLate(Reply reply) {
+    if (reply.status != null) {
+      cluster.acceptLate(reply.status.getHeader());
+    }
+  }
+
+  private Map<Node, StatusResponse> awaitMembers(BlockingQueue<Reply> replies, long timeoutMs)
+      throws InterruptedException {
     var members = new LinkedHashMap<Node, StatusResponse>();
     var failures = new ArrayList<CallFailedException>();
     // A lookup and a call take one timeout each. The rest is for replies that an Error has lost.
@@ -152,7 +166,8 @@ final class Discovery {
     while ((reply = replies.poll(end.remainingMs(), MILLISECONDS)) != null && reply != LAST) {
       if (reply.failure != null) {
         failures.add(reply.failure);
-      } else if (reply.status.getHeader().getClusterId().equals(cluster.id())) {
+      } else if (reply.status.getHeader().getClusterId().equals(cluster.id())
+          && !cluster.isDisputed()) {
         // The other cluster has only taken over an address of this one.
         return Map.of(reply.node, reply.status);
       } else if (!cluster.isConfirmed(reply.node)) {

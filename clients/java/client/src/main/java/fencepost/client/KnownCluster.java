@@ -22,6 +22,9 @@ final class KnownCluster {
   private volatile boolean verified;
   private long lastToken;
 
+  /** Whether another cluster has answered the first survey late, and no survey has passed since. */
+  private volatile boolean disputed;
+
   /** The {@link System#nanoTime} at which another cluster ended the verification. */
   private long doubtedNanos;
 
@@ -36,6 +39,18 @@ final class KnownCluster {
 
   boolean isVerified() {
     return verified;
+  }
+
+  boolean isDisputed() {
+    return disputed;
+  }
+
+  /** Compares a response to the first survey that came after the decision. */
+  synchronized void acceptLate(ResponseHeader header) {
+    if (!header.getClusterId().equals(id())) {
+      disputed = true;
+      verified = false;
+    }
   }
 
   synchronized AskedAt askedAt() {
@@ -66,7 +81,7 @@ final class KnownCluster {
 
   /** Returns whether a node of another cluster counts. At an outdated address, it does not. */
   synchronized boolean isConfirmed(Node node) {
-    return id().isEmpty() || node.isListedSince(doubtedNanos);
+    return id().isEmpty() || disputed || node.isListedSince(doubtedNanos);
   }
 
   /** Decides on a cluster, given the status of each member that answers (at least one). */
@@ -93,6 +108,7 @@ final class KnownCluster {
       accept(status.getHeader());
       sawToken(status.getLastToken());
     }
+    disputed = false;
     verified = true;
   }
 

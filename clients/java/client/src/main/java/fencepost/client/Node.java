@@ -65,6 +65,10 @@ final class Node {
     }
   }
 
+  void suspectIfSilentSince(long nanos) {
+    current.suspectIfSilentSince(nanos);
+  }
+
   boolean isAt(String hostAndPort) {
     return endpoint.equals(hostAndPort) || address.equals(hostAndPort);
   }

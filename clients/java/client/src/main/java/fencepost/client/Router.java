@@ -17,7 +17,7 @@ final class Router {
   private static final long LOOKUP_AGE_MS = 10_000;
 
   /** How long to ignore hints to a node that has failed. Others may not have noticed it yet. */
-  private static final long AVOID_MS = 3_000;
+  private static final long AVOID_MS = 5_000;
 
   private static final Deadline PASSED = Deadline.after(0);
 

@@ -129,6 +129,16 @@ class CallTest {
   }
 
   @Test
+  void ignoresHintsToAFailedNodeForFiveSeconds() {
+    var channels = NetworkChannels.create(ClientOptions.defaults());
+    var router = new Router(List.of(cluster.address(0)), channels, null, null);
+    Node node = router.nodes().get(0);
+    router.failed(node);
+    router.close();
+    assertTrue(node.avoided.remainingMs() + node.avoided.elapsedMs() >= 5_000);
+  }
+
+  @Test
   void skipsNodeWithoutCluster() throws Exception {
     cluster.ids.set(0, "");
     assertEquals(FakeCluster.FLOOR + 1, client.hold("r").token());
