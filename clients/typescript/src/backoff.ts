@@ -10,6 +10,8 @@ export class Backoff<Node> {
   timeoutFactor = 1;
   #pauseMs = PAUSE_MS;
   #timeouts = 0;
+  /** Whether an earlier round had a timeout. */
+  #hadTimeout = false;
 
   /**
    * An urgent call tries all nodes before it allows more time. Other calls allow more after each timeout, because
@@ -25,8 +27,10 @@ export class Backoff<Node> {
     const jitter = 1 - Math.random() / 4;
     if (nodes.some((node) => !this.tried.has(node))) return PAUSE_MS * jitter;
 
-    // One timeout suggests a frozen node. Many suggest a slow network, even if another node is down.
-    if (this.isUrgent && 2 * this.#timeouts >= nodes.length) this.#doubleTimeouts();
+    // One timeout suggests a frozen node. Many or repeated ones suggest a slow network, even if other nodes are down.
+    const isSlow = 2 * this.#timeouts >= nodes.length || (this.#timeouts > 0 && this.#hadTimeout);
+    if (this.isUrgent && isSlow) this.#doubleTimeouts();
+    this.#hadTimeout ||= this.#timeouts > 0;
     this.tried.clear();
     this.#timeouts = 0;
     this.#pauseMs = Math.min(2 * this.#pauseMs, PAUSE_MS_MAX);

@@ -28,6 +28,8 @@ const HEALTHY_MS = 10_000;
 /** Longer than an election. */
 const WARNING_DELAY_MS = 3000;
 const WARNING_INTERVAL_MS = 60_000;
+/** Their callers also try again after a refusal, and another node may accept them. */
+const REPEATED_METHODS = [Issuer.method.renew.name, Issuer.method.watch.name];
 
 /** Chooses a node for each call, and retries at the others. */
 export class Calls implements Transport {
@@ -95,6 +97,7 @@ export class Calls implements Transport {
     let backoff = new Backoff<Node>(isUrgent);
     let lastError: StatusError | undefined;
     let retryAt: Node | undefined;
+    let timeouts = 0;
     const silence = () => new StatusError("no endpoint has answered", status.DEADLINE_EXCEEDED);
     const timeoutError = (cause: StatusError) => {
       const failure = `${method.name} did not succeed within ${Math.round(waitMs + timeoutMs)} ms`;
@@ -146,7 +149,7 @@ export class Calls implements Transport {
         }
         // Proxies also cut the streams of healthy nodes. A dead node refuses the single call that follows.
         retryAt = error instanceof StreamEndedError || error instanceof OldCredentialsError ? node : undefined;
-        if (node && !retryAt && error instanceof StatusError) this.#router.avoid(node);
+        if (node && !retryAt && error instanceof StatusError) this.#recordFailure(node, method.name, error);
         if (!isRetryable(error)) throw error;
         lastError = error;
         if (retryAt && remainingMs() > 0) continue;
@@ -158,6 +161,9 @@ export class Calls implements Transport {
         // A node that runs out of time reports this just before the deadline, possibly as UNAVAILABLE.
         const timedOut = error.code === status.DEADLINE_EXCEEDED || now - started > limitMs / 2;
         const { nodes } = this.#router;
+        // A NAT forgets all connections, and a timeout at each of five nodes can outlast a lease.
+        if (error.code === status.DEADLINE_EXCEEDED && ++timeouts === 2)
+          for (const each of nodes) each.retireIfSilentSince(begun);
         const backoffMs = backoff.next(node ? [node] : nodes, timedOut, nodes);
         const askedMs = Number(error.info?.retry_after_ms) || 0;
         const pauseMs = Math.max(backoffMs, isBackground ? Math.min(askedMs, BACKGROUND_PAUSE_MS_MAX) : askedMs);
@@ -171,6 +177,12 @@ export class Calls implements Transport {
   close(): void {
     this.cluster.close();
     this.#router.close();
+  }
+
+  /** After its final refusal, a node keeps the calls. The client only checks whether its credentials have changed. */
+  #recordFailure(node: Node, method: string, error: StatusError): void {
+    if (error.info && !isRetryable(error) && !REPEATED_METHODS.includes(method)) this.#router.refresh();
+    else this.#router.avoid(node);
   }
 
   /** Learns from a response. Throws a retryable error if it does not come from the known cluster. */

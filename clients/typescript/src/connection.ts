@@ -6,7 +6,7 @@ import type { DescMessage, DescMethod, MessageInitShape, MessageShape } from "@b
 import { Client, connectivityState, Metadata, status } from "@grpc/grpc-js";
 import type { ChannelCredentials, ChannelOptions, ClientUnaryCall, ServiceError } from "@grpc/grpc-js";
 
-import { after, afterReading, onAbort } from "./clock.js";
+import { after, afterReading, nowMs, onAbort } from "./clock.js";
 import { CallFailedError } from "./errors.js";
 import { Issuer } from "./gen/fencepost/v1/issuer_pb.js";
 import type { Operation } from "./pipeline.js";
@@ -46,6 +46,8 @@ export class Connection {
   #wasReady = false;
   /** Counts the signs of life from the node. */
   #received = 0;
+  /** The time of the last one, by `nowMs`. */
+  #receivedAt = -Infinity;
 
   constructor(
     private readonly label: string,
@@ -97,7 +99,7 @@ export class Connection {
       const onStatus = (error: ServiceError) => {
         // A call has a peer as soon as it has a stream.
         const failure = StatusError.from(this.label, error, call?.getPeer() !== this.#client.getChannel().getTarget());
-        if (failure.info) this.#received += 1;
+        if (failure.info) this.#recordSignOfLife();
         reject(failure);
         finish(failure);
       };
@@ -170,10 +172,20 @@ export class Connection {
     this.#endHandshake(!this.#wasReady);
   }
 
+  /** A handshake in progress continues, because the node may only be slow. */
+  retireIfSilentSince(sinceMs: number): void {
+    if (this.#wasReady && this.#receivedAt < sinceMs) this.retire();
+  }
+
   /** Also fails the open calls, which grpc-js would leave running. */
   close(error: () => Error): void {
     for (const fail of this.#calls) fail(error());
     this.retire();
+  }
+
+  #recordSignOfLife(): void {
+    this.#received += 1;
+    this.#receivedAt = nowMs();
   }
 
   #codec<I extends DescMessage, O extends DescMessage>({
@@ -186,7 +198,7 @@ export class Connection {
       path: `/${parent.typeName}/${name}`,
       encode: (request: MessageInitShape<I>) => Buffer.from(toBinary<I>(input, create<I>(input, request))),
       decode: (bytes: Buffer) => {
-        this.#received += 1;
+        this.#recordSignOfLife();
         return fromBinary<O>(output, bytes);
       },
     };
@@ -208,7 +220,7 @@ export class Connection {
     const state = channel.getConnectivityState(false);
     if (state === connectivityState.READY) {
       this.#wasReady = true;
-      this.#received += 1;
+      this.#recordSignOfLife();
       this.#endHandshake(false);
     } else if (this.#wasReady) {
       return this.retire();

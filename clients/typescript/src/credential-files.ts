@@ -1,13 +1,13 @@
 // Reads and checks the files for TLS and the access token.
 
 import { createPrivateKey, X509Certificate } from "node:crypto";
-import { promises as fs, readFileSync, statSync, type Stats } from "node:fs";
+import { closeSync, promises as fs, openSync, readSync } from "node:fs";
 import { createSecureContext, type SecureContext } from "node:tls";
 
 import { InvalidArgumentError } from "./errors.js";
 
-/** Enough for a bundle of all public CAs. */
-const FILE_BYTES_MAX = 1 << 20;
+/** As for the PEM files of the commands. */
+const FILE_BYTES_MAX = 4 << 20;
 const PEM_BEGIN = "-----BEGIN";
 const PEM_END = /-----END [^-\n]+-----/;
 
@@ -77,27 +77,40 @@ function hasUnfinishedBlock(pem: string): boolean {
   return pem.split(PEM_BEGIN).length > parts.length || (lastLine !== "" && PEM_BEGIN.startsWith(lastLine));
 }
 
+/** Also reads a pipe, whose size is not known in advance. */
 export function readTextSync(field: string, path: string): string {
+  let file: number | undefined;
   try {
-    checkFile(field, statSync(path));
-    return clean(readFileSync(path, "utf8"));
+    file = openSync(path, "r");
+    const buffer = Buffer.alloc(FILE_BYTES_MAX + 1);
+    let size = 0;
+    for (;;) {
+      const count = readSync(file, buffer, size, buffer.length - size, null);
+      if (count === 0) return clean(buffer.toString("utf8", 0, size));
+      size += count;
+      checkSize(field, size);
+    }
   } catch (error) {
     throw unreadable(field, error);
+  } finally {
+    if (file !== undefined) closeSync(file);
   }
 }
 
 export async function readText(field: string, path: string): Promise<string> {
   try {
-    checkFile(field, await fs.stat(path));
+    const file = await fs.stat(path);
+    // Opening a pipe could block for ever.
+    if (!file.isFile()) throw new InvalidArgumentError(field, "is no longer a regular file");
+    checkSize(field, file.size);
     return clean(await fs.readFile(path, "utf8"));
   } catch (error) {
     throw unreadable(field, error);
   }
 }
 
-function checkFile(field: string, file: Stats): void {
-  if (!file.isFile() || file.size > FILE_BYTES_MAX)
-    throw new InvalidArgumentError(field, "must name a regular file of at most 1 MiB");
+function checkSize(field: string, bytes: number): void {
+  if (bytes > FILE_BYTES_MAX) throw new InvalidArgumentError(field, "must name a file of at most 4 MiB");
 }
 
 /** Removes whitespace at the ends, and the byte order marks of a bundle's parts. */

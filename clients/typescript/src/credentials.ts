@@ -1,5 +1,6 @@
 // Keeps the credentials of a client up to date with their files.
 
+import { statSync } from "node:fs";
 import { resolve } from "node:path";
 import type { SecureContext } from "node:tls";
 import { isDeepStrictEqual } from "node:util";
@@ -105,6 +106,8 @@ class FileSet<T> {
   ) {
     for (const [field, path] of Object.entries(paths)) {
       this.#inUse[field] = files.readTextSync(field, path);
+      // A pipe can be read only once.
+      if (statSync(path, { throwIfNoEntry: false })?.isFile() === false) continue;
       // The working directory may change. Callers in JavaScript can also pass a URL.
       this.#paths.set(field, typeof path === "string" ? resolve(path) : path);
     }
@@ -130,7 +133,7 @@ class FileSet<T> {
   }
 
   async #read(): Promise<Texts> {
-    const texts: Texts = {};
+    const texts = { ...this.#inUse };
     for (const [field, path] of this.#paths) texts[field] = await files.readText(field, path);
     return texts;
   }

@@ -1,6 +1,6 @@
 import { status } from "@grpc/grpc-js";
 
-import { after, sleep } from "./clock.js";
+import { abortable, after, sleep } from "./clock.js";
 import { CallFailedError, ClientClosedError } from "./errors.js";
 import { Cluster, type StatusResponse } from "./gen/fencepost/v1/cluster_pb.js";
 import type { ResponseHeader } from "./gen/fencepost/v1/issuer_pb.js";
@@ -12,6 +12,7 @@ import { isRetryable, StatusError } from "./status.js";
 const GRACE_MS = 200;
 /** Each Raft term adds 2^16 to the tokens. */
 const TOKEN_TERM_SHIFT = 16n;
+const TWO_CLUSTERS = "the endpoints belong to different clusters";
 
 export type NodeStatus = StatusResponse & { header: ResponseHeader; node: Node };
 
@@ -66,14 +67,12 @@ export class KnownCluster {
     const first = answers[0]!;
     const { clusterId, issuer } = first.header;
     const conflict = (problem: string) => {
-      const members = answers.map((answer) => `${answer.node.label} belongs to cluster ${answer.header.clusterId}`);
-      const message = `${problem}: ${members.join(", ")}`;
+      const message = describe(problem, answers);
       if (mayPass) return new StatusError(`${message}; DNS may be out of date`, status.UNAVAILABLE);
       this.#conflict = { error: new CallFailedError(message), answers };
       return this.#conflict.error;
     };
-    if (answers.some((answer) => answer.header.clusterId !== clusterId))
-      throw conflict("the endpoints belong to different clusters");
+    if (answers.some((answer) => answer.header.clusterId !== clusterId)) throw conflict(TWO_CLUSTERS);
     if (this.requiredId && clusterId !== this.requiredId) throw conflict(`only cluster ${this.requiredId} may answer`);
     if (this.id && clusterId !== this.id) {
       if (issuer !== this.issuer) throw conflict(`the cluster after ${this.id} has another issuer`);
@@ -108,13 +107,21 @@ export class KnownCluster {
     const answers: NodeStatus[] = [];
     const errors: unknown[] = [];
     let cancelGrace: (() => void) | undefined;
+    const read = async (node: Node): Promise<NodeStatus> => {
+      // The calls of the first survey outlast it, because a late response still reveals a second cluster.
+      const signal = expected ? survey.signal : undefined;
+      const response = await node.attempt(Cluster.method.status, {}, { timeoutMs, signal });
+      assertMember(node, response.header);
+      const answer = { ...response, header: response.header, node };
+      if (!expected && survey.signal.aborted) this.#compareLate(answer, answers);
+      return answer;
+    };
     const ask = async (node: Node) => {
       try {
-        const response = await node.attempt(Cluster.method.status, {}, { timeoutMs, signal: survey.signal });
-        assertMember(node, response.header);
-        answers.push({ ...response, header: response.header, node });
+        const answer = await abortable(read(node), survey.signal);
+        answers.push(answer);
         // Before the client leaves a cluster, its nodes get the full timeout.
-        if (!expected || response.header.clusterId === expected) cancelGrace ??= after(GRACE_MS, () => survey.abort());
+        if (!expected || answer.header.clusterId === expected) cancelGrace ??= after(GRACE_MS, () => survey.abort());
       } catch (error) {
         this.router.avoid(node);
         errors.push(error);
@@ -131,6 +138,18 @@ export class KnownCluster {
     errors.unshift(new StatusError("no endpoint has an address", status.UNAVAILABLE));
     throw errors.find((error) => !isRetryable(error)) ?? errors.at(-1);
   }
+
+  #compareLate(late: NodeStatus, earlier: NodeStatus[]): void {
+    if (!this.id || late.header.clusterId === this.id) return;
+    const answers = [...earlier, late];
+    this.#conflict = { error: new CallFailedError(describe(TWO_CLUSTERS, answers)), answers };
+    this.verified = false;
+  }
+}
+
+function describe(problem: string, answers: NodeStatus[]): string {
+  const members = answers.map(({ node, header }) => `${node.label} belongs to cluster ${header.clusterId}`);
+  return `${problem}: ${members.join(", ")}`;
 }
 
 function assertMember({ label }: Node, header: ResponseHeader | undefined): asserts header is ResponseHeader {

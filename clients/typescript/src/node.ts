@@ -92,6 +92,10 @@ export class Node {
     this.#connections.at(-1)?.retire();
   }
 
+  retireIfSilentSince(sinceMs: number): void {
+    this.#connections.at(-1)?.retireIfSilentSince(sinceMs);
+  }
+
   close(): void {
     this.closed = true;
     for (const connection of this.#connections) connection.close(() => this.#closedError(true));

@@ -96,7 +96,8 @@ test("pauses double with each round, and urgent timeouts after a round of timeou
   assert.deepEqual([round(1), backoff.timeoutFactor], [[30, 30, 120], 1]);
   assert.deepEqual([round(2), backoff.timeoutFactor], [[30, 30, 240], 2]);
   assert.deepEqual([round(3), backoff.timeoutFactor], [[30, 30, 480], 4]);
-  assert.deepEqual(round(0), [30, 30, 500]);
+  assert.deepEqual([round(0), backoff.timeoutFactor], [[30, 30, 500], 4]);
+  assert.deepEqual([round(1), backoff.timeoutFactor], [[30, 30, 500], 8]);
 });
 
 test("a call that is not urgent doubles its timeout after each timeout", () => {

@@ -1,4 +1,5 @@
 import assert from "node:assert/strict";
+import { execFile, execFileSync } from "node:child_process";
 import { generateKeyPairSync } from "node:crypto";
 import { promises as fs, rmSync, symlinkSync, writeFileSync } from "node:fs";
 import { createRequire } from "node:module";
@@ -55,6 +56,21 @@ test("a change counts when two reads in a row agree, also behind a new link", as
   assert.equal(await read(1), initial);
   assert.notEqual((await read(1)).tls, initial.tls);
   assert.deepEqual(warnings, []);
+});
+
+test("a pipe keeps its contents while other files change", async (t) => {
+  const files = writeFiles(t, TTL_MS);
+  const keyFile = `${files.keyFile}.pipe`;
+  execFileSync("mkfifo", [keyFile]);
+  const writer = execFile("cp", [files.keyFile, keyFile]);
+  t.after(() => writer.kill());
+  const reloader = new CredentialsReloader(resolveSettings({ ...files, keyFile }, {}), () => {});
+  t.after(() => reloader.close());
+  const initial = reloader.current;
+  writeFileSync(files.caFile, second.cert);
+  await reloader.reload();
+  await reloader.reload();
+  assert.notEqual(reloader.current.tls, initial.tls);
 });
 
 test("an early read is confirmed without waiting for the interval", async (t) => {

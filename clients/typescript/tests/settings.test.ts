@@ -54,6 +54,7 @@ test("bad TLS settings fail at once, and show no secret", (t) => {
   const cases: [string, ClientOptions][] = [
     ["ca", { ca: caFile } as ClientOptions],
     ["caFile", { caFile: garbage }],
+    ["caFile", { caFile: temporaryFile(t, rootCertificates[0]! + "\n".repeat(4 << 20)) }],
     ["caFile", { accessTokenFile: garbage }],
     ["keyFile", { caFile, certFile: caFile }],
     ["keyFile", { caFile, certFile: caFile, keyFile: garbage }],
