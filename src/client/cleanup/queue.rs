@@ -28,7 +28,7 @@ const WITHDRAWALS_MAX: usize = 100_000;
 /// How long a program that ends, or a hold that has failed, waits for cleanup that does not succeed.
 pub(crate) const BRIEF_WAIT: Duration = Duration::from_secs(2);
 
-/// The shortest time between two warnings that a request is retried.
+/// The shortest time between two warnings that a request is retried. A caller that waits gets the error itself.
 const WARNING_INTERVAL: Duration = Duration::from_secs(1);
 
 pub(super) type JobId = u64;

@@ -23,8 +23,8 @@ use super::lost::{LockLost, LossReason};
 use super::renewer::Renewer;
 use super::schedule::LeaseId;
 
-/// A held lock. The client renews its lease in the background, after each third of the TTL and then every 100
-/// ms until a renewal succeeds. Renewals stop when the handle is [released](Self::release) or dropped, or when
+/// A held lock. The client renews its lease in the background, after each third of the TTL and then again
+/// until a renewal succeeds. Renewals stop when the handle is [released](Self::release) or dropped, or when
 /// the lock is [lost](Self::lost).
 ///
 /// Send the [`token`](Self::token) or [`sequencer`](Self::sequencer) with every request to the resource. Only

@@ -260,7 +260,13 @@ impl Hold {
         match client.acquire_with(&mut request).await {
             // There is no await between the response and the handle, so a dropped future leaves no lease that
             // would be renewed.
-            Ok(AcquireOutcome::Granted(grant)) => claim(client, HeldLock::new(client, grant)).await,
+            Ok(AcquireOutcome::Granted(mut grant)) => {
+                // A grant whose renewal is already due is renewed first. Otherwise, the work could start with
+                // almost no lease left.
+                let fresh_until = client.now().plus(grant.lease - grant.lease / 3);
+                grant.safe_until.take_if(|until| *until <= fresh_until);
+                claim(client, HeldLock::new(client, grant)).await
+            }
             Ok(AcquireOutcome::HeldByOther(by)) => {
                 let by = Box::new(by);
                 Err(HoldError::HeldByOther { resource, by })
@@ -279,7 +285,7 @@ impl Hold {
 }
 
 /// Waits for the first renewal if the start of the lease is not known, because the grant came from the queue or its
-/// response was repeated. Until then, the lease may have expired unnoticed.
+/// response was repeated or late. Until then, the lease may have expired unnoticed.
 async fn claim(client: &Client, lock: HeldLock) -> Result<HeldLock, HoldError> {
     if lock.safe_until().is_some() {
         return Ok(lock);

@@ -28,6 +28,7 @@ impl<'a> PendingHold<'a> {
         match result {
             Ok(lock) => self.acquired(lock),
             Err(HoldError::Failed(error)) => self.failed(error),
+            Err(loss @ HoldError::Ended { .. }) => self.not_acquired(|| Some(loss.to_string())),
             Err(_) => self.not_acquired(|| None),
         }
     }

@@ -7,12 +7,13 @@ use super::lease::{Lease, MARGIN_MAX};
 use super::schedule::{DueWork, LeaseId, RenewalBatch, Schedule};
 use crate::cleanup::{Job, Request};
 use crate::clock::BootInstant;
-use crate::{Client, Error, RenewOutcome, Renewal};
+use crate::{Cause, Client, Error, RenewOutcome, Renewal};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use fencepost_core::slew::SlewDetector;
 use fencepost_core::token::TokenValue;
+use fencepost_proto::failure::Reason;
 use tokio::runtime::Handle;
 use tokio::sync::Notify;
 use tokio::task::JoinSet;
@@ -189,6 +190,11 @@ async fn run(client: Client, mut on_drop: MarkLostOnDrop) {
         };
         // If a call panicked, its leases are renewed again after their resend delay.
         if let Ok((batch, outcomes)) = completed {
+            if is_denied_in_part(&batch, &outcomes) {
+                for half in batch.halves() {
+                    calls.spawn(renew(client.clone(), half));
+                }
+            }
             let now = client.now();
             let late = renewer
                 .state()
@@ -210,6 +216,16 @@ async fn renew(client: Client, batch: RenewalBatch) -> (RenewalBatch, BatchResul
         () = clock.sleep_until(batch.lost_at) => Err(None),
     };
     (batch, outcomes)
+}
+
+/// Returns whether a withdrawn permission for one resource may have failed the renewals of the others.
+fn is_denied_in_part(batch: &RenewalBatch, result: &BatchResult) -> bool {
+    let Err(Some(error)) = result else {
+        return false;
+    };
+    let denied = Reason::PermissionDenied.name();
+    batch.ids.len() > 1
+        && matches!(error.last_cause(), Some(Cause::NodeError { reason, .. }) if *reason == denied)
 }
 
 /// A lost lock is released after [`MARGIN_MAX`], because its holder may work until `safe_until`.

@@ -82,6 +82,19 @@ pub(super) struct RenewalBatch {
     has_failed: AtomicBool,
 }
 
+impl RenewalBatch {
+    /// Returns two batches that share the leases of this one.
+    pub(super) fn halves(&self) -> [Self; 2] {
+        let middle = self.ids.len() / 2;
+        [0..middle, middle..self.ids.len()].map(|half| Self {
+            ids: self.ids[half.clone()].to_vec(),
+            renewals: self.renewals[half].to_vec(),
+            has_failed: AtomicBool::new(false),
+            ..*self
+        })
+    }
+}
+
 #[derive(Default)]
 pub(super) struct DueWork {
     pub(super) batches: Vec<RenewalBatch>,
