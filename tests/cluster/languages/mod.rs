@@ -39,9 +39,11 @@ mod network;
 mod outage;
 mod programs;
 mod rotation;
+mod routing;
 mod rust_driver;
 mod scheduled;
 mod security;
+mod settings;
 mod several;
 mod slot_marks;
 mod slots;
@@ -69,7 +71,7 @@ macro_rules! long_cases {
         cases! {
             $language, #[$attribute],
             cleanup::cleanup, following::holders, host::busy_host,
-            endpoints::one_endpoint, endpoints::two_clusters,
+            endpoints::one_endpoint, endpoints::two_clusters, routing::routing,
             failover::failed_nodes, failover::many_leases_on_five_nodes,
             loss::lost_locks, network::bad_network, outage::all_nodes_down, security::tls_and_access,
             several::several_resources, slot_marks::late_holder_of_a_slot, slots::semaphores,

@@ -13,6 +13,7 @@ use super::{
     commands::{LONG, NO_WAIT},
     driver::Driver,
     language::{Language, reserve_core, start_warm},
+    settings::use_unusual_settings,
 };
 
 pub(super) async fn tls_and_access(language: Language) {
@@ -39,7 +40,9 @@ pub(super) async fn tls_and_access(language: Language) {
     let distrustful = Driver::start(other_ca.env("FENCEPOST_TIMEOUT", "3s")).await;
     drop(core);
     distrustful.request("nightly/untrusted", LONG, NO_WAIT);
-    acts_as(&start_warm(&mut command(&[ca, token])).await, "nightly").await;
+    let mut with_token = command(&[]);
+    use_unusual_settings(&mut with_token, cluster.layout.dir());
+    acts_as(&start_warm(&mut with_token).await, "nightly").await;
     let error = distrustful
         .expect_error("nightly/untrusted", "failed")
         .await;
