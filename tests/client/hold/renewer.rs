@@ -91,6 +91,47 @@ async fn a_grant_with_an_unknown_start_has_no_deadline_before_its_renewal() {
 }
 
 #[tokio::test]
+async fn a_hold_renews_a_late_grant_before_it_returns() {
+    let clock = ManualClock::new();
+    let node_clock = Arc::clone(&clock);
+    let node = FakeNode::start(move |call, before| {
+        if (call, before) == ("acquire", 0) {
+            node_clock.advance(10 * SECOND);
+        }
+        Action::Answer
+    })
+    .await;
+    let lock = hold(&client_on(clock, &node), "jobs", 30_000).await;
+    assert_eq!(lock.remaining(), 30 * SECOND);
+}
+
+#[tokio::test]
+async fn a_denied_renewal_loses_only_its_lease() {
+    // The node denies the batch, and then the first half that arrives.
+    let node = FakeNode::start(|call, before| match (call, before) {
+        ("renew", 2) => Action::Answer,
+        ("renew", _) => Action::Fail(Failure::new(Reason::PermissionDenied, "no permission")),
+        _ => Action::Answer,
+    })
+    .await;
+    let clock = ManualClock::new();
+    let client = client_on(clock.clone(), &node);
+    let locks = [
+        hold(&client, "a", 30_000).await,
+        hold(&client, "b", 30_000).await,
+    ];
+    clock.advance(10 * SECOND);
+    wait_until("one lease is renewed", || {
+        locks.iter().any(|lock| lock.remaining() == 30 * SECOND)
+    })
+    .await;
+    let sizes: Vec<_> = node.renews().iter().map(|call| call.items.len()).collect();
+    assert_eq!(sizes, [2, 1, 1]);
+    clock.advance(20 * SECOND);
+    assert_eq!(locks.iter().filter(|lock| lock.check().is_ok()).count(), 1);
+}
+
+#[tokio::test]
 async fn two_hundred_leases_share_a_few_messages() {
     let node = FakeNode::start(|_, _| Action::Answer).await;
     let clock = ManualClock::new();

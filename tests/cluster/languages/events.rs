@@ -22,6 +22,7 @@ pub(super) async fn events(language: Language) {
     a_hold_reports_its_wait_and_its_time(&fixture).await;
     a_semaphore_reports_only_its_result(&fixture).await;
     each_of_several_resources_is_reported(&fixture).await;
+    the_loss_of_an_earlier_resource_is_an_error(&fixture).await;
     a_stuck_listener_delays_nothing(&fixture, language).await;
     an_outage_is_heard_before_the_loss(&mut fixture).await;
 }
@@ -89,6 +90,16 @@ async fn each_of_several_resources_is_reported(fixture @ Fixture { driver, .. }:
     assert_eq!(driver.hear("not_acquired", "second").await["error"], false);
     driver.hear("acquired", "first").await;
     driver.hear("released", "first").await;
+}
+
+async fn the_loss_of_an_earlier_resource_is_an_error(fixture @ Fixture { driver, .. }: &Fixture) {
+    fixture.occupy("later").await;
+    driver.request_all(&["earlier", "later"], TTL, LONG);
+    fixture.wait_for_waiters("later", 1).await;
+    fixture.revoke("earlier").await;
+    let event = driver.hear("not_acquired", "later").await;
+    assert_eq!(event["error"], true);
+    assert_eq!(event["ttl_ms"], 0, "there is no lease");
 }
 
 async fn a_stuck_listener_delays_nothing(fixture: &Fixture, language: Language) {
