@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use fencepost_proto::v1::Role;
 use fencepost_testing::{
     nodes::{Cluster, pages},
+    size::short_or_full,
     waiting::{TIMEOUT, eventually},
 };
 
@@ -78,7 +79,7 @@ async fn a_cluster_forms_after_nodes_crash() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn killing_the_first_node_never_creates_two_clusters() {
     // Each round kills the node later, until the cluster has just formed.
-    for round in 0..8_u32 {
+    for round in (0..8_u32).step_by(short_or_full(2, 1)) {
         let mut cluster = Cluster::new(3).await;
         cluster.start_all();
         let delay = std::time::Duration::from_millis(12) * round * round;

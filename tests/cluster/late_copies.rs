@@ -193,6 +193,7 @@ async fn a_late_copy_after_snapshots_restarts_and_a_failover_grants_nothing() {
 /// Nodes remember a completed request id until 131,072 later ones have completed. They must not take a later copy for
 /// a new request. The copy contains the applied index at which it was first sent, so they can refuse it.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "makes 132,000 calls; `.ci/run tests_full` runs it"]
 async fn a_late_copy_after_the_window_of_known_ids_fails_and_grants_nothing() {
     // One node, because this test only needs a fast state machine.
     let mut cluster = Cluster::new(1).await;

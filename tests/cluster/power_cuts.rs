@@ -9,6 +9,7 @@ use std::time::Duration;
 use fencepost_testing::{
     disk::{FlushMode, Loss},
     rng::Rng,
+    size::short_or_full,
     waiting::{TIMEOUT, eventually},
 };
 
@@ -23,7 +24,7 @@ use crate::{
 async fn a_power_cut_during_an_election_loses_no_grant() {
     let mut test = DurabilityTest::start(seeded_rng().fork(1)).await;
     let mut hits = 0;
-    for round in 0..cut_count(6) {
+    for round in 0..cut_count(short_or_full(3, 6)) {
         let (leader, voter, next) = test.roles().await;
         test.cluster.wait_until_caught_up().await;
         // If the old leader stays alive, the cut hits the vote: the first write of the voter.
@@ -90,7 +91,7 @@ async fn a_power_cut_while_an_old_leader_truncates_its_log_loses_no_grant() {
 #[ignore = "needs root, FUSE and loop devices"]
 async fn a_power_cut_during_writes_and_snapshots_loses_no_grant() {
     let mut test = DurabilityTest::start(seeded_rng().fork(3)).await;
-    for _ in 0..cut_count(4) {
+    for _ in 0..cut_count(short_or_full(2, 4)) {
         let (leader, follower, _) = test.roles().await;
         let node = *test.rng.pick(&[leader, follower]);
         let load = test.start_load();
@@ -115,7 +116,7 @@ async fn a_power_cut_during_writes_and_snapshots_loses_no_grant() {
 #[ignore = "needs root, FUSE and loop devices"]
 async fn a_cluster_forms_despite_power_cuts() {
     let mut rng = seeded_rng().fork(4);
-    for round in 0..cut_count(4) {
+    for round in 0..cut_count(short_or_full(2, 4)) {
         let mut test = DurabilityTest::new(rng.fork(round)).await;
         let (node, flush) = (1 + rng.below(3), rng.below(24));
         test.cluster.disk(node).hang_after(flush);

@@ -15,6 +15,7 @@ use fencepost_testing::{
     nodes::{Cluster, client::NodeClient},
     proxy::Proxy,
     rng::Rng,
+    size::short_or_full,
     test_client::{LockRequest, SendResult, TestClient},
     waiting::{TIMEOUT, eventually},
 };
@@ -166,7 +167,7 @@ async fn a_waiter_whose_connection_breaks_loses_its_place() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn fifty_clients_in_a_loop_take_turns() {
     const CLIENTS: u32 = 50;
-    const TURNS: u64 = 12;
+    let turns_max: u64 = short_or_full(5, 12);
     let mut cluster = start_patient_cluster().await;
     let recorder = Recorder::new();
     // The turns begin when all clients wait. Otherwise the clients of a delayed node would miss the first rounds.
@@ -184,7 +185,7 @@ async fn fifty_clients_in_a_loop_take_turns() {
                     let token = acquire_lock(&mut client, &mut request).await;
                     turns += 1;
                     // The first client with enough turns stops all others.
-                    if turns == TURNS {
+                    if turns == turns_max {
                         stop.store(true, Ordering::Relaxed);
                     }
                     client.release(&request, token, TIMEOUT).await;

@@ -8,6 +8,7 @@ use fencepost_testing::{
     history::{Outcome, recorder::Recorder},
     nodes::{Cluster, client::NodeClient},
     rng::Rng,
+    size::short_or_full,
     test_client::TestClient,
     waiting::{TIMEOUT, eventually},
 };
@@ -30,7 +31,7 @@ async fn current_token(node: &NodeClient) -> Option<u64> {
 /// deventlab/d-engine#381, hashicorp/consul#54: a leader without a quorum answered a read from memory.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_resumed_leader_never_serves_a_stale_inspect() {
-    for round in 0..3_u32 {
+    for round in 0..short_or_full(1, 3_u32) {
         let mut cluster = Cluster::start_three().await;
         let leader = cluster.wait_until_ready().await;
         let connect =
@@ -94,7 +95,7 @@ fn admit_request(token: u64) -> AdmitRequest {
 /// An equal token needs no log entry. But the leader must verify that no newer leader has admitted a higher token.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_resumed_leader_never_admits_a_stale_token() {
-    for round in 0..3_u32 {
+    for round in 0..short_or_full(1, 3_u32) {
         let mut cluster = Cluster::start_three().await;
         let leader = cluster.wait_until_ready().await;
         let mut tokens = Vec::new();

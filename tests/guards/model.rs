@@ -8,6 +8,7 @@ use fencepost_guards::{
     memory::MemoryGuard,
     sql::{GuardTable, SqlGuard, WriteOutcome},
 };
+use fencepost_testing::size::short_or_full;
 use rand::{RngExt as _, SeedableRng as _, rngs::StdRng};
 
 use crate::{
@@ -118,7 +119,7 @@ async fn the_guard_in_memory_does_what_the_model_does() {
 }
 
 async fn the_table_of_marks_does_what_the_model_does<DB: TestDialect>(database: Database<DB>) {
-    for (seed, mut rng, rules, mut model) in seeds(6) {
+    for (seed, mut rng, rules, mut model) in seeds(short_or_full(2, 6)) {
         let mut connection = database.connect().await;
         let table = format!("marks_of_{seed}");
         let marks = GuardTable::<DB>::create(&mut connection, &table, rules);
@@ -128,7 +129,7 @@ async fn the_table_of_marks_does_what_the_model_does<DB: TestDialect>(database: 
 }
 
 async fn a_guarded_row_does_what_the_model_does<DB: TestDialect>(database: Database<DB>) {
-    for (seed, mut rng, rules, mut model) in seeds(6) {
+    for (seed, mut rng, rules, mut model) in seeds(short_or_full(2, 6)) {
         let (accounts, mut connection) = (database.accounts(rules).await, database.connect().await);
         // Each seed has its own row, which the first write must create.
         let row = i64::try_from(seed).unwrap() + 1;

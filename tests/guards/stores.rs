@@ -12,7 +12,7 @@ use fencepost_guards::{
     resource::ResourceName,
     sequencer::Sequencer,
 };
-use fencepost_testing::{databases, scratch};
+use fencepost_testing::{databases, scratch, size::short_or_full};
 use object_store::memory::InMemory;
 use rand::{RngExt as _, SeedableRng as _, rngs::StdRng};
 use redis::aio::MultiplexedConnection;
@@ -442,7 +442,7 @@ async fn every_store_does_what_the_model_does<S: Readable>(shared: Shared<S>) {
     let mut rng = StdRng::seed_from_u64(4);
     let names = ["account/1", "account/2"];
     let mut model = [(0, String::new()), (0, String::new())];
-    for step in 0..300 {
+    for step in 0..short_or_full(100, 300) {
         let of = rng.random_range(0..2);
         let presented = (1 << 53) - 4 + rng.random_range(0..12);
         let single = rng.random_ratio(1, 2);

@@ -2,7 +2,7 @@
 //! was applied directly, replayed from its encoding, or continued from a snapshot.
 
 use fencepost_issuer::{Machine, decode_command};
-use fencepost_testing::rng::Rng;
+use fencepost_testing::{rng::Rng, size::short_or_full};
 
 use crate::fixture::machine_within;
 use crate::random_log::{
@@ -23,7 +23,7 @@ pub(crate) fn seeds(usual: u64) -> std::ops::Range<u64> {
     }
 }
 
-/// What the random commands must cause, each at least 500 times.
+/// What the random commands must cause, each at least 500 times at the full size.
 const EXPECTED: [&str; 44] = [
     "outcome granted",
     "outcome held",
@@ -74,9 +74,14 @@ const EXPECTED: [&str; 44] = [
 #[test]
 fn random_commands_match_the_oracle_also_after_snapshots_and_replays() {
     let seeds = seeds(SEEDS_WITHOUT_BYTE_LIMITS + 150);
-    println!("seeds {seeds:?}, 500 entries each; FENCEPOST_SEED=n runs one of them");
+    // Steps reach the seeds with byte limits, too. Seeds from the environment all run.
+    let is_usual = seeds == (0..SEEDS_WITHOUT_BYTE_LIMITS + 150);
+    let step = if is_usual { short_or_full(7, 1) } else { 1 };
+    println!(
+        "seeds {seeds:?} in steps of {step}, 500 entries each; FENCEPOST_SEED=n runs one of them"
+    );
     let mut coverage = Coverage::default();
-    for seed in seeds.clone() {
+    for seed in seeds.clone().step_by(step) {
         let log = run_random_log::<RealMachine>(seed, 500, &mut coverage)
             .unwrap_or_else(|what| panic!("{what}"));
         check_replays(seed, &log);
@@ -94,13 +99,16 @@ fn random_commands_match_the_oracle_also_after_snapshots_and_replays() {
     }
     // The run must have been thorough.
     assert!(
-        coverage.commands >= 300_000,
+        coverage.commands >= short_or_full(40_000, 300_000),
         "only {} commands",
         coverage.commands
     );
     for name in EXPECTED {
         let times = coverage.counts.get(name).copied().unwrap_or_default();
-        assert!(times >= 500, "{name}: only {times} times");
+        assert!(
+            times >= short_or_full(25, 500),
+            "{name}: only {times} times"
+        );
     }
 }
 

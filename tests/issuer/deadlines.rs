@@ -11,7 +11,7 @@ use fencepost_core::token::TokenValue;
 use fencepost_issuer::{
     Command, CommitTimes, DueLease, Event, Expire, LogId, Machine, Replica, RequestKey,
 };
-use fencepost_testing::rng::Rng;
+use fencepost_testing::{rng::Rng, size::short_or_full};
 
 use crate::against_oracle::seeds;
 use crate::command_generator::CommandGenerator;
@@ -303,7 +303,7 @@ fn caught(bug: Bug, check: &str) -> usize {
 
 #[test]
 fn nothing_ends_early_or_late_despite_restarts_snapshots_and_elections() {
-    for seed in seeds(100) {
+    for seed in seeds(short_or_full(25, 100)) {
         assert_eq!(run(seed, None), Ok(()), "FENCEPOST_SEED={seed}");
     }
 }

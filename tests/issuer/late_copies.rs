@@ -7,7 +7,7 @@ use fencepost_issuer::{
     Acquire, AcquireOutcome, Command, Event, Outcome, Release, Withdraw, WithdrawOutcome,
     Withdrawal,
 };
-use fencepost_testing::rng::Rng;
+use fencepost_testing::{rng::Rng, size::short_or_full};
 
 use crate::against_oracle::seeds;
 use crate::fixture::{Fixture, STAMP_MS, acquire, cluster, machine_with, resource, waiting};
@@ -312,7 +312,7 @@ fn deliver_random_copies(seed: u64, sends_asked_at: bool) -> Result<u64, String>
 
 #[test]
 fn no_random_copy_is_granted_after_a_grant_a_refusal_or_a_withdrawal() {
-    for seed in seeds(200) {
+    for seed in seeds(short_or_full(50, 200)) {
         let too_old = deliver_random_copies(seed, true).unwrap();
         assert!(too_old > 0, "seed {seed}: no copy met a forgotten id");
     }

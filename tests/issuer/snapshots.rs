@@ -3,7 +3,7 @@
 use std::io::Read;
 
 use fencepost_issuer::{AdmitOutcome, Machine, SnapshotError};
-use fencepost_testing::rng::Rng;
+use fencepost_testing::{rng::Rng, size::short_or_full};
 
 use crate::edited_snapshots::with_last_token;
 use crate::fixture::{Fixture, acquire, machine, machine_with, machine_within, waiting};
@@ -112,7 +112,7 @@ fn a_read_error_differs_from_a_damaged_snapshot() {
 #[test]
 fn arbitrary_bytes_are_rejected_without_a_panic() {
     let good = full_state().machine().snapshot().concat();
-    for seed in 0..20_000 {
+    for seed in 0..short_or_full(2_000, 20_000) {
         let mut rng = Rng::new(seed);
         let mut bytes = if rng.one_in(2) {
             good.clone()
@@ -166,10 +166,11 @@ fn a_snapshot_keeps_its_state_while_the_machine_changes() {
 }
 
 #[test]
-fn a_snapshot_of_two_hundred_thousand_grants_has_small_pieces() {
+fn a_snapshot_of_many_grants_has_small_pieces() {
     let mut fixture = Fixture::new();
     let tail = "x".repeat(140);
-    for number in 0..200_000 {
+    let (grants, mebibytes) = short_or_full((25_000, 4), (200_000, 32));
+    for number in 0..grants {
         let holder = format!("somebody {}", number % 3);
         fixture.grant(acquire(&format!("{number:06}-{tail}"), &holder, "a"));
     }
@@ -177,11 +178,11 @@ fn a_snapshot_of_two_hundred_thousand_grants_has_small_pieces() {
     assert!(pieces.iter().all(|piece| piece.len() < 70_000));
     let bytes = pieces.concat();
     println!("{} MiB in {} pieces", bytes.len() >> 20, pieces.len());
-    assert!(bytes.len() > 32 << 20);
+    assert!(bytes.len() > mebibytes << 20);
     let before = fixture.machine().chain();
     let restored = Machine::read_snapshot(&bytes[..]).unwrap();
     assert_eq!(restored.chain(), before);
-    assert_eq!(restored.grants_len(), 200_000);
+    assert_eq!(restored.grants_len(), grants);
     assert_eq!(restored.digest(), fixture.machine().digest());
 }
 

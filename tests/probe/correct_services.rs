@@ -1,5 +1,7 @@
 //! Correct services pass repeatedly, and with all options.
 
+use fencepost_testing::size::short_or_full;
+
 use crate::probe_run::probe;
 use crate::service::{Service, correct_service, modified_service};
 
@@ -21,10 +23,10 @@ fn assert_passes(service: &Service, options: &[&str], untried: &[&str]) {
 #[ignore = "needs Python"]
 fn the_correct_service_passes_repeatedly() {
     let service = Service::start(&correct_service(), None);
-    for _ in 0..3 {
+    for _ in 0..short_or_full(2, 3) {
         assert_passes(
             &service,
-            &["--rounds", "50"],
+            &["--rounds", short_or_full("5", "50")],
             &["foreign-issuer", "missing-issuer"],
         );
     }
@@ -34,7 +36,11 @@ fn the_correct_service_passes_repeatedly() {
 #[ignore = "needs Python"]
 fn a_service_with_an_issuer_passes_all_checks() {
     let service = Service::start(&correct_service(), Some("prod"));
-    assert_passes(&service, &["--issuer", "prod", "--rounds", "20"], &[]);
+    assert_passes(
+        &service,
+        &["--issuer", "prod", "--rounds", short_or_full("5", "20")],
+        &[],
+    );
 }
 
 #[test]
@@ -104,7 +110,12 @@ fn a_service_that_admits_each_token_once_passes_with_the_option() {
         ("SELECT token FROM", "SELECT token + 1 FROM"),
     ]);
     let service = Service::start(&once, None);
-    let options = ["--equal-tokens", "once", "--rounds", "20"];
+    let options = [
+        "--equal-tokens",
+        "once",
+        "--rounds",
+        short_or_full("5", "20"),
+    ];
     assert_passes(&service, &options, &["foreign-issuer", "missing-issuer"]);
 }
 

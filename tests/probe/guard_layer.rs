@@ -6,6 +6,7 @@ use axum::{Router, routing::put};
 use fencepost_core::guard::{EqualTokens, Rules, memory::MemoryGuard};
 use fencepost_core::resource::{IssuerName, ResourceName};
 use fencepost_guards::http::GuardLayer;
+use fencepost_testing::size::short_or_full;
 
 use crate::probe_run::{ProbeRun, probe_url};
 
@@ -28,8 +29,9 @@ async fn probe_layer(equal: EqualTokens, options: &'static [&'static str]) -> Pr
         listener.local_addr().unwrap()
     );
     let serving = tokio::spawn(async move { axum::serve(listener, router).await.unwrap() });
+    let rounds = short_or_full("5", "50");
     let all = [
-        &["--issuer", "prod", "--output", "json", "--rounds", "50"][..],
+        &["--issuer", "prod", "--output", "json", "--rounds", rounds][..],
         &["--idle", "10ms"],
         options,
     ]

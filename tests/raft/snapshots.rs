@@ -6,7 +6,10 @@ use fencepost_server::{
     raft::SnapshotPolicy,
     store::{MemoryStore, Store},
 };
-use fencepost_testing::waiting::{TIMEOUT, eventually, wait_until};
+use fencepost_testing::{
+    size::short_or_full,
+    waiting::{TIMEOUT, eventually, wait_until},
+};
 
 use crate::harness::{Cluster, Node, NodeSetup, acquire, token};
 
@@ -124,7 +127,7 @@ pub(crate) fn wide_name(n: usize, letters: usize) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_state_of_64_mib_reaches_a_new_node() {
+async fn a_large_state_reaches_a_new_node() {
     let policy = SnapshotPolicy {
         entries: 10_000,
         bytes: 1 << 30,
@@ -132,7 +135,7 @@ async fn a_state_of_64_mib_reaches_a_new_node() {
     let cluster = Cluster::with(1, |setup| setup.snapshots = policy).await;
     let leader = &cluster.nodes[&1];
     let began = Instant::now();
-    let grants = 82_000;
+    let (grants, mebibytes) = short_or_full((22_000, 8), (82_000, 64));
     for first in (0..grants).step_by(1_000) {
         let batch = (first..first + 1_000).map(|n| {
             let raft = leader.raft.clone();
@@ -172,5 +175,5 @@ async fn a_state_of_64_mib_reaches_a_new_node() {
     let (store, _) = MemoryStore::open(&setup.disk);
     let manifest = store.snapshot().expect("it is on the new node's disk");
     println!("the snapshot has {} MiB", manifest.bytes >> 20);
-    assert!(manifest.bytes >= 64 << 20);
+    assert!(manifest.bytes >= mebibytes << 20);
 }

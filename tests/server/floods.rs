@@ -5,7 +5,10 @@ use std::time::{Duration, Instant};
 use fencepost_proto::v1::{
     self, issuer_client::IssuerClient, withdraw_response::Outcome as Withdrawn,
 };
-use fencepost_testing::waiting::{TIMEOUT, eventually, wait_until};
+use fencepost_testing::{
+    size::short_or_full,
+    waiting::{TIMEOUT, eventually, wait_until},
+};
 use futures_util::future::join_all;
 use tokio::{sync::watch, task::JoinSet};
 use tonic::{Code, transport::Channel};
@@ -53,7 +56,7 @@ async fn withdrawals_without_effect_take_no_capacity_from_grants() {
         });
     }
     let mut issuer = nodes.issuer(0);
-    for number in 0..20 {
+    for number in 0..short_or_full(8, 20) {
         expect_granted(&mut issuer, acquire(&format!("r{number}"), "a", TTL)).await;
     }
 }
@@ -82,7 +85,7 @@ async fn releases_and_renewals_of_unknown_tokens_take_no_capacity_from_grants() 
         });
     }
     let mut issuer = nodes.issuer(0);
-    for number in 0..20 {
+    for number in 0..short_or_full(8, 20) {
         expect_granted(&mut issuer, acquire(&format!("r{number}"), "a", TTL)).await;
     }
 }

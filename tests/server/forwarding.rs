@@ -1,7 +1,7 @@
 //! Every node accepts every call. A follower forwards it to the leader.
 
 use fencepost_proto::v1::{self, renew_outcome::Outcome as Renewed};
-use fencepost_testing::waiting::TIMEOUT;
+use fencepost_testing::{size::short_or_full, waiting::TIMEOUT};
 
 use crate::nodes::{Nodes, acquire, error_info, expect_granted, inspect, renew, value};
 
@@ -142,7 +142,7 @@ async fn callers_that_cancel_at_a_follower_do_not_affect_other_callers() {
     let nodes = Nodes::start(3).await;
     let follower = nodes.follower().await;
     let mut patient = nodes.issuer(follower);
-    for round in 0..20 {
+    for round in 0..short_or_full(4, 20) {
         let hasty = nodes.issuer(follower);
         let mut calls = tokio::task::JoinSet::new();
         for _ in 0..1_000 {

@@ -5,6 +5,7 @@ use std::{ops::Range, sync::atomic::Ordering, time::Duration};
 use fencepost_testing::{
     checks::{RunHistory, RunInfo},
     rng::Rng,
+    size::short_or_full,
 };
 use tokio::time::{sleep, timeout};
 
@@ -18,8 +19,9 @@ use crate::{
     steps, watches,
 };
 
-/// The seeds of `cargo test`.
-const FIXED_SEEDS: Range<u64> = 0..16;
+/// The number of seeds in `cargo test`, for each size.
+const SHORT_SEEDS: u64 = 6;
+const FULL_SEEDS: u64 = 16;
 
 /// One in this many seeds runs a case of `steps` instead.
 const STEP_CASE_INTERVAL: u64 = 20;
@@ -36,11 +38,12 @@ const RANDOM: Test = Test {
 
 #[test]
 fn no_seed_breaks_a_promise() {
-    let summary = RANDOM.check(FIXED_SEEDS, run);
+    let summary = RANDOM.check(0..short_or_full(SHORT_SEEDS, FULL_SEEDS), run);
     // Each change of the code changes what the seeds do, so a few seeds may miss the rarest situations.
     let percent_min = match summary.runs {
         1_000.. => 100,
-        runs if runs >= FIXED_SEEDS.end => 70,
+        FULL_SEEDS.. => 70,
+        SHORT_SEEDS.. => 50,
         _ => 0,
     };
     let missing = summary.missing_situations();
@@ -58,7 +61,9 @@ fn a_seed_gives_the_same_trace_in_two_processes() {
         report.trace
     };
     let traces = [1, 2].map(trace);
-    assert_eq!(traces, [1, 2].map(trace));
+    for (seed, first) in (1..=short_or_full(1, 2)).zip(traces) {
+        assert_eq!(trace(seed), first, "seed {seed}");
+    }
     assert_ne!(traces[0], traces[1]);
 }
 

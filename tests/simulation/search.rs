@@ -64,12 +64,13 @@ impl Test<'_> {
         summary
     }
 
-    /// A single seed prints its log, and keeps its history.
+    /// A single seed from the environment prints its log, and keeps its history.
     fn search(&self, seeds: Range<u64>) -> Summary {
         let cores = thread::available_parallelism().unwrap().get();
         let jobs = count_from(JOBS, cores);
         let failures_max = count_from(FAILURES_MAX, 10);
-        let files = (seeds.end - seeds.start == 1).then(|| {
+        let is_replay = env::var_os(SEEDS).is_some() && seeds.end - seeds.start == 1;
+        let files = is_replay.then(|| {
             Path::new(env!("CARGO_TARGET_TMPDIR")).join(format!(
                 "{}-{}",
                 self.name.replace("::", "-"),

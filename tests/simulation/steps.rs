@@ -14,8 +14,8 @@ use std::{
 };
 
 use fencepost_testing::{
-    history::Outcome, nodes::client::NodeClient, rng::Rng, test_client::TestClient,
-    workload::client::RunState,
+    history::Outcome, nodes::client::NodeClient, rng::Rng, size::short_or_full,
+    test_client::TestClient, workload::client::RunState,
 };
 use futures_util::future::join_all;
 use tokio::time::{sleep, timeout};
@@ -220,7 +220,7 @@ fn one_failure_at_any_step_never_costs_the_cluster() {
         "{count} cases"
     );
     let name = "steps::one_failure_at_any_step_never_costs_the_cluster";
-    let summary = Test { name, scenario }.check(0..12, run);
+    let summary = Test { name, scenario }.check(0..short_or_full(4, 12), run);
     assert!(
         summary.runs < count as u64 || summary.situations.contains_key(BLOCKED_MOVES),
         "SOMETIMES: no fault has blocked a move"

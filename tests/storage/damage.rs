@@ -5,7 +5,7 @@ use std::fs;
 use std::path::Path;
 
 use fencepost_server::store::{DiskStore, OpenError, Store};
-use fencepost_testing::{rng::Rng, scratch};
+use fencepost_testing::{rng::Rng, scratch, size::short_or_full};
 
 use crate::fixture::*;
 use crate::verify::{ExpectedState, OpenOutcome, check_directory};
@@ -234,7 +234,7 @@ fn a_truncated_database_is_refused_or_intact() {
 fn flipped_bits_are_refused_or_harmless() {
     let (dir, expected) = template();
     let (mut refused, mut whole) = (0, 0);
-    for seed in 0..150 {
+    for seed in 0..short_or_full(50, 150) {
         let mut random = Rng::new(seed);
         let copy = image(dir.path());
         let names = [
@@ -263,7 +263,7 @@ fn flipped_bits_are_refused_or_harmless() {
             OpenOutcome::Intact => whole += 1,
         }
     }
-    println!("150 seeds: {refused} refused, {whole} whole");
+    println!("{refused} refused, {whole} whole");
     assert!(refused > 0 && whole > 0);
 }
 

@@ -7,7 +7,7 @@ use std::sync::{Arc, Barrier, Mutex, mpsc};
 use fencepost_server::store::{
     Completion, DiskStore, GroupCommit, Options, Store, StoreObserver, completion,
 };
-use fencepost_testing::{rng::Rng, scratch};
+use fencepost_testing::{rng::Rng, scratch, size::short_or_full};
 
 use crate::damage::create_history;
 use crate::fixture::*;
@@ -42,7 +42,9 @@ fn tear_last_write(file: &str, write: impl Fn(&DiskStore, Completion)) {
     let new = fs::read(after.path().join(file)).unwrap();
     let (first, last) = changed_range(&old, &new).unwrap();
     let mut refused = 0;
-    for cut in (first..=last).step_by(512) {
+    let sectors = (last - first) / 512 + 1;
+    let stride = short_or_full(sectors.div_ceil(16), 1);
+    for cut in (first..=last).step_by(512 * stride) {
         // The write was torn before its flush returned, so it was not acknowledged.
         let mut torn = old.clone();
         torn.resize(new.len(), 0);
@@ -62,7 +64,7 @@ fn tear_last_write(file: &str, write: impl Fn(&DiskStore, Completion)) {
     }
     println!(
         "{file} torn at {} places, {refused} refused",
-        (last - first) / 512 + 1
+        sectors.div_ceil(stride)
     );
     assert!(refused > 0);
 }
@@ -206,7 +208,7 @@ fn a_power_cut_in_the_middle_of_any_write_loses_nothing_that_was_acknowledged() 
         // The drive's cache may contain all writes between two flushes. During the second flush the
         // watermark is that of the later image: already lowered, but not raised yet.
         for pair in states.windows(2) {
-            for seed in 0..15 {
+            for seed in 0..short_or_full(4, 15) {
                 let crashed =
                     simulate_power_cut(pair[0].path(), pair[1].path(), &mut Rng::new(seed));
                 if let OpenOutcome::Refused(what) = check_directory(crashed.path(), &expected) {

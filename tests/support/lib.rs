@@ -29,6 +29,7 @@ pub mod python;
 pub mod rng;
 pub mod running;
 pub mod scratch;
+pub mod size;
 pub mod stacks;
 pub mod stream_proxy;
 pub mod test_client;

@@ -1,4 +1,7 @@
 //! A rolling upgrade from an older build and back, with the load and the checks of the chaos tests.
+//!
+//! In each mixed cluster, each version leads, sends a snapshot to the other and hands over to it. While an old node leads, a
+//! new one must serve every call of the JSON API, and claim a grant from the queue.
 
 use std::{env, fs, time::Duration};
 

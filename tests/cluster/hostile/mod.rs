@@ -114,7 +114,7 @@ const CALLERS: &[(&str, HostileCaller)] = &[
     }),
 ];
 
-/// Longer than the TTL. `.ci/run` runs the callers until they also reach the timeouts of a node.
+/// Longer than the TTL. `.ci/run tests_full` runs the callers until they also reach the timeouts of a node.
 const DEFAULT_SECS: u64 = 10;
 
 /// The TTL of the holders that must keep their leases.

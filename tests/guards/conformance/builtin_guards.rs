@@ -7,7 +7,7 @@ use fencepost_guards::{
     EqualTokens, Rules, fenced::FencedResource, file::FileStore, memory::MemoryGuard,
     resource::IssuerName,
 };
-use fencepost_testing::scratch;
+use fencepost_testing::{scratch, size::short_or_full};
 
 pub(super) fn issuer() -> IssuerName {
     "bank".parse().unwrap()
@@ -26,7 +26,9 @@ pub(super) const EQUAL_TOKEN_RULES: [EqualTokens; 2] =
 
 /// Runs all cases. None may fail, and only `untried` may be skipped.
 pub(super) async fn assert_conforms<S: Subject>(subject: &S, untried: &[Case]) {
-    assert_conforms_with(subject, &Settings::default(), untried).await;
+    let short = Settings::default().rounds(6).resources(30);
+    let settings = short_or_full(short, Settings::default());
+    assert_conforms_with(subject, &settings, untried).await;
 }
 
 pub(super) async fn assert_conforms_with<S: Subject>(

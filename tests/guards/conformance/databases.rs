@@ -13,6 +13,7 @@ use fencepost_guards::{
     sequencer::Sequencer,
     sql::{GuardTable, GuardedTable, SqlError, SqlGuard, WriteOutcome},
 };
+use fencepost_testing::size::short_or_full;
 use sqlx::{Connection as _, MySql, Postgres, Sqlite, Transaction};
 
 use super::{
@@ -211,7 +212,10 @@ impl<DB: ConformanceDatabase> DatabaseHandle<DB> {
 /// Fewer repetitions than the default, because databases are slower than memory.
 pub(super) fn settings() -> Settings {
     let settings = Settings::default().step_timeout(Duration::from_millis(8));
-    settings.interleavings_max(35).rounds(6).resources(30)
+    settings
+        .interleavings_max(35)
+        .rounds(short_or_full(2, 6))
+        .resources(short_or_full(10, 30))
 }
 
 /// The cases that do not apply.
@@ -302,6 +306,11 @@ async fn a_table_of_marks_in_postgres_conforms_at_every_isolation_level() {
         database_conforms::<Postgres>(MarkLocation::InTable, EqualTokens::MayWriteAgain, setup_sql)
             .await;
     }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs PostgreSQL"]
+async fn a_table_of_marks_in_postgres_conforms_at_the_default_level() {
     database_conforms::<Postgres>(MarkLocation::InTable, EqualTokens::Once, "").await;
     guard_conforms::<Postgres>(EqualTokens::MayWriteAgain).await;
 }
@@ -318,6 +327,11 @@ async fn a_table_of_marks_in_mariadb_conforms_at_every_isolation_level() {
         database_conforms::<MySql>(MarkLocation::InTable, EqualTokens::MayWriteAgain, setup_sql)
             .await;
     }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs MariaDB"]
+async fn a_table_of_marks_in_mariadb_conforms_at_the_default_level() {
     database_conforms::<MySql>(MarkLocation::InTable, EqualTokens::Once, "").await;
     guard_conforms::<MySql>(EqualTokens::MayWriteAgain).await;
 }

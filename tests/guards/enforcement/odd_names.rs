@@ -1,6 +1,7 @@
 //! Names with quotes, blanks, reserved words and worse: quoted or refused, and never part of a statement.
 
 use fencepost_guards::enforcement::{Deletes, Dialect, Enforcement};
+use fencepost_testing::size::short_or_full;
 use rand::{RngExt as _, SeedableRng as _, rngs::StdRng, seq::IndexedRandom as _};
 
 use super::{Session, TestDatabase, on_each_database};
@@ -160,13 +161,14 @@ on_each_database! {
         let seed = 7;
         let mut random = StdRng::seed_from_u64(seed);
         let mut taken = 0;
-        for round in 0..150 {
+        let rounds = short_or_full(50, 150);
+        for round in 0..rounds {
             let names = [invented(&mut random), invented(&mut random), invented(&mut random)];
             let deletes = if round % 2 == 0 { Deletes::Refuse } else { Deletes::KeepMark };
             let names = [&*names[0], &*names[1], &*names[2]];
             taken += usize::from(run_scenario(dialect, &mut session, names, deletes).await);
         }
-        assert!(taken > 15, "only {taken} of the invented names (seed {seed}) were taken");
+        assert!(taken > rounds / 10, "only {taken} of the invented names (seed {seed}) were taken");
         // Nothing else was changed, and nothing was left behind.
         session.all(&["INSERT INTO victims VALUES (1)"]).await;
         let rest = match dialect {

@@ -9,7 +9,10 @@ use std::{
 };
 
 use fencepost::{Client, grant::Ttl, resource::ResourceName};
-use fencepost_testing::waiting::{TIMEOUT, eventually, wait_until};
+use fencepost_testing::{
+    size::short_or_full,
+    waiting::{TIMEOUT, eventually, wait_until},
+};
 use futures_util::StreamExt;
 use rcgen::date_time_ymd;
 use time::OffsetDateTime;
@@ -294,9 +297,6 @@ async fn a_huge_file_or_a_pipe_is_not_used_and_does_not_stop_reloads() {
     }
 }
 
-/// Clients with separate connections.
-const HOLDERS: usize = 200;
-
 #[tokio::test(flavor = "multi_thread")]
 async fn no_lease_is_lost_when_all_holders_reconnect_after_a_failover() {
     let _cpu = crate::cpu::reserve_all().await;
@@ -312,7 +312,8 @@ async fn no_lease_is_lost_when_all_holders_reconnect_after_a_failover() {
         let resource: ResourceName = format!("lease-{number}").parse().unwrap();
         client.hold(&resource).ttl(ttl).await.unwrap()
     };
-    let locks: Vec<_> = futures_util::stream::iter(0..HOLDERS)
+    // Each holder has its own connections.
+    let locks: Vec<_> = futures_util::stream::iter(0..short_or_full(50, 200))
         .map(acquire)
         .buffer_unordered(8)
         .collect()

@@ -17,6 +17,7 @@ use fencepost_proto::v1::StatusResponse;
 use fencepost_testing::{
     history::Outcome,
     nodes::client::NodeClient,
+    size::short_or_full,
     test_client::{LockRequest, TestClient},
 };
 
@@ -39,7 +40,7 @@ fn check<F: Future<Output = ()> + Send + 'static>(
 ) {
     let thread = thread::current();
     let name = thread.name().expect("it has the name of the test");
-    Test { name, scenario }.check(0..2, script);
+    Test { name, scenario }.check(0..short_or_full(1, 2), script);
 }
 
 pub(crate) fn quiet(seed: u64) -> Scenario {

@@ -14,6 +14,8 @@ mod file_system;
 mod recorder;
 mod search;
 
+use fencepost_testing::size::short_or_full;
+
 use self::actions::Action::{self, *};
 use self::actions::Directory;
 use self::recorder::{Call, with_recorder};
@@ -26,11 +28,13 @@ fn setting(name: &str, default: u64) -> u64 {
     std::env::var(name).map_or(default, |text| text.parse().unwrap())
 }
 
-/// Runs `setup` on each directory of a member, and cuts each step of `actions`.
+/// Runs `setup` on each directory of a member, and cuts each step of `actions`. The short size takes the first two.
 fn cut_members(setup: &[Action], actions: &[Action]) {
     with_recorder(|| {
         let mut search = Search::new();
-        for (name, directory) in directories::of_members(&search.rng.clone()) {
+        let rng = search.rng.clone();
+        let count = short_or_full(2, usize::MAX);
+        for (name, directory) in directories::of_members(&rng).take(count) {
             search.run(&name, &directory, setup, actions);
         }
         search.assert_no_failure();
@@ -46,7 +50,7 @@ fn a_start_survives_a_cut_behind_every_step() {
 fn a_second_start_after_a_cut_in_the_first_survives_a_cut_behind_every_step() {
     with_recorder(|| {
         let mut search = Search::new();
-        search.second_starts_percent = search.second_starts_percent.max(25);
+        search.second_starts_percent = search.second_starts_percent.max(short_or_full(5, 25));
         let directory = directories::with_dead_segments();
         search.run("dead segments", &directory, &[], &[Start]);
         search.assert_no_failure();

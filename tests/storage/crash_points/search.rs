@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::rc::Rc;
 
-use fencepost_testing::{rng::Rng, scratch};
+use fencepost_testing::{rng::Rng, scratch, size::short_or_full};
 
 use super::actions::{Action, Directory, Stage};
 use super::contents::{Contents, data_dir, start};
@@ -44,7 +44,7 @@ impl Search {
         );
         Self {
             rng: Rng::new(seed),
-            second_starts_percent: setting("FENCEPOST_POWER_SECOND_STARTS", 1),
+            second_starts_percent: setting("FENCEPOST_POWER_SECOND_STARTS", short_or_full(0, 1)),
             before_start: |_| {},
             failures: Vec::new(),
             steps: 0,
