@@ -5,8 +5,18 @@ step_clients() {
     each_client check build
 }
 
-# Needs what the step `clients` has built.
+# Needs what the step `clients` has built. Variants of `failed_nodes` and `one_name_for_all_nodes` run only for Rust, and
+# those of the stacks not on MariaDB.
 step_conformance() {
+    local language later=(languages::wrong:: ::mariadb)
+    for language in "${languages[@]}"; do
+        later+=("::$language::"{many_leases_on_five_nodes,one_name_with_tls,unreliable_lookups})
+    done
+    suite_tests cluster "$conformance_tests" "${stack_tests}quick::" "${later[@]/#/--skip=}"
+}
+
+step_conformance_full() {
+    each_client build
     suite_tests cluster "$conformance_tests" "${stack_tests}quick::"
 }
 

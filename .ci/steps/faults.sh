@@ -42,6 +42,7 @@ step_hang() {
 
 # The step `tests` has fewer directories, and only some of the second starts.
 step_cuts() {
+    local -x FENCEPOST_TEST_FULL=1
     FENCEPOST_POWER_DIRECTORIES=10 suite_tests storage crash_points::
     FENCEPOST_POWER_SECOND_STARTS=100 suite_tests storage crash_points::{a_start_survives,the_first_start,a_second_start}
 }
@@ -60,5 +61,5 @@ step_porcupine() {
 }
 
 step_soak() {
-    FENCEPOST_SOAK_SECS="${FENCEPOST_SOAK_SECS:-1800}" long_test cluster chaos::soak::
+    FENCEPOST_SOAK_SECS="${FENCEPOST_SOAK_SECS:-1800}" long_test cluster "$soak_tests"
 }

@@ -34,10 +34,9 @@ locked_crates() {
 # The benchmarks that have their own dependencies. The steps `clippy` and `page` check the others.
 step_benches() {
     install_protoc # etcd's client generates its code with it
-    local package
-    for package in benches/peers benches/clients/rust; do
-        cargo clippy --locked --manifest-path "$package/Cargo.toml" --target-dir target --all-targets -- -D warnings
-    done
+    # Together, they check shared dependencies once. In target/debug, cargo's lock would block the steps that run meanwhile.
+    cargo clippy --locked --manifest-path tests/side/Cargo.toml -p fencepost-peers -p fencepost-driver \
+        --target-dir target/side --all-targets -- -D warnings
     .ci/clients/go etcd
 }
 
