@@ -6,6 +6,7 @@
     <version>0.1.3</version>
   </parent>
   <artifactId>fencepost-client</artifactId>
+  <name>fencepost client</name>
   <description>Distributed locks with fencing tokens</description>
   <properties>
     <module.name>fencepost.client</module.name>

@@ -6,6 +6,7 @@
     <version>0.1.3</version>
   </parent>
   <artifactId>fencepost-guard</artifactId>
+  <name>fencepost guards</name>
   <description>Refuses stale fencing tokens in JDBC, JPA, Spring and Jakarta Servlet applications</description>
   <properties>
     <module.name>fencepost.guard</module.name>

@@ -6,6 +6,7 @@
     <version>0.1.3</version>
   </parent>
   <artifactId>fencepost-protocol</artifactId>
+  <name>fencepost protocol</name>
   <description>Generated messages and gRPC stubs of fencepost</description>
   <properties>
     <module.name>fencepost.protocol</module.name>

@@ -6,6 +6,7 @@
     <version>0.1.3</version>
   </parent>
   <artifactId>fencepost-shedlock</artifactId>
+  <name>fencepost provider for ShedLock</name>
   <description>A ShedLock provider with fencing tokens</description>
   <properties>
     <module.name>fencepost.shedlock</module.name>

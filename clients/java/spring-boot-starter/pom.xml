@@ -6,6 +6,7 @@
     <version>0.1.3</version>
   </parent>
   <artifactId>fencepost-spring-boot-starter</artifactId>
+  <name>fencepost starter for Spring Boot</name>
   <description>Configures the client, the guard, ShedLock's provider and metrics in Spring Boot</description>
   <properties>
     <module.name>fencepost.spring</module.name>
