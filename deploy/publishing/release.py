@@ -32,9 +32,7 @@ class Release:
         found = {path for path in self.directory.rglob("*") if path.is_file()} - {sums}
         problems = [f"{path} is missing" for path in listed.keys() - found]
         problems += [f"{path} is not listed" for path in found - listed.keys()]
-        problems += [
-            f"{path} has changed" for path in found & listed.keys() if digest(path) != listed[path]
-        ]
+        problems += [f"{path} has changed" for path in found & listed.keys() if digest(path) != listed[path]]
         if problems:
             raise PublishError("\n  ".join(["the files differ from SHA256SUMS:", *sorted(problems)]))
 

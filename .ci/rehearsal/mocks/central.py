@@ -1,0 +1,88 @@
+"""A mock of the Central Portal, and of the repository from which Maven installs.
+
+It checks signatures with the public keys in $GNUPGHOME. It accepts POMs without a home, because
+deploy/publish has its own check for that.
+"""
+
+import base64
+import hashlib
+import io
+import subprocess
+import tempfile
+import zipfile
+from collections.abc import Iterator
+from email import message_from_bytes
+from pathlib import Path
+from xml.etree import ElementTree
+
+from messages import SECRET, Request, Response
+
+TOKEN = "Bearer " + base64.b64encode(f"{SECRET}:{SECRET}".encode()).decode()
+
+
+def is_signed(content: bytes, signature: bytes) -> bool:
+    with tempfile.NamedTemporaryFile() as file:
+        Path(file.name).write_bytes(signature)
+        command = ["gpg", "--batch", "--verify", file.name, "-"]
+        return subprocess.run(command, input=content, capture_output=True).returncode == 0
+
+
+def problems(files: dict[str, bytes]) -> Iterator[str]:
+    for name, content in files.items():
+        if not name.endswith((".jar", ".pom")):
+            continue
+        if not is_signed(content, files.get(f"{name}.asc", b"")):
+            yield f"{name} has no valid signature"
+        for kind in ("md5", "sha1"):
+            if files.get(f"{name}.{kind}") != hashlib.new(kind, content).hexdigest().encode():
+                yield f"{name} has no valid {kind}"
+        if name.endswith(".pom"):
+            pom = ElementTree.fromstring(content)
+            tags = ["name", "description"] + ["licenses"] * (pom.find("{*}parent") is None)
+            yield from (f"{name} lacks <{tag}>" for tag in tags if pom.find("{*}" + tag) is None)
+            if pom.findtext("{*}packaging") != "pom":
+                jars = (f"{name[:-4]}{suffix}.jar" for suffix in ("", "-sources", "-javadoc"))
+                yield from (f"{jar} is missing" for jar in jars if jar not in files)
+
+
+class Central:
+    def __init__(self) -> None:
+        self.files: dict[str, bytes] = {}
+        # The real repository shows the files later than the Portal.
+        self.is_synchronized = True
+        # The remaining answers about the latest deployment.
+        self.states: list[dict[str, object]] = []
+
+    def handle(self, request: Request) -> Response:
+        if request.path.startswith("maven2/"):
+            content = self.files.get(request.path.removeprefix("maven2/"))
+            return Response(200, content) if content and self.is_synchronized else Response(404)
+        if request.headers["Authorization"] != TOKEN:
+            return Response(401)
+        match request.method, request.path.removeprefix("api/v1/publisher/"):
+            case "GET", "published":
+                group = request.query["namespace"].replace(".", "/")
+                directory = f"{group}/{request.query['name']}/{request.query['version']}/"
+                return Response(200, {"published": any(n.startswith(directory) for n in self.files)})
+            case "POST", "upload" if request.query["publishingType"] == "AUTOMATIC":
+                return Response(502) if request.fails else self.upload(request)
+            case "POST", "status" if request.query["id"] == "1":
+                return Response(200, self.states.pop(0))
+        return Response(404)
+
+    def upload(self, request: Request) -> Response:
+        head = f"Content-Type: {request.headers['Content-Type']}\r\n\r\n".encode()
+        parts = message_from_bytes(head + request.body).walk()
+        part = next(p for p in parts if p.get_param("name", header="Content-Disposition") == "bundle")
+        content = part.get_payload(decode=True)
+        assert isinstance(content, bytes)
+        with zipfile.ZipFile(io.BytesIO(content)) as bundle:
+            files = {name: bundle.read(name) for name in bundle.namelist()}
+        errors = [*problems(files), *(f"{name} exists" for name in files if name in self.files)]
+        self.states = [
+            {"deploymentState": "VALIDATING"},
+            {"deploymentState": "FAILED" if errors else "PUBLISHED", "errors": errors},
+        ]
+        if not errors:
+            self.files |= files
+        return Response(201, b"1")
