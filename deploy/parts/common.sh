@@ -2,6 +2,8 @@
 # shellcheck disable=SC2034 # each part uses some of these
 # What the parts that build and pack the program share: their targets, and their pinned tools.
 
+shopt -s inherit_errexit
+
 readonly architectures=(x86_64 aarch64)
 declare -rA debian_architecture=([x86_64]=amd64 [aarch64]=arm64)
 readonly oldest_glibc=2.17
@@ -44,4 +46,27 @@ use_rust() {
 
 use_zig() {
     use_pypi "cargo-zigbuild==$zigbuild_version" "ziglang==$zig_version"
+}
+
+# Prints what Cargo knows about the package of the program, as JSON. It needs use_rust.
+program_manifest() {
+    cargo metadata --locked --no-deps --format-version 1 | jq -e '.packages[] | select(.default_run == "fencepost")'
+}
+
+# The same for the crates in the program, as an array. Macros and build scripts only run during the build.
+# `cargo metadata` alone would add what the features of tests need.
+contained_crates() {
+    local package tree targets=("${architectures[@]/%/-unknown-linux-gnu}")
+    package="$(program_manifest | jq -r .name)"
+    tree="$(cargo tree --locked --package "$package" --edges normal,no-proc-macro --prefix none "${targets[@]/#/--target=}")"
+    cargo metadata --locked --format-version 1 | jq --arg tree "$tree" '
+        ($tree | split("\n") | map(split(" ")[:2])) as $contained
+        | [.packages[] | select([.name, "v" + .version] | IN($contained[]))]
+        | map(.license |= (values | gsub(" */ *"; " OR ")))
+        | sort_by(.name, .version)'
+}
+
+# licenses_file OUTPUT
+licenses_file() {
+    echo "$1/github/fencepost-$VERSION-third-party-licenses.txt"
 }
