@@ -1,0 +1,24 @@
+# shellcheck shell=bash
+# Each example runs in an empty directory, with the variables that ../libraries and ../registries.sh export. It reads
+# names and text from the checkout in $ROOT, but no code of a library.
+
+fail() {
+    echo "$0: $1" >&2
+    exit 1
+}
+
+# first_block PAGE INFO: prints the first code block with this text after its opening fence.
+first_block() {
+    awk -v fence="\`\`\`$2" 'inside && $0 == "```" { exit } inside { print } $0 == fence { inside = 1 }' "$ROOT/$1" | grep '' ||
+        fail "$1 has no block '$2'"
+}
+
+# pip_install WHEEL PACKAGE...: creates ./venv with the project of this wheel from the rehearsal's index, and the
+# dependencies from the usual one.
+pip_install() {
+    local file="${1##*/}"
+    python3 -m venv venv
+    venv/bin/pip --isolated download --quiet --disable-pip-version-check --no-deps --index-url "$PYPI_INDEX" --dest wheels \
+        "${file%%-*}==$VERSION"
+    venv/bin/pip install --quiet --disable-pip-version-check --no-compile wheels/*.whl "${@:2}"
+}
