@@ -1,0 +1,33 @@
+# shellcheck shell=bash
+# Building and publishing a release. FENCEPOST_RELEASE names a directory from deploy/release, which saves its build.
+
+step_release_refusals() {
+    .ci/deploy/release
+}
+
+step_publish() {
+    from_apt gpg gnupg
+    .ci/publish
+}
+
+step_release() {
+    from_apt dnsmasq dnsmasq-base
+    from_apt qemu-aarch64 qemu-user
+    from_apt skopeo skopeo
+    build_release
+    .ci/rehearsal/run "$FENCEPOST_RELEASE"
+}
+
+step_reproducible() {
+    build_release
+    .ci/rehearsal/reproducible "$FENCEPOST_RELEASE"
+}
+
+# Later steps of this run use the same release.
+build_release() {
+    [[ -z "${FENCEPOST_RELEASE:-}" ]] || return 0
+    from_apt dpkg-shlibdeps dpkg-dev
+    [[ -e /usr/share/keyrings/debian-archive-keyring.gpg ]] || apt_install debian-archive-keyring
+    deploy/release
+    FENCEPOST_RELEASE=target/dist
+}
