@@ -27,7 +27,6 @@ step_reproducible() {
 build_release() {
     [[ -z "${FENCEPOST_RELEASE:-}" ]] || return 0
     from_apt dpkg-shlibdeps dpkg-dev
-    [[ -e /usr/share/keyrings/debian-archive-keyring.gpg ]] || apt_install debian-archive-keyring
     deploy/release
     FENCEPOST_RELEASE=target/dist
 }
