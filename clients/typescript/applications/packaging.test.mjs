@@ -1,5 +1,5 @@
 import assert from "node:assert/strict";
-import { cpSync, writeFileSync } from "node:fs";
+import { cpSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
 import { promisify } from "node:util";
@@ -77,8 +77,9 @@ test("pnpm installs from a git URL", async (t) => {
   await git("add", ".");
   await git("commit", "--message=Add the client");
   writeFileSync(join(cwd, "package.json"), "{}");
-  const source = `fencepost@git+file://${repository}#${await git("rev-parse", "HEAD")}&path:clients/typescript`;
-  await run(tool("pnpm"), ["add", `--allow-build=${source}`, source], { cwd });
+  const { name } = JSON.parse(readFileSync(join(process.env.PACKAGE_SOURCE, "package.json"), "utf8"));
+  const source = `git+file://${repository}#${await git("rev-parse", "HEAD")}&path:clients/typescript`;
+  await run(tool("pnpm"), ["add", `--allow-build=${name}@${source}`, `fencepost@${source}`], { cwd });
   cpSync(PROGRAM, join(cwd, "main.mjs"));
   assert.equal(await run(process.execPath, ["main.mjs"], { cwd, env: await startNode(t) }), "bigint,bigint true false");
 });
@@ -90,6 +91,6 @@ test("npm installs a built directory without its compiler", async (t) => {
   }
   await run("npm", ["ci", "--omit=dev", "--prefer-offline"], { cwd: directory });
   writeFileSync(join(cwd, "package.json"), "{}");
-  await run("npm", ["install", "--prefer-offline", directory], { cwd });
+  await run("npm", ["install", "--prefer-offline", `fencepost@file:${directory}`], { cwd });
   assert.equal(await run(process.execPath, ["-p", 'require("fencepost").Client.name'], { cwd }), "Client");
 });
