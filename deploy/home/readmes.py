@@ -1,0 +1,83 @@
+"""The install commands. This part runs last, and reads the new names from the manifests."""
+
+from . import go, npm, pypi, rust
+from .files import Files
+from .names import Home
+
+_START = "<!-- deploy/set-home writes the text from here -->\n"
+_END = "<!-- to here -->\n"
+
+
+def rewrite(files: Files, home: Home) -> None:
+    _program(files, home)
+    _libraries(files, home)
+    _remove(files, "README.md", " No packages, images or libraries are published: you build them.")
+    _remove(files, "docs/reference/compatibility.md", "; no packages are published")
+
+
+def _program(files: Files, home: Home) -> None:
+    url = home.repository.url
+    _set_block(
+        files,
+        "README.md",
+        "(?=You need Linux, Rust)",
+        f"""\
+On Linux, run the demo or install the program. [The releases]({url}/releases) also have Debian packages.
+
+    uvx --from {pypi.name(files, pypi.PROGRAM)} fencepost demo
+    pipx install {pypi.name(files, pypi.PROGRAM)}
+    cargo install --locked {rust.name(files, "Cargo.toml")}
+
+Or build it in a clone of {url}.
+""",
+    )
+
+
+def _libraries(files: Files, home: Home) -> None:
+    _set_block(
+        files,
+        "docs/using-locks.md",
+        r"The crates are not published yet, .*? repository\. ",
+        "Add the crates. Your code calls them `fencepost` and `fencepost_guards`.\n",
+    )
+    _set_block(
+        files,
+        "clients/go/README.md",
+        r"The module is not published, .*? repository of fencepost\. ",
+        f"    go get {go.module_path(home)}\n\nTo use a fork, point your module to its git repository.\n",
+    )
+    _set_block(
+        files,
+        "clients/python/README.md",
+        r" The package is not published, .*? from git\. ",
+        f"    pip install {pypi.name(files, pypi.CLIENT)}\n\nYou can also install it by path, or from git.\n",
+    )
+    _set_block(
+        files,
+        "clients/java/README.md",
+        r" The artifacts are not published, .*? this directory:\n\n",
+        "Add the dependency below from Maven Central. To build the artifacts yourself, run this in this directory of a clone:\n",
+    )
+    (name,) = npm.names(files)
+    command = "    npm install fencepost pg\n"
+    if name != "fencepost":
+        command = f"    npm install fencepost@npm:{name} pg\n\nWith this alias, you import it as `fencepost`.\n"
+    _set_block(
+        files,
+        "clients/typescript/README.md",
+        r"It is not published\. .*?\.tgz pg\n\n",
+        f"{command}\nTo test it, run `npm ci && npm test` in this directory. It needs no cluster and no database.\n",
+    )
+
+
+def _set_block(files: Files, path: str, original: str, text: str) -> None:
+    """Replaces the block of an earlier run, or else the pattern `original`, whose lines may be wrapped anywhere."""
+    block = f"{_START}\n{text}\n{_END}"
+    if _START in files[path]:
+        files.replace_first(path, f"(?s){_START}.*?{_END}", block)
+    else:
+        files.replace_first(path, r"(?s)\s*" + original.strip().replace(" ", r"\s+") + r"(?:(?<!\n)\s)?", f"\n\n{block}\n")
+
+
+def _remove(files: Files, path: str, text: str) -> None:
+    files.replace_all([path], text.replace(".", r"\.").replace(" ", r"\s+"), "")
