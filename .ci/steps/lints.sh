@@ -77,6 +77,11 @@ step_scripts() {
         xargs -0 shellcheck --external-sources --check-sourced
 }
 
+step_workflows() {
+    from_conda actionlint=1.7.12 actionlint
+    .ci/workflows
+}
+
 # The long step `planted` needs them.
 step_patches() {
     git apply --check tests/simulation/planted/*.patch

@@ -38,6 +38,7 @@ impl Tree {
         let mut tree = Self::default();
         for name in [
             "src", "tests", "benches", "examples", "docs", "deploy", "proto", "clients", ".ci",
+            ".github",
         ] {
             tree.read_directory(root, &root.join(name));
         }

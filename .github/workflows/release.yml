@@ -1,0 +1,149 @@
+# Builds and publishes a tag. After a failure, re-run only the failed jobs: they resume with the same files.
+# The registries trust this file by its name. This workflow has never run on GitHub: see docs/releasing.md.
+name: Release
+
+on:
+  push:
+    tags: ["v[0-9]*"]
+
+permissions: {}
+
+jobs:
+  check:
+    uses: ./.github/workflows/change.yml
+    permissions:
+      contents: read
+
+  # Only this job and `check` run the code of dependencies, so they get no credentials.
+  build:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 180
+    permissions:
+      contents: read
+    steps:
+      - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
+        with:
+          fetch-depth: 0 # with all tags
+          persist-credentials: false
+      - run: deploy/check-tags "$GITHUB_REF_NAME"
+      - uses: ./.github/actions/prepare
+      - run: deploy/release
+      - uses: actions/upload-artifact@bbbca2ddaa5d8feaa63e36b76fdaad77386f024f # v7.0.0
+        with:
+          name: release
+          path: target/dist
+          include-hidden-files: true
+          if-no-files-found: error
+
+  provenance:
+    needs: [check, build]
+    runs-on: ubuntu-24.04
+    timeout-minutes: 15
+    permissions:
+      attestations: write
+      id-token: write
+    steps:
+      - uses: actions/download-artifact@3e5f45b2cfb9172054b4087a40e8e0b5a5461e7c # v8.0.1
+        with:
+          name: release
+          path: target/dist
+      - uses: actions/attest@1e69f48acb82d1966a394da916b4c1698aa569d6 # v4.2.2
+        with:
+          subject-checksums: target/dist/SHA256SUMS
+
+  # The three secrets exist only for the first release. Without them, the job uses trusted publishing.
+  crates-pypi-npm:
+    needs: provenance
+    runs-on: ubuntu-24.04
+    timeout-minutes: 150 # crates.io limits the rate of new crates
+    environment: release
+    permissions:
+      contents: read
+      id-token: write
+    env:
+      HAS_CRATES_TOKEN: ${{ secrets.CARGO_REGISTRY_TOKEN != '' }}
+    steps:
+      - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
+        with:
+          persist-credentials: false
+      - uses: actions/download-artifact@3e5f45b2cfb9172054b4087a40e8e0b5a5461e7c # v8.0.1
+        with:
+          name: release
+          path: target/dist
+      - uses: actions/setup-node@820762786026740c76f36085b0efc47a31fe5020 # v7.0.0
+        with:
+          node-version: "24" # its npm can use trusted publishing
+          package-manager-cache: false
+      - run: pipx install uv==0.13.15
+      - id: crates
+        if: env.HAS_CRATES_TOKEN != 'true'
+        uses: rust-lang/crates-io-auth-action@c6f97d42243bad5fab37ca0427f495c86d5b1a18 # v1.0.5
+      - run: |
+          # A missing secret arrives as an empty token.
+          [[ -n "$UV_PUBLISH_TOKEN" ]] || unset UV_PUBLISH_TOKEN
+          deploy/publish crates pypi npm
+        env:
+          CARGO_REGISTRY_TOKEN: ${{ secrets.CARGO_REGISTRY_TOKEN || steps.crates.outputs.token }}
+          NPM_TOKEN: ${{ secrets.NPM_TOKEN }}
+          UV_PUBLISH_TOKEN: ${{ secrets.UV_PUBLISH_TOKEN }}
+
+  maven:
+    needs: crates-pypi-npm
+    runs-on: ubuntu-24.04
+    timeout-minutes: 90
+    environment: release
+    permissions:
+      contents: read
+    steps:
+      - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
+        with:
+          persist-credentials: false
+      - uses: actions/download-artifact@3e5f45b2cfb9172054b4087a40e8e0b5a5461e7c # v8.0.1
+        with:
+          name: release
+          path: target/dist
+      - run: deploy/publish maven
+        env:
+          MAVEN_CENTRAL_USERNAME: ${{ secrets.MAVEN_CENTRAL_USERNAME }}
+          MAVEN_CENTRAL_PASSWORD: ${{ secrets.MAVEN_CENTRAL_PASSWORD }}
+          MAVEN_GPG_KEY: ${{ secrets.MAVEN_GPG_KEY }}
+          MAVEN_GPG_PASSPHRASE: ${{ secrets.MAVEN_GPG_PASSPHRASE }}
+
+  image-chart:
+    needs: crates-pypi-npm
+    runs-on: ubuntu-24.04
+    timeout-minutes: 30
+    permissions:
+      contents: read
+      packages: write
+    steps:
+      - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
+        with:
+          persist-credentials: false
+      - uses: actions/download-artifact@3e5f45b2cfb9172054b4087a40e8e0b5a5461e7c # v8.0.1
+        with:
+          name: release
+          path: target/dist
+      - run: deploy/publish image chart
+        env:
+          # The secrets are for a registry other than ghcr.io.
+          OCI_USERNAME: ${{ secrets.OCI_USERNAME || github.actor }}
+          OCI_PASSWORD: ${{ secrets.OCI_PASSWORD || github.token }}
+
+  github:
+    needs: [maven, image-chart]
+    runs-on: ubuntu-24.04
+    timeout-minutes: 30
+    permissions:
+      contents: write
+    steps:
+      - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
+        with:
+          persist-credentials: false
+      - uses: actions/download-artifact@3e5f45b2cfb9172054b4087a40e8e0b5a5461e7c # v8.0.1
+        with:
+          name: release
+          path: target/dist
+      - run: deploy/publish github
+        env:
+          GH_TOKEN: ${{ github.token }}
