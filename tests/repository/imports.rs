@@ -1,4 +1,4 @@
-//! The folders of the command line and of `raft` import in one direction, and no command imports another command.
+//! The folders of the command line, of `raft` and of `api` import in one direction, and no command imports another command.
 
 use std::iter::Peekable;
 
@@ -28,6 +28,16 @@ const RAFT_GROUPS: [&str; 12] = [
     "members",
     "bootstrap",
     "node",
+];
+
+/// The groups of `src/server/api`, with the same rule.
+const API_GROUPS: [&str; 6] = [
+    "base",
+    "admission",
+    "methods",
+    "routing",
+    "call",
+    "transport",
 ];
 
 /// Returns the module of a file, from the root of its crate.
@@ -107,13 +117,15 @@ fn cli_rule(from: &[&str], path: &[&str]) -> Option<&'static str> {
     }
 }
 
-fn raft_rule(from: &[&str], path: &[&str]) -> Option<&'static str> {
-    let rank = |name| RAFT_GROUPS.iter().position(|group| group == name);
-    let (["raft", own, ..], ["raft", other, ..]) = (from, path) else {
-        return None;
+fn group_rule(from: &[&str], path: &[&str]) -> Option<&'static str> {
+    let (groups, own, other) = match (from, path) {
+        (["raft", own, ..], ["raft", other, ..]) => (&RAFT_GROUPS[..], own, other),
+        (["api", own, ..], ["api", other, ..]) => (&API_GROUPS[..], own, other),
+        _ => return None,
     };
+    let rank = |name| groups.iter().position(|group| group == name);
     match (rank(own), rank(other)) {
-        (None, _) => Some("its group is missing from RAFT_GROUPS"),
+        (None, _) => Some("its group is missing from RAFT_GROUPS or API_GROUPS"),
         (_, None) => Some("import it from its group"),
         (own, other) => (other > own).then_some("a group may import only the groups before it"),
     }
@@ -134,10 +146,10 @@ fn forbidden_imports(tree: &Tree) -> Vec<String> {
     let root = tree.files_in(&["src/server/raft/mod.rs"], "").next();
     let root = root.map_or(Vec::new(), |file| tokens(&file.text));
     let reexports = reexports(&root);
-    for file in tree.files_in(&["src/cli/", "src/server/raft/"], ".rs") {
+    for file in tree.files_in(&["src/cli/", "src/server/raft/", "src/server/api/"], ".rs") {
         let broken_rule = match file.path.starts_with("src/cli/") {
             true => cli_rule,
-            false => raft_rule,
+            false => group_rule,
         };
         let (from, tokens) = (module(file), tokens(&file.text));
         let mut paths = Vec::new();
@@ -223,4 +235,16 @@ fn an_import_of_a_later_group_of_raft_is_detected() {
     assert_none(&check("use crate::{clock, raft::base::config};"));
     assert_one(&check("use crate::raft::node::RaftNode;"), &["before it"]);
     assert_one(&check("use crate::raft::RaftNode;"), &["before it"]);
+}
+
+#[test]
+fn an_import_of_a_later_group_of_the_api_is_detected() {
+    let check =
+        |code| forbidden_imports(&Tree::from_files(&[("src/server/api/methods/a.rs", code)]));
+    assert_none(&check("use crate::api::{admission::Turn, base::validate};"));
+    assert_one(
+        &check("use crate::api::routing::LeaderRouter;"),
+        &["before it"],
+    );
+    assert_one(&check("use super::super::Api;"), &["from its group"]);
 }

@@ -1,4 +1,4 @@
-//! The optional limits of a caller in the access file. `api::caller_limits` enforces them.
+//! The optional limits of a caller in the access file. `api::admission::quotas` enforces them.
 
 use fencepost_core::grant::Ttl;
 use toml::Value;

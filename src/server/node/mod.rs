@@ -31,7 +31,7 @@ use tonic_health::server::{HealthReporter, HealthService};
 
 use super::{
     access::AccessControl,
-    api::{self, Api, ApiDependencies, ForwardedCalls, JsonAdmission, PipelineLimits},
+    api::{self, Api, ApiDependencies, ForwardedCalls, JsonPolicy, PipelineLimits},
     audit::AuditLog,
     clock,
     config::{ClusterSetup, Config},
@@ -210,7 +210,7 @@ impl Node {
             clients: JoinSet::new(),
             tasks: JoinSet::new(),
         };
-        node.serve(ports, api, JsonAdmission::new(config), metrics);
+        node.serve(ports, api, JsonPolicy::new(config), metrics);
         node.spawn_file_tasks(config, access);
         Ok(node)
     }
@@ -228,7 +228,7 @@ impl Node {
         }
     }
 
-    fn serve(&mut self, ports: Ports, api: Api, json: JsonAdmission, metrics: Arc<Metrics>) {
+    fn serve(&mut self, ports: Ports, api: Api, json: JsonPolicy, metrics: Arc<Metrics>) {
         let reporter = self.health.clone();
         let health = HealthService::from_health_reporter(reporter.clone());
         let drain = self.drain.clone();

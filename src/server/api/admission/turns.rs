@@ -1,0 +1,422 @@
+//! Lets callers take turns, so that a burst of one does not delay the calls of another.
+//!
+//! Tasks, the log and the connection to the leader all serve in the order of arrival. A call that starts behind thousands
+//! of others waits for all of them, at every step. So a caller may have only some of its calls running, and the others wait
+//! here, where they delay only each other. Waiting costs no CPU time, unlike a refusal that the caller repeats at once.
+//!
+//! A call starts if both of these hold for its caller:
+//!
+//! 1. It has fewer calls running than are left for the others. One caller gets half of a [`Lane`], and two a third each.
+//! 2. Its running calls do not fill the window of the lane, or no other caller has used this node lately.
+
+use std::{
+    collections::{BTreeMap, VecDeque},
+    hash::{DefaultHasher, Hash, Hasher},
+    net::IpAddr,
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    time::{Duration, Instant},
+};
+
+use tokio::{runtime::Handle, sync::oneshot};
+
+use crate::api::base::Priority;
+
+/// Enough calls for a full batch in the log, and few enough for a busy node to complete them in some tens of milliseconds.
+const WINDOW_MIN: usize = 128;
+
+/// The window grows with `--max-in-flight`, which clusters with slow commits need to raise anyway.
+const PROPOSALS_PER_WINDOW: usize = 32;
+
+/// Renewals share log entries, and must keep up even if commits are slow.
+const RENEWAL_WINDOWS: usize = 16;
+
+/// How long a call keeps its turn if it ends before its proposal does. Otherwise a caller that gives up quickly could fill
+/// the log with proposals.
+const UNFINISHED_FOR: Duration = Duration::from_millis(200);
+
+/// How long a node counts as shared after two callers have used it. Most holders renew more often.
+const SHARED_FOR: Duration = Duration::from_secs(60);
+
+/// The sizes of the lanes of forwarded calls, by priority. Together they fit the 4,096 streams of the connection to the leader.
+const FORWARDED_MAX: [usize; 3] = [1_024, 1_024, 2_048];
+
+/// A caller of the access file, or without that file, the address of a client. Callers with the same hash share their turns.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct CallerKey(u64);
+
+impl CallerKey {
+    pub(super) fn new(name: &str, client: Option<IpAddr>) -> Self {
+        let mut hasher = DefaultHasher::new();
+        (name, client.filter(|_| name.is_empty())).hash(&mut hasher);
+        CallerKey(hasher.finish())
+    }
+}
+
+/// What a call needs its turn for.
+#[derive(Clone, Copy, Debug)]
+pub(in crate::api) enum Step {
+    /// To be executed by this leader. It counts as `weight` calls.
+    Execute { weight: usize },
+    /// To be forwarded to the leader of `term`. It does not wait for calls to an earlier leader, which may hang.
+    Forward { term: u64 },
+}
+
+/// The turns at one node. Clones share them.
+#[derive(Clone, Debug)]
+pub(super) struct Turns(Arc<Mutex<State>>);
+
+#[derive(Debug)]
+struct State {
+    /// By step and priority.
+    lanes: [[Lane; 3]; 2],
+    last_caller: Option<CallerKey>,
+    shared_until: Option<Instant>,
+}
+
+/// Calls that share a limit.
+#[derive(Debug)]
+struct Lane {
+    size: usize,
+    /// The most running calls of one caller, while the node is shared.
+    window: usize,
+    running: usize,
+    /// By caller and term. Only callers with running calls have an entry.
+    callers: BTreeMap<(CallerKey, u64), Calls>,
+}
+
+/// The calls of one caller in one lane.
+#[derive(Debug, Default)]
+struct Calls {
+    running: usize,
+    /// With their weights.
+    waiting: VecDeque<(oneshot::Sender<()>, usize)>,
+    /// How many calls have given up since they were last removed from `waiting`.
+    abandoned: usize,
+}
+
+/// Where a call counts, and as how many.
+#[derive(Clone, Copy, Debug)]
+struct Place {
+    step: usize,
+    priority: Priority,
+    queue: (CallerKey, u64),
+    weight: usize,
+}
+
+/// The place of a call: in the queue of its caller, and then among the running calls. Dropping it gives it up.
+#[derive(Debug)]
+pub(in crate::api) struct Turn<'a> {
+    turns: &'a Turns,
+    place: Place,
+    /// `None` once the call knows that it runs.
+    start: Option<oneshot::Receiver<()>>,
+    /// The call may have left a proposal behind.
+    pub(in crate::api) is_unfinished: bool,
+}
+
+impl Turns {
+    pub(super) fn new(calls_max: usize, proposals_max: usize) -> Self {
+        let window = WINDOW_MIN.max(proposals_max / PROPOSALS_PER_WINDOW);
+        let lane = |size, window| Lane {
+            size,
+            window,
+            running: 0,
+            callers: BTreeMap::new(),
+        };
+        let lanes = |[normal, high, renewal]: [usize; 3]| {
+            let renewals = lane(renewal, window * RENEWAL_WINDOWS);
+            [lane(normal, window), lane(high, window), renewals]
+        };
+        // Renewals and releases share one limit on calls.
+        let executed = [proposals_max.min(calls_max), calls_max / 2, calls_max / 2];
+        Turns(Arc::new(Mutex::new(State {
+            lanes: [executed, FORWARDED_MAX].map(lanes),
+            last_caller: None,
+            shared_until: None,
+        })))
+    }
+
+    /// Starts a call, or queues it.
+    pub(super) fn take(
+        &self,
+        caller: CallerKey,
+        step: Step,
+        priority: Priority,
+        now: Instant,
+    ) -> Turn<'_> {
+        let (step, term, weight) = match step {
+            Step::Execute { weight } => (0, 0, weight),
+            Step::Forward { term } => (1, term, 1),
+        };
+        let place = Place {
+            step,
+            priority,
+            queue: (caller, term),
+            weight,
+        };
+        let mut state = self.lock();
+        state.record_caller(caller, now);
+        let (lane, is_shared) = state.lane(place);
+        Turn {
+            turns: self,
+            place,
+            start: lane.enter(place, is_shared),
+            is_unfinished: false,
+        }
+    }
+
+    async fn leave_later(self, place: Place) {
+        tokio::time::sleep(UNFINISHED_FOR).await;
+        let mut state = self.lock();
+        let (lane, is_shared) = state.lane(place);
+        lane.leave(place, is_shared);
+    }
+
+    fn lock(&self) -> MutexGuard<'_, State> {
+        // No code here panics halfway through a change.
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl State {
+    fn record_caller(&mut self, caller: CallerKey, now: Instant) {
+        let last = self.last_caller.replace(caller);
+        if last.is_some_and(|last| last != caller) {
+            self.shared_until = Some(now + SHARED_FOR);
+        }
+        self.shared_until.take_if(|until| now >= *until);
+    }
+
+    /// Also returns whether the node is shared.
+    fn lane(&mut self, place: Place) -> (&mut Lane, bool) {
+        let lane = &mut self.lanes[place.step][place.priority as usize];
+        (lane, self.shared_until.is_some())
+    }
+}
+
+impl Lane {
+    /// Whether a caller with so many running calls may start another. Its first always starts. So a waiting call has a
+    /// running one before it, whose end checks again.
+    fn admits(&self, running: usize, is_shared: bool) -> bool {
+        let free = self.size.saturating_sub(self.running);
+        running == 0 || (running < free && (running < self.window || !is_shared))
+    }
+
+    /// Returns `None` if the call starts at once.
+    fn enter(&mut self, place: Place, is_shared: bool) -> Option<oneshot::Receiver<()>> {
+        let has_turn =
+            |calls: &Calls| calls.waiting.is_empty() && self.admits(calls.running, is_shared);
+        let starts = self.callers.get(&place.queue).is_none_or(has_turn);
+        let calls = self.callers.entry(place.queue).or_default();
+        if starts {
+            calls.running += place.weight;
+            self.running += place.weight;
+            return None;
+        }
+        let (start, started) = oneshot::channel();
+        calls.waiting.push_back((start, place.weight));
+        Some(started)
+    }
+
+    /// Ends a running call, and starts the next ones of its caller.
+    fn leave(&mut self, place: Place, is_shared: bool) {
+        let Some(mut calls) = self.callers.remove(&place.queue) else {
+            return;
+        };
+        calls.running -= place.weight;
+        self.running -= place.weight;
+        while self.admits(calls.running, is_shared)
+            && let Some((start, weight)) = calls.waiting.pop_front()
+        {
+            // The call may have given up.
+            if start.send(()).is_ok() {
+                calls.running += weight;
+                self.running += weight;
+            }
+        }
+        if calls.running > 0 {
+            self.callers.insert(place.queue, calls);
+        }
+    }
+
+    /// Counts a waiting call that has given up. Behind calls that hang, the queue would otherwise grow without bound.
+    fn abandon(&mut self, place: Place) {
+        let Some(calls) = self.callers.get_mut(&place.queue) else {
+            return;
+        };
+        calls.abandoned += 1;
+        if calls.abandoned > calls.waiting.len() / 2 {
+            calls.waiting.retain(|(start, _)| !start.is_closed());
+            calls.abandoned = 0;
+        }
+    }
+}
+
+impl Turn<'_> {
+    pub(super) fn is_running(&self) -> bool {
+        self.start.is_none()
+    }
+
+    /// Waits until the call may run.
+    pub(super) async fn wait(&mut self) {
+        if let Some(start) = &mut self.start {
+            // The lane drops no sender whose receiver is open.
+            let _ = start.await;
+            self.start = None;
+        }
+    }
+}
+
+impl Drop for Turn<'_> {
+    fn drop(&mut self) {
+        if self.is_unfinished
+            && let Ok(runtime) = Handle::try_current()
+        {
+            runtime.spawn(self.turns.clone().leave_later(self.place));
+            return;
+        }
+        let mut state = self.turns.lock();
+        let (lane, is_shared) = state.lane(self.place);
+        // The call may have been started before it has noticed.
+        let start = self.start.take();
+        if start.is_none_or(|mut start| start.try_recv().is_ok()) {
+            lane.leave(self.place, is_shared);
+        } else {
+            lane.abandon(self.place);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures_util::FutureExt;
+
+    use super::*;
+    use crate::clock;
+
+    const EXECUTE: Step = Step::Execute { weight: 1 };
+
+    fn take<'a>(turns: &'a Turns, caller: &str, priority: Priority) -> Turn<'a> {
+        let caller = CallerKey::new(caller, None);
+        turns.take(caller, EXECUTE, priority, clock::now())
+    }
+
+    fn burst<'a>(turns: &'a Turns, caller: &str, count: usize) -> Vec<Turn<'a>> {
+        let calls = (0..count).map(|_| take(turns, caller, Priority::Normal));
+        calls.collect()
+    }
+
+    fn running(calls: &mut [Turn<'_>]) -> usize {
+        let started = calls.iter_mut().map(|call| call.wait().now_or_never());
+        started.flatten().count()
+    }
+
+    #[test]
+    fn each_caller_leaves_as_much_to_the_others_as_it_takes() {
+        let turns = Turns::new(16, 16);
+        let mut bursts = ["a", "b", "c", "d", "e", "f"].map(|caller| burst(&turns, caller, 20));
+        let shares = bursts.each_mut().map(|calls| running(calls));
+        assert_eq!(shares, [8, 4, 2, 1, 1, 1]);
+    }
+
+    #[test]
+    fn each_priority_and_step_has_a_lane() {
+        let (turns, caller) = (Turns::new(2, 2), CallerKey::new("a", None));
+        let calls = [EXECUTE, Step::Forward { term: 1 }].map(|step| {
+            [Priority::Normal, Priority::High, Priority::Renewal]
+                .map(|priority| turns.take(caller, step, priority, clock::now()))
+        });
+        assert!(calls.iter().flatten().all(Turn::is_running));
+        assert!(!take(&turns, "a", Priority::Renewal).is_running());
+    }
+
+    #[test]
+    fn the_window_applies_only_while_callers_share_the_node() {
+        let turns = Turns::new(32_768, 4_096);
+        assert_eq!(running(&mut burst(&turns, "busy", 3_000)), 2_048);
+        drop(take(&turns, "quiet", Priority::Renewal));
+        let mut calls = burst(&turns, "busy", 129);
+        assert_eq!(running(&mut calls), 128);
+        calls.remove(0);
+        assert_eq!(running(&mut calls), 128, "the next call has started");
+        let (busy, later) = (CallerKey::new("busy", None), clock::now() + SHARED_FOR);
+        let alone = turns.take(busy, EXECUTE, Priority::Normal, later);
+        assert!(alone.is_running());
+    }
+
+    #[test]
+    fn the_window_grows_with_the_proposals_and_is_larger_for_renewals() {
+        let turns = Turns::new(32_768, 8_192);
+        drop(take(&turns, "quiet", Priority::Normal));
+        assert_eq!(running(&mut burst(&turns, "busy", 300)), 256);
+        let renewals = (0..4_100).map(|_| take(&turns, "busy", Priority::Renewal));
+        assert_eq!(running(&mut renewals.collect::<Vec<_>>()), 4_096);
+    }
+
+    #[test]
+    fn a_heavy_call_counts_as_several() {
+        let (turns, caller) = (Turns::new(40, 16), CallerKey::new("a", None));
+        let heavy = Step::Execute { weight: 4 };
+        let take = |_| turns.take(caller, heavy, Priority::Renewal, clock::now());
+        let mut calls: Vec<_> = (0..5).map(take).collect();
+        assert_eq!(running(&mut calls), 3);
+        calls.remove(0);
+        assert_eq!(running(&mut calls), 3);
+    }
+
+    #[test]
+    fn calls_to_a_new_leader_do_not_wait_for_those_to_the_old_one() {
+        let (turns, caller) = (Turns::new(16, 16), CallerKey::new("a", None));
+        let take = |term| {
+            turns.take(
+                caller,
+                Step::Forward { term },
+                Priority::Normal,
+                clock::now(),
+            )
+        };
+        let mut hanging: Vec<_> = (0..600).map(|_| take(1)).collect();
+        assert_eq!(running(&mut hanging), 512);
+        assert!(take(2).is_running());
+    }
+
+    #[tokio::test]
+    async fn an_unfinished_call_keeps_its_turn_for_a_while() {
+        let turns = Turns::new(2, 2);
+        let mut calls = burst(&turns, "a", 2);
+        calls.remove(0).is_unfinished = true;
+        assert_eq!(running(&mut calls), 0);
+        calls[0].wait().await;
+    }
+
+    #[test]
+    fn calls_that_give_up_leave_nothing_behind() {
+        let turns = Turns::new(2, 2);
+        let mut calls = burst(&turns, "a", 5);
+        (0..1_000).for_each(|_| drop(take(&turns, "a", Priority::Normal)));
+        let queued = |calls: &Calls| calls.waiting.len();
+        assert!(
+            turns.lock().lanes[0][0]
+                .callers
+                .values()
+                .map(queued)
+                .sum::<usize>()
+                < 10
+        );
+        // One gives up while it waits, and one after it was started, but before it has noticed.
+        calls.remove(1);
+        calls.remove(0);
+        calls.remove(0);
+        assert_eq!(running(&mut calls), 1);
+        drop(calls);
+        let lane = &turns.lock().lanes[0][0];
+        assert_eq!((lane.running, lane.callers.len()), (0, 0));
+    }
+
+    #[test]
+    fn addresses_count_only_without_names() {
+        let [one, other] = [[10, 0, 0, 1], [10, 0, 0, 2]].map(|ip| Some(IpAddr::from(ip)));
+        assert_eq!(CallerKey::new("a", one), CallerKey::new("a", other));
+        assert_ne!(CallerKey::new("", one), CallerKey::new("", other));
+    }
+}

@@ -1,0 +1,185 @@
+//! This node as a call sees it.
+
+use std::{
+    sync::{Arc, OnceLock},
+    time::{Duration, Instant},
+};
+
+use fencepost_core::resource::IssuerName;
+use fencepost_issuer::Replica;
+use fencepost_proto::{
+    failure::{Failure, Reason},
+    v1,
+};
+use tokio::sync::watch::Receiver;
+use tonic::Status;
+
+use super::error::{CallError, failure_status, node_stopping};
+use crate::{
+    clock,
+    raft::{Leadership, RaftNode, ReadError, Role},
+    store::SharedStore,
+    telemetry::Metrics,
+};
+
+/// Who this node is, who leads, and what it has applied. All groups share one.
+pub(in crate::api) struct NodeView {
+    node_id: u64,
+    issuer: String,
+    cluster_id: OnceLock<String>,
+    raft: RaftNode,
+    leadership: Receiver<Leadership>,
+    store: SharedStore,
+    metrics: Arc<Metrics>,
+}
+
+impl NodeView {
+    pub(in crate::api) fn new(
+        issuer: &IssuerName,
+        raft: RaftNode,
+        store: SharedStore,
+        metrics: Arc<Metrics>,
+    ) -> Self {
+        NodeView {
+            node_id: store.identity().node_id,
+            issuer: issuer.to_string(),
+            cluster_id: OnceLock::new(),
+            leadership: raft.leadership(),
+            raft,
+            store,
+            metrics,
+        }
+    }
+
+    pub(in crate::api) fn id(&self) -> u64 {
+        self.node_id
+    }
+
+    pub(in crate::api) fn issuer(&self) -> &str {
+        &self.issuer
+    }
+
+    pub(in crate::api) fn raft(&self) -> &RaftNode {
+        &self.raft
+    }
+
+    pub(in crate::api) fn leadership(&self) -> &Receiver<Leadership> {
+        &self.leadership
+    }
+
+    pub(in crate::api) fn metrics(&self) -> &Arc<Metrics> {
+        &self.metrics
+    }
+
+    /// Reads the state as this node has applied it, which may be stale. Returns `None` before the first entry.
+    pub(in crate::api) fn read_applied<T>(&self, look: impl FnOnce(&Replica) -> T) -> Option<T> {
+        self.raft.state().read(look)
+    }
+
+    pub(in crate::api) fn is_leader(&self) -> bool {
+        self.leadership.borrow().role == Role::Leader
+    }
+
+    /// The response reflects the log up to `applied`.
+    pub(in crate::api) fn header(&self, applied: u64) -> v1::ResponseHeader {
+        let leader = leader_message(&self.leadership.borrow());
+        v1::ResponseHeader {
+            cluster_id: self.cluster_id(),
+            issuer: self.issuer.clone(),
+            applied_index: applied,
+            leader,
+            node_id: self.node_id,
+            why_no_part: self.raft.why_no_part().unwrap_or_default(),
+        }
+    }
+
+    pub(in crate::api) fn current_header(&self) -> v1::ResponseHeader {
+        let applied = |replica: &Replica| replica.machine().applied().index;
+        self.header(self.read_applied(applied).unwrap_or(0))
+    }
+
+    /// Hexadecimal. Empty until this node belongs to a cluster, and constant afterwards.
+    pub(in crate::api) fn cluster_id(&self) -> String {
+        if let Some(known) = self.cluster_id.get() {
+            return known.clone();
+        }
+        match self.store.identity().binding() {
+            Some(ready) => self
+                .cluster_id
+                .get_or_init(|| ready.cluster.to_string())
+                .clone(),
+            None => String::new(),
+        }
+    }
+
+    /// Afterwards this node's state contains everything that was acknowledged before the call.
+    pub(in crate::api) async fn read_barrier(&self, deadline: Instant) -> Result<(), CallError> {
+        self.metrics.read_barriers.inc();
+        self.raft.read_barrier(deadline).await.map_err(read_error)
+    }
+
+    /// Reads the state as of the call. The header has the index that `look` saw, so a watch from there misses nothing.
+    pub(in crate::api) async fn read_current<T: Default>(
+        &self,
+        deadline: Instant,
+        look: impl FnOnce(&Replica, Instant) -> T,
+    ) -> Result<(v1::ResponseHeader, T), CallError> {
+        self.read_barrier(deadline).await?;
+        let now = clock::now();
+        let look = |replica: &Replica| (replica.machine().applied().index, look(replica, now));
+        let (applied, found) = self.read_applied(look).unwrap_or_default();
+        Ok((self.header(applied), found))
+    }
+
+    /// Rejects new grants before the disk is full. Renewals and releases continue.
+    pub(in crate::api) fn check_space(&self) -> Result<(), Failure> {
+        if !self.store.space_low() {
+            return Ok(());
+        }
+        Err(Failure::new(
+            Reason::DiskFull,
+            "the leader's disk is nearly full: it makes no new grants until there is space; \
+             renewals and releases continue",
+        )
+        .retry_after(Duration::from_secs(1)))
+    }
+
+    /// Counts a failure and converts it to a status.
+    pub(in crate::api) fn failure_status(&self, failure: Failure) -> Status {
+        failure_status(&self.metrics, failure)
+    }
+
+    /// Ends a waiting call. Its request stays in the queue for a while, and may be granted in the meantime.
+    pub(in crate::api) fn retry_elsewhere(&self, what: &str) -> Failure {
+        let leader = self.leadership.borrow().leader.clone();
+        let address = leader.map(|leader| leader.client_address);
+        Failure::new(
+            Reason::UnknownOutcome,
+            format!(
+                "{what}: to keep its position, send the same request id again immediately, with a higher \
+                 attempt, to another node; the request may have been granted, or may still be"
+            ),
+        )
+        .leader(address.filter(|address| !address.is_empty()))
+    }
+}
+
+pub(in crate::api) fn leader_message(leadership: &Leadership) -> Option<v1::Leader> {
+    leadership.leader.as_ref().map(|leader| v1::Leader {
+        node_id: leader.node_id,
+        address: leader.client_address.clone(),
+        term: leadership.term,
+    })
+}
+
+fn read_error(error: ReadError) -> CallError {
+    match error {
+        ReadError::NotLeader { hint } => CallError::NotLeader(hint),
+        ReadError::NoQuorum => CallError::Failed(Failure::new(
+            Reason::NoLeader,
+            "no majority of the nodes confirmed in time that this node is still the leader: retry, \
+             or use another node",
+        )),
+        ReadError::Stopped => CallError::Failed(node_stopping()),
+    }
+}

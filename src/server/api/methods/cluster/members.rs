@@ -1,0 +1,273 @@
+//! Membership changes. Raft rejects those that would lose the quorum.
+
+use std::time::{Duration, Instant};
+
+use fencepost_proto::{
+    failure::Failure,
+    v1::{self, ResponseHeader},
+};
+
+use crate::api::{
+    base::{CallError, Priority, validate},
+    methods::{Backend, Method, propose::change_error},
+};
+use crate::raft::Replacement;
+
+use super::status::member;
+
+/// The longest DNS name, plus `:` and a port.
+const ADDRESS_CHARS_MAX: usize = 253 + 6;
+
+/// A membership change may wait for nodes that are slow or far behind.
+const CHANGE_TIMEOUT: Duration = Duration::from_secs(60);
+
+fn validate_node(node_id: u64, address: &str) -> Result<(u64, String), Failure> {
+    let id = validate::node_id(node_id)?;
+    let port = address
+        .rsplit_once(':')
+        .map(|(_, port)| port.parse::<u16>());
+    let plain = address.chars().all(|c| c.is_ascii_graphic() && c != '/');
+    if !matches!(port, Some(Ok(1..))) || !plain || address.len() > ADDRESS_CHARS_MAX {
+        let limit = format!("host:port, at most {ADDRESS_CHARS_MAX} characters");
+        return Err(Failure::invalid("peer_address", limit));
+    }
+    Ok((id, address.to_owned()))
+}
+
+#[derive(Debug)]
+pub(in crate::api) struct AddNode;
+
+impl Method for AddNode {
+    const FORWARD_TIMEOUT: Duration = CHANGE_TIMEOUT;
+    const PRIORITY: Priority = Priority::High;
+    type Request = v1::AddNodeRequest;
+    type Response = v1::AddNodeResponse;
+    type Validated = (u64, String);
+
+    fn validate(request: &Self::Request) -> Result<Self::Validated, Failure> {
+        validate_node(request.node_id, &request.peer_address)
+    }
+
+    async fn execute(
+        backend: &Backend,
+        (id, address): &Self::Validated,
+        deadline: Instant,
+    ) -> Result<Self::Response, CallError> {
+        let added = backend.node.raft().add_node(*id, address, deadline).await;
+        let record = added.map_err(change_error)?;
+        Ok(v1::AddNodeResponse {
+            header: Some(backend.node.current_header()),
+            member: Some(v1::Member {
+                node_id: *id,
+                ..member(&record)
+            }),
+        })
+    }
+
+    fn header(response: &mut Self::Response) -> &mut Option<ResponseHeader> {
+        &mut response.header
+    }
+}
+
+#[derive(Debug)]
+pub(in crate::api) struct Promote;
+
+impl Method for Promote {
+    const FORWARD_TIMEOUT: Duration = CHANGE_TIMEOUT;
+    const PRIORITY: Priority = Priority::High;
+    type Request = v1::PromoteRequest;
+    type Response = v1::PromoteResponse;
+    type Validated = u64;
+
+    fn validate(request: &Self::Request) -> Result<u64, Failure> {
+        validate::node_id(request.node_id)
+    }
+
+    async fn execute(
+        backend: &Backend,
+        id: &u64,
+        deadline: Instant,
+    ) -> Result<Self::Response, CallError> {
+        backend
+            .node
+            .raft()
+            .promote(*id, deadline)
+            .await
+            .map_err(change_error)?;
+        Ok(v1::PromoteResponse {
+            header: Some(backend.node.current_header()),
+        })
+    }
+
+    fn header(response: &mut Self::Response) -> &mut Option<ResponseHeader> {
+        &mut response.header
+    }
+}
+
+#[derive(Debug)]
+pub(in crate::api) struct RemoveNode;
+
+impl Method for RemoveNode {
+    const FORWARD_TIMEOUT: Duration = CHANGE_TIMEOUT;
+    const PRIORITY: Priority = Priority::High;
+    type Request = v1::RemoveNodeRequest;
+    type Response = v1::RemoveNodeResponse;
+    type Validated = u64;
+
+    fn validate(request: &Self::Request) -> Result<u64, Failure> {
+        validate::node_id(request.node_id)
+    }
+
+    async fn execute(
+        backend: &Backend,
+        id: &u64,
+        deadline: Instant,
+    ) -> Result<Self::Response, CallError> {
+        let removed = backend.node.raft().remove_node(*id, deadline).await;
+        removed.map_err(change_error)?;
+        Ok(v1::RemoveNodeResponse {
+            header: Some(backend.node.current_header()),
+        })
+    }
+
+    fn header(response: &mut Self::Response) -> &mut Option<ResponseHeader> {
+        &mut response.header
+    }
+}
+
+#[derive(Debug)]
+pub(in crate::api) struct UpdateNode;
+
+#[derive(Debug)]
+pub(in crate::api) struct ValidatedMove {
+    id: u64,
+    address: String,
+    /// An operator says that the member's old process is gone.
+    is_confirmation: bool,
+}
+
+impl Method for UpdateNode {
+    const FORWARD_TIMEOUT: Duration = CHANGE_TIMEOUT;
+    const PRIORITY: Priority = Priority::High;
+    type Request = v1::UpdateNodeRequest;
+    type Response = v1::UpdateNodeResponse;
+    type Validated = ValidatedMove;
+
+    fn validate(request: &Self::Request) -> Result<ValidatedMove, Failure> {
+        let (id, address) = validate_node(request.node_id, &request.peer_address)?;
+        Ok(ValidatedMove {
+            id,
+            address,
+            is_confirmation: request.old_process_gone,
+        })
+    }
+
+    /// Each node takes a confirmation itself, because the cluster may have no quorum without the member.
+    async fn answer_locally(
+        backend: &Backend,
+        moved: &ValidatedMove,
+        deadline: Instant,
+    ) -> Result<Option<Self::Response>, Failure> {
+        if !moved.is_confirmation {
+            return Ok(None);
+        }
+        let raft = backend.node.raft();
+        let confirmed = raft.confirm_move(moved.id, &moved.address, deadline).await;
+        confirmed.map_err(|error| change_error(error).into_failure())?;
+        Ok(Some(v1::UpdateNodeResponse {
+            header: Some(backend.node.current_header()),
+        }))
+    }
+
+    async fn execute(
+        backend: &Backend,
+        moved: &ValidatedMove,
+        deadline: Instant,
+    ) -> Result<Self::Response, CallError> {
+        let raft = backend.node.raft();
+        let updated = raft.update_node(moved.id, &moved.address, deadline).await;
+        updated.map_err(change_error)?;
+        Ok(v1::UpdateNodeResponse {
+            header: Some(backend.node.current_header()),
+        })
+    }
+
+    fn header(response: &mut Self::Response) -> &mut Option<ResponseHeader> {
+        &mut response.header
+    }
+}
+
+#[derive(Debug)]
+pub(in crate::api) struct ReplaceNode;
+
+impl Method for ReplaceNode {
+    const FORWARD_TIMEOUT: Duration = CHANGE_TIMEOUT;
+    const PRIORITY: Priority = Priority::High;
+    type Request = v1::ReplaceNodeRequest;
+    type Response = v1::ReplaceNodeResponse;
+    type Validated = u64;
+
+    fn validate(request: &Self::Request) -> Result<u64, Failure> {
+        validate::node_id(request.node_id)
+    }
+
+    async fn execute(
+        backend: &Backend,
+        id: &u64,
+        deadline: Instant,
+    ) -> Result<Self::Response, CallError> {
+        use v1::replace_node_response::Outcome;
+        let replacement = backend.node.raft().replace_node(*id, deadline).await;
+        let outcome = match replacement.map_err(change_error)? {
+            Replacement::Started(id) => Outcome::NewNodeId(id),
+            Replacement::WaitingFor(what) => Outcome::WaitingFor(what),
+        };
+        Ok(v1::ReplaceNodeResponse {
+            header: Some(backend.node.current_header()),
+            outcome: Some(outcome),
+        })
+    }
+
+    fn header(response: &mut Self::Response) -> &mut Option<ResponseHeader> {
+        &mut response.header
+    }
+}
+
+#[derive(Debug)]
+pub(in crate::api) struct TransferLeader;
+
+impl Method for TransferLeader {
+    const FORWARD_TIMEOUT: Duration = CHANGE_TIMEOUT;
+    const PRIORITY: Priority = Priority::High;
+    type Request = v1::TransferLeaderRequest;
+    type Response = v1::TransferLeaderResponse;
+    /// `None` selects the node with the most complete log.
+    type Validated = Option<u64>;
+
+    fn validate(request: &Self::Request) -> Result<Option<u64>, Failure> {
+        Ok(Some(request.node_id).filter(|id| *id > 0))
+    }
+
+    async fn execute(
+        backend: &Backend,
+        to: &Option<u64>,
+        deadline: Instant,
+    ) -> Result<Self::Response, CallError> {
+        let moved = backend.node.raft().transfer_leader(*to, deadline).await;
+        let leader = moved.map_err(change_error)?;
+        tracing::info!(node_id = leader.node_id, "transferred leadership");
+        let term = backend.node.leadership().borrow().term;
+        Ok(v1::TransferLeaderResponse {
+            header: Some(backend.node.current_header()),
+            leader: Some(v1::Leader {
+                node_id: leader.node_id,
+                address: leader.client_address,
+                term,
+            }),
+        })
+    }
+
+    fn header(response: &mut Self::Response) -> &mut Option<ResponseHeader> {
+        &mut response.header
+    }
+}

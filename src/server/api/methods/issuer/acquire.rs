@@ -1,0 +1,274 @@
+//! `Issuer.Acquire`: one proposal, and for a request that waits, the result from the log.
+//!
+//! If a request has to wait, the leader responds without an outcome. The node that received the call
+//! registers the wait before it asks the leader, and answers when its own log shows how the wait ended: see
+//! [`waits`](crate::waits).
+
+use std::{
+    net::IpAddr,
+    time::{Duration, Instant},
+};
+
+use fencepost_core::limits::WAIT_MS_MAX;
+use fencepost_issuer::{AcquireOutcome, Command, Outcome, Replica, RequestStatus};
+use fencepost_proto::{
+    failure::{Failure, Reason},
+    v1::{self, ResponseHeader, acquire_response::Outcome as Wire},
+};
+
+use crate::{
+    api::{
+        base::{CallError, Priority, node_stopping, validate},
+        methods::{Backend, Method, propose::outcome_mismatch},
+    },
+    clock,
+    raft::{OpenCall, OpenCallsHandler},
+    waits::{WaitError, WaitHandle, WaitOutcome, WaitingClient},
+};
+
+use super::outcome::too_old;
+
+const ENQUEUE_TIMEOUT: Duration = Duration::from_secs(10);
+
+#[derive(Debug)]
+pub(in crate::api) struct Acquire;
+
+#[derive(Debug)]
+pub(in crate::api) struct ValidatedAcquire {
+    acquire: fencepost_issuer::Acquire,
+    /// No other copy of the request was sent before. A client that does not count its attempts may have sent one.
+    is_first_copy: bool,
+}
+
+impl Method for Acquire {
+    type Request = v1::AcquireRequest;
+    type Response = v1::AcquireResponse;
+    type Validated = ValidatedAcquire;
+
+    fn fill_defaults(backend: &Backend, request: &mut Self::Request) {
+        if request.request_id.is_empty() {
+            request.request_id = backend.new_request_id();
+            request.attempt = request.attempt.max(1);
+        }
+    }
+
+    fn max_wait(request: &Self::Request) -> Duration {
+        // Validation rejects longer waits.
+        Duration::from_millis(request.wait_ms.min(WAIT_MS_MAX))
+    }
+
+    fn validate(request: &Self::Request) -> Result<Self::Validated, Failure> {
+        Ok(ValidatedAcquire {
+            acquire: validate::acquire(request)?,
+            is_first_copy: request.attempt == 1,
+        })
+    }
+
+    /// After a failover, thousands of waiters repeat their requests. Each may have a grant by now, whose lease runs.
+    fn turn(backend: &Backend, validated: &Self::Validated) -> (Priority, usize) {
+        match backend.is_returning_waiter(validated) {
+            true => (Priority::Renewal, 1),
+            false => (Self::PRIORITY, 1),
+        }
+    }
+
+    fn register_wait(
+        backend: &Backend,
+        validated: &Self::Validated,
+        client: Option<IpAddr>,
+    ) -> Result<Option<WaitHandle>, Failure> {
+        let validated = &validated.acquire;
+        if validated.wait_ms == 0 {
+            return Ok(None);
+        }
+        let is_queued = backend.knows_request(validated);
+        let client = client.map(|address| WaitingClient {
+            address,
+            resource: validated.resource.clone(),
+            nodes: backend.node.raft().membership().members.len(),
+            is_queued,
+        });
+        let calls = backend.waits.calls();
+        let waiting = calls.register(validated.request, validated.attempt, client, clock::now());
+        if is_queued {
+            // The forwarded call may first need a connection or a turn, and a leader before 0.1.3 does not count it.
+            backend.waits.call_retried.notify_one();
+        }
+        waiting.map(Some).map_err(|why| match why {
+            WaitError::Stopping => node_stopping(),
+            WaitError::TooMany { .. } | WaitError::TooManyFromClient { .. } => {
+                Failure::new(Reason::Limit, why.to_string())
+            }
+        })
+    }
+
+    async fn execute(
+        backend: &Backend,
+        validated: &Self::Validated,
+        deadline: Instant,
+    ) -> Result<Self::Response, CallError> {
+        Self::execute_for(backend, "", validated, deadline).await
+    }
+
+    async fn execute_for(
+        backend: &Backend,
+        caller: &str,
+        validated: &Self::Validated,
+        deadline: Instant,
+    ) -> Result<Self::Response, CallError> {
+        let acquire = &validated.acquire;
+        if backend.is_returning_waiter(validated) {
+            // A caller that does not count its attempts changes nothing in the queue, so its retry must count as a report.
+            let (request, attempt) = (acquire.request, acquire.attempt);
+            backend
+                .waits
+                .record_open_calls(&[OpenCall { request, attempt }]);
+        }
+        backend.check_space_for(acquire)?;
+        // A wait may last for hours, but entering the queue may not.
+        let proposal_deadline = match acquire.wait_ms {
+            0 => deadline,
+            _ => deadline.min(clock::now() + ENQUEUE_TIMEOUT),
+        };
+        let reservation = match backend.admission.quota(caller) {
+            Some(quota) => {
+                Box::pin(quota.admit(acquire, validated.is_first_copy, proposal_deadline)).await?
+            }
+            None => None,
+        };
+        let stamped_at_ms = clock::wall_ms();
+        let command = Command::Acquire(fencepost_issuer::Acquire {
+            stamped_at_ms,
+            ..acquire.clone()
+        });
+        let committed = match reservation {
+            Some(reservation) => {
+                let proposer = &backend.proposer;
+                Box::pin(proposer.propose_reserved(command, reservation, proposal_deadline)).await
+            }
+            None => backend.proposer.propose(&command, proposal_deadline).await,
+        };
+        let committed = committed.map_err(|error| clear_early_deadline(error, deadline))?;
+        let Outcome::Acquire(outcome) = committed.outcome else {
+            return Err(outcome_mismatch(&committed.outcome));
+        };
+        let outcome = match outcome {
+            AcquireOutcome::Queued { .. } => None,
+            AcquireOutcome::TooOld => {
+                return Err(too_old(backend, acquire.asked_at, committed.at).into());
+            }
+            other => Some(backend.acquire_outcome(other, stamped_at_ms)?),
+        };
+        Ok(v1::AcquireResponse {
+            header: Some(backend.node.header(committed.at.index)),
+            outcome,
+        })
+    }
+
+    async fn finish(
+        backend: &Backend,
+        response: Self::Response,
+        waiting: Option<WaitHandle>,
+        deadline: Instant,
+    ) -> Result<Self::Response, Failure> {
+        if response.outcome.is_some() {
+            return Ok(response);
+        }
+        let Some(mut waiting) = waiting else {
+            let message = "the leader queued a request that did not ask to wait";
+            return Err(Failure::new(Reason::UnknownOutcome, message));
+        };
+        match tokio::time::timeout_at(deadline.into(), waiting.outcome()).await {
+            Ok(outcome) => backend.wait_response(outcome),
+            Err(_) => Err(Failure::deadline(
+                "the call's deadline passed while it waited in the queue: to keep its position, send \
+                 the same request id again within 1.5 s, with a higher attempt",
+            )),
+        }
+    }
+
+    fn header(response: &mut Self::Response) -> &mut Option<ResponseHeader> {
+        &mut response.header
+    }
+}
+
+/// The proposal may have timed out before the caller's deadline.
+fn clear_early_deadline(error: CallError, deadline: Instant) -> CallError {
+    match error {
+        CallError::Failed(failure) => CallError::Failed(Failure {
+            deadline: failure.deadline && clock::now() >= deadline,
+            ..failure
+        }),
+        CallError::NotLeader(hint) => CallError::NotLeader(hint),
+    }
+}
+
+impl Backend {
+    /// Lets a request through that waits or has a grant already: it takes no new space.
+    fn check_space_for(&self, validated: &fencepost_issuer::Acquire) -> Result<(), Failure> {
+        match self.node.check_space() {
+            Err(_) if self.knows_request(validated) => Ok(()),
+            checked => checked,
+        }
+    }
+
+    fn is_returning_waiter(&self, validated: &ValidatedAcquire) -> bool {
+        let acquire = &validated.acquire;
+        acquire.wait_ms > 0 && !validated.is_first_copy && self.knows_request(acquire)
+    }
+
+    fn knows_request(&self, acquire: &fencepost_issuer::Acquire) -> bool {
+        let status = |replica: &Replica| replica.machine().request_status(&acquire.request);
+        !matches!(
+            self.node.read_applied(status),
+            None | Some(RequestStatus::Unknown)
+        )
+    }
+
+    fn wait_response(&self, outcome: WaitOutcome) -> Result<v1::AcquireResponse, Failure> {
+        let (at, outcome) = match outcome {
+            WaitOutcome::Granted {
+                at,
+                token,
+                lease,
+                after_wait,
+            } => (
+                at,
+                Wire::Granted(v1::Granted {
+                    token: Some(token.into()),
+                    lease_ms: lease.as_ms(),
+                    after_wait,
+                    replayed: false,
+                    granted_at_unix_ms: self.granted_at_ms(token),
+                }),
+            ),
+            WaitOutcome::Ended { at, token, how } => (
+                at,
+                Wire::Ended(v1::Ended {
+                    token: Some(token.into()),
+                    how: v1::EndedHow::from(how).into(),
+                }),
+            ),
+            WaitOutcome::Left { at, how } => (
+                at,
+                Wire::Left(v1::Left {
+                    how: v1::LeftHow::from(how).into(),
+                }),
+            ),
+            WaitOutcome::Unacknowledged => {
+                return Err(self.node.retry_elsewhere(
+                    "this node lost contact with the leader while the call waited in the queue",
+                ));
+            }
+            WaitOutcome::Stopping => {
+                return Err(self
+                    .node
+                    .retry_elsewhere("this node is stopping while the call waits in the queue"));
+            }
+        };
+        Ok(v1::AcquireResponse {
+            header: Some(self.node.header(at.index)),
+            outcome: Some(outcome),
+        })
+    }
+}

@@ -1,0 +1,126 @@
+//! `Issuer.Inspect` and `Issuer.List`: read the state after a read barrier.
+
+use std::time::Instant;
+
+use fencepost_core::resource::ResourceName;
+use fencepost_issuer::{LiveGrant, Replica};
+use fencepost_proto::{
+    failure::Failure,
+    v1::{self, ResponseHeader},
+};
+
+use crate::api::{
+    base::{
+        CallError,
+        validate::{self, ValidatedInspect, ValidatedList},
+    },
+    methods::{Backend, Method},
+};
+
+use super::remaining_ms;
+
+#[derive(Debug)]
+pub(in crate::api) struct Inspect;
+
+impl Method for Inspect {
+    type Request = v1::InspectRequest;
+    type Response = v1::InspectResponse;
+    type Validated = ValidatedInspect;
+
+    fn validate(request: &Self::Request) -> Result<ValidatedInspect, Failure> {
+        validate::inspect(request)
+    }
+
+    async fn execute(
+        backend: &Backend,
+        validated: &ValidatedInspect,
+        deadline: Instant,
+    ) -> Result<Self::Response, CallError> {
+        let ValidatedInspect { resource, holder } = validated;
+        let look = |replica: &Replica, now| {
+            let machine = replica.machine();
+            let place = |holder| machine.position(resource, holder);
+            v1::InspectResponse {
+                header: None,
+                grant: replica.live_grant(resource, now).map(grant_message),
+                queue: machine.queue_len(resource),
+                position: holder.as_ref().and_then(place).unwrap_or_default(),
+            }
+        };
+        let (header, response) = backend.node.read_current(deadline, look).await?;
+        Ok(v1::InspectResponse {
+            header: Some(header),
+            ..response
+        })
+    }
+
+    fn header(response: &mut Self::Response) -> &mut Option<ResponseHeader> {
+        &mut response.header
+    }
+}
+
+#[derive(Debug)]
+pub(in crate::api) struct List;
+
+impl Method for List {
+    type Request = v1::ListRequest;
+    type Response = v1::ListResponse;
+    type Validated = ValidatedList;
+
+    fn validate(request: &Self::Request) -> Result<ValidatedList, Failure> {
+        validate::list(request)
+    }
+
+    async fn execute(
+        backend: &Backend,
+        validated: &ValidatedList,
+        deadline: Instant,
+    ) -> Result<Self::Response, CallError> {
+        let look = |replica: &Replica, now| list_page(replica, validated, now, grant_message);
+        let (header, (grants, next_page_token)) = backend.node.read_current(deadline, look).await?;
+        Ok(v1::ListResponse {
+            header: Some(header),
+            grants,
+            next_page_token,
+        })
+    }
+
+    fn header(response: &mut Self::Response) -> &mut Option<ResponseHeader> {
+        &mut response.header
+    }
+}
+
+/// Returns a message for each grant of a page, and the token of the next page.
+pub(in crate::api) fn list_page<T>(
+    replica: &Replica,
+    validated: &ValidatedList,
+    now: Instant,
+    message: impl Fn(LiveGrant<'_>) -> T,
+) -> (Vec<T>, String) {
+    let after = validated.after.as_ref().map(ResourceName::as_str);
+    let page = replica
+        .machine()
+        .list(&validated.prefix, after, validated.page_size);
+    let next = match page.grants.last() {
+        Some(last) if page.more => last.resource.percent_encoded(),
+        _ => String::new(),
+    };
+    let grants = page.grants.into_iter();
+    let grants = grants.map(|held| message(replica.with_remaining(held, now)));
+    (grants.collect(), next)
+}
+
+pub(in crate::api) fn grant_message(holding: LiveGrant<'_>) -> v1::Grant {
+    let remaining_ms = remaining_ms(&holding);
+    let grant = holding.grant;
+    v1::Grant {
+        resource: grant.resource.to_string(),
+        holder: grant.holder.to_string(),
+        token: Some(grant.token.into()),
+        ttl_ms: grant.ttl.as_ms(),
+        remaining_ms,
+        renewals: grant.renewals,
+        granted_at_unix_ms: grant.granted_at_ms,
+        expires_at_unix_ms: grant.expires_at_ms,
+    }
+}

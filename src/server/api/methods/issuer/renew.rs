@@ -1,0 +1,123 @@
+//! `Issuer.Renew`: each item has its own outcome, so stale items do not fail the others.
+
+use std::time::Instant;
+
+use fencepost_core::token::TokenValue;
+use fencepost_issuer::RenewOutcome;
+use fencepost_proto::{
+    failure::Failure,
+    v1::{self, ResponseHeader, renew_outcome::Outcome as Wire},
+};
+
+use crate::api::{
+    base::{
+        CallError, Priority,
+        validate::{self, ValidatedRenewal},
+    },
+    methods::{Backend, Method},
+};
+
+use super::{ended_message, grant_state::GrantState};
+
+#[derive(Debug)]
+pub(in crate::api) struct Renew;
+
+impl Method for Renew {
+    const PRIORITY: Priority = Priority::Renewal;
+    type Request = v1::RenewRequest;
+    type Response = v1::RenewResponse;
+    type Validated = Vec<ValidatedRenewal>;
+
+    fn validate(request: &Self::Request) -> Result<Self::Validated, Failure> {
+        validate::renew(request)
+    }
+
+    /// Large calls count as several, or one caller could fill many entries before the renewal of another.
+    fn turn(_backend: &Backend, validated: &Self::Validated) -> (Priority, usize) {
+        (Self::PRIORITY, 1 + validated.len() / 2)
+    }
+
+    async fn execute(
+        backend: &Backend,
+        validated: &Self::Validated,
+        deadline: Instant,
+    ) -> Result<Self::Response, CallError> {
+        let keys: Vec<_> = validated.iter().map(|validated| &validated.key).collect();
+        let states = backend.check_grants(&keys, deadline).await?;
+        let live = validated
+            .iter()
+            .zip(&states)
+            .filter(|(_, state)| **state == GrantState::Live)
+            .map(|(validated, _)| validated.renewal)
+            .collect::<Vec<_>>();
+        let applied = if live.is_empty() {
+            Vec::new()
+        } else {
+            backend.renewals.renew(live, deadline).await?
+        };
+        let mut applied = applied.into_iter();
+        let outcomes = validated.iter().zip(states).map(|(validated, state)| {
+            let outcome = match state {
+                GrantState::Live => applied.next().unwrap_or(RenewOutcome::Unknown),
+                GrantState::Ended(how) => RenewOutcome::Ended { how },
+                GrantState::Unknown => RenewOutcome::Unknown,
+            };
+            backend.renew_outcome(validated.key.token, outcome)
+        });
+        Ok(v1::RenewResponse {
+            outcomes: outcomes.collect(),
+            header: Some(backend.node.current_header()),
+        })
+    }
+
+    /// An item has no outcome for a TTL above the caller's limit, because clients would take it for a lost lease. So
+    /// the call fails, but only after the other items are renewed.
+    async fn execute_for(
+        backend: &Backend,
+        caller: &str,
+        validated: &Self::Validated,
+        deadline: Instant,
+    ) -> Result<Self::Response, CallError> {
+        if validated.iter().any(|one| one.renewal.ttl.is_some())
+            && let Some(quota) = backend.admission.quota(caller)
+            && let Some((refused, failure)) =
+                Box::pin(quota.check_renewals(validated, deadline)).await?
+        {
+            let others = validated.iter().enumerate();
+            let others = others.filter(|(n, _)| !refused.contains(n));
+            let others: Vec<_> = others.map(|(_, one)| one.clone()).collect();
+            Box::pin(Self::execute(backend, &others, deadline)).await?;
+            return Err(failure.into());
+        }
+        Self::execute(backend, validated, deadline).await
+    }
+
+    fn header(response: &mut Self::Response) -> &mut Option<ResponseHeader> {
+        &mut response.header
+    }
+}
+
+impl Backend {
+    fn renew_outcome(&self, token: TokenValue, outcome: RenewOutcome) -> v1::RenewOutcome {
+        let counters = &self.counters.renewals;
+        let outcome = match outcome {
+            RenewOutcome::Renewed { lease, .. } => {
+                counters.succeeded.inc();
+                Wire::Renewed(v1::Renewed {
+                    lease_ms: lease.as_ms(),
+                })
+            }
+            RenewOutcome::Ended { how } => {
+                counters.ended.inc();
+                Wire::Ended(ended_message(token, how))
+            }
+            RenewOutcome::Unknown => {
+                counters.unknown.inc();
+                Wire::Unknown(v1::Unknown {})
+            }
+        };
+        v1::RenewOutcome {
+            outcome: Some(outcome),
+        }
+    }
+}

@@ -1,0 +1,113 @@
+//! `Issuer.Withdraw`: removes a request from its queue. Never ends a grant.
+
+use std::time::Instant;
+
+use fencepost_core::grant::LeftHow;
+use fencepost_issuer::{Command, Outcome, Replica, WithdrawOutcome, Withdrawal};
+use fencepost_proto::{
+    failure::Failure,
+    v1::{self, ResponseHeader, withdraw_response::Outcome as Wire},
+};
+
+use crate::{
+    api::{
+        base::{CallError, Priority, validate},
+        methods::{Backend, Method, propose::outcome_mismatch},
+    },
+    clock,
+};
+
+use super::outcome::forgotten_request;
+
+#[derive(Debug)]
+pub(in crate::api) struct Withdraw;
+
+impl Method for Withdraw {
+    const PRIORITY: Priority = Priority::High;
+    type Request = v1::WithdrawRequest;
+    type Response = v1::WithdrawResponse;
+    type Validated = Withdrawal;
+
+    fn validate(request: &Self::Request) -> Result<Withdrawal, Failure> {
+        validate::withdraw(request)
+    }
+
+    async fn execute(
+        backend: &Backend,
+        leaving: &Withdrawal,
+        deadline: Instant,
+    ) -> Result<Self::Response, CallError> {
+        let (outcome, header) = match backend.idle_withdrawal(*leaving, deadline).await? {
+            Some(outcome) => (outcome, backend.node.current_header()),
+            None => {
+                let (outcome, applied) = backend.withdraw(*leaving, deadline).await?;
+                (outcome, backend.node.header(applied))
+            }
+        };
+        let left = |how: LeftHow| {
+            Wire::Left(v1::Left {
+                how: v1::LeftHow::from(how).into(),
+            })
+        };
+        let outcome = match outcome {
+            WithdrawOutcome::Left { how } => left(how),
+            WithdrawOutcome::Marked => left(LeftHow::Withdrawn),
+            WithdrawOutcome::Granted { token } => Wire::Granted(backend.existing_grant(token)),
+            WithdrawOutcome::Ended { token, how } => Wire::Ended(v1::Ended {
+                token: Some(token.into()),
+                how: v1::EndedHow::from(how).into(),
+            }),
+            WithdrawOutcome::Refused => Wire::Refused(v1::Refused {}),
+            WithdrawOutcome::Stale => Wire::Stale(v1::Stale {}),
+            WithdrawOutcome::Unknown => return Err(forgotten_request().into()),
+        };
+        Ok(v1::WithdrawResponse {
+            header: Some(header),
+            outcome: Some(outcome),
+        })
+    }
+
+    fn header(response: &mut Self::Response) -> &mut Option<ResponseHeader> {
+        &mut response.header
+    }
+}
+
+impl Backend {
+    /// Returns the outcome of a withdrawal that changes nothing, and so needs no log entry. It is current
+    /// as of the call.
+    async fn idle_withdrawal(
+        &self,
+        leaving: Withdrawal,
+        deadline: Instant,
+    ) -> Result<Option<WithdrawOutcome>, CallError> {
+        let look = |replica: &Replica| {
+            let machine = replica.machine();
+            machine.no_op_withdrawal(leaving, LeftHow::Withdrawn)
+        };
+        if self.node.read_applied(look).flatten().is_none() {
+            return Ok(None);
+        }
+        self.node.read_barrier(deadline).await?;
+        Ok(self.node.read_applied(look).flatten())
+    }
+
+    /// Returns the outcome and its log index.
+    async fn withdraw(
+        &self,
+        leaving: Withdrawal,
+        deadline: Instant,
+    ) -> Result<(WithdrawOutcome, u64), CallError> {
+        let command = Command::Withdraw(fencepost_issuer::Withdraw {
+            withdrawals: vec![leaving],
+            how: LeftHow::Withdrawn,
+            stamped_at_ms: clock::wall_ms(),
+        });
+        let committed = self.proposer.propose(&command, deadline).await?;
+        let outcome = match &committed.outcome {
+            Outcome::Withdraw(each) => each.first().copied(),
+            _ => None,
+        };
+        let outcome = outcome.ok_or_else(|| outcome_mismatch(&committed.outcome))?;
+        Ok((outcome, committed.at.index))
+    }
+}

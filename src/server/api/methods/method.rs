@@ -1,0 +1,107 @@
+//! What a method must say about itself, so that the other groups can serve it.
+
+use std::{
+    future::Future,
+    net::IpAddr,
+    time::{Duration, Instant},
+};
+
+use fencepost_proto::{failure::Failure, v1::ResponseHeader};
+use prost::Message;
+
+use super::Backend;
+use crate::{
+    api::{
+        admission::ControlledRequest,
+        base::{CallError, Priority},
+    },
+    waits::WaitHandle,
+};
+
+/// The names of a [`Method`]. Only the table in `services.rs` implements this, so a method that is missing there does
+/// not compile.
+#[diagnostic::on_unimplemented(
+    note = "add `{Self}` to the table in api/transport/grpc/services.rs"
+)]
+pub(in crate::api) trait Declared {
+    /// The name in the protocol, in metrics and in the audit log, such as `Acquire`.
+    const NAME: &'static str;
+    /// The gRPC path, such as `/fencepost.v1.Issuer/Acquire`.
+    const PATH: &'static str;
+}
+
+/// A method of the API, which the leader executes.
+pub(in crate::api) trait Method: Declared + Send + Sync + 'static {
+    /// How long a forwarded call may take before its outcome counts as unknown.
+    const FORWARD_TIMEOUT: Duration = Duration::from_secs(5);
+    const PRIORITY: Priority = Priority::Normal;
+    type Request: ControlledRequest + Message + Default + 'static;
+    type Response: Message + Default + 'static;
+    type Validated: Send + Sync;
+
+    /// Fills in fields that the caller left empty, so that all forwarded copies are the same.
+    fn fill_defaults(_backend: &Backend, _request: &mut Self::Request) {}
+
+    /// How long the request may wait in a queue.
+    fn max_wait(_request: &Self::Request) -> Duration {
+        Duration::ZERO
+    }
+
+    /// Checks the fields. The leader repeats this for a forwarded request.
+    fn validate(request: &Self::Request) -> Result<Self::Validated, Failure>;
+
+    /// Returns the response if this node can give it without the leader. No entry that is applied elsewhere
+    /// may be able to change it.
+    fn answer_locally(
+        _backend: &Backend,
+        _validated: &Self::Validated,
+        _deadline: Instant,
+    ) -> impl Future<Output = Result<Option<Self::Response>, Failure>> + Send {
+        std::future::ready(Ok(None))
+    }
+
+    /// Runs on a node that believes to be the leader. After [`CallError::NotLeader`], it must have had no effect.
+    fn execute(
+        backend: &Backend,
+        validated: &Self::Validated,
+        deadline: Instant,
+    ) -> impl Future<Output = Result<Self::Response, CallError>> + Send;
+
+    /// The priority of the call's turn, and as how many calls it counts there.
+    fn turn(_backend: &Backend, _validated: &Self::Validated) -> (Priority, usize) {
+        (Self::PRIORITY, 1)
+    }
+
+    /// Executes the call within the limits of `caller`, which is empty without access control.
+    fn execute_for(
+        backend: &Backend,
+        _caller: &str,
+        validated: &Self::Validated,
+        deadline: Instant,
+    ) -> impl Future<Output = Result<Self::Response, CallError>> + Send {
+        Self::execute(backend, validated, deadline)
+    }
+
+    /// Registers a wait before the leader is asked, so that its result in the log is not missed.
+    fn register_wait(
+        _backend: &Backend,
+        _validated: &Self::Validated,
+        _client: Option<IpAddr>,
+    ) -> Result<Option<WaitHandle>, Failure> {
+        Ok(None)
+    }
+
+    /// Completes the leader's response. If the request waits in a queue, this node takes the result from
+    /// its own log.
+    fn finish(
+        _backend: &Backend,
+        response: Self::Response,
+        _waiting: Option<WaitHandle>,
+        _deadline: Instant,
+    ) -> impl Future<Output = Result<Self::Response, Failure>> + Send {
+        std::future::ready(Ok(response))
+    }
+
+    /// A follower puts its own id into the header of a forwarded response.
+    fn header(response: &mut Self::Response) -> &mut Option<ResponseHeader>;
+}

@@ -1,0 +1,171 @@
+//! Does for the caller what a client library would do.
+
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use fencepost_core::limits::LEASE_MARGIN_PER_MILLE;
+use fencepost_proto::{
+    failure::{Effect, Failure, Reason},
+    v1::{self, acquire_response::Outcome as Acquired, renew_outcome::Outcome as Renewal},
+};
+use http::Response;
+use tonic::Status;
+
+use super::{count, fields::Input, response, wait_limit::WaitLimit};
+use crate::{
+    access::CallOrigin,
+    api::{
+        base::caller_left,
+        call::Arrival,
+        methods::{
+            Method,
+            guard::Admit,
+            issuer::{Acquire, Inspect, Release, Renew},
+        },
+        transport::Api,
+    },
+    clock,
+    limit::Limit,
+};
+
+pub(super) struct Call<'a> {
+    pub(super) api: &'a Api,
+    pub(super) waits: &'a WaitLimit,
+    pub(super) origin: CallOrigin,
+    pub(super) waiting_calls: Option<Limit>,
+    /// Not before the caller has sent the request.
+    pub(super) received_at: Instant,
+}
+
+type CallResult = Result<Response<Bytes>, Failure>;
+
+impl Call<'_> {
+    pub(super) async fn run(&self, input: Input) -> CallResult {
+        match input {
+            Input::Acquire(request) => self.acquire(request).await,
+            Input::Renew(grant) => self.renew(grant, response::unknown).await,
+            Input::Release(grant) => {
+                let mut request = v1::ReleaseRequest {
+                    resource: grant.resource,
+                    holder: grant.holder,
+                    token: grant.token,
+                };
+                let outcome = self.call::<Release>(&mut request).await?.outcome;
+                Ok(response::release(present(outcome)?))
+            }
+            Input::Admit(mut request) => {
+                let outcome = self.call::<Admit>(&mut request).await?.outcome;
+                Ok(response::admission(present(outcome)?))
+            }
+            Input::Inspect(mut request) => {
+                let found = self.call::<Inspect>(&mut request).await?;
+                Ok(response::inspection(&request.resource, &found))
+            }
+        }
+    }
+
+    async fn acquire(&self, mut request: v1::AcquireRequest) -> CallResult {
+        let permit = (request.wait_ms > 0).then(|| self.waits.try_acquire(self.origin.client));
+        let _permit = permit
+            .transpose()
+            .map_err(|failure| count(self.api, failure))?;
+        let response = self.call::<Acquire>(&mut request).await;
+        let granted = match present(response.map_err(advise_new_id)?.outcome)? {
+            Acquired::Granted(granted) => granted,
+            Acquired::Held(held) => return Ok(response::held(&held)),
+            Acquired::Ended(ended) => return Ok(response::ended(ended.how)),
+            Acquired::Left(left) => return Ok(response::left(left.how)),
+        };
+        let grant = v1::RenewItem {
+            resource: request.resource,
+            // The call has put the name of the caller before it.
+            holder: request.holder,
+            token: present(granted.token)?.value,
+            ttl_ms: 0,
+        };
+        let is_fresh = self.elapsed() < Duration::from_millis(granted.lease_ms / 3);
+        if is_fresh && !granted.after_wait && !granted.replayed {
+            return self.lease(&grant, granted.lease_ms);
+        }
+        if granted.after_wait && self.origin.has_input_ended() {
+            return Err(count(self.api, caller_left()));
+        }
+        // Only a renewal says how long this grant lasts. It also claims one from the queue, which would end after 2 s.
+        let forgotten = || response::ended(v1::EndedHow::Unspecified.into());
+        let claimed = self.renew(grant, forgotten).await;
+        claimed.map_err(|failure| Failure {
+            effect: Effect::Unknown,
+            message: format!(
+                "the lock was granted, but the renewal that confirms it has failed: {failure}"
+            ),
+            ..failure
+        })
+    }
+
+    async fn renew(&self, grant: v1::RenewItem, unknown: fn() -> Response<Bytes>) -> CallResult {
+        // The lease starts after this moment. Like the lease itself, the time before it has a margin for the caller's clock.
+        let before_ms = clock::whole_ms(self.elapsed());
+        let before_ms = before_ms * (1_000 - LEASE_MARGIN_PER_MILLE) / 1_000;
+        let mut request = v1::RenewRequest { items: vec![grant] };
+        let outcomes = self.call::<Renew>(&mut request).await?.outcomes;
+        match present(outcomes.first().and_then(|first| first.outcome))? {
+            Renewal::Renewed(renewed) => {
+                self.lease(&request.items[0], before_ms + renewed.lease_ms)
+            }
+            Renewal::Ended(ended) => Ok(response::ended(ended.how)),
+            Renewal::Unknown(_) => Ok(unknown()),
+        }
+    }
+
+    /// `valid_ms` counts from when the caller sent its request.
+    fn lease(&self, grant: &v1::RenewItem, valid_ms: u64) -> CallResult {
+        if self.elapsed() < Duration::from_millis(valid_ms) {
+            return Ok(response::lease(grant, self.api.node.issuer(), valid_ms));
+        }
+        let message = "the cluster took longer than the lease lasts, so it may have ended: retry, or use a longer ttl_ms";
+        Err(count(
+            self.api,
+            Failure::new(Reason::UnknownOutcome, message),
+        ))
+    }
+
+    fn elapsed(&self) -> Duration {
+        clock::now().saturating_duration_since(self.received_at)
+    }
+
+    /// Calls a method as gRPC does, with the default deadline.
+    async fn call<M: Method>(&self, request: &mut M::Request) -> Result<M::Response, Failure> {
+        let arrival = Arrival {
+            received_at: clock::now(),
+            timeout: None,
+            origin: &self.origin,
+            waiting_calls: self.waiting_calls.as_ref(),
+        };
+        let response = self.api.path.handle::<M>(request, arrival).await;
+        response.map_err(|status| failure(&status))
+    }
+}
+
+/// The cluster remembers a refusal at its limits, and would repeat it for the same request id.
+fn advise_new_id(mut failure: Failure) -> Failure {
+    if (failure.reason, failure.effect) == (Reason::Limit, Effect::None) {
+        failure
+            .message
+            .push_str("; if this persists, use a new request_id");
+    }
+    failure
+}
+
+fn failure(status: &Status) -> Failure {
+    let foreign = || Failure::new(Reason::UnknownOutcome, status.message());
+    let mut failure = Failure::from_status(status).unwrap_or_else(foreign);
+    // These callers do not count their attempts.
+    failure.message = failure.message.replace(", with a higher attempt", "");
+    failure
+}
+
+/// A leader of a later version may send an outcome that this node does not know.
+fn present<T>(field: Option<T>) -> Result<T, Failure> {
+    let message = "the response of the leader has no outcome that this node knows";
+    field.ok_or_else(|| Failure::new(Reason::UnknownOutcome, message))
+}
