@@ -36,8 +36,8 @@ use tokio_rustls::rustls::crypto::{CryptoProvider, ring};
 pub use client::ClientTls;
 pub use connect::HandshakeError;
 pub use files::{TlsError, TlsFiles};
-pub use node::NodeTls;
-pub use port::{Caller, Port, PortTls, ServerStream};
+pub use node::{NodeTls, Port};
+pub use port::{Caller, PortTls, ServerStream};
 
 fn provider() -> Arc<CryptoProvider> {
     Arc::new(ring::default_provider())

@@ -22,7 +22,6 @@ use crate::{
     expiry::{Expiry, ExpiryLog},
     files::{Credentials, OwnCertificate, Pipes, TlsError, TlsFiles},
     peers::PeerVerifier,
-    port::{Port, PortTls},
     provider,
     reloaded::Reloaded,
 };
@@ -35,6 +34,17 @@ pub struct NodeTls {
     /// The address that the node advertises to clients.
     client_address: Arc<OnceLock<String>>,
     pub(crate) check_interval: Duration,
+}
+
+/// The ports of a node differ in the certificates that they ask for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Port {
+    /// Clients may have a certificate.
+    Client,
+    /// Nodes must have a certificate with the cluster's peer name.
+    Peer,
+    /// Callers are not asked for a certificate.
+    Http,
 }
 
 /// Made from one version of the files.
@@ -133,12 +143,6 @@ impl NodeTls {
     pub fn expect_clients_at(&self, address: &str) {
         let address = self.client_address.get_or_init(|| address.to_owned());
         self.reloaded.get().warn_unless_valid_for(address);
-    }
-
-    /// TLS for connections to a port of this node.
-    #[must_use]
-    pub fn port(&self, port: Port) -> PortTls {
-        PortTls::new(self.clone(), port)
     }
 
     /// Creates a channel to the peer port at `endpoint`, an `http://` address without a connect timeout. It connects on

@@ -27,23 +27,12 @@ use tokio_util::sync::PollSemaphore;
 use crate::{
     causes,
     connect::HandshakeError,
-    node::NodeTls,
+    node::{NodeTls, Port},
     peers::{expiry, is_trusted, names_and_uris},
 };
 
 /// A connection after its handshake. It is boxed, because it takes a kilobyte.
 pub type ServerStream = Box<TlsStream<TcpStream>>;
-
-/// The ports of a node differ in the certificates that they ask for.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Port {
-    /// Clients may have a certificate.
-    Client,
-    /// Nodes must have a certificate with the cluster's peer name.
-    Peer,
-    /// Callers are not asked for a certificate.
-    Http,
-}
 
 /// TLS for connections to one port.
 #[derive(Clone)]
@@ -85,11 +74,16 @@ const JSON_REFUSAL: &[u8] =
     {\"reason\":\"INVALID_FIELD\",\"effect\":\"none\",\"field\":\"scheme\",\"limit\":\"must be https\",\
     \"message\":\"this port requires TLS: use https\"}\n";
 
-impl PortTls {
-    pub(crate) fn new(node: NodeTls, port: Port) -> Self {
-        Self { node, port }
+impl NodeTls {
+    /// TLS for connections to a port of this node.
+    #[must_use]
+    pub fn port(&self, port: Port) -> PortTls {
+        let node = self.clone();
+        PortTls { node, port }
     }
+}
 
+impl PortTls {
     /// The port.
     #[must_use]
     pub fn port(&self) -> Port {
