@@ -170,14 +170,24 @@ pub(super) fn drop_cached_pages(path: &Path) -> Result<(), OpenError> {
     // Only clean pages are dropped, and a killed process leaves dirty ones.
     file.sync_data()
         .map_err(|e| OpenError::io("sync", path, e))?;
-    #[cfg(target_os = "linux")]
-    if let Err(error) = rustix::fs::fadvise(&file, 0, None, rustix::fs::Advice::DontNeed) {
+    if let Err(error) = drop_clean_pages(&file) {
         tracing::warn!(
             path = %path.display(),
             %error,
             "cannot drop a file from the page cache: after a disk error, reboot before you start this node"
         );
     }
+    Ok(())
+}
+
+/// Removes the pages of a file that are on the disk from the page cache.
+#[cfg(target_os = "linux")]
+pub(super) fn drop_clean_pages(file: &File) -> io::Result<()> {
+    rustix::fs::fadvise(file, 0, None, rustix::fs::Advice::DontNeed).map_err(io::Error::from)
+}
+
+#[cfg(not(target_os = "linux"))]
+pub(super) fn drop_clean_pages(_file: &File) -> io::Result<()> {
     Ok(())
 }
 

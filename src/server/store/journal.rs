@@ -123,8 +123,7 @@ impl Journal {
         journal.replay(trees)?;
         // After a large read or write, Linux caches the file in large pages, and each write and sync then visits all blocks
         // of such a page. If this fails, they only take longer.
-        #[cfg(target_os = "linux")]
-        let _ = rustix::fs::fadvise(&journal.file, 0, None, rustix::fs::Advice::DontNeed);
+        let _ = files::drop_clean_pages(&journal.file);
         Ok(journal)
     }
 

@@ -239,6 +239,24 @@ impl MemberChanges {
         Ok(())
     }
 
+    /// Applies `edit` to the record of each member, and commits the result in one entry if it differs. Returns whether it did.
+    pub(super) async fn edit_records(
+        &self,
+        edit: impl Fn(&LeaderView, u64, &mut NodeRecord),
+        deadline: Instant,
+    ) -> Result<bool, ChangeError> {
+        let plan = |view: &LeaderView| {
+            let mut members = view.members.clone();
+            for (id, record) in &mut members.nodes {
+                edit(view, *id, record);
+            }
+            Ok((members.nodes != view.members.nodes).then_some(members))
+        };
+        // A change first waits for the members to answer, and usually there is nothing to change.
+        Ok(plan(&self.live.recent_view()?)?.is_some()
+            && self.change_members(plan, deadline).await?)
+    }
+
     /// Makes one membership change. `plan` returns the new members, or `None` if there is nothing to change.
     /// Returns whether there was a change.
     ///

@@ -20,7 +20,7 @@ use super::{
     address_change::{check_is_free, expect_member, still_answers},
 };
 use crate::raft::{
-    ChangeError, adapter::latest_members, identity::PendingMove, liveness::LeaderView,
+    ChangeError, NodeRecord, adapter::latest_members, identity::PendingMove, liveness::LeaderView,
 };
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
@@ -73,20 +73,13 @@ impl MemberChanges {
         &self,
         deadline: Instant,
     ) -> Result<(), ChangeError> {
-        let with_new_addresses = |view: &LeaderView| {
-            let mut members = view.members.clone();
-            for (id, record) in &mut members.nodes {
-                let confirmed = self.addresses.confirmed_address(*id);
-                if let Some(address) = confirmed.filter(|_| view.alive.contains(id)) {
-                    record.peer_address = address;
-                }
+        let edit = |view: &LeaderView, id, record: &mut NodeRecord| {
+            let confirmed = self.addresses.confirmed_address(id);
+            if let Some(address) = confirmed.filter(|_| view.alive.contains(&id)) {
+                record.peer_address = address;
             }
-            (members.nodes != view.members.nodes).then_some(members)
         };
-        let plan = |view: &LeaderView| Ok(with_new_addresses(view));
-        if with_new_addresses(&self.live.recent_view()?).is_some()
-            && self.change_members(plan, deadline).await?
-        {
+        if self.edit_records(edit, deadline).await? {
             tracing::info!("recorded the confirmed peer address of a member");
         }
         Ok(())

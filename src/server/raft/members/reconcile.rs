@@ -7,7 +7,7 @@ use std::{
 };
 
 use super::{MemberChanges, replacement::Progress};
-use crate::raft::{ChangeError, Leadership, liveness::LeaderView, network::Answers};
+use crate::raft::{ChangeError, Leadership, NodeRecord, liveness::LeaderView, network::Answers};
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -52,27 +52,19 @@ impl MemberChanges {
         deadline: Instant,
     ) -> Result<(), ChangeError> {
         let local = &self.local;
-        let with_new_addresses = |view: &LeaderView| {
-            let mut members = view.members.clone();
-            for (id, record) in &mut members.nodes {
-                let advertised = if *id == local.node_id() {
-                    Some(&local.config().client_address)
-                } else {
-                    let peer = answers.get(&record.peer_address);
-                    let member = peer.filter(|peer| peer.is_member(*id, record));
-                    member.map(|member| &member.client_address)
-                };
-                if let Some(address) = advertised.filter(|address| !address.is_empty()) {
-                    record.client_address.clone_from(address);
-                }
+        let edit = |_: &LeaderView, id, record: &mut NodeRecord| {
+            let advertised = if id == local.node_id() {
+                Some(&local.config().client_address)
+            } else {
+                let peer = answers.get(&record.peer_address);
+                let member = peer.filter(|peer| peer.is_member(id, record));
+                member.map(|member| &member.client_address)
+            };
+            if let Some(address) = advertised.filter(|address| !address.is_empty()) {
+                record.client_address.clone_from(address);
             }
-            (members.nodes != view.members.nodes).then_some(members)
         };
-        if with_new_addresses(&self.live.recent_view()?).is_some()
-            && self
-                .change_members(|view| Ok(with_new_addresses(view)), deadline)
-                .await?
-        {
+        if self.edit_records(edit, deadline).await? {
             tracing::info!("recorded the new client address of a member");
         }
         Ok(())
