@@ -44,6 +44,7 @@ mod sample_configs;
 mod scheduled_jobs;
 mod secured_cluster;
 mod shortest_ttl;
+mod single_calls;
 mod slewed_clock;
 mod stalled_nodes;
 mod terminal;

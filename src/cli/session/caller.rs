@@ -72,8 +72,8 @@ pub(crate) struct Caller {
 impl Caller {
     /// Creates a client with `connections` connections to a node.
     pub(crate) fn open(options: &Options, connections: usize) -> Result<Self, Failure> {
-        // Only the environment has `FENCEPOST_SINGLE_CALLS`. The options below include the other variables.
-        let mut settings = fencepost::Options::from_env()
+        let mut settings = fencepost::Options::default()
+            .single_calls(options.single_calls)
             .timeout(options.timeout)
             .connections(connections);
         if let Some(cluster) = options.cluster_id {
@@ -94,9 +94,6 @@ impl Caller {
         }
         let client = Client::connect(&options.endpoints, settings).map_err(|error| {
             let option = match &error {
-                SettingsError::Tls(message) if message.starts_with("FENCEPOST_") => {
-                    return Failure::new(USAGE, error);
-                }
                 SettingsError::Tls(_) => "--ca, --cert, --key and --access-token-file",
                 _ => "--endpoints",
             };

@@ -63,6 +63,16 @@ pub(crate) struct Options {
     )]
     pub(crate) access_token_file: Option<PathBuf>,
 
+    /// Make a gRPC call for each request instead of using a stream, for proxies that must see each call
+    #[arg(
+        long,
+        id = "single-calls",
+        global = true,
+        env = "FENCEPOST_SINGLE_CALLS"
+    )]
+    #[arg(value_parser = parse_single_calls)]
+    pub(crate) single_calls: bool,
+
     /// Output format
     #[arg(
         long,
@@ -72,6 +82,15 @@ pub(crate) struct Options {
         default_value = "human"
     )]
     pub(crate) output: OutputFormat,
+}
+
+/// Only the variable can have a value. The client libraries accept the same ones.
+fn parse_single_calls(text: &str) -> Result<bool, &'static str> {
+    match text.trim().to_ascii_lowercase().as_str() {
+        "true" | "1" => Ok(true),
+        "false" | "0" | "" => Ok(false),
+        _ => Err("set FENCEPOST_SINGLE_CALLS to true, 1, false or 0"),
+    }
 }
 
 /// Shadows the connection options in a command that needs no cluster. They disappear from its help, and using
@@ -85,6 +104,7 @@ pub(crate) fn hide(mut command: clap::Command) -> clap::Command {
         "cert",
         "key",
         "access-token-file",
+        "single-calls",
         "output",
     ] {
         if command.get_arguments().any(|arg| arg.get_id() == name) {
@@ -99,10 +119,17 @@ pub(crate) fn hide(mut command: clap::Command) -> clap::Command {
             "key" if is_taken => "connection-key",
             name => name,
         };
-        let arg = clap::Arg::new(name)
+        let mut arg = clap::Arg::new(name)
             .long(long)
             .hide(true)
             .value_parser(refuse_option);
+        if name == "single-calls" {
+            // The parser must also see a flag that has no value.
+            arg = arg
+                .num_args(0..=1)
+                .require_equals(true)
+                .default_missing_value("true");
+        }
         command = command.arg(arg);
     }
     command
