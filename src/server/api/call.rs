@@ -5,7 +5,7 @@
 //! 1. It counts the call against the capacity of the node or, if the call may wait in a queue, of its connection.
 //! 2. It checks the caller's rights, and puts the caller's name before holder names.
 //! 3. It fills in defaults and validates the request. From here on, each copy of the request is the same.
-//! 4. It answers from this node's state, if the method can.
+//! 4. It answers without the leader, if the method can.
 //! 5. It registers a wait, and has the leader execute the call.
 //! 6. If the leader has queued the request, it waits for the result in this node's own log.
 //!

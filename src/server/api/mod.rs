@@ -33,12 +33,13 @@
 //!
 //! - Only the caller repeats a call that may have taken effect.
 //! - A call can be cancelled at every `await`. What must outlast it, such as a proposal that counts for a quota, has a task.
-//! - Load must not cost a lease. Renewals and releases have separate capacity and turns.
-//! - A stream may stay open for ever, so it holds nothing that the node must release to stop.
+//! - Load must not cost a lease. Renewals and releases share no capacity and no turns with other calls.
+//! - No caller can keep a node from stopping. A watch holds nothing that the node must release, and a pipeline ends soon.
 //!
 //! # What is missing
 //!
-//! - Only the node that receives a call checks its rights. The leader trusts it, so all nodes need the same access file.
+//! - Only the node that receives a call checks its rights. The leader trusts it, so a right has ended only when the access
+//!   file of every node lacks it.
 //! - Turns and capacity are local to a node. There is no rate limit for a caller across the cluster.
 //! - JSON offers five calls, and no watches.
 

@@ -1,7 +1,7 @@
 //! Decides whether a call may run, and when.
 //!
 //! Teams share a cluster, and a holder whose renewal comes late loses its lock. So no caller may use what another one needs.
-//! Four checks see to that, each at the earliest place that knows enough:
+//! Four checks ensure this, each at the earliest place that knows enough:
 //!
 //! | check | question | where | otherwise |
 //! |---|---|---|---|
@@ -10,8 +10,8 @@
 //! | [`turns`] | Does this caller leave enough to the others? | before the call is forwarded, and before it is executed | it waits |
 //! | [`quotas`] | Does this caller stay within its limits in the access file? | the leader, before a proposal | refused |
 //!
-//! None of these decisions is in the log. So nodes may have different settings and access files, and a refusal says nothing
-//! about another copy of the same request.
+//! None of these decisions is in the log. So replicas stay equal while their settings or access files differ, and a refusal
+//! says nothing about another copy of the same request.
 
 mod capacity;
 mod quotas;

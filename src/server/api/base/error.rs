@@ -37,7 +37,7 @@ impl CallError {
     }
 }
 
-/// Counts a failure and converts it to a status. Each failure is counted once, by the node that its caller has called.
+/// Counts a failure and converts it to a status.
 pub(in crate::api) fn failure_status(metrics: &Metrics, failure: Failure) -> Status {
     metrics.failures(failure.reason.name()).inc();
     failure.into_status()

@@ -1,7 +1,7 @@
 //! What every step of a call uses: errors, deadlines, priorities, the checks of fields, and a view of this node.
 //!
 //! Nothing here knows a method or a transport. [`validate`] turns the fields of a request into types that are valid by
-//! construction, so later groups never check a name or a TTL again. [`NodeView`] is their only way to the replicated state.
+//! construction, and the methods work only with these. [`NodeView`] is their only way to the replicated state.
 
 pub(super) mod deadline;
 mod error;

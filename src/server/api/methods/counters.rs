@@ -2,15 +2,15 @@
 
 use crate::telemetry::{Counter, Metrics};
 
-pub(super) struct OutcomeMetrics {
+pub(super) struct MethodCounters {
     pub(super) held_refusals: Counter,
     pub(super) ended_refusals: Counter,
     pub(super) renewals: OutcomeCounters,
     pub(super) releases: OutcomeCounters,
-    pub(super) admissions: AdmissionCounters,
+    pub(super) admissions: AdmitCounters,
 }
 
-pub(super) struct AdmissionCounters {
+pub(super) struct AdmitCounters {
     pub(super) admitted: Counter,
     pub(super) stale: Counter,
     pub(super) foreign: Counter,
@@ -23,7 +23,7 @@ pub(super) struct OutcomeCounters {
     pub(super) unknown: Counter,
 }
 
-impl OutcomeMetrics {
+impl MethodCounters {
     pub(super) fn new(metrics: &Metrics) -> Self {
         let outcome_counters =
             |succeeded, count: &dyn Fn(&'static str) -> Counter| OutcomeCounters {
@@ -31,12 +31,12 @@ impl OutcomeMetrics {
                 ended: count("ended"),
                 unknown: count("unknown"),
             };
-        OutcomeMetrics {
+        MethodCounters {
             held_refusals: metrics.refusals("held"),
             ended_refusals: metrics.refusals("ended"),
             renewals: outcome_counters("renewed", &|outcome| metrics.renewals(outcome)),
             releases: outcome_counters("released", &|outcome| metrics.releases(outcome)),
-            admissions: AdmissionCounters {
+            admissions: AdmitCounters {
                 admitted: metrics.admissions("admitted"),
                 stale: metrics.admissions("stale"),
                 foreign: metrics.admissions("foreign"),

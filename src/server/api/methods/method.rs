@@ -50,8 +50,8 @@ pub(in crate::api) trait Method: Declared + Send + Sync + 'static {
     /// Checks the fields. The leader repeats this for a forwarded request.
     fn validate(request: &Self::Request) -> Result<Self::Validated, Failure>;
 
-    /// Returns the response if this node can give it without the leader. No entry that is applied elsewhere
-    /// may be able to change it.
+    /// Returns the response if this node can give it without the leader: because no entry that is applied elsewhere can
+    /// change it, or because the request concerns only this node.
     fn answer_locally(
         _backend: &Backend,
         _validated: &Self::Validated,
@@ -60,7 +60,7 @@ pub(in crate::api) trait Method: Declared + Send + Sync + 'static {
         std::future::ready(Ok(None))
     }
 
-    /// Runs on a node that believes to be the leader. After [`CallError::NotLeader`], it must have had no effect.
+    /// Runs on a node that believes that it leads. After [`CallError::NotLeader`], it must have had no effect.
     fn execute(
         backend: &Backend,
         validated: &Self::Validated,

@@ -10,10 +10,11 @@
 //! | [`cluster`] | operators |
 //! | [`locks`], [`list_callers`] | people and dashboards |
 //!
-//! A node that believes to be the leader may be deposed, and its state may be stale. So a response has one of three sources:
+//! A node that believes that it leads may be deposed, and its state may be stale. So a response about a lock or a mark has
+//! one of three sources:
 //!
-//! 1. The outcome of a committed command ([`propose`], and [`renewals`] for batches). Every change takes this way.
-//! 2. The state after a read barrier. Reads take this way, and so do requests that would change nothing.
+//! 1. The outcome of a committed command ([`propose`], and [`renewals`] for batches). Every change needs one.
+//! 2. The state after a read barrier. Reads use it, and so do requests that would change nothing.
 //! 3. The state of any node, if no later entry can change the response: a stale token stays stale.
 
 pub(super) mod cluster;
@@ -34,7 +35,7 @@ use bytes::Bytes;
 
 use super::{admission::Admission, base::NodeView};
 use crate::{history::History, port::ConnectionLimit, store::SharedStore, waits::Waits};
-use counters::OutcomeMetrics;
+use counters::MethodCounters;
 use guard::TokenAheadAlarm;
 use propose::Proposer;
 use renewals::RenewalBatcher;
@@ -51,7 +52,7 @@ pub(super) struct Backend {
     proposer: Proposer,
     renewals: RenewalBatcher,
     request_ids: RequestIdGenerator,
-    counters: OutcomeMetrics,
+    counters: MethodCounters,
     ahead_alarm: TokenAheadAlarm,
     /// For `Status`, like `started`.
     connection_limit: ConnectionLimit,
@@ -74,7 +75,7 @@ impl Backend {
         Backend {
             renewals: RenewalBatcher::start(proposer.clone()),
             request_ids: RequestIdGenerator::new(instance, store.boots()),
-            counters: OutcomeMetrics::new(node.metrics()),
+            counters: MethodCounters::new(node.metrics()),
             ahead_alarm: TokenAheadAlarm::new(node.metrics()),
             node,
             admission,

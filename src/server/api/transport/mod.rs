@@ -6,8 +6,9 @@
 //! | [`pipeline`] | the client libraries | many calls on one gRPC stream, with limits for the stream |
 //! | [`json`] | programs without a library | the rules of a client, such as the renewal that claims a grant |
 //!
-//! Each decodes a request, describes its [`Arrival`](super::call::Arrival), and calls [`CallPath::handle`]. None decides
-//! anything about a lock, so a rule cannot be missing from one of them. [`serve`](mod@serve) puts all three on the client port.
+//! Each decodes a request, describes its [`Arrival`](super::call::Arrival), and calls [`CallPath::handle`]. So no check can be
+//! missing from one of them. Only `Status`, `WhoAmI` and the start of a gRPC stream call single steps of the path.
+//! [`serve`](mod@serve) puts all three ways on the client port.
 //!
 //! [`forwarded`] receives calls from other nodes on the peer port. These have taken the first steps at their own node.
 

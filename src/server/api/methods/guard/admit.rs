@@ -38,7 +38,7 @@ impl Method for Admit {
         validated: &ValidatedAdmit,
         _deadline: Instant,
     ) -> Result<Option<Self::Response>, Failure> {
-        backend.final_admission(validated)
+        backend.final_admit_response(validated)
     }
 
     async fn execute(
@@ -46,7 +46,7 @@ impl Method for Admit {
         validated: &ValidatedAdmit,
         deadline: Instant,
     ) -> Result<Self::Response, CallError> {
-        if let Some(known) = backend.final_admission(validated)? {
+        if let Some(known) = backend.final_admit_response(validated)? {
             return Ok(known);
         }
         // Another leader may have been elected and have raised the mark. It may also have issued the token
@@ -93,7 +93,7 @@ fn response(header: ResponseHeader, outcome: Wire) -> v1::AdmitResponse {
 
 impl Backend {
     /// Answers if no later entry can change the result.
-    fn final_admission(
+    fn final_admit_response(
         &self,
         validated: &ValidatedAdmit,
     ) -> Result<Option<v1::AdmitResponse>, Failure> {

@@ -33,7 +33,7 @@ impl Method for Report {
         sequencer: &Sequencer,
         _deadline: Instant,
     ) -> Result<Option<Self::Response>, Failure> {
-        Ok(backend.final_report(sequencer))
+        Ok(backend.final_report_response(sequencer))
     }
 
     async fn execute(
@@ -41,7 +41,7 @@ impl Method for Report {
         sequencer: &Sequencer,
         deadline: Instant,
     ) -> Result<Self::Response, CallError> {
-        if let Some(known) = backend.final_report(sequencer) {
+        if let Some(known) = backend.final_report_response(sequencer) {
             return Ok(known);
         }
         // A node that is behind, or a deposed leader, must not raise an alarm.
@@ -78,7 +78,7 @@ struct TokenStatus {
 
 impl Backend {
     /// Tokens only increase: one that is accounted for here stays so on every node.
-    fn final_report(&self, sequencer: &Sequencer) -> Option<v1::ReportResponse> {
+    fn final_report_response(&self, sequencer: &Sequencer) -> Option<v1::ReportResponse> {
         if let Some(foreign) = validate::foreign(&sequencer.issuer, self.node.issuer()) {
             let header = self.node.current_header();
             return Some(response(header, Wire::Foreign(foreign)));

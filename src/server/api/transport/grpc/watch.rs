@@ -74,7 +74,7 @@ impl Api {
             .path
             .authorize(arrival.origin, CurrentIndex::NAME, request)?;
         let current_index = async {
-            // The node asks for itself, so the question does not count for the client's address.
+            // This step is the node's call, so it takes no turn of the client's address.
             let origin = &CallOrigin::default();
             let context = Arrival { origin, ..arrival }.context(caller.as_deref(), Duration::ZERO);
             let mark = self
