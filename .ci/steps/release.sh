@@ -10,6 +10,11 @@ step_publish() {
     .ci/publish
 }
 
+step_home() {
+    from_conda "$helm" helm
+    .ci/home
+}
+
 step_release() {
     from_apt dnsmasq dnsmasq-base
     from_apt qemu-aarch64 qemu-user
