@@ -113,6 +113,18 @@ fn the_printed_commands_work() {
 }
 
 #[test]
+fn an_installed_program_is_called_by_its_name() {
+    let mut command = fencepost(&["dev", "--ephemeral", "--port", &port(8).to_string()]);
+    command.env("PATH", Path::new(binary::path()).parent().unwrap());
+    let mut dev = Running::start(&mut command);
+    dev.wait_for(READY);
+    let printed = dev.printed();
+    assert!(printed.contains("  fencepost acquire "), "{printed}");
+    dev.signal(Signal::INT);
+    assert!(dev.end().success(), "{}", dev.printed());
+}
+
+#[test]
 fn a_secured_cluster_knows_its_callers() {
     let (directory, port) = (scratch::in_memory(), port(5));
     let mut dev = dev(directory.path(), &["--tls", "--port", &port.to_string()]);

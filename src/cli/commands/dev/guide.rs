@@ -10,7 +10,7 @@ use crate::text::shell::quote;
 /// How to call this program from the user's shell: by its name if the shell finds it, otherwise by its path,
 /// for example after `cargo run`.
 pub(super) fn program() -> String {
-    let name = env!("CARGO_PKG_NAME");
+    let name = env!("CARGO_BIN_NAME");
     let Ok(current) = env::current_exe() else {
         return name.to_owned();
     };
