@@ -11,6 +11,7 @@ _END = "<!-- to here -->\n"
 def rewrite(files: Files, home: Home) -> None:
     _program(files, home)
     _libraries(files, home)
+    _image_and_chart(files, home)
     _remove(files, "README.md", " No packages, images or libraries are published: you build them.")
     _remove(files, "docs/reference/compatibility.md", "; no packages are published")
 
@@ -68,6 +69,33 @@ def _libraries(files: Files, home: Home) -> None:
         r"It is not published\. .*?\.tgz pg\n\n",
         f"{command}\nTo test it, run `npm ci && npm test` in this directory. It needs no cluster and no database.\n",
     )
+
+
+def _image_and_chart(files: Files, home: Home) -> None:
+    _set_block(
+        files,
+        "docs/containers.md",
+        r"No registry has the image\. Build it in the root of the repository:\n\n",
+        f"""\
+    docker pull {home.image}:VERSION
+    docker tag {home.image}:VERSION fencepost
+
+Or build it in the root of the repository:
+""",
+    )
+    _remove(files, "deploy/compose.yaml", " No registry has it.")
+    # deploy/publish puts the chart beside the image.
+    chart = f"oci://{home.image.rpartition('/')[0]}/charts/fencepost"
+    _set_block(
+        files,
+        "docs/kubernetes.md",
+        r"\[Build the image\]\S+ and push it to your registry\. ",
+        f"""\
+The commands below run in a clone. Without one, replace `deploy/helm` in each, as in
+`helm install fencepost {chart} --version VERSION`. The chart's default image is that of its version.
+""",
+    )
+    files.replace_all(["docs/kubernetes.md"], r"(?<=\*\*Without Helm\*\*, set )the image and ", "")
 
 
 def _set_block(files: Files, path: str, original: str, text: str) -> None:
