@@ -5,6 +5,7 @@ name: Release
 on:
   push:
     tags: ["v[0-9]*"]
+  workflow_dispatch: # only checks and builds
 
 permissions: {}
 
@@ -25,7 +26,8 @@ jobs:
         with:
           fetch-depth: 0 # with all tags
           persist-credentials: false
-      - run: deploy/check-tags "$GITHUB_REF_NAME"
+      - if: github.event_name == 'push'
+        run: deploy/check-tags "$GITHUB_REF_NAME"
       - uses: ./.github/actions/prepare
       - run: deploy/release
       - uses: actions/upload-artifact@bbbca2ddaa5d8feaa63e36b76fdaad77386f024f # v7.0.0
@@ -35,7 +37,9 @@ jobs:
           include-hidden-files: true
           if-no-files-found: error
 
+  # All later jobs need this one, so its condition applies to them.
   provenance:
+    if: github.event_name == 'push'
     needs: [check, build]
     runs-on: ubuntu-24.04
     timeout-minutes: 15
@@ -51,15 +55,17 @@ jobs:
         with:
           subject-checksums: target/dist/SHA256SUMS
 
-  # The three secrets exist only for the first release. Without them, the job uses trusted publishing.
-  crates-pypi-npm:
+  # Finds conflicts, wrong tags and a wrong login for the image before the first upload. Only an upload checks a token of crates.io,
+  # and the rights on PyPI and npm. Maven's secrets stay in its job, which checks them before it uploads.
+  dry-run:
     needs: provenance
     runs-on: ubuntu-24.04
-    timeout-minutes: 150 # crates.io limits the rate of new crates
+    timeout-minutes: 15
     environment: release
     permissions:
       contents: read
       id-token: write
+      packages: read
     env:
       HAS_CRATES_TOKEN: ${{ secrets.CARGO_REGISTRY_TOKEN != '' }}
     steps:
@@ -78,17 +84,16 @@ jobs:
       - id: crates
         if: env.HAS_CRATES_TOKEN != 'true'
         uses: rust-lang/crates-io-auth-action@c6f97d42243bad5fab37ca0427f495c86d5b1a18 # v1.0.5
-      - run: |
-          # A missing secret arrives as an empty token.
-          [[ -n "$UV_PUBLISH_TOKEN" ]] || unset UV_PUBLISH_TOKEN
-          deploy/publish crates pypi npm
+      - run: deploy/publish --dry-run crates pypi npm image chart github
         env:
           CARGO_REGISTRY_TOKEN: ${{ secrets.CARGO_REGISTRY_TOKEN || steps.crates.outputs.token }}
-          NPM_TOKEN: ${{ secrets.NPM_TOKEN }}
-          UV_PUBLISH_TOKEN: ${{ secrets.UV_PUBLISH_TOKEN }}
+          GH_TOKEN: ${{ github.token }}
+          OCI_USERNAME: ${{ secrets.OCI_USERNAME || github.actor }}
+          OCI_PASSWORD: ${{ secrets.OCI_PASSWORD || github.token }}
 
+  # First, because Maven Central validates most strictly, and nothing depends on it.
   maven:
-    needs: crates-pypi-npm
+    needs: dry-run
     runs-on: ubuntu-24.04
     timeout-minutes: 90
     environment: release
@@ -109,8 +114,62 @@ jobs:
           MAVEN_GPG_KEY: ${{ secrets.MAVEN_GPG_KEY }}
           MAVEN_GPG_PASSPHRASE: ${{ secrets.MAVEN_GPG_PASSPHRASE }}
 
+  # The two secrets exist only for the first release. Without them, the job uses trusted publishing.
+  crates-pypi:
+    needs: maven
+    runs-on: ubuntu-24.04
+    timeout-minutes: 150 # crates.io limits the rate of new crates
+    environment: release
+    permissions:
+      contents: read
+      id-token: write
+    env:
+      HAS_CRATES_TOKEN: ${{ secrets.CARGO_REGISTRY_TOKEN != '' }}
+    steps:
+      - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
+        with:
+          persist-credentials: false
+      - uses: actions/download-artifact@3e5f45b2cfb9172054b4087a40e8e0b5a5461e7c # v8.0.1
+        with:
+          name: release
+          path: target/dist
+      - run: pipx install uv==0.13.15
+      - id: crates
+        if: env.HAS_CRATES_TOKEN != 'true'
+        uses: rust-lang/crates-io-auth-action@c6f97d42243bad5fab37ca0427f495c86d5b1a18 # v1.0.5
+      - run: |
+          # A missing secret arrives as an empty token.
+          [[ -n "$UV_PUBLISH_TOKEN" ]] || unset UV_PUBLISH_TOKEN
+          deploy/publish crates pypi
+        env:
+          CARGO_REGISTRY_TOKEN: ${{ secrets.CARGO_REGISTRY_TOKEN || steps.crates.outputs.token }}
+          UV_PUBLISH_TOKEN: ${{ secrets.UV_PUBLISH_TOKEN }}
+
+  # It fails in the first release, because trusted publishing cannot create a package: see docs/releasing.md.
+  npm:
+    needs: maven
+    runs-on: ubuntu-24.04
+    timeout-minutes: 15
+    environment: release
+    permissions:
+      contents: read
+      id-token: write
+    steps:
+      - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
+        with:
+          persist-credentials: false
+      - uses: actions/download-artifact@3e5f45b2cfb9172054b4087a40e8e0b5a5461e7c # v8.0.1
+        with:
+          name: release
+          path: target/dist
+      - uses: actions/setup-node@820762786026740c76f36085b0efc47a31fe5020 # v7.0.0
+        with:
+          node-version: "24" # its npm can use trusted publishing
+          package-manager-cache: false
+      - run: deploy/publish npm
+
   image-chart:
-    needs: crates-pypi-npm
+    needs: crates-pypi
     runs-on: ubuntu-24.04
     timeout-minutes: 30
     permissions:
@@ -131,7 +190,7 @@ jobs:
           OCI_PASSWORD: ${{ secrets.OCI_PASSWORD || github.token }}
 
   github:
-    needs: [maven, image-chart]
+    needs: [npm, image-chart]
     runs-on: ubuntu-24.04
     timeout-minutes: 30
     permissions:
