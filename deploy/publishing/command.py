@@ -14,12 +14,13 @@ from .pypi import PyPI
 from .release import PublishError, Release
 from .target import Target, Upload, is_loopback
 
-# The chart needs the image. The release on GitHub announces the others, so it is last.
+# Maven Central validates most strictly, so it is first. The chart needs the image. The release on
+# GitHub announces the others, so it is last.
 TARGETS: dict[str, type[Target]] = {
+    "maven": Maven,
     "crates": Crates,
     "pypi": PyPI,
     "npm": Npm,
-    "maven": Maven,
     "image": Image,
     "chart": Chart,
     "github": GitHub,
@@ -36,13 +37,13 @@ same files.
 
 EPILOG = """\
 targets, in the order of upload, and what they need:
+  maven   gpg, and MAVEN_CENTRAL_USERNAME and MAVEN_CENTRAL_PASSWORD: a user token of the
+          Central Portal. It signs with gpg's default key, or with the armored secret key in
+          MAVEN_GPG_KEY. MAVEN_GPG_PASSPHRASE unlocks the key.
   crates  CARGO_REGISTRY_TOKEN. crates.io takes 5 new crates at once, and then one in 10
           minutes. The command waits for that.
   pypi    uv, and UV_PUBLISH_TOKEN or trusted publishing.
   npm     npm, and NPM_TOKEN, `npm login` or trusted publishing (npm 11.5.1 or newer).
-  maven   gpg, and MAVEN_CENTRAL_USERNAME and MAVEN_CENTRAL_PASSWORD: a user token of the
-          Central Portal. It signs with gpg's default key, or with the armored secret key in
-          MAVEN_GPG_KEY. MAVEN_GPG_PASSPHRASE unlocks the key.
   image   skopeo, OCI_USERNAME and OCI_PASSWORD.
   chart   the same, and helm.
   github  GH_TOKEN, with the right to write contents. The tags vVERSION and
@@ -52,12 +53,12 @@ Trusted publishing needs a job of GitHub Actions with `id-token: write`. npm the
 the provenance. For crates.io, rust-lang/crates-io-auth-action provides the token.
 
 other destinations, and their defaults (set all variables of a target, or none):
+  maven   FENCEPOST_MAVEN_PORTAL      https://central.sonatype.com
+          FENCEPOST_MAVEN_REPOSITORY  https://repo.maven.apache.org/maven2
   crates  FENCEPOST_CRATES_INDEX      https://index.crates.io
   pypi    FENCEPOST_PYPI_UPLOAD       https://upload.pypi.org/legacy/
           FENCEPOST_PYPI_INDEX        https://pypi.org/simple
   npm     FENCEPOST_NPM_REGISTRY      https://registry.npmjs.org
-  maven   FENCEPOST_MAVEN_PORTAL      https://central.sonatype.com
-          FENCEPOST_MAVEN_REPOSITORY  https://repo.maven.apache.org/maven2
   image   FENCEPOST_IMAGE_REPOSITORY  the chart's image without its tag: HOST/OWNER/NAME
   chart   FENCEPOST_CHART_REPOSITORY  HOST/OWNER/charts, beside the image
   github  FENCEPOST_GITHUB_API        https://api.github.com/repos/OWNER/REPOSITORY

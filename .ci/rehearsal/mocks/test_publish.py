@@ -18,7 +18,7 @@ from server import Server
 
 PUBLISH = Path(__file__).parents[3] / "deploy/publish"
 HOME = "https://example.invalid/locks"
-MOCKED = ("crates", "maven", "github")
+MOCKED = ("maven", "crates", "github")
 # Each depends on the next, so the order of upload is the reverse of the alphabet.
 CRATES = [f"lock-{letter}" for letter in "abcdef"]
 
@@ -133,7 +133,7 @@ def test_uploads_follow_the_dependencies_and_happen_once(setup: Setup) -> None:
     assert "for the registry's rate limit" in setup.publish(*reversed(MOCKED))
     assert list(setup.server.crates.files) == CRATES[::-1]
     registries = [request.split("/")[1] for request in setup.writes()]
-    assert list(dict.fromkeys(registries)) == ["crates", "central", "github"]
+    assert list(dict.fromkeys(registries)) == ["central", "crates", "github"]
     assert setup.writes()[-1] == "PATCH /github/releases/1"
     setup.server.requests.clear()
     setup.publish(*MOCKED)
@@ -141,7 +141,7 @@ def test_uploads_follow_the_dependencies_and_happen_once(setup: Setup) -> None:
 
 
 def test_a_dry_run_lists_the_uploads_and_makes_none(setup: Setup) -> None:
-    assert "[1/12] crates: lock-f-1.0.0.crate" in setup.publish("--dry-run", *MOCKED)
+    assert "[2/12] crates: lock-f-1.0.0.crate" in setup.publish("--dry-run", *MOCKED)
     assert setup.writes() == []
 
 
