@@ -29,10 +29,10 @@ TARGETS: dict[str, type[Target]] = {
 DESCRIPTION = """\
 Uploads the files of deploy/release. Most registries never let you replace a version.
 
-Before the first upload, it checks the checksums, the project's home, the tools, that
-credentials are set, and what each registry has. It skips a file that is already there, and
-stops if the registry has other bytes under its name. After a failure, run it again with the
-same files.
+Before the first upload, it checks the checksums, that no part is missing, the project's home,
+the tools, that credentials are set, and what each registry has. It skips a file that is
+already there, and stops if the registry has other bytes under its name. After a failure, run
+it again with the same files. The checkout may be at another commit than the files.
 """
 
 EPILOG = """\
@@ -91,6 +91,11 @@ def parse_arguments() -> argparse.Namespace:
         action="store_true",
         help="accept a release from before deploy/set-home, if all destinations are on loopback",
     )
+    parser.add_argument(
+        "--incomplete",
+        action="store_true",
+        help="accept a release with missing parts, if all destinations are on loopback",
+    )
     arguments = parser.parse_args()
     for name in arguments.targets:
         if name not in TARGETS:
@@ -99,17 +104,27 @@ def parse_arguments() -> argparse.Namespace:
     return arguments
 
 
+def check_loopback(target: Target, flag: str) -> None:
+    for address in target.destinations:
+        if not is_loopback(address):
+            raise PublishError(f"{flag} is only for loopback, not for '{address}'")
+
+
 def check_home(target: Target, without_home: bool) -> None:
     if without_home:
-        for address in target.destinations:
-            if not is_loopback(address):
-                raise PublishError(f"--without-home is only for loopback, not for '{address}'")
+        check_loopback(target, "--without-home")
     elif lacks := target.missing_home():
         raise PublishError(f"the release has no home: {lacks}. Run deploy/set-home, and build again")
 
 
 def prepare(arguments: argparse.Namespace, release: Release, scratch: Path) -> dict[str, Target]:
     """Returns the chosen targets, or reports the problems of all. It contacts no registry."""
+    if release.missing_parts and not arguments.incomplete:
+        parts = " ".join(release.missing_parts)
+        raise PublishError(
+            f"these parts are missing, or have programs of another commit: {parts}. "
+            f"Run `deploy/release {parts}` at the release's commit"
+        )
     targets, problems = {}, []
     for name, kind in TARGETS.items():
         if arguments.targets and name not in arguments.targets:
@@ -117,6 +132,8 @@ def prepare(arguments: argparse.Namespace, release: Release, scratch: Path) -> d
         try:
             (scratch / name).mkdir()
             targets[name] = target = kind(release, scratch / name)
+            if arguments.incomplete:
+                check_loopback(target, "--incomplete")
             check_home(target, arguments.without_home)
             problems += [f"{name}: {need}" for need in target.missing_needs()]
         except PublishError as error:

@@ -24,6 +24,9 @@ class Release:
         if not (facts.get("version") and facts.get("commit")):
             raise PublishError(f"{directory}/RELEASE lacks the version or the commit")
         self.version, self.commit = facts["version"], facts["commit"]
+        if "missing" not in facts:
+            raise PublishError(f"{directory}/RELEASE lacks the list of missing parts: build it again")
+        self.missing_parts = facts["missing"].split()
         self.is_prerelease = "-" in self.version
 
     def _verify(self) -> None:

@@ -3,6 +3,7 @@
 import hashlib
 import io
 import os
+import shutil
 import subprocess
 import tarfile
 import threading
@@ -12,6 +13,8 @@ from pathlib import Path
 
 import pytest
 from messages import SECRET
+from publishing.command import parse_arguments, prepare
+from publishing.release import PublishError, Release
 from publishing.target import is_loopback
 
 from server import Server
@@ -46,7 +49,7 @@ def write_release(release: Path, has_home: bool = True) -> None:
     def home(text: str) -> str:
         return text if has_home else ""
 
-    write(release / "RELEASE", f"version=1.0.0\ncommit={'a' * 40}\n")
+    write(release / "RELEASE", f"version=1.0.0\ncommit={'a' * 40}\nmissing=\n")
     for name, dependency in zip(CRATES, [*CRATES[1:], "serde"], strict=True):
         manifest = f'[package]\nname = "{name}"\nversion = "1.0.0"\n' + home(f'repository = "{HOME}"')
         table = "dev-dependencies" if name == "lock-b" else "target.'cfg(unix)'.dependencies"
@@ -198,6 +201,36 @@ def test_a_release_without_a_home_needs_a_flag(setup: Setup) -> None:
     write_release(setup.release, has_home=False)
     assert setup.refusal().count("the release has no home") == 7
     setup.publish("--without-home", "github")
+
+
+def test_a_release_with_missing_parts_needs_a_flag(setup: Setup) -> None:
+    facts = setup.release / "RELEASE"
+    write(facts, facts.read_text().replace("missing=", "missing=sbom image"))
+    write_checksums(setup.release)
+    assert "another commit: sbom image." in setup.refusal("crates")
+    setup.publish("--incomplete", "crates")
+
+
+@pytest.mark.parametrize("flag", ["--incomplete", "--without-home"])
+def test_these_flags_need_loopback(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, flag: str) -> None:
+    """`prepare` contacts no registry."""
+    write_release(tmp_path / "release")
+    monkeypatch.setenv("FENCEPOST_CRATES_INDEX", "https://example.invalid")
+    monkeypatch.setattr("sys.argv", ["publish", flag, "crates"])
+    with pytest.raises(PublishError, match=f"{flag} is only for loopback"):
+        prepare(parse_arguments(), Release(tmp_path / "release"), tmp_path)
+
+
+def test_other_scripts_resume_with_downloaded_files(setup: Setup, tmp_path: Path) -> None:
+    setup.server.failures["github/assets"] = 1
+    setup.publish(*MOCKED, status=1)
+    checkout = tmp_path / "checkout"
+    shutil.copytree(PUBLISH.parent / "publishing", checkout / "deploy/publishing")
+    shutil.copy(PUBLISH, checkout / "deploy")
+    shutil.copytree(setup.release, checkout / "files", copy_function=shutil.copyfile)
+    command = ["deploy/publish", "--from", "files", *MOCKED]
+    subprocess.run(command, cwd=checkout, env=setup.environment, check=True)
+    assert [page["draft"] for page in setup.server.github.releases] == [False]
 
 
 def test_only_loopback_counts_as_loopback() -> None:
