@@ -100,7 +100,7 @@ class Crates(Target):
         return [
             Upload(file.name, partial(self.send, api, file))
             for file in self.in_order()
-            if not is_uploaded(file.name, digest(file), self.their_checksum(file))
+            if not self.has_arrived(file)
         ]
 
     def in_order(self) -> list[Path]:
@@ -118,6 +118,9 @@ class Crates(Target):
         checksums = {entry["vers"]: str(entry["cksum"]) for entry in map(json.loads, lines)}
         return checksums.get(crate["vers"])
 
+    def has_arrived(self, file: Path) -> bool:
+        return is_uploaded(file.name, digest(file), self.their_checksum(file))
+
     def send(self, api: str, file: Path) -> None:
         parts = json.dumps(self.crates[file]).encode(), file.read_bytes()
         body = b"".join(struct.pack("<I", len(part)) + part for part in parts)
@@ -131,12 +134,20 @@ class Crates(Target):
                     authorization=os.environ["CARGO_REGISTRY_TOKEN"],
                 )
                 break
-            except web.StatusError as error:
-                if error.status != 429 or attempt == MAX_ATTEMPTS:
+            except PublishError as error:
+                if not web.is_temporary(error) or attempt == MAX_ATTEMPTS:
                     raise
-                seconds = seconds_to_wait(error.headers.get("Retry-After", ""))
-                print(f"waiting {seconds:.0f} s for the registry's rate limit", flush=True)
+                # crates.io checks its rate limit before it reads the file. For a large file, its
+                # CDN can turn that early 429 into a 5xx, or drop the connection.
+                if self.has_arrived(file):
+                    return
+                header = error.headers["Retry-After"] if isinstance(error, web.StatusError) else None
+                seconds = seconds_to_wait(header or "")
+                print(f"{error}\nwaiting {seconds:.0f} s for the registry's rate limit", flush=True)
                 time.sleep(seconds)
+                # The index can lag behind an upload whose response was lost.
+                if self.has_arrived(file):
+                    return
         # The protocol allows errors with status 200.
         result = json.loads(response or "{}")
         if result.get("errors"):

@@ -64,14 +64,17 @@ class Maven(Target):
         if all(present):
             return []
         # The repository shows the files some minutes after the Portal has published them.
-        name = self.parent.findtext("{*}artifactId")
-        query = urlencode({"namespace": self.group, "name": name, "version": self.version})
-        if json.loads(self.call("GET", f"published?{query}"))["published"]:
+        if self.is_published():
             print("maven: the Portal has this version. Run this again later to compare the bytes.")
             return []
         # Signing now finds a problem with the key before any upload.
         bundle = self.bundle()
         return [Upload(f"{len(self.files)} files of {self.group}", partial(self.send, bundle))]
+
+    def is_published(self) -> bool:
+        name = self.parent.findtext("{*}artifactId")
+        query = urlencode({"namespace": self.group, "name": name, "version": self.version})
+        return bool(json.loads(self.call("GET", f"published?{query}"))["published"])
 
     def their_sha1(self, file: Path) -> str | None:
         text = web.find(f"{self.repository}/{file.relative_to(self.root)}.sha1")
@@ -126,17 +129,29 @@ class Maven(Target):
         )
         self.wait_until_published(deployment.decode().strip())
 
+    def has_ended(self, deployment: str) -> bool:
+        """Returns whether the version is published, and fails if the Portal has refused it."""
+        status = json.loads(self.call("POST", f"status?id={deployment}"))
+        state: str = status["deploymentState"]
+        print(f"deployment {deployment}: {state}", flush=True)
+        if state != "FAILED":
+            return state == "PUBLISHED"
+        # The bundle of an interrupted run may have been in progress, and has won.
+        if self.is_published():
+            print("maven: an earlier upload has this version. Run this again later to compare the bytes.")
+            return True
+        raise PublishError(f"the Portal refused the bundle: {json.dumps(status.get('errors'), indent=2)}")
+
     def wait_until_published(self, deployment: str) -> None:
         deadline, pause = time.monotonic() + MAX_WAIT_SECONDS, 0.25
         while time.monotonic() < deadline:
-            status = json.loads(self.call("POST", f"status?id={deployment}"))
-            state = status["deploymentState"]
-            print(f"deployment {deployment}: {state}", flush=True)
-            if state == "PUBLISHED":
-                return
-            if state == "FAILED":
-                errors = json.dumps(status.get("errors"), indent=2)
-                raise PublishError(f"the Portal refused the bundle: {errors}")
+            try:
+                if self.has_ended(deployment):
+                    return
+            except PublishError as error:
+                if not web.is_temporary(error):
+                    raise
+                print(f"deployment {deployment}: {error}", flush=True)
             time.sleep(pause)
             pause = min(2 * pause, MAX_POLL_SECONDS)
         raise PublishError(

@@ -11,6 +11,10 @@ from .release import PublishError
 TIMEOUT_SECONDS = 300
 
 
+class NetworkError(PublishError):
+    """There is no response, but the request may have had its effect."""
+
+
 class StatusError(PublishError):
     def __init__(self, method: str, url: str, error: HTTPError) -> None:
         body = error.read(2000).decode(errors="replace")
@@ -40,8 +44,17 @@ def request(
             return bytes(response.read())
     except HTTPError as error:
         raise StatusError(method, url, error) from error
-    except (OSError, HTTPException, ValueError) as error:
+    except (OSError, HTTPException) as error:
+        raise NetworkError(f"{method} {url} failed: {error}") from error
+    except ValueError as error:
         raise PublishError(f"{method} {url} failed: {error}") from error
+
+
+def is_temporary(error: PublishError) -> bool:
+    """Whether the same request may succeed later."""
+    if isinstance(error, StatusError):
+        return error.status == 429 or error.status >= 500
+    return isinstance(error, NetworkError)
 
 
 def find(url: str, accept: str = "application/json, */*") -> bytes | None:

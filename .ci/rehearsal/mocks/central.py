@@ -52,6 +52,10 @@ class Central:
         self.is_synchronized = True
         # The remaining answers about the latest deployment.
         self.states: list[dict[str, object]] = []
+        # The statuses of the next questions about it.
+        self.faults: list[int] = []
+        # The files of an earlier deployment, which ends just before the next upload.
+        self.in_progress: dict[str, bytes] = {}
 
     def handle(self, request: Request) -> Response:
         if request.path.startswith("maven2/"):
@@ -67,7 +71,7 @@ class Central:
             case "POST", "upload" if request.query["publishingType"] == "AUTOMATIC":
                 return Response(502) if request.fails else self.upload(request)
             case "POST", "status" if request.query["id"] == "1":
-                return Response(200, self.states.pop(0))
+                return Response(self.faults.pop(0)) if self.faults else Response(200, self.states.pop(0))
         return Response(404)
 
     def upload(self, request: Request) -> Response:
@@ -78,6 +82,7 @@ class Central:
         assert isinstance(content, bytes)
         with zipfile.ZipFile(io.BytesIO(content)) as bundle:
             files = {name: bundle.read(name) for name in bundle.namelist()}
+        self.files |= self.in_progress
         errors = [*problems(files), *(f"{name} exists" for name in files if name in self.files)]
         self.states = [
             {"deploymentState": "VALIDATING"},

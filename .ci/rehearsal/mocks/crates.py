@@ -23,6 +23,8 @@ class Crates:
         self.entries: dict[str, dict[str, Any]] = {}
         self.files: dict[str, bytes] = {}
         self.has_limited = False
+        # What the CDN makes of the next uploads: a status, and whether the registry got the file.
+        self.faults: list[tuple[int, bool]] = []
 
     def handle(self, request: Request) -> Response:
         match request.method, request.path.split("/"):
@@ -32,6 +34,11 @@ class Crates:
                 return Response(200, self.files[name])
             case "GET", [first, second, name] if name in self.entries and first + second == name[:4]:
                 return Response(200, self.entries[name])
+            case "PUT", ["api", "v1", "crates", "new"] if self.faults:
+                status, arrives = self.faults.pop(0)
+                if arrives:
+                    self.upload(request)
+                return Response(status)
             case "PUT", ["api", "v1", "crates", "new"]:
                 return self.upload(request)
         return Response(404)
@@ -40,7 +47,7 @@ class Crates:
         if request.headers["Authorization"] != SECRET:
             return refusal(403, "wrong token")
         if request.fails:
-            return Response(502)
+            return refusal(400, "this upload fails")
         if len(self.entries) == NEW_CRATES_AT_ONCE and not self.has_limited:
             self.has_limited = True
             return refusal(429, "too many new crates", **{"Retry-After": formatdate(usegmt=True)})

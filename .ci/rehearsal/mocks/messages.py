@@ -5,6 +5,8 @@ from email.message import Message
 
 # The user name, password and token of every mock.
 SECRET = "rehearsal"
+# In place of a status: the server closes the connection without a response.
+DROPPED = 0
 
 
 @dataclass

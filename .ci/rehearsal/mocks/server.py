@@ -3,7 +3,7 @@
     server.py PORT RELEASE_DIRECTORY
 
 Each has a prefix: /crates, /central and /github. `POST /fail?match=TEXT&after=N` lets N uploads
-with this text in their path pass, and answers the next one with status 502.
+with this text in their path pass, and answers the next one with an error.
 """
 
 import json
@@ -15,7 +15,7 @@ from urllib.parse import parse_qsl, urlsplit
 from central import Central
 from crates import Crates
 from github import GitHub
-from messages import Request, Response
+from messages import DROPPED, Request, Response
 
 
 class Server(HTTPServer):
@@ -55,6 +55,8 @@ class Handler(BaseHTTPRequestHandler):
         body = self.rfile.read(int(self.headers.get("Content-Length", 0)))
         query = dict(parse_qsl(url.query))
         response = self.server.handle_one(Request(self.command, url.path, query, self.headers, body))
+        if response.status == DROPPED:
+            return
         content = response.body
         if not isinstance(content, bytes):
             content = json.dumps(content).encode()

@@ -10,10 +10,12 @@ import threading
 from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
+from unittest.mock import patch
 
 import pytest
-from messages import SECRET
-from publishing.command import parse_arguments, prepare
+from messages import DROPPED, SECRET
+from publishing.command import main, parse_arguments, prepare
+from publishing.crates import MAX_ATTEMPTS, RATE_LIMIT_SECONDS
 from publishing.release import PublishError, Release
 from publishing.target import is_loopback
 
@@ -83,6 +85,16 @@ class Setup:
         assert result.returncode == status, result.stdout + result.stderr
         assert "Traceback" not in result.stderr
         return result.stdout + result.stderr
+
+    def pauses(self, target: str, status: int = 0) -> list[float]:
+        """Publishes in this process, and returns the pauses instead of making them."""
+        with (
+            patch.dict(os.environ, self.environment, GNUPGHOME=os.environ["GNUPGHOME"], clear=True),
+            patch("sys.argv", ["publish", "--from", str(self.release), target]),
+            patch("time.sleep") as sleep,
+        ):
+            assert main() == status
+        return [call.args[0] for call in sleep.call_args_list]
 
     def refusal(self, *arguments: str) -> str:
         """Also checks that nothing was uploaded."""
@@ -154,6 +166,37 @@ def test_a_second_run_uploads_the_remaining_crates(setup: Setup) -> None:
     assert setup.server.github.releases == []
     assert "crates: 4 to upload" in setup.publish("crates", "github")
     assert list(setup.server.crates.files) == CRATES[::-1]
+
+
+@pytest.mark.parametrize("status", [503, DROPPED])
+@pytest.mark.parametrize("arrives", [False, True])
+def test_a_crate_is_sent_again_only_if_the_index_lacks_it(setup: Setup, status: int, arrives: bool) -> None:
+    setup.server.crates.faults = [(status, arrives)]
+    assert setup.pauses("crates").count(RATE_LIMIT_SECONDS) == (0 if arrives else 1)
+    assert list(setup.server.crates.files) == CRATES[::-1]
+
+
+def test_the_attempts_for_a_crate_are_limited(setup: Setup) -> None:
+    setup.server.crates.faults = [(503, False)] * (MAX_ATTEMPTS + 1)
+    setup.pauses("crates", status=1)
+    assert len(setup.writes()) == MAX_ATTEMPTS
+
+
+def test_only_a_lasting_error_ends_the_wait_for_the_portal(setup: Setup) -> None:
+    setup.server.central.faults = [502, 429, DROPPED, 401]
+    assert len(setup.pauses("maven", status=1)) == 3
+
+
+def test_a_bundle_is_sent_once_although_polls_fail(setup: Setup) -> None:
+    setup.server.central.faults = [502, DROPPED]
+    setup.pauses("maven")
+    assert setup.writes().count("POST /central/api/v1/publisher/upload") == 1
+    assert setup.server.central.states == []
+
+
+def test_a_bundle_may_fail_because_an_earlier_one_is_published(setup: Setup) -> None:
+    setup.server.central.in_progress = {"a/b/lock/1.0.0/lock-1.0.0.jar": b"classes"}
+    assert "an earlier upload has this version" in setup.publish("maven")
 
 
 def test_the_release_is_a_draft_until_a_second_run_has_replaced_a_broken_file(setup: Setup) -> None:
