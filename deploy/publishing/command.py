@@ -43,7 +43,8 @@ targets, in the order of upload, and what they need:
   crates  CARGO_REGISTRY_TOKEN. crates.io takes 5 new crates at once, and then one in 10
           minutes. The command waits for that.
   pypi    uv, and UV_PUBLISH_TOKEN or trusted publishing.
-  npm     npm, and NPM_TOKEN, `npm login` or trusted publishing (npm 11.5.1 or newer).
+  npm     npm, and `npm login`, NPM_TOKEN or trusted publishing (npm 11.5.1 or newer). npm asks
+          for a second factor only if the input and the output are a terminal.
   image   skopeo, OCI_USERNAME and OCI_PASSWORD.
   chart   the same, and helm.
   github  GH_TOKEN, with the right to write contents. The tags vVERSION and

@@ -16,6 +16,10 @@ from .target import Target, Upload, destinations, has_oidc, is_uploaded, run, ru
 FIRST_WITH_TRUSTED_PUBLISHING = [11, 5, 1]
 
 
+def uses_trusted_publishing() -> bool:
+    return has_oidc() and not os.environ.get("NPM_TOKEN")
+
+
 class Npm(Target):
     def __init__(self, release: Release, scratch: Path) -> None:
         self.destinations = destinations(FENCEPOST_NPM_REGISTRY="https://registry.npmjs.org")
@@ -39,18 +43,18 @@ class Npm(Target):
     def missing_needs(self) -> list[str]:
         if not shutil.which("npm"):
             return ["install npm"]
-        if has_oidc() and not os.environ.get("NPM_TOKEN"):
+        if uses_trusted_publishing():
             version = run("npm", "--version").decode().strip()
             if [int(part) for part in re.findall(r"\d+", version)] < FIRST_WITH_TRUSTED_PUBLISHING:
                 return [f"trusted publishing needs npm 11.5.1 or newer, and this is {version}"]
         return []
 
     def plan(self) -> list[Upload]:
-        if not has_oidc():
+        if not uses_trusted_publishing():
             try:
                 run("npm", "whoami", "--fetch-retries=0", *self.options)
             except PublishError as error:
-                raise PublishError(f"set NPM_TOKEN, or run `npm login`. {error}") from error
+                raise PublishError(f"run `npm login`, or set a valid NPM_TOKEN. {error}") from error
         ours = "sha512-" + base64.b64encode(bytes.fromhex(digest(self.file, "sha512"))).decode()
         if is_uploaded(self.file.name, ours, self.their_checksum()):
             return []

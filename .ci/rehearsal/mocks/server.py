@@ -2,8 +2,8 @@
 
     server.py PORT RELEASE_DIRECTORY
 
-Each has a prefix: /crates, /central and /github. `POST /fail?match=TEXT&after=N` lets N uploads
-with this text in their path pass, and answers the next one with an error.
+Each has a prefix: /crates, /central, /github and /npm. `POST /fail?match=TEXT&after=N` lets N
+uploads with this text in their path pass, and answers the next one with an error.
 """
 
 import json
@@ -16,6 +16,7 @@ from central import Central
 from crates import Crates
 from github import GitHub
 from messages import DROPPED, Request, Response
+from npm import Npm
 
 
 class Server(HTTPServer):
@@ -25,6 +26,7 @@ class Server(HTTPServer):
         self.crates = Crates(f"{self.url}/crates", release)
         self.central = Central()
         self.github = GitHub(f"{self.url}/github", release)
+        self.npm = Npm(f"{self.url}/npm")
         self.failures: dict[str, int] = {}
         self.requests: list[str] = []
 
@@ -43,6 +45,7 @@ class Server(HTTPServer):
             "crates": self.crates.handle,
             "central": self.central.handle,
             "github": self.github.handle,
+            "npm": self.npm.handle,
         }
         return mocks[prefix](request) if prefix in mocks else Response(404)
 

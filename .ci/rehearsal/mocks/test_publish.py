@@ -3,6 +3,7 @@
 import hashlib
 import io
 import os
+import pty
 import shutil
 import subprocess
 import tarfile
@@ -14,6 +15,7 @@ from unittest.mock import patch
 
 import pytest
 from messages import DROPPED, SECRET
+from npm import ONE_TIME_PASSWORD
 from publishing.command import main, parse_arguments, prepare
 from publishing.crates import MAX_ATTEMPTS, RATE_LIMIT_SECONDS
 from publishing.release import PublishError, Release
@@ -64,7 +66,7 @@ def write_release(release: Path, has_home: bool = True) -> None:
         write(Path(f"{stem}{suffix}.jar"), "classes")
     metadata = "Name: lock\n" + home(f"Project-URL: Repository, {HOME}\n")
     write(release / "pypi/lock-1.0.0.tar.gz", {"lock-1.0.0/PKG-INFO": metadata})
-    package = '{"name": "lock"' + home(f', "repository": "{HOME}"') + "}"
+    package = '{"name": "lock", "version": "1.0.0"' + home(f', "repository": "{HOME}"') + "}"
     write(release / "npm/lock-1.0.0.tgz", {"package/package.json": package})
     values = f'image: "{home("example.invalid/a/lock:1.0.0")}"'
     write(release / "chart/lock.tgz", {"lock/values.yaml": values, "lock/Chart.yaml": "name: lock"})
@@ -133,7 +135,10 @@ def setup(tmp_path: Path, key: str) -> Iterator[Setup]:
             "FENCEPOST_CRATES_INDEX": f"{server.url}/crates",
             "FENCEPOST_PYPI_UPLOAD": f"{server.url}/unused",
             "FENCEPOST_PYPI_INDEX": f"{server.url}/unused",
-            "FENCEPOST_NPM_REGISTRY": f"{server.url}/unused",
+            "FENCEPOST_NPM_REGISTRY": f"{server.url}/npm",
+            "npm_config_registry": f"{server.url}/npm/",
+            "npm_config_update_notifier": "false",
+            "HOME": str(tmp_path),
             "FENCEPOST_MAVEN_PORTAL": f"{server.url}/central",
             "FENCEPOST_MAVEN_REPOSITORY": f"{server.url}/central/maven2",
             "FENCEPOST_IMAGE_REPOSITORY": f"127.0.0.1:{server.server_port}/unused",
@@ -307,3 +312,27 @@ def test_both_tags_must_be_at_the_commit(setup: Setup) -> None:
     assert "no tag clients/go/v1.0.0" in setup.refusal("crates", "github")
     setup.server.github.commit = "b" * 40
     assert "the tag v1.0.0 is at bbb" in setup.refusal("crates", "github")
+
+
+def test_npm_takes_a_login_and_asks_for_the_second_factor(setup: Setup) -> None:
+    assert "run `npm login`" in setup.refusal("npm")
+    subprocess.run(["npm", "login", "--no-browser"], env=setup.environment, check=True, timeout=60)
+    keyboard, terminal = pty.openpty()
+    command = ["timeout", "60", str(PUBLISH), "--from", str(setup.release), "npm"]
+    with (
+        subprocess.Popen(command, env=setup.environment, stdin=terminal, stdout=terminal) as process,
+        open(keyboard, "r+b", buffering=0) as user,
+    ):
+        os.close(terminal)
+        screen = b""
+        while b"Enter OTP" not in screen:
+            # This fails if the command has ended.
+            screen += user.read(1000)
+        user.write(f"{ONE_TIME_PASSWORD}\n".encode())
+        assert process.wait() == 0
+    assert "npm: nothing to upload" in setup.publish("npm")
+
+
+def test_a_token_of_npm_is_checked_although_the_job_could_use_trusted_publishing(setup: Setup) -> None:
+    setup.environment |= {"NPM_TOKEN": "wrong", "ACTIONS_ID_TOKEN_REQUEST_URL": f"{setup.server.url}/unused"}
+    assert "set a valid NPM_TOKEN" in setup.refusal("crates", "npm")
