@@ -71,6 +71,9 @@ async fn a_waiter_leaves_even_if_bytes_follow_its_request() {
 /// Sends an acquire and its end together: the nodes share the thread of the test, and neither step has to wait.
 async fn acquire_and_leave(nodes: &Nodes, job: &Value) -> JsonConnection {
     let mut connection = connect(nodes, 0).await;
+    // Tokio reads the first request of a connection without asking the kernel for events, and so learns of the end later.
+    let refused = connection.call("inspect", &json!({})).await.unwrap();
+    assert_eq!(refused.status, 400);
     connection.send(request("acquire", job)).await.unwrap();
     connection.half_close().await.unwrap();
     connection
