@@ -38,6 +38,8 @@ class Repository:
             raise HomeError("the address must be https://HOST/OWNER/NAME or git@HOST:OWNER/NAME.git, without a port or a query")
         if host == "github.com" and path.count("/") > 1:
             raise HomeError(f"the address names a page of a repository; use https://{host}/{'/'.join(path.split('/')[:2])}")
+        if path.startswith("OWNER/"):
+            raise HomeError("the address has the placeholder OWNER; use the name of your account or organization")
         return cls(host, path)
 
     @property
@@ -54,7 +56,8 @@ class Maintainer:
     def parse(cls, text: str) -> Self:
         match = re.fullmatch(r"([^<>\s][^<>]*?) *<([\w.+'-]+@[\w-]+(?:\.[\w-]+)+)>", text.strip())
         if not match or not text.strip().isprintable():
-            raise HomeError(f"--maintainer is {text!r}, but must be 'NAME <EMAIL>' on one line")
+            example = "Lock Team <locks@example.com>"
+            raise HomeError(f"--maintainer is {text!r}, but must be a name and an email address on one line, as in {example!r}")
         return cls(match[1], match[2])
 
     def __str__(self) -> str:

@@ -23,13 +23,16 @@ def _program(files: Files, home: Home) -> None:
         "README.md",
         "(?=You need Linux, Rust)",
         f"""\
-On Linux, run the demo or install the program. [The releases]({url}/releases) also have Debian packages.
+On Linux, run the demo without an installation or a compiler:
 
     uvx --from {pypi.name(files, pypi.PROGRAM)} fencepost demo
+
+To install the program, take a tarball or a Debian package from [the releases]({url}/releases), or run one of these:
+
     pipx install {pypi.name(files, pypi.PROGRAM)}
     cargo install --locked {rust.name(files, "Cargo.toml")}
 
-Or build it in a clone of {url}.
+The rest of this section is for a clone of {url}.
 """,
     )
 
