@@ -47,12 +47,12 @@
         <artifactId>maven-compiler-plugin</artifactId>
         <version>3.14.1</version>
         <configuration>
-          <!-- These need Hibernate or Spring's transactions. -->
-          <excludes>
-            <exclude>**/Jpa*.java</exclude>
-            <exclude>**/Session*.java</exclude>
-            <exclude>**/Spring*.java</exclude>
-          </excludes>
+          <!-- javac adds the classes that these use. The others may need Hibernate or Spring's transactions. -->
+          <includes>
+            <include>**/FencingFilter.java</include>
+            <include>**/Sequencer.java</include>
+            <include>**/StaleTokenException.java</include>
+          </includes>
         </configuration>
       </plugin>
       <plugin>
