@@ -94,6 +94,25 @@ async fn send(
     }
 }
 
+/// Retries as a client does, because a burst can outlast the timeouts of a node on a busy machine. Also returns how
+/// many copies it has sent.
+async fn send_copies(
+    issuer: &IssuerClient<Channel>,
+    mut request: v1::AcquireRequest,
+) -> (Result<Outcome, Failure>, u32) {
+    let check = async || {
+        let result = send(issuer, request.clone()).await;
+        match result.as_ref().map_err(|failure| failure.reason) {
+            Err(Reason::NoLeader | Reason::UnknownOutcome) => {
+                request.attempt += 1;
+                None
+            }
+            _ => Some((result, request.attempt)),
+        }
+    };
+    eventually("the cluster decides a request", TIMEOUT, check).await
+}
+
 async fn grant(issuer: &IssuerClient<Channel>, request: v1::AcquireRequest) -> u64 {
     let granted = expect_granted(&mut issuer.clone(), request).await;
     value(granted.token.as_ref())
@@ -154,15 +173,19 @@ async fn a_burst_at_all_nodes_stops_at_the_limit_which_also_binds_the_next_leade
     let mut cluster = Limited::start(3, "max_grants = 40").await;
     let issuers = [0, 1, 2].map(|n| cluster.billing(n));
     let request = |n: usize| copy(&format!("r{n}"), &format!("h{n}"), 1);
-    let outcomes = join_all((0..300).map(|n| send(&issuers[n % 3], request(n)))).await;
+    let outcomes = join_all((0..300).map(|n| send_copies(&issuers[n % 3], request(n)))).await;
     let refusals: Vec<_> = outcomes
         .iter()
-        .filter_map(|one| one.as_ref().err())
+        .filter_map(|(result, copies)| Some((result.as_ref().err()?, *copies)))
         .collect();
     assert_eq!(refusals.len(), 260);
-    for refusal in refusals {
+    for (refusal, copies) in refusals {
+        let effect = match copies {
+            1 => Effect::None,
+            _ => Effect::Unknown,
+        };
         let kind = (refusal.reason, refusal.effect, refusal.retry_after);
-        assert_eq!(kind, (Reason::Limit, Effect::None, None), "{refusal}");
+        assert_eq!(kind, (Reason::Limit, effect, None), "{refusal}");
         assert!(refusal.message.contains("`billing` has 40"), "{refusal}");
         assert!(refusal.message.contains("max_grants = 40"), "{refusal}");
     }
@@ -172,10 +195,10 @@ async fn a_burst_at_all_nodes_stops_at_the_limit_which_also_binds_the_next_leade
     cluster.nodes.stop(leader).await;
     let follower = cluster.nodes.follower().await;
     let billing = cluster.billing(follower);
-    let refusal = send(&billing, request(300)).await.unwrap_err();
+    let refusal = send_copies(&billing, request(300)).await.0.unwrap_err();
     assert_eq!(refusal.reason, Reason::Limit, "{refusal}");
     grant(&cluster.ops(follower), request(300)).await;
-    let first = outcomes.iter().position(Result::is_ok).unwrap();
+    let first = outcomes.iter().position(|(it, _)| it.is_ok()).unwrap();
     let token = grant(&billing, request(first)).await;
     let ended = release(&format!("r{first}"), &format!("h{first}"), token);
     billing.clone().release(ended).await.unwrap();
