@@ -6,7 +6,7 @@ use std::{
 };
 
 use fencepost_server::raft::{ChangeError, Role};
-use fencepost_testing::waiting::wait_until;
+use fencepost_testing::waiting::{TIMEOUT, eventually, wait_until};
 
 use crate::harness::{Cluster, Node, NodeSetup, acquire, token};
 
@@ -66,21 +66,26 @@ pub(crate) async fn add_and_promote(cluster: &mut Cluster, id: u64) {
     cluster.nodes.insert(id, node);
 }
 
+/// Starts again after an election, because a new leader does not know at first how far the learner is.
 async fn promote_when_caught_up(cluster: &Cluster, id: u64) {
-    wait_until("it has caught up", || {
-        let leader = cluster.nodes.values().find(|node| node.is_leader());
-        let Some(status) = leader.map(Node::status) else {
-            return false;
-        };
-        let member = status.members.iter().find(|member| member.node_id == id);
-        let matched = member.and_then(|member| member.matched).map(|at| at.index);
-        matched.is_some() && matched >= status.committed.map(|at| at.index)
-    })
-    .await;
-    cluster
-        .change_members(async |raft| raft.promote(id, deadline_in_10s()).await)
-        .await
-        .unwrap();
+    loop {
+        let term = eventually("it has caught up", TIMEOUT, async || {
+            let leader = cluster.nodes.values().find(|node| node.is_leader())?;
+            let status = leader.status();
+            let member = status.members.iter().find(|member| member.node_id == id)?;
+            let has_caught_up = Some(member.matched?.index) >= status.committed.map(|at| at.index);
+            has_caught_up.then_some(status.leadership.term)
+        })
+        .await;
+        let result = cluster
+            .change_members(async |raft| raft.promote(id, deadline_in_10s()).await)
+            .await;
+        let has_later_term = |node: &Node| node.status().leadership.term > term;
+        if result.is_ok() || !cluster.nodes.values().any(has_later_term) {
+            result.unwrap();
+            return;
+        }
+    }
 }
 
 #[tokio::test]
