@@ -125,6 +125,9 @@ async fn an_outage_is_heard_before_the_loss(
         driver, cluster, ..
     }: &mut Fixture,
 ) {
+    // An idle client has not heard of an election, and may be at a follower. The first call tells it, and the second moves it.
+    driver.hold("finds-leader", LONG).await;
+    driver.release_held("finds-leader").await;
     let leader = cluster.wait_for_leader().await;
     cluster.kill(leader);
     driver.hold("doomed", TTL).await;
