@@ -27,10 +27,7 @@ pub(crate) fn check(history: &RunHistory) -> CheckResult {
             ));
         }
     }
-    match violations.is_empty() {
-        true => CheckResult::Valid(checked),
-        false => CheckResult::Invalid(violations),
-    }
+    CheckResult::new(checked, violations)
 }
 
 /// By token. It includes the margin for the holder's clock.
