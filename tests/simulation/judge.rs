@@ -10,7 +10,7 @@ use fencepost_testing::{
     history::Invocation,
 };
 
-use crate::{backed, log, observer, script::Script};
+use crate::{log, observer, script::Script};
 
 pub(crate) fn apply_all_checks(history: &RunHistory) {
     let mut invocations = history.operations.iter().map(|op| &op.invocation);
@@ -34,7 +34,7 @@ pub(crate) fn apply_checks<'a>(history: &RunHistory, checks: impl IntoIterator<I
     }
 }
 
-/// Applies the checks that know when each entry was applied. There was no fault until the end of `healthy`.
+/// Applies the checks of single calls. There was no fault until the end of `healthy`.
 pub(crate) fn apply_protocol_checks(
     script: &Script,
     history: &RunHistory,
@@ -48,15 +48,14 @@ pub(crate) fn apply_protocol_checks(
         healthy,
         call_time: scenario.call_time(),
     };
-    let Some(call_history) = CallHistory::new(history, &calls, circumstances) else {
+    let Some(history) = CallHistory::new(history, &calls, circumstances) else {
         let why = "some entries are in no audit log".into();
         return report("MODEL", &CheckResult::Unknown(why));
     };
     for (name, check) in protocol::CHECKS {
-        report(name, &check(&call_history));
+        report(name, &check(&history));
     }
-    report("BACKED", &backed::check(history));
-    for (situation, times) in call_history.situations() {
+    for (situation, times) in history.situations() {
         log::count(&situation, times);
     }
 }

@@ -7,7 +7,6 @@
     reason = "tests read clocks for their timeouts, and fail by panicking"
 )]
 
-mod backed;
 mod cases;
 mod clients;
 mod control;

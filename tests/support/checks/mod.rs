@@ -155,7 +155,7 @@ impl RunHistory {
 
 impl CheckResult {
     /// `Invalid` if there are violations, otherwise `Valid`.
-    pub fn new(checked: usize, violations: Vec<String>) -> Self {
+    fn new(checked: usize, violations: Vec<String>) -> Self {
         if violations.is_empty() {
             Self::Valid(checked)
         } else {

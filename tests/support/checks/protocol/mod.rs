@@ -3,6 +3,7 @@
 //! They need to know when each node applied each entry, and when it was impaired. So only the simulation runs them.
 
 mod attached;
+mod backed;
 mod contact;
 mod deadline;
 mod failure;
@@ -26,14 +27,15 @@ use self::{
 };
 use super::{CheckResult, RunHistory};
 use crate::history::{
-    Timestamp,
+    Operation, Timestamp,
+    applied::AppliedLog,
     audit::{AuditLine, NodeAudit},
     calls::{Call, Request, request_key},
 };
 
 pub type Check = fn(&CallHistory<'_>) -> CheckResult;
 
-pub const CHECKS: [(&str, Check); 9] = [
+pub const CHECKS: [(&str, Check); 10] = [
     ("MODEL", model::check),
     ("RESPONSE", response::check),
     ("FRESH", fresh::check),
@@ -43,6 +45,7 @@ pub const CHECKS: [(&str, Check); 9] = [
     ("ATTACHED", attached::check),
     ("CONTACT", contact::check),
     ("HEALTHY", healthy::check),
+    ("BACKED", backed::check),
 ];
 
 /// What the harness knows about the circumstances of a run.
@@ -70,7 +73,9 @@ impl Circumstances {
 
 pub struct CallHistory<'a> {
     calls: &'a [Call],
+    operations: &'a [Operation],
     audits: &'a [NodeAudit],
+    applied: &'a AppliedLog,
     circumstances: Circumstances,
     cluster_id: &'a str,
     /// The entries from 1 on, each from the node that applied it first.
@@ -135,7 +140,9 @@ impl<'a> CallHistory<'a> {
         let model = Model::new(&lines, &too_old.map(|(key, _)| key.as_str()).collect());
         Some(Self {
             calls,
+            operations: &history.operations,
             audits: &history.audits,
+            applied: &history.applied,
             circumstances,
             cluster_id,
             lines,

@@ -6,16 +6,17 @@
 use std::{collections::HashMap, time::Duration};
 
 use fencepost::limits::LEASE_MARGIN_PER_MILLE;
-use fencepost_testing::{
-    checks::{CheckResult, RunHistory},
+
+use super::CallHistory;
+use crate::{
+    checks::CheckResult,
     history::{Invocation, Timestamp},
 };
 
-/// No entry may be missing from the audit logs.
-pub(crate) fn check(history: &RunHistory) -> CheckResult {
+pub(super) fn check(history: &CallHistory<'_>) -> CheckResult {
     let lease_ends = latest_lease_ends(history);
     let (mut checked, mut violations) = (0, Vec::new());
-    for operation in &history.operations {
+    for operation in history.operations {
         let Invocation::LeaseCheck { token, until } = operation.invocation else {
             continue;
         };
@@ -31,13 +32,12 @@ pub(crate) fn check(history: &RunHistory) -> CheckResult {
 }
 
 /// By token. It includes the margin for the holder's clock.
-fn latest_lease_ends(history: &RunHistory) -> HashMap<u64, Timestamp> {
-    let applied_at = first_applications(history);
+fn latest_lease_ends(history: &CallHistory<'_>) -> HashMap<u64, Timestamp> {
     let end = |index: u64, lease: Duration| {
         let margin = lease * u32::try_from(LEASE_MARGIN_PER_MILLE).unwrap() / 1_000;
-        applied_at[&index] + lease + margin
+        history.line(index).unwrap().seen_at + lease + margin
     };
-    let log = &history.applied;
+    let log = history.applied;
     let ends = log.grants.iter().map(|grant| {
         let renewals = log.renewals.get(&grant.token).into_iter().flatten();
         let ends = renewals.map(|renewal| end(renewal.index, renewal.ttl));
@@ -45,15 +45,4 @@ fn latest_lease_ends(history: &RunHistory) -> HashMap<u64, Timestamp> {
         (grant.token, latest)
     });
     ends.collect()
-}
-
-/// By index.
-fn first_applications(history: &RunHistory) -> HashMap<u64, Timestamp> {
-    let mut first = HashMap::new();
-    let lines = history.audits.iter().flat_map(|audit| &audit.lines);
-    for line in lines.filter(|line| !line.is_load()) {
-        let at = first.entry(line.index).or_insert(line.seen_at);
-        *at = line.seen_at.min(*at);
-    }
-    first
 }
