@@ -123,7 +123,13 @@ async fn open_calls_from_a_non_member_are_refused() {
     let mut peer = PeerClient::connect(address).await.unwrap();
     for envelope in [None, Some(foreign), Some(stranger)] {
         let places = vec![1; 20].into();
-        let refused = peer.vouch(VouchRequest { envelope, places }).await;
+        let refused = peer
+            .vouch(VouchRequest {
+                envelope,
+                places,
+                ..VouchRequest::default()
+            })
+            .await;
         assert_eq!(refused.unwrap_err().code(), Code::FailedPrecondition);
         assert!(leader.echo.open_calls.lock().unwrap().is_empty());
     }

@@ -172,7 +172,7 @@ pub struct AppendRequest {
     #[prost(uint32, optional, tag = "6")]
     pub election_rank: ::core::option::Option<u32>,
 }
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct AppendReply {
     /// The receiver's wall clock in microseconds since 1970, in responses to heartbeats. The leader compares it with its
     /// own before it raises the token floor to its clock.
@@ -184,6 +184,12 @@ pub struct AppendReply {
     /// How long its syncs take at present, in responses to heartbeats.
     #[prost(uint32, tag = "6")]
     pub sync_ms: u32,
+    /// With `conflict`, from 0.1.4 on. It shortens the leader's search for the last common entry.
+    #[prost(message, optional, tag = "7")]
+    pub conflict_hint: ::core::option::Option<ConflictHint>,
+    /// In responses to heartbeats, from 0.1.4 on: the receiver's own calls to the leader get no response.
+    #[prost(bool, tag = "8")]
+    pub calls_unanswered: bool,
     #[prost(oneof = "append_reply::Outcome", tags = "1, 2, 3")]
     pub outcome: ::core::option::Option<append_reply::Outcome>,
 }
@@ -202,6 +208,12 @@ pub mod append_reply {
         #[prost(message, tag = "3")]
         Higher(super::Ballot),
     }
+}
+/// Some entries of a log, in order, ending with its last one. They need not be durable.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ConflictHint {
+    #[prost(message, repeated, tag = "1")]
+    pub entries: ::prost::alloc::vec::Vec<LogId>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Stored {
@@ -370,13 +382,34 @@ pub struct VouchRequest {
     /// attempt with an open call (4 bytes, big-endian).
     #[prost(bytes = "bytes", tag = "2")]
     pub places: ::prost::bytes::Bytes,
+    /// Ignored. It makes the call need full-sized packets.
+    #[prost(bytes = "bytes", tag = "3")]
+    pub padding: ::prost::bytes::Bytes,
+    /// Unless 0: the receiver calls all other members, waits for them this long, and reports the result in `links`.
+    #[prost(uint32, tag = "4")]
+    pub test_links_ms: u32,
 }
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct VouchReply {
     /// The receiver is the leader, is in contact with a quorum, and has recorded the report. Otherwise nothing
     /// has changed.
     #[prost(bool, tag = "1")]
     pub noted: bool,
+    /// Only on request, and from 0.1.4 on.
+    #[prost(message, optional, tag = "2")]
+    pub links: ::core::option::Option<LinkReport>,
+    /// Why the receiver cannot serve although it leads, as a sentence. Only for a report without waiters.
+    #[prost(string, tag = "3")]
+    pub fault: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct LinkReport {
+    /// The members that have answered a large call on a new connection.
+    #[prost(uint64, repeated, tag = "1")]
+    pub reached: ::prost::alloc::vec::Vec<u64>,
+    /// The leader answers no small calls of this node either, and accepts no connection at its client address.
+    #[prost(bool, tag = "2")]
+    pub leader_unreachable: bool,
 }
 /// The version of this protocol. Nodes with different versions refuse each other.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
@@ -801,7 +834,7 @@ pub mod peer_client {
             self.inner.unary(req, path, codec).await
         }
         /// Reports to the leader which waiters have an open call at the sender. A waiter that no node reports is
-        /// removed from its queue.
+        /// removed from its queue. A report without waiters changes nothing, and tests the network between any two members.
         pub async fn vouch(
             &mut self,
             request: impl tonic::IntoRequest<super::VouchRequest>,
@@ -905,7 +938,7 @@ pub mod peer_server {
             request: tonic::Request<super::ForwardRequest>,
         ) -> std::result::Result<tonic::Response<super::ForwardReply>, tonic::Status>;
         /// Reports to the leader which waiters have an open call at the sender. A waiter that no node reports is
-        /// removed from its queue.
+        /// removed from its queue. A report without waiters changes nothing, and tests the network between any two members.
         async fn vouch(
             &self,
             request: tonic::Request<super::VouchRequest>,

@@ -27,7 +27,7 @@
 //! |---|---|---|
 //! | `base` | The configuration, errors and status that all groups share. | [`RaftConfig`] |
 //! | `disk` | Says whether this node's disk works, is slow or is stuck. | `Disk` |
-//! | `adapter` | Implements openraft's log, state machine and runtime. | `LogStore`, `StateMachine` |
+//! | `adapter` | Implements openraft's log and state machine. | `LogStore`, `StateMachine` |
 //! | `identity` | Knows who this node is, and which process counts as each member. | `LocalNode` |
 //! | `liveness` | Records who has answered, and when. Knows who leads. | `Liveness` |
 //! | `network` | Carries calls to other nodes. | `Network` |
@@ -55,7 +55,7 @@
 //! - Membership changes do not use joint consensus. Each one adds or removes at most one voter.
 //! - The members trust each other. Validation catches mistakes and damage, but not a member that lies.
 //! - Some lost entries and copied directories leave no trace that a node could detect. `docs/failure-modes.md` lists them.
-//! - openraft is pinned to an alpha version, and several files work around its faults. ADR 5 lists them.
+//! - A few files guard against faults of openraft, also of the version in older nodes. ADR 5 lists them.
 //!
 //! [`Store`]: crate::store::Store
 //! [`Replica`]: fencepost_issuer::Replica

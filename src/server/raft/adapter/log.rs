@@ -90,8 +90,8 @@ impl RaftLogReader<TypeConfig> for LogStore {
     async fn limited_get_log_entries(&mut self, from: u64, to: u64) -> io::Result<Vec<Entry>> {
         let bytes_max = BYTES_MAX.try_with(|bytes| *bytes);
         let entries = self.read(from, to, bytes_max.unwrap_or(APPEND_BYTES_MAX))?;
-        // openraft may purge entries that a failed call is still reading. The follower would store the later ones under
-        // their indexes. An error would stop this node, and an empty result only causes an empty message.
+        // openraft promises not to purge entries that a call still reads. If it did, the follower would store the later
+        // ones under their indexes. An error would stop this node, and an empty result only causes an empty message.
         let is_purged = entries
             .first()
             .is_some_and(|first| first.log_id.index != from);

@@ -1,4 +1,4 @@
-//! What openraft needs from its application, except for the network: a log, a state machine and a runtime.
+//! What openraft needs from its application, except for the network: a log and a state machine.
 //!
 //! An entry passes through the files in this order:
 //!
@@ -9,7 +9,7 @@
 //!
 //! The stored and sent bytes are ours. No type of openraft is serialized, so a new version of it changes no data directory.
 //!
-//! `openraft_config` and `runtime` have openraft's settings and timeouts, with their reasons. `metrics` reads its state.
+//! `openraft_config` has openraft's settings, with their reasons. `metrics` reads its state.
 //! `floor_gate` is here because the log is the first to see a leader's token floor.
 //!
 //! Start with `log`. The public items exist only for openraft's conformance suite.
@@ -19,7 +19,6 @@ mod floor_gate;
 mod log;
 mod metrics;
 mod openraft_config;
-mod runtime;
 mod snapshot;
 pub(super) mod state_machine;
 mod triggers;
@@ -35,10 +34,10 @@ pub(super) use encoding::{
 pub(super) use floor_gate::{FloorGate, needs_floor};
 pub(super) use log::{APPEND_BYTES_MAX, with_bytes_max};
 pub(super) use metrics::{SharedMetrics, latest_members, matched, peer_addresses};
-pub(super) use openraft_config::openraft_config;
+pub(super) use openraft_config::{invalid_settings, openraft_config};
 pub(super) use snapshot::SnapshotContent;
 pub(super) use state_machine::{Raft, SNAPSHOT_DELAY_FACTOR_MAX, TRANSFER_LOG_ENTRIES_MAX};
-pub(super) use triggers::{pause_ticks, trigger_snapshots};
+pub(super) use triggers::trigger_snapshots;
 pub(super) use types::{
     Entry, EntryPayload, NO_NODE, ProposalPermit, ProposalResponder, RaftLogId, RaftMembership,
     Vote, to_log_id, to_raft_log_id,

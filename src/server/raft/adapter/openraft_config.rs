@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use openraft::{Config, SnapshotPolicy};
+use openraft::{Config, ConfigError, SnapshotPolicy};
 
 use crate::raft::{FatalError, FatalKind, RaftConfig};
 
@@ -33,7 +33,7 @@ pub(in crate::raft) fn openraft_config(config: &RaftConfig) -> Result<Config, Fa
         purge_batch_size: PURGE_ENTRIES.min(config.snapshots.entries / 4).max(1),
         // Prevents a returning node from deposing a healthy leader.
         enable_pre_vote: Some(true),
-        // A restarted leader has forgotten its promises, so it needs votes like any other node.
+        // A restarted leader would campaign at once, without pre-votes and before the check below.
         enable_leader_restore: Some(false),
         // A leader without a quorum stops sending for long enough that the others can elect a new one, even
         // if it still reaches some of them (openraft#2080).
@@ -45,10 +45,16 @@ pub(in crate::raft) fn openraft_config(config: &RaftConfig) -> Result<Config, Fa
         state_machine_channel_size: Some(APPLY_QUEUE_MAX),
         ..Config::default()
     };
-    settings.validate().map_err(|error| FatalError {
+    settings
+        .validate()
+        .map_err(|error| invalid_settings(&error))
+}
+
+pub(in crate::raft) fn invalid_settings(error: &ConfigError) -> FatalError {
+    FatalError {
         kind: FatalKind::Raft,
         message: format!("Raft cannot run with this timing: {error}"),
-    })
+    }
 }
 
 fn millis(duration: Duration) -> u64 {

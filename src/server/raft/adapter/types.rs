@@ -7,7 +7,6 @@ use fencepost_issuer::{LogId, Outcome};
 use openraft::{impls::leader_id_std::LeaderId, raft::responder::Responder, vote::RaftLeaderId};
 use tokio::sync::oneshot;
 
-use super::runtime::Runtime;
 use crate::{limit::Permit, raft::NodeRecord};
 
 /// openraft's type configuration. Each term has one leader, as in the Raft paper, so the term of a token
@@ -23,9 +22,11 @@ impl openraft::RaftTypeConfig for TypeConfig {
     type Term = u64;
     type LeaderId = LeaderId<u64, u64>;
     type Vote = openraft::impls::Vote<Self::LeaderId>;
-    type Payload = openraft::EntryPayload<Proposal, u64, NodeRecord>;
+    type Membership = RaftMembership;
+    type MembershipEdit = openraft::impls::ChangeMembers<u64, NodeRecord>;
+    type Payload = openraft::EntryPayload<Proposal, RaftMembership>;
     type Entry = openraft::impls::Entry<<Self::LeaderId as RaftLeaderId>::Committed, Self::Payload>;
-    type AsyncRuntime = Runtime;
+    type AsyncRuntime = openraft::impls::TokioRuntime;
     type Responder<T>
         = ProposalResponder<T>
     where

@@ -33,11 +33,6 @@ impl Timing {
         self.election_max.max(Duration::from_secs(1))
     }
 
-    /// For the node that a leader has chosen to take over, unless a disk is slow. By then, the other followers campaign.
-    pub(in crate::raft) fn transfer_timeout(&self) -> Duration {
-        2 * self.election_max
-    }
-
     /// For any contact with the cluster, before a node ends its watches and its waiting calls count as unacknowledged.
     pub(in crate::raft) fn recent_contact_timeout(&self) -> Duration {
         2 * self.election_max

@@ -137,9 +137,9 @@ impl Bootstrapper {
             Ok(()) | Err(RaftError::Fatal(_)) => Ok(()),
             // Raft already has a log or a vote, so it has been initialized.
             Err(RaftError::APIError(InitializeError::NotAllowed(_))) => Ok(()),
-            Err(RaftError::APIError(error @ InitializeError::NotInMembers(_))) => Err(format!(
-                "this node is not among the initial members: {error}"
-            )),
+            Err(RaftError::APIError(error)) => {
+                Err(format!("Raft refuses the initial members: {error}"))
+            }
         }
     }
 

@@ -1,19 +1,16 @@
 //! Leadership transfers: on request, and when the leader's disk is stuck or nearly full.
 //!
-//! During a transfer, openraft accepts no proposals and sends no heartbeats, until it hears of a later term. It never
-//! gives up, so a leader ends its own term if the chosen node does not.
+//! During a transfer, openraft accepts no proposals and sends no heartbeats. If the chosen node has not taken over after an
+//! election timeout, the leader campaigns again.
 
 use std::{
     sync::Arc,
     time::{Duration, Instant},
 };
 
-use fencepost_issuer::LogId;
 use futures_util::future::join_all;
 use openraft::{
-    RaftNetworkFactory as _, RaftNetworkV2 as _,
-    network::RPCOption,
-    raft::{TransferLeaderRequest, VoteRequest},
+    RaftNetworkFactory as _, RaftNetworkV2 as _, network::RPCOption, raft::TransferLeaderRequest,
 };
 use tokio::time::{Instant as Deadline, sleep, timeout_at};
 
@@ -21,8 +18,8 @@ use crate::{
     peer_v1::DiskState,
     raft::{
         ChangeError, LeaderHint, Leadership,
-        adapter::{NO_NODE, Raft, Vote, to_raft_log_id},
-        base::{ShutdownReason, Tasks, refusal, unknown_outcome},
+        adapter::{NO_NODE, Raft, Vote},
+        base::{ShutdownReason, refusal, unknown_outcome},
         disk::Disk,
         identity::LocalNode,
         liveness::{LeaderView, LiveMembers},
@@ -47,7 +44,6 @@ pub(in crate::raft) struct Transfers {
     network: Network,
     live: Arc<LiveMembers>,
     shutdown_reason: ShutdownReason,
-    tasks: Tasks,
 }
 
 impl Transfers {
@@ -58,7 +54,6 @@ impl Transfers {
         network: Network,
         live: Arc<LiveMembers>,
         shutdown_reason: ShutdownReason,
-        tasks: Tasks,
     ) -> Self {
         Self {
             raft,
@@ -67,7 +62,6 @@ impl Transfers {
             network,
             live,
             shutdown_reason,
-            tasks,
         }
     }
 
@@ -128,8 +122,9 @@ impl Transfers {
     ) -> Result<LeaderHint, ChangeError> {
         let own_id = self.local.node_id();
         let old_term = self.live.leader().term();
-        // It must go on if the caller leaves.
-        self.tasks.spawn(self.clone().transfer_or_step_down(to));
+        tracing::info!(to, "asking another node to take over");
+        let started = self.raft.trigger().transfer_leader(to).await;
+        started.map_err(|_| ChangeError::Stopped)?;
         let mut leadership = self.live.leader().subscribe();
         let new_leader = async {
             tokio::select! {
@@ -221,40 +216,5 @@ impl Transfers {
             tracing::debug!(peer = id, ?released, "asked a follower to campaign");
         });
         join_all(calls).await;
-    }
-
-    /// Starts a transfer, and steps down if this node still leads after the time for an election.
-    async fn transfer_or_step_down(self, to: u64) {
-        let (raft, local) = (&self.raft, &self.local);
-        tracing::info!(to, "asking another node to take over");
-        if raft.trigger().transfer_leader(to).await.is_err() {
-            return;
-        }
-        // Raft handles both messages in order, so this is the leadership that it transfers, if any.
-        let Ok(vote) = raft.with_raft_state(|state| *state.vote_ref()).await else {
-            return;
-        };
-        if vote != Vote::new_committed(vote.leader_id.term, local.node_id()) {
-            return;
-        }
-        sleep(local.timing().transfer_timeout()).await;
-        while self.disk.is_backing_off() {
-            sleep(DISK_CHECK_INTERVAL).await;
-        }
-        if local.term() > vote.leader_id.term {
-            return;
-        }
-        tracing::warn!(
-            to,
-            "stepping down, because the chosen node has not taken over"
-        );
-        // Only a vote for another node makes openraft step down. This one lets the chosen node still win if it is only slow.
-        // It counts when that node asks for it, and Raft then compares their real logs.
-        let term = vote.leader_id.term + 1;
-        let later_than_own_log = to_raft_log_id(LogId::new(term, 0));
-        let mut request = VoteRequest::new(Vote::new(term, to), Some(later_than_own_log));
-        request.leadership_transfer = true;
-        // It fails only if Raft has stopped.
-        drop(raft.vote(request).await);
     }
 }

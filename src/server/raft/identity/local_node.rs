@@ -137,21 +137,6 @@ impl LocalNode {
         (self.config.wall_clock)()
     }
 
-    /// Whether this node's log contains `entry`. Purged entries do not count.
-    pub(in crate::raft) fn has_entry(&self, entry: LogId) -> bool {
-        self.entry_at(entry.index) == Some(entry)
-    }
-
-    /// Whether the log has another entry at the index of `entry`.
-    pub(in crate::raft) fn has_conflict_with(&self, entry: LogId) -> bool {
-        self.entry_at(entry.index).is_some_and(|own| own != entry)
-    }
-
-    fn entry_at(&self, index: u64) -> Option<LogId> {
-        let found = self.store.read(index..index.saturating_add(1), usize::MAX);
-        Some(found.ok()?.first()?.log_id())
-    }
-
     /// The term of this node's last vote, durable or not. No other node has seen a later one from this node.
     pub(in crate::raft) fn term(&self) -> u64 {
         self.store.vote().map_or(0, |vote| vote.term)

@@ -4,10 +4,6 @@
 //! gRPC call. Requests are pipelined: [`FlowControl`] allows as many and as large messages as the link
 //! carries without a queue. So every message is answered soon on any link, and the call is given up only if
 //! there was no reply at all for longer than a disk may take.
-//!
-//! A new leader does not know where the log of a follower ends, and openraft searches for the last common entry with one
-//! call at a time. If the follower voted for this leader, the end of its log is known, and [`answer_search`] answers for
-//! it.
 
 use std::{
     sync::{
@@ -25,38 +21,33 @@ use futures_util::{
 use openraft::{
     RPCTypes,
     errors::{NetworkError, RPCError, Unreachable},
-    raft::{AppendEntriesRequest, StreamAppendResult},
+    raft::{AppendEntriesRequest, AppendResult},
 };
 use prost::Message;
 use tokio_util::sync::{CancellationToken, DropGuard};
 use tonic::{Response, Status, Streaming, transport::Channel};
 
-use super::{convert, flow_control::FlowControl, peer_network::PeerNetwork, voter_logs::VoterLog};
+use super::{convert, flow_control::FlowControl, peer_network::PeerNetwork};
 use crate::{
     peer_v1 as wire,
     peer_v1::peer_client::PeerClient,
     raft::{
         SnapshotPolicy,
         adapter::{
-            SNAPSHOT_DELAY_FACTOR_MAX, TRANSFER_LOG_ENTRIES_MAX, TypeConfig, to_log_id,
-            with_bytes_max,
+            SNAPSHOT_DELAY_FACTOR_MAX, TRANSFER_LOG_ENTRIES_MAX, TypeConfig, with_bytes_max,
         },
         identity::LocalNode,
         liveness::Liveness,
     },
 };
 
-type AppendResult = Result<StreamAppendResult<TypeConfig>, RPCError<TypeConfig>>;
+pub(super) type CallResult = Result<AppendResult<TypeConfig>, RPCError<TypeConfig>>;
 
 /// How long a commit waits for entries that can announce it to the follower.
 const COMMIT_DELAY: Duration = Duration::from_millis(1);
 
 /// How long new entries may wait for more, if the follower is not needed for their commit.
 const SPARE_INTERVAL: Duration = Duration::from_millis(20);
-
-/// openraft delays only requests, and a call that cannot begin asks for none. Such calls therefore fail only at every
-/// first or second multiple of this time.
-const RECONNECT_INTERVAL_US: u64 = 100_000;
 
 /// How many entries a follower may lag before it needs a snapshot. The log never has this many after the last
 /// snapshot, so that one helps.
@@ -71,13 +62,13 @@ pub(super) fn session<'s, S>(
     envelope: wire::Envelope,
     input: S,
     local: Arc<LocalNode>,
-) -> BoxStream<'s, AppendResult>
+) -> BoxStream<'s, CallResult>
 where
     S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Send + Unpin + 'static,
 {
     let reply_timeout = local.timing().disk_reply_timeout();
     let lag_max = lag_max(local.config().snapshots);
-    let flow = Arc::new(FlowControl::new(Arc::clone(&local)));
+    let flow = Arc::new(FlowControl::new(local));
     let sent = Arc::new(SentIndexes::default());
     let requests = Requests {
         input: input.fuse(),
@@ -87,20 +78,12 @@ where
         sent: Arc::clone(&sent),
         liveness: Arc::clone(&peer.network.liveness),
     };
-    // openraft may open the next call at once, and both would take entries from it.
+    // hyper polls the requests in another task, which would otherwise wait for the window for ever.
     let ended = CancellationToken::new();
     let messages = requests
         .messages()
         .take_until(ended.clone().cancelled_owned());
-    let unsent = Arc::clone(&flow);
-    let opening = async move {
-        let opened = client.append(messages).await;
-        if opened.is_err() && !unsent.has_in_flight() {
-            wait_to_reconnect(&local).await;
-        }
-        opened
-    }
-    .boxed();
+    let opening = async move { client.append(messages).await }.boxed();
     let session = Session {
         peer,
         reply_timeout,
@@ -115,41 +98,6 @@ where
         let outcome = session.next().await?;
         Some((outcome, session))
     }))
-}
-
-/// openraft purges the log only at a moment when none of its calls needs the old entries. Calls to several dead nodes
-/// therefore fail at the same time now and then.
-#[expect(
-    clippy::disallowed_methods,
-    reason = "a random delay, on which no decision depends"
-)]
-pub(super) async fn wait_to_reconnect(local: &LocalNode) {
-    let next = RECONNECT_INTERVAL_US - local.wall_clock_us() % RECONNECT_INTERVAL_US;
-    let skipped = RECONNECT_INTERVAL_US * u64::from(rand::random::<bool>());
-    tokio::time::sleep(Duration::from_micros(next + skipped)).await;
-}
-
-/// Answers a request of openraft's search for the last common entry, if the last entry of the voter is also in this log:
-/// then both have all entries before it, too.
-///
-/// It confirms only the entry before the request. For a later one, openraft would assume that the voter has just
-/// confirmed this leader, and could answer reads without asking it.
-pub(super) fn answer_search(
-    request: &AppendEntriesRequest<TypeConfig>,
-    voter: &mut VoterLog,
-    local: &LocalNode,
-) -> Option<StreamAppendResult<TypeConfig>> {
-    let previous = request.prev_log_id.map(to_log_id)?;
-    let is_common = request.vote.leader_id.term == voter.term
-        && !request.entries.is_empty()
-        && previous.index <= voter.last.index
-        && local.has_entry(voter.last);
-    // A repeated answer would repeat the search.
-    let is_news = Some(previous) > voter.confirmed;
-    (is_common && is_news).then(|| {
-        voter.confirmed = Some(previous);
-        Ok(request.prev_log_id)
-    })
 }
 
 /// The requests of one call to a follower.
@@ -235,7 +183,7 @@ enum StreamState {
 }
 
 impl Session<'_> {
-    async fn next(&mut self) -> Option<AppendResult> {
+    async fn next(&mut self) -> Option<CallResult> {
         loop {
             let is_reply_pending = self.flow.has_in_flight();
             match tokio::time::timeout(self.reply_timeout, self.state.reply()).await {
@@ -284,7 +232,7 @@ impl Session<'_> {
 impl Session<'_> {
     /// Ends the call to a follower that lags too far. openraft then purges the entries that it kept for this
     /// call, and sends a snapshot.
-    fn check_lag(&mut self, result: StreamAppendResult<TypeConfig>) -> AppendResult {
+    fn check_lag(&mut self, result: AppendResult<TypeConfig>) -> CallResult {
         let committed = self.sent.committed.load(Ordering::Relaxed);
         if let Ok(Some(stored)) = &result
             && committed.saturating_sub(stored.index) > self.lag_max

@@ -18,44 +18,37 @@ use openraft::{
     errors::{RPCError, ReplicationClosed, StreamingError, Unreachable},
     network::{Backoff, RPCOption, stream_append_sequential},
     raft::{
-        AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendError,
-        StreamAppendResult, TransferLeaderError, TransferLeaderRequest, TransferLeaderResponse,
-        VoteRequest, VoteResponse,
+        AppendEntriesRequest, AppendError, SnapshotResponse, TransferLeaderError,
+        TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
     },
 };
-use tonic::transport::Channel;
 
 use super::{
-    Network, append,
+    Network,
+    append::{self, CallResult},
     connections::Traffic,
     convert,
-    flow_control::MESSAGE_BYTES_MIN,
     peer_network::{NetworkPurpose, PeerNetwork, address_changes},
     snapshot,
 };
 use crate::{
     peer_v1 as wire,
-    peer_v1::peer_client::PeerClient,
     raft::{
         NodeRecord,
-        adapter::{NO_NODE, SnapshotContent, TypeConfig, Vote, with_bytes_max},
+        adapter::{NO_NODE, SnapshotContent, TypeConfig, Vote},
         liveness::HeartbeatReply,
     },
 };
 
 /// Delays before an unreachable peer is tried again. They are short: a node that comes back should be part of
 /// the quorum immediately, and a refused connection costs little.
-const BACKOFF_MS: [u64; 4] = [50, 100, 200, 400];
+const BACKOFF_MS: [u64; 3] = [50, 100, 200];
 
 impl RaftNetworkFactory<TypeConfig> for Network {
     type Network = PeerNetwork;
 
     async fn new_client(&mut self, target: u64, node: &NodeRecord) -> PeerNetwork {
-        let voter_log = self.voter_logs.take(target);
-        PeerNetwork {
-            voter_log,
-            ..self.peer_network(target, node, NetworkPurpose::Log)
-        }
+        self.peer_network(target, node, NetworkPurpose::Log)
     }
 
     async fn new_heartbeat_client(&mut self, target: u64, node: &NodeRecord) -> PeerNetwork {
@@ -68,22 +61,13 @@ impl RaftNetworkFactory<TypeConfig> for Network {
 }
 
 impl PeerNetwork {
-    fn prepare_append(
-        &self,
-    ) -> Result<(String, PeerClient<Channel>, wire::Envelope), RPCError<TypeConfig>> {
-        let (envelope, address) = (self.envelope()?, self.address()?);
-        let client = self.client_at(&address, Traffic::Append)?;
-        Ok((address, client, envelope))
-    }
-
-    /// Opens an append call to `address`, which fails instead of sending the entry that changes this address.
+    /// Opens an append call, which fails instead of sending the entry that changes the peer's address.
     fn append_session(
         &self,
-        address: String,
-        client: PeerClient<Channel>,
-        envelope: wire::Envelope,
         input: impl Stream<Item = AppendEntriesRequest<TypeConfig>> + Send + Unpin + 'static,
-    ) -> BoxStream<'_, Result<StreamAppendResult<TypeConfig>, RPCError<TypeConfig>>> {
+    ) -> Result<BoxStream<'_, CallResult>, RPCError<TypeConfig>> {
+        let (envelope, address) = (self.envelope()?, self.address()?);
+        let client = self.client_at(&address, Traffic::Append)?;
         let (local, target) = (Arc::clone(&self.network.local), self.target);
         let has_moved = Arc::new(AtomicBool::new(false));
         let addresses = Arc::clone(&self.network.addresses);
@@ -101,7 +85,7 @@ impl PeerNetwork {
             )
         });
         let replies = append::session(self, client, envelope, input, local);
-        replies.chain(failure).boxed()
+        Ok(replies.chain(failure).boxed())
     }
 }
 
@@ -113,7 +97,7 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
         &mut self,
         request: AppendEntriesRequest<TypeConfig>,
         _option: RPCOption,
-    ) -> Result<AppendEntriesResponse<TypeConfig>, RPCError<TypeConfig>> {
+    ) -> CallResult {
         let mut message = convert::encode_append_request(&request);
         message.envelope = Some(self.envelope()?);
         let mut client = self.client(Traffic::Control)?;
@@ -132,7 +116,7 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
         liveness.record_clock(self.target, reply.clock_us, sent_us);
         let (disk, sync_ms) = (reply.disk(), reply.sync_ms);
         let result = self.decode_append_reply(reply, convert::last_index(&request))?;
-        if !matches!(result, Err(StreamAppendError::HigherVote(_))) {
+        if !matches!(result, Err(AppendError::HigherVote(_))) {
             let term = request.vote.leader_id.term;
             liveness.record_heartbeat_reply(
                 self.target,
@@ -144,48 +128,21 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
                 },
             );
         }
-        Ok(AppendEntriesResponse::from(result))
+        Ok(result)
     }
 
     fn stream_append<'s, S>(
         &'s mut self,
-        mut input: S,
+        input: S,
         option: RPCOption,
-    ) -> futures_util::future::BoxFuture<
-        's,
-        Result<
-            BoxStream<'s, Result<StreamAppendResult<TypeConfig>, RPCError<TypeConfig>>>,
-            RPCError<TypeConfig>,
-        >,
-    >
+    ) -> futures_util::future::BoxFuture<'s, Result<BoxStream<'s, CallResult>, RPCError<TypeConfig>>>
     where
         S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Send + Unpin + 'static,
     {
         if self.purpose == NetworkPurpose::Heartbeat {
             return stream_append_sequential(self, input, option);
         }
-        Box::pin(async move {
-            let local = Arc::clone(&self.network.local);
-            let (address, client, envelope) = match self.prepare_append() {
-                Ok(prepared) => prepared,
-                Err(error) => {
-                    append::wait_to_reconnect(&local).await;
-                    return Err(error);
-                }
-            };
-            let Some(voter_log) = &mut self.voter_log else {
-                return Ok(self.append_session(address, client, envelope, input));
-            };
-            let Some(request) = with_bytes_max(MESSAGE_BYTES_MIN, input.next()).await else {
-                return Ok(stream::empty().boxed());
-            };
-            if let Some(answer) = append::answer_search(&request, voter_log, &local) {
-                return Ok(stream::once(ready(Ok(answer))).boxed());
-            }
-            self.voter_log = None;
-            let input = stream::once(ready(request)).chain(input);
-            Ok(self.append_session(address, client, envelope, input))
-        })
+        Box::pin(async move { self.append_session(input) })
     }
 
     async fn vote(
@@ -202,8 +159,8 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
         request: VoteRequest<TypeConfig>,
         _option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
-        if self.network.disk.is_backing_off() {
-            let why = "this node waits for the result of the last election";
+        if self.network.disk.is_backing_off() || self.network.disk.is_stuck() {
+            let why = "this node waits for its disk, or for the result of the last election";
             return Err(RPCError::Unreachable(Unreachable::from_string(why)));
         }
         self.request_vote(request, true, self.timing().pre_vote_timeout())

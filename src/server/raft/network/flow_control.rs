@@ -18,7 +18,7 @@ use tokio::{sync::Notify, time::Instant};
 use crate::raft::{adapter::APPEND_BYTES_MAX, identity::LocalNode};
 
 /// The smallest message size requested: about the largest command, and half a second at 64 kbit/s.
-pub(super) const MESSAGE_BYTES_MIN: usize = 4 << 10;
+const MESSAGE_BYTES_MIN: usize = 4 << 10;
 
 /// Messages in a full window, so that the link stays busy while replies are on their way.
 const MESSAGES_PER_WINDOW: usize = 4;

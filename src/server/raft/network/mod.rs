@@ -33,7 +33,6 @@ pub(super) mod open_calls;
 mod peer_network;
 mod refusal;
 mod snapshot;
-mod voter_logs;
 
 use std::sync::Arc;
 
@@ -54,7 +53,6 @@ use crate::{
 
 use connections::PeerConnections;
 use convert::encode_log_id;
-use voter_logs::VoterLogs;
 
 pub(super) use hello::{
     Answers, HelloError, MemberList, PeerIntroduction, introduction, is_valid_address,
@@ -76,7 +74,6 @@ pub(super) struct Network {
     liveness: Arc<Liveness>,
     shutdown_reason: ShutdownReason,
     connections: Arc<PeerConnections>,
-    voter_logs: Arc<VoterLogs>,
     /// Holds a token for each snapshot that is being sent.
     outgoing_snapshots: TaskTracker,
 }
@@ -98,7 +95,6 @@ impl Network {
             disk,
             liveness,
             shutdown_reason,
-            voter_logs: Arc::default(),
             outgoing_snapshots,
         }
     }

@@ -73,6 +73,7 @@ impl Network {
         let call = client.vouch(wire::VouchRequest {
             envelope: Some(envelope.ok_or(ReportOpenCallsError::NoLeader)?),
             places: encode_open_calls(calls),
+            ..wire::VouchRequest::default()
         });
         match timeout_at(deadline.into(), call).await {
             Ok(Ok(reply)) => into_result(reply.into_inner().noted),

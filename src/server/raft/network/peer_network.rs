@@ -5,7 +5,7 @@ use std::{future::Future, time::Duration};
 use openraft::{
     RPCTypes,
     errors::{NetworkError, RPCError, Timeout, Unreachable},
-    raft::{StreamAppendError, StreamAppendResult, VoteRequest, VoteResponse},
+    raft::{AppendError, AppendResult, VoteRequest, VoteResponse},
 };
 use tonic::{Code, Response, Status, Streaming, transport::Channel};
 
@@ -14,14 +14,13 @@ use super::{
     connections::Traffic,
     convert,
     refusal::{REFUSAL_KEY, Refusal},
-    voter_logs::VoterLog,
 };
 use crate::{
     peer_v1 as wire,
     peer_v1::peer_client::PeerClient,
     raft::{
         NodeRecord, Timing,
-        adapter::{DecodeError, TypeConfig, Vote, to_log_id},
+        adapter::{DecodeError, TypeConfig, Vote},
     },
 };
 
@@ -30,8 +29,6 @@ pub(in crate::raft) struct PeerNetwork {
     pub(super) target: u64,
     pub(super) record: NodeRecord,
     pub(super) purpose: NetworkPurpose,
-    /// Known until the leader's search for the last common entry ends.
-    pub(super) voter_log: Option<VoterLog>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -53,7 +50,6 @@ impl Network {
             target,
             record: record.clone(),
             purpose,
-            voter_log: None,
         }
     }
 
@@ -216,10 +212,10 @@ impl PeerNetwork {
         &self,
         reply: wire::AppendReply,
         last: Option<u64>,
-    ) -> Result<StreamAppendResult<TypeConfig>, RPCError<TypeConfig>> {
+    ) -> Result<AppendResult<TypeConfig>, RPCError<TypeConfig>> {
         let result = convert::decode_append_reply(reply).map_err(|error| self.refuse(&error))?;
         match &result {
-            Err(StreamAppendError::HigherVote(vote)) => {
+            Err(AppendError::HigherVote(vote)) => {
                 let checked = self.network.local.check_term(vote.leader_id.term);
                 checked.map_err(|error| self.refuse(&error))?;
             }
@@ -227,7 +223,7 @@ impl PeerNetwork {
                 let why = format!("it confirms entry {}, which was not sent", stored.index);
                 return Err(self.refuse(&DecodeError::new("a reply", why)));
             }
-            Ok(_) | Err(StreamAppendError::Conflict(_)) => {}
+            Ok(_) | Err(AppendError::Conflict { .. }) => {}
         }
         Ok(result)
     }
@@ -250,7 +246,7 @@ impl PeerNetwork {
             candidate: Some(convert::encode_vote(&request.vote)),
             last: request.last_log_id.map(convert::encode_raft_log_id),
             pre_vote,
-            transfer: request.leadership_transfer,
+            transfer: request.leadership_transfer_from.is_some(),
         };
         let mut client = self.client(Traffic::Control)?;
         let sent_us = self.network.local.wall_clock_us();
@@ -262,15 +258,6 @@ impl PeerNetwork {
             .record_clock(self.target, reply.clock_us, sent_us);
         let vote = self.decode_vote(reply.ballot)?;
         let last = reply.last.map(convert::decode_log_id);
-        if let Some(last) = last.filter(|_| reply.granted && !pre_vote) {
-            let term = request.vote.leader_id.term;
-            let log = VoterLog {
-                term,
-                last: to_log_id(last),
-                confirmed: None,
-            };
-            self.network.voter_logs.record(self.target, log);
-        }
         Ok(VoteResponse::new(vote, last, reply.granted))
     }
 }

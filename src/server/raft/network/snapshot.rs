@@ -23,7 +23,7 @@ use openraft::{
     RPCTypes,
     async_runtime::watch::WatchReceiver,
     errors::StreamingError,
-    raft::{AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse},
+    raft::{AppendEntriesRequest, SnapshotResponse},
 };
 use tonic::{Status, Streaming, transport::Channel};
 
@@ -271,55 +271,27 @@ impl IncomingSnapshot {
             meta,
             snapshot: content.await.map_err(|error| refuse(self.sender, &error))?,
         };
-        let last = snapshot.meta.last_log_id;
-        // openraft mixes up its progress if it installs a snapshot while writes are queued, or while the log already
-        // has the snapshot's entries and they are not known to be committed.
-        let mut vote = commit_and_flush(&self.raft, self.vote, last).await?;
-        if vote == self.vote {
-            if last.is_some_and(|last| self.local.has_conflict_with(to_log_id(last))) {
-                truncate_from(&self.raft, vote, last).await?;
-            }
-            let installed = self.raft.install_full_snapshot(vote, snapshot).await;
-            installed.map_err(|_| stopping_status())?;
-            // It skips a snapshot whose entries are in the log, even if they are not durable yet.
-            vote = commit_and_flush(&self.raft, vote, last).await?;
-        }
+        compare_logs(&self.raft, self.vote, snapshot.meta.last_log_id).await?;
+        // Raft replies when the snapshot is durable or, if it needs none, the entries in its log.
+        let installed = self.raft.install_full_snapshot(self.vote, snapshot).await;
+        let vote = installed.map_err(|_| stopping_status())?.vote;
         Ok(wire::SnapshotReply {
             ballot: Some(convert::encode_vote(&vote)),
         })
     }
 }
 
-/// Tells Raft what a snapshot implies, that its last entry is committed, and waits until all earlier writes are durable.
-/// Returns this node's vote.
-async fn commit_and_flush(
-    raft: &Raft,
-    leader: Vote,
-    last: Option<RaftLogId>,
-) -> Result<Vote, Status> {
-    let request = AppendEntriesRequest {
-        vote: leader,
-        prev_log_id: None,
-        entries: Vec::new(),
-        leader_commit: last,
-    };
-    match raft.append_entries(request).await {
-        Ok(AppendEntriesResponse::HigherVote(higher)) => Ok(higher),
-        Ok(_) => Ok(leader),
-        Err(_) => Err(stopping_status()),
-    }
-}
-
-/// Makes Raft truncate its log at the index of `last`, as it does for any append after an entry that it lacks.
+/// Tells Raft what a snapshot implies: the leader has the entry `last`, and it is committed. If the log has this entry, Raft
+/// applies it and skips the snapshot. If the log has another one at that index, Raft truncates it there.
 ///
 /// If the installation found the conflict, it would first remove all entries that are not *known* to be committed. Until the
 /// snapshot is durable, this node would then lack committed entries that it has acknowledged, and retire itself.
-async fn truncate_from(raft: &Raft, leader: Vote, last: Option<RaftLogId>) -> Result<(), Status> {
+async fn compare_logs(raft: &Raft, leader: Vote, last: Option<RaftLogId>) -> Result<(), Status> {
     let request = AppendEntriesRequest {
         vote: leader,
         prev_log_id: last,
         entries: Vec::new(),
-        leader_commit: None,
+        leader_commit: last,
     };
     // After a higher vote, the installation is refused too.
     let response = raft.append_entries(request).await;

@@ -4,6 +4,7 @@
 
 use std::sync::Arc;
 
+use openraft::errors::RaftError;
 use tokio::sync::{Notify, watch};
 
 use super::{
@@ -17,7 +18,7 @@ use crate::{
         StateView,
         adapter::{
             FloorGate, LogStore, Raft, SharedMetrics, StateMachine, StateMachineParts,
-            openraft_config, pause_ticks, trigger_snapshots,
+            invalid_settings, openraft_config, trigger_snapshots,
         },
         base::{ShutdownReason, Tasks},
         bootstrap::Bootstrapper,
@@ -111,7 +112,10 @@ impl StartedRaft {
         let log = LogStore::on_disk(Arc::clone(&store), disk.clone());
         let floor_gate = log.floor_gate();
         let raft = Raft::new(local.node_id(), settings, network.clone(), log, machine).await;
-        let raft = raft.map_err(|fatal| shutdown_cause(&fatal, &shutdown_reason, &store))?;
+        let raft = raft.map_err(|error| match error {
+            RaftError::Fatal(fatal) => shutdown_cause(&fatal, &shutdown_reason, &store),
+            RaftError::APIError(error) => invalid_settings(&error),
+        })?;
         metrics.connect(raft.metrics());
         Ok(Self {
             raft,
@@ -148,15 +152,7 @@ impl StartedRaft {
         let gate = self.floor_gate.clone();
         let (proposer, pass_proposals) =
             Proposer::new(raft(), local(), disk(), leader.clone(), view(), gate);
-        let transfers = Transfers::new(
-            raft(),
-            local(),
-            disk(),
-            network(),
-            live.clone(),
-            reason(),
-            tasks.clone(),
-        );
+        let transfers = Transfers::new(raft(), local(), disk(), network(), live.clone(), reason());
         let members = MemberChanges::new(
             raft(),
             identity,
@@ -245,7 +241,6 @@ impl StartedRaft {
         tasks.spawn(groups.members.clone().reconcile());
         tasks.spawn(groups.members.clone().report_blocked_moves());
         tasks.spawn(measure_round_trips(raft(), local(), network(), liveness()));
-        tasks.spawn(pause_ticks(raft(), disk(), groups.leader.subscribe()));
         tasks.spawn(floor.run());
         tasks.spawn(groups.bootstrapper.clone().run());
     }

@@ -14,7 +14,7 @@ use futures_util::{
 use openraft::{
     async_runtime::watch::WatchReceiver,
     raft::{
-        AppendEntriesRequest, StreamAppendResult, TransferLeaderError, TransferLeaderRequest,
+        AppendEntriesRequest, AppendResult, TransferLeaderError, TransferLeaderRequest,
         TransferLeaderResponse, VoteRequest,
     },
 };
@@ -235,7 +235,13 @@ impl Peer for PeerService {
             .await?;
         let vote = decode_vote(&self.local, candidate, message.candidate, Sender::Candidate)?;
         let mut request = VoteRequest::new(vote, message.last.map(convert::decode_log_id));
-        request.leadership_transfer = message.transfer;
+        if message.transfer {
+            // The chosen node campaigns in the term after that of the leader that chose it, and a term has one leader. A
+            // late request thus overrides no later leader's lease.
+            let own = self.raft.server_metrics().borrow_watched().vote;
+            request.leadership_transfer_from =
+                Some(own).filter(|own| own.leader_id.term + 1 == term);
+        }
         let response = if message.pre_vote {
             self.raft.pre_vote(request).await
         } else {
@@ -356,7 +362,10 @@ impl Peer for PeerService {
         let calls = decode_open_calls(&message.places)
             .ok_or_else(|| Status::invalid_argument("places is not a multiple of 20 bytes"))?;
         let noted = self.handlers.open_calls.record_open_calls(&calls);
-        Ok(Response::new(wire::VouchReply { noted }))
+        Ok(Response::new(wire::VouchReply {
+            noted,
+            ..wire::VouchReply::default()
+        }))
     }
 }
 
@@ -373,13 +382,13 @@ impl PeerService {
 
     /// Passes a heartbeat to Raft, and replies without waiting for the disk.
     ///
-    /// Raft replies only after all earlier writes are durable, so a leader would take slow followers for dead ones. But
+    /// Raft replies only after its vote and its truncations are durable, so a leader would take slow followers for dead ones. But
     /// a heartbeat stores nothing. The leader learns only that this node has not voted in a later term, and the store
     /// knows each vote before any other node does.
     async fn answer_heartbeat(
         &self,
         request: AppendEntriesRequest<TypeConfig>,
-    ) -> Result<StreamAppendResult<TypeConfig>, Status> {
+    ) -> Result<AppendResult<TypeConfig>, Status> {
         let (leader, previous) = (request.vote, request.prev_log_id);
         self.check_can_store(leader)?;
         // Raft would cancel the pre-vote that this leader has asked for.
@@ -398,8 +407,7 @@ impl PeerService {
                 return Ok(Ok(previous));
             }
         };
-        let response = response.map_err(|_| stopping_status())?;
-        Ok(response.into_stream_result(previous, previous))
+        response.map_err(|_| stopping_status())
     }
 
     /// Passes a transfer to Raft. The chosen node must first store the leader's log, and Raft waits for that only until
@@ -527,7 +535,7 @@ fn requests(
 }
 
 fn encode_append_result(
-    result: Result<StreamAppendResult<TypeConfig>, Status>,
+    result: Result<AppendResult<TypeConfig>, Status>,
 ) -> Result<wire::AppendReply, Status> {
     result.map(convert::encode_append_reply)
 }

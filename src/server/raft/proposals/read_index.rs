@@ -2,12 +2,11 @@
 //!
 //! A read is linearizable if a quorum has confirmed this node as the leader after the read was requested. One
 //! round of heartbeats confirms it for all reads that were waiting when the round began. This module does not
-//! use leader leases, because a restarted follower forgets the lease that it has granted.
+//! use leader leases, because they depend on clocks, and `elections` lifts them early.
 //!
-//! openraft supplies the read index and sends the heartbeats, but its confirmation is not enough. It also counts replies
-//! on the append stream, and dates such a reply by the last request that ends at the same entry. An old reply that arrives
-//! late can thus pass for the reply to a commit announcement that never arrived. So this module counts the replies to
-//! heartbeats itself. Each heartbeat is a separate call, and its reply belongs to no other request.
+//! openraft supplies the read index and sends the heartbeats. Its confirmation also counts replies on the append stream, and
+//! must infer to which request each one belongs. A mistake there lets a deposed leader answer. So this module also counts
+//! the replies to heartbeats itself. Each heartbeat is a separate call, and its reply belongs to no other request.
 
 use std::{
     sync::Arc,

@@ -5,7 +5,7 @@ use fencepost_core::grant::ClusterId;
 use fencepost_issuer::LogId;
 use openraft::{
     entry::RaftEntry,
-    raft::{AppendEntriesRequest, StreamAppendError, StreamAppendResult},
+    raft::{AppendEntriesRequest, AppendError, AppendResult, ConflictHint},
 };
 use tonic::Status;
 
@@ -143,7 +143,7 @@ pub(in crate::raft) fn check_append_request(
         }
         last_term = term;
     }
-    // Safety depends on this. A leader of openraft that is just being deposed can send its own vote with the commit of
+    // Safety depends on this. A leader before 0.1.4 that is just being deposed can send its own vote with the commit of
     // its successor. A follower that is still in the old term would then apply entries that were never committed.
     let committed_term = request.leader_commit.map_or(0, |id| id.leader_id.term);
     let newest_term = last_term.max(committed_term);
@@ -175,35 +175,62 @@ fn decode_entries(mut run: Bytes, first: u64) -> Result<Vec<Entry>, DecodeError>
     Ok(entries)
 }
 
-pub(in crate::raft) fn encode_append_reply(
-    result: StreamAppendResult<TypeConfig>,
-) -> wire::AppendReply {
+pub(in crate::raft) fn encode_append_reply(result: AppendResult<TypeConfig>) -> wire::AppendReply {
     use wire::append_reply::Outcome;
+    let mut conflict_hint = None;
     let outcome = match result {
         Ok(last) => Outcome::Stored(wire::Stored {
             last: last.map(encode_raft_log_id),
         }),
-        Err(StreamAppendError::Conflict(at)) => Outcome::Conflict(encode_raft_log_id(at)),
-        Err(StreamAppendError::HigherVote(vote)) => Outcome::Higher(encode_vote(&vote)),
+        Err(AppendError::Conflict { log_id, hint }) => {
+            conflict_hint = hint.map(|hint| wire::ConflictHint {
+                entries: hint.log_ids.into_iter().map(encode_raft_log_id).collect(),
+            });
+            Outcome::Conflict(encode_raft_log_id(log_id))
+        }
+        Err(AppendError::HigherVote(vote)) => Outcome::Higher(encode_vote(&vote)),
     };
     wire::AppendReply {
         outcome: Some(outcome),
+        conflict_hint,
         ..wire::AppendReply::default()
     }
 }
 
 pub(super) fn decode_append_reply(
     reply: wire::AppendReply,
-) -> Result<StreamAppendResult<TypeConfig>, DecodeError> {
+) -> Result<AppendResult<TypeConfig>, DecodeError> {
     use wire::append_reply::Outcome;
     match reply.outcome {
         Some(Outcome::Stored(stored)) => Ok(Ok(stored.last.map(decode_log_id))),
-        Some(Outcome::Conflict(at)) => Ok(Err(StreamAppendError::Conflict(decode_log_id(at)))),
-        Some(Outcome::Higher(higher)) => Ok(Err(StreamAppendError::HigherVote(decode_vote(
-            Some(higher),
-        )?))),
+        Some(Outcome::Conflict(at)) => Ok(Err(AppendError::Conflict {
+            log_id: decode_log_id(at),
+            hint: reply
+                .conflict_hint
+                .map(|hint| decode_hint(hint, at.index))
+                .transpose()?,
+        })),
+        Some(Outcome::Higher(higher)) => {
+            Ok(Err(AppendError::HigherVote(decode_vote(Some(higher))?)))
+        }
         None => Err(DecodeError::new("a reply", "its outcome is missing")),
     }
+}
+
+/// The follower has truncated its log at the index `conflict`, so all its entries come before it.
+fn decode_hint(
+    hint: wire::ConflictHint,
+    conflict: u64,
+) -> Result<ConflictHint<TypeConfig>, DecodeError> {
+    let entries = hint.entries;
+    let is_log = entries.is_sorted_by(|one, next| one.index < next.index && one.term <= next.term);
+    if !is_log || entries.last().is_some_and(|last| last.index >= conflict) {
+        let why = format!("its hint is not a log that ends before entry {conflict}");
+        return Err(DecodeError::new("a reply", why));
+    }
+    Ok(ConflictHint::new(
+        entries.into_iter().map(decode_log_id).collect(),
+    ))
 }
 
 #[cfg(test)]

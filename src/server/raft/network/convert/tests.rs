@@ -79,15 +79,39 @@ fn truncated_entries_are_refused() {
     assert!(decode_append_request(index_overflow).is_err());
 }
 
+/// At index 7. A hint has terms and indexes.
+fn conflict(hint: Option<&[(u64, u64)]>) -> AppendResult<TypeConfig> {
+    let id = |&(term, index): &(u64, u64)| to_raft_log_id(LogId::new(term, index));
+    Err(AppendError::Conflict {
+        log_id: id(&(2, 7)),
+        hint: hint.map(|entries| ConflictHint::new(entries.iter().map(id).collect())),
+    })
+}
+
+#[test]
+fn a_hint_that_is_no_log_before_the_conflict_is_refused() {
+    for hint in [
+        [(1, 3), (2, 7)],
+        [(1, 3), (2, 3)],
+        [(2, 3), (1, 4)],
+        [(1, u64::MAX), (2, 6)],
+    ] {
+        let reply = encode_append_reply(conflict(Some(&hint)));
+        assert!(decode_append_reply(reply).is_err(), "{hint:?}");
+    }
+}
+
 #[test]
 fn append_replies_round_trip() {
     let at = to_raft_log_id(LogId::new(2, 7));
     let higher = Vote::new(9, 3);
-    let results: [StreamAppendResult<TypeConfig>; 4] = [
+    let results: [AppendResult<TypeConfig>; 6] = [
         Ok(Some(at)),
         Ok(None),
-        Err(StreamAppendError::Conflict(at)),
-        Err(StreamAppendError::HigherVote(higher)),
+        conflict(None),
+        conflict(Some(&[])),
+        conflict(Some(&[(1, 3), (2, 6)])),
+        Err(AppendError::HigherVote(higher)),
     ];
     for result in results {
         assert_eq!(
