@@ -283,6 +283,11 @@ impl Node {
             leader_tasks::run(raft, waits, counts).await;
             Ok(())
         });
+        let (raft, waits) = (self.raft.clone(), Arc::clone(&self.waits));
+        self.tasks.spawn(async move {
+            waits.announce_remote_grants(&raft).await;
+            Ok(())
+        });
     }
 
     /// Returns the bound addresses.

@@ -198,11 +198,25 @@ impl WaitingCalls {
         table.end(|_| Some(WaitOutcome::Stopping));
     }
 
-    pub(super) fn complete(&self, outcomes: impl IntoIterator<Item = (RequestKey, WaitOutcome)>) {
-        let mut table = self.lock();
+    /// Returns the index of the last grant to a waiter that has no call here.
+    pub(super) fn complete(
+        &self,
+        outcomes: impl IntoIterator<Item = (RequestKey, WaitOutcome)>,
+    ) -> Option<u64> {
+        let (mut table, mut remote_grant) = (self.lock(), None);
         for (request, outcome) in outcomes {
+            if let WaitOutcome::Granted {
+                at,
+                after_wait: true,
+                ..
+            } = outcome
+                && !table.by_key.contains_key(&request)
+            {
+                remote_grant = Some(at.index);
+            }
             table.complete(&request, outcome);
         }
+        remote_grant
     }
 
     /// Completes the calls of all requests that have an outcome.

@@ -33,11 +33,11 @@ mod sink;
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use tokio::sync::Notify;
+use tokio::sync::{Notify, watch};
 
 use crate::{
     clock,
-    raft::{OpenCall, OpenCallsHandler},
+    raft::{OpenCall, OpenCallsHandler, RaftNode},
     telemetry::Metrics,
 };
 use counters::QueueCounters;
@@ -58,6 +58,8 @@ pub struct Waits {
     pub(crate) resource_freed: Notify,
     /// Brings the next report forward: a caller has returned, and its request may be close to its removal.
     pub(crate) call_retried: Notify,
+    /// The index of the last entry that has granted to a waiter without a call at this node.
+    remote_grant: watch::Sender<u64>,
     pub(crate) counters: QueueCounters,
 }
 
@@ -70,6 +72,7 @@ impl Waits {
             liveness: Mutex::default(),
             resource_freed: Notify::new(),
             call_retried: Notify::new(),
+            remote_grant: watch::Sender::default(),
             counters: QueueCounters::new(metrics),
         }
     }
@@ -78,6 +81,14 @@ impl Waits {
     #[must_use]
     pub fn calls(&self) -> &WaitingCalls {
         &self.calls
+    }
+
+    /// Tells Raft of each grant for which a caller waits at a follower. Followers otherwise learn of commits in batches.
+    pub(crate) async fn announce_remote_grants(&self, raft: &RaftNode) {
+        let mut grants = self.remote_grant.subscribe();
+        while grants.changed().await.is_ok() {
+            raft.announce_commit(*grants.borrow_and_update());
+        }
     }
 
     pub(crate) fn liveness(&self) -> MutexGuard<'_, Option<WaiterLiveness>> {

@@ -27,8 +27,10 @@ impl AppliedSink for Waits {
             resource_freed |= frees_resource(events);
             self.counters.record(command, events);
         }
-        if !outcomes.is_empty() {
-            self.calls.complete(outcomes);
+        if !outcomes.is_empty()
+            && let Some(index) = self.calls.complete(outcomes)
+        {
+            self.remote_grant.send_replace(index);
         }
         if resource_freed {
             self.resource_freed.notify_one();

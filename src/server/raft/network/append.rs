@@ -24,6 +24,7 @@ use openraft::{
     raft::{AppendEntriesRequest, AppendResult},
 };
 use prost::Message;
+use tokio::sync::watch;
 use tokio_util::sync::{CancellationToken, DropGuard};
 use tonic::{Response, Status, Streaming, transport::Channel};
 
@@ -77,6 +78,7 @@ where
         flow: Arc::clone(&flow),
         sent: Arc::clone(&sent),
         liveness: Arc::clone(&peer.network.liveness),
+        awaited_index: peer.network.awaited_index.subscribe(),
     };
     // hyper polls the requests in another task, which would otherwise wait for the window for ever.
     let ended = CancellationToken::new();
@@ -109,6 +111,7 @@ struct Requests<S> {
     flow: Arc<FlowControl>,
     sent: Arc<SentIndexes>,
     liveness: Arc<Liveness>,
+    awaited_index: watch::Receiver<u64>,
 }
 
 impl<S> Requests<S>
@@ -125,15 +128,17 @@ where
     /// Returns the next message as soon as the window allows it, or later for a spare follower.
     async fn next(&mut self) -> Option<wire::AppendRequest> {
         let sent = self.sent.last.load(Ordering::Relaxed);
+        let announced = sent.min(self.sent.committed.load(Ordering::Relaxed));
         if self.envelope.is_none() && self.liveness.is_spare(self.follower, sent) {
-            tokio::time::sleep(SPARE_INTERVAL).await;
+            delay(SPARE_INTERVAL, &mut self.awaited_index, announced).await;
         }
         let bytes_max = self.flow.wait_for_window().await;
         let mut request = with_bytes_max(bytes_max, self.input.next()).await?;
         if request.entries.is_empty() {
-            let next = with_bytes_max(bytes_max, self.input.next());
-            if let Ok(Some(next)) = tokio::time::timeout(COMMIT_DELAY, next).await {
-                request = next;
+            tokio::select! {
+                biased;
+                next = with_bytes_max(bytes_max, self.input.next()) => request = next.unwrap_or(request),
+                () = delay(COMMIT_DELAY, &mut self.awaited_index, announced) => {}
             }
         }
         self.sent.record(&request);
@@ -142,6 +147,11 @@ where
         self.flow.on_sent(message.encoded_len());
         Some(message)
     }
+}
+
+/// Waits for `time`, or until a caller needs an entry after the last one that the follower can apply.
+async fn delay(time: Duration, awaited_index: &mut watch::Receiver<u64>, announced: u64) {
+    let _ = tokio::time::timeout(time, awaited_index.wait_for(|index| *index > announced)).await;
 }
 
 /// What the requests of a call contained so far.

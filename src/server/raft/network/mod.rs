@@ -38,6 +38,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use fencepost_issuer::LogId;
+use tokio::sync::watch;
 use tokio_util::task::TaskTracker;
 
 use crate::{
@@ -74,6 +75,8 @@ pub(super) struct Network {
     liveness: Arc<Liveness>,
     shutdown_reason: ShutdownReason,
     connections: Arc<PeerConnections>,
+    /// The last entry for whose commit a caller at a follower waits.
+    awaited_index: watch::Sender<u64>,
     /// Holds a token for each snapshot that is being sent.
     outgoing_snapshots: TaskTracker,
 }
@@ -95,6 +98,7 @@ impl Network {
             disk,
             liveness,
             shutdown_reason,
+            awaited_index: watch::Sender::default(),
             outgoing_snapshots,
         }
     }
@@ -102,6 +106,11 @@ impl Network {
     /// Makes the next calls to `address` use new connections, and so a new lookup of its name.
     pub(super) fn reconnect(&self, address: &str) {
         self.connections.reconnect(address);
+    }
+
+    /// Sends the entries up to `index`, and their commit, to all followers without waiting for more.
+    pub(super) fn announce_commit(&self, index: u64) {
+        self.awaited_index.send_replace(index);
     }
 
     /// Waits until new connections use new certificates.

@@ -186,6 +186,11 @@ impl RaftNode {
         network.forward(leader, call, deadline.into()).await
     }
 
+    /// Lets the followers apply the entry at `index` at once, because a caller waits for it there.
+    pub(crate) fn announce_commit(&self, index: u64) {
+        self.groups.network.announce_commit(index);
+    }
+
     /// Reports the open calls of this node to the leader and waits until it has recorded them, or until
     /// `deadline`.
     ///
