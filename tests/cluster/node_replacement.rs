@@ -110,7 +110,7 @@ fn fill_in(cluster: &Cluster, argument: &str, new: u64) -> String {
     }
 }
 
-async fn wait_until_reachable(cluster: &Cluster, node: u64) {
+pub(crate) async fn wait_until_reachable(cluster: &Cluster, node: u64) {
     eventually("the new node responds", TIMEOUT, async || {
         cluster.status(node).await
     })
@@ -207,7 +207,7 @@ pub(crate) async fn run_named_command(cluster: &Cluster, message: &str) {
     run_command(cluster, &arguments).await;
 }
 
-async fn run_command(cluster: &Cluster, arguments: &[&str]) {
+pub(crate) async fn run_command(cluster: &Cluster, arguments: &[&str]) {
     let output = cluster.run_command(arguments).await;
     let (out, err) = (
         String::from_utf8_lossy(&output.stdout),

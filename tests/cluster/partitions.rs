@@ -130,6 +130,34 @@ async fn a_connected_majority_continues_in_every_partition() {
     verify_history(&mut cluster, &recorder, &SAFETY_CHECKS).await;
 }
 
+/// The leader's heartbeats arrive in both cases. The simulation tries more kinds of filters, with exact bounds.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs root, iproute2 and nftables"]
+async fn a_leader_behind_a_firewall_or_a_wrong_mtu_gives_way() {
+    let mut cluster = Cluster::with_network(3).await;
+    cluster.start_all();
+    let recorder = Recorder::new();
+    let client = Client::connect(cluster.endpoints().split(','), Options::default()).unwrap();
+    for (number, is_firewall) in [(1, true), (2, false)] {
+        cluster.wait_until_caught_up().await;
+        let leader = cluster.wait_until_ready().await;
+        let (address, follower) = (cluster.layout.peer_address(leader), leader % 3 + 1);
+        let (ip, port) = (address.ip(), address.port());
+        cluster.network().drop_packets(Some(&match is_firewall {
+            true => format!("ip daddr {ip} tcp dport {port}"),
+            false => format!("ip daddr {ip} meta length gt 1450"),
+        }));
+        eventually("another node leads", 2 * RECOVERY_BOUND, async || {
+            let known = cluster.status(follower).await?.header?.leader?;
+            (known.node_id != leader).then_some(())
+        })
+        .await;
+        drop(hold_lock(&client, &recorder, number, CALL_MAX).await);
+        cluster.network().drop_packets(None);
+    }
+    verify_history(&mut cluster, &recorder, &SAFETY_CHECKS).await;
+}
+
 async fn time_to_grant(client: &Client, recorder: &Recorder, number: u32) -> Duration {
     let start = Instant::now();
     drop(hold_lock(client, recorder, number, CALL_MAX).await);

@@ -9,7 +9,7 @@ use std::{
 
 use fencepost_server::simulation::Machine;
 
-use crate::{log, members::MemberChange, scenario::Scenario};
+use crate::{filters::Filter, log, members::MemberChange, scenario::Scenario};
 
 /// A machine, by the last byte of its address. Those of nodes count from 1, like the first ids.
 pub(crate) type Host = u8;
@@ -51,6 +51,8 @@ pub(crate) enum Condition {
     Cut(Host, Host),
     /// As behind a firewall: calls of the first node do not reach the second one, but those in the other direction work.
     Blocked(Host, Host),
+    /// Some packets of this host are lost.
+    Filtered(Host, Filter),
     /// Added to each packet from this host.
     Delayed(Host, Duration),
     /// One connection of this host after another is reset.
@@ -94,6 +96,15 @@ impl Control {
                 log::expect_error("synchronize");
             } else {
                 log::expect_error("lost the quorum");
+            }
+            if !matches!(
+                condition,
+                Condition::WrongClock(..)
+                    | Condition::SlowDisk(..)
+                    | Condition::Killed(_)
+                    | Condition::Stopped(_)
+            ) {
+                log::expect_error("no node can serve");
             }
         }
         self.conditions().extend(&conditions);

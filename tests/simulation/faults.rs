@@ -12,6 +12,7 @@ use tokio::{
 
 use crate::{
     control::{CLIENT_HOST, Condition, Control, Host},
+    filters::Filter,
     log,
 };
 
@@ -31,6 +32,8 @@ pub(crate) enum Fault {
     HoldLinks,
     HoldConnections,
     Partition,
+    /// A firewall or a wrong MTU at one node.
+    Filter,
     ResetConnections,
     Latency,
     SlowDisks,
@@ -40,7 +43,7 @@ pub(crate) enum Fault {
 }
 
 impl Fault {
-    pub(crate) const ALL: [Self; 17] = [
+    pub(crate) const ALL: [Self; 18] = [
         Self::Kill,
         Self::PowerOff,
         Self::KillMany,
@@ -52,6 +55,7 @@ impl Fault {
         Self::HoldLinks,
         Self::HoldConnections,
         Self::Partition,
+        Self::Filter,
         Self::ResetConnections,
         Self::Latency,
         Self::SlowDisks,
@@ -165,6 +169,10 @@ impl Nemesis {
                 self.links(host).map(cut).collect()
             }
             Fault::Partition => self.partition(host).into_iter().map(cut).collect(),
+            Fault::Filter => {
+                time = self.rng.millis(1_000, 8_000);
+                vec![Condition::Filtered(host, *self.rng.pick(&Filter::ALL))]
+            }
             Fault::ResetConnections => {
                 time = self.rng.millis(10, 300);
                 vec![Condition::Resetting(host)]

@@ -18,9 +18,13 @@ use tracing_subscriber::{
 use crate::control::Host;
 
 /// Rare situations, and the text by which the log shows them.
-const LOGGED_SITUATIONS: [(&str, &str); 10] = [
+const LOGGED_SITUATIONS: [(&str, &str); 11] = [
     ("logs truncated", "truncates the log"),
     ("quorums lost", "lost the quorum"),
+    (
+        "hand-overs because of the network",
+        "because of this node's network",
+    ),
     ("leaderships transferred", "transferred leadership"),
     (
         "elections after a refused connection",

@@ -11,6 +11,7 @@ mod cases;
 mod clients;
 mod control;
 mod faults;
+mod filters;
 mod judge;
 mod log;
 mod members;

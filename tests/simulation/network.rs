@@ -19,6 +19,7 @@ use turmoil_net::{EnterGuard, HostId, KernelConfig, Net, Packet, TcpFlags, TcpSe
 
 use crate::{
     control::{Condition, Host, PEER_PORT, address, ip},
+    filters::Filter,
     log,
 };
 
@@ -33,6 +34,8 @@ pub(crate) struct Network {
     hosts: BTreeMap<Host, HostId>,
     /// By source and destination.
     flows: BTreeMap<(SocketAddr, SocketAddr), Flow>,
+    /// The connections that [`Filter::OpenConnections`] has found at each host.
+    forgotten: BTreeMap<Host, Vec<(SocketAddr, SocketAddr)>>,
     latency: Duration,
     rng: Rng,
     trace: DefaultHasher,
@@ -59,6 +62,7 @@ impl Network {
             stack: net.enter(),
             listeners: BTreeMap::new(),
             flows: BTreeMap::new(),
+            forgotten: BTreeMap::new(),
             latency,
             rng,
             trace: DefaultHasher::new(),
@@ -109,8 +113,11 @@ impl Network {
             }
         }
         let mut arrived = Vec::new();
-        self.flows.retain(|ends, flow| {
-            flow.take_due(*ends, now, conditions, &mut arrived);
+        self.forget_connections(conditions);
+        self.flows.retain(|&(from, to), flow| {
+            let mut forgotten = self.forgotten.values().flatten();
+            let is_forgotten = forgotten.any(|ends| *ends == (from, to) || *ends == (to, from));
+            flow.take_due((from, to), now, conditions, is_forgotten, &mut arrived);
             !flow.packets.is_empty()
         });
         for packet in arrived {
@@ -127,6 +134,18 @@ impl Network {
                 && self.rng.percent(20)
             {
                 self.reset_connection(*host);
+            }
+        }
+    }
+
+    fn forget_connections(&mut self, conditions: &[Condition]) {
+        for &host in self.hosts.keys() {
+            if conditions.contains(&Condition::Filtered(host, Filter::OpenConnections)) {
+                self.forgotten
+                    .entry(host)
+                    .or_insert_with(|| connections(host));
+            } else {
+                self.forgotten.remove(&host);
             }
         }
     }
@@ -163,13 +182,23 @@ impl Flow {
         (from, to): (SocketAddr, SocketAddr),
         now: Duration,
         conditions: &[Condition],
+        is_forgotten: bool,
         arrived: &mut Vec<Packet>,
     ) {
         let Some((due, first)) = self.packets.front_mut().filter(|(due, _)| *due <= now) else {
             return;
         };
         let link = (host_of(from.ip()), host_of(to.ip()));
-        if conditions.contains(&Condition::Cut(link.0, link.1))
+        let is_filtered = |packet: &Packet| {
+            conditions.iter().any(|condition| match *condition {
+                Condition::Filtered(host, filter) => {
+                    filter.drops(host, (from, to), segment(packet), is_forgotten)
+                }
+                _ => false,
+            })
+        };
+        if is_filtered(first)
+            || conditions.contains(&Condition::Cut(link.0, link.1))
             || conditions.contains(&Condition::PoweredOff(link.1))
             || to.port() == PEER_PORT && conditions.contains(&Condition::Blocked(link.0, link.1))
         {
@@ -195,7 +224,10 @@ impl Flow {
             return;
         }
         self.backoff = Duration::ZERO;
-        while let Some((_, packet)) = self.packets.pop_front_if(|(due, _)| *due <= now) {
+        while let Some((_, packet)) = self
+            .packets
+            .pop_front_if(|(due, next)| *due <= now && !is_filtered(next))
+        {
             arrived.push(packet);
         }
     }

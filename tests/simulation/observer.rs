@@ -98,6 +98,7 @@ fn impaired_host(condition: &Condition) -> Option<Host> {
         | Condition::Stopped(host)
         | Condition::Paused(host)
         | Condition::SomeHeld(host, _)
+        | Condition::Filtered(host, _)
         | Condition::Delayed(host, _)
         | Condition::Resetting(host)
         | Condition::Held(host, CLIENT_HOST)

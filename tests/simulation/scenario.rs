@@ -11,6 +11,7 @@ const RATE_ERROR_MAX: u64 = 1_000;
 
 #[derive(Clone, Debug)]
 pub(crate) struct Scenario {
+    pub(crate) seed: u64,
     pub(crate) nodes: u8,
     /// Settings of all nodes.
     pub(crate) flags: Vec<(&'static str, &'static str)>,
@@ -65,6 +66,7 @@ impl Scenario {
         let fault_stretch = if !is_focused && rng.percent(5) { 6 } else { 1 };
         let can_form_again = member_change.is_none() && !faults.contains(&Fault::ClockStep);
         Self {
+            seed,
             nodes: *rng.pick(&[3, 3, 5]),
             flags,
             snapshot_entries: *rng.pick(&[8, 20, 100, 50_000]),

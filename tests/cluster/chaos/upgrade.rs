@@ -1,7 +1,7 @@
 //! A rolling upgrade from an older build and back, with the load and the checks of the chaos tests.
 //!
-//! In each mixed cluster, each version leads, sends a snapshot to the other and hands over to it. While an old node leads, a
-//! new one must serve every call of the JSON API, and claim a grant from the queue.
+//! In each mixed cluster, each version leads, sends a snapshot to the other, adds and removes a voter of the other, and hands
+//! over to it. While an old node leads, a new one must serve every call of the JSON API, and claim a grant from the queue.
 
 use std::{env, fs, time::Duration};
 
@@ -25,7 +25,10 @@ use super::{
     nemesis::{GRANTS_BETWEEN_FAULTS, Nemesis},
     run_with, seed, start,
 };
-use crate::http_waiters::{caller, wait_for_queue};
+use crate::{
+    http_waiters::{caller, wait_for_queue},
+    node_replacement::{run_command, wait_until_reachable},
+};
 
 /// The TTL of the leases that must outlast the test. Leaders of both versions renew them many times.
 const TTL: Duration = Duration::from_secs(5);
@@ -53,7 +56,7 @@ async fn a_rolling_upgrade_and_downgrade_lose_no_lease() {
     let summary = run_with(cluster, &Rng::new(seed()), async |nemesis| {
         let (endpoints, recorder) = (nemesis.cluster.endpoints(), nemesis.recorder);
         let client = Client::connect(endpoints.split(','), Options::default()).unwrap();
-        let mut locks = Vec::new();
+        let (mut locks, mut guest) = (Vec::new(), 3);
         for binary in [&new, &old] {
             for node in 1..=3 {
                 let id = 400 + u32::try_from(locks.len()).unwrap();
@@ -68,6 +71,9 @@ async fn a_rolling_upgrade_and_downgrade_lose_no_lease() {
                             call_over_http(nemesis, id, leader, follower).await;
                         }
                         send_snapshot(nemesis, leader, follower).await;
+                        guest += 1;
+                        add_and_remove(nemesis, guest, if is_leader_old { &new } else { &old })
+                            .await;
                         hand_over_to(nemesis, follower).await;
                     }
                 }
@@ -234,6 +240,25 @@ async fn send_snapshot(nemesis: &mut Nemesis<'_>, leader: u64, follower: u64) {
     })
     .await;
     assert_eq!(nemesis.cluster.wait_until_ready().await, leader);
+}
+
+async fn add_and_remove(nemesis: &mut Nemesis<'_>, node: u64, binary: &str) {
+    println!("node {node} joins as {binary}, and leaves");
+    let cluster = &mut *nemesis.cluster;
+    cluster.use_binary(node, binary);
+    cluster.start_with(node, &cluster.joining_node_args(node));
+    wait_until_reachable(cluster, node).await;
+    let (id, address) = (
+        node.to_string(),
+        cluster.layout.peer_address(node).to_string(),
+    );
+    run_command(cluster, &["cluster", "add-node", &id, &address]).await;
+    run_command(cluster, &["cluster", "promote", &id]).await;
+    nemesis
+        .wait_for_grants(GRANTS_BETWEEN_FAULTS, TIMEOUT)
+        .await;
+    run_command(nemesis.cluster, &["cluster", "remove-node", &id]).await;
+    nemesis.cluster.kill(node);
 }
 
 /// Starts a node and waits until it has the entries that it missed.

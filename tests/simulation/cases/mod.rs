@@ -3,6 +3,7 @@
 mod leases;
 mod members;
 mod moves;
+mod one_network;
 mod readiness;
 mod reads;
 mod restarts;

@@ -16,7 +16,7 @@ use crate::{
     script::{Script, check_ready},
 };
 
-async fn assert_ready_for(time: Duration, hosts: &[Host]) {
+pub(super) async fn assert_ready_for(time: Duration, hosts: &[Host]) {
     let end = Instant::now() + time;
     let checks = hosts.iter().map(async |host| {
         while Instant::now() < end {

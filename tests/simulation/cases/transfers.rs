@@ -8,7 +8,6 @@ use tokio::time::sleep;
 use super::{LONG, check, quiet};
 use crate::{
     control::Condition::{Blocked, Cut, Delayed, Killed, SlowDisk},
-    log,
     scenario::Scenario,
 };
 
@@ -68,10 +67,11 @@ fn a_chosen_node_with_a_slow_disk_has_the_time_to_win() {
             .impose([SlowDisk(chosen, Duration::from_millis(600))]);
         script.grant().await;
         sleep(Duration::from_secs(3)).await;
-        log::forbid("stepping down");
+        let term = script.status(chosen).await.term;
         let operator = &script.nemesis.operator;
         let leader = operator.transfer_leader(Some(chosen.into())).await;
         assert_eq!(leader.unwrap().unwrap().node_id, u64::from(chosen));
+        assert_eq!(script.status(chosen).await.term, term + 1);
         drop(slow);
         script.verify().await;
     });

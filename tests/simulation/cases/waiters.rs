@@ -4,7 +4,10 @@ use fencepost_proto::v1::{
     AcquireRequest, AcquireResponse, ReleaseRequest, WatchRequest, acquire_response::Outcome,
     watch_request::What,
 };
-use tokio::{task::JoinHandle, time::sleep};
+use tokio::{
+    task::JoinHandle,
+    time::{sleep, timeout},
+};
 use tonic::Status;
 
 use super::{LONG, check, ms, patient, quiet};
@@ -13,16 +16,26 @@ use crate::{
         Condition::{Cut, Delayed, Killed},
         Host,
     },
+    scenario::Scenario,
     script::Script,
 };
 
 impl Script {
     /// Waits for the lock that [`Script::start`] has taken. As in the JSON API, a retry is the same request.
     fn wait_at(&self, host: Host, holder: &str) -> JoinHandle<Result<AcquireResponse, Status>> {
+        self.wait_with_id(host, holder, 7)
+    }
+
+    fn wait_with_id(
+        &self,
+        host: Host,
+        holder: &str,
+        id: u8,
+    ) -> JoinHandle<Result<AcquireResponse, Status>> {
         let request = AcquireRequest {
             resource: "any".into(),
             holder: holder.into(),
-            request_id: vec![7; 16].into(),
+            request_id: vec![id; 16].into(),
             ttl_ms: 60_000,
             wait_ms: 300_000,
             ..Default::default()
@@ -36,6 +49,38 @@ impl Script {
         let found = self.node(host).queue_position("any", holder).await;
         found.unwrap().0
     }
+}
+
+/// One of the followers is spare, and would get the grant with its next batch of entries.
+#[test]
+fn a_waiter_at_any_follower_learns_of_its_grant_with_the_next_message() {
+    let scenario = |seed| Scenario {
+        step: ms(1),
+        latency: ms(0),
+        sync_time: ms(0),
+        ..quiet(seed)
+    };
+    check(scenario, |mut script| async move {
+        let [leader, one, other] = script.start().await;
+        script.wait_until_caught_up().await;
+        let node = script.node(leader);
+        for (number, follower) in (0..8).zip([one, other].repeat(4)) {
+            let grant = node.inspect("any").await.unwrap().grant.unwrap();
+            let call = script.wait_with_id(follower, &format!("waiter-{number}"), number + 1);
+            while script.status(leader).await.waiters == 0 {}
+            let release = ReleaseRequest {
+                resource: grant.resource,
+                holder: grant.holder,
+                token: grant.token.unwrap().value,
+            };
+            node.release(release).await.unwrap();
+            let response = timeout(ms(3), call).await.expect("the grant is late");
+            assert!(matches!(
+                response.unwrap().unwrap().outcome,
+                Some(Outcome::Granted(_))
+            ));
+        }
+    });
 }
 
 #[test]

@@ -105,6 +105,7 @@ impl Network {
                      type filter hook forward priority 0;
                      ip saddr . ip daddr @lost drop
                  }
+                 chain packets { type filter hook forward priority 1; }
              }",
         )
     }
@@ -132,6 +133,15 @@ impl Network {
         let mut rules = "flush set bridge faults lost\n".to_owned();
         if !lost.is_empty() {
             rules += &format!("add element bridge faults lost {{ {} }}\n", lost.join(", "));
+        }
+        self.filter(&rules).unwrap();
+    }
+
+    /// Drops the packets that match an expression of nftables, instead of those of the last call.
+    pub fn drop_packets(&self, matching: Option<&str>) {
+        let mut rules = "flush chain bridge faults packets\n".to_owned();
+        if let Some(matching) = matching {
+            rules += &format!("add rule bridge faults packets {matching} drop\n");
         }
         self.filter(&rules).unwrap();
     }

@@ -13,7 +13,7 @@ impl Timing {
         self.election_min.max(Duration::from_secs(2))
     }
 
-    /// For a Hello call, which often opens a connection. A starting node waits this long for a silent member.
+    /// For a Hello call or a probe, which often opens a connection. A starting node waits this long for a silent member.
     pub(in crate::raft) fn hello_timeout(&self) -> Duration {
         self.election_min.max(Duration::from_secs(1))
     }

@@ -9,7 +9,7 @@
 //!
 //! - While too many entries wait for the disk, the leader refuses proposals (`proposals::limits`).
 //! - Each reply to a heartbeat carries the state of the disk. A leader whose disk is stuck or nearly full hands over to a
-//!   voter whose disk works (`elections::transfer`).
+//!   voter whose disk works (`elections::hand_over`).
 //! - While openraft waits for a vote or a truncation, it handles no messages and its metrics are outdated.
 //!   [`Disk::blocks_raft`] tells the others not to wait for it.
 //!

@@ -7,7 +7,7 @@
 //!
 //! - If the leader's process has exited, its machine refuses connections. The followers notice that, and campaign one after
 //!   the other, without waiting for the timeout (`leader_exit`).
-//! - A leader hands over to a chosen voter, on request or because its disk is stuck or nearly full (`transfer`).
+//! - A leader hands over to a chosen voter (`transfer`), on request or because its disk or its network fails (`hand_over`).
 //!
 //! Both end in an ordinary election, with a quorum of votes and Raft's comparison of logs. So a wrong guess here can cost
 //! time, but no committed entry.
@@ -17,6 +17,7 @@
 //!
 //! Start with `leader_exit`.
 
+mod hand_over;
 mod leader_exit;
 mod round_trips;
 mod transfer;

@@ -1,48 +1,33 @@
-//! Leadership transfers: on request, and when the leader's disk is stuck or nearly full.
+//! Transfers the leadership to a voter that can serve.
 //!
 //! During a transfer, openraft accepts no proposals and sends no heartbeats. If the chosen node has not taken over after an
 //! election timeout, the leader campaigns again.
 
-use std::{
-    sync::Arc,
-    time::{Duration, Instant},
-};
+use std::{collections::BTreeSet, sync::Arc, time::Instant};
 
-use futures_util::future::join_all;
-use openraft::{
-    RaftNetworkFactory as _, RaftNetworkV2 as _, network::RPCOption, raft::TransferLeaderRequest,
-};
-use tokio::time::{Instant as Deadline, sleep, timeout_at};
+use tokio::time::{Instant as Deadline, timeout_at};
 
 use crate::{
     peer_v1::DiskState,
     raft::{
-        ChangeError, LeaderHint, Leadership,
-        adapter::{NO_NODE, Raft, Vote},
+        ChangeError, LeaderHint,
+        adapter::Raft,
         base::{ShutdownReason, refusal, unknown_outcome},
         disk::Disk,
         identity::LocalNode,
-        liveness::{LeaderView, LiveMembers},
+        liveness::{LeaderView, LiveMembers, Members},
         network::Network,
     },
 };
 
-const DISK_CHECK_INTERVAL: Duration = Duration::from_millis(100);
-
-/// How long free space must stay low. Nodes check it once a second, and their disks often fill up together.
-const SPACE_LOW_DELAY: Duration = Duration::from_millis(1_500);
-
-/// The pause after a failed hand-over, because each one interrupts the cluster.
-const HAND_OVER_PAUSE: Duration = Duration::from_secs(10);
-
 /// Starts transfers. Clones belong to the same node.
 #[derive(Clone)]
 pub(in crate::raft) struct Transfers {
-    raft: Raft,
-    local: Arc<LocalNode>,
-    disk: Arc<Disk>,
-    network: Network,
-    live: Arc<LiveMembers>,
+    pub(super) raft: Raft,
+    pub(super) local: Arc<LocalNode>,
+    pub(super) disk: Arc<Disk>,
+    pub(super) network: Network,
+    pub(super) live: Arc<LiveMembers>,
     shutdown_reason: ShutdownReason,
 }
 
@@ -78,13 +63,13 @@ impl Transfers {
             Some(id) => view.alive.contains(&id) && view.check_can_elect(self.can_vote()).is_ok(),
             None => {
                 view.alive.is_superset(&view.members.voters)
-                    || self.healthy_successor(view).is_some()
+                    || self.healthy_successor(view, &view.members.voters).is_some()
             }
         };
         let view = self.live.wait_for_view(can_take_over, deadline).await?;
         let is_any_target = to.is_none();
         let to = to
-            .or_else(|| view.best_successor())
+            .or_else(|| view.best_successor(&view.members.voters))
             .ok_or_else(|| refusal("there is no other voter alive that could lead"))?;
         if !view.members.nodes.contains_key(&to) {
             return Err(ChangeError::NoSuchNode(to));
@@ -98,23 +83,37 @@ impl Transfers {
         }
         view.check_can_lead(to)?;
         view.check_can_elect(self.can_vote())?;
+        let mut candidates = self.best_connected(&view.members, to, deadline).await;
+        if !is_any_target || candidates.contains(&to) {
+            candidates.retain(|id| *id == to);
+        }
+        let Some(to) = self.live.recent_view()?.best_successor(&candidates) else {
+            return Err(refusal(format!(
+                "node {to} could not serve, because calls between it and a majority of the voters fail: check \
+                 firewalls and the MTU"
+            )));
+        };
         self.transfer_to(to, is_any_target, deadline).await
     }
 
-    fn can_vote(&self) -> bool {
+    pub(super) fn can_vote(&self) -> bool {
         self.disk.can_store()
     }
 
-    /// A voter whose disk works, and that can be elected now.
-    fn healthy_successor(&self, view: &LeaderView) -> Option<u64> {
-        let id = view.best_successor()?;
+    /// One of these voters whose disk works, and that can be elected now.
+    pub(super) fn healthy_successor(
+        &self,
+        view: &LeaderView,
+        voters: &BTreeSet<u64>,
+    ) -> Option<u64> {
+        let id = view.best_successor(voters)?;
         view.check_can_lead(id).ok()?;
         view.check_can_elect(self.can_vote()).ok()?;
         (view.disk(id) == DiskState::Working).then_some(id)
     }
 
     /// Asks a voter to campaign, and waits for the next leader. With `is_any_target`, any other node may win.
-    async fn transfer_to(
+    pub(super) async fn transfer_to(
         &self,
         to: u64,
         is_any_target: bool,
@@ -151,70 +150,22 @@ impl Transfers {
         }
     }
 
-    /// Hands the leadership over while this node's disk is stuck or nearly full. Only a voter whose disk works takes over,
-    /// so the leadership stays here if all have the same fault.
-    pub(in crate::raft) async fn hand_over_on_disk_faults(self) {
-        let local = &self.local;
-        let mut leadership = self.live.leader().subscribe();
-        while Leadership::wait_until_leader(&mut leadership)
-            .await
-            .is_some()
-        {
-            let state = self.disk.state();
-            let (disk, delay) = match state {
-                DiskState::Stuck => ("stuck", DISK_CHECK_INTERVAL),
-                DiskState::SpaceLow => ("nearly full", SPACE_LOW_DELAY),
-                DiskState::Unspecified | DiskState::Working | DiskState::Slow => {
-                    sleep(DISK_CHECK_INTERVAL).await;
-                    continue;
-                }
-            };
-            // After a pause of the whole process, a sync looks old for a moment.
-            sleep(delay).await;
-            let deadline = (local.now() + local.timing().disk_reply_timeout()).into_std();
-            let view = self
-                .live
-                .wait_for_view(|view| self.healthy_successor(view).is_some(), deadline);
-            let Some(view) = view.await.ok().filter(|_| self.disk.state() == state) else {
-                continue;
-            };
-            let Some(to) = self.healthy_successor(&view) else {
-                if view.check_can_elect(self.can_vote()).is_err() {
-                    self.release_followers(&view).await;
-                }
-                continue;
-            };
-            tracing::warn!(
-                disk,
-                to,
-                "handing the leadership over because of this node's disk"
-            );
-            if let Err(error) = self.transfer_to(to, false, deadline).await {
-                tracing::warn!(%error, "could not transfer leadership");
-                sleep(HAND_OVER_PAUSE).await;
-            }
+    /// The voters that may take over, because no other one has better links. A quick test is enough if `preferred` is one
+    /// of them, so a silent node causes little delay.
+    pub(super) async fn best_connected(
+        &self,
+        members: &Members,
+        preferred: u64,
+        deadline: Instant,
+    ) -> BTreeSet<u64> {
+        // The two tests together take at most half of the time.
+        let limit_max = deadline.saturating_duration_since(self.local.now().into_std()) / 8;
+        let test = |limit| self.network.test_links(members, limit_max.min(limit));
+        let timing = self.local.timing();
+        let best = test(timing.election_min).await.best_connected();
+        if best.contains(&preferred) {
+            return best;
         }
-    }
-
-    /// Lets the followers campaign, because this leader can commit nothing. The voters that do not answer it may be dead, or
-    /// only cut off from it. Pre-votes find that out: if they fail, the term continues, and this node still serves reads.
-    async fn release_followers(&self, view: &LeaderView) {
-        let own_id = self.local.node_id();
-        let vote = Vote::new_committed(self.live.leader().term(), own_id);
-        let followers = view.members.voters.intersection(&view.alive);
-        let calls = followers.filter(|id| **id != own_id).map(async |id| {
-            let mut peer = self
-                .network
-                .clone()
-                .new_heartbeat_client(*id, &view.members.nodes[id])
-                .await;
-            let request = TransferLeaderRequest::new(vote, NO_NODE, None);
-            // The transport has its own timeouts.
-            let released = peer
-                .transfer_leader(request, RPCOption::new(Duration::ZERO))
-                .await;
-            tracing::debug!(peer = id, ?released, "asked a follower to campaign");
-        });
-        join_all(calls).await;
+        test(timing.hello_timeout()).await.best_connected()
     }
 }

@@ -25,6 +25,8 @@ pub(in crate::raft) struct HeartbeatReply {
     pub(in crate::raft) round: u64,
     pub(in crate::raft) disk: DiskState,
     pub(in crate::raft) sync_ms: u32,
+    /// The follower's own calls to this node get no response.
+    pub(in crate::raft) calls_unanswered: bool,
 }
 
 impl HeartbeatReplies {
@@ -55,14 +57,6 @@ impl HeartbeatReplies {
             .borrow()
             .get(&follower)
             .map_or(0, |reply| reply.sync_ms)
-    }
-
-    pub(super) fn disks(&self) -> BTreeMap<u64, DiskState> {
-        let replies = self.replies.borrow();
-        replies
-            .iter()
-            .map(|(id, reply)| (*id, reply.disk))
-            .collect()
     }
 
     pub(super) fn confirmed_by(&self, term: u64, round: u64) -> BTreeSet<u64> {

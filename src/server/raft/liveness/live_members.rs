@@ -12,6 +12,7 @@ use tokio::time::{Instant as Deadline, timeout_at};
 
 use super::{
     current_leader::CurrentLeader,
+    heartbeat_replies::HeartbeatReply,
     record::{Liveness, last_contact},
 };
 use crate::{
@@ -126,12 +127,12 @@ impl LiveMembers {
         if self.shutdown_reason.get().is_some() {
             return Err(ChangeError::Stopped);
         }
-        let disks = self.liveness.follower_disks();
+        let replies = self.liveness.watch_heartbeat_replies().borrow().clone();
         let metrics = self.raft.metrics();
         let view = {
             let metrics = metrics.borrow_watched();
             (metrics.state == ServerState::Leader)
-                .then(|| LeaderView::new(&metrics, disks, alive_timeout))
+                .then(|| LeaderView::new(&metrics, replies, alive_timeout))
         };
         let Some(view) = view.filter(|_| !self.leader.is_saving_later_vote()) else {
             let hint = self.leader.hint();
@@ -162,19 +163,22 @@ impl Members {
 
 pub(in crate::raft) struct LeaderView {
     node_id: u64,
+    pub(in crate::raft) term: u64,
     pub(in crate::raft) members: Members,
     pub(in crate::raft) membership_log_id: Option<RaftLogId>,
     pub(in crate::raft) is_committed: bool,
     pub(in crate::raft) alive: BTreeSet<u64>,
+    /// The first entry that waits for its commit.
+    pub(in crate::raft) first_uncommitted: Option<u64>,
     last_log_index: Option<u64>,
     matched: BTreeMap<u64, u64>,
-    disks: BTreeMap<u64, DiskState>,
+    replies: BTreeMap<u64, HeartbeatReply>,
 }
 
 impl LeaderView {
     fn new(
         metrics: &RaftMetrics<TypeConfig>,
-        disks: BTreeMap<u64, DiskState>,
+        replies: BTreeMap<u64, HeartbeatReply>,
         alive_timeout: Duration,
     ) -> Self {
         let membership = metrics.membership_config.membership();
@@ -184,10 +188,13 @@ impl LeaderView {
             .collect();
         let is_alive = |id: &u64| {
             last_contact(metrics, *id).is_some_and(|ago| ago <= alive_timeout)
-                && disks.get(id) != Some(&DiskState::Stuck)
+                && replies.get(id).is_none_or(|it| it.disk != DiskState::Stuck)
         };
+        let next = metrics.local_committed.map_or(0, |id| id.index + 1);
         Self {
             node_id: metrics.id,
+            term: metrics.current_term,
+            first_uncommitted: (Some(next) <= metrics.last_log_index).then_some(next),
             membership_log_id: *metrics.membership_config.log_id(),
             is_committed: metrics.committed_membership_config.log_id()
                 == metrics.membership_config.log_id(),
@@ -201,7 +208,7 @@ impl LeaderView {
                 voters: membership.voter_ids().collect(),
                 nodes,
             },
-            disks,
+            replies,
         }
     }
 
@@ -295,19 +302,27 @@ impl LeaderView {
 
     /// What a member says about its disk. The disk of a node that is too old to say it is taken to work.
     pub(in crate::raft) fn disk(&self, id: u64) -> DiskState {
-        let reported = self.disks.get(&id).copied().unwrap_or_default();
-        reported.max(DiskState::Working)
+        self.reported_disk(id).max(DiskState::Working)
     }
 
-    /// The other live voter with the best disk, and among equals the most up-to-date one.
-    pub(in crate::raft) fn best_successor(&self) -> Option<u64> {
-        let others = self
-            .members
-            .voters
+    fn reported_disk(&self, id: u64) -> DiskState {
+        self.replies.get(&id).map(|it| it.disk).unwrap_or_default()
+    }
+
+    /// Whether a majority answers this leader, and gets responses to its own calls.
+    pub(in crate::raft) fn is_called_by_majority(&self) -> bool {
+        let mut callers = self.alive.clone();
+        callers.retain(|id| self.replies.get(id).is_none_or(|it| !it.calls_unanswered));
+        is_majority(&callers, &self.members.voters)
+    }
+
+    /// Of these voters, the other live one with the best disk, and among equals the most up-to-date one.
+    pub(in crate::raft) fn best_successor(&self, voters: &BTreeSet<u64>) -> Option<u64> {
+        let others = voters
             .intersection(&self.alive)
             .copied()
             .filter(|id| *id != self.node_id);
-        let is_confirmed = |id: &u64| self.disks.get(id) == Some(&DiskState::Working);
+        let is_confirmed = |id: &u64| self.reported_disk(*id) == DiskState::Working;
         others.max_by_key(|id| {
             (
                 Reverse(self.disk(*id)),

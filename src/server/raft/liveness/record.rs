@@ -19,7 +19,6 @@ use super::{
 };
 use crate::{
     peer_v1 as wire,
-    peer_v1::DiskState,
     raft::{
         NodeRecord, STUCK_AFTER,
         adapter::{SharedMetrics, TypeConfig, Vote},
@@ -48,6 +47,7 @@ pub(in crate::raft) struct Liveness {
     absences: Absences,
 
     heartbeat_replies: HeartbeatReplies,
+    leader_fault: Mutex<Option<String>>,
     reply_times: ReplyTimes,
     /// Lock this before reading Raft's metrics, never after.
     first_seen: Mutex<FirstSeen>,
@@ -87,6 +87,7 @@ impl Liveness {
             lag: Mutex::default(),
             absences: Absences::default(),
             heartbeat_replies: HeartbeatReplies::default(),
+            leader_fault: Mutex::default(),
             reply_times: ReplyTimes::default(),
             first_seen: Mutex::default(),
             peer_clocks: PeerClocks::default(),
@@ -277,9 +278,13 @@ impl Liveness {
         self.heartbeat_replies.confirmed_by(term, round)
     }
 
-    /// What each follower said last about its disk.
-    pub(super) fn follower_disks(&self) -> BTreeMap<u64, DiskState> {
-        self.heartbeat_replies.disks()
+    /// Why this node cannot serve although it leads, as a sentence. `elections::hand_over` decides it.
+    pub(in crate::raft) fn leader_fault(&self) -> Option<String> {
+        lock(&self.leader_fault).clone()
+    }
+
+    pub(in crate::raft) fn set_leader_fault(&self, fault: Option<String>) {
+        *lock(&self.leader_fault) = fault;
     }
 
     /// How long the syncs of a follower take; 0 if it has not said it.

@@ -114,7 +114,8 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
             )
             .await?;
         liveness.record_clock(self.target, reply.clock_us, sent_us);
-        let (disk, sync_ms) = (reply.disk(), reply.sync_ms);
+        let (disk, sync_ms, calls_unanswered) =
+            (reply.disk(), reply.sync_ms, reply.calls_unanswered);
         let result = self.decode_append_reply(reply, convert::last_index(&request))?;
         if !matches!(result, Err(AppendError::HigherVote(_))) {
             let term = request.vote.leader_id.term;
@@ -125,6 +126,7 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
                     round,
                     disk,
                     sync_ms,
+                    calls_unanswered,
                 },
             );
         }

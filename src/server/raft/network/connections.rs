@@ -44,6 +44,10 @@ pub(super) enum Traffic {
     Forward,
     /// Reports of open waiting calls: up to megabytes.
     Vouch,
+    /// Probes that need a full-sized packet. If the path loses it, the whole connection stalls.
+    LargeProbe,
+    /// One call on a new connection.
+    LinkTest,
 }
 
 pub(super) struct PeerConnections {
@@ -137,7 +141,9 @@ impl PeerConnections {
                     Some(tls) => tls.connect_lazy(endpoint, self.connect_timeout),
                     None => Dialer::new(&endpoint, self.connect_timeout).connect_lazy(&endpoint),
                 };
-                channels.open.insert(key, channel.clone());
+                if traffic != Traffic::LinkTest {
+                    channels.open.insert(key, channel.clone());
+                }
                 channel
             }
         };
@@ -157,7 +163,7 @@ fn endpoint(address: &str, traffic: Traffic) -> Result<Endpoint, InvalidAddress>
         // Replies that cross with cancelled calls must not close the connection, which other calls use.
         .http2_max_local_error_reset_streams(None);
     Ok(match traffic {
-        Traffic::Control => endpoint,
+        Traffic::Control | Traffic::LargeProbe | Traffic::LinkTest => endpoint,
         Traffic::Append | Traffic::Snapshot | Traffic::Forward | Traffic::Vouch => endpoint
             .initial_stream_window_size(LARGE_WINDOW_BYTES)
             .initial_connection_window_size(LARGE_WINDOW_BYTES),

@@ -4,20 +4,58 @@
 //! them too. So each node regularly sends a report without any open calls. Leaders of all releases acknowledge it only
 //! while they have a quorum, and need neither their disk nor a turn for that. The probes also keep the connection for real
 //! reports open, whose time is too short for handshakes over a long distance.
+//!
+//! While probes get no response, this node says so in its replies to heartbeats (see `elections::hand_over`).
 
 use std::{
+    collections::BTreeMap,
     sync::{Arc, Mutex, MutexGuard, PoisonError},
     time::{Duration, Instant},
 };
 
-use super::{Network, connections::Traffic};
-use crate::raft::{OpenCallsHandler, ReportOpenCallsError, Role, liveness::CurrentLeader};
+use super::{Network, connections::Traffic, open_calls::padded_report};
+use crate::{
+    peer_v1 as wire,
+    raft::{OpenCallsHandler, ReportOpenCallsError, Role, liveness::CurrentLeader},
+};
 
 const INTERVAL: Duration = Duration::from_secs(1);
 const RETRY_DELAY: Duration = Duration::from_millis(100);
 
 /// How much longer than an election the probes may fail. It covers one [`INTERVAL`] and a new connection.
 const FAILURE_MARGIN: Duration = Duration::from_secs(3);
+
+/// More than a packet of Ethernet carries.
+const LARGE_PROBE_BYTES: usize = 1_500;
+
+/// Since when the probes on each connection have got no response from the current leader.
+pub(super) type UnansweredProbes = Mutex<BTreeMap<Traffic, Instant>>;
+
+impl Network {
+    /// Whether calls of this node to the leader get no response.
+    pub(in crate::raft) fn has_unanswered_probes(&self) -> bool {
+        let probed = [Traffic::Vouch, Traffic::Forward, Traffic::LargeProbe];
+        probed
+            .into_iter()
+            .any(|traffic| self.is_unanswered(traffic))
+    }
+
+    pub(super) fn is_unanswered(&self, traffic: Traffic) -> bool {
+        let (now, limit) = (
+            self.local.now().into_std(),
+            self.local.timing().hello_timeout(),
+        );
+        self.unanswered()
+            .get(&traffic)
+            .is_some_and(|since| now > *since + limit)
+    }
+
+    fn unanswered(&self) -> MutexGuard<'_, BTreeMap<Traffic, Instant>> {
+        self.unanswered_probes
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+    }
+}
 
 pub(in crate::raft) struct LeaderProbe {
     network: Network,
@@ -45,6 +83,7 @@ impl LeaderProbe {
     pub(in crate::raft) async fn run(&self, own_handler: &dyn OpenCallsHandler) {
         let mut leadership = self.leader.subscribe();
         loop {
+            self.network.unanswered().clear();
             tokio::select! {
                 biased;
                 changed = leadership.changed() => match changed {
@@ -52,17 +91,19 @@ impl LeaderProbe {
                     Err(_) => return,
                 },
                 () = self.probe_regularly(own_handler) => {}
-                () = self.keep_forwarding_open(own_handler) => {}
+                // A firewall may refuse only new connections, so that of the calls must be as old as that of the probes.
+                () = self.probe_also(Traffic::Forward, 0, own_handler) => {}
+                () = self.probe_also(Traffic::LargeProbe, LARGE_PROBE_BYTES, own_handler) => {}
             }
         }
     }
 
     async fn probe_regularly(&self, own_handler: &dyn OpenCallsHandler) {
         loop {
-            let error = self.send(Traffic::Vouch, own_handler).await.err();
-            let failure = error.as_ref().and_then(|error| self.explain(error));
+            let result = self.send(Traffic::Vouch, 0, own_handler).await;
+            let failure = self.explain(&result);
             self.results().failure = failure;
-            if error.is_some() {
+            if !result.is_ok_and(|reply| reply.noted) {
                 tokio::time::sleep(RETRY_DELAY).await;
                 continue;
             }
@@ -71,11 +112,10 @@ impl LeaderProbe {
         }
     }
 
-    /// A firewall may refuse only new connections, so that of the calls must be as old as that of the probes. Its results do
-    /// not count, because load delays them.
-    async fn keep_forwarding_open(&self, own_handler: &dyn OpenCallsHandler) {
+    /// These results do not make this node unready: load delays forwarded calls, and small calls need no large packets.
+    async fn probe_also(&self, traffic: Traffic, bytes: usize, own_handler: &dyn OpenCallsHandler) {
         loop {
-            let _ = self.send(Traffic::Forward, own_handler).await;
+            let _ = self.send(traffic, bytes, own_handler).await;
             tokio::time::sleep(INTERVAL).await;
         }
     }
@@ -83,42 +123,63 @@ impl LeaderProbe {
     async fn send(
         &self,
         traffic: Traffic,
+        bytes: usize,
         own_handler: &dyn OpenCallsHandler,
-    ) -> Result<(), ReportOpenCallsError> {
-        let deadline = self.network.local.now().into_std() + self.timeout();
-        self.network
-            .report_over(traffic, &self.leader, own_handler, &[], deadline)
-            .await
+    ) -> Result<wire::VouchReply, ReportOpenCallsError> {
+        if self.leader.role() == Role::Leader {
+            return Ok(wire::VouchReply {
+                noted: own_handler.record_open_calls(&[]),
+                ..wire::VouchReply::default()
+            });
+        }
+        let (network, now) = (&self.network, self.network.local.now());
+        network
+            .unanswered()
+            .entry(traffic)
+            .or_insert(now.into_std());
+        let deadline = now + self.timeout();
+        let reply = network
+            .vouch_to_leader(&self.leader, traffic, padded_report(bytes), deadline)
+            .await?;
+        network.unanswered().remove(&traffic);
+        Ok(reply)
     }
 
-    fn explain(&self, error: &ReportOpenCallsError) -> Option<String> {
+    fn explain(&self, result: &Result<wire::VouchReply, ReportOpenCallsError>) -> Option<String> {
         let leader = self.leader.other_leader(None)?;
         let (id, address) = (leader.node_id, leader.peer_address);
-        match error {
-            ReportOpenCallsError::NoLeader => None,
-            ReportOpenCallsError::NotRecorded => Some(format!(
+        match result {
+            Ok(reply) if !reply.fault.is_empty() => Some(reply.fault.clone()),
+            Ok(reply) if !reply.noted => Some(format!(
                 "the leader, node {id}, has no contact with a majority of the nodes"
             )),
-            ReportOpenCallsError::Unreachable(why) => Some(format!(
+            Err(ReportOpenCallsError::Unreachable(why)) => Some(format!(
                 "this node cannot reach the leader, node {id}, at {address} ({why})"
             )),
+            Ok(_) | Err(_) => None,
         }
     }
 
-    /// Fails if this node depends on a leader, and no probe has succeeded for seconds.
+    /// Fails if this node leads and cannot serve, or follows and no probe has succeeded for seconds.
     pub(in crate::raft) fn check(&self, now: Instant) -> Result<(), String> {
         let succeeded_at = self.results().succeeded_at;
         let is_recent = succeeded_at.is_some_and(|at| now <= at + self.timeout());
-        if is_recent || self.leader.role() == Role::Leader {
+        if self.leader.role() == Role::Leader {
+            return self.failure().map_or(Ok(()), Err);
+        }
+        if is_recent {
             return Ok(());
         }
         let unanswered = || "this node waits for a response from the leader".to_owned();
         Err(self.failure().unwrap_or_else(unanswered))
     }
 
-    /// Why the last probe has failed. `None` without heartbeats, because the leader may then be gone.
+    /// Why this leader cannot serve, or the last probe has failed. `None` without heartbeats, because the leader may then be gone.
     pub(in crate::raft) fn failure(&self) -> Option<String> {
-        let failure = self.results().failure.clone();
+        let failure = match self.leader.role() {
+            Role::Leader => self.network.liveness.leader_fault(),
+            _ => self.results().failure.clone(),
+        };
         failure.filter(|_| self.network.liveness.has_contact())
     }
 

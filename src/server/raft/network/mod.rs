@@ -14,7 +14,8 @@
 //! 4. The reply is validated before openraft sees it, and recorded in `liveness`. The receiver may also send a `refusal`.
 //!
 //! Three calls are not part of Raft. `hello` asks any node who it is, even one without a cluster. `forward` passes a
-//! client's call to the leader, and `open_calls` reports to it which callers still wait. `leader_probe` tests that they arrive.
+//! client's call to the leader, and `open_calls` reports to it which callers still wait. `leader_probe` tests that they arrive,
+//! and `links` tests the calls between all voters.
 //!
 //! With TLS, only nodes can connect: their certificates have the cluster's peer name. Without it, anyone who can
 //! reach the peer port is trusted. When a node's certificates are replaced, it opens new connections.
@@ -29,6 +30,7 @@ mod flow_control;
 mod forward;
 mod hello;
 mod leader_probe;
+mod links;
 pub(super) mod open_calls;
 mod peer_network;
 mod refusal;
@@ -54,11 +56,13 @@ use crate::{
 
 use connections::PeerConnections;
 use convert::encode_log_id;
+use leader_probe::UnansweredProbes;
 
 pub(super) use hello::{
     Answers, HelloError, MemberList, PeerIntroduction, introduction, is_valid_address,
 };
 pub(super) use leader_probe::LeaderProbe;
+pub(super) use links::Links;
 pub(super) use refusal::Refusal;
 pub(super) use snapshot::{IncomingSnapshot, receive_head};
 
@@ -75,6 +79,7 @@ pub(super) struct Network {
     liveness: Arc<Liveness>,
     shutdown_reason: ShutdownReason,
     connections: Arc<PeerConnections>,
+    unanswered_probes: Arc<UnansweredProbes>,
     /// The last entry for whose commit a caller at a follower waits.
     awaited_index: watch::Sender<u64>,
     /// Holds a token for each snapshot that is being sent.
@@ -98,6 +103,7 @@ impl Network {
             disk,
             liveness,
             shutdown_reason,
+            unanswered_probes: Arc::default(),
             awaited_index: watch::Sender::default(),
             outgoing_snapshots,
         }

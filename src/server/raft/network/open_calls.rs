@@ -7,12 +7,14 @@ use std::time::Instant;
 
 use fencepost_core::limits::{ATTACHED_BYTES, WAITING_CALLS_MAX};
 use thiserror::Error;
-use tokio::time::timeout_at;
+use tokio::time::{Instant as Deadline, timeout_at};
 
 use super::{MESSAGE_BYTES_MAX, Network, connections::Traffic};
 use crate::{
     peer_v1 as wire,
-    raft::{OpenCall, OpenCallsHandler, base::encode_open_calls, liveness::CurrentLeader},
+    raft::{
+        NodeRecord, OpenCall, OpenCallsHandler, base::encode_open_calls, liveness::CurrentLeader,
+    },
 };
 
 const _: () = {
@@ -45,48 +47,65 @@ impl Network {
         calls: &[OpenCall],
         deadline: Instant,
     ) -> Result<(), ReportOpenCallsError> {
-        self.report_over(Traffic::Vouch, current, own_handler, calls, deadline)
-            .await
-    }
-
-    pub(super) async fn report_over(
-        &self,
-        traffic: Traffic,
-        current: &CurrentLeader,
-        own_handler: &dyn OpenCallsHandler,
-        calls: &[OpenCall],
-        deadline: Instant,
-    ) -> Result<(), ReportOpenCallsError> {
         let leader = current.hint().ok_or(ReportOpenCallsError::NoLeader)?;
         if leader.node_id == self.local.node_id() {
             return into_result(own_handler.record_open_calls(calls));
         }
-        // The leader may be known before its address is.
-        let member = current.member_record(leader.node_id, |record| {
-            (record.peer_address.clone(), record.instance)
-        });
-        let (address, instance) = member.ok_or(ReportOpenCallsError::NoLeader)?;
-        let envelope = self.envelope(leader.node_id, instance);
-        let client = self.connections.client(&address, traffic);
-        let mut client =
-            client.map_err(|bad| ReportOpenCallsError::Unreachable(bad.to_string()))?;
-        let call = client.vouch(wire::VouchRequest {
-            envelope: Some(envelope.ok_or(ReportOpenCallsError::NoLeader)?),
+        let request = wire::VouchRequest {
             places: encode_open_calls(calls),
             ..wire::VouchRequest::default()
-        });
-        match timeout_at(deadline.into(), call).await {
-            Ok(Ok(reply)) => into_result(reply.into_inner().noted),
+        };
+        let reply = self.vouch_to_leader(current, Traffic::Vouch, request, deadline.into());
+        into_result(reply.await?.noted)
+    }
+
+    pub(super) async fn vouch_to_leader(
+        &self,
+        current: &CurrentLeader,
+        traffic: Traffic,
+        request: wire::VouchRequest,
+        deadline: Deadline,
+    ) -> Result<wire::VouchReply, ReportOpenCallsError> {
+        let id = current
+            .hint()
+            .ok_or(ReportOpenCallsError::NoLeader)?
+            .node_id;
+        // The leader may be known before its address is.
+        let record = current.member_record(id, NodeRecord::clone);
+        let record = record.ok_or(ReportOpenCallsError::NoLeader)?;
+        self.vouch(id, &record, traffic, request, deadline).await
+    }
+
+    pub(super) async fn vouch(
+        &self,
+        id: u64,
+        record: &NodeRecord,
+        traffic: Traffic,
+        mut request: wire::VouchRequest,
+        deadline: Deadline,
+    ) -> Result<wire::VouchReply, ReportOpenCallsError> {
+        use ReportOpenCallsError::{NoLeader, Unreachable};
+        request.envelope = Some(self.envelope(id, record.instance).ok_or(NoLeader)?);
+        let confirmed = self.addresses.confirmed_address(id);
+        let address = confirmed.as_ref().unwrap_or(&record.peer_address);
+        let client = self.connections.client(address, traffic);
+        let mut client = client.map_err(|bad| Unreachable(bad.to_string()))?;
+        match timeout_at(deadline, client.vouch(request)).await {
+            Ok(Ok(reply)) => Ok(reply.into_inner()),
             Ok(Err(status)) => {
-                self.connections.check_receiver(&address, &status);
-                Err(ReportOpenCallsError::Unreachable(
-                    status.message().to_owned(),
-                ))
+                self.connections.check_receiver(address, &status);
+                Err(Unreachable(status.message().to_owned()))
             }
-            Err(_) => Err(ReportOpenCallsError::Unreachable(
-                "the deadline passed".to_owned(),
-            )),
+            Err(_) => Err(Unreachable("the deadline passed".to_owned())),
         }
+    }
+}
+
+/// A report without any calls, which only tests the network.
+pub(super) fn padded_report(bytes: usize) -> wire::VouchRequest {
+    wire::VouchRequest {
+        padding: vec![0; bytes].into(),
+        ..wire::VouchRequest::default()
     }
 }
 

@@ -360,7 +360,16 @@ impl RaftNode {
         groups.leader_probe.check(now)
     }
 
-    /// Why calls fail although this node hears from a leader.
+    /// Why calls have failed for seconds although heartbeats arrive.
+    pub(crate) fn why_not_serving(&self, now: Instant) -> Option<String> {
+        self.groups
+            .leader_probe
+            .check(now)
+            .err()
+            .and(self.why_leader_fails())
+    }
+
+    /// Why calls fail although this node leads, or hears from a leader.
     pub(crate) fn why_leader_fails(&self) -> Option<String> {
         self.groups.leader_probe.failure()
     }

@@ -225,6 +225,12 @@ impl StartedRaft {
             liveness(),
         ));
         tasks.spawn(groups.transfers.clone().hand_over_on_disk_faults());
+        tasks.spawn(
+            groups
+                .transfers
+                .clone()
+                .hand_over_on_network_faults(liveness()),
+        );
         tasks.spawn(watch_for_shutdown(
             raft(),
             self.shutdown_reason,

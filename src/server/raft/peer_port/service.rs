@@ -35,7 +35,7 @@ use crate::{
     port,
     raft::{
         FatalKind, ForwardResult, ForwardedCall, Handlers,
-        adapter::{DecodeError, NO_NODE, Raft, TypeConfig, Vote, to_log_id},
+        adapter::{DecodeError, NO_NODE, Raft, TypeConfig, Vote, latest_members, to_log_id},
         base::{ShutdownReason, decode_open_calls},
         disk::Disk,
         identity::LocalNode,
@@ -216,6 +216,7 @@ impl Peer for PeerService {
         Ok(Response::new(wire::AppendReply {
             clock_us: self.local.wall_clock_us(),
             sync_ms: self.disk.sync_ms(),
+            calls_unanswered: self.validator.network().has_unanswered_probes(),
             disk: self.disk.state().into(),
             ..convert::encode_append_reply(result)
         }))
@@ -358,13 +359,21 @@ impl Peer for PeerService {
         request: Request<wire::VouchRequest>,
     ) -> Result<Response<wire::VouchReply>, Status> {
         let message = request.into_inner();
-        self.validate(message.envelope, CallKind::Vouch).await?;
+        let sender = self.validate(message.envelope, CallKind::Vouch).await?;
         let calls = decode_open_calls(&message.places)
             .ok_or_else(|| Status::invalid_argument("places is not a multiple of 20 bytes"))?;
-        let noted = self.handlers.open_calls.record_open_calls(&calls);
+        let mut links = None;
+        if message.test_links_ms > 0 {
+            let (network, members) = (self.validator.network(), latest_members(&self.raft));
+            let limit = Duration::from_millis(message.test_links_ms.into());
+            links = Some(network.report_links(&members, sender, limit).await);
+        }
+        // A probe then fails, so that its sender is not ready either. Waiters keep their positions.
+        let fault = self.liveness.leader_fault().filter(|_| calls.is_empty());
         Ok(Response::new(wire::VouchReply {
-            noted,
-            ..wire::VouchReply::default()
+            noted: fault.is_none() && self.handlers.open_calls.record_open_calls(&calls),
+            links,
+            fault: fault.unwrap_or_default(),
         }))
     }
 }

@@ -74,6 +74,10 @@ impl PeerValidator {
         Arc::clone(&self.local)
     }
 
+    pub(super) fn network(&self) -> &Network {
+        &self.network
+    }
+
     pub(super) fn shutdown_reason(&self) -> ShutdownReason {
         self.shutdown_reason.clone()
     }

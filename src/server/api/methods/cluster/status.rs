@@ -50,6 +50,12 @@ impl Backend {
         let state = self.node.read_applied(StateSummary::of).unwrap_or_default();
         let history = self.history.stats();
         let mut header = self.node.header(state.applied_index);
+        let not_serving = self.node.raft().why_not_serving(began);
+        let in_touch =
+            not_serving.is_none() && self.node.raft().contact(began) == ClusterContact::InTouch;
+        if header.why_no_part.is_empty() {
+            header.why_no_part = not_serving.unwrap_or_default();
+        }
         if let Some(why) = self.node.raft().why_stuck() {
             header.why_no_part = why;
         }
@@ -83,7 +89,7 @@ impl Backend {
             members: status.members.iter().map(member_status).collect(),
             version: env!("CARGO_PKG_VERSION").to_owned(),
             uptime_ms: clock::whole_ms(began.saturating_duration_since(self.started)),
-            in_touch: self.node.raft().contact(began) == ClusterContact::InTouch,
+            in_touch,
         }
     }
 }

@@ -1,0 +1,246 @@
+//! The network of one machine fails. If another majority could serve, grants resume within ten seconds.
+
+use std::time::{Duration, Instant};
+
+use fencepost::{Client, resource::ResourceName};
+use fencepost_proto::v1::AcquireRequest;
+use fencepost_testing::{library_locks::hold_lock, size::short_or_full};
+use futures_util::future::join_all;
+use tokio::time::{sleep, timeout};
+
+use super::{check, ms, quiet, readiness::assert_ready_for};
+use crate::{
+    control::{
+        Condition::{Filtered, Killed, SlowDisk},
+        Host, Imposed, PEER_PORT,
+    },
+    filters::Filter,
+    log,
+    scenario::Scenario,
+    script::{POLL_INTERVAL, Script, check_ready},
+    search::Test,
+};
+
+const RECOVERY_BOUND: Duration = Duration::from_secs(10);
+const TTL: Duration = Duration::from_secs(30);
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Role {
+    Leader,
+    Follower,
+    /// A follower that is to take over.
+    Successor,
+}
+
+/// Each filter in each role, with three and with five nodes. Later seeds repeat them with other timings.
+const CASES: u64 = Filter::ALL.len() as u64 * 3 * 2;
+
+fn case(seed: u64) -> (Filter, Role, u8) {
+    let number = usize::try_from(seed % CASES).unwrap();
+    let (round, filter) = (number / Filter::ALL.len(), number % Filter::ALL.len());
+    let role = [Role::Leader, Role::Successor, Role::Follower][round % 3];
+    (Filter::ALL[filter], role, [3, 5][round / 3])
+}
+
+#[test]
+fn no_filter_at_any_one_node_stops_the_grants() {
+    let name = "cases::one_network::no_filter_at_any_one_node_stops_the_grants";
+    let scenario = |seed| Scenario {
+        nodes: case(seed).2,
+        ..quiet(seed)
+    };
+    Test { name, scenario }.check(0..short_or_full(3, CASES), run);
+}
+
+async fn run(mut script: Script) {
+    let case @ (filter, role, nodes) = case(script.control.scenario.seed);
+    let leader = script.settle().await;
+    let victim = match role {
+        Role::Leader => leader,
+        _ => (leader + script.rng.byte() % (nodes - 1)) % nodes + 1,
+    };
+    let (old_client, new_client) = (script.clients.library(), script.clients.library());
+    let held = hold_lock(&old_client, &script.clients.recorder, 1, TTL).await;
+    sleep(script.rng.millis(0, 10_000)).await;
+
+    let (began, first_term) = (Instant::now(), script.last_term());
+    let fault = script.control.impose([Filtered(victim, filter)]);
+    let second_fault = match role {
+        Role::Successor => script.need_successor(victim, filter).await,
+        _ => None,
+    };
+    let grants = async {
+        script.burst().await;
+        tokio::join!(grant(&old_client, "old"), grant(&new_client, "new"));
+    };
+    assert!(
+        timeout(RECOVERY_BOUND, grants).await.is_ok(),
+        "{case:?}: no grant"
+    );
+    log::note("both clients were granted");
+
+    sleep(RECOVERY_BOUND / 2).await;
+    let term = script.last_term();
+    assert!(
+        role != Role::Follower || term == first_term,
+        "{case:?}: an election"
+    );
+    while began.elapsed() < TTL {
+        script.burst().await;
+        sleep(RECOVERY_BOUND / 2).await;
+    }
+    assert!(script.burst().await, "{case:?}: no node grants under load");
+    assert_eq!(
+        script.last_term(),
+        term,
+        "{case:?}: the leadership moves on"
+    );
+    assert!(held.check().is_ok(), "{case:?}: the lease was lost");
+    drop((fault, second_fault, held));
+    script.wait_until_caught_up().await;
+}
+
+async fn grant(client: &Client, prefix: &str) {
+    for number in 0.. {
+        let resource = ResourceName::new(format!("{prefix}/{number}")).unwrap();
+        if client.hold(&resource).await.is_ok() {
+            return;
+        }
+        sleep(POLL_INTERVAL).await;
+    }
+}
+
+impl Script {
+    /// Returns the leader, when the nodes have opened their connections.
+    async fn settle(&mut self) -> Host {
+        self.wait_for_cluster().await;
+        self.wait_until_caught_up().await;
+        sleep(ms(2_500)).await;
+        self.control.leader().unwrap()
+    }
+
+    /// The last term that had a leader.
+    fn last_term(&self) -> Option<u64> {
+        let machines = self.control.machines();
+        let votes = machines.values().filter_map(|it| it.disk.vote());
+        votes
+            .filter(|vote| vote.committed)
+            .map(|vote| vote.term)
+            .max()
+    }
+
+    /// Calls each node so often that packets are full. Returns whether any node has answered all its calls.
+    async fn burst(&self) -> bool {
+        let nodes = self.control.node_hosts().into_iter().map(async |host| {
+            let node = self.node(host).with_deadline(ms(500));
+            let calls = (0..12).map(|number| {
+                node.acquire(AcquireRequest {
+                    resource: format!("burst/{host}/{number:0150}"),
+                    holder: "burst".into(),
+                    ttl_ms: 1_000,
+                    ..Default::default()
+                })
+            });
+            join_all(calls).await.iter().all(Result::is_ok)
+        });
+        join_all(nodes).await.contains(&true)
+    }
+
+    /// Makes the leader hand over: on request, and with five nodes also because of its own network.
+    async fn need_successor(&self, victim: Host, filter: Filter) -> Option<Imposed> {
+        let leader = || self.control.leader().unwrap();
+        let result = self.node(leader()).transfer_leader(victim.into()).await;
+        if !filter.prevents_leading() {
+            return None;
+        }
+        result.unwrap_err();
+        self.node(leader()).transfer_leader(0).await.unwrap();
+        assert_ne!(leader(), victim);
+        let second = Filtered(leader(), Filter::FIREWALL);
+        (self.control.scenario.nodes == 5).then(|| self.control.impose([second]))
+    }
+
+    async fn assert_no_node_serves(&self, hosts: &[Host], cause: &str) {
+        let term = self.last_term();
+        self.burst().await;
+        sleep(RECOVERY_BOUND).await;
+        log::forbid("no node can serve");
+        for _ in 0..20 {
+            for host in hosts {
+                let page = check_ready(*host).await.unwrap_err();
+                assert!(page.contains(cause), "node {host}: {page}");
+            }
+            sleep(ms(400)).await;
+        }
+        assert_eq!(self.last_term(), term);
+    }
+}
+
+#[test]
+fn a_node_that_accepts_no_new_connections_does_not_take_over() {
+    check(quiet, |mut script| async move {
+        let leader = script.settle().await;
+        let (victim, other) = (leader % 3 + 1, (leader + 1) % 3 + 1);
+        let _fault = script
+            .control
+            .impose([Filtered(victim, Filter::NewCallsIn(&[PEER_PORT]))]);
+        let refusal = script
+            .node(leader)
+            .transfer_leader(victim.into())
+            .await
+            .unwrap_err();
+        assert!(refusal.message().contains("firewalls"), "{refusal}");
+        for (from, to) in [(leader, other), (other, leader)] {
+            script.node(from).transfer_leader(0).await.unwrap();
+            assert_eq!(script.control.leader(), Some(to));
+        }
+    });
+}
+
+#[test]
+fn with_a_wrong_mtu_everywhere_all_nodes_name_the_cause_once_nothing_commits() {
+    check(quiet, |mut script| async move {
+        let (leader, hosts) = (script.settle().await, [1, 2, 3]);
+        let faults = script
+            .control
+            .impose(hosts.map(|host| Filtered(host, Filter::LargeOut)));
+        assert_ready_for(ms(7_000), &hosts).await;
+        script.assert_no_node_serves(&hosts, "check the MTU").await;
+        let status = script.status(leader).await;
+        assert!(!status.in_touch && status.header.unwrap().why_no_part.contains("MTU"));
+        drop(faults);
+        script.wait_until_caught_up().await;
+    });
+}
+
+#[test]
+fn a_leader_without_a_successor_is_ready_as_long_as_clients_can_call_it() {
+    check(quiet, |mut script| async move {
+        let leader = script.settle().await;
+        let peer_port = Filtered(leader, Filter::CallsIn(&[PEER_PORT]));
+        let _faults = script.control.impose([Killed(leader % 3 + 1), peer_port]);
+        assert_ready_for(ms(8_000), &[leader]).await;
+        let _firewall = script.control.impose([Filtered(leader, Filter::FIREWALL)]);
+        script
+            .assert_no_node_serves(&[leader], "cannot be called")
+            .await;
+    });
+}
+
+#[test]
+fn slow_disks_everywhere_and_one_firewall_do_not_move_the_leadership() {
+    check(quiet, |mut script| async move {
+        let (leader, term) = (script.settle().await, script.last_term());
+        let _slow = script
+            .control
+            .impose([1, 2, 3].map(|host| SlowDisk(host, ms(2_500))));
+        let _fault = script
+            .control
+            .impose([Filtered(leader % 3 + 1, Filter::CallsOut)]);
+        for _ in 0..4 {
+            script.burst().await;
+            assert_ready_for(ms(3_000), &[leader]).await;
+        }
+        assert_eq!(script.last_term(), term);
+    });
+}
