@@ -9,7 +9,8 @@ use fencepost_core::grant::{ClusterId, ClusterIdError};
 /// `<cluster>:<index>`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub struct Cursor {
-    /// The cluster. A restore from a backup creates a new cluster, with a new history.
+    /// The cluster. A new cluster has a new history. Restored copies of the data directories keep the id, so
+    /// discard cursors after a restore.
     pub cluster: ClusterId,
     /// The log index.
     pub index: u64,
