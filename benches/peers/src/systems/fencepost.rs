@@ -10,7 +10,7 @@ use async_trait::async_trait;
 use fencepost::grant::Ttl;
 use fencepost::resource::{Holder, ResourceName};
 use fencepost::token::TokenValue;
-use fencepost::{AcquireOutcome, Client, Options, ReleaseOutcome};
+use fencepost::{AcquireOutcome, Client, HeldLock, Options, ReleaseOutcome};
 use fencepost_proto::v1::issuer_client::IssuerClient;
 use fencepost_proto::v1::{AcquireRequest, ReleaseRequest, acquire_response, release_response};
 use serde_json::{Value, json};
@@ -161,18 +161,18 @@ impl System for Fencepost {
         };
         let mut clients = Clients::new();
         for resource in resources {
-            let client = LibraryClient::new(&client, resource, Duration::ZERO)?;
+            let client = LibraryClient::new(&client, resource)?;
             clients.push(Box::new(client));
         }
         Ok(clients)
     }
 
     async fn connect_waiter(&self, server: usize, resource: &str) -> Result<Box<dyn LockClient>> {
-        Ok(Box::new(LibraryClient::new(
-            &self.client(server)?,
-            resource,
-            TIMEOUT,
-        )?))
+        Ok(Box::new(Waiter {
+            client: self.client(server)?,
+            resource: resource.parse()?,
+            lock: None,
+        }))
     }
 }
 
@@ -180,17 +180,15 @@ struct LibraryClient {
     client: Client,
     resource: ResourceName,
     holder: Holder,
-    wait: Duration,
     token: Option<TokenValue>,
 }
 
 impl LibraryClient {
-    fn new(client: &Client, resource: &str, wait: Duration) -> Result<Self> {
+    fn new(client: &Client, resource: &str) -> Result<Self> {
         Ok(Self {
             client: client.clone(),
             resource: resource.parse()?,
             holder: client.unique_holder(None),
-            wait,
             token: None,
         })
     }
@@ -200,14 +198,10 @@ impl LibraryClient {
 impl LockClient for LibraryClient {
     async fn acquire(&mut self) -> Result<()> {
         let (resource, holder) = (self.resource.clone(), self.holder.clone());
-        let request = self
+        let mut request = self
             .client
             .acquire_request(resource, holder, Ttl::from_ms(TTL_MS)?);
-        match self
-            .client
-            .acquire_with(&mut request.wait(self.wait))
-            .await?
-        {
+        match self.client.acquire_with(&mut request).await? {
             AcquireOutcome::Granted(grant) => self.token = Some(grant.token.value()),
             other => bail!("{} was not granted: {other:?}", self.resource),
         }
@@ -220,6 +214,29 @@ impl LockClient for LibraryClient {
             .client
             .release(&self.resource, &self.holder, token)
             .await?;
+        ensure!(released == ReleaseOutcome::Released, "{released:?}");
+        Ok(())
+    }
+}
+
+/// Waits in the queue with [`Client::hold`], which claims the grant before it returns, as every holder must.
+struct Waiter {
+    client: Client,
+    resource: ResourceName,
+    lock: Option<HeldLock>,
+}
+
+#[async_trait]
+impl LockClient for Waiter {
+    async fn acquire(&mut self) -> Result<()> {
+        let hold = self.client.hold(&self.resource).ttl(Ttl::from_ms(TTL_MS)?);
+        self.lock = Some(hold.wait(TIMEOUT).await?);
+        Ok(())
+    }
+
+    async fn release(&mut self) -> Result<()> {
+        let lock = self.lock.take().context("the lock is not held")?;
+        let released = lock.release().await?;
         ensure!(released == ReleaseOutcome::Released, "{released:?}");
         Ok(())
     }
