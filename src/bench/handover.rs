@@ -1,4 +1,5 @@
 //! Measures hand-overs: many clients wait in the queue of one resource, each for its next turn.
+//! They release their grants without claiming them, so this measures only the queue.
 //!
 //! A watch checks the order of the queue, because speed is worthless if a client gets its turn too early.
 

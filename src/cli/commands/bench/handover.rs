@@ -21,6 +21,9 @@ is a grant after waiting. A watch checks that the queue is served in the order i
 the requests, that grants do not overlap, that tokens increase, and that each client received the grant in the \
 events. If a check fails, the exit code is 1.
 
+The clients do not claim their grants. A real holder claims a grant from the queue with a renewal before it \
+starts its work. Its hand-over thus takes two commits instead of one, so expect about half this rate.
+
 Examples:
   fencepost bench handover
   fencepost bench handover --clients 64 --streams 64 --duration 30s
@@ -91,6 +94,10 @@ fn write_report(f: &mut String, report: &HandoverReport) -> fmt::Result {
         f,
         "\n  {:.0} hand-overs per second ({} in total)",
         report.per_second, report.handovers
+    )?;
+    writeln!(
+        f,
+        "  grants are not claimed: real holders renew first, and reach about half this rate"
     )?;
     writeln!(f, "  {} refused, {} failed", report.refused, report.failed)?;
     write_errors(f, &report.errors)?;
