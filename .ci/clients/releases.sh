@@ -2,7 +2,11 @@
 # The releases with which the subcommand `api` of each client compares its public API.
 
 # shellcheck disable=SC2034 # Used by the scripts that source this file.
-readonly client_releases=(1d1e29cdc0cc2a40e43d2ac462f390a5272f564d 17cd6728cb6501011a7c153bba166b3174cb8ead)
+readonly client_releases=(
+    1d1e29cdc0cc2a40e43d2ac462f390a5272f564d
+    17cd6728cb6501011a7c153bba166b3174cb8ead
+    20b765dd22bc84224e11e5e1b40ffb2cfccf5d6e
+)
 releases_repository=$(cd "$(dirname "${BASH_SOURCE[0]}")/../.." && pwd)
 
 # extract_release COMMIT DIRECTORY PATH...: the paths are relative to the top of the repository, and stay so in DIRECTORY.

@@ -3,7 +3,12 @@
 
 readonly helm=kubernetes-helm=4.2.0 old_helm=kubernetes-helm=3.19.0 kubernetes_version=1.34.3
 # The releases that can be upgraded node by node.
-readonly old_commits=(eb3ddfbfe52905de8edfb6a97c258178d50efe58 1d1e29cdc0cc2a40e43d2ac462f390a5272f564d 17cd6728cb6501011a7c153bba166b3174cb8ead)
+readonly old_commits=(
+    eb3ddfbfe52905de8edfb6a97c258178d50efe58
+    1d1e29cdc0cc2a40e43d2ac462f390a5272f564d
+    17cd6728cb6501011a7c153bba166b3174cb8ead
+    20b765dd22bc84224e11e5e1b40ffb2cfccf5d6e
+)
 readonly rolling_upgrade_test=${upgrade_tests}a_rolling_upgrade
 
 step_chart() {

@@ -31,6 +31,11 @@ for dialect in postgres mariadb sqlite; do
     "$binary" guard sql --dialect "$dialect" --table accounts --deletes keep-mark --guard-table marks --issuer-table grants |
         sed -E '/^ *(--|$)/d' >"$work/record/$dialect.sql"
 done
+# The same options as in tests/guards/enforcement/required. Releases before 0.1.3 cannot require a fence.
+if [[ $("$binary" guard sql --help) == *--require-fence* ]]; then
+    "$binary" guard sql --dialect postgres --guard-table fencing_marks --require-fence accounts --resource 'accounts/{id}' \
+        >"$work/record/required-fence.sql"
+fi
 
 tests=(interface::)
 # The first release has no access control, and its nodes do not talk to later ones.

@@ -4,6 +4,7 @@ mod function;
 mod locks;
 mod migrations;
 mod observing;
+mod releases;
 mod resources;
 mod roles;
 mod writes;
