@@ -144,12 +144,13 @@ class IssuerServicer(object):
         until one side ends it: send no deadline.
 
         A node keeps a bounded history. A watch ends with OUT_OF_RANGE / HISTORY_LOST, never with a silent gap,
-        if its cursor is older than the history, belongs to another cluster (after a restore) or lies in the
+        if its cursor is older than the history, belongs to another cluster or lies in the
         future, or if the client reads too slowly. "oldest_index" is the first index that is still available. In
         this case call List, and start a new watch from the applied_index in its header. A node that loses its
         leader ends the stream with UNAVAILABLE / NO_LEADER, and a node that shuts down with STOPPING: resume at
         another node from the last cursor. The number of watches at a node is limited (RESOURCE_EXHAUSTED /
         LIMIT). At the limit, the client with the most watches loses one to a new client in the same way.
+        A node cannot detect that old copies of all data directories were restored: discard earlier cursors then.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
