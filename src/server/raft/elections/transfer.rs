@@ -1,7 +1,7 @@
 //! Transfers the leadership to a voter that can serve.
 //!
 //! During a transfer, openraft accepts no proposals and sends no heartbeats. If the chosen node has not taken over after an
-//! election timeout, the leader campaigns again.
+//! election timeout, the leader requests pre-votes like any other voter.
 
 use std::{collections::BTreeSet, sync::Arc, time::Instant};
 

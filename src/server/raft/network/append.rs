@@ -20,7 +20,7 @@ use futures_util::{
 };
 use openraft::{
     RPCTypes,
-    errors::{NetworkError, RPCError, Unreachable},
+    errors::{NetworkError, RPCError},
     raft::{AppendEntriesRequest, AppendResult},
 };
 use prost::Message;
@@ -93,7 +93,6 @@ where
         sent,
         flow,
         state: StreamState::Opening(opening),
-        has_replied: false,
         _ended: ended.drop_guard(),
     };
     Box::pin(unfold(session, |mut session| async move {
@@ -179,7 +178,6 @@ struct Session<'s> {
     sent: Arc<SentIndexes>,
     flow: Arc<FlowControl>,
     state: StreamState,
-    has_replied: bool,
     /// Ends the requests of this call.
     _ended: DropGuard,
 }
@@ -194,11 +192,12 @@ enum StreamState {
 
 impl Session<'_> {
     async fn next(&mut self) -> Option<CallResult> {
-        loop {
+        while !matches!(self.state, StreamState::Closed) {
             let is_reply_pending = self.flow.has_in_flight();
-            match tokio::time::timeout(self.reply_timeout, self.state.reply()).await {
+            let reply = tokio::time::timeout(self.reply_timeout, self.state.reply());
+            let reply = self.peer.network.closed.run_until_cancelled(reply).await;
+            match reply.unwrap_or_else(|| Ok(Err(convert::stopping_status()))) {
                 Ok(Ok(Some(reply))) => {
-                    self.has_replied = true;
                     if let Some(time) = self.flow.on_reply() {
                         let liveness = &self.peer.network.liveness;
                         liveness.record_reply_time(self.peer.target, time);
@@ -207,25 +206,12 @@ impl Session<'_> {
                     let result = self.peer.decode_append_reply(reply, Some(last));
                     return Some(result.and_then(|result| self.check_lag(result)));
                 }
-                // After a clean end without any reply, openraft could resume an old plan whose entries are purged.
-                Ok(Ok(None))
-                    if !self.has_replied
-                        && self.flow.has_in_flight()
-                        && !matches!(self.state, StreamState::Closed) =>
-                {
-                    self.state = StreamState::Closed;
-                    let why = "the follower ended the call without a reply";
-                    return Some(Err(RPCError::Unreachable(Unreachable::from_string(why))));
-                }
                 Ok(Ok(None)) => return None,
                 Ok(Err(status)) => {
                     self.state = StreamState::Closed;
                     let action = RPCTypes::AppendEntries;
                     let error = self.peer.rpc_error(action, self.reply_timeout, &status);
-                    // If all requests are answered, openraft may already have prepared the next one. It would attribute
-                    // this error to that one, ignore the replies to it, and then send its entries again.
-                    let is_finished = self.has_replied && !self.flow.has_in_flight();
-                    return (!is_finished).then_some(Err(error));
+                    return Some(Err(error));
                 }
                 Err(_) if is_reply_pending => {
                     self.state = StreamState::Closed;
@@ -236,6 +222,7 @@ impl Session<'_> {
                 Err(_) => {}
             }
         }
+        None
     }
 }
 

@@ -41,7 +41,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use fencepost_issuer::LogId;
 use tokio::sync::watch;
-use tokio_util::task::TaskTracker;
+use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 use crate::{
     peer_v1 as wire,
@@ -82,6 +82,7 @@ pub(super) struct Network {
     unanswered_probes: Arc<UnansweredProbes>,
     /// The last entry for whose commit a caller at a follower waits.
     awaited_index: watch::Sender<u64>,
+    closed: CancellationToken,
     /// Holds a token for each snapshot that is being sent.
     outgoing_snapshots: TaskTracker,
 }
@@ -105,6 +106,7 @@ impl Network {
             shutdown_reason,
             unanswered_probes: Arc::default(),
             awaited_index: watch::Sender::default(),
+            closed: CancellationToken::new(),
             outgoing_snapshots,
         }
     }
@@ -117,6 +119,11 @@ impl Network {
     /// Sends the entries up to `index`, and their commit, to all followers without waiting for more.
     pub(super) fn announce_commit(&self, index: u64) {
         self.awaited_index.send_replace(index);
+    }
+
+    /// Ends the calls that wait for the disk of a peer. A stopped openraft still waits for them, and keeps the store open.
+    pub(super) fn close(&self) {
+        self.closed.cancel();
     }
 
     /// Waits until new connections use new certificates.

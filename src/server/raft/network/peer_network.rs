@@ -155,10 +155,11 @@ impl PeerNetwork {
         limit: Duration,
         call: impl Future<Output = Result<Response<T>, Status>>,
     ) -> Result<T, RPCError<TypeConfig>> {
+        let call = self.network.closed.run_until_cancelled(call);
         match tokio::time::timeout(limit, call).await {
-            Ok(Ok(response)) => Ok(response.into_inner()),
-            Ok(Err(status)) => Err(self.rpc_error(action, limit, &status)),
-            Err(_) => Err(self.timeout_error(action, limit)),
+            Ok(Some(Ok(response))) => Ok(response.into_inner()),
+            Ok(Some(Err(status))) => Err(self.rpc_error(action, limit, &status)),
+            Ok(None) | Err(_) => Err(self.timeout_error(action, limit)),
         }
     }
 

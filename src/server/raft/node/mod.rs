@@ -15,6 +15,7 @@ mod start;
 mod status;
 
 use std::{
+    pin::pin,
     sync::Arc,
     time::{Duration, Instant},
 };
@@ -22,7 +23,7 @@ use std::{
 use bytes::Bytes;
 use fencepost_issuer::Command;
 use openraft::async_runtime::watch::WatchReceiver;
-use tokio::{net::TcpListener, sync::watch::Receiver};
+use tokio::{net::TcpListener, sync::watch::Receiver, time::timeout};
 
 use crate::{
     port::{ConnectionCounts, Listener},
@@ -125,22 +126,15 @@ impl RaftNode {
 
     /// Stops Raft and the node's tasks. It does not close the store.
     pub async fn shutdown(&self) {
-        // If a call to openraft is dropped while Raft stops, the next one panics. So the node's tasks end first.
         self.groups.tasks.stop().await;
-        let raft = self.groups.raft.clone();
-        // The other calls, from peers and clients, must not end this task.
-        let mut stopping = tokio::spawn(async move { raft.shutdown().await });
-        loop {
-            match tokio::time::timeout(STUCK_AFTER, &mut stopping).await {
-                Ok(Ok(_)) => {}
-                Ok(Err(error)) => tracing::warn!(%error, "openraft panicked while it stopped"),
-                Err(_) if self.groups.disk.is_stuck() => {
-                    tracing::warn!("stopping without waiting for the stuck disk")
-                }
-                Err(_) => continue,
+        let mut stopping = pin!(self.groups.raft.shutdown());
+        while timeout(STUCK_AFTER, &mut stopping).await.is_err() {
+            if self.groups.disk.is_stuck() {
+                tracing::warn!("stopping without waiting for the stuck disk");
+                break;
             }
-            break;
         }
+        self.groups.network.close();
         self.groups.port.close_connections();
     }
 }
