@@ -57,13 +57,14 @@ impl Filter {
         }
         let (is_in, is_out) = (to.ip() == ip(host), from.ip() == ip(host));
         let (is_new, is_large) = (segment.flags.syn, segment.payload.len() > SMALL_BYTES_MAX);
+        let is_call = [CLIENT_PORT, PEER_PORT].contains(&to.port());
         match self {
             Self::AllIn => is_in,
             Self::AllOut => is_out,
             Self::CallsIn(ports) => is_in && ports.contains(&to.port()),
-            Self::CallsOut => is_out && to.port() == PEER_PORT,
+            Self::CallsOut => is_out && is_call,
             Self::NewCallsIn(ports) => is_in && is_new && ports.contains(&to.port()),
-            Self::NewCallsOut => is_out && is_new && to.port() == PEER_PORT,
+            Self::NewCallsOut => is_out && is_new && is_call,
             Self::OpenConnections => is_forgotten,
             Self::LargeIn => is_in && is_large,
             Self::LargeOut => is_out && is_large,

@@ -228,6 +228,19 @@ fn a_leader_without_a_successor_is_ready_as_long_as_clients_can_call_it() {
 }
 
 #[test]
+fn a_leader_with_clients_stays_ready_if_its_only_follower_cannot_call_it() {
+    check(quiet, |mut script| async move {
+        let leader = script.settle().await;
+        let firewall = Filtered((leader + 1) % 3 + 1, Filter::CallsOut);
+        let _faults = script.control.impose([Killed(leader % 3 + 1), firewall]);
+        for _ in 0..5 {
+            assert!(script.burst().await);
+            assert_ready_for(ms(1_000), &[leader]).await;
+        }
+    });
+}
+
+#[test]
 fn slow_disks_everywhere_and_one_firewall_do_not_move_the_leadership() {
     check(quiet, |mut script| async move {
         let (leader, term) = (script.settle().await, script.last_term());

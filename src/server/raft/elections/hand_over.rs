@@ -34,6 +34,9 @@ const SPACE_LOW_DELAY: Duration = Duration::from_millis(1_500);
 /// The pause after a failed hand-over, because each one interrupts the cluster.
 const HAND_OVER_PAUSE: Duration = Duration::from_secs(10);
 
+/// For this long after a client's call, a leader counts as callable. With the default TTL, a holder calls three times as often.
+const CLIENT_SILENCE_MAX: Duration = Duration::from_secs(30);
+
 /// A leader's wait for the next commit.
 #[derive(Default)]
 struct Stall {
@@ -88,8 +91,15 @@ impl Transfers {
             let candidates = self
                 .best_connected(&view.members, preferred, self.deadline())
                 .await;
-            let view = self.live.recent_view().ok();
-            if let Some(to) = view.and_then(|view| self.healthy_successor(&view, &candidates)) {
+            let Ok(view) = self.live.recent_view() else {
+                continue;
+            };
+            // Any node that answers heartbeats is better than a stuck one.
+            let last_resort = || successor(&view).filter(|_| self.disk.is_stuck());
+            if let Some(to) = self
+                .healthy_successor(&view, &candidates)
+                .or_else(last_resort)
+            {
                 tracing::warn!(
                     disk,
                     to,
@@ -102,30 +112,40 @@ impl Transfers {
 
     /// If no other node can take over, it records the fault in `liveness`.
     pub(in crate::raft) async fn hand_over_on_network_faults(self, liveness: Arc<Liveness>) {
-        let (mut stall, mut paused_until) = (Stall::default(), self.local.now());
+        let (mut stall, own_id) = (Stall::default(), self.local.node_id());
+        let (mut paused_until, mut has_clients_until) = (self.local.now(), self.local.now());
         loop {
-            let Some((view, links)) = self.find_network_fault(&mut stall).await else {
+            let found = self.find_network_fault(&mut stall).await;
+            let (was_called, now) = (liveness.take_client_calls(), self.local.now());
+            let Some((view, links)) = found else {
                 liveness.set_leader_fault(None);
                 sleep(CHECK_INTERVAL).await;
                 continue;
             };
-            let (own_id, now) = (self.local.node_id(), self.local.now());
-            let cut_off = links.cut_off_from(own_id);
+            if was_called {
+                has_clients_until = now + CLIENT_SILENCE_MAX;
+            }
+            let fault = describe_outage(own_id, &links, stall.age(now), now < has_clients_until);
+            // During an outage, an attempt interrupts nothing.
+            let may_try = fault.is_some() || now >= paused_until;
             let successor = view.best_successor(&links.best_connected());
-            if let Some(to) = successor.filter(|id| links.can_serve(*id) && now >= paused_until) {
+            if let Some(to) = successor.filter(|id| may_try && links.can_serve(*id)) {
+                let cut_off = links.cut_off_from(own_id);
                 let can_vote = self.can_vote() && !cut_off.contains(&to);
-                if !self.release_followers_if_too_few(&view, can_vote).await {
+                if self.release_followers_if_too_few(&view, can_vote).await {
+                    sleep(self.local.timing().failover_timeout()).await;
+                } else {
                     tracing::warn!(
                         ?cut_off,
                         to,
                         "handing the leadership over because of this node's network"
                     );
-                    liveness.set_leader_fault(None);
                     paused_until = now + self.give_way(&view, to, stall.age(now)).await;
+                }
+                if self.local.term() > view.term {
                     continue;
                 }
             }
-            let fault = describe_outage(own_id, &links, stall.age(now));
             if let Some(why) = fault.as_ref().filter(|_| liveness.leader_fault().is_none()) {
                 tracing::error!(why, "no node can serve");
             }
@@ -220,7 +240,12 @@ impl Transfers {
 }
 
 /// Says why a leader with broken links serves no caller. `None` while it serves some, because it must then stay ready.
-fn describe_outage(leader: u64, links: &Links, stalled_for: Duration) -> Option<String> {
+fn describe_outage(
+    leader: u64,
+    links: &Links,
+    stalled_for: Duration,
+    has_clients: bool,
+) -> Option<String> {
     let cut_off = Vec::from_iter(links.cut_off_from(leader));
     if stalled_for >= STUCK_AFTER {
         return Some(format!(
@@ -228,7 +253,8 @@ fn describe_outage(leader: u64, links: &Links, stalled_for: Duration) -> Option<
              nodes {cut_off:?} are lost: check the MTU and firewalls"
         ));
     }
-    links.is_unreachable(leader).then(|| {
+    // The only follower may be the one with the firewall.
+    (links.is_unreachable(leader) && !has_clients).then(|| {
         format!(
             "the leader, node {leader}, cannot be called by the nodes {cut_off:?}: check firewalls"
         )

@@ -87,12 +87,14 @@ impl Transfers {
         if !is_any_target || candidates.contains(&to) {
             candidates.retain(|id| *id == to);
         }
-        let Some(to) = self.live.recent_view()?.best_successor(&candidates) else {
+        let view = self.live.recent_view()?;
+        let Some(to) = view.best_successor(&candidates) else {
             return Err(refusal(format!(
                 "node {to} could not serve, because calls between it and a majority of the voters fail: check \
                  firewalls and the MTU"
             )));
         };
+        view.check_can_lead(to)?;
         self.transfer_to(to, is_any_target, deadline).await
     }
 
@@ -162,8 +164,13 @@ impl Transfers {
         let limit_max = deadline.saturating_duration_since(self.local.now().into_std()) / 8;
         let test = |limit| self.network.test_links(members, limit_max.min(limit));
         let timing = self.local.timing();
-        let best = test(timing.election_min).await.best_connected();
-        if best.contains(&preferred) {
+        if limit_max < timing.election_min {
+            // A test would measure the distance.
+            return members.voters.clone();
+        }
+        let quick = test(timing.election_min).await;
+        let best = quick.best_connected();
+        if best.contains(&preferred) && quick.is_callable(preferred) {
             return best;
         }
         test(timing.hello_timeout()).await.best_connected()

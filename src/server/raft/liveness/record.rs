@@ -2,7 +2,10 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{
+        Arc, Mutex, MutexGuard, PoisonError,
+        atomic::{AtomicBool, Ordering},
+    },
     time::{Duration, Instant},
 };
 
@@ -47,6 +50,7 @@ pub(in crate::raft) struct Liveness {
     absences: Absences,
 
     heartbeat_replies: HeartbeatReplies,
+    has_client_calls: AtomicBool,
     leader_fault: Mutex<Option<String>>,
     reply_times: ReplyTimes,
     /// Lock this before reading Raft's metrics, never after.
@@ -87,6 +91,7 @@ impl Liveness {
             lag: Mutex::default(),
             absences: Absences::default(),
             heartbeat_replies: HeartbeatReplies::default(),
+            has_client_calls: AtomicBool::new(false),
             leader_fault: Mutex::default(),
             reply_times: ReplyTimes::default(),
             first_seen: Mutex::default(),
@@ -276,6 +281,15 @@ impl Liveness {
     /// The followers that accepted this node as the leader of `term` after `round` began.
     pub(in crate::raft) fn confirmed_by(&self, term: u64, round: u64) -> BTreeSet<u64> {
         self.heartbeat_replies.confirmed_by(term, round)
+    }
+
+    pub(in crate::raft) fn record_client_call(&self) {
+        self.has_client_calls.store(true, Ordering::Relaxed);
+    }
+
+    /// Whether a client's call has arrived since this was last asked.
+    pub(in crate::raft) fn take_client_calls(&self) -> bool {
+        self.has_client_calls.swap(false, Ordering::Relaxed)
     }
 
     /// Why this node cannot serve although it leads, as a sentence. `elections::hand_over` decides it.

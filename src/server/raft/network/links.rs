@@ -47,6 +47,11 @@ impl Links {
         self.connectivity(id) == Connectivity::BothWays
     }
 
+    /// Whether a majority can call this voter.
+    pub(in crate::raft) fn is_callable(&self, id: u64) -> bool {
+        self.connectivity(id) > Connectivity::NotCallable
+    }
+
     /// The voters that no other one surpasses. If all have the same fault, these are all.
     pub(in crate::raft) fn best_connected(&self) -> BTreeSet<u64> {
         let voters = || self.voters.iter().copied();

@@ -153,6 +153,9 @@ impl RaftNode {
         if groups.shutdown_reason.get().is_some() || groups.tasks.is_stopping() {
             return Err(ProposeError::Stopped);
         }
+        if matches!(command, Command::Acquire(_) | Command::Renew(_)) {
+            groups.liveness.record_client_call();
+        }
         groups.proposer.propose(command, deadline).await
     }
 
