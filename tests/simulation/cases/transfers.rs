@@ -7,7 +7,7 @@ use tokio::time::sleep;
 
 use super::{LONG, check, quiet};
 use crate::{
-    control::Condition::{Blocked, Cut, Delayed, Killed, SlowDisk},
+    control::Condition::{Blocked, Cut, Delayed, Killed, SlowDisk, Stopped},
     scenario::Scenario,
 };
 
@@ -55,6 +55,22 @@ fn a_stuck_leader_that_reaches_only_one_follower_lets_the_two_elect() {
         assert!(began.elapsed().as_secs() < 15, "{:?}", began.elapsed());
         drop((cut, stuck));
         script.verify().await;
+    });
+}
+
+/// Its call with the last entries stays open, because the follower still answers pings.
+#[test]
+fn a_leader_that_stops_does_not_wait_for_the_disk_of_a_follower() {
+    check(quiet, |mut script| async move {
+        let [leader, hanging, _] = script.start().await;
+        sleep(Duration::from_secs(1)).await;
+        let _hanging = script.control.impose([SlowDisk(hanging, LONG)]);
+        script.grant().await;
+        let stopped = script.control.impose([Stopped(leader)]);
+        sleep(Duration::from_millis(1_500)).await;
+        drop(stopped);
+        sleep(Duration::from_millis(300)).await;
+        assert!(script.status(leader).await.uptime_ms < 500);
     });
 }
 
