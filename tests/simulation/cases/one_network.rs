@@ -197,6 +197,23 @@ fn a_node_that_accepts_no_new_connections_does_not_take_over() {
     });
 }
 
+/// A follower needs to send only small packets.
+#[test]
+fn the_only_node_whose_large_packets_arrive_takes_over() {
+    check(quiet, |mut script| async move {
+        let leader = script.settle().await;
+        let (broken, healthy) = ([leader, leader % 3 + 1], (leader + 1) % 3 + 1);
+        let _faults = script
+            .control
+            .impose(broken.map(|host| Filtered(host, Filter::LargeOut)));
+        script.burst().await;
+        sleep(ms(6_000)).await;
+        assert!(script.burst().await);
+        assert_ready_for(ms(6_000), &[healthy]).await;
+        assert_eq!(script.control.leader(), Some(healthy));
+    });
+}
+
 #[test]
 fn with_a_wrong_mtu_everywhere_all_nodes_name_the_cause_once_nothing_commits() {
     check(quiet, |mut script| async move {

@@ -126,19 +126,23 @@ impl Transfers {
                 has_clients_until = now + CLIENT_SILENCE_MAX;
             }
             let fault = describe_outage(own_id, &links, stall.age(now), now < has_clients_until);
-            // During an outage, an attempt interrupts nothing.
-            let may_try = fault.is_some() || now >= paused_until;
-            let successor = view.best_successor(&links.best_connected());
-            if let Some(to) = successor.filter(|id| may_try && links.can_serve(*id)) {
+            let best = view.best_successor(&links.best_connected());
+            let best = best.filter(|id| links.can_serve(*id));
+            let successor = match fault {
+                // During an outage, an attempt interrupts nothing, and a node that serves some callers is better.
+                Some(_) => best.or_else(|| view.best_successor(&links.able_to_commit())),
+                None => best.filter(|_| now >= paused_until),
+            };
+            if let Some(to) = successor {
                 let cut_off = links.cut_off_from(own_id);
                 let can_vote = self.can_vote() && !cut_off.contains(&to);
                 if self.release_followers_if_too_few(&view, can_vote).await {
                     sleep(self.local.timing().failover_timeout()).await;
                 } else {
                     tracing::warn!(
-                        ?cut_off,
+                        calls_fail_with = ?cut_off,
                         to,
-                        "handing the leadership over because of this node's network"
+                        "handing the leadership over because of this node's network: check its firewall and MTU"
                     );
                     paused_until = now + self.give_way(&view, to, stall.age(now)).await;
                 }
@@ -246,7 +250,7 @@ fn describe_outage(
     stalled_for: Duration,
     has_clients: bool,
 ) -> Option<String> {
-    let cut_off = Vec::from_iter(links.cut_off_from(leader));
+    let cut_off = links.cut_off_from(leader);
     if stalled_for >= STUCK_AFTER {
         return Some(format!(
             "the leader, node {leader}, cannot commit, because large packets or new connections between it and the \

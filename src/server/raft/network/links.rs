@@ -61,9 +61,21 @@ impl Links {
             .collect()
     }
 
-    /// The voters with which calls of `id` fail, in any direction.
-    pub(in crate::raft) fn cut_off_from(&self, id: u64) -> BTreeSet<u64> {
-        &self.voters - &self.with_others(id, |other| self.is_linked(id, other))
+    /// The voters whose entries would reach a majority, even if large calls to them fail.
+    pub(in crate::raft) fn able_to_commit(&self) -> BTreeSet<u64> {
+        let reached = |id| self.with_others(id, |other| self.reaches(id, other) == Some(true));
+        let voters = self.voters.iter().copied();
+        voters
+            .filter(|id| is_majority(&reached(*id), &self.voters))
+            .collect()
+    }
+
+    /// The running voters with which calls of `id` fail, in any direction.
+    pub(in crate::raft) fn cut_off_from(&self, id: u64) -> Vec<u64> {
+        let running = self.reports.keys().copied();
+        running
+            .filter(|other| *other != id && !self.is_linked(id, *other))
+            .collect()
     }
 
     /// Whether no follower can reach the leader at any port, not even with a small call.
