@@ -12,11 +12,12 @@ use fencepost_testing::{
     workload::{
         caller::Caller,
         client::{self, RunState},
-        guards,
+        expiry_races, guards,
         inspector::Inspector,
         library_client::LibraryClient,
-        queueing, readers,
+        long_waiters, queueing, readers,
         requester::Requester,
+        ttl_changes,
     },
 };
 use tokio::{runtime::Handle, task::JoinSet};
@@ -54,6 +55,7 @@ impl Clients {
                 self.state.clone(),
             ));
         }
+        self.start_special_clients(&mut tasks);
         for (id, process) in (101..).zip(holders) {
             let holder = LibraryClient {
                 id,
@@ -84,6 +86,23 @@ impl Clients {
         tasks
     }
 
+    /// They aim at the safeguards that random calls seldom reach.
+    fn start_special_clients(&mut self, tasks: &mut JoinSet<()>) {
+        let (callers, state) = (self.callers(501), self.state.clone());
+        if self.control.scenario.aims_at_waiters() || self.rng.percent(70) {
+            let rng = Rng::new(self.rng.next());
+            tasks.spawn(long_waiters::run(callers.clone(), rng, state.clone()));
+        }
+        if self.rng.percent(30) {
+            let (rng, call_time) = (Rng::new(self.rng.next()), self.control.scenario.call_time());
+            tasks.spawn(expiry_races::run(callers, rng, call_time, state.clone()));
+        }
+        if self.rng.percent(20) {
+            let (rng, recorder) = (Rng::new(self.rng.next()), self.recorder.clone());
+            tasks.spawn(ttl_changes::run(self.library(), 502, recorder, rng, state));
+        }
+    }
+
     /// The same history, with other random numbers.
     pub(crate) fn fork(&mut self) -> Self {
         Self {
@@ -102,10 +121,13 @@ impl Clients {
         if invents_tokens {
             log::expect_error("never issued here");
         }
-        let hosts = self.control.node_hosts().into_iter();
-        let callers = hosts.map(|host| self.caller(500, host)).collect();
         let (rng, call_time) = (Rng::new(self.rng.next()), self.control.scenario.call_time());
-        Requester::new(callers, rng, call_time, invents_tokens)
+        Requester::new(self.callers(500), rng, call_time, invents_tokens)
+    }
+
+    fn callers(&self, id: u32) -> Vec<Caller> {
+        let hosts = self.control.node_hosts().into_iter();
+        hosts.map(|host| self.caller(id, host)).collect()
     }
 
     fn caller(&self, id: u32, host: Host) -> Caller {

@@ -24,6 +24,8 @@ pub(crate) enum Fault {
     KillMany,
     Restart,
     PauseNode,
+    /// Long enough for the nodes to notice, but mostly too short for the leader to miss its quorum.
+    PauseAllNodes,
     PauseHolder,
     /// Each direction of each link of one node is held for its own time.
     HoldNode,
@@ -38,6 +40,12 @@ pub(crate) enum Fault {
     Latency,
     SlowDisks,
     StuckDisk,
+    /// Heartbeats go on, and nothing commits for longer than the leader keeps a waiter without a call.
+    StallCommits,
+    /// The followers hear the leader and keep it, but their messages to it are held.
+    HoldReplies,
+    /// A follower can call the others, but they cannot call it.
+    BlockFollower,
     ClockStep,
     Transfer,
 }
@@ -62,6 +70,14 @@ impl Fault {
         Self::StuckDisk,
         Self::ClockStep,
         Self::Transfer,
+    ];
+
+    /// They have their own runs, because they must outlast the timeouts for waiters, and an election restarts those.
+    pub(crate) const WITHOUT_ELECTION: [Self; 4] = [
+        Self::PauseAllNodes,
+        Self::StallCommits,
+        Self::HoldReplies,
+        Self::BlockFollower,
     ];
 }
 
@@ -193,6 +209,10 @@ impl Nemesis {
                 time *= 2;
                 vec![Condition::SlowDisk(host, STUCK)]
             }
+            Fault::PauseAllNodes
+            | Fault::StallCommits
+            | Fault::HoldReplies
+            | Fault::BlockFollower => return self.inject_without_election(fault).await,
             Fault::ClockStep => {
                 let seconds =
                     self.rng.pick(&[-1, 1]) * self.rng.pick(&[1, 60, 3_600, 400 * 86_400]);
@@ -202,6 +222,44 @@ impl Nemesis {
                 let to = self.rng.percent(50).then_some(host.into());
                 let result = self.operator.transfer_leader(to).await;
                 return log::note(format_args!("transfer to {to:?}: {result:?}"));
+            }
+        };
+        let _imposed = self.control.impose(conditions);
+        sleep(time).await;
+    }
+
+    async fn inject_without_election(mut self, fault: Fault) {
+        let leader = self.control.leader().unwrap_or(1);
+        let (hosts, election_max) = (
+            self.control.node_hosts(),
+            self.control.scenario.election_max(),
+        );
+        let others = |host| hosts.iter().copied().filter(move |other| *other != host);
+        let (conditions, time): (Vec<_>, _) = match fault {
+            Fault::PauseAllNodes => (
+                hosts.iter().copied().map(Condition::Paused).collect(),
+                self.rng.millis(530, 650),
+            ),
+            Fault::StallCommits => (
+                others(leader)
+                    .map(|host| Condition::SlowDisk(host, STUCK))
+                    .collect(),
+                self.rng.millis(2_200, 3_000),
+            ),
+            Fault::HoldReplies => (
+                others(leader)
+                    .map(|host| Condition::Held(host, leader))
+                    .collect(),
+                2 * election_max + Duration::from_millis(*self.rng.pick(&[100, 200, 1_900])),
+            ),
+            _ => {
+                let follower = *self.rng.pick(&Vec::from_iter(others(leader)));
+                (
+                    others(follower)
+                        .map(|host| Condition::Blocked(host, follower))
+                        .collect(),
+                    2 * election_max + self.rng.millis(1_600, 2_200),
+                )
             }
         };
         let _imposed = self.control.impose(conditions);

@@ -142,13 +142,10 @@ async fn run(mut script: Script) {
 
 /// SOMETIMES can miss only the situations that it knows.
 fn list_situations() {
-    let faults = Fault::ALL.map(|fault| format!("faults: {fault:?}"));
+    let faults = Fault::ALL.iter().chain(&Fault::WITHOUT_ELECTION);
+    let faults = faults.map(|fault| format!("faults: {fault:?}"));
     let changes = MemberChange::ALL.map(|change| format!("members: {change:?}"));
-    for situation in faults
-        .into_iter()
-        .chain(changes)
-        .chain([ALL_DISKS_LOST.into()])
-    {
+    for situation in faults.chain(changes).chain([ALL_DISKS_LOST.into()]) {
         log::count(&situation, 0);
     }
 }
@@ -160,7 +157,7 @@ async fn run_without_faults(script: &mut Script) -> Range<Duration> {
     let is_quick = scenario.sync_time.max(scenario.latency) < Duration::from_millis(5);
     // A node that waits to be added fails all calls.
     let is_whole = !scenario.has_early_faults && scenario.machines() == scenario.nodes;
-    if !is_quick || !is_whole || !script.rng.percent(20) {
+    if !is_quick || !is_whole || !(scenario.aims_at_waiters() || script.rng.percent(20)) {
         return Range::default();
     }
     sleep(Duration::from_millis(700)).await;

@@ -31,7 +31,7 @@ pub(crate) struct Scenario {
     pub(crate) holders: u8,
     /// With all kinds of faults in every run, the strong ones would hide the others.
     pub(crate) faults: Vec<Fault>,
-    /// One kind of fault hits the leader again and again, without overlapping.
+    /// One kind of fault, or a few, hit the leader again and again, without overlapping.
     pub(crate) is_focused: bool,
     /// The longest time from the start of a fault to the start of the next one.
     pub(crate) fault_interval: Duration,
@@ -50,8 +50,9 @@ pub(crate) struct Scenario {
 impl Scenario {
     pub(crate) fn new(seed: u64) -> Self {
         let rng = &mut Rng::new(seed).fork(0);
-        let is_focused = rng.percent(25);
+        let is_focused = rng.percent(35);
         let faults = match is_focused {
+            true if rng.percent(30) => Fault::WITHOUT_ELECTION.to_vec(),
             // Late messages have the most orders to try.
             true if rng.percent(60) => vec![Fault::HoldNode],
             true => vec![*rng.pick(&Fault::ALL)],
@@ -106,10 +107,20 @@ impl Scenario {
         self.nodes + u8::from(matches!(self.member_change, Some(AddAndRemove | Move)))
     }
 
+    pub(crate) fn aims_at_waiters(&self) -> bool {
+        self.faults == Fault::WITHOUT_ELECTION
+    }
+
     /// Draws the rate of one clock, in millionths.
     pub(crate) fn clock_rate(&self, rng: &mut Rng) -> u64 {
         let error = u64::from(self.has_clock_rates) * RATE_ERROR_MAX;
         1_000_000 - error + rng.below(3) * error
+    }
+
+    /// Panics unless the flags set it in milliseconds, as those of random runs do.
+    pub(crate) fn election_max(&self) -> Duration {
+        let flag = self.flags.iter().find(|(name, _)| *name == "election-max");
+        Duration::from_millis(flag.unwrap().1.trim_end_matches("ms").parse().unwrap())
     }
 
     /// The time for a call to a healthy cluster, with forwarding and a queue at the disks.
@@ -135,7 +146,7 @@ fn random_flags(is_distant: bool, rng: &mut Rng) -> Vec<(&'static str, &'static 
     let [heartbeat, election_min, election_max] = match rng.below(10) {
         0..8 if !is_distant => ["50ms", "150ms", "350ms"],
         8 if !is_distant => ["30ms", "90ms", "150ms"],
-        _ => ["100ms", "500ms", "1s"],
+        _ => ["100ms", "500ms", "1000ms"],
     };
     vec![
         ("heartbeat", heartbeat),

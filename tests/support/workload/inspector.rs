@@ -8,6 +8,7 @@ use fencepost_proto::v1::{self, watch_request::What};
 use super::{
     caller::Caller,
     client::RunState,
+    long_waiters,
     requester::{HOLDERS, RESOURCES},
 };
 use crate::{
@@ -46,6 +47,8 @@ impl Inspector {
             state.load.pause(self.rng.millis(10, 80)).await;
             let mut request = self.next_request(&state);
             let limit = match request {
+                // The history has only the end of a watch, so QUORUM needs some that end at once.
+                Request::Watch(_) if self.rng.percent(25) => self.rng.millis(2, 15),
                 Request::Watch(_) if self.rng.percent(80) => self.rng.millis(50, 300),
                 Request::Watch(_) => self.rng.millis(300, 1_200),
                 _ => self.timeout,
@@ -67,6 +70,7 @@ impl Inspector {
     fn next_request(&mut self, state: &RunState) -> Request {
         let rng = &mut self.rng;
         let resource = match rng.percent(60) {
+            true if rng.percent(30) => long_waiters::HELD.to_owned(),
             true => (*rng.pick(&RESOURCES)).to_owned(),
             false => state.load.random_resource(rng),
         };

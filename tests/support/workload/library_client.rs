@@ -106,6 +106,8 @@ impl LibraryClient {
             tokio::select! {
                 _ = held.lost() => {
                     state.lost_leases.fetch_add(1, Ordering::Relaxed);
+                    // The holder may work until its last deadline.
+                    tokio::time::sleep(Duration::from_millis(100)).await;
                     return;
                 }
                 () = tokio::time::sleep(Duration::from_millis(50)) => {}

@@ -2,12 +2,15 @@
 
 pub mod caller;
 pub mod client;
+pub mod expiry_races;
 pub mod guards;
 pub mod http_script;
 pub mod inspector;
 pub mod library_client;
 pub mod library_watcher;
+pub mod long_waiters;
 pub mod queueing;
 pub mod readers;
 pub mod requester;
+pub mod ttl_changes;
 pub mod watcher;
