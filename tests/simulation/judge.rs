@@ -5,7 +5,7 @@ use std::{ops::Range, time::Duration};
 use fencepost_testing::{
     checks::{
         CHECKS, CheckResult, RunCounts, RunHistory,
-        protocol::{self, CallHistory, Circumstances},
+        protocol::{self, CallHistory},
     },
     history::Invocation,
 };
@@ -41,13 +41,7 @@ pub(crate) fn apply_protocol_checks(
     healthy: Range<Duration>,
 ) {
     let (scenario, calls) = (&script.control.scenario, script.clients.recorder.calls());
-    let circumstances = Circumstances {
-        resolution: scenario.step,
-        impairments: observer::impairments(),
-        isolations: observer::isolations(),
-        healthy,
-        call_time: scenario.call_time(),
-    };
+    let circumstances = observer::circumstances(scenario, healthy);
     let Some(history) = CallHistory::new(history, &calls, circumstances) else {
         let why = "some entries are in no audit log".into();
         return report("MODEL", &CheckResult::Unknown(why));

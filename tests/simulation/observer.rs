@@ -1,11 +1,16 @@
-//! Notes when the nodes wrote their audit lines, and when they were impaired or isolated, for the checks of single
-//! calls.
+//! Notes when the nodes wrote their audit lines, and under which circumstances, for the checks of single calls.
 
 use std::{cell::RefCell, collections::BTreeMap, ops::Range, time::Duration};
 
-use fencepost_testing::history::audit::NodeAudit;
+use fencepost_testing::{
+    checks::protocol::{Circumstances, MachineClock},
+    history::audit::NodeAudit,
+};
 
-use crate::control::{CLIENT_HOST, Condition, Control, Host};
+use crate::{
+    control::{CLIENT_HOST, Condition, Control, Host},
+    scenario::Scenario,
+};
 
 /// Longer than the packets that a fault has delayed need to arrive.
 const AFTEREFFECT: Duration = Duration::from_secs(1);
@@ -14,7 +19,11 @@ thread_local! {
     /// Each length of an audit log, with the end of the step in which it was reached.
     static LENGTHS: RefCell<BTreeMap<Host, Vec<(usize, Duration)>>> = RefCell::default();
     static CONDITIONS: RefCell<Vec<(Condition, Range<Duration>)>> = RefCell::default();
-    static ISOLATIONS: RefCell<Vec<(u64, Range<Duration>)>> = RefCell::default();
+    static OBSERVED: RefCell<Circumstances> = RefCell::default();
+}
+
+pub(crate) fn add_clock(host: Host, clock: MachineClock) {
+    OBSERVED.with_borrow_mut(|observed| observed.clocks.insert(host.into(), clock));
 }
 
 /// Must be called after the nodes have run for this step.
@@ -33,14 +42,50 @@ pub(crate) fn observe(control: &Control, conditions: &[Condition], step: Range<D
     for condition in conditions.iter().filter(|it| impaired_host(it).is_some()) {
         CONDITIONS.with_borrow_mut(|all| extend(all, *condition, &step));
     }
-    let hosts = 1..=control.scenario.machines();
+    OBSERVED.with_borrow_mut(|observed| {
+        // A candidate saves its vote before it can win.
+        for vote in control.machines().values().filter_map(|it| it.disk.vote()) {
+            observed.campaigns.entry(vote.term).or_insert(step.start);
+        }
+        for condition in conditions {
+            if let Condition::WrongClock(host, _) = *condition {
+                observed.clocks.remove(&host.into());
+            }
+        }
+        observe_faults(observed, &control.scenario, conditions, &step);
+    });
+}
+
+fn observe_faults(
+    observed: &mut Circumstances,
+    scenario: &Scenario,
+    conditions: &[Condition],
+    step: &Range<Duration>,
+) {
+    let hosts = 1..=scenario.machines();
     for to in hosts.clone() {
-        let is_blocked = |from| {
-            conditions.contains(&Condition::Cut(from, to))
-                || conditions.contains(&Condition::Held(from, to))
-        };
-        if hosts.clone().all(|from| from == to || is_blocked(from)) {
-            ISOLATIONS.with_borrow_mut(|all| extend(all, to.into(), &step));
+        let (mut is_isolated, mut is_blocked) = (true, true);
+        for from in hosts.clone().filter(|from| *from != to) {
+            let has =
+                |condition: fn(Host, Host) -> Condition| conditions.contains(&condition(from, to));
+            if has(Condition::Cut) || has(Condition::Held) {
+                extend(&mut observed.silent_links, (from.into(), to.into()), step);
+            } else {
+                is_isolated = false;
+                is_blocked &= has(Condition::Blocked);
+            }
+        }
+        for (periods, applies) in [
+            (&mut observed.isolations, is_isolated),
+            (&mut observed.blockades, is_blocked),
+            (
+                &mut observed.pauses,
+                conditions.contains(&Condition::Paused(to)),
+            ),
+        ] {
+            if applies {
+                extend(periods, to.into(), step);
+            }
         }
     }
 }
@@ -53,9 +98,22 @@ fn extend<T: PartialEq>(periods: &mut Vec<(T, Range<Duration>)>, what: T, step: 
     }
 }
 
-/// When each node received nothing from the others.
-pub(crate) fn isolations() -> Vec<(u64, Range<Duration>)> {
-    ISOLATIONS.with_borrow(Clone::clone)
+/// There was no fault until the end of `healthy`.
+pub(crate) fn circumstances(scenario: &Scenario, healthy: Range<Duration>) -> Circumstances {
+    // The number of voters is not known while it changes.
+    let followers_min = match scenario.member_change {
+        Some(_) => 1,
+        None => scenario.nodes / 2,
+    };
+    Circumstances {
+        silent_links_max: (scenario.machines() - 1 - followers_min).into(),
+        resolution: scenario.step,
+        impairments: impairments(),
+        election_max: scenario.election_max(),
+        healthy,
+        call_time: scenario.call_time(),
+        ..OBSERVED.with_borrow(Clone::clone)
+    }
 }
 
 /// Parses an audit log, and adds the time to each line.
@@ -76,7 +134,7 @@ pub(crate) fn audit(host: Host, text: &[u8]) -> NodeAudit {
 }
 
 /// When each node did not run, or could not talk to the clients without the library.
-pub(crate) fn impairments() -> Vec<(u64, Range<Duration>)> {
+fn impairments() -> Vec<(u64, Range<Duration>)> {
     let impairment = |(condition, time): &(Condition, Range<Duration>)| {
         let end = match condition {
             // TCP doubles the intervals at which it repeats a packet.

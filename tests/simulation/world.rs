@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
-use fencepost_testing::rng::Rng;
+use fencepost_testing::{checks::protocol::MachineClock, rng::Rng};
 use tokio::runtime::Handle;
 
 use crate::{
@@ -32,24 +32,22 @@ pub(crate) struct World {
 
 struct NodeClock {
     uptime_at_start: Duration,
-    /// In millionths.
-    rate: u64,
-    wall_error: Duration,
+    machine: MachineClock,
 }
 
 impl NodeClock {
     fn new(scenario: &Scenario, rng: &mut Rng) -> Self {
         Self {
             uptime_at_start: rng.millis(10_000, 1_000_000_000),
-            rate: scenario.clock_rate(rng),
-            wall_error: rng.millis(0, 50),
+            machine: MachineClock {
+                rate: scenario.clock_rate(rng).try_into().unwrap(),
+                wall_at_start: WALL_START + rng.millis(0, 50),
+            },
         }
     }
 
-    /// In whole milliseconds, like the timers of tokio.
     fn monotonic(&self, now: Duration) -> Duration {
-        let millis = u64::try_from(now.as_millis()).unwrap() * self.rate / 1_000_000;
-        self.uptime_at_start + Duration::from_millis(millis)
+        self.uptime_at_start + self.machine.elapsed(now)
     }
 }
 
@@ -63,7 +61,9 @@ impl World {
         for (host, machine) in control.machines().iter_mut() {
             let ports = [CLIENT_PORT, PEER_PORT, HTTP_PORT];
             machine.listeners = ports.map(|port| network.bind(*host, port)).into();
-            clocks.insert(*host, NodeClock::new(scenario, &mut rng));
+            let clock = NodeClock::new(scenario, &mut rng);
+            observer::add_clock(*host, clock.machine);
+            clocks.insert(*host, clock);
         }
         Self {
             clients: client_hosts()
@@ -107,7 +107,7 @@ impl World {
     fn step_node(&mut self, host: Host, end: Duration, conditions: &[Condition]) {
         let has = |condition: fn(Host) -> Condition| conditions.contains(&condition(host));
         let clock = &self.clocks[&host];
-        let mut wall_at_boot = WALL_START + clock.wall_error - clock.uptime_at_start;
+        let mut wall_at_boot = clock.machine.wall_at_start - clock.uptime_at_start;
         let mut sync_delay = Duration::ZERO;
         for condition in conditions {
             match *condition {

@@ -11,7 +11,7 @@ use fencepost_proto::v1::LeftHow;
 use super::{CallHistory, Verdict, require, state::RequestStatus};
 use crate::{
     checks::CheckResult,
-    history::{Timestamp, audit::AuditLine},
+    history::{Timestamp, audit::AuditLine, calls::Call},
 };
 
 /// The promised 2 s, without the time by which a node can end a call before its client does.
@@ -39,7 +39,10 @@ pub(super) fn check(history: &CallHistory<'_>) -> CheckResult {
 }
 
 fn check_detachment(history: &CallHistory<'_>, request: &str, line: &AuditLine) -> Verdict {
-    let (at, circumstances) = (line.seen_at, &history.circumstances);
+    let (at, circumstances) = (
+        history.proposed_by(line).min(line.seen_at),
+        &history.circumstances,
+    );
     let attempt = history
         .state(line.index - 1)
         .waiter(request)
@@ -56,37 +59,68 @@ fn check_detachment(history: &CallHistory<'_>, request: &str, line: &AuditLine) 
             .is_some_and(|call| call.sent_at + KEPT_MIN <= at),
         &why,
     )?;
-    // Of several calls, the history does not show which ones have arrived.
-    let [call] = current[..] else {
-        return Ok(());
-    };
-    let healthy = &circumstances.healthy;
-    if healthy.contains(&call.sent_at) && healthy.contains(&at) {
-        return require(call.closed_at.saturating_add(KEPT_MIN) <= at, &why);
+    // A recent copy may have come too late.
+    let calls = reported_calls(history, request, line, at).into_iter();
+    for call in calls.filter(|call| call.sent_at + KEPT_MIN <= at) {
+        let healthy = &circumstances.healthy;
+        let is_explained = match healthy.contains(&call.sent_at) && healthy.contains(&at) {
+            true => call.closed_at.saturating_add(KEPT_MIN) <= at,
+            false => {
+                circumstances.is_impaired(call.node, call.sent_at..line.seen_at)
+                    || call.closed_at < at.min(history.not_before(line.index))
+            }
+        };
+        require(is_explained, &why)?;
     }
-    let is_impaired = circumstances.is_impaired(call.node, call.sent_at..at);
-    require(
-        is_impaired || call.closed_at < history.not_before(line.index),
-        &why,
-    )
+    Ok(())
+}
+
+/// The calls with the highest attempt that was sent before `at`, if all of them are in the log before this entry.
+/// Otherwise the history does not show which ones have arrived.
+fn reported_calls<'a>(
+    history: &CallHistory<'a>,
+    request: &str,
+    line: &AuditLine,
+    at: Timestamp,
+) -> Vec<&'a Call> {
+    let copies = history.copies[request]
+        .iter()
+        .filter(|(call, _)| call.sent_at < at);
+    let highest = copies.clone().map(|(_, sent)| sent.attempt.max(1)).max();
+    let calls = copies.filter(|(_, sent)| Some(sent.attempt.max(1)) == highest);
+    let calls: Vec<_> = calls.map(|(call, _)| *call).collect();
+    let arrivals = history.entries().filter(|(earlier, step)| {
+        earlier.index < line.index
+            && step.result == "queued"
+            && earlier.command.request_id == request
+            && earlier.command.attempt == highest
+    });
+    match arrivals.count() == calls.len() {
+        true => calls,
+        false => Vec::new(),
+    }
 }
 
 /// Looks for a time without calls in which a healthy cluster kept the waiter for too long.
 fn check_abandoned(history: &CallHistory<'_>, request: &str) -> Verdict {
     let circumstances = &history.circumstances;
-    let calls = || history.copies[request].iter().map(|(call, _)| *call);
+    let calls = || history.copies[request].iter();
     let is_kept = |closed_at: Timestamp| {
         let limit = closed_at.saturating_add(KEPT_MAX + circumstances.call_time);
+        // A half-open call does not count after a later attempt.
+        let waiter = history.state(history.applied_by(closed_at)).waiter(request);
+        let attempt = waiter.map_or(0, |waiter| waiter.attempt);
+        let mut current = calls().filter(|(_, sent)| sent.attempt.max(1) >= attempt);
         circumstances.healthy.contains(&closed_at)
             && circumstances.healthy.contains(&limit)
-            && calls().all(|call| call.closed_at <= closed_at || call.sent_at > limit)
+            && current.all(|(call, _)| call.closed_at <= closed_at || call.sent_at > limit)
             && history
                 .state(history.applied_by(limit))
                 .waiter(request)
                 .is_some()
     };
     require(
-        !calls().any(|call| is_kept(call.closed_at)),
+        !calls().any(|(call, _)| is_kept(call.closed_at)),
         "a waiter without a call stayed in the queue",
     )
 }

@@ -1,22 +1,37 @@
 //! CONTACT: a node that has received nothing from the others for two seconds says so in its status, and has no open
-//! watches.
+//! watches. It ends its waiting calls. So does a follower that the leader cannot call, although its reports still arrive.
 
 use std::time::Duration;
 
-use super::{CallHistory, require};
+use super::{CallHistory, Verdict, key, require, state::RequestStatus};
 use crate::{
     checks::CheckResult,
     history::{
         Timestamp,
-        calls::{Call, Response},
+        calls::{Call, Request, Response},
     },
 };
 
 /// The promised time, and some for the node's periodic check.
 const NOTICED_AFTER: Duration = Duration::from_millis(2_100);
 
+/// From the loss of contact: a second without acknowledgements, the wait for a response, and periodic checks.
+const WAITS_END_AFTER: Duration = Duration::from_millis(1_500);
+
+/// A new call first looks for a leader.
+const LEADER_WAIT: Duration = Duration::from_secs(2);
+
 pub(super) fn check(history: &CallHistory<'_>) -> CheckResult {
-    history.check_calls(|call| match call.response()? {
+    history.check_calls(|call| match waits_without_entries(history, call) {
+        true => Some(Err(
+            "a node that receives no entries keeps a waiting call open".into(),
+        )),
+        false => check_response(history, call),
+    })
+}
+
+fn check_response(history: &CallHistory<'_>, call: &Call) -> Option<Verdict> {
+    match call.response()? {
         Response::Status(status) if knows_isolation(history, call, call.sent_at) => {
             Some(require(!status.in_touch, "an isolated node claims contact"))
         }
@@ -28,7 +43,7 @@ pub(super) fn check(history: &CallHistory<'_>) -> CheckResult {
             Some(require(!is_stale, "an isolated node keeps a watch open"))
         }
         _ => None,
-    })
+    }
 }
 
 /// Whether the node must know from `time` until the end of the call that it is isolated.
@@ -40,4 +55,43 @@ pub(super) fn knows_isolation(history: &CallHistory<'_>, call: &Call, time: Time
             && call.closed_at < isolation.end
             && !circumstances.is_impaired(*node, isolation.start.min(call.sent_at)..call.closed_at)
     })
+}
+
+fn waits_without_entries(history: &CallHistory<'_>, call: &Call) -> bool {
+    let (circumstances, Request::Acquire(sent)) = (&history.circumstances, &call.request) else {
+        return false;
+    };
+    let blockades = circumstances.blockades.iter();
+    blockades
+        .filter(|(node, _)| *node == call.node)
+        .any(|(node, time)| {
+            let limit = time.start + 2 * circumstances.election_max + WAITS_END_AFTER;
+            let limit = limit.max(call.sent_at + LEADER_WAIT + circumstances.call_time);
+            if sent.wait_ms == 0 || call.closed_at.min(time.end) <= limit {
+                return false;
+            }
+            let (before, after) = (
+                history.applied_by(time.start),
+                history.applied_at_most(limit) + 1,
+            );
+            let follows =
+                history
+                    .line(before)
+                    .zip(history.line(after))
+                    .is_some_and(|(before, after)| {
+                        before.term == after.term
+                            && history
+                                .proposer(after)
+                                .is_some_and(|leader| leader != *node)
+                    });
+            // A call that has its outcome may go on waiting for the leader's response.
+            let audits = history.audits.iter().filter(|audit| audit.node == *node);
+            let applied = audits
+                .flat_map(|audit| &audit.lines)
+                .rfind(|line| line.seen_at <= limit);
+            let status = applied.map(|line| history.model.status(&key(sent), line.index));
+            (follows || circumstances.isolations.contains(&(*node, time.clone())))
+                && matches!(status, Some(None | Some((_, RequestStatus::Waiting))))
+                && !circumstances.is_impaired(*node, call.sent_at.min(time.start)..limit)
+        })
 }

@@ -1,6 +1,8 @@
 //! DEADLINE: no lease and no wait ends before its time. A leader that commits entries ends them within 500 ms after their
 //! time, and grants a free resource to its first waiter.
 //!
+//! A lease includes the margin for the rates of the clocks. No wait ends while the lease before it is due.
+//!
 //! A leader counts from when it applied or loaded the entry. It may be paused or slow at any time, so time alone proves
 //! nothing. It is late if it applied an entry after the deadline, then one that was sent 250 ms after that, and then
 //! again one that was sent another 250 ms later.
@@ -9,7 +11,7 @@ use std::{collections::HashMap, time::Duration};
 
 use fencepost_proto::v1::WatchEventKind;
 
-use super::CallHistory;
+use super::{CallHistory, proposals::ROUNDING};
 use crate::{
     checks::CheckResult,
     history::{Timestamp, audit::AuditLine},
@@ -17,11 +19,19 @@ use crate::{
 
 const ROUND: Duration = Duration::from_millis(250);
 
-/// The clocks of the nodes count whole milliseconds.
-const ROUNDING: Duration = Duration::from_millis(2);
+/// One clock may be 0.1 % fast, and another one 0.1 % slow. This is not the product's constant, which may be wrong.
+pub(super) fn with_margin(lease: Duration) -> Duration {
+    lease + lease / 500
+}
 
 pub(super) fn check(history: &CallHistory<'_>) -> CheckResult {
     let mut violations = early_ends(history);
+    violations.extend(
+        history
+            .lines
+            .iter()
+            .filter_map(|line| lost_turn(history, line)),
+    );
     let leaders = history.calls.iter().filter_map(|call| {
         let leader = call.response()?.header()?.leader.as_ref()?;
         Some((leader.term, leader.node_id))
@@ -45,28 +55,73 @@ fn early_ends(history: &CallHistory<'_>) -> Vec<String> {
     for (line, step) in history.entries() {
         let before = history.state(line.index - 1);
         for event in &step.events {
-            let (began, length_ms) = match event.kind() {
+            let (began, length_ms, has_margin) = match event.kind() {
                 WatchEventKind::Expired => {
                     let live = &before.grants[&event.resource];
-                    (live.leased_at, live.lease_ms())
+                    (live.leased_at, live.lease_ms(), true)
                 }
                 WatchEventKind::WaitedOut => {
                     let mut queue = before.queue(&event.resource).iter();
                     let waiter = queue.find(|it| it.holder == event.holder).unwrap();
-                    (waiter.index, waiter.wait_ms)
+                    (waiter.index, waiter.wait_ms, false)
                 }
                 _ => continue,
             };
-            let due = history.not_before(began) + Duration::from_millis(length_ms);
-            if line.seen_at + ROUNDING < due {
+            let (start, length) = (history.not_before(began), Duration::from_millis(length_ms));
+            let (lasted, length) = match history.stamp(line).filter(|_| has_margin) {
+                Some((clock, elapsed)) => (
+                    elapsed.saturating_sub(clock.elapsed(start)),
+                    with_margin(length),
+                ),
+                None => (
+                    history
+                        .proposed_at(line)
+                        .unwrap_or(line.seen_at)
+                        .saturating_sub(start)
+                        + ROUNDING,
+                    length,
+                ),
+            };
+            if lasted < length {
                 violations.push(format!(
-                    "entry {} was applied by {:?}, but was not due before {due:?}: {event:?}",
-                    line.index, line.seen_at
+"entry {} was proposed {lasted:?} after entry {began}, instead of {length:?}: {event:?}",
+line.index
                 ));
             }
         }
     }
     violations
+}
+
+/// Finds the end of a wait that the leader proposed while it was committing the expiry of that resource's lease.
+fn lost_turn(history: &CallHistory<'_>, line: &AuditLine) -> Option<String> {
+    let places = line
+        .command
+        .places
+        .as_ref()
+        .filter(|_| line.command.how == "waited_out")?;
+    let at = history.proposed_at(line)?;
+    let is_awaited = |resource: &str| {
+        places
+            .iter()
+            .any(|it| history.model.requests[&it.request_id].resource == resource)
+    };
+    let mut in_flight = history.applied_at_most(at + ROUNDING) + 1..line.index;
+    let expiry = in_flight.find(|index| {
+        let (earlier, mut events) = (
+            history.line(*index).unwrap(),
+            history.step(*index).events.iter(),
+        );
+        earlier.term == line.term
+            && history
+                .proposed_at(earlier)
+                .is_some_and(|since| since <= at && history.has_steady_proposer(line, since))
+            && events.any(|it| it.kind() == WatchEventKind::Expired && is_awaited(&it.resource))
+    })?;
+    Some(format!(
+        "entry {} ends a wait, although the lease of entry {expiry} was due",
+        line.index
+    ))
 }
 
 /// By index: a time before which the entry was not proposed, from the Acquires up to it.

@@ -8,16 +8,23 @@ mod contact;
 mod deadline;
 mod failure;
 mod fresh;
+mod grace;
 mod healthy;
 mod model;
 mod once;
+mod proposals;
+mod quorum;
 mod response;
 mod situations;
 mod state;
 #[cfg(test)]
 mod tests;
 
-use std::{collections::BTreeMap, ops::Range, time::Duration};
+use std::{
+    collections::{BTreeMap, HashMap},
+    ops::Range,
+    time::Duration,
+};
 
 use fencepost_proto::v1::AcquireRequest;
 
@@ -33,16 +40,20 @@ use crate::history::{
     calls::{Call, Request, request_key},
 };
 
+pub use proposals::MachineClock;
+
 pub type Check = fn(&CallHistory<'_>) -> CheckResult;
 
-pub const CHECKS: [(&str, Check); 10] = [
+pub const CHECKS: [(&str, Check); 12] = [
     ("MODEL", model::check),
     ("RESPONSE", response::check),
     ("FRESH", fresh::check),
+    ("QUORUM", quorum::check),
     ("FAILURE", failure::check),
     ("ONCE", once::check),
     ("DEADLINE", deadline::check),
     ("ATTACHED", attached::check),
+    ("GRACE", grace::check),
     ("CONTACT", contact::check),
     ("HEALTHY", healthy::check),
     ("BACKED", backed::check),
@@ -51,12 +62,24 @@ pub const CHECKS: [(&str, Check); 10] = [
 /// What the harness knows about the circumstances of a run.
 #[derive(Clone, Debug, Default)]
 pub struct Circumstances {
-    /// A node wrote an audit line at most this long before its [`AuditLine::seen_at`].
+    /// A node wrote an audit line at most this long before its [`AuditLine::seen_at`]. It is the length of a step.
     pub resolution: Duration,
     /// When a node did not run, or its links to the clients did not work.
     pub impairments: Vec<(u64, Range<Timestamp>)>,
     /// When a node received nothing from the other nodes.
     pub isolations: Vec<(u64, Range<Timestamp>)>,
+    /// When no message of the first node reached the second one.
+    pub silent_links: Vec<((u64, u64), Range<Timestamp>)>,
+    /// A leader with more silent links has no majority.
+    pub silent_links_max: usize,
+    /// When no other node could call a node. Its own calls may have worked.
+    pub blockades: Vec<(u64, Range<Timestamp>)>,
+    pub pauses: Vec<(u64, Range<Timestamp>)>,
+    /// By term: a time before which it had no leader.
+    pub campaigns: BTreeMap<u64, Timestamp>,
+    /// By node, unless its wall clock has jumped.
+    pub clocks: BTreeMap<u64, MachineClock>,
+    pub election_max: Duration,
     /// The cluster had formed, and there had been no fault yet.
     pub healthy: Range<Timestamp>,
     /// How long a call may take during that time.
@@ -86,6 +109,7 @@ pub struct CallHistory<'a> {
     loads: Vec<(u64, &'a AuditLine)>,
     /// The copies of each Acquire, by its key in the log.
     copies: BTreeMap<String, Vec<(&'a Call, &'a AcquireRequest)>>,
+    leaders: HashMap<u64, u64>,
     model: Model,
 }
 
@@ -147,6 +171,7 @@ impl<'a> CallHistory<'a> {
             cluster_id,
             lines,
             applications,
+            leaders: proposals::leaders(calls, &loads),
             loads,
             copies,
             model,

@@ -1,14 +1,14 @@
 //! Counts the hard cases of the protocol, for SOMETIMES.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::{cmp::Ordering, collections::BTreeMap, time::Duration};
 
 use fencepost_proto::v1::{
     LeftHow, WatchEventKind, admit_response, renew_outcome, withdraw_response,
 };
 
 use super::{
-    CallHistory, contact::knows_isolation, failure::DEADLINE_IN_QUEUE, fresh::linearized_at, key,
-    state::RequestStatus,
+    CallHistory, contact::knows_isolation, failure::DEADLINE_IN_QUEUE, fresh::linearized_at, grace,
+    key, state::RequestStatus,
 };
 use crate::history::{
     audit::AuditLine,
@@ -42,9 +42,16 @@ impl CallHistory<'_> {
         };
         for line in &self.lines {
             add("entries", &self.entry_situations(line));
+            add("queues", &self.queue_situations(line));
+            let periods = grace::grace_periods(self, line);
+            add(
+                "queues",
+                &grace::REASONS.map(|name| (name, periods.iter().any(|it| it.0 == name))),
+            );
         }
         for call in self.calls {
             add("calls", &self.call_situations(call));
+            add("waiting calls", &self.wait_situations(call));
             add("responses", &response_situations(call));
             let raced = self
                 .spans_terms(call)
@@ -116,6 +123,74 @@ impl CallHistory<'_> {
             (
                 "an expiry loses to a renewal or a release",
                 command.op == "expire" && step.events.is_empty(),
+            ),
+        ]
+    }
+
+    fn queue_situations(&self, line: &AuditLine) -> [(&'static str, bool); 6] {
+        let (step, command, before) = (
+            self.step(line.index),
+            &line.command,
+            self.state(line.index - 1),
+        );
+        let mut places = command.places.iter().flatten();
+        let is_overtaken = command.how == "detached"
+            && places.any(|it| step.state.waiter(&it.request_id).is_some());
+        let known = before.waiter(&command.request_id).filter(|_| step.is_copy);
+        let order = known.map(|waiter| command.attempt.cmp(&Some(waiter.attempt)));
+        let finds_free = command.op == "acquire"
+            && !step.events.is_empty()
+            && !before.grants.contains_key(&command.resource);
+        let head = before
+            .queue(&command.resource)
+            .first()
+            .filter(|_| finds_free);
+        let is_head = head.map(|head| head.holder == command.holder);
+        [
+            ("a detachment comes after a later attempt", is_overtaken),
+            (
+                "a waiter returns with the same attempt",
+                order == Some(Ordering::Equal),
+            ),
+            (
+                "a copy comes after a later attempt",
+                order == Some(Ordering::Less),
+            ),
+            ("a request comes before a promotion", is_head == Some(false)),
+            (
+                "the first waiter asks again before its promotion",
+                is_head == Some(true),
+            ),
+            ("a promotion comes too late", step.result == "nothing"),
+        ]
+    }
+
+    fn wait_situations(&self, call: &Call) -> [(&'static str, bool); 4] {
+        let copies = match &call.request {
+            Request::Acquire(sent) => &self.copies[&key(sent)][..],
+            _ => &[],
+        };
+        let overlap = copies.iter().find(|(later, _)| {
+            call.sent_at < later.sent_at && later.sent_at + LONG_WAIT < call.closed_at
+        });
+        let is_same_node = overlap.map(|(later, _)| later.node == call.node);
+        let says = |text| call.failure().is_some_and(|it| it.message.contains(text));
+        [
+            (
+                "half-open after a retry at the same node",
+                is_same_node == Some(true),
+            ),
+            (
+                "half-open after a retry at another node",
+                is_same_node == Some(false),
+            ),
+            (
+                "unacknowledged in the queue",
+                says("leader while the call waited"),
+            ),
+            (
+                "unacknowledged on the way to the queue",
+                says("leader while the call entered"),
             ),
         ]
     }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use fencepost_proto::v1::{self, admit_response};
 
 /// A grant from the queue lasts at most this long until its first renewal.
-const UNCLAIMED_LEASE_MS: u64 = 2_000;
+pub(super) const UNCLAIMED_LEASE_MS: u64 = 2_000;
 
 /// The locks and marks after one entry. All maps are by resource.
 #[derive(Clone, Debug, Default)]

@@ -4,7 +4,7 @@ use fencepost_proto::v1::{self, acquire_response::Outcome};
 use serde_json::{Value, json};
 use tonic::Code;
 
-use super::{CHECKS, CallHistory, Circumstances, failure::DEADLINE_IN_QUEUE, key};
+use super::{CHECKS, CallHistory, Circumstances, MachineClock, failure::DEADLINE_IN_QUEUE, key};
 use crate::{
     checks::{CheckResult, RunHistory, RunInfo, builder::ms},
     history::{
@@ -363,4 +363,57 @@ fn an_isolated_node_must_not_claim_contact() {
     };
     assert_eq!(status_at(2_900), NONE);
     assert_eq!(status_at(3_200), ["CONTACT"]);
+}
+
+#[test]
+fn a_lease_must_have_its_margin_when_the_leader_proposes_the_expiry() {
+    let proposed_at = |seconds: &str| {
+        violated(|run| {
+            let clock = MachineClock {
+                wall_at_start: ms(0),
+                rate: 1_000_000,
+            };
+            run.circumstances.clocks.insert(1, clock);
+            run.remove_waiter(6_200, "waited_out");
+            let command = json!({"op": "expire", "leases": [{"token": "65537", "renewals": 0}]});
+            let expired =
+                json!({"event": "expired", "resource": "r", "holder": "a", "token": "65537"});
+            run.log(10_200, &command, "expire", &[expired]);
+            run.audit.lines[4].line.proposed_at = Some(format!("1970-01-01T00:00:{seconds}Z"));
+        })
+    };
+    assert_eq!(proposed_at("10.120"), NONE);
+    assert_eq!(proposed_at("10.119"), ["DEADLINE"]);
+}
+
+#[test]
+fn a_new_leader_must_keep_earlier_waiters_longer() {
+    let detached_at = |at| {
+        violated(|run| {
+            run.circumstances.election_max = ms(350);
+            run.circumstances.campaigns.insert(2, ms(1_000));
+            run.calls[1].closed_at = ms(300);
+            run.remove_waiter(at, "detached");
+            run.audit.lines[3].line.term = 2;
+        })
+    };
+    assert_eq!(detached_at(3_700), NONE);
+    assert_eq!(detached_at(3_600), ["GRACE"]);
+}
+
+#[test]
+fn a_read_must_wait_for_a_majority() {
+    let read = |change: fn(&mut Circumstances)| {
+        violated(|run| {
+            run.calls[0].closed_at = ms(150);
+            run.list(1_100, 2, vec![live_grant(9_000)]);
+            change(&mut run.circumstances);
+        })
+    };
+    assert_eq!(read(|it| it.resolution = ms(3)), NONE);
+    assert_eq!(read(|it| it.resolution = ms(4)), ["QUORUM"]);
+    assert_eq!(
+        read(|it| it.silent_links.push(((2, 1), ms(1_000)..ms(1_200)))),
+        ["QUORUM"]
+    );
 }
