@@ -24,10 +24,10 @@ mod types {
     use super::NodeRecord;
 
     type Leader = <LeaderId<u64, u64> as RaftLeaderId>::Committed;
-    pub(super) type EntryPayload = openraft::EntryPayload<Proposal, u64, NodeRecord>;
+    pub(super) type EntryPayload = openraft::EntryPayload<Proposal, RaftMembership>;
     pub(super) type RaftMembership = openraft::Membership<u64, NodeRecord>;
-    pub(super) type StoredMembership = openraft::StoredMembership<Leader, u64, NodeRecord>;
-    pub(super) type SnapshotMeta = openraft::SnapshotMeta<Leader, u64, NodeRecord>;
+    pub(super) type StoredMembership = openraft::StoredMembership<Leader, RaftMembership>;
+    pub(super) type SnapshotMeta = openraft::SnapshotMeta<Leader, RaftMembership>;
 
     #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
     #[error("a command")]
