@@ -218,14 +218,16 @@ impl Nemesis {
                     self.rng.pick(&[-1, 1]) * self.rng.pick(&[1, 60, 3_600, 400 * 86_400]);
                 vec![Condition::WrongClock(host, seconds)]
             }
-            Fault::Transfer => {
-                let to = self.rng.percent(50).then_some(host.into());
-                let result = self.operator.transfer_leader(to).await;
-                return log::note(format_args!("transfer to {to:?}: {result:?}"));
-            }
+            Fault::Transfer => return self.transfer(host).await,
         };
         let _imposed = self.control.impose(conditions);
         sleep(time).await;
+    }
+
+    async fn transfer(mut self, host: Host) {
+        let to = self.rng.percent(50).then_some(host.into());
+        let result = self.operator.transfer_leader(to).await;
+        log::note(format_args!("transfer to {to:?}: {result:?}"));
     }
 
     async fn inject_without_election(mut self, fault: Fault) {
