@@ -63,6 +63,10 @@ fn a_leader_is_idle_while_a_new_learner_is_not_committed() {
             status.members.len() == 4 && status.committed_index < status.last_log_index,
             "{status:?}"
         );
+        // A transfer first tests the links between the members.
+        let _ = timeout(Duration::from_secs(1), operator.transfer_leader(None)).await;
+        let learner = script.control.machines()[&4].disk.identity().unwrap();
+        assert_eq!(learner.binding(), None);
         drop(slow);
         script.verify().await;
     });

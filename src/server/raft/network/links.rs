@@ -157,9 +157,11 @@ impl Network {
     ) -> wire::LinkReport {
         let limit = limit.min(self.local.timing().hello_timeout());
         let deadline = self.local.now() + limit;
-        let others = members
-            .iter()
-            .filter(|(id, _)| **id != self.local.node_id());
+        // A call would bind a new learner to the cluster before the entry that adds it is committed.
+        let others = members.iter().filter(|(id, record)| {
+            let address = self.addresses.address_to_call(**id, &record.peer_address);
+            **id != self.local.node_id() && address.is_some()
+        });
         let calls = others.map(async |(id, record)| {
             let reply = self.vouch(
                 *id,
