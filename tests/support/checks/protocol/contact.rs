@@ -15,8 +15,8 @@ use crate::{
 /// The promised time, and some for the node's periodic check.
 const NOTICED_AFTER: Duration = Duration::from_millis(2_100);
 
-/// From the loss of contact: a second without acknowledgements, the wait for a response, and periodic checks.
-const WAITS_END_AFTER: Duration = Duration::from_millis(1_500);
+/// From the loss of contact: a second without acknowledgements, and a periodic check.
+const WAITS_END_AFTER: Duration = Duration::from_millis(1_100);
 
 /// A new call first looks for a leader.
 const LEADER_WAIT: Duration = Duration::from_secs(2);
@@ -66,7 +66,8 @@ fn waits_without_entries(history: &CallHistory<'_>, call: &Call) -> bool {
         .filter(|(node, _)| *node == call.node)
         .any(|(node, time)| {
             let limit = time.start + 2 * circumstances.election_max + WAITS_END_AFTER;
-            let limit = limit.max(call.sent_at + LEADER_WAIT + circumstances.call_time);
+            // Entries count as contact until they are synced.
+            let limit = limit.max(call.sent_at + LEADER_WAIT) + circumstances.call_time;
             if sent.wait_ms == 0 || call.closed_at.min(time.end) <= limit {
                 return false;
             }

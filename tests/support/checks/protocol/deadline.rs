@@ -5,7 +5,7 @@
 //!
 //! A leader counts from when it applied or loaded the entry. It may be paused or slow at any time, so time alone proves
 //! nothing. It is late if it applied an entry after the deadline, then one that was sent 250 ms after that, and then
-//! again one that was sent another 250 ms later.
+//! again one that was sent another 250 ms later. A pause restarts this count, because the leader must then confirm its quorum.
 
 use std::{collections::HashMap, time::Duration};
 
@@ -44,7 +44,9 @@ pub(super) fn check(history: &CallHistory<'_>) -> CheckResult {
             node_id = lines[0].node_id.unwrap_or(node_id);
             let mut led =
                 (1..lines.len()).filter(|at| leaders.get(&lines[*at].term) == Some(&node_id));
-            violations.extend(led.find_map(|at| overdue(history, &lines[..=at], &sent_after)));
+            violations.extend(
+                led.find_map(|at| overdue(history, audit.node, &lines[..=at], &sent_after)),
+            );
         }
     }
     CheckResult::new(history.lines.len(), violations)
@@ -143,6 +145,7 @@ fn earliest_sends(history: &CallHistory<'_>) -> HashMap<u64, Timestamp> {
 /// `lines` begin with a load, and end with an entry that this node has proposed.
 fn overdue(
     history: &CallHistory<'_>,
+    node: u64,
     lines: &[AuditLine],
     sent_after: &HashMap<u64, Timestamp>,
 ) -> Option<String> {
@@ -154,6 +157,12 @@ fn overdue(
             .filter(|line| line.term == last.term && !line.is_load())
     };
     let first = round_before(round_before(last)?)?;
+    let mut pauses = history.circumstances.pauses.iter();
+    if pauses.any(|(paused, time)| {
+        *paused == node && time.start < last.seen_at && first.seen_at < time.end
+    }) {
+        return None;
+    }
     let is_overdue = |began: u64, length_ms: u64| {
         let applied = lines.get(usize::try_from(began.saturating_sub(load.index)).unwrap());
         let length = Duration::from_millis(length_ms + length_ms / 200);

@@ -33,7 +33,10 @@ fn check_call(history: &CallHistory<'_>, call: &Call) -> Verdict {
             failure.code,
             Code::Unavailable | Code::Unknown | Code::Internal
         );
-        require(is_available, "the call has failed")?;
+        let answer_by = call.sent_at + circumstances.call_time;
+        let had_no_time = call.deadline.is_some_and(|deadline| deadline < answer_by)
+            && failure.message.contains("the deadline passed");
+        require(is_available || had_no_time, "the call has failed")?;
     }
     let overdue_at = end.saturating_sub(circumstances.call_time);
     if overdue_at <= call.sent_at {
