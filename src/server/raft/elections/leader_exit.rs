@@ -14,14 +14,15 @@
 use std::{io, sync::Arc, time::Duration};
 
 use openraft::{
-    async_runtime::watch::WatchReceiver, metrics::RaftServerMetrics, raft::TransferLeaderRequest,
+    alias::WatchReceiverOf, async_runtime::watch::WatchReceiver, metrics::RaftServerMetrics,
+    raft::TransferLeaderRequest,
 };
 
 use crate::{
     port::Socket,
     raft::{
         NodeRecord,
-        adapter::{NO_NODE, Raft, TypeConfig, Vote},
+        adapter::{NO_NODE, Raft, RaftLogId, TypeConfig, Vote},
         identity::MemberAddresses,
         liveness::Liveness,
         network::Network,
@@ -69,9 +70,9 @@ pub(in crate::raft) async fn campaign_when_leader_exits(
             () = wait_for_disconnect(&network, &followed) => {}
             // The next call uses a new connection.
             () = network.certificates_replaced() => continue,
-            changed = metrics.changed() => match changed {
-                Ok(()) => continue,
-                Err(_) => return,
+            is_running = wait_for_change(&mut metrics, &followed) => match is_running {
+                true => continue,
+                false => return,
             },
         }
         let round_trip = liveness.round_trip();
@@ -79,13 +80,14 @@ pub(in crate::raft) async fn campaign_when_leader_exits(
             campaign(&raft, &liveness, &followed, round_trip).await;
         }
         // A new leader is watched immediately.
-        drop(tokio::time::timeout(RETRY_INTERVAL, metrics.changed()).await);
+        drop(tokio::time::timeout(RETRY_INTERVAL, wait_for_change(&mut metrics, &followed)).await);
     }
 }
 
 struct FollowedLeader {
     vote: Vote,
     leader: u64,
+    membership: Option<RaftLogId>,
     record: NodeRecord,
     /// How many voters campaign before this node, unless the leader says otherwise; `None` for a learner.
     election_rank: Option<u32>,
@@ -105,9 +107,26 @@ fn followed_leader(metrics: &RaftServerMetrics<TypeConfig>) -> Option<FollowedLe
     Some(FollowedLeader {
         vote: metrics.vote,
         leader,
+        membership: *metrics.membership_config.log_id(),
         record,
         election_rank,
     })
+}
+
+/// Waits for another leader or membership; `false` if Raft has stopped. The metrics also change with each call of the leader.
+async fn wait_for_change(
+    metrics: &mut WatchReceiverOf<TypeConfig, RaftServerMetrics<TypeConfig>>,
+    followed: &FollowedLeader,
+) -> bool {
+    while metrics.changed().await.is_ok() {
+        let now = metrics.borrow_watched();
+        if (now.vote, now.current_leader) != (followed.vote, Some(followed.leader))
+            || *now.membership_config.log_id() != followed.membership
+        {
+            return true;
+        }
+    }
+    false
 }
 
 async fn wait_for_disconnect(network: &Network, followed: &FollowedLeader) {

@@ -60,7 +60,7 @@ pub(super) async fn watch_for_shutdown(
     store: SharedStore,
     mut applied_membership: watch::Receiver<Arc<AppliedMembership>>,
 ) {
-    // This channel reports few changes, and closes when Raft stops.
+    // This channel closes when Raft stops.
     let mut raft_metrics = raft.server_metrics();
     let mut failure = store.failure();
     let identity = store.identity();
