@@ -50,7 +50,7 @@ step_cuts() {
 # The step `tests` tries only a few of these cases.
 step_steps() {
     FENCEPOST_SIMULATION_SEEDS=0..5000 cargo test --locked --package fencepost-simulation --profile simulation -- steps:: --nocapture
-    FENCEPOST_SIMULATION_SEEDS=0..234 cargo test --locked --package fencepost-simulation --profile simulation -- no_filter_at --nocapture
+    FENCEPOST_SIMULATION_SEEDS=0..252 cargo test --locked --package fencepost-simulation --profile simulation -- no_filter_at --nocapture
 }
 
 step_planted() {

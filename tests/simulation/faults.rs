@@ -24,7 +24,7 @@ pub(crate) enum Fault {
     KillMany,
     Restart,
     PauseNode,
-    /// Long enough for the nodes to notice, but mostly too short for the leader to miss its quorum.
+    /// Long enough for the nodes to notice, but with long timeouts too short for the leader to miss its quorum.
     PauseAllNodes,
     PauseHolder,
     /// Each direction of each link of one node is held for its own time.
@@ -46,12 +46,14 @@ pub(crate) enum Fault {
     HoldReplies,
     /// A follower can call the others, but they cannot call it.
     BlockFollower,
+    /// Calls to a follower fail at once, so it may need a snapshot while its waiting calls are still open.
+    RejectCalls,
     ClockStep,
     Transfer,
 }
 
 impl Fault {
-    pub(crate) const ALL: [Self; 18] = [
+    pub(crate) const ALL: [Self; 19] = [
         Self::Kill,
         Self::PowerOff,
         Self::KillMany,
@@ -64,6 +66,7 @@ impl Fault {
         Self::HoldConnections,
         Self::Partition,
         Self::Filter,
+        Self::RejectCalls,
         Self::ResetConnections,
         Self::Latency,
         Self::SlowDisks,
@@ -107,6 +110,21 @@ impl Nemesis {
             running.spawn(nemesis.inject(fault));
             if scenario.is_focused {
                 running.join_next().await;
+            }
+        }
+    }
+
+    /// Faults that waiters survive, with the time to see their effects. Among other faults, an election mostly hides these.
+    pub(crate) async fn disturb_waiters(self) {
+        let scenario = &self.control.scenario;
+        // A pause that is longer than `election_max` costs the leader its quorum.
+        for (fault, is_useful) in [
+            (Fault::RejectCalls, scenario.snapshot_entries <= 20),
+            (Fault::PauseAllNodes, scenario.election_max().as_secs() >= 1),
+        ] {
+            if is_useful {
+                self.clone().inject(fault).await;
+                sleep(Duration::from_millis(1_500)).await;
             }
         }
     }
@@ -189,6 +207,7 @@ impl Nemesis {
                 time = self.rng.millis(1_000, 8_000);
                 vec![Condition::Filtered(host, *self.rng.pick(&Filter::ALL))]
             }
+            Fault::RejectCalls => return self.reject_calls().await,
             Fault::ResetConnections => {
                 time = self.rng.millis(10, 300);
                 vec![Condition::Resetting(host)]
@@ -222,6 +241,16 @@ impl Nemesis {
         };
         let _imposed = self.control.impose(conditions);
         sleep(time).await;
+    }
+
+    async fn reject_calls(mut self) {
+        let mut followers = self.control.node_hosts();
+        followers.retain(|host| Some(*host) != self.control.leader());
+        let host = *self.rng.pick(&followers);
+        let _imposed = self
+            .control
+            .impose([Condition::Filtered(host, Filter::Rejecting)]);
+        sleep(2 * self.control.scenario.election_max() + self.rng.millis(0, 400)).await;
     }
 
     async fn transfer(mut self, host: Host) {

@@ -16,6 +16,8 @@ pub(crate) enum Filter {
     /// Packets to these ports. The machine's own calls work.
     CallsIn(&'static [u16]),
     CallsOut,
+    /// Packets to the peer port are answered with a reset, as if the process had exited.
+    Rejecting,
     /// Only new connections fail.
     NewCallsIn(&'static [u16]),
     NewCallsOut,
@@ -28,7 +30,7 @@ pub(crate) enum Filter {
 impl Filter {
     pub(crate) const FIREWALL: Self = Self::CallsIn(&[CLIENT_PORT, PEER_PORT]);
 
-    pub(crate) const ALL: [Self; 13] = [
+    pub(crate) const ALL: [Self; 14] = [
         Self::FIREWALL,
         Self::LargeOut,
         Self::LargeIn,
@@ -42,6 +44,7 @@ impl Filter {
         Self::OpenConnections,
         Self::AllIn,
         Self::AllOut,
+        Self::Rejecting,
     ];
 
     /// `is_forgotten` says whether the connection was open when [`Self::OpenConnections`] began.
@@ -62,6 +65,7 @@ impl Filter {
             Self::AllIn => is_in,
             Self::AllOut => is_out,
             Self::CallsIn(ports) => is_in && ports.contains(&to.port()),
+            Self::Rejecting => false,
             Self::CallsOut => is_out && is_call,
             Self::NewCallsIn(ports) => is_in && is_new && ports.contains(&to.port()),
             Self::NewCallsOut => is_out && is_new && is_call,

@@ -15,7 +15,7 @@ use tracing_subscriber::{
     layer::{Context, SubscriberExt as _},
 };
 
-use crate::control::Host;
+use crate::{control::Host, observer};
 
 /// Rare situations, and the text by which the log shows them.
 const LOGGED_SITUATIONS: [(&str, &str); 11] = [
@@ -155,6 +155,12 @@ impl<S: Subscriber> Layer<S> for LogJudge {
         for (situation, text) in LOGGED_SITUATIONS {
             if line.contains(text) {
                 count(situation, 1);
+            }
+        }
+        if let Some(fields) = line.strip_prefix("a leader is known term=") {
+            let term = fields.split(' ').next().unwrap().parse().unwrap();
+            if observer::last_synced_term() < term {
+                fail(format!("DURABLE: no vote of the term is synced: {line}"));
             }
         }
         let is_false_alarm = match *event.metadata().level() {

@@ -20,7 +20,7 @@ use turmoil_net::{EnterGuard, HostId, KernelConfig, Net, Packet, TcpFlags, TcpSe
 use crate::{
     control::{Condition, Host, PEER_PORT, address, ip},
     filters::Filter,
-    log,
+    log, observer,
 };
 
 /// Linux's first timeouts for a repetition. They double each time.
@@ -123,7 +123,13 @@ impl Network {
         for packet in arrived {
             let (from, to) = ends(&packet);
             let is_refused = |listener| Arc::strong_count(listener) == 1;
-            if segment(&packet).flags.syn && self.listeners.get(&to).is_some_and(is_refused) {
+            let (flags, rejecting) = (
+                segment(&packet).flags,
+                Condition::Filtered(host_of(to.ip()), Filter::Rejecting),
+            );
+            if flags.syn && self.listeners.get(&to).is_some_and(is_refused)
+                || !flags.rst && to.port() == PEER_PORT && conditions.contains(&rejecting)
+            {
                 self.send(reset(to, from), now, conditions);
             } else {
                 self.stack.deliver(packet);
@@ -152,6 +158,9 @@ impl Network {
 
     fn send(&mut self, packet: Packet, now: Duration, conditions: &[Condition]) {
         (now, ends(&packet), &segment(&packet).payload).hash(&mut self.trace);
+        if !segment(&packet).payload.is_empty() {
+            observer::count_packet(ends(&packet).1);
+        }
         let delays = conditions.iter().filter_map(|condition| match condition {
             Condition::Delayed(host, delay) if ip(*host) == packet.src => Some(*delay),
             _ => None,

@@ -1,6 +1,6 @@
 //! Notes when the nodes wrote their audit lines, and under which circumstances, for the checks of single calls.
 
-use std::{cell::RefCell, collections::BTreeMap, ops::Range, time::Duration};
+use std::{cell::RefCell, collections::BTreeMap, net::SocketAddr, ops::Range, time::Duration};
 
 use fencepost_testing::{
     checks::protocol::{Circumstances, MachineClock},
@@ -9,6 +9,7 @@ use fencepost_testing::{
 
 use crate::{
     control::{CLIENT_HOST, Condition, Control, Host},
+    filters::Filter,
     scenario::Scenario,
 };
 
@@ -20,10 +21,25 @@ thread_local! {
     static LENGTHS: RefCell<BTreeMap<Host, Vec<(usize, Duration)>>> = RefCell::default();
     static CONDITIONS: RefCell<Vec<(Condition, Range<Duration>)>> = RefCell::default();
     static OBSERVED: RefCell<Circumstances> = RefCell::default();
+    static PACKETS: RefCell<BTreeMap<SocketAddr, u64>> = RefCell::default();
+}
+
+pub(crate) fn count_packet(to: SocketAddr) {
+    PACKETS.with_borrow_mut(|all| *all.entry(to).or_default() += 1);
+}
+
+/// How many packets with data were sent to this address.
+pub(crate) fn packets_to(address: SocketAddr) -> u64 {
+    PACKETS.with_borrow(|all| all.get(&address).copied().unwrap_or(0))
 }
 
 pub(crate) fn add_clock(host: Host, clock: MachineClock) {
     OBSERVED.with_borrow_mut(|observed| observed.clocks.insert(host.into(), clock));
+}
+
+/// The highest term of a vote on any disk.
+pub(crate) fn last_synced_term() -> u64 {
+    OBSERVED.with_borrow(|observed| observed.campaigns.keys().copied().next_back().unwrap_or(0))
 }
 
 /// Must be called after the nodes have run for this step.
@@ -151,6 +167,7 @@ fn impairments() -> Vec<(u64, Range<Duration>)> {
 
 fn impaired_host(condition: &Condition) -> Option<Host> {
     match *condition {
+        Condition::Filtered(_, Filter::Rejecting) => None,
         Condition::Killed(host)
         | Condition::PoweredOff(host)
         | Condition::Stopped(host)

@@ -85,6 +85,9 @@ async fn run(mut script: Script) {
     let formed = script.wait_for_cluster().await;
     let watches = tokio::spawn(watches::follow(script.clients.fork(), formed));
     let healthy = run_without_faults(&mut script).await;
+    if !healthy.is_empty() {
+        new_nemesis(&mut script).disturb_waiters().await;
+    }
     let (nemesis, delay) = (new_nemesis(&mut script), script.rng.millis(0, 3_000));
     let member_change = tokio::spawn(async move {
         if let Some(change) = scenario.member_change {

@@ -60,7 +60,9 @@ impl Scenario {
         };
         let member_change = (!is_focused && rng.percent(50)).then(|| *rng.pick(&MemberChange::ALL));
         let is_distant = rng.percent(15);
-        let mut flags = random_flags(is_distant, rng);
+        // With long timeouts, waiting calls outlast a pause, or a gap that needs a snapshot.
+        let has_lasting_waits = faults == Fault::WITHOUT_ELECTION && rng.percent(30);
+        let mut flags = random_flags(is_distant || has_lasting_waits, rng);
         if member_change.is_some() && rng.percent(70) {
             flags.push(("auto-replace", "true"));
         }
@@ -70,7 +72,10 @@ impl Scenario {
             seed,
             nodes: *rng.pick(&[3, 3, 5]),
             flags,
-            snapshot_entries: *rng.pick(&[8, 20, 100, 50_000]),
+            snapshot_entries: *rng.pick(match has_lasting_waits {
+                true => &[8][..],
+                false => &[8, 20, 100, 50_000],
+            }),
             replace_after: rng.percent(98).then(|| rng.millis(500, 2_500)),
             step: Duration::from_millis(*rng.pick(&[1, 2, 3, 4, 5, 5, 5, 5])),
             latency: match is_distant {
@@ -141,11 +146,11 @@ fn random_faults(rng: &mut Rng) -> Vec<Fault> {
     faults
 }
 
-/// The timeouts fit the latency, as the documentation demands.
-fn random_flags(is_distant: bool, rng: &mut Rng) -> Vec<(&'static str, &'static str)> {
+/// With `is_patient`, the timeouts are those that the documentation demands for distant nodes.
+fn random_flags(is_patient: bool, rng: &mut Rng) -> Vec<(&'static str, &'static str)> {
     let [heartbeat, election_min, election_max] = match rng.below(10) {
-        0..8 if !is_distant => ["50ms", "150ms", "350ms"],
-        8 if !is_distant => ["30ms", "90ms", "150ms"],
+        0..8 if !is_patient => ["50ms", "150ms", "350ms"],
+        8 if !is_patient => ["30ms", "90ms", "150ms"],
         _ => ["100ms", "500ms", "1000ms"],
     };
     vec![

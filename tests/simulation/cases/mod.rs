@@ -9,6 +9,7 @@ mod reads;
 mod restarts;
 mod slow_disks;
 mod snapshots;
+mod traffic;
 mod transfers;
 mod waiters;
 

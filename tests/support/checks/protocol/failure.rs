@@ -8,7 +8,10 @@ use tonic::Code;
 use super::{CallHistory, Verdict, key, require, state::RequestStatus};
 use crate::{
     checks::CheckResult,
-    history::calls::{Call, CallFailure, Request},
+    history::{
+        Timestamp,
+        calls::{Call, CallFailure, Request},
+    },
 };
 
 /// In the message of a call whose request was queued, and whose node saw no outcome until the deadline.
@@ -19,6 +22,11 @@ const DEADLINE_RESERVE: Duration = Duration::from_millis(100);
 
 pub(super) fn check(history: &CallHistory<'_>) -> CheckResult {
     history.check_calls(|call| {
+        if stays_open(history, call) {
+            return Some(Err(
+                "the call stays open after its node applied the end of the wait".into(),
+            ));
+        }
         let failure = call.failure().filter(|it| !it.reason.is_empty())?;
         Some(check_status(failure).and_then(|()| check_cause(history, call, failure)))
     })
@@ -64,7 +72,10 @@ fn check_cause(history: &CallHistory<'_>, call: &Call, failure: &CallFailure) ->
         }),
         (_, Request::Acquire(sent)) if failure.message.contains(DEADLINE_IN_QUEUE) => {
             return require(
-                !has_missed_outcome(history, call, &key(sent)),
+                call.deadline.is_none_or(|deadline| {
+                    outcome_applied_at(history, call, &key(sent))
+                        .is_none_or(|at| at + DEADLINE_RESERVE >= deadline)
+                }),
                 "the node had applied the end of the wait",
             );
         }
@@ -74,16 +85,26 @@ fn check_cause(history: &CallHistory<'_>, call: &Call, failure: &CallFailure) ->
     require(has_cause, "the log has no cause for this failure")
 }
 
-fn has_missed_outcome(history: &CallHistory<'_>, call: &Call, request: &str) -> bool {
-    let (Some(deadline), Some((ended, status))) =
-        (call.deadline, history.model.status(request, u64::MAX))
-    else {
+/// Judges only the calls from before the first fault. Later ones may still wait for the leader's response.
+fn stays_open(history: &CallHistory<'_>, call: &Call) -> bool {
+    let (circumstances, Request::Acquire(sent)) = (&history.circumstances, &call.request) else {
         return false;
     };
+    circumstances.healthy.contains(&call.sent_at)
+        && call.sent_at + circumstances.call_time < circumstances.healthy.end
+        && outcome_applied_at(history, call, &key(sent)).is_some_and(|at| {
+            let limit = at.max(call.sent_at) + circumstances.call_time;
+            limit < call.closed_at && !circumstances.is_impaired(call.node, call.sent_at..limit)
+        })
+}
+
+/// When the node of this call applied the entry that ended the request, or a snapshot with it.
+fn outcome_applied_at(history: &CallHistory<'_>, call: &Call, request: &str) -> Option<Timestamp> {
+    let (ended, status) = history.model.status(request, u64::MAX)?;
     let audits = history.audits.iter();
     let mut lines = audits
         .filter(|audit| audit.node == call.node)
         .flat_map(|audit| &audit.lines);
-    status != RequestStatus::Waiting
-        && lines.any(|line| line.index >= ended && line.seen_at + DEADLINE_RESERVE < deadline)
+    let line = lines.find(|line| line.index >= ended)?;
+    (status != RequestStatus::Waiting).then_some(line.seen_at)
 }
