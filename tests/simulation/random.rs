@@ -84,10 +84,7 @@ async fn run(mut script: Script) {
     }
     let formed = script.wait_for_cluster().await;
     let watches = tokio::spawn(watches::follow(script.clients.fork(), formed));
-    let healthy = run_without_faults(&mut script).await;
-    if !healthy.is_empty() {
-        new_nemesis(&mut script).disturb_waiters().await;
-    }
+    let healthy = begin_gently(&mut script).await;
     let (nemesis, delay) = (new_nemesis(&mut script), script.rng.millis(0, 3_000));
     let member_change = tokio::spawn(async move {
         if let Some(change) = scenario.member_change {
@@ -154,8 +151,8 @@ fn list_situations() {
 }
 
 /// Some runs with quick disks and links begin without faults, for longer than the leader keeps a waiter without a call.
-/// Returns that time, without the first moments of the cluster.
-async fn run_without_faults(script: &mut Script) -> Range<Duration> {
+/// Returns that time, without the first moments of the cluster. Then come faults that waiters survive.
+async fn begin_gently(script: &mut Script) -> Range<Duration> {
     let scenario = &script.control.scenario;
     let is_quick = scenario.sync_time.max(scenario.latency) < Duration::from_millis(5);
     // A node that waits to be added fails all calls.
@@ -166,7 +163,9 @@ async fn run_without_faults(script: &mut Script) -> Range<Duration> {
     sleep(Duration::from_millis(700)).await;
     let start = script.clients.recorder.now();
     sleep(Duration::from_secs(5)).await;
-    start..script.clients.recorder.now()
+    let healthy = start..script.clients.recorder.now();
+    new_nemesis(script).disturb_waiters().await;
+    healthy
 }
 
 fn new_nemesis(script: &mut Script) -> Nemesis {
