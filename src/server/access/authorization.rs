@@ -5,7 +5,9 @@ use std::sync::Arc;
 use fencepost_proto::failure::{Failure, Reason};
 use http::{HeaderMap, header::AUTHORIZATION};
 
-use super::rules::{AccessRules, Caller, TokenHash, token_hash};
+use super::caller::Caller;
+use super::rules::AccessRules;
+use super::token_hash::{TokenHash, token_hash};
 
 #[derive(Clone, Debug)]
 pub(super) struct Authorization {

@@ -5,9 +5,11 @@
 //! forwarded call. It applies the limits of a caller from its own file, also before Raft is involved.
 
 mod authorization;
+mod caller;
 mod limits;
 mod reload;
 mod rules;
+mod token_hash;
 mod warnings;
 
 use std::{
@@ -29,8 +31,9 @@ use crate::{
     telemetry::{Counter, Gauge, Metrics},
 };
 
+pub use caller::{Caller, Permission, Right, Scope};
 pub(crate) use limits::CallerLimits;
-pub use rules::{AccessRules, Caller, Permission, Right, Scope};
+pub use rules::AccessRules;
 
 /// Where a call comes from, and what proves who sent it.
 #[derive(Clone, Debug, Default)]

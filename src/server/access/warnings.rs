@@ -8,8 +8,9 @@ use fencepost_core::{
     secrets,
 };
 
-use super::rules::{EVERYTHING, TokenHash, token_hash};
-use super::{Caller, CallerLimits};
+use super::caller::{Caller, EVERYTHING};
+use super::limits::CallerLimits;
+use super::token_hash::{TokenHash, token_hash};
 
 pub(super) fn about_credentials(certificates: &[String], tokens: &[TokenHash]) -> Vec<String> {
     let mut warnings = Vec::new();
