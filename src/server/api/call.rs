@@ -21,9 +21,9 @@ use fencepost_proto::failure::{Failure, Reason};
 use tonic::Status;
 
 use super::{
-    admission::{Admission, ControlledRequest},
-    base::{NodeView, Priority, caller_left, deadline},
-    methods::{Backend, Method},
+    admission::ControlledRequest,
+    base::{Priority, caller_left, deadline},
+    methods::Method,
     routing::{CallContext, LeaderRouter},
 };
 use crate::{
@@ -46,22 +46,14 @@ pub(super) struct Arrival<'a> {
 
 /// Takes calls through admission and routing, and measures them.
 pub(super) struct CallPath {
-    node: Arc<NodeView>,
-    admission: Arc<Admission>,
-    backend: Arc<Backend>,
-    router: Arc<LeaderRouter>,
+    pub(super) router: LeaderRouter,
     metrics: Vec<(&'static str, CallMetrics)>,
 }
 
 impl CallPath {
     /// The metrics of the `measured` methods exist before their first call.
-    pub(super) fn new(
-        node: Arc<NodeView>,
-        admission: Arc<Admission>,
-        backend: Arc<Backend>,
-        router: Arc<LeaderRouter>,
-        measured: &[&'static str],
-    ) -> Self {
+    pub(super) fn new(router: LeaderRouter, measured: &[&'static str]) -> Self {
+        let node = &router.node;
         // Create these counters at 0, so that the first failure shows as an increase.
         for reason in Reason::all() {
             node.metrics().failures(reason.name());
@@ -71,9 +63,6 @@ impl CallPath {
             .map(|name| (*name, node.metrics().call(name)));
         CallPath {
             metrics: metrics.collect(),
-            node,
-            admission,
-            backend,
             router,
         }
     }
@@ -105,11 +94,11 @@ impl CallPath {
         waiting_calls: Option<&Limit>,
     ) -> Result<Option<Permit>, Status> {
         let permit = match wait.is_zero() {
-            true => self.admission.capacity().start(priority).map(Some),
+            true => self.router.admission.capacity().start(priority).map(Some),
             // `waits` limits these calls for the whole node.
             false => waiting_calls.map(waiting_call_permit).transpose(),
         };
-        permit.map_err(|failure| self.node.failure_status(failure))
+        permit.map_err(|failure| self.router.node.failure_status(failure))
     }
 
     /// Step 2. Streams, and methods that must answer at an overloaded node, begin here. Returns `None` without access control.
@@ -119,8 +108,8 @@ impl CallPath {
         method: &'static str,
         request: &mut dyn ControlledRequest,
     ) -> Result<Option<Arc<Caller>>, Status> {
-        let caller = self.admission.authorize(origin, method, request);
-        caller.map_err(|refusal| self.node.failure_status(refusal))
+        let caller = self.router.admission.authorize(origin, method, request);
+        caller.map_err(|refusal| self.router.node.failure_status(refusal))
     }
 
     /// Steps 3 to 6.
@@ -129,8 +118,8 @@ impl CallPath {
         request: &mut M::Request,
         context: &CallContext<'_>,
     ) -> Result<M::Response, Status> {
-        let (backend, origin) = (&*self.backend, context.origin);
-        let failed = |failure| self.node.failure_status(failure);
+        let (backend, origin) = (&*self.router.backend, context.origin);
+        let failed = |failure| self.router.node.failure_status(failure);
         M::fill_defaults(backend, request);
         let validated = M::validate(request).map_err(failed)?;
         let answer = M::answer_locally(backend, &validated, context.deadline);
@@ -148,7 +137,7 @@ impl CallPath {
             tokio::select! {
                 biased;
                 answer = answer => answer,
-                refusal = self.admission.wait_for_refusal(origin, M::NAME, &*request) => Err(refusal),
+                refusal = self.router.admission.wait_for_refusal(origin, M::NAME, &*request) => Err(refusal),
                 () = origin.input_ended() => Err(caller_left()),
             }
         } else {
@@ -162,7 +151,7 @@ impl CallPath {
         let took = clock::now().saturating_duration_since(received_at);
         match self.metrics.iter().find(|(name, _)| *name == method) {
             Some((_, call)) => call.observe(took),
-            None => self.node.metrics().call(method).observe(took),
+            None => self.router.node.metrics().call(method).observe(took),
         }
     }
 }

@@ -73,7 +73,6 @@ impl Validator {
         });
     }
 
-    /// Returns the files for TLS if there are any, and checks that they can be used.
     /// TLS proves who the callers are, and the access file says what they may do: neither works alone.
     fn access_file(&mut self) -> Option<PathBuf> {
         let has_tls = self.raw_values.contains_key("tls-cert");
@@ -95,6 +94,7 @@ impl Validator {
         self.optional("access-file", access_file)
     }
 
+    /// Returns the files for TLS if there are any, and checks that they can be used.
     fn tls(&mut self, peer_name: Option<&str>) -> Option<TlsFiles> {
         const NAMES: [&str; 3] = ["tls-cert", "tls-key", "tls-ca"];
         let [cert, key, ca] = NAMES.map(|name| self.optional(name, path));

@@ -4,10 +4,7 @@ use std::{cmp::Reverse, time::Instant};
 
 use fencepost_core::grant::Ttl;
 use fencepost_issuer::{CallerCounts, Machine, Replica};
-use fencepost_proto::{
-    failure::Failure,
-    v1::{self, ResponseHeader},
-};
+use fencepost_proto::{failure::Failure, v1};
 
 use crate::{
     access::{AccessRules, CallerLimits},
@@ -53,10 +50,6 @@ impl Method for ListCallers {
             Reverse(counts.grants + counts.waiters)
         });
         Ok(response)
-    }
-
-    fn header(response: &mut Self::Response) -> &mut Option<ResponseHeader> {
-        &mut response.header
     }
 }
 

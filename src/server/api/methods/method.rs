@@ -18,7 +18,7 @@ use crate::{
     waits::WaitHandle,
 };
 
-/// The names of a [`Method`]. Only the table in `services.rs` implements this, so a method that is missing there does
+/// The generated part of a [`Method`]. Only the table in `services.rs` implements this, so a method that is missing there does
 /// not compile.
 #[diagnostic::on_unimplemented(
     note = "add `{Self}` to the table in api/transport/grpc/services.rs"
@@ -28,6 +28,11 @@ pub(in crate::api) trait Declared {
     const NAME: &'static str;
     /// The gRPC path, such as `/fencepost.v1.Issuer/Acquire`.
     const PATH: &'static str;
+
+    /// A follower puts its own id into the header of a forwarded response.
+    fn header(response: &mut <Self as Method>::Response) -> &mut Option<ResponseHeader>
+    where
+        Self: Method;
 }
 
 /// A method of the API, which the leader executes.
@@ -101,7 +106,4 @@ pub(in crate::api) trait Method: Declared + Send + Sync + 'static {
     ) -> impl Future<Output = Result<Self::Response, Failure>> + Send {
         std::future::ready(Ok(response))
     }
-
-    /// A follower puts its own id into the header of a forwarded response.
-    fn header(response: &mut Self::Response) -> &mut Option<ResponseHeader>;
 }

@@ -58,24 +58,12 @@ pub(super) struct CallContext<'a> {
 
 /// Brings calls to the leader, and executes them there.
 pub(super) struct LeaderRouter {
-    node: Arc<NodeView>,
-    admission: Arc<Admission>,
-    backend: Arc<Backend>,
+    pub(super) node: Arc<NodeView>,
+    pub(super) admission: Arc<Admission>,
+    pub(super) backend: Arc<Backend>,
 }
 
 impl LeaderRouter {
-    pub(super) fn new(
-        node: Arc<NodeView>,
-        admission: Arc<Admission>,
-        backend: Arc<Backend>,
-    ) -> Self {
-        LeaderRouter {
-            node,
-            admission,
-            backend,
-        }
-    }
-
     /// Executes a call here if this node leads, and otherwise forwards it. `waiting` is its registered wait, if it has one.
     pub(super) async fn execute_on_leader<M: Method>(
         &self,

@@ -59,7 +59,6 @@ pub struct ApiInner {
     node: Arc<NodeView>,
     admission: Arc<Admission>,
     backend: Arc<Backend>,
-    router: Arc<LeaderRouter>,
     path: CallPath,
     connection_limit: ConnectionLimit,
     pipeline_limits: PipelineLimits,
@@ -130,23 +129,16 @@ impl Api {
             connection_limit.clone(),
             dependencies.started,
         ));
-        let router = Arc::new(LeaderRouter::new(
-            Arc::clone(&node),
-            Arc::clone(&admission),
-            Arc::clone(&backend),
-        ));
-        let path = CallPath::new(
-            Arc::clone(&node),
-            Arc::clone(&admission),
-            Arc::clone(&backend),
-            Arc::clone(&router),
-            grpc::MEASURED,
-        );
+        let router = LeaderRouter {
+            node: Arc::clone(&node),
+            admission: Arc::clone(&admission),
+            backend: Arc::clone(&backend),
+        };
+        let path = CallPath::new(router, grpc::MEASURED);
         Api(Arc::new(ApiInner {
             node,
             admission,
             backend,
-            router,
             path,
             connection_limit,
             pipeline_limits: dependencies.pipeline_limits,

@@ -6,7 +6,7 @@ use fencepost_core::limits::FLOOR_MAX;
 use fencepost_issuer::{Command, Outcome, RaiseFloorOutcome, RevokeOutcome};
 use fencepost_proto::{
     failure::{Failure, Reason},
-    v1::{self, ResponseHeader, revoke_response::Outcome as Revoked},
+    v1::{self, revoke_response::Outcome as Revoked},
 };
 
 use crate::{
@@ -61,10 +61,6 @@ impl Method for Revoke {
             outcome: Some(outcome),
         })
     }
-
-    fn header(response: &mut Self::Response) -> &mut Option<ResponseHeader> {
-        &mut response.header
-    }
 }
 
 #[derive(Debug)]
@@ -110,10 +106,6 @@ impl Method for RaiseFloor {
             }
             other => Err(outcome_mismatch(&other)),
         }
-    }
-
-    fn header(response: &mut Self::Response) -> &mut Option<ResponseHeader> {
-        &mut response.header
     }
 }
 

@@ -2,10 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use fencepost_proto::{
-    failure::Failure,
-    v1::{self, ResponseHeader},
-};
+use fencepost_proto::{failure::Failure, v1};
 
 use crate::api::{
     base::{CallError, Priority, validate},
@@ -63,10 +60,6 @@ impl Method for AddNode {
             }),
         })
     }
-
-    fn header(response: &mut Self::Response) -> &mut Option<ResponseHeader> {
-        &mut response.header
-    }
 }
 
 #[derive(Debug)]
@@ -98,10 +91,6 @@ impl Method for Promote {
             header: Some(backend.node.current_header()),
         })
     }
-
-    fn header(response: &mut Self::Response) -> &mut Option<ResponseHeader> {
-        &mut response.header
-    }
 }
 
 #[derive(Debug)]
@@ -128,10 +117,6 @@ impl Method for RemoveNode {
         Ok(v1::RemoveNodeResponse {
             header: Some(backend.node.current_header()),
         })
-    }
-
-    fn header(response: &mut Self::Response) -> &mut Option<ResponseHeader> {
-        &mut response.header
     }
 }
 
@@ -191,10 +176,6 @@ impl Method for UpdateNode {
             header: Some(backend.node.current_header()),
         })
     }
-
-    fn header(response: &mut Self::Response) -> &mut Option<ResponseHeader> {
-        &mut response.header
-    }
 }
 
 #[derive(Debug)]
@@ -226,10 +207,6 @@ impl Method for ReplaceNode {
             header: Some(backend.node.current_header()),
             outcome: Some(outcome),
         })
-    }
-
-    fn header(response: &mut Self::Response) -> &mut Option<ResponseHeader> {
-        &mut response.header
     }
 }
 
@@ -265,9 +242,5 @@ impl Method for TransferLeader {
                 term,
             }),
         })
-    }
-
-    fn header(response: &mut Self::Response) -> &mut Option<ResponseHeader> {
-        &mut response.header
     }
 }

@@ -66,10 +66,6 @@ impl Method for Admit {
         };
         Ok(backend.admit_response(validated, outcome, applied)?)
     }
-
-    fn header(response: &mut Self::Response) -> &mut Option<ResponseHeader> {
-        &mut response.header
-    }
 }
 
 /// Returns the outcome if it needs no log entry, or `None` if the mark would increase.

@@ -4,10 +4,7 @@ use std::time::Instant;
 
 use fencepost_core::resource::ResourceName;
 use fencepost_issuer::Replica;
-use fencepost_proto::{
-    failure::Failure,
-    v1::{self, ResponseHeader},
-};
+use fencepost_proto::{failure::Failure, v1};
 
 use crate::api::{
     base::{CallError, validate::resource},
@@ -37,9 +34,5 @@ impl Method for HighWater {
             header: Some(header),
             mark: mark.map(|token| token.get()),
         })
-    }
-
-    fn header(response: &mut Self::Response) -> &mut Option<ResponseHeader> {
-        &mut response.header
     }
 }

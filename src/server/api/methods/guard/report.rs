@@ -57,10 +57,6 @@ impl Method for Report {
         };
         Ok(response(backend.node.header(token_status.applied), outcome))
     }
-
-    fn header(response: &mut Self::Response) -> &mut Option<ResponseHeader> {
-        &mut response.header
-    }
 }
 
 fn response(header: ResponseHeader, outcome: Wire) -> v1::ReportResponse {

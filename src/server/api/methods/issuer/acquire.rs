@@ -13,7 +13,7 @@ use fencepost_core::limits::WAIT_MS_MAX;
 use fencepost_issuer::{AcquireOutcome, Command, Outcome, Replica, RequestStatus};
 use fencepost_proto::{
     failure::{Failure, Reason},
-    v1::{self, ResponseHeader, acquire_response::Outcome as Wire},
+    v1::{self, acquire_response::Outcome as Wire},
 };
 
 use crate::{
@@ -185,10 +185,6 @@ impl Method for Acquire {
                  the same request id again within 1.5 s, with a higher attempt",
             )),
         }
-    }
-
-    fn header(response: &mut Self::Response) -> &mut Option<ResponseHeader> {
-        &mut response.header
     }
 }
 

@@ -4,10 +4,7 @@ use std::time::Instant;
 
 use fencepost_core::resource::ResourceName;
 use fencepost_issuer::{LiveGrant, Replica};
-use fencepost_proto::{
-    failure::Failure,
-    v1::{self, ResponseHeader},
-};
+use fencepost_proto::{failure::Failure, v1};
 
 use crate::api::{
     base::{
@@ -53,10 +50,6 @@ impl Method for Inspect {
             ..response
         })
     }
-
-    fn header(response: &mut Self::Response) -> &mut Option<ResponseHeader> {
-        &mut response.header
-    }
 }
 
 #[derive(Debug)]
@@ -83,10 +76,6 @@ impl Method for List {
             grants,
             next_page_token,
         })
-    }
-
-    fn header(response: &mut Self::Response) -> &mut Option<ResponseHeader> {
-        &mut response.header
     }
 }
 

@@ -6,7 +6,7 @@ use fencepost_core::grant::EndedHow;
 use fencepost_issuer::{Command, Outcome, ReleaseOutcome};
 use fencepost_proto::{
     failure::Failure,
-    v1::{self, ResponseHeader, release_response::Outcome as Wire},
+    v1::{self, release_response::Outcome as Wire},
 };
 
 use crate::{
@@ -66,10 +66,6 @@ impl Method for Release {
             header: Some(header),
             outcome: Some(outcome),
         })
-    }
-
-    fn header(response: &mut Self::Response) -> &mut Option<ResponseHeader> {
-        &mut response.header
     }
 }
 

@@ -6,7 +6,7 @@ use fencepost_core::token::TokenValue;
 use fencepost_issuer::RenewOutcome;
 use fencepost_proto::{
     failure::Failure,
-    v1::{self, ResponseHeader, renew_outcome::Outcome as Wire},
+    v1::{self, renew_outcome::Outcome as Wire},
 };
 
 use crate::api::{
@@ -90,10 +90,6 @@ impl Method for Renew {
             return Err(failure.into());
         }
         Self::execute(backend, validated, deadline).await
-    }
-
-    fn header(response: &mut Self::Response) -> &mut Option<ResponseHeader> {
-        &mut response.header
     }
 }
 

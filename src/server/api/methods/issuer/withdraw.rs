@@ -6,7 +6,7 @@ use fencepost_core::grant::LeftHow;
 use fencepost_issuer::{Command, Outcome, Replica, WithdrawOutcome, Withdrawal};
 use fencepost_proto::{
     failure::Failure,
-    v1::{self, ResponseHeader, withdraw_response::Outcome as Wire},
+    v1::{self, withdraw_response::Outcome as Wire},
 };
 
 use crate::{
@@ -65,10 +65,6 @@ impl Method for Withdraw {
             header: Some(header),
             outcome: Some(outcome),
         })
-    }
-
-    fn header(response: &mut Self::Response) -> &mut Option<ResponseHeader> {
-        &mut response.header
     }
 }
 

@@ -4,10 +4,7 @@ use std::{cmp::Reverse, time::Instant};
 
 use fencepost_core::resource::ResourceName;
 use fencepost_issuer::{Machine, Replica};
-use fencepost_proto::{
-    failure::Failure,
-    v1::{self, ResponseHeader},
-};
+use fencepost_proto::{failure::Failure, v1};
 
 use crate::{
     api::{
@@ -63,10 +60,6 @@ impl Method for ListContended {
             now_unix_ms: clock::wall_ms(),
             ..page
         })
-    }
-
-    fn header(response: &mut Self::Response) -> &mut Option<ResponseHeader> {
-        &mut response.header
     }
 }
 

@@ -4,10 +4,7 @@ use std::time::Instant;
 
 use fencepost_core::resource::ResourceName;
 use fencepost_issuer::{Replica, Waiter};
-use fencepost_proto::{
-    failure::Failure,
-    v1::{self, ResponseHeader},
-};
+use fencepost_proto::{failure::Failure, v1};
 
 use crate::{
     api::{
@@ -82,10 +79,6 @@ impl Method for Describe {
             now_unix_ms: clock::wall_ms(),
             ..page
         })
-    }
-
-    fn header(response: &mut Self::Response) -> &mut Option<ResponseHeader> {
-        &mut response.header
     }
 }
 

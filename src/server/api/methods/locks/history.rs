@@ -6,7 +6,7 @@ use fencepost_core::{grant::Grant, resource::ResourceName};
 use fencepost_issuer::Replica;
 use fencepost_proto::{
     failure::{Failure, Reason},
-    v1::{self, ResponseHeader, grant_record::Start},
+    v1::{self, grant_record::Start},
 };
 
 use crate::{
@@ -85,10 +85,6 @@ impl Method for History {
             complete_since_unix_ms: backend.history.complete_since_ms().unwrap_or_default(),
             source_node_id: backend.node.id(),
         })
-    }
-
-    fn header(response: &mut Self::Response) -> &mut Option<ResponseHeader> {
-        &mut response.header
     }
 }
 

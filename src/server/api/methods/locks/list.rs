@@ -3,10 +3,7 @@
 use std::time::Instant;
 
 use fencepost_issuer::{LiveGrant, Replica};
-use fencepost_proto::{
-    failure::Failure,
-    v1::{self, ResponseHeader},
-};
+use fencepost_proto::{failure::Failure, v1};
 
 use crate::{
     api::{
@@ -54,9 +51,5 @@ impl Method for ListLocks {
             next_page_token,
             now_unix_ms: clock::wall_ms(),
         })
-    }
-
-    fn header(response: &mut Self::Response) -> &mut Option<ResponseHeader> {
-        &mut response.header
     }
 }

@@ -2,10 +2,7 @@
 
 use std::time::Instant;
 
-use fencepost_proto::{
-    failure::Failure,
-    v1::{self, ResponseHeader},
-};
+use fencepost_proto::{failure::Failure, v1};
 
 use crate::api::{
     base::CallError,
@@ -42,9 +39,5 @@ impl Method for CurrentIndex {
             header: Some(header),
             events: Vec::new(),
         })
-    }
-
-    fn header(response: &mut Self::Response) -> &mut Option<ResponseHeader> {
-        &mut response.header
     }
 }

@@ -25,7 +25,8 @@ impl Api {
     ) -> Result<Response<M::Response>, Status> {
         let origin = CallOrigin::of(&request);
         let timeout = deadline::grpc_timeout(request.metadata());
-        let waiting_calls = waiting_calls(&request);
+        let may_wait = !M::max_wait(request.get_ref()).is_zero();
+        let waiting_calls = may_wait.then(|| waiting_calls(&request)).flatten();
         // The headers are dropped here, because the call may wait for hours.
         let mut request = request.into_inner();
         let arrival = Arrival {

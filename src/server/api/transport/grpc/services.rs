@@ -19,7 +19,7 @@ use super::{STATUS, watch::WatchResponses};
 use crate::{
     api::{
         methods::{
-            Declared,
+            Declared, Method,
             cluster::{
                 AddNode, Promote, RaiseFloor, RemoveNode, ReplaceNode, Revoke, TransferLeader,
                 UpdateNode,
@@ -61,6 +61,10 @@ macro_rules! services {
                 const NAME: &'static str = stringify!($method);
                 const PATH: &'static str =
                     concat!("/fencepost.v1.", stringify!($service), "/", stringify!($method));
+
+                fn header(response: &mut <Self as Method>::Response) -> &mut Option<v1::ResponseHeader> {
+                    &mut response.header
+                }
             })*
         )*
 
@@ -78,7 +82,7 @@ macro_rules! services {
         ) -> Result<ForwardResult, String> {
             let ForwardedCall { method, caller, body } = call;
             match method.as_str() {
-                $($($method::PATH => Ok(api.router.handle_forwarded::<$method>(&caller, body, remaining).await),)*)*
+                $($($method::PATH => Ok(api.path.router.handle_forwarded::<$method>(&caller, body, remaining).await),)*)*
                 _ => Err(method),
             }
         }
