@@ -15,7 +15,7 @@ use tokio::{
 };
 
 use super::locks::Locks;
-use super::mark::{self, Daemons, Mark};
+use super::process_tag::{self, Daemons, ProcessTag};
 use super::{HELPER, exec, orphans};
 
 /// How often to check whether processes remain. The kernel sends no event for that.
@@ -49,7 +49,7 @@ pub(super) struct CommandProcesses {
     process: Child,
     /// The id of the group, which equals the process id of its first process.
     pub(super) group: Pid,
-    pub(super) mark: Mark,
+    pub(super) tag: ProcessTag,
     /// Daemons are ended only if the lease is lost.
     daemons: Daemons,
 }
@@ -64,13 +64,16 @@ impl CommandProcesses {
         blocked: &[Signal],
     ) -> io::Result<Self> {
         orphans::adopt();
-        let mark = Mark(client.unique_holder(None).to_string());
+        let tag = ProcessTag(client.unique_holder(None).to_string());
         let parent = std::process::id().to_string();
         let mut helper = helper_command(&[exec::NAME, "--parent", &parent])?;
         for signal in blocked {
             helper.arg(format!("--unblock={}", signal.as_raw()));
         }
-        helper.arg("--").args(command).env(Mark::VARIABLE, &mark.0);
+        helper
+            .arg("--")
+            .args(command)
+            .env(ProcessTag::VARIABLE, &tag.0);
         locks.export(&mut helper);
         let process = helper.spawn()?;
         let group = pid_of(&process);
@@ -78,7 +81,7 @@ impl CommandProcesses {
         Ok(Self {
             process,
             group,
-            mark,
+            tag,
             daemons: Daemons::Exclude,
         })
     }
@@ -114,7 +117,7 @@ impl CommandProcesses {
 
     fn signal_all(&self, signal: Signal) {
         self.signal(signal);
-        self.mark.signal(signal, self.daemons);
+        self.tag.signal(signal, self.daemons);
     }
 
     /// From now on, daemons of the command are ended as well.
@@ -163,7 +166,7 @@ impl CommandProcesses {
     pub(super) fn is_empty(&self) -> bool {
         orphans::reap_group(self.group);
         let has_members = test_kill_process_group(self.group) != Err(Errno::SRCH);
-        let runs = has_members && mark::runs_in_group(self.group);
-        !runs && !self.mark.is_in_use(self.daemons)
+        let runs = has_members && process_tag::runs_in_group(self.group);
+        !runs && !self.tag.is_in_use(self.daemons)
     }
 }

@@ -19,7 +19,7 @@ use tokio::{
 
 use super::blocked_signals::{self, Sender, SignalReader};
 use super::command;
-use super::mark::Mark;
+use super::process_tag::ProcessTag;
 use super::signals::TERMINATING;
 use crate::os::parent_death;
 use crate::output::exit;
@@ -81,7 +81,7 @@ pub(super) fn run(args: &Args) -> exit::CommandResult {
 /// Sends a signal of the terminal to the group of this process, so that an outer `hold` passes it on as well.
 pub(super) fn pass_to_own_group(signal: Signal) {
     let _ = kill_current_process_group(signal);
-    if TERMINATING.contains(&signal) && std::env::var_os(Mark::VARIABLE).is_some() {
+    if TERMINATING.contains(&signal) && std::env::var_os(ProcessTag::VARIABLE).is_some() {
         let _ = kill_current_process_group(CONFIRM);
     }
 }

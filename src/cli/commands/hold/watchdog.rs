@@ -17,7 +17,7 @@ use tokio::{
 
 use super::blocked_signals;
 use super::command::{self, CommandProcesses, KILL_TIMEOUT};
-use super::mark::{Daemons, Mark};
+use super::process_tag::{Daemons, ProcessTag};
 use crate::output::exit;
 use crate::session::caller;
 
@@ -31,9 +31,9 @@ pub(crate) struct Args {
     /// The process group to kill.
     #[arg(long)]
     group: i32,
-    /// The mark of the other processes to kill.
-    #[arg(long)]
-    mark: String,
+    /// The tag of the other processes to kill.
+    #[arg(long = "mark")]
+    tag: String,
     /// The first deadline, in microseconds since the machine started.
     #[arg(long)]
     until: u64,
@@ -49,18 +49,18 @@ pub(super) fn run(args: &Args) -> exit::CommandResult {
         if !ended_in_time(args.until, stdin).await
             && let Some(group) = Pid::from_raw(args.group)
         {
-            kill(group, &Mark(args.mark.clone())).await;
+            kill(group, &ProcessTag(args.tag.clone())).await;
         }
         Ok(())
     })
 }
 
-async fn kill(group: Pid, mark: &Mark) {
+async fn kill(group: Pid, tag: &ProcessTag) {
     // The group may be empty already.
     let _ = kill_process_group(group, Signal::KILL);
     let until_unused = async {
-        while mark.is_in_use(Daemons::Include) {
-            mark.signal(Signal::KILL, Daemons::Include);
+        while tag.is_in_use(Daemons::Include) {
+            tag.signal(Signal::KILL, Daemons::Include);
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
     };
@@ -114,11 +114,11 @@ impl Watchdog {
             "--until",
             &until,
             "--mark",
-            &processes.mark.0,
+            &processes.tag.0,
         ])?;
         command
             // If this `hold` runs below another one, that one must not kill the watchdog.
-            .env_remove(Mark::VARIABLE)
+            .env_remove(ProcessTag::VARIABLE)
             .stdin(Stdio::piped())
             // A reader of the command's output must not have to wait until the watchdog exits.
             .stdout(Stdio::null())

@@ -15,9 +15,9 @@ pub(super) enum Daemons {
 }
 
 /// The value of a variable in the environment of all processes of one command.
-pub(super) struct Mark(pub(super) String);
+pub(super) struct ProcessTag(pub(super) String);
 
-impl Mark {
+impl ProcessTag {
     pub(super) const VARIABLE: &str = "FENCEPOST_HOLD";
 }
 
@@ -47,10 +47,10 @@ mod linux {
     use nix::unistd::{self, getsid};
     use rustix::process::{Pid, PidfdFlags, Signal, pidfd_open, pidfd_send_signal};
 
-    use super::{Daemons, Mark};
+    use super::{Daemons, ProcessTag};
 
-    impl Mark {
-        /// Whether a marked process runs.
+    impl ProcessTag {
+        /// Whether a tagged process runs.
         pub(in crate::commands::hold) fn is_in_use(&self, daemons: Daemons) -> bool {
             !self.processes(daemons).is_empty()
         }
@@ -68,26 +68,26 @@ mod linux {
             let Ok(entries) = fs::read_dir("/proc") else {
                 return Vec::new();
             };
-            let marked = entries.flatten().filter_map(|entry| {
+            let tagged = entries.flatten().filter_map(|entry| {
                 let pid = Pid::from_raw(entry.file_name().to_str()?.parse().ok()?)?;
                 // Opened first: if the id is reused in the meantime, no signal reaches the new process.
                 let process = pidfd_open(pid, PidfdFlags::empty()).ok()?;
                 let environment = fs::read(entry.path().join("environ")).ok()?;
                 let mut variables = environment.split(|byte| *byte == 0);
-                let is_marked = variables.any(|entry| entry == variable.as_bytes());
+                let is_tagged = variables.any(|entry| entry == variable.as_bytes());
                 let is_daemon = || {
                     let pid = unistd::Pid::from_raw(pid.as_raw_nonzero().get());
                     getsid(Some(pid)).ok() != own_session
                 };
-                (is_marked && (daemons == Daemons::Include || !is_daemon())).then_some(process)
+                (is_tagged && (daemons == Daemons::Include || !is_daemon())).then_some(process)
             });
-            marked.collect()
+            tagged.collect()
         }
     }
 }
 
 #[cfg(not(target_os = "linux"))]
-impl Mark {
+impl ProcessTag {
     pub(super) fn is_in_use(&self, _daemons: Daemons) -> bool {
         false
     }
