@@ -20,3 +20,13 @@ pub fn separate_blocks(pem: &[u8]) -> Vec<u8> {
     }
     separated.into_bytes()
 }
+
+/// Parses the separated blocks, or else the file as it is. Releases skip a block that does not start a line, so such a block
+/// may be unusable.
+///
+/// # Errors
+///
+/// The error of the separated blocks, if both fail.
+pub fn parse_leniently<T, E>(pem: &[u8], parse: impl Fn(&[u8]) -> Result<T, E>) -> Result<T, E> {
+    parse(&separate_blocks(pem)).or_else(|error| parse(pem).map_err(|_| error))
+}

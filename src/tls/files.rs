@@ -129,26 +129,21 @@ impl TlsFiles {
     }
 
     pub(crate) fn parse(&self, contents: &Contents) -> Result<Credentials, TlsError> {
-        // Releases skip a block that does not start a line. A node must still start if such a block is unusable, or if it is
-        // a former certificate before the present one.
-        let own = |parsed: &Credentials| parsed.certificate.as_ref()?.chain.first().cloned();
-        let separated = self.parse_with(contents, pem::separate_blocks);
-        match self.parse_with(contents, <[u8]>::to_vec) {
-            Ok(released) if separated.as_ref().ok().map(own) != Some(own(&released)) => {
-                Ok(released)
-            }
-            _ => separated,
+        let mut parsed = pem::parse_leniently(&contents.ca, |ca| self.parse_cas(ca))?;
+        if let Some((paths, (chain, key))) =
+            self.certificate.as_ref().zip(contents.certificate.as_ref())
+        {
+            let (own, warnings) = parse_own(paths, chain, key)?;
+            parsed.certificate = Some(own);
+            parsed.warnings.extend(warnings);
         }
+        Ok(parsed)
     }
 
-    fn parse_with(
-        &self,
-        contents: &Contents,
-        prepare: fn(&[u8]) -> Vec<u8>,
-    ) -> Result<Credentials, TlsError> {
+    fn parse_cas(&self, bytes: &[u8]) -> Result<Credentials, TlsError> {
         let mut roots = RootCertStore::empty();
         let mut warnings = Vec::new();
-        let cas = certificates(&self.ca, &prepare(&contents.ca), &mut warnings)?;
+        let cas = certificates(&self.ca, bytes, &mut warnings)?;
         warn_of_key_usages(&self.ca, &cas, 1, &mut warnings);
         for (ca, place) in cas.iter().zip(1..) {
             roots.add(ca.clone()).map_err(|error| {
@@ -163,22 +158,11 @@ impl TlsFiles {
                 ));
             }
         }
-        let certificate = match self.certificate.as_ref().zip(contents.certificate.as_ref()) {
-            None => None,
-            Some(((path, key_path), (chain, key))) => {
-                let chain = certificates(path, &prepare(chain), &mut warnings)?;
-                warn_of_key_usages(path, &chain, 2, &mut warnings);
-                let (key, signer) =
-                    keys::parse(&prepare(key)).map_err(|why| unusable(key_path, &why))?;
-                keys::check_chain(&chain, &*signer).map_err(|why| unusable(path, &why))?;
-                Some(OwnCertificate { chain, key })
-            }
-        };
         Ok(Credentials {
             roots: Arc::new(roots),
             cas,
             warnings,
-            certificate,
+            certificate: None,
         })
     }
 
@@ -186,6 +170,29 @@ impl TlsFiles {
     pub(crate) fn certificate_error(&self, why: &str) -> TlsError {
         let path = self.certificate.as_ref().map_or(&self.ca, |(path, _)| path);
         unusable(path, why)
+    }
+}
+
+/// Returns a certificate with its key, and the warnings about them.
+fn parse_own(
+    (path, key_path): &(PathBuf, PathBuf),
+    chain: &[u8],
+    key: &[u8],
+) -> Result<(OwnCertificate, Vec<String>), TlsError> {
+    let parse = |chain: &[u8], key: &[u8]| {
+        let mut warnings = Vec::new();
+        let chain = certificates(path, chain, &mut warnings)?;
+        warn_of_key_usages(path, &chain, 2, &mut warnings);
+        let (key, signer) = keys::parse(key).map_err(|why| unusable(key_path, &why))?;
+        keys::check_chain(&chain, &*signer).map_err(|why| unusable(path, &why))?;
+        Ok((OwnCertificate { chain, key }, warnings))
+    };
+    let separated = parse(&pem::separate_blocks(chain), &pem::separate_blocks(key));
+    // Releases skip a block that does not start a line. It may be unusable, or a former certificate before the present one.
+    let released_first = CertificateDer::from_pem_slice(chain).ok();
+    match &separated {
+        Ok((own, _)) if own.chain.first() == released_first.as_ref() => separated,
+        _ => parse(chain, key).or(separated),
     }
 }
 

@@ -118,10 +118,10 @@ async fn a_refused_chain_gets_its_cause_and_the_rule() {
             0,
             "certificate 1 lacks digitalSignature",
         ),
-        // Releases skip the indented certificate, which has the same key and another CA.
+        // Releases skip the indented certificate, which has the same key and another CA. An indented CA still counts.
         (
             "chain; old=$(openssl x509 <n.pem | sed 's/^/ /'); key sub; chain; new=$(<n.pem)
-             printf '%s\n' \"$old\" \"$new\" >n.pem; check n",
+             printf '%s\n' \"$old\" \"$new\" >n.pem; sed -i 's/^/ /' ca.pem; check n",
             0,
             "only 2 of its certificates",
         ),

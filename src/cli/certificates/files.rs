@@ -93,9 +93,7 @@ fn read_as_saved(path: &Path) -> Result<Vec<u8>, Failure> {
 pub(crate) fn read_certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, Failure> {
     let fail = |why: String| Failure::new(USAGE, format_args!("{}: {why}", path.display()));
     let parse = |bytes: &[u8]| CertificateDer::pem_slice_iter(bytes).collect::<Result<Vec<_>, _>>();
-    let bytes = read_as_saved(path)?;
-    // Like a node, skip an unusable block that does not start a line.
-    let found = parse(&pem::separate_blocks(&bytes)).or_else(|_| parse(&bytes));
+    let found = pem::parse_leniently(&read_as_saved(path)?, parse);
     let found = found.map_err(|_| fail(pem::MALFORMED.to_owned()))?;
     match found.is_empty() {
         true => Err(fail("it contains no certificate in PEM format".to_owned())),
