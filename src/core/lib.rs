@@ -33,4 +33,6 @@ pub mod secrets;
 pub mod sequencer;
 #[doc(hidden)]
 pub mod slew;
+#[doc(hidden)]
+pub mod switch;
 pub mod token;

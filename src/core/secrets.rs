@@ -6,6 +6,9 @@
 /// Starts each token of `fencepost token`, so that it is easy to find where it does not belong.
 pub const TOKEN_PREFIX: &str = "fencepost_";
 
+/// The hexadecimal digits after the prefix.
+pub const TOKEN_DIGITS: usize = 64;
+
 const HIDDEN: &str = "<hidden>";
 
 /// A path in mixed case looks like Base64, but no secret ends like this.

@@ -5,7 +5,7 @@ use std::io::Write as _;
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::PathBuf;
 
-use fencepost_core::secrets::TOKEN_PREFIX;
+use fencepost_core::secrets::{TOKEN_DIGITS, TOKEN_PREFIX};
 use sha2::{Digest, Sha256};
 
 use crate::output::exit::{self, Failure, USAGE};
@@ -32,7 +32,7 @@ pub(crate) struct Args {
 
 #[expect(clippy::disallowed_methods, reason = "a secret must be random")]
 pub(crate) fn run(args: &Args) -> exit::CommandResult {
-    let secret: [u8; 32] = rand::random();
+    let secret: [u8; TOKEN_DIGITS / 2] = rand::random();
     let token = format!("{TOKEN_PREFIX}{}", hex(&secret));
     let hash = format!("sha256:{}", hex(&Sha256::digest(token.as_bytes())));
     let mut stdout = console::stdout(OutputFormat::Human);

@@ -3,7 +3,8 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use fencepost_core::grant::ClusterId;
+use clap::{Args as _, builder::Str};
+use fencepost_core::{grant::ClusterId, switch};
 
 use crate::output::OutputFormat;
 use crate::text::{duration, lenient};
@@ -84,46 +85,34 @@ pub(crate) struct Options {
     pub(crate) output: OutputFormat,
 }
 
-/// Only the variable can have a value. The client libraries accept the same ones.
+/// Only the variable can have a value.
 fn parse_single_calls(text: &str) -> Result<bool, &'static str> {
-    match text.trim().to_ascii_lowercase().as_str() {
-        "true" | "1" => Ok(true),
-        "false" | "0" | "" => Ok(false),
-        _ => Err("set FENCEPOST_SINGLE_CALLS to true, 1, false or 0"),
-    }
+    switch::parse(text).ok_or("set FENCEPOST_SINGLE_CALLS to true, 1, false or 0")
 }
 
 /// Shadows the connection options in a command that needs no cluster. They disappear from its help, and using
 /// one is a usage error.
 pub(crate) fn hide(mut command: clap::Command) -> clap::Command {
-    for name in [
-        "endpoints",
-        "timeout",
-        "cluster-id",
-        "ca",
-        "cert",
-        "key",
-        "access-token-file",
-        "single-calls",
-        "output",
-    ] {
+    let options = Options::augment_args(clap::Command::default());
+    for option in options.get_arguments() {
+        let name = option.get_id();
         if command.get_arguments().any(|arg| arg.get_id() == name) {
             continue;
         }
         // A command may have another option with the same name, such as `guard sql --key`.
         let is_taken = command
             .get_arguments()
-            .any(|arg| arg.get_long() == Some(name));
-        let long = match name {
-            "ca" if is_taken => "connection-ca",
-            "key" if is_taken => "connection-key",
-            name => name,
+            .any(|arg| arg.get_long() == Some(name.as_str()));
+        let long: Str = match name.as_str() {
+            "ca" if is_taken => "connection-ca".into(),
+            "key" if is_taken => "connection-key".into(),
+            _ => name.clone().into(),
         };
         let mut arg = clap::Arg::new(name)
             .long(long)
             .hide(true)
             .value_parser(refuse_option);
-        if name == "single-calls" {
+        if !option.get_action().takes_values() {
             // The parser must also see a flag that has no value.
             arg = arg
                 .num_args(0..=1)

@@ -8,7 +8,7 @@ mod enabled {
     use std::path::PathBuf;
     use std::time::Duration;
 
-    use fencepost_core::secrets;
+    use fencepost_core::{secrets, switch};
     use fencepost_tls::{HandshakeError, TlsFiles};
 
     use crate::{Options, SettingsError, credentials::access_token::AccessToken};
@@ -21,13 +21,8 @@ mod enabled {
     /// Reads a variable that turns something on.
     fn switch(name: &str) -> Result<bool, String> {
         let value = std::env::var_os(name).unwrap_or_default();
-        match value.to_string_lossy().trim().to_ascii_lowercase().as_str() {
-            "true" | "1" => Ok(true),
-            "false" | "0" | "" => Ok(false),
-            _ => Err(secrets::hide(&format!(
-                "{name} is {value:?}: use true, 1, false or 0"
-            ))),
-        }
+        switch::parse(&value.to_string_lossy())
+            .ok_or_else(|| secrets::hide(&format!("{name} is {value:?}: use true, 1, false or 0")))
     }
 
     impl Options {

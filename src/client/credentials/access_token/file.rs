@@ -5,14 +5,15 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use fencepost_core::{input_file, limits::SMALL_FILE_BYTES_MAX, secrets::TOKEN_PREFIX};
+use fencepost_core::{
+    input_file,
+    limits::SMALL_FILE_BYTES_MAX,
+    secrets::{TOKEN_DIGITS, TOKEN_PREFIX},
+};
 use fencepost_tls::reload::{Reload, Reloader};
 use tokio::sync::watch;
 
 use super::{AccessToken, Header};
-
-/// The hexadecimal digits of a token of `fencepost token`.
-const TOKEN_DIGITS: usize = 64;
 
 impl AccessToken {
     pub(crate) fn open(path: &Path, interval: Duration) -> Result<Self, String> {
