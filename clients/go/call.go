@@ -92,17 +92,21 @@ func (c *Client) newAttempts(options callOptions) attempts {
 }
 
 // next makes one attempt.
-func (a *attempts) next(ctx context.Context, send sendFunc) (result response, err error) {
+func (a *attempts) next(ctx context.Context, send sendFunc) (response, error) {
 	c := a.client
 	generation := c.credentials.generation.Load()
-	defer func() {
-		if c.credentials.isOutdatedRefusal(err, generation) {
-			a.wasCut, err = true, withCode(codes.Unavailable, err)
-		} else if err != nil && isRetryable(err) && errorInfo(err) == nil {
-			err = annotate("", err, c.router.advice())
-		}
-	}()
-	if err := c.cluster.verify(ctx, a.options.timeLeft(), max(a.backoff.timeout, attemptTimeout)); err != nil {
+	result, err := a.sendInTurn(ctx, send)
+	if c.credentials.isOutdatedRefusal(err, generation) {
+		a.wasCut, err = true, withCode(codes.Unavailable, err)
+	} else if err != nil && isRetryable(err) && errorInfo(err) == nil {
+		err = annotate("", err, c.router.advice())
+	}
+	return result, err
+}
+
+// sendInTurn first waits until the cluster is known, and the call limit has room.
+func (a *attempts) sendInTurn(ctx context.Context, send sendFunc) (result response, err error) {
+	if err := a.client.cluster.verify(ctx, a.options.timeLeft(), max(a.backoff.timeout, attemptTimeout)); err != nil {
 		return nil, err
 	}
 	if permits := a.options.callLimit; permits != nil && !a.urgent {
@@ -116,6 +120,12 @@ func (a *attempts) next(ctx context.Context, send sendFunc) (result response, er
 			defer func() { permits.leave(err == nil) }()
 		}
 	}
+	return a.route(ctx, send)
+}
+
+// route chooses the node, and records its answer for later calls and for the listener.
+func (a *attempts) route(ctx context.Context, send sendFunc) (result response, err error) {
+	c := a.client
 	var reported *node
 	if c.events != nil {
 		reported = c.events.node.Load()
