@@ -7,7 +7,7 @@ COPY . .
 RUN cargo build --locked --release --bin fencepost
 RUN deploy/image-root target/release/fencepost /image && mkdir /data
 
-# deploy/parts/image.json has the same settings, for the image of a release.
+# deploy/releasing/parts/image.json has the same settings, for the image of a release.
 FROM scratch
 COPY --from=build /image /
 # A new volume gets the owner of this directory.

@@ -13,18 +13,18 @@ readonly rolling_upgrade_test=${upgrade_tests}a_rolling_upgrade
 
 step_chart() {
     from_conda "$helm" helm
-    FENCEPOST_BINARY="$(debug_binary)" .ci/deploy/chart values three five
+    FENCEPOST_BINARY="$(debug_binary)" tests/deploy/chart values three five
 }
 
 step_alerts() {
     install_prometheus
     promtool check config deploy/monitoring/prometheus.yaml
-    promtool test rules .ci/deploy/alerts-test.yaml
+    promtool test rules tests/deploy/alerts-test.yaml
 }
 
 step_monitoring() {
     install_prometheus
-    FENCEPOST_BINARY="$(debug_binary)" .ci/deploy/monitoring
+    FENCEPOST_BINARY="$(debug_binary)" tests/deploy/monitoring
 }
 
 # promtool has its own package only from Debian 13 on.
@@ -34,14 +34,14 @@ install_prometheus() {
 
 step_logrotate() {
     from_apt logrotate logrotate
-    FENCEPOST_BINARY="$(debug_binary)" .ci/deploy/logrotate
+    FENCEPOST_BINARY="$(debug_binary)" tests/deploy/logrotate
 }
 
 step_packages() {
     from_apt dpkg-shlibdeps dpkg-dev
     from_apt systemd-nspawn systemd-container
     prepare_debian
-    FENCEPOST_BINARY="$(release_binary)" .ci/deploy/packages
+    FENCEPOST_BINARY="$(release_binary)" tests/deploy/packages
 }
 
 step_compose() {
@@ -50,7 +50,7 @@ step_compose() {
     from_conda docker-compose=5.5.1 docker-compose
     from_conda docker-buildx=0.34.1 docker-buildx
     prepare_debian
-    FENCEPOST_BINARY="$(release_binary)" .ci/deploy/compose
+    FENCEPOST_BINARY="$(release_binary)" tests/deploy/compose
 }
 
 step_kubernetes() {
@@ -61,10 +61,10 @@ step_kubernetes() {
     # Helm 3 sends patches, and Helm 4 uses server-side apply.
     for package in "$old_helm" "$helm"; do
         from_conda "$package" helm
-        FENCEPOST_BINARY="$binary" .ci/deploy/helm-commands
+        FENCEPOST_BINARY="$binary" tests/deploy/helm-commands
     done
-    FENCEPOST_BINARY="$binary" .ci/deploy/api-server
-    FENCEPOST_BINARY="$binary" .ci/deploy/chart lost_volume grow
+    FENCEPOST_BINARY="$binary" tests/deploy/api-server
+    FENCEPOST_BINARY="$binary" tests/deploy/chart lost_volume grow
 }
 
 # A minimal system of the release that this machine runs, so that programs from here run there.

@@ -5,19 +5,15 @@
 step_recipes() {
     php -r 'exit((int) !extension_loaded("pdo_pgsql"));' &>/dev/null || apt_install php-cli php-pgsql
     ruby -r active_record -r pg -e '' 2>/dev/null || apt_install ruby ruby-activerecord ruby-pg
-    from_apt pg_ctlcluster postgresql
-    from_apt mariadbd mariadb-server # .ci/databases starts both
+    step_tools
     from_apt pgbouncer pgbouncer
-    from_apt shellcheck shellcheck
-    from_apt ip iproute2
-    from_apt curl curl
     from_conda mongodb=8.0.23 mongod
     local packages="$tools/recipes"
-    if ! cmp -s .ci/recipes/package-lock.json "$packages/node_modules/.installed-lock"; then
-        install -D -m 644 -t "$packages" .ci/recipes/package{,-lock}.json
+    if ! cmp -s tests/recipes/package-lock.json "$packages/node_modules/.installed-lock"; then
+        install -D -m 644 -t "$packages" tests/recipes/package{,-lock}.json
         (cd "$packages" && npm ci --ignore-scripts --no-audit --no-fund && cp package-lock.json node_modules/.installed-lock)
     fi
-    FENCEPOST_BINARY="$(debug_binary)" .ci/recipes/run "$packages"
+    FENCEPOST_BINARY="$(debug_binary)" tests/recipes/run "$packages"
 }
 
 # The guards of the clients with real drivers, frameworks and proxies.
@@ -28,20 +24,20 @@ step_hosts() {
 
 # Fenced transactions in all ORMs and drivers: the tests of each language, then the scenario that they share.
 step_stacks() {
-    local binary language
-    binary="$(debug_binary)"
-    for language in "${languages[@]}"; do
-        FENCEPOST_BINARY="$binary" .ci/databases ".ci/clients/$language" stacks
-    done
+    each_client_with_databases stacks
     suite_tests cluster "${stack_tests}all::"
 }
 
 # The adapters use private members of their libraries, so a new release can break them.
 step_newest() {
+    each_client_with_databases newest
+}
+
+each_client_with_databases() {
     local binary language
     binary="$(debug_binary)"
     for language in "${languages[@]}"; do
-        FENCEPOST_BINARY="$binary" .ci/databases ".ci/clients/$language" newest
+        FENCEPOST_BINARY="$binary" .ci/databases ".ci/clients/$language" "$1"
     done
 }
 

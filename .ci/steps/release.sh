@@ -2,7 +2,7 @@
 # Building and publishing a release. FENCEPOST_RELEASE names a directory from deploy/release, which saves its build.
 
 step_release_refusals() {
-    .ci/deploy/release
+    tests/deploy/release
 }
 
 step_publish() {
@@ -20,12 +20,12 @@ step_release() {
     from_apt qemu-aarch64 qemu-user
     from_apt skopeo skopeo
     build_release
-    .ci/rehearsal/run "$FENCEPOST_RELEASE"
+    tests/rehearsal/run "$FENCEPOST_RELEASE"
 }
 
 step_reproducible() {
     build_release
-    .ci/rehearsal/reproducible "$FENCEPOST_RELEASE"
+    tests/rehearsal/reproducible "$FENCEPOST_RELEASE"
 }
 
 # Later steps of this run use the same release.

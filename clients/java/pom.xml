@@ -95,7 +95,7 @@
     </plugins>
   </build>
   <profiles>
-    <!-- For deploy/parts/jars. Maven Central requires Javadoc. -->
+    <!-- For deploy/releasing/parts/jars. Maven Central requires Javadoc. -->
     <profile>
       <id>release</id>
       <build>

@@ -6,7 +6,7 @@ use crate::tree::{Tree, assert_none, assert_one};
 
 const RULES: &str = "deploy/monitoring/alerts.yaml";
 const DASHBOARD: &str = "deploy/monitoring/dashboard.json";
-const TESTS: &str = ".ci/deploy/alerts-test.yaml";
+const TESTS: &str = "tests/deploy/alerts-test.yaml";
 const PAGE: &str = "docs/monitoring.md";
 
 /// Has the metrics of clients.

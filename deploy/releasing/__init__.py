@@ -1,0 +1,1 @@
+"""The code behind deploy/release, deploy/publish and deploy/set-home."""
