@@ -22,6 +22,7 @@ use crate::{
 };
 
 const RECOVERY_BOUND: Duration = Duration::from_secs(10);
+const BURST_TIME: Duration = ms(500);
 const TTL: Duration = Duration::from_secs(30);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -73,10 +74,18 @@ async fn run(mut script: Script) {
         script.burst().await;
         tokio::join!(grant(&old_client, "old"), grant(&new_client, "new"));
     };
-    assert!(
-        timeout(RECOVERY_BOUND, grants).await.is_ok(),
-        "{case:?}: no grant"
-    );
+    // A client doubles its timeout at each silent node, so a second one can delay it beyond the cluster's recovery.
+    let client_bound = RECOVERY_BOUND * (1 + u32::from(second_fault.is_some()));
+    let mut grants = Box::pin(timeout(client_bound, grants));
+    let granted = match timeout(RECOVERY_BOUND - BURST_TIME, &mut grants).await {
+        Ok(granted) => granted,
+        Err(_) => {
+            let (serves, granted) = tokio::join!(script.burst(), grants);
+            assert!(serves, "{case:?}: no node grants");
+            granted
+        }
+    };
+    assert!(granted.is_ok(), "{case:?}: a client has no grant");
     log::note("both clients were granted");
 
     sleep(RECOVERY_BOUND / 2).await;
@@ -132,7 +141,7 @@ impl Script {
     /// Calls each node so often that packets are full. Returns whether any node has answered all its calls.
     async fn burst(&self) -> bool {
         let nodes = self.control.node_hosts().into_iter().map(async |host| {
-            let node = self.node(host).with_deadline(ms(500));
+            let node = self.node(host).with_deadline(BURST_TIME);
             let calls = (0..12).map(|number| {
                 node.acquire(AcquireRequest {
                     resource: format!("burst/{host}/{number:0150}"),
