@@ -11,7 +11,14 @@ from pathlib import Path
 from .names import HomeError
 
 # These describe the past, or the move itself.
-_KEPT = ("tests/compatibility/releases/*", "CHANGELOG.md", "docs/releasing.md", "deploy/releasing/home/*", "deploy/set-home", ".ci/home")
+_KEPT = (
+    "tests/compatibility/releases/*",
+    "CHANGELOG.md",
+    "docs/releasing.md",
+    "deploy/releasing/home/*",
+    "deploy/set-home",
+    ".ci/home",
+)
 
 Replacement = str | Callable[[re.Match[str]], str]
 
