@@ -22,6 +22,11 @@ step_portable() {
     .ci/portable
 }
 
+step_rust_api() {
+    from_crates cargo-semver-checks 0.51.0
+    .ci/rust-api
+}
+
 step_installs() {
     .ci/installs
 }

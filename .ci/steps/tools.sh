@@ -61,16 +61,22 @@ from_conda() {
     done
 }
 
-# From conda-forge if the machine has micromamba. Otherwise a development build, which takes two minutes on two cores.
+# from_crates COMMAND VERSION: a development build, because optimizing takes longer than it saves.
+from_crates() {
+    [[ "$("$1" --version 2>/dev/null)" != "$1 $2" ]] || return 0
+    cargo install --quiet --force --locked --no-default-features --profile dev --config profile.dev.debug=0 \
+        --config 'profile.dev.package."*".opt-level=0' --version "$2" --root "$tools" --target-dir "$tools/build" "$1"
+    rm -rf "$tools/build"
+}
+
+# From conda-forge if the machine has micromamba. Otherwise the build takes two minutes on two cores.
 install_deny() {
     mkdir -p "$tools/bin"
     if command -v micromamba >/dev/null &&
         micromamba create -q -y -p "$tools/deny" --override-channels -c conda-forge "cargo-deny=$deny_version"; then
         ln -sf "$tools/deny/bin/cargo-deny" "$tools/bin/"
     else
-        cargo install --quiet --force --locked --no-default-features --profile dev --config profile.dev.debug=0 \
-            --version "$deny_version" --root "$tools" --target-dir "$tools/build" cargo-deny
-        rm -rf "$tools/build"
+        from_crates cargo-deny "$deny_version"
     fi
 }
 
