@@ -3,7 +3,7 @@
   <groupId>fencepost</groupId>
   <artifactId>fencepost-stacks</artifactId>
   <version>0.1.4</version>
-  <description>The class path of .ci/clients/java stacks. Spring Boot chooses the versions.</description>
+  <description>The class path of the stacks and their tests. Spring Boot chooses the versions.</description>
   <properties>
     <boot.version>4.2.1</boot.version>
     <shedlock.version>7.2.1</shedlock.version>
