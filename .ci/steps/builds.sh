@@ -31,20 +31,12 @@ step_installs() {
     .ci/installs
 }
 
-# These print the path of the program, or FENCEPOST_BINARY. The first is the build that the step `tests` has made.
+# These print the path of the program, or FENCEPOST_BINARY.
 debug_binary() {
-    build_binary test --test cli --no-run
+    printenv FENCEPOST_BINARY | grep . || tests/system/run --binary
 }
 
 release_binary() {
-    build_binary build --release --bin fencepost
-}
-
-build_binary() {
-    if [[ -n "${FENCEPOST_BINARY:-}" ]]; then
-        echo "$FENCEPOST_BINARY"
-        return
-    fi
-    cargo "$@" --locked --message-format json-render-diagnostics |
-        jq -r 'select(.target.kind == ["bin"] and .target.name == "fencepost" and (.profile.test | not)).executable'
+    printenv FENCEPOST_BINARY | grep . ||
+        cargo build --locked --release --bin fencepost --message-format json-render-diagnostics | jq -r '.executable // empty'
 }

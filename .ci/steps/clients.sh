@@ -5,25 +5,24 @@ step_clients() {
     each_client check build
 }
 
-# Needs what the step `clients` has built. Variants of `failed_nodes` and `one_name_for_all_nodes` run only for Rust, and
-# those of the stacks not on MariaDB.
+# Needs what the step `clients` has built. Variants of `failed_nodes` and `one_name_for_all_nodes` run only for Rust.
 step_conformance() {
-    local language later=(languages::wrong:: ::mariadb)
+    local language later=(languages::wrong::)
     for language in "${languages[@]}"; do
         later+=("::$language::"{many_leases_on_five_nodes,one_name_with_tls,unreliable_lookups})
     done
-    suite_tests cluster "$conformance_tests" "${stack_tests}quick::" "${later[@]/#/--skip=}"
+    suite_tests system-cluster "$conformance_tests" "$stack_tests" "${later[@]/#/--skip=}"
 }
 
 step_conformance_full() {
     each_client build
-    suite_tests cluster "$conformance_tests" "${stack_tests}quick::"
+    suite_tests system-cluster "$conformance_tests"
 }
 
 # The conformance suite without streams.
 step_single_calls() {
     each_client build
-    FENCEPOST_TEST_SINGLE_CALLS=1 suite_tests cluster "$conformance_tests" --skip ::streams
+    FENCEPOST_TEST_SINGLE_CALLS=1 suite_tests system-cluster "$conformance_tests" --skip ::streams
 }
 
 # Other versions of dependencies, and slow checks.

@@ -86,7 +86,7 @@ prepare_debian() {
 # A rolling upgrade from each of old_commits, and back. FENCEPOST_OLD_BINARY names another build instead.
 step_upgrade() {
     if [[ -n "${FENCEPOST_OLD_BINARY:-}" ]]; then
-        long_test cluster "$rolling_upgrade_test"
+        long_test system-cluster "$rolling_upgrade_test"
         return
     fi
     local commit old tests="$upgrade_tests"
@@ -94,7 +94,7 @@ step_upgrade() {
         echo "   from ${commit:0:7}"
         old="$tools/fencepost-$commit"
         [[ -x "$old" ]] || build_old_commit "$commit" "$old"
-        FENCEPOST_OLD_BINARY="$old" long_test cluster "$tests"
+        FENCEPOST_OLD_BINARY="$old" long_test system-cluster "$tests"
         # The other tests are about calls that only the oldest release lacks.
         tests="$rolling_upgrade_test"
     done

@@ -37,7 +37,7 @@ fuzz_target() {
 
 # A disk that hangs for a long time during an election.
 step_hang() {
-    long_test raft "$hang_tests"
+    long_test system-raft "$hang_tests"
 }
 
 # The step `tests` has fewer directories, and only some of the second starts.
@@ -47,10 +47,10 @@ step_cuts() {
     FENCEPOST_POWER_SECOND_STARTS=100 suite_tests storage crash_points::{a_start_survives,the_first_start,a_second_start}
 }
 
-# The step `tests` tries only a few of these cases.
+# The step `simulation` tries only a few of these cases.
 step_steps() {
-    FENCEPOST_SIMULATION_SEEDS=0..5000 cargo test --locked --package fencepost-simulation --profile simulation -- steps:: --nocapture
-    FENCEPOST_SIMULATION_SEEDS=0..252 cargo test --locked --package fencepost-simulation --profile simulation -- no_filter_at --nocapture
+    FENCEPOST_SIMULATION_SEEDS=0..5000 cargo test --locked --package fencepost-simulation --profile simulation -- steps:: --ignored --nocapture
+    FENCEPOST_SIMULATION_SEEDS=0..252 cargo test --locked --package fencepost-simulation --profile simulation -- no_filter_at --ignored --nocapture
 }
 
 step_planted() {
@@ -62,5 +62,5 @@ step_porcupine() {
 }
 
 step_soak() {
-    FENCEPOST_SOAK_SECS="${FENCEPOST_SOAK_SECS:-1800}" long_test cluster "$soak_tests"
+    FENCEPOST_SOAK_SECS="${FENCEPOST_SOAK_SECS:-1800}" long_test system-cluster "$soak_tests"
 }

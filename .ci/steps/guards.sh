@@ -25,7 +25,7 @@ step_hosts() {
 # Fenced transactions in all ORMs and drivers: the tests of each language, then the scenario that they share.
 step_stacks() {
     each_client_with_databases stacks
-    suite_tests cluster "${stack_tests}all::"
+    suite_tests system-cluster "$stack_tests" --include-ignored
 }
 
 # The adapters use private members of their libraries, so a new release can break them.
@@ -53,7 +53,7 @@ with_postgres() (
     trap 'rm -rf "$directory"' EXIT
     chmod 755 "$directory"
     micromamba create -q -y -p "$directory/postgres" --override-channels -c conda-forge "postgresql=$1"
-    FENCEPOST_POSTGRES_PROGRAMS="$directory/postgres/bin" PATH="$directory/postgres/bin:$PATH" suite_tests guards "${@:2}"
+    FENCEPOST_POSTGRES_PROGRAMS="$directory/postgres/bin" PATH="$directory/postgres/bin:$PATH" suite_tests system-guards --include-ignored "${@:2}"
 )
 
 # A separate package, so that no other build compiles an S3 client.
@@ -65,5 +65,5 @@ step_s3() {
 }
 
 step_experiment() {
-    long_test experiment "$experiment_tests"
+    long_test system-experiment "$experiment_tests"
 }

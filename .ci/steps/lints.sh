@@ -51,21 +51,22 @@ step_docs() {
     RUSTDOCFLAGS="-D warnings" cargo doc --locked --workspace --lib --examples --no-deps --document-private-items
 }
 
-# What a program gets that adds the client, and what the binary links.
+# What a program gets that adds the client, and what `cargo build` and `cargo test` compile.
 step_dependencies() {
-    depends fencepost 'aws-lc-rs|axum|clap|openraft|openraft-rt|prometheus-client|sled|sqlx|turmoil-net'
-    depends fencepost-cli 'libsqlite3-sys|redis|sqlx|turmoil-net'
+    without 'aws-lc-rs|axum|clap|openraft|openraft-rt|prometheus-client|sled|sqlx|turmoil-net' -e normal,build -p fencepost
+    without 'fencepost-(parsers|testing)|libsqlite3-sys|redis|sqlx|turmoil-net' -e normal,build
+    without 'fuser|stateright' -e normal,build,dev
 }
 
-# The crates behind a package, and none of those that `unwanted` names.
-depends() {
-    local package="$1" unwanted="$2" tree
-    tree="$(cargo tree --locked -p "$package" -e normal,build --prefix none | cut -d' ' -f1 | sort -u)"
-    if grep -xE "$unwanted" <<<"$tree"; then
-        echo "$package pulls in the crates above" >&2
+# without CRATES ARGUMENT...: `cargo tree` with these arguments has none of the crates.
+without() {
+    local tree
+    tree="$(cargo tree --locked "${@:2}" --prefix none | awk 'NF { print $1 }' | sort -u)"
+    if grep -xE "$1" <<<"$tree"; then
+        echo "cargo tree ${*:2} must not have the crates above" >&2
         return 1
     fi
-    echo "   $package: $(wc -l <<<"$tree") crates"
+    echo "   ${*:2}: $(wc -l <<<"$tree") crates"
 }
 
 step_deny() {

@@ -15,7 +15,7 @@ mod chart;
 mod common;
 mod contenders;
 #[expect(dead_code, reason = "only the conformance suite uses some methods")]
-#[path = "../../tests/cluster/languages/driver.rs"]
+#[path = "../../tests/system/cluster/languages/driver.rs"]
 mod driver;
 mod leases;
 mod results;

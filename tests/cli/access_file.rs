@@ -4,7 +4,7 @@ use std::fs;
 
 use fencepost_testing::waiting::wait_until;
 
-use crate::typed_input::{expect, run, secured_node};
+use crate::secured_node::{expect, run, secured_node};
 
 const EMPTY_TOKEN: &str =
     "tokens = ['sha256:e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b7852b855']";

@@ -74,3 +74,10 @@ impl FakeCluster {
         fencepost(&line.split(' ').collect::<Vec<_>>()).await
     }
 }
+
+#[track_caller]
+pub(crate) fn assert_says(run: &Run, code: i32, text: &str) {
+    let printed = format!("{}{}", run.stdout, run.stderr);
+    assert_eq!(run.code, Some(code), "{printed}");
+    assert!(printed.contains(text), "{printed}");
+}

@@ -4,14 +4,10 @@ use fencepost_proto::failure::{Failure, Reason};
 use fencepost_testing::{fake::Action, waiting::wait_until};
 use serde_json::json;
 
-use crate::{Run, fake_cluster::FakeCluster, stable_cluster};
-
-#[track_caller]
-pub(crate) fn assert_says(run: &Run, code: i32, text: &str) {
-    let printed = format!("{}{}", run.stdout, run.stderr);
-    assert_eq!(run.code, Some(code), "{printed}");
-    assert!(printed.contains(text), "{printed}");
-}
+use crate::{
+    fake_cluster::{FakeCluster, assert_says},
+    stable_cluster,
+};
 
 #[tokio::test]
 async fn a_node_that_has_just_died_is_missed_at_once() {

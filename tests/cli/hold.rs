@@ -1,11 +1,12 @@
 //! `fencepost hold`: the environment of the command, exit codes, signals, and that no command outlives its
 //! lease.
 
-use std::os::unix::process::ExitStatusExt as _;
-use std::{path::Path, process::Command};
+use std::{os::unix::process::ExitStatusExt as _, process::Command};
 
-use fencepost_proto::failure::{Failure, Reason};
-use fencepost_proto::v1::{EndedHow, LeftHow};
+use fencepost_proto::{
+    failure::{Failure, Reason},
+    v1::LeftHow,
+};
 use fencepost_testing::{
     binary::{self, clean_command, fencepost},
     fake::{Action, FakeNode, grant, unused_address},
@@ -14,55 +15,10 @@ use fencepost_testing::{
 };
 use rustix::{
     fs::{Mode, OFlags, open},
-    process::{Pid, Signal, kill_process},
+    process::{Signal, kill_process},
 };
 
-/// The output of a command that runs.
-const UP: &str = "the command is up";
-
-/// The binary below `env OPTION`. A test may itself run with ignored signals, as a background job does.
-pub(crate) fn with_signals(option: &str, arguments: &[&str]) -> Command {
-    let mut command = clean_command("env");
-    command.args([option, binary::path()]).args(arguments);
-    command
-}
-
-/// Runs `fencepost hold jobs OPTIONS -- sh -c SCRIPT`. The script gets the path `marker` as `$1`.
-fn hold(node: &FakeNode, options: &[&str], script: &str, marker: &Path) -> Running {
-    let start = ["hold", "jobs", "--endpoints", &node.address];
-    let marker = marker.to_str().unwrap();
-    let command = ["--", "sh", "-c", script, "sh", marker];
-    let arguments = [&start[..], options, &command[..]].concat();
-    Running::start(&mut with_signals("--default-signal", &arguments))
-}
-
-async fn node() -> FakeNode {
-    FakeNode::start(|_, _| Action::Answer).await
-}
-
-/// A node that grants every acquire, and handles each renewal with `act`.
-async fn renewing(act: impl Fn() -> Action + Send + Sync + 'static) -> FakeNode {
-    FakeNode::start_with("renew", act).await
-}
-
-/// The child of `hold` that is its watchdog.
-fn watchdog_of(hold: &Running) -> Pid {
-    let parent = format!("\nPPid:\t{}\n", hold.pid());
-    let is_child = |pid: &String| {
-        let status = std::fs::read_to_string(format!("/proc/{pid}/status"));
-        status.is_ok_and(|status| status.contains(&parent))
-    };
-    let watchdogs = processes_naming(Path::new("hold-helper\0watchdog"));
-    let pid = watchdogs.into_iter().find(is_child).unwrap();
-    Pid::from_raw(pid.parse().unwrap()).unwrap()
-}
-
-/// Checks the exit code and returns the output.
-pub(crate) fn expect_code(mut running: Running, code: i32) -> String {
-    let status = running.end();
-    assert_eq!(status.code(), Some(code), "{}", running.printed());
-    running.printed()
-}
+use crate::holding::{UP, expect_code, hold, node, watchdog_of, with_signals};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_environment_contains_the_token() {
@@ -142,25 +98,6 @@ async fn without_the_resource_the_command_does_not_run() {
     assert!(!file.exists());
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_command_that_misses_its_turn_waits_again() {
-    let files = tempfile::tempdir().unwrap();
-    // After the shorter wait, there is no time left for the queue, but the resource may be free.
-    for (wait, last_wait) in [("1m", 50_000..60_000), ("500ms", 0..1)] {
-        let node = FakeNode::start(|call, before| match (call, before) {
-            ("acquire", _) => Action::GrantFromQueue,
-            // The lease of the first grant expires before it is renewed.
-            ("renew", 0) => Action::Ended(EndedHow::Expired),
-            _ => Action::Answer,
-        })
-        .await;
-        expect_code(hold(&node, &["--wait", wait], "exit 7", files.path()), 7);
-        let waits: Vec<_> = node.acquires().iter().map(|call| call.wait_ms).collect();
-        assert_eq!(waits.len(), 2);
-        assert!(last_wait.contains(&waits[1]), "{waits:?}");
-    }
-}
-
 /// A supervisor that stops the job may not want to wait for a cluster that is down.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_second_signal_ends_the_release() {
@@ -193,16 +130,6 @@ async fn the_signals_of_a_closing_terminal_do_not_end_the_release() {
     assert_eq!(expect_code(running, 129), format!("{UP}\n"));
 }
 
-/// The parent of such a process has become a daemon, and does not wait for it.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "needs setsid of util-linux"]
-async fn a_process_that_has_exited_does_not_count_as_running() {
-    let (node, files) = (node().await, tempfile::tempdir().unwrap());
-    let script = "sh -c 'true & exec setsid sleep 5' > /dev/null 2>&1 & sleep 0.5; exit 6";
-    expect_code(hold(&node, &[], script, files.path()), 6);
-    assert_eq!(node.count("release"), 1);
-}
-
 /// `timeout` starts a new process group.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn processes_that_left_the_group_end_with_the_command() {
@@ -223,31 +150,6 @@ async fn processes_that_left_the_group_end_with_the_command() {
         wait_until_gone(files.path());
     }
     assert_eq!(node.count("release"), 1);
-}
-
-/// In a container, the leader of the process group may be outside, and the group then has no id.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "needs unshare of util-linux, and user namespaces"]
-async fn it_runs_in_a_process_group_from_outside_of_the_container() {
-    let node = node().await;
-    let hold = fencepost(&["hold", "jobs", "--endpoints", &node.address, "--", "true"]);
-    let mut command = clean_command("unshare");
-    command.args(["--user", "--map-root-user"]);
-    command.args(["--pid", "--fork", "--mount-proc"]);
-    command.arg(hold.get_program()).args(hold.get_args());
-    expect_code(Running::start(&mut command), 0);
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "needs setsid of util-linux"]
-async fn a_daemon_outlives_the_command() {
-    let (node, files) = (node().await, tempfile::tempdir().unwrap());
-    let file = files.path().join("done");
-    let script = "setsid timeout 60 sh -c 'touch $0.up; until test -e $0.go; do sleep 0.05; done; touch $0' $1 \
-                  > /dev/null 2>&1 & until test -e $1.up; do sleep 0.05; done";
-    expect_code(hold(&node, &[], script, &file), 0);
-    std::fs::write(file.with_extension("go"), "").unwrap();
-    wait_until("the daemon continues", || file.exists()).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -284,110 +186,6 @@ async fn remaining_processes_are_ended_before_the_release() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_command_whose_lease_cannot_be_renewed_gets_sigterm_and_sigkill() {
-    let files = tempfile::tempdir().unwrap();
-    let node = renewing(|| Action::NoAnswer).await;
-    // The command and its child ignore SIGTERM.
-    let script = "trap 'echo asked' TERM; sh -c 'trap \"\" TERM; while :; do sleep 1; done' child $1 & \
-                  while :; do sleep 0.05; done";
-    let mut running = hold(
-        &node,
-        &["--ttl", "4s", "--grace", "1500ms", "--timeout", "1s"],
-        script,
-        files.path(),
-    );
-    running.wait_for("asked");
-    let printed = expect_code(running, 124);
-    assert!(printed.contains("jobs is not held any more"), "{printed}");
-    assert_eq!(processes_naming(files.path()), Vec::<String>::new());
-
-    // A command that ends on SIGTERM.
-    let script = "trap 'exit 0' TERM; while :; do sleep 0.05; done";
-    let running = hold(
-        &node,
-        &["--ttl", "2s", "--timeout", "1s"],
-        script,
-        files.path(),
-    );
-    expect_code(running, 124);
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_command_that_survives_sigterm_continues_if_the_lease_is_renewed_after_all() {
-    let files = tempfile::tempdir().unwrap();
-    let is_back = std::sync::Arc::new(std::sync::atomic::AtomicBool::new(false));
-    let ordering = std::sync::atomic::Ordering::Relaxed;
-    let renew = {
-        let is_back = std::sync::Arc::clone(&is_back);
-        move || match is_back.load(ordering) {
-            true => Action::Answer,
-            false => Action::Fail(Failure::new(Reason::NoLeader, "no leader is known")),
-        }
-    };
-    let node = renewing(renew).await;
-    node.configure(|node| node.lease_ms = 4_000);
-    let script = "trap 'echo asked' TERM; while test ! -e $1/go; do sleep 0.05; done";
-    let options = ["--ttl", "4s", "--grace", "1900ms"];
-    let mut running = hold(&node, &options, script, files.path());
-    for _ in 0..2 {
-        is_back.store(false, ordering);
-        running.wait_for("asked");
-        is_back.store(true, ordering);
-        let renewed = node.count("renew");
-        wait_until("two renewals", || node.count("renew") >= renewed + 2).await;
-    }
-    std::fs::write(files.path().join("go"), "").unwrap();
-    expect_code(running, 0);
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_paused_watchdog_reads_the_latest_deadline_first() {
-    let (node, files) = (node().await, tempfile::tempdir().unwrap());
-    node.configure(|node| node.lease_ms = 1_000);
-    let script = format!("echo {UP}; while test ! -e $1/go; do sleep 0.05; done");
-    let mut running = hold(&node, &["--ttl", "1s"], &script, files.path());
-    running.wait_for(UP);
-    let watchdog = watchdog_of(&running);
-    kill_process(watchdog, Signal::STOP).unwrap();
-    std::thread::sleep(std::time::Duration::from_millis(1_500));
-    kill_process(watchdog, Signal::CONT).unwrap();
-    std::thread::sleep(std::time::Duration::from_millis(200));
-    std::fs::write(files.path().join("go"), "").unwrap();
-    expect_code(running, 0);
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_command_whose_lease_was_revoked_is_killed() {
-    let files = tempfile::tempdir().unwrap();
-    let node = renewing(|| Action::Ended(EndedHow::Revoked)).await;
-    let script = "trap 'echo asked' TERM; while :; do sleep 0.05; done";
-    let printed = expect_code(hold(&node, &["--ttl", "3s"], script, files.path()), 124);
-    assert!(printed.contains("the grant is revoked"), "{printed}");
-    assert!(
-        !printed.contains("asked"),
-        "there is no time for SIGTERM: {printed}"
-    );
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_watchdog_kills_the_command_of_a_stopped_fencepost() {
-    let (node, files) = (node().await, tempfile::tempdir().unwrap());
-    node.configure(|node| node.lease_ms = 3_000);
-    let script = format!("sleep 1000 & echo {UP}; while :; do sleep 0.05; done");
-    let mut running = hold(&node, &["--ttl", "3s"], &script, files.path());
-    running.wait_for(UP);
-    running.signal(Signal::STOP);
-    // The watchdog kills the command, because it gets no later deadline.
-    let stopped = [running.pid().to_string()];
-    wait_until("the command ends", || {
-        processes_naming(files.path()) == stopped
-    })
-    .await;
-    running.signal(Signal::CONT);
-    expect_code(running, 124);
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_command_of_a_killed_fencepost_is_killed() {
     let (node, files) = (node().await, tempfile::tempdir().unwrap());
     let script = format!("sleep 1000 & sh -c 'sleep 1000' child $1 & echo {UP}; wait");
@@ -412,17 +210,6 @@ async fn a_command_survives_failed_renewals_if_a_later_one_succeeds() {
     wait_until("a renewal succeeds", || node.count("renew") >= 4).await;
     std::fs::write(files.path().join("go"), "").unwrap();
     expect_code(running, 8);
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_cause_of_failed_renewals_is_printed() {
-    let files = tempfile::tempdir().unwrap();
-    let failure = || Action::Fail(Failure::new(Reason::NoLeader, "the election goes on"));
-    let node = renewing(failure).await;
-    let options = ["--ttl", "3s", "--grace", "1s"];
-    let printed = expect_code(hold(&node, &options, "exec sleep 60", files.path()), 124);
-    let last = printed.lines().last().unwrap();
-    assert!(last.contains("the election goes on"), "{printed}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

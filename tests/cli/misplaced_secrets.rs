@@ -6,7 +6,7 @@ use fencepost::{Client, Options};
 use fencepost_server::config::{Config, Sources, settings::SETTINGS};
 use fencepost_testing::{nodes::Cluster, running::PATIENCE, scratch, waiting::eventually};
 
-use crate::typed_input::{run, secured_node};
+use crate::secured_node::{run, secured_node};
 
 const DIGITS: &str = "9f86d081884c7d659a2feaa0c55ad015a3bf4f1b2b0b822cd15d6c15b0f00a08";
 const BASE64: &str = "n4bQgYhMfWWaL+qgxVrQFaO/TxsrC4Is0V1sFbDwCgg=";

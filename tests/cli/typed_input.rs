@@ -1,52 +1,12 @@
 //! Input as people and their tools write it works, or the message names the mistake.
 
-use std::path::Path;
-
 use fencepost_testing::{
-    binary,
     fake::{Action, FakeNode},
     nodes::Cluster,
     scratch,
 };
 
-use crate::{Run, finish};
-
-/// Checks the settings of a node that has the certificate `$1.pem`.
-const CHECK: &str = "check() { name=$1; shift; fencepost serve --check --data-dir data --peers 1=127.0.0.1:7200 \
-    --tls-ca ca.pem --access-file access.toml --tls-cert $name.pem --tls-key $name-key.pem \"$@\"; }";
-
-pub(crate) async fn run(dir: &Path, script: &str) -> Run {
-    let mut shell = binary::shell("bash");
-    shell.args(["-ec", &format!("{CHECK}\n{script}")]);
-    shell.current_dir(dir);
-    finish(&mut shell.into()).await
-}
-
-/// Runs each script, and compares its exit code and a part of its output.
-pub(crate) async fn expect(dir: &Path, start: &str, cases: &[(&str, i32, &str)]) {
-    for (script, code, part) in cases {
-        let run = run(dir, &format!("{start}\n{script}")).await;
-        let printed = run.stdout + &run.stderr;
-        assert!(
-            run.code == Some(*code) && printed.contains(part),
-            "{script}: {:?}: {printed}",
-            run.code
-        );
-    }
-}
-
-/// Starts a node with TLS. Also returns the commands that set the variables of its client.
-pub(crate) async fn secured_node() -> (Cluster, String) {
-    let mut cluster = Cluster::new(1).await;
-    cluster.use_tls();
-    cluster.start_all();
-    cluster.wait_until_ready().await;
-    let export = format!(
-        "A={}; export FENCEPOST_ENDPOINTS=$A FENCEPOST_CA=ca.pem FENCEPOST_CERT=ops.pem FENCEPOST_KEY=ops-key.pem",
-        cluster.endpoints()
-    );
-    (cluster, export)
-}
+use crate::secured_node::{expect, run, secured_node};
 
 #[tokio::test]
 async fn spare_commas_and_empty_variables_are_ignored() {
@@ -151,31 +111,6 @@ async fn https_and_byte_order_marks_work_with_tls() {
             "certificate lacks other.test",
         ),
     ];
-    expect(cluster.layout.dir(), &start, &cases).await;
-}
-
-#[tokio::test]
-#[ignore = "needs openssl"]
-async fn unusable_certificates_and_keys_are_explained() {
-    let (cluster, export) = secured_node().await;
-    let start = format!(
-        "{export}; sign() {{ openssl req -new -key $1-key.pem -subj /CN=ops.test | \
-         openssl x509 -req -CA ${{3:-ca}}.pem -CAkey ${{3:-ca}}-key.pem -out $1.pem -extfile <(echo $2); }}"
-    );
-    let cases = [
-        ("openssl pkcs8 -topk8 -in ops-key.pem -passout pass:test -out k; fencepost whoami --key k", 2, "k: the key is encrypted"),
-        ("openssl ec -in ops-key.pem -aes256 -passout pass:test -out k; fencepost whoami --key k", 2, "is encrypted"),
-        ("fencepost cert show ops.pem --key k", 2, "is encrypted"),
-        ("openssl ecparam -genkey -name secp521r1 -out p-key.pem; sign p subjectAltName=DNS:ops.test; check p", 10, "curve P-521"),
-        ("openssl req -x509 -key p-key.pem -subj /CN=big -out p.pem; cat p.pem >>ca.pem; cp ops-key.pem s-key.pem
-          sign s subjectAltName=DNS:ops.test p; check s", 10, "its CA signs with an unsupported"),
-        ("cp ops-key.pem cn-key.pem; sign cn keyUsage=digitalSignature; fencepost whoami --cert cn.pem", 3, "common name is ignored"),
-        ("check cn", 10, "common name is ignored"),
-        ("openssl req -new -x509 -config /dev/null -key ops-key.pem -subj /CN=ops.test $V1 -out v1.pem
-          fencepost whoami --cert v1.pem", 2, "version 1"),
-    ];
-    // Since version 3.2, OpenSSL needs an option for version 1.
-    let start = format!("{start}; V1=$(openssl req -help 2>&1 | grep -o -m1 -e -x509v1 || true)");
     expect(cluster.layout.dir(), &start, &cases).await;
 }
 

@@ -7,85 +7,12 @@ use fencepost_testing::{
     history::{Outcome, recorder::Recorder},
     nodes::{Cluster, client::NodeClient},
     proxy::{Direction, Proxy},
-    rng::Rng,
-    test_client::{LockRequest, TestClient},
     waiting::{TIMEOUT, eventually},
 };
 
-use crate::verify::{SAFETY_CHECKS, verify_history};
+use crate::fixture::{SAFETY_CHECKS, start_patient_cluster, test_client, verify_history};
 
 const RESOURCE: &str = "ledger";
-
-/// A cluster in which a busy machine causes no election.
-pub(crate) async fn patient_cluster() -> Cluster {
-    let mut cluster = Cluster::new(3).await;
-    cluster.set_flag("election-min", "1s");
-    cluster.set_flag("election-max", "1500ms");
-    cluster
-}
-
-/// Starts a [`patient_cluster`] and waits until it is ready.
-pub(crate) async fn start_patient_cluster() -> Cluster {
-    let mut cluster = patient_cluster().await;
-    cluster.start_all();
-    cluster.wait_until_ready().await;
-    cluster
-}
-
-fn test_client(cluster: &Cluster, recorder: &Recorder, id: u32) -> TestClient {
-    let connect = |node| {
-        NodeClient::new(
-            cluster.layout.client_address(node),
-            Duration::from_millis(500),
-        )
-    };
-    let nodes = cluster.initial_members().map(connect).collect();
-    TestClient::new(id, nodes, recorder.clone(), Rng::new(id.into()))
-}
-
-async fn acquire_lock(client: &mut TestClient, request: &mut LockRequest) -> u64 {
-    match client.acquire(request, 2 * TIMEOUT).await {
-        Outcome::Granted(granted) => granted.token,
-        other => panic!("client {} was not granted: {other:?}", client.id),
-    }
-}
-
-/// etcd#17132: a leader restarted all leases after a crash, and so did the next leader.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn leader_crashes_do_not_restart_leases() {
-    let ttl = Duration::from_secs(12);
-    let mut cluster = Cluster::start_three().await;
-    let recorder = Recorder::new();
-    let mut dead = test_client(&cluster, &recorder, 1);
-    let mut request = dead.request(RESOURCE, "dead", ttl);
-    acquire_lock(&mut dead, &mut request).await;
-    let start = Instant::now();
-    let mut crashes = 0;
-    while start.elapsed() < ttl {
-        let leader = cluster.wait_until_ready().await;
-        cluster.kill(leader);
-        cluster.start(leader);
-        crashes += 1;
-    }
-    cluster.wait_until_ready().await;
-    let recovered = start.elapsed();
-    eventually("the lease has ended", TIMEOUT, async || {
-        let leader = cluster.agreed_leader().await?;
-        let response = cluster.client(leader).inspect(RESOURCE).await.ok()?;
-        response.grant.is_none().then_some(())
-    })
-    .await;
-    let ended = start.elapsed();
-    println!("{crashes} crashes, recovered after {recovered:?}, lease ended after {ended:?}");
-    assert!(crashes >= 4, "only {crashes} crashes");
-    // The current leader may have missed one progress note, and may have been elected only just now.
-    let delay = ended - recovered;
-    assert!(
-        delay < Duration::from_secs(3),
-        "the lease ended {delay:?} late after {crashes} crashes"
-    );
-    verify_history(&mut cluster, &recorder, &SAFETY_CHECKS).await;
-}
 
 /// With a single node, only `COMMIT-TIMES` knows the age of a lease. One grant is in the log, and later in a snapshot.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -132,7 +59,7 @@ async fn a_retry_returns_the_grant_of_a_leader_that_died_before_its_response() {
     through.inspect(RESOURCE).await.unwrap();
     // From now on the leader receives requests, but its responses are held back.
     proxy.hold(Direction::Responses);
-    let mut holder = test_client(&cluster, &recorder, 1);
+    let mut holder = test_client(&cluster, &recorder, 1, Duration::from_secs(5));
     let mut request = holder.request(RESOURCE, "A", 4 * TIMEOUT);
     let lost = holder.spawn_send(&mut request, through);
     let token = eventually("the grant is committed", TIMEOUT, async || {

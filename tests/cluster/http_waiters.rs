@@ -4,35 +4,17 @@ use std::time::{Duration, Instant};
 
 use fencepost_testing::{
     history::{Outcome, recorder::Recorder},
-    http_caller::HttpCaller,
-    nodes::Cluster,
-    rng::Rng,
-    waiting::{TIMEOUT, eventually},
+    waiting::TIMEOUT,
 };
 
-use crate::{
-    elections::start_patient_cluster,
-    verify::{SAFETY_CHECKS, verify_history},
+use crate::fixture::{
+    SAFETY_CHECKS, caller, start_patient_cluster, verify_history, wait_for_queue,
 };
 
 const RESOURCE: &str = "ledger";
 
 /// A lease or wait that does not end during a test.
 const FOREVER: Duration = Duration::from_secs(600);
-
-/// A caller that tries these nodes in turn.
-pub(crate) fn caller(cluster: &Cluster, recorder: &Recorder, id: u32, nodes: &[u64]) -> HttpCaller {
-    let address = |node: &u64| cluster.layout.client_address(*node);
-    let nodes = nodes.iter().map(address).collect();
-    HttpCaller::new(id, nodes, TIMEOUT, recorder.clone(), Rng::new(id.into()))
-}
-
-pub(crate) async fn wait_for_queue(caller: &mut HttpCaller, resource: &str, length: u32) {
-    eventually("the queue has all waiters", TIMEOUT, async || {
-        (caller.inspect(resource).await?["queue"] == length).then_some(())
-    })
-    .await;
-}
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn waiters_keep_their_order_if_they_repeat_at_another_node_after_the_leader_is_killed() {

@@ -17,17 +17,13 @@ use fencepost_testing::{
     history::{GrantResponse, Outcome, recorder::Recorder},
     nodes::{Cluster, client::NodeClient},
     proxy::Proxy,
-    rng::Rng,
     test_client::{LockRequest, SendResult, TestClient},
     waiting::TIMEOUT,
 };
 use tokio::task::JoinHandle;
 use tokio_stream::wrappers::ReceiverStream;
 
-use crate::{
-    elections::start_patient_cluster,
-    verify::{SAFETY_CHECKS, verify_history},
-};
+use crate::fixture::{SAFETY_CHECKS, start_patient_cluster, test_client, verify_history};
 
 const RESOURCE: &str = "ledger";
 const TTL: Duration = Duration::from_secs(60);
@@ -45,10 +41,7 @@ struct LateCopyTest {
 impl LateCopyTest {
     async fn new(cluster: Cluster) -> Self {
         let recorder = Recorder::new();
-        let connect =
-            |node| NodeClient::new(cluster.layout.client_address(node), Duration::from_secs(5));
-        let nodes = cluster.initial_members().map(connect).collect();
-        let client = TestClient::new(1, nodes, recorder.clone(), Rng::new(1));
+        let client = test_client(&cluster, &recorder, 1, Duration::from_secs(5));
         // A follower, which forwards the copy to the leader.
         let leader = cluster.wait_until_ready().await;
         let follower = cluster.initial_members().find(|node| *node != leader);

@@ -13,10 +13,7 @@ use fencepost_testing::{
 };
 use futures_util::future::join_all;
 
-use crate::{
-    elections::patient_cluster,
-    startup_errors::{IDENTITY, run_until_exit},
-};
+use crate::fixture::{IDENTITY, patient_cluster, run_until_exit, start_patient_cluster};
 
 const HOUR_S: i64 = 3_600;
 
@@ -42,7 +39,7 @@ fn delete_data(cluster: &Cluster, node: u64) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn tokens_increase_after_all_data_is_deleted() {
-    let mut cluster = Cluster::start_three().await;
+    let mut cluster = start_patient_cluster().await;
     let began = Instant::now();
     let mut last = make_grants(&cluster, "first", 100).await;
     let mut clusters = BTreeSet::new();
@@ -63,7 +60,7 @@ async fn tokens_increase_after_all_data_is_deleted() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn tokens_increase_after_all_data_is_replaced_by_old_copies() {
-    let mut cluster = Cluster::start_three().await;
+    let mut cluster = start_patient_cluster().await;
     make_grants(&cluster, "before", 10).await;
     cluster.wait_until_caught_up().await;
     cluster.kill_all();
@@ -129,7 +126,7 @@ async fn a_new_cluster_with_a_wrong_clock_issues_no_tokens_and_names_the_node() 
     ignore = "only debug builds can shift their clock"
 )]
 async fn a_running_cluster_with_a_wrong_clock_fails_over() {
-    let mut cluster = Cluster::start_three().await;
+    let mut cluster = start_patient_cluster().await;
     let before = make_grants(&cluster, "before", 1).await;
     let leader = cluster.wait_until_ready().await;
     let mut followers = cluster.initial_members().filter(|node| *node != leader);
@@ -227,7 +224,7 @@ async fn tokens_of_clocks_that_were_a_year_ahead_cause_a_warning_and_can_be_exce
 /// The survivor may have grants that the others have forgotten, so an operator must decide.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn two_emptied_nodes_beside_a_survivor_form_no_second_cluster() {
-    let mut cluster = Cluster::start_three().await;
+    let mut cluster = start_patient_cluster().await;
     make_grants(&cluster, "before", 1).await;
     let id = cluster.status(3).await.unwrap().header.unwrap().cluster_id;
     for node in [1, 2] {
@@ -255,7 +252,7 @@ async fn two_emptied_nodes_beside_a_survivor_form_no_second_cluster() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_running_client_loses_its_leases_and_uses_the_new_cluster() {
-    let mut cluster = Cluster::start_three().await;
+    let mut cluster = start_patient_cluster().await;
     let endpoints = cluster.endpoints();
     let client = Client::connect(endpoints.split(','), Options::default()).unwrap();
     let resource = "ledger".parse().unwrap();

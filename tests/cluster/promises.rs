@@ -14,21 +14,19 @@ use fencepost_core::{
 };
 use fencepost_testing::{
     history::{Outcome, recorder::Recorder},
-    nodes::{Cluster, client::NodeClient},
-    rng::Rng,
+    nodes::Cluster,
     test_client::{LockRequest, TestClient},
     waiting::{TIMEOUT, eventually},
 };
+
+use crate::fixture::{self, start_patient_cluster};
 
 const RESOURCE: &str = "ledger";
 const SHORT_TTL: Duration = Duration::from_millis(200);
 
 /// A client whose deadline is longer than an election.
 fn test_client(cluster: &Cluster, id: u32) -> TestClient {
-    let connect =
-        |node| NodeClient::new(cluster.layout.client_address(node), Duration::from_secs(2));
-    let nodes = cluster.initial_members().map(connect).collect();
-    TestClient::new(id, nodes, Recorder::new(), Rng::new(u64::from(id)))
+    fixture::test_client(cluster, &Recorder::new(), id, Duration::from_secs(5))
 }
 
 async fn acquire(client: &mut TestClient, holder: &str, ttl: Duration) -> (LockRequest, u64) {
@@ -76,7 +74,7 @@ async fn tokens_with_expiries(cluster: &Cluster, holders: Range<u32>) -> Vec<u64
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn twenty_grants_with_a_forced_expiry_between_each_are_strictly_increasing() {
-    let cluster = Cluster::start_three().await;
+    let cluster = start_patient_cluster().await;
     let tokens = tokens_with_expiries(&cluster, 0..20).await;
     assert_eq!(tokens.len(), 20);
     assert!(
@@ -101,7 +99,7 @@ fn guard() -> MemoryGuard {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn rejects_a_lower_token_after_a_higher_one_is_accepted() {
-    let cluster = Cluster::start_three().await;
+    let cluster = start_patient_cluster().await;
     let tokens = tokens_with_expiries(&cluster, 0..2).await;
     let guard = guard();
     assert_eq!(admit(&guard, tokens[1]), Verdict::Admitted);
@@ -120,7 +118,7 @@ async fn rejects_a_lower_token_after_a_higher_one_is_accepted() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn accepts_repeated_writes_with_the_same_token() {
-    let cluster = Cluster::start_three().await;
+    let cluster = start_patient_cluster().await;
     let tokens = tokens_with_expiries(&cluster, 0..1).await;
     let guard = guard();
     for _ in 0..3 {
@@ -131,7 +129,7 @@ async fn accepts_repeated_writes_with_the_same_token() {
 /// A holds the resource during a fault. B is refused while A's lease is live, and is granted a higher token
 /// after it has expired.
 async fn check_lease_survives(cause_fault: impl AsyncFnOnce(&mut Cluster)) {
-    let mut cluster = Cluster::start_three().await;
+    let mut cluster = start_patient_cluster().await;
     let mut a = test_client(&cluster, 1);
     let (request, first) = acquire(&mut a, "A", 2 * TIMEOUT).await;
 

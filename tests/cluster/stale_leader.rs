@@ -7,14 +7,12 @@ use fencepost_proto::v1::{AdmitRequest, InspectResponse, admit_response::Outcome
 use fencepost_testing::{
     history::{Outcome, recorder::Recorder},
     nodes::{Cluster, client::NodeClient},
-    rng::Rng,
     size::short_or_full,
-    test_client::TestClient,
     waiting::{TIMEOUT, eventually},
 };
 use tokio::time::sleep;
 
-use crate::register::admit;
+use crate::fixture::{admit, start_patient_cluster, test_client};
 
 const RESOURCE: &str = "ledger";
 
@@ -32,12 +30,9 @@ async fn current_token(node: &NodeClient) -> Option<u64> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_resumed_leader_never_serves_a_stale_inspect() {
     for round in 0..short_or_full(1, 3_u32) {
-        let mut cluster = Cluster::start_three().await;
+        let mut cluster = start_patient_cluster().await;
         let leader = cluster.wait_until_ready().await;
-        let connect =
-            |node| NodeClient::new(cluster.layout.client_address(node), Duration::from_secs(2));
-        let nodes = cluster.initial_members().map(connect).collect();
-        let mut client = TestClient::new(round, nodes, Recorder::new(), Rng::new(u64::from(round)));
+        let mut client = test_client(&cluster, &Recorder::new(), round, Duration::from_secs(2));
         let mut first = client.request(RESOURCE, "A", Duration::from_secs(60));
         let Outcome::Granted(first_grant) = client.acquire(&mut first, TIMEOUT).await else {
             panic!("A was not granted a free resource");
@@ -96,7 +91,7 @@ fn admit_request(token: u64) -> AdmitRequest {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_resumed_leader_never_admits_a_stale_token() {
     for round in 0..short_or_full(1, 3_u32) {
-        let mut cluster = Cluster::start_three().await;
+        let mut cluster = start_patient_cluster().await;
         let leader = cluster.wait_until_ready().await;
         let mut tokens = Vec::new();
         for holder in ["A", "A"] {

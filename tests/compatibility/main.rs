@@ -7,26 +7,12 @@ mod data_directories;
 mod guards;
 mod interface;
 mod join;
-mod openapi;
 mod recorded_cluster;
 mod shell;
 
-use std::{
-    fs,
-    path::{Path, PathBuf},
-};
+use std::{fs, path::Path};
 
-const RELEASES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/compatibility/releases");
-
-/// The files with this name in all releases that have one.
-fn recorded(name: &str) -> Vec<PathBuf> {
-    let releases = fs::read_dir(RELEASES).unwrap();
-    let paths = releases.map(|release| release.unwrap().path().join(name));
-    let mut paths: Vec<_> = paths.filter(|path| path.exists()).collect();
-    assert!(!paths.is_empty(), "no release has {name}");
-    paths.sort();
-    paths
-}
+use fencepost_testing::releases::{RELEASES, recorded};
 
 fn read(path: &Path) -> String {
     fs::read_to_string(path).unwrap_or_else(|error| panic!("{}: {error}", path.display()))

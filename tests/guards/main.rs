@@ -1,4 +1,10 @@
 //! The guards: each behaviour is tested on each guard that has it.
+//!
+//! `tests/system` compiles these files with the feature `system`, which adds the tests that need PostgreSQL, MariaDB or Redis.
+#![cfg_attr(
+    not(feature = "system"),
+    allow(unused, reason = "the other build uses it")
+)]
 #![allow(
     clippy::unwrap_used,
     clippy::disallowed_methods,
@@ -7,6 +13,7 @@
 
 mod conformance;
 mod context;
+#[cfg(feature = "system")]
 mod dedicated_servers;
 mod ended_runtimes;
 mod enforcement;
@@ -20,9 +27,12 @@ mod job_queue;
 mod memory;
 mod model;
 mod objects;
+#[cfg(feature = "system")]
 mod private_servers;
 mod promise;
+#[cfg(feature = "system")]
 mod redis;
+#[cfg(feature = "system")]
 mod redis_page;
 mod sql;
 mod stores;

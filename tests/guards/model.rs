@@ -2,13 +2,13 @@
 
 use std::collections::BTreeMap;
 
-use fencepost_guards::sequencer::Sequencer;
 use fencepost_guards::{
     EqualTokens, Foreign, Guard, Rules, Verdict,
     memory::MemoryGuard,
+    sequencer::Sequencer,
     sql::{GuardTable, SqlGuard, WriteOutcome},
 };
-use fencepost_testing::size::short_or_full;
+use fencepost_testing::size::{env_number, short_or_full};
 use rand::{RngExt as _, SeedableRng as _, rngs::StdRng};
 
 use crate::{
@@ -72,8 +72,7 @@ fn random(rng: &mut StdRng) -> Sequencer {
 }
 
 fn seeds(count: u64) -> impl Iterator<Item = (u64, StdRng, Rules, Model)> {
-    let first = std::env::var("FENCEPOST_SEED").ok();
-    let first = first.map_or(1, |seed| seed.parse().unwrap());
+    let first = env_number("FENCEPOST_SEED").unwrap_or(1);
     (first..first + count).map(|seed| {
         let once = seed % 2 == 0;
         let equal = if once {

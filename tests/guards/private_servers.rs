@@ -31,7 +31,6 @@ fn start_all_and_wait() {
 }
 
 #[test]
-#[ignore = "needs PostgreSQL, MariaDB and Redis"]
 fn servers_end_with_the_process_that_started_them() {
     if std::env::var_os(ROLE).is_some() {
         return start_all_and_wait();
@@ -58,7 +57,6 @@ fn servers_end_with_the_process_that_started_them() {
 }
 
 #[tokio::test]
-#[ignore = "needs PostgreSQL, MariaDB and Redis"]
 async fn a_fresh_database_is_empty_and_separate() {
     use sqlx::Connection as _;
 

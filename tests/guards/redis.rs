@@ -48,7 +48,6 @@ async fn scene() -> (Fenced, MultiplexedConnection) {
 }
 
 #[tokio::test]
-#[ignore = "needs Redis"]
 async fn the_values_time_to_live_stays_and_a_marks_is_taken_away() {
     let (fenced, mut redis) = scene().await;
     assert_eq!(put(&fenced, "five", 5).await, Verdict::Admitted);
@@ -72,7 +71,6 @@ async fn the_values_time_to_live_stays_and_a_marks_is_taken_away() {
 }
 
 #[tokio::test]
-#[ignore = "needs Redis"]
 async fn keys_of_another_kind_are_errors_and_nothing_is_changed() {
     let (fenced, mut redis) = scene().await;
     let account = resource("account/1");
@@ -130,7 +128,6 @@ async fn dump(redis: &mut MultiplexedConnection) -> Vec<(String, Vec<u8>)> {
 }
 
 #[tokio::test]
-#[ignore = "needs Redis"]
 async fn a_server_that_lost_the_script_is_sent_it_again() {
     let server = Redis::start(Durability::None);
     let fenced = fenced(connect(&server.url()).await).await;
@@ -145,7 +142,6 @@ async fn a_server_that_lost_the_script_is_sent_it_again() {
 }
 
 #[tokio::test]
-#[ignore = "needs Redis"]
 async fn a_server_that_evicts_marks_is_refused() {
     let settings = ["--maxmemory-policy", "allkeys-lru"];
     let server = Redis::start_with(Durability::None, &settings);
@@ -158,7 +154,6 @@ async fn a_server_that_evicts_marks_is_refused() {
 }
 
 #[tokio::test]
-#[ignore = "needs Redis"]
 async fn a_server_without_memory_writes_both_or_neither() {
     let server = Redis::start(Durability::None);
     let fenced = fenced(connect(&server.url()).await).await;
@@ -177,7 +172,6 @@ async fn a_server_without_memory_writes_both_or_neither() {
 }
 
 #[tokio::test]
-#[ignore = "needs Redis"]
 async fn both_keys_of_a_resource_are_in_one_slot_of_a_cluster() {
     let [port, bus] = [(); 2].map(|()| ports::free().to_string());
     let settings = [
@@ -252,7 +246,6 @@ async fn killed_while_writing(server: &Redis, after: usize) -> Vec<u64> {
 }
 
 #[tokio::test]
-#[ignore = "needs Redis"]
 async fn with_every_write_synced_a_killed_server_keeps_all_that_was_accepted() {
     for after in [1, 10, 40] {
         let server = Redis::start(Durability::PowerLoss);
@@ -273,7 +266,6 @@ async fn with_every_write_synced_a_killed_server_keeps_all_that_was_accepted() {
 }
 
 #[tokio::test]
-#[ignore = "needs Redis"]
 async fn without_a_log_a_killed_server_loses_marks_and_admits_stale_tokens_as_the_page_says() {
     let server = Redis::start(Durability::None);
     let accepted = killed_while_writing(&server, 20).await;
@@ -284,7 +276,6 @@ async fn without_a_log_a_killed_server_loses_marks_and_admits_stale_tokens_as_th
 }
 
 #[tokio::test]
-#[ignore = "needs Redis"]
 async fn a_failover_loses_what_the_replica_had_not_received_as_the_page_says() {
     let port = ports::free().to_string();
     let settings = ["--port", &port, "--repl-diskless-sync-delay", "0"];

@@ -9,6 +9,7 @@ use std::{
 use fencepost_guards::{Verdict, fenced::FencedResource, redis::RedisStore};
 use fencepost_testing::{
     databases::{Durability, Redis},
+    markdown::blocks_in,
     python,
 };
 
@@ -20,19 +21,7 @@ use crate::{
 const PROJECT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../..");
 /// The script that the page links to.
 const SCRIPT: &str = include_str!("../../src/guards/redis/fenced.lua");
-
-fn page() -> String {
-    fs::read_to_string(Path::new(PROJECT).join("docs/guards/redis.md")).unwrap()
-}
-
-/// The blocks of the page in this language.
-fn blocks(page: &str, language: &str) -> Vec<String> {
-    let fence = format!("```{language}\n");
-    let after = page.split(&fence).skip(1);
-    after
-        .map(|rest| rest.split("```").next().unwrap().to_owned())
-        .collect()
-}
+const PAGE: &str = include_str!("../../docs/guards/redis.md");
 
 /// Each `$ command`, with its lines of output.
 fn commands(block: &str) -> Vec<(Vec<&str>, Vec<&str>)> {
@@ -52,13 +41,12 @@ fn stdout(output: &Output) -> String {
 }
 
 #[tokio::test]
-#[ignore = "needs Redis"]
 async fn the_commands_of_the_page_print_what_it_says() {
     let server = Redis::start(Durability::None);
     let directory = tempfile::tempdir().unwrap();
     fs::write(directory.path().join("fenced.lua"), SCRIPT).unwrap();
-    let [block] = blocks(&page(), "console").try_into().unwrap();
-    let commands = commands(&block);
+    let [block] = blocks_in(PAGE, "console").try_into().unwrap();
+    let commands = commands(block);
     assert!(commands.len() >= 5);
     for (words, expected) in commands {
         assert_eq!(words[0], "redis-cli");
@@ -83,7 +71,6 @@ async fn the_commands_of_the_page_print_what_it_says() {
 
 /// The script compares tokens as digits, but refuses those above the highest possible token.
 #[tokio::test]
-#[ignore = "needs Redis"]
 async fn the_script_takes_no_token_above_the_highest() {
     let server = Redis::start(Durability::None);
     let mut redis = connect(&server.url()).await;
@@ -126,7 +113,7 @@ fn python(server: &Redis, call: &str, arguments: &[&str]) -> Output {
         directory.path().join("page.py"),
     );
     fs::write(&lua, SCRIPT).unwrap();
-    let [snippet] = blocks(&page(), "python").try_into().unwrap();
+    let [snippet] = blocks_in(PAGE, "python").try_into().unwrap();
     fs::write(&program, format!("{snippet}\n\nimport sys\n\n{call}")).unwrap();
     let mut command = Command::new(python);
     command
@@ -138,7 +125,6 @@ fn python(server: &Redis, call: &str, arguments: &[&str]) -> Output {
 }
 
 #[test]
-#[ignore = "needs Redis, Python and pip"]
 fn the_pages_python_writes_and_is_refused_exactly() {
     // With either type of text that the client can return.
     for settings in ["", "?decode_responses=True"] {
@@ -166,7 +152,6 @@ for resource in sys.argv[5:]:
 "#;
 
 #[tokio::test]
-#[ignore = "needs Redis, Python and pip"]
 async fn the_pages_python_and_rust_fence_each_other() {
     const NAMES: [&str; 5] = [
         "orders/42",
@@ -212,5 +197,5 @@ fn the_page_names_the_version_of_the_crate_redis() {
     let version = manifest.split("\nredis = { version = \"").nth(1).unwrap();
     let version = version.split('"').next().unwrap();
     let expected = format!("redis = {{ version = \"{version}\"");
-    assert!(page().contains(&expected), "{expected}");
+    assert!(PAGE.contains(&expected), "{expected}");
 }

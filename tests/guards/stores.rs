@@ -181,8 +181,8 @@ macro_rules! on_every_store {
                 super::$scenario(super::local_objects()).await;
             }
 
+            #[cfg(feature = "system")]
             #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-            #[ignore = "needs Redis"]
             async fn in_redis() {
                 super::$scenario(super::in_redis().await).await;
             }

@@ -2,24 +2,24 @@
 //! was applied directly, replayed from its encoding, or continued from a snapshot.
 
 use fencepost_issuer::{Machine, decode_command};
-use fencepost_testing::{rng::Rng, size::short_or_full};
+use fencepost_testing::{
+    rng::Rng,
+    size::{env_number, short_or_full},
+};
 
-use crate::fixture::machine_within;
-use crate::random_log::{
-    Coverage, Entry, Payload, RealMachine, SEEDS_WITHOUT_BYTE_LIMITS, bounds_of, run_random_log,
-    through_snapshot,
+use crate::{
+    fixture::machine_within,
+    random_log::{
+        Coverage, Entry, Payload, RealMachine, SEEDS_WITHOUT_BYTE_LIMITS, bounds_of,
+        run_random_log, through_snapshot,
+    },
 };
 
 /// `FENCEPOST_SEED` runs one seed, `FENCEPOST_SEEDS` the given number of them.
 pub(crate) fn seeds(usual: u64) -> std::ops::Range<u64> {
-    let number = |name| {
-        std::env::var(name)
-            .ok()
-            .map(|text| text.parse::<u64>().unwrap())
-    };
-    match number("FENCEPOST_SEED") {
+    match env_number("FENCEPOST_SEED") {
         Some(seed) => seed..seed + 1,
-        None => 0..number("FENCEPOST_SEEDS").unwrap_or(usual),
+        None => 0..env_number("FENCEPOST_SEEDS").unwrap_or(usual),
     }
 }
 

@@ -26,6 +26,9 @@ fn generate(package: &str, files: &[String], codec: &str, out: &Path) {
     .expect("the output directory is writable");
     tonic_prost_build::configure()
         .bytes(".")
+        // prost does not derive them for a list of messages, but `AppendReply` was released with them.
+        .message_attribute("AppendReply", "#[derive(Eq, Hash)]")
+        .message_attribute("ConflictHint", "#[derive(Eq, Hash)]")
         .codec_path(codec)
         .out_dir(out)
         .compile_fds(set)

@@ -10,13 +10,13 @@ use fencepost_proto::v1::{
 };
 use fencepost_testing::waiting::{TIMEOUT, eventually, wait_until};
 use fencepost_tls::{ClientTls, TlsFiles};
-use sha2::{Digest, Sha256};
+use sha2::{Digest as _, Sha256};
 use tonic::{Code, Status, transport::Channel};
 
 use crate::{
     nodes::{Nodes, acquire, expect_granted, inspect, release, renew, value},
     stalled_output::Pipe,
-    tls::files::{Authority, Files, client_addresses},
+    tls_files::{Authority, Files, client_addresses},
 };
 
 const CALLERS: &str = r#"

@@ -16,7 +16,7 @@ use crate::{
     access::{channel, files},
     nodes::{Nodes, acquire, expect_granted, inspect, release, renew, value},
     stalled_output::Pipe,
-    tls::files::Files,
+    tls_files::Files,
 };
 
 const MINUTE_MS: u64 = 60_000;

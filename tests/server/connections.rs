@@ -11,23 +11,9 @@ use fencepost_testing::http2::{Connection, WINDOW};
 use tonic::{Code, Request, client::Grpc, codegen::http::uri::PathAndQuery};
 use tonic_prost::ProstCodec;
 
-use crate::nodes::{Nodes, acquire, error_info, expect_granted};
+use crate::nodes::{Nodes, acquire, error_info, expect_granted, silent_http2_connection};
 
 const TTL: u64 = 60_000;
-
-/// A connection that completes the HTTP/2 handshake, and then sends nothing.
-pub(crate) fn silent_http2_connection(address: SocketAddr) -> TcpStream {
-    let mut connection = TcpStream::connect(address).unwrap();
-    connection
-        .set_read_timeout(Some(Duration::from_secs(30)))
-        .unwrap();
-    let settings = [0, 0, 0, 4, 0, 0, 0, 0, 0];
-    let begin = [&b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"[..], &settings].concat();
-    connection.write_all(&begin).unwrap();
-    // The server has started its part of the handshake.
-    connection.read_exact(&mut [0]).unwrap();
-    connection
-}
 
 /// Connections that each keep a call open, which waits for the rest of its request.
 async fn connections_with_calls(
@@ -59,7 +45,7 @@ async fn a_connection_beyond_the_limit_replaces_one_without_calls_and_is_counted
     let address = nodes.node(0).addresses().client;
     let _open: Vec<_> = (0..16).map(|_| silent_http2_connection(address)).collect();
     expect_granted(&mut nodes.issuer(0), acquire("r", "a", TTL)).await;
-    let page = crate::probes::get(&nodes, 0, "/metrics").await.1;
+    let page = crate::metrics::get(&nodes, 0, "/metrics").await.1;
     let counted = "fencepost_connections_refused_total{port=\"client\"} 1";
     assert!(page.lines().any(|line| line == counted), "{page}");
     let status = nodes.cluster(0).status(v1::StatusRequest {}).await;

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use fencepost_proto::v1::{self, acquire_response::Outcome as Acquired};
 use fencepost_testing::waiting::{TIMEOUT, eventually};
 
-use crate::nodes::{Nodes, acquire, expect_granted, renew, value};
+use crate::nodes::{Nodes, acquire, expect_granted, value};
 
 /// Retries until the resource is granted to `holder`.
 async fn acquire_when_free(nodes: &Nodes, n: usize, resource: &str, holder: &str) -> v1::Granted {
@@ -34,32 +34,7 @@ async fn a_lease_that_is_not_renewed_ends_and_not_early() {
     assert!(began.elapsed() >= ttl, "{:?}", began.elapsed());
     assert!(value(next.token.as_ref()) > value(first.token.as_ref()));
     let counted = "fencepost_expiries_total{outcome=\"expired\"} 1";
-    crate::probes::wait_for_metric(&nodes, 0, counted).await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_lease_that_is_renewed_does_not_end() {
-    let nodes = Nodes::start(1).await;
-    let mut issuer = nodes.issuer(0);
-    let token = value(
-        expect_granted(&mut issuer, acquire("r", "a", 1_500))
-            .await
-            .token
-            .as_ref(),
-    );
-    let began = Instant::now();
-    while began.elapsed() < Duration::from_millis(3_200) {
-        let items = vec![renew("r", "a", token)];
-        let renewed = issuer.renew(v1::RenewRequest { items }).await.unwrap();
-        let outcome = renewed.into_inner().outcomes.remove(0).outcome;
-        assert_eq!(
-            outcome,
-            Some(v1::renew_outcome::Outcome::Renewed(v1::Renewed {
-                lease_ms: 1_500
-            }))
-        );
-        tokio::time::sleep(Duration::from_millis(100)).await;
-    }
+    crate::metrics::wait_for_metric(&nodes, 0, counted).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -65,7 +65,7 @@ async fn a_follower_answers_every_call_and_names_the_leader() {
         reason: String::new(),
     };
     cluster.revoke(revoke).await.unwrap();
-    let text = crate::probes::get(&nodes, leader, "/metrics").await.1;
+    let text = crate::metrics::get(&nodes, leader, "/metrics").await.1;
     assert!(text.contains("fencepost_forwarded_in_total 6"), "{text}");
 }
 

@@ -322,5 +322,5 @@ async fn status_reports_the_view_of_the_node() {
     assert_eq!(header.leader.unwrap().address, nodes.flag(0, "listen"));
     // Every call is counted.
     let counted = "fencepost_calls_total{method=\"Status\"} 1";
-    crate::probes::wait_for_metric(&nodes, 0, counted).await;
+    crate::metrics::wait_for_metric(&nodes, 0, counted).await;
 }

@@ -8,16 +8,16 @@
 mod access;
 mod audit_rotation;
 mod caller_limits;
-mod conformance;
 mod connections;
 mod cpu;
 mod expiry;
-mod floods;
 mod forwarding;
 mod grants;
 mod invalid_inputs;
 mod json_api;
 mod memory_limits;
+mod metrics;
+#[allow(dead_code, reason = "tests/system uses the rest")]
 mod nodes;
 mod past_grants;
 mod pipeline;
@@ -25,8 +25,11 @@ mod probes;
 mod refusals;
 mod register;
 mod serve;
-mod shutdown;
 mod stalled_output;
-mod tls;
+mod stream;
+#[allow(dead_code, reason = "tests/system uses the rest")]
+mod tls_files;
+#[allow(dead_code, reason = "tests/system uses the rest")]
+mod waiters;
 mod waiting;
 mod watch;

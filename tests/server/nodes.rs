@@ -1,8 +1,9 @@
 //! Nodes that run in the test process, each with its own data directory and ports.
 
 use std::{
+    io::{Read, Write},
+    net::{SocketAddr, TcpStream},
     path::PathBuf,
-    sync::Arc,
     time::{Duration, Instant},
 };
 
@@ -29,7 +30,6 @@ pub(crate) struct NodeSlot {
 pub(crate) struct Nodes {
     pub(crate) dir: TempDir,
     pub(crate) slots: Vec<NodeSlot>,
-    _counted: Arc<()>,
 }
 
 impl Nodes {
@@ -74,11 +74,7 @@ impl Nodes {
             }
         });
         let slots = slots.collect();
-        Nodes {
-            dir,
-            slots,
-            _counted: Arc::clone(&crate::cpu::CLUSTERS),
-        }
+        Nodes { dir, slots }
     }
 
     /// Sets a flag of a node for its next start.
@@ -277,4 +273,18 @@ pub(crate) fn error_info(
         .unwrap_or_else(|| panic!("no ErrorInfo: {status:?}"));
     assert_eq!(info.domain, "fencepost");
     (status.code(), info.reason, info.metadata)
+}
+
+/// A connection that completes the HTTP/2 handshake, and then sends nothing.
+pub(crate) fn silent_http2_connection(address: SocketAddr) -> TcpStream {
+    let mut connection = TcpStream::connect(address).unwrap();
+    connection
+        .set_read_timeout(Some(Duration::from_secs(30)))
+        .unwrap();
+    let settings = [0, 0, 0, 4, 0, 0, 0, 0, 0];
+    let begin = [&b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"[..], &settings].concat();
+    connection.write_all(&begin).unwrap();
+    // The server has started its part of the handshake.
+    connection.read_exact(&mut [0]).unwrap();
+    connection
 }

@@ -12,8 +12,10 @@ use fencepost_proto::v1::{
 use fencepost_testing::waiting::{TIMEOUT, eventually};
 use tonic::{Code, transport::Channel};
 
-use crate::nodes::{Nodes, acquire, error_info, expect_granted, value};
-use crate::probes::get;
+use crate::{
+    metrics::get,
+    nodes::{Nodes, acquire, error_info, expect_granted, value},
+};
 
 const TTL: u64 = 60_000;
 

@@ -115,7 +115,9 @@ fn all_configuration_errors_are_listed_and_the_exit_code_is_10() {
 fn two_and_four_nodes_are_refused_with_the_reason() {
     for (count, reason) in [(2, "worse than one"), (4, "a fourth")] {
         let nodes = Nodes::prepare(count);
-        ends_with(&with_flags(&nodes, 0).output().unwrap(), 10, &[reason]);
+        let output = with_flags(&nodes, 0).output().unwrap();
+        ends_with(&output, 10, &[reason, "3 or 5"]);
+        assert!(!std::fs::exists(nodes.flag(0, "data-dir")).unwrap());
     }
 }
 

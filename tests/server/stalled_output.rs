@@ -18,8 +18,8 @@ use rustix::{
 use tokio::process::{Child, Command};
 
 use crate::{
+    metrics::get,
     nodes::{Nodes, acquire, expect_granted},
-    probes::get,
     serve::with_flags,
 };
 

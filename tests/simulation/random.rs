@@ -19,7 +19,7 @@ use crate::{
     steps, watches,
 };
 
-/// The number of seeds in `cargo test`, for each size.
+/// The number of seeds for each size.
 const SHORT_SEEDS: u64 = 6;
 const FULL_SEEDS: u64 = 16;
 
@@ -37,6 +37,7 @@ const RANDOM: Test = Test {
 };
 
 #[test]
+#[ignore = "slow without optimization; `.ci/run simulation` runs it"]
 fn no_seed_breaks_a_promise() {
     let summary = RANDOM.check(0..short_or_full(SHORT_SEEDS, FULL_SEEDS), run);
     // Each change of the code changes what the seeds do, so a few seeds may miss the rarest situations.
@@ -58,6 +59,7 @@ fn a_seed_gives_the_same_trace_in_two_processes() {
     let trace = |seed| {
         let report = RANDOM.run_seed(seed, None);
         assert!(report.operations > 0, "seed {seed}: {:?}", report.findings);
+        assert_eq!(report.findings.failures, [""; 0], "seed {seed}");
         report.trace
     };
     let traces = [1, 2].map(trace);

@@ -112,14 +112,23 @@ impl Test<'_> {
             (false, true) => "--package fencepost-simulation --profile simulation",
             (false, false) => "--test simulation",
         };
-        format!("cargo test {target} {} -- --nocapture", self.name)
+        format!(
+            "cargo test {target} {} -- --include-ignored --nocapture",
+            self.name
+        )
     }
 
     /// With `files`, it prints the log of the run and keeps its history there.
     pub(crate) fn run_seed(&self, seed: u64, files: Option<&Path>) -> Report {
         let report = tempfile::NamedTempFile::new().unwrap();
         let mut command = Command::new(env::current_exe().unwrap());
-        command.args(["--exact", self.name, "--nocapture", "--format=terse"]);
+        command.args([
+            "--exact",
+            self.name,
+            "--include-ignored",
+            "--nocapture",
+            "-q",
+        ]);
         // Other variables, such as the switches for tests, could change the run.
         let is_passed = |name: &str| [PLANTED_BUG, "RUST_LOG", "RUST_BACKTRACE"].contains(&name);
         let passed = env::vars_os().filter(|(name, _)| name.to_str().is_some_and(is_passed));

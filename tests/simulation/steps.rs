@@ -213,6 +213,7 @@ pub(crate) fn scenario(seed: u64) -> Scenario {
 }
 
 #[test]
+#[ignore = "slow without optimization; `.ci/run simulation` runs it"]
 fn one_failure_at_any_step_never_costs_the_cluster() {
     let count = CASES.len();
     assert!(

@@ -1,19 +1,20 @@
 //! A directory that the system does not let the store use is not damaged, and opens once the cause is gone.
 
-use std::fs::{self, Permissions};
-use std::os::unix::fs::{PermissionsExt as _, symlink};
-use std::os::unix::process::CommandExt as _;
-use std::path::Path;
-use std::process::Command;
+use std::{
+    fs::{self, Permissions},
+    os::unix::{
+        fs::{PermissionsExt as _, symlink},
+        process::CommandExt as _,
+    },
+    path::Path,
+    process::Command,
+};
 
 use fencepost_server::store::{DiskStore, OpenError};
 use fencepost_testing::{preload, scratch};
 use rustix::process::{Resource, Rlimit, geteuid, getrlimit, setrlimit};
 
-use crate::damage::template;
-use crate::fixture::*;
-use crate::verify::check_directory;
-use crate::worker;
+use crate::{damage::template, fixture::*, verify::check_directory, worker};
 
 const NOBODY: u32 = 65_534;
 
@@ -86,29 +87,6 @@ fn the_parents_need_not_be_readable() {
         }
         fs::set_permissions(&parent, Permissions::from_mode(0o700)).unwrap();
     });
-}
-
-#[test]
-#[ignore = "needs strace"]
-fn a_new_directory_in_an_unreadable_parent_is_durable_before_it_gets_an_identity() {
-    let run = Command::new("strace")
-        .args(["-f", "-y", "-e", "trace=syncfs,fsync"])
-        .arg(std::env::current_exe().unwrap())
-        .args(["--exact", "inaccessible::the_parents_need_not_be_readable"])
-        .output()
-        .unwrap();
-    assert!(run.status.success(), "{run:?}");
-    let trace = String::from_utf8(run.stderr).unwrap();
-    let mut steps: Vec<_> = trace
-        .lines()
-        .filter_map(|line| {
-            ["syncfs(", "IDENTITY"]
-                .into_iter()
-                .find(|step| line.contains(step))
-        })
-        .collect();
-    steps.dedup();
-    assert_eq!(steps, ["syncfs(", "IDENTITY"].repeat(2), "{trace}");
 }
 
 #[test]

@@ -6,19 +6,18 @@
     reason = "tests use clocks for timeouts and panic on failure"
 )]
 
+mod acknowledged;
 mod contract;
 mod crash_points;
 mod damage;
-mod failing;
 mod fixture;
 mod inaccessible;
 mod journal;
 mod kill;
-mod lossy_disk;
 mod opening;
 mod power_cut;
 mod reading;
-mod sync;
 mod verify;
 mod versions;
+#[allow(dead_code, reason = "tests/system uses the rest")]
 mod worker;

@@ -17,9 +17,14 @@ use crate::scratch;
 /// The path of the binary. Cargo builds it only for the tests and benchmarks of the root package.
 pub fn path() -> &'static str {
     static PATH: LazyLock<String> = LazyLock::new(|| {
-        // The variable is missing if a debugger or a shell starts the test.
-        env::var("CARGO_BIN_EXE_fencepost")
-            .unwrap_or_else(|_| format!("{}/fencepost", scratch::profile_dir().display()))
+        env::var("CARGO_BIN_EXE_fencepost").unwrap_or_else(|_| {
+            let is_started_by_cargo = env::var_os("CARGO_MANIFEST_DIR").is_some();
+            assert!(
+                !is_started_by_cargo,
+                "the binary may be old: use tests/system/run"
+            );
+            format!("{}/fencepost", scratch::profile_dir().display())
+        })
     });
     &PATH
 }

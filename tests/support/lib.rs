@@ -1,7 +1,7 @@
 //! What the tests and benchmarks of all crates share.
 //!
-//! [`databases`], [`disk`], [`names`], [`python`] and [`nodes::network`] need more than Rust and a C compiler, and panic
-//! if it is missing. A test that uses them has `#[ignore = "needs ..."]`, and `.ci/run` runs it.
+//! [`databases`], `disk`, [`names`], [`python`] and [`nodes::network`] need more than Rust and a C compiler, and panic
+//! if it is missing. Tests that use them belong to `tests/system`.
 #![allow(
     clippy::unwrap_used,
     clippy::disallowed_methods,
@@ -12,6 +12,7 @@
 pub mod binary;
 pub mod checks;
 pub mod databases;
+#[cfg(feature = "system")]
 pub mod disk;
 pub mod fake;
 pub mod history;
@@ -19,6 +20,7 @@ pub mod http2;
 pub mod http_caller;
 pub mod json_api;
 pub mod library_locks;
+pub mod markdown;
 pub mod names;
 pub mod nodes;
 pub mod ports;
@@ -26,6 +28,7 @@ pub mod preload;
 pub mod process;
 pub mod proxy;
 pub mod python;
+pub mod releases;
 pub mod rng;
 pub mod running;
 pub mod scratch;

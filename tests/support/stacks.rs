@@ -62,11 +62,6 @@ pub struct Stack {
     pub name: &'static str,
 }
 
-impl Stack {
-    /// Those that `.ci/clients/LANGUAGE build` writes, for PostgreSQL and MariaDB.
-    pub const QUICK: [Self; 4] = [Self::SQL, Self::JDBC, Self::DJANGO, Self::KNEX];
-}
-
 macro_rules! stacks {
     ($($constant:ident = $language:literal $name:literal,)+) => {
         impl Stack {

@@ -5,7 +5,7 @@
     reason = "a benchmark reads clocks to measure"
 )]
 
-#[path = "../../../tests/cluster/languages/rust_driver.rs"]
+#[path = "../../../tests/system/cluster/languages/rust_driver.rs"]
 mod rust_driver;
 
 #[tokio::main]

@@ -132,7 +132,7 @@ impl HoldAll {
         for resource in &self.resources {
             let mut hold = self.client.hold(resource).ttl(self.ttl).wait(wait);
             hold.at_least = self.at_least;
-            let pending = PendingHold::new(&self.client, resource, start);
+            let pending = PendingHold::new(&self.client, resource, || start);
             let result = held.while_held(hold.acquire(&holder)).await;
             let result = result.map_err(HoldError::ended_early).flatten();
             pending.end(&result);

@@ -112,7 +112,7 @@ impl Client {
     /// Outside of a tokio runtime.
     pub fn keep_alive(&self, grant: AcquiredGrant) -> HeldLock {
         let lock = HeldLock::new(self, grant);
-        PendingHold::new(self, lock.resource(), self.now()).acquired(&lock);
+        PendingHold::new(self, lock.resource(), || self.now()).acquired(&lock);
         lock
     }
 }
@@ -206,7 +206,7 @@ impl Hold {
     }
 
     fn begin(&self) -> PendingHold<'_> {
-        PendingHold::new(&self.client, &self.resource, self.client.now())
+        PendingHold::new(&self.client, &self.resource, || self.client.now())
     }
 
     /// The TTL, which must cover the minimum hold.

@@ -16,11 +16,15 @@ pub(super) struct PendingHold<'a> {
 }
 
 impl<'a> PendingHold<'a> {
-    pub(super) fn new(client: &'a Client, resource: &'a ResourceName, start: BootInstant) -> Self {
+    pub(super) fn new(
+        client: &'a Client,
+        resource: &'a ResourceName,
+        start: impl FnOnce() -> BootInstant,
+    ) -> Self {
         let events = client.shared.events.as_ref();
         Self {
             resource,
-            events: events.map(|events| (events, start)),
+            events: events.map(|events| (events, start())),
         }
     }
 

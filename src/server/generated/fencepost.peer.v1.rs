@@ -172,6 +172,7 @@ pub struct AppendRequest {
     #[prost(uint32, optional, tag = "6")]
     pub election_rank: ::core::option::Option<u32>,
 }
+#[derive(Eq, Hash)]
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct AppendReply {
     /// The receiver's wall clock in microseconds since 1970, in responses to heartbeats. The leader compares it with its
@@ -210,6 +211,7 @@ pub mod append_reply {
     }
 }
 /// Some entries of a log, in order, ending with its last one. They need not be durable.
+#[derive(Eq, Hash)]
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ConflictHint {
     #[prost(message, repeated, tag = "1")]

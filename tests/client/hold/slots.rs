@@ -1,4 +1,4 @@
-//! What a hold of a slot does when calls fail. `tests/cluster/languages` tests semaphores with real nodes.
+//! What a hold of a slot does when calls fail. `tests/system/cluster/languages` tests semaphores with real nodes.
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;

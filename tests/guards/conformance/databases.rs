@@ -271,16 +271,16 @@ async fn rows_in_sqlite_conform() {
     }
 }
 
+#[cfg(feature = "system")]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "needs PostgreSQL"]
 async fn rows_in_postgres_conform() {
     for equal in EQUAL_TOKEN_RULES {
         database_conforms::<Postgres>(MarkLocation::InRows, equal, "").await;
     }
 }
 
+#[cfg(feature = "system")]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "needs MariaDB"]
 async fn rows_in_mariadb_conform() {
     for equal in EQUAL_TOKEN_RULES {
         database_conforms::<MySql>(MarkLocation::InRows, equal, "").await;
@@ -295,8 +295,8 @@ async fn a_table_of_marks_in_sqlite_conforms() {
     }
 }
 
+#[cfg(feature = "system")]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "needs PostgreSQL"]
 async fn a_table_of_marks_in_postgres_conforms_at_every_isolation_level() {
     for setup_sql in [
         "SET SESSION CHARACTERISTICS AS TRANSACTION ISOLATION LEVEL READ COMMITTED",
@@ -308,15 +308,15 @@ async fn a_table_of_marks_in_postgres_conforms_at_every_isolation_level() {
     }
 }
 
+#[cfg(feature = "system")]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "needs PostgreSQL"]
 async fn a_table_of_marks_in_postgres_conforms_at_the_default_level() {
     database_conforms::<Postgres>(MarkLocation::InTable, EqualTokens::Once, "").await;
     guard_conforms::<Postgres>(EqualTokens::MayWriteAgain).await;
 }
 
+#[cfg(feature = "system")]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "needs MariaDB"]
 async fn a_table_of_marks_in_mariadb_conforms_at_every_isolation_level() {
     for setup_sql in [
         "SET SESSION TRANSACTION ISOLATION LEVEL READ UNCOMMITTED",
@@ -329,8 +329,8 @@ async fn a_table_of_marks_in_mariadb_conforms_at_every_isolation_level() {
     }
 }
 
+#[cfg(feature = "system")]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "needs MariaDB"]
 async fn a_table_of_marks_in_mariadb_conforms_at_the_default_level() {
     database_conforms::<MySql>(MarkLocation::InTable, EqualTokens::Once, "").await;
     guard_conforms::<MySql>(EqualTokens::MayWriteAgain).await;

@@ -7,6 +7,7 @@ mod faulty_guards;
 mod grpc;
 mod http_service;
 mod reports;
+#[cfg(feature = "system")]
 mod server_restarts;
 mod stores;
 mod test_store;

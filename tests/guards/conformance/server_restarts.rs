@@ -210,25 +210,21 @@ async fn assert_mistakes_fail<DB: ConformanceDatabase + DedicatedServer>() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "needs PostgreSQL"]
 async fn guards_in_postgres_survive_a_crash_and_a_restore() {
     assert_survives_restarts::<Postgres>().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "needs MariaDB"]
 async fn guards_in_mariadb_survive_a_crash_and_a_restore() {
     assert_survives_restarts::<MySql>().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "needs PostgreSQL"]
 async fn lost_marks_in_front_of_postgres_are_detected() {
     assert_mistakes_fail::<Postgres>().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "needs MariaDB"]
 async fn lost_marks_in_front_of_mariadb_are_detected() {
     assert_mistakes_fail::<MySql>().await;
 }

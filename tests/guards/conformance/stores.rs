@@ -294,8 +294,8 @@ async fn objects_in_memory_conform() {
 }
 
 /// Not tested as durable: even with persistence enabled, Redis can lose acknowledged writes.
+#[cfg(feature = "system")]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "needs Redis"]
 async fn values_in_redis_conform() {
     let server = databases::redis();
     for equal in EQUAL_TOKEN_RULES {

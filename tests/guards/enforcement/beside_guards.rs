@@ -110,11 +110,11 @@ async fn marks<DB: sql::SqlDatabase>(connection: &mut DB::Connection) {
 
 /// Runs all checks on one connection to one database.
 macro_rules! beside {
-    ($name:ident, $dialect:expr, $connection:ty, $database:ty $(, $needs:literal)?) => {
+    ($name:ident, $dialect:expr, $connection:ty, $database:ty) => {
         #[tokio::test]
-        $(#[ignore = $needs])?
         async fn $name() {
-            let (database, mut session) = TestDatabase::guarded($dialect, "beside", |plan| plan).await;
+            let (database, mut session) =
+                TestDatabase::guarded($dialect, "beside", |plan| plan).await;
             let mut connection = <$connection>::connect(&database.url).await.unwrap();
             rows::<$database>(&mut connection).await;
             let error = sqlx::query("DELETE FROM accounts")
@@ -153,19 +153,19 @@ macro_rules! beside {
         }
     };
 }
+#[cfg(feature = "system")]
 beside!(
     guards_answer_in_postgres,
     Dialect::Postgres,
     PgConnection,
-    sqlx::Postgres,
-    "needs PostgreSQL"
+    sqlx::Postgres
 );
+#[cfg(feature = "system")]
 beside!(
     guards_answer_in_mariadb,
     Dialect::MariaDb,
     MySqlConnection,
-    sqlx::MySql,
-    "needs MariaDB"
+    sqlx::MySql
 );
 beside!(
     guards_answer_in_sqlite,

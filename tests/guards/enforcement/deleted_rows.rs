@@ -102,8 +102,8 @@ async fn sqlites_replace_removes_no_row_by_another_unique_key() {
         .await;
 }
 
+#[cfg(feature = "system")]
 #[tokio::test]
-#[ignore = "needs PostgreSQL"]
 async fn other_roles_cannot_use_the_rights_of_the_function_that_keeps_marks() {
     let dialect = Dialect::Postgres;
     let (_database, mut session) =

@@ -7,8 +7,8 @@ use fencepost_guards::{
 
 use super::{ALL, TestDatabase, on_each_database};
 
+#[cfg(feature = "system")]
 #[tokio::test]
-#[ignore = "needs PostgreSQL and MariaDB"]
 async fn what_fires_no_trigger_is_what_the_page_says() {
     let (_database, mut session) =
         TestDatabase::guarded(Dialect::Postgres, "limits", |plan| plan).await;
@@ -41,8 +41,8 @@ async fn what_fires_no_trigger_is_what_the_page_says() {
 }
 
 /// PostgreSQL fires `UPDATE OF` triggers for the columns of all branches.
+#[cfg(feature = "system")]
 #[tokio::test]
-#[ignore = "needs PostgreSQL"]
 async fn a_branch_of_a_merge_passes_without_a_token_unless_equal_tokens_are_refused() {
     let merge = "MERGE INTO accounts USING (VALUES (1)) AS v (n) ON id = n
         WHEN MATCHED AND balance < 0 THEN UPDATE SET fencing_token = 9
@@ -83,8 +83,8 @@ on_each_database! {
     }
 }
 
+#[cfg(feature = "system")]
 #[tokio::test]
-#[ignore = "needs PostgreSQL"]
 async fn rows_of_partitions_are_judged_and_do_not_move() {
     let database = TestDatabase::fresh(Dialect::Postgres, "partitions").await;
     let mut session = database.session().await;
@@ -128,8 +128,8 @@ async fn rows_of_partitions_are_judged_and_do_not_move() {
 }
 
 /// Our triggers fire last, so that they see what the table's own triggers have made of the row.
+#[cfg(feature = "system")]
 #[tokio::test]
-#[ignore = "needs PostgreSQL"]
 async fn a_tables_own_trigger_cannot_lower_a_token_behind_ours() {
     let (_database, mut session) =
         TestDatabase::guarded(Dialect::Postgres, "own", |plan| plan).await;

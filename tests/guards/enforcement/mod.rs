@@ -9,12 +9,14 @@ mod page;
 mod races;
 mod refused;
 mod repair;
+#[cfg(feature = "system")]
 mod required;
 mod schemas;
 mod tables;
 mod tools;
 mod undo;
 mod unfit;
+#[cfg(feature = "system")]
 mod version_18;
 
 use std::str::FromStr as _;
@@ -201,13 +203,12 @@ macro_rules! on_each_database {
     )*};
     (@each) => { on_each_database!(@each postgres mariadb sqlite); };
     (@each $($database:ident)+) => { $(on_each_database!(@$database);)+ };
-    (@postgres) => { on_each_database!(@test in_postgres, Postgres, "needs PostgreSQL"); };
-    (@mariadb) => { on_each_database!(@test in_mariadb, MariaDb, "needs MariaDB"); };
+    (@postgres) => { #[cfg(feature = "system")] on_each_database!(@test in_postgres, Postgres); };
+    (@mariadb) => { #[cfg(feature = "system")] on_each_database!(@test in_mariadb, MariaDb); };
     (@sqlite) => { on_each_database!(@test in_sqlite, Sqlite); };
-    (@sqlite3) => { on_each_database!(@test in_sqlite, Sqlite, "needs sqlite3"); };
-    (@test $name:ident, $dialect:ident $(, $needs:literal)?) => {
+    (@sqlite3) => { #[cfg(feature = "system")] on_each_database!(@test in_sqlite, Sqlite); };
+    (@test $name:ident, $dialect:ident) => {
         #[tokio::test(flavor = "multi_thread")]
-        $(#[ignore = $needs])?
         async fn $name() {
             scenario(Dialect::$dialect).await;
         }

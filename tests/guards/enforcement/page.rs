@@ -19,8 +19,7 @@ fn statements(dialect: Dialect) -> Vec<(String, Option<String>)> {
         Dialect::Sqlite => "sqlite",
     };
     let mut found: Vec<(String, Option<String>)> = Vec::new();
-    for block in PAGE.split("```").skip(1).step_by(2) {
-        let (head, text) = block.split_once('\n').unwrap();
+    for (head, text) in fencepost_testing::markdown::blocks(PAGE) {
         let head: Vec<_> = head.split(' ').collect();
         let is_for_database = match head[..] {
             ["sql", "triggers" | "issuer"] => true,

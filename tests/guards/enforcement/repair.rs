@@ -136,8 +136,8 @@ on_each_database! {
     }
 }
 
+#[cfg(feature = "system")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs PostgreSQL"]
 async fn the_faults_of_a_release_are_repaired_in_postgres() {
     let dialect = Dialect::Postgres;
     let writes = "INSERT INTO accounts VALUES ('2', 9); UPDATE accounts SET fencing_token = 10; DELETE FROM accounts";
@@ -163,8 +163,8 @@ async fn the_faults_of_a_release_are_repaired_in_postgres() {
     }
 }
 
+#[cfg(feature = "system")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs PostgreSQL"]
 async fn a_renamed_table_does_not_leave_its_marks_behind_in_postgres() {
     let dialect = Dialect::Postgres;
     let (database, mut session) = installed(dialect, "bigint", released(dialect)).await;
@@ -178,8 +178,8 @@ async fn a_renamed_table_does_not_leave_its_marks_behind_in_postgres() {
     assert_eq!(session.refused("INSERT INTO t VALUES (1, 3)").await, STALE);
 }
 
+#[cfg(feature = "system")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs PostgreSQL"]
 async fn the_errors_after_a_change_of_the_owner_lead_to_a_repair_that_keeps_the_marks() {
     let dialect = Dialect::Postgres;
     let plan = keeping_marks(dialect, "accounts");
@@ -200,8 +200,8 @@ async fn the_errors_after_a_change_of_the_owner_lead_to_a_repair_that_keeps_the_
 }
 
 /// As tools for online migrations do.
+#[cfg(feature = "system")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs MariaDB"]
 async fn a_copy_that_replaced_the_table_takes_over_its_marks_in_mysql() {
     let dialect = Dialect::MariaDb;
     let plan = keeping_marks(dialect, "accounts");
@@ -214,8 +214,8 @@ async fn a_copy_that_replaced_the_table_takes_over_its_marks_in_mysql() {
     assert_repairs(&database, &mut session, &plan).await;
 }
 
+#[cfg(feature = "system")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs MariaDB"]
 async fn another_account_takes_over_from_a_dropped_definer() {
     let dialect = Dialect::MariaDb;
     let definer = "CREATE DEFINER = migrator@localhost TRIGGER";
@@ -232,8 +232,8 @@ async fn another_account_takes_over_from_a_dropped_definer() {
 }
 
 /// Each write would fail, because the triggers run with the rights of that account.
+#[cfg(feature = "system")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs MariaDB"]
 async fn an_account_with_too_few_rights_installs_no_triggers() {
     let (mut database, mut session) = installed(Dialect::MariaDb, "BIGINT", "").await;
     let accounts = "CREATE USER ddl@localhost, member@localhost, mixed@localhost, app@localhost; CREATE ROLE admins;
@@ -263,8 +263,8 @@ async fn an_account_with_too_few_rights_installs_no_triggers() {
 }
 
 /// MySQL drops each trigger before it creates the new one.
+#[cfg(feature = "system")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs MariaDB"]
 async fn no_stale_write_passes_between_the_statements_of_a_script() {
     let (database, mut session) = TestDatabase::guarded(Dialect::MariaDb, "gap", |plan| plan).await;
     let mut writer = database.session().await;
@@ -278,8 +278,8 @@ async fn no_stale_write_passes_between_the_statements_of_a_script() {
 }
 
 /// Each run gets one statement further than the one before, and then loses its lock.
+#[cfg(feature = "system")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs MariaDB"]
 async fn a_script_that_stops_half_way_admits_no_stale_write() {
     let dialect = Dialect::MariaDb;
     let (_database, mut session) = installed(dialect, "BIGINT", released(dialect)).await;

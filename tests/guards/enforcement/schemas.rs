@@ -184,8 +184,8 @@ on_each_database! {
     }
 }
 
+#[cfg(feature = "system")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs MariaDB"]
 async fn a_key_may_be_null_in_mysql_unless_marks_are_kept() {
     let dialect = Dialect::MariaDb;
     let database = TestDatabase::fresh(dialect, "nullable").await;

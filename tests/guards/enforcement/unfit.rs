@@ -66,8 +66,8 @@ on_each_database! {
     }
 }
 
+#[cfg(feature = "system")]
 #[tokio::test]
-#[ignore = "needs MariaDB"]
 async fn an_engine_without_transactions_would_keep_half_of_a_statement() {
     for engine in ["MyISAM", "Aria", "MEMORY", "CSV"] {
         let key = if engine == "CSV" { "" } else { " PRIMARY KEY" };
@@ -107,8 +107,8 @@ async fn assert_unfit(dialect: Dialect, make: &[&str], part: &str) {
     assert!(message.contains(part), "{make:?}: {error}");
 }
 
+#[cfg(feature = "system")]
 #[tokio::test]
-#[ignore = "needs PostgreSQL"]
 async fn a_key_that_does_not_hold_stops_postgres() {
     let token = "fencing_token BIGINT NOT NULL DEFAULT 0";
     for (columns, part) in [
@@ -127,8 +127,8 @@ async fn a_key_that_does_not_hold_stops_postgres() {
     assert_unfit(Dialect::Postgres, &[&make], "unlogged").await;
 }
 
+#[cfg(feature = "system")]
 #[tokio::test]
-#[ignore = "needs PostgreSQL"]
 async fn objects_of_another_role_stop_the_script_in_postgres() {
     let make = "CREATE TABLE t (id BIGINT PRIMARY KEY, fencing_token BIGINT NOT NULL DEFAULT 0)";
     // Roles belong to the server, so each case drops what its role owns.
@@ -165,8 +165,8 @@ async fn objects_of_another_role_stop_the_script_in_postgres() {
 
 /// Operators and functions that fit better than the built-in ones would run with the rights of the role that
 /// applies the script.
+#[cfg(feature = "system")]
 #[tokio::test]
-#[ignore = "needs PostgreSQL"]
 async fn functions_planted_in_public_do_not_run_in_postgres() {
     let planted = [
         "CREATE TABLE t (id BIGINT PRIMARY KEY, fencing_token BIGINT NOT NULL DEFAULT 0)",

@@ -2,6 +2,7 @@
 
 mod leases;
 mod races;
+#[cfg(feature = "system")]
 mod restarts;
 mod tokens;
 
@@ -118,8 +119,8 @@ pub(crate) fn granted(acquired: AcquireOutcome) -> Sequencer {
 /// Generates a test for each database from a scenario that takes an open table.
 macro_rules! on_each_table {
     ($scenario:ident, $postgres:ident, $mariadb:ident, $sqlite:ident) => {
+        #[cfg(feature = "system")]
         #[tokio::test(flavor = "multi_thread")]
-        #[ignore = "needs PostgreSQL"]
         async fn $postgres() {
             let pool = $crate::issuer_table::postgres("SELECT 1").await;
             let table = IssuerTable::open(pool, "lock_grants", bank())
@@ -128,8 +129,8 @@ macro_rules! on_each_table {
             $scenario(table).await;
         }
 
+        #[cfg(feature = "system")]
         #[tokio::test(flavor = "multi_thread")]
-        #[ignore = "needs MariaDB"]
         async fn $mariadb() {
             let pool = $crate::issuer_table::mariadb("SELECT 1").await;
             let table = IssuerTable::open(pool, "lock_grants", bank())

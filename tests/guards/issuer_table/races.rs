@@ -93,9 +93,9 @@ async fn race<DB: SqlDatabase>(table: IssuerTable<DB>) {
 
 /// Generates a test in which holders race on a server, once for each statement with which connections begin.
 macro_rules! race_at_every_level {
-    ($test:ident, $connect:ident, $needs:literal, [$($begin:literal),+ $(,)?]) => {
+    ($test:ident, $connect:ident, [$($begin:literal),+ $(,)?]) => {
+        #[cfg(feature = "system")]
         #[tokio::test(flavor = "multi_thread")]
-        #[ignore = $needs]
         async fn $test() {
             for begin in [$($begin),+] {
                 let pool = $connect(begin).await;
@@ -109,7 +109,6 @@ macro_rules! race_at_every_level {
 race_at_every_level!(
     exclusive_and_rising_at_every_level_of_postgres,
     postgres,
-    "needs PostgreSQL",
     [
         "SET default_transaction_isolation = 'read committed'",
         "SET default_transaction_isolation = 'repeatable read'",
@@ -120,7 +119,6 @@ race_at_every_level!(
 race_at_every_level!(
     exclusive_and_rising_at_every_level_of_mariadb,
     mariadb,
-    "needs MariaDB",
     [
         "SET SESSION TRANSACTION ISOLATION LEVEL READ UNCOMMITTED",
         "SET SESSION TRANSACTION ISOLATION LEVEL READ COMMITTED",

@@ -118,13 +118,11 @@ async fn tokens_rise_across_a_crash_and_a_restore<DB: DedicatedServer>() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs PostgreSQL"]
 async fn tokens_rise_across_a_crash_and_a_restore_of_postgres() {
     tokens_rise_across_a_crash_and_a_restore::<Postgres>().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs MariaDB"]
 async fn tokens_rise_across_a_crash_and_a_restore_of_mariadb() {
     tokens_rise_across_a_crash_and_a_restore::<MySql>().await;
 }

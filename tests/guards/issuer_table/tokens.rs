@@ -110,14 +110,14 @@ async fn makes_its_table<DB: SqlDatabase>(pool: sqlx::Pool<DB>) {
     granted(acquire(&table, &resource("r"), &holder("a"), ttl(60_000)).await);
 }
 
+#[cfg(feature = "system")]
 #[tokio::test]
-#[ignore = "needs PostgreSQL"]
 async fn postgres_makes_its_table() {
     makes_its_table(super::postgres("SELECT 1").await).await;
 }
 
+#[cfg(feature = "system")]
 #[tokio::test]
-#[ignore = "needs MariaDB"]
 async fn mariadb_makes_its_table() {
     makes_its_table(super::mariadb("SELECT 1").await).await;
 }

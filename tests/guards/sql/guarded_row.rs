@@ -297,8 +297,8 @@ async fn a_busy_database_is_an_error_that_may_be_retried<DB: TestDialect>(databa
 
 /// MariaDB's own client counts changed rows, and reports 0 for a row that is written with the same values
 /// under the same token. That is neither stale nor lost.
+#[cfg(feature = "system")]
 #[tokio::test]
-#[ignore = "needs MariaDB"]
 async fn no_rows_of_a_client_that_counts_changed_ones_are_not_taken_for_stale() {
     let database = Database::<MySql>::new().await;
     let (accounts, mut connection) = (database.accounts(rules()).await, database.connect().await);

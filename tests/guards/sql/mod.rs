@@ -4,6 +4,7 @@ pub(crate) mod database;
 mod guard_table;
 mod guarded_row;
 mod isolation;
+#[cfg(feature = "system")]
 mod old_snapshots;
 mod page;
 mod races;
@@ -16,18 +17,21 @@ macro_rules! on_each_database {
         mod sqlite {
             $($crate::sql::on_database!($scenario, Sqlite, new);)+
         }
+        #[cfg(feature = "system")]
         mod postgres {
-            $($crate::sql::on_database!($scenario, Postgres, new, "needs PostgreSQL");)+
+            $($crate::sql::on_database!($scenario, Postgres, new);)+
         }
+        #[cfg(feature = "system")]
         mod mysql {
-            $($crate::sql::on_database!($scenario, MySql, new, "needs MariaDB");)+
+            $($crate::sql::on_database!($scenario, MySql, new);)+
         }
     };
     // With `and_old`, also on a server of MySQL's dialect that does not check snapshots itself.
     (and_old; $($scenario:ident),+ $(,)?) => {
         on_each_database!($($scenario),+);
+        #[cfg(feature = "system")]
         mod old_mysql {
-            $($crate::sql::on_database!($scenario, MySql, old, "needs MariaDB");)+
+            $($crate::sql::on_database!($scenario, MySql, old);)+
         }
     };
 }
@@ -35,9 +39,8 @@ pub(crate) use on_each_database;
 
 /// Generates a test of a scenario of the parent module.
 macro_rules! on_database {
-    ($scenario:ident, $database:ident, $create:ident $(, $needs:literal)?) => {
+    ($scenario:ident, $database:ident, $create:ident) => {
         #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-        $(#[ignore = $needs])?
         async fn $scenario() {
             let database = $crate::sql::database::Database::<sqlx::$database>::$create();
             super::$scenario(database.await).await;

@@ -19,10 +19,10 @@ use super::{
 macro_rules! on_both_servers {
     ($($scenario:ident),+ $(,)?) => {
         mod that_refuses {
-            $($crate::sql::on_database!($scenario, MySql, new, "needs MariaDB");)+
+            $($crate::sql::on_database!($scenario, MySql, new);)+
         }
         mod that_does_not {
-            $($crate::sql::on_database!($scenario, MySql, old, "needs MariaDB");)+
+            $($crate::sql::on_database!($scenario, MySql, old);)+
         }
     };
 }
@@ -268,7 +268,6 @@ async fn a_client_that_raises_in_steps_detects_the_guards_admissions(database: D
 
 /// Only the steps set this variable, which shows how the mark was raised.
 #[tokio::test]
-#[ignore = "needs MariaDB"]
 async fn marks_are_raised_in_steps_only_if_the_server_has_no_snapshot_check() {
     let (new, old) = (Database::new().await, Database::<MySql>::old().await);
     for (database, in_steps) in [(new, 1), (old, 0)] {

@@ -233,7 +233,7 @@ async fn the_pages_statements_on_marks_fence<DB: OnPage>(database: Database<DB>)
 #[test]
 fn every_statement_on_the_page_is_marked_as_one() {
     let fences = PAGE.matches("\n```").count();
-    // `tests/probe/guide.rs` runs these.
+    // `tests/system/probe/guide.rs` runs these.
     let programs = PAGE.matches("\n```python ").count();
     assert_eq!(
         fences,

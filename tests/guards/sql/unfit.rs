@@ -333,8 +333,8 @@ async fn sqlite_tables_are_named_without_a_schema() {
 
 /// A name without a schema is resolved once: a connection with another search path does not write to another
 /// table of that name.
+#[cfg(feature = "system")]
 #[tokio::test]
-#[ignore = "needs PostgreSQL"]
 async fn a_table_stays_the_one_that_was_opened_whatever_the_search_path() {
     let database = Database::<Postgres>::new().await;
     database
@@ -369,8 +369,8 @@ async fn a_table_stays_the_one_that_was_opened_whatever_the_search_path() {
         .unwrap();
 }
 
+#[cfg(feature = "system")]
 #[tokio::test]
-#[ignore = "needs MariaDB"]
 async fn a_key_that_mysql_would_compare_as_a_float_is_refused() {
     let database = Database::<MySql>::new().await;
     database
@@ -397,8 +397,8 @@ async fn a_key_that_mysql_would_compare_as_a_float_is_refused() {
 }
 
 /// `ON DUPLICATE KEY UPDATE` would overwrite another person's row with the same e-mail address.
+#[cfg(feature = "system")]
 #[tokio::test]
-#[ignore = "needs MariaDB"]
 async fn a_row_that_meets_anothers_unique_key_in_mysql_is_an_error_and_overwrites_nothing() {
     let database = Database::<MySql>::new().await;
     database

@@ -5,8 +5,8 @@ use serde_json::{Value, json};
 
 use super::{connect, exchange, expect, receive};
 use crate::{
+    metrics::{get, wait_for_metric},
     nodes::{Nodes, acquire, expect_granted},
-    probes::{get, wait_for_metric},
 };
 
 const VALID: &str = r#"{"resource": "r"}"#;

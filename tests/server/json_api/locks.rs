@@ -9,7 +9,7 @@ use fencepost_testing::{
 use serde_json::{Value, json};
 
 use super::{REQUEST_ID, connect, expect, receive, wait_for_queue};
-use crate::{nodes::Nodes, probes::wait_for_metric};
+use crate::{metrics::wait_for_metric, nodes::Nodes};
 
 const TTL: u64 = 600_000;
 

@@ -3,9 +3,10 @@
 use fencepost_proto::v1::pipeline_response::Answer;
 use tonic::Code;
 
-use crate::nodes::{Nodes, error_info};
-
-use super::stream::{Stream, acquire, granted_token, inspect, is_renewed, renew};
+use crate::{
+    nodes::{Nodes, error_info},
+    stream::{Stream, acquire, granted_token, inspect, is_renewed, renew},
+};
 
 const TTL: u64 = 60_000;
 

@@ -1,20 +1,21 @@
 //! `Pipeline`: many operations on one stream, each handled like a unary call.
 
-mod in_flight;
 mod leaders;
-pub(crate) mod stream;
 
 use std::collections::BTreeSet;
 
 use fencepost_proto::v1::{
     self, PipelineRequest, pipeline_request::Operation, pipeline_response::Answer,
 };
-use stream::{
-    Stream, acquire, failure_info, granted_token, inspect, is_released, is_renewed, release, renew,
-};
 use tonic::Code;
 
-use crate::nodes::Nodes;
+use crate::{
+    nodes::Nodes,
+    stream::{
+        Stream, acquire, failure_info, granted_token, inspect, is_released, is_renewed, release,
+        renew,
+    },
+};
 
 const TTL: u64 = 60_000;
 
@@ -139,7 +140,7 @@ async fn a_request_without_an_operation_is_answered_and_not_counted() {
     );
     // Only this one counts.
     failure_info(stream.ask(0, inspect("")).await);
-    let (_, metrics) = crate::probes::get(&nodes, 0, "/metrics").await;
+    let (_, metrics) = crate::metrics::get(&nodes, 0, "/metrics").await;
     let counted = "fencepost_failures_total{reason=\"INVALID_FIELD\"} 1";
     assert!(metrics.lines().any(|line| line == counted), "{metrics}");
 }

@@ -1,11 +1,14 @@
 //! Lists of waiters and of contended resources.
 
 use fencepost::{Client, ErrorKind, Lock, grant::Ttl};
-use fencepost_proto::v1::locks_client::LocksClient;
+use fencepost_proto::v1::{self, locks_client::LocksClient};
+use fencepost_testing::waiting::{TIMEOUT, eventually};
 use futures_util::{StreamExt, stream};
 
-use super::*;
-use crate::nodes::acquire;
+use crate::{
+    nodes::{Nodes, acquire, expect_granted},
+    waiters::*,
+};
 
 /// Returns holder and position of each waiter for `r` on a page of two, and the next token.
 async fn two_waiters(client: &Client, token: Option<&str>) -> (Vec<String>, Option<String>) {

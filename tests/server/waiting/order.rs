@@ -5,11 +5,12 @@ use std::collections::BTreeSet;
 use fencepost_proto::v1::{self, acquire_response::Outcome};
 use fencepost_testing::waiting::{TIMEOUT, eventually};
 
-use crate::nodes::{Nodes, acquire, expect_granted, inspect, value};
-
-use super::{
-    LONG_MS, PendingAcquire, acquire_and_hold, claim, enqueue, queue_position, release_grant, wait,
-    wait_for, wait_for_position,
+use crate::{
+    nodes::{Nodes, acquire, expect_granted, inspect, value},
+    waiters::{
+        LONG_MS, PendingAcquire, acquire_and_hold, claim, enqueue, queue_position, release_grant,
+        wait, wait_for, wait_for_position,
+    },
 };
 
 #[tokio::test(flavor = "multi_thread")]

@@ -6,9 +6,8 @@ use fencepost_proto::v1::{self, watch_request::What};
 use fencepost_testing::waiting::{TIMEOUT, eventually};
 use tonic::Code;
 
-use crate::nodes::{Nodes, error_info};
-
 use super::{Watch, acquire_and_release, nodes_behind_a_proxy, watch_after, watch_all};
+use crate::nodes::{Nodes, error_info};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_isolated_node_ends_its_watches_and_another_one_continues_without_a_gap() {
@@ -84,7 +83,7 @@ async fn watches_are_limited_and_closing_one_allows_another() {
     let (code, reason, _) = error_info(&refused);
     assert_eq!((code, reason.as_str()), (Code::ResourceExhausted, "LIMIT"));
     assert!(refused.message().contains("--max-watchers"), "{refused:?}");
-    let (_, text) = crate::probes::get(&nodes, 0, "/metrics").await;
+    let (_, text) = crate::metrics::get(&nodes, 0, "/metrics").await;
     assert!(text.contains("fencepost_watchers 2"), "{text}");
     drop(one);
     eventually("another watch is allowed", TIMEOUT, async || {
@@ -121,7 +120,7 @@ async fn opened_and_cancelled_watches_leave_nothing_behind() {
         drop(opening.await);
     }
     eventually("no watch is left", TIMEOUT, async || {
-        let (_, text) = crate::probes::get(&nodes, 0, "/metrics").await;
+        let (_, text) = crate::metrics::get(&nodes, 0, "/metrics").await;
         text.contains("fencepost_watchers 0").then_some(())
     })
     .await;

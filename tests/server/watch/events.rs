@@ -6,11 +6,10 @@ use fencepost_proto::v1::{self, WatchEventKind as Kind, watch_request::What};
 use fencepost_testing::waiting::{TIMEOUT, eventually};
 use serde_json::Value;
 
-use crate::nodes::{Nodes, acquire, expect_granted, value};
-
 use super::{
     EventSummary, TTL, Watch, acquire_and_release, release, summaries, watch_after, watch_all,
 };
+use crate::nodes::{Nodes, acquire, expect_granted, value};
 
 /// Three nodes with audit logs.
 async fn nodes_with_audit_logs() -> (Nodes, Vec<PathBuf>) {

@@ -4,9 +4,8 @@ use fencepost_proto::v1::{self, issuer_client::IssuerClient};
 use fencepost_testing::waiting::{TIMEOUT, eventually};
 use tonic::{Code, Status, transport::Channel};
 
-use crate::nodes::{Nodes, error_info};
-
 use super::{Watch, acquire_and_release, applied, nodes_behind_a_proxy, watch_after, watch_all};
+use crate::nodes::{Nodes, error_info};
 
 /// Checks that the history is lost, and returns the oldest cursor that works.
 fn oldest_cursor(status: &Status, cluster_id: &str) -> u64 {
@@ -75,7 +74,7 @@ async fn a_slow_reader_gets_an_error_and_no_gap() {
     assert!(!rest.is_empty());
     let found = again.read_events(rest.len()).await;
     assert!(found.iter().eq(rest));
-    let (_, text) = crate::probes::get(&nodes, 0, "/metrics").await;
+    let (_, text) = crate::metrics::get(&nodes, 0, "/metrics").await;
     assert!(text.contains("fencepost_watches_lost_total 1"), "{text}");
 }
 

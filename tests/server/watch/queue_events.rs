@@ -5,9 +5,8 @@ use std::time::Duration;
 use fencepost_proto::v1::{self, WatchEvent, WatchEventKind as Kind};
 use tokio::task::JoinHandle;
 
-use crate::nodes::{Nodes, acquire, expect_granted, value};
-
 use super::{TTL, Watch, release, watch_all};
+use crate::nodes::{Nodes, acquire, expect_granted, value};
 
 /// Starts a call that waits in the queue of `r`, over a separate connection. Aborting it disconnects.
 fn wait_in_queue(nodes: &Nodes, holder: &str, id: &str, wait_ms: u64) -> JoinHandle<()> {

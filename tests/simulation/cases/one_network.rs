@@ -44,6 +44,7 @@ fn case(seed: u64) -> (Filter, Role, u8) {
 }
 
 #[test]
+#[ignore = "slow without optimization; `.ci/run simulation` runs it"]
 fn no_filter_at_any_one_node_stops_the_grants() {
     let name = "cases::one_network::no_filter_at_any_one_node_stops_the_grants";
     let scenario = |seed| Scenario {

@@ -1,15 +1,19 @@
 //! Cuts the power behind each recorded step, and starts a store on what is left.
 
-use std::collections::BTreeMap;
-use std::path::Path;
-use std::rc::Rc;
+use std::{collections::BTreeMap, path::Path, rc::Rc};
 
-use fencepost_testing::{rng::Rng, scratch, size::short_or_full};
+use fencepost_testing::{
+    rng::Rng,
+    scratch,
+    size::{seed, short_or_full},
+};
 
-use super::actions::{Action, Directory, Stage};
-use super::contents::{Contents, data_dir, start};
-use super::file_system::{FileSystem, Kept};
-use super::setting;
+use super::{
+    actions::{Action, Directory, Stage},
+    contents::{Contents, data_dir, start},
+    file_system::{FileSystem, Kept},
+    setting,
+};
 
 /// What a node does after a failure.
 const SECOND_START: [Action; 3] = [Action::Start, Action::Bind, Action::Append(3)];
@@ -38,12 +42,9 @@ struct Findings {
 
 impl Search {
     pub(super) fn new() -> Self {
-        let seed = setting("FENCEPOST_POWER_SEED", std::process::id().into());
-        println!(
-            "FENCEPOST_POWER_SEED={seed} repeats these cuts, as far as the threads of sled do"
-        );
         Self {
-            rng: Rng::new(seed),
+            // A seed repeats the cuts only as far as the threads of sled do.
+            rng: Rng::new(seed("FENCEPOST_POWER_SEED")),
             second_starts_percent: setting("FENCEPOST_POWER_SECOND_STARTS", short_or_full(0, 1)),
             before_start: |_| {},
             failures: Vec::new(),

@@ -10,6 +10,7 @@ pub mod machines;
 pub mod network;
 pub mod observe;
 pub mod pages;
+#[cfg(feature = "system")]
 mod power;
 pub mod relays;
 mod sync_delays;
@@ -31,7 +32,6 @@ use tokio::sync::{Semaphore, SemaphorePermit};
 
 use crate::{
     binary::{self, clean_command},
-    disk::Disk,
     preload,
     process::{Process, raise_open_files_limit},
     scratch,
@@ -66,7 +66,8 @@ pub struct Cluster {
     /// By how many seconds the wall clocks of nodes are wrong.
     clock_shifts: BTreeMap<u64, i64>,
     /// The simulated disks of nodes that have one.
-    disks: BTreeMap<u64, Disk>,
+    #[cfg(feature = "system")]
+    disks: BTreeMap<u64, crate::disk::Disk>,
     relays: Option<Relays>,
     has_sync_delays: bool,
     has_node_ids: bool,
@@ -113,6 +114,7 @@ impl Cluster {
             settings: Vec::new(),
             processes: BTreeMap::new(),
             clock_shifts: BTreeMap::new(),
+            #[cfg(feature = "system")]
             disks: BTreeMap::new(),
             relays: None,
             has_sync_delays: false,
@@ -453,10 +455,9 @@ impl Drop for Cluster {
         {
             println!("--- {exits}");
         }
-        // A process cannot exit while one of its flushes hangs.
-        self.disks.values().for_each(Disk::resume_flush);
+        #[cfg(feature = "system")]
+        self.unmount_disks();
         self.processes.clear();
-        self.disks.clear();
         let failed = std::thread::panicking();
         if failed || std::env::var_os("FENCEPOST_KEEP_CLUSTERS").is_some() {
             self.layout.keep_dir();

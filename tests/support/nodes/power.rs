@@ -16,6 +16,13 @@ impl Cluster {
         }
     }
 
+    pub(super) fn unmount_disks(&mut self) {
+        // A process cannot exit while one of its flushes hangs.
+        self.disks.values().for_each(Disk::resume_flush);
+        self.processes.clear();
+        self.disks.clear();
+    }
+
     pub fn disk(&self, node: u64) -> &Disk {
         &self.disks[&node]
     }

@@ -5,7 +5,7 @@
 use std::{fs, path::PathBuf, time::Duration};
 
 use super::Cluster;
-use crate::{disk::Disk, waiting::eventually};
+use crate::waiting::eventually;
 
 /// An optimized build waits for 30 s of silence, and for up to 30 s more after a change of the leader.
 const REPLACEMENT_TIMEOUT: Duration = Duration::from_secs(90);
@@ -32,11 +32,12 @@ impl Cluster {
         self.kill(node);
         let copy = self.copy_data(node);
         let data = self.layout.data_dir(node);
-        let disk = self.disks.remove(&node);
-        let had_disk = disk.map(drop).is_some();
+        #[cfg(feature = "system")]
+        let had_disk = self.disks.remove(&node).map(drop).is_some();
         fs::remove_dir_all(&data).unwrap();
+        #[cfg(feature = "system")]
         if had_disk {
-            self.disks.insert(node, Disk::new(&data));
+            self.disks.insert(node, crate::disk::Disk::new(&data));
         }
         copy
     }

@@ -157,7 +157,8 @@ impl Network {
     ) -> wire::LinkReport {
         let limit = limit.min(self.local.timing().hello_timeout());
         let deadline = self.local.now() + limit;
-        // A call would bind a new learner to the cluster before the entry that adds it is committed.
+        // A call would bind a new learner to the cluster before the entry that adds it is committed. A voter whose move is
+        // not committed is left out, too.
         let others = members.iter().filter(|(id, record)| {
             let address = self.addresses.address_to_call(**id, &record.peer_address);
             **id != self.local.node_id() && address.is_some()

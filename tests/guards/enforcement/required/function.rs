@@ -12,7 +12,6 @@ fn call(arguments: &str) -> String {
 }
 
 #[tokio::test]
-#[ignore = "needs PostgreSQL"]
 async fn it_raises_the_mark_or_fails_as_the_triggers_do() {
     let (_database, mut session) = database(&[&function(MARKS).apply(), FENCE]).await;
     for (arguments, refusal) in [
@@ -48,7 +47,6 @@ async fn it_raises_the_mark_or_fails_as_the_triggers_do() {
 }
 
 #[tokio::test]
-#[ignore = "needs PostgreSQL"]
 async fn an_older_holder_waits_for_the_first_mark_and_is_refused() {
     let (database, mut newer) = database(&[&accounts().apply(), "BEGIN", FENCE]).await;
     let (mut older, late) = (database.session().await, call("'accounts/1', 'prod', 6"));
@@ -60,7 +58,6 @@ async fn an_older_holder_waits_for_the_first_mark_and_is_refused() {
 }
 
 #[tokio::test]
-#[ignore = "needs PostgreSQL"]
 async fn marks_stay_protected_with_and_without_the_triggers_of_their_own_script() {
     let (_database, mut session) = database(&[&accounts().apply()]).await;
     for script in [marks(MARKS).apply(), marks(MARKS).undo()] {
@@ -88,7 +85,6 @@ async fn marks_stay_protected_with_and_without_the_triggers_of_their_own_script(
 }
 
 #[tokio::test]
-#[ignore = "needs PostgreSQL"]
 async fn a_second_table_of_marks_fences_only_its_own_tables() {
     let second = require_in("second", "t", "accounts/{id}");
     let create = marks("second").table_if_missing() + "; CREATE TABLE t (id int)";
@@ -107,7 +103,6 @@ async fn a_second_table_of_marks_fences_only_its_own_tables() {
 }
 
 #[tokio::test]
-#[ignore = "needs PostgreSQL"]
 async fn it_follows_renamed_marks_with_any_collation() {
     let second =
         marks("second").table_if_missing() + ";" + &require_in("second", "accounts", "a").apply();

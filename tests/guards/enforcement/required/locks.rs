@@ -3,7 +3,6 @@
 use super::*;
 
 #[tokio::test]
-#[ignore = "needs PostgreSQL"]
 async fn it_passes_a_dump_and_gives_up_behind_other_locks() {
     let dump = "LOCK accounts, fencing_marks IN ACCESS SHARE MODE";
     let (database, mut other) = database(&["BEGIN", dump]).await;
@@ -39,7 +38,6 @@ async fn it_passes_a_dump_and_gives_up_behind_other_locks() {
 
 /// In a deadlock, the migration must be the one that fails.
 #[tokio::test]
-#[ignore = "needs PostgreSQL"]
 async fn it_waits_for_writers_for_less_than_the_deadlock_timeout() {
     let record = "CREATE TABLE timeouts (length interval);
         CREATE FUNCTION record_timeout() RETURNS event_trigger LANGUAGE plpgsql AS
@@ -51,7 +49,6 @@ async fn it_waits_for_writers_for_less_than_the_deadlock_timeout() {
 }
 
 #[tokio::test]
-#[ignore = "needs PostgreSQL"]
 async fn it_waits_for_a_vacuum_or_another_migration_without_blocking_writers() {
     let (database, mut other) = database(&["CREATE TABLE t (id int)"]).await;
     let (mut migration, mut writer) = (database.session().await, database.session().await);

@@ -10,7 +10,6 @@ use super::{
 };
 
 #[tokio::test]
-#[ignore = "needs PostgreSQL"]
 async fn it_belongs_to_the_transaction_of_its_tool_and_restores_the_settings() {
     let (_database, mut session) =
         database(&["BEGIN", "SET LOCAL search_path = \"a b\", public"]).await;
@@ -29,7 +28,6 @@ async fn it_belongs_to_the_transaction_of_its_tool_and_restores_the_settings() {
 }
 
 #[tokio::test]
-#[ignore = "needs PostgreSQL"]
 async fn it_stops_with_the_cause_and_changes_nothing() {
     let tables = "CREATE VIEW v AS TABLE accounts;
         CREATE TABLE parent (id int); CREATE TABLE heir () INHERITS (parent);
@@ -72,7 +70,6 @@ async fn it_stops_with_the_cause_and_changes_nothing() {
 }
 
 #[tokio::test]
-#[ignore = "needs PostgreSQL"]
 async fn no_undo_breaks_another_table() {
     let other = require("t", "t");
     let (_database, mut session) = database(&[
@@ -112,7 +109,6 @@ async fn no_undo_breaks_another_table() {
 }
 
 #[tokio::test]
-#[ignore = "needs PostgreSQL"]
 async fn a_changed_table_refuses_writes_until_the_script_is_applied_again() {
     let (database, mut session) = database(&[&accounts().apply()]).await;
     session.commits(&[FENCE, WRITE]).await;
@@ -152,7 +148,6 @@ async fn a_changed_table_refuses_writes_until_the_script_is_applied_again() {
 }
 
 #[tokio::test]
-#[ignore = "needs PostgreSQL"]
 async fn a_restored_dump_has_the_rows_and_requires_the_fence() {
     let (database, mut session) = database(&[&accounts().apply()]).await;
     session.commits(&[FENCE, WRITE]).await;
@@ -172,7 +167,6 @@ async fn a_restored_dump_has_the_rows_and_requires_the_fence() {
 }
 
 #[tokio::test]
-#[ignore = "needs PostgreSQL"]
 async fn an_undo_warns_of_a_wrong_name() {
     let (database, _) = database(&[]).await;
     for script in [require("Accounts", "a").undo(), function("Marks").undo()] {

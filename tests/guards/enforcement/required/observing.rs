@@ -3,7 +3,6 @@
 use super::{super::tools::warnings_of, *};
 
 #[tokio::test]
-#[ignore = "needs PostgreSQL"]
 async fn each_statement_is_reported_once_and_none_is_refused() {
     let (database, mut session) = database(&[&accounts().observe().apply()]).await;
     let reports = |sql: &str| warnings_of(&database, sql).unwrap();
@@ -27,7 +26,6 @@ async fn each_statement_is_reported_once_and_none_is_refused() {
 }
 
 #[tokio::test]
-#[ignore = "needs PostgreSQL"]
 async fn neither_writers_nor_a_switch_of_the_mode_wait() {
     let plan = require("accounts", "bank");
     let observing = plan.clone().observe().apply();

@@ -18,7 +18,6 @@ fn recorded_scripts() -> Vec<String> {
 }
 
 #[tokio::test]
-#[ignore = "needs PostgreSQL"]
 async fn todays_script_replaces_the_requirement_and_keeps_the_marks() {
     for script in recorded_scripts() {
         let (_database, mut session) = database(&[&script]).await;
@@ -34,7 +33,6 @@ async fn todays_script_replaces_the_requirement_and_keeps_the_marks() {
 
 /// Each script replaces the functions that all tables share.
 #[tokio::test]
-#[ignore = "needs PostgreSQL"]
 async fn tables_with_the_scripts_of_two_releases_share_their_marks() {
     let (today, insert) = (require("t", "t").apply(), "INSERT INTO t VALUES (1)");
     for script in recorded_scripts() {
@@ -50,7 +48,6 @@ async fn tables_with_the_scripts_of_two_releases_share_their_marks() {
 }
 
 #[tokio::test]
-#[ignore = "needs PostgreSQL"]
 async fn todays_undo_scripts_remove_all_objects_and_keep_the_marks() {
     for script in recorded_scripts() {
         let (_database, mut session) = database(&[&script, FENCE]).await;

@@ -10,7 +10,6 @@ const PARTITIONS: &str = "CREATE TABLE t (id int, n int) PARTITION BY LIST (id);
     INSERT INTO t VALUES (1, 0)";
 
 #[tokio::test]
-#[ignore = "needs PostgreSQL"]
 async fn an_update_needs_both_resources_also_between_partitions() {
     let (_database, mut session) = database(&[PARTITIONS]).await;
     let plan = require("t", "t/{id}");
@@ -40,7 +39,6 @@ async fn an_update_needs_both_resources_also_between_partitions() {
 }
 
 #[tokio::test]
-#[ignore = "needs PostgreSQL"]
 async fn partitions_are_checked_until_they_are_detached() {
     let plan = require("t", "t/{id}");
     let later = "CREATE TABLE later PARTITION OF t DEFAULT";
@@ -73,7 +71,6 @@ async fn partitions_are_checked_until_they_are_detached() {
 }
 
 #[tokio::test]
-#[ignore = "needs PostgreSQL"]
 async fn a_constant_resource_covers_the_whole_table() {
     let (_database, mut session) = database(&[&require("accounts", "bank").apply()]).await;
     for write in ["UPDATE accounts SET balance = 1", "TRUNCATE accounts"] {
@@ -88,7 +85,6 @@ async fn a_constant_resource_covers_the_whole_table() {
 }
 
 #[tokio::test]
-#[ignore = "needs PostgreSQL"]
 async fn a_row_with_null_has_no_resource() {
     let plan = require("t", "t/{a}/{ \"B\" }").apply();
     let (_database, mut session) = database(&["CREATE TABLE t (a text, \"B\" text)", &plan]).await;
@@ -106,7 +102,6 @@ async fn a_row_with_null_has_no_resource() {
 }
 
 #[tokio::test]
-#[ignore = "needs PostgreSQL"]
 async fn only_types_with_one_text_make_a_resource() {
     let types = "CREATE EXTENSION citext; CREATE TYPE color AS ENUM ('red');
         CREATE DOMAIN small AS int2; CREATE DOMAIN smaller AS small; CREATE DOMAIN birthday AS date";
@@ -138,7 +133,6 @@ async fn only_types_with_one_text_make_a_resource() {
 }
 
 #[tokio::test]
-#[ignore = "needs PostgreSQL"]
 async fn the_resource_is_that_of_the_stored_row() {
     let table = "CREATE TABLE t (name text, key text GENERATED ALWAYS AS (lower(name)) STORED)";
     let plan = require("t", "{key}");
@@ -159,7 +153,6 @@ async fn the_resource_is_that_of_the_stored_row() {
 }
 
 #[tokio::test]
-#[ignore = "needs PostgreSQL"]
 async fn names_and_templates_stay_text_and_look_like_no_placeholder() {
     let (database, mut session) = database(&[]).await;
     for name in ["a'; -- \"ä $fencepost$ \\ /*", "%s :name ? \\: x", "item"] {

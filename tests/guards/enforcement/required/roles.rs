@@ -3,7 +3,6 @@
 use super::*;
 
 #[tokio::test]
-#[ignore = "needs PostgreSQL"]
 async fn owners_apply_it_and_writers_need_no_new_privilege() {
     let roles = "CREATE ROLE keeper; CREATE ROLE banker; CREATE ROLE teller;
         GRANT CREATE ON SCHEMA public TO keeper, banker;
@@ -53,7 +52,6 @@ async fn owners_apply_it_and_writers_need_no_new_privilege() {
 }
 
 #[tokio::test]
-#[ignore = "needs PostgreSQL"]
 async fn a_tenant_is_fenced_only_by_its_own_marks() {
     let tenant = "CREATE SCHEMA tenant; SET search_path = tenant, public";
     let (_database, mut session) = database(&[
@@ -95,7 +93,6 @@ const PLANT: &str = "CREATE SCHEMA planted; CREATE DOMAIN planted.text AS int; D
     END LOOP; END $$";
 
 #[tokio::test]
-#[ignore = "needs PostgreSQL"]
 async fn objects_in_the_search_path_do_not_run() {
     let observing = accounts().exempt_inserts().observe().apply();
     let path = "planted, public, pg_catalog";

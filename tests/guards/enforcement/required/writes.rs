@@ -3,7 +3,6 @@
 use super::{super::tools::run_script, *};
 
 #[tokio::test]
-#[ignore = "needs PostgreSQL"]
 async fn a_write_needs_the_mark_of_its_own_transaction() {
     let (_database, mut session) = database(&[&accounts().apply()]).await;
     session.commits(&[&fence("accounts/1"), WRITE]).await;
@@ -38,7 +37,6 @@ async fn a_write_needs_the_mark_of_its_own_transaction() {
 }
 
 #[tokio::test]
-#[ignore = "needs PostgreSQL"]
 async fn every_kind_of_write_is_checked() {
     let view = "CREATE VIEW visible AS SELECT * FROM accounts";
     let (database, mut session) = database(&[&accounts().apply(), view]).await;
@@ -75,7 +73,6 @@ async fn every_kind_of_write_is_checked() {
 
 /// This also fixes the format of notes, which the functions of different releases share.
 #[tokio::test]
-#[ignore = "needs PostgreSQL"]
 async fn a_setting_that_outlives_its_transaction_fences_nothing() {
     let (_database, mut session) = database(&[&accounts().apply()]).await;
     let notes = "'fencepost.fenced_' || (hashtext('accounts/1') & 63)";
@@ -91,7 +88,6 @@ async fn a_setting_that_outlives_its_transaction_fences_nothing() {
 }
 
 #[tokio::test]
-#[ignore = "needs PostgreSQL"]
 async fn a_repair_needs_no_fence_until_its_transaction_ends() {
     let (_database, mut session) = database(&[&accounts().apply(), ALLOW]).await;
     session.lacks_fence(&[WRITE]).await;
@@ -113,7 +109,6 @@ async fn a_repair_needs_no_fence_until_its_transaction_ends() {
 }
 
 #[tokio::test]
-#[ignore = "needs PostgreSQL"]
 async fn exempt_inserts_do_not_exempt_an_upsert() {
     let (_database, mut session) = database(&[&accounts().exempt_inserts().apply()]).await;
     let upsert = "INSERT INTO accounts VALUES (3) ON CONFLICT (id) DO UPDATE SET balance = 1";
@@ -127,7 +122,6 @@ async fn exempt_inserts_do_not_exempt_an_upsert() {
 }
 
 #[tokio::test]
-#[ignore = "needs PostgreSQL"]
 async fn a_cascade_needs_the_resource_of_the_rows_that_it_changes() {
     let cards = "CREATE TABLE cards (id int, account int REFERENCES accounts ON DELETE CASCADE); INSERT INTO cards VALUES (5, 1)";
     let own = require("cards", "cards/{id}").apply();
@@ -147,7 +141,6 @@ async fn a_cascade_needs_the_resource_of_the_rows_that_it_changes() {
 }
 
 #[tokio::test]
-#[ignore = "needs PostgreSQL"]
 async fn many_marks_fence_exactly_their_rows() {
     let rows = "INSERT INTO accounts SELECT generate_series(3, 2000)";
     let (_database, mut session) = database(&[rows, &accounts().apply()]).await;
@@ -160,12 +153,10 @@ async fn many_marks_fence_exactly_their_rows() {
 }
 
 #[tokio::test]
-#[ignore = "needs PostgreSQL"]
 async fn the_statements_of_the_page_do_what_it_says() {
     let (_database, mut session) = database(&[&accounts().apply()]).await;
     let page = include_str!("../../../../docs/guards/required-fence.md");
-    for block in page.split("```sql\n").skip(1) {
-        let block = block.split_once("```").unwrap().0;
+    for block in fencepost_testing::markdown::blocks_in(page, "sql") {
         match block.split_once("\n-- ") {
             Some((sql, error)) => assert_eq!(
                 session.lacks_fence(&[sql]).await,

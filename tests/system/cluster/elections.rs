@@ -1,0 +1,54 @@
+//! Leases of dead holders end in time, however often the leader crashes.
+
+use std::time::{Duration, Instant};
+
+use fencepost_testing::{
+    history::recorder::Recorder,
+    nodes::Cluster,
+    waiting::{TIMEOUT, eventually},
+};
+
+use crate::{
+    fixture::{SAFETY_CHECKS, test_client, verify_history},
+    queue::acquire_lock,
+};
+
+const RESOURCE: &str = "ledger";
+
+/// etcd#17132: a leader restarted all leases after a crash, and so did the next leader.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "has a deadline; `.ci/run timed` runs it alone"]
+async fn leader_crashes_do_not_restart_leases() {
+    let ttl = Duration::from_secs(12);
+    let mut cluster = Cluster::start_three().await;
+    let recorder = Recorder::new();
+    let mut dead = test_client(&cluster, &recorder, 1, Duration::from_millis(500));
+    let mut request = dead.request(RESOURCE, "dead", ttl);
+    acquire_lock(&mut dead, &mut request).await;
+    let start = Instant::now();
+    let mut crashes = 0;
+    while start.elapsed() < ttl {
+        let leader = cluster.wait_until_ready().await;
+        cluster.kill(leader);
+        cluster.start(leader);
+        crashes += 1;
+    }
+    cluster.wait_until_ready().await;
+    let recovered = start.elapsed();
+    eventually("the lease has ended", TIMEOUT, async || {
+        let leader = cluster.agreed_leader().await?;
+        let response = cluster.client(leader).inspect(RESOURCE).await.ok()?;
+        response.grant.is_none().then_some(())
+    })
+    .await;
+    let ended = start.elapsed();
+    println!("{crashes} crashes, recovered after {recovered:?}, lease ended after {ended:?}");
+    assert!(crashes >= 4, "only {crashes} crashes");
+    // The current leader may have missed one progress note, and may have been elected only just now.
+    let delay = ended - recovered;
+    assert!(
+        delay < Duration::from_secs(3),
+        "the lease ended {delay:?} late after {crashes} crashes"
+    );
+    verify_history(&mut cluster, &recorder, &SAFETY_CHECKS).await;
+}

@@ -1,0 +1,145 @@
+//! The conformance suite for client libraries: the same cases for each language, against real nodes.
+//!
+//! The suite controls a library through its [`driver`], a small program that reads commands and prints events.
+//!
+//! ```sh
+//! .ci/clients/go build
+//! tests/system/run --test system-cluster languages::go::
+//! ```
+//!
+//! To test a new client, write a driver and run it in the place of the Rust one:
+//!
+//! ```sh
+//! FENCEPOST_TEST_DRIVER=/path/to/driver tests/system/run --test system-cluster languages::rust::
+//! ```
+//!
+//! With `FENCEPOST_TEST_SINGLE_CALLS=1`, the clients use no streams. A client that has none needs this variable, and
+//! `--skip streams`.
+//!
+//! A JVM is expensive to start, so each case runs several steps with one driver and one cluster. Steps judge by the
+//! order of events. Those whose subject is a deadline of the protocol run as [`trials`].
+
+mod basics;
+mod cleanup;
+mod commands;
+mod contention;
+mod driver;
+mod endpoints;
+mod events;
+mod failover;
+mod fixture;
+mod following;
+mod host;
+mod language;
+mod loss;
+mod memory;
+mod mixed;
+mod names;
+mod network;
+mod outage;
+mod programs;
+mod rotation;
+mod routing;
+mod rust_driver;
+mod scheduled;
+mod security;
+mod settings;
+mod several;
+mod slot_marks;
+mod slots;
+mod streams;
+mod throttling;
+mod trials;
+mod wrong;
+
+pub(crate) use language::reserve_core;
+
+/// Declares a test for each case, named after its function.
+macro_rules! cases {
+    ($language:ident, $($file:ident::$case:ident),+) => {$(
+        #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+        async fn $case() {
+            super::$file::$case(super::language::$language).await;
+        }
+    )+};
+}
+
+/// The cases for every client, except for `basics`.
+macro_rules! long_cases {
+    ($language:ident) => {
+        cases! {
+            $language,
+            cleanup::cleanup, following::holders, host::busy_host,
+            endpoints::one_endpoint, endpoints::two_clusters, routing::routing,
+            failover::failed_nodes, failover::many_leases_on_five_nodes,
+            loss::lost_locks, network::bad_network, outage::all_nodes_down, security::tls_and_access,
+            several::several_resources, slot_marks::late_holder_of_a_slot, slots::semaphores,
+            events::events, scheduled::scheduled_jobs, throttling::throttling,
+            names::one_name_for_all_nodes, names::one_name_with_tls, names::unreliable_lookups,
+            names::another_cluster_at_an_old_address
+        }
+    };
+}
+
+/// All cases for a package in `clients/`, and the given ones.
+macro_rules! package_cases {
+    ($language:ident $(, $file:ident::$case:ident)*) => {
+        long_cases! { $language }
+        cases! {
+            $language,
+            basics::basics, memory::in_memory, programs::example, programs::service
+            $(, $file::$case)*
+        }
+    };
+}
+
+mod rust {
+    use super::language::{BE_DRIVER, RUST};
+
+    /// Also the entry point of the Rust driver: the test binary starts itself.
+    #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+    async fn basics() {
+        match std::env::var_os(BE_DRIVER) {
+            Some(_) => {
+                tracing_subscriber::fmt()
+                    .with_writer(std::io::stderr)
+                    .init();
+                super::rust_driver::run().await;
+            }
+            None => super::basics::basics(RUST).await,
+        }
+    }
+
+    long_cases! { RUST }
+    cases! { RUST, streams::streams }
+}
+
+mod go {
+    package_cases! { GO, streams::streams }
+}
+
+mod java {
+    package_cases! { JAVA, programs::shedlock, streams::streams }
+}
+
+mod python {
+    package_cases! {
+        PYTHON,
+        basics::fork, programs::wsgi_service, programs::django_service
+    }
+}
+
+mod python_async {
+    cases! {
+        PYTHON_ASYNC,
+        basics::basics, loss::lost_locks, network::bad_network, several::several_resources, slots::semaphores,
+        cleanup::cleanup, following::holders, host::busy_host, memory::in_memory
+    }
+}
+
+mod typescript {
+    package_cases! {
+        TYPESCRIPT,
+        programs::fastify_service, streams::streams
+    }
+}
