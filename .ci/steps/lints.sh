@@ -35,7 +35,7 @@ locked_crates() {
 step_benches() {
     install_protoc # etcd's client generates its code with it
     # Together, they check shared dependencies once. In target/debug, cargo's lock would block the steps that run meanwhile.
-    cargo clippy --locked --manifest-path tests/side/Cargo.toml -p fencepost-peers -p fencepost-driver \
+    cargo clippy --locked --manifest-path tests/side/Cargo.toml -p fencepost-peers -p fencepost-driver -p fencepost-generator \
         --target-dir target/side --all-targets -- -D warnings
     .ci/clients/go etcd
 }
@@ -44,6 +44,7 @@ step_benches() {
 step_protos() {
     install_protoc
     protoc -I proto --descriptor_set_out=/dev/null proto/fencepost/v1/*.proto
+    counted cargo test --locked --manifest-path tests/generator/Cargo.toml --target-dir target/side
 }
 
 # With the examples, dependencies have the same features as for clippy, and are not checked again.

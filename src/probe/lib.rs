@@ -14,7 +14,7 @@
 //! the service as its `subject`. The other checks test the rules for headers and status codes. `generator` gives each
 //! check unused resources and tokens, `target` builds the requests from them, and `http_client` sends these.
 //!
-//! To add a check, add it to `CHECKS` in the file of its topic in `checks/`. In `tests/system/probe`, add a service with the
+//! To add a check, add it to `CHECKS` in the file of its topic in `checks/`. In `tests/system/probe`, test a service with the
 //! mistake that it finds.
 
 mod authorities;

@@ -90,7 +90,7 @@ fn generated_code_matches_the_protocol_files() {
         }
         assert!(
             contents(&checked_in) == fresh,
-            "{home} is stale; run {REGENERATE}=1 cargo test --test proto"
+            "{home} is stale; run .ci/fix"
         );
     }
 }
