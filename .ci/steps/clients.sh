@@ -16,7 +16,7 @@ step_conformance() {
 
 step_conformance_full() {
     each_client build
-    suite_tests system-cluster "$conformance_tests"
+    suite_tests system-cluster "$conformance_tests" --include-ignored
 }
 
 # The conformance suite without streams.

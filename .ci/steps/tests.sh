@@ -16,7 +16,7 @@ step_system() {
     suite_tests 'system-*' "${client_tests[@]/#/--skip=}"
 }
 
-# All ignored tests that no other step claims.
+# The ignored tests of tests/system that no other step claims.
 step_timed() {
     suite_tests 'system-*' --ignored --test-threads 1 "${client_tests[@]/#/--skip=}" "${long_tests[@]/#/--skip=}" --skip "$soak_tests"
 }
@@ -25,11 +25,11 @@ step_simulation() {
     suite_tests simulation --ignored
 }
 
-# New seeds, and all rounds and combinations: see tests/support/size.rs.
+# New seeds for faults, and all rounds and combinations: see tests/support/size.rs.
 step_tests_full() {
     local -x FENCEPOST_TEST_FULL=1 FENCEPOST_HOSTILE_SECS=25
     counted tests/system/run --tests --no-fail-fast -- "${client_tests[@]/#/--skip=}"
-    suite_tests '*' --ignored --test-threads 1 "${client_tests[@]/#/--skip=}" "${long_tests[@]/#/--skip=}"
+    counted tests/system/run --tests --no-fail-fast -- --ignored --test-threads 1 "${client_tests[@]/#/--skip=}" "${long_tests[@]/#/--skip=}"
 }
 
 # Plain `cargo test` needs no privileges and no tools.

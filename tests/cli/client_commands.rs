@@ -87,7 +87,7 @@ async fn a_grant_is_shown_and_revoked() {
 
 #[tokio::test]
 async fn an_acquire_succeeds_when_the_leader_is_killed_or_paused() {
-    let mut cluster = Cluster::start_three().await;
+    let mut cluster = Cluster::start_patient().await;
     let place = ["--endpoints", &cluster.endpoints(), "--timeout", "60s"];
     let run = async |resource: &str| {
         let args = ["acquire", resource, "--quiet", "--holder", "me"];
@@ -102,7 +102,7 @@ async fn an_acquire_succeeds_when_the_leader_is_killed_or_paused() {
     assert!(after > before, "{after} > {before}");
     // The first cluster has already lost a node, and cannot lose its leader, too. So this uses a new one.
     drop(cluster);
-    let mut cluster = Cluster::start_three().await;
+    let mut cluster = Cluster::start_patient().await;
     let leader = cluster.wait_until_ready().await;
     cluster.process(leader).pause();
     let place = ["--endpoints", &cluster.endpoints(), "--timeout", "60s"];
@@ -113,7 +113,7 @@ async fn an_acquire_succeeds_when_the_leader_is_killed_or_paused() {
 
 #[tokio::test]
 async fn the_membership_changes_one_node_at_a_time() {
-    let mut cluster = Cluster::start_three().await;
+    let mut cluster = Cluster::start_patient().await;
     cluster.start_with(4, &cluster.joining_node_args(4));
     let peer = cluster.layout.peer_address(4).to_string();
     let endpoints = format!(

@@ -5,7 +5,7 @@ use std::process::Output;
 use fencepost_testing::{nodes::Cluster, running::PATIENCE};
 
 /// A timeout that a test lets expire, but only after a node has answered, also on a busy machine.
-pub(crate) const SHORT_TIMEOUT: &str = "1s";
+pub(crate) const SHORT_TIMEOUT: &str = "3s";
 
 /// The result of a run of the binary.
 pub(crate) struct Run {
@@ -41,8 +41,7 @@ pub(crate) async fn stable_cluster() -> Cluster {
     cluster.set_flag("heartbeat", "200ms");
     cluster.set_flag("election-min", "4s");
     cluster.set_flag("election-max", "5s");
-    cluster.start_all();
-    cluster.wait_until_ready().await;
+    cluster.start_and_wait().await;
     cluster
 }
 

@@ -93,7 +93,7 @@ async fn without_the_resource_the_command_does_not_run() {
         _ => Action::Answer,
     })
     .await;
-    expect_code(hold(&replayed, &["--ttl", "1s"], "touch $1", &file), 123);
+    expect_code(hold(&replayed, &["--ttl", "3s"], "touch $1", &file), 123);
     assert!(replayed.count("renew") > 0);
     assert!(!file.exists());
 }
@@ -194,22 +194,6 @@ async fn the_command_of_a_killed_fencepost_is_killed() {
     running.signal(Signal::KILL);
     assert_eq!(running.end().signal(), Some(Signal::KILL.as_raw()));
     wait_until_gone(files.path());
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_command_survives_failed_renewals_if_a_later_one_succeeds() {
-    let files = tempfile::tempdir().unwrap();
-    let node = FakeNode::start(|call, before| match (call, before) {
-        ("renew", 0..3) => Action::Fail(Failure::new(Reason::NoLeader, "no leader is known")),
-        _ => Action::Answer,
-    })
-    .await;
-    let script = format!("echo {UP}; while test ! -e $1/go; do sleep 0.05; done; exit 8");
-    let mut running = hold(&node, &["--ttl", "6s"], &script, files.path());
-    running.wait_for(UP);
-    wait_until("a renewal succeeds", || node.count("renew") >= 4).await;
-    std::fs::write(files.path().join("go"), "").unwrap();
-    expect_code(running, 8);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -28,8 +28,7 @@ fn column(list: &Value, field: &str) -> Value {
 #[tokio::test]
 async fn waiters_are_shown_in_order_and_the_longest_queue_first() {
     let mut cluster = Cluster::new(1).await;
-    cluster.start_all();
-    cluster.wait_until_ready().await;
+    cluster.start_and_wait().await;
     let endpoints = cluster.endpoints();
     let run = async |args: &[&str]| {
         let run = fencepost(&[args, &["--endpoints", &endpoints]].concat()).await;
@@ -86,8 +85,7 @@ async fn more_rows_than_a_page_appear_once_and_in_order() {
     const ROWS: u64 = 1_010;
     let hour = Duration::from_secs(3_600);
     let mut cluster = Cluster::new(1).await;
-    cluster.start_all();
-    cluster.wait_until_ready().await;
+    cluster.start_and_wait().await;
     let endpoints = cluster.endpoints();
     let client =
         Client::connect([endpoints.as_str()], Options::default().timeout(PATIENCE)).unwrap();

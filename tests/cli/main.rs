@@ -30,7 +30,6 @@ mod queue;
 mod ready;
 mod sample_configs;
 mod secured_node;
-mod shortest_ttl;
 mod single_calls;
 mod slewed_clock;
 mod typed_input;

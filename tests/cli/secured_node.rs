@@ -34,8 +34,7 @@ pub(crate) async fn expect(dir: &Path, start: &str, cases: &[(&str, i32, &str)])
 pub(crate) async fn secured_node() -> (Cluster, String) {
     let mut cluster = Cluster::new(1).await;
     cluster.use_tls();
-    cluster.start_all();
-    cluster.wait_until_ready().await;
+    cluster.start_and_wait().await;
     let export = format!(
         "A={}; export FENCEPOST_ENDPOINTS=$A FENCEPOST_CA=ca.pem FENCEPOST_CERT=ops.pem FENCEPOST_KEY=ops-key.pem",
         cluster.endpoints()

@@ -116,11 +116,10 @@ async fn https_and_byte_order_marks_work_with_tls() {
 
 #[tokio::test]
 async fn nodes_log_a_missing_address_and_a_member_without_tls() {
-    let mut cluster = Cluster::new(3).await;
+    let mut cluster = Cluster::patient().await;
     let plain = cluster.initial_member_args(3);
     cluster.use_tls();
-    cluster.start_all();
-    cluster.wait_until_ready().await;
+    cluster.start_and_wait().await;
     cluster.kill(3);
     cluster.start_with(3, &plain);
     cluster

@@ -161,11 +161,11 @@ async fn wait_ends_when_the_resource_is_free_or_the_time_is_up() {
     assert_eq!(run.json(), json!({ "outcome": "free", "resource": "jobs" }));
 
     node.configure(|node| node.grants = vec![grant("jobs", "other", 7)]);
-    let within = [&args[..], &["--within", "1s"]].concat();
+    let within = [&args[..], &["--within", "3s"]].concat();
     let run = fencepost(&within).await;
     assert_eq!(run.code, Some(3));
     assert!(
-        run.stderr.contains("jobs was not free within 1s"),
+        run.stderr.contains("jobs was not free within 3s"),
         "{}",
         run.stderr
     );

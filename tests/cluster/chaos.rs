@@ -4,6 +4,7 @@ use std::{sync::atomic::Ordering, time::Duration};
 
 use fencepost_testing::{
     history::recorder::Recorder,
+    nodes::Cluster,
     workload::{
         client::{self, RunState},
         guards,
@@ -11,13 +12,11 @@ use fencepost_testing::{
 };
 use tokio::task::JoinSet;
 
-use crate::fixture::{
-    SAFETY_CHECKS, patient_cluster, test_client, verify_history, wait_for_grants,
-};
+use crate::fixture::{SAFETY_CHECKS, test_client, verify_history, wait_for_grants};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn killing_the_leader_under_load_keeps_tokens_and_leases_safe() {
-    let mut cluster = patient_cluster().await;
+    let mut cluster = Cluster::patient().await;
     cluster.set_flag("snapshot-entries", "100");
     cluster.start_all();
     let (recorder, state) = (Recorder::new(), RunState::default());

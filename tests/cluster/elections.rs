@@ -1,4 +1,4 @@
-//! Crashes of the leader: leases of dead holders end in time, and a retry gets its grant. `tests/simulation/cases` has
+//! Crashes of the leader: a lease keeps its age, and a retry gets its grant. `tests/simulation/cases` has
 //! the other effects of elections on leases.
 
 use std::time::{Duration, Instant};
@@ -10,7 +10,7 @@ use fencepost_testing::{
     waiting::{TIMEOUT, eventually},
 };
 
-use crate::fixture::{SAFETY_CHECKS, start_patient_cluster, test_client, verify_history};
+use crate::fixture::{SAFETY_CHECKS, test_client, verify_history};
 
 const RESOURCE: &str = "ledger";
 
@@ -51,7 +51,7 @@ async fn a_restart_of_the_only_node_does_not_restart_leases() {
 /// must return the same grant.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_retry_returns_the_grant_of_a_leader_that_died_before_its_response() {
-    let mut cluster = start_patient_cluster().await;
+    let mut cluster = Cluster::start_patient().await;
     let recorder = Recorder::new();
     let leader = cluster.wait_until_ready().await;
     let proxy = Proxy::start(cluster.layout.client_address(leader));

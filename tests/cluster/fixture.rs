@@ -29,8 +29,7 @@ pub(crate) const SAFETY_CHECKS: [&str; 9] = [
 
 /// Waits until all nodes have caught up, stops them, and requires that the history passes these checks.
 pub(crate) async fn verify_history(cluster: &mut Cluster, recorder: &Recorder, checks: &[&str]) {
-    cluster.start_all();
-    cluster.wait_until_ready().await;
+    cluster.start_and_wait().await;
     cluster.wait_until_caught_up().await;
     for node in cluster.initial_members() {
         let code = cluster.terminate(node).await;
@@ -45,22 +44,6 @@ pub(crate) async fn verify_history(cluster: &mut Cluster, recorder: &Recorder, c
         println!("{name:<16} {result}");
         assert!(matches!(result, CheckResult::Valid(_)), "{name}: {result}");
     }
-}
-
-/// A cluster in which a busy machine causes no election.
-pub(crate) async fn patient_cluster() -> Cluster {
-    let mut cluster = Cluster::new(3).await;
-    cluster.set_flag("election-min", "1s");
-    cluster.set_flag("election-max", "1500ms");
-    cluster
-}
-
-/// Starts a [`patient_cluster`] and waits until it is ready.
-pub(crate) async fn start_patient_cluster() -> Cluster {
-    let mut cluster = patient_cluster().await;
-    cluster.start_all();
-    cluster.wait_until_ready().await;
-    cluster
 }
 
 /// A caller that tries these nodes in turn.
@@ -91,6 +74,7 @@ pub(crate) async fn admit(cluster: &Cluster, node: u64, resource: &str, token: u
     })
     .await
 }
+
 pub(crate) const IDENTITY: i32 = 11;
 
 /// Starts a node that must exit. Returns its exit code and what it logged.

@@ -4,12 +4,11 @@ use std::time::{Duration, Instant};
 
 use fencepost_testing::{
     history::{Outcome, recorder::Recorder},
+    nodes::Cluster,
     waiting::TIMEOUT,
 };
 
-use crate::fixture::{
-    SAFETY_CHECKS, caller, start_patient_cluster, verify_history, wait_for_queue,
-};
+use crate::fixture::{SAFETY_CHECKS, caller, verify_history, wait_for_queue};
 
 const RESOURCE: &str = "ledger";
 
@@ -19,7 +18,7 @@ const FOREVER: Duration = Duration::from_secs(600);
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn waiters_keep_their_order_if_they_repeat_at_another_node_after_the_leader_is_killed() {
     const WAITERS: u32 = 6;
-    let mut cluster = start_patient_cluster().await;
+    let mut cluster = Cluster::start_patient().await;
     let recorder = Recorder::new();
     let leader = cluster.wait_until_ready().await;
     let (one, other) = (leader % 3 + 1, (leader + 1) % 3 + 1);

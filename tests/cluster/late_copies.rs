@@ -23,7 +23,7 @@ use fencepost_testing::{
 use tokio::task::JoinHandle;
 use tokio_stream::wrappers::ReceiverStream;
 
-use crate::fixture::{SAFETY_CHECKS, start_patient_cluster, test_client, verify_history};
+use crate::fixture::{SAFETY_CHECKS, test_client, verify_history};
 
 const RESOURCE: &str = "ledger";
 const TTL: Duration = Duration::from_secs(60);
@@ -61,7 +61,7 @@ impl LateCopyTest {
     }
 
     async fn start_three() -> Self {
-        Self::new(start_patient_cluster().await).await
+        Self::new(Cluster::start_patient().await).await
     }
 
     /// Sends a copy that the proxy delays. Returns the task that waits for the response.
@@ -156,7 +156,7 @@ async fn a_late_copy_after_a_refusal_is_refused_although_the_resource_is_free() 
 /// CurvineIO/curvine#676 and similar: the known request ids must survive snapshots, restarts and failovers.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_late_copy_after_snapshots_restarts_and_a_failover_grants_nothing() {
-    let mut cluster = Cluster::new(3).await;
+    let mut cluster = Cluster::patient().await;
     cluster.set_flag("snapshot-entries", "100");
     cluster.start_all();
     let mut test = LateCopyTest::new(cluster).await;
@@ -172,8 +172,7 @@ async fn a_late_copy_after_snapshots_restarts_and_a_failover_grants_nothing() {
         test.release(&other, token).await;
     }
     test.cluster.kill_all();
-    test.cluster.start_all();
-    let leader = test.cluster.wait_until_ready().await;
+    let leader = test.cluster.start_and_wait().await;
     if leader != test.node {
         // Another node must know the request id from its own snapshot.
         test.cluster.kill(leader);

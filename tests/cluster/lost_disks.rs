@@ -13,7 +13,7 @@ use fencepost_testing::{
 };
 use futures_util::future::join_all;
 
-use crate::fixture::{IDENTITY, patient_cluster, run_until_exit, start_patient_cluster};
+use crate::fixture::{IDENTITY, run_until_exit};
 
 const HOUR_S: i64 = 3_600;
 
@@ -39,7 +39,7 @@ fn delete_data(cluster: &Cluster, node: u64) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn tokens_increase_after_all_data_is_deleted() {
-    let mut cluster = start_patient_cluster().await;
+    let mut cluster = Cluster::start_patient().await;
     let began = Instant::now();
     let mut last = make_grants(&cluster, "first", 100).await;
     let mut clusters = BTreeSet::new();
@@ -60,7 +60,7 @@ async fn tokens_increase_after_all_data_is_deleted() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn tokens_increase_after_all_data_is_replaced_by_old_copies() {
-    let mut cluster = start_patient_cluster().await;
+    let mut cluster = Cluster::start_patient().await;
     make_grants(&cluster, "before", 10).await;
     cluster.wait_until_caught_up().await;
     cluster.kill_all();
@@ -83,12 +83,13 @@ async fn tokens_increase_after_all_data_is_replaced_by_old_copies() {
     ignore = "only debug builds can shift their clock"
 )]
 async fn a_new_cluster_with_a_wrong_clock_issues_no_tokens_and_names_the_node() {
-    let mut cluster = patient_cluster().await;
+    let mut cluster = Cluster::new(3).await;
     // The leader waits four heartbeats for the clock of node 2, and then begins without it.
-    cluster.set_flag("heartbeat", "300ms");
+    cluster.set_flag("heartbeat", "800ms");
+    cluster.set_flag("election-min", "3s");
+    cluster.set_flag("election-max", "4s");
     cluster.shift_clock(2, HOUR_S);
-    cluster.start_all();
-    let leader = cluster.wait_until_ready().await;
+    let leader = cluster.start_and_wait().await;
     eventually("the leader has compared the clocks", TIMEOUT, async || {
         cluster
             .read_log(leader)
@@ -96,7 +97,7 @@ async fn a_new_cluster_with_a_wrong_clock_issues_no_tokens_and_names_the_node() 
             .then_some(())
     })
     .await;
-    let acquire = ["acquire", "r", "--holder", "h", "--timeout", "3s"];
+    let acquire = ["acquire", "r", "--holder", "h", "--timeout", "6s"];
     let refused = cluster.run_command(&acquire).await;
     assert_eq!(refused.status.code(), Some(4));
     let message = String::from_utf8_lossy(&refused.stderr).into_owned();
@@ -126,7 +127,7 @@ async fn a_new_cluster_with_a_wrong_clock_issues_no_tokens_and_names_the_node() 
     ignore = "only debug builds can shift their clock"
 )]
 async fn a_running_cluster_with_a_wrong_clock_fails_over() {
-    let mut cluster = start_patient_cluster().await;
+    let mut cluster = Cluster::start_patient().await;
     let before = make_grants(&cluster, "before", 1).await;
     let leader = cluster.wait_until_ready().await;
     let mut followers = cluster.initial_members().filter(|node| *node != leader);
@@ -167,7 +168,7 @@ async fn floor_ahead_s(cluster: &Cluster, node: u64) -> i64 {
 async fn tokens_of_clocks_that_were_a_year_ahead_cause_a_warning_and_can_be_exceeded() {
     const YEAR_S: i64 = 365 * 24 * HOUR_S;
     const WARNING: &str = "the tokens are ahead of the clock";
-    let mut cluster = patient_cluster().await;
+    let mut cluster = Cluster::patient().await;
     let nodes: Vec<u64> = cluster.initial_members().collect();
     let has_warned = |cluster: &Cluster| {
         let mut logs = nodes.iter().map(|node| cluster.read_log(*node));
@@ -224,7 +225,7 @@ async fn tokens_of_clocks_that_were_a_year_ahead_cause_a_warning_and_can_be_exce
 /// The survivor may have grants that the others have forgotten, so an operator must decide.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn two_emptied_nodes_beside_a_survivor_form_no_second_cluster() {
-    let mut cluster = start_patient_cluster().await;
+    let mut cluster = Cluster::start_patient().await;
     make_grants(&cluster, "before", 1).await;
     let id = cluster.status(3).await.unwrap().header.unwrap().cluster_id;
     for node in [1, 2] {
@@ -252,7 +253,7 @@ async fn two_emptied_nodes_beside_a_survivor_form_no_second_cluster() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_running_client_loses_its_leases_and_uses_the_new_cluster() {
-    let mut cluster = start_patient_cluster().await;
+    let mut cluster = Cluster::start_patient().await;
     let endpoints = cluster.endpoints();
     let client = Client::connect(endpoints.split(','), Options::default()).unwrap();
     let resource = "ledger".parse().unwrap();

@@ -19,7 +19,7 @@ use fencepost_testing::{
     waiting::{TIMEOUT, eventually},
 };
 
-use crate::fixture::{self, start_patient_cluster};
+use crate::fixture;
 
 const RESOURCE: &str = "ledger";
 const SHORT_TTL: Duration = Duration::from_millis(200);
@@ -74,7 +74,7 @@ async fn tokens_with_expiries(cluster: &Cluster, holders: Range<u32>) -> Vec<u64
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn twenty_grants_with_a_forced_expiry_between_each_are_strictly_increasing() {
-    let cluster = start_patient_cluster().await;
+    let cluster = Cluster::start_patient().await;
     let tokens = tokens_with_expiries(&cluster, 0..20).await;
     assert_eq!(tokens.len(), 20);
     assert!(
@@ -99,7 +99,7 @@ fn guard() -> MemoryGuard {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn rejects_a_lower_token_after_a_higher_one_is_accepted() {
-    let cluster = start_patient_cluster().await;
+    let cluster = Cluster::start_patient().await;
     let tokens = tokens_with_expiries(&cluster, 0..2).await;
     let guard = guard();
     assert_eq!(admit(&guard, tokens[1]), Verdict::Admitted);
@@ -118,7 +118,7 @@ async fn rejects_a_lower_token_after_a_higher_one_is_accepted() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn accepts_repeated_writes_with_the_same_token() {
-    let cluster = start_patient_cluster().await;
+    let cluster = Cluster::start_patient().await;
     let tokens = tokens_with_expiries(&cluster, 0..1).await;
     let guard = guard();
     for _ in 0..3 {
@@ -129,7 +129,7 @@ async fn accepts_repeated_writes_with_the_same_token() {
 /// A holds the resource during a fault. B is refused while A's lease is live, and is granted a higher token
 /// after it has expired.
 async fn check_lease_survives(cause_fault: impl AsyncFnOnce(&mut Cluster)) {
-    let mut cluster = start_patient_cluster().await;
+    let mut cluster = Cluster::start_patient().await;
     let mut a = test_client(&cluster, 1);
     let (request, first) = acquire(&mut a, "A", 2 * TIMEOUT).await;
 
@@ -145,7 +145,7 @@ async fn check_lease_survives(cause_fault: impl AsyncFnOnce(&mut Cluster)) {
     );
 
     // A renews for the last time, with a short TTL.
-    let (remaining, renewed) = (Duration::from_millis(1_500), Instant::now());
+    let (remaining, renewed) = (Duration::from_secs(5), Instant::now());
     eventually("A renews", TIMEOUT, async || {
         match a.renew_for(&request, first, remaining).await {
             Outcome::Renewed => Some(()),
@@ -168,8 +168,7 @@ async fn check_lease_survives(cause_fault: impl AsyncFnOnce(&mut Cluster)) {
 async fn monotonic_across_an_issuer_restart() {
     check_lease_survives(async |cluster| {
         cluster.kill_all();
-        cluster.start_all();
-        cluster.wait_until_ready().await;
+        cluster.start_and_wait().await;
     })
     .await;
 }

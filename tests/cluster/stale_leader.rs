@@ -12,7 +12,7 @@ use fencepost_testing::{
 };
 use tokio::time::sleep;
 
-use crate::fixture::{admit, start_patient_cluster, test_client};
+use crate::fixture::{admit, test_client};
 
 const RESOURCE: &str = "ledger";
 
@@ -30,7 +30,7 @@ async fn current_token(node: &NodeClient) -> Option<u64> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_resumed_leader_never_serves_a_stale_inspect() {
     for round in 0..short_or_full(1, 3_u32) {
-        let mut cluster = start_patient_cluster().await;
+        let mut cluster = Cluster::start_patient().await;
         let leader = cluster.wait_until_ready().await;
         let mut client = test_client(&cluster, &Recorder::new(), round, Duration::from_secs(2));
         let mut first = client.request(RESOURCE, "A", Duration::from_secs(60));
@@ -91,7 +91,7 @@ fn admit_request(token: u64) -> AdmitRequest {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_resumed_leader_never_admits_a_stale_token() {
     for round in 0..short_or_full(1, 3_u32) {
-        let mut cluster = start_patient_cluster().await;
+        let mut cluster = Cluster::start_patient().await;
         let leader = cluster.wait_until_ready().await;
         let mut tokens = Vec::new();
         for holder in ["A", "A"] {
@@ -149,7 +149,7 @@ async fn a_resumed_leader_never_admits_a_stale_token() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn late_replies_do_not_confirm_a_deposed_leader() {
     let ms = Duration::from_millis;
-    let mut cluster = Cluster::new(3).await;
+    let mut cluster = Cluster::patient().await;
     cluster.attach_relays();
     for _ in 0..3 {
         let [old, one, other] = cluster.start_and_grant().await;

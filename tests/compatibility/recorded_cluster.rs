@@ -35,6 +35,12 @@ impl RecordedCluster {
         let ip = report["ip"].as_str().unwrap();
         let endpoints = NODES.map(|id| format!("{ip}:1710{id}")).join(",");
         shell.variables.push(("FENCEPOST_ENDPOINTS", endpoints));
+        shell
+            .variables
+            .push(("FENCEPOST_ELECTION_MIN", "1s".into()));
+        shell
+            .variables
+            .push(("FENCEPOST_ELECTION_MAX", "1500ms".into()));
         let lock = format!("{ip}:17000");
         let bind = async || TcpListener::bind(&lock).ok();
         let _addresses = eventually(&format!("{lock} is free"), ADDRESSES_TIMEOUT, bind).await;

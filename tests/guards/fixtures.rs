@@ -1,7 +1,7 @@
 //! Sequencers and rules for the tests.
 
 use fencepost_guards::{
-    Rules,
+    Rules, Verdict,
     resource::{IssuerName, ResourceName},
     sequencer::Sequencer,
     token::TokenValue,
@@ -36,4 +36,11 @@ pub(crate) fn sequencer_for(by: &str, of: &str, value: u64) -> Sequencer {
 
 pub(crate) fn rules() -> Rules {
     Rules::issued_by(issuer("bank"))
+}
+
+pub(crate) fn stale(presented: u64, required: u64) -> Verdict {
+    Verdict::Stale {
+        presented: token(presented),
+        required: token(required),
+    }
 }

@@ -8,19 +8,12 @@ use fencepost_guards::{
 };
 
 use crate::{
-    fixtures::{ACCOUNT, resource, rules, sequencer, sequencer_for, token},
+    fixtures::{ACCOUNT, resource, rules, sequencer, sequencer_for, stale, token},
     sql::{
         database::{Database, TestDialect},
         on_each_database,
     },
 };
-
-fn stale(presented: u64, required: u64) -> Verdict {
-    Verdict::Stale {
-        presented: token(presented),
-        required: token(required),
-    }
-}
 
 async fn rejects_a_lower_token(guard: impl Guard) {
     assert_eq!(guard.admit(&sequencer(7)).await.unwrap(), Verdict::Admitted);

@@ -13,7 +13,7 @@ use fencepost_testing::{
 use redis::{AsyncCommands as _, aio::MultiplexedConnection};
 
 use crate::{
-    fixtures::{resource, rules, sequencer, sequencer_for, token},
+    fixtures::{resource, rules, sequencer, sequencer_for, stale, token},
     stores::connect,
 };
 
@@ -31,13 +31,6 @@ async fn put(fenced: &Fenced, value: &str, token: u64) -> Verdict {
     let (account, sequencer) = (resource("account/1"), sequencer(token));
     let applied = fenced.apply(&account, value.as_bytes(), &sequencer).await;
     applied.unwrap()
-}
-
-fn stale(presented: u64, required: u64) -> Verdict {
-    Verdict::Stale {
-        presented: token(presented),
-        required: token(required),
-    }
 }
 
 /// A guard and a plain connection to an empty database.

@@ -18,7 +18,7 @@ use rand::{RngExt as _, SeedableRng as _, rngs::StdRng};
 use redis::aio::MultiplexedConnection;
 use tokio::sync::Barrier;
 
-use crate::fixtures::{issuer, resource, rules, sequencer, sequencer_for, token};
+use crate::fixtures::{issuer, resource, rules, sequencer, sequencer_for, stale, token};
 
 /// A store whose values are bytes and can be read back with their token.
 pub(crate) trait Readable: MarkStore<Mutation: Send> + Send + Sync + 'static {
@@ -201,13 +201,6 @@ on_every_store! {
     racing_writers_leave_the_value_of_the_highest_token,
     each_token_is_accepted_once_however_many_race,
     every_store_does_what_the_model_does,
-}
-
-fn stale(presented: u64, required: u64) -> Verdict {
-    Verdict::Stale {
-        presented: token(presented),
-        required: token(required),
-    }
 }
 
 async fn put<S: Readable>(

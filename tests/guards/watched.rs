@@ -11,17 +11,10 @@ use fencepost_guards::{
     sequencer::Sequencer,
 };
 
-use crate::fixtures::{ACCOUNT, issuer, resource, rules, sequencer, sequencer_for, token};
+use crate::fixtures::{ACCOUNT, issuer, resource, rules, sequencer, sequencer_for, stale, token};
 
 fn watch(mode: Mode) -> Arc<Monitor> {
     Arc::new(Monitor::new("accounts", mode))
-}
-
-fn stale(presented: u64, required: u64) -> Verdict {
-    Verdict::Stale {
-        presented: token(presented),
-        required: token(required),
-    }
 }
 
 async fn high<G: Guard>(guard: &G) -> u64 {

@@ -13,8 +13,7 @@ async fn start() -> (Nodes, PathBuf) {
     let path = nodes.dir.path().join("logs/audit.jsonl");
     fs::create_dir(path.parent().unwrap()).unwrap();
     nodes.set(0, "audit-log", path.to_str().unwrap());
-    nodes.run(0).await.unwrap();
-    nodes.leader().await;
+    nodes.run_all().await;
     (nodes, path)
 }
 

@@ -1,7 +1,7 @@
 //! Every node accepts every call. A follower forwards it to the leader.
 
 use fencepost_proto::v1::{self, renew_outcome::Outcome as Renewed};
-use fencepost_testing::{size::short_or_full, waiting::TIMEOUT};
+use fencepost_testing::waiting::TIMEOUT;
 
 use crate::nodes::{Nodes, acquire, error_info, expect_granted, inspect, renew, value};
 
@@ -134,28 +134,4 @@ async fn without_a_quorum_a_call_is_refused_without_effect_or_is_unknown() {
         .unwrap()
         .into_inner();
     assert_ne!(status.role(), v1::Role::Leader);
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn callers_that_cancel_at_a_follower_do_not_affect_other_callers() {
-    let _cpu = crate::cpu::reserve().await;
-    let nodes = Nodes::start(3).await;
-    let follower = nodes.follower().await;
-    let mut patient = nodes.issuer(follower);
-    for round in 0..short_or_full(4, 20) {
-        let hasty = nodes.issuer(follower);
-        let mut calls = tokio::task::JoinSet::new();
-        for _ in 0..1_000 {
-            let mut hasty = hasty.clone();
-            calls.spawn(async move { hasty.inspect(inspect("r")).await });
-        }
-        // Some are answered, and the others are in progress when their caller disconnects.
-        calls.join_next().await;
-        let waits = patient.acquire(acquire(&format!("r{round}"), "a", TTL));
-        let (answer, ()) = tokio::join!(waits, calls.shutdown());
-        // A busy node may refuse a call, but it must not lose one.
-        if let Err(status) = answer {
-            assert_ne!(error_info(&status).1, "UNKNOWN_OUTCOME", "{status:?}");
-        }
-    }
 }

@@ -6,7 +6,10 @@ use fencepost_proto::v1::{
 };
 use tonic::Code;
 
-use crate::nodes::{Nodes, acquire, error_info, expect_granted, inspect, release, renew, value};
+use crate::nodes::{
+    Nodes, acquire, assert_invalid, error_info, expect_granted, expect_token, inspect, release,
+    renew, value,
+};
 
 const TTL: u64 = 60_000;
 
@@ -69,12 +72,7 @@ async fn a_grant_is_held_renewed_and_released() {
 async fn a_release_by_another_holder_or_too_late_ends_nothing() {
     let nodes = Nodes::start(1).await;
     let mut issuer = nodes.issuer(0);
-    let a = value(
-        expect_granted(&mut issuer, acquire("r", "a", TTL))
-            .await
-            .token
-            .as_ref(),
-    );
+    let a = expect_token(&mut issuer, acquire("r", "a", TTL)).await;
     for (resource, holder, token) in [("r", "b", a), ("other", "a", a), ("r", "a", a + 7)] {
         let released = issuer
             .release(release(resource, holder, token))
@@ -89,12 +87,7 @@ async fn a_release_by_another_holder_or_too_late_ends_nothing() {
     }
     // The same holder acquires again. This supersedes its first grant, and a late release of that grant has
     // no effect.
-    let b = value(
-        expect_granted(&mut issuer, acquire("r", "a", TTL))
-            .await
-            .token
-            .as_ref(),
-    );
+    let b = expect_token(&mut issuer, acquire("r", "a", TTL)).await;
     let late = issuer
         .release(release("r", "a", a))
         .await
@@ -202,12 +195,7 @@ async fn a_listing_comes_in_pages_by_prefix() {
 async fn an_operator_revokes_by_token_and_raises_the_floor() {
     let nodes = Nodes::start(1).await;
     let (mut issuer, mut cluster) = (nodes.issuer(0), nodes.cluster(0));
-    let token = value(
-        expect_granted(&mut issuer, acquire("r", "a", TTL))
-            .await
-            .token
-            .as_ref(),
-    );
+    let token = expect_token(&mut issuer, acquire("r", "a", TTL)).await;
     let revoke = |resource: &str, token| v1::RevokeRequest {
         resource: resource.to_owned(),
         token,
@@ -256,12 +244,7 @@ async fn an_operator_revokes_by_token_and_raises_the_floor() {
         })
         .await
         .unwrap_err();
-    let (code, reason, metadata) = error_info(&beyond);
-    assert_eq!(
-        (code, reason.as_str()),
-        (Code::InvalidArgument, "INVALID_FIELD")
-    );
-    assert_eq!(metadata["field"], "above");
+    assert_invalid(&error_info(&beyond), "above");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -271,12 +254,7 @@ async fn four_hundred_renewals_with_their_own_ttls_fit_one_call() {
     let mut items = Vec::new();
     for n in 0..400 {
         let name = format!("r{n}");
-        let token = value(
-            expect_granted(&mut issuer, acquire(&name, "a", TTL))
-                .await
-                .token
-                .as_ref(),
-        );
+        let token = expect_token(&mut issuer, acquire(&name, "a", TTL)).await;
         items.push(v1::RenewItem {
             ttl_ms: TTL + n,
             ..renew(&name, "a", token)
@@ -300,12 +278,7 @@ async fn four_hundred_renewals_with_their_own_ttls_fit_one_call() {
 async fn status_reports_the_view_of_the_node() {
     let nodes = Nodes::start(1).await;
     let (mut issuer, mut cluster) = (nodes.issuer(0), nodes.cluster(0));
-    let token = value(
-        expect_granted(&mut issuer, acquire("r", "a", TTL))
-            .await
-            .token
-            .as_ref(),
-    );
+    let token = expect_token(&mut issuer, acquire("r", "a", TTL)).await;
     let status = cluster
         .status(v1::StatusRequest {})
         .await

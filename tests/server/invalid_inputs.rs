@@ -2,9 +2,8 @@
 //! (etcd#9374, dart#5, dynamo#8076)
 
 use fencepost_proto::v1;
-use tonic::Code;
 
-use crate::nodes::{Nodes, acquire, error_info, expect_granted, inspect};
+use crate::nodes::{Nodes, acquire, assert_invalid, error_info, expect_granted, inspect};
 
 const TTL: u64 = 60_000;
 
@@ -54,14 +53,9 @@ async fn invalid_inputs_are_refused_by_field_and_limit_and_change_nothing() {
         cases.push((waiting, "wait_ms", "0 to 86400000"));
     }
     for (request, field, limit) in cases {
-        let (code, reason, metadata) = error_info(&issuer.acquire(request).await.unwrap_err());
-        assert_eq!(
-            (code, reason.as_str()),
-            (Code::InvalidArgument, "INVALID_FIELD")
-        );
-        assert_eq!(metadata["field"], field);
-        assert_eq!(metadata["limit"], limit);
-        assert_eq!(metadata["effect"], "none");
+        let info = error_info(&issuer.acquire(request).await.unwrap_err());
+        assert_invalid(&info, field);
+        assert_eq!(info.2["limit"], limit);
     }
     let everything = issuer
         .list(v1::ListRequest::default())
@@ -114,12 +108,6 @@ async fn a_message_over_the_limit_is_refused_and_the_connection_still_works() {
     let mut issuer = nodes.issuer(0);
     let huge = acquire(&"a".repeat(5 << 20), "a", TTL);
     let status = issuer.acquire(huge).await.unwrap_err();
-    let (code, reason, metadata) = error_info(&status);
-    assert_eq!(
-        (code, reason.as_str()),
-        (Code::InvalidArgument, "INVALID_FIELD")
-    );
-    assert_eq!(metadata["field"], "message");
-    assert_eq!(metadata["effect"], "none");
+    assert_invalid(&error_info(&status), "message");
     expect_granted(&mut issuer, acquire("r", "a", TTL)).await;
 }

@@ -8,20 +8,17 @@
 mod access;
 mod audit_rotation;
 mod caller_limits;
-mod connections;
 mod cpu;
 mod expiry;
 mod forwarding;
 mod grants;
 mod invalid_inputs;
 mod json_api;
-mod memory_limits;
 mod metrics;
 #[allow(dead_code, reason = "tests/system uses the rest")]
 mod nodes;
 mod past_grants;
 mod pipeline;
-mod probes;
 mod refusals;
 mod register;
 mod serve;

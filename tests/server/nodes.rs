@@ -36,10 +36,7 @@ impl Nodes {
     /// Starts `count` nodes and waits until all of them agree on a leader.
     pub(crate) async fn start(count: usize) -> Self {
         let mut nodes = Self::prepare(count);
-        for n in 0..count {
-            nodes.run(n).await.unwrap();
-        }
-        nodes.leader().await;
+        nodes.run_all().await;
         nodes
     }
 
@@ -107,6 +104,14 @@ impl Nodes {
         let listeners = Listeners::bind(&config).await?;
         self.slots[n].node = Some(Node::start(&config, listeners).await?);
         Ok(())
+    }
+
+    /// Starts all nodes, and returns the leader.
+    pub(crate) async fn run_all(&mut self) -> usize {
+        for n in 0..self.slots.len() {
+            self.run(n).await.unwrap();
+        }
+        self.leader().await
     }
 
     /// Returns a running node.
@@ -258,15 +263,28 @@ pub(crate) async fn expect_granted(
     }
 }
 
+pub(crate) async fn expect_token(
+    issuer: &mut IssuerClient<Channel>,
+    request: v1::AcquireRequest,
+) -> u64 {
+    value(expect_granted(issuer, request).await.token.as_ref())
+}
+
 /// Returns the value of a token and panics if there is none.
 pub(crate) fn value(token: Option<&v1::Token>) -> u64 {
     token.unwrap().value
 }
 
-/// Returns the code of a status, and reason and metadata of its `google.rpc.ErrorInfo`.
-pub(crate) fn error_info(
-    status: &Status,
-) -> (Code, String, std::collections::HashMap<String, String>) {
+/// The code of a status, and reason and metadata of its `google.rpc.ErrorInfo`.
+pub(crate) type ErrorInfo = (Code, String, std::collections::HashMap<String, String>);
+
+#[track_caller]
+pub(crate) fn assert_invalid((code, reason, metadata): &ErrorInfo, field: &str) {
+    assert_eq!((*code, &**reason), (Code::InvalidArgument, "INVALID_FIELD"));
+    assert_eq!((&*metadata["field"], &*metadata["effect"]), (field, "none"));
+}
+
+pub(crate) fn error_info(status: &Status) -> ErrorInfo {
     use tonic_types::StatusExt;
     let info = status
         .get_details_error_info()

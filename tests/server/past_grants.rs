@@ -97,8 +97,7 @@ async fn each_grant_has_its_start_and_its_end() {
 async fn after_a_restart_times_are_true_or_marked_as_unknown() {
     let mut nodes = Nodes::prepare(1);
     nodes.set(0, "snapshot-entries", "100");
-    nodes.run(0).await.unwrap();
-    nodes.leader().await;
+    nodes.run_all().await;
     let anna = grant(&nodes, "r", "anna", LONG_MS).await;
     eventually("a snapshot contains the grant", TIMEOUT, async || {
         grant(&nodes, "other", "other", LONG_MS).await;

@@ -5,7 +5,7 @@ use fencepost_server::node::{NodeError, NodeErrorKind};
 use fencepost_testing::waiting::{TIMEOUT, eventually};
 use tonic::Code;
 
-use crate::nodes::{Nodes, acquire, error_info, expect_granted, release, renew, value};
+use crate::nodes::{Nodes, acquire, error_info, expect_token, release, renew};
 
 fn assert_refused(result: Result<(), NodeError>, kind: NodeErrorKind, words: &[&str]) {
     let error = result.unwrap_err();
@@ -74,12 +74,7 @@ async fn an_audit_log_that_cannot_be_written_is_refused() {
 #[tokio::test(flavor = "multi_thread")]
 async fn with_little_disk_space_new_grants_are_refused_and_holders_continue() {
     let mut nodes = Nodes::start(1).await;
-    let token = value(
-        expect_granted(&mut nodes.issuer(0), acquire("r", "a", 60_000))
-            .await
-            .token
-            .as_ref(),
-    );
+    let token = expect_token(&mut nodes.issuer(0), acquire("r", "a", 60_000)).await;
     nodes.stop(0).await;
     // More free space than any test machine has.
     nodes.set(0, "free-space-floor", "1TiB");

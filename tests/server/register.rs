@@ -14,7 +14,7 @@ use tonic::{Code, transport::Channel};
 
 use crate::{
     metrics::get,
-    nodes::{Nodes, acquire, error_info, expect_granted, value},
+    nodes::{Nodes, acquire, assert_invalid, error_info, expect_granted, value},
 };
 
 const TTL: u64 = 60_000;
@@ -377,15 +377,7 @@ async fn tokens_of_another_issuer_are_foreign_and_bad_ones_are_refused_by_field(
         (presented("r", 0), "token"),
         (presented("r", 1 << 63), "token"),
     ] {
-        let (code, reason, metadata) = error_info(&guard.admit(bad).await.unwrap_err());
-        assert_eq!(
-            (code, reason.as_str()),
-            (Code::InvalidArgument, "INVALID_FIELD")
-        );
-        assert_eq!(
-            (metadata["field"].as_str(), metadata["effect"].as_str()),
-            (field, "none")
-        );
+        assert_invalid(&error_info(&guard.admit(bad).await.unwrap_err()), field);
     }
     let request = v1::HighWaterRequest::default();
     let (_, _, metadata) = error_info(&guard.high_water(request).await.unwrap_err());

@@ -145,9 +145,7 @@ pub(crate) fn is_released(answer: &Answer) -> bool {
 }
 
 /// Returns the code, the reason and the metadata of a failure.
-pub(crate) fn failure_info(
-    answer: Answer,
-) -> (Code, String, std::collections::HashMap<String, String>) {
+pub(crate) fn failure_info(answer: Answer) -> crate::nodes::ErrorInfo {
     let Answer::Failure(failure) = answer else {
         panic!("not a failure: {answer:?}");
     };

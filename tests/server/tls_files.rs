@@ -144,10 +144,7 @@ impl Files {
 
     pub(crate) async fn start_nodes(&self, count: usize) -> Nodes {
         let mut nodes = self.prepare_nodes(count);
-        for n in 0..count {
-            nodes.run(n).await.unwrap();
-        }
-        nodes.leader().await;
+        nodes.run_all().await;
         nodes
     }
 

@@ -7,7 +7,7 @@ use fencepost_testing::waiting::{TIMEOUT, eventually};
 use tokio::task::JoinHandle;
 use tonic::{Code, Status, transport::Channel};
 
-use crate::nodes::{Nodes, expect_granted, inspect, release, renew, value};
+use crate::nodes::{Nodes, expect_token, inspect, release, renew};
 
 /// Longer than any test takes.
 pub(crate) const LONG_MS: u64 = 120_000;
@@ -197,12 +197,7 @@ pub(crate) async fn acquire_and_hold(nodes: &Nodes, n: usize, holder: &str) -> u
         wait_ms: 0,
         ..wait(holder)
     };
-    value(
-        expect_granted(&mut nodes.issuer(n), request)
-            .await
-            .token
-            .as_ref(),
-    )
+    expect_token(&mut nodes.issuer(n), request).await
 }
 
 pub(crate) async fn release_grant(nodes: &Nodes, n: usize, holder: &str, token: u64) {

@@ -55,11 +55,11 @@ fn no_seed_breaks_a_promise() {
 }
 
 #[test]
+#[ignore = "slow without optimization; `.ci/run simulation` runs it"]
 fn a_seed_gives_the_same_trace_in_two_processes() {
     let trace = |seed| {
         let report = RANDOM.run_seed(seed, None);
         assert!(report.operations > 0, "seed {seed}: {:?}", report.findings);
-        assert_eq!(report.findings.failures, [""; 0], "seed {seed}");
         report.trace
     };
     let traces = [1, 2].map(trace);

@@ -1,5 +1,5 @@
-//! Tests of the store: its contract with both implementations, and its behaviour with damaged or
-//! failing disks.
+//! Tests of the store: its contract with both implementations, and its behaviour with damaged files
+//! and power cuts.
 #![allow(
     clippy::unwrap_used,
     clippy::disallowed_methods,

@@ -88,7 +88,8 @@ def _rename_in_scripts(files: Files, old: str, new: str) -> None:
     """The program and other things are called fencepost too, so only these places name a crate."""
     word = rf"(?<![\w./-]){old}(?![\w./-])"
     commands = files.matching(".ci/*", ".cargo/*", "*.md")
-    files.replace_all(commands, rf"(\bcargo .*(?:-p|--package)[ =]|^ +depends ){word}", lambda match: match[1] + new)
+    files.replace_all(commands, rf"((?:\bcargo|^ +without) .*(?:-p|--package)[ =]){word}", lambda match: match[1] + new)
+    files.replace_all(["tests/system/run"], rf"(?<=\.package\.){old}(?=\.)", new)
     files.replace_all([".ci/portable"], r"^readonly \w+=\(.*\)$", lambda match: re.sub(word, new, match[0]))
     files.replace_all(["tests/released_programs/install.rs"], rf'(?<=\["){old}(?="\])', new)
 

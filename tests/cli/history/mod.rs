@@ -35,7 +35,7 @@ async fn acquire(cluster: &Cluster, holder: &str) -> String {
 
 #[tokio::test]
 async fn nodes_and_their_logs_agree_after_a_rotation_and_a_restart() {
-    let mut cluster = Cluster::start_three().await;
+    let mut cluster = Cluster::start_patient().await;
     let anna = acquire(&cluster, "anna").await;
     let rotated = cluster.layout.dir().join("rotated");
     fs::rename(cluster.layout.audit_log(1), &rotated).unwrap();
@@ -56,8 +56,7 @@ async fn nodes_and_their_logs_agree_after_a_rotation_and_a_restart() {
     );
 
     cluster.kill_all();
-    cluster.start_all();
-    cluster.wait_until_ready().await;
+    cluster.start_and_wait().await;
     cluster.wait_until_caught_up().await;
     assert_eq!(
         run(&cluster, &["history", "jobs"]).await["grants"],

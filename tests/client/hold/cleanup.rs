@@ -32,7 +32,7 @@ async fn outage(
     })
     .await;
     node.configure(|node| node.lease_ms = HOUR_MS);
-    let client = fake::client(&[&node.address], Duration::from_secs(1));
+    let client = fake::client(&[&node.address], crate::SHORT_TIMEOUT);
     (node, client, is_over)
 }
 
@@ -115,7 +115,7 @@ async fn a_burst_of_releases_does_not_delay_a_renewal() {
 fn a_paused_clock_causes_no_hang() {
     let nodes = tokio::runtime::Runtime::new().unwrap();
     let node = nodes.block_on(FakeNode::start(|_, _| Action::Answer));
-    let client = fake::client(&[&node.address], Duration::from_secs(1));
+    let client = fake::client(&[&node.address], crate::SHORT_TIMEOUT);
     let application = std::thread::spawn(move || {
         let mut runtime = tokio::runtime::Builder::new_current_thread();
         runtime

@@ -161,7 +161,7 @@ async fn a_grant_whose_response_was_lost_is_released() {
         _ => Action::Answer,
     })
     .await;
-    let client = fencepost_testing::fake::client(&[&node.address], Duration::from_secs(1));
+    let client = fencepost_testing::fake::client(&[&node.address], crate::SHORT_TIMEOUT);
     let error = in_time(client.hold(&"jobs".parse().unwrap())).await;
     let HoldError::Failed(error) = error.unwrap_err() else {
         panic!("expected a failed call")

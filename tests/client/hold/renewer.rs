@@ -1,7 +1,6 @@
 //! Leases are renewed in time, and their deadlines are correct.
 
-use std::sync::Arc;
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
 use fencepost::{Client, Options};
 use fencepost_proto::failure::{Failure, Reason};
@@ -154,49 +153,6 @@ async fn two_hundred_leases_share_a_few_messages() {
         );
     }
     assert!(locks.iter().all(|lock| lock.check().is_ok()));
-}
-
-#[tokio::test]
-async fn a_lease_survives_an_election() {
-    let node = FakeNode::start(|call, before| match (call, before) {
-        ("renew", 0..20) => Action::Fail(Failure::new(Reason::NoLeader, "no leader is known")),
-        _ => Action::Answer,
-    })
-    .await;
-    node.configure(|node| node.lease_ms = 5_000);
-    let client = client(&node);
-    let lock = hold(&client, "jobs", 5_000).await;
-    let known = lock.safe_until();
-    assert!(in_time(lock.safe_until_changed(known)).await > known);
-    assert!(node.count("renew") > 20);
-    assert!(lock.check().is_ok());
-}
-
-#[tokio::test]
-async fn a_lease_survives_a_broken_stream() {
-    let node = FakeNode::start(|call, before| match (call, before) {
-        ("renew", 0..3) => Action::CloseStream,
-        _ => Action::Answer,
-    })
-    .await;
-    node.configure(|node| node.lease_ms = 3_000);
-    let client = client(&node);
-    let lock = hold(&client, "jobs", 3_000).await;
-    wait_until("the lease is renewed", || node.count("renew") > 4).await;
-    assert!(lock.check().is_ok());
-}
-
-#[tokio::test]
-async fn a_lease_survives_a_slow_link() {
-    // Each answer takes longer than a sixth of the lease, after which the client tries again.
-    let answer = || Action::Slow(Duration::from_millis(900), Box::new(Action::Answer));
-    let node = FakeNode::start_with("renew", answer).await;
-    node.configure(|node| node.lease_ms = 4_000);
-    let lock = hold(&client(&node), "jobs", 4_000).await;
-    for _ in 0..4 {
-        let known = lock.safe_until();
-        assert!(in_time(lock.safe_until_changed(known)).await > known);
-    }
 }
 
 #[tokio::test]

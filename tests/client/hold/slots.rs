@@ -76,7 +76,7 @@ async fn a_slot_beyond_the_own_number_is_reported_once() {
         let report = Arc::clone(&reported);
         let hold = client(&node).hold_slot(&"pool".parse().unwrap(), slots);
         let hold = hold.on_excess_slot(move |slot| report.lock().unwrap().push(slot.to_string()));
-        let error = in_time(hold.wait(Duration::from_millis(300))).await;
+        let error = in_time(hold.wait(crate::SHORT_TIMEOUT)).await;
         let message = error.unwrap_err().to_string();
         assert!(
             message.starts_with("the request for pool left"),

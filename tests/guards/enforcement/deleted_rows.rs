@@ -5,14 +5,7 @@ use fencepost_guards::{
     enforcement::{Deletes, Dialect, TriggerRefusal},
 };
 
-use super::{ALL, TestDatabase, on_each_database};
-
-fn stale(presented: u64, required: u64) -> TriggerRefusal {
-    TriggerRefusal::Stale {
-        presented,
-        required,
-    }
-}
+use super::{ALL, TestDatabase, on_each_database, refused::stale};
 
 on_each_database! {
     async fn a_row_inserted_again_is_checked_against_its_old_mark(dialect) {

@@ -7,7 +7,7 @@ use fencepost_guards::{
 
 use super::{ALL, TestDatabase, on_each_database};
 
-fn stale(presented: u64, required: u64) -> TriggerRefusal {
+pub(super) fn stale(presented: u64, required: u64) -> TriggerRefusal {
     TriggerRefusal::Stale {
         presented,
         required,

@@ -5,14 +5,7 @@ use fencepost_guards::{
     sql::GuardTable,
 };
 
-use super::{TestDatabase, on_each_database};
-
-fn stale(presented: u64, required: u64) -> TriggerRefusal {
-    TriggerRefusal::Stale {
-        presented,
-        required,
-    }
-}
+use super::{TestDatabase, on_each_database, refused::stale};
 
 on_each_database! {
     async fn a_mark_never_falls_disappears_or_changes_its_issuer(dialect) {

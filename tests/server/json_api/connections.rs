@@ -23,8 +23,7 @@ use crate::{
 async fn waiters_and_slow_or_idle_connections_leave_room_for_a_holder() {
     let mut nodes = Nodes::prepare(1);
     nodes.set(0, "max-connections", "16");
-    nodes.run(0).await.unwrap();
-    nodes.leader().await;
+    nodes.run_all().await;
     let job = json!({"resource": "r", "ttl_ms": 600_000, "wait_ms": 600_000});
     let lease = expect(&nodes, 0, "acquire", &job, 200).await;
     let mut waiters = Vec::new();

@@ -195,8 +195,7 @@ async fn requests_work_as_programs_and_editors_write_them() {
 async fn the_longest_lease_fits_into_a_request_when_all_characters_are_escaped() {
     let mut nodes = Nodes::prepare(1);
     nodes.set(0, "issuer", &"🔒".repeat(80));
-    nodes.run(0).await.unwrap();
-    nodes.leader().await;
+    nodes.run_all().await;
     let longest = json!({"resource": "🔒".repeat(160), "name": "🔒".repeat(38)});
     let lease = expect(&nodes, 0, "acquire", &longest, 200).await;
     let escaped = format!("{lease:#}").replace('🔒', r"\ud83d\udd12");
@@ -210,8 +209,7 @@ async fn the_longest_lease_fits_into_a_request_when_all_characters_are_escaped()
 async fn a_web_page_cannot_call_a_node() {
     let mut nodes = Nodes::prepare(1);
     nodes.set(0, "advertise", "locks.example.org:7100");
-    nodes.run(0).await.unwrap();
-    nodes.leader().await;
+    nodes.run_all().await;
     let valid = request("acquire", VALID);
     let from_page = valid.replace("Host", "Origin: http://localhost:8080\r\nHost");
     for (request, status) in [
@@ -244,8 +242,7 @@ async fn a_port_that_other_machines_reach_accepts_any_host() {
     nodes.set(0, "listen", &listen.replace("127.0.0.1", "0.0.0.0"));
     nodes.set(0, "advertise", &listen);
     nodes.set(0, "insecure", "true");
-    nodes.run(0).await.unwrap();
-    nodes.leader().await;
+    nodes.run_all().await;
     let by_name = request("acquire", VALID).replace("localhost", "balancer");
     assert_eq!(exchange(&nodes, 0, by_name).await.status, 200);
 }
@@ -257,8 +254,7 @@ async fn one_setting_turns_it_off() {
     let error = nodes.try_config(0).unwrap_err().to_string();
     assert!(error.contains("must be true or false"), "{error}");
     nodes.set(0, "no-json-api", "true");
-    nodes.run(0).await.unwrap();
-    nodes.leader().await;
+    nodes.run_all().await;
     let refusal = expect(&nodes, 0, "acquire", &json!({"resource": "r"}), 403).await;
     assert!(
         refusal["message"]

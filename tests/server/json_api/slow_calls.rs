@@ -16,8 +16,7 @@ async fn delayed_acquire(ttl_ms: u64) -> (Nodes, Pipe, JsonConnection) {
     let mut nodes = Nodes::prepare(1);
     let pipe = Pipe::new(nodes.dir.path().join("audit.log"));
     nodes.set(0, "audit-log", pipe.path.to_str().unwrap());
-    nodes.run(0).await.unwrap();
-    nodes.leader().await;
+    nodes.run_all().await;
     let first = json!({"resource": "first", "ttl_ms": 600_000});
     expect(&nodes, 0, "acquire", &first, 200).await;
     pipe.read_until("first").await;

@@ -10,7 +10,7 @@ use fencepost_proto::v1::{
 use tonic::Code;
 
 use crate::{
-    nodes::Nodes,
+    nodes::{Nodes, assert_invalid},
     stream::{
         Stream, acquire, failure_info, granted_token, inspect, is_released, is_renewed, release,
         renew,
@@ -115,15 +115,7 @@ async fn invalid_requests_are_answered_by_their_id_and_the_stream_continues() {
     };
     odd.push((Operation::List(page), "page_size"));
     for (id, (operation, field)) in (u64::MAX - 100..).zip(odd) {
-        let (code, reason, metadata) = failure_info(stream.ask(id, operation).await);
-        assert_eq!(
-            (code, reason.as_str()),
-            (Code::InvalidArgument, "INVALID_FIELD")
-        );
-        assert_eq!(
-            (metadata["field"].as_str(), metadata["effect"].as_str()),
-            (field, "none")
-        );
+        assert_invalid(&failure_info(stream.ask(id, operation).await), field);
     }
     granted_token(&stream.ask(0, acquire("é", "שלום", TTL)).await);
 }

@@ -1,12 +1,10 @@
 //! Queues survive their leader, in the same order.
 
-use fencepost_proto::v1;
-
 use crate::{
-    nodes::{Nodes, acquire, expect_granted, value},
+    nodes::{Nodes, value},
     waiters::{
-        LONG_MS, PendingAcquire, acquire_and_hold, acquire_with_retries, claim, enqueue,
-        release_grant, wait, wait_for_position,
+        PendingAcquire, acquire_and_hold, acquire_with_retries, claim, release_grant, wait,
+        wait_for_position,
     },
 };
 
@@ -44,20 +42,4 @@ async fn a_new_leader_has_the_queue_and_its_order() {
         claim(&mut nodes.issuer(at), "r", &name, token).await;
         holder = name;
     }
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_new_leader_serves_a_queue_whose_holder_has_expired() {
-    let mut nodes = Nodes::start(3).await;
-    let leader = nodes.leader().await;
-    let at = nodes.follower().await;
-    // A lease that expires while there is no leader.
-    let brief = v1::AcquireRequest {
-        ttl_ms: 1_500,
-        ..acquire("r", "first", LONG_MS)
-    };
-    expect_granted(&mut nodes.issuer(leader), brief).await;
-    let a = enqueue(&nodes, at, wait("a"), 1).await;
-    nodes.crash(leader).await;
-    assert!(a.granted().await.after_wait);
 }

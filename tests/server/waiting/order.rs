@@ -6,7 +6,7 @@ use fencepost_proto::v1::{self, acquire_response::Outcome};
 use fencepost_testing::waiting::{TIMEOUT, eventually};
 
 use crate::{
-    nodes::{Nodes, acquire, expect_granted, inspect, value},
+    nodes::{Nodes, acquire, expect_granted, expect_token, inspect, value},
     waiters::{
         LONG_MS, PendingAcquire, acquire_and_hold, claim, enqueue, queue_position, release_grant,
         wait, wait_for, wait_for_position,
@@ -80,12 +80,7 @@ async fn a_holder_that_lost_its_lease_goes_to_the_end_of_the_queue() {
         wait_ms: 0,
         ..wait("a")
     };
-    let first = value(
-        expect_granted(&mut nodes.issuer(0), brief)
-            .await
-            .token
-            .as_ref(),
-    );
+    let first = expect_token(&mut nodes.issuer(0), brief).await;
     let b = enqueue(&nodes, 0, wait("b"), 1).await;
     let c = enqueue(&nodes, 0, wait("c"), 2).await;
     let second = value(b.granted().await.token.as_ref());

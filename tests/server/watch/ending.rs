@@ -7,7 +7,7 @@ use fencepost_testing::waiting::{TIMEOUT, eventually};
 use tonic::Code;
 
 use super::{Watch, acquire_and_release, nodes_behind_a_proxy, watch_after, watch_all};
-use crate::nodes::{Nodes, error_info};
+use crate::nodes::{Nodes, assert_invalid, error_info};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_isolated_node_ends_its_watches_and_another_one_continues_without_a_gap() {
@@ -75,8 +75,7 @@ async fn the_replayed_log_fills_the_history_again() {
 async fn watches_are_limited_and_closing_one_allows_another() {
     let mut nodes = Nodes::prepare(1);
     nodes.set(0, "max-watchers", "2");
-    nodes.run(0).await.unwrap();
-    nodes.leader().await;
+    nodes.run_all().await;
     let (one, _) = Watch::open(nodes.issuer(0), watch_all()).await;
     let (_two, _) = Watch::open(nodes.issuer(0), watch_all()).await;
     let refused = nodes.issuer(0).watch(watch_all()).await.unwrap_err();
@@ -96,8 +95,7 @@ async fn watches_are_limited_and_closing_one_allows_another() {
 async fn a_client_with_all_watches_loses_one_to_another_client() {
     let mut nodes = Nodes::prepare(1);
     nodes.set(0, "max-watchers", "2");
-    nodes.run(0).await.unwrap();
-    nodes.leader().await;
+    nodes.run_all().await;
     let greedy = nodes.issuer(0);
     let (_first, _) = Watch::open(greedy.clone(), watch_all()).await;
     let (mut second, _) = Watch::open(greedy, watch_all()).await;
@@ -141,11 +139,6 @@ async fn odd_requests_are_refused_by_field() {
     ];
     for (request, field) in odd {
         let refused = nodes.issuer(0).watch(request).await.unwrap_err();
-        let (code, reason, metadata) = error_info(&refused);
-        assert_eq!(
-            (code, reason.as_str()),
-            (Code::InvalidArgument, "INVALID_FIELD")
-        );
-        assert_eq!(metadata["field"], field);
+        assert_invalid(&error_info(&refused), field);
     }
 }

@@ -50,8 +50,7 @@ async fn a_slow_reader_gets_an_error_and_no_gap() {
     let _cpu = crate::cpu::reserve().await;
     let mut nodes = Nodes::prepare(1);
     nodes.set(0, "history-size", "1MiB");
-    nodes.run(0).await.unwrap();
-    nodes.leader().await;
+    nodes.run_all().await;
     let (mut slow, start) = Watch::open(client_with_small_windows(&nodes), watch_all()).await;
     // A watch that keeps up shows which events there were.
     let (mut quick, _) = Watch::open(nodes.issuer(0), watch_after(start.clone())).await;

@@ -20,6 +20,7 @@ use crate::{
 };
 
 #[test]
+#[ignore = "slow without optimization; `.ci/run simulation` runs it"]
 fn a_blank_node_replaces_its_member_after_30_seconds() {
     let scenario = |seed| Scenario {
         flags: vec![("auto-replace", "true")],

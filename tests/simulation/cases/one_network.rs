@@ -225,6 +225,7 @@ fn the_only_node_whose_large_packets_arrive_takes_over() {
 }
 
 #[test]
+#[ignore = "slow without optimization; `.ci/run simulation` runs it"]
 fn with_a_wrong_mtu_everywhere_all_nodes_name_the_cause_once_nothing_commits() {
     check(quiet, |mut script| async move {
         let (leader, hosts) = (script.settle().await, [1, 2, 3]);

@@ -126,12 +126,32 @@ impl Cluster {
         }
     }
 
-    /// Starts three nodes and waits until they are ready.
+    /// Three nodes among which a busy machine causes no election.
+    pub async fn patient() -> Self {
+        let mut cluster = Self::new(3).await;
+        cluster.set_flag("election-min", "1s");
+        cluster.set_flag("election-max", "1500ms");
+        cluster
+    }
+
+    /// Starts a [patient](Self::patient) cluster and waits until it is ready.
+    pub async fn start_patient() -> Self {
+        let mut cluster = Self::patient().await;
+        cluster.start_and_wait().await;
+        cluster
+    }
+
+    /// Starts three nodes with the product's timeouts, and waits until they are ready.
     pub async fn start_three() -> Self {
         let mut cluster = Self::new(3).await;
-        cluster.start_all();
-        cluster.wait_until_ready().await;
+        cluster.start_and_wait().await;
         cluster
+    }
+
+    /// Starts all initial members that are not running, and returns the leader when they are ready.
+    pub async fn start_and_wait(&mut self) -> u64 {
+        self.start_all();
+        self.wait_until_ready().await
     }
 
     /// Adds a flag to every node that starts from now on.

@@ -13,8 +13,7 @@ const SEEN: &str = r#"seen() {
 
 async fn node() -> Cluster {
     let mut cluster = Cluster::new(1).await;
-    cluster.start_all();
-    cluster.wait_until_ready().await;
+    cluster.start_and_wait().await;
     cluster
 }
 

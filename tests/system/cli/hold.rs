@@ -186,3 +186,19 @@ async fn the_cause_of_failed_renewals_is_printed() {
     let last = printed.lines().last().unwrap();
     assert!(last.contains("the election goes on"), "{printed}");
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_command_survives_failed_renewals_if_a_later_one_succeeds() {
+    let files = tempfile::tempdir().unwrap();
+    let node = FakeNode::start(|call, before| match (call, before) {
+        ("renew", 0..3) => Action::Fail(Failure::new(Reason::NoLeader, "no leader is known")),
+        _ => Action::Answer,
+    })
+    .await;
+    let script = format!("echo {UP}; while test ! -e $1/go; do sleep 0.05; done; exit 8");
+    let mut running = hold(&node, &["--ttl", "6s"], &script, files.path());
+    running.wait_for(UP);
+    wait_until("a renewal succeeds", || node.count("renew") >= 4).await;
+    std::fs::write(files.path().join("go"), "").unwrap();
+    expect_code(running, 8);
+}

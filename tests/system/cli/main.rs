@@ -35,6 +35,7 @@ mod refused_watch;
 mod revoke;
 mod scheduled_jobs;
 mod secured_cluster;
+mod shortest_ttl;
 mod stalled_nodes;
 mod terminal;
 mod tutorial;

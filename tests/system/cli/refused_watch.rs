@@ -24,8 +24,7 @@ async fn cluster_with_guest() -> (Cluster, String) {
     let mut shell = binary::shell("sh");
     shell.args(["-ec", script]).current_dir(&dir);
     assert_eq!(finish(&mut shell.into()).await.code, Some(0));
-    cluster.start_all();
-    cluster.wait_until_ready().await;
+    cluster.start_and_wait().await;
     let options = format!(
         "--endpoints {} --timeout 4s --ca ca.pem --cert guest/ops.pem --key guest/ops-key.pem",
         cluster.endpoints()

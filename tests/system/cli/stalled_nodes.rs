@@ -7,8 +7,7 @@ use crate::fake_cluster::{FakeCluster, assert_says};
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_new_node_with_wrong_peers_is_told_what_to_correct() {
     let mut cluster = Cluster::new(1).await;
-    cluster.start_all();
-    cluster.wait_until_ready().await;
+    cluster.start_and_wait().await;
     let address = |node| cluster.layout.peer_address(node).to_string();
     let (leader, new, unused) = (address(1), address(2), address(3));
     let start = |cluster: &mut Cluster, peers: String| {

@@ -41,8 +41,7 @@ async fn relays_and_sync_delays_slow_down_grants_and_hide_no_dead_leader() {
     cluster.attach_sync_delays();
     cluster.set_flag("election-min", "1s");
     cluster.set_flag("election-max", "2s");
-    cluster.start_all();
-    let leader = cluster.wait_until_ready().await;
+    let leader = cluster.start_and_wait().await;
     let nodes = vec![cluster.client(leader)];
     let mut client = TestClient::new(1, nodes, Recorder::new(), Rng::new(1));
     grant(&mut client).await;

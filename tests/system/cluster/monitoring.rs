@@ -8,8 +8,6 @@ use fencepost_testing::{
     waiting::{TIMEOUT, eventually},
 };
 
-use crate::fixture::start_patient_cluster;
-
 /// The page that documents the metrics. Those of nodes come first, then those of programs that use guards.
 const MONITORING: &str = include_str!("../../../docs/monitoring.md");
 const GUARDS_HEADING: &str = "\n## Guards\n";
@@ -78,8 +76,7 @@ async fn a_node_without_a_leader_is_healthy_and_not_ready() {
         .await
         .unwrap();
     assert_eq!(code, 200);
-    cluster.start_all();
-    cluster.wait_until_ready().await;
+    cluster.start_and_wait().await;
     eventually("the node is ready again", TIMEOUT, async || {
         let page = pages::get(cluster.layout.http_address(leader), "/readyz")
             .await
@@ -92,7 +89,7 @@ async fn a_node_without_a_leader_is_healthy_and_not_ready() {
 /// etcd#595, influxdata/influxdb#1896: one dead peer flooded the logs of the others.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn one_dead_peer_does_not_flood_the_logs() {
-    let mut cluster = start_patient_cluster().await;
+    let mut cluster = Cluster::start_patient().await;
     let leader = cluster.wait_until_ready().await;
     let dead = cluster
         .initial_members()
@@ -201,7 +198,7 @@ async fn check_warnings(cluster: &Cluster, node: u64, expected: &[&str]) {
 /// docs/monitoring.md describes this: with one endpoint, `status` returns the hash of that node.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn status_returns_the_state_hash_of_each_node() {
-    let cluster = start_patient_cluster().await;
+    let cluster = Cluster::start_patient().await;
     let output = cluster
         .run_command(&["acquire", "r", "--holder", "h"])
         .await;

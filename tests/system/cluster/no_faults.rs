@@ -23,8 +23,7 @@ const DEFAULT_SECS: u64 = 4;
 async fn no_lease_is_lost_without_faults() {
     let duration = Duration::from_secs(env_number("FENCEPOST_SOAK_SECS").unwrap_or(DEFAULT_SECS));
     let mut cluster = Cluster::new(3).await;
-    cluster.start_all();
-    cluster.wait_until_ready().await;
+    cluster.start_and_wait().await;
     let recorder = Recorder::new();
     let client = Client::connect(cluster.endpoints().split(','), Options::default()).unwrap();
     // Survives a pause of the machine of one second, and is renewed often.

@@ -85,8 +85,7 @@ impl Partition {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_connected_majority_continues_in_every_partition() {
     let mut cluster = Cluster::with_network(5).await;
-    cluster.start_all();
-    cluster.wait_until_ready().await;
+    cluster.start_and_wait().await;
     let recorder = Recorder::new();
     let endpoints = cluster.endpoints();
     let connect = |_| Client::connect(endpoints.split(','), Options::default()).unwrap();

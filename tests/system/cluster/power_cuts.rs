@@ -136,8 +136,7 @@ async fn disks_that_ignore_flushes_lose_grants() {
     test.grant().await;
     test.grant().await;
     test.cluster.cut_power(&nodes, &Loss::Unflushed);
-    test.cluster.start_all();
-    test.cluster.wait_until_ready().await;
+    test.cluster.start_and_wait().await;
     assert_eq!(test.missing_grants().await, test.grants[durable..]);
 }
 

@@ -21,7 +21,7 @@ use fencepost_testing::{
 use futures_util::future::join_all;
 use tokio::task::JoinHandle;
 
-use crate::fixture::{self, SAFETY_CHECKS, start_patient_cluster, verify_history};
+use crate::fixture::{self, SAFETY_CHECKS, verify_history};
 
 const RESOURCE: &str = "ledger";
 
@@ -70,7 +70,7 @@ async fn send_through(
 /// it.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_disconnected_waiter_keeps_its_place_when_it_retries_at_another_node() {
-    let mut cluster = start_patient_cluster().await;
+    let mut cluster = Cluster::start_patient().await;
     let recorder = Recorder::new();
     let mut holder = test_client(&cluster, &recorder, 1);
     let mut held = holder.request(RESOURCE, "A", FOREVER);
@@ -125,7 +125,7 @@ async fn a_disconnected_waiter_keeps_its_place_when_it_retries_at_another_node()
 /// redisson#4595, #1353: a waiter that died at the head of the queue blocked all others.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_waiter_whose_connection_breaks_loses_its_place() {
-    let mut cluster = start_patient_cluster().await;
+    let mut cluster = Cluster::start_patient().await;
     let recorder = Recorder::new();
     let mut holder = test_client(&cluster, &recorder, 1);
     let mut held = holder.request(RESOURCE, "A", FOREVER);
@@ -161,7 +161,7 @@ async fn a_waiter_whose_connection_breaks_loses_its_place() {
 async fn fifty_clients_in_a_loop_take_turns() {
     const CLIENTS: u32 = 50;
     let turns_max: u64 = short_or_full(5, 12);
-    let mut cluster = start_patient_cluster().await;
+    let mut cluster = Cluster::start_patient().await;
     let recorder = Recorder::new();
     // The turns begin when all clients wait. Otherwise the clients of a delayed node would miss the first rounds.
     let mut starter = test_client(&cluster, &recorder, 99);
@@ -211,7 +211,7 @@ async fn fifty_leases_that_expire_at_once_are_granted_to_their_waiters() {
     const RESOURCES: u32 = 50;
     // Long enough to fill all queues.
     let ttl = Duration::from_secs(6);
-    let mut cluster = start_patient_cluster().await;
+    let mut cluster = Cluster::start_patient().await;
     let recorder = Recorder::new();
     let grants = (1..=RESOURCES).map(async |number| {
         let mut holder = test_client(&cluster, &recorder, RESOURCES + number);

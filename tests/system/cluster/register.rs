@@ -47,8 +47,7 @@ async fn purge_logs(cluster: &Cluster) {
 async fn marks_survive_kills_of_all_nodes_snapshots_failovers_and_a_new_node() {
     let mut cluster = Cluster::new(3).await;
     cluster.set_flag("snapshot-entries", "100");
-    cluster.start_all();
-    let leader = cluster.wait_until_ready().await;
+    let leader = cluster.start_and_wait().await;
     let (older, newer) = (acquire_token(&cluster).await, acquire_token(&cluster).await);
     let resources = ["door", "ventil/1", "日本"];
     for resource in resources {
@@ -60,8 +59,7 @@ async fn marks_survive_kills_of_all_nodes_snapshots_failovers_and_a_new_node() {
 
     // The marks are only in the log.
     cluster.kill_all();
-    cluster.start_all();
-    let leader = cluster.wait_until_ready().await;
+    let leader = cluster.start_and_wait().await;
     check_rejected_by_all_nodes(&cluster, &resources, older, newer).await;
     // Another node leads.
     cluster.kill(leader);
@@ -73,8 +71,7 @@ async fn marks_survive_kills_of_all_nodes_snapshots_failovers_and_a_new_node() {
     purge_logs(&cluster).await;
     check_rejected_by_all_nodes(&cluster, &resources, older, newer).await;
     cluster.kill_all();
-    cluster.start_all();
-    cluster.wait_until_ready().await;
+    cluster.start_and_wait().await;
     check_rejected_by_all_nodes(&cluster, &resources, older, newer).await;
 
     // A new node gets the marks from the leader's snapshot.

@@ -9,11 +9,11 @@ use fencepost_testing::{
     workload::client::{self, RunState},
 };
 
-use crate::fixture::{start_patient_cluster, test_client, wait_for_grants};
+use crate::fixture::{test_client, wait_for_grants};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn sigterm_transfers_the_leadership_and_exits_with_0() {
-    let mut cluster = start_patient_cluster().await;
+    let mut cluster = Cluster::start_patient().await;
     let leader = cluster.wait_until_ready().await;
     let term = cluster.status(leader).await.unwrap().term;
     assert_eq!(cluster.terminate(leader).await, 0);

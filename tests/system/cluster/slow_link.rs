@@ -86,8 +86,7 @@ async fn wait_until_ready(cluster: &Cluster, node: u64) -> Vec<String> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_rolling_restart_waits_for_a_member_that_lags_behind() {
     let mut cluster = Cluster::with_network(3).await;
-    cluster.start_all();
-    cluster.wait_until_ready().await;
+    cluster.start_and_wait().await;
     cluster.kill(3);
     cluster.wait_for_leader().await;
     let client = Client::connect(cluster.endpoints().split(','), Options::default()).unwrap();

@@ -62,8 +62,7 @@ async fn the_directory_of_another_node_is_refused() {
     assert!(log.contains("node 3") && log.contains("node 2"), "{log}");
 
     // The nodes start again with their own directories.
-    cluster.start_all();
-    cluster.wait_until_ready().await;
+    cluster.start_and_wait().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

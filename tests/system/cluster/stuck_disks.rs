@@ -7,7 +7,7 @@ use fencepost_testing::{
     waiting::{TIMEOUT, eventually},
 };
 
-use crate::{fixture::patient_cluster, slow_syncs::start};
+use crate::slow_syncs::start;
 
 /// Starts a node with another value for one of the usual flags.
 fn start_with_flag(cluster: &mut Cluster, node: u64, flag: &str, value: &str) {
@@ -42,7 +42,7 @@ async fn wait_until_recovered(cluster: &Cluster, node: u64) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_leader_whose_sync_hangs_reports_it_and_hands_over() {
-    let (cluster, [old, slow, healthy]) = start(patient_cluster().await).await;
+    let (cluster, [old, slow, healthy]) = start(Cluster::patient().await).await;
     cluster.hang_syncs(old);
     cluster.delay_syncs(slow, Duration::from_millis(1_100));
     cluster.wait_for_grant(old, "a").await;
@@ -72,7 +72,7 @@ async fn a_leader_whose_sync_hangs_reports_it_and_hands_over() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_transfer_succeeds_although_the_old_leader_cannot_save_its_vote() {
-    let (cluster, [old, ..]) = start(patient_cluster().await).await;
+    let (cluster, [old, ..]) = start(Cluster::patient().await).await;
     cluster.hang_syncs(old);
     let output = cluster.run_command(&["cluster", "transfer-leader"]).await;
     assert!(output.status.success(), "{output:?}");
@@ -81,7 +81,7 @@ async fn a_transfer_succeeds_although_the_old_leader_cannot_save_its_vote() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_stuck_leader_stays_if_the_others_cannot_elect_one() {
-    let (mut cluster, [leader, alive, dead]) = start(patient_cluster().await).await;
+    let (mut cluster, [leader, alive, dead]) = start(Cluster::patient().await).await;
     let term = cluster.term(leader).await;
     cluster.kill(dead);
     cluster.hang_syncs(leader);
@@ -97,7 +97,7 @@ async fn a_stuck_leader_stays_if_the_others_cannot_elect_one() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_leader_without_free_space_hands_over_only_to_a_node_with_some() {
-    let mut cluster = patient_cluster().await;
+    let mut cluster = Cluster::patient().await;
     for node in 1..=3 {
         start_with_flag(&mut cluster, node, "--free-space-floor", "1024GiB");
     }
@@ -119,7 +119,7 @@ async fn a_leader_without_free_space_hands_over_only_to_a_node_with_some() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_stalled_audit_log_counts_as_a_stuck_disk() {
-    let mut cluster = patient_cluster().await;
+    let mut cluster = Cluster::patient().await;
     let pipe = cluster.layout.audit_log(1);
     rustix::fs::mkfifoat(rustix::fs::CWD, &pipe, rustix::fs::Mode::RWXU).unwrap();
     let [leader, ..] = cluster.start_and_grant().await;

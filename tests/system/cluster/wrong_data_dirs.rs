@@ -9,7 +9,8 @@ use fencepost_testing::{
 };
 
 use crate::{
-    fixture::{IDENTITY, run_until_exit, start_patient_cluster},
+    fixture::{IDENTITY, run_until_exit},
+    node_replacement::run_command,
     startup_errors::with_flag,
 };
 
@@ -19,8 +20,7 @@ use crate::{
 async fn the_directory_of_another_cluster_is_refused() {
     let mut cluster = Cluster::start_three().await;
     let mut other = Cluster::new(1).await;
-    other.start_all();
-    other.wait_until_ready().await;
+    other.start_and_wait().await;
     let ours = cluster_id(&cluster, 1).await;
     let theirs = cluster_id(&other, 1).await;
     other.kill_all();
@@ -38,8 +38,7 @@ async fn the_directory_of_another_cluster_is_refused() {
         "the message contains both cluster ids: {log}"
     );
     // The nodes start again with their own directories.
-    cluster.start_all();
-    cluster.wait_until_ready().await;
+    cluster.start_and_wait().await;
 }
 
 async fn cluster_id(cluster: &Cluster, node: u64) -> String {
@@ -55,7 +54,7 @@ async fn cluster_id(cluster: &Cluster, node: u64) -> String {
 /// An older copy of a directory lacks entries that the node has acknowledged since.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_older_copy_of_a_directory_is_refused() {
-    let mut cluster = start_patient_cluster().await;
+    let mut cluster = Cluster::start_patient().await;
     let leader = cluster.wait_until_ready().await;
     let node = cluster
         .initial_members()
@@ -143,10 +142,4 @@ async fn running_copies_of_all_nodes_stop_no_original() {
     run_command(&cluster, &["acquire", "s", "--holder", "h"]).await;
     cluster.wait_until_ready().await;
     assert_eq!(cluster.take_exited(), None, "all originals still run");
-}
-
-async fn run_command(cluster: &Cluster, arguments: &[&str]) {
-    let output = cluster.run_command(arguments).await;
-    let log = String::from_utf8_lossy(&output.stderr);
-    assert!(output.status.success(), "{arguments:?}: {log}");
 }

@@ -47,8 +47,7 @@ async fn run(settings: Settings, database: String) -> Report {
     let registers = Registers::create(&database).await;
     let mut cluster = Cluster::new(3).await;
     cluster.set_flag("issuer", ISSUER);
-    cluster.start_all();
-    cluster.wait_until_ready().await;
+    cluster.start_and_wait().await;
 
     let mut experiment = Experiment::start(settings, &cluster, &database);
     experiment.run().await;

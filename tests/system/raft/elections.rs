@@ -171,7 +171,7 @@ async fn a_leader_without_a_quorum_grants_nothing_and_reads_nothing() {
 }
 
 /// Three nodes. The connections from the others to the third can be cut.
-async fn with_partition_proxy() -> (Cluster, Proxy) {
+pub(crate) async fn with_partition_proxy() -> (Cluster, Proxy) {
     let mut list = addresses(3);
     let direct = list[&3].clone();
     let proxy = Proxy::start(&direct);

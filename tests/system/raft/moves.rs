@@ -6,15 +6,11 @@ use fencepost_server::{
     peer_v1::AttendRequest,
     raft::{ChangeError, RaftNode},
 };
-use fencepost_testing::{
-    proxy::Proxy,
-    waiting::{TIMEOUT, wait_until},
-};
+use fencepost_testing::waiting::{TIMEOUT, wait_until};
 
 use crate::{
-    harness::{
-        Cluster, Node, NodeSetup, STEADY, acquire, addresses, free_address, holds_for, token,
-    },
+    elections::with_partition_proxy,
+    harness::{Cluster, Node, NodeSetup, STEADY, acquire, free_address, holds_for, token},
     invalid_input::{connect, envelope},
 };
 
@@ -94,27 +90,9 @@ async fn an_address_changes_only_if_the_member_has_moved_and_all_other_voters_an
     cluster.converge().await;
 }
 
-/// Three voters. The others reach node 3 through the proxy.
-async fn cluster_with_a_proxy() -> (Cluster, Proxy) {
-    let listen = free_address();
-    let proxy = Proxy::start(&listen);
-    let mut list = addresses(3);
-    list.insert(3, proxy.address().to_string());
-    let mut cluster = Cluster {
-        nodes: Default::default(),
-    };
-    for id in 1..=3 {
-        let mut setup = NodeSetup::founding(id, &list);
-        setup.listen = (id == 3).then(|| listen.clone());
-        cluster.restart(&setup).await;
-    }
-    cluster.leader().await;
-    (cluster, proxy)
-}
-
 #[tokio::test]
 async fn an_original_that_was_only_cut_off_no_longer_counts() {
-    let (mut cluster, proxy) = cluster_with_a_proxy().await;
+    let (mut cluster, proxy) = with_partition_proxy().await;
     // The others have confirmed its process, and it can still call them.
     make_leader(&cluster, 3).await;
     token(&cluster.propose(&acquire("a", "a")).await);

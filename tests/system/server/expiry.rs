@@ -4,19 +4,14 @@ use std::time::{Duration, Instant};
 
 use fencepost_proto::v1;
 
-use crate::nodes::{Nodes, acquire, expect_granted, renew, value};
+use crate::nodes::{Nodes, acquire, expect_token, renew};
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "has a deadline; `.ci/run timed` runs it alone"]
 async fn a_lease_that_is_renewed_does_not_end() {
     let nodes = Nodes::start(1).await;
     let mut issuer = nodes.issuer(0);
-    let token = value(
-        expect_granted(&mut issuer, acquire("r", "a", 1_500))
-            .await
-            .token
-            .as_ref(),
-    );
+    let token = expect_token(&mut issuer, acquire("r", "a", 1_500)).await;
     let began = Instant::now();
     while began.elapsed() < Duration::from_millis(3_200) {
         let items = vec![renew("r", "a", token)];

@@ -14,7 +14,7 @@ use tokio::{sync::watch, task::JoinSet};
 use tonic::{Code, transport::Channel};
 
 use crate::{
-    nodes::{Nodes, acquire, expect_granted, release, renew, value},
+    nodes::{Nodes, acquire, error_info, expect_granted, inspect, release, renew, value},
     stream::{self, Stream, failure_info},
 };
 
@@ -41,8 +41,7 @@ async fn withdrawals_without_effect_take_no_capacity_from_grants() {
     let _cpu = crate::cpu::reserve().await;
     let mut nodes = Nodes::prepare(1);
     nodes.set(0, "max-in-flight", "16");
-    nodes.run(0).await.unwrap();
-    nodes.leader().await;
+    nodes.run_all().await;
     let mut flood = JoinSet::new();
     for caller in 0..200_u32 {
         let mut issuer = nodes.issuer(0);
@@ -67,8 +66,7 @@ async fn releases_and_renewals_of_unknown_tokens_take_no_capacity_from_grants() 
     let mut nodes = Nodes::prepare(1);
     nodes.set(0, "max-in-flight", "16");
     nodes.set(0, "max-calls", "16");
-    nodes.run(0).await.unwrap();
-    nodes.leader().await;
+    nodes.run_all().await;
     let mut flood = JoinSet::new();
     for caller in 1..=200_u64 {
         let mut issuer = nodes.issuer(0);
@@ -213,4 +211,28 @@ async fn a_client_that_repeats_refused_calls_at_once_is_slowed_down() {
     // A connection gets a thousand refusals in a second, and some more at first.
     let took: [Duration; 2] = tokio::join!(single_calls, operations).into();
     assert!(took.iter().all(|took| took.as_secs() >= 2), "{took:?}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn callers_that_cancel_at_a_follower_do_not_affect_other_callers() {
+    let _cpu = crate::cpu::reserve().await;
+    let nodes = Nodes::start(3).await;
+    let follower = nodes.follower().await;
+    let mut patient = nodes.issuer(follower);
+    for round in 0..short_or_full(4, 20) {
+        let hasty = nodes.issuer(follower);
+        let mut calls = tokio::task::JoinSet::new();
+        for _ in 0..1_000 {
+            let mut hasty = hasty.clone();
+            calls.spawn(async move { hasty.inspect(inspect("r")).await });
+        }
+        // Some are answered, and the others are in progress when their caller disconnects.
+        calls.join_next().await;
+        let waits = patient.acquire(acquire(&format!("r{round}"), "a", TTL));
+        let (answer, ()) = tokio::join!(waits, calls.shutdown());
+        // A busy node may refuse a call, but it must not lose one.
+        if let Err(status) = answer {
+            assert_ne!(error_info(&status).1, "UNKNOWN_OUTCOME", "{status:?}");
+        }
+    }
 }

@@ -4,10 +4,9 @@ use std::time::Duration;
 
 use fencepost_proto::v1::{self, issuer_client::IssuerClient, pipeline_request::Operation};
 use fencepost_testing::waiting::{TIMEOUT, eventually};
-use tonic::Code;
 
 use crate::{
-    nodes::Nodes,
+    nodes::{Nodes, assert_invalid},
     stream::{
         Stream, acquire, failure_info, granted_token, inspect, is_released, is_renewed, release,
         renew,
@@ -33,8 +32,7 @@ async fn a_thousand_waits_do_not_block_a_renewal_and_are_granted_in_order() {
     let mut nodes = Nodes::prepare(1);
     // The limit on operations is below the number of waits, which must not count as operations.
     nodes.set(0, "max-pipelined", "16");
-    nodes.run(0).await.unwrap();
-    nodes.leader().await;
+    nodes.run_all().await;
     let mut stream = Stream::open(nodes.issuer(0)).await;
     let mut token = granted_token(&stream.ask(0, acquire("r", "first", TTL)).await);
     for id in 1..=1_000 {
@@ -75,15 +73,7 @@ async fn an_id_in_flight_is_refused_and_can_be_used_again_after_its_response() {
         (waiting_calls(&nodes).await == 1).then_some(())
     })
     .await;
-    let (code, reason, metadata) = failure_info(stream.ask(7, inspect("r")).await);
-    assert_eq!(
-        (code, reason.as_str()),
-        (Code::InvalidArgument, "INVALID_FIELD")
-    );
-    assert_eq!(
-        (metadata["field"].as_str(), metadata["effect"].as_str()),
-        ("id", "none")
-    );
+    assert_invalid(&failure_info(stream.ask(7, inspect("r")).await), "id");
     stream.send(1, release("r", "a", token));
     assert!(is_released(&stream.answer(1).await));
     let next = granted_token(&stream.answer(7).await);
@@ -96,8 +86,7 @@ async fn a_caller_that_does_not_read_blocks_only_itself() {
     let _cpu = crate::cpu::reserve().await;
     let mut nodes = Nodes::prepare(1);
     nodes.set(0, "max-pipelined", "64");
-    nodes.run(0).await.unwrap();
-    nodes.leader().await;
+    nodes.run_all().await;
     let address = nodes.flag(0, "listen");
     // The transport has space for a small part of the responses.
     let narrow = tonic::transport::Endpoint::from_shared(format!("http://{address}"))
@@ -149,8 +138,7 @@ async fn no_operation_is_overtaken_by_many_others() {
     let _cpu = crate::cpu::reserve().await;
     let mut nodes = Nodes::prepare(1);
     nodes.set(0, "max-pipelined", &IN_FLIGHT.to_string());
-    nodes.run(0).await.unwrap();
-    nodes.leader().await;
+    nodes.run_all().await;
     let mut stream = Stream::open(nodes.issuer(0)).await;
     for id in 0..SENT {
         stream.send(id, acquire(&format!("{id}"), "a", TTL));

@@ -7,6 +7,9 @@
 
 #[path = "../../server/cpu.rs"]
 mod cpu;
+#[allow(dead_code, reason = "tests/server uses the rest")]
+#[path = "../../server/metrics.rs"]
+mod metrics;
 #[path = "../../server/nodes.rs"]
 #[allow(dead_code, reason = "tests/server uses the rest")]
 mod nodes;
@@ -19,9 +22,12 @@ mod tls_files;
 mod waiters;
 
 mod conformance;
+mod connections;
 mod expiry;
 mod floods;
 mod in_flight;
+mod memory_limits;
+mod probes;
 mod shutdown;
 mod tls;
 mod waiting;

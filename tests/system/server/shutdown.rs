@@ -54,10 +54,7 @@ async fn leases_survive_a_restart_of_all_nodes() {
     for n in 0..3 {
         nodes.stop(n).await;
     }
-    for n in 0..3 {
-        nodes.run(n).await.unwrap();
-    }
-    nodes.leader().await;
+    nodes.run_all().await;
     let held = nodes
         .issuer(0)
         .acquire(acquire("r", "b", TTL))

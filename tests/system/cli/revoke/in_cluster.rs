@@ -56,8 +56,7 @@ async fn enqueue(cluster: &Cluster, resource: &str, args: &str, queue: u32) -> R
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_prefix_selects_grants_on_several_pages() {
     let mut cluster = Cluster::new(1).await;
-    cluster.start_all();
-    cluster.wait_until_ready().await;
+    cluster.start_and_wait().await;
     let client = cluster.client(1).with_deadline(PATIENCE);
     let acquire = async |resource: String| {
         let request = AcquireRequest {
@@ -93,8 +92,7 @@ async fn a_caller_loses_only_its_own_grants() {
     let callers = "billing = { certificates = ['billing.test'], hold = ['*'] }\n\
                    billing-2 = { certificates = ['other.test'], hold = ['*'] }\n";
     fs::write(&file, fs::read_to_string(&file).unwrap() + callers).unwrap();
-    cluster.start_all();
-    cluster.wait_until_ready().await;
+    cluster.start_and_wait().await;
     let script = format!(
         "for name in billing other; do fencepost cert client $name.test --out $name; done
          for name in a/1 a/2 b/1; do fencepost acquire $name --ttl 1h {BILLING}; done

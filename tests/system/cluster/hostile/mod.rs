@@ -133,8 +133,7 @@ async fn hostile_callers_do_not_affect_other_clients() {
     // Low limits, so that the callers reach them.
     cluster.set_flag("max-connections", "400");
     cluster.set_flag("max-watchers", "100");
-    cluster.start_all();
-    let leader = cluster.wait_until_ready().await;
+    let leader = cluster.start_and_wait().await;
     grant_long_names(&cluster.client(leader)).await;
     let follower = cluster
         .initial_members()

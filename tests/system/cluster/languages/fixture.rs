@@ -50,8 +50,7 @@ pub(super) struct Fixture<B = Cluster> {
 impl Fixture {
     /// Starts the nodes that are not running yet, and a driver with these endpoints.
     pub(super) async fn new(language: Language, endpoints: &str, mut cluster: Cluster) -> Self {
-        cluster.start_all();
-        cluster.wait_until_ready().await;
+        cluster.start_and_wait().await;
         Self {
             driver: language.start(endpoints).await,
             cluster,

@@ -217,10 +217,7 @@ async fn nodes_start_although_their_clocks_are_behind_their_certificates() {
     let later = date_time_ymd(2090, 1, 1)..date_time_ymd(2100, 1, 1);
     files.issue_for(&authority, "node", &NODE, later);
     let mut nodes = files.prepare_nodes(3);
-    for n in 0..3 {
-        nodes.run(n).await.unwrap();
-    }
-    nodes.leader().await;
+    nodes.run_all().await;
     // This one is loaded as soon as it is valid.
     let now = OffsetDateTime::now_utc();
     let soon = now + Duration::from_secs(2)..date_time_ymd(2100, 1, 1);

@@ -4,7 +4,7 @@ use fencepost_proto::v1;
 use fencepost_testing::waiting::{TIMEOUT, eventually};
 
 use crate::{
-    nodes::Nodes,
+    nodes::{Nodes, acquire, expect_granted},
     waiters::{
         LONG_MS, PendingAcquire, acquire_and_hold, acquire_with_retries, claim, enqueue,
         release_grant, wait,
@@ -77,4 +77,20 @@ async fn the_waiters_of_a_crashed_node_are_removed_while_renewals_continue() {
     }
     release_grant(&nodes, leader, "first", token).await;
     assert!(alive.granted().await.after_wait);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_new_leader_serves_a_queue_whose_holder_has_expired() {
+    let mut nodes = Nodes::start(3).await;
+    let leader = nodes.leader().await;
+    let at = nodes.follower().await;
+    // A lease that expires while there is no leader.
+    let brief = v1::AcquireRequest {
+        ttl_ms: 1_500,
+        ..acquire("r", "first", LONG_MS)
+    };
+    expect_granted(&mut nodes.issuer(leader), brief).await;
+    let a = enqueue(&nodes, at, wait("a"), 1).await;
+    nodes.crash(leader).await;
+    assert!(a.granted().await.after_wait);
 }

@@ -38,8 +38,7 @@ async fn a_waiter_beyond_the_limit_is_refused_and_no_client_takes_all_places() {
     let _cpu = crate::cpu::reserve().await;
     let mut nodes = Nodes::prepare(1);
     nodes.set(0, "max-in-flight", "10000");
-    nodes.run(0).await.unwrap();
-    nodes.leader().await;
+    nodes.run_all().await;
     acquire_and_hold(&nodes, 0, "first").await;
     let mut calls = Vec::new();
     // With one node, a client may have half of the places.

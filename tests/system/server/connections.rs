@@ -11,7 +11,9 @@ use fencepost_testing::http2::{Connection, WINDOW};
 use tonic::{Code, Request, client::Grpc, codegen::http::uri::PathAndQuery};
 use tonic_prost::ProstCodec;
 
-use crate::nodes::{Nodes, acquire, error_info, expect_granted, silent_http2_connection};
+use crate::nodes::{
+    Nodes, acquire, assert_invalid, error_info, expect_granted, silent_http2_connection,
+};
 
 const TTL: u64 = 60_000;
 
@@ -40,8 +42,7 @@ async fn connections_with_calls(
 async fn a_connection_beyond_the_limit_replaces_one_without_calls_and_is_counted() {
     let mut nodes = Nodes::prepare(1);
     nodes.set(0, "max-connections", "16");
-    nodes.run(0).await.unwrap();
-    nodes.leader().await;
+    nodes.run_all().await;
     let address = nodes.node(0).addresses().client;
     let _open: Vec<_> = (0..16).map(|_| silent_http2_connection(address)).collect();
     expect_granted(&mut nodes.issuer(0), acquire("r", "a", TTL)).await;
@@ -58,8 +59,7 @@ async fn a_connection_beyond_the_limit_replaces_one_without_calls_and_is_counted
 async fn a_client_with_calls_on_all_connections_loses_some_to_another_client() {
     let mut nodes = Nodes::prepare(1);
     nodes.set(0, "max-connections", "16");
-    nodes.run(0).await.unwrap();
-    nodes.leader().await;
+    nodes.run_all().await;
     let address = nodes.node(0).addresses().client;
     let greedy = Ipv4Addr::new(127, 0, 0, 2);
     let _greedy =
@@ -139,8 +139,7 @@ async fn many_cancelled_calls_do_not_end_the_others_on_their_connection() {
 async fn silent_connections_are_replaced_for_a_client() {
     let mut nodes = Nodes::prepare(1);
     nodes.set(0, "max-connections", "16");
-    nodes.run(0).await.unwrap();
-    nodes.leader().await;
+    nodes.run_all().await;
     let address = nodes.node(0).addresses().client;
     let _silent: Vec<_> = (0..20)
         .map(|_| TcpStream::connect(address).unwrap())
@@ -164,15 +163,7 @@ async fn a_malformed_request_is_refused_like_other_invalid_input() {
     let path = PathAndQuery::from_static("/fencepost.v1.Issuer/Acquire");
     let codec = ProstCodec::<v1::PipelineRequest, v1::AcquireResponse>::default();
     let answer = client.unary(Request::new(odd), path, codec).await;
-    let (code, reason, metadata) = error_info(&answer.unwrap_err());
-    assert_eq!(
-        (code, reason.as_str()),
-        (Code::InvalidArgument, "INVALID_FIELD")
-    );
-    assert_eq!(
-        (metadata["field"].as_str(), metadata["effect"].as_str()),
-        ("message", "none")
-    );
+    assert_invalid(&error_info(&answer.unwrap_err()), "message");
 }
 
 #[tokio::test(flavor = "multi_thread")]
