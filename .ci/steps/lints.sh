@@ -44,6 +44,9 @@ step_benches() {
 step_protos() {
     install_protoc
     protoc -I proto --descriptor_set_out=/dev/null proto/fencepost/v1/*.proto
+}
+
+step_generated() {
     counted cargo test --locked --manifest-path tests/generator/Cargo.toml --target-dir target/side
 }
 

@@ -23,5 +23,5 @@ async fn without_access_control_no_lock_belongs_to_a_caller() {
 async fn old_nodes_are_named_as_the_reason() {
     let run = FakeCluster::start(1).await.run("callers").await;
     assert_eq!(run.code, Some(1), "{}", run.stderr);
-    assert!(run.stderr.contains("Upgrade the nodes"), "{}", run.stderr);
+    run.assert_reports("Upgrade the nodes");
 }

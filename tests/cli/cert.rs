@@ -48,11 +48,7 @@ async fn files_are_replaced_only_with_force() {
     let path = directory.path();
     let missing = cert(path, &["client", "billing"]).await;
     assert_eq!(missing.code, Some(2), "{}", missing.stderr);
-    assert!(
-        missing.stderr.contains("fencepost cert ca"),
-        "{}",
-        missing.stderr
-    );
+    missing.assert_reports("fencepost cert ca");
     create(path, &["ca"]).await;
     create(path, &["client", "billing"]).await;
     let read = |name: &str| fs::read_to_string(path.join(name)).unwrap();
@@ -64,7 +60,7 @@ async fn files_are_replaced_only_with_force() {
     for args in [&["client", "billing"][..], &["ca"]] {
         let run = cert(path, args).await;
         assert_eq!(run.code, Some(2), "{}", run.stderr);
-        assert!(run.stderr.contains("--force"), "{}", run.stderr);
+        run.assert_reports("--force");
     }
     let after = (
         read("billing.pem"),

@@ -35,11 +35,7 @@ async fn commands_of_one_script_act_as_one_holder() {
         "{}",
         second.stderr
     );
-    assert!(
-        second.stderr.contains("jobs is held by"),
-        "{}",
-        second.stderr
-    );
+    second.assert_reports("jobs is held by");
 }
 
 #[tokio::test]
@@ -62,11 +58,7 @@ async fn a_grant_is_shown_and_revoked() {
     let endpoints = cluster.endpoints();
     let args = ["release", "jobs", token, "--holder", "you"];
     let advice = fencepost(&[&args[..], &["--endpoints", &endpoints]].concat()).await;
-    assert!(
-        advice.stderr.contains("belongs to me: add --holder me"),
-        "{}",
-        advice.stderr
-    );
+    advice.assert_reports("belongs to me: add --holder me");
     assert_eq!(run(&["revoke", "jobs", token]).await.code, Some(0));
     let renewed = run(&["renew", "jobs", token, "--holder", "me"]).await;
     assert_eq!(renewed.code, Some(3));
@@ -128,11 +120,7 @@ async fn the_membership_changes_one_node_at_a_time() {
         run
     };
     let added = run(&["cluster", "add-node", "4", &peer]).await;
-    assert!(
-        added.stderr.contains("node 4 has caught up"),
-        "{}",
-        added.stderr
-    );
+    added.assert_reports("node 4 has caught up");
     run(&["cluster", "promote", "4"]).await;
     let removed = run(&["cluster", "remove-node", "1"]).await.stdout;
     assert!(

@@ -15,6 +15,12 @@ pub(crate) struct Run {
 }
 
 impl Run {
+    /// Standard error contains this text.
+    #[track_caller]
+    pub(crate) fn assert_reports(&self, text: &str) {
+        assert!(self.stderr.contains(text), "no {text:?} in {}", self.stderr);
+    }
+
     /// The one JSON object on standard output.
     pub(crate) fn json(&self) -> serde_json::Value {
         assert_eq!(

@@ -64,7 +64,7 @@ async fn each_command_has_a_manual_page() {
 async fn a_directory_that_cannot_be_created_is_reported() {
     let run = fencepost(&["man", "--directory", "/proc/nowhere"]).await;
     assert_eq!(run.code, Some(1));
-    assert!(run.stderr.contains("/proc/nowhere"), "{}", run.stderr);
+    run.assert_reports("/proc/nowhere");
 }
 
 #[tokio::test]

@@ -29,11 +29,7 @@ async fn unreachable_nodes_give_code_4_and_advice() {
             "safe to try again",
             "fencepost dev",
         ] {
-            assert!(
-                run.stderr.contains(part),
-                "{args:?} should say {part:?}: {}",
-                run.stderr
-            );
+            run.assert_reports(part);
         }
     }
 }
@@ -72,7 +68,7 @@ async fn nodes_of_different_clusters_are_a_usage_error() {
     let run = fencepost(&["acquire", "jobs", "--endpoints", &endpoints]).await;
     assert_eq!(run.code, Some(2), "{}", run.stderr);
     for part in [&first.address, &second.address, "different clusters"] {
-        assert!(run.stderr.contains(part), "{}", run.stderr);
+        run.assert_reports(part);
     }
 }
 
@@ -89,15 +85,11 @@ async fn a_change_that_the_cluster_refuses_gives_code_3() {
     .await;
     let run = fencepost(&["cluster", "remove-node", "2", "--endpoints", &node.address]).await;
     assert_eq!(run.code, Some(3), "{}", run.stderr);
-    assert!(run.stderr.contains("add a node first"), "{}", run.stderr);
+    run.assert_reports("add a node first");
 
     let run = fencepost(&["cluster", "promote", "9", "--endpoints", &node.address]).await;
     assert_eq!(run.code, Some(3), "{}", run.stderr);
-    assert!(
-        run.stderr.contains("fencepost cluster status"),
-        "{}",
-        run.stderr
-    );
+    run.assert_reports("fencepost cluster status");
 }
 
 #[tokio::test]
@@ -115,7 +107,7 @@ async fn a_refusal_after_an_attempt_without_an_answer_is_an_unknown_outcome() {
         "add a node first",
         "fencepost cluster status",
     ] {
-        assert!(run.stderr.contains(part), "{}", run.stderr);
+        run.assert_reports(part);
     }
 }
 
@@ -159,12 +151,7 @@ async fn a_field_that_the_node_refuses_is_a_usage_error() {
     ])
     .await;
     assert_eq!(run.code, Some(2), "{}", run.stderr);
-    assert!(
-        run.stderr
-            .contains("above is not valid: at most 1700000000000000"),
-        "{}",
-        run.stderr
-    );
+    run.assert_reports("above is not valid: at most 1700000000000000");
 }
 
 #[tokio::test]
@@ -174,7 +161,7 @@ async fn a_port_that_is_not_for_clients_is_reported_immediately() {
     let run = fencepost(&["acquire", "jobs", "--endpoints", &other.address]).await;
     assert_eq!(run.code, Some(2), "{}", run.stderr);
     for part in [&other.address, "not a client port", "7100"] {
-        assert!(run.stderr.contains(part), "{}", run.stderr);
+        run.assert_reports(part);
     }
     assert_eq!((other.count("status"), other.count("acquire")), (1, 0));
 }
@@ -184,7 +171,7 @@ async fn the_http_port_is_reported_as_such() {
     let cluster = stable_cluster().await;
     let run = fencepost(&["acquire", "jobs", "--endpoints", &http_addresses(&cluster)]).await;
     assert_eq!(run.code, Some(2), "{}", run.stderr);
-    assert!(run.stderr.contains("not a client port"), "{}", run.stderr);
+    run.assert_reports("not a client port");
 }
 
 #[tokio::test]
@@ -204,11 +191,7 @@ async fn status_reports_that_the_cluster_is_not_formed() {
     let args = ["status", "--endpoints", &node.address];
     let run = fencepost(&args).await;
     assert_eq!(run.code, Some(4), "{}", run.stderr);
-    assert!(
-        run.stderr.contains("not part of a cluster yet"),
-        "{}",
-        run.stderr
-    );
+    run.assert_reports("not part of a cluster yet");
     assert_eq!(node.count("status"), 1);
     let why = "this node belongs to no cluster yet; it waits for node 2";
     node.configure(|node| node.why_no_part = why);
@@ -222,7 +205,7 @@ async fn status_reports_that_the_cluster_is_not_formed() {
         ];
         let run = fencepost(&args).await;
         assert_eq!(run.code, Some(4), "{}", run.stderr);
-        assert!(run.stderr.contains(why), "{}", run.stderr);
+        run.assert_reports(why);
     }
 }
 

@@ -82,7 +82,7 @@ async fn a_token_is_admitted_until_a_higher_one_is() {
     let stale = operator.run(&["guard", "admit", "door", &older]).await;
     assert_eq!((stale.code, stale.stdout.as_str()), (Some(3), ""));
     let sentence = format!("token {older} is stale for door: {newer} is required");
-    assert!(stale.stderr.contains(&sentence), "{}", stale.stderr);
+    stale.assert_reports(&sentence);
     let output = operator.json(&["guard", "admit", "door", &older], 3).await;
     assert_eq!(
         (&output["outcome"], &output["required"]),
@@ -107,11 +107,7 @@ async fn with_once_a_token_is_admitted_once_and_foreign_tokens_are_refused() {
         .run(&["guard", "admit", "nightly", &token, "--once"])
         .await;
     assert_eq!(second.code, Some(3));
-    assert!(
-        second.stderr.contains("The token was admitted before"),
-        "{}",
-        second.stderr
-    );
+    second.assert_reports("The token was admitted before");
     let foreign = ["guard", "admit", "nightly", "1", "--issuer", "other"];
     let output = operator.json(&foreign, 3).await;
     assert_eq!(
@@ -140,12 +136,8 @@ async fn the_advice_for_a_token_that_was_never_issued_works() {
     let lost = (last.parse::<u64>().unwrap() + 1_000_000).to_string();
     let ahead = operator.run(&["guard", "report", "door", &lost]).await;
     assert_eq!((ahead.code, ahead.stdout.as_str()), (Some(3), ""));
-    assert!(
-        ahead.stderr.contains("was never issued by fencepost"),
-        "{}",
-        ahead.stderr
-    );
-    assert!(ahead.stderr.contains("mistyped"), "{}", ahead.stderr);
+    ahead.assert_reports("was never issued by fencepost");
+    ahead.assert_reports("mistyped");
     let remedy = remedy(&ahead.stderr);
     assert_eq!(remedy, ["raise-floor", "--above", &lost]);
     let words: Vec<_> = remedy.iter().map(String::as_str).collect();
@@ -188,12 +180,7 @@ async fn tokens_are_reported_from_a_pipe_or_a_file() {
         "never issued  fencepost:e:{higher}\nnever issued  fencepost:c:{high}\nforeign       other:d:5\n"
     );
     assert_eq!(run.stdout, expected);
-    assert!(
-        run.stderr
-            .contains("of 5 tokens, 2 are fine, 2 were never issued, and 1 are of another issuer"),
-        "{}",
-        run.stderr
-    );
+    run.assert_reports("of 5 tokens, 2 are fine, 2 were never issued, and 1 are of another issuer");
     assert_eq!(
         remedy(&run.stderr),
         ["raise-floor", "--above", &higher.to_string()]
@@ -204,7 +191,7 @@ async fn tokens_are_reported_from_a_pipe_or_a_file() {
         let run = operator.report_lines(nothing, &[]).await;
         assert_eq!((run.code, run.stdout.as_str()), (Some(2), ""));
         let sentence = "there is no token in standard input: nothing was reported";
-        assert!(run.stderr.contains(sentence), "{}", run.stderr);
+        run.assert_reports(sentence);
     }
 
     let directory = tempfile::tempdir().unwrap();

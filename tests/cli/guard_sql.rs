@@ -186,11 +186,7 @@ async fn invalid_options_are_usage_errors_and_print_nothing() {
     for (args, part) in cases {
         let run = fencepost(&[&["guard", "sql"], args].concat()).await;
         assert_eq!(run.code, Some(2), "{args:?}: {}", run.stderr);
-        assert!(
-            run.stderr.contains(part),
-            "{args:?} should say {part:?}: {}",
-            run.stderr
-        );
+        run.assert_reports(part);
         assert!(run.stdout.is_empty(), "{args:?}: {}", run.stdout);
     }
 }
@@ -282,9 +278,5 @@ async fn the_help_has_examples_and_no_connection_options() {
     let wide = run.stdout.lines().find(|line| line.chars().count() > 100);
     assert_eq!(wide, None);
     let run = fencepost(&["guard", "sql", "--endpoints", "127.0.0.1:1"]).await;
-    assert!(
-        run.stderr.contains("does not connect to a cluster"),
-        "{}",
-        run.stderr
-    );
+    run.assert_reports("does not connect to a cluster");
 }

@@ -74,11 +74,7 @@ async fn offline_commands_hide_the_connection_options() {
     }
     let run = fencepost(&["completions", "bash", "--endpoints", "127.0.0.1:1"]).await;
     assert_eq!(run.code, Some(2));
-    assert!(
-        run.stderr.contains("does not connect to a cluster"),
-        "{}",
-        run.stderr
-    );
+    run.assert_reports("does not connect to a cluster");
 }
 
 #[tokio::test]

@@ -82,7 +82,7 @@ async fn pipes_are_read_up_to_the_limit() {
         let path = path.clone();
         std::thread::spawn(move || fs::write(path, text));
         let run = run(dir.path(), "serve --config pipe").await;
-        assert!(run.stderr.contains(says), "{}", run.stderr);
+        run.assert_reports(says);
     }
     // As with `<(...)`, the writer has already exited.
     let (reader, mut writer) = std::io::pipe().unwrap();
@@ -94,7 +94,7 @@ async fn pipes_are_read_up_to_the_limit() {
             .stdin(reader),
     )
     .await;
-    assert!(run.stderr.contains("no setting `zzz`"), "{}", run.stderr);
+    run.assert_reports("no setting `zzz`");
 }
 
 async fn expect_old_rules_after(replace: fn(&Path), why: &str) {
@@ -146,6 +146,6 @@ async fn an_error_quotes_only_a_part_of_a_long_line() {
     for flag in ["--config", "--access-file"] {
         let run = run(dir.path(), &format!("{SERVE} {flag} long")).await;
         assert!(run.stderr.len() < 5_000, "{} bytes", run.stderr.len());
-        assert!(run.stderr.contains("line 1"), "{}", run.stderr);
+        run.assert_reports("line 1");
     }
 }

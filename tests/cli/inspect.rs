@@ -201,7 +201,7 @@ async fn commands_say_what_an_old_node_lacks() {
         let run = run(&args).await;
         assert_eq!(run.code, Some(1), "{}", run.stderr);
         for part in ["its version is older", "Upgrade the nodes"] {
-            assert!(run.stderr.contains(part), "{}", run.stderr);
+            run.assert_reports(part);
         }
         assert!(!run.stderr.contains("invalid"), "{}", run.stderr);
     }

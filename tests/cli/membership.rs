@@ -46,13 +46,8 @@ async fn a_new_node_gets_a_vote_when_it_has_caught_up() {
         node.configure(|node| node.members[1].matched_index = Some(1_000));
     });
     assert_eq!(run.code, Some(0), "{}", run.stderr);
-    assert!(
-        run.stderr
-            .contains("node 4 has 250 of 1000 log entries (25 %)"),
-        "{}",
-        run.stderr
-    );
-    assert!(run.stderr.contains("caught up"), "{}", run.stderr);
+    run.assert_reports("node 4 has 250 of 1000 log entries (25 %)");
+    run.assert_reports("caught up");
     assert!(
         run.stdout.starts_with("Node 4 has a vote now.\n"),
         "{}",
@@ -76,11 +71,7 @@ async fn a_timeout_ends_with_advice() {
     ];
     let run = fencepost(&args).await;
     assert_eq!(run.code, Some(4), "{}", run.stderr);
-    assert!(
-        run.stderr.contains("fencepost cluster promote 4"),
-        "{}",
-        run.stderr
-    );
+    run.assert_reports("fencepost cluster promote 4");
     assert_eq!(node.count("promote"), 0);
 }
 
@@ -146,11 +137,7 @@ async fn a_change_of_unknown_outcome_gives_advice() {
     .await;
     let run = fencepost(&["cluster", "transfer-leader", "--endpoints", &node.address]).await;
     assert_eq!(run.code, Some(5), "{}", run.stderr);
-    assert!(
-        run.stderr.contains("fencepost cluster status"),
-        "{}",
-        run.stderr
-    );
+    run.assert_reports("fencepost cluster status");
     assert_eq!(node.count("transfer_leader"), 1);
 }
 
@@ -198,7 +185,7 @@ async fn the_wait_for_a_node_finds_the_leader_among_the_endpoints() {
     for _ in 0..5 {
         let run = fencepost(&["cluster", "promote", "3", "--endpoints", &endpoints]).await;
         assert_eq!(run.code, Some(0), "{}", run.stderr);
-        assert!(run.stderr.contains("has caught up"), "{}", run.stderr);
+        run.assert_reports("has caught up");
     }
 }
 

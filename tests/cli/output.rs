@@ -75,12 +75,8 @@ async fn a_refusal_names_the_holder_and_ends_with_code_3() {
     let node = FakeNode::start_with("acquire", || Action::HeldByOther).await;
     let run = fencepost(&["acquire", "jobs", "--endpoints", &node.address]).await;
     assert_eq!((run.code, run.stdout.as_str()), (Some(3), ""));
-    assert!(
-        run.stderr.contains("jobs is held by other"),
-        "{}",
-        run.stderr
-    );
-    assert!(run.stderr.contains("about 5s"), "{}", run.stderr);
+    run.assert_reports("jobs is held by other");
+    run.assert_reports("about 5s");
 
     let run = fencepost(&[
         "acquire",

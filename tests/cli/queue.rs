@@ -61,7 +61,7 @@ async fn a_wait_without_a_grant_gives_the_reason_and_code_3() {
         ];
         let run = fencepost(&args).await;
         assert_eq!((run.code, run.stdout.as_str()), (Some(3), ""));
-        assert!(run.stderr.contains(words), "{}", run.stderr);
+        run.assert_reports(words);
         let run = fencepost(&[&args[..], &["-o", "json"]].concat()).await;
         assert_eq!(run.code, Some(3));
         let expected = match how {

@@ -90,7 +90,7 @@ async fn a_node_that_is_not_ready_gives_its_reason() {
     })
     .await;
     assert_eq!(run.code, Some(4));
-    assert!(run.stderr.contains("not ready: "), "{}", run.stderr);
+    run.assert_reports("not ready: ");
 }
 
 #[tokio::test]
@@ -106,7 +106,7 @@ async fn a_node_that_does_not_answer_is_not_ready() {
         let run = ready(path, &[FILE, ("FENCEPOST_HTTP_LISTEN", variable)]).await;
         assert_eq!(run.code, Some(4));
         let message = format!("no answer from http://{address}/readyz");
-        assert!(run.stderr.contains(&message), "{}", run.stderr);
+        run.assert_reports(&message);
     }
 }
 
@@ -124,6 +124,6 @@ async fn invalid_settings_are_usage_errors() {
         }
         let run = ready(path, &[FILE]).await;
         assert_eq!(run.code, Some(2));
-        assert!(run.stderr.contains(message), "{}", run.stderr);
+        run.assert_reports(message);
     }
 }

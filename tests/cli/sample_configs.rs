@@ -28,5 +28,5 @@ async fn a_sample_without_insecure_is_refused() {
     .unwrap();
     let run = fencepost(&["serve", "--config", changed.to_str().unwrap(), "--check"]).await;
     assert_eq!(run.code, Some(10), "{}", run.stdout);
-    assert!(run.stderr.contains("10.0.0.1"), "{}", run.stderr);
+    run.assert_reports("10.0.0.1");
 }

@@ -30,12 +30,12 @@ async fn the_flag_or_its_variable_turns_streams_off() {
 async fn an_invalid_value_is_reported_with_the_variable() {
     let run = finish(binary().env(VARIABLE, "yes").arg("status")).await;
     assert_eq!(run.code, Some(2), "{}", run.stderr);
-    assert!(run.stderr.contains(VARIABLE), "{}", run.stderr);
+    run.assert_reports(VARIABLE);
 }
 
 #[tokio::test]
 async fn a_command_without_a_cluster_refuses_the_flag() {
     let run = fencepost(&["completions", "--single-calls", "bash"]).await;
     assert_eq!(run.code, Some(2), "{}", run.stderr);
-    assert!(run.stderr.contains("does not connect"), "{}", run.stderr);
+    run.assert_reports("does not connect");
 }

@@ -110,7 +110,7 @@ async fn hold_takes_over_what_its_first_request_may_have_acquired() {
     let run = hold(&node, "30s").await;
     assert_eq!(run.code, Some(0), "{}", run.stderr);
     assert_eq!(run.stdout, "the job ran\n");
-    assert!(run.stderr.contains("trying again"), "{}", run.stderr);
+    run.assert_reports("trying again");
     let sent = node.acquires();
     let holders: BTreeSet<_> = sent.iter().map(|acquire| &acquire.holder).collect();
     assert_eq!(holders.len(), 1, "{holders:?}");
@@ -123,5 +123,5 @@ async fn hold_reports_how_long_the_resource_may_stay_locked() {
     let run = hold(&node, "1s").await;
     assert_eq!(run.code, Some(122), "{}", run.stderr);
     assert_eq!(run.stdout, "");
-    assert!(run.stderr.contains("is locked for 1s"), "{}", run.stderr);
+    run.assert_reports("is locked for 1s");
 }

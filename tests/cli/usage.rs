@@ -25,11 +25,7 @@ async fn invalid_arguments_are_explained() {
     for (args, part) in cases {
         let run = fencepost(args).await;
         assert_eq!(run.code, Some(2), "{args:?}: {}", run.stderr);
-        assert!(
-            run.stderr.contains(part),
-            "{args:?} should say {part:?}: {}",
-            run.stderr
-        );
+        run.assert_reports(part);
         assert!(run.stdout.is_empty(), "{args:?}: {}", run.stdout);
     }
 }

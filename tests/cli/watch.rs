@@ -164,11 +164,7 @@ async fn wait_ends_when_the_resource_is_free_or_the_time_is_up() {
     let within = [&args[..], &["--within", "3s"]].concat();
     let run = fencepost(&within).await;
     assert_eq!(run.code, Some(3));
-    assert!(
-        run.stderr.contains("jobs was not free within 3s"),
-        "{}",
-        run.stderr
-    );
+    run.assert_reports("jobs was not free within 3s");
     let run = fencepost(&[&within[..], &["--output", "json"]].concat()).await;
     let expected = json!({ "outcome": "not_free", "resource": "jobs" });
     assert_eq!((run.code, run.json()), (Some(3), expected));
@@ -191,12 +187,7 @@ async fn wait_does_not_report_a_held_resource_without_an_answer() {
     ];
     let run = fencepost(&args).await;
     assert_eq!(run.code, Some(4), "{}", run.stderr);
-    assert!(
-        run.stderr
-            .contains("the cluster did not answer within 300ms"),
-        "{}",
-        run.stderr
-    );
+    run.assert_reports("the cluster did not answer within 300ms");
     let run = fencepost(&[&args[..], &["--output", "json"]].concat()).await;
     let expected = json!({ "outcome": "no_answer", "resource": "jobs" });
     assert_eq!((run.code, run.json()), (Some(4), expected));

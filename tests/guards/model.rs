@@ -12,7 +12,7 @@ use fencepost_testing::size::{env_number, short_or_full};
 use rand::{RngExt as _, SeedableRng as _, rngs::StdRng};
 
 use crate::{
-    fixtures::{ACCOUNT, issuer, resource, sequencer_for, token},
+    fixtures::{ACCOUNT, issuer, resource, sequencer_for, stale},
     sql::{
         database::{Database, TestDialect},
         on_each_database,
@@ -45,10 +45,7 @@ impl Model {
             .or_default();
         let lowest = *mark + u64::from(self.once && *mark > 0);
         if presented < lowest {
-            return Verdict::Stale {
-                presented: token(presented),
-                required: token(lowest),
-            };
+            return stale(presented, lowest);
         }
         *mark = presented;
         Verdict::Admitted

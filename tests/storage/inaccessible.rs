@@ -2,21 +2,20 @@
 
 use std::{
     fs::{self, Permissions},
-    os::unix::{
-        fs::{PermissionsExt as _, symlink},
-        process::CommandExt as _,
-    },
+    os::unix::fs::{PermissionsExt as _, symlink},
     path::Path,
-    process::Command,
 };
 
 use fencepost_server::store::{DiskStore, OpenError};
 use fencepost_testing::{preload, scratch};
-use rustix::process::{Resource, Rlimit, geteuid, getrlimit, setrlimit};
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
-use crate::{damage::template, fixture::*, verify::check_directory, worker};
-
-const NOBODY: u32 = 65_534;
+use crate::{
+    damage::template,
+    fixture::*,
+    verify::check_directory,
+    worker::{self, assert_passes, in_child},
+};
 
 const FILES: [&str; 6] = [
     "LOCK",
@@ -27,28 +26,6 @@ const FILES: [&str; 6] = [
     "log.sled/db",
 ];
 
-/// Runs `body` in a separate process, without the privileges of root.
-fn in_child(test: &str, body: fn()) {
-    if worker::role().is_some() {
-        return body();
-    }
-    let child = worker::command(&format!("inaccessible::{test}"), Path::new("/"), 0);
-    // Another user may be unable to enter the directory of this program.
-    let mut command = Command::new("/proc/self/exe");
-    command.args(child.get_args());
-    command.envs(child.get_envs().map(|(name, value)| (name, value.unwrap())));
-    if geteuid().is_root() {
-        command.uid(NOBODY).gid(NOBODY).env_remove("TMPDIR");
-    }
-    assert_passes(&mut command);
-}
-
-fn assert_passes(command: &mut Command) {
-    let run = command.output().unwrap();
-    let printed = String::from_utf8([run.stdout, run.stderr].concat()).unwrap();
-    assert!(printed.contains("ok. 1 passed"), "{printed}");
-}
-
 fn assert_no_damage(error: &OpenError, parts: &[&str]) {
     let text = error.to_string();
     assert!(matches!(error, OpenError::Io { .. }), "{text}");
@@ -57,7 +34,7 @@ fn assert_no_damage(error: &OpenError, parts: &[&str]) {
 
 #[test]
 fn missing_permissions_are_no_damage() {
-    in_child("missing_permissions_are_no_damage", || {
+    in_child("inaccessible::missing_permissions_are_no_damage", || {
         let (template, expected) = template();
         let unreadable = FILES
             .iter()
@@ -78,37 +55,28 @@ fn missing_permissions_are_no_damage() {
 }
 
 #[test]
-fn the_parents_need_not_be_readable() {
-    in_child("the_parents_need_not_be_readable", || {
-        let parent = tempfile::tempdir().unwrap();
-        fs::set_permissions(&parent, Permissions::from_mode(0o300)).unwrap();
-        for name in ["data", "data", "nested/data"] {
-            open(&parent.path().join(name)).unwrap();
-        }
-        fs::set_permissions(&parent, Permissions::from_mode(0o700)).unwrap();
-    });
-}
-
-#[test]
 fn too_few_file_descriptors_are_no_damage() {
-    in_child("too_few_file_descriptors_are_no_damage", || {
-        let (template, expected) = template();
-        let usual = getrlimit(Resource::Nofile);
-        // Each limit lets the start get one step further.
-        let enough = (3..100).find(|limit| {
-            let dir = image(template.path());
-            let current = Some(*limit);
-            setrlimit(Resource::Nofile, Rlimit { current, ..usual }).unwrap();
-            let opened = DiskStore::open(dir.path(), &options()).map(drop);
-            setrlimit(Resource::Nofile, usual).unwrap();
-            if let Err(error) = &opened {
-                assert_no_damage(error, &["limit of open files"]);
-            }
-            check_directory(dir.path(), &expected).expect_intact();
-            opened.is_ok()
-        });
-        assert!(enough.unwrap() > 5);
-    });
+    in_child(
+        "inaccessible::too_few_file_descriptors_are_no_damage",
+        || {
+            let (template, expected) = template();
+            let usual = getrlimit(Resource::Nofile);
+            // Each limit lets the start get one step further.
+            let enough = (3..100).find(|limit| {
+                let dir = image(template.path());
+                let current = Some(*limit);
+                setrlimit(Resource::Nofile, Rlimit { current, ..usual }).unwrap();
+                let opened = DiskStore::open(dir.path(), &options()).map(drop);
+                setrlimit(Resource::Nofile, usual).unwrap();
+                if let Err(error) = &opened {
+                    assert_no_damage(error, &["limit of open files"]);
+                }
+                check_directory(dir.path(), &expected).expect_intact();
+                opened.is_ok()
+            });
+            assert!(enough.unwrap() > 5);
+        },
+    );
 }
 
 #[test]

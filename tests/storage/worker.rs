@@ -3,14 +3,18 @@
 //! The child runs the same test and finds its task in environment variables. It reports each
 //! acknowledged write as a line on standard output. The parent ignores incomplete lines.
 
-use std::io::{BufRead, BufReader, Write};
-use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
-use std::sync::mpsc::{self, Receiver};
-use std::time::{Duration, Instant};
+use std::{
+    io::{BufRead, BufReader, Write},
+    os::unix::process::CommandExt as _,
+    path::{Path, PathBuf},
+    process::{Command, Stdio},
+    sync::mpsc::{self, Receiver},
+    time::{Duration, Instant},
+};
 
 use fencepost_server::store::{CompletionReceiver, LogId, Store, completion};
 use fencepost_testing::{process::Process, rng::Rng};
+use rustix::process::geteuid;
 
 use crate::fixture::*;
 
@@ -181,4 +185,28 @@ fn snapshot_and_purge(store: &dyn Store, random: &mut Rng) {
     report(&format!("purging {}", last.index));
     store.purge_blocking(last).unwrap();
     report(&format!("purged {}", last.index));
+}
+
+const NOBODY: u32 = 65_534;
+
+/// Runs `body` in a separate process, without the privileges of root.
+pub(crate) fn in_child(test: &str, body: fn()) {
+    if role().is_some() {
+        return body();
+    }
+    let child = command(test, Path::new("/"), 0);
+    // Another user may be unable to enter the directory of this program.
+    let mut command = Command::new("/proc/self/exe");
+    command.args(child.get_args());
+    command.envs(child.get_envs().map(|(name, value)| (name, value.unwrap())));
+    if geteuid().is_root() {
+        command.uid(NOBODY).gid(NOBODY).env_remove("TMPDIR");
+    }
+    assert_passes(&mut command);
+}
+
+pub(crate) fn assert_passes(command: &mut Command) {
+    let run = command.output().unwrap();
+    let printed = String::from_utf8([run.stdout, run.stderr].concat()).unwrap();
+    assert!(printed.contains("ok. 1 passed"), "{printed}");
 }

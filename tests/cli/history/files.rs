@@ -313,11 +313,7 @@ async fn grants_of_two_clusters_with_one_token_are_not_merged() {
     let files = [lines(1..=5), lines(1..=12).replace("anna", "dora")];
     let run = run(&files, &["jobs"]).await;
     assert_eq!((run.code, run.stdout.as_str()), (Some(2), ""));
-    assert!(
-        run.stderr.contains("the token 102 has two holders"),
-        "{}",
-        run.stderr
-    );
+    run.assert_reports("the token 102 has two holders");
 }
 
 #[tokio::test]
@@ -359,7 +355,7 @@ async fn other_files_are_refused() {
     ] {
         let run = run(&[file], &["jobs"]).await;
         assert_eq!((run.code, run.stdout.as_str()), (Some(2), ""));
-        assert!(run.stderr.contains(message), "{}", run.stderr);
+        run.assert_reports(message);
     }
     let missing = crate::fencepost(&["history", "jobs", "--audit-log", "missing"]).await;
     assert_eq!(missing.code, Some(2));

@@ -100,6 +100,6 @@ async fn invalid_times_and_limits_are_usage_errors() {
     ] {
         let run = fencepost(&[&["history", "jobs", "--audit-log", "unread"], args].concat()).await;
         assert_eq!(run.code, Some(2), "{}", run.stderr);
-        assert!(run.stderr.contains(message), "{}", run.stderr);
+        run.assert_reports(message);
     }
 }

@@ -6,7 +6,7 @@ use fencepost_proto::v1::{self, acquire_response::Outcome};
 use fencepost_testing::waiting::{TIMEOUT, eventually};
 
 use crate::{
-    nodes::{Nodes, acquire, expect_granted, expect_token, inspect, value},
+    nodes::{Nodes, acquire, expect_granted, expect_token, inspect, renew, value},
     waiters::{
         LONG_MS, PendingAcquire, acquire_and_hold, claim, enqueue, queue_position, release_grant,
         wait, wait_for, wait_for_position,
@@ -141,13 +141,16 @@ async fn resources_that_become_free_together_are_granted_with_a_token_each() {
     let _cpu = crate::cpu::reserve().await;
     let nodes = Nodes::start(3).await;
     let mut issuer = nodes.issuer(0);
-    let mut tokens = BTreeSet::new();
+    let mut items = Vec::new();
     for n in 0..RESOURCES {
-        // All of them belong to one holder, which renews none (consul#5205).
         let name = format!("resource {n}");
-        let grant = expect_granted(&mut issuer, acquire(&name, "holder", 10_000)).await;
-        tokens.insert(value(grant.token.as_ref()));
+        let token = expect_token(&mut issuer, acquire(&name, "holder", LONG_MS)).await;
+        items.push(v1::RenewItem {
+            ttl_ms: 100,
+            ..renew(&name, "holder", token)
+        });
     }
+    let mut tokens: BTreeSet<_> = items.iter().map(|item| item.token).collect();
     let calls: Vec<_> = (0..RESOURCES)
         .map(|n| PendingAcquire::start(&nodes, n % 3, wait_for(&format!("resource {n}"), "waiter")))
         .collect();
@@ -157,6 +160,8 @@ async fn resources_that_become_free_together_are_granted_with_a_token_each() {
         (waiters == u64::try_from(RESOURCES).unwrap()).then_some(())
     })
     .await;
+    // After this last renewal, all leases of the holder expire together (consul#5205).
+    issuer.renew(v1::RenewRequest { items }).await.unwrap();
     for call in calls {
         let grant = call.granted().await;
         assert!(grant.after_wait);

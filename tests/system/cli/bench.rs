@@ -206,7 +206,7 @@ async fn churn_reports_the_memory_of_the_nodes() {
     assert_eq!(report["live_leases"], 0, "{report}");
     let run = fencepost(&["bench", "churn", "--endpoints", &cluster.endpoints()]).await;
     assert_eq!(run.code, Some(2), "{}", run.stdout);
-    assert!(run.stderr.contains("--metrics"), "{}", run.stderr);
+    run.assert_reports("--metrics");
 }
 
 #[tokio::test]
@@ -216,19 +216,15 @@ async fn invalid_metrics_addresses_and_prefixes_are_explained() {
     let wrong_metrics = ["--endpoints", &endpoints, "--metrics", &endpoints];
     let run = fencepost(&[&["bench"], &wrong_metrics[..]].concat()).await;
     assert_eq!(run.code, Some(4), "{}", run.stdout);
-    assert!(run.stderr.contains("/metrics"), "{}", run.stderr);
-    assert!(run.stderr.contains("--http-listen"), "{}", run.stderr);
+    run.assert_reports("/metrics");
+    run.assert_reports("--http-listen");
     let run = run_bench(
         &cluster,
         &["keep-alive", "--streams", "1", "--prefix", " x"],
     )
     .await;
     assert_eq!(run.code, Some(2), "{}", run.stdout);
-    assert!(
-        run.stderr.contains("--prefix does not fit"),
-        "{}",
-        run.stderr
-    );
+    run.assert_reports("--prefix does not fit");
 }
 
 #[tokio::test]

@@ -89,7 +89,7 @@ async fn the_printed_query_escapes_names() {
     );
     assert_eq!(run.stdout, expected);
     let counts = "of 4 tokens, 2 are fine, 1 were never issued, and 1 are of another issuer";
-    assert!(run.stderr.contains(counts), "{}", run.stderr);
+    run.assert_reports(counts);
 }
 
 #[tokio::test]

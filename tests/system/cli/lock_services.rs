@@ -117,7 +117,7 @@ impl Setup {
     /// starts with `remedy`.
     async fn tokens_continue(&self, recipe: &str, lose_lock: &str, remedy: &str) {
         let refused = self.run(recipe).await;
-        assert!(refused.stderr.contains(refusal()), "{}", refused.stderr);
+        refused.assert_reports(refusal());
         let command = |start: &str| {
             let mut codes = self.page.split('`');
             codes.find(|code| code.starts_with(start)).unwrap()

@@ -77,7 +77,7 @@ async fn an_expected_conflict_has_the_chosen_code_and_no_message() {
     )
     .await;
     assert_eq!(run.code, Some(122), "an outage is no conflict");
-    assert!(run.stderr.contains(&unreachable), "{}", run.stderr);
+    run.assert_reports(&unreachable);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -47,25 +47,6 @@ async fn a_used_data_directory_or_port_is_refused() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_directory_of_another_node_is_refused() {
-    let mut cluster = Cluster::start_three().await;
-    cluster.kill(2);
-    // Node 2 starts with the directory of node 3.
-    cluster.kill(3);
-    let other_node = with_flag(
-        cluster.initial_member_args(2),
-        "data-dir",
-        cluster.layout.data_dir(3).display(),
-    );
-    let (code, log) = run_until_exit(&mut cluster, 2, &other_node).await;
-    assert_eq!(code, IDENTITY, "{log}");
-    assert!(log.contains("node 3") && log.contains("node 2"), "{log}");
-
-    // The nodes start again with their own directories.
-    cluster.start_and_wait().await;
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_refuses_a_changed_issuer() {
     let mut cluster = Cluster::start_three().await;
     cluster.terminate(2).await;

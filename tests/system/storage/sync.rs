@@ -1,8 +1,16 @@
 //! Checks with strace that a flush calls fdatasync.
 
-use std::{path::Path, process::Command};
+use std::{
+    fs::{self, Permissions},
+    os::unix::fs::PermissionsExt as _,
+    path::Path,
+    process::Command,
+};
 
-use crate::{fixture::*, worker};
+use crate::{
+    fixture::*,
+    worker::{self, in_child},
+};
 
 /// Appends and votes several times, with a flush for each.
 fn append(dir: &Path) {
@@ -66,7 +74,7 @@ fn a_new_directory_in_an_unreadable_parent_is_durable_before_it_gets_an_identity
     let run = Command::new("strace")
         .args(["-f", "-y", "-e", "trace=syncfs,fsync"])
         .arg(std::env::current_exe().unwrap())
-        .args(["--exact", "inaccessible::the_parents_need_not_be_readable"])
+        .args(["--exact", "sync::the_parents_need_not_be_readable"])
         .output()
         .unwrap();
     assert!(run.status.success(), "{run:?}");
@@ -81,4 +89,16 @@ fn a_new_directory_in_an_unreadable_parent_is_durable_before_it_gets_an_identity
         .collect();
     steps.dedup();
     assert_eq!(steps, ["syncfs(", "IDENTITY"].repeat(2), "{trace}");
+}
+
+#[test]
+fn the_parents_need_not_be_readable() {
+    in_child("sync::the_parents_need_not_be_readable", || {
+        let parent = tempfile::tempdir().unwrap();
+        fs::set_permissions(&parent, Permissions::from_mode(0o300)).unwrap();
+        for name in ["data", "data", "nested/data"] {
+            open(&parent.path().join(name)).unwrap();
+        }
+        fs::set_permissions(&parent, Permissions::from_mode(0o700)).unwrap();
+    });
 }

@@ -149,7 +149,7 @@ async fn a_busy_port_is_a_usage_error_and_ctrl_c_is_none() {
     let port = ui.address.port().to_string();
     let run = fencepost(&["ui", "--port", &port, "--endpoints", &unused_address()]).await;
     assert_eq!(run.code, Some(2), "{}", run.stderr);
-    assert!(run.stderr.contains(&port), "{}", run.stderr);
+    run.assert_reports(&port);
     ui.process.signal(Signal::INT);
     assert!(ui.process.end().success());
 }
