@@ -212,6 +212,12 @@ async fn a_required_fence_has_the_options_of_the_library() {
         let args: Vec<_> = line.split_whitespace().collect();
         assert_eq!(printed(&args).await, sql, "{line}");
     }
+    let line = format!(
+        "--dialect postgres --guard-table marks {required} --exempt-columns a --exempt-columns"
+    );
+    let args: Vec<_> = line.split(' ').chain(["b , \" c,\"\"\", a"]).collect();
+    let exempting = plan.exempt_columns(&["a", "b", " c,\""]).unwrap();
+    assert_eq!(printed(&args).await, exempting.apply());
 }
 
 #[tokio::test]
@@ -225,7 +231,7 @@ async fn a_required_fence_refuses_options_that_do_not_fit() {
     };
     for what in ["--require-fence t --resource t", "--fence-function"] {
         refuses(&format!("postgres {what}"), "--guard-table").await;
-        for dialect in ["mysql", "mariadb", "sqlite"] {
+        for dialect in ["mariadb", "sqlite"] {
             refuses(
                 &format!("{dialect} --guard-table m {what}"),
                 "need PostgreSQL",
@@ -256,9 +262,29 @@ async fn a_required_fence_refuses_options_that_do_not_fit() {
         ("--exempt-inserts", "--require-fence"),
         ("--observe --table t", "--observe"),
         ("--observe --fence-function", "--observe"),
+        ("--exempt-columns a", "--require-fence"),
+        (
+            "--require-fence t --resource {a} --exempt-columns b,a",
+            "part of the resource",
+        ),
+        (
+            "--require-fence t --resource t --exempt-columns a,",
+            "it is empty",
+        ),
         ("--require-fence public.m --resource t", "itself"),
     ] {
         refuses(&format!("postgres --guard-table m {options}"), part).await;
+    }
+    for (options, part) in [
+        ("t --observe", "--observe needs"),
+        ("t --exempt-columns a", "--exempt-columns needs"),
+        ("d.t", "one database"),
+    ] {
+        refuses(
+            &format!("mysql --guard-table m --resource t --require-fence {options}"),
+            part,
+        )
+        .await;
     }
 }
 

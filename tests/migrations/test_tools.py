@@ -10,8 +10,9 @@ from alembic.migration import MigrationContext
 from alembic.operations import Operations
 from alembic_utils.pg_function import PGFunction
 from alembic_utils.replaceable_entity import register_entities
+from fencepost.guard.sqlalchemy import include_name
 
-from support import HERE, assert_check_fails, assert_protected, recipe, run, schema, script, sql
+from support import HERE, assert_check_fails, assert_protected, run, schema, script, sql
 
 rake = partial(run, "rake", "--rakefile", HERE / "Rakefile")
 engine = sqlalchemy.create_engine("postgresql+psycopg://", poolclass=sqlalchemy.NullPool)
@@ -74,7 +75,7 @@ def test_autogenerate_needs_the_filter():
         return {type(operation).__name__ for operation in migration.upgrade_ops.ops}
 
     assert generate() == {"CreateOp", "DropOp", "DropTableOp"}
-    exec(recipe("def include_name"), options)
+    options["include_name"] = include_name
     assert generate() == {"CreateOp"}
 
 

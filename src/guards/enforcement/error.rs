@@ -10,7 +10,7 @@ pub enum EnforcementError {
         what: &'static str,
         /// The name as given, cut to 80 characters, control characters escaped.
         name: String,
-        /// The database.
+        /// The database, or the option that does not accept the name.
         dialect: &'static str,
         /// What is wrong with it.
         reason: &'static str,

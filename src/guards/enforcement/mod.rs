@@ -33,7 +33,7 @@
 //! - Anyone who may change the schema can disable a trigger, and some operations fire none (`TRUNCATE` and
 //!   cascading foreign keys in MySQL and MariaDB). Each script lists those of its database.
 //!
-//! In PostgreSQL, [`RequiredFenceScript`] protects a table without a token column: it requires a fenced
+//! In PostgreSQL and MySQL, [`RequiredFenceScript`] protects a table without a token column: it requires a fenced
 //! transaction for each write.
 //!
 //! A refusal is a database error with a text and a code that [`TriggerRefusal`] parses.

@@ -12,7 +12,7 @@ pub enum Dialect {
     Postgres,
     /// MariaDB, from 10.6 on.
     MariaDb,
-    /// MySQL, from 8.0 on. It uses the statements for MariaDB, which are tested on MariaDB.
+    /// MySQL, from 8.0 on. A required fence needs 8.0.29.
     MySql,
     /// SQLite, from 3.38 on.
     Sqlite,
@@ -177,6 +177,12 @@ pub(super) fn literal(dialect: Dialect, text: &str) -> String {
     }
 }
 
+/// The bytes of a text as hexadecimal digits.
+pub(super) fn hex(text: &str) -> String {
+    let digits = text.bytes().map(|byte| format!("{byte:02x}"));
+    digits.collect::<Vec<_>>().concat()
+}
+
 /// A table, optionally in a schema (PostgreSQL), a database (MySQL) or an attached file (SQLite).
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Table {
@@ -251,6 +257,14 @@ impl Table {
             names_schema: self.names_schema,
             name: self.name.derived(part),
         }
+    }
+
+    /// The quoted name of an object that all tables of this schema share.
+    pub(super) fn shared_name(&self, name: &str) -> String {
+        self.in_schema(&Name {
+            dialect: self.name.dialect,
+            text: name.to_owned(),
+        })
     }
 
     fn in_schema(&self, name: &Name) -> String {

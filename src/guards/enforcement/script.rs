@@ -91,6 +91,15 @@ impl Script {
 
 impl fmt::Display for Script {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (keyword, rest) = match self.dialect {
+            Dialect::Postgres => ("DO", "'BEGIN END'"),
+            Dialect::MariaDb | Dialect::MySql => ("DO", "0"),
+            Dialect::Sqlite => ("SELECT", "0 WHERE 0"),
+        };
+        writeln!(
+            f,
+            "{keyword} -- This fails if a tool joins the lines, which would turn the script into a comment.\n  {rest};"
+        )?;
         comment(f, &self.header)?;
         comment(f, self.usage())?;
         let (begin, commit) = match self.dialect {

@@ -199,7 +199,7 @@ on_each_database! {
     async fn a_schema_may_be_named(dialect) {
         let make = match dialect {
             Dialect::Postgres => "CREATE SCHEMA \"odd \"\"schema\"",
-            Dialect::MariaDb | Dialect::MySql => "CREATE OR REPLACE DATABASE `odd \"schema`",
+            Dialect::MariaDb | Dialect::MySql => "CREATE DATABASE `odd \"schema`",
             Dialect::Sqlite => "ATTACH ':memory:' AS \"odd \"\"schema\"",
         };
         let database = TestDatabase::fresh(dialect, "schema").await;

@@ -164,8 +164,8 @@ on_each_database! {
             Dialect::MariaDb | Dialect::MySql => (
                 "CREATE TABLE parent (id INT PRIMARY KEY);
                  CREATE TABLE t (ID INT NOT NULL UNIQUE, p INT, TOKEN, FOREIGN KEY (p) REFERENCES parent (id) ON UPDATE CASCADE ON DELETE SET NULL);
-                 CREATE TABLE versioned (id INT PRIMARY KEY, TOKEN, s TIMESTAMP(6) AS ROW START, e TIMESTAMP(6) AS ROW END,
-                   PERIOD FOR SYSTEM_TIME (s, e)) WITH SYSTEM VERSIONING",
+                 CREATE TABLE versioned (id INT PRIMARY KEY, TOKEN /*M! , s TIMESTAMP(6) AS ROW START, e TIMESTAMP(6) AS ROW END,
+                   PERIOD FOR SYSTEM_TIME (s, e) */) /*M! WITH SYSTEM VERSIONING */",
                 &["t", "versioned"],
             ),
             Dialect::Sqlite => (

@@ -7,6 +7,7 @@ use std::{
 };
 
 use fencepost_guards::enforcement::{Deletes, Dialect, Enforcement};
+use fencepost_testing::databases::Mariadb;
 
 use super::{ACCOUNTS, ALL, TestDatabase, on_each_database};
 
@@ -37,7 +38,7 @@ fn tool(database: &TestDatabase) -> Command {
         Dialect::MariaDb | Dialect::MySql => {
             let url: sqlx::mysql::MySqlConnectOptions = url.parse().unwrap();
             let socket = url.get_socket().unwrap();
-            let mut client = Command::new("mariadb");
+            let mut client = Command::new(Mariadb::client());
             client
                 .arg("--no-defaults")
                 .arg(format!("--socket={}", socket.display()));
@@ -89,6 +90,12 @@ pub(super) fn warnings_of(
 }
 
 on_each_database! {
+    async fn a_script_whose_lines_were_joined_fails(dialect) {
+        let (_database, mut session) = TestDatabase::guarded(dialect, "joined", |plan| plan).await;
+        let script = Enforcement::of_table(dialect, "accounts").unwrap().apply().unwrap();
+        session.run(&script.to_string().replace('\n', " ")).await.unwrap_err();
+    }
+
     [postgres, mariadb, sqlite3]
     async fn the_printed_script_is_one_that_the_databases_tool_applies(dialect) {
         let database = TestDatabase::fresh(dialect, "tool").await;

@@ -279,7 +279,7 @@ impl TestDialect for MySql {
         "SERIALIZABLE",
     ];
     const USUAL: &str = "REPEATABLE READ";
-    const NAMES: &str = "VARCHAR(200) CHARACTER SET utf8mb4 COLLATE utf8mb4_nopad_bin";
+    const NAMES: &str = "VARCHAR(200) CHARACTER SET utf8mb4 COLLATE /*M! utf8mb4_nopad_bin */ /*!80017 utf8mb4_0900_bin */";
     const IMPATIENT: &str = "SET innodb_lock_wait_timeout = 1";
     const BANK: &str = "
         CREATE TABLE accounts (id BIGINT PRIMARY KEY, balance BIGINT NOT NULL,

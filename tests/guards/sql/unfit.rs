@@ -218,7 +218,7 @@ impl Unfit for MySql {
             "different names are equal",
         ),
         case(
-            "CREATE TABLE t (id CHAR(9) COLLATE utf8mb4_nopad_bin PRIMARY KEY, token BIGINT NOT NULL)",
+            "CREATE TABLE t (id CHAR(9) COLLATE /*M! utf8mb4_nopad_bin */ /*!80017 utf8mb4_0900_bin */ PRIMARY KEY, token BIGINT NOT NULL)",
             "different names are equal",
         ),
         case(
@@ -243,7 +243,7 @@ impl Unfit for MySql {
             "",
         ),
         case(
-            "CREATE TABLE t (id VARCHAR(9) COLLATE utf8mb4_nopad_bin UNIQUE, token BIGINT NOT NULL)",
+            "CREATE TABLE t (id VARCHAR(9) COLLATE /*M! utf8mb4_nopad_bin */ /*!80017 utf8mb4_0900_bin */ UNIQUE, token BIGINT NOT NULL)",
             "",
         ),
     ];

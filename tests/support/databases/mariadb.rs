@@ -1,4 +1,5 @@
-//! A private MariaDB server, which also tests MySQL's dialect.
+//! A private MariaDB server, which also tests MySQL's dialect. It is MySQL if `FENCEPOST_MYSQL_PROGRAMS` names the
+//! directory of its programs.
 
 use std::{os::unix::net::UnixStream, path::PathBuf};
 
@@ -10,16 +11,33 @@ use super::{
     unique,
 };
 
+const MYSQL_PROGRAMS: &str = "FENCEPOST_MYSQL_PROGRAMS";
+
 /// A running MariaDB, with `root` as its superuser and no password.
 #[derive(Debug)]
 pub struct Mariadb {
     server: ServerProcess,
-    dump: PathBuf,
-    client: PathBuf,
     port: Option<u16>,
 }
 
 impl Mariadb {
+    /// Whether these servers are MySQL itself.
+    pub fn is_mysql() -> bool {
+        std::env::var_os(MYSQL_PROGRAMS).is_some()
+    }
+
+    /// Turns a script for the command line client into one for a driver.
+    pub fn without_delimiters(script: &str) -> String {
+        script
+            .replace("DELIMITER //\n", "")
+            .replace("//\nDELIMITER ", "")
+    }
+
+    /// The command line client.
+    pub fn client() -> PathBuf {
+        either_program("mariadb", "mysql")
+    }
+
     /// Starts a separate server. As root, it runs under the account `mysql`.
     pub fn start(durability: Durability) -> Self {
         Self::start_with(durability, &[])
@@ -27,7 +45,10 @@ impl Mariadb {
 
     /// Starts one that reports an old release, so that no feature of a later one is used.
     pub fn start_as_old(durability: Durability) -> Self {
-        Self::start_with(durability, &["--version=10.6.12-MariaDB"])
+        match Self::is_mysql() {
+            true => Self::start(durability),
+            false => Self::start_with(durability, &["--version=10.6.12-MariaDB"]),
+        }
     }
 
     /// Starts one whose URLs name a TCP port of this machine.
@@ -41,14 +62,10 @@ impl Mariadb {
         }
     }
 
-    fn start_with(durability: Durability, more: &[&str]) -> Self {
-        let directories = ["/usr/sbin", "/usr/libexec", "/usr/local/sbin"];
-        let mariadbd = program("mariadbd", "mariadb-server", &directories);
-        let install = program(
-            "mariadb-install-db",
-            "mariadb-server",
-            &["/usr/bin", "/usr/local/bin"],
-        );
+    /// Starts one with further options.
+    pub fn start_with(durability: Durability, more: &[&str]) -> Self {
+        let mariadbd = either_program("mariadbd", "mysqld");
+        let install = either_program("mariadb-install-db", "mysqld");
         let directory = ServerDirectory::new("mysql", durability);
         let data = format!("--datadir={}", directory.path().join("data").display());
         // A starting server clears its tmpdir of apparent leftovers, so it must not be shared.
@@ -58,18 +75,18 @@ impl Mariadb {
             Durability::PowerLoss => "--innodb-log-file-size=96M",
             _ => "--innodb-log-file-size=16M",
         };
-        let install = with_arguments(
-            directory.command(&install),
-            &[
-                "--no-defaults",
-                &data,
-                &tmpdir,
-                log_size,
-                "--auth-root-authentication-method=normal",
-                "--skip-test-db",
-            ],
-        );
-        directory.prepare(&install);
+        let (new_root, own): (&[_], _) = match Self::is_mysql() {
+            true => (
+                &["--initialize-insecure"],
+                ["--mysqlx=OFF", "--skip-name-resolve=OFF"],
+            ),
+            false => (
+                &["--auth-root-authentication-method=normal", "--skip-test-db"],
+                ["--performance-schema=OFF", "--skip-name-resolve"],
+            ),
+        };
+        let options = [&["--no-defaults", &data, &tmpdir, log_size], new_root].concat();
+        directory.prepare(&with_arguments(directory.command(&install), &options));
         let path = |name: &str| directory.path().join(name).display().to_string();
         let mut options = vec![
             "--no-defaults".to_owned(),
@@ -80,11 +97,9 @@ impl Mariadb {
             log_size.to_owned(),
             format!("--max-connections={CONNECTIONS_MAX}"),
             "--skip-networking".to_owned(),
-            "--skip-name-resolve".to_owned(),
-            "--performance-schema=OFF".to_owned(),
             "--innodb-buffer-pool-size=64M".to_owned(),
         ];
-        options.extend(more.iter().map(|&option| option.to_owned()));
+        options.extend(own.iter().chain(more).map(|&option| option.to_owned()));
         let flushed = match durability {
             Durability::None => 0,
             Durability::ServerCrash => 2,
@@ -98,13 +113,7 @@ impl Mariadb {
         let server = directory.serve(&command, "KILL", |directory| {
             UnixStream::connect(directory.join("socket")).is_ok()
         });
-        let client = |name| program(name, "mariadb-client", &["/usr/bin", "/usr/local/bin"]);
-        Self {
-            server,
-            dump: client("mariadb-dump"),
-            client: client("mariadb"),
-            port: None,
-        }
+        Self { server, port: None }
     }
 
     /// Kills the server, which loses what was only in its memory, and starts it again.
@@ -124,7 +133,8 @@ impl Mariadb {
             "--databases",
             database(url),
         ];
-        self.server.run(&self.dump, &arguments);
+        self.server
+            .run(&either_program("mariadb-dump", "mysqldump"), &arguments);
     }
 
     /// Drops the dumped database and restores it.
@@ -132,7 +142,7 @@ impl Mariadb {
         let source = ["--execute", "source backup.sql"];
         let arguments = ["--no-defaults", &self.socket(), "--user=root"];
         self.server
-            .run(&self.client, &[&arguments[..], &source].concat());
+            .run(&Self::client(), &[&arguments[..], &source].concat());
     }
 
     fn socket(&self) -> String {
@@ -170,6 +180,17 @@ impl Mariadb {
             "mysql://root@localhost/{database}?socket={}",
             socket.display()
         )
+    }
+}
+
+fn either_program(of_mariadb: &str, of_mysql: &str) -> PathBuf {
+    match std::env::var_os(MYSQL_PROGRAMS) {
+        Some(directory) => PathBuf::from(directory).join(of_mysql),
+        None => program(
+            of_mariadb,
+            "mariadb-server",
+            &["/usr/sbin", "/usr/libexec", "/usr/local/sbin"],
+        ),
     }
 }
 

@@ -16,9 +16,9 @@ Prints commented SQL for review, and applies nothing. The same options with --un
 the triggers. Columns, tables and marks stay unless --drop-marks is set, because fencepost cannot know \
 whether they existed before.
 
-With --require-fence, PostgreSQL refuses each write whose transaction has not raised the mark of the row's \
-resource (SQLSTATE ZF006). The output is one statement for any migration tool. On a running system, begin \
-with --observe.
+With --require-fence, PostgreSQL or MySQL refuses each write whose transaction has not raised the mark of \
+the row's resource (SQLSTATE ZF006). For PostgreSQL, the output is one statement for any migration tool: on a \
+running system, begin with --observe. For MySQL, it is a file for the mysql program, and TRUNCATE is not refused.
 
 With the triggers of --table, a statement fails as a whole if its token is lower than that of a row, \
 whatever its WHERE clause says: \"fencepost: stale fencing token: presented 5, required 7\" (SQLSTATE \
@@ -57,9 +57,9 @@ const NOT_FOR_FENCES: [&str; 11] = [
 #[command(
     override_usage = "fencepost guard sql --dialect <DIALECT> --table <NAME> [OPTIONS]
        fencepost guard sql --dialect <DIALECT> --guard-table <NAME> [--no-triggers]
-       fencepost guard sql --dialect postgres --guard-table <NAME> --fence-function
-       fencepost guard sql --dialect postgres --guard-table <NAME> --require-fence <TABLE>
-           --resource <TEMPLATE> [--exempt-inserts] [--observe]"
+       fencepost guard sql --dialect <DIALECT> --guard-table <NAME> --fence-function
+       fencepost guard sql --dialect <DIALECT> --guard-table <NAME> --require-fence <TABLE>
+           --resource <TEMPLATE> [--exempt-inserts] [--exempt-columns <COLUMNS>] [--observe]"
 )]
 #[command(group = clap::ArgGroup::new("what").required(true).multiple(true)
     .args(["table", "guard_table", "issuer_table", "require_fence", "fence_function"]))]
@@ -125,7 +125,7 @@ pub(crate) struct Args {
 }
 
 #[derive(Debug, clap::Args)]
-#[command(next_help_heading = "Required fences (PostgreSQL)")]
+#[command(next_help_heading = "Required fences (PostgreSQL, MySQL)")]
 #[group(requires = "guard_table", conflicts_with_all = NOT_FOR_FENCES)]
 struct FenceArgs {
     /// Table whose rows may change only in a fenced transaction, named as for --table. It needs no token column
@@ -139,13 +139,17 @@ struct FenceArgs {
     /// a deleted row again
     #[arg(long, requires = "require_fence")]
     exempt_inserts: bool,
+    /// Columns that an UPDATE may change without a fence, separated by commas, such as last_login,updated_at.
+    /// All others stay protected, also later ones. Only for PostgreSQL
+    #[arg(long, value_name = "COLUMNS", requires = "require_fence")]
+    exempt_columns: Vec<String>,
     /// Accept writes without a fence, and report them as warnings in the server's log. To refuse them, apply
-    /// the script again without this option
+    /// the script again without this option. Only for PostgreSQL
     #[arg(long, requires = "require_fence")]
     observe: bool,
     /// Create fencepost_fence(resource, issuer, token), which fences a transaction without a library, and
     /// protect the marks. --require-fence includes this
-    #[arg(long, conflicts_with_all = ["require_fence", "resource", "exempt_inserts", "observe"])]
+    #[arg(long, conflicts_with_all = ["require_fence", "resource", "exempt_inserts", "exempt_columns", "observe"])]
     fence_function: bool,
 }
 
@@ -213,7 +217,7 @@ pub(crate) fn run(args: &Args) -> exit::CommandResult {
     Ok(())
 }
 
-/// The single statement for a migration tool, if the options ask for one.
+/// The SQL for a migration tool, if the options ask for one.
 fn migration(args: &Args) -> Result<Option<String>, EnforcementError> {
     let (dialect, fence) = (args.dialect.into(), &args.fence);
     let Some(marks) = &args.guard_table else {
@@ -234,10 +238,28 @@ fn migration(args: &Args) -> Result<Option<String>, EnforcementError> {
     if fence.exempt_inserts {
         plan = plan.exempt_inserts();
     }
+    for list in &fence.exempt_columns {
+        plan = plan.exempt_columns(&Enforcement::columns(&without_blanks(list))?)?;
+    }
     if fence.observe {
+        if dialect == Dialect::MySql {
+            return Err(EnforcementError::InvalidOptions(
+                "--observe needs PostgreSQL: MySQL discards the warnings of triggers; require the fence in a test \
+                 system first",
+            ));
+        }
         plan = plan.observe();
     }
     Ok(Some(if args.undo { plan.undo() } else { plan.apply() }))
+}
+
+/// Removes the blanks around the names of a list, but not those in double quotes.
+fn without_blanks(list: &str) -> String {
+    let parts = list.split('"').enumerate().map(|(n, part)| match n % 2 {
+        0 => part.split(',').map(str::trim).collect::<Vec<_>>().join(","),
+        _ => part.to_owned(),
+    });
+    parts.collect::<Vec<_>>().join("\"")
 }
 
 fn scripts(args: &Args) -> Result<Vec<Script>, EnforcementError> {

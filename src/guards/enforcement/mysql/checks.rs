@@ -21,7 +21,7 @@ pub(super) fn preflight(plan: &Enforcement, script: &mut Script) {
     ];
     let body = checks.map(|check| check(plan)).concat();
     run_procedure(
-        plan,
+        &plan.table,
         script,
         "Stops here, before any trigger is created, unless the table's engine has transactions (MyISAM and Aria keep the\n\
          rows that a refused statement wrote first), the columns have the right types, the key is unique, and no foreign\n\
@@ -31,8 +31,8 @@ pub(super) fn preflight(plan: &Enforcement, script: &mut Script) {
 }
 
 /// Creates a procedure, calls it and drops it.
-pub(super) fn run_procedure(plan: &Enforcement, script: &mut Script, why: &str, body: &str) {
-    let procedure = plan.table.object_name("check");
+pub(super) fn run_procedure(table: &Table, script: &mut Script, why: &str, body: &str) {
+    let procedure = table.object_name("check");
     script.add_step("", format!("DROP PROCEDURE IF EXISTS {procedure}"));
     script.add_step(
         why,
@@ -49,7 +49,7 @@ pub(super) fn stop(condition: &str, text: &str) -> String {
     )
 }
 
-fn schema(table: &Table) -> String {
+pub(super) fn schema(table: &Table) -> String {
     table
         .schema()
         .map_or_else(|| "DATABASE()".to_owned(), Name::literal)
@@ -64,16 +64,17 @@ pub(super) fn of_table(table: &Table) -> String {
     )
 }
 
-/// The query fails without the right to read the table, which the triggers need.
+/// The query fails with the name of a missing table, and without the right to read it, which the triggers need.
 fn check_table(plan: &Enforcement) -> String {
     let (table, of_table) = (plan.table.quoted(), of_table(&plan.table));
-    stop(
-        &format!(
-            "NOT EXISTS (SELECT 1 FROM information_schema.tables t JOIN information_schema.engines e ON e.engine = t.engine\n      \
+    format!("  DO (SELECT count(*) FROM {table} WHERE FALSE);\n")
+        + &stop(
+            &format!(
+                "NOT EXISTS (SELECT 1 FROM information_schema.tables t JOIN information_schema.engines e ON e.engine = t.engine\n      \
              WHERE {of_table} AND e.transactions = 'YES')"
-        ),
-        "the table does not exist, or its engine has no transactions and would keep half of a refused statement",
-    ) + &format!("  DO (SELECT count(*) FROM {table} WHERE FALSE);\n")
+            ),
+            "the table is a view, or its engine has no transactions and would keep half of a refused statement",
+        )
 }
 
 fn check_columns(plan: &Enforcement) -> String {

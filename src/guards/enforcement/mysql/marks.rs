@@ -45,7 +45,7 @@ pub(super) fn create_table(plan: &Enforcement, script: &mut Script) {
          UPDATE {kept} SET {token} = 0 WHERE FALSE;\n"
     );
     let why = "Gives it the present names and types of these columns.";
-    run_procedure(plan, script, why, &body);
+    run_procedure(&plan.table, script, why, &body);
 }
 
 /// Changes one column of the marks if the guarded table has changed it. A column that the guarded table no

@@ -4,6 +4,7 @@
 //! presents the row's own token. Some writes fire no trigger at all. The script's header documents both.
 
 mod checks;
+pub(super) mod fence;
 mod marks;
 
 use fencepost_core::guard::EqualTokens;

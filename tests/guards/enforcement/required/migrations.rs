@@ -111,18 +111,19 @@ async fn no_undo_breaks_another_table() {
 #[tokio::test]
 async fn a_changed_table_refuses_writes_until_the_script_is_applied_again() {
     let (database, mut session) = database(&[&accounts().apply()]).await;
-    session.commits(&[FENCE, WRITE]).await;
     session
-        .all(&["ALTER TABLE accounts ALTER id TYPE bigint"])
+        .all(&["ALTER TABLE accounts RENAME id TO number"])
         .await;
     assert!(
         session
-            .lacks_fence(&[FENCE, WRITE])
+            .lacks_fence(&[FENCE, "DELETE FROM accounts WHERE number = 1"])
             .await
             .contains("has changed")
     );
-    run_script(&database, &accounts().apply()).unwrap();
-    session.assert_requires_fence().await;
+    run_script(&database, &require("accounts", "accounts/{number}").apply()).unwrap();
+    session
+        .commits(&[FENCE, "DELETE FROM accounts WHERE number = 1"])
+        .await;
 
     session
         .all(&[
@@ -164,6 +165,9 @@ async fn a_restored_dump_has_the_rows_and_requires_the_fence() {
     session
         .fails_with("DROP TABLE fencing_marks", "depend on it")
         .await;
+    session
+        .fails_with("DROP FUNCTION fencepost_required_fences", "depend on it")
+        .await;
 }
 
 #[tokio::test]
@@ -176,4 +180,65 @@ async fn an_undo_warns_of_a_wrong_name() {
                 .contains("there is no table")
         );
     }
+}
+
+#[tokio::test]
+async fn an_open_session_keeps_writing_after_ordinary_migrations() {
+    let (database, mut session) = database(&[&accounts().apply()]).await;
+    for change in [
+        "ADD note text",
+        "ALTER id TYPE bigint",
+        "DROP note",
+        "ALTER id TYPE numeric",
+        "RENAME id TO old; ALTER TABLE accounts ADD id int; ALTER TABLE accounts ALTER id TYPE int USING old, DROP old",
+        "RENAME TO renamed; CREATE VIEW accounts AS TABLE renamed",
+    ] {
+        run_script(&database, &format!("ALTER TABLE accounts {change}")).unwrap();
+        for write in [
+            WRITE,
+            "DELETE FROM accounts WHERE id = 1",
+            "INSERT INTO accounts (id) VALUES (1)",
+        ] {
+            session.lacks_fence(&[&fence("accounts/2"), write]).await;
+            session.commits(&[FENCE, write]).await;
+        }
+        session
+            .lacks_fence(&[FENCE, "UPDATE accounts SET id = 3 WHERE id = 1"])
+            .await;
+    }
+}
+
+/// As Ruby's `<<~SQL.squish` does. The script of another table then replaces the function that writes notes.
+#[tokio::test]
+async fn it_works_with_joined_lines() {
+    let squish = |script: String| {
+        script
+            .replace("\\t", "\t")
+            .split_whitespace()
+            .collect::<Vec<_>>()
+            .join(" ")
+    };
+    let plan = accounts()
+        .exempt_inserts()
+        .exempt_columns(&["note"])
+        .unwrap();
+    let tables = "ALTER TABLE accounts ADD note text; CREATE TABLE t (id int)";
+    let (_database, mut session) =
+        database(&[tables, &squish(plan.clone().observe().apply()), WRITE]).await;
+    for script in [squish(plan.apply()), require("t", "t").apply()] {
+        session
+            .all(&[&script, "UPDATE accounts SET note = random()"])
+            .await;
+        session.assert_requires_fence().await;
+        assert_eq!(session.problems().await, "");
+    }
+    session.all(&[&squish(plan.undo()), WRITE]).await;
+    let odd = "a   b\\t#";
+    session
+        .commits(&[
+            &squish(require("accounts", odd).apply()),
+            &fence(odd),
+            WRITE,
+        ])
+        .await;
 }

@@ -1,12 +1,16 @@
-//! Required fences in PostgreSQL, and the function `fencepost_fence`.
+//! Required fences in PostgreSQL and [`mysql`], and the function `fencepost_fence`.
 
+mod exempt_columns;
 mod function;
 mod locks;
 mod migrations;
+mod mysql;
 mod observing;
+mod races;
 mod releases;
 mod resources;
 mod roles;
+mod status;
 mod writes;
 
 use fencepost_guards::enforcement::{
@@ -23,6 +27,7 @@ const ACCOUNTS: &str =
 const WRITE: &str = "UPDATE accounts SET balance = balance + 1 WHERE id = 1";
 const FENCE: &str = "SELECT fencepost_fence('accounts/1', 'prod', 7)";
 const ALLOW: &str = "SELECT fencepost_allow_unfenced()";
+const END: &str = "SELECT fencepost_end_unfenced()";
 
 fn require(table: &str, resource: &str) -> RequiredFenceScript {
     require_in(MARKS, table, resource)

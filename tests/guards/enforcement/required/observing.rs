@@ -16,10 +16,25 @@ async fn each_statement_is_reported_once_and_none_is_refused() {
         2,
         "{text}"
     );
-    for part in ["public.accounts", "accounts/1", "psql", WRITE] {
+    for part in [
+        "public.accounts",
+        "accounts/1",
+        "psql",
+        "it changes balance",
+    ] {
         assert!(text.contains(part), "{text}");
     }
     assert_eq!(session.balances().await, ["6", "5"]);
+    for write in [
+        "UPDATE accounts SET balance = 987654",
+        "INSERT INTO accounts VALUES (3, 987654)",
+    ] {
+        let text = reports(&format!("\\set SHOW_CONTEXT always\n{write}"));
+        assert!(
+            text.contains("WARNING") && !text.contains("987654"),
+            "{text}"
+        );
+    }
     assert!(reports("TRUNCATE accounts").contains("TRUNCATE on"));
     let renamed = "ALTER TABLE accounts RENAME id TO number; INSERT INTO accounts VALUES (1)";
     assert!(reports(renamed).contains("has changed"));

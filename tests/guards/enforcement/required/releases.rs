@@ -43,6 +43,12 @@ async fn tables_with_the_scripts_of_two_releases_share_their_marks() {
             session.lacks_fence(&[FENCE, insert]).await;
             session.commits(&[&fence("t"), insert]).await;
             session.commits(&[ALLOW, WRITE, insert]).await;
+            session.lacks_fence(&[ALLOW, END, WRITE]).await;
+            let list = "SELECT table_name, mode, works::text FROM fencepost_required_fences()";
+            assert_eq!(
+                session.rows(list).await,
+                ["public.accounts,refuse,true", "public.t,refuse,true"]
+            );
         }
     }
 }

@@ -158,7 +158,9 @@ async fn names_and_templates_stay_text_and_look_like_no_placeholder() {
     for name in ["a'; -- \"ä $fencepost$ \\ /*", "%s :name ? \\: x", "item"] {
         let quoted = format!("\"{}\"", name.replace('"', "\"\""));
         let (table, marks_name) = (format!("{quoted}.{quoted}"), format!("{quoted}.mark"));
-        let create = format!("CREATE SCHEMA {quoted}; CREATE TABLE {table} ({quoted} int)");
+        let exempt = quoted.replacen('"', "\"*/", 1);
+        let create =
+            format!("CREATE SCHEMA {quoted}; CREATE TABLE {table} ({quoted} int, {exempt} int)");
         session
             .all(&[&create, &marks(&marks_name).table_if_missing()])
             .await;
@@ -167,6 +169,7 @@ async fn names_and_templates_stay_text_and_look_like_no_placeholder() {
             &table,
             &format!("{name}/:a%${{{{b}}}}{{{quoted}}}"),
         );
+        let plan = plan.exempt_columns(&[format!("*/{name}")]).unwrap();
         let undo = plan.undo() + &function(&marks_name).undo();
         for script in [&plan.clone().observe().apply(), &plan.apply(), &undo] {
             for placeholder in ["%", "?", ":name", ":a", "${", "\\:"] {
@@ -178,6 +181,13 @@ async fn names_and_templates_stay_text_and_look_like_no_placeholder() {
         session.lacks_fence(&[&insert]).await;
         let fence = format!("SELECT {quoted}.fencepost_fence($r${name}/:a%${{b}}1$r$, 'prod', 1)");
         session.commits(&[&fence, &insert]).await;
+        session
+            .all(&[&format!("UPDATE {table} SET {exempt} = 1")])
+            .await;
+        let list = format!(
+            "SELECT exempt_columns[1], works::text FROM {quoted}.fencepost_required_fences()"
+        );
+        assert_eq!(session.rows(&list).await, [format!("*/{name},true")]);
         run_script(&database, &undo).unwrap();
         assert_eq!(session.objects().await, [""; 0]);
     }

@@ -109,6 +109,21 @@ async fn a_repair_needs_no_fence_until_its_transaction_ends() {
 }
 
 #[tokio::test]
+async fn ending_the_exception_keeps_the_fences() {
+    let rows = "INSERT INTO accounts SELECT generate_series(3, 2000)";
+    let (_database, mut session) = database(&[rows, &accounts().apply(), END]).await;
+    session
+        .lacks_fence(&["SAVEPOINT s", ALLOW, WRITE, END, "RELEASE s", WRITE])
+        .await;
+    session.commits(&[ALLOW, END, ALLOW, WRITE]).await;
+    let fences =
+        "SELECT fencepost_fence('accounts/' || n, 'prod', 7) FROM generate_series(2, 2000) n";
+    session
+        .commits(&[FENCE, ALLOW, fences, END, "UPDATE accounts SET balance = 1"])
+        .await;
+}
+
+#[tokio::test]
 async fn exempt_inserts_do_not_exempt_an_upsert() {
     let (_database, mut session) = database(&[&accounts().exempt_inserts().apply()]).await;
     let upsert = "INSERT INTO accounts VALUES (3) ON CONFLICT (id) DO UPDATE SET balance = 1";

@@ -12,7 +12,7 @@ use fencepost_guards::{
 };
 use fencepost_testing::{
     binary::fencepost,
-    databases,
+    databases::{self, Mariadb},
     running::PATIENCE,
     scratch,
     stacks::SCHEMA,
@@ -61,7 +61,11 @@ impl Database {
     pub(super) async fn mariadb() -> Self {
         let url = databases::mariadb_on_tcp().fresh("stack").await;
         let pool = Pool::Mariadb(MySqlPool::connect(&url).await.unwrap());
-        Self::new(Dialect::MariaDb, url, pool, None).await
+        let dialect = match Mariadb::is_mysql() {
+            true => Dialect::MySql,
+            false => Dialect::MariaDb,
+        };
+        Self::new(dialect, url, pool, None).await
     }
 
     pub(super) async fn sqlite() -> Self {
@@ -93,7 +97,7 @@ impl Database {
         self.apply(&["--no-triggers"]).await;
     }
 
-    /// From now on, PostgreSQL accepts a write to either table only under the lock `accounts/1`.
+    /// From now on, the database accepts a write to either table only under the lock `accounts/1`.
     pub(super) async fn require_fence(&self) {
         for (table, resource) in [("accounts", "accounts/{id}"), ("entries", "accounts/1")] {
             self.apply(&["--require-fence", table, "--resource", resource])
@@ -106,7 +110,7 @@ impl Database {
         let mut command = fencepost(&["guard", "sql", "--dialect", dialect]);
         command.args(["--guard-table", TABLE]).args(options);
         let sql = String::from_utf8(command.output().unwrap().stdout).unwrap();
-        self.execute(&sql).await;
+        self.execute(&Mariadb::without_delimiters(&sql)).await;
     }
 
     pub(super) async fn add_triggers(&self) {
@@ -200,7 +204,10 @@ impl Database {
             Dialect::Postgres => {
                 "SELECT count(*) FROM pg_stat_activity WHERE datname = current_database() AND wait_event_type = 'Lock'"
             }
-            Dialect::MariaDb | Dialect::MySql => {
+            Dialect::MySql => {
+                "SELECT count(*) FROM performance_schema.data_locks WHERE object_schema = DATABASE() AND lock_status = 'WAITING'"
+            }
+            Dialect::MariaDb => {
                 "SELECT count(*) FROM information_schema.processlist \
                  WHERE db = DATABASE() AND info LIKE '%INSERT%' AND id <> CONNECTION_ID() AND time_ms > 50"
             }

@@ -44,7 +44,7 @@ pub(super) async fn run(stack: Stack, database: Database) {
         pauses::order_of_marks(app, database).await;
         pauses::until_the_server_ends_the_transaction(app, database).await;
     }
-    if database.dialect == Dialect::Postgres {
+    if matches!(database.dialect, Dialect::Postgres | Dialect::MySql) {
         database.require_fence().await;
         // The step above may have ended the only connection of the first program.
         refusals::without_the_right_fence(&mut both[1], database).await;

@@ -2,10 +2,7 @@
 
 use super::{
     super::{
-        super::{
-            Enforcement, RequiredFenceScript,
-            name::{Name, Table},
-        },
+        super::{Enforcement, RequiredFenceScript, name::Table},
         checks::{check_column, check_exists, check_heirs, lacks_key, stop, stop_if_found},
         regclass,
     },
@@ -43,13 +40,14 @@ pub(super) fn marks(plan: &Enforcement) -> String {
         ),
     );
     format!(
-        "  -- Stops unless the table of marks is there, and fits.\n{exists}{is_plain}{has_columns}"
+        "  /* Stops unless the table of marks is there, and fits. */\n{exists}{is_plain}{has_columns}"
     )
 }
 
 pub(super) fn table(plan: &RequiredFenceScript) -> String {
     let table = regclass(&plan.table);
-    let mut checks = "  -- Stops unless the triggers can check all rows of the table.\n".to_owned();
+    let mut checks =
+        "  /* Stops unless the triggers can check all rows of the table. */\n".to_owned();
     checks += &check_exists(&table);
     checks += &stop_if_found(
         &format!(
@@ -75,23 +73,25 @@ pub(super) fn table(plan: &RequiredFenceScript) -> String {
         format!("does not exist, or is {trouble}; the names in --resource are case-sensitive");
     for column in plan.columns() {
         checks += &check_column(&table, column, readable, &trouble);
-        checks += &check_type(&table, column);
+        checks += &check_column(
+            &table,
+            column,
+            HAS_ONE_TEXT,
+            "has a type whose text may depend on the session; use integers, numeric, text, uuid, boolean or an enum in --resource",
+        );
+    }
+    for column in &plan.exempt_columns {
+        let trouble = "does not exist; the names in --exempt-columns are case-sensitive";
+        checks += &check_column(&table, column, "", trouble);
     }
     checks
 }
 
 /// Two sessions must not take one row for two resources. The catalogue cannot tell which types are safe: it calls
 /// the output of floats and `bytea` immutable, although settings change it. A domain has the output of its base.
-fn check_type(table: &str, column: &Name) -> String {
-    check_column(
-        table,
-        column,
-        " AND (SELECT proname FROM pg_type t JOIN pg_proc p ON p.oid = typoutput WHERE t.oid = atttypid)\n    \
-         IN ('int2out', 'int4out', 'int8out', 'numeric_out', 'textout', 'varcharout', 'bpcharout', 'nameout', 'citextout',\n    \
-         'uuid_out', 'boolout', 'enum_out')",
-        "has a type whose text may depend on the session; use integers, numeric, text, uuid, boolean or an enum in --resource",
-    )
-}
+pub(super) const HAS_ONE_TEXT: &str = " AND (SELECT proname FROM pg_type t JOIN pg_proc p ON p.oid = typoutput WHERE t.oid = atttypid)\n    \
+    IN ('int2out', 'int4out', 'int8out', 'numeric_out', 'textout', 'varcharout', 'bpcharout', 'nameout', 'citextout',\n    \
+    'uuid_out', 'boolout', 'enum_out')";
 
 /// An undo may follow a DROP TABLE, but a wrong name must not look like success.
 pub(super) fn warn_if_missing(table: &Table) -> String {

@@ -45,7 +45,7 @@ fn lock(triggers: &[(&Table, &str)], exists: &str, mode: &str) -> String {
     });
     let names = names.collect::<Vec<_>>().join("\n    || ");
     format!(
-        "  -- Waits for autovacuum first, which blocks no writer. The other locks have {BLOCKING_TIMEOUT} together.
+        "  /* Waits for autovacuum first, which blocks no writer. The other locks have {BLOCKING_TIMEOUT} together. */
   DECLARE
     tables pg_catalog.text[] := {names};
     next_table pg_catalog.text;

@@ -4,53 +4,65 @@ use fencepost_core::limits::{ISSUER_NAME_CHARS_MAX, RESOURCE_NAME_CHARS_MAX};
 
 use super::{
     super::{
-        super::{TriggerRefusal, name::Table},
+        super::{
+            Dialect, TriggerRefusal,
+            name::{Table, literal},
+        },
         STALE_REFUSAL,
         checks::stop,
         create_function, raise, raise_stale, regclass, stale_message,
     },
-    migration::{SET_PATH, function_oid, indent, owned_function, owner, trigger, trigger_function},
-    note::{self, ALLOW_UNFENCED, ALLOWS_UNFENCED},
+    migration::{SET_PATH, Trigger, function_oid, indent, owned_function, owner, trigger_function},
+    note::{self, ALLOW_UNFENCED, ALLOWS_UNFENCED, END_UNFENCED},
+    status,
 };
 
 pub(super) const NOTE: &str = "zz_fencepost_marks_note";
-/// The name, the events, the level and the function of each trigger. The usual statement for marks fires only the first.
-const TRIGGERS: [(&str, &str, &str, &str); 3] = [
-    (NOTE, "AFTER INSERT OR UPDATE OF token", "ROW", "note"),
-    (
-        "zz_fencepost_marks_keep",
-        "AFTER UPDATE OF resource, issuer OR DELETE",
-        "ROW",
-        "protect",
-    ),
-    (
-        "zz_fencepost_marks_truncate",
-        "BEFORE TRUNCATE",
-        "STATEMENT",
-        "protect",
-    ),
+/// Each trigger with its function. The usual statement for marks fires only the first.
+pub(super) const TRIGGERS: [(Trigger, &str); 3] = [
+    (RAISES, "note"),
+    (CHANGES, "protect"),
+    (TRUNCATES, "protect"),
 ];
+const RAISES: Trigger = Trigger {
+    name: NOTE,
+    when: "AFTER INSERT OR UPDATE OF token",
+    each: "ROW",
+};
+const CHANGES: Trigger = Trigger {
+    name: "zz_fencepost_marks_keep",
+    when: "AFTER UPDATE OF resource, issuer OR DELETE",
+    each: "ROW",
+};
+const TRUNCATES: Trigger = Trigger {
+    name: "zz_fencepost_marks_truncate",
+    when: "BEFORE TRUNCATE",
+    each: "STATEMENT",
+};
 
 const FENCE: &str = "fencepost_fence(text, text, bigint)";
 const ALLOW: &str = "fencepost_allow_unfenced()";
+const END: &str = "fencepost_end_unfenced()";
+const STATUS: &str = "fencepost_required_fences()";
+const ANCHOR: &str = "fencepost_needs_its_functions_and_triggers";
+
+/// While a transaction needs no fence, a setting of this size gets no more notes, so that the time to load marks stays
+/// linear. The notes of the first thousands of marks still count after the exception has ended.
+const UNFENCED_NOTES_BYTES_MAX: usize = 16 * 1024;
 
 /// A role that does not own the marks relies on what their owner has applied.
 pub(super) fn apply(marks: &Table) -> String {
     let class = regclass(marks);
     let mut steps = trigger_function(marks, &function(marks, "note"), &note_body());
     steps += &trigger_function(marks, &function(marks, "protect"), &protect_body());
-    for (name, when, each, part) in TRIGGERS {
-        steps += &trigger(marks, name, when, each, &function(marks, part));
+    for (trigger, part) in TRIGGERS {
+        steps += &trigger.create(marks, &function(marks, part));
     }
-    steps += &format!(
-        "  -- A schema has one fencepost_fence, which stays with its first table of marks.\n  \
-         IF NOT {} THEN\n{}  END IF;\n",
-        fence_serves_another(marks),
-        indent(&functions(marks))
-    );
-    let names = TRIGGERS.map(|(name, ..)| name).join("', '");
+    steps += &functions(marks);
+    steps += &anchor(marks);
+    let names = TRIGGERS.map(|(trigger, _)| trigger.name).join("', '");
     format!(
-        "  -- Protects the marks, and notes those that a transaction raises.\n  \
+        "  /* Protects the marks, and notes those that a transaction raises. */\n  \
          IF pg_has_role({}, 'USAGE') THEN\n{}  END IF;\n",
         owner(marks),
         indent(&steps)
@@ -64,10 +76,12 @@ pub(super) fn apply(marks: &Table) -> String {
 }
 
 pub(super) fn undo(marks: &Table) -> String {
-    let drop =
-        |(name, _, _, _)| format!("  DROP TRIGGER IF EXISTS {name} ON {};\n", marks.quoted());
+    let drop = |(Trigger { name, .. }, _)| {
+        format!("  DROP TRIGGER IF EXISTS {name} ON {};\n", marks.quoted())
+    };
     let (note, protect) = (function(marks, "note"), function(marks, "protect"));
-    let (fence, allow) = (beside(marks, FENCE), beside(marks, ALLOW));
+    let [fence, allow, end, status, anchor] =
+        [FENCE, ALLOW, END, STATUS, ANCHOR].map(|name| beside(marks, name));
     let (serves_another, others) = (fence_serves_another(marks), others_in_schema(marks));
     TRIGGERS.map(drop).concat()
         + &format!(
@@ -76,7 +90,8 @@ pub(super) fn undo(marks: &Table) -> String {
     DROP FUNCTION IF EXISTS {fence};
   END IF;
   IF NOT EXISTS ({others}) THEN
-    DROP FUNCTION IF EXISTS {allow};
+    DROP DOMAIN IF EXISTS {anchor};
+    DROP FUNCTION IF EXISTS {allow}, {end}, {status};
   END IF;\n"
         )
 }
@@ -113,7 +128,6 @@ fn function(marks: &Table, part: &str) -> String {
     marks.object_name(part) + "()"
 }
 
-/// A transaction that needs no fence stops making notes, so that it can load any number of marks.
 fn note_body() -> String {
     let setting = note::setting("NEW.resource");
     let note = note::text("TG_TABLE_SCHEMA", "TG_TABLE_NAME", "NEW.resource");
@@ -128,7 +142,8 @@ BEGIN
     {SET_PATH};
     {stale}
   ELSIF pg_catalog.textne(notes, '') THEN
-    IF {ALLOWS_UNFENCED}
+    IF pg_catalog.int4gt(pg_catalog.octet_length(notes), {UNFENCED_NOTES_BYTES_MAX})
+      AND {ALLOWS_UNFENCED}
       OR {is_noted} THEN
       RETURN NULL;
     END IF;
@@ -162,14 +177,43 @@ END"
     )
 }
 
-/// Both return a value, because some drivers cannot read `void`.
+/// All return a value, because some drivers cannot read `void`.
 fn functions(marks: &Table) -> String {
     let named = "fencepost_fence(resource text, issuer text, token bigint)";
-    let fence = create_function(&beside(marks, named), "bigint", "", &fence_body(marks));
-    let body = format!("BEGIN\n  PERFORM {ALLOW_UNFENCED};\n  RETURN true;\nEND");
-    let allow = create_function(&beside(marks, ALLOW), "boolean", "", &body);
-    owned_function(marks, &beside(marks, FENCE), &fence)
-        + &owned_function(marks, &beside(marks, ALLOW), &allow)
+    let switch = |call| format!("BEGIN\n  PERFORM {call};\n  RETURN true;\nEND");
+    let create = |(signature, head, result, body): (_, _, _, String)| {
+        let create = create_function(&beside(marks, head), result, "", &body);
+        let signature = beside(marks, signature);
+        format!(
+            "  IF {} IS NULL OR NOT {} THEN\n{}  END IF;\n",
+            function_oid(&signature),
+            fence_serves_another(marks),
+            indent(&owned_function(marks, &signature, &create))
+        )
+    };
+    let functions = [
+        (FENCE, named, "bigint", fence_body(marks)),
+        (ALLOW, ALLOW, "boolean", switch(ALLOW_UNFENCED)),
+        (END, END, "boolean", switch(END_UNFENCED)),
+        (STATUS, STATUS, status::RESULT, status::body()),
+    ];
+    "  /* A schema has these functions once, and they stay with its first table of marks. */\n"
+        .to_owned()
+        + &functions.map(create).concat()
+}
+
+/// alembic_utils is such a tool. The undo of 0.1.3 does not know this function, and so still works.
+fn anchor(marks: &Table) -> String {
+    let (anchor, owner) = (beside(marks, ANCHOR), owner(marks));
+    let [name, status] =
+        [ANCHOR, STATUS].map(|name| literal(Dialect::Postgres, &beside(marks, name)));
+    format!(
+        "  /* This dependency fails a generated migration that drops all functions and triggers which it does not know. */
+  IF to_regtype({name}) IS NULL THEN
+    CREATE DOMAIN {anchor} AS boolean DEFAULT ({status}::regprocedure IS NULL);
+    EXECUTE 'ALTER DOMAIN ' || {name} || ' OWNER TO ' || {owner}::regrole::text;
+  END IF;\n"
+    )
 }
 
 /// The upsert locks the mark even if it refuses, so the query reads the mark that has refused.
@@ -214,7 +258,8 @@ END"
 /// A first mark with an empty issuer, or a line break after it, would refuse all valid tokens from then on.
 fn check_name(argument: &str, limit: usize) -> String {
     format!(
-        r"  IF coalesce(length({argument}), 0) NOT BETWEEN 1 AND {limit} OR {argument} ~ E'[\x01-\x1F\x7F]' OR {argument} <> btrim({argument}) THEN
+        "  IF coalesce(length({argument}), 0) NOT BETWEEN 1 AND {limit} OR {argument} ~ ('[' || chr(1) || '-' || chr(31) || chr(127) || ']')
+    OR {argument} <> btrim({argument}) THEN
     RAISE invalid_parameter_value USING
       MESSAGE = 'fencepost: {argument} needs 1 to {limit} characters, without control characters or blanks at either end';
   END IF;

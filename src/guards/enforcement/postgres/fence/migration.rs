@@ -1,7 +1,8 @@
 //! One statement that any migration tool can run, and the steps that create its objects.
 //!
 //! A `DO` block is atomic with and without a transaction around it, and drivers that accept only one statement can
-//! send it.
+//! send it. People paste it into strings that interpret backslashes, and Rails' `squish` joins its lines. So it has
+//! only block comments, and no escape for white space.
 
 use super::super::{
     super::{
@@ -30,7 +31,7 @@ pub(super) fn statement(header: &str, tables: &[&Table], steps: &[String]) -> St
   culprit pg_catalog.text;
   item pg_catalog.record;
 BEGIN
-  -- Ignores what other roles have created, which would run with the rights of this one.
+  /* Ignores what other roles have created, which would run with the rights of this one. */
   {SET_PATH};
   SET LOCAL client_min_messages = warning;
   IF old_timeout = '0' THEN
@@ -51,8 +52,8 @@ END"
         false => dollar_quoted("DO ", &body, ""),
     };
     format!(
-        "-- {}\n-- This is one statement. Put it into a migration, or apply it: psql -v ON_ERROR_STOP=1 -f FILE DATABASE\n\n{block};\n",
-        header.replace('\n', "\n-- ")
+        "/* {}\n   This is one statement. Put it into a migration, or apply it: psql -v ON_ERROR_STOP=1 -f FILE DATABASE */\n\n{block};\n",
+        header.replace('\n', "\n   ")
     )
 }
 
@@ -87,13 +88,27 @@ fn has_placeholder(body: &str) -> bool {
 /// A string literal in which no tool finds a placeholder.
 pub(super) fn inert_literal(text: &str) -> String {
     // The backslash is first, because the other escapes have one.
-    const ESCAPED: [char; 5] = ['\\', '%', ':', '?', '$'];
+    const ESCAPED: [char; 6] = ['\\', '%', ':', '?', '$', '#'];
     if !text.contains(ESCAPED) {
         return literal(Dialect::Postgres, text);
     }
     let escape = |text: String, c: char| text.replace(c, &format!("\\x{:02X}", u32::from(c)));
     let escaped = ESCAPED.into_iter().fold(text.replace('\'', "''"), escape);
     format!("E'{escaped}'")
+}
+
+/// An expression for a text, which also survives tools that join blanks or interpret backslashes.
+pub(super) fn inert_text(text: &str) -> String {
+    let Some(at) = text.find("  ").or_else(|| text.find('\\')) else {
+        return inert_literal(text);
+    };
+    let character = format!("pg_catalog.chr({})", text.as_bytes()[at]);
+    [
+        inert_text(&text[..at]),
+        character,
+        inert_text(&text[at + 1..]),
+    ]
+    .join(" OPERATOR(pg_catalog.||) ")
 }
 
 /// Indents whole lines. No name contains a line break.
@@ -141,16 +156,39 @@ pub(super) fn trigger_function(table: &Table, signature: &str, body: &str) -> St
         + &format!("  REVOKE ALL ON FUNCTION {signature} FROM PUBLIC;\n")
 }
 
-/// Creates a trigger unless it is in place and enabled, also on all partitions. So a later migration locks no
-/// table, while dropping a trigger would wait even for readers. A changed definition needs a new name.
-pub(super) fn trigger(table: &Table, name: &str, when: &str, each: &str, function: &str) -> String {
-    let (class, table, oid) = (regclass(table), table.quoted(), function_oid(function));
-    format!(
-        "  IF (SELECT bool_or(tgrelid = {class}::regclass) AND bool_and(tgenabled IN ('O', 'A')) FROM pg_trigger
-    WHERE tgname = '{name}' AND tgfoid = {oid}) IS NOT TRUE THEN
+/// A changed definition needs a new name.
+#[derive(Clone, Copy)]
+pub(super) struct Trigger {
+    pub(super) name: &'static str,
+    pub(super) when: &'static str,
+    pub(super) each: &'static str,
+}
+
+impl Trigger {
+    /// Creates the trigger unless it works, also on all partitions. So a later migration locks no table, while
+    /// dropping a trigger would wait even for readers.
+    pub(super) fn create(self, table: &Table, function: &str) -> String {
+        let (Self { name, when, each }, works) = (self, self.works());
+        let (class, table, oid) = (regclass(table), table.quoted(), function_oid(function));
+        format!(
+            "  IF (SELECT bool_or(tgrelid = {class}::regclass) AND bool_and({works})
+    FROM pg_trigger WHERE tgname = '{name}' AND tgfoid = {oid}) IS NOT TRUE THEN
     DROP TRIGGER IF EXISTS {name} ON {table};
     CREATE TRIGGER {name} {when} ON {table}
       FOR EACH {each} EXECUTE FUNCTION {function};
   END IF;\n"
-    )
+        )
+    }
+
+    /// The condition that a row of `pg_trigger` is enabled, and was not narrowed to fewer events, columns or rows.
+    pub(super) fn works(self) -> String {
+        const BITS: [&str; 6] = ["ROW", "BEFORE", "INSERT", "DELETE", "UPDATE", "TRUNCATE"];
+        let has = |word| u32::from(self.when.contains(word) || self.each == word);
+        let kind: u32 = (0..).zip(BITS).map(|(bit, word)| has(word) << bit).sum();
+        let columns = self.when.split_once(" OF ");
+        let columns = columns.map_or(0, |(_, list)| list.split(',').count());
+        format!(
+            "tgenabled IN ('O', 'A') AND tgtype = {kind} AND cardinality(tgattr) = {columns} AND tgqual IS NULL"
+        )
+    }
 }

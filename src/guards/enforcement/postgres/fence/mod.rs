@@ -10,6 +10,8 @@
 //! | [`note`] | the expressions that write and find notes |
 //! | [`marks`] | what all tables share: the triggers on the marks, and the functions that programs call |
 //! | [`table`] | the triggers on one table with data |
+//! | [`row_check`] | their function |
+//! | [`status`] | the list of protected tables |
 //! | [`checks`] | the conditions under which a migration stops |
 //! | [`locks`] | the locks that it takes first |
 //! | [`migration`] | the statement around all this, and the creation of functions and triggers |
@@ -26,15 +28,18 @@ mod locks;
 mod marks;
 mod migration;
 mod note;
+mod row_check;
+mod status;
 mod table;
 
 use super::super::{Enforcement, RequiredFenceScript, name::Table};
 
 const LIMITS: &str = "\
-A migration or a repair calls fencepost_allow_unfenced() first, which lasts until its transaction ends.
+A migration or a repair calls fencepost_allow_unfenced() first, which lasts until fencepost_end_unfenced() or the
+end of its transaction. fencepost_required_fences() lists the protected tables, and checks their triggers.
 This guards against mistakes, not against a user who may run any SQL. The triggers do not fire while they are
 disabled, with session_replication_role = replica, or for ALTER TABLE and DROP TABLE, also of a partition.
-Apply this again after you add a partition, rebuild or rename a table, or change a column of the resource.
+Apply this again after you add a partition, rebuild a table, or rename the marks or a column that this names.
 A table that inherits from this one needs its own script.";
 
 pub(in super::super) fn apply_requirement(plan: &RequiredFenceScript) -> String {

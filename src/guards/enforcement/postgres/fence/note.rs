@@ -13,6 +13,8 @@ const SETTINGS: u32 = 64;
 /// Allows writes without a fence.
 pub(super) const ALLOW_UNFENCED: &str =
     "set_config('fencepost.unfenced', pg_current_xact_id()::text, true)";
+/// Reverses [`ALLOW_UNFENCED`].
+pub(super) const END_UNFENCED: &str = "set_config('fencepost.unfenced', '', true)";
 /// True after [`ALLOW_UNFENCED`], otherwise false or NULL.
 pub(super) const ALLOWS_UNFENCED: &str = "pg_catalog.texteq(pg_catalog.current_setting('fencepost.unfenced', true), pg_catalog.pg_current_xact_id()::pg_catalog.text)";
 
@@ -28,7 +30,7 @@ pub(super) fn setting(resource: &str) -> String {
 /// note is the beginning of another. Names have the collation "C", which could conflict with that of the marks.
 pub(super) fn text(schema: &str, table: &str, resource: &str) -> String {
     format!(
-        r#"pg_catalog.concat_ws(E'\t', '(', pg_catalog.pg_current_xact_id(), {schema}, {table}, pg_catalog.quote_literal({resource} COLLATE pg_catalog."C"), ')')"#
+        r#"pg_catalog.concat_ws(pg_catalog.chr(9), '(', pg_catalog.pg_current_xact_id(), {schema}, {table}, pg_catalog.quote_literal({resource} COLLATE pg_catalog."C"), ')')"#
     )
 }
 

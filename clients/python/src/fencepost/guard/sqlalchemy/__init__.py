@@ -106,9 +106,14 @@ async def araise_mark(
 
 
 def include_name(name: str | None, kind: str, _parents: object, *, table: str = TABLE) -> bool:
-    """Alembic's `include_name`: hides the table of marks, and that of its triggers in SQLite."""
+    """Alembic's `include_name`: hides the marks, and the objects of `fencepost guard sql`."""
     table = table.rpartition(".")[2]
-    return kind != "table" or name not in (table, f"fencepost_{table}_note")
+    # These three kinds come from alembic_utils.
+    if kind in ("function", "trigger"):
+        return not any(prefix in (name or "") for prefix in (".fencepost_", ".zz_fencepost_"))
+    if kind == "grant_table":
+        return f".{table}." not in (name or "")
+    return kind != "table" or name not in (table, f"fencepost_{table}_note", "fencepost_notes")
 
 
 def _is_async(target: object) -> bool:

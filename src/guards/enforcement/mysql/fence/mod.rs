@@ -1,0 +1,103 @@
+//! Required fences in MySQL.
+//!
+//! As in PostgreSQL, a trigger on the marks makes a [`note`] of each admission, and the triggers on a [`table`] look
+//! for it. [`marks`] has what the tables of a database share.
+//!
+//! Each statement commits by itself. So [`checks`] come first, and after every later step, valid writes pass and a
+//! protected table is still protected. The triggers call no routine, because a dump omits routines by default.
+
+mod checks;
+mod marks;
+mod note;
+mod table;
+
+use super::super::{Dialect, RequiredFenceScript, Script, name::Table};
+
+const LIMITS: &str = "\
+A migration or a repair runs CALL fencepost_allow_unfenced() in its transaction. This guards against mistakes, not
+against a user who may run any SQL. These fire no trigger, and so are not refused: TRUNCATE (it needs the DROP
+privilege: do not grant it), ALTER TABLE, and the actions of foreign keys that are added later.
+The triggers run as the account that applies this script, so use one that stays. With binary logging, it needs SUPER,
+or log_bin_trust_function_creators = 1. Each statement commits by itself: if the script stops, apply it again.
+Also apply it again after you rebuild the table as a copy, or rename a column of the resource.";
+
+pub(in super::super) fn apply_requirement(plan: &RequiredFenceScript) -> Script {
+    let header = format!(
+        "fencepost: refuse writes whose transaction has not raised the mark of their resource.\n{LIMITS}"
+    );
+    script(&header, |script| {
+        let marks = &plan.marks.table;
+        let checks = checks::server() + &checks::marks(marks) + &checks::table(plan);
+        checks::run(marks, script, &checks);
+        marks::apply(marks, script);
+        table::apply(plan, script);
+    })
+}
+
+pub(in super::super) fn undo_requirement(table: &Table) -> Script {
+    let header =
+        "fencepost: let one table accept writes without a fence again. The marks stay protected.";
+    script(header, |script| table::undo(table, script))
+}
+
+pub(in super::super) fn apply_function(marks: &Table) -> Script {
+    let header = "fencepost: create fencepost_fence(resource, issuer, token), and protect the marks against lowering.";
+    script(header, |script| {
+        checks::run(marks, script, &(checks::server() + &checks::marks(marks)));
+        marks::apply(marks, script);
+    })
+}
+
+pub(in super::super) fn undo_function(marks: &Table) -> Script {
+    let header = "fencepost: drop fencepost_fence and all that came with it. All marks are kept.";
+    script(header, |script| {
+        checks::run(marks, script, &checks::marks_are_unused(marks));
+        marks::undo(marks, script);
+    })
+}
+
+fn script(header: &str, add_steps: impl FnOnce(&mut Script)) -> Script {
+    let mut script = Script::new(Dialect::MySql, header);
+    script.add_step(
+        "While a statement waits for a table, its users wait, too. The default limit is a year.",
+        "SET @fencepost_timeout = @@lock_wait_timeout,\n  \
+         lock_wait_timeout = CAST(IF(@@lock_wait_timeout = 31536000, 2, @@lock_wait_timeout) AS UNSIGNED)",
+    );
+    add_steps(&mut script);
+    script.add_step("", "SET lock_wait_timeout = @fencepost_timeout");
+    script
+}
+
+/// A trigger for each row.
+struct Trigger {
+    name: String,
+    /// The name of a copy that does the work while the trigger is replaced. MySQL has no CREATE OR REPLACE, and
+    /// LOCK TABLES would also lock the notes, in another order than writers do.
+    spare: String,
+}
+
+impl Trigger {
+    fn replace(&self, script: &mut Script, why: &str, when: &str, table: &Table, body: &str) {
+        let Self { name, spare } = self;
+        let definition = format!(
+            "{when} ON {} FOR EACH ROW\nBEGIN\n{body}END",
+            table.quoted()
+        );
+        script.add_step(
+            why,
+            format!("CREATE TRIGGER IF NOT EXISTS {spare} {definition}"),
+        );
+        script.add_step("", format!("DROP TRIGGER IF EXISTS {name}"));
+        script.add_step(
+            "The same under its lasting name.",
+            format!("CREATE TRIGGER {name} {definition}"),
+        );
+        script.add_step("", format!("DROP TRIGGER {spare}"));
+    }
+
+    fn remove(&self, script: &mut Script) {
+        for name in [&self.name, &self.spare] {
+            script.add_step("", format!("DROP TRIGGER IF EXISTS {name}"));
+        }
+    }
+}
