@@ -25,6 +25,9 @@
 //! devices, such as `nul`.
 
 mod error;
+#[cfg(unix)]
+#[doc(hidden)]
+pub mod plain;
 mod system;
 mod value_file;
 mod write_lock;

@@ -23,9 +23,15 @@ pub(super) struct ValueFile {
 
 impl ValueFile {
     pub(super) fn new(root: &Path, resource: &ResourceName) -> Self {
+        let file = root.join(path_segments(resource).iter().collect::<PathBuf>());
+        Self::at(root, &file, resource)
+    }
+
+    /// A file with any name below `root`.
+    pub(super) fn at(root: &Path, file: &Path, resource: &ResourceName) -> Self {
         Self {
             root: root.to_owned(),
-            file: root.join(path_segments(resource).iter().collect::<PathBuf>()),
+            file: file.to_owned(),
             resource: resource.clone(),
         }
     }

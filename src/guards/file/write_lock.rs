@@ -26,8 +26,8 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(10);
 pub(crate) struct WriteLocks {
     directory: Arc<PathBuf>,
     in_process: Arc<[Arc<Mutex<()>>]>,
-    /// How often to try a lock that another process holds.
-    attempts_max: u128,
+    /// How long to wait for a lock that another process holds.
+    timeout: Duration,
 }
 
 /// The right to write the files of one lock, until it is dropped.
@@ -66,9 +66,8 @@ impl WriteLocks {
         let locks = Self {
             directory: Arc::new(directory),
             in_process,
-            attempts_max: 0,
-        }
-        .lock_timeout(LOCK_TIMEOUT);
+            timeout: LOCK_TIMEOUT,
+        };
         for number in 0..LOCKS {
             locks.remove_leftover(number)?;
         }
@@ -77,7 +76,7 @@ impl WriteLocks {
 
     /// Sets how long to wait for other processes.
     pub(crate) fn lock_timeout(mut self, lock_timeout: Duration) -> Self {
-        self.attempts_max = 1 + lock_timeout.as_millis() / RETRY_INTERVAL.as_millis();
+        self.timeout = lock_timeout;
         self
     }
 
@@ -105,17 +104,11 @@ impl WriteLocks {
         let number = lock_number(resource, MAY_IGNORE_CASE);
         let in_process = self.in_process[number as usize].clone().lock_owned().await;
         let path = self.lock_path(number);
-        for _ in 0..self.attempts_max {
-            if let Some(file) = try_lock(&path)? {
-                return Ok(WriteLock {
-                    _file: file,
-                    temporary_path: self.temporary_path(number),
-                    _in_process: in_process,
-                });
-            }
-            tokio::time::sleep(RETRY_INTERVAL).await;
-        }
-        Err(FileError::Busy { path })
+        Ok(WriteLock {
+            _file: poll(&path, self.timeout, || try_lock(&path)).await?,
+            temporary_path: self.temporary_path(number),
+            _in_process: in_process,
+        })
     }
 
     fn lock_path(&self, number: u32) -> PathBuf {
@@ -138,6 +131,21 @@ fn lock_number(resource: &ResourceName, may_ignore_case: bool) -> u32 {
     hash % LOCKS
 }
 
+/// Repeats an attempt to lock `path` until it succeeds, or the time is over.
+pub(super) async fn poll(
+    path: &Path,
+    timeout: Duration,
+    attempt: impl Fn() -> Result<Option<File>, FileError>,
+) -> Result<File, FileError> {
+    for _ in 0..=timeout.as_millis() / RETRY_INTERVAL.as_millis() {
+        if let Some(file) = attempt()? {
+            return Ok(file);
+        }
+        tokio::time::sleep(RETRY_INTERVAL).await;
+    }
+    Err(FileError::Busy { path: path.into() })
+}
+
 /// Locks the file; `None` while another process holds the lock.
 fn try_lock(path: &Path) -> Result<Option<File>, FileError> {
     let opened = File::options()
@@ -145,6 +153,14 @@ fn try_lock(path: &Path) -> Result<Option<File>, FileError> {
         .truncate(false)
         .write(true)
         .open(path);
+    try_lock_opened(path, opened)
+}
+
+/// Like [`try_lock`], for a caller that opens the file itself.
+pub(super) fn try_lock_opened(
+    path: &Path,
+    opened: std::io::Result<File>,
+) -> Result<Option<File>, FileError> {
     let file = opened.map_err(FileError::io("open", path))?;
     match file.try_lock() {
         Ok(()) => Ok(Some(file)),
