@@ -35,6 +35,8 @@ pub mod object;
 mod postgres;
 #[cfg(feature = "redis")]
 pub mod redis;
+#[doc(hidden)]
+pub mod redis_script;
 #[cfg(feature = "sql")]
 pub mod sql;
 #[cfg(feature = "sqlite")]

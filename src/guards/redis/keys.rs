@@ -3,9 +3,7 @@
 use fencepost_core::resource::ResourceName;
 
 use super::RedisError;
-
-/// The prefix separates applications, and is sent with each call.
-const PREFIX_BYTES_MAX: usize = 200;
+use crate::redis_script::check_prefix;
 
 /// Builds the keys of resources below a prefix.
 #[derive(Debug, Clone)]
@@ -15,19 +13,10 @@ pub(super) struct Keys {
 
 impl Keys {
     pub(super) fn new(prefix: &str) -> Result<Self, RedisError> {
-        let odd = |reason| {
+        check_prefix(prefix).map_err(|reason| {
             let prefix = prefix.chars().take(80).collect();
-            Err(RedisError::Prefix { prefix, reason })
-        };
-        if prefix.len() > PREFIX_BYTES_MAX {
-            return odd("it has more than 200 bytes");
-        }
-        if prefix.contains(['{', '}']) {
-            return odd("braces select the slot of a key in a cluster, and the guard sets its own");
-        }
-        if prefix.chars().any(char::is_control) {
-            return odd("it has a control character");
-        }
+            RedisError::Prefix { prefix, reason }
+        })?;
         let prefix = prefix.to_owned();
         Ok(Self { prefix })
     }
