@@ -11,6 +11,8 @@ mod cert_commands;
 mod commands;
 #[path = "../../cli/fake_cluster.rs"]
 mod fake_cluster;
+#[path = "../../cli/guarded_file.rs"]
+mod guarded_file;
 #[path = "../../cli/holding.rs"]
 mod holding;
 #[path = "../../cli/secured_node.rs"]
@@ -24,6 +26,7 @@ mod dev;
 mod election;
 mod foreign_tls;
 mod guard_help;
+mod guard_write;
 mod hold;
 mod hold_in_cluster;
 mod hold_several;

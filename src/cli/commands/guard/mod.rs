@@ -1,12 +1,15 @@
 //! `fencepost guard`: makes resources refuse stale writers.
 //!
-//! [`sql`] prints triggers, and [`probe`] tests a web service. [`register`] and [`report`] let the cluster check tokens.
+//! [`sql`] prints triggers, [`redis`] prints a script, [`mod@write`] replaces a file, and [`probe`] tests a web service.
+//! [`register`] and [`report`] let the cluster check tokens.
 //! Some of these commands connect to a cluster. [`OFFLINE`] lists those that do not.
 
 mod probe;
+mod redis;
 mod register;
 mod report;
 mod sql;
+mod write;
 
 use crate::output::exit;
 use crate::session::{caller, connection};
@@ -23,6 +26,9 @@ To make a database table refuse lower tokens by itself:
   fencepost guard sql --dialect postgres --table accounts --add-column > guard-accounts.sql
   less guard-accounts.sql                                      # review it
   psql -v ON_ERROR_STOP=1 -f guard-accounts.sql bank           # apply it
+To fence Redis commands, or the writes of a file:
+  fencepost guard redis > fenced-commands.lua
+  fencepost hold report -- fencepost guard write report.txt -- ./make-report
 To test whether a web service, in any language, handles tokens correctly:
   fencepost guard probe --list-checks
   fencepost guard probe http://127.0.0.1:8080/accounts/{resource}      # writes: use a test instance
@@ -40,6 +46,10 @@ pub(crate) struct Args {
 enum GuardCommand {
     /// Print SQL that makes a database refuse stale writers
     Sql(sql::Args),
+    /// Print a script that runs Redis commands unless the token is stale
+    Redis(redis::Args),
+    /// Replace a file with the output of a command unless the token is stale
+    Write(write::Args),
     /// Test whether an HTTP service refuses stale writers
     Probe(probe::Args),
     /// Check a token against the highest one that the cluster has admitted
@@ -51,7 +61,7 @@ enum GuardCommand {
 }
 
 /// Commands that need no cluster and therefore hide the connection options.
-const OFFLINE: [&str; 2] = ["sql", "probe"];
+const OFFLINE: [&str; 4] = ["sql", "redis", "write", "probe"];
 
 /// Hides the connection options in the [`OFFLINE`] commands.
 pub(crate) fn hide_connection(command: clap::Command) -> clap::Command {
@@ -63,6 +73,8 @@ pub(crate) fn hide_connection(command: clap::Command) -> clap::Command {
 pub(crate) fn run(args: &Args, connection: &connection::Options) -> exit::CommandResult {
     match &args.command {
         GuardCommand::Sql(args) => sql::run(args),
+        GuardCommand::Redis(args) => redis::run(args),
+        GuardCommand::Write(args) => write::run(args),
         GuardCommand::Probe(args) => probe::run(args),
         GuardCommand::Admit(args) => {
             caller::run(connection, |caller| register::admit(args, caller))

@@ -1,0 +1,84 @@
+//! `fencepost guard write`: replaces a file with the output of a command, unless the token is stale.
+//!
+//! [`token`] finds the token, [`command`] runs the command, and [`Replacement`] keeps the file and its mark.
+
+mod command;
+mod token;
+
+use std::{ffi::OsString, path::Path, path::PathBuf};
+
+use fencepost_core::{guard::Refusal, sequencer::Sequencer};
+use fencepost_guards::file::FileError;
+use fencepost_guards::file::plain::{ReplaceError, Replacement};
+
+use crate::output::exit::{
+    self, Failure, REFUSED, UNAVAILABLE, UNEXPECTED, UNKNOWN_OUTCOME, USAGE,
+};
+use crate::session::caller;
+use crate::text::shell::quote;
+
+#[derive(Debug, clap::Args)]
+#[command(after_help = "\
+Run it under `fencepost hold`, which provides the token. It raises the file's mark, and then runs the command, \
+which may read the old file. If the command succeeds and no newer holder has begun to write, the command's \
+standard output replaces the file in one atomic step. The file keeps its mode.
+
+The mark is in .FILE.fencepost-mark, and ties the file to one resource and one issuer. This is for the \
+processes of one machine, not for network file systems. docs/guards/files.md has more.
+
+Exit codes: 0 replaced, and on disk; 5 replaced, but perhaps not on disk. Not replaced: 1 unexpected error; 2 \
+usage; 3 refused; 4 the file stayed locked for 10 s; 126 or 127 the command cannot be run. If the command fails, \
+the file is not replaced, and the exit code is the command's, which can equal one of these.
+
+Examples:
+  fencepost hold report -- fencepost guard write report.txt -- ./make-report
+  fencepost hold names -- fencepost guard write names.txt -- sort -u names.txt new-names.txt")]
+pub(crate) struct Args {
+    /// File to create or replace
+    file: PathBuf,
+    #[command(flatten)]
+    token: token::TokenArgs,
+    /// Command that prints the new content, and its arguments
+    #[arg(last = true, required = true)]
+    command: Vec<OsString>,
+}
+
+pub(crate) fn run(args: &Args) -> exit::CommandResult {
+    let sequencer = args.token.sequencer()?;
+    let explain = |error| explain(&error, &args.file, &sequencer);
+    caller::runtime()?.block_on(async {
+        let begun = Replacement::begin(&args.file, &sequencer).await;
+        let mut replacement = begun.map_err(explain)?;
+        let append = |bytes: &[u8]| replacement.append(bytes).map_err(explain);
+        command::run(&args.command, append).await?;
+        replacement.commit().await.map_err(explain)
+    })
+}
+
+fn explain(error: &ReplaceError, file: &Path, sequencer: &Sequencer) -> Failure {
+    let file = file.display();
+    let failure = |code| Failure::new(code, format!("{file} was not written: {error}"));
+    match error {
+        ReplaceError::Refused(Refusal::Stale { required, .. }) => {
+            let (token, resource) = (sequencer.token, quote(sequencer.resource.as_str()));
+            let message = format!("token {token} is stale for {resource}: {required} is required");
+            let hint = format!("A newer holder has used {file}. Stop, and acquire the lock again.");
+            Failure::new(REFUSED, message).hint(hint)
+        }
+        ReplaceError::Refused(_) => {
+            failure(REFUSED).hint("All writers of a file must hold the same lock.")
+        }
+        ReplaceError::Superseded => failure(REFUSED).hint("Run one write of a file at a time."),
+        ReplaceError::Changed => failure(REFUSED)
+            .hint("The command must print the new content, and not write the file itself."),
+        ReplaceError::Unfit(_) => failure(USAGE),
+        ReplaceError::File(FileError::Busy { .. }) => failure(UNAVAILABLE),
+        ReplaceError::File(FileError::Damaged { .. }) => failure(UNEXPECTED)
+            .hint("End all writers of the file, also paused ones. Then delete the mark."),
+        ReplaceError::NotDurable(_) => {
+            let message = format!("{file} was replaced, but a power cut may undo that: {error}");
+            Failure::new(UNKNOWN_OUTCOME, message)
+        }
+        _ => failure(UNEXPECTED),
+    }
+}

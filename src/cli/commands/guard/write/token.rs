@@ -1,0 +1,88 @@
+//! The token of a write: from the options, or from the variables that `fencepost hold` sets.
+
+use std::{env, fmt::Display, str::FromStr};
+
+use fencepost_core::resource::{IssuerName, ResourceName};
+use fencepost_core::{sequencer::Sequencer, token::TokenValue};
+use serde_json::Value;
+
+use crate::output::exit::{Failure, USAGE};
+
+const SEVERAL_VARIABLE: &str = "FENCEPOST_SEQUENCERS";
+
+// The options do not override single variables, because that would present one lock's token as that of another.
+#[derive(Debug, clap::Args)]
+pub(super) struct TokenArgs {
+    /// Resource that the token must be for. It selects one of several locks of `hold`
+    #[arg(long, value_name = "NAME")]
+    resource: Option<ResourceName>,
+    /// Issuer that the token must be from
+    #[arg(long, value_name = "NAME")]
+    issuer: Option<IssuerName>,
+    /// Token to use instead of that of `hold`. It needs --resource and --issuer
+    #[arg(long, requires_all = ["resource", "issuer"])]
+    token: Option<TokenValue>,
+}
+
+impl TokenArgs {
+    pub(super) fn sequencer(&self) -> Result<Sequencer, Failure> {
+        let (issuer, resource) = (self.issuer.as_ref(), self.resource.as_ref());
+        if let (Some(issuer), Some(resource), Some(token)) = (issuer, resource, self.token) {
+            return Ok(Sequencer {
+                issuer: issuer.clone(),
+                resource: resource.clone(),
+                token,
+            });
+        }
+        let held = held_locks()?;
+        let mut matching = held.iter().filter(|lock| {
+            issuer.is_none_or(|name| *name == lock.issuer)
+                && resource.is_none_or(|name| *name == lock.resource)
+        });
+        let problem = match (matching.next(), matching.next()) {
+            (Some(lock), None) => return Ok(lock.clone()),
+            (Some(_), Some(_)) => "`hold` has several locks: select one with --resource",
+            (None, _) => "no lock of `hold` matches --resource and --issuer",
+        };
+        let held: Vec<_> = held.iter().map(Sequencer::to_string).collect();
+        Err(Failure::new(USAGE, problem).hint(format!("It holds {}.", held.join(", "))))
+    }
+}
+
+fn held_locks() -> Result<Vec<Sequencer>, Failure> {
+    if env::var_os(SEVERAL_VARIABLE).is_none_or(|list| list.is_empty()) {
+        return Ok(vec![Sequencer {
+            token: variable("FENCEPOST_TOKEN")?,
+            resource: variable("FENCEPOST_RESOURCE")?,
+            issuer: variable("FENCEPOST_ISSUER")?,
+        }]);
+    }
+    let parse = |lock: &Value| {
+        Some(Sequencer {
+            issuer: lock["issuer"].as_str()?.parse().ok()?,
+            resource: lock["resource"].as_str()?.parse().ok()?,
+            token: lock["token"].as_str()?.parse().ok()?,
+        })
+    };
+    let list: Value = variable(SEVERAL_VARIABLE)?;
+    let locks = list
+        .as_array()
+        .and_then(|locks| locks.iter().map(parse).collect());
+    locks.ok_or_else(|| {
+        unusable(
+            SEVERAL_VARIABLE,
+            "each lock needs an issuer, a resource and a token",
+        )
+    })
+}
+
+fn variable<T: FromStr<Err: Display>>(name: &str) -> Result<T, Failure> {
+    let text = env::var(name).map_err(|error| unusable(name, error))?;
+    text.parse().map_err(|error| unusable(name, error))
+}
+
+fn unusable(variable: &str, reason: impl Display) -> Failure {
+    Failure::new(USAGE, format!("cannot use {variable}: {reason}")).hint(
+        "Run this under `fencepost hold RESOURCE --`, or pass --issuer, --resource and --token.",
+    )
+}
