@@ -1,19 +1,32 @@
 # shellcheck shell=bash
 # The guards with real drivers, frameworks and stores. All steps are long.
 
-# The recipes of docs/guards/other-stacks.md.
+# The recipes of docs/guards/other-stacks.md and redis.md.
 step_recipes() {
     php -r 'exit((int) !extension_loaded("pdo_pgsql"));' &>/dev/null || apt_install php-cli php-pgsql
     ruby -r active_record -r pg -e '' 2>/dev/null || apt_install ruby ruby-activerecord ruby-pg
     step_tools
     from_apt pgbouncer pgbouncer
     from_conda mongodb=8.0.23 mongod
+    from_conda valkey-server=9.1.0 valkey-server
+    local python="$PWD/target/redis-recipe"
+    install_python_recipe "$python" redis.md redis_fenced.py tests/guards/redis-py.txt
     local packages="$tools/recipes"
     if ! cmp -s tests/recipes/package-lock.json "$packages/node_modules/.installed-lock"; then
         install -D -m 644 -t "$packages" tests/recipes/package{,-lock}.json
         (cd "$packages" && npm ci --ignore-scripts --no-audit --no-fund && cp package-lock.json node_modules/.installed-lock)
     fi
-    FENCEPOST_BINARY="$(debug_binary)" tests/recipes/run "$packages"
+    FENCEPOST_BINARY="$(debug_binary)" tests/recipes/run "$packages" "$python"
+}
+
+# install_python_recipe DIRECTORY PAGE BLOCK REQUIREMENTS: creates an environment, and saves the page's block in it.
+# Lints the block, and the tests beside the requirements.
+install_python_recipe() {
+    .ci/clients/python environment "$1" -r "$PWD/$4" "$(grep '^ruff==' clients/python/constraints.txt)"
+    sed -n "/^\`\`\`python $3\$/,/^\`\`\`\$/p" "docs/guards/$2" | sed '1d;$d' >"$1/$3"
+    local arguments=(--no-cache --config clients/python/pyproject.toml --line-length 130 "$1/$3" "$(dirname "$4")"/*.py)
+    "$1/bin/ruff" check "${arguments[@]}"
+    "$1/bin/ruff" format --check "${arguments[@]}"
 }
 
 # The guards of the clients with real drivers, frameworks and proxies.
@@ -59,9 +72,11 @@ with_postgres() (
 # A separate package, so that no other build compiles an S3 client.
 step_s3() {
     from_conda minio-server=2025.01.20.14.49.07 minio
+    local python="$PWD/target/s3-recipe"
+    install_python_recipe "$python" objects.md s3_fenced.py tests/s3/requirements.txt
     local package=(--locked --manifest-path tests/s3/Cargo.toml --target-dir target/s3)
     cargo clippy "${package[@]}" --all-targets -- -D warnings
-    NO_PROXY=127.0.0.1 cargo test "${package[@]}"
+    FENCEPOST_TEST_BOTO3="$python" NO_PROXY=127.0.0.1 cargo test "${package[@]}" -- --test-threads 1
 }
 
 step_experiment() {

@@ -1,13 +1,10 @@
 //! Checks `docs/guards/redis.md`: with the guard's script, its commands and programs print what it says.
 
-use std::{
-    fs,
-    path::Path,
-    process::{Command, Output},
-};
+use std::{fs, path::Path, process::Command};
 
 use fencepost_guards::{Verdict, fenced::FencedResource, redis::RedisStore};
 use fencepost_testing::{
+    binary,
     databases::{Durability, Redis},
     markdown::blocks_in,
     python,
@@ -23,49 +20,127 @@ const PROJECT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../..");
 const SCRIPT: &str = include_str!("../../src/guards/redis/fenced.lua");
 const PAGE: &str = include_str!("../../docs/guards/redis.md");
 
-/// Each `$ command`, with its lines of output.
-fn commands(block: &str) -> Vec<(Vec<&str>, Vec<&str>)> {
-    let mut commands: Vec<(Vec<&str>, Vec<&str>)> = Vec::new();
-    for line in block.lines() {
-        match line.strip_prefix("$ ") {
-            Some(command) => commands.push((command.split(' ').collect(), Vec::new())),
-            None => commands.last_mut().unwrap().1.push(line),
-        }
-    }
-    commands
+/// A server, and a directory with the files that a reader of the page saves.
+struct Reader {
+    server: Redis,
+    directory: tempfile::TempDir,
 }
 
-fn stdout(output: &Output) -> String {
-    assert!(output.status.success(), "{output:?}");
-    String::from_utf8(output.stdout.clone()).unwrap()
+impl Reader {
+    fn start() -> Self {
+        let directory = tempfile::tempdir().unwrap();
+        let [recipe] = blocks_in(PAGE, "python redis_fenced.py")
+            .try_into()
+            .unwrap();
+        fs::write(directory.path().join("redis_fenced.py"), recipe).unwrap();
+        fs::write(directory.path().join("fenced.lua"), SCRIPT).unwrap();
+        let server = Redis::start(Durability::None);
+        let reader = Self { server, directory };
+        reader.shell("fencepost guard redis --prefix shop: > fenced-commands.lua");
+        reader
+    }
+
+    fn stdout(&self, command: &mut Command) -> String {
+        let output = command.current_dir(&self.directory).output().unwrap();
+        let stdout = String::from_utf8(output.stdout).unwrap();
+        let stderr = String::from_utf8_lossy(&output.stderr);
+        assert!(output.status.success(), "{stdout}{stderr}");
+        stdout
+    }
+
+    fn shell(&self, script: &str) -> String {
+        let client = format!("redis-cli -s '{}'", self.server.socket().display());
+        let script = script.replace("redis-cli", &client);
+        let stdout = self.stdout(binary::shell("bash").args(["-ec", &script]));
+        stdout.trim_end().to_owned()
+    }
+
+    fn python(&self, arguments: &[&str]) -> String {
+        let requirements = Path::new(PROJECT).join("tests/guards/redis-py.txt");
+        let python = python::python("redis-python", &requirements);
+        let mut python = binary::shell(python.to_str().unwrap());
+        let url = format!("unix://{}", self.server.socket().display());
+        self.stdout(
+            python
+                .env("FENCEPOST_TEST_REDIS", url)
+                .arg("-B")
+                .args(arguments),
+        )
+    }
+
+    /// Types the page's commands with these options of `redis-cli`, and compares their output.
+    fn follow_page(&self, options: &str) {
+        let [block] = blocks_in(PAGE, "console").try_into().unwrap();
+        assert!(block.contains("FENCESTALE"));
+        for step in block.split("$ ").skip(1) {
+            let (command, expected) = step.split_once('\n').unwrap();
+            let command = command.replace("redis-cli", &format!("redis-cli {options}"));
+            assert_eq!(self.shell(&command), expected.trim_end(), "{command}");
+        }
+    }
+}
+
+#[test]
+fn the_rights_of_the_page_are_enough_and_a_missing_one_changes_nothing() {
+    let reader = Reader::start();
+    let (_, list) = PAGE.split_once("With ACLs, grant").unwrap();
+    let (list, for_rust) = list.split_once(".\n").unwrap().0.split_once(';').unwrap();
+    let set_rights = |rights: &str| {
+        assert_eq!(
+            reader.shell(&format!("redis-cli ACL SETUSER app {rights}")),
+            "OK"
+        )
+    };
+    let grant = |list: &str| {
+        for command in list.split('`').skip(1).step_by(2) {
+            set_rights(&format!("'+{}'", command.replace(' ', "|")));
+        }
+    };
+    let user = "--user app --pass any";
+    let eval = |arguments| reader.shell(&format!("redis-cli {user} --eval {arguments}"));
+    set_rights("on nopass allkeys +HGET +DEL");
+    grant(list);
+    reader.follow_page(user);
+
+    let forbidden =
+        eval("fenced-commands.lua {shop:a}:fencing order , prod a 1 2 DEL order 2 INCR order");
+    assert!(forbidden.contains("(INCR): the ACL"), "{forbidden}");
+    set_rights("-INFO");
+    let unchecked = eval("fenced-commands.lua {shop:a}:fencing order , prod a 1 2 DEL order");
+    assert!(unchecked.contains("allow INFO"), "{unchecked}");
+    assert_eq!(reader.shell("redis-cli HGET order state"), "paid");
+
+    grant(for_rust);
+    assert_eq!(
+        eval("fenced.lua {a}:fencing a , prod 5 again x"),
+        "admitted"
+    );
+    assert_eq!(
+        eval("fenced.lua {a}:fencing a , prod 4 again x"),
+        "stale\n5"
+    );
+    assert_eq!(
+        eval("fenced.lua {a}:fencing a , test 6 again x"),
+        "foreign\nprod"
+    );
+}
+
+#[test]
+fn the_example_of_the_help_works() {
+    let reader = Reader::start();
+    let help = reader.shell("fencepost guard redis --help");
+    assert_eq!(reader.shell(help.split_once("Example:").unwrap().1), "1");
 }
 
 #[tokio::test]
 async fn the_commands_of_the_page_print_what_it_says() {
-    let server = Redis::start(Durability::None);
-    let directory = tempfile::tempdir().unwrap();
-    fs::write(directory.path().join("fenced.lua"), SCRIPT).unwrap();
-    let [block] = blocks_in(PAGE, "console").try_into().unwrap();
-    let commands = commands(block);
-    assert!(commands.len() >= 5);
-    for (words, expected) in commands {
-        assert_eq!(words[0], "redis-cli");
-        let output = Command::new("redis-cli")
-            .arg("-s")
-            .arg(server.socket())
-            .args(&words[1..])
-            .current_dir(directory.path())
-            .output()
-            .unwrap();
-        let stdout = stdout(&output);
-        let stdout: Vec<_> = stdout.lines().filter(|line| !line.is_empty()).collect();
-        assert_eq!(stdout, expected, "{words:?}");
-    }
+    let reader = Reader::start();
+    reader.follow_page("");
+    let server = &reader.server;
     // These are also the guard's keys, for the resource that the page names.
     let store = RedisStore::open(connect(&server.url()).await, "shop:").await;
     let read = store.unwrap().read(&resource("orders/42")).await.unwrap();
-    let (value, mark) = read.unwrap();
-    assert_eq!(value.as_deref(), Some(&b"begun"[..]));
+    let (_, mark) = read.unwrap();
     assert_eq!((mark.issuer, mark.token), (issuer("prod"), token(131)));
 }
 
@@ -103,52 +178,26 @@ async fn the_script_takes_no_token_above_the_highest() {
     }
 }
 
-/// Runs the page's Python code, followed by this call, on the connection `client`.
-fn python(server: &Redis, call: &str, arguments: &[&str]) -> Output {
-    let requirements = Path::new(PROJECT).join("tests/guards/redis-py.txt");
-    let python = python::python("redis-python", &requirements);
-    let directory = tempfile::tempdir().unwrap();
-    let (lua, program) = (
-        directory.path().join("fenced.lua"),
-        directory.path().join("page.py"),
-    );
-    fs::write(&lua, SCRIPT).unwrap();
-    let [snippet] = blocks_in(PAGE, "python").try_into().unwrap();
-    fs::write(&program, format!("{snippet}\n\nimport sys\n\n{call}")).unwrap();
-    let mut command = Command::new(python);
-    command
-        .arg(&program)
-        .arg(format!("unix://{}", server.socket().display()))
-        .arg(&lua)
-        .args(arguments);
-    command.output().unwrap()
-}
-
 #[test]
-fn the_pages_python_writes_and_is_refused_exactly() {
-    // With either type of text that the client can return.
-    for settings in ["", "?decode_responses=True"] {
-        let server = Redis::start(Durability::None);
-        let call = format!("main(sys.argv[1] + '{settings}', sys.argv[2])\n");
-        let output = python(&server, &call, &[]);
-        assert_eq!(
-            stdout(&output),
-            "token 9007199254740992 is stale: at least 9007199254740993 is required\nbegun\n"
-        );
-    }
+fn the_printed_script_passes_its_tests_through_the_pages_python() {
+    let tests = format!("{PROJECT}/tests/guards/redis_commands.py");
+    Reader::start().python(&["-m", "pytest", "-p", "no:cacheprovider", &tests]);
 }
 
 /// Writes to each resource under one token and prints the result.
 const WRITE: &str = r#"
-client = redis.Redis.from_url(sys.argv[1])
-with open(sys.argv[2]) as script:
-    fenced = client.register_script(script.read())
-for resource in sys.argv[5:]:
+import os, sys, types, redis
+from redis_fenced import fenced, tag
+
+client = redis.Redis.from_url(os.environ["FENCEPOST_TEST_REDIS"], socket_timeout=60)
+for resource in sys.argv[3:]:
+    lease = types.SimpleNamespace(issuer=sys.argv[1], resource=resource, token=sys.argv[2])
+    key = tag(resource)[1:-1]
     try:
-        fenced_set(fenced, "shop:", resource, "python", sys.argv[3], int(sys.argv[4]))
+        fenced(client, lease, [key], ["SET", key, "python"])
         print("admitted")
-    except (Stale, PermissionError) as refused:
-        print(type(refused).__name__)
+    except redis.ResponseError as refusal:
+        print(str(refusal).split()[0])
 "#;
 
 #[tokio::test]
@@ -160,11 +209,10 @@ async fn the_pages_python_and_rust_fence_each_other() {
         "n\u{e4}chtlich, 100 %",
         "\u{1f980}",
     ];
-    let server = Redis::start(Durability::None);
-    let write = |by: &str, token: &str| {
-        let arguments = [&[by, token], &NAMES[..]].concat();
-        stdout(&python(&server, WRITE, &arguments))
-    };
+    let reader = Reader::start();
+    let server = &reader.server;
+    let write =
+        |by: &str, token: &str| reader.python(&[&["-c", WRITE, by, token], &NAMES[..]].concat());
     let all = |word: &str| format!("{word}\n").repeat(NAMES.len());
     let first = write("bank", "5");
     assert_eq!(first, all("admitted"));
@@ -185,8 +233,8 @@ async fn the_pages_python_and_rust_fence_each_other() {
         let newer = fenced.apply(&resource, b"rust", &by(6)).await.unwrap();
         assert_eq!(newer, Verdict::Admitted, "{name}");
     }
-    assert_eq!(write("bank", "5"), all("Stale"));
-    assert_eq!(write("other", "7"), all("PermissionError"));
+    assert_eq!(write("bank", "5"), all("FENCESTALE"));
+    assert_eq!(write("other", "7"), all("FENCEFOREIGN"));
     assert_eq!(write("bank", "6"), all("admitted"));
 }
 

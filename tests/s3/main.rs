@@ -1,5 +1,7 @@
 //! The guard for objects on MinIO, behind a proxy that loses the response to a put. Run it with `.ci/run s3`.
 
+mod recipe;
+
 use std::{
     net::SocketAddr,
     process::Stdio,
@@ -11,7 +13,10 @@ use fencepost_guards::{
     EqualTokens, Rules, Verdict, fenced::FencedResource, object::GuardedObjects,
     sequencer::Sequencer,
 };
-use object_store::{ClientOptions, aws::AmazonS3Builder};
+use object_store::{
+    ClientOptions,
+    aws::{AmazonS3, AmazonS3Builder},
+};
 use tokio::{
     io::{AsyncReadExt as _, AsyncWriteExt as _},
     net::{TcpListener, TcpStream},
@@ -118,7 +123,9 @@ async fn is_ready(address: SocketAddr) -> std::io::Result<bool> {
 }
 
 /// With an endpoint and credentials, the client contacts no other address. It retries while the server starts.
-async fn open(address: SocketAddr) -> GuardedObjects {
+fn connect(address: SocketAddr) -> AmazonS3 {
+    // Another test may have installed it.
+    let _ = rustls::crypto::ring::default_provider().install_default();
     // A reused connection is sometimes reset by MinIO, and the client does not repeat a conditional put then.
     let store = AmazonS3Builder::new()
         .with_client_options(ClientOptions::new().with_pool_max_idle_per_host(0))
@@ -128,7 +135,11 @@ async fn open(address: SocketAddr) -> GuardedObjects {
         .with_bucket_name(BUCKET)
         .with_access_key_id(USER)
         .with_secret_access_key(PASSWORD);
-    let store = Arc::new(store.build().unwrap());
+    store.build().unwrap()
+}
+
+async fn open(address: SocketAddr) -> GuardedObjects {
+    let store = Arc::new(connect(address));
     GuardedObjects::open(store, "app").await.unwrap()
 }
 
@@ -186,8 +197,6 @@ async fn check(stores: &Stores, scenario: Scenario, equal: EqualTokens, instead:
 
 #[tokio::test]
 async fn a_write_whose_response_is_lost_is_admitted() {
-    let tls = rustls::crypto::ring::default_provider();
-    tls.install_default().unwrap();
     let directory = tempfile::tempdir().unwrap();
     let test = async {
         let (mut server, address) = start_minio(directory.path()).await;

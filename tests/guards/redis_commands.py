@@ -1,0 +1,201 @@
+"""The script of `fencepost guard redis`, through the recipe of docs/guards/redis.md.
+
+redis_page.rs runs this on Redis, and tests/recipes/run on Valkey and a cluster. They provide the recipe and a private server.
+"""
+
+import itertools
+import os
+import subprocess
+import threading
+from collections import namedtuple
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager
+
+import pytest
+import redis
+from redis_fenced import SCRIPT, deposit, fenced, tag
+
+Lease = namedtuple("Lease", "token resource issuer", defaults=["a", "prod"])
+MARK, KEY, OTHER = (f"{{shop:a}}:{name}" for name in ["fencing", "account", "other"])
+URL = os.environ["FENCEPOST_TEST_REDIS"]
+
+
+@pytest.fixture(scope="module")
+def client():
+    single = redis.Redis.from_url(URL, socket_timeout=60)
+    return redis.RedisCluster.from_url(URL, socket_timeout=60) if single.info()["cluster_enabled"] else single
+
+
+@pytest.fixture(autouse=True)
+def _empty(client):
+    client.flushall()
+
+
+def refused(pattern):
+    return pytest.raises(redis.ResponseError, match=pattern)
+
+
+def print_script(*options):
+    return subprocess.check_output(["fencepost", "guard", "redis", *options], encoding="ascii")
+
+
+@contextmanager
+def setting(client, name, value, default):
+    client.config_set(name, value)
+    try:
+        yield
+    finally:
+        client.config_set(name, default)
+
+
+def test_commands_of_each_type_return_their_replies(client):
+    keys = text, items, ranks, stream = [f"{KEY}{n}" for n in range(4)]
+    commands, replies = zip(
+        (["GET", text], None),
+        (["set", text, b"\0\xff", "EX", 1000], b"OK"),
+        (["MGET", items, text], [None, b"\0\xff"]),
+        (["RPUSH", items, *range(6998)], 6998),
+        (["ZADD", ranks, 1, MARK], 1),
+        (["XADD", stream, "1-1", "a", ""], b"1-1"),
+        (["PUBLISH", "news", "done"], 0),
+        (["DEL", items, ranks], 2),
+        strict=True,
+    )
+    assert fenced(client, Lease(5), keys, *commands) == list(replies)
+    assert client.ttl(text) > 0
+
+
+@pytest.mark.parametrize("token", [10, 2**53 + 1, 2**63 - 1])
+def test_lower_and_foreign_tokens_are_refused(client, token):
+    assert fenced(client, Lease(token), []) == []
+    with refused(f"^FENCESTALE token {token - 1} is stale for a: {token} is required"):
+        fenced(client, Lease(token - 1), [KEY], ["SET", KEY, 1])
+    with refused("^FENCEFOREIGN .* prod, not by test"):
+        fenced(client, Lease(token, issuer="test"), [KEY], ["SET", KEY, 1])
+    client.expire(MARK, 1000)
+    assert fenced(client, Lease(token), [KEY], ["EXISTS", KEY]) == [0]
+    assert client.ttl(MARK) == -1
+
+
+@pytest.mark.parametrize(
+    ("lease", "reason"),
+    [(Lease(token), "token") for token in [0, -1, "07", "7.0", "", 2**63]]
+    + [(Lease(5, issuer=issuer), "issuer needs 1 to 80") for issuer in ["", " a", "a ", "a\0", "é" * 81]]
+    + [(Lease(5, "a" * 161), "resource needs 1 to 160")],
+)
+def test_an_invalid_lease_leaves_no_mark(client, lease, reason):
+    with refused(f"^FENCEARGS the {reason}"):
+        fenced(client, lease, [])
+    assert not client.exists(tag(lease.resource) + ":fencing")
+
+
+@pytest.mark.parametrize(
+    "words",
+    [[count, "GET", KEY] for count in [0, 3, 1.5, "nan", "9" * 400]]
+    + [
+        [len(command), *command]
+        for command in [
+            ["DEL", MARK],
+            ["RENAME", KEY, MARK],
+            ["SORT", KEY, "STORE", MARK],
+            ["SET", OTHER, 1],
+            ["FLUSHALL"],
+            ["SELECT", 1],
+            ["MULTI"],
+            ["eval", "return 1", 1, KEY],
+            ["HSET", KEY],
+            [b"\xff\r\n", KEY],
+            ["RPUSH", KEY, *range(6999)],
+        ]
+    ],
+)
+def test_an_invalid_command_stops_those_before_it(client, words):
+    with refused("^FENCEARGS command 2"):
+        client.eval(SCRIPT, 2, MARK, KEY, "prod", "a", 5, 3, "SET", KEY, 1, *words)
+    assert not client.exists(MARK, KEY)
+
+
+def test_a_mark_cannot_be_declared_as_data(client):
+    with refused("^FENCEARGS commands cannot use the mark"):
+        fenced(client, Lease(5), [MARK], ["DEL", MARK])
+
+
+@pytest.mark.parametrize("spelling", ["shop:a:(b)", "shop:a%3A(b)", "shop:a%3a%28b%29", "a%3A%28b%29", "shop:other"])
+def test_a_resource_has_only_one_mark(client, spelling):
+    with refused("^FENCEARGS .*{shop:a%3A%28b%29}:fencing"):
+        client.eval(SCRIPT, 1, f"{{{spelling}}}:fencing", "prod", "a:(b)", 5)
+
+
+@pytest.mark.parametrize("damage", [["SET", MARK, 1], ["HSET", MARK, "token", 1], ["HSET", MARK, "issuer", "prod"]])
+def test_a_damaged_mark_admits_nothing(client, damage):
+    client.execute_command(*damage)
+    with refused("^FENCE(TYPE|MARK)"):
+        deposit(client, Lease(5), 1)
+
+
+def test_a_failed_command_says_what_has_run(client):
+    with refused(r"^FENCECOMMAND command 2 \(LPOP\).*WRONGTYPE"):
+        fenced(client, Lease(5), [KEY], ["INCR", KEY], ["LPOP", KEY], ["INCR", KEY])
+    assert client.get(KEY) == b"1"
+
+
+def test_the_options_stay_text(client):
+    text = "'..error()..'\\1\"]]%sé1"
+    script, mark = print_script("--prefix", text, "--issuer", text), f"{{{text}a}}:fencing"
+    with refused("^FENCEFOREIGN"):
+        client.eval(script, 1, mark, "prod", "a", 5)
+    assert client.eval(script, 1, mark, text, "a", 5) == []
+
+
+def test_an_evicted_mark_admits_no_stale_write(client):
+    deposit(client, Lease(6), 1)
+    with setting(client, "maxmemory-policy", "allkeys-lru", "noeviction"):
+        client.delete(MARK)
+        with refused("^FENCEEVICT .*allkeys-lru"):
+            deposit(client, Lease(5), 1)
+        assert client.eval(print_script("--prefix", "shop:", "--no-eviction-check"), 1, MARK, "prod", "a", 5) == []
+
+
+def test_a_full_server_changes_nothing(client):
+    deposit(client, Lease(5), 1)
+    with setting(client, "maxmemory", 1, 0), refused("maxmemory"):
+        fenced(client, Lease(5), [KEY], ["DEL", KEY], ["SET", KEY, 1])
+    assert client.hget(KEY, "balance") == b"1"
+
+
+def unfenced(client, _lease, _keys, command):
+    return [client.execute_command(*command)]
+
+
+def is_acknowledged(action, *arguments):
+    try:
+        action(*arguments)
+    except redis.ResponseError as error:
+        if str(error).startswith("FENCESTALE"):
+            return False
+        raise
+    return True
+
+
+@pytest.mark.parametrize(("call", "lost"), [(fenced, 0), (unfenced, 3)])
+def test_paused_holders_lose_updates_only_without_the_guard(client, monkeypatch, call, lost):
+    all_have_read = threading.Barrier(4, timeout=60)
+
+    def pause_after_reading(client, lease, keys, command):
+        try:
+            return call(client, lease, keys, command)
+        finally:
+            if command[0] == "HGET":
+                all_have_read.wait()
+
+    monkeypatch.setattr("redis_fenced.fenced", pause_after_reading)
+    with ThreadPoolExecutor(4) as pool:
+        acknowledged = sum(pool.map(lambda token: is_acknowledged(deposit, client, Lease(token), 1), range(1, 5)))
+    assert acknowledged - int(client.hget(KEY, "balance")) == lost
+
+
+def test_racing_holders_lose_no_update(client):
+    tokens = itertools.count(1)
+    with ThreadPoolExecutor(3) as pool:
+        acknowledged = sum(pool.map(lambda _: is_acknowledged(deposit, client, Lease(next(tokens)), 1), range(500)))
+    assert int(client.hget(KEY, "balance")) == acknowledged

@@ -1,0 +1,114 @@
+"""The recipe of docs/guards/objects.md alone. recipe.rs starts the server."""
+
+import io
+import uuid
+
+import pytest
+from holder import BUCKET, Lease, connect
+from s3_fenced import Pointer, StaleTokenError, check_store
+
+PUT = "before-parameter-build.s3.PutObject"
+
+
+@pytest.fixture
+def holder():
+    """Returns pointers to one resource, each with its own client."""
+    resource = uuid.uuid4().hex
+    return lambda token, *issuer: Pointer(connect(), BUCKET, Lease(token, resource, *issuer))
+
+
+def read(pointer):
+    """As a reader without the recipe does."""
+    key = pointer.s3.get_object(Bucket=BUCKET, Key=pointer.key)["Body"].read().splitlines()[1]
+    return pointer.s3.get_object(Bucket=BUCKET, Key=key.decode())["Body"].read()
+
+
+def append(pointer):
+    pointer.update(lambda old: old + b"%d" % pointer.token)
+
+
+def pause_before_put(pointer, number, meanwhile):
+    """An update has three puts: the raised mark, the data and the pointer."""
+    requests = []
+
+    def count(params, **_):
+        requests.append(params)
+        if len(requests) == number:
+            meanwhile(params)
+
+    pointer.s3.meta.events.register_first(PUT, count)
+
+
+def ignore(s3, condition):
+    s3.meta.events.register(PUT, lambda params, **_: params.pop(condition, None))
+
+
+@pytest.mark.parametrize("put", [1, 2, 3])
+def test_a_holder_that_is_paused_before_any_put_is_refused(holder, put):
+    older = holder(5)
+    pause_before_put(older, put, lambda _: append(holder(6)))
+    with pytest.raises(StaleTokenError, match="6 is required"):
+        append(older)
+    assert read(older) == b"6"
+
+
+def test_without_the_condition_a_paused_holder_overwrites_an_update(holder):
+    older = holder(5)
+    ignore(older.s3, "IfMatch")
+    pause_before_put(older, 3, lambda _: append(holder(6)))
+    append(older)
+    assert read(older) == b"5"
+
+
+@pytest.mark.parametrize("condition", ["IfMatch", "IfNoneMatch"])
+def test_a_store_that_ignores_a_condition_is_refused(condition):
+    s3 = connect()
+    check_store(s3, BUCKET)
+    ignore(s3, condition)
+    with pytest.raises(RuntimeError, match="ignores"):
+        check_store(s3, BUCKET)
+
+
+def test_a_repeated_put_can_be_refused_although_its_data_is_current(holder):
+    def lose_response(request):
+        connect().put_object(**request)
+        holder(6).clean_up()
+
+    older = holder(5)
+    pause_before_put(older, 3, lose_response)
+    with pytest.raises(StaleTokenError):
+        append(older)
+    assert read(older) == b"5"
+
+
+def test_a_late_cleanup_deletes_only_unused_data_of_lower_tokens(holder):
+    append(holder(3))
+    append(holder(4))
+    late = holder(5)
+    late.s3.meta.events.register("before-parameter-build.s3.ListObjectsV2", lambda **_: append(holder(6)))
+    late.clean_up()
+    left = connect().list_objects_v2(Bucket=BUCKET, Prefix=f"{late.key}.data/")["Contents"]
+    assert [item["Key"].split("/")[-1][0] for item in left] == ["4", "6"]
+    assert read(late) == b"346"
+
+
+def test_data_can_be_uploaded_in_parts(holder):
+    pointer, data = holder(5), bytes(9 << 20)
+    key = f"{pointer.key}.data/5-parts"
+    pointer.s3.upload_fileobj(io.BytesIO(data), BUCKET, key)
+    pointer.fence(key)
+    assert read(pointer) == data
+
+
+def test_invalid_and_foreign_tokens_and_damaged_pointers_are_errors(holder):
+    pointer = holder(5)
+    append(pointer)
+    with pytest.raises(ValueError, match="not between"):
+        holder(2**63)
+    with pytest.raises(ValueError, match="another issuer"):
+        holder(6, "test").fence()
+    stored = pointer.s3.get_object(Bucket=BUCKET, Key=pointer.key)["Body"].read()
+    for damaged in [b"", stored[:-1], stored.replace(b":5 ", b":4 ")]:
+        pointer.s3.put_object(Bucket=BUCKET, Key=pointer.key, Body=damaged)
+        with pytest.raises(ValueError, match="damaged"):
+            pointer.fence()
