@@ -25,6 +25,9 @@ const PATIENCE: Duration = Duration::from_secs(2);
 /// How long a member that reports no problem has to answer the leader. Heartbeats may be 10 s apart.
 pub(crate) const HEARTBEAT_PATIENCE: Duration = Duration::from_secs(12);
 
+/// How long the voters have to find a new leader after a change of the members.
+const HANDOVER_PATIENCE: Duration = Duration::from_secs(5);
+
 /// A little more than the default interval of heartbeats.
 const POLL_INTERVAL: Duration = Duration::from_millis(60);
 
@@ -84,6 +87,19 @@ impl Serialize for Condition {
 /// died. It works without a quorum, and fails only if no node answers.
 pub(crate) async fn check(client: &Client) -> Result<Health, Error> {
     Ok(check_from(client, cluster_status(client).await?).await)
+}
+
+/// Like [`check`], but does not report an outage while a removed leader hands over.
+pub(crate) async fn check_after_change(client: &Client) -> Result<Health, Error> {
+    let end = client.now().plus(HANDOVER_PATIENCE);
+    loop {
+        let is_last = client.now() >= end;
+        let health = check(client).await?;
+        if is_last || health.has_quorum() && health.voters_in(&[Condition::CutOff]).is_empty() {
+            return Ok(health);
+        }
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
 }
 
 /// Returns whether `status` is that of a leader whose voters have all answered lately. This needs no further call, but

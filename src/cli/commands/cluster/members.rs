@@ -202,7 +202,7 @@ async fn find_moved(args: &UpdateArgs, caller: &Caller) -> Result<u64, exit::Fai
 /// Appends how many more nodes the cluster can lose. Errors are ignored, because the change has been made.
 pub(super) async fn append_fault_tolerance(caller: &Caller, human: String) -> String {
     match caller.output {
-        OutputFormat::Human => match health::check(&caller.client).await {
+        OutputFormat::Human => match health::check_after_change(&caller.client).await {
             Ok(health) => format!("{human}\n{health}"),
             Err(_) => human,
         },
