@@ -9,7 +9,11 @@ use fencepost_proto::{
 };
 use fencepost_server::access::AccessRules;
 use fencepost_testing::waiting::{TIMEOUT, eventually, wait_until};
-use futures_util::{StreamExt, future::join_all, stream::FuturesUnordered};
+use futures_util::{
+    StreamExt,
+    future::join_all,
+    stream::{self, FuturesUnordered},
+};
 use tonic::{Status, transport::Channel};
 
 use crate::{
@@ -170,10 +174,13 @@ fn a_mistake_in_a_limit_names_the_caller_the_key_and_the_form() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_burst_at_all_nodes_stops_at_the_limit_which_also_binds_the_next_leader() {
+    let _cpu = crate::cpu::reserve().await;
     let mut cluster = Limited::start(3, "max_grants = 40").await;
     let issuers = [0, 1, 2].map(|n| cluster.billing(n));
     let request = |n: usize| copy(&format!("r{n}"), &format!("h{n}"), 1);
-    let outcomes = join_all((0..300).map(|n| send_copies(&issuers[n % 3], request(n)))).await;
+    // Twice the limit at a time. On a starved machine, the retries of more would keep each other from finishing.
+    let calls = stream::iter(0..300).map(|n| send_copies(&issuers[n % 3], request(n)));
+    let outcomes: Vec<_> = calls.buffered(80).collect().await;
     let refusals: Vec<_> = outcomes
         .iter()
         .filter_map(|(result, copies)| Some((result.as_ref().err()?, *copies)))

@@ -158,6 +158,7 @@ async fn end_of_log(nodes: &Nodes) -> (u64, u64) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn tokens_at_or_below_the_mark_cost_no_log_entry_even_when_sent_together() {
+    let _cpu = crate::cpu::reserve().await;
     let nodes = Nodes::start(3).await;
     let tokens = tokens(&nodes, 2).await;
     let mut first = guard(&nodes, nodes.leader().await);
