@@ -30,6 +30,7 @@ step_tools() {
     command -v curl >/dev/null || missing+=(curl)
     command -v ps >/dev/null || missing+=(procps)
     command -v jq >/dev/null || missing+=(jq)
+    command -v setfacl >/dev/null || missing+=(acl)
     /usr/bin/python3 -c 'import yaml' 2>/dev/null || missing+=(python3-yaml)
     [[ -e /usr/share/zoneinfo/Europe/Berlin ]] || missing+=(tzdata)
     ((${#missing[@]} == 0)) || apt_install "${missing[@]}"

@@ -98,6 +98,7 @@ def test_an_invalid_lease_leaves_no_mark(client, lease, reason):
             ["DEL", MARK],
             ["RENAME", KEY, MARK],
             ["SORT", KEY, "STORE", MARK],
+            ["GEORADIUS", KEY, 1, 1, 1, "km", "STORE", KEY, "STORE", MARK],
             ["SET", OTHER, 1],
             ["FLUSHALL"],
             ["SELECT", 1],

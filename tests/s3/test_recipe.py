@@ -96,6 +96,8 @@ def test_data_can_be_uploaded_in_parts(holder):
     pointer, data = holder(5), bytes(9 << 20)
     key = f"{pointer.key}.data/5-parts"
     pointer.s3.upload_fileobj(io.BytesIO(data), BUCKET, key)
+    with pytest.raises(ValueError, match="lacks this token"):
+        pointer.fence(f"{pointer.key}.data/1-1-2026.csv")
     pointer.fence(key)
     assert read(pointer) == data
 

@@ -64,6 +64,10 @@ end
 local function check_command(words)
     local name = words[1]:upper()
     if name:find('^EVAL') or name:find('^FCALL') or name == 'WATCH' then return 'a script cannot run it' end
+    -- COMMAND GETKEYS can miss a key, as after a repeated STORE.
+    for _, word in ipairs(words) do
+        if word == mark then return 'it names the mark' end
+    end
     -- This also fails for an unknown command, and for too few arguments.
     local keys = ALLOWED_WITHOUT_KEYS[name] and {} or redis.pcall('COMMAND', 'GETKEYS', unpack(words))
     if keys.err then return 'COMMAND GETKEYS failed: ' .. keys.err end
@@ -108,7 +112,7 @@ local function check_eviction()
         return 'FENCEEVICT cannot read maxmemory-policy: allow INFO, or print this script with --no-eviction-check'
     end
     if policy:find('^allkeys') then
-        return 'FENCEEVICT maxmemory-policy is ' .. policy .. ', which evicts marks: use noeviction or volatile-*'
+        return 'FENCEEVICT maxmemory-policy is ' .. policy .. ', which evicts marks: end all old holders, then use noeviction or volatile-*'
     end
 end
 

@@ -167,3 +167,18 @@ async fn a_file_keeps_its_owner_unless_a_group_shares_it() {
     }
     file.assert_only("user\n");
 }
+
+#[tokio::test]
+async fn a_file_keeps_its_acl_and_inherits_none() {
+    let directory = scratch::on_disk();
+    let file = GuardedFile::create(directory.path()).await;
+    for change in ["-d -m u:2004:rw .", "-m u:2005:rw,g::- report"] {
+        let before = file
+            .expect(0, 6, &format!("setfacl {change}; getfacl report"))
+            .await;
+        let after = file
+            .expect(0, 6, &format!("{WRITE_NEW}; getfacl report"))
+            .await;
+        assert_eq!(after.stdout, before.stdout);
+    }
+}

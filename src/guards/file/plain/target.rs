@@ -103,12 +103,15 @@ impl Target {
         created.map_err(FileError::io("create", &self.temporary))
     }
 
-    /// Gives `new` the owner, the group and the mode of the file, if that exists.
+    /// Gives `new` the owner, the group, the ACL and the mode of the file, if that exists.
     pub(super) fn copy_permissions(&self, new: &File) -> Result<(), ReplaceError> {
         let Some(old) = self.metadata()? else {
             return Ok(());
         };
-        let copied = copy_owner(&old, new).and_then(|()| new.set_permissions(old.permissions()));
+        let copied = copy_owner(&old, new);
+        #[cfg(target_os = "linux")]
+        let copied = copied.and_then(|()| copy_acl(&self.file, new));
+        let copied = copied.and_then(|()| new.set_permissions(old.permissions()));
         Ok(copied.map_err(FileError::io(
             "keep the owner, group and mode of",
             &self.file,
@@ -141,6 +144,27 @@ fn copy_owner(old: &Metadata, new: &File) -> io::Result<()> {
         (Err(error), _) if needs_owner => Err(error),
         (_, Err(error)) if needs_group => Err(error),
         _ => Ok(()),
+    }
+}
+
+/// With an ACL, the group's bits of the mode are only a mask. The mode alone would grant them to the group.
+#[cfg(target_os = "linux")]
+fn copy_acl(old: &Path, new: &File) -> io::Result<()> {
+    use rustix::{
+        fs::{XattrFlags, fremovexattr, fsetxattr, getxattr},
+        io::Errno,
+    };
+    const NAME: &str = "system.posix_acl_access";
+    const ATTRIBUTE_BYTES_MAX: usize = 64 << 10;
+    let mut acl = vec![0; ATTRIBUTE_BYTES_MAX];
+    let copied = match getxattr(old, NAME, &mut acl[..]) {
+        // The new file may have inherited one from its directory.
+        Err(Errno::NODATA) => fremovexattr(new, NAME),
+        found => found.and_then(|length| fsetxattr(new, NAME, &acl[..length], XattrFlags::empty())),
+    };
+    match copied {
+        Err(Errno::NODATA | Errno::NOTSUP) => Ok(()),
+        copied => Ok(copied?),
     }
 }
 
