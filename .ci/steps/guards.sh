@@ -56,17 +56,35 @@ each_client_with_databases() {
 
 # The scripts of `guard sql` on the oldest and the newest PostgreSQL. Other tests need MERGE and ICU, which the oldest lacks.
 step_postgres_versions() {
-    with_postgres 13.23 enforcement::required::
-    with_postgres 18.6 enforcement:: --skip mariadb --skip sqlite
+    with_postgres 13.23 enforcement::required:: --skip "$mysql_tests"
+    with_postgres 18.6 enforcement:: --skip "$mysql_tests" --skip mariadb --skip sqlite
 }
 
-# The server does not run as root, so it may be unable to read $tools.
-with_postgres() (
+with_postgres() {
+    with_server FENCEPOST_POSTGRES_PROGRAMS "postgresql=$1" system-guards "${@:2}"
+}
+
+# MySQL itself in place of MariaDB: the Rust guards, the triggers, the required fence, and the scenario of each ORM.
+step_mysql() {
+    with_mysql 8.0.33 system-guards mariadb mysql
+    with_mysql 8.4.2 system-guards mariadb mysql
+    each_client build
+    with_mysql 8.4.2 system-cluster ::mariadb
+}
+
+with_mysql() {
+    with_server FENCEPOST_MYSQL_PROGRAMS "mysql-server=$1 mysql-client=$1" "${@:2}"
+}
+
+# with_server VARIABLE 'PACKAGE...' SUITE FILTER...: the server does not run as root, so it may be unable to read $tools.
+with_server() (
     directory="$(mktemp -d)"
     trap 'rm -rf "$directory"' EXIT
     chmod 755 "$directory"
-    micromamba create -q -y -p "$directory/postgres" --override-channels -c conda-forge "postgresql=$1"
-    FENCEPOST_POSTGRES_PROGRAMS="$directory/postgres/bin" PATH="$directory/postgres/bin:$PATH" suite_tests system-guards --include-ignored "${@:2}"
+    read -ra server <<<"$2"
+    micromamba create -q -y -p "$directory/server" --override-channels -c conda-forge "${server[@]}"
+    export "$1=$directory/server/bin"
+    PATH="$directory/server/bin:$PATH" suite_tests "$3" --include-ignored "${@:4}"
 )
 
 # A separate package, so that no other build compiles an S3 client.
