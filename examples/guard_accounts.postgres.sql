@@ -1,3 +1,5 @@
+DO -- This fails if a tool joins the lines, which would turn the script into a comment.
+  'BEGIN END';
 -- fencepost: triggers that refuse stale writes to "public"."accounts".
 -- These triggers do not fire while they are disabled: ALTER TABLE ... DISABLE TRIGGER (the table's owner),
 -- session_replication_role = replica (a superuser; logical replication applies rows that way),

@@ -18,7 +18,8 @@ whether they existed before.
 
 With --require-fence, PostgreSQL or MySQL refuses each write whose transaction has not raised the mark of \
 the row's resource (SQLSTATE ZF006). For PostgreSQL, the output is one statement for any migration tool: on a \
-running system, begin with --observe. For MySQL, it is a file for the mysql program, and TRUNCATE is not refused.
+running system, begin with --observe. For MySQL, it is a file for the mysql program, and TRUNCATE is not refused. \
+Each script replaces all options of its table.
 
 With the triggers of --table, a statement fails as a whole if its token is lower than that of a row, \
 whatever its WHERE clause says: \"fencepost: stale fencing token: presented 5, required 7\" (SQLSTATE \

@@ -81,7 +81,7 @@ async fn a_tenant_is_fenced_only_by_its_own_marks() {
 const PLANT: &str = "CREATE SCHEMA planted; CREATE DOMAIN planted.text AS int; DO $$ DECLARE f record; BEGIN
     FOR f IN SELECT proname, oprname, oprleft::regtype, oprright::regtype,
         replace(pg_get_function_identity_arguments(p.oid), '\"any\"', 'anycompatiblearray') AS arguments
-        FROM pg_proc p LEFT JOIN pg_operator ON oprcode = p.oid WHERE pronamespace = 'pg_catalog'::regnamespace AND NOT proretset
+        FROM pg_proc p LEFT JOIN pg_operator ON oprcode = p.oid WHERE pronamespace = 'pg_catalog'::regnamespace AND NOT proretset AND prorettype <> 'record'::regtype
         AND (oprleft::regtype::text IN ('text', 'name', 'oid', 'integer', 'bigint') AND oprname IN ('=', '<>', '<', '>', '&', '||')
           OR proname IN (SELECT (regexp_matches(prosrc, '(\\w+)\\(', 'g'))[1] FROM pg_proc WHERE proname LIKE 'fencepost%'))
     LOOP

@@ -106,7 +106,8 @@ fn accept_if_exempt(plan: &RequiredFenceScript) -> String {
 ///
 /// Values are compared as stored, because some types have no `=`, and others take different values for equal. A
 /// generated column changes only with another one, which may be exempt. An old snapshot of `pg_attribute` would miss
-/// a migration, so the columns come from two functions that ignore snapshots.
+/// a migration, so the columns come from two functions that ignore snapshots. PostgreSQL 13 notices a missing
+/// column only if the privilege is not granted on the table, and this one cannot be.
 fn find_changes(plan: &RequiredFenceScript) -> String {
     const COLUMNS_MAX: u32 = 1600;
     fn array<'a>(names: impl Iterator<Item = &'a Name>) -> String {
@@ -122,7 +123,7 @@ fn find_changes(plan: &RequiredFenceScript) -> String {
       FROM (SELECT attnum, (pg_identify_object_as_address('pg_class'::regclass, TG_RELID, attnum)).object_names[3] AS attname
         FROM generate_series(1, coalesce((SELECT relnatts FROM pg_class WHERE oid = TG_RELID
           AND current_setting('transaction_isolation') = 'read committed'), {COLUMNS_MAX})) AS attnum
-        WHERE has_column_privilege(TG_RELID, attnum::int2, 'SELECT') IS NOT NULL OFFSET 0) AS present
+        WHERE has_column_privilege('public', TG_RELID, attnum::int2, 'SELECT WITH GRANT OPTION') IS NOT NULL OFFSET 0) AS present
       WHERE attname <> ALL ({exempt}) AND (attname = ANY ({in_resource})
         OR attnum <> ALL (ARRAY(SELECT attnum FROM pg_attribute WHERE attrelid = TG_RELID AND attgenerated <> ''))))
       INTO changed USING OLD, NEW;
@@ -162,7 +163,7 @@ fn report(plan: &RequiredFenceScript) -> String {
     );
     if !plan.observes {
         let hint = inert_literal(&format!(
-            "Raise the mark in {}, with fenced or fencepost_fence. A migration or a repair calls {} instead.",
+            "Raise the mark in {}, with fenced or fencepost_fence. A migration or a repair calls {} instead. Both need BEGIN first.",
             marks.quoted(),
             allow_call(marks)
         ));
