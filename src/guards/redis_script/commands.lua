@@ -64,9 +64,9 @@ end
 local function check_command(words)
     local name = words[1]:upper()
     if name:find('^EVAL') or name:find('^FCALL') or name == 'WATCH' then return 'a script cannot run it' end
-    -- COMMAND GETKEYS can miss a key, as after a repeated STORE.
-    for _, word in ipairs(words) do
-        if word == mark then return 'it names the mark' end
+    -- COMMAND GETKEYS misses the key of a repeated STORE or STOREDIST.
+    for i = 2, #words do
+        if words[i] == mark and words[i - 1]:upper():find('^STORE') then return 'it would replace the mark' end
     end
     -- This also fails for an unknown command, and for too few arguments.
     local keys = ALLOWED_WITHOUT_KEYS[name] and {} or redis.pcall('COMMAND', 'GETKEYS', unpack(words))
