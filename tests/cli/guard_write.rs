@@ -251,7 +251,7 @@ async fn names_and_content_may_have_any_bytes() {
         for name in $'\xff\n $(a)' $(printf %0239d 0); do
             $WRITE "$name" -- true
             printf '\0\377' | $WRITE "$name" -- cat
-            printf '\0\377' | cmp - "$name"
+            test "$(od -An -tx1 "$name")" = ' 00 ff'
         done"#;
     file.expect(0, 6, script).await;
 }
