@@ -66,8 +66,9 @@ fn explain(error: &ReplaceError, file: &Path, sequencer: &Sequencer) -> Failure 
             Failure::new(REFUSED, message).hint(hint)
         }
         ReplaceError::Refused(_) => {
-            failure(REFUSED).hint("All writers of a file must hold the same lock.")
-.hint("To change the lock, end all writers, and delete the hidden .fencepost-mark beside the file.")
+            failure(REFUSED)
+                .hint("All writers of a file must hold the same lock.")
+                .hint("To change the lock, end all writers, and delete the hidden .fencepost-mark beside the file.")
         }
         ReplaceError::Superseded => failure(REFUSED).hint("Run one write of a file at a time."),
         ReplaceError::Changed => failure(REFUSED)

@@ -202,7 +202,8 @@ fn functions(marks: &Table) -> String {
         + &functions.map(create).concat()
 }
 
-/// alembic_utils is such a tool. The undo of 0.1.3 does not know this function, and so still works.
+/// Creates a domain that stops tools such as `alembic_utils` from dropping all our functions. It depends on one that
+/// the undo of 0.1.3 does not drop, so that undo still works.
 fn anchor(marks: &Table) -> String {
     let (anchor, owner) = (beside(marks, ANCHOR), owner(marks));
     let [name, status] =
