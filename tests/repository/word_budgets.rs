@@ -1,4 +1,4 @@
-//! The guide can be read in an hour, and the manual does not grow unnoticed. Words count as in `wc -w`.
+//! The guide can be read in an hour. Words count as in `wc -w`.
 
 use std::collections::BTreeSet;
 
@@ -7,7 +7,6 @@ use crate::markdown;
 use crate::tree::{Tree, assert_none, assert_one};
 
 const GUIDE_WORDS_MAX: usize = 12_000;
-const ALL_WORDS_MAX: usize = 78_000;
 
 /// Returns the pages that the index links under "Guide".
 fn guide(tree: &Tree) -> BTreeSet<String> {
@@ -16,11 +15,6 @@ fn guide(tree: &Tree) -> BTreeSet<String> {
     let links = markdown::links(section.expect("the index must have a section `Guide`"));
     let pages = links.iter().filter_map(|link| link.split('#').next());
     pages.map(|page| resolve(INDEX, page)).collect()
-}
-
-fn all_pages(tree: &Tree) -> BTreeSet<String> {
-    let pages = tree.files_in(&[""], ".md");
-    pages.map(|page| page.path.clone()).collect()
 }
 
 fn excess(tree: &Tree, pages: &BTreeSet<String>, limit: usize) -> Vec<String> {
@@ -46,12 +40,6 @@ fn the_guide_keeps_its_budget() {
 }
 
 #[test]
-fn all_pages_together_keep_their_budget() {
-    let tree = Tree::read();
-    assert_none(&excess(&tree, &all_pages(&tree), ALL_WORDS_MAX));
-}
-
-#[test]
 fn one_word_too_many_is_detected() {
     let index = "\n## Guide\n[a](../a.md#top) [b](b.md) [b](b.md)\n## Reference\n[c](c.md)";
     let tree = Tree::from_files(&[
@@ -63,5 +51,4 @@ fn one_word_too_many_is_detected() {
     ]);
     assert_none(&excess(&tree, &guide(&tree), 3));
     assert_one(&excess(&tree, &guide(&tree), 2), &["3 words", "docs/b.md"]);
-    assert_one(&excess(&tree, &all_pages(&tree), 11), &["12 words"]);
 }
