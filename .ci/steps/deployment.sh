@@ -8,6 +8,7 @@ readonly old_commits=(
     1d1e29cdc0cc2a40e43d2ac462f390a5272f564d
     17cd6728cb6501011a7c153bba166b3174cb8ead
     20b765dd22bc84224e11e5e1b40ffb2cfccf5d6e
+    ab78fd52a86da358993a9e6022b5db5d1a24f163
 )
 readonly rolling_upgrade_test=${upgrade_tests}a_rolling_upgrade
 

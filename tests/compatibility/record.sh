@@ -36,6 +36,13 @@ if [[ $("$binary" guard sql --help) == *--require-fence* ]]; then
     "$binary" guard sql --dialect postgres --guard-table fencing_marks --require-fence accounts --resource 'accounts/{id}' \
         >"$work/record/required-fence.sql"
 fi
+# Releases before 0.1.4 have neither bundles nor these guards.
+if "$binary" cluster init --help &>/dev/null; then
+    ./record-guards.sh "$binary" "$work/record"
+    # The keys are only for tests, and the certificates must not expire.
+    "$binary" cluster init --issuer prod --days 36500 --dir "$work/prod" {a,b,c}.test >/dev/null
+    tar -czf "$work/record/cluster-directory.tar.gz" -C "$work" prod
+fi
 
 tests=(interface::)
 # The first release has no access control, and its nodes do not talk to later ones.
