@@ -52,12 +52,18 @@ class Pointer:
             raise ValueError(f"token {self.token} is not between 1 and 2^63-1")
         self.key = "app/" + "+/".join(re.findall(".{1,200}", quote(lease.resource, safe=""))) + ".value"
 
-    def fence(self, data_key=None):
-        """Raises the mark, and points to data_key if it is given. Returns the key of the data, or "" if there is none."""
+    def fence(self, data_key=None, replaces=None):
+        """Raises the mark, and points to data_key if it is given. Returns the key of the data, or "" if there is none.
+
+        `replaces` is the key of the data that you have read. If the pointer has changed since, this raises RuntimeError.
+        """
         if data_key and not data_key.startswith(f"{self.key}.data/{self.token}-"):
             raise ValueError(f"{data_key} lacks this token, so the cleanup of a paused holder could delete it")
         for attempt in range(20):
             value, condition = self._read()
+            # It is already data_key if boto3 has repeated the put.
+            if replaces is not None and value.decode() not in (replaces, data_key):
+                raise RuntimeError(f"another write with token {self.token} has changed {self.key}; make one update at a time")
             value = value if data_key is None else data_key.encode()
             if put_if(self.s3, Bucket=self.bucket, Key=self.key, Body=frame(*self.names, self.token, value), **condition):
                 return value.decode()
@@ -81,14 +87,23 @@ class Pointer:
         """Replaces the data with change(old data)."""
         old_key = self.fence()
         old = self.s3.get_object(Bucket=self.bucket, Key=old_key)["Body"].read() if old_key else b""
-        new_key = f"{self.key}.data/{self.token}-{uuid.uuid4().hex}"
+        series, number = self._position(old_key)
+        new_key = f"{series}.{number + 1}.{uuid.uuid4().hex}"
         self.s3.put_object(Bucket=self.bucket, Key=new_key, Body=change(old))
-        self.fence(new_key)
+        self.fence(new_key, replaces=old_key)
+
+    def _position(self, key):
+        """Consecutive updates with one token form a numbered series. Any other key is the start of a new series."""
+        found = re.fullmatch(rf"(.*/{self.token}-\w{{32}})\.(\d+)\.\w{{32}}", key)
+        return (found[1], int(found[2])) if found else (f"{self.key}.data/{self.token}-{uuid.uuid4().hex}", 0)
 
     def clean_up(self):
-        """Deletes the unused data of lower tokens."""
+        """Deletes the unused data of lower tokens, and the data that `update` has replaced with this one."""
         current, prefix = self.fence(), f"{self.key}.data/"
+        current_series, current_number = self._position(current)
         for page in self.s3.get_paginator("list_objects_v2").paginate(Bucket=self.bucket, Prefix=prefix):
             for key in (item["Key"] for item in page.get("Contents", [])):
-                if key != current and int(key.removeprefix(prefix).split("-")[0]) < self.token:
+                series, number = self._position(key)
+                is_replaced = series == current_series and number < current_number
+                if is_replaced or (key != current and int(key.removeprefix(prefix).split("-")[0]) < self.token):
                     self.s3.delete_object(Bucket=self.bucket, Key=key)

@@ -92,6 +92,37 @@ def test_a_late_cleanup_deletes_only_unused_data_of_lower_tokens(holder):
     assert read(late) == b"346"
 
 
+def test_a_cleanup_under_a_long_lease_deletes_replaced_data_and_keeps_pending_uploads(holder):
+    pointer = holder(5)
+    pending = f"{pointer.key}.data/5-{uuid.uuid4().hex}"
+    pointer.s3.put_object(Bucket=BUCKET, Key=pending, Body=b"pending")
+    for _ in range(10):
+        append(holder(5))
+    pause_before_put(pointer, 3, lambda _: holder(5).clean_up())
+    append(pointer)
+    assert read(pointer) == b"5" * 11
+    holder(5).clean_up()
+    assert connect().list_objects_v2(Bucket=BUCKET, Prefix=f"{pointer.key}.data/")["KeyCount"] == 2
+    pointer.fence(pending)
+    assert read(pointer) == b"pending"
+
+
+@pytest.mark.parametrize("put", [2, 3])
+def test_of_two_overlapping_updates_with_one_token_one_fails(holder, put):
+    first = holder(5)
+    pause_before_put(first, put, lambda _: holder(5).update(lambda _: b"second"))
+    with pytest.raises(RuntimeError, match="one update at a time"):
+        append(first)
+    assert read(first) == b"second"
+
+
+def test_an_update_whose_put_is_repeated_succeeds(holder):
+    pointer = holder(5)
+    pause_before_put(pointer, 3, lambda request: connect().put_object(**request))
+    append(pointer)
+    assert read(pointer) == b"5"
+
+
 def test_data_can_be_uploaded_in_parts(holder):
     pointer, data = holder(5), bytes(9 << 20)
     key = f"{pointer.key}.data/5-parts"
