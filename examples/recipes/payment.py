@@ -72,7 +72,10 @@ class Payer:
     clock: Callable[[], float] = time.time
 
     def pay(self, invoice: str, cents: int) -> Outcome:
-        """Returns "paid" or "refused", also if an earlier holder has made this payment."""
+        """Returns "paid" or "refused", also if an earlier holder has made this payment.
+
+        A refusal is final for this name. To try again, as with another card, use a new one, such as "invoice-12/2".
+        """
         self.settle_open_intents()
         with fenced(self.db, self.lease):
             self._insert_if_new(Intent(str(uuid.uuid4()), invoice, cents, self.clock()))
@@ -138,12 +141,13 @@ def main() -> None:
     parser = argparse.ArgumentParser(description="Pays an invoice at most once.")
     parser.add_argument("invoice")
     parser.add_argument("cents", type=int)
+    parser.add_argument("--lock", default="payments", help="an unknown outcome stops all payments of its lock")
     arguments = parser.parse_args()
     if not 0 < arguments.cents < 2**63:
         parser.error("cents must be between 1 and 2^63-1")
     with closing(sqlite3.connect("payments.db")) as db, fencepost.Client() as client:
         create_tables(db)
-        with client.hold("payments", ttl=10, wait=60) as lease:
+        with client.hold(arguments.lock, ttl=10, wait=60) as lease:
             print(arguments.invoice, Payer(db, lease, DemoProvider()).pay(arguments.invoice, arguments.cents))
 
 

@@ -260,6 +260,21 @@ def test_program_continues_after_a_crash(
     assert [file.read_text() for file in Path("provider").iterdir()] == ["1250 cents for invoice-12\n"]
 
 
+def test_program_pays_under_another_lock_while_an_outcome_is_unknown(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    provider = MockProvider()
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setattr(fencepost, "Client", MemoryCluster.isolated().client)
+    monkeypatch.setattr(payment, "DemoProvider", lambda: provider)
+    monkeypatch.setattr("sys.argv", ["payment.py", "a", "10", "--lock", "customers/1"])
+    provider.answer = "unknown"
+    with pytest.raises(payment.UnsettledError):
+        payment.main()
+    monkeypatch.setattr("sys.argv", ["payment.py", "b", "20", "--lock", "customers/2"])
+    provider.answer = "paid"
+    payment.main()
+    assert provider.paid == [("b", 20)]
+
+
 def without_fence(next_line: str) -> tuple[str, str]:
     return rf"fenced\(self.db, self.lease\)(?=:\s+{next_line})", "self.db"
 
