@@ -5,14 +5,19 @@ redis_page.rs runs this on Redis, and tests/recipes/run on Valkey and a cluster.
 
 import itertools
 import os
+import shutil
 import subprocess
+import sys
 import threading
 from collections import namedtuple
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
+from pathlib import Path
 
 import pytest
 import redis
+from redis.backoff import NoBackoff
+from redis.retry import Retry
 from redis_fenced import SCRIPT, deposit, fenced, tag
 
 Lease = namedtuple("Lease", "token resource issuer", defaults=["a", "prod"])
@@ -162,6 +167,131 @@ def test_a_full_server_changes_nothing(client):
     with setting(client, "maxmemory", 1, 0), refused("maxmemory"):
         fenced(client, Lease(5), [KEY], ["DEL", KEY], ["SET", KEY, 1])
     assert client.hget(KEY, "balance") == b"1"
+
+
+@pytest.fixture
+def lose_reply(monkeypatch):
+    """After a call of the result, the connection breaks when the next reply of the script has arrived."""
+    read, pending = redis.connection.AbstractConnection.read_response, []
+
+    def read_and_lose(connection, *arguments, **options):
+        reply = read(connection, *arguments, **options)
+        if pending and reply == pending[0]:
+            pending.clear()
+            connection.disconnect()
+            raise redis.ConnectionError
+        return reply
+
+    monkeypatch.setattr(redis.connection.AbstractConnection, "read_response", read_and_lose)
+    yield pending.append
+    assert not pending
+
+
+@pytest.mark.parametrize("wait", [None, ["WAIT", 0, 1]])
+def test_a_call_that_the_client_repeats_runs_once(client, lose_reply, wait):
+    if isinstance(client, redis.Redis):
+        client = redis.Redis.from_url(URL, socket_timeout=60, retry=Retry(NoBackoff(), 1))
+    lose_reply([10])
+    if wait and isinstance(client, redis.RedisCluster):  # The connections to its nodes repeat nothing.
+        with pytest.raises(redis.ConnectionError):
+            fenced(client, Lease(5), [KEY], ["INCRBY", KEY, 10], wait=wait)
+    else:
+        assert fenced(client, Lease(5), [KEY], ["INCRBY", KEY, 10], wait=wait) == [10]
+    assert fenced(client, Lease(5), [KEY], ["INCRBY", KEY, 10], wait=wait) == [20]
+
+
+def once(client, number, *commands, sender="s", token=5):
+    words = [word for command in commands for word in (len(command), *command)]
+    return client.eval(SCRIPT, 3, MARK, KEY, OTHER, "prod", "a", token, "ONCE", sender, number, *words)
+
+
+def test_each_copy_gets_the_first_replies(client):
+    commands = ["GET", KEY], ["SET", KEY, b"\0\xff"], ["MGET", OTHER, KEY], ["LRANGE", OTHER, 0, 1], ["INCRBY", OTHER, 2**53]
+    for other_sender in "ab":
+        assert once(client, 1, *commands) == [None, b"OK", [None, b"\0\xff"], [], 2**53]
+        once(client, 9, ["SET", KEY, 1], sender=other_sender)
+    for _ in range(2):
+        with refused("^FENCECOMMAND command 2"):
+            once(client, 2, ["INCR", KEY], ["LPOP", KEY])
+    assert client.get(KEY) == b"2"
+
+
+def test_large_replies_are_not_kept_so_only_reads_run_again(client):
+    client.rpush(KEY, bytes(1000), "next")
+    for _ in range(2):
+        assert once(client, 1, ["LINDEX", KEY, 0]) == [bytes(1000)]
+    assert once(client, 2, ["LLEN", KEY], ["LPOP", KEY]) == [2, bytes(1000)]
+    with refused("^FENCEREPEAT"):
+        once(client, 2, ["LLEN", KEY], ["LPOP", KEY])
+    assert client.llen(KEY) == 1
+
+
+@pytest.mark.parametrize("number", [9, 10, 0, "x"])
+def test_a_late_copy_or_a_used_number_changes_nothing(client, number):
+    once(client, 9, ["SET", KEY, "old"])
+    once(client, 10, ["SET", KEY, "new"])
+    with refused("^FENCEARGS .* number"):
+        once(client, number, ["SET", KEY, "old"])
+    assert client.get(KEY) == b"new"
+
+
+def test_the_records_of_calls_do_not_pile_up(client):
+    for sender in "abc":
+        once(client, 1, sender=sender)
+    for _ in range(10):
+        deposit(client, Lease(6), 1)
+    assert client.hlen(MARK) == 3
+
+
+def test_threads_pipelines_and_forks_can_share_a_lease(client):
+    def increment(client):
+        return fenced(client, Lease(5), [KEY], ["INCR", KEY])
+
+    with ThreadPoolExecutor(4) as pool:
+        assert sorted(pool.map(increment, [client] * 100)) == [[n + 1] for n in range(100)]
+    if (child := os.fork()) == 0:
+        try:
+            increment(client)
+        finally:
+            os._exit(0)
+    os.waitpid(child, 0)
+    assert increment(client) == [102]
+    if isinstance(client, redis.Redis):
+        pipeline = increment(increment(client.pipeline()))
+        assert [increment(client), *pipeline.execute()] == [[103], [104], [105]]
+        with pytest.raises(TypeError, match="instead of a pipeline"):
+            fenced(pipeline, Lease(5), [], wait=["WAIT", 1, 1])
+
+
+def test_wait_uses_the_connection_of_the_write_and_reports_too_few_copies(client, monkeypatch):
+    send, sent = redis.connection.AbstractConnection.send_packed_command, []
+
+    def record(connection, command, *arguments, **options):
+        sent.append(b"".join(command))
+        send(connection, command, *arguments, **options)
+
+    monkeypatch.setattr(redis.connection.AbstractConnection, "send_packed_command", record)
+    # Before Redis 7.2, and without AOF, WAITAOF fails.
+    for count, wait in enumerate([["WAIT", 1, 1], ["WAITAOF", 1, 0, 1]], 1):
+        with pytest.raises(TimeoutError, match="have run, but may be lost"):
+            fenced(client, Lease(5), [KEY], ["INCR", KEY], wait=wait)
+        assert b"\nINCR\r" in sent[-1]
+        assert f"\n{wait[0]}\r".encode() in sent[-1]
+        assert int(client.get(KEY)) == count
+    with refused("^FENCESTALE"):
+        fenced(client, Lease(4), [], wait=["WAIT", 1, 1])
+
+
+def test_the_recipe_warns_of_a_released_script_and_works_with_it(client, tmp_path):
+    released = Path(__file__).parent / "../compatibility/releases/ab78fd5/redis-commands.lua"
+    shutil.copy(released, tmp_path / "fenced-commands.lua")
+    shutil.copy(sys.modules["redis_fenced"].__file__, tmp_path)
+    program = f"""import redis, redis_fenced, types
+lease = types.SimpleNamespace(issuer="prod", resource="a", token=5)
+redis_fenced.deposit(redis.{type(client).__name__}.from_url({URL!r}), lease, 7)"""
+    run = subprocess.run([sys.executable, "-Bc", program], cwd=tmp_path, capture_output=True, text=True, check=True)
+    assert "print it again" in run.stderr
+    assert client.hget(KEY, "balance") == b"7"
 
 
 def unfenced(client, _lease, _keys, command):

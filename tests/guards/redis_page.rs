@@ -8,6 +8,7 @@ use fencepost_testing::{
     databases::{Durability, Redis},
     markdown::blocks_in,
     python,
+    releases::recorded,
 };
 
 use crate::{
@@ -95,7 +96,7 @@ fn the_rights_of_the_page_are_enough_and_a_missing_one_changes_nothing() {
         }
     };
     let user = "--user app --pass any";
-    let eval = |arguments| reader.shell(&format!("redis-cli {user} --eval {arguments}"));
+    let eval = |arguments: &str| reader.shell(&format!("redis-cli {user} --eval {arguments}"));
     set_rights("on nopass allkeys +HGET +DEL");
     grant(list);
     reader.follow_page(user);
@@ -103,6 +104,11 @@ fn the_rights_of_the_page_are_enough_and_a_missing_one_changes_nothing() {
     let forbidden =
         eval("fenced-commands.lua {shop:a}:fencing order , prod a 1 2 DEL order 2 INCR order");
     assert!(forbidden.contains("(INCR): the ACL"), "{forbidden}");
+    // The page of 0.1.4 did not name these.
+    set_rights("-HKEYS -HDEL '-COMMAND|INFO'");
+    let next_holder = "fenced-commands.lua {shop:orders%2F42}:fencing order , prod orders/42 132";
+    let read = format!("{next_holder} ONCE job 1 3 HGET order state");
+    assert_eq!(eval(&read), "paid");
     set_rights("-INFO");
     let unchecked = eval("fenced-commands.lua {shop:a}:fencing order , prod a 1 2 DEL order");
     assert!(unchecked.contains("allow INFO"), "{unchecked}");
@@ -234,6 +240,33 @@ async fn the_pages_python_and_rust_fence_each_other() {
     assert_eq!(write("bank", "5"), all("FENCESTALE"));
     assert_eq!(write("other", "7"), all("FENCEFOREIGN"));
     assert_eq!(write("bank", "6"), all("admitted"));
+}
+
+/// The script of a release may stay in use beside today's.
+#[tokio::test]
+async fn todays_guards_share_their_marks_with_the_scripts_of_releases() {
+    for released in recorded("redis-commands.lua") {
+        let reader = Reader::start();
+        fs::copy(released, reader.directory.path().join("released.lua")).unwrap();
+        let (old, new) = ("released.lua", "fenced-commands.lua");
+        let call = |script: &str, arguments: &str| {
+            let keys = "{shop:orders%2F42}:fencing count";
+            reader.shell(&format!(
+                "redis-cli --eval {script} {keys} , prod orders/42 {arguments} 2 INCR count"
+            ))
+        };
+        assert_eq!(call(old, "7"), "1");
+        assert!(call(new, "6").starts_with("FENCESTALE"));
+        assert_eq!(call(new, "7"), "2");
+        assert_eq!(call(new, "8 ONCE job 1"), "3");
+        assert!(call(old, "7").starts_with("FENCESTALE"));
+        assert_eq!(call(old, "9"), "4");
+
+        let store = RedisStore::open(connect(&reader.server.url()).await, "shop:").await;
+        let read = store.unwrap().read(&resource("orders/42")).await.unwrap();
+        let (_, mark) = read.unwrap();
+        assert_eq!((mark.issuer, mark.token), (issuer("prod"), token(9)));
+    }
 }
 
 /// The version on the page is the one with which this crate is built.

@@ -1,15 +1,22 @@
 -- Runs commands if a fencing token is admitted, in one atomic step.
 --
 -- KEYS   the mark, {PREFIX + percent-encoded resource}:fencing, then each key that the commands use
--- ARGV   issuer, resource, token, then each command after the number of its words: 2 INCR visits 3 SET state done
+-- ARGV   issuer, resource, token, ONCE sender number, then each command after the number of its words:
+--        prod cart 131 ONCE 5f0c2e 1 2 INCR visits 3 SET state done
 --
 -- Returns the replies of the commands. Without commands, it only raises the mark. An equal token is admitted.
 -- A refusal is an error that starts with FENCE. Only FENCECOMMAND has changed something: Redis has no rollback.
+--
+-- Most clients repeat a call whose reply is lost. A sender makes one call at a time, with rising numbers, so the mark
+-- needs to record only its last call to recognize every copy. Without ONCE and its two words, each copy runs.
 local mark, issuer, resource, token = KEYS[1], ARGV[1], ARGV[2], ARGV[3]
+local is_once, sender, call_number = ARGV[4] == 'ONCE', ARGV[5], ARGV[6]
 
 local TOKEN_MAX = '9223372036854775807'
 -- Lua passes fewer than 8,000 arguments to a function.
 local WORDS_MAX = 7000
+-- A record stays until the next holder calls, so it must not keep a copy of large values.
+local RECORDED_REPLY_BYTES_MAX = 1000
 -- Other commands without keys need no fence, or can remove marks, as FLUSHDB does.
 local ALLOWED_WITHOUT_KEYS = {PUBLISH = true, SPUBLISH = true, TIME = true}
 
@@ -49,6 +56,12 @@ local function check_token()
     if not is_token(token) then return 'FENCEARGS the token must be the digits of a number from 1 to ' .. TOKEN_MAX end
 end
 
+local function check_once()
+    if not is_once then return end
+    if not is_token(call_number) then return 'FENCEARGS ONCE needs a sender, and a number from 1 to ' .. TOKEN_MAX end
+    return check_name('sender', sender, 80)
+end
+
 local is_declared = {}
 
 -- Languages percent-encode differently. A second spelling of the key would be a second mark.
@@ -82,7 +95,7 @@ end
 local commands = {}
 
 local function parse_commands()
-    local at = 4
+    local at = is_once and 7 or 4
     while at <= #ARGV do
         local number, count = #commands + 1, tonumber(ARGV[at]:match('^[1-9]%d*$') or 0)
         if count == 0 or count > WORDS_MAX or at + count > #ARGV then
@@ -131,21 +144,57 @@ local function check_mark()
 end
 
 local refusal = check_name('issuer', issuer, 80) or check_name('resource', resource, 160) or check_token()
-    or check_keys() or parse_commands() or check_issuer(ISSUER) or check_mark()
+    or check_once() or check_keys() or parse_commands() or check_issuer(ISSUER) or check_mark()
 if refusal then return redis.error_reply(refusal) end
 
+local is_new_token = redis.call('HMGET', mark, 'token')[1] ~= token
 -- Also for an equal token: a server that is out of memory refuses only a script's first write, and WAIT needs a write.
 redis.call('HSET', mark, 'issuer', issuer, 'token', token)
 -- A mark that expires would admit old tokens.
 redis.call('PERSIST', mark)
 
-local replies = {}
-for number, words in ipairs(commands) do
-    local reply = redis.pcall(unpack(words))
-    if type(reply) == 'table' and reply.err then
-        local message = 'FENCECOMMAND command %d (%s) failed, and those before it have taken effect: %s'
-        return redis.error_reply(message:format(number, shown(words[1]), reply.err))
+local function run_commands()
+    local replies = {}
+    for number, words in ipairs(commands) do
+        local reply = redis.pcall(unpack(words))
+        if type(reply) == 'table' and reply.err then
+            local message = 'FENCECOMMAND command %d (%s) failed, and those before it have taken effect: %s'
+            return redis.error_reply(message:format(number, shown(words[1]), reply.err))
+        end
+        replies[number] = reply
     end
-    replies[number] = reply
+    return replies
 end
-return replies
+
+local function are_commands_read_only()
+    for _, words in ipairs(commands) do
+        local info, is_read_only = redis.pcall('COMMAND', 'INFO', words[1])[1], false
+        for _, flag in ipairs(info and info[3] or {}) do is_read_only = is_read_only or flag.ok == 'readonly' end
+        if not is_read_only then return false end
+    end
+    return true
+end
+
+if not is_once then return run_commands() end
+
+-- The calls of lower tokens are stale now. If an ACL forbids these two commands, their records only take up memory.
+for _, field in ipairs(is_new_token and redis.pcall('HKEYS', mark) or {}) do
+    if field:find('^call:') then redis.pcall('HDEL', mark, field) end
+end
+
+local field, digest = 'call:' .. token .. ':' .. sender, redis.sha1hex(cmsgpack.pack(ARGV))
+local record = redis.call('HMGET', mark, field)[1]
+if record then
+    local last_number, last_digest, result = cmsgpack.unpack(record)
+    if digest == last_digest then
+        return result or are_commands_read_only() and run_commands()
+            or redis.error_reply('FENCEREPEAT this call has run, but its replies were too large to keep')
+    elseif not is_below(last_number, call_number) then
+        local message = 'FENCEARGS the sender %s has made call %s, so another call needs a higher number than %s'
+        return redis.error_reply(message:format(shown(sender), last_number, call_number))
+    end
+end
+local result = run_commands()
+local packed = cmsgpack.pack(result)
+redis.call('HSET', mark, field, cmsgpack.pack(call_number, digest) .. (#packed <= RECORDED_REPLY_BYTES_MAX and packed or ''))
+return result

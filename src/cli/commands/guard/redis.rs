@@ -13,14 +13,17 @@ The script checks a token, raises the resource's mark and runs your commands, in
 token, it runs nothing, and fails with FENCESTALE. Use the same script in all programs, on Redis or Valkey.
 
 Its keys are the mark, {PREFIX + percent-encoded resource}:fencing, and each key that the commands use. Its \
-arguments are the issuer, the resource, the token, and each command after the number of its words.
+arguments are the issuer, the resource, the token, ONCE SENDER NUMBER, and each command after the number of its words.
+
+With ONCE, a call runs only once, even if the client repeats it. SENDER is a unique name that makes one call at \
+a time, and NUMBER rises with each call. Without these three words, each copy of a call runs.
 
 Redis can lose a mark in a crash or a failover, and then admits old tokens. docs/guards/redis.md has the \
 settings, and functions for Python and TypeScript.
 
 Example:
   fencepost guard redis --prefix shop: > fenced-commands.lua
-  redis-cli --eval fenced-commands.lua {shop:cart}:fencing items , prod cart 131 3 RPUSH items tea")]
+  redis-cli --eval fenced-commands.lua {shop:cart}:fencing n , prod cart 131 ONCE job-1 1 2 INCR n")]
 pub(crate) struct Args {
     /// Text before the resource in the keys of marks: at most 200 bytes, without braces [default: none]
     #[arg(long, value_name = "TEXT", value_parser = parse_prefix)]
