@@ -19,7 +19,8 @@ against a user who may run any SQL. These fire no trigger, and so are not refuse
 privilege: do not grant it), ALTER TABLE, and the actions of foreign keys that are added later.
 The triggers run as the account that applies this script, so use one that stays. With binary logging, it needs SUPER,
 or log_bin_trust_function_creators = 1. Each statement commits by itself: if the script stops, apply it again.
-Also apply it again after you rebuild the table as a copy, or rename a column of the resource.";
+Also apply it again after you rebuild the table as a copy, or rename a column of the resource.
+mysqldump silently omits the triggers unless its account has TRIGGER. docs/guards/required-fence-mysql.md has a check.";
 
 pub(in super::super) fn apply_requirement(plan: &RequiredFenceScript) -> Script {
     let header = format!(

@@ -1,5 +1,7 @@
 //! Required fences in MySQL itself.
 
+mod check;
+mod releases;
 mod scripts;
 mod servers;
 mod writes;
