@@ -3,6 +3,18 @@
 
 function deposit(PDO $db, array $lease, int $amount): void
 {
+    // In the other modes, a refusal only returns false, and the commit then succeeds without a write.
+    $mode = $db->getAttribute(PDO::ATTR_ERRMODE);
+    $db->setAttribute(PDO::ATTR_ERRMODE, PDO::ERRMODE_EXCEPTION);
+    try {
+        deposit_or_throw($db, $lease, $amount);
+    } finally {
+        $db->setAttribute(PDO::ATTR_ERRMODE, $mode);
+    }
+}
+
+function deposit_or_throw(PDO $db, array $lease, int $amount): void
+{
     $db->beginTransaction();
     try {
         $db->prepare('SELECT fencepost_fence(?, ?, ?)')->execute([$lease['resource'], $lease['issuer'], $lease['token']]);

@@ -2,7 +2,8 @@
 // The program for PDO: see stacks.test.ts.
 require $argv[1];
 
-$db = new PDO('pgsql:');
+// The recipe must report refusals in any mode.
+$db = new PDO('pgsql:', options: [PDO::ATTR_ERRMODE => PDO::ERRMODE_SILENT]);
 while ($line = fgets(STDIN)) {
     try {
         deposit($db, json_decode($line, true), 1);
