@@ -1,8 +1,10 @@
 //! Today's guards work with the tables and triggers of every release, and keep their metrics.
 //!
 //! The frames of files and objects, the keys in Redis and idempotency keys have golden tests beside their code.
+//! `tests/guards` has the tests of records that need a server.
 
 use std::{
+    fs::File,
     path::Path,
     time::{Duration, UNIX_EPOCH},
 };
@@ -17,6 +19,7 @@ use fencepost_guards::{
     unfenced::{CallState, Calls, Operation, RecordOutcome, ServiceOptions},
 };
 use fencepost_testing::binary;
+use flate2::read::GzDecoder;
 use sqlx::{AssertSqlSafe, Sqlite, SqlitePool, sqlite::SqlitePoolOptions};
 
 use crate::{read, recorded, shell::Shell};
@@ -187,6 +190,30 @@ async fn todays_undo_script_removes_all_objects() {
         let names = sqlx::query_scalar("SELECT name FROM sqlite_schema WHERE tbl_name <> 'calls'");
         let names: Vec<String> = names.fetch_all(&pool).await.unwrap();
         assert_eq!(names, ["accounts"]);
+    }
+}
+
+#[test]
+fn a_guarded_file_keeps_its_mark() {
+    for archive in recorded("guarded-file.tar.gz") {
+        let shell = Shell::new(binary::path());
+        let archive = GzDecoder::new(File::open(archive).unwrap());
+        tar::Archive::new(archive).unpack(shell.path("")).unwrap();
+        for (issuer, resource, token, code, content) in [
+            ("prod", "orders/42", 6, 3, "released\n"),
+            ("test", "orders/42", 8, 3, "released\n"),
+            ("prod", "orders/43", 8, 3, "released\n"),
+            ("prod", "orders/42", 7, 0, "7\n"),
+            ("prod", "orders/42", 8, 0, "8\n"),
+            ("prod", "orders/42", 7, 3, "8\n"),
+        ] {
+            let line = format!(
+                "guard write report --issuer {issuer} --resource {resource} --token {token} -- echo {token}"
+            );
+            let output = shell.command(&line).output().unwrap();
+            assert_eq!(output.status.code(), Some(code), "{line}: {output:?}");
+            assert_eq!(read(&shell.path("report")), content, "{line}");
+        }
     }
 }
 
