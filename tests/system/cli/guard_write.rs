@@ -155,6 +155,7 @@ async fn a_file_keeps_its_owner_unless_a_group_shares_it() {
             .expect(1, 6, &format!("chmod {mode} .; {as_user}"))
             .await;
         run.assert_reports(message);
+        run.assert_reports("chmod g+rw");
         file.assert_only("new\n");
     }
     file.expect(0, 7, &format!("chmod 660 report; {as_user}"))

@@ -5,7 +5,7 @@
 mod command;
 mod token;
 
-use std::{ffi::OsString, path::Path, path::PathBuf};
+use std::{ffi::OsString, io::ErrorKind, path::Path, path::PathBuf};
 
 use fencepost_core::{guard::Refusal, sequencer::Sequencer};
 use fencepost_guards::file::FileError;
@@ -23,8 +23,9 @@ Run it under `fencepost hold`, which provides the token. It raises the file's ma
 which may read the old file. If the command succeeds and no newer holder has begun to write, the command's \
 standard output replaces the file in one atomic step. The file keeps its mode.
 
-The mark is in .FILE.fencepost-mark, and ties the file to one resource and one issuer. This is for the \
-processes of one machine, not for network file systems. docs/guards/files.md has more.
+The mark is in .FILE.fencepost-mark, and ties the file to one resource and one issuer. An older copy of it admits \
+stale writers, so add .*.fencepost-* to .gitignore. This is for the processes of one machine, not for network \
+file systems. docs/guards/files.md has more.
 
 Exit codes: 0 replaced, and on disk; 5 replaced, but perhaps not on disk. Not replaced: 1 unexpected error; 2 \
 usage; 3 refused; 4 the file stayed locked for 10 s; 126 or 127 the command cannot be run. If the command fails, \
@@ -77,6 +78,14 @@ fn explain(error: &ReplaceError, file: &Path, sequencer: &Sequencer) -> Failure 
         ReplaceError::File(FileError::Busy { .. }) => failure(UNAVAILABLE),
         ReplaceError::File(FileError::Damaged { .. }) => failure(UNEXPECTED)
             .hint("End all writers of the file, also paused ones. Then delete the mark."),
+        ReplaceError::File(FileError::Io { source, .. })
+            if source.kind() == ErrorKind::PermissionDenied =>
+        {
+            failure(UNEXPECTED).hint(
+                "Each writer must be able to write the directory. For several users, give it and the file \
+                 a group that has them all, and run `chmod g+rw` on both.",
+            )
+        }
         ReplaceError::NotDurable(_) => {
             let message = format!("{file} was replaced, but a power cut may undo that: {error}");
             Failure::new(UNKNOWN_OUTCOME, message)
