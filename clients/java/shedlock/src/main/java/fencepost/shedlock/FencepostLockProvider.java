@@ -15,12 +15,9 @@ import java.lang.System.Logger.Level;
 import java.time.Duration;
 import java.time.Instant;
 import java.util.Collections;
-import java.util.Deque;
 import java.util.List;
 import java.util.Optional;
-import java.util.concurrent.ConcurrentLinkedDeque;
 import java.util.concurrent.atomic.AtomicBoolean;
-import net.javacrumbs.shedlock.core.AbstractSimpleLock;
 import net.javacrumbs.shedlock.core.ClockProvider;
 import net.javacrumbs.shedlock.core.ExtensibleLockProvider;
 import net.javacrumbs.shedlock.core.LockConfiguration;
@@ -38,10 +35,6 @@ public final class FencepostLockProvider implements ExtensibleLockProvider {
   private static final Duration TTL_MIN = Duration.ofMillis(100);
   private static final Duration TTL_MAX = Duration.ofHours(24);
 
-  /** The locks of each thread, innermost first. Another thread may extend or unlock them. */
-  private static final ThreadLocal<Deque<Lease>> ACTIVE =
-      ThreadLocal.withInitial(ConcurrentLinkedDeque::new);
-
   private final FencepostClient client;
 
   /** Creates a provider. Close the client only after all tasks have ended. */
@@ -53,15 +46,20 @@ public final class FencepostLockProvider implements ExtensibleLockProvider {
    * Returns the token, the resource and the headers of the innermost lock that this thread has
    * taken.
    *
-   * @throws IllegalStateException if the thread runs no locked task
+   * @throws IllegalStateException if the thread runs no locked task, if an extension of that lock
+   *     has failed, or if the task may have entered an outer lock again that is lost
    */
   public static Sequencer current() {
-    Lease lease = ACTIVE.get().peek();
-    if (lease == null) {
-      throw new IllegalStateException(
-          "this thread holds no lock: read the token on the thread of the locked task");
-    }
-    return lease.sequencer();
+    return ThreadLocks.innermost();
+  }
+
+  /**
+   * Like {@link #current()}, for the lock with this name. Use it where locks are nested.
+   *
+   * @throws IllegalStateException if the thread has not taken this lock, or an extension has failed
+   */
+  public static Sequencer current(String name) {
+    return ThreadLocks.named(required("name", name));
   }
 
   @Override
@@ -83,9 +81,9 @@ public final class FencepostLockProvider implements ExtensibleLockProvider {
       if (atLeast.compareTo(TTL_MIN) < 0) {
         lease.moveAtLeast(atLeast);
       }
-      var task = new Task(lease, ACTIVE.get(), new AtomicBoolean());
+      var task =
+          new Task(lease, ThreadLocks.add(configuration.getName(), lease), new AtomicBoolean());
       lease.onLost(task::warn);
-      ACTIVE.get().push(lease);
       return Optional.of(new HeldLock(configuration, task));
     } catch (NotAcquiredException e) {
       return Optional.empty();
@@ -123,7 +121,7 @@ public final class FencepostLockProvider implements ExtensibleLockProvider {
   }
 
   /** What all extensions of a lock share. */
-  private record Task(Lease lease, Deque<Lease> active, AtomicBoolean warned) {
+  private record Task(Lease lease, ThreadLocks.Entry entry, AtomicBoolean warned) {
     void warn(LeaseLostException loss) {
       if (!warned.getAndSet(true)) {
         LOG.log(Level.WARNING, "a task has outlasted its lock: {0}", loss.getMessage());
@@ -131,7 +129,6 @@ public final class FencepostLockProvider implements ExtensibleLockProvider {
     }
 
     void end(LockConfiguration configuration) {
-      active.remove(lease);
       // ShedLock's clock decides how much of the minimum is left.
       Duration rest = restAtLeast(configuration, ClockProvider.now());
       lease.moveAtLeast(rest);
@@ -144,26 +141,54 @@ public final class FencepostLockProvider implements ExtensibleLockProvider {
     }
   }
 
-  private static final class HeldLock extends AbstractSimpleLock {
+  /** ShedLock's AbstractSimpleLock would hide the unlock that follows a failed extension. */
+  private static final class HeldLock implements SimpleLock {
+    private final LockConfiguration lockConfiguration;
     private final Task task;
     private final long startNanos = System.nanoTime();
+    private volatile boolean valid = true;
+
+    /** Why the extension has failed, or null. */
+    private volatile LeaseLostException loss;
 
     HeldLock(LockConfiguration configuration, Task task) {
-      super(configuration);
+      lockConfiguration = configuration;
       this.task = task;
     }
 
     @Override
-    protected void doUnlock() {
-      task.end(lockConfiguration);
+    public void unlock() {
+      if (valid || loss != null) {
+        task.entry.unlock();
+        task.end(lockConfiguration);
+      }
+      checkValid();
+      valid = false;
+    }
+
+    @Override
+    public Optional<SimpleLock> extend(Duration lockAtMostFor, Duration lockAtLeastFor) {
+      checkValid();
+      String name = lockConfiguration.getName();
+      Optional<SimpleLock> extended =
+          doExtend(new LockConfiguration(ClockProvider.now(), name, lockAtMostFor, lockAtLeastFor));
+      valid = false;
+      return extended;
+    }
+
+    private void checkValid() {
+      if (!valid) {
+        String reason = loss == null ? "it was unlocked or extended" : "its extension has failed";
+        throw new IllegalStateException(
+            "the lock " + lockConfiguration.getName() + " is not valid: " + reason, loss);
+      }
     }
 
     /**
      * Succeeds during an outage, while the lease lasts. After one exception, KeepAliveLockProvider
      * would silently stop extending.
      */
-    @Override
-    protected Optional<SimpleLock> doExtend(LockConfiguration extended) {
+    private Optional<SimpleLock> doExtend(LockConfiguration extended) {
       checkAtLeast(extended);
       try {
         task.lease.moveAtMost(extended.getLockAtMostFor());
@@ -172,10 +197,10 @@ public final class FencepostLockProvider implements ExtensibleLockProvider {
         task.lease.moveAtLeast(restAtLeast(extended, ClockProvider.now()));
         return Optional.of(new HeldLock(extended, task));
       } catch (LeaseLostException e) {
-        // ShedLock now treats this lock as invalid, and will never call doUnlock.
-        // The task still runs, so only lockAtMostFor permits a release.
-        task.active.remove(task.lease);
+        loss = e;
+        task.entry.fail(e);
         task.warn(e);
+        // The task still runs, and may never unlock. Only lockAtMostFor permits a release.
         Duration age = Duration.ofNanos(System.nanoTime() - startNanos);
         if (age.compareTo(lockConfiguration.getLockAtMostFor()) >= 0) {
           task.end(lockConfiguration);
