@@ -88,6 +88,11 @@ public final class FencepostAutoConfiguration {
     return new SettingsLog(environment);
   }
 
+  @Bean
+  static UnlockedJobs fencepostUnlockedJobs(ApplicationContext context) {
+    return new UnlockedJobs(context);
+  }
+
   @Configuration(proxyBeanMethods = false)
   @ConditionalOnClass(JdbcTemplate.class)
   static class GuardConfiguration {
