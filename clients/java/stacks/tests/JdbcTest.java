@@ -15,9 +15,12 @@ import fencepost.guard.StaleTokenException;
 import fencepost.guard.TransactionMisuseException;
 import java.sql.Connection;
 import java.sql.SQLException;
+import java.util.ArrayList;
 import java.util.List;
 import java.util.Optional;
+import java.util.logging.Logger;
 import org.junit.jupiter.api.AfterEach;
+import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.Timeout;
 import org.junit.jupiter.params.ParameterizedTest;
 import org.junit.jupiter.params.provider.MethodSource;
@@ -51,6 +54,25 @@ class JdbcTest {
   @AfterEach
   void close() {
     pool.close();
+  }
+
+  @Test
+  void warnsOnceOfTransactionReplay() throws Exception {
+    var warnings = new ArrayList<String>();
+    Logger logger = Logger.getLogger("fencepost.guard");
+    logger.setFilter(entry -> !warnings.add(entry.getMessage()));
+    try {
+      open("mariadb");
+      database.deposit(token(5));
+      assertEquals(List.of(), warnings);
+      pool.addDataSourceProperty("transactionReplay", "1");
+      guard.fenced(pool, token(6), connection -> {});
+      guard.fenced(pool, token(6), connection -> {});
+      assertEquals(1, warnings.size());
+      assertTrue(warnings.get(0).contains("transactionReplay"));
+    } finally {
+      logger.setFilter(null);
+    }
   }
 
   @ParameterizedTest

@@ -97,6 +97,13 @@ public final class MarksTable {
           "the connection is in auto-commit mode, so the mark would protect nothing: begin a"
               + " transaction, or call fenced");
     }
+    // The driver's URL has all its options in this form, however they were set.
+    if (dialect.isMySql()
+        && String.valueOf(connection.getMetaData().getURL()).contains("transactionReplay=true")) {
+      Transactions.warnOnce(
+          "turn off transactionReplay in MariaDB's driver: after a reconnect, it repeats the writes"
+              + " of a fenced transaction even if its token is now stale");
+    }
     try {
       new MarkStatements(connection, dialect, name, timeoutSeconds).raise(prepared);
     } catch (SQLException e) {

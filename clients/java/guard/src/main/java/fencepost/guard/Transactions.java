@@ -95,7 +95,7 @@ final class Transactions {
     }
   }
 
-  /** Reports that a check is impossible with the application's libraries. */
+  /** Reports a danger that comes from the application's libraries. */
   static void warnOnce(String message) {
     if (WARNED.add(message)) {
       System.getLogger("fencepost.guard").log(System.Logger.Level.WARNING, message);
