@@ -1,6 +1,7 @@
 import asyncio
 import io
 import unittest
+import warnings
 from contextlib import nullcontext, suppress
 
 import pytest
@@ -209,6 +210,23 @@ def test_wrappers_of_the_application_keep_their_lifetime(db, other):
     add(1)
     add(2, "other")
     assert (len(seen), other.entries()) == (1, [2])
+
+
+@only("postgresql")
+def test_read_from_a_replica_warns(monkeypatch: pytest.MonkeyPatch) -> None:
+    def read() -> None:
+        Entry.objects.using("other").exists()
+
+    with warnings.catch_warnings():
+        warnings.simplefilter("error", RuntimeWarning)
+        with fenced(fence(5)):
+            read()
+        monkeypatch.setitem(connections["other"].settings_dict["TEST"], "MIRROR", "default")
+        read()
+        with fenced(fence(5), unfenced=["other"]):
+            read()
+    with pytest.warns(RuntimeWarning, match='reads from the replica "other"'), fenced(fence(5)):
+        read()
 
 
 @only("postgresql")

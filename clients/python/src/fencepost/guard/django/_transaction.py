@@ -1,5 +1,6 @@
 """The two forms of the guard, on Django's `atomic`."""
 
+import warnings
 from collections.abc import Callable, Collection, Iterator
 from contextlib import contextmanager, suppress
 from typing import Any
@@ -191,6 +192,7 @@ class _Watch:
         connection = context["connection"]
         if self.may_write and not any(self.may_write):
             refuse_write(sql, f'the database "{connection.alias}"')
+            _warn_of_replica(connection)
         try:
             return execute(sql, params, many, context)
         except DatabaseError:
@@ -198,6 +200,18 @@ class _Watch:
             if is_open and has_lost_transaction(connection.connection, connection.vendor):
                 connection.set_rollback(True)
             raise
+
+
+def _warn_of_replica(connection: Any) -> None:
+    """Django knows a replica only by the test setting MIRROR."""
+    primary = connection.settings_dict["TEST"].get("MIRROR")
+    if primary and _watch_of(connections[primary]).fenced in connections[primary].atomic_blocks:
+        warnings.warn(
+            f'the fenced block reads from the replica "{connection.alias}", which may be behind;'
+            f' read from "{primary}", or list the replica in `unfenced`',
+            RuntimeWarning,
+            stacklevel=2,
+        )
 
 
 def _watch_of(connection: Any) -> _Watch:
