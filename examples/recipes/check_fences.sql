@@ -1,13 +1,24 @@
 -- Fails unless each table in the ARRAY has a required fence that works. Run it with `psql -v ON_ERROR_STOP=1`.
 DO $$
 DECLARE
+  expected text[] := ARRAY['public.accounts'];
   broken text;
 BEGIN
   SELECT string_agg(concat(table_name, ' (', coalesce(problem, mode, 'no requirement'), ')'), ', ') INTO broken
-  FROM unnest(ARRAY['public.accounts']) AS expected (table_name)
+  FROM unnest(expected) AS tables (table_name)
   LEFT JOIN fencepost_required_fences() USING (table_name)
   WHERE (works AND mode = 'refuse') IS NOT TRUE;
   IF broken IS NOT NULL THEN
     RAISE EXCEPTION USING MESSAGE = 'broken fence on ' || broken;
+  END IF;
+
+  -- After a switch to this subscriber, its marks would be too low.
+  SELECT string_agg(table_name, ', ') INTO broken
+  FROM fencepost_required_fences() AS fence
+  JOIN pg_subscription_rel AS data ON data.srrelid = to_regclass(table_name)
+  WHERE table_name = ANY (expected) AND NOT EXISTS (
+    SELECT FROM pg_subscription_rel WHERE srsubid = data.srsubid AND srrelid = to_regclass(fence.marks));
+  IF broken IS NOT NULL THEN
+    RAISE EXCEPTION USING MESSAGE = 'broken fence on ' || broken || ' (its subscription lacks the marks; publish them, too)';
   END IF;
 END $$;

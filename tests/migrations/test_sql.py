@@ -43,8 +43,11 @@ def test_subscriber_needs_the_marks(database, monkeypatch, marks):
     wait_until(lambda: not sql("SELECT 1 FROM pg_subscription_rel WHERE srsubstate <> 'r'"))
     sql(write(8), dbname=database)
     wait_until(lambda: sql("SELECT balance FROM accounts") == [(8,)])
+    if marks:
+        check()
+    else:
+        assert_check_fails("public.accounts .its subscription lacks the marks")
     sql(f"DROP SUBSCRIPTION {database}")
-    check()
     if marks:
         with pytest.raises(psycopg.Error, match="stale fencing token"):
             sql(write(7))
