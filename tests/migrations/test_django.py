@@ -5,7 +5,7 @@ from pathlib import Path
 import psycopg
 import pytest
 
-from support import HERE, assert_check_fails, assert_protected, run, script, sql, write
+from support import HERE, RECIPES, assert_check_fails, assert_protected, run, script, sql, write
 
 manage = partial(run, "python", "-m", "django")
 
@@ -25,7 +25,7 @@ class Migration(Migration):
 def project(database, monkeypatch):
     shutil.copytree(HERE / "project", ".", dirs_exist_ok=True)
     monkeypatch.setenv("DJANGO_SETTINGS_MODULE", "settings")
-    monkeypatch.setenv("PYTHONPATH", str(HERE))
+    monkeypatch.setenv("PYTHONPATH", f"{HERE}:{RECIPES}")
     manage("makemigrations", "bank")
     migrate(f"RunSQL({script()!r})")
 
@@ -33,6 +33,16 @@ def project(database, monkeypatch):
 @pytest.mark.parametrize("name", ["admin", "order", "unfenced"])
 def test_recipe(name):
     manage("shell", "--command", f"import pages; pages.try_{name}()")
+
+
+@pytest.mark.parametrize("name", ["inlines", "new_account", "list_editable", "actions", "own_options"])
+def test_admin_loses_no_change(name):
+    manage("shell", "--command", f"import admin_pages; admin_pages.try_{name}()")
+
+
+@pytest.mark.parametrize("name", ["rehash", "rehash_after_a_change", "user_admin", "password_pages"])
+def test_protected_users(name):
+    manage("shell", "--command", f"import user_pages; user_pages.try_{name}()")
 
 
 def test_migrations_keep_the_protection():

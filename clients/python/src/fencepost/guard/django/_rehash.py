@@ -1,0 +1,81 @@
+"""Lets users log in while their table requires the fence.
+
+After a correct password, Django saves a new hash if the stored one has outdated parameters. It
+holds no lock then, and has no hook for this write. An exempt column would let any stale writer
+change passwords. So if PostgreSQL refuses this one write, it is repeated as a compare-and-set,
+which replaces only the hash that was checked, and therefore cannot undo the change of a holder.
+"""
+
+from collections.abc import Iterator
+from contextlib import contextmanager
+from functools import wraps
+from typing import Any
+
+from django.db import DatabaseError, connections, router, transaction
+
+_UNFENCED_WRITE = "ZF006"
+
+
+def allow_rehash(model: Any) -> None:
+    """Wraps the checks of a user model. Django's code still decides whether a password is right."""
+    check = model.check_password
+    if hasattr(check, "_allows_rehash"):  # Tests make the apps ready again.
+        return
+
+    @wraps(check)
+    def check_password(user: Any, *args: Any, **kwargs: Any) -> Any:
+        with _saving_rehash(user):
+            return check(user, *args, **kwargs)
+
+    vars(check_password)["_allows_rehash"] = True
+    model.check_password = check_password
+
+    if acheck := getattr(model, "acheck_password", None):  # Since Django 5.0.
+
+        @wraps(acheck)
+        async def acheck_password(user: Any, *args: Any, **kwargs: Any) -> Any:
+            with _saving_rehash(user):
+                return await acheck(user, *args, **kwargs)
+
+        model.acheck_password = acheck_password
+
+
+@contextmanager
+def _saving_rehash(user: Any) -> Iterator[None]:
+    """Intercepts the next `save` of this instance, which `asave` calls too."""
+    if "save" in vars(user):  # As with a mock.
+        yield
+        return
+    checked = user.password
+
+    def save(*args: Any, **kwargs: Any) -> None:
+        vars(user).pop("save", None)
+        alias = router.db_for_write(type(user), instance=user)
+        if connections[alias].vendor != "postgresql" or kwargs.get("update_fields") != ["password"]:
+            user.save(*args, **kwargs)
+            return
+        try:
+            with transaction.atomic(alias):
+                user.save(*args, **kwargs)
+        except DatabaseError as error:
+            # psycopg and psycopg2 both have `diag`.
+            if getattr(getattr(error.__cause__, "diag", None), "sqlstate", "") != _UNFENCED_WRITE:
+                raise
+            _replace_hash(user, checked, alias)
+
+    user.save = save
+    try:
+        yield
+    finally:
+        vars(user).pop("save", None)
+
+
+def _replace_hash(user: Any, checked: str, alias: str) -> None:
+    # With the model that has the column, Django compares and writes in one statement.
+    model = user._meta.get_field("password").model
+    unchanged = model._base_manager.using(alias).filter(pk=user.pk, password=checked)
+    with transaction.atomic(alias), connections[alias].cursor() as cursor:
+        cursor.execute("SELECT fencepost_allow_unfenced()")
+        if not unchanged.update(password=user.password):
+            user.password = checked
+        cursor.execute("SELECT fencepost_end_unfenced()")
