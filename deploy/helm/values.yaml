@@ -30,6 +30,14 @@ appLabel: ""
 # installation, or once all pods have restarted with a newer chart.
 exactService: false
 
+# Gives each pod a service with a fixed IP address, so that no DNS cache can hide a pod after its restart. The pods are then
+# called RELEASE-1.NAMESPACE.svc and so on, also in the certificate. Set it only for a new cluster: it can never change.
+stableAddresses: false
+
+# "::" for IPv6 and IPv4, or "0.0.0.0" for only IPv4, which a kernel without IPv6 needs. If it is empty, `helm install` uses
+# "::", and `helm upgrade` keeps the address unless the service has IPv6. `helm template` and Argo CD use "0.0.0.0".
+listenAddress: ""
+
 # The text of the access file: --set-file access=access.toml. Without it, create the ConfigMap RELEASE-access yourself,
 # with the key access.toml.
 access: ""
@@ -39,6 +47,8 @@ tls:
   secretName: ""
   # The DNS name by which the nodes recognize each other. Clusters with a common CA need different names.
   peerName: node.fencepost.internal
+  # Further DNS names and IP addresses for the certificate of cert-manager, as in [fencepost.locks.svc.cluster.local].
+  extraNames: []
   certManager:
     # Lets cert-manager create and renew the secret, as in {name: fencepost-ca, kind: Issuer}. The issuer must also
     # write ca.crt, as those of the types CA and Vault do.
@@ -64,12 +74,20 @@ resources:
     memory: 4Gi
 
 # No two pods run on machines with the same value of this label. Use topology.kubernetes.io/zone to tolerate the loss
-# of a zone.
+# of a zone, or `none` to try the chart on one machine.
 topologyKey: kubernetes.io/hostname
 nodeSelector: {}
 tolerations: []
 priorityClassName: ""
 podAnnotations: {}
+# Further labels of the pods. They cannot replace those of the chart.
+podLabels: {}
+
+# Fields that replace or extend the security context of the pods, as in {runAsUser: 2000, fsGroup: 2000}. By default, the
+# pods meet the `restricted` standard, and runAsUser, runAsGroup and fsGroup are 10001.
+podSecurityContext: {}
+# Leaves out these three, for a platform that assigns runAsUser and fsGroup itself, as OpenShift does.
+platformAssignsUser: false
 
 # Only the nodes may connect to port 7200. The lists are the `from` of a NetworkPolicy, so an empty one admits everyone.
 networkPolicy:

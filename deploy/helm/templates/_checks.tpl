@@ -35,6 +35,21 @@ became members.
 {{- end }}
 {{- end }}
 
+{{/* The members' addresses are part of the data, so the claims record the choice, also after `helm uninstall`. */}}
+{{- define "fencepost.checkStableAddresses" -}}
+{{- $wanted := .Values.stableAddresses | default false | toString }}
+{{- $claims := lookup "apps/v1" "StatefulSet" .Release.Namespace .Release.Name | dig "spec" "volumeClaimTemplates" list }}
+{{- range $index := until (int .Values.nodes) }}
+  {{- $claims = append $claims (lookup "v1" "PersistentVolumeClaim" $.Release.Namespace (printf "data-%s-%d" $.Release.Name (add1 $index))) }}
+{{- end }}
+{{- range compact $claims }}
+  {{- $installed := dig "metadata" "annotations" "fencepost/stable-addresses" "false" . }}
+  {{- if ne $wanted $installed }}
+    {{- fail (printf "stableAddresses is %s, but the nodes know each other by the names for %[2]s. Use --set stableAddresses=%[2]s, or form a new cluster: see docs/reference/kubernetes.md#dns-caches" $wanted $installed) }}
+  {{- end }}
+{{- end }}
+{{- end }}
+
 {{/*
 A rolling update goes from the last pod to the first. It waits for each pod that it has replaced, but ignores those that it
 has not reached. So the fewest pods run while it restarts the last ready one.

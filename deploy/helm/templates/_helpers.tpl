@@ -1,12 +1,17 @@
-{{/* The DNS name of the service. That of a pod is POD.DOMAIN. */}}
+{{/* The DNS name of the headless service. */}}
 {{- define "fencepost.domain" -}}
 {{ .Release.Name }}.{{ .Release.Namespace }}.svc
+{{- end }}
+
+{{/* What follows the name of a pod in its DNS name. */}}
+{{- define "fencepost.podDomain" -}}
+{{ if .Values.stableAddresses }}{{ .Release.Namespace }}.svc{{ else }}{{ include "fencepost.domain" . }}{{ end }}
 {{- end }}
 
 {{/* The DNS names of all pods, separated by spaces. */}}
 {{- define "fencepost.hosts" -}}
 {{- range $index := until (int .Values.nodes) }}
-{{- if $index }} {{ end }}{{ $.Release.Name }}-{{ add1 $index }}.{{ include "fencepost.domain" $ }}
+{{- if $index }} {{ end }}{{ $.Release.Name }}-{{ add1 $index }}.{{ include "fencepost.podDomain" $ }}
 {{- end }}
 {{- end }}
 
@@ -53,6 +58,15 @@ matchExpressions:
     values: [{{ range $index := until 5 }}{{ if $index }}, {{ end }}{{ $.Release.Name }}-{{ add1 $index }}{{ end }}]
 {{- end }}
 
+{{- define "fencepost.servicePorts" -}}
+- name: clients
+  port: 7100
+- name: peers
+  port: 7200
+- name: http
+  port: 7300
+{{- end }}
+
 {{/* A value of the user for a variable. Kubernetes would expand $(NAME), and Helm would print a million as 1e+06. */}}
 {{- define "fencepost.literal" -}}
 {{ kindIs "string" . | ternary . (toJson .) | replace "$" "$$" | toJson }}
@@ -60,18 +74,19 @@ matchExpressions:
 
 {{/* The variables with the settings of a node. */}}
 {{- define "fencepost.env" -}}
-{{- $host := printf "$(POD_NAME).%s" (include "fencepost.domain" .) }}
+{{- $host := printf "$(POD_NAME).%s" (include "fencepost.podDomain" .) }}
+{{- $listen := include "fencepost.listenAddress" . }}
 {{- $peers := list }}
 {{- range $index, $name := include "fencepost.hosts" . | splitList " " }}
 {{- $peers = append $peers (printf "%d=%s:7200" (add1 $index) $name) }}
 {{- end }}
 {{- $fixed := dict
   "data_dir" "/data/node"
-  "listen" "0.0.0.0:7100"
+  "listen" (printf "%s:7100" $listen)
   "advertise" (printf "%s:7100" $host)
-  "peer_listen" "0.0.0.0:7200"
+  "peer_listen" (printf "%s:7200" $listen)
   "peer_advertise" (printf "%s:7200" $host)
-  "http_listen" "0.0.0.0:7300"
+  "http_listen" (printf "%s:7300" $listen)
   "peers" (join "," $peers)
   "auto_replace" "true"
   "join" (.Values.join | default false)
@@ -92,7 +107,9 @@ matchExpressions:
   value: {{ quote $value }}
 {{- end }}
 {{- range $key, $value := .Values.settings }}
-{{- if or (hasKey $fixed $key) (has $key (list "issuer" "node_id")) }}
+{{- if has $key (list "listen" "peer_listen" "http_listen") }}
+{{- fail (printf "settings.%s cannot be set, because the ports are fixed. Use listenAddress for the address" $key) }}
+{{- else if or (hasKey $fixed $key) (has $key (list "issuer" "node_id")) }}
 {{- fail (printf "settings.%s cannot be set, because the chart decides it" $key) }}
 {{- end }}
 - name: FENCEPOST_{{ upper $key }}

@@ -68,3 +68,16 @@ pod that it does not select has no DNS name.
 {{- end }}
 {{- if $exact }}true{{ end }}
 {{- end }}
+
+{{/*
+The address of the listeners. A chart cannot see whether the kernels have IPv6, so only a new installation starts with [::].
+The service records the choice, because it outlasts a deleted StatefulSet. That of chart 0.1.4 or older has no record.
+*/}}
+{{- define "fencepost.listenAddress" -}}
+{{- $service := lookup "v1" "Service" .Release.Namespace .Release.Name }}
+{{- $address := dig "metadata" "annotations" "fencepost/listen-address" "0.0.0.0" $service }}
+{{- $isNew := and (include "fencepost.seesCluster" .) (not $service) }}
+{{- if or $isNew (dig "spec" "ipFamilies" list $service | has "IPv6") }}{{ $address = "[::]" }}{{ end }}
+{{- $address = .Values.listenAddress | default $address }}
+{{- eq $address "::" | ternary "[::]" $address }}
+{{- end }}

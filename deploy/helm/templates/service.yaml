@@ -5,6 +5,10 @@ metadata:
   {{- include "fencepost.metadata" . | nindent 2 }}
   labels:
     {{- include "fencepost.labels" . | nindent 4 }}
+  {{- if include "fencepost.seesCluster" . }}
+  annotations:
+    fencepost/listen-address: {{ include "fencepost.listenAddress" . | quote }}
+  {{- end }}
 spec:
   clusterIP: None
   # Nodes must find each other before they are ready.
@@ -16,9 +20,4 @@ spec:
     app: {{ include "fencepost.app" . | quote }}
     {{- end }}
   ports:
-    - name: clients
-      port: 7100
-    - name: peers
-      port: 7200
-    - name: http
-      port: 7300
+    {{- include "fencepost.servicePorts" . | nindent 4 }}

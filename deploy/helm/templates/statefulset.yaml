@@ -1,5 +1,6 @@
 {{- include "fencepost.checkSize" . }}
 {{- include "fencepost.checkAppLabel" . }}
+{{- include "fencepost.checkStableAddresses" . }}
 {{- include "fencepost.checkMajority" . -}}
 apiVersion: apps/v1
 kind: StatefulSet
@@ -36,6 +37,10 @@ spec:
   volumeClaimTemplates:
     - metadata:
         name: data
+        {{- if .Values.stableAddresses }}
+        annotations:
+          fencepost/stable-addresses: "true"
+        {{- end }}
       spec:
         accessModes: [{{ .Values.storage.accessMode }}]
         {{- with .Values.storage.className }}
