@@ -1,5 +1,5 @@
-# A job that runs each night, in one pod at a time. An API server of Kubernetes accepts the file, but the job never
-# ran in a pod. docs/using-locks.md explains the options of `fencepost hold`.
+# A job that runs each night, in one pod at a time. docs/kubernetes.md creates its secret and its entry in the access file.
+# docs/using-locks.md explains the options of `fencepost hold`.
 apiVersion: batch/v1
 kind: CronJob
 metadata:

@@ -26,5 +26,5 @@ maintainers:
     files.replace_first(_VALUES, r"^(#.*\n)*image: .*$", f'# The image, with its tag.\nimage: "{home.image}:{home.version}"')
 
     old = files.find("deploy/kubernetes.yaml", r'^ +image: "(.*):[^:]*"$')[1]
-    files.replace_all([*_RENDERED, "docs/kubernetes.md", "tests/deploy/api-server"], rf"{re.escape(old)}(?=:)", home.image)
+    files.replace_all([*_RENDERED, "docs/kubernetes.md", "docs/reference/kubernetes.md"], rf"{re.escape(old)}(?=:)", home.image)
     files.replace_all(_RENDERED, r"Set the image and ", "Set ")
