@@ -14,7 +14,7 @@ readonly rolling_upgrade_test=${upgrade_tests}a_rolling_upgrade
 
 step_chart() {
     from_conda "$helm" helm
-    FENCEPOST_BINARY="$(debug_binary)" tests/deploy/chart values three five
+    FENCEPOST_BINARY="$(debug_binary)" tests/deploy/chart
 }
 
 step_alerts() {
@@ -63,7 +63,7 @@ step_compose() {
     FENCEPOST_BINARY="$(release_binary)" tests/deploy/compose
 }
 
-step_kubernetes() {
+step_helm() {
     from_conda "kubernetes-server=$kubernetes_version" kube-apiserver kube-controller-manager
     from_conda "kubernetes-client=$kubernetes_version" kubectl
     local binary package
@@ -73,8 +73,38 @@ step_kubernetes() {
         from_conda "$package" helm
         FENCEPOST_BINARY="$binary" tests/deploy/helm-commands
     done
-    FENCEPOST_BINARY="$binary" tests/deploy/api-server
-    FENCEPOST_BINARY="$binary" tests/deploy/chart lost_volume grow
+}
+
+step_kubernetes() {
+    local obstacle
+    if ! obstacle="$(tests/deploy/kubernetes --can-run)"; then
+        remark="DID NOT RUN, because $obstacle"
+        echo "   $remark"
+        [[ -z "${GITHUB_ACTIONS:-}" ]] || echo "::warning title=kubernetes::$remark"
+        return
+    fi
+    from_conda "kubernetes-server=$kubernetes_version" kube-apiserver kube-controller-manager kube-scheduler
+    from_conda "kubernetes-node=$kubernetes_version" kubelet kube-proxy
+    from_conda "kubernetes-client=$kubernetes_version" kubectl
+    from_conda "$helm" helm
+    from_conda coredns=1.8.4 coredns
+    unpack_container_tools
+    PATH="$tools/containers/bin:$PATH" FENCEPOST_BINARY="$(debug_binary)" tests/deploy/kubernetes
+}
+
+# Installing these packages would start a service, and could replace the containerd of Docker.
+unpack_container_tools() {
+    [[ ! -d "$tools/containers" ]] || return 0
+    local new package
+    new="$(mktemp -d "$tools/containers.XXXXXX")"
+    apt-get update -q
+    (cd "$new" && apt-get download -q containerd runc containernetworking-plugins busybox-static catatonit)
+    for package in "$new"/*.deb; do dpkg --extract "$package" "$new/files"; done
+    mkdir "$new/bin"
+    find "$new/files" -type f -regex '.*/s?bin/[^/]*' -exec mv -t "$new/bin" {} +
+    mv "$new/files/usr/lib/cni" "$new/bin/cni"
+    rm -r "$new/files" "$new"/*.deb
+    mv "$new" "$tools/containers"
 }
 
 # A minimal system of the release that this machine runs, so that programs from here run there.

@@ -2,6 +2,7 @@
 # Shared by the tests of deploy/. They need root, the program in FENCEPOST_BINARY, and the tools that .ci/run installs.
 
 current_check="the setup"
+declare -a more_namespaces
 
 fail() {
     echo "FAILED: $1" >&2
@@ -10,16 +11,17 @@ fail() {
 
 # isolate ARGUMENT...: restarts the script with its own network, mounts and processes, so that it reaches nothing else
 # and leaves nothing behind. It then runs in the directory $work, and `fencepost` is the program under test.
+# The script may first name further namespaces in the array `more_namespaces`, and define `clean_up`, which runs outside.
 isolate() {
     if [[ -z "${FENCEPOST_CI_WORK:-}" ]]; then
         ((EUID == 0)) || fail "this test needs root"
         work="$(mktemp -d -t fencepost-deploy-XXXXXX)"
-        trap 'rm -rf "$work"' EXIT
+        trap '! declare -F clean_up >/dev/null || clean_up; rm -rf "$work"' EXIT
         chmod 755 "$work"
         install -D --strip "${FENCEPOST_BINARY:?must name the program to test}" "$work/bin/fencepost"
         env -i PATH="$work/bin:$PATH:/usr/sbin:/sbin" HOME="$work" CARGO_HOME="${CARGO_HOME:-$HOME/.cargo}" \
             RUSTUP_HOME="${RUSTUP_HOME:-$HOME/.rustup}" FENCEPOST_CI_WORK="$work" FENCEPOST_CI_DEBIAN="${FENCEPOST_CI_DEBIAN:-}" \
-            timeout --foreground --signal KILL 20m unshare --net --mount --pid --mount-proc --kill-child "$0" "$@"
+            timeout --foreground --signal KILL 20m unshare --net --mount --pid --mount-proc --kill-child "${more_namespaces[@]}" "$0" "$@"
         exit
     fi
     work="$FENCEPOST_CI_WORK"
