@@ -17,6 +17,7 @@ mod credential_warnings;
 mod dev_listen;
 mod failures;
 mod fake_cluster;
+mod forming_permit;
 mod guard_redis;
 mod guard_register;
 mod guard_sql;

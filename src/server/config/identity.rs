@@ -226,6 +226,11 @@ fn own_entry(peers: &BTreeMap<u64, String>, own_addresses: &[String]) -> Option<
 }
 
 impl Config {
+    /// Whether this node may form a cluster only because of the file in its data directory.
+    pub(crate) fn has_forming_permit(&self) -> bool {
+        self.is_on("join") && matches!(self.cluster_setup, ClusterSetup::Form(_))
+    }
+
     /// Returns the settings for replacing a member, if this node found its address in `peers` and has no fixed id.
     pub(crate) fn replace_settings(&self) -> Option<ReplaceSettings> {
         let has_no_id =

@@ -225,7 +225,7 @@ pub const SETTINGS: &[Setting] = &[
                node that you add. With an empty data directory, the node waits until `fencepost \
                cluster add-node` adds it or it replaces a member, and accepts only calls of the \
                members in --peers. A member also starts without --peers. A file MAY-FORM in an empty \
-               data directory lifts this setting until the node belongs to a cluster.",
+               data directory lifts this setting. The node deletes it once it has seen a cluster.",
     },
     Setting {
         name: "auto-replace",

@@ -6,6 +6,7 @@ use super::{Addresses, Listeners, Node, NodeError, Ports, descriptors};
 use crate::{
     config::{ClusterSetup, Config},
     raft::{Forming, Restart},
+    store,
 };
 
 /// Runs a node until `shutdown` completes or the node fails. Calls `started` with the bound
@@ -33,12 +34,13 @@ pub(crate) async fn run_on(
     shutdown: impl Future<Output = ()>,
     started: impl FnOnce(&Addresses),
 ) -> Result<(), NodeError> {
-    let replace = config.replace_settings();
+    let (replace, first_id) = (config.replace_settings(), config.node_id);
     let advise = |error: NodeError| match replace {
-        Some(_) => error.without_fixed_id(config.node_id),
+        Some(_) => error.without_fixed_id(first_id),
         None => error,
     };
-    let node = Node::start_with(config, ports, replace.clone(), Forming::Guarded).await;
+    let mut config = config.clone();
+    let node = Node::start_with(&config, ports, replace.clone(), forming(&config)).await;
     let mut node = node.map_err(advise)?;
     let addresses = node.addresses();
     started(&addresses);
@@ -58,15 +60,37 @@ pub(crate) async fn run_on(
         };
         node.close().await;
         let restart = ended.map_err(advise)?;
+        if config.has_forming_permit() && restart.join.is_some() {
+            end_forming_permit(&mut config).await?;
+        }
         tracing::info!(
             node_id = restart.node_id,
             joins = restart.join.is_some(),
             "starting again with what the other nodes have answered"
         );
-        let config = restart_config(config, &addresses, restart);
+        let config = restart_config(&config, &addresses, restart);
         let ports = Ports::bind(&config).await?;
-        node = Node::start_with(&config, ports, replace.clone(), Forming::Guarded).await?;
+        node = Node::start_with(&config, ports, replace.clone(), forming(&config)).await?;
     }
+}
+
+fn forming(config: &Config) -> Forming {
+    match config.has_forming_permit() {
+        true => Forming::Permitted,
+        false => Forming::Guarded,
+    }
+}
+
+/// Restores the setting `join`, for this process and for later ones.
+async fn end_forming_permit(config: &mut Config) -> Result<(), NodeError> {
+    config.cluster_setup = ClusterSetup::Join(config.cluster_setup.peers().clone());
+    let dir = config.data_dir.clone();
+    match crate::blocking::spawn(move || store::remove_forming_permit(&dir)).await {
+        Ok(removed) => removed?,
+        Err(panic) => std::panic::resume_unwind(panic.into_panic()),
+    }
+    tracing::info!("this node has seen a cluster, and may no longer form one");
+    Ok(())
 }
 
 /// Only a node that started blank restarts, so `config` has the initial members. With `join`, it keeps that setting.

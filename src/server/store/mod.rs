@@ -75,6 +75,7 @@ pub use identity::{
 #[doc(hidden)]
 pub use memory::SimulatedDisk;
 pub use memory::{MemoryDisk, MemoryStore};
+pub(crate) use open::remove_forming_permit;
 pub use open::{FORMING_PERMIT, Options, RecoveredState};
 pub(crate) use renumber::peek_identity;
 // Public only for the tests that cut the power during a replacement.

@@ -441,8 +441,18 @@ fn first_flush(flush: impl FnOnce() -> sled::Result<()>) -> Result<(), OpenError
 
 /// A file with this name in a blank data directory permits the node to form a cluster despite the setting `join`.
 ///
-/// It has no effect once the directory belongs to a cluster, and a missing volume does not have it.
+/// The node deletes it once it has seen a cluster, and a missing volume does not have it.
 pub const FORMING_PERMIT: &str = "MAY-FORM";
+
+/// Deletes [`FORMING_PERMIT`] durably, if it exists.
+pub(crate) fn remove_forming_permit(dir: &Path) -> Result<(), OpenError> {
+    let path = dir.join(FORMING_PERMIT);
+    let removed = match std::fs::remove_file(&path) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
+        removed => removed.and_then(|()| files::sync_dir(dir)),
+    };
+    removed.map_err(|error| OpenError::io("delete", path, error))
+}
 
 pub(super) fn write_identity(dir: &Path, identity: &Identity) -> io::Result<()> {
     files::replace(dir, identity::NAME, identity.encode().as_bytes())?;

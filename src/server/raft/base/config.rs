@@ -70,6 +70,9 @@ pub(crate) enum Forming {
     /// For a node that runs as a process, whose volume may be missing. It warns when it forms a cluster. If it is the
     /// only initial member, it first listens for the members of an existing one.
     Guarded,
+    /// Like `Guarded`, for a node with the setting `join` and the file that permits forming all the same. Once it has seen a
+    /// cluster, it starts again as a node that only joins.
+    Permitted,
 }
 
 /// The settings of a node that may replace the member at its address: one without a fixed id.

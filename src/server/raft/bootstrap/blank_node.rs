@@ -39,12 +39,17 @@ impl Bootstrapper {
                 })
             }
         };
-        if restart.is_some() {
-            self.restart.send_replace(restart);
-            std::future::pending::<()>().await;
+        if let Some(restart) = restart {
+            self.restart_as(restart).await;
         }
         let list = list.filter(|list| list.caller_node_id.is_none())?;
         Some(describe_wait(local, settings, list))
+    }
+
+    /// Asks for a restart, and never returns.
+    pub(super) async fn restart_as(&self, restart: Restart) {
+        self.restart.send_replace(Some(restart));
+        std::future::pending().await
     }
 }
 
@@ -71,7 +76,7 @@ fn restart_to_join(
     let highest = settings.peers.keys().copied();
     let unused = highest
         .fold(list.highest_node_id, u64::max)
-        .checked_add(1)?;
+        .checked_add(1 + new_nodes_before(local, settings, list))?;
     let node_id = list.caller_node_id.unwrap_or(unused.max(local.node_id()));
     let accepted = match &local.config().bootstrap {
         Bootstrap::Form(founders) => founders.nodes(),
@@ -83,6 +88,14 @@ fn restart_to_join(
         node_id,
         join: Some(list.members.clone()),
     })
+}
+
+/// How many other nodes in `peers` wait to be added before this one. They take the lower ids.
+fn new_nodes_before(local: &LocalNode, settings: &ReplaceSettings, list: &MemberList) -> u64 {
+    let is_new = |address: &&String| !list.members.values().any(|member| member == *address);
+    let mut new = settings.peers.values().filter(is_new).zip(0..);
+    let own = new.find(|(address, _)| **address == local.config().peer_address);
+    own.map_or(0, |(_, before)| before)
 }
 
 fn describe_wait(local: &LocalNode, settings: &ReplaceSettings, list: &MemberList) -> String {

@@ -11,7 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use openraft::errors::{InitializeError, RaftError};
 
 use super::{
-    Bootstrapper,
+    Bootstrapper, Restart,
     replies::{PeerReplies, ROUND_INTERVAL, all_blank, describe_missing, has_other_instance_here},
 };
 use crate::{
@@ -34,6 +34,10 @@ impl Bootstrapper {
         let mut last_logged = String::new();
         while local.cluster().is_none() {
             let replies = self.hello_all(list.nodes()).await;
+            if local.forming() == Forming::Permitted && self.has_seen_cluster(&replies) {
+                self.give_up_permit(list).await;
+                break;
+            }
             match local.replace() {
                 Some(settings) => drop(self.follow_cluster(settings, &replies).await),
                 None => check_not_wiped(local, &replies)?,
@@ -77,6 +81,28 @@ impl Bootstrapper {
         self.initialize_raft().await
     }
 
+    /// A node that cannot call the members may still get their calls.
+    fn has_seen_cluster(&self, replies: &PeerReplies) -> bool {
+        let issuer = self.local.config().issuer.as_str();
+        let mut peers = replies.values().flatten();
+        self.participation.first_caller().is_some()
+            || peers.any(|peer| peer.cluster.is_some() && peer.issuer == issuer)
+    }
+
+    /// Asks for a restart as a node that only joins. Otherwise, machines that lose their disks one after the other would
+    /// form a second cluster. It returns only if this node belongs to the cluster by then, which also ends the permit.
+    async fn give_up_permit(&self, list: &InitialMembers) {
+        // If the cluster has just been created with this node, its first call is on the way.
+        tokio::time::sleep(ROUND_INTERVAL).await;
+        if self.local.cluster().is_none() {
+            self.restart_as(Restart {
+                node_id: self.local.node_id(),
+                join: Some(list.nodes().clone()),
+            })
+            .await;
+        }
+    }
+
     /// Creates the cluster by storing its id and initial members. [`Self::initialize_raft`] does the rest.
     async fn create_cluster(
         &self,
@@ -106,7 +132,7 @@ impl Bootstrapper {
             Forming::Immediate => {
                 tracing::info!(%cluster, nodes = %list, "creating the cluster")
             }
-            Forming::Guarded => tracing::warn!(
+            Forming::Guarded | Forming::Permitted => tracing::warn!(
                 %cluster,
                 nodes = %list,
                 "creating a new cluster, because all data directories are empty. If there was one before, its locks are \
@@ -258,9 +284,9 @@ fn describe_difference(
 ) -> String {
     if theirs.is_empty() {
         return format!(
-            "node {id}: it was started with --join, but node {own} has it among the initial members, {list}. If a \
-             cluster exists, mount the volumes of the nodes. If it is new or its disks are lost, start node {id} with \
-             the same list and without --join, or with `fencepost cluster install --new-cluster`"
+            "node {id}: it was started with --join or has seen a cluster, but node {own} has it among the initial members, \
+             {list}. If a cluster exists, mount the volumes of the nodes. If it is new or its disks are lost, start node \
+             {id} with the same list and without --join, or with `fencepost cluster install --new-cluster`"
         );
     }
     format!(

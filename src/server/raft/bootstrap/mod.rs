@@ -11,7 +11,8 @@
 //!
 //! No node creates a cluster unless all other initial members have answered that they are blank. A node that is the only
 //! initial member has no one to ask (see `sole_founder`). If all volumes are missing, all nodes are blank, and only the
-//! setting `join` keeps them from forming a new cluster.
+//! setting `join` keeps them from forming a new cluster. A file in the data directory lifts this setting for a new
+//! cluster, but only until the node has seen one.
 //!
 //! A node does not exit because of a wrong setting. It cannot know which node has the wrong one, and the others continue
 //! once it is corrected. Meanwhile, `RaftNode::why_no_part` says what it waits for.

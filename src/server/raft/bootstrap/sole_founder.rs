@@ -33,11 +33,11 @@ fn listen_time(timing: Timing, peer_address: &str) -> Duration {
 }
 
 impl Bootstrapper {
-    /// Returns when this node may form a cluster. It never returns if a member of a cluster has called: that cluster still
-    /// exists when its calls pause.
+    /// Returns when this node may form a cluster, or has a permit to lose. Otherwise it never returns if a member of a cluster
+    /// has called: that cluster still exists when its calls pause.
     pub(super) async fn listen_for_members(&self) {
         let local = &self.local;
-        if local.forming() != Forming::Guarded
+        if local.forming() == Forming::Immediate
             || !local.is_sole_founder()
             || local.cluster().is_some()
         {
@@ -61,6 +61,10 @@ impl Bootstrapper {
             tokio::time::sleep(CHECK_INTERVAL).await;
             listened += CHECK_INTERVAL;
         };
+        if local.forming() == Forming::Permitted {
+            // `form_or_join` gives up the permit.
+            return;
+        }
         let why = format!(
             "this node forms no cluster: its data directory is empty, and node {} of cluster {} has called its peer address \
              {}. If it is a member, start it with its data directory. If that is lost, list all members in `peers` \

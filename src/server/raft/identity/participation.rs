@@ -12,6 +12,7 @@ use fencepost_core::grant::ClusterId;
 use tokio::time::Instant;
 
 use super::local_node::LocalNode;
+use crate::raft::Forming;
 
 /// How long a node reports that it has refused its leader. A leader that still wants it calls again much sooner.
 const REFUSAL_SHOWN: Duration = Duration::from_secs(15);
@@ -22,7 +23,7 @@ pub(in crate::raft) struct Participation {
     why_no_part: Mutex<Option<String>>,
     /// Why and when this node, which waits to be added, has last refused its leader.
     refusal: Mutex<Option<(String, Instant)>>,
-    /// Set if this node is its only initial member, and was called while it was blank.
+    /// Set if this node was called while it was blank, and is its only initial member or has a permit to form.
     first_caller: OnceLock<CallingMember>,
     /// Set once this node has asked the others whether it lacks entries.
     may_vote: AtomicBool,
@@ -83,11 +84,13 @@ impl Participation {
 
     /// Records the call of a node that belongs to a cluster. `receiver_id` is the node that it wants, if it says so.
     pub(in crate::raft) fn record_caller(&self, caller: CallingMember, receiver_id: Option<u64>) {
-        if !self.local.is_sole_founder() {
+        let is_sole_founder = self.local.is_sole_founder();
+        if !is_sole_founder && self.local.forming() != Forming::Permitted {
             return;
         }
         match self.local.cluster() {
             None => drop(self.first_caller.set(caller)),
+            Some(_) if !is_sole_founder => {}
             // This node does not stop. The caller may be what is left of a cluster that was given up.
             Some(own) if own != caller.cluster && receiver_id == Some(self.local.node_id()) => {
                 tracing::error!(
