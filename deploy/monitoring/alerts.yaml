@@ -165,6 +165,13 @@ groups:
           summary: "The certificate of {{ $labels.instance }} of cluster {{ $labels.fencepost_cluster }}, or its CA, expires at {{ $value | humanizeTimestamp }}."
           runbook_url: docs/monitoring.md#fencepostcertificateexpiring
 
+      - alert: FencepostCallerCertificateExpiring
+        expr: min by (fencepost_cluster, caller) (fencepost_caller_certificate_expires_at) < time() + 14 * 86400
+        labels: {severity: warning}
+        annotations:
+          summary: "A certificate of the caller {{ $labels.caller }} of cluster {{ $labels.fencepost_cluster }} expires at {{ $value | humanizeTimestamp }}."
+          runbook_url: docs/monitoring.md#fencepostcallercertificateexpiring
+
       - alert: FencepostCertificateNotUsable
         expr: fencepost_tls_reload_failed == 1
         for: 5m

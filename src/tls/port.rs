@@ -3,6 +3,7 @@
 use std::{
     future::poll_fn,
     io,
+    ops::RangeInclusive,
     pin::pin,
     sync::{Arc, LazyLock},
     task::ready,
@@ -26,6 +27,7 @@ use tokio_util::sync::PollSemaphore;
 
 use crate::{
     causes,
+    certificate::Certificate,
     connect::HandshakeError,
     node::{NodeTls, Port},
     peers::{expiry, is_trusted, names_and_uris},
@@ -50,6 +52,15 @@ pub struct Caller {
     chain: Vec<CertificateDer<'static>>,
     /// The version of the files that accepted it.
     version: u64,
+}
+
+impl Caller {
+    /// The first and the last second of its certificate, since 1970. `None` if it has sent none.
+    #[must_use]
+    pub fn validity(&self) -> Option<RangeInclusive<u64>> {
+        let own = Certificate::parse(self.chain.first()?)?;
+        Some(own.not_before..=own.not_after)
+    }
 }
 
 /// Each handshake takes two steps of some hundred microseconds. Many clients may reconnect at the same time, and the

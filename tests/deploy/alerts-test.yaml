@@ -326,6 +326,20 @@ tests:
         exp_samples:
           - {labels: '{fencepost_cluster="a",instance="a1"}', value: 1}
 
+  - name: FencepostCallerCertificateExpiring
+    interval: 1m
+    input_series:
+      - {series: 'fencepost_caller_certificate_expires_at{fencepost_cluster="a",instance="a1",caller="billing"}', values: 1209900x30}
+      - {series: 'fencepost_caller_certificate_expires_at{fencepost_cluster="a",instance="a2",caller="billing"}', values: 9000000x30}
+      - {series: 'fencepost_caller_certificate_expires_at{fencepost_cluster="a",instance="a1",caller="ops"}', values: 9000000x30}
+    alert_rule_test:
+      - {alertname: FencepostCallerCertificateExpiring, eval_time: 4m, exp_alerts: []}
+    promql_expr_test:
+      - expr: sum without (alertname, alertstate, severity) (ALERTS{alertname="FencepostCallerCertificateExpiring",alertstate="firing"})
+        eval_time: 6m
+        exp_samples:
+          - {labels: '{fencepost_cluster="a",caller="billing"}', value: 1}
+
   - name: FencepostCertificateNotUsable
     interval: 1m
     input_series:

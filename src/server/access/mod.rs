@@ -6,6 +6,7 @@
 
 mod authorization;
 mod caller;
+mod certificate_ends;
 mod limits;
 mod reload;
 mod rules;
@@ -14,11 +15,13 @@ mod warnings;
 
 use std::{
     net::IpAddr,
+    ops::RangeInclusive,
     path::{Path, PathBuf},
     sync::{Arc, Weak},
 };
 
 use authorization::Authorization;
+use certificate_ends::CertificateEnds;
 use fencepost_core::secrets::hide_certain;
 use fencepost_proto::failure::{Failure, Reason};
 use http::HeaderMap;
@@ -27,6 +30,7 @@ use tonic::{Extensions, Request, metadata::MetadataMap};
 
 use crate::{
     audit::{self, AuditLog, CallRecord},
+    clock,
     port::{ConnectionBudget, ConnectionInfo, InputEnd, TlsClient},
     telemetry::{Counter, Gauge, Metrics},
 };
@@ -41,6 +45,7 @@ pub struct CallOrigin {
     /// The address of the client. `None` for programs that embed the services.
     pub client: Option<IpAddr>,
     tls: Option<TlsClient>,
+    certificate_validity: Option<RangeInclusive<u64>>,
     token: Option<Authorization>,
     input_end: Option<InputEnd>,
     memory: Option<ConnectionBudget>,
@@ -58,6 +63,7 @@ impl CallOrigin {
         CallOrigin {
             client: connection.map(ConnectionInfo::client),
             tls: connection.and_then(ConnectionInfo::tls).cloned(),
+            certificate_validity: connection.and_then(ConnectionInfo::certificate_validity),
             memory: extensions.get().cloned(),
             token: Authorization::of(metadata.as_ref()),
             input_end: extensions.get().cloned(),
@@ -87,6 +93,7 @@ pub struct AccessControl {
     rules: watch::Sender<Arc<AccessRules>>,
     hash: Gauge,
     reload_failures: Counter,
+    certificate_ends: Arc<CertificateEnds>,
     /// Weak, because open watches hold this object, and the log holds the store.
     audit: Weak<AuditLog>,
 }
@@ -120,12 +127,19 @@ impl AccessControl {
             rules: watch::Sender::new(Arc::new(rules)),
             hash: metrics.access_file_hash.clone(),
             reload_failures: metrics.access_reload_failures.clone(),
+            certificate_ends: Arc::default(),
             audit: audit.map(Arc::downgrade).unwrap_or_default(),
         })
     }
 
     pub(crate) fn current(&self) -> Arc<AccessRules> {
         Arc::clone(&self.rules.borrow())
+    }
+
+    /// The earliest end among the certificates that a caller has lately used here, in seconds since 1970.
+    pub(crate) fn certificate_end(&self, caller: &str) -> Option<u64> {
+        let now = clock::wall_ms() / 1000;
+        self.certificate_ends.earliest(caller, now)
     }
 
     /// Returns whether a request has an access token with any rights. Fails if it has a wrong one.
@@ -152,6 +166,10 @@ impl AccessControl {
             needed.scope.check_length()?;
         }
         let caller = identify(&self.current(), origin);
+        if let (Ok(caller), Some(validity)) = (&caller, &origin.certificate_validity) {
+            let (ends, now) = (&self.certificate_ends, clock::wall_ms() / 1000);
+            ends.record(&caller.name, origin.client, validity, now);
+        }
         let missing = match &caller {
             Ok(caller) => needed.iter().find(|needed| !caller.has(**needed)),
             Err(_) => None,

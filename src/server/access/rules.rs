@@ -177,6 +177,12 @@ impl AccessRules {
         Ok(warnings)
     }
 
+    /// Identifies the contents of the file. A node reports it in its status and as `fencepost_access_file_hash`.
+    #[must_use]
+    pub fn file_hash(&self) -> u64 {
+        self.hash
+    }
+
     /// The names of all callers in order, with their limits.
     pub(crate) fn callers(&self) -> impl ExactSizeIterator<Item = (&str, CallerLimits)> {
         let callers = self.by_name.iter();

@@ -3,6 +3,7 @@
 use std::{
     io,
     net::IpAddr,
+    ops::RangeInclusive,
     pin::{Pin, pin},
     sync::Arc,
     task::{Context, Poll, ready},
@@ -336,6 +337,7 @@ pub struct ConnectionInfo {
     client: IpAddr,
     id: u64,
     tls: Option<TlsClient>,
+    certificate_validity: Option<RangeInclusive<u64>>,
     closing: CancellationToken,
     usage: Arc<ConnectionUsage>,
 }
@@ -346,7 +348,7 @@ impl ConnectionInfo {
         client: IpAddr,
         id: u64,
         max: usize,
-        tls: Option<TlsClient>,
+        caller: Option<&fencepost_tls::Caller>,
         closing: CancellationToken,
         usage: Arc<ConnectionUsage>,
     ) -> Self {
@@ -354,7 +356,10 @@ impl ConnectionInfo {
             waiting_calls: Limit::new(max),
             client,
             id,
-            tls,
+            tls: caller.map(|caller| TlsClient {
+                names: Arc::clone(&caller.names),
+            }),
+            certificate_validity: caller.and_then(fencepost_tls::Caller::validity),
             closing,
             usage,
         }
@@ -369,6 +374,11 @@ impl ConnectionInfo {
     #[must_use]
     pub fn tls(&self) -> Option<&TlsClient> {
         self.tls.as_ref()
+    }
+
+    /// The first and the last second of the client's certificate, since 1970.
+    pub(crate) fn certificate_validity(&self) -> Option<RangeInclusive<u64>> {
+        self.certificate_validity.clone()
     }
 
     /// The address of the client. Addresses that usually belong to one machine count as one.

@@ -11,7 +11,6 @@ use tonic::{Code, body::Body, service::Routes};
 
 use super::{
     Budget, ConnectionBudget, ConnectionInfo, ConnectionLimit, Http2Settings, Listener, Router,
-    TlsClient,
     body::{RequestBody, ResponseBody, out_of_memory},
     handshake::NewConnection,
     http2,
@@ -103,14 +102,11 @@ impl Port {
         }
         // The other half of the streams stays free for calls that do not wait.
         let waiting_calls_max = self.settings.streams_max as usize / 2;
-        let tls = caller.as_ref().map(|caller| TlsClient {
-            names: Arc::clone(&caller.names),
-        });
         let info = ConnectionInfo::new(
             client,
             number,
             waiting_calls_max,
-            tls,
+            caller.as_ref(),
             closing.clone(),
             connection.usage(),
         );

@@ -209,6 +209,9 @@ metrics! {
             "The limit of a caller for its waiters, if the access file sets one.";
         CALLER_REFUSALS: Counter = "fencepost_caller_refusals_total" by ["caller"],
             "Calls that this node refused as the leader because of a limit of their caller.";
+        CALLER_CERTIFICATE_EXPIRES_AT: Gauge = "fencepost_caller_certificate_expires_at" by ["caller"],
+            "The earliest end among the TLS certificates that a caller has used at this node within a day, in seconds \
+             since 1970. Certificates that are valid for only a day do not count.";
         REGISTER_MARKS: Gauge = "fencepost_register_marks",
             "Resources with a high-water mark in the guard register, in the state of this node; at most \
              1,000,000.";

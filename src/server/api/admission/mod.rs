@@ -62,7 +62,7 @@ impl Admission {
         self.access.as_ref().map(AccessControl::current)
     }
 
-    /// For the port, which checks access tokens before it reads a request.
+    /// For the metrics, and for the port, which checks access tokens before it reads a request.
     pub(super) fn access_control(&self) -> Option<&AccessControl> {
         self.access.as_ref()
     }

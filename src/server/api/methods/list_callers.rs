@@ -92,11 +92,11 @@ fn usage(name: &str, counts: CallerCounts, limits: CallerLimits) -> v1::CallerUs
 impl Backend {
     /// Returns the metrics of the callers that are in this node's access file at this moment.
     pub(in crate::api) fn caller_samples(&self) -> Vec<CallerSample> {
-        let Some(rules) = self.admission.rules() else {
+        let Some(access) = self.admission.access_control() else {
             return Vec::new();
         };
         let mut samples = Vec::new();
-        for (name, limits) in rules.callers() {
+        for (name, limits) in access.current().callers() {
             let count = |replica: &Replica| replica.machine().caller_counts(name);
             let counts = self.node.read_applied(count).unwrap_or_default();
             let refusals = self.admission.quota_refusals(name);
@@ -109,6 +109,10 @@ impl Backend {
                     limits.max_waiters.map(u64::from),
                 ),
                 (sampled::CALLER_REFUSALS, Some(refusals)),
+                (
+                    sampled::CALLER_CERTIFICATE_EXPIRES_AT,
+                    access.certificate_end(name),
+                ),
             ] {
                 samples.extend(value.map(|value| CallerSample {
                     metric,
