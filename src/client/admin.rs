@@ -13,7 +13,7 @@ use super::method::{
     TransferLeader, TransferLeaderTo, UpdateNode, WhoAmI,
 };
 use super::outcome::RevokeOutcome;
-use super::status::{CallerIdentity, Leader, Member, NodeStatus};
+use super::status::{CallerIdentity, Leader, Member, NodeSecurity, NodeStatus};
 
 /// How far [`Client::replace_node`] has got.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -44,6 +44,22 @@ impl Client {
     /// A failed call had no effect.
     pub async fn status_of(&self, address: &Address) -> Result<NodeStatus, Error> {
         self.call_node::<ShowStatus, _>(address, v1::StatusRequest {}, convert::node_status)
+            .await
+    }
+
+    /// Returns which certificate and access file the node at `address` uses. Like [`Self::status_of`], it makes one attempt.
+    ///
+    /// # Errors
+    ///
+    /// A failed call had no effect.
+    pub async fn security_of(&self, address: &Address) -> Result<NodeSecurity, Error> {
+        let decode = |status: v1::StatusResponse| {
+            Ok(NodeSecurity {
+                tls_expires_at: status.tls_expires_at,
+                access_file_hash: status.access_file_hash,
+            })
+        };
+        self.call_node::<ShowStatus, _>(address, v1::StatusRequest {}, decode)
             .await
     }
 

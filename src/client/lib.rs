@@ -136,7 +136,7 @@ pub use read::Page;
 pub use register::{AdmitOutcome, AheadToken, GuardRegister, GuardRegisterError, ReportOutcome};
 pub use request::{AcquireRequest, RequestKey, RequestKeyError};
 pub use settings::Options;
-pub use status::{CallerIdentity, Leader, Member, NodeStatus, Role};
+pub use status::{CallerIdentity, Leader, Member, NodeSecurity, NodeStatus, Role};
 pub use watch::{Change, EventBatch, Watch, WatchEvent, WatchOptions};
 
 use std::sync::atomic::Ordering;

@@ -85,6 +85,16 @@ pub struct CallerIdentity {
     pub operate: bool,
 }
 
+/// The files that secure one node. A node without such a file, or before 0.1.5, reports `None`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct NodeSecurity {
+    /// When its certificate or a CA in its chain expires, in seconds since 1970.
+    pub tls_expires_at: Option<u64>,
+    /// Identifies the contents of its access file, which should be the same on all nodes.
+    pub access_file_hash: Option<u64>,
+}
+
 /// The status of one node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct NodeStatus {

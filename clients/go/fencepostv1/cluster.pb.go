@@ -175,6 +175,11 @@ type StatusResponse struct {
 	// bytes.
 	LeasesBytes    uint64 `protobuf:"varint,29,opt,name=leases_bytes,json=leasesBytes,proto3" json:"leases_bytes,omitempty"`
 	LeasesBytesMax uint64 `protobuf:"varint,30,opt,name=leases_bytes_max,json=leasesBytesMax,proto3" json:"leases_bytes_max,omitempty"`
+	// When the certificate of this node or a CA in its chain expires, in seconds since 1970. Absent without TLS,
+	// and before 0.1.5.
+	TlsExpiresAt *uint64 `protobuf:"varint,31,opt,name=tls_expires_at,json=tlsExpiresAt,proto3,oneof" json:"tls_expires_at,omitempty"`
+	// Identifies the contents of the access file in use. Absent without one, and before 0.1.5.
+	AccessFileHash *uint64 `protobuf:"varint,32,opt,name=access_file_hash,json=accessFileHash,proto3,oneof" json:"access_file_hash,omitempty"`
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
@@ -415,6 +420,20 @@ func (x *StatusResponse) GetLeasesBytes() uint64 {
 func (x *StatusResponse) GetLeasesBytesMax() uint64 {
 	if x != nil {
 		return x.LeasesBytesMax
+	}
+	return 0
+}
+
+func (x *StatusResponse) GetTlsExpiresAt() uint64 {
+	if x != nil && x.TlsExpiresAt != nil {
+		return *x.TlsExpiresAt
+	}
+	return 0
+}
+
+func (x *StatusResponse) GetAccessFileHash() uint64 {
+	if x != nil && x.AccessFileHash != nil {
+		return *x.AccessFileHash
 	}
 	return 0
 }
@@ -1586,7 +1605,7 @@ var File_fencepost_v1_cluster_proto protoreflect.FileDescriptor
 const file_fencepost_v1_cluster_proto_rawDesc = "" +
 	"\n" +
 	"\x1afencepost/v1/cluster.proto\x12\ffencepost.v1\x1a\x19fencepost/v1/issuer.proto\"\x0f\n" +
-	"\rStatusRequest\"\xa0\b\n" +
+	"\rStatusRequest\"\xa2\t\n" +
 	"\x0eStatusResponse\x124\n" +
 	"\x06header\x18\x01 \x01(\v2\x1c.fencepost.v1.ResponseHeaderR\x06header\x12&\n" +
 	"\x04role\x18\x02 \x01(\x0e2\x12.fencepost.v1.RoleR\x04role\x12\x12\n" +
@@ -1622,7 +1641,11 @@ const file_fencepost_v1_cluster_proto_rawDesc = "" +
 	"\x05calls\x18\x1b \x01(\x04R\x05calls\x12\x1b\n" +
 	"\tcalls_max\x18\x1c \x01(\x04R\bcallsMax\x12!\n" +
 	"\fleases_bytes\x18\x1d \x01(\x04R\vleasesBytes\x12(\n" +
-	"\x10leases_bytes_max\x18\x1e \x01(\x04R\x0eleasesBytesMax\"\x9f\x02\n" +
+	"\x10leases_bytes_max\x18\x1e \x01(\x04R\x0eleasesBytesMax\x12)\n" +
+	"\x0etls_expires_at\x18\x1f \x01(\x04H\x00R\ftlsExpiresAt\x88\x01\x01\x12-\n" +
+	"\x10access_file_hash\x18  \x01(\x04H\x01R\x0eaccessFileHash\x88\x01\x01B\x11\n" +
+	"\x0f_tls_expires_atB\x13\n" +
+	"\x11_access_file_hash\"\x9f\x02\n" +
 	"\x06Member\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\x04R\x06nodeId\x12\x1f\n" +
 	"\vinstance_id\x18\x02 \x01(\tR\n" +
@@ -1810,6 +1833,7 @@ func file_fencepost_v1_cluster_proto_init() {
 		return
 	}
 	file_fencepost_v1_issuer_proto_init()
+	file_fencepost_v1_cluster_proto_msgTypes[1].OneofWrappers = []any{}
 	file_fencepost_v1_cluster_proto_msgTypes[2].OneofWrappers = []any{}
 	file_fencepost_v1_cluster_proto_msgTypes[6].OneofWrappers = []any{
 		(*RevokeResponse_Revoked)(nil),

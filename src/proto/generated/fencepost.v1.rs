@@ -1647,6 +1647,13 @@ pub struct StatusResponse {
     pub leases_bytes: u64,
     #[prost(uint64, tag = "30")]
     pub leases_bytes_max: u64,
+    /// When the certificate of this node or a CA in its chain expires, in seconds since 1970. Absent without TLS,
+    /// and before 0.1.5.
+    #[prost(uint64, optional, tag = "31")]
+    pub tls_expires_at: ::core::option::Option<u64>,
+    /// Identifies the contents of the access file in use. Absent without one, and before 0.1.5.
+    #[prost(uint64, optional, tag = "32")]
+    pub access_file_hash: ::core::option::Option<u64>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Member {

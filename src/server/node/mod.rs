@@ -185,6 +185,9 @@ impl Node {
             draining: drain.clone(),
             started: started_at,
         });
+        if let Some(tls) = &tls {
+            api.report_tls(tls);
+        }
         forwarded_calls.open(api.clone());
         let health_monitor = Arc::new(HealthMonitor {
             raft: raft.clone(),

@@ -29,9 +29,13 @@ mod renewals;
 mod request_ids;
 pub(super) mod watch;
 
-use std::{sync::Arc, time::Instant};
+use std::{
+    sync::{Arc, OnceLock},
+    time::Instant,
+};
 
 use bytes::Bytes;
+use fencepost_tls::NodeTls;
 
 use super::{admission::Admission, base::NodeView};
 use crate::{history::History, port::ConnectionLimit, store::SharedStore, waits::Waits};
@@ -54,9 +58,10 @@ pub(super) struct Backend {
     request_ids: RequestIdGenerator,
     counters: MethodCounters,
     ahead_alarm: TokenAheadAlarm,
-    /// For `Status`, like `started`.
+    /// For `Status`, like the following fields.
     connection_limit: ConnectionLimit,
     started: Instant,
+    tls: OnceLock<NodeTls>,
 }
 
 impl Backend {
@@ -84,6 +89,7 @@ impl Backend {
             proposer,
             connection_limit,
             started,
+            tls: OnceLock::new(),
         }
     }
 

@@ -23,6 +23,7 @@ use std::{sync::Arc, time::Instant};
 
 use fencepost_core::resource::IssuerName;
 use fencepost_proto::v1;
+use fencepost_tls::NodeTls;
 use tokio_util::sync::CancellationToken;
 use tonic::Request;
 
@@ -154,6 +155,10 @@ impl Api {
 
     pub(crate) fn status(&self) -> v1::StatusResponse {
         self.backend.status()
+    }
+
+    pub(crate) fn report_tls(&self, tls: &NodeTls) {
+        self.backend.report_tls(tls);
     }
 
     pub(crate) fn caller_samples(&self) -> Vec<CallerSample> {

@@ -2,6 +2,7 @@
 
 use fencepost_issuer::{LogId, Machine, Replica};
 use fencepost_proto::v1;
+use fencepost_tls::NodeTls;
 
 use crate::{
     api::methods::Backend,
@@ -43,6 +44,11 @@ impl StateSummary {
 }
 
 impl Backend {
+    /// From now on, the status says when this certificate expires.
+    pub(in crate::api) fn report_tls(&self, tls: &NodeTls) {
+        self.tls.get_or_init(|| tls.clone());
+    }
+
     pub(in crate::api) fn status(&self) -> v1::StatusResponse {
         let began = clock::now();
         let status = self.node.raft().status();
@@ -90,6 +96,8 @@ impl Backend {
             version: env!("CARGO_PKG_VERSION").to_owned(),
             uptime_ms: clock::whole_ms(began.saturating_duration_since(self.started)),
             in_touch,
+            tls_expires_at: self.tls.get().map(NodeTls::expires_at),
+            access_file_hash: self.admission.rules().map(|rules| rules.file_hash()),
         }
     }
 }
