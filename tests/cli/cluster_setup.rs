@@ -1,12 +1,12 @@
-//! `fencepost cluster init` and `bundle`, and the permission to form a cluster. `tests/deploy/machines` installs the bundles.
+//! `fencepost cluster init` and `bundle`. `tests/deploy/machines` installs the bundles.
 
 use std::collections::BTreeMap;
 use std::os::unix::fs::PermissionsExt as _;
 use std::{fs, io, path::Path};
 
-use fencepost_testing::waiting::wait_until;
-use fencepost_testing::{nodes::Cluster, scratch};
+use fencepost_testing::{releases::recorded, scratch};
 
+use crate::secured_node::expect;
 use crate::{Run, binary, finish};
 
 const INIT: &str = "cluster init --issuer prod a.test b.test c.test";
@@ -41,7 +41,7 @@ async fn a_bundle_has_no_secret_but_the_key_of_its_node() {
     let parent = scratch::in_memory();
     let printed = run(parent.path(), INIT, 0).await;
     assert_eq!(printed.stderr, "");
-    for part in ["Back up prod", "expires on 20", "prod/b.test.tar"] {
+    for part in ["Back up prod", "b.test.pem  until 20", "prod/b.test.tar"] {
         assert!(printed.stdout.contains(part), "{}", printed.stdout);
     }
     let files = files(parent.path());
@@ -189,33 +189,125 @@ async fn a_file_that_is_no_complete_bundle_is_not_installed() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn nodes_with_join_form_a_cluster_only_once() {
-    let mut cluster = Cluster::patient().await;
-    cluster.omit_node_ids();
-    let start_all = |cluster: &mut Cluster| {
-        for node in 1..=3 {
-            let mut arguments = cluster.initial_member_args(node);
-            arguments.push("--join".to_owned());
-            cluster.start_with(node, &arguments);
-        }
-    };
-    let permits = [1, 2, 3].map(|node| cluster.layout.data_dir(node).join("MAY-FORM"));
-    for permit in &permits {
-        fs::create_dir_all(permit.parent().unwrap()).unwrap();
-        fs::write(permit, "").unwrap();
-    }
-    start_all(&mut cluster);
-    cluster.wait_for_grant(1, "r").await;
-    wait_until("the permissions end", || {
-        !permits.iter().any(|it| it.exists())
-    })
-    .await;
+#[tokio::test]
+async fn each_certificate_of_the_directory_is_reported() {
+    let parent = scratch::in_memory();
+    let path = parent.path();
+    run(path, INIT, 0).await;
+    let client = "cert client billing.internal --out billing --dir prod --force";
+    run(path, &format!("{client} --days 5"), 0).await;
+    let renewed = run(path, "cluster bundle --dir prod --renew", 0).await;
+    let (_, table) = renewed.stdout.split_once("valid:\n").unwrap();
+    let rows = table.lines().take_while(|line| line.starts_with(' '));
+    let names = Vec::from_iter(rows.map(|row| row.split_whitespace().next().unwrap()));
+    let ends = (names[0], names[names.len() - 1], names.len());
+    assert_eq!(ends, ("billing.pem", "ca.pem", 6), "{table}");
+    let warning = "fencepost: warning: prod/billing.pem: it expires soon: replace it\n";
+    assert_eq!(renewed.stderr, warning);
 
-    for node in 1..=3 {
-        cluster.lose_volume(node);
+    run(path, client, 0).await;
+    assert_eq!(run(path, "cluster bundle --dir prod", 0).await.stderr, "");
+    let new_ca = "cd prod; fencepost cert ca --force; fencepost cluster bundle --renew";
+    let forgotten = "billing.pem: its CA is not in ca.pem";
+    expect(path, "", &[(new_ca, 0, forgotten)]).await;
+}
+
+#[tokio::test]
+async fn mistakes_with_the_directory_are_named() {
+    let parent = scratch::in_memory();
+    let start = format!("rm -rf prod; fencepost {INIT} >/dev/null; cd prod");
+    let bundle = |edit| format!("{edit}; fencepost cluster bundle");
+    let cases = [
+        (
+            bundle("sed -i s/test/other/ nodes.toml"),
+            2,
+            "a second cluster",
+        ),
+        (
+            bundle("rm *.tar; sed -i s/test/other/ nodes.toml"),
+            2,
+            "a second cluster",
+        ),
+        (
+            bundle("sed -i s/a.test/a.other/ nodes.toml"),
+            0,
+            "new        ./a.other.tar",
+        ),
+        (bundle("rm ?.test*.pem"), 0, "new        ./a.test.tar"),
+        (bundle(": >nodes.toml"), 2, "nodes.toml lists no node"),
+        (
+            bundle("rm $(grep -v '#' .gitignore)"),
+            2,
+            "A clone from Git has no keys",
+        ),
+        (
+            bundle("echo 'audit_log = \"/var/log/audit\"' >>settings.toml"),
+            0,
+            "under the systemd unit",
+        ),
+        ("fencepost list --dir .".to_owned(), 2, "ops.env"),
+        (
+            "fencepost cluster install a.test.tar --dir .".to_owned(),
+            2,
+            "takes no --dir",
+        ),
+        (
+            "fencepost cluster init --issuer b one.test".to_owned(),
+            0,
+            "One host means one machine",
+        ),
+    ];
+    let cases = cases
+        .each_ref()
+        .map(|(script, code, part)| (script.as_str(), *code, *part));
+    expect(parent.path(), &start, &cases).await;
+}
+
+#[tokio::test]
+async fn git_ignores_each_secret() {
+    let parent = scratch::in_memory();
+    run(parent.path(), INIT, 0).await;
+    let files = files(parent.path());
+    let patterns = files[".gitignore"].lines();
+    let ends = Vec::from_iter(patterns.filter_map(|line| line.strip_prefix('*')));
+    for (name, text) in &files {
+        let is_secret = text.contains("PRIVATE KEY") || text.contains(files["app.token"].trim());
+        let is_ignored = ends.iter().any(|end| name.ends_with(end));
+        assert_eq!(is_ignored, is_secret || name.ends_with(".env"), "{name}");
     }
-    start_all(&mut cluster);
-    let refusal = "`join` forbids a new cluster";
-    wait_until(refusal, || cluster.read_log(1).contains(refusal)).await;
+}
+
+/// systemd takes only the lines that are plain assignments.
+#[tokio::test]
+async fn the_variables_of_a_caller_are_assigned_and_exported() {
+    let parent = scratch::in_memory();
+    run(parent.path(), INIT, 0).await;
+    let assigned = "grep -c '^FENCEPOST_[A-Z_]*=' prod/app.env";
+    let exported = ". prod/ops.env; . prod/app.env; bash -c 'echo ${!FENCEPOST_@}.'";
+    let names = "FENCEPOST_ACCESS_TOKEN_FILE FENCEPOST_CA FENCEPOST_ENDPOINTS.";
+    expect(
+        parent.path(),
+        "",
+        &[(assigned, 0, "3"), (exported, 0, names)],
+    )
+    .await;
+}
+
+#[tokio::test]
+async fn the_directory_and_the_bundles_of_each_release_are_still_read() {
+    for archive in recorded("cluster-directory.tar.gz") {
+        let parent = scratch::in_memory();
+        let path = parent.path();
+        let archive = flate2::read::GzDecoder::new(fs::File::open(archive).unwrap());
+        tar::Archive::new(archive).unpack(path).unwrap();
+        let released = files(path);
+        let updated = run(path, "cluster bundle --dir prod", 0).await;
+        assert_eq!(updated.stdout.matches("unchanged").count(), 3);
+        assert_eq!(updated.stderr, "");
+        run(path, "cluster bundle --dir prod --renew --add d.test", 0).await;
+        let later = files(path);
+        for name in ["ca.pem", "access.toml", "settings.toml", "app.token"] {
+            assert_eq!(later[name], released[name]);
+        }
+    }
 }

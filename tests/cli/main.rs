@@ -39,6 +39,7 @@ mod queue;
 mod ready;
 mod sample_configs;
 mod secured_node;
+mod security_warnings;
 mod single_calls;
 mod slewed_clock;
 mod typed_input;

@@ -21,9 +21,9 @@ use fencepost_server::{
 use crate::os::stop_signals::StopSignals;
 use crate::os::umask::keep_files_private;
 use crate::os::unit;
-use crate::output;
 use crate::output::exit::{self, Failure};
 use crate::output::node::node_failure;
+use crate::output::{self, console};
 
 /// Log lines and filters have this name, so it does not follow the path of the module.
 const LOG_TARGET: &str = "fencepost::serve";
@@ -54,6 +54,7 @@ pub(crate) struct Args {
     sources: Sources,
     file: Option<PathBuf>,
     check: bool,
+    strict: bool,
 }
 
 impl clap::Args for Args {
@@ -75,6 +76,13 @@ impl clap::Args for Args {
                     .long("check")
                     .action(ArgAction::SetTrue)
                     .help("Print all settings and their sources, or all configuration errors, and exit. Also warns of what would fail under the systemd unit"),
+            )
+            .arg(
+                Arg::new("strict")
+                    .long("strict")
+                    .action(ArgAction::SetTrue)
+                    .requires("check")
+                    .help("With --check, exit with code 10 after a warning about the systemd unit. The check does not know your changes to the unit"),
             );
         SETTINGS
             .iter()
@@ -121,6 +129,7 @@ impl FromArgMatches for Args {
             sources: Sources::from_flags(flags),
             file: matches.get_one::<PathBuf>("config").cloned(),
             check: matches.get_flag("check"),
+            strict: matches.get_flag("strict"),
         })
     }
 
@@ -139,11 +148,16 @@ pub(crate) fn run(args: Args) -> exit::CommandResult {
     let config = config.map_err(|errors| node_failure(&errors.into()))?;
     if args.check {
         io::stdout().lock().write_all(report(&config).as_bytes())?;
-        let of_unit = file.iter().flat_map(|file| unit::warnings_of_file(file));
-        for warning in config.warnings().into_iter().chain(of_unit) {
-            writeln!(io::stderr(), "fencepost: warning: {warning}")?;
-        }
-        return Ok(());
+        let of_unit = file
+            .as_deref()
+            .map(unit::warnings_of_file)
+            .unwrap_or_default();
+        let fails = args.strict && !of_unit.is_empty();
+        console::warn(config.warnings().into_iter().chain(of_unit))?;
+        return match fails {
+            true => Err(Failure::silent(exit::CONFIGURATION)),
+            false => Ok(()),
+        };
     }
     start_queued_logging(config.log_format, &config.log_level)
         .map_err(|error| Failure::new(exit::CONFIGURATION, error))?;

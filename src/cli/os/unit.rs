@@ -1,13 +1,14 @@
 //! What a node can do under the systemd unit, `deploy/fencepost@.service`. An operator checks it as root, who can do more.
 
 use std::os::unix::fs::MetadataExt as _;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use fencepost_server::config::{Config, Sources};
 
 pub(crate) const CONFIG_DIR: &str = "/etc/fencepost";
 pub(crate) const STATE_DIR: &str = "/var/lib/fencepost";
+pub(crate) const PRIVATE_DIR: &str = "/var/lib/private";
 const LOG_DIR: &str = "/var/log/fencepost";
 
 /// By `ProtectHome` and `PrivateTmp`.
@@ -73,7 +74,9 @@ pub(crate) fn warnings_of_file(file: &Path) -> Vec<String> {
     let problems = match Config::from_sources(&sources) {
         Ok(config) if is_installed => [
             check_files(&config, &file, &user),
+            check_hidden(&config, &file),
             check_sandbox(&config, &file),
+            check_disk(&config),
         ]
         .concat(),
         Ok(config) => check_files(&config, &file, &user),
@@ -82,10 +85,28 @@ pub(crate) fn warnings_of_file(file: &Path) -> Vec<String> {
         }
         Err(_) => Vec::new(),
     };
+    as_warnings(&problems)
+}
+
+/// Returns why a node would fail under the unit on any machine, with this configuration in `file`.
+pub(crate) fn warnings_of_settings(config: &Config, file: &Path) -> Vec<String> {
+    as_warnings(&check_sandbox(config, file))
+}
+
+fn as_warnings(problems: &[String]) -> Vec<String> {
     let problems = problems.iter();
     problems
         .map(|it| format!("under the systemd unit, {it}"))
         .collect()
+}
+
+/// Returns where systemd keeps a directory of the unit. `path` is a symbolic link to it.
+pub(crate) fn private_path(path: &Path) -> PathBuf {
+    let rest = path.strip_prefix("/var/lib");
+    rest.map_or_else(
+        |_| path.to_owned(),
+        |rest| Path::new(PRIVATE_DIR).join(rest),
+    )
 }
 
 fn paths<'a>(
@@ -118,7 +139,7 @@ fn check_files(config: &Config, file: &Path, user: &User) -> Vec<String> {
     problems
 }
 
-fn check_sandbox(config: &Config, file: &Path) -> Vec<String> {
+fn check_hidden(config: &Config, file: &Path) -> Vec<String> {
     let mut problems = Vec::new();
     for (name, path) in paths(config, &READ).chain([("the configuration", file)]) {
         let target = path.canonicalize().unwrap_or_default();
@@ -127,6 +148,25 @@ fn check_sandbox(config: &Config, file: &Path) -> Vec<String> {
             problems.push(format!("{hidden} is hidden: move {name} to {CONFIG_DIR}"));
         }
     }
+    problems
+}
+
+/// Finds a disk at the path in the settings, which gets only the symbolic link.
+fn check_disk(config: &Config) -> Vec<String> {
+    let device = |path: &Path| Some(path.ancestors().find_map(|it| it.metadata().ok())?.dev());
+    let (linked, private) = (Path::new(STATE_DIR), private_path(STATE_DIR.as_ref()));
+    let is_unused = config.data_dir.starts_with(linked)
+        && device(linked) != linked.parent().and_then(device)
+        && device(linked) != device(&private);
+    let problem = format!(
+        "the disk at {STATE_DIR} gets no data: mount it at {}",
+        private.display()
+    );
+    Vec::from_iter(is_unused.then_some(problem))
+}
+
+fn check_sandbox(config: &Config, file: &Path) -> Vec<String> {
+    let mut problems = Vec::new();
     let state = Path::new(STATE_DIR).join(file.file_stem().unwrap_or_default());
     for (name, path) in paths(config, &WRITTEN) {
         let linked = path.to_string_lossy().replacen("/private/", "/", 1);

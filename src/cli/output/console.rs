@@ -102,6 +102,12 @@ fn is_unsafe(character: char) -> bool {
     }
 }
 
+/// Prints each warning on standard error.
+pub(crate) fn warn(warnings: impl IntoIterator<Item = String>) -> io::Result<()> {
+    let mut warnings = warnings.into_iter();
+    warnings.try_for_each(|warning| writeln!(stderr(), "fencepost: warning: {warning}"))
+}
+
 /// Formats a count with its noun: `1 node`, `3 nodes`.
 pub(crate) fn pluralize(count: impl TryInto<usize>, noun: &str) -> String {
     match count.try_into().unwrap_or(usize::MAX) {

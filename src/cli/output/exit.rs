@@ -158,6 +158,10 @@ pub(crate) fn usage(error: &clap::Error, code: u8) -> ExitCode {
         true => write!(console::stderr(), "{shown}"),
         false => write!(io::stdout(), "{shown}"),
     };
+    if text.contains("unexpected argument '--dir'") {
+        let hint = "Only `fencepost cluster` takes the directory of a cluster. For other commands, first run `. DIR/ops.env`.";
+        let _ = writeln!(console::stderr(), "\n{hint}");
+    }
     match error.exit_code() {
         0 => ExitCode::SUCCESS,
         _ => ExitCode::from(code),

@@ -9,10 +9,11 @@
 //!
 //! The check cannot see whether the followers reach each other.
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::time::Duration;
 
-use fencepost::{Client, Error, Member, NodeStatus, Role};
+use fencepost::{Address, Client, Error, Member, NodeStatus, Role};
 use serde::{Serialize, Serializer};
 
 use super::answers::Answers;
@@ -37,6 +38,8 @@ pub(crate) struct Health {
     pub(crate) view: NodeStatus,
     /// By node id, learners included.
     pub(crate) members: Vec<MemberHealth>,
+    /// An address of each node that has answered, by node id.
+    pub(crate) addresses: BTreeMap<u64, Address>,
 }
 
 pub(crate) struct MemberHealth {
@@ -139,7 +142,12 @@ pub(crate) async fn check_from(client: &Client, mut view: NodeStatus) -> Health 
             false => PATIENCE,
         };
         if !may_improve || elapsed >= patience {
-            return Health { view, members };
+            let addresses = answers.addresses();
+            return Health {
+                view,
+                members,
+                addresses,
+            };
         }
         tokio::time::sleep(POLL_INTERVAL).await;
     }

@@ -4,12 +4,12 @@ use std::io::Write as _;
 
 use time::{Duration, OffsetDateTime};
 
-use super::validity::{CaDate, CaValidity};
 use crate::certificates::authority::{Target, days, default_ca_name};
 use crate::certificates::files::{self, Pair};
 use crate::certificates::names::{
     Name, PEER_NAME, parse_caller, parse_node_address, parse_peer_name,
 };
+use crate::certificates::validity::{CaDate, CaValidity};
 use crate::output::exit;
 use crate::output::{OutputFormat, console};
 use crate::text::time::date;

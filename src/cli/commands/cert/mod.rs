@@ -3,12 +3,11 @@
 //! It needs no cluster and no other tool. Certificates of another authority work as well, if `cert show` accepts them.
 //!
 //! [`issue`] has the commands that create certificates, by means of [`crate::certificates`]. [`show`] explains one from a
-//! file, or from a server that [`remote`] asks. Both take the dates of the CAs from [`validity`].
+//! file, or from a server that [`remote`] asks. Both take the dates of the CAs from [`crate::certificates::validity`].
 
 mod issue;
 mod remote;
 mod show;
-mod validity;
 
 use clap::Subcommand;
 use time::OffsetDateTime;

@@ -16,9 +16,9 @@ use webpki::{EndEntityCert, KeyUsage, anchor_from_trusted_cert};
 use x509_parser::certificate::X509Certificate;
 
 use super::remote;
-use super::validity::CaValidity;
 use crate::certificates::files::{self, Pair};
 use crate::certificates::names::{PEER_NAME, alternative_names};
+use crate::certificates::validity::CaValidity;
 use crate::output::exit::{self, Failure, REFUSED, USAGE};
 use crate::output::{OutputFormat, console};
 

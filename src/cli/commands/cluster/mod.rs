@@ -2,8 +2,8 @@
 //!
 //! [`status`] and [`safe_to_stop`] only read, and take their verdict from [`crate::session::health`]. [`members`],
 //! [`remove`] and [`replace`] make changes. [`node_name`] finds the member that an argument means. [`catch_up`] waits for a
-//! new node, [`stall`] says why that makes no progress, and [`confirm_move`] confirms a new address. `setup` has the
-//! commands that only write files.
+//! new node, [`stall`] says why that makes no progress, and [`confirm_move`] confirms a new address. [`security`] compares
+//! the files of the nodes. `setup` has the commands that only write files.
 
 mod catch_up;
 mod confirm_move;
@@ -12,6 +12,7 @@ mod node_name;
 mod remove;
 mod replace;
 mod safe_to_stop;
+mod security;
 #[cfg(feature = "node")]
 mod setup;
 mod stall;
@@ -84,17 +85,22 @@ pub(crate) fn run(args: Args, options: &connection::Options) -> exit::CommandRes
         Command::Call(command) => {
             #[cfg(feature = "node")]
             if let Some(dir) = args.dir {
-                let options = setup::Directory::open(&dir)?.connect(options);
-                return caller::run(&options, |caller| call(command, caller));
+                let directory = setup::Directory::open(&dir)?;
+                let (options, hash) = (directory.connect(options), directory.access_file_hash());
+                return caller::run(&options, |caller| call(command, caller, hash));
             }
-            caller::run(options, |caller| call(command, caller))
+            caller::run(options, |caller| call(command, caller, None))
         }
     }
 }
 
-async fn call(command: ClusterCommand, caller: Caller) -> exit::CommandResult {
+async fn call(
+    command: ClusterCommand,
+    caller: Caller,
+    access_file_hash: Option<u64>,
+) -> exit::CommandResult {
     match command {
-        ClusterCommand::Status(args) => status::run(args, caller).await,
+        ClusterCommand::Status(args) => status::run(args, caller, access_file_hash).await,
         ClusterCommand::SafeToStop(args) => safe_to_stop::run(args, caller).await,
         ClusterCommand::AddNode(args) => members::add(args, caller).await,
         ClusterCommand::Promote(args) => members::promote(args, caller).await,

@@ -6,6 +6,8 @@ use std::fmt::Write as _;
 use fencepost::{Member, NodeStatus};
 use serde::Serialize;
 
+use super::security;
+use crate::output::console;
 use crate::output::exit::{self, Failure, REFUSED};
 use crate::output::table::{Align, Columns};
 use crate::session::caller::{Caller, NextStep};
@@ -19,6 +21,9 @@ Asks the leader and each member, and says how many more nodes the cluster can lo
 entries that a node still lacks, or `-` if unknown. JSON also has the peer addresses. Exit code 4: the cluster has no \
 quorum.
 
+It warns of a node's certificate that expires within 30 days, and of access files that differ from each other or from that in \
+--dir. Both are normal during a change, so they do not affect the exit code.
+
 Examples:
   fencepost cluster status
   fencepost cluster status --strict >/dev/null || echo needs attention
@@ -29,7 +34,11 @@ pub(super) struct Args {
     strict: bool,
 }
 
-pub(super) async fn run(args: Args, caller: Caller) -> exit::CommandResult {
+pub(super) async fn run(
+    args: Args,
+    caller: Caller,
+    access_file_hash: Option<u64>,
+) -> exit::CommandResult {
     let health = health::check(&caller.client).await;
     let health = health.map_err(|error| caller.report_error(&error, &NextStep::none()))?;
     let disagreement_index = find_disagreement(&health.members);
@@ -40,6 +49,8 @@ pub(super) async fn run(args: Args, caller: Caller) -> exit::CommandResult {
         failures_survived: health.failures_survived(),
     };
     caller.print(&table(&health, disagreement_index), &json)?;
+    let addresses = health.addresses.clone();
+    console::warn(security::warnings(&caller.client, addresses, access_file_hash).await)?;
     require_quorum(&health.view)?;
     let mut conditions = health.members.iter().map(|node| node.condition);
     let has_problem = conditions.any(|it| it != Condition::Ready) || disagreement_index.is_some();

@@ -4,8 +4,9 @@ use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
 
-use fencepost_core::input_file;
+use fencepost_core::{input_file, pem};
 use fencepost_server::config::{Config, Sources};
+use rustls::pki_types::{CertificateDer, pem::PemObject as _};
 
 use crate::os::unit::CONFIG_DIR;
 use crate::output::exit::{Failure, USAGE};
@@ -83,9 +84,19 @@ impl Bundle {
         archive.into_inner()
     }
 
+    /// The contents of [`SETTINGS`] or [`ACCESS`]. [`Self::check`] reports invalid ones.
+    pub(super) fn table(&self, file: &str) -> toml::Table {
+        self.files[file].parse().unwrap_or_default()
+    }
+
     pub(super) fn setting(&self, key: &str) -> Option<String> {
-        let settings: toml::Table = self.files[SETTINGS].parse().ok()?;
-        Some(settings.get(key)?.as_str()?.to_owned())
+        Some(self.table(SETTINGS).get(key)?.as_str()?.to_owned())
+    }
+
+    /// The certificates in [`CA`] or [`CERTIFICATE`]. [`Self::check`] reports malformed ones.
+    pub(super) fn certificates(&self, file: &str) -> Vec<CertificateDer<'static>> {
+        let blocks = pem::separate_blocks(self.files[file].as_bytes());
+        CertificateDer::pem_slice_iter(&blocks).flatten().collect()
     }
 
     /// Validates the files as a starting node does. Returns the configuration and its warnings. Errors call the file

@@ -8,6 +8,7 @@ use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
 use fencepost_core::input_file;
+use fencepost_server::access::AccessRules;
 use fencepost_server::config::settings::find_setting;
 
 use super::bundle::{BYTES_MAX, FILE_SETTINGS, installed_path};
@@ -36,6 +37,10 @@ impl Directory {
         let nodes: BTreeMap<String, String> = read_toml(&path.join(NODES)).map_err(|failure| {
             failure.hint("--dir names the directory that `fencepost cluster init` has created.")
         })?;
+        if nodes.is_empty() {
+            let message = format!("{} lists no node", path.join(NODES).display());
+            return Err(Failure::new(USAGE, message).hint("Restore it from your backup."));
+        }
         let parse = |(number, host): (&String, &String)| {
             let node = number.parse().ok().zip(parse_node_address(host).ok());
             let message = format!("{NODES}: `{number} = {host:?}` is not a number and a host");
@@ -58,6 +63,12 @@ impl Directory {
             access_token_file: None,
             ..*options
         }
+    }
+
+    /// Identifies the contents of the access file as nodes do, if it is valid.
+    pub(crate) fn access_file_hash(&self) -> Option<u64> {
+        let rules = AccessRules::read(&self.path.join("access.toml"));
+        rules.ok().map(|rules| rules.file_hash())
     }
 
     pub(super) fn peer_name(&self) -> Result<Name, Failure> {
@@ -114,21 +125,25 @@ impl Directory {
         ))
     }
 
-    /// Writes the files that a shell reads to act as one of the two callers.
+    /// Writes the files that a shell or systemd reads to act as one of the two callers. systemd ignores lines without `=`, and
+    /// those that begin with `export`.
     pub(super) fn write_environments(&self) -> exit::CommandResult {
         let directory = std::path::absolute(&self.path)?;
-        let file = |name| quote(&directory.join(name).display().to_string());
+        let set = |variable, value: &str| {
+            format!(
+                "FENCEPOST_{variable}={}\nexport FENCEPOST_{variable}\n",
+                quote(value)
+            )
+        };
+        let file = |variable, name| set(variable, &directory.join(name).display().to_string());
         let cluster = format!(
-            "# `fencepost cluster bundle` replaces this file, so edit only a copy.\n\
-             unset FENCEPOST_CERT FENCEPOST_KEY FENCEPOST_ACCESS_TOKEN_FILE\n\
-             export FENCEPOST_ENDPOINTS={}\nexport FENCEPOST_CA={}\n",
-            quote(&self.endpoints().join(",")),
-            file("ca.pem")
+            "# `fencepost cluster bundle` replaces this file, so edit only a copy. Run it after you have moved or copied the directory.\n\
+             unset FENCEPOST_CERT FENCEPOST_KEY FENCEPOST_ACCESS_TOKEN_FILE\n{}{}",
+            set("ENDPOINTS", &self.endpoints().join(",")),
+            file("CA", "ca.pem")
         );
-        let (certificate, key, token) = (file("ops.pem"), file("ops-key.pem"), file("app.token"));
-        let ops =
-            format!("{cluster}export FENCEPOST_CERT={certificate}\nexport FENCEPOST_KEY={key}\n");
-        let app = format!("{cluster}export FENCEPOST_ACCESS_TOKEN_FILE={token}\n");
+        let ops = cluster.clone() + &file("CERT", "ops.pem") + &file("KEY", "ops-key.pem");
+        let app = cluster + &file("ACCESS_TOKEN_FILE", "app.token");
         files::write(&self.path.join("ops.env"), ops, 0o600, true)?;
         files::write(&self.path.join("app.env"), app, 0o600, true)
     }
@@ -139,6 +154,16 @@ pub(super) fn write_nodes(directory: &Path, nodes: &Nodes) -> exit::CommandResul
         "# Change this list with --add and --remove of `fencepost cluster bundle`.\n".to_owned();
     text.extend(nodes.iter().map(|(n, host)| format!("{n} = \"{host}\"\n")));
     files::write(&directory.join(NODES), text, 0o600, true)
+}
+
+/// The regular files in a directory whose names end in one of these ways, in order.
+pub(super) fn file_names(directory: &Path, ends: &[&str]) -> Result<Vec<String>, Failure> {
+    let entries = std::fs::read_dir(directory)?.flatten();
+    let files = entries.filter(|entry| entry.path().is_file());
+    let mut names = Vec::from_iter(files.flat_map(|entry| entry.file_name().into_string()));
+    names.retain(|name| ends.iter().any(|end| name.ends_with(end)));
+    names.sort();
+    Ok(names)
 }
 
 pub(super) fn read_text(path: &Path) -> Result<String, Failure> {

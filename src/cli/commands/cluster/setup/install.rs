@@ -6,31 +6,35 @@
 use std::io::Write as _;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::PathBuf;
+use std::time::Duration;
 
-use fencepost_core::pem;
 use rustix::fs::Mode;
-use rustls::pki_types::{CertificateDer, pem::PemObject as _};
 
 use super::bundle::{ACCESS, Bundle, CA, FILES, KEY, SETTINGS, installed_path};
 use super::directory::read_text;
-use super::start;
+use super::{changes, machine, start};
 use crate::certificates::files;
 use crate::os::unit::{self, User};
-use crate::output::console;
 use crate::output::exit::{self, Failure, REFUSED};
+use crate::output::{OutputFormat, console};
+use crate::text::duration;
 
 const LAST_BUNDLE: &str = "node/bundle.tar";
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Run it as root. It writes /etc/fencepost/node.toml and /etc/fencepost/node/, and starts the unit fencepost@node. A running \
-node continues, and loads new certificates and rights within 20 s.
+node continues, and loads new certificates and rights within 20 s. The command prints what changes, and warns of each \
+caller that loses something.
+
+Without --wait, it also succeeds if the node still waits for other nodes or for an operator.
 
 A file that you have edited on this machine stays. If the bundle changes it too, the command refuses the bundle with \
 exit code 3. It also refuses one that is older than the installed one, or belongs to another node or CA.
 
-Example:
-  sudo fencepost cluster install node-1.example.org.tar")]
+Examples:
+  sudo fencepost cluster install node-1.example.org.tar
+  sudo fencepost cluster install node-1.example.org.tar --wait 5m    # in a playbook, before the next machine")]
 pub(crate) struct Args {
     /// The bundle of this machine
     bundle: PathBuf,
@@ -40,27 +44,44 @@ pub(crate) struct Args {
     /// Replace all installed files, even if the bundle does not seem to fit. The data directory stays
     #[arg(long)]
     force: bool,
+    /// Exit with code 4 unless the node is ready and votes within this time. A new cluster needs all its nodes for that
+    #[arg(long, value_name = "DURATION", value_parser = duration::parse_positive)]
+    wait: Option<Duration>,
+    /// Only check the bundle, and print what it would change
+    #[arg(long, conflicts_with = "wait")]
+    dry_run: bool,
 }
 
 pub(super) fn run(args: &Args) -> exit::CommandResult {
     let bundle = Bundle::read(&args.bundle)?;
-    let user = start::check_system()?;
-    let present = read_installed(SETTINGS)?;
+    let user = machine::check_system()?;
+    let present = read_all_installed()?;
     let wanted = match args.force {
         true => bundle.clone(),
         false => merge(&bundle)?,
     };
-    let (config, mut warnings) = wanted.check(SETTINGS)?;
+    let (config, warnings) = wanted.check(SETTINGS)?;
     let is_first = present.is_none();
+    machine::check_mounted(&config)?;
     if is_first {
-        start::check_no_other_node(&config)?;
+        machine::check_no_other_node(&config)?;
         if !args.force {
-            start::check_name(&config)?;
+            machine::check_name(&config)?;
         }
-        start::check_ports(&config)?;
+        machine::check_ports(&config)?;
     }
     if args.new_cluster {
-        start::check_new_cluster(&config)?;
+        machine::check_new_cluster(&config)?;
+    }
+    console::warn(warnings)?;
+    if let Some(present) = &present {
+        let text = changes::describe(present, &wanted);
+        write!(console::stdout(OutputFormat::Human), "{text}")?;
+        console::warn(changes::warnings(present, &wanted))?;
+    }
+    if args.dry_run {
+        let text = "The bundle can be installed. Nothing has changed, because of --dry-run.";
+        return Ok(writeln!(console::stdout(OutputFormat::Human), "{text}")?);
     }
 
     // The node's user must be able to enter new directories. Each file gets its mode below.
@@ -68,22 +89,34 @@ pub(super) fn run(args: &Args) -> exit::CommandResult {
     // Later bundles lack a founder or list a running one, so they cannot start a second cluster.
     let numbers = Vec::from_iter(config.cluster_setup.peers().keys().copied());
     let lists_founders = matches!(numbers[..], [1] | [1, 2, 3] | [1, 2, 3, 4, 5]);
-    if args.new_cluster || (is_first && lists_founders) {
-        start::permit_forming(&config, &user)?;
+    if args.new_cluster || (is_first && lists_founders && !machine::has_run(&config)) {
+        machine::permit_forming(&config, &user)?;
+    }
+    if present.as_ref().map(member_settings) != Some(member_settings(&wanted)) {
+        start::note_new_settings(&config)?;
     }
     write_files(&wanted, &user)?;
     files::write(&installed_path(LAST_BUNDLE), bundle.to_tar()?, 0o600, true)?;
+    console::warn(unit::warnings_of_file(&installed_path(SETTINGS)))?;
+    start::start(&config, args.wait)
+}
 
-    warnings.extend(unit::warnings_of_file(&installed_path(SETTINGS)));
-    for warning in warnings {
-        writeln!(console::stderr(), "fencepost: warning: {warning}")?;
-    }
-    // A member does not use `peers`.
-    let without_peers =
-        |text| Vec::from_iter(parse(text).into_iter().filter(|(key, _)| key != "peers"));
-    let has_new_settings =
-        present.as_deref().map(without_peers) != Some(without_peers(&wanted.files[SETTINGS]));
-    start::start(&config, has_new_settings)
+/// A member does not use `peers`.
+fn member_settings(bundle: &Bundle) -> toml::Table {
+    let mut settings = bundle.table(SETTINGS);
+    settings.remove("peers");
+    settings
+}
+
+/// Returns the files on this machine, if it has the settings. A missing file is empty.
+fn read_all_installed() -> Result<Option<Bundle>, Failure> {
+    let read = |file| Ok((file, read_installed(file)?.unwrap_or_default()));
+    let files = FILES
+        .into_iter()
+        .map(read)
+        .collect::<Result<_, Failure>>()?;
+    let has_settings = installed_path(SETTINGS).exists();
+    Ok(has_settings.then_some(Bundle { files, created: 0 }))
 }
 
 fn read_installed(file: &str) -> Result<Option<String>, Failure> {
@@ -91,16 +124,11 @@ fn read_installed(file: &str) -> Result<Option<String>, Failure> {
     path.exists().then(|| read_text(&path)).transpose()
 }
 
-/// [`Bundle::check`] reports invalid settings.
-fn parse(settings: &str) -> toml::Table {
-    toml::from_str(settings).unwrap_or_default()
-}
-
 /// Returns the files that the machine should have: those of `new`, except for local edits of files that `new` does not change.
 fn merge(new: &Bundle) -> Result<Bundle, Failure> {
     let refuse = |message: &str| {
         Failure::new(REFUSED, message)
-            .hint("Nothing has changed. --force replaces the installed files.")
+            .hint("Nothing has changed. --force replaces the installed files, and with --dry-run shows how.")
     };
     let last = Bundle::read(&installed_path(LAST_BUNDLE)).ok();
     if let Some(misfit) = last.as_ref().and_then(|last| find_misfit(last, new)) {
@@ -119,10 +147,7 @@ fn merge(new: &Bundle) -> Result<Bundle, Failure> {
         if last != Some(text) {
             return Err(refuse(&format!("{message}, and the bundle changes it too")));
         }
-        writeln!(
-            console::stderr(),
-            "fencepost: warning: {message}, and stays"
-        )?;
+        console::warn([format!("{message}, and stays")])?;
         *text = edited;
     }
     Ok(merged)
@@ -138,17 +163,16 @@ fn find_misfit(last: &Bundle, new: &Bundle) -> Option<String> {
             ));
         }
     }
-    let [last_cas, new_cas] = [last, new].map(|bundle| {
-        let blocks = pem::separate_blocks(bundle.files[CA].as_bytes());
-        Vec::from_iter(CertificateDer::pem_slice_iter(&blocks).flatten())
-    });
+    let [last_cas, new_cas] = [last, new].map(|bundle| bundle.certificates(CA));
     if !new_cas.iter().any(|ca| last_cas.contains(ca)) {
         return Some(
             "the bundle has another CA than this machine, so the other nodes would refuse this one"
                 .to_owned(),
         );
     }
-    (new.created < last.created).then(|| "the bundle is older than the installed one".to_owned())
+    (new.created < last.created && new.files != last.files).then(|| {
+        format!("the bundle is older than the installed one. If that came from an outdated copy of the directory, {}", changes::WAY_BACK)
+    })
 }
 
 fn write_files(bundle: &Bundle, user: &User) -> exit::CommandResult {

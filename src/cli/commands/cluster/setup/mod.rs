@@ -1,15 +1,19 @@
 //! The commands that set up a secured cluster. They write ordinary files, and call no cluster.
 //!
 //! On the operator's machine, [`prepare`] creates and updates the [`directory`] of a cluster, with one [`bundle`] for each
-//! node. On a node's machine, [`install`] puts the files of a bundle in place, and [`start`] starts the node.
+//! node, and [`expiry`] reports its certificates. On a node's machine, [`install`] checks the [`machine`], prints the
+//! [`changes`] and puts the files of a bundle in place, and [`start`] starts the node.
 
 mod bundle;
+mod changes;
 mod directory;
+mod expiry;
 mod install;
+mod machine;
 mod prepare;
 mod start;
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use crate::os::umask::keep_files_private;
 use crate::output::exit::{self, Failure, USAGE};
@@ -29,9 +33,13 @@ pub(super) enum Command {
 
 pub(crate) fn hide_connection(cluster: clap::Command) -> clap::Command {
     let names = ["init", "install", "bundle"].iter();
-    names.fold(cluster, |it, name| {
+    let cluster = names.fold(cluster, |it, name| {
         it.mut_subcommand(name, connection::hide)
-    })
+    });
+    // `run` says why it refuses this option.
+    let dir = clap::Arg::new("dir").long("dir").hide(true);
+    let dir = dir.value_parser(clap::value_parser!(PathBuf));
+    cluster.mut_subcommand("install", |install| install.arg(dir))
 }
 
 pub(super) fn run(command: &Command, dir: Option<&Path>) -> exit::CommandResult {

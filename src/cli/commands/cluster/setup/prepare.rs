@@ -10,15 +10,24 @@ use time::OffsetDateTime;
 
 use super::bundle::{self, Bundle};
 use super::directory::{self, Directory, NODES, Nodes, SETTINGS, read_text};
+use super::expiry;
 use crate::certificates::access_token::AccessToken;
 use crate::certificates::authority::{self, Signed, Target, default_ca_name};
 use crate::certificates::files::{self, Pair};
 use crate::certificates::names::{self, Name, parse_node_address};
+use crate::os::unit;
 use crate::output::exit::{self, Failure, USAGE};
 use crate::output::{OutputFormat, console};
-use crate::text::{shell::quote, time::date};
+use crate::text::shell::quote;
 
 const CA_DAYS: i64 = 3650;
+
+/// For a directory within a repository. A bundle has the key of its node.
+const GITIGNORE: &str = "# Secrets, and files with the paths of one machine. Share and back up the keys in another way.\n\
+    *-key.pem\n*.token\n*.tar\n*.env\n";
+
+const MISSING_KEY: &str =
+    "A clone from Git has no keys: copy them from the original directory, or from its backup.";
 
 /// A file name has 255 bytes, and that of a key ends in `-key.pem`.
 const HOST_BYTES_MAX: usize = 247;
@@ -31,7 +40,7 @@ has files.
 Example:
   fencepost cluster init --issuer prod node-1.example.org node-2.example.org node-3.example.org")]
 pub(crate) struct InitArgs {
-    /// DNS names or IP addresses of 1, 3 or 5 machines, under which clients and nodes reach them
+    /// DNS names or IP addresses of 1, 3 or 5 machines, under which clients and nodes reach them. Each names exactly one machine
     #[arg(required = true, value_name = "HOST", value_delimiter = ',', value_parser = parse_host)]
     hosts: Vec<Name>,
     /// Name of the cluster for guards. It can never change, and each cluster needs another one
@@ -57,7 +66,7 @@ pub(crate) struct BundleArgs {
     /// Forget a node that has left the cluster, and delete its key and its bundle
     #[arg(long, value_name = "HOST", value_delimiter = ',', value_parser = parse_host)]
     remove: Vec<Name>,
-    /// Replace the certificates and keys of the nodes and of the operator
+    /// Replace the certificates and keys of the nodes and of the operator, but not those of other callers
     #[arg(long)]
     renew: bool,
     /// Days until new certificates expire
@@ -101,6 +110,7 @@ pub(super) fn init(args: &InitArgs, dir: Option<&Path>) -> exit::CommandResult {
             interrupted `init`, choose another --dir.";
         return Err(Failure::new(USAGE, format_args!("{shown} exists already")).hint(hint));
     }
+    files::write(&path.join(".gitignore"), GITIGNORE, 0o600, false)?;
     let now = OffsetDateTime::now_utc();
     let target = Target {
         dir: path.clone(),
@@ -122,6 +132,13 @@ pub(super) fn init(args: &InitArgs, dir: Option<&Path>) -> exit::CommandResult {
     files::write(&path.join(SETTINGS), settings, 0o600, false)?;
     directory::write_nodes(&path, &(1..).zip(args.hosts.clone()).collect())?;
     update(&Directory::open(&path)?, false, args.days)?;
+    if let [host] = &args.hosts[..] {
+        writeln!(
+            console::stdout(OutputFormat::Human),
+            "\nOne host means one machine, and a cluster of one node: install this bundle only once. If {host} stands for several \
+             machines, each would grant the same locks. Then start again, and name each machine."
+        )?;
+    }
     Ok(writeln!(
         console::stdout(OutputFormat::Human),
         "\nWhen all nodes run, check them here: fencepost cluster status --dir {shown}\n\
@@ -146,6 +163,7 @@ fn check_founders(hosts: &[Name]) -> exit::CommandResult {
 
 pub(super) fn bundle(args: &BundleArgs, path: &Path) -> exit::CommandResult {
     let mut directory = Directory::open(path)?;
+    check_same_cluster(&directory)?;
     change_nodes(&mut directory.nodes, args)?;
     update(&directory, args.renew, args.days)?;
     for host in &args.remove {
@@ -161,6 +179,29 @@ pub(super) fn bundle(args: &BundleArgs, path: &Path) -> exit::CommandResult {
         writeln!(console::stdout(OutputFormat::Human), "{advice}")?;
     }
     Ok(())
+}
+
+/// Refuses a list in which an edit has replaced all hosts. Their bundles would form a second cluster with the same issuer.
+fn check_same_cluster(directory: &Directory) -> exit::CommandResult {
+    let (path, peer_name) = (&directory.path, directory.peer_name()?);
+    let is_of_node = |name: &&str| {
+        let names = names_in(&Pair::new(path, name));
+        path.join(format!("{name}.tar")).exists() || names.is_some_and(|it| it.contains(&peer_name))
+    };
+    let files = directory::file_names(path, &[".pem"])?;
+    let known = files.iter().filter_map(|file| file.strip_suffix(".pem"));
+    let known = Vec::from_iter(known.filter(is_of_node));
+    let mut listed = directory.nodes.values().map(Name::to_string);
+    if known.is_empty() || listed.any(|host| is_of_node(&host.as_str())) {
+        return Ok(());
+    }
+    let message = format!(
+        "{NODES} lists none of the nodes of this directory ({}), so its bundles would form a second cluster with the same issuer",
+        known.join(", ")
+    );
+    Err(Failure::new(USAGE, message).hint(format_args!(
+        "Undo the edit of {NODES}. Move a cluster with --add and --remove, and make another one with `fencepost cluster init`."
+    )))
 }
 
 fn change_nodes(nodes: &mut Nodes, args: &BundleArgs) -> exit::CommandResult {
@@ -205,11 +246,12 @@ fn update(directory: &Directory, renew: bool, days: i64) -> exit::CommandResult 
     for host in directory.nodes.values() {
         let pair = Pair::new(path, &host.to_string());
         let (certificate, key) = if is_kept(&pair) {
-            (read_text(&pair.certificate)?, read_text(&pair.key)?)
+            let key = read_text(&pair.key).map_err(|failure| failure.hint(MISSING_KEY))?;
+            (read_text(&pair.certificate)?, key)
         } else {
             // A renewal keeps the names that were added with `cert node`.
             let mut names = vec![host.clone()];
-            names.extend(describe(&pair).map_or(Vec::new(), |(names, _)| names));
+            names.extend(names_in(&pair).unwrap_or_default());
             let new =
                 target.sign_node(&host.to_string(), directory.peer_name()?, &names, days, now)?;
             let texts = (new.certificate.clone(), new.key.clone());
@@ -227,7 +269,12 @@ fn update(directory: &Directory, renew: bool, days: i64) -> exit::CommandResult 
             files: files.into(),
             created: now.unix_timestamp().unsigned_abs(),
         };
-        warnings.extend(bundle.check(SETTINGS)?.1);
+        let (config, of_files) = bundle.check(SETTINGS)?;
+        warnings.extend(of_files);
+        warnings.extend(unit::warnings_of_settings(
+            &config,
+            &bundle::installed_path(bundle::SETTINGS),
+        ));
         let file = path.join(format!("{host}.tar"));
         check_same_issuer(&file, &bundle)?;
         bundles.push((file, bundle));
@@ -242,14 +289,12 @@ fn update(directory: &Directory, renew: bool, days: i64) -> exit::CommandResult 
         let state = write_if_changed(&file, bundle)?;
         report += &format!("{state:<9}  {}\n", file.display());
     }
-    for warning in warnings {
-        writeln!(console::stderr(), "fencepost: warning: {warning}")?;
-    }
-    Ok(writeln!(
+    let (certificates, of_certificates) = expiry::report(path, now)?;
+    writeln!(
         console::stdout(OutputFormat::Human),
-        "{report}\n{}\n\nCopy each new bundle to its machine, and run there as root: fencepost cluster install HOST.tar",
-        describe_expiry(directory)
-    )?)
+        "{report}\n{certificates}\n\nCopy each new bundle to its machine, and run there as root: fencepost cluster install HOST.tar"
+    )?;
+    Ok(console::warn(warnings.into_iter().chain(of_certificates))?)
 }
 
 fn check_same_issuer(file: &Path, new: &Bundle) -> exit::CommandResult {
@@ -277,24 +322,10 @@ fn write_if_changed(file: &Path, mut bundle: Bundle) -> Result<&'static str, Fai
     Ok("new")
 }
 
-/// Returns the names and the end of a certificate, if it can be read.
-fn describe(pair: &Pair) -> Option<(Vec<Name>, OffsetDateTime)> {
+/// Returns the names in a certificate, if it can be read.
+fn names_in(pair: &Pair) -> Option<Vec<Name>> {
     let certificates = files::read_certificates(&pair.certificate).ok()?;
     let (_, certificate) = x509_parser::parse_x509_certificate(certificates.first()?).ok()?;
     let names = names::alternative_names(&certificate);
-    let names = names.iter().filter_map(|name| name.parse().ok()).collect();
-    Some((names, certificate.validity().not_after.to_datetime()))
-}
-
-fn describe_expiry(directory: &Directory) -> String {
-    let end = |name: &str| Some(date(describe(&Pair::new(&directory.path, name))?.1));
-    let of_nodes = directory.nodes.values().map(|host| end(&host.to_string()));
-    let first = of_nodes.chain([end("ops")]).flatten().min();
-    format!(
-        "The first certificate expires on {}, and the CA on {}.\n\
-         Renew the certificates in time: fencepost cluster bundle --renew --dir {}",
-        first.unwrap_or_default(),
-        end("ca").unwrap_or_default(),
-        quote(&directory.path.display().to_string())
-    )
+    Some(names.iter().filter_map(|name| name.parse().ok()).collect())
 }

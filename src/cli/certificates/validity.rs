@@ -10,24 +10,24 @@ use x509_parser::certificate::X509Certificate;
 use crate::text::time::date;
 
 /// The start or the end of a CA.
-pub(super) struct CaDate {
-    pub(super) at: OffsetDateTime,
+pub(crate) struct CaDate {
+    pub(crate) at: OffsetDateTime,
     /// Its name, and where it is.
-    pub(super) ca: String,
+    pub(crate) ca: String,
 }
 
 /// What limits the validity of the CAs in a chain.
 #[derive(Default)]
-pub(super) struct CaValidity {
+pub(crate) struct CaValidity {
     /// The first one to expire, if any is known.
-    pub(super) end: Option<CaDate>,
+    pub(crate) end: Option<CaDate>,
     /// One that is not valid yet.
     start: Option<CaDate>,
 }
 
 impl CaValidity {
     /// `sent` is a certificate with its intermediate CAs, and `trusted` the CAs of the clients. Both come with their source.
-    pub(super) fn new(
+    pub(crate) fn new(
         sent: (&Path, &[CertificateDer<'_>]),
         trusted: (&Path, &[CertificateDer<'_>]),
         now: OffsetDateTime,
@@ -57,7 +57,7 @@ impl CaValidity {
     }
 
     /// Why the CAs are not valid at `now`.
-    pub(super) fn problem(&self, now: OffsetDateTime) -> Option<String> {
+    pub(crate) fn problem(&self, now: OffsetDateTime) -> Option<String> {
         match (&self.start, &self.end) {
             (_, Some(CaDate { at, ca })) if *at < now => {
                 Some(format!("its CA {ca} has expired on {}", date(*at)))
@@ -70,7 +70,7 @@ impl CaValidity {
     }
 
     /// How long `certificate` is valid with these CAs, or why it is not.
-    pub(super) fn describe(
+    pub(crate) fn describe(
         &self,
         certificate: &X509Certificate<'_>,
         now: OffsetDateTime,
@@ -100,7 +100,7 @@ impl CaValidity {
     }
 
     /// What to replace, if the end is so near that nodes warn of it.
-    pub(super) fn warning(
+    pub(crate) fn warning(
         &self,
         certificate: &X509Certificate<'_>,
         now: OffsetDateTime,

@@ -1,0 +1,58 @@
+//! The warnings of `fencepost cluster status` about the certificates and access files of the nodes.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use fencepost::{Address, Client, NodeSecurity};
+use fencepost_tls::chain::EXPIRY_WARNING_S;
+use time::OffsetDateTime;
+use tokio::task::JoinSet;
+
+use crate::text::time::utc;
+
+/// Asks the nodes at `addresses`. `access_file_hash` is that of the cluster's directory, if the command has one.
+pub(super) async fn warnings(
+    client: &Client,
+    addresses: BTreeMap<u64, Address>,
+    access_file_hash: Option<u64>,
+) -> Vec<String> {
+    let mut calls = JoinSet::new();
+    for (id, address) in addresses {
+        let client = client.clone();
+        calls.spawn(async move { Some((id, client.security_of(&address).await.ok()?)) });
+    }
+    let nodes = BTreeMap::from_iter(calls.join_all().await.into_iter().flatten());
+    let now = OffsetDateTime::now_utc().unix_timestamp().unsigned_abs();
+    let expiring = nodes.iter().filter_map(|(id, node)| {
+        let end = node.tls_expires_at?;
+        let verb = if end < now { "has expired" } else { "expires" };
+        (end <= now + EXPIRY_WARNING_S).then(|| {
+            format!(
+                "the certificate of node {id}, or its CA, {verb} at {}",
+                utc(end.saturating_mul(1000))
+            )
+        })
+    });
+    expiring
+        .chain(compare_access_files(&nodes, access_file_hash))
+        .collect()
+}
+
+fn compare_access_files(nodes: &BTreeMap<u64, NodeSecurity>, own: Option<u64>) -> Option<String> {
+    let hashes = nodes.values().filter_map(|node| node.access_file_hash);
+    let hashes = BTreeSet::from_iter(hashes);
+    let Some(own) = own else {
+        let problem =
+            "the nodes have different access files, so some refuse calls that others accept";
+        return (hashes.len() > 1).then(|| problem.to_owned());
+    };
+    let others = nodes.iter();
+    let others = others.filter(|(_, node)| node.access_file_hash.is_some_and(|hash| hash != own));
+    let others = Vec::from_iter(others.map(|(id, _)| format!("node {id}")));
+    (!others.is_empty()).then(|| {
+        format!(
+            "access.toml in this directory differs from the access file of {}: either a bundle is not installed yet, or the \
+             directory is an outdated copy",
+            others.join(", ")
+        )
+    })
+}

@@ -1,0 +1,235 @@
+//! The part of `fencepost cluster install` that concerns the machine: its addresses and the data directory.
+
+use std::fs::{self, DirBuilder, Permissions};
+use std::net::{SocketAddr, TcpListener, ToSocketAddrs as _, UdpSocket};
+use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _, PermissionsExt as _, chown};
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use fencepost_server::config::{Config, is_blank};
+use fencepost_server::store::FORMING_PERMIT;
+
+use crate::certificates::files;
+use crate::os::unit::{self, PRIVATE_DIR, STATE_DIR, User};
+use crate::output::exit::{self, Failure, REFUSED, UNEXPECTED, USAGE};
+
+pub(super) const UNIT: &str = "fencepost@node";
+
+/// Checks that this process can install a node. Returns the user of the unit.
+pub(super) fn check_system() -> Result<User, Failure> {
+    let hint = "A node needs Linux with systemd, and the package: see \"Installation\" in docs/running-a-cluster.md.";
+    systemctl("cat").map_err(|failure| failure.map_code(|_| USAGE).hint(hint))?;
+    if !rustix::process::geteuid().is_root() {
+        return Err(Failure::new(
+            USAGE,
+            "this command needs root; run it with sudo",
+        ));
+    }
+    User::find().ok_or_else(|| Failure::new(USAGE, "there is no user fencepost").hint(hint))
+}
+
+/// Checks that the node's name leads to this machine, and that of a single node to no other.
+pub(super) fn check_name(config: &Config) -> exit::CommandResult {
+    let address = config.peer_advertise.as_deref().unwrap_or_default();
+    let refuse =
+        |why: String| Failure::new(REFUSED, format_args!("the bundle is for {address}, {why}"));
+    let hint = "Check the bundle and the DNS name. If others reach this machine there, as behind NAT, add --force. \
+        For a wrong name, see \"Forming a cluster\" in docs/reference/cluster.md.";
+    let found = address.to_socket_addrs();
+    let found =
+        found.map_err(|error| refuse(format!("which is not known here: {error}")).hint(hint))?;
+    let (own, foreign): (Vec<_>, Vec<_>) = found.partition(is_own);
+    if own.is_empty() {
+        return Err(refuse("which is not an address of this machine".to_owned()).hint(hint));
+    }
+    if config.cluster_setup.peers().len() == 1
+        && let Some(other) = find_other_machine(&own, &foreign)
+    {
+        let why = format!("which also leads to another machine, {}", other.ip());
+        return Err(refuse(why).hint(
+            "Each machine with this bundle would form its own cluster, and grant the same locks. Give `fencepost cluster init` \
+             one name for each machine. If all addresses lead to this one, as behind NAT, add --force.",
+        ));
+    }
+    if config.peer_listen.is_ipv4() && !own.iter().any(SocketAddr::is_ipv4) {
+        let hint = "Replace 0.0.0.0 by [::] in settings.toml, and run `fencepost cluster bundle`.";
+        return Err(
+            refuse("which has only IPv6, but the node would listen on IPv4".to_owned()).hint(hint),
+        );
+    }
+    Ok(())
+}
+
+/// With `ip_nonlocal_bind`, as for keepalived, any address can be bound. But a foreign one cannot be the source of a
+/// connection. Nothing is sent.
+fn is_own(address: &SocketAddr) -> bool {
+    let socket = UdpSocket::bind((address.ip(), 0));
+    socket.is_ok_and(|socket| socket.connect(address).is_ok())
+}
+
+/// One machine may have an own IPv6 address, and an IPv4 address behind NAT. Debian maps its name to a loopback address.
+fn find_other_machine<'a>(own: &[SocketAddr], foreign: &'a [SocketAddr]) -> Option<&'a SocketAddr> {
+    let is_public = |address: &&SocketAddr| !address.ip().is_loopback();
+    foreign.iter().filter(is_public).find(|other| {
+        let mut own = own.iter().filter(is_public);
+        own.any(|address| address.is_ipv4() == other.is_ipv4())
+    })
+}
+
+/// Refuses a data directory whose disk is in `/etc/fstab`, but not mounted. The directory would seem empty, and the unit would
+/// then mount the disk over it.
+pub(super) fn check_mounted(config: &Config) -> exit::CommandResult {
+    let read = |table| fs::read_to_string(table).unwrap_or_default();
+    let (wanted, mounted) = (read("/etc/fstab"), read("/proc/self/mounts"));
+    let Some(missing) = find_unmounted(&unit::private_path(&config.data_dir), &wanted, &mounted)
+    else {
+        return Ok(());
+    };
+    let missing = missing.display();
+    let message = format!("/etc/fstab has a disk for {missing}, but it is not mounted");
+    Err(Failure::new(REFUSED, message).hint(format_args!("Run `mount {missing}` first.")))
+}
+
+fn find_unmounted<'a>(directory: &Path, wanted: &'a str, mounted: &str) -> Option<&'a Path> {
+    fn targets(table: &str) -> impl Iterator<Item = &Path> {
+        let entries = table.lines().filter(|it| !it.trim_start().starts_with('#'));
+        entries.filter_map(|entry| entry.split_whitespace().nth(1).map(Path::new))
+    }
+    // A chroot has no entry for its root.
+    let mut above = targets(wanted).filter(|it| directory.starts_with(it) && it.parent().is_some());
+    above.find(|target| !targets(mounted).any(|it| it == *target))
+}
+
+/// Checks that the node's ports are free.
+pub(super) fn check_ports(config: &Config) -> exit::CommandResult {
+    for listen in [config.listen, config.peer_listen, config.http_listen] {
+        TcpListener::bind(listen).map_err(|error| {
+            Failure::new(
+                REFUSED,
+                format_args!("the node cannot listen on {listen}: {error}"),
+            )
+        })?;
+    }
+    Ok(())
+}
+
+/// Refuses a machine that has a node with other settings. A new cluster would grant the locks of that node's cluster again.
+pub(super) fn check_no_other_node(config: &Config) -> exit::CommandResult {
+    // On a reinstalled machine, no unit has linked the private directories yet.
+    let parents = [Path::new(PRIVATE_DIR).join("fencepost"), STATE_DIR.into()];
+    let entries = parents.iter().flat_map(fs::read_dir).flatten().flatten();
+    let own = data_directory(config).canonicalize().ok();
+    // The recovery from lost disks leaves such names.
+    let is_retired = |path: &Path| {
+        path.file_name()
+            .is_some_and(|name| name.to_string_lossy().contains(".old-"))
+    };
+    let other = entries
+        .flat_map(|entry| entry.path().canonicalize())
+        .filter(|path| path.is_dir() && !is_blank(path))
+        .find(|path| Some(path) != own.as_ref() && !is_retired(path));
+    let Some(other) = other else {
+        return Ok(());
+    };
+    let message = format!("{} has the data of another node", other.display());
+    Err(Failure::new(REFUSED, message).hint(
+        "To secure its cluster, see \"TLS by hand\" in docs/reference/certificates.md. If that cluster has ended, \
+         stop and disable its unit, and add .old-1 to the name of this directory.",
+    ))
+}
+
+/// Returns where the node's files are. systemd keeps them in `/var/lib/private`, and links them when the unit starts.
+pub(super) fn data_directory(config: &Config) -> PathBuf {
+    let is_unlinked = !config.data_dir.exists() && Path::new("/run/systemd/system").exists();
+    match is_unlinked {
+        true => unit::private_path(&config.data_dir),
+        false => config.data_dir.clone(),
+    }
+}
+
+/// Whether a node has run with this data directory. A blank one may have seen its cluster, and given up its permit.
+pub(super) fn has_run(config: &Config) -> bool {
+    data_directory(config).join("IDENTITY").exists()
+}
+
+pub(super) fn check_new_cluster(config: &Config) -> exit::CommandResult {
+    let directory = data_directory(config);
+    let problem = match config.cluster_setup.peers().len() {
+        _ if !is_blank(&directory) => format!("{} has the data of a cluster", directory.display()),
+        1 | 3 | 5 => return Ok(()),
+        count => format!("the bundle lists {count} nodes, but a cluster starts with 1, 3 or 5"),
+    };
+    let hint = "See \"Lost disks\" in docs/repairing-a-cluster.md.";
+    Err(Failure::new(REFUSED, format_args!("--new-cluster: {problem}")).hint(hint))
+}
+
+pub(super) fn permit_forming(config: &Config, user: &User) -> exit::CommandResult {
+    let directory = data_directory(config);
+    if !is_blank(&directory) {
+        return Ok(());
+    }
+    if directory.starts_with(PRIVATE_DIR) {
+        // systemd refuses any other mode.
+        DirBuilder::new()
+            .recursive(true)
+            .mode(0o700)
+            .create(PRIVATE_DIR)?;
+    }
+    // An existing directory keeps its owner, which systemd may map to the node's user.
+    if !directory.exists() {
+        fs::create_dir_all(&directory)?;
+        fs::set_permissions(&directory, Permissions::from_mode(0o700))?;
+        chown(&directory, Some(user.id), Some(user.groups[0]))?;
+    }
+    let found = directory.metadata()?;
+    let permit = directory.join(FORMING_PERMIT);
+    files::write_as(Some((found.uid(), found.gid())), &permit, b"", 0o600, true)
+}
+
+pub(super) fn systemctl(verb: &str) -> exit::CommandResult {
+    let why = match Command::new("systemctl").args([verb, UNIT]).output() {
+        Ok(output) if output.status.success() => return Ok(()),
+        Ok(output) => String::from_utf8_lossy(&output.stderr).trim().to_owned(),
+        Err(error) => error.to_string(),
+    };
+    let message = format!("`systemctl {verb} {UNIT}` has failed: {why}");
+    Err(Failure::new(UNEXPECTED, message))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_foreign_address_of_an_own_family_is_another_machine() {
+        let parse = |list: &str| {
+            Vec::from_iter(
+                list.split(' ')
+                    .map(|ip| SocketAddr::new(ip.parse().unwrap(), 1)),
+            )
+        };
+        for (own, foreign, is_shared) in [
+            ("192.0.2.1", "192.0.2.2", true),
+            ("127.0.1.1 2001:db8::1", "192.0.2.2 2001:db8::2", true),
+            ("2001:db8::1", "192.0.2.2", false),
+            ("127.0.1.1", "192.0.2.2", false),
+            ("2001:db8::1", "::1", false),
+        ] {
+            let found = find_other_machine(&parse(own), &parse(foreign)).is_some();
+            assert_eq!(found, is_shared, "{own}, and {foreign}");
+        }
+    }
+
+    #[test]
+    fn only_a_missing_disk_above_the_directory_counts() {
+        let directory = Path::new("/var/lib/private/fencepost/node");
+        let mounted = "/dev/vdb /var ext4 rw 0 0\n";
+        let others = "/dev/vda / ext4\nLABEL=a\t/var/ ext4\n\n #x /var/lib ext4\nx /var/lib/private/fence ext4\nx none swap\n";
+        assert_eq!(find_unmounted(directory, others, mounted), None);
+        let wanted = format!("{others}UUID=1 /var/lib/private/fencepost ext4 nofail 0 2\n");
+        assert_eq!(
+            find_unmounted(directory, &wanted, mounted),
+            directory.parent()
+        );
+    }
+}
