@@ -6,7 +6,6 @@ import { test } from "node:test";
 import { inspect } from "node:util";
 
 import { eq } from "drizzle-orm";
-import { Cache } from "drizzle-orm/cache/core";
 import { drizzle as onPg } from "drizzle-orm/node-postgres";
 import * as pg from "drizzle-orm/pg-core";
 import type { Dialect } from "fencepost/guard";
@@ -20,6 +19,7 @@ import type { Prisma, PrismaClient } from "../generated/postgresql/client.js";
 import { drizzleStack, mysqlTables, pgTables, sqliteTables } from "../programs/drizzle.js";
 import { knexStack } from "../programs/knex.js";
 import { prismaClient } from "../programs/prisma.js";
+import { MemoryCache } from "./drizzle-cache.js";
 import { rewriting, tenant } from "./extensions.js";
 import { execute, generate, type Orm } from "./seeded.js";
 import { database, DIALECTS, fence, warnings, type Database } from "./support.js";
@@ -106,14 +106,6 @@ function knex(root: Knex, table = "accounts", transaction?: Knex.TransactionConf
     remove: (trx, id) => trx(table).where({ id }).delete(),
     close: () => root.destroy(),
   };
-}
-
-class MemoryCache extends Cache {
-  results = new Map<string, unknown[]>();
-  strategy = () => "all" as const;
-  get = (key: string) => Promise.resolve(this.results.get(key));
-  put = (key: string, rows: unknown[]) => Promise.resolve(void this.results.set(key, rows));
-  onMutate = () => Promise.resolve(this.results.clear());
 }
 
 for (const dialect of DIALECTS) {

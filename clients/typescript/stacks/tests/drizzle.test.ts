@@ -14,6 +14,7 @@ import { createConnection } from "mysql2/promise";
 import { Client } from "pg";
 
 import { pgTables } from "../programs/drizzle.js";
+import { MemoryCache } from "./drizzle-cache.js";
 import { ADD, database, fence, stale, wrongUse } from "./support.js";
 
 const add = sql.raw(ADD);
@@ -187,4 +188,31 @@ test("the transaction has its type and options, and the guard in the row points 
     },
   );
   assert.equal(balance, 0);
+});
+
+test("a block reads past the cache, and its writes still invalidate it", async (t) => {
+  const { url, balance } = await database(t, "postgres");
+  const client = new Client(url);
+  await client.connect();
+  const cache = new MemoryCache();
+  const [pooled, single] = [onPg(url, { cache }), onPg(client, { cache })];
+  const { accounts } = pgTables;
+  const read = async (db: Pick<typeof pooled, "select">) =>
+    Number((await db.select().from(accounts).orderBy(accounts.id))[0].balance);
+  try {
+    for (const db of [pooled, single]) {
+      const cached = await read(db);
+      await client.query(ADD);
+      assert.equal(await read(db), cached);
+      await db.transaction((tx) => fenced(tx, fence(5n), async () => assert.equal(await read(tx), cached + 1)));
+      await fenced(db, fence(5n), async (tx) => {
+        await fenced(tx, fence(5n), () => read(tx));
+        await tx.update(accounts).set({ balance: sql`${(await read(tx)) + 1}` });
+      });
+      assert.deepEqual([await read(db), await balance()], [cached + 2, cached + 2]);
+      assert.equal(cache.results.size, 1);
+    }
+  } finally {
+    await Promise.all([pooled.$client.end(), client.end()]);
+  }
 });

@@ -24,7 +24,12 @@ export interface Handle {
   session?: Session;
 }
 
+export interface Cache {
+  onMutate(change: unknown): unknown;
+}
+
 export interface Session {
+  cache?: Cache;
   /** The driver's pool or connection. */
   client?: object;
   /** The transaction of libSQL. */

@@ -11,6 +11,7 @@ import { warnMissing } from "../transactions/missing.js";
 import { command, controlsTransaction, mysqlResult } from "../transactions/statement.js";
 import { abortInSql, afterBlock, endedInBlock, notCommitted, noTransaction } from "../transactions/transaction.js";
 import { raiseOnly, runBlock, type Transaction } from "../transactions/transaction.js";
+import { withoutCache } from "./drizzle-cache.js";
 import { commitGate, type CommitGate } from "./drizzle-commit.js";
 import { dialectOf, savepointsOf, send, type Handle, type Session } from "./drizzle-handle.js";
 import { closeAtReconnect, closeWhen, outermost, pendingIf, scopeOf } from "./drizzle-postgres-js.js";
@@ -132,15 +133,16 @@ async function checkCommit(tx: Handle): Promise<void> {
     .then(undefined, (cause) => Promise.reject(notCommitted(cause)));
 }
 
-/** Runs `work`. With pg and mysql2, its queries go through a watcher. */
-async function watch<T>(tx: Handle, work: (tx: Handle) => T, shared: boolean): Promise<Awaited<T>> {
+/** Runs `block` without the cache. With pg and mysql2, its queries go through a watcher. */
+async function watch<T>(tx: Handle, block: (tx: Handle) => T, shared: boolean): Promise<Awaited<T>> {
   const [connection, session] = [connectionOf(tx), tx.session];
+  const work = () => withoutCache(session, () => block(tx));
   // An enclosing block has a watcher already.
-  if (!session || !connection || session.client !== connection.driver) return await work(tx);
+  if (!session || !connection || session.client !== connection.driver) return await work();
   const withWatcher = async (watcher: object): Promise<Awaited<T>> => {
     session.client = watcher;
     try {
-      return await work(tx);
+      return await work();
     } finally {
       session.client = connection.driver;
     }
