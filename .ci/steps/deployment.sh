@@ -78,9 +78,8 @@ step_helm() {
 step_kubernetes() {
     local obstacle
     if ! obstacle="$(tests/deploy/kubernetes --can-run)"; then
-        remark="DID NOT RUN, because $obstacle"
+        remark="DID NOT RUN, because ${obstacle:?the test cannot say whether it can run}"
         echo "   $remark"
-        [[ -z "${GITHUB_ACTIONS:-}" ]] || echo "::warning title=kubernetes::$remark"
         return
     fi
     from_conda "kubernetes-server=$kubernetes_version" kube-apiserver kube-controller-manager kube-scheduler

@@ -23,8 +23,10 @@ jobs:
         with:
           persist-credentials: false
       - id: list
+        shell: bash # with pipefail
         run: |
-          steps="$(.ci/run --list-long)"
+          # `kubernetes` needs cgroup v1, which these machines lack. Its job would look as if it had passed.
+          steps="$(.ci/run --list-long | jq --compact-output '. - ["kubernetes"]')"
           echo "steps=$steps" >>"$GITHUB_OUTPUT"
 
   step:
