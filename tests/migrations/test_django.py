@@ -40,7 +40,7 @@ def test_admin_loses_no_change(name):
     manage("shell", "--command", f"import admin_pages; admin_pages.try_{name}()")
 
 
-@pytest.mark.parametrize("name", ["rehash", "rehash_after_a_change", "user_admin", "password_pages"])
+@pytest.mark.parametrize("name", ["rehash", "rehash_after_a_change", "rehash_with_own_save", "user_admin", "password_pages"])
 def test_protected_users(name):
     manage("shell", "--command", f"import user_pages; user_pages.try_{name}()")
 

@@ -17,9 +17,11 @@ from django.contrib.auth.models import Group, User
 from django.contrib.auth.tokens import default_token_generator
 from django.core.management import call_command
 from django.db import DatabaseError, connection, transaction
+from django.db.models.signals import post_save
 from django.test import Client
 from django.urls import include, path
 from django.utils.http import urlsafe_base64_encode
+from fencepost.guard.django import raise_mark
 
 from support import RECIPES, script, sql
 
@@ -88,6 +90,39 @@ def try_rehash_after_a_change():
     connection.cursor().execute(f"ALTER TABLE auth_user ADD CHECK (password = '{OUTDATED}')")
     sql(script("--undo", table="auth_user", resource="users/{id}"))
     with pytest.raises(DatabaseError, match="check constraint"):
+        ann().check_password("secret")
+
+
+def try_rehash_with_own_save():
+    class FencedUser(User):
+        class Meta:
+            proxy, app_label = True, "bank"
+
+        def save(self, **kwargs):
+            with django_bank.client.hold("users/1") as lease, transaction.atomic(savepoint=False):
+                raise_mark(lease)
+                super().save(**kwargs)
+
+    class DurableUser(User):
+        class Meta:
+            proxy, app_label = True, "bank"
+
+        def save(self, **kwargs):
+            with transaction.atomic(durable=True), holder("users/1"):
+                super().save(**kwargs)
+
+    for model, block in [(FencedUser, nullcontext), (FencedUser, transaction.atomic), (DurableUser, nullcontext)]:
+        change(password=OUTDATED)
+        with block():
+            assert model.objects.get().check_password("secret")
+        assert ann().password != OUTDATED
+
+    # The refusal of another write stays an error.
+    change(password=OUTDATED)
+    sql(script("--undo", table="auth_user", resource="users/{id}"))
+    group = Group.objects.create(name="auditors")
+    post_save.connect(lambda instance, **_: instance.groups.add(group), User, weak=False)
+    with refused():
         ann().check_password("secret")
 
 

@@ -7,11 +7,13 @@ which replaces only the hash that was checked, and therefore cannot undo the cha
 """
 
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, nullcontext
 from functools import wraps
 from typing import Any
 
 from django.db import DatabaseError, connections, router, transaction
+
+from ._transaction import _savepoint
 
 _UNFENCED_WRITE = "ZF006"
 
@@ -50,18 +52,20 @@ def _saving_rehash(user: Any) -> Iterator[None]:
 
     def save(*args: Any, **kwargs: Any) -> None:
         vars(user).pop("save", None)
-        alias = router.db_for_write(type(user), instance=user)
-        if connections[alias].vendor != "postgresql" or kwargs.get("update_fields") != ["password"]:
+        connection = connections[router.db_for_write(type(user), instance=user)]
+        if connection.vendor != "postgresql" or kwargs.get("update_fields") != ["password"]:
             user.save(*args, **kwargs)
             return
         try:
-            with transaction.atomic(alias):
+            # The model's own `save` may begin a transaction, or raise a mark in the enclosing one.
+            with _savepoint(connection) if connection.in_atomic_block else nullcontext():
                 user.save(*args, **kwargs)
         except DatabaseError as error:
-            # psycopg and psycopg2 both have `diag`.
-            if getattr(getattr(error.__cause__, "diag", None), "sqlstate", "") != _UNFENCED_WRITE:
+            # With the model that has the column, Django compares and writes in one statement.
+            model = user._meta.get_field("password").model
+            if not _is_refused(error, model):
                 raise
-            _replace_hash(user, checked, alias)
+            _replace_hash(model, user, checked, connection.alias)
 
     user.save = save
     try:
@@ -70,9 +74,14 @@ def _saving_rehash(user: Any) -> Iterator[None]:
         vars(user).pop("save", None)
 
 
-def _replace_hash(user: Any, checked: str, alias: str) -> None:
-    # With the model that has the column, Django compares and writes in one statement.
-    model = user._meta.get_field("password").model
+def _is_refused(error: DatabaseError, model: Any) -> bool:
+    """A receiver of `post_save` may write to another table, and its refusal must stay an error."""
+    diag = getattr(error.__cause__, "diag", None)  # psycopg and psycopg2 both have it.
+    table = model._meta.db_table.split('"."')[-1].strip('"')  # It may name a schema.
+    return diag is not None and (diag.sqlstate, diag.table_name) == (_UNFENCED_WRITE, table)
+
+
+def _replace_hash(model: Any, user: Any, checked: str, alias: str) -> None:
     unchanged = model._base_manager.using(alias).filter(pk=user.pk, password=checked)
     with transaction.atomic(alias), connections[alias].cursor() as cursor:
         cursor.execute("SELECT fencepost_allow_unfenced()")
