@@ -13,9 +13,9 @@ BEGIN
   END IF;
 
   -- After a switch to this subscriber, its marks would be too low.
-  SELECT string_agg(table_name, ', ') INTO broken
+  SELECT string_agg(DISTINCT table_name, ', ') INTO broken
   FROM fencepost_required_fences() AS fence
-  JOIN pg_subscription_rel AS data ON data.srrelid = to_regclass(table_name)
+  JOIN pg_subscription_rel AS data ON to_regclass(table_name) IN (data.srrelid, pg_partition_root(data.srrelid))
   WHERE table_name = ANY (expected) AND NOT EXISTS (
     SELECT FROM pg_subscription_rel WHERE srsubid = data.srsubid AND srrelid = to_regclass(fence.marks));
   IF broken IS NOT NULL THEN

@@ -30,15 +30,18 @@ def test_filling_a_column_waits_for_a_holder(lock, cents):
     assert sql("SELECT balance, cents FROM accounts") == [(9, cents)]
 
 
+@pytest.mark.parametrize("partitioned", [False, True])
 @pytest.mark.parametrize("marks", [", fencing_marks", ""])
-def test_subscriber_needs_the_marks(database, monkeypatch, marks):
-    sql(schema() + recipe("PUBLICATION").replace(", fencing_marks", marks) + write(6))
+def test_subscriber_needs_the_marks(database, monkeypatch, marks, partitioned):
+    partitions = "cents int) PARTITION BY LIST (id); CREATE TABLE all_accounts PARTITION OF accounts DEFAULT;"
+    tables = schema().replace("cents int);", partitions) if partitioned else schema()
+    sql(tables + recipe("PUBLICATION").replace(", fencing_marks", marks) + write(6))
     # A subscription cannot create its slot on its own server.
     sql(f"SELECT pg_create_logical_replication_slot('{database}', 'pgoutput')")
     source = "host={PGHOST} port={PGPORT} user={PGUSER} password={PGPASSWORD} dbname={PGDATABASE}".format(**os.environ)
     sql(f"CREATE DATABASE {database}_copy")
     monkeypatch.setenv("PGDATABASE", f"{database}_copy")
-    sql(schema())
+    sql(tables)
     sql(f"CREATE SUBSCRIPTION {database} CONNECTION '{source}' PUBLICATION app WITH (create_slot = false)")
     wait_until(lambda: not sql("SELECT 1 FROM pg_subscription_rel WHERE srsubstate <> 'r'"))
     sql(write(8), dbname=database)
