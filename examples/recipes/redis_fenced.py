@@ -46,12 +46,16 @@ def fenced(client, lease, keys, *commands, wait=None):
         if isinstance(result, list):
             idle.append(sender)
         else:  # A pipeline or a coroutine sends the call later.
-            weakref.finalize(result, idle.append, sender)
+            weakref.finalize(client if is_pipeline(client) else result, idle.append, sender)
+
+
+def is_pipeline(client):
+    return hasattr(client, "execute")
 
 
 def run_and_wait(client, keys, arguments, wait):
     """WAIT counts only the writes of its own connection, so both commands share a pipeline."""
-    if hasattr(client, "execute"):
+    if is_pipeline(client):
         raise TypeError("with `wait`, pass the client instead of a pipeline")
     if hasattr(client, "get_node_from_key"):
         client.register_script(SCRIPT)(keys[:1], arguments[:3])  # This follows a slot that has moved.

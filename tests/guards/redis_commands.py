@@ -3,6 +3,7 @@
 redis_page.rs runs this on Redis, and tests/recipes/run on Valkey and a cluster. They provide the recipe and a private server.
 """
 
+import asyncio
 import itertools
 import os
 import shutil
@@ -241,6 +242,12 @@ def test_the_records_of_calls_do_not_pile_up(client):
     for _ in range(10):
         deposit(client, Lease(6), 1)
     assert client.hlen(MARK) == 3
+    # The first call of a holder may lack ONCE, as with `wait` in a cluster.
+    client.eval(SCRIPT, 1, MARK, "prod", "a", 7)
+    assert client.hlen(MARK) == 2
+    for token in range(8, 12):
+        fenced(client, Lease(token), [], wait=["WAIT", 0, 1])
+    assert client.hlen(MARK) == 3
 
 
 def test_threads_pipelines_and_forks_can_share_a_lease(client):
@@ -261,6 +268,18 @@ def test_threads_pipelines_and_forks_can_share_a_lease(client):
         assert [increment(client), *pipeline.execute()] == [[103], [104], [105]]
         with pytest.raises(TypeError, match="instead of a pipeline"):
             fenced(pipeline, Lease(5), [], wait=["WAIT", 1, 1])
+
+
+def test_an_async_pipeline_keeps_its_senders(client):
+    async def increment_three_times():
+        async with redis.asyncio.Redis.from_url(url) as direct, direct.pipeline() as pipeline:
+            for target in (pipeline, pipeline, direct):
+                await fenced(target, Lease(5), [KEY], ["INCR", KEY])
+            return await pipeline.execute()
+
+    node = client.get_node_from_key(KEY) if isinstance(client, redis.RedisCluster) else None
+    url = f"redis://{node.name}" if node else URL
+    assert asyncio.run(increment_three_times()) == [[2], [3]]
 
 
 def test_wait_uses_the_connection_of_the_write_and_reports_too_few_copies(client, monkeypatch):

@@ -175,12 +175,12 @@ local function are_commands_read_only()
     return true
 end
 
-if not is_once then return run_commands() end
-
 -- The calls of lower tokens are stale now. If an ACL forbids these two commands, their records only take up memory.
 for _, field in ipairs(is_new_token and redis.pcall('HKEYS', mark) or {}) do
     if field:find('^call:') then redis.pcall('HDEL', mark, field) end
 end
+
+if not is_once then return run_commands() end
 
 local field, digest = 'call:' .. token .. ':' .. sender, redis.sha1hex(cmsgpack.pack(ARGV))
 local record = redis.call('HMGET', mark, field)[1]
