@@ -30,7 +30,8 @@ export function tag(resource: string): string {
  * The commands run once, even if the client repeats the call.
  */
 export async function fenced(client: Client, lease: Lease, keys: string[], ...commands: Command[]) {
-  return call(lease, keys, commands, (args) => client.callBuffer("eval", args));
+  // With `enableAutoPipelining`, callBuffer crashes in ioredis 5.
+  return call(lease, keys, commands, (args) => client.sendCommand(new RedisCommand("eval", args)) as Promise<unknown>);
 }
 
 /** Like `fenced`, but throws unless enough replicas or disks have the writes in time. */

@@ -96,6 +96,14 @@ for (const [name, client] of Object.entries(clients)) {
   });
 }
 
+test("a call stays out of the automatic pipeline, which would crash in ioredis 5", async (t) => {
+  const client = new Redis(6380, host, { enableAutoPipelining: true });
+  t.after(() => client.quit());
+  const replies = fenced(client, await nextLease("pipelined"), ["pipelined"], ["INCR", "pipelined"]);
+  assert.equal(client.autoPipelineQueueSize, 0);
+  assert.deepEqual(await replies, [1]);
+});
+
 test("waiting counts only a replica that has the write, also after a reconnect", async (t) => {
   const [primary, replica] = [new Redis(6385, host), new Redis(6386, host)];
   t.after(() => Promise.all([primary.quit(), replica.quit()]));
