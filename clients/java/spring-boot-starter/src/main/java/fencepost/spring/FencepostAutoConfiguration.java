@@ -89,6 +89,7 @@ public final class FencepostAutoConfiguration {
   }
 
   @Bean
+  @ConditionalOnClass(name = "net.javacrumbs.shedlock.spring.ExtendedLockConfigurationExtractor")
   static UnlockedJobs fencepostUnlockedJobs(ApplicationContext context) {
     return new UnlockedJobs(context);
   }

@@ -2,6 +2,8 @@ package fencepost.spring;
 
 import java.lang.System.Logger.Level;
 import java.lang.reflect.Method;
+import java.util.Set;
+import java.util.concurrent.ConcurrentHashMap;
 import net.javacrumbs.shedlock.spring.ExtendedLockConfigurationExtractor;
 import net.javacrumbs.shedlock.spring.annotation.SchedulerLock;
 import org.springframework.aop.framework.AopProxyUtils;
@@ -17,6 +19,9 @@ final class UnlockedJobs implements BeanPostProcessor {
 
   private final boolean enabled;
 
+  /** Spring creates some beans for each request. */
+  private final Set<Class<?>> checked = ConcurrentHashMap.newKeySet();
+
   UnlockedJobs(ListableBeanFactory beans) {
     // @EnableSchedulerLock declares this bean in both of its modes.
     enabled =
@@ -25,11 +30,11 @@ final class UnlockedJobs implements BeanPostProcessor {
 
   @Override
   public Object postProcessAfterInitialization(Object bean, String name) {
-    if (!enabled) {
+    Class<?> type = AopProxyUtils.ultimateTargetClass(bean);
+    if (!enabled && checked.add(type)) {
       MethodFilter isJob =
           method -> AnnotatedElementUtils.hasAnnotation(method, SchedulerLock.class);
-      for (Method job :
-          MethodIntrospector.selectMethods(AopProxyUtils.ultimateTargetClass(bean), isJob)) {
+      for (Method job : MethodIntrospector.selectMethods(type, isJob)) {
         LOG.log(
             Level.WARNING,
             "the job {0}.{1} runs without a lock: add @EnableSchedulerLock to a configuration",

@@ -8,6 +8,7 @@ import net.javacrumbs.shedlock.spring.annotation.EnableSchedulerLock;
 import net.javacrumbs.shedlock.spring.annotation.SchedulerLock;
 import org.junit.jupiter.api.Test;
 import org.springframework.boot.autoconfigure.AutoConfigurations;
+import org.springframework.boot.test.context.FilteredClassLoader;
 import org.springframework.boot.test.context.runner.ApplicationContextRunner;
 
 class UnlockedJobsTest {
@@ -32,10 +33,17 @@ class UnlockedJobsTest {
     try {
       runner.withUserConfiguration(Enabled.class).run(app -> assertThat(app).hasNotFailed());
       assertThat(log).doesNotContain("without a lock");
-      runner.run(app -> assertThat(app).hasNotFailed());
-      assertThat(log).contains("the job jobs.addInterest runs without a lock");
+      runner.run(app -> app.getAutowireCapableBeanFactory().initializeBean(new Jobs(), "jobs"));
+      assertThat(log).containsOnlyOnce("the job jobs.addInterest runs without a lock");
     } finally {
       logger.setFilter(null);
     }
+  }
+
+  @Test
+  void anApplicationMayExcludeShedLockForSpring() {
+    runner
+        .withClassLoader(new FilteredClassLoader("net.javacrumbs.shedlock.spring"))
+        .run(app -> assertThat(app).doesNotHaveBean(UnlockedJobs.class));
   }
 }
