@@ -4,7 +4,7 @@ use std::{fs, net::TcpListener, path::Path};
 
 use fencepost_testing::{
     binary::fencepost,
-    ports,
+    ports, preload,
     running::{PATIENCE, Running},
     scratch,
     waiting::eventually,
@@ -126,4 +126,25 @@ async fn invalid_settings_are_usage_errors() {
         assert_eq!(run.code, Some(2));
         run.assert_reports(message);
     }
+}
+
+#[tokio::test]
+async fn the_wildcard_of_ipv6_also_works_on_a_kernel_without_it() {
+    let directory = scratch::in_memory();
+    let library = preload::build("without_ipv6", include_str!("without_ipv6.c"));
+    let (http, peer) = (format!("[::]:{}", ports::free()), ports::free());
+    let variables = [
+        ("LD_PRELOAD", library.to_str().unwrap()),
+        ("FENCEPOST_HTTP_LISTEN", &http),
+    ];
+    let serve = format!(
+        "serve --data-dir data --insecure --listen 127.0.0.1:0 --peer-listen 127.0.0.1:{peer} --peers 1=127.0.0.1:{peer}"
+    );
+    let mut serve = fencepost(&Vec::from_iter(serve.split(' ')));
+    let mut node = Running::start(serve.envs(variables).current_dir(&directory));
+    node.wait_for(r#""http":"0.0.0.0:"#);
+    eventually("the node is ready", PATIENCE, async || {
+        (ready(directory.path(), &variables).await.code == Some(0)).then_some(())
+    })
+    .await;
 }

@@ -4,7 +4,7 @@
 //! that range could be taken while its node is down. A client that keeps calling it could even connect to
 //! itself.
 
-use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener};
+use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener, UdpSocket};
 
 /// The range of the search. The range for outgoing connections starts at 32768 on Linux.
 const FIRST: u16 = 20_000;
@@ -37,9 +37,11 @@ pub(crate) fn is_free(address: SocketAddr) -> bool {
 /// Returns where a client on this machine reaches a server that listens on `address`.
 pub(crate) fn local_address(mut address: SocketAddr) -> SocketAddr {
     if address.ip().is_unspecified() {
-        address.set_ip(match address {
-            SocketAddr::V4(_) => Ipv4Addr::LOCALHOST.into(),
-            SocketAddr::V6(_) => Ipv6Addr::LOCALHOST.into(),
+        // `[::]` includes IPv4, also where IPv6 is turned off.
+        let has_v6 = address.is_ipv6() && UdpSocket::bind((Ipv6Addr::LOCALHOST, 0)).is_ok();
+        address.set_ip(match has_v6 {
+            true => Ipv6Addr::LOCALHOST.into(),
+            false => Ipv4Addr::LOCALHOST.into(),
         });
     }
     address

@@ -1,6 +1,9 @@
 //! The three ports of a node. All are bound before anything else starts.
 
-use std::{io, net::SocketAddr};
+use std::{
+    io,
+    net::{Ipv4Addr, SocketAddr},
+};
 
 use tokio::net::{TcpListener, TcpSocket};
 
@@ -119,7 +122,16 @@ fn bind(
 fn listen(address: SocketAddr, backlog: u32) -> io::Result<TcpListener> {
     let socket = match address {
         SocketAddr::V4(_) => TcpSocket::new_v4()?,
-        SocketAddr::V6(_) => TcpSocket::new_v6()?,
+        SocketAddr::V6(_) => match TcpSocket::new_v6() {
+            // `[::]` stands for all addresses, and this kernel has only IPv4.
+            Err(error)
+                if address.ip().is_unspecified()
+                    && error.raw_os_error() == Some(libc::EAFNOSUPPORT) =>
+            {
+                return listen((Ipv4Addr::UNSPECIFIED, address.port()).into(), backlog);
+            }
+            socket => socket?,
+        },
     };
     // Otherwise the closed connections of an earlier process would block the address for a minute.
     socket.set_reuseaddr(true)?;
