@@ -207,9 +207,13 @@ async fn each_certificate_of_the_directory_is_reported() {
 
     run(path, client, 0).await;
     assert_eq!(run(path, "cluster bundle --dir prod", 0).await.stderr, "");
-    let new_ca = "cd prod; fencepost cert ca --force; fencepost cluster bundle --renew";
-    let forgotten = "billing.pem: its CA is not in ca.pem";
-    expect(path, "", &[(new_ca, 0, forgotten)]).await;
+    let both = "fencepost cert ca --dir new; cat new/ca.pem >>ca.pem; cp new/ca-key.pem .; fencepost cluster bundle --renew";
+    let only_new = "cp new/ca.pem .; fencepost cluster bundle";
+    let steps = [
+        (both, 0, "billing.pem: it has another CA"),
+        (only_new, 0, "billing.pem: its CA is not in ca.pem"),
+    ];
+    expect(path, "cd prod", &steps).await;
 }
 
 #[tokio::test]

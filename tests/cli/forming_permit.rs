@@ -2,8 +2,9 @@
 
 use std::{fs, path::PathBuf};
 
-use fencepost_proto::v1::Role;
-use fencepost_testing::{nodes::Cluster, waiting::wait_until};
+use fencepost_server::store::AUTOMATIC_PERMIT;
+use fencepost_testing::nodes::{Cluster, pages};
+use fencepost_testing::waiting::{TIMEOUT, eventually, wait_until};
 
 const FORBIDDEN: &str = "`join` forbids a new cluster";
 
@@ -19,18 +20,27 @@ fn start(cluster: &mut Cluster, node: u64, peers: &[u64]) {
     cluster.start_with(node, &arguments);
 }
 
-fn install(cluster: &mut Cluster, node: u64, peers: &[u64]) {
+fn start_with_permit(cluster: &mut Cluster, node: u64, peers: &[u64], text: &str) {
     fs::create_dir_all(cluster.layout.data_dir(node)).unwrap();
-    fs::write(permit(cluster, node), "").unwrap();
+    fs::write(permit(cluster, node), text).unwrap();
     start(cluster, node, peers);
+}
+
+fn install(cluster: &mut Cluster, node: u64, peers: &[u64]) {
+    start_with_permit(cluster, node, peers, AUTOMATIC_PERMIT);
 }
 
 async fn wait_until_permit_ends(cluster: &Cluster, node: u64) {
     wait_until("the permit ends", || !permit(cluster, node).exists()).await;
 }
 
-async fn wait_for_log(cluster: &Cluster, node: u64, text: &str) {
-    wait_until(text, || cluster.read_log(node).contains(text)).await;
+/// Waits until the node gives this reason why it is not ready.
+async fn wait_for_reason(cluster: &Cluster, node: u64, text: &str) {
+    eventually(text, TIMEOUT, async || {
+        let page = pages::get(cluster.layout.http_address(node), "/readyz").await;
+        page.ok().filter(|(_, reason)| reason.contains(text))
+    })
+    .await;
 }
 
 async fn formed_cluster() -> Cluster {
@@ -51,29 +61,35 @@ async fn nodes_with_join_form_a_cluster_only_once() {
         cluster.lose_volume(node);
     }
     (1..=3).for_each(|node| start(&mut cluster, node, &[1, 2, 3]));
-    wait_for_log(&cluster, 1, FORBIDDEN).await;
+    wait_for_reason(&cluster, 1, FORBIDDEN).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn machines_that_are_reinstalled_in_turn_form_no_second_cluster() {
     let mut cluster = formed_cluster().await;
-    for node in [1, 2] {
+    // The playbook runs twice. From the third machine on, no node has the cluster.
+    for node in [1, 2, 3, 1, 2, 3] {
         cluster.lose_volume(node);
         install(&mut cluster, node, &[1, 2, 3]);
         wait_until_permit_ends(&cluster, node).await;
+        // The next machine takes longer than this restart.
+        eventually("the node runs again", TIMEOUT, async || {
+            cluster.status(node).await
+        })
+        .await;
     }
-    cluster.lose_volume(3);
-    install(&mut cluster, 3, &[1, 2, 3]);
     // These processes were started with a permit.
-    wait_for_log(&cluster, 1, FORBIDDEN).await;
-    wait_for_log(&cluster, 2, FORBIDDEN).await;
-    wait_for_log(&cluster, 3, "--new-cluster").await;
-    assert_eq!(cluster.status(3).await.unwrap().role(), Role::Forming);
+    for node in 1..=3 {
+        wait_for_reason(&cluster, node, FORBIDDEN).await;
+    }
 
-    // As that option does.
-    for node in [1, 2] {
+    // As `--new-cluster` does.
+    for node in 1..=3 {
         cluster.kill(node);
-        install(&mut cluster, node, &[1, 2, 3]);
+        start_with_permit(&mut cluster, node, &[1, 2, 3], "");
+        if node == 1 {
+            wait_for_reason(&cluster, node, "or has seen a cluster").await;
+        }
     }
     cluster.wait_for_grant(1, "r").await;
 }
@@ -82,13 +98,14 @@ async fn machines_that_are_reinstalled_in_turn_form_no_second_cluster() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_that_only_gets_calls_of_the_cluster_loses_its_permit() {
     let mut cluster = formed_cluster().await;
-    for peers in [&[1][..], &[1, 4, 5]] {
+    for (peers, reason) in [
+        (&[1][..], "as its current bundle does"),
+        (&[1, 4, 5], "no node answers"),
+    ] {
         cluster.lose_volume(1);
         install(&mut cluster, 1, peers);
         wait_until_permit_ends(&cluster, 1).await;
-        assert!(fencepost_server::config::is_blank(
-            &cluster.layout.data_dir(1)
-        ));
+        wait_for_reason(&cluster, 1, reason).await;
     }
 }
 
@@ -109,7 +126,7 @@ async fn two_new_nodes_advise_different_ids() {
         )
     });
     for (node, command) in &commands {
-        wait_for_log(&cluster, *node, command).await;
+        wait_for_reason(&cluster, *node, command).await;
     }
     for (_, command) in &commands {
         let output = cluster

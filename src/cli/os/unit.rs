@@ -76,7 +76,6 @@ pub(crate) fn warnings_of_file(file: &Path) -> Vec<String> {
             check_files(&config, &file, &user),
             check_hidden(&config, &file),
             check_sandbox(&config, &file),
-            check_disk(&config),
         ]
         .concat(),
         Ok(config) => check_files(&config, &file, &user),
@@ -149,20 +148,6 @@ fn check_hidden(config: &Config, file: &Path) -> Vec<String> {
         }
     }
     problems
-}
-
-/// Finds a disk at the path in the settings, which gets only the symbolic link.
-fn check_disk(config: &Config) -> Vec<String> {
-    let device = |path: &Path| Some(path.ancestors().find_map(|it| it.metadata().ok())?.dev());
-    let (linked, private) = (Path::new(STATE_DIR), private_path(STATE_DIR.as_ref()));
-    let is_unused = config.data_dir.starts_with(linked)
-        && device(linked) != linked.parent().and_then(device)
-        && device(linked) != device(&private);
-    let problem = format!(
-        "the disk at {STATE_DIR} gets no data: mount it at {}",
-        private.display()
-    );
-    Vec::from_iter(is_unused.then_some(problem))
 }
 
 fn check_sandbox(config: &Config, file: &Path) -> Vec<String> {

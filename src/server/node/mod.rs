@@ -185,9 +185,7 @@ impl Node {
             draining: drain.clone(),
             started: started_at,
         });
-        if let Some(tls) = &tls {
-            api.report_tls(tls);
-        }
+        api.report_tls(tls.as_ref());
         forwarded_calls.open(api.clone());
         let health_monitor = Arc::new(HealthMonitor {
             raft: raft.clone(),

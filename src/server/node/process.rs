@@ -76,7 +76,9 @@ pub(crate) async fn run_on(
 
 fn forming(config: &Config) -> Forming {
     match config.has_forming_permit() {
-        true => Forming::Permitted,
+        true => Forming::Permitted {
+            is_automatic: store::is_permit_automatic(&config.data_dir),
+        },
         false => Forming::Guarded,
     }
 }

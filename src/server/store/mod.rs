@@ -75,8 +75,8 @@ pub use identity::{
 #[doc(hidden)]
 pub use memory::SimulatedDisk;
 pub use memory::{MemoryDisk, MemoryStore};
-pub(crate) use open::remove_forming_permit;
-pub use open::{FORMING_PERMIT, Options, RecoveredState};
+pub use open::{AUTOMATIC_PERMIT, FORMING_PERMIT, Options, RecoveredState};
+pub(crate) use open::{is_permit_automatic, remove_forming_permit};
 pub(crate) use renumber::peek_identity;
 // Public only for the tests that cut the power during a replacement.
 #[doc(hidden)]

@@ -444,6 +444,15 @@ fn first_flush(flush: impl FnOnce() -> sled::Result<()>) -> Result<(), OpenError
 /// The node deletes it once it has seen a cluster, and a missing volume does not have it.
 pub const FORMING_PERMIT: &str = "MAY-FORM";
 
+/// The contents of a [`FORMING_PERMIT`] that no operator has asked for. The node also deletes such a one if another initial
+/// member only joins: that one has seen a cluster, or was a member.
+pub const AUTOMATIC_PERMIT: &str = "first installation\n";
+
+pub(crate) fn is_permit_automatic(dir: &Path) -> bool {
+    let text = input_file::read_text(&dir.join(FORMING_PERMIT), SMALL_FILE_BYTES_MAX);
+    text.is_ok_and(|text| text == AUTOMATIC_PERMIT)
+}
+
 /// Deletes [`FORMING_PERMIT`] durably, if it exists.
 pub(crate) fn remove_forming_permit(dir: &Path) -> Result<(), OpenError> {
     let path = dir.join(FORMING_PERMIT);

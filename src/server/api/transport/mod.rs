@@ -157,8 +157,10 @@ impl Api {
         self.backend.status()
     }
 
-    pub(crate) fn report_tls(&self, tls: &NodeTls) {
-        self.backend.report_tls(tls);
+    pub(crate) fn report_tls(&self, tls: Option<&NodeTls>) {
+        if let Some(tls) = tls {
+            self.backend.report_tls(tls);
+        }
     }
 
     pub(crate) fn caller_samples(&self) -> Vec<CallerSample> {

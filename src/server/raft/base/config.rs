@@ -72,7 +72,16 @@ pub(crate) enum Forming {
     Guarded,
     /// Like `Guarded`, for a node with the setting `join` and the file that permits forming all the same. Once it has seen a
     /// cluster, it starts again as a node that only joins.
-    Permitted,
+    Permitted {
+        /// No operator has asked for a new cluster. So a node that only joins is a sign of an earlier one, too.
+        is_automatic: bool,
+    },
+}
+
+impl Forming {
+    pub(in crate::raft) fn has_permit(self) -> bool {
+        matches!(self, Self::Permitted { .. })
+    }
 }
 
 /// The settings of a node that may replace the member at its address: one without a fixed id.

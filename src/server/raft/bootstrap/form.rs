@@ -34,7 +34,7 @@ impl Bootstrapper {
         let mut last_logged = String::new();
         while local.cluster().is_none() {
             let replies = self.hello_all(list.nodes()).await;
-            if local.forming() == Forming::Permitted && self.has_seen_cluster(&replies) {
+            if self.loses_permit(&replies) {
                 self.give_up_permit(list).await;
                 break;
             }
@@ -81,12 +81,17 @@ impl Bootstrapper {
         self.initialize_raft().await
     }
 
-    /// A node that cannot call the members may still get their calls.
-    fn has_seen_cluster(&self, replies: &PeerReplies) -> bool {
+    /// Whether this node has a permit to form, and a sign that its cluster exists or has existed.
+    fn loses_permit(&self, replies: &PeerReplies) -> bool {
+        let Forming::Permitted { is_automatic } = self.local.forming() else {
+            return false;
+        };
         let issuer = self.local.config().issuer.as_str();
-        let mut peers = replies.values().flatten();
+        let mut peers = replies.values().flatten().filter(|it| it.issuer == issuer);
+        // A node that cannot call the members may still get their calls.
         self.participation.first_caller().is_some()
-            || peers.any(|peer| peer.cluster.is_some() && peer.issuer == issuer)
+            || peers
+                .any(|peer| peer.cluster.is_some() || (is_automatic && peer.founders.is_empty()))
     }
 
     /// Asks for a restart as a node that only joins. Otherwise, machines that lose their disks one after the other would
@@ -132,7 +137,7 @@ impl Bootstrapper {
             Forming::Immediate => {
                 tracing::info!(%cluster, nodes = %list, "creating the cluster")
             }
-            Forming::Guarded | Forming::Permitted => tracing::warn!(
+            Forming::Guarded | Forming::Permitted { .. } => tracing::warn!(
                 %cluster,
                 nodes = %list,
                 "creating a new cluster, because all data directories are empty. If there was one before, its locks are \

@@ -11,6 +11,11 @@ const ALL_BLANK: &str = "a node with data: all nodes in `peers` are empty, and `
     volumes and restart the nodes. If they are lost, or the cluster is new, start all nodes without `join`, or with \
     `fencepost cluster install --new-cluster` (docs/repairing-a-cluster.md, \"Lost disks\")";
 
+/// The same if `peers` has no other node. The cluster may have grown, and still run.
+const ALONE: &str = "its data directory: `peers` names only this node, and `join` forbids a new cluster. If the cluster has \
+    further members, list all in `peers`, as its current bundle does. Otherwise mount the volume and restart the node. Only \
+    if that is lost, see \"Lost disks\" in docs/repairing-a-cluster.md";
+
 impl Bootstrapper {
     pub(super) async fn wait_to_join(&self) -> Result<(), String> {
         if let Some(settings) = self.local.replace() {
@@ -30,6 +35,7 @@ impl Bootstrapper {
         let local = &self.local;
         let mut peers = settings.peers.clone();
         peers.retain(|_, address| *address != local.config().peer_address);
+        let no_data = if peers.is_empty() { ALONE } else { ALL_BLANK };
         let mut last_logged = String::new();
         while local.cluster().is_none() {
             let replies = self.hello_all(&peers).await;
@@ -40,14 +46,11 @@ impl Bootstrapper {
             }
             let mut what = what.or_else(|| describe_missing(&replies));
             if what.is_none() && all_blank(&replies) {
-                if last_logged != ALL_BLANK {
-                    tracing::error!(
-                        waiting_for = ALL_BLANK,
-                        "no node has the data of the cluster"
-                    );
-                    ALL_BLANK.clone_into(&mut last_logged);
+                if last_logged != no_data {
+                    tracing::error!(waiting_for = no_data, "no node has the data of the cluster");
+                    no_data.clone_into(&mut last_logged);
                 }
-                what = Some(ALL_BLANK.to_owned());
+                what = Some(no_data.to_owned());
             }
             self.report_waiting_for(what.as_deref().unwrap_or("a call from the leader"));
             tokio::time::sleep(ROUND_INTERVAL).await;

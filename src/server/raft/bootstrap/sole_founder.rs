@@ -61,7 +61,7 @@ impl Bootstrapper {
             tokio::time::sleep(CHECK_INTERVAL).await;
             listened += CHECK_INTERVAL;
         };
-        if local.forming() == Forming::Permitted {
+        if local.forming().has_permit() {
             // `form_or_join` gives up the permit.
             return;
         }

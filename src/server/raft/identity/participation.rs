@@ -12,7 +12,6 @@ use fencepost_core::grant::ClusterId;
 use tokio::time::Instant;
 
 use super::local_node::LocalNode;
-use crate::raft::Forming;
 
 /// How long a node reports that it has refused its leader. A leader that still wants it calls again much sooner.
 const REFUSAL_SHOWN: Duration = Duration::from_secs(15);
@@ -85,7 +84,7 @@ impl Participation {
     /// Records the call of a node that belongs to a cluster. `receiver_id` is the node that it wants, if it says so.
     pub(in crate::raft) fn record_caller(&self, caller: CallingMember, receiver_id: Option<u64>) {
         let is_sole_founder = self.local.is_sole_founder();
-        if !is_sole_founder && self.local.forming() != Forming::Permitted {
+        if !is_sole_founder && !self.local.forming().has_permit() {
             return;
         }
         match self.local.cluster() {

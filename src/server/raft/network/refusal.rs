@@ -62,7 +62,9 @@ pub(in crate::raft) enum Refusal {
         address: String,
         peers: String,
     },
-    #[error("cannot confirm that the caller is node {node}: {why}")]
+    #[error(
+        "cannot confirm that the caller is node {node}: {why}. After a move, a DNS cache may still have its old address"
+    )]
     Unconfirmed { node: u64, why: String },
     #[error(
         "node {node} is not a member as far as this node knows, and its call does not carry the cluster's key"

@@ -32,7 +32,7 @@ pub(super) fn describe(old: &Bundle, new: &Bundle) -> String {
     }
 }
 
-/// Returns the changes that end the locks of a caller, or separate this node from the others.
+/// Returns the changes that end the locks of a caller, or can separate this node from the others.
 pub(super) fn warnings(old: &Bundle, new: &Bundle) -> Vec<String> {
     let mut warnings = Vec::new();
     let (before, after) = (old.table(ACCESS), new.table(ACCESS));
@@ -48,11 +48,18 @@ pub(super) fn warnings(old: &Bundle, new: &Bundle) -> Vec<String> {
             "the bundle removes {removed}. If that is a mistake, {WAY_BACK}"
         ));
     }
+    let count = |bundle: &Bundle| Some(bundle.table(SETTINGS).get("peers")?.as_table()?.len());
+    if count(new) == Some(1) && count(old) > Some(1) {
+        warnings.push(format!(
+            "the bundle lists only this node, so a new machine with it could form a second cluster. If the cluster has \
+             further members, {WAY_BACK}"
+        ));
+    }
     // The other nodes probably have the files that this one had.
     if trusts(old, old) && !(trusts(old, new) && trusts(new, old)) {
         warnings.push(
-            "the bundle skips a step of \"Replace the CA\" in docs/reference/certificates.md: nodes with the former files and \
-             nodes with these refuse each other"
+            "nodes with the former CAs and nodes with these refuse each other. The bundle is from another directory, or skips \
+             a step of \"Replace the CA\" in docs/reference/certificates.md"
                 .to_owned(),
         );
     }
@@ -177,6 +184,14 @@ mod tests {
                 "{new}: {found}"
             );
         }
+    }
+
+    #[test]
+    fn only_a_list_that_shrinks_to_one_node_is_a_warning() {
+        let [one, three] = ["peers.1 = 'a'", "peers = {1 = 'a', 2 = 'b', 3 = 'c'}"]
+            .map(|text| bundle(&[(SETTINGS, text)]));
+        assert!(warnings(&three, &one)[0].contains("a second cluster"));
+        assert!(warnings(&one, &three).is_empty() && warnings(&one, &one).is_empty());
     }
 
     #[test]

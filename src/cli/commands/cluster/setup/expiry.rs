@@ -3,6 +3,7 @@
 use std::path::Path;
 
 use fencepost_tls::chain::Chain;
+use rustls::pki_types::CertificateDer;
 use time::OffsetDateTime;
 
 use super::directory::file_names;
@@ -13,10 +14,13 @@ use crate::output::table::{Align, Columns};
 use crate::text::shell::quote;
 
 const CA: &str = "ca.pem";
+const FORMER_CA: &str = "it has another CA than ops.pem: replace it before you remove that CA";
 
 /// Returns a table that begins with the first certificate to expire, and warnings about those that need a replacement.
 pub(super) fn report(path: &Path, now: OffsetDateTime) -> Result<(String, Vec<String>), Failure> {
     let trusted = read_certificates(&path.join(CA))?;
+    let of_operator = read_certificates(&path.join("ops.pem"))?;
+    let current_ca = find_ca(&of_operator, &trusted);
     let (mut rows, mut warnings) = (Vec::new(), Vec::new());
     for name in file_names(path, &[".pem", ".crt"])? {
         // The others are keys.
@@ -29,12 +33,13 @@ pub(super) fn report(path: &Path, now: OffsetDateTime) -> Result<(String, Vec<St
                 continue;
             };
             let cas = CaValidity::new((name.as_ref(), sent), (CA.as_ref(), &trusted), now);
-            let chain = Chain::new(sent, &trusted);
-            let validity = match chain.cas_at(0).iter().any(|ca| ca.is_trusted) {
-                false if !certificate.is_ca() => Err(format!("its CA is not in {CA}")),
+            let ca = find_ca(sent, &trusted);
+            let validity = match ca {
+                None if !certificate.is_ca() => Err(format!("its CA is not in {CA}")),
                 _ => cas.describe(&certificate, now),
             };
             let problem = validity.as_ref().err().map(String::as_str);
+            let problem = problem.or((ca != current_ca).then_some(FORMER_CA));
             // A former CA may stay in its file. The certificates of a CA in use warn of its end.
             if let Some(problem) = problem.or(cas.warning(&certificate, now))
                 && !certificate.is_ca()
@@ -56,4 +61,11 @@ pub(super) fn report(path: &Path, now: OffsetDateTime) -> Result<(String, Vec<St
         quote(&path.display().to_string())
     );
     Ok((text, warnings))
+}
+
+/// Returns the place of the trusted CA that a certificate leads to.
+fn find_ca(sent: &[CertificateDer<'_>], trusted: &[CertificateDer<'_>]) -> Option<usize> {
+    let chain = Chain::new(sent, trusted);
+    let ca = chain.cas_at(0).into_iter().find(|ca| ca.is_trusted)?;
+    Some(ca.place)
 }

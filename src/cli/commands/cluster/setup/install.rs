@@ -8,6 +8,7 @@ use std::os::unix::fs::MetadataExt as _;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use fencepost_server::store::AUTOMATIC_PERMIT;
 use rustix::fs::Mode;
 
 use super::bundle::{ACCESS, Bundle, CA, FILES, KEY, SETTINGS, installed_path};
@@ -17,7 +18,7 @@ use crate::certificates::files;
 use crate::os::unit::{self, User};
 use crate::output::exit::{self, Failure, REFUSED};
 use crate::output::{OutputFormat, console};
-use crate::text::duration;
+use crate::text::{duration, time::utc};
 
 const LAST_BUNDLE: &str = "node/bundle.tar";
 
@@ -62,7 +63,9 @@ pub(super) fn run(args: &Args) -> exit::CommandResult {
     };
     let (config, warnings) = wanted.check(SETTINGS)?;
     let is_first = present.is_none();
-    machine::check_mounted(&config)?;
+    if is_first || args.new_cluster {
+        machine::check_mounted(&config)?;
+    }
     if is_first {
         machine::check_no_other_node(&config)?;
         if !args.force {
@@ -73,7 +76,7 @@ pub(super) fn run(args: &Args) -> exit::CommandResult {
     if args.new_cluster {
         machine::check_new_cluster(&config)?;
     }
-    console::warn(warnings)?;
+    console::warn(warnings.into_iter().chain(machine::find_unused_disk()))?;
     if let Some(present) = &present {
         let text = changes::describe(present, &wanted);
         write!(console::stdout(OutputFormat::Human), "{text}")?;
@@ -89,8 +92,10 @@ pub(super) fn run(args: &Args) -> exit::CommandResult {
     // Later bundles lack a founder or list a running one, so they cannot start a second cluster.
     let numbers = Vec::from_iter(config.cluster_setup.peers().keys().copied());
     let lists_founders = matches!(numbers[..], [1] | [1, 2, 3] | [1, 2, 3, 4, 5]);
-    if args.new_cluster || (is_first && lists_founders && !machine::has_run(&config)) {
-        machine::permit_forming(&config, &user)?;
+    if args.new_cluster {
+        machine::permit_forming(&config, &user, "")?;
+    } else if is_first && lists_founders && !machine::has_run(&config) {
+        machine::permit_forming(&config, &user, AUTOMATIC_PERMIT)?;
     }
     if present.as_ref().map(member_settings) != Some(member_settings(&wanted)) {
         start::note_new_settings(&config)?;
@@ -98,7 +103,13 @@ pub(super) fn run(args: &Args) -> exit::CommandResult {
     write_files(&wanted, &user)?;
     files::write(&installed_path(LAST_BUNDLE), bundle.to_tar()?, 0o600, true)?;
     console::warn(unit::warnings_of_file(&installed_path(SETTINGS)))?;
-    start::start(&config, args.wait)
+    let started = start::start(&config, args.wait);
+    if args.new_cluster && machine::has_lost_permit(&config) {
+        let warning = "--new-cluster had no effect, because a node of the old cluster still runs: see \"Lost disks\" in \
+            docs/repairing-a-cluster.md";
+        console::warn([warning.to_owned()])?;
+    }
+    started
 }
 
 /// A member does not use `peers`.
@@ -171,7 +182,8 @@ fn find_misfit(last: &Bundle, new: &Bundle) -> Option<String> {
         );
     }
     (new.created < last.created && new.files != last.files).then(|| {
-        format!("the bundle is older than the installed one. If that came from an outdated copy of the directory, {}", changes::WAY_BACK)
+        let [new, last] = [new, last].map(|bundle| utc(bundle.created.saturating_mul(1000)));
+format!("the bundle of {new} is older than the installed one of {last}. If that came from an outdated copy of the directory, {}", changes::WAY_BACK)
     })
 }
 

@@ -1,7 +1,7 @@
 //! The part of `fencepost cluster install` that concerns the machine: its addresses and the data directory.
 
 use std::fs::{self, DirBuilder, Permissions};
-use std::net::{SocketAddr, TcpListener, ToSocketAddrs as _, UdpSocket};
+use std::net::{Ipv6Addr, SocketAddr, TcpListener, ToSocketAddrs as _, UdpSocket};
 use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _, PermissionsExt as _, chown};
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -60,11 +60,19 @@ pub(super) fn check_name(config: &Config) -> exit::CommandResult {
     Ok(())
 }
 
-/// With `ip_nonlocal_bind`, as for keepalived, any address can be bound. But a foreign one cannot be the source of a
-/// connection. Nothing is sent.
+/// With `ip_nonlocal_bind`, as for keepalived, any address can be bound. But only an own one is the source of a connection to
+/// itself. Nothing is sent.
 fn is_own(address: &SocketAddr) -> bool {
-    let socket = UdpSocket::bind((address.ip(), 0));
-    socket.is_ok_and(|socket| socket.connect(address).is_ok())
+    // Linux does not check a bound IPv6 source. For IPv4, it would choose the first address of the interface.
+    let source = match address {
+        SocketAddr::V4(_) => address.ip(),
+        SocketAddr::V6(_) => Ipv6Addr::UNSPECIFIED.into(),
+    };
+    let used = UdpSocket::bind((source, 0)).and_then(|socket| {
+        socket.connect(address)?;
+        socket.local_addr()
+    });
+    used.is_ok_and(|used| used.ip() == address.ip())
 }
 
 /// One machine may have an own IPv6 address, and an IPv4 address behind NAT. Debian maps its name to a loopback address.
@@ -90,6 +98,21 @@ pub(super) fn check_mounted(config: &Config) -> exit::CommandResult {
     Err(Failure::new(REFUSED, message).hint(format_args!("Run `mount {missing}` first.")))
 }
 
+/// Warns of a disk at the path in the settings, which gets only the symbolic link.
+pub(super) fn find_unused_disk() -> Option<String> {
+    let device = |path: &Path| Some(path.ancestors().find_map(|it| it.metadata().ok())?.dev());
+    let (linked, private) = (Path::new(STATE_DIR), unit::private_path(STATE_DIR.as_ref()));
+    let is_unused =
+        device(linked) != linked.parent().and_then(device) && device(linked) != device(&private);
+    is_unused.then(|| {
+        format!(
+            "the disk at {STATE_DIR} gets no data, because systemd keeps that in {0}. Stop the node, move its data to the \
+             disk, and mount it at {0}",
+            private.display()
+        )
+    })
+}
+
 fn find_unmounted<'a>(directory: &Path, wanted: &'a str, mounted: &str) -> Option<&'a Path> {
     fn targets(table: &str) -> impl Iterator<Item = &Path> {
         let entries = table.lines().filter(|it| !it.trim_start().starts_with('#'));
@@ -97,7 +120,13 @@ fn find_unmounted<'a>(directory: &Path, wanted: &'a str, mounted: &str) -> Optio
     }
     // A chroot has no entry for its root.
     let mut above = targets(wanted).filter(|it| directory.starts_with(it) && it.parent().is_some());
-    above.find(|target| !targets(mounted).any(|it| it == *target))
+    above.find(|target| {
+        // The kernel lists the path without symbolic links.
+        let target = target
+            .canonicalize()
+            .unwrap_or_else(|_| target.to_path_buf());
+        !targets(mounted).any(|it| it == target)
+    })
 }
 
 /// Checks that the node's ports are free.
@@ -163,7 +192,14 @@ pub(super) fn check_new_cluster(config: &Config) -> exit::CommandResult {
     Err(Failure::new(REFUSED, format_args!("--new-cluster: {problem}")).hint(hint))
 }
 
-pub(super) fn permit_forming(config: &Config, user: &User) -> exit::CommandResult {
+/// Whether the node has given up its permit without joining the cluster that it has seen.
+pub(super) fn has_lost_permit(config: &Config) -> bool {
+    let directory = data_directory(config);
+    is_blank(&directory) && !directory.join(FORMING_PERMIT).exists()
+}
+
+/// `text` becomes the contents of the permit.
+pub(super) fn permit_forming(config: &Config, user: &User, text: &str) -> exit::CommandResult {
     let directory = data_directory(config);
     if !is_blank(&directory) {
         return Ok(());
@@ -183,7 +219,13 @@ pub(super) fn permit_forming(config: &Config, user: &User) -> exit::CommandResul
     }
     let found = directory.metadata()?;
     let permit = directory.join(FORMING_PERMIT);
-    files::write_as(Some((found.uid(), found.gid())), &permit, b"", 0o600, true)
+    files::write_as(
+        Some((found.uid(), found.gid())),
+        &permit,
+        text.as_bytes(),
+        0o600,
+        true,
+    )
 }
 
 pub(super) fn systemctl(verb: &str) -> exit::CommandResult {

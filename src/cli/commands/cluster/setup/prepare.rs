@@ -136,7 +136,7 @@ pub(super) fn init(args: &InitArgs, dir: Option<&Path>) -> exit::CommandResult {
         writeln!(
             console::stdout(OutputFormat::Human),
             "\nOne host means one machine, and a cluster of one node: install this bundle only once. If {host} stands for several \
-             machines, each would grant the same locks. Then start again, and name each machine."
+             machines, each would grant the same locks. Then start again, and name each machine. Once you add nodes, delete all copies of this bundle."
         )?;
     }
     Ok(writeln!(
