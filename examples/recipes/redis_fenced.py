@@ -1,5 +1,6 @@
 """Fenced commands with `Redis` or `RedisCluster` of redis-py. docs/guards/redis.md has the script and the rules."""
 
+import inspect
 import itertools
 import os
 import uuid
@@ -57,6 +58,8 @@ def run_and_wait(client, keys, arguments, wait):
     """WAIT counts only the writes of its own connection, so both commands share a pipeline."""
     if is_pipeline(client):
         raise TypeError("with `wait`, pass the client instead of a pipeline")
+    if inspect.iscoroutinefunction(client.execute_command):
+        raise TypeError("`wait` needs a client without asyncio")
     if hasattr(client, "get_node_from_key"):
         client.register_script(SCRIPT)(keys[:1], arguments[:3])  # This follows a slot that has moved.
         client = client.get_redis_connection(client.get_node_from_key(keys[0]))
@@ -66,7 +69,7 @@ def run_and_wait(client, keys, arguments, wait):
         raise replies
     counts = copies if isinstance(copies, list) else [copies]
     if isinstance(copies, Exception) or any(count < int(needed) for count, needed in zip(counts, wait[1:-1], strict=True)):
-        raise TimeoutError(f"the commands have run, but may be lost: {wait} returned {copies!r}")
+        raise TimeoutError(f"the commands have run, but may be lost: {wait} returned {copies}")
     return replies
 
 

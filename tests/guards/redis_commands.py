@@ -270,6 +270,11 @@ def test_threads_pipelines_and_forks_can_share_a_lease(client):
             fenced(pipeline, Lease(5), [], wait=["WAIT", 1, 1])
 
 
+def test_an_async_client_cannot_wait():
+    with pytest.raises(TypeError, match="without asyncio"):
+        fenced(redis.asyncio.Redis.from_url(URL), Lease(5), [], wait=["WAIT", 1, 1])
+
+
 def test_an_async_pipeline_keeps_its_senders(client):
     async def increment_three_times():
         async with redis.asyncio.Redis.from_url(url) as direct, direct.pipeline() as pipeline:
