@@ -34,7 +34,7 @@ exactService: false
 # called RELEASE-1.NAMESPACE.svc and so on, also in the certificate. Set it only for a new cluster: it can never change.
 stableAddresses: false
 
-# "::" for IPv6 and IPv4, or "0.0.0.0" for only IPv4, which a kernel without IPv6 needs. If it is empty, `helm install` uses
+# "::" for IPv6 and IPv4, or "0.0.0.0" for only IPv4. If it is empty, `helm install` uses
 # "::", and `helm upgrade` keeps the address unless the service has IPv6. `helm template` and Argo CD use "0.0.0.0".
 listenAddress: ""
 

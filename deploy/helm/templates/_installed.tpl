@@ -70,7 +70,7 @@ pod that it does not select has no DNS name.
 {{- end }}
 
 {{/*
-The address of the listeners. A chart cannot see whether the kernels have IPv6, so only a new installation starts with [::].
+The address of the listeners. A change restarts the pods, and older images fail at [::] without IPv6, so only a new installation starts with it.
 The service records the choice, because it outlasts a deleted StatefulSet. That of chart 0.1.4 or older has no record.
 */}}
 {{- define "fencepost.listenAddress" -}}
