@@ -36,9 +36,12 @@ pub(crate) fn hide_connection(cluster: clap::Command) -> clap::Command {
     let cluster = names.fold(cluster, |it, name| {
         it.mut_subcommand(name, connection::hide)
     });
-    // `run` says why it refuses this option.
-    let dir = clap::Arg::new("dir").long("dir").hide(true);
-    let dir = dir.value_parser(clap::value_parser!(PathBuf));
+    // All commands under `cluster` inherit this option.
+    let dir = clap::Arg::new("dir")
+        .long("dir")
+        .value_name("DIR")
+        .value_parser(clap::value_parser!(PathBuf))
+        .help("Refused here: the directory of a cluster must stay off its nodes");
     cluster.mut_subcommand("install", |install| install.arg(dir))
 }
 
