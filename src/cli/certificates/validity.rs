@@ -119,3 +119,13 @@ impl CaValidity {
         self.end.as_ref().filter(|ca| ca.at <= own_end)
     }
 }
+
+/// Returns the place of the trusted CA that a certificate leads to.
+pub(crate) fn find_ca(
+    sent: &[CertificateDer<'_>],
+    trusted: &[CertificateDer<'_>],
+) -> Option<usize> {
+    let chain = Chain::new(sent, trusted);
+    let ca = chain.cas_at(0).into_iter().find(|ca| ca.is_trusted)?;
+    Some(ca.place)
+}

@@ -5,11 +5,11 @@
 use std::collections::BTreeSet;
 
 use fencepost_core::secrets::hide_certain;
-use fencepost_tls::chain::Chain;
 use x509_parser::certificate::X509Certificate;
 
 use super::bundle::{ACCESS, Bundle, CA, CERTIFICATE, FILES, SETTINGS, installed_path};
 use crate::certificates::names::alternative_names;
+use crate::certificates::validity::find_ca;
 use crate::text::time::date;
 
 pub(super) const WAY_BACK: &str = "see \"An outdated directory\" in docs/reference/cluster.md";
@@ -78,8 +78,7 @@ fn lists(entry: &toml::Value) -> BTreeSet<String> {
 /// Whether a node with the files of `verifier` knows the CA of the node with the files of `other`.
 fn trusts(verifier: &Bundle, other: &Bundle) -> bool {
     let (sent, trusted) = (other.certificates(CERTIFICATE), verifier.certificates(CA));
-    let chain = Chain::new(&sent, &trusted);
-    chain.cas_at(0).iter().any(|ca| ca.is_trusted)
+    find_ca(&sent, &trusted).is_some()
 }
 
 /// What a file says, in lines that can be compared. A key has none.

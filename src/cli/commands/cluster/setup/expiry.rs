@@ -2,13 +2,11 @@
 
 use std::path::Path;
 
-use fencepost_tls::chain::Chain;
-use rustls::pki_types::CertificateDer;
 use time::OffsetDateTime;
 
 use super::directory::file_names;
 use crate::certificates::files::read_certificates;
-use crate::certificates::validity::CaValidity;
+use crate::certificates::validity::{CaValidity, find_ca};
 use crate::output::exit::Failure;
 use crate::output::table::{Align, Columns};
 use crate::text::shell::quote;
@@ -61,11 +59,4 @@ pub(super) fn report(path: &Path, now: OffsetDateTime) -> Result<(String, Vec<St
         quote(&path.display().to_string())
     );
     Ok((text, warnings))
-}
-
-/// Returns the place of the trusted CA that a certificate leads to.
-fn find_ca(sent: &[CertificateDer<'_>], trusted: &[CertificateDer<'_>]) -> Option<usize> {
-    let chain = Chain::new(sent, trusted);
-    let ca = chain.cas_at(0).into_iter().find(|ca| ca.is_trusted)?;
-    Some(ca.place)
 }

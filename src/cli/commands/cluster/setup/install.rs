@@ -183,7 +183,11 @@ fn find_misfit(last: &Bundle, new: &Bundle) -> Option<String> {
     }
     (new.created < last.created && new.files != last.files).then(|| {
         let [new, last] = [new, last].map(|bundle| utc(bundle.created.saturating_mul(1000)));
-format!("the bundle of {new} is older than the installed one of {last}. If that came from an outdated copy of the directory, {}", changes::WAY_BACK)
+        format!(
+            "the bundle of {new} is older than the installed one of {last}. If that came from an outdated copy of the \
+             directory, {}",
+            changes::WAY_BACK
+        )
     })
 }
 
