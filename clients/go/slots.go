@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"math/rand/v2"
 	"strconv"
 	"time"
 
@@ -23,13 +24,16 @@ const (
 const (
 	maxSemaphoreName = name.MaxResource - len(slotsInfix+queueSuffix)
 	maxListPage      = 1000 // the limit of the protocol
-	// queueReleaseGrace is how long the caller waits for the release of the queue lock.
-	queueReleaseGrace = time.Second
+	// arrivalTries is how many races a caller may lose before it queues, where it cannot starve.
+	arrivalTries = 4
+	// maxPausePerCaller limits the pause of a waiter, for each caller ahead of it.
+	maxPausePerCaller = time.Second
 )
 
 // HoldSlot is [Client.Hold] for a semaphore: at most slots holders (1 to 64) run their work at once.
 // The lease is that of one slot, whose resource is resource+"/slots/0", resource+"/slots/1" and so
-// on. The name of the semaphore has at most 148 characters. Waiters are served in order.
+// on. The name of the semaphore has at most 148 characters. Waiters are served in order, but a
+// caller can pass them while there is a free slot for each.
 //
 // A token fences only the earlier holders of its slot, so each slot needs its own mark in a guard.
 func (c *Client) HoldSlot(ctx context.Context, resource string, slots int, work func(context.Context, *Lease) error, options ...Option) error {
@@ -53,14 +57,25 @@ func checkSemaphore(resource string, slots int) error {
 	return nil
 }
 
-// A slotSearch acquires a free slot for its hold. Waiters queue for a separate lock, and only its
-// holder polls the slots. That lock only makes the order fair, so its loss is ignored.
+// A slotSearch acquires a free slot for its hold. Waiters queue for a separate lock, which only makes
+// the order fair, so its loss is ignored. A caller leaves the lowest free slots to the callers ahead
+// of it, one for each. The others are its spare slots.
 type slotSearch struct {
 	*hold
 	name    string
 	slots   int
 	waitEnd time.Time
 	warned  bool
+	turn    *queueTurn // nil until the caller queues
+}
+
+// A queueTurn is a request for the queue lock, which runs beside the search.
+type queueTurn struct {
+	hold   *hold // collects the cleanup of the request
+	lease  *Lease
+	cancel context.CancelFunc
+	done   chan struct{}
+	err    error // valid after done
 }
 
 func (s *slotSearch) prefix() string    { return s.name + slotsInfix }
@@ -77,55 +92,143 @@ func (s *slotSearch) notAcquired() error {
 
 func (s *slotSearch) find(ctx context.Context) error {
 	s.waitEnd = time.Now().Add(s.wait)
-	if err := s.try(ctx, false); s.wait == 0 || !errors.Is(err, ErrNotAcquired) {
+	if s.wait == 0 {
+		spare, othersWait, err := s.spare(ctx, 0)
+		if err != nil || othersWait {
+			return cmp.Or(err, s.notAcquired())
+		}
+		return s.try(ctx, spare)
+	}
+	if err := s.tryOnArrival(ctx); !errors.Is(err, ErrNotAcquired) {
 		return err
 	}
-	queue := s.newLease(s.queue(), queueTTL, func(error) {})
-	if err := s.obtain(ctx, queue, max(time.Until(s.waitEnd), 0)); errors.Is(err, ErrNotAcquired) {
+	s.joinQueue(ctx)
+	defer s.leaveQueue()
+	if err := s.pollBehindOthers(ctx); !errors.Is(err, ErrNotAcquired) {
+		return err
+	}
+	if errors.Is(s.turn.err, ErrNotAcquired) {
 		return s.notAcquired()
-	} else if err != nil {
-		return err
+	} else if s.turn.err != nil {
+		return s.turn.err
 	}
-	defer s.releaseQueue(ctx, queue)
 	for {
-		if err := s.try(ctx, true); time.Until(s.waitEnd) <= 0 || !errors.Is(err, ErrNotAcquired) {
+		if err := s.look(ctx, 0); time.Until(s.waitEnd) <= 0 || !errors.Is(err, ErrNotAcquired) {
 			return err
 		}
 		sleep(ctx, min(listInterval, time.Until(s.waitEnd)))
 	}
 }
 
-// try acquires the lowest free slot. Only the first waiter may take one while there is a queue.
-func (s *slotSearch) try(ctx context.Context, isFirstWaiter bool) error {
-	held, err := s.list(ctx)
+// tryOnArrival tries the lowest spare slot, and random ones after it has lost a race.
+func (s *slotSearch) tryOnArrival(ctx context.Context) error {
+	for lost := range arrivalTries {
+		spare, othersWait, err := s.spare(ctx, 0)
+		if othersWait && len(spare) > 0 {
+			var ahead int
+			if ahead, err = s.countAhead(ctx); err == nil {
+				spare, _, err = s.spare(ctx, ahead)
+			}
+		}
+		if err != nil || len(spare) == 0 {
+			return cmp.Or(err, s.notAcquired())
+		}
+		slot := spare[0]
+		if lost > 0 {
+			slot = spare[rand.IntN(len(spare))]
+		}
+		if err := s.acquire(ctx, slot, 0); !errors.Is(err, ErrNotAcquired) {
+			return err
+		}
+	}
+	return s.notAcquired()
+}
+
+// pollBehindOthers looks for a spare slot. It returns ErrNotAcquired when the request for the queue
+// lock has ended.
+func (s *slotSearch) pollBehindOthers(ctx context.Context) error {
+	joined, mostAhead := time.Now(), 1
+	for pause := listInterval; !await(ctx, s.turn.done, pause) && ctx.Err() == nil; {
+		ahead, err := s.countAhead(ctx)
+		if err != nil {
+			return err
+		}
+		if err := s.look(ctx, ahead); !errors.Is(err, ErrNotAcquired) {
+			return err
+		}
+		mostAhead = max(mostAhead, ahead)
+		pause = time.Since(joined) / time.Duration(2*mostAhead) * time.Duration(ahead)
+		pause = max(listInterval, min(pause, time.Duration(ahead)*maxPausePerCaller))
+	}
+	<-s.turn.done // The end of ctx also ends the loop.
+	return ErrNotAcquired
+}
+
+func (s *slotSearch) look(ctx context.Context, ahead int) error {
+	spare, _, err := s.spare(ctx, ahead)
 	if err != nil {
 		return err
+	}
+	return s.try(ctx, spare)
+}
+
+// try acquires the first of the slots that is still free.
+func (s *slotSearch) try(ctx context.Context, slots []string) error {
+	for _, slot := range slots {
+		if err := s.acquire(ctx, slot, 0); !errors.Is(err, ErrNotAcquired) {
+			return err
+		}
+	}
+	return s.notAcquired()
+}
+
+// spare returns the spare slots in ascending order. The count of the callers ahead must be older than
+// this call, or 0.
+func (s *slotSearch) spare(ctx context.Context, ahead int) (free []string, othersWait bool, _ error) {
+	if ahead >= s.slots {
+		return nil, true, nil
+	}
+	held, err := s.list(ctx)
+	if err != nil {
+		return nil, false, err
 	}
 	for n := s.slots; n < maxSlots && !s.warned; n++ {
 		if s.warned = held[s.slot(n)]; s.warned {
 			s.client.log.warn("another client uses more slots, and the largest number is the limit", "held", s.slot(n), "slots", s.slots)
 		}
 	}
-	if held[s.queue()] && !isFirstWaiter {
-		return s.notAcquired()
-	}
 	for n := range s.slots {
 		if !held[s.slot(n)] {
-			if err := s.acquire(ctx, s.slot(n), 0); !errors.Is(err, ErrNotAcquired) {
-				return err
-			}
+			free = append(free, s.slot(n))
 		}
 	}
-	return s.notAcquired()
+	if isFirst := s.turn != nil && await(ctx, s.turn.done, 0) && s.turn.err == nil; isFirst || !held[s.queue()] {
+		return free, false, nil
+	}
+	return free[min(max(ahead, 1), len(free)):], true, nil
 }
 
-// list returns the held resources below the prefix. It outlasts an outage until the wait ends.
+// countAhead counts the holder of the queue lock, and the waiters before this caller.
+func (s *slotSearch) countAhead(ctx context.Context) (int, error) {
+	result, err := s.read(ctx, "Inspect", func(ctx context.Context, conn *connection) (response, error) {
+		return conn.Inspect(ctx, &pb.InspectRequest{Resource: s.queue(), Holder: s.holder})
+	})
+	state, _ := result.(*pb.InspectResponse)
+	return int(cmp.Or(state.GetPosition(), state.GetQueue()+1)), err
+}
+
+// read makes a call that outlasts an outage until the wait ends.
+func (s *slotSearch) read(ctx context.Context, method string, send sendFunc) (response, error) {
+	deadline := deadlineIn(max(time.Until(s.waitEnd), s.client.timeout))
+	return s.client.call(ctx, callOptions{method: method, deadline: deadline, callLimit: s.client.callLimit}, send)
+}
+
+// list returns the held resources below the prefix.
 func (s *slotSearch) list(ctx context.Context) (map[string]bool, error) {
 	held := map[string]bool{}
 	request := &pb.ListRequest{Prefix: s.prefix(), PageSize: maxListPage}
 	for {
-		options := callOptions{method: "List", deadline: deadlineIn(max(time.Until(s.waitEnd), s.client.timeout)), callLimit: s.client.callLimit}
-		result, err := s.client.call(ctx, options, func(ctx context.Context, conn *connection) (response, error) {
+		result, err := s.read(ctx, "List", func(ctx context.Context, conn *connection) (response, error) {
 			return conn.List(ctx, request)
 		})
 		if err != nil {
@@ -141,10 +244,30 @@ func (s *slotSearch) list(ctx context.Context) (map[string]bool, error) {
 	}
 }
 
-// releaseQueue lets a slow release continue in the background.
-func (s *slotSearch) releaseQueue(ctx context.Context, queue *Lease) {
-	queue.finish()
-	if job := queue.release(); !await(ctx, job.done, queueReleaseGrace) && ctx.Err() != nil {
-		s.abandon(job, cancelGrace)
+func (s *slotSearch) joinQueue(ctx context.Context) {
+	ctx, cancel := context.WithCancel(ctx)
+	turn := &queueTurn{
+		hold:   &hold{client: s.client, holder: s.holder},
+		lease:  s.newLease(s.queue(), queueTTL, func(error) {}),
+		cancel: cancel,
+		done:   make(chan struct{}),
+	}
+	s.turn = turn
+	go func() {
+		defer close(turn.done)
+		turn.err = turn.hold.obtain(ctx, turn.lease, max(time.Until(s.waitEnd), 0))
+	}()
+}
+
+// leaveQueue starts to withdraw or release. Only a hold that fails waits for this.
+func (s *slotSearch) leaveQueue() {
+	s.turn.cancel()
+	<-s.turn.done
+	for _, job := range s.turn.hold.abandoned {
+		s.abandon(job, s.turn.hold.grace)
+	}
+	if s.turn.err == nil {
+		s.turn.lease.finish()
+		s.abandon(s.turn.lease.release(), cleanupGrace)
 	}
 }

@@ -101,6 +101,7 @@ func TestFirstWaiterPollsAndSurvivesTheLossOfTheQueueLock(t *testing.T) {
 	}, func(f *fake) {
 		f.wantError(f.runSlot(func(ctx context.Context, _ *Lease) error {
 			equal(f, f.elapsed(), 3*time.Second)
+			time.Sleep(ms)
 			equal(f, f.resources("Release"), "s/slots/queue")
 			return ctx.Err()
 		}, time.Minute), nil)
@@ -138,30 +139,72 @@ func TestFailedAcquireOfASlotEndsTheHold(t *testing.T) {
 	})
 }
 
-func TestSlowReleaseOfTheQueueLockDelaysTheWorkByOneSecond(t *testing.T) {
-	for _, isLost := range []bool{false, true} {
-		simulate(t, func(e *exchange) {
-			fullUntil(50 * ms)(e)
-			if release, ok := e.request.(*pb.ReleaseRequest); ok && release.Resource == "s/slots/queue" {
-				e.hang()
-			} else if e.method == "Renew" && isLost {
-				e.response = renewalEnded(pb.EndedHow_ENDED_HOW_REVOKED)
-			}
-		}, func(f *fake) {
-			var started time.Duration
-			err := f.HoldSlot(f.Context(), "s", 2, func(context.Context, *Lease) error {
-				started = f.elapsed()
-				return nil
-			}, WithTTL(time.Second), WithWait(time.Minute))
-			if isLost {
-				f.wantError(err, ErrNotAcquired)
-				equal(f, started, 0)
-			} else {
-				f.wantError(err, nil)
-				equal(f, started, 1100*ms)
-			}
-		})
+func TestSlowReleaseOfTheQueueLockDoesNotDelayTheWork(t *testing.T) {
+	simulate(t, func(e *exchange) {
+		fullUntil(50 * ms)(e)
+		if release, ok := e.request.(*pb.ReleaseRequest); ok && release.Resource == "s/slots/queue" {
+			e.hang()
+		}
+	}, func(f *fake) {
+		f.wantError(f.runSlot(func(context.Context, *Lease) error {
+			equal(f, f.elapsed(), 100*ms)
+			return nil
+		}, time.Minute), nil)
+	})
+}
+
+// behind keeps the caller at a position in the queue.
+func behind(e *exchange, position uint32) {
+	if e.method == "Inspect" {
+		e.response = &pb.InspectResponse{Queue: position + 5, Position: position}
+	} else if e.method == "Acquire" && e.acquire().WaitMs > 0 {
+		e.hang()
 	}
+}
+
+func TestWaiterTakesASpareSlotAndLeavesTheQueue(t *testing.T) {
+	simulate(t, func(e *exchange) {
+		behind(e, 2)
+		if e.method == "List" && e.number < 3 {
+			e.list("queue", "0", "1", "2")
+		} else if e.method == "List" {
+			e.list("queue", "1")
+		}
+	}, func(f *fake) {
+		f.wantError(f.HoldSlot(f.Context(), "s", 4, noWork, WithWait(time.Minute)), nil)
+		f.Close()
+		equal(f, f.resources("Acquire"), "s/slots/queue s/slots/3")
+		equal(f, f.resources("Withdraw"), "s/slots/queue")
+		equal(f, f.calls("Inspect")[0].request.(*pb.InspectRequest).Holder, f.calls("Acquire")[0].acquire().Holder)
+	})
+}
+
+func TestWaiterFarBackInspectsRarelyAndNeverLists(t *testing.T) {
+	simulate(t, func(e *exchange) {
+		behind(e, 60)
+		fullUntil(time.Hour)(e)
+	}, func(f *fake) {
+		ctx, cancel := context.WithTimeout(f.Context(), 10*time.Minute)
+		defer cancel()
+		f.wantError(f.HoldSlot(ctx, "s", 2, f.mustNotRun, WithWait(time.Hour)), context.DeadlineExceeded)
+		equal(f, len(f.calls("List")), 1)
+		inspects := f.calls("Inspect")
+		equal(f, len(inspects) < 30, true)
+		equal(f, inspects[len(inspects)-1].at-inspects[len(inspects)-2].at, time.Minute)
+	})
+}
+
+func TestCallerThatKeepsLosingRacesQueues(t *testing.T) {
+	simulate(t, on("Acquire", func(e *exchange) {
+		if e.number <= arrivalTries {
+			e.refuse()
+		}
+	}), func(f *fake) {
+		f.wantError(f.HoldSlot(f.Context(), "s", 64, noWork, WithWait(time.Minute)), nil)
+		tried := strings.Fields(f.resources("Acquire"))
+		equal(f, tried[0], "s/slots/0")
+		equal(f, strings.Join(tried[arrivalTries:], " "), "s/slots/queue s/slots/0")
+	})
 }
 
 func TestListOutlastsAnOutageOnlyWithAWait(t *testing.T) {

@@ -32,7 +32,7 @@ func (c connection) Invoke(ctx context.Context, method string, request, reply an
 		c.release(request)
 		result = &pb.ReleaseResponse{}
 	case *pb.InspectRequest:
-		result = c.inspect(request.Resource)
+		result = c.inspect(request.Resource, request.Holder)
 	case *pb.ListRequest:
 		result = c.list(request.Prefix)
 	case *pb.AdmitRequest:
@@ -83,7 +83,7 @@ func (w *watch) RecvMsg(reply any) error {
 	}
 	w.changed = w.issuer.nextChange()
 	// For a free resource, this is a grant without a holder and a token.
-	current := w.issuer.inspect(w.resource).Grant
+	current := w.issuer.inspect(w.resource, "").Grant
 	event := &pb.WatchEvent{Kind: pb.WatchEventKind_WATCH_EVENT_KIND_GRANTED, Holder: current.GetHolder(), Token: current.GetToken()}
 	reply.(*pb.WatchResponse).Events = []*pb.WatchEvent{event}
 	return nil

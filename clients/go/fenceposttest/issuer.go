@@ -197,7 +197,7 @@ func (s *issuer) release(request *pb.ReleaseRequest) {
 	}
 }
 
-func (s *issuer) inspect(resource string) *pb.InspectResponse {
+func (s *issuer) inspect(resource, holder string) *pb.InspectResponse {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	l := s.expire(resource)
@@ -209,7 +209,8 @@ func (s *issuer) inspect(resource string) *pb.InspectResponse {
 		remaining = max(time.Until(l.grant.expiresAt), 0)
 	}
 	held := &pb.Grant{Holder: l.grant.holder, Token: &pb.Token{Value: l.grant.token}, RemainingMs: uint64(remaining.Milliseconds())}
-	return &pb.InspectResponse{Grant: held, Queue: uint32(len(l.queue))}
+	position := slices.IndexFunc(l.queue, func(w *grant) bool { return w.holder == holder }) + 1
+	return &pb.InspectResponse{Grant: held, Queue: uint32(len(l.queue)), Position: uint32(position)}
 }
 
 func (s *issuer) list(prefix string) *pb.ListResponse {
