@@ -259,7 +259,7 @@ impl Client {
         self.call::<ReplaceNode, _>(request, decode).await
     }
 
-    /// Transfers leadership to the voter `node_id`, or to the most up-to-date voter. Returns the new leader.
+    /// Transfers leadership to the voter `node_id`, or to a healthy voter near the others. Returns the new leader.
     ///
     /// # Errors
     ///

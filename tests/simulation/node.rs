@@ -104,6 +104,9 @@ fn settings(control: &Control, host: Host) -> Sources {
             .iter()
             .map(|(name, value)| (*name, (*value).to_owned())),
     );
+    if scenario.avoids_leading == Some(host) {
+        flags.push(("avoid-leading", "true".to_owned()));
+    }
     if is_new && !has_moved {
         flags.retain(|(name, _)| *name != "auto-replace");
         flags.extend([("node-id", host.to_string()), ("join", "true".to_owned())]);

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use fencepost_testing::{rng::Rng, workload::client::Load};
 
-use crate::{faults::Fault, members::MemberChange, steps::Case};
+use crate::{control::Host, faults::Fault, members::MemberChange, steps::Case};
 
 /// Leases tolerate clocks that are this many millionths too fast or too slow.
 const RATE_ERROR_MAX: u64 = 1_000;
@@ -45,6 +45,8 @@ pub(crate) struct Scenario {
     pub(crate) step_case: Option<Case>,
     /// At the end, all nodes lose their disks and form a new cluster.
     pub(crate) loses_all_disks: bool,
+    /// The node on this host has the setting `avoid-leading`.
+    pub(crate) avoids_leading: Option<Host>,
 }
 
 impl Scenario {
@@ -103,6 +105,7 @@ impl Scenario {
             member_change,
             step_case: None,
             loses_all_disks: can_form_again && rng.percent(20),
+            avoids_leading: rng.percent(15).then(|| *rng.pick(&[1, 2, 3])),
         }
     }
 

@@ -158,6 +158,10 @@ impl Config {
             .is_some_and(|raw| raw.text == "true")
     }
 
+    pub(crate) fn avoids_leading(&self) -> bool {
+        self.is_on("avoid-leading")
+    }
+
     pub(crate) fn has_json_api(&self) -> bool {
         !self.is_on("no-json-api")
     }

@@ -237,6 +237,15 @@ pub const SETTINGS: &[Setting] = &[
                that member under a new id, once it has been silent for 30 s. Without this flag, the \
                node waits for `fencepost cluster replace-node`. Not with --node-id.",
     },
+    Setting {
+        name: "avoid-leading",
+        placeholder: "",
+        default: Some("false"),
+        kind: SettingKind::Switch,
+        group: CLUSTER,
+        help: "Lead only while no other node can, and then hand over. For a node that only breaks \
+               ties, or that is far from the clients. It still votes and stores all data.",
+    },
     value(
         "heartbeat",
         "TIME",

@@ -290,6 +290,7 @@ fn build_config(validator: &mut Validator) -> Option<Config> {
     let listen = validator.listen("listen", insecure.unwrap_or(false));
     let advertise = validator.advertised("advertise", "listen", listen, false);
     validator.required("no-json-api", boolean);
+    validator.required("avoid-leading", boolean);
     let peer_listen = validator.listen("peer-listen", insecure.unwrap_or(false));
     let access_file = validator.access_file();
     let identity = validator.identity(fixed_id, data_dir.as_deref(), peer_listen);

@@ -171,6 +171,10 @@ pub struct AppendRequest {
     /// In heartbeats to voters: how many other followers campaign before the receiver if the leader's process dies.
     #[prost(uint32, optional, tag = "6")]
     pub election_rank: ::core::option::Option<u32>,
+    /// In heartbeats to voters, from 0.1.5 on: another follower would be a better leader, so the receiver lets it campaign
+    /// first after an election timeout, too.
+    #[prost(bool, tag = "7")]
+    pub is_outranked: bool,
 }
 #[derive(Eq, Hash)]
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -191,6 +195,16 @@ pub struct AppendReply {
     /// In responses to heartbeats, from 0.1.4 on: the receiver's own calls to the leader get no response.
     #[prost(bool, tag = "8")]
     pub calls_unanswered: bool,
+    /// In responses to heartbeats, from 0.1.5 on: the round trip within which the receiver reaches a majority of the voters.
+    /// Absent until it has measured that.
+    #[prost(uint64, optional, tag = "9")]
+    pub distance_us: ::core::option::Option<u64>,
+    /// Likewise: the receiver has the setting `avoid_leading`.
+    #[prost(bool, tag = "10")]
+    pub avoids_leading: bool,
+    /// Likewise: the receiver has lately given up the leadership, and should not get it back without need.
+    #[prost(bool, tag = "11")]
+    pub gave_way: bool,
     #[prost(oneof = "append_reply::Outcome", tags = "1, 2, 3")]
     pub outcome: ::core::option::Option<append_reply::Outcome>,
 }
@@ -390,6 +404,9 @@ pub struct VouchRequest {
     /// Unless 0: the receiver calls all other members, waits for them this long, and reports the result in `links`.
     #[prost(uint32, tag = "4")]
     pub test_links_ms: u32,
+    /// The reply returns `padding`, so that it needs full-sized packets, too. Nodes before 0.1.5 ignore this.
+    #[prost(bool, tag = "5")]
+    pub returns_padding: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct VouchReply {
@@ -403,6 +420,9 @@ pub struct VouchReply {
     /// Why the receiver cannot serve although it leads, as a sentence. Only for a report without waiters.
     #[prost(string, tag = "3")]
     pub fault: ::prost::alloc::string::String,
+    /// Ignored. See `returns_padding`.
+    #[prost(bytes = "bytes", tag = "4")]
+    pub padding: ::prost::bytes::Bytes,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct LinkReport {

@@ -40,8 +40,8 @@ use super::{
     port::ConnectionLimit,
     raft::{
         AppliedSink, Bootstrap, FatalError, FatalKind, Forming, ForwardHandler, Handlers,
-        InitialMembers, OpenCallsHandler, RaftConfig, RaftNode, ReplaceSettings, STUCK_AFTER,
-        SnapshotPolicy, Timing,
+        InitialMembers, NodeOptions, OpenCallsHandler, RaftConfig, RaftNode, ReplaceSettings,
+        STUCK_AFTER, SnapshotPolicy, Timing,
     },
     store::{
         self, ClusterId, ClusterKey, DiskStore, Identity, InstanceId, Options, RecoveredState,
@@ -63,6 +63,9 @@ const TRANSFER_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The syncs in a row until the next leader is known.
 const TRANSFER_SYNCS: u32 = 10;
+
+/// And this many round trips, which leave time for a test of the links.
+const TRANSFER_ROUND_TRIPS: u32 = 24;
 
 /// How long running calls may take to complete when a node stops.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(5);
@@ -119,7 +122,12 @@ impl Node {
                 node_id,
                 ..config.clone()
             };
-            Self::start_all(&config, ports, replace, forming).await
+            let options = NodeOptions {
+                replace,
+                forming,
+                avoids_leading: config.avoids_leading(),
+            };
+            Self::start_all(&config, ports, options).await
         })
     }
 
@@ -144,8 +152,7 @@ impl Node {
     async fn start_all(
         config: &Config,
         ports: Ports,
-        replace: Option<ReplaceSettings>,
-        forming: Forming,
+        options: NodeOptions,
     ) -> Result<Self, NodeError> {
         let started_at = clock::now();
         let open_tls = |files: &TlsFiles| NodeTls::open(files.clone(), &config.tls_peer_name);
@@ -166,8 +173,7 @@ impl Node {
             open_calls: Arc::clone(&waits) as Arc<dyn OpenCallsHandler>,
         };
         let raft = raft_config(config, &addresses, tls.clone())?;
-        let raft = RaftNode::start_with(raft, replace, forming, store.clone(), sinks, handlers);
-        let raft = raft.await?;
+        let raft = RaftNode::start_with(raft, options, store.clone(), sinks, handlers).await?;
         let drain = CancellationToken::new();
         let connections_max = descriptors::connections_max(config);
         let client_connections = ConnectionLimit::new("client", connections_max);
@@ -383,7 +389,8 @@ impl Node {
             return;
         }
         let sync = self.store.sync_times().usual.min(Duration::from_secs(1));
-        let deadline = clock::now() + TRANSFER_TIMEOUT + sync * TRANSFER_SYNCS;
+        let network = self.raft.round_trip().min(Duration::from_millis(400)) * TRANSFER_ROUND_TRIPS;
+        let deadline = clock::now() + TRANSFER_TIMEOUT + sync * TRANSFER_SYNCS + network;
         match self.raft.transfer_leader(None, deadline).await {
             Ok(leader) => tracing::info!(leader = leader.node_id, "transferred leadership"),
             Err(error) => tracing::warn!(%error, "could not transfer leadership"),

@@ -9,6 +9,7 @@ mod reads;
 mod restarts;
 mod slow_disks;
 mod snapshots;
+mod successors;
 mod traffic;
 mod transfers;
 mod waiters;
@@ -54,6 +55,7 @@ pub(crate) fn quiet(seed: u64) -> Scenario {
         latency: Duration::from_millis(2),
         sync_time: Duration::from_millis(2),
         member_change: None,
+        avoids_leading: None,
         ..Scenario::new(seed)
     }
 }

@@ -122,7 +122,7 @@ async fn grant(client: &Client, prefix: &str) {
 
 impl Script {
     /// Returns the leader, when the nodes have opened their connections.
-    async fn settle(&mut self) -> Host {
+    pub(super) async fn settle(&mut self) -> Host {
         self.wait_for_cluster().await;
         self.wait_until_caught_up().await;
         sleep(ms(2_500)).await;
@@ -130,7 +130,7 @@ impl Script {
     }
 
     /// The last term that had a leader.
-    fn last_term(&self) -> Option<u64> {
+    pub(super) fn last_term(&self) -> Option<u64> {
         let machines = self.control.machines();
         let votes = machines.values().filter_map(|it| it.disk.vote());
         votes
@@ -140,7 +140,7 @@ impl Script {
     }
 
     /// Calls each node so often that packets are full. Returns whether any node has answered all its calls.
-    async fn burst(&self) -> bool {
+    pub(super) async fn burst(&self) -> bool {
         let nodes = self.control.node_hosts().into_iter().map(async |host| {
             let node = self.node(host).with_deadline(BURST_TIME);
             let calls = (0..12).map(|number| {

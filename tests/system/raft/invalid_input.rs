@@ -175,6 +175,7 @@ async fn entries_that_cannot_be_applied_are_refused() {
             committed: None,
             entries: entries.clone(),
             election_rank: None,
+            is_outranked: false,
         };
         let stream = stream::iter([append.clone()]);
         let refused = peer.append(stream).await.unwrap_err();
@@ -221,6 +222,7 @@ async fn a_commit_of_a_later_leader_commits_no_entry_of_an_earlier_one() {
         }),
         entries: entry(term, &[1]),
         election_rank: None,
+        is_outranked: false,
     };
     let mut peer = connect(follower).await;
     let heartbeat = AppendRequest {

@@ -62,6 +62,15 @@ pub enum Bootstrap {
     Join(BTreeMap<u64, String>),
 }
 
+/// What the released [`RaftConfig`] has no fields for.
+pub(crate) struct NodeOptions {
+    /// If set, the caller must follow `RaftNode::restart_needed`.
+    pub(crate) replace: Option<ReplaceSettings>,
+    pub(crate) forming: Forming,
+    /// This node leads only while no other one can.
+    pub(crate) avoids_leading: bool,
+}
+
 /// How careful a blank node is before it forms a cluster.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Forming {

@@ -6,7 +6,17 @@ use std::time::Duration;
 
 use super::config::Timing;
 
+const ROUND_TRIPS_ADVISED: u32 = 10;
+
 impl Timing {
+    /// Names the settings for a round trip.
+    pub(in crate::raft) fn advice_for(round_trip: Duration) -> String {
+        let min = (round_trip * ROUND_TRIPS_ADVISED).as_millis();
+        let min = min.next_multiple_of(100);
+        let max = 2 * min;
+        format!("start all nodes with --election-min {min}ms --election-max {max}ms")
+    }
+
     /// For a new connection: DNS, TCP, TLS and the first HTTP/2 frame take one round trip each. TCP repeats its first
     /// packet at growing intervals, so a longer timeout would delay the recovery from a partition.
     pub(in crate::raft) fn connect_timeout(&self) -> Duration {

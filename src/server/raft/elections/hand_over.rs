@@ -5,9 +5,9 @@
 //! only symptoms: followers say that their calls get no response, or entries are not committed. Load and slow disks can have
 //! the same symptoms, so a test of the links decides (`network::links`).
 //!
-//! The successor must be free of the fault. So the leadership does not move back and forth, and stays if all have the fault.
+//! The successor must be free of the fault (`successor`). So the leadership does not move back and forth, and stays if all have the fault.
 
-use std::{sync::Arc, time::Duration};
+use std::time::Duration;
 
 use futures_util::future::join_all;
 use openraft::{
@@ -15,18 +15,18 @@ use openraft::{
 };
 use tokio::time::{Instant, sleep};
 
-use super::Transfers;
+use super::{Transfers, successor::Occasion};
 use crate::{
     peer_v1::DiskState,
     raft::{
         Leadership, Role, STUCK_AFTER,
         adapter::{NO_NODE, Vote},
-        liveness::{LeaderView, Liveness},
+        liveness::LeaderView,
         network::Links,
     },
 };
 
-const CHECK_INTERVAL: Duration = Duration::from_millis(100);
+pub(super) const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
 /// How long free space must stay low. Nodes check it once a second, and their disks often fill up together.
 const SPACE_LOW_DELAY: Duration = Duration::from_millis(1_500);
@@ -66,9 +66,9 @@ impl Transfers {
             .is_some()
         {
             let state = self.disk.state();
-            let (disk, delay) = match state {
-                DiskState::Stuck => ("stuck", CHECK_INTERVAL),
-                DiskState::SpaceLow => ("nearly full", SPACE_LOW_DELAY),
+            let (disk, occasion, delay) = match state {
+                DiskState::Stuck => ("stuck", Occasion::DiskStuck, CHECK_INTERVAL),
+                DiskState::SpaceLow => ("nearly full", Occasion::SpaceLow, SPACE_LOW_DELAY),
                 DiskState::Unspecified | DiskState::Working | DiskState::Slow => {
                     sleep(CHECK_INTERVAL).await;
                     continue;
@@ -76,30 +76,11 @@ impl Transfers {
             };
             // After a pause of the whole process, a sync looks old for a moment.
             sleep(delay).await;
-            let successor = |view: &LeaderView| self.healthy_successor(view, &view.members.voters);
-            let view = self
-                .live
-                .wait_for_view(|view| successor(view).is_some(), self.deadline());
-            let Some(view) = view.await.ok().filter(|_| self.disk.state() == state) else {
+            if self.disk.state() != state {
                 continue;
-            };
-            let Some(preferred) = successor(&view) else {
-                self.release_followers_if_too_few(&view, self.can_vote())
-                    .await;
-                continue;
-            };
-            let candidates = self
-                .best_connected(&view.members, preferred, self.deadline())
-                .await;
-            let Ok(view) = self.live.recent_view() else {
-                continue;
-            };
-            // Any node that answers heartbeats is better than a stuck one.
-            let last_resort = || successor(&view).filter(|_| self.disk.is_stuck());
-            if let Some(to) = self
-                .healthy_successor(&view, &candidates)
-                .or_else(last_resort)
-            {
+            }
+            let successor = self.find_successor(occasion).await;
+            if let Some(to) = successor.filter(|_| self.disk.state() == state) {
                 tracing::warn!(
                     disk,
                     to,
@@ -110,8 +91,26 @@ impl Transfers {
         }
     }
 
+    /// Returns a successor that answers now and can be elected.
+    pub(super) async fn find_successor(&self, occasion: Occasion) -> Option<u64> {
+        let view = self.wait_for_successor(occasion, self.deadline()).await;
+        let view = view.ok()?;
+        if self
+            .release_followers_if_too_few(&view, self.can_vote())
+            .await
+        {
+            return None;
+        }
+        let preferred = self.successor(occasion, &view, None)?;
+        let tested = self.test_links(view, preferred, self.deadline()).await;
+        let (view, links) = tested.ok()?;
+        view.check_can_elect(self.can_vote()).ok()?;
+        self.successor(occasion, &view, links.as_ref())
+    }
+
     /// If no other node can take over, it records the fault in `liveness`.
-    pub(in crate::raft) async fn hand_over_on_network_faults(self, liveness: Arc<Liveness>) {
+    pub(in crate::raft) async fn hand_over_on_network_faults(self) {
+        let liveness = self.live.liveness();
         let (mut stall, own_id) = (Stall::default(), self.local.node_id());
         let (mut paused_until, mut has_clients_until) = (self.local.now(), self.local.now());
         loop {
@@ -126,12 +125,10 @@ impl Transfers {
                 has_clients_until = now + CLIENT_SILENCE_MAX;
             }
             let fault = describe_outage(own_id, &links, stall.age(now), now < has_clients_until);
-            let best = view.best_successor(&links.best_connected());
-            let best = best.filter(|id| links.can_serve(*id));
             let successor = match fault {
-                // During an outage, an attempt interrupts nothing, and a node that serves some callers is better.
-                Some(_) => best.or_else(|| view.best_successor(&links.able_to_commit())),
-                None => best.filter(|_| now >= paused_until),
+                Some(_) => self.successor(Occasion::Outage, &view, Some(&links)),
+                None if now < paused_until => None,
+                None => self.successor(Occasion::NetworkFault, &view, Some(&links)),
             };
             if let Some(to) = successor {
                 let cut_off = links.cut_off_from(own_id);
@@ -204,6 +201,7 @@ impl Transfers {
 
     /// Returns the pause before the next attempt. A node that cannot be called never learns who leads after it.
     async fn hand_over(&self, to: u64) -> Duration {
+        self.record_giving_way();
         match self.transfer_to(to, true, self.deadline()).await {
             Err(error) if self.live.leader().role() == Role::Leader => {
                 tracing::warn!(%error, "could not transfer leadership");
@@ -213,7 +211,7 @@ impl Transfers {
         }
     }
 
-    fn deadline(&self) -> std::time::Instant {
+    pub(super) fn deadline(&self) -> std::time::Instant {
         (self.local.now() + self.local.timing().disk_reply_timeout()).into_std()
     }
 
@@ -223,6 +221,7 @@ impl Transfers {
         if view.check_can_elect(can_vote).is_ok() {
             return false;
         }
+        self.record_giving_way();
         let followers = view.members.voters.intersection(&view.alive);
         let followers = followers.filter(|id| **id != self.local.node_id());
         join_all(followers.map(|id| self.send_transfer(view, *id, NO_NODE))).await;

@@ -23,7 +23,7 @@ use crate::{
     raft::{
         NodeRecord,
         adapter::{NO_NODE, Raft, RaftLogId, TypeConfig, Vote},
-        identity::MemberAddresses,
+        identity::{LocalNode, MemberAddresses},
         liveness::Liveness,
         network::Network,
     },
@@ -43,7 +43,12 @@ const CAMPAIGN_STAGGER: Duration = Duration::from_millis(40);
 /// How long the first follower waits for the others to detect the failure.
 const DETECTION_DELAY: Duration = Duration::from_millis(5);
 
-/// How often a follower campaigns before it leaves the election to the ordinary timer.
+/// A voter that detects the failure later refuses the first pre-vote. A far one does so by a round trip. So a follower
+/// asks again within its turn, each time after this delay and a round trip.
+const REPEAT_DELAY: Duration = Duration::from_millis(10);
+const ATTEMPTS_PER_TURN: u32 = 3;
+
+/// How many turns a follower takes before it leaves the election to the ordinary timer.
 const CAMPAIGN_ROUNDS: u32 = 5;
 
 /// Pause before the next attempt to watch a leader that is alive but could not be watched.
@@ -51,6 +56,7 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(200);
 
 pub(in crate::raft) async fn campaign_when_leader_exits(
     raft: Raft,
+    local: Arc<LocalNode>,
     network: Network,
     addresses: Arc<MemberAddresses>,
     liveness: Arc<Liveness>,
@@ -75,9 +81,9 @@ pub(in crate::raft) async fn campaign_when_leader_exits(
                 false => return,
             },
         }
-        let round_trip = liveness.round_trip();
+        let round_trip = liveness.distances().longest();
         if has_exited(&followed.record.peer_address, round_trip).await {
-            campaign(&raft, &liveness, &followed, round_trip).await;
+            campaign(&raft, &local, &liveness, &followed, round_trip).await;
         }
         // A new leader is watched immediately.
         drop(tokio::time::timeout(RETRY_INTERVAL, wait_for_change(&mut metrics, &followed)).await);
@@ -154,13 +160,14 @@ async fn has_exited(address: &str, round_trip: Duration) -> bool {
 /// Lifts the dead leader's lease on this node, and campaigns when it is this node's turn.
 async fn campaign(
     raft: &Raft,
+    local: &LocalNode,
     liveness: &Liveness,
     followed: &FollowedLeader,
     round_trip: Duration,
 ) {
     let Some(election_rank) = followed
         .election_rank
-        .filter(|_| still_follows(raft, followed))
+        .filter(|_| still_follows(raft, local, followed))
     else {
         return;
     };
@@ -172,20 +179,23 @@ async fn campaign(
     if raft.handle_transfer_leader(request).await.is_err() {
         return;
     }
-    let election_rank = liveness
-        .election_rank(&followed.vote)
-        .unwrap_or(election_rank);
-    let stagger = CAMPAIGN_STAGGER + 2 * round_trip;
+    let rank = liveness.succession().own_rank(followed.vote.leader_id.term);
+    let election_rank = rank.map_or(election_rank, |rank| rank.number);
+    let (stagger, repeat) = (CAMPAIGN_STAGGER + 2 * round_trip, REPEAT_DELAY + round_trip);
     tokio::time::sleep(DETECTION_DELAY + stagger * election_rank).await;
     for _ in 0..CAMPAIGN_ROUNDS {
-        if !still_follows(raft, followed) || raft.trigger().elect(true).await.is_err() {
-            return;
+        for _ in 0..ATTEMPTS_PER_TURN {
+            if !still_follows(raft, local, followed) || raft.trigger().elect(true).await.is_err() {
+                return;
+            }
+            tokio::time::sleep(repeat).await;
         }
-        tokio::time::sleep(stagger * 2).await;
+        tokio::time::sleep(stagger * 2 - repeat * ATTEMPTS_PER_TURN).await;
     }
 }
 
-/// Whether no other node has been elected or has campaigned since.
-fn still_follows(raft: &Raft, followed: &FollowedLeader) -> bool {
-    raft.server_metrics().borrow_watched().vote == followed.vote
+/// Whether no node has been elected or has campaigned since. The metrics show a vote only after it is saved.
+fn still_follows(raft: &Raft, local: &LocalNode, followed: &FollowedLeader) -> bool {
+    local.term() <= followed.vote.leader_id.term
+        && raft.server_metrics().borrow_watched().vote == followed.vote
 }

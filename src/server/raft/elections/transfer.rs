@@ -3,21 +3,19 @@
 //! During a transfer, openraft accepts no proposals and sends no heartbeats. If the chosen node has not taken over after an
 //! election timeout, the leader requests pre-votes like any other voter.
 
-use std::{collections::BTreeSet, sync::Arc, time::Instant};
+use std::{sync::Arc, time::Instant};
 
 use tokio::time::{Instant as Deadline, timeout_at};
 
-use crate::{
-    peer_v1::DiskState,
-    raft::{
-        ChangeError, LeaderHint,
-        adapter::Raft,
-        base::{ShutdownReason, refusal, unknown_outcome},
-        disk::Disk,
-        identity::LocalNode,
-        liveness::{LeaderView, LiveMembers, Members},
-        network::Network,
-    },
+use super::successor::Occasion;
+use crate::raft::{
+    ChangeError, LeaderHint,
+    adapter::Raft,
+    base::{ShutdownReason, refusal, unknown_outcome},
+    disk::Disk,
+    identity::LocalNode,
+    liveness::{LeaderView, LiveMembers},
+    network::Network,
 };
 
 /// Starts transfers. Clones belong to the same node.
@@ -50,68 +48,82 @@ impl Transfers {
         }
     }
 
-    /// Transfers leadership to a voter; by default, to the most up-to-date one of those whose disks work. Returns the
-    /// new leader.
+    /// Transfers leadership to a voter; by default, to the best one. Returns the new leader.
     pub(in crate::raft) async fn transfer_leader(
         &self,
         to: Option<u64>,
         deadline: Instant,
     ) -> Result<LeaderHint, ChangeError> {
-        let own_id = self.local.node_id();
-        let can_take_over = |view: &LeaderView| match to {
-            Some(id) if !view.members.nodes.contains_key(&id) => true,
-            Some(id) => view.alive.contains(&id) && view.check_can_elect(self.can_vote()).is_ok(),
-            None => {
-                view.alive.is_superset(&view.members.voters)
-                    || self.healthy_successor(view, &view.members.voters).is_some()
-            }
+        match to {
+            Some(to) => self.transfer_to_named(to, deadline).await,
+            None => self.transfer_to_best(deadline).await,
+        }
+    }
+
+    async fn transfer_to_best(&self, deadline: Instant) -> Result<LeaderHint, ChangeError> {
+        let view = self.wait_for_successor(Occasion::Request, deadline).await?;
+        let Some(preferred) = self.successor(Occasion::Request, &view, None) else {
+            return Err(refusal(
+                "there is no other voter alive that could lead, and that has caught up",
+            ));
+        };
+        view.check_can_elect(self.can_vote())?;
+        let (view, links) = self.test_links(view, preferred, deadline).await?;
+        let to = self.successor(Occasion::Request, &view, links.as_ref());
+        let to = to.ok_or_else(|| has_broken_links(preferred))?;
+        self.record_giving_way();
+        self.transfer_to(to, true, deadline).await
+    }
+
+    async fn transfer_to_named(
+        &self,
+        to: u64,
+        deadline: Instant,
+    ) -> Result<LeaderHint, ChangeError> {
+        let can_take_over = |view: &LeaderView| {
+            !view.members.nodes.contains_key(&to)
+                || view.alive.contains(&to) && view.check_can_elect(self.can_vote()).is_ok()
         };
         let view = self.live.wait_for_view(can_take_over, deadline).await?;
-        let is_any_target = to.is_none();
-        let to = to
-            .or_else(|| view.best_successor(&view.members.voters))
-            .ok_or_else(|| refusal("there is no other voter alive that could lead"))?;
         if !view.members.nodes.contains_key(&to) {
             return Err(ChangeError::NoSuchNode(to));
         }
-        if to == own_id {
-            return self
-                .live
-                .leader()
-                .leader_hint(own_id)
-                .ok_or(ChangeError::NoSuchNode(own_id));
+        if to == self.local.node_id() {
+            let hint = self.live.leader().leader_hint(to);
+            return hint.ok_or(ChangeError::NoSuchNode(to));
         }
         view.check_can_lead(to)?;
         view.check_can_elect(self.can_vote())?;
-        let mut candidates = self.best_connected(&view.members, to, deadline).await;
-        if !is_any_target || candidates.contains(&to) {
-            candidates.retain(|id| *id == to);
-        }
-        let view = self.live.recent_view()?;
-        let Some(to) = view.best_successor(&candidates) else {
+        if view.reply(to).is_some_and(|reply| reply.avoids_leading) {
             return Err(refusal(format!(
-                "node {to} could not serve, because calls between it and a majority of the voters fail: check \
-                 firewalls and the MTU"
+                "node {to} has the setting avoid_leading, and would hand over again: name another node, or none"
             )));
-        };
+        }
+        let (view, links) = self.test_links(view, to, deadline).await?;
         view.check_can_lead(to)?;
-        self.transfer_to(to, is_any_target, deadline).await
+        let accepted = self.successors(Occasion::Request, &view, links.as_ref());
+        if accepted.iter().all(|(id, _)| *id != to) {
+            return Err(has_broken_links(to));
+        }
+        self.transfer_to(to, false, deadline).await
+    }
+
+    /// For a leader that has removed itself. A moment later, openraft would choose by the logs alone.
+    pub(in crate::raft) async fn hand_over_after_removal(&self) {
+        if let Some(to) = self.live.liveness().succession().first() {
+            // It fails only if Raft has stopped.
+            drop(self.raft.trigger().transfer_leader(to).await);
+        }
     }
 
     pub(super) fn can_vote(&self) -> bool {
         self.disk.can_store()
     }
 
-    /// One of these voters whose disk works, and that can be elected now.
-    pub(super) fn healthy_successor(
-        &self,
-        view: &LeaderView,
-        voters: &BTreeSet<u64>,
-    ) -> Option<u64> {
-        let id = view.best_successor(voters)?;
-        view.check_can_lead(id).ok()?;
-        view.check_can_elect(self.can_vote()).ok()?;
-        (view.disk(id) == DiskState::Working).then_some(id)
+    /// Keeps a successor that avoids leading from returning the leadership.
+    pub(super) fn record_giving_way(&self) {
+        let succession = self.live.liveness().succession();
+        succession.record_giving_way(self.local.now().into_std());
     }
 
     /// Asks a voter to campaign, and waits for the next leader. With `is_any_target`, any other node may win.
@@ -151,28 +163,11 @@ impl Transfers {
             Err(_) => Err(unknown_outcome("no other node took over in time")),
         }
     }
+}
 
-    /// The voters that may take over, because no other one has better links. A quick test is enough if `preferred` is one
-    /// of them, so a silent node causes little delay.
-    pub(super) async fn best_connected(
-        &self,
-        members: &Members,
-        preferred: u64,
-        deadline: Instant,
-    ) -> BTreeSet<u64> {
-        // The two tests together take at most half of the time.
-        let limit_max = deadline.saturating_duration_since(self.local.now().into_std()) / 8;
-        let test = |limit| self.network.test_links(members, limit_max.min(limit));
-        let timing = self.local.timing();
-        if limit_max < timing.election_min {
-            // A test would measure the distance.
-            return members.voters.clone();
-        }
-        let quick = test(timing.election_min).await;
-        let best = quick.best_connected();
-        if best.contains(&preferred) && quick.is_callable(preferred) {
-            return best;
-        }
-        test(timing.hello_timeout()).await.best_connected()
-    }
+fn has_broken_links(node: u64) -> ChangeError {
+    refusal(format!(
+        "node {node} could not serve, because calls between it and a majority of the voters fail: check \
+         firewalls and the MTU"
+    ))
 }

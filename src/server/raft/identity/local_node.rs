@@ -10,7 +10,9 @@ use fencepost_issuer::LogId;
 
 use super::process_identity::{SecretHash, hash};
 use crate::{
-    raft::{Bootstrap, Forming, RaftConfig, ReplaceSettings, Timing, adapter::DecodeError},
+    raft::{
+        Bootstrap, Forming, NodeOptions, RaftConfig, ReplaceSettings, Timing, adapter::DecodeError,
+    },
     store::{BindingError, ClusterBinding, ClusterKey, Founder, InstanceId, SharedStore},
 };
 
@@ -20,20 +22,14 @@ pub(in crate::raft) struct LocalNode {
     instance: InstanceId,
     boots: u64,
     config: RaftConfig,
-    replace: Option<ReplaceSettings>,
-    forming: Forming,
+    options: NodeOptions,
     store: SharedStore,
     /// The cluster binding in the store, cached.
     cluster: OnceLock<(ClusterId, ClusterKey)>,
 }
 
 impl LocalNode {
-    pub(super) fn new(
-        config: RaftConfig,
-        replace: Option<ReplaceSettings>,
-        forming: Forming,
-        store: SharedStore,
-    ) -> Self {
+    pub(super) fn new(config: RaftConfig, options: NodeOptions, store: SharedStore) -> Self {
         let identity = store.identity();
         let cluster = OnceLock::new();
         if let Some(binding) = identity.binding() {
@@ -44,8 +40,7 @@ impl LocalNode {
             instance: identity.instance,
             boots: store.boots(),
             config,
-            replace,
-            forming,
+            options,
             store,
             cluster,
         }
@@ -75,11 +70,15 @@ impl LocalNode {
 
     /// Set if this node may replace the member at its address.
     pub(in crate::raft) fn replace(&self) -> Option<&ReplaceSettings> {
-        self.replace.as_ref()
+        self.options.replace.as_ref()
     }
 
     pub(in crate::raft) fn forming(&self) -> Forming {
-        self.forming
+        self.options.forming
+    }
+
+    pub(in crate::raft) fn avoids_leading(&self) -> bool {
+        self.options.avoids_leading
     }
 
     /// Whether this node is its only initial member.

@@ -27,7 +27,7 @@ mod process_identity;
 use std::sync::Arc;
 
 use crate::{
-    raft::{Forming, RaftConfig, ReplaceSettings, adapter::SharedMetrics},
+    raft::{NodeOptions, RaftConfig, adapter::SharedMetrics},
     store::SharedStore,
 };
 
@@ -48,12 +48,11 @@ pub(super) struct Identity {
 impl Identity {
     pub(super) fn new(
         config: RaftConfig,
-        replace: Option<ReplaceSettings>,
-        forming: Forming,
+        options: NodeOptions,
         store: &SharedStore,
         metrics: &SharedMetrics,
     ) -> Self {
-        let local = Arc::new(LocalNode::new(config, replace, forming, Arc::clone(store)));
+        let local = Arc::new(LocalNode::new(config, options, Arc::clone(store)));
         let acknowledgements =
             Acknowledgements::new(Arc::clone(&local), Arc::clone(store), metrics.clone());
         Self {

@@ -3,11 +3,12 @@
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::atomic::{AtomicU64, Ordering},
+    time::Duration,
 };
 
 use tokio::sync::watch;
 
-use crate::peer_v1::DiskState;
+use crate::peer_v1::{AppendReply, DiskState};
 
 /// Replies in which followers accepted this node as their leader.
 #[derive(Default)]
@@ -27,6 +28,25 @@ pub(in crate::raft) struct HeartbeatReply {
     pub(in crate::raft) sync_ms: u32,
     /// The follower's own calls to this node get no response.
     pub(in crate::raft) calls_unanswered: bool,
+    /// The follower's round trip to a majority.
+    pub(in crate::raft) distance: Option<Duration>,
+    pub(in crate::raft) avoids_leading: bool,
+    pub(in crate::raft) gave_way: bool,
+}
+
+impl HeartbeatReply {
+    pub(in crate::raft) fn new(term: u64, round: u64, reply: &AppendReply) -> Self {
+        Self {
+            term,
+            round,
+            disk: reply.disk(),
+            sync_ms: reply.sync_ms,
+            calls_unanswered: reply.calls_unanswered,
+            distance: reply.distance_us.map(Duration::from_micros),
+            avoids_leading: reply.avoids_leading,
+            gave_way: reply.gave_way,
+        }
+    }
 }
 
 impl HeartbeatReplies {

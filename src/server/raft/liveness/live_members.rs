@@ -1,7 +1,6 @@
 //! What the leader knows about the members: which of them are alive, and how much of the log they have.
 
 use std::{
-    cmp::Reverse,
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
     time::{Duration, Instant},
@@ -26,7 +25,7 @@ use crate::{
 };
 
 /// A learner has caught up if it lacks at most this many entries. It receives them within a heartbeat.
-const CAUGHT_UP_LAG_MAX: u64 = 1_000;
+pub(in crate::raft) const CAUGHT_UP_LAG_MAX: u64 = 1_000;
 
 /// A member that answers nothing for this many heartbeats counts as dead.
 const ALIVE_TIMEOUT_HEARTBEATS: u32 = 20;
@@ -55,6 +54,10 @@ impl LiveMembers {
             leader,
             shutdown_reason,
         }
+    }
+
+    pub(in crate::raft) fn liveness(&self) -> &Liveness {
+        &self.liveness
     }
 
     pub(in crate::raft) fn leader(&self) -> &CurrentLeader {
@@ -171,6 +174,7 @@ pub(in crate::raft) struct LeaderView {
     /// The first entry that waits for its commit.
     pub(in crate::raft) first_uncommitted: Option<u64>,
     last_log_index: Option<u64>,
+    committed_index: u64,
     matched: BTreeMap<u64, u64>,
     replies: BTreeMap<u64, HeartbeatReply>,
 }
@@ -200,6 +204,7 @@ impl LeaderView {
                 == metrics.membership_config.log_id(),
             alive: nodes.keys().copied().filter(is_alive).collect(),
             last_log_index: metrics.last_log_index,
+            committed_index: next.saturating_sub(1),
             matched: nodes
                 .keys()
                 .filter_map(|id| Some((*id, matched(metrics, *id)?.index)))
@@ -300,13 +305,15 @@ impl LeaderView {
         }
     }
 
-    /// What a member says about its disk. The disk of a node that is too old to say it is taken to work.
-    pub(in crate::raft) fn disk(&self, id: u64) -> DiskState {
-        self.reported_disk(id).max(DiskState::Working)
+    /// How many committed entries a node lacks. It needs no others to win an election.
+    pub(in crate::raft) fn committed_lag(&self, id: u64) -> u64 {
+        let matched = self.matched.get(&id);
+        matched.map_or(u64::MAX, |it| self.committed_index.saturating_sub(*it))
     }
 
-    fn reported_disk(&self, id: u64) -> DiskState {
-        self.replies.get(&id).map(|it| it.disk).unwrap_or_default()
+    /// What a follower has last said about itself.
+    pub(in crate::raft) fn reply(&self, id: u64) -> Option<&HeartbeatReply> {
+        self.replies.get(&id)
     }
 
     /// Whether a majority answers this leader, and gets responses to its own calls.
@@ -314,22 +321,6 @@ impl LeaderView {
         let mut callers = self.alive.clone();
         callers.retain(|id| self.replies.get(id).is_none_or(|it| !it.calls_unanswered));
         is_majority(&callers, &self.members.voters)
-    }
-
-    /// Of these voters, the other live one with the best disk, and among equals the most up-to-date one.
-    pub(in crate::raft) fn best_successor(&self, voters: &BTreeSet<u64>) -> Option<u64> {
-        let others = voters
-            .intersection(&self.alive)
-            .copied()
-            .filter(|id| *id != self.node_id);
-        let is_confirmed = |id: &u64| self.reported_disk(*id) == DiskState::Working;
-        others.max_by_key(|id| {
-            (
-                Reverse(self.disk(*id)),
-                is_confirmed(id),
-                self.matched.get(id).copied(),
-            )
-        })
     }
 
     /// Refuses a transfer if the next leader would need the vote of this node, and this node cannot save one.

@@ -18,17 +18,17 @@
 //! | Does this follower have a leader? (`contact`) | Entries that it accepted, and heartbeats while Raft did not wait for the disk. Nothing while the disk is stuck. | When it accepted them. | Health checks, waiting calls |
 //! | Does this leader have a quorum? (`contact`) | The last request that a quorum has answered. | When it was sent. | The same |
 //! | Is this node ready during an election? (`serving_contact`) | The later of the two above. | The same. | Health checks |
-//! | Which followers are fast? (`is_spare`, `rank_follower`) | Replies to entries, which include the disk. | From request to reply. | `network` |
+//! | Which followers are fast? (`is_spare`, `fastest_first`) | Replies to entries, which include the disk. | From request to reply. | `network`, `elections` |
 //! | Do the clocks agree? (`compare_clocks`) | Replies to votes and heartbeats. | When they arrived. | `proposals::token_floor` |
-//! | How slow is the network? (`round_trip`) | Replies to Hello calls, which need no disk. | From request to reply. | `elections::leader_exit` |
+//! | How far away is a member? (`distances`) | Replies to Hello calls, which need no disk. | From request to reply. | `elections` |
 //!
 //! The first row carries the safety of reads. A reply may be delayed for any time, so the time of its arrival says nothing
 //! about the present. It proves only that the follower accepted this leader at some moment after the request was sent.
 //!
 //! # Files
 //!
-//! Start with `record`, which has [`Liveness`]. Its larger records are in `heartbeat_replies`, `absences`, `spare_followers`
-//! and `peer_clocks`, and its verdicts in `cluster_contact`. Three policies build on it:
+//! Start with `record`, which has [`Liveness`]. Its larger records are in `heartbeat_replies`, `absences`, `spare_followers`,
+//! `distances`, `succession` and `peer_clocks`, and its verdicts in `cluster_contact`. Three policies build on it:
 //!
 //! - `current_leader` publishes who leads, even while Raft waits for the disk and does not know it yet.
 //! - `live_members` gives the leader a view of the members that answer now, for a change or a transfer.
@@ -38,16 +38,20 @@ mod absences;
 pub(super) mod cluster_contact;
 mod contact_log;
 mod current_leader;
+mod distances;
 mod heartbeat_replies;
 mod live_members;
 mod peer_clocks;
 mod record;
 mod spare_followers;
+mod succession;
 
 pub(super) use absences::{Absence, decode_absences};
 pub(super) use contact_log::log_contact_changes;
 pub(super) use current_leader::CurrentLeader;
+pub(super) use distances::{Distances, ROUND_TRIP_CALLS};
 pub(super) use heartbeat_replies::HeartbeatReply;
-pub(super) use live_members::{LeaderView, LiveMembers, Members};
+pub(super) use live_members::{CAUGHT_UP_LAG_MAX, LeaderView, LiveMembers, Members};
 pub(super) use peer_clocks::ClockComparison;
 pub(super) use record::{Liveness, last_contact};
+pub(super) use succession::Rank;

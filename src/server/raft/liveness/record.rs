@@ -9,16 +9,17 @@ use std::{
     time::{Duration, Instant},
 };
 
-use fencepost_core::limits::MEMBERS_MAX;
 use openraft::{Instant as _, RaftMetrics};
 use tokio::sync::watch;
 
 use super::{
     absences::{Absence, Absences, Heartbeat},
     cluster_contact::{CONTACT_TIMEOUT, ClusterContact, LagTracker, NotCaughtUp},
+    distances::Distances,
     heartbeat_replies::{HeartbeatReplies, HeartbeatReply},
     peer_clocks::{CallTimes, ClockComparison, PeerClocks},
     spare_followers::{self, ReplyTimes, SPARE_LAG_MAX},
+    succession::Succession,
 };
 use crate::{
     peer_v1 as wire,
@@ -44,8 +45,6 @@ pub(in crate::raft) struct Liveness {
     quorum_heard_at: Mutex<Option<Instant>>,
     /// The newest leader whose heartbeat Raft did not answer in time. Raft may not know it yet.
     announced_leader: watch::Sender<Option<Vote>>,
-    /// What the leader with this vote said last about the order of campaigns.
-    election_rank: Mutex<Option<(Vote, u32)>>,
     lag: Mutex<LagTracker>,
     absences: Absences,
 
@@ -56,7 +55,8 @@ pub(in crate::raft) struct Liveness {
     /// Lock this before reading Raft's metrics, never after.
     first_seen: Mutex<FirstSeen>,
     peer_clocks: PeerClocks,
-    round_trip: Mutex<Duration>,
+    distances: Distances,
+    succession: Succession,
 }
 
 /// When this leader first saw each member. The silence of a member that has never answered it counts from then.
@@ -87,7 +87,6 @@ impl Liveness {
             leader_heard_at: Mutex::default(),
             quorum_heard_at: Mutex::default(),
             announced_leader: watch::Sender::default(),
-            election_rank: Mutex::default(),
             lag: Mutex::default(),
             absences: Absences::default(),
             heartbeat_replies: HeartbeatReplies::default(),
@@ -96,7 +95,8 @@ impl Liveness {
             reply_times: ReplyTimes::default(),
             first_seen: Mutex::default(),
             peer_clocks: PeerClocks::default(),
-            round_trip: Mutex::default(),
+            distances: Distances::default(),
+            succession: Succession::default(),
         }
     }
 
@@ -190,13 +190,12 @@ impl Liveness {
         checked.unwrap_or(Err(NotCaughtUp::CommitIndexUnknown))
     }
 
-    /// The longest round trip to a member, as last measured.
-    pub(in crate::raft) fn round_trip(&self) -> Duration {
-        *lock(&self.round_trip)
+    pub(in crate::raft) fn distances(&self) -> &Distances {
+        &self.distances
     }
 
-    pub(in crate::raft) fn record_round_trip(&self, longest: Duration) {
-        *lock(&self.round_trip) = longest;
+    pub(in crate::raft) fn succession(&self) -> &Succession {
+        &self.succession
     }
 }
 
@@ -227,16 +226,19 @@ impl Liveness {
         self.announced_leader.subscribe()
     }
 
-    /// How many followers campaign before this one if the leader with this vote dies; `None` if it has not said it.
-    pub(in crate::raft) fn election_rank(&self, leader: &Vote) -> Option<u32> {
-        let (vote, rank) = (*lock(&self.election_rank))?;
-        let is_valid = usize::try_from(rank).is_ok_and(|rank| rank < MEMBERS_MAX);
-        (vote == *leader && is_valid).then_some(rank)
-    }
-
-    /// Records what a leader said in a heartbeat.
-    pub(in crate::raft) fn set_election_rank(&self, leader: Vote, rank: Option<u32>) {
-        *lock(&self.election_rank) = rank.map(|rank| (leader, rank));
+    /// How long this node waits with a pre-vote after an election timeout, so that a better successor can win. That one
+    /// campaigns at most two `election_max` after the last heartbeat. A campaign during the lease has another cause.
+    pub(in crate::raft) fn pre_vote_delay(&self) -> Duration {
+        let (lease, now) = (self.local.timing().election_max, self.now());
+        let rank = self.succession.own_rank(self.local.term());
+        let heard_at = *lock(&self.leader_heard_at);
+        match (rank, heard_at) {
+            (Some(rank), Some(at)) if rank.is_outranked && now >= at + lease => {
+                let election = 2 * self.distances.longest() + self.local.timing().heartbeat;
+                (at + 2 * lease + election).saturating_duration_since(now)
+            }
+            _ => Duration::ZERO,
+        }
     }
 
     /// Counts a heartbeat if it is meant for another data directory.
@@ -313,6 +315,9 @@ impl Liveness {
 
     /// Whether new entries are committed without a follower that has got those up to `last_sent`.
     pub(in crate::raft) fn is_spare(&self, follower: u64, last_sent: u64) -> bool {
+        if self.succession.first() == Some(follower) {
+            return false;
+        }
         let found = self.metrics.read(|metrics| {
             let membership = metrics.membership_config.membership();
             // A change of the voters needs two majorities.
@@ -331,15 +336,10 @@ impl Liveness {
         found.unwrap_or(false)
     }
 
-    /// How many followers campaign before this one if this node dies; `None` for a learner.
-    pub(in crate::raft) fn rank_follower(&self, follower: u64) -> Option<u32> {
-        let own_id = self.local.node_id();
-        let preferred = self.metrics.read(|metrics| {
-            let voters = metrics.membership_config.membership().voter_ids();
-            self.reply_times.sort(own_id, voters)
-        })?;
-        let mut followers = preferred.iter().filter(|id| **id != own_id);
-        u32::try_from(followers.position(|id| *id == follower)?).ok()
+    /// Sorts voters: this leader, and then the followers that get new entries first.
+    pub(in crate::raft) fn fastest_first(&self, voters: &BTreeSet<u64>) -> Vec<u64> {
+        self.reply_times
+            .sort(self.local.node_id(), voters.iter().copied())
     }
 
     /// For how long each member has not answered this leader.

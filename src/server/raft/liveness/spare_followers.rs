@@ -3,8 +3,8 @@
 //! A majority commits an entry. So the fastest followers get new entries immediately, and the spare ones up to 20 ms
 //! later, many at once. A grant to a caller that waits at a follower ends this delay (`network::append`).
 //!
-//! If the leader dies, the others do not vote for a follower that lacks their last entries. So the leader tells each
-//! follower its place in this order, and they campaign one after the other (see `elections::leader_exit`).
+//! If the leader dies, the others do not vote for a follower that lacks their last entries. So this order breaks the ties
+//! between successors, and the first successor is never spare (see `elections::successor`).
 
 use std::{
     sync::{Mutex, PoisonError},

@@ -102,7 +102,9 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
         message.envelope = Some(self.envelope()?);
         let mut client = self.client(Traffic::Control)?;
         let liveness = &self.network.liveness;
-        message.election_rank = liveness.rank_follower(self.target);
+        let rank = liveness.succession().rank_of(self.target);
+        message.election_rank = rank.map(|rank| rank.number);
+        message.is_outranked = rank.is_some_and(|rank| rank.is_outranked);
         let sent_us = self.network.local.wall_clock_us();
         let round = liveness.round();
         let call = client.heartbeat(message);
@@ -114,21 +116,10 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
             )
             .await?;
         liveness.record_clock(self.target, reply.clock_us, sent_us);
-        let (disk, sync_ms, calls_unanswered) =
-            (reply.disk(), reply.sync_ms, reply.calls_unanswered);
+        let heard = HeartbeatReply::new(request.vote.leader_id.term, round, &reply);
         let result = self.decode_append_reply(reply, convert::last_index(&request))?;
         if !matches!(result, Err(AppendError::HigherVote(_))) {
-            let term = request.vote.leader_id.term;
-            liveness.record_heartbeat_reply(
-                self.target,
-                HeartbeatReply {
-                    term,
-                    round,
-                    disk,
-                    sync_ms,
-                    calls_unanswered,
-                },
-            );
+            liveness.record_heartbeat_reply(self.target, heard);
         }
         Ok(result)
     }
@@ -161,6 +152,10 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
         request: VoteRequest<TypeConfig>,
         _option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
+        let delay = self.network.liveness.pre_vote_delay();
+        if !delay.is_zero() {
+            tokio::time::sleep(delay).await;
+        }
         if self.network.disk.is_backing_off() || self.network.disk.is_stuck() {
             let why = "this node waits for its disk, or for the result of the last election";
             return Err(RPCError::Unreachable(Unreachable::from_string(why)));

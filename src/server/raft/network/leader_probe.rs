@@ -5,7 +5,8 @@
 //! while they have a quorum, and need neither their disk nor a turn for that. The probes also keep the connection for real
 //! reports open, whose time is too short for handshakes over a long distance.
 //!
-//! While probes get no response, this node says so in its replies to heartbeats (see `elections::hand_over`).
+//! While probes get no response, this node says so in its replies to heartbeats (see `elections::hand_over`). One probe
+//! and its reply each need a full-sized packet.
 
 use std::{
     collections::BTreeMap,
@@ -16,7 +17,7 @@ use std::{
 use super::{Network, connections::Traffic, open_calls::padded_report};
 use crate::{
     peer_v1 as wire,
-    raft::{OpenCallsHandler, ReportOpenCallsError, Role, liveness::CurrentLeader},
+    raft::{OpenCallsHandler, ReportOpenCallsError, Role, Timing, liveness::CurrentLeader},
 };
 
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -66,6 +67,8 @@ pub(in crate::raft) struct LeaderProbe {
 #[derive(Default)]
 struct ProbeResults {
     succeeded_at: Option<Instant>,
+    /// Since when all probes have succeeded without a delay.
+    working_since: Option<Instant>,
     /// Why the last probe of the current leader has failed.
     failure: Option<String>,
 }
@@ -107,15 +110,29 @@ impl LeaderProbe {
                 tokio::time::sleep(RETRY_DELAY).await;
                 continue;
             }
-            self.results().succeeded_at = Some(self.network.local.now().into_std());
+            let now = self.network.local.now().into_std();
+            let working_since = self.working_since(now).unwrap_or(now);
+            *self.results() = ProbeResults {
+                succeeded_at: Some(now),
+                working_since: Some(working_since),
+                failure: None,
+            };
             tokio::time::sleep(INTERVAL).await;
         }
     }
 
     /// These results do not make this node unready: load delays forwarded calls, and small calls need no large packets.
     async fn probe_also(&self, traffic: Traffic, bytes: usize, own_handler: &dyn OpenCallsHandler) {
+        let mut has_warned = false;
         loop {
             let _ = self.send(traffic, bytes, own_handler).await;
+            if traffic == Traffic::LargeProbe {
+                let why = self.why_large_calls_fail();
+                if let Some(why) = why.as_ref().filter(|_| !has_warned) {
+                    tracing::warn!(why, "this node could not take over");
+                }
+                has_warned = why.is_some();
+            }
             tokio::time::sleep(INTERVAL).await;
         }
     }
@@ -138,8 +155,13 @@ impl LeaderProbe {
             .entry(traffic)
             .or_insert(now.into_std());
         let deadline = now + self.timeout();
+        // In a quiet cluster, nothing else would show that the leader's large packets are lost.
+        let request = wire::VouchRequest {
+            returns_padding: true,
+            ..padded_report(bytes)
+        };
         let reply = network
-            .vouch_to_leader(&self.leader, traffic, padded_report(bytes), deadline)
+            .vouch_to_leader(&self.leader, traffic, request, deadline)
             .await?;
         network.unanswered().remove(&traffic);
         Ok(reply)
@@ -181,6 +203,40 @@ impl LeaderProbe {
             _ => self.results().failure.clone(),
         };
         failure.filter(|_| self.network.liveness.has_contact())
+    }
+
+    /// Why the cluster cannot rely on this follower, although it serves calls. With only the leader left, they would fail.
+    pub(in crate::raft) fn why_unreliable(&self) -> Option<String> {
+        let leader = self.leader.other_leader(None)?.node_id;
+        let (network, timing) = (&self.network, self.network.local.timing());
+        let round_trip = network.liveness.distances().confirmed_to(leader);
+        let Some(too_long) = round_trip.filter(|time| *time >= timing.heartbeat_timeout()) else {
+            return self.why_large_calls_fail();
+        };
+        Some(format!(
+            "its round trip to the leader, node {leader}, takes {} ms, so its replies to heartbeats are late: {}",
+            too_long.as_millis(),
+            Timing::advice_for(too_long)
+        ))
+    }
+
+    /// If the fault is the leader's, it hands over before this says so.
+    fn why_large_calls_fail(&self) -> Option<String> {
+        let leader = self.leader.other_leader(None)?.node_id;
+        let now = self.network.local.now().into_std();
+        let unanswered_since = *self.network.unanswered().get(&Traffic::LargeProbe)?;
+        let since = unanswered_since.max(self.working_since(now)?);
+        (now > since + self.timeout()).then(|| {
+            format!("large packets between this node and the leader, node {leader}, are lost: check the MTU")
+        })
+    }
+
+    /// Since when small probes work; `None` if one is overdue.
+    fn working_since(&self, now: Instant) -> Option<Instant> {
+        let limit = INTERVAL + self.network.local.timing().hello_timeout();
+        let results = self.results();
+        let is_recent = now <= results.succeeded_at? + limit;
+        results.working_since.filter(|_| is_recent)
     }
 
     fn timeout(&self) -> Duration {

@@ -28,7 +28,7 @@ const PADDING_BYTES: usize = 9_300;
 
 /// The links of a voter to a majority, from the worst to the best.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Connectivity {
+pub(in crate::raft) enum Connectivity {
     NotCallable,
     OnlyCallable,
     BothWays,
@@ -47,27 +47,15 @@ impl Links {
         self.connectivity(id) == Connectivity::BothWays
     }
 
-    /// Whether a majority can call this voter.
-    pub(in crate::raft) fn is_callable(&self, id: u64) -> bool {
-        self.connectivity(id) > Connectivity::NotCallable
+    /// Whether this voter has taken part in the test.
+    pub(in crate::raft) fn has_answered(&self, id: u64) -> bool {
+        self.reports.contains_key(&id)
     }
 
-    /// The voters that no other one surpasses. If all have the same fault, these are all.
-    pub(in crate::raft) fn best_connected(&self) -> BTreeSet<u64> {
-        let voters = || self.voters.iter().copied();
-        let best = voters().map(|id| self.connectivity(id)).max();
-        voters()
-            .filter(|id| Some(self.connectivity(*id)) == best)
-            .collect()
-    }
-
-    /// The voters whose entries would reach a majority, even if large calls to them fail.
-    pub(in crate::raft) fn able_to_commit(&self) -> BTreeSet<u64> {
-        let reached = |id| self.with_others(id, |other| self.reaches(id, other) == Some(true));
-        let voters = self.voters.iter().copied();
-        voters
-            .filter(|id| is_majority(&reached(*id), &self.voters))
-            .collect()
+    /// Whether the entries of this voter would reach a majority, even if large calls to it fail.
+    pub(in crate::raft) fn can_commit(&self, id: u64) -> bool {
+        let reached = self.with_others(id, |other| self.reaches(id, other) == Some(true));
+        is_majority(&reached, &self.voters)
     }
 
     /// The running voters with which calls of `id` fail, in any direction.
@@ -85,7 +73,7 @@ impl Links {
             && followers.all(|(_, report)| report.as_ref().is_some_and(|it| it.leader_unreachable))
     }
 
-    fn connectivity(&self, id: u64) -> Connectivity {
+    pub(in crate::raft) fn connectivity(&self, id: u64) -> Connectivity {
         let linked = self.with_others(id, |other| self.is_linked(id, other));
         let callers = self.with_others(id, |other| self.reaches(other, id) == Some(true));
         if self.reports.contains_key(&id) && is_majority(&linked, &self.voters) {
@@ -216,6 +204,10 @@ mod tests {
     fn older_nodes_cause_no_hand_over_and_can_take_over() {
         assert!(with_older_followers(&[2]).can_serve(1));
         assert!(!with_older_followers(&[]).is_unreachable(1));
-        assert_eq!(with_older_followers(&[]).best_connected(), [2, 3].into());
+        let cut_off = with_older_followers(&[]);
+        assert_eq!(
+            [1, 2, 3].map(|id| cut_off.can_serve(id)),
+            [false, true, true]
+        );
     }
 }

@@ -62,7 +62,7 @@ pub(super) use hello::{
     Answers, HelloError, MemberList, PeerIntroduction, introduction, is_valid_address,
 };
 pub(super) use leader_probe::LeaderProbe;
-pub(super) use links::Links;
+pub(super) use links::{Connectivity, Links};
 pub(super) use refusal::Refusal;
 pub(super) use snapshot::{IncomingSnapshot, receive_head};
 

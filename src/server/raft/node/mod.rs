@@ -231,7 +231,11 @@ impl RaftNode {
 
     /// Removes a node, alive or dead. Its id is never reused.
     pub async fn remove_node(&self, node_id: u64, deadline: Instant) -> Result<(), ChangeError> {
-        self.groups.members.remove_node(node_id, deadline).await
+        self.groups.members.remove_node(node_id, deadline).await?;
+        if node_id == self.groups.local.node_id() {
+            self.groups.transfers.hand_over_after_removal().await;
+        }
+        Ok(())
     }
 
     /// Records that a member runs at another peer address now.
@@ -279,8 +283,7 @@ impl RaftNode {
         self.groups.members.replace_node(node_id, deadline).await
     }
 
-    /// Transfers leadership to a voter; by default, to the most up-to-date one of those whose disks work. Returns the
-    /// new leader.
+    /// Transfers leadership to a voter; by default, to a healthy one that is near the others. Returns the new leader.
     pub async fn transfer_leader(
         &self,
         to: Option<u64>,
@@ -364,6 +367,16 @@ impl RaftNode {
             .check(now)
             .err()
             .and(self.why_leader_fails())
+    }
+
+    /// Why the cluster cannot rely on this follower, although it serves calls.
+    pub(crate) fn why_unreliable(&self) -> Option<String> {
+        self.groups.leader_probe.why_unreliable()
+    }
+
+    /// The longest round trip to a member, as last measured.
+    pub(crate) fn round_trip(&self) -> Duration {
+        self.groups.liveness.distances().longest()
     }
 
     /// Why calls fail although this node leads, or hears from a leader.

@@ -14,7 +14,7 @@ use super::{
 };
 use crate::{
     raft::{
-        AppliedMembership, AppliedSink, FatalError, Forming, Handlers, RaftConfig, ReplaceSettings,
+        AppliedMembership, AppliedSink, FatalError, Forming, Handlers, NodeOptions, RaftConfig,
         StateView,
         adapter::{
             FloorGate, LogStore, Raft, SharedMetrics, StateMachine, StateMachineParts,
@@ -43,20 +43,23 @@ impl RaftNode {
         sinks: Vec<Arc<dyn AppliedSink>>,
         handlers: Handlers,
     ) -> Result<Self, FatalError> {
-        Self::start_with(config, None, Forming::Immediate, store, sinks, handlers).await
+        let options = NodeOptions {
+            replace: None,
+            forming: Forming::Immediate,
+            avoids_leading: false,
+        };
+        Self::start_with(config, options, store, sinks, handlers).await
     }
 
-    /// With `replace`, the caller must follow [`RaftNode::restart_needed`].
     pub(crate) async fn start_with(
         config: RaftConfig,
-        replace: Option<ReplaceSettings>,
-        forming: Forming,
+        options: NodeOptions,
         store: SharedStore,
         sinks: Vec<Arc<dyn AppliedSink>>,
         handlers: Handlers,
     ) -> Result<Self, FatalError> {
         check_not_retired(&store)?;
-        let started = StartedRaft::new(config, replace, forming, store, sinks).await?;
+        let started = StartedRaft::new(config, options, store, sinks).await?;
         let groups = started.build_groups(handlers);
         started.spawn_monitors(&groups);
         Ok(Self {
@@ -83,8 +86,7 @@ struct StartedRaft {
 impl StartedRaft {
     async fn new(
         config: RaftConfig,
-        replace: Option<ReplaceSettings>,
-        forming: Forming,
+        options: NodeOptions,
         store: SharedStore,
         sinks: Vec<Arc<dyn AppliedSink>>,
     ) -> Result<Self, FatalError> {
@@ -98,7 +100,7 @@ impl StartedRaft {
             Arc::clone(&config.clock),
         ));
         let metrics = SharedMetrics::default();
-        let identity = Identity::new(config, replace, forming, &store, &metrics);
+        let identity = Identity::new(config, options, &store, &metrics);
         let local = identity.local();
         let liveness = Arc::new(Liveness::new(local.clone(), disk.clone(), metrics.clone()));
         let network = Network::new(
@@ -220,17 +222,14 @@ impl StartedRaft {
         tasks.spawn(trigger_snapshots(raft(), self.snapshot_due));
         tasks.spawn(campaign_when_leader_exits(
             raft(),
+            local(),
             network(),
             addresses,
             liveness(),
         ));
-        tasks.spawn(groups.transfers.clone().hand_over_on_disk_faults());
-        tasks.spawn(
-            groups
-                .transfers
-                .clone()
-                .hand_over_on_network_faults(liveness()),
-        );
+        let transfers = || groups.transfers.clone();
+        tasks.spawn(transfers().hand_over_on_disk_faults());
+        tasks.spawn(transfers().hand_over_on_network_faults());
         tasks.spawn(watch_for_shutdown(
             raft(),
             self.shutdown_reason,
@@ -249,6 +248,8 @@ impl StartedRaft {
         tasks.spawn(measure_round_trips(raft(), local(), network(), liveness()));
         tasks.spawn(floor.run());
         tasks.spawn(groups.bootstrapper.clone().run());
+        tasks.spawn(transfers().rank_followers());
+        tasks.spawn(transfers().avoid_leading());
     }
 }
 

@@ -39,7 +39,7 @@ use crate::{
         base::{ShutdownReason, decode_open_calls},
         disk::Disk,
         identity::LocalNode,
-        liveness::Liveness,
+        liveness::{Liveness, Rank},
         network::{
             IncomingSnapshot, MESSAGE_BYTES_MAX,
             convert::{self, bytes16, refuse, stopping_status},
@@ -199,7 +199,10 @@ impl Peer for PeerService {
         let leader = self
             .validate(message.envelope.take(), CallKind::Leader)
             .await?;
-        let election_rank = message.election_rank;
+        let rank = message.election_rank.map(|number| Rank {
+            number,
+            is_outranked: message.is_outranked,
+        });
         let request = decode_append(&self.local, leader, message)?;
         if !contains_committed_entries(&self.local, &self.shutdown_reason, &request) {
             return Err(stopping_status());
@@ -207,13 +210,20 @@ impl Peer for PeerService {
         let vote = request.vote;
         let result = self.answer_heartbeat(request).await?;
         if result.is_ok() {
-            self.liveness.set_election_rank(vote, election_rank);
+            self.liveness.succession().set_own_rank(vote, rank);
             // A blocked node applies no entries, so its watches and waiting calls should move elsewhere.
             if !self.disk.blocks_raft() {
                 self.liveness.record_leader_contact();
             }
         }
+        let distance = self.liveness.distances().to_majority();
         Ok(Response::new(wire::AppendReply {
+            distance_us: distance.and_then(|time| u64::try_from(time.as_micros()).ok()),
+            avoids_leading: self.local.avoids_leading(),
+            gave_way: self
+                .liveness
+                .succession()
+                .gave_way(self.local.now().into_std()),
             clock_us: self.local.wall_clock_us(),
             sync_ms: self.disk.sync_ms(),
             calls_unanswered: self.validator.network().has_unanswered_probes(),
@@ -368,12 +378,14 @@ impl Peer for PeerService {
             let limit = Duration::from_millis(message.test_links_ms.into());
             links = Some(network.report_links(&members, sender, limit).await);
         }
+        let padding = message.returns_padding.then_some(message.padding);
         // A probe then fails, so that its sender is not ready either. Waiters keep their positions.
         let fault = self.liveness.leader_fault().filter(|_| calls.is_empty());
         Ok(Response::new(wire::VouchReply {
             noted: fault.is_none() && self.handlers.open_calls.record_open_calls(&calls),
             links,
             fault: fault.unwrap_or_default(),
+            padding: padding.unwrap_or_default(),
         }))
     }
 }

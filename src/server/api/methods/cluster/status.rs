@@ -60,7 +60,8 @@ impl Backend {
         let in_touch =
             not_serving.is_none() && self.node.raft().contact(began) == ClusterContact::InTouch;
         if header.why_no_part.is_empty() {
-            header.why_no_part = not_serving.unwrap_or_default();
+            let why = not_serving.or_else(|| self.node.raft().why_unreliable());
+            header.why_no_part = why.unwrap_or_default();
         }
         if let Some(why) = self.node.raft().why_stuck() {
             header.why_no_part = why;

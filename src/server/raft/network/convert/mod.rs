@@ -84,6 +84,7 @@ pub(super) fn encode_append_request(
     wire::AppendRequest {
         envelope: None,
         election_rank: None,
+        is_outranked: false,
         leader: Some(encode_vote(&request.vote)),
         previous: request.prev_log_id.map(encode_raft_log_id),
         committed: request.leader_commit.map(encode_raft_log_id),
