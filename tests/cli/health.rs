@@ -96,6 +96,7 @@ async fn assert_does_not_count(condition: &str, problem: &str, fault: impl FnOnc
     );
     assert_says(&verdict, 3, &format!("Node 3 {problem}"));
     assert_eq!(status.json()["nodes"][2]["condition"], condition);
+    assert_eq!(status.json()["failures_survived"], 0, "{condition}");
 }
 
 #[tokio::test]

@@ -252,11 +252,11 @@ impl MemberHealth {
 }
 
 impl Health {
-    /// How many more voters can fail while the cluster keeps its quorum. `None` if it has no quorum now. Unconfirmed
-    /// voters count as working, and those that are behind or not ready as failed.
+    /// How many more voters can fail while the cluster keeps its quorum. `None` if it has no quorum now. Voters that
+    /// this caller cannot confirm count as working, and those that the leader does not confirm as failed.
     pub(crate) fn failures_survived(&self) -> Option<usize> {
-        let working = self.voters_in(&[Condition::Ready, Condition::Unconfirmed]);
-        let spare = working.len().saturating_sub(self.quorum());
+        let working = self.voters().count() - self.without_contact().len() - self.not_ready().len();
+        let spare = working.saturating_sub(self.quorum());
         self.has_quorum().then_some(spare)
     }
 
@@ -305,7 +305,14 @@ impl Health {
     }
 
     fn not_ready(&self) -> Vec<String> {
-        self.voters_in(&[Condition::Behind, Condition::NotReady])
+        let is_not_ready = |node: &&MemberHealth| match node.condition {
+            Condition::Behind | Condition::NotReady => true,
+            // It hears the leader, but its replies are lost or late.
+            Condition::Unconfirmed => self.leader_answers() && node.own.is_ok(),
+            Condition::Ready | Condition::CutOff | Condition::Unreachable => false,
+        };
+        let nodes = self.voters().filter(is_not_ready);
+        nodes.map(|node| node.member.node_id.to_string()).collect()
     }
 
     /// The ids of the voters in one of these conditions.
