@@ -61,6 +61,28 @@ async fn a_bundle_has_no_secret_but_the_key_of_its_node() {
 }
 
 #[tokio::test]
+async fn only_the_named_hosts_avoid_leading() {
+    let parent = scratch::in_memory();
+    run(parent.path(), INIT, 0).await;
+    let original = files(parent.path())["settings.toml"].clone();
+    let bundle = async |value: &str, code| {
+        let text = format!("{original}avoid_leading = {value}\n");
+        fs::write(parent.path().join("prod/settings.toml"), text).unwrap();
+        run(parent.path(), "cluster bundle --dir prod", code).await
+    };
+    for value in [r#"["c.test"]"#, r#""C.Test""#] {
+        bundle(value, 0).await;
+        let files = files(parent.path());
+        assert_eq!(settings(&files["c.test.tar"])["avoid_leading"], true.into());
+        assert!(!settings(&files["a.test.tar"]).contains_key("avoid_leading"));
+    }
+    for value in ["true", "[3]", r#"["d.test"]"#] {
+        let error = bundle(value, 2).await.stderr;
+        assert!(error.contains(r#"avoid_leading = ["c.test"]"#), "{error}");
+    }
+}
+
+#[tokio::test]
 async fn hosts_work_as_people_type_them() {
     let parent = scratch::in_memory();
     run(

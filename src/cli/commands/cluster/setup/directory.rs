@@ -22,6 +22,8 @@ use crate::text::shell::quote;
 pub(super) const SETTINGS: &str = "settings.toml";
 pub(super) const NODES: &str = "nodes.toml";
 
+const AVOID_LEADING: &str = "avoid_leading";
+
 /// The hosts, by their numbers in `peers`.
 pub(super) type Nodes = BTreeMap<u32, Name>;
 
@@ -119,10 +121,40 @@ impl Directory {
                 format!("remove `{key}` from {SETTINGS}: this command decides it for each node");
             return Err(Failure::new(USAGE, message));
         }
+        let mut shared = self.settings.clone();
+        shared.remove(AVOID_LEADING);
+        if self.hosts_that_avoid_leading()?.contains(host) {
+            shared.insert(AVOID_LEADING.to_owned(), true.into());
+        }
         Ok(format!(
-            "# From `fencepost cluster bundle`. For a change on all nodes, edit {SETTINGS} in the cluster's directory.\n{}\n{own}",
-            self.settings
+            "# From `fencepost cluster bundle`. For a change on all nodes, edit {SETTINGS} in the cluster's directory.\n{shared}\n{own}"
         ))
+    }
+
+    /// On a node, this setting is a switch. Here, it names the hosts that get it.
+    fn hosts_that_avoid_leading(&self) -> Result<Vec<Name>, Failure> {
+        let values = match self.settings.get(AVOID_LEADING) {
+            None | Some(toml::Value::Boolean(false)) => &[],
+            Some(toml::Value::Array(values)) => values.as_slice(),
+            Some(value) => std::slice::from_ref(value),
+        };
+        let parse = |value: &toml::Value| {
+            let host = value
+                .as_str()
+                .and_then(|text| parse_node_address(text).ok());
+            let host = host.filter(|host| self.nodes.values().any(|node| node == host));
+            host.ok_or_else(|| {
+                let hosts = Vec::from_iter(self.nodes.values().map(|host| format!("\"{host}\"")));
+                let message =
+                    format!("{SETTINGS}: {AVOID_LEADING}: {value} is not the host of a node");
+                Failure::new(USAGE, message).hint(format!(
+                    "List some of {}, as in `{AVOID_LEADING} = [{}]`.",
+                    hosts.join(", "),
+                    hosts[hosts.len() - 1]
+                ))
+            })
+        };
+        values.iter().map(parse).collect()
     }
 
     /// Writes the files that a shell or systemd reads to act as one of the two callers. systemd ignores lines without `=`, and
