@@ -1,18 +1,21 @@
 //! Semaphores: one of N slots, built from exclusive locks.
 //!
 //! The names and steps are those of `docs/writing-a-client.md`, so that clients in all languages share a semaphore.
-//! Only the locks of the slots limit the holders. The queue lock makes the order fair: its holder is the one waiter
-//! that looks for a free slot.
+//! Only the locks of the slots limit the holders. The queue lock makes the order fair. A caller leaves the lowest
+//! free slots to the callers ahead of it, one for each. The others are its spare slots.
 
 use std::collections::BTreeMap;
+use std::convert::Infallible;
 use std::fmt;
 use std::pin::Pin;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use fencepost_core::grant::{LeftHow, Ttl};
 use fencepost_core::limits::{RESOURCE_NAME_CHARS_MAX, WAIT_MS_MAX};
 use fencepost_core::resource::{Holder, ResourceName};
+use tokio::sync::oneshot;
 use tracing::warn;
 
 use super::{HeldLock, Hold, HoldError, claim};
@@ -34,7 +37,13 @@ const QUEUE_TTL_MS: u64 = 5_000;
 /// How often the first waiter lists the slots.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
-/// How long a hold waits for the release of the queue lock, which then continues in the background.
+/// How many races a caller may lose before it queues, where it cannot starve.
+const ARRIVAL_TRIES: u32 = 4;
+
+/// The longest pause of a waiter, for each caller ahead of it.
+const PAUSE_PER_CALLER_MAX: Duration = Duration::from_secs(1);
+
+/// How long a hold without a slot waits for the release of the queue lock, which then continues in the background.
 const QUEUE_RELEASE_WAIT: Duration = Duration::from_secs(1);
 
 type ExcessSlotHandler = Arc<dyn Fn(&ResourceName) + Send + Sync>;
@@ -86,8 +95,8 @@ impl HoldSlot {
         self
     }
 
-    /// Waits for at most `wait` if no slot is free, up to 24 h. Waiters are served in order. Zero, the default, does
-    /// not wait.
+    /// Waits for at most `wait` if no slot is free, up to 24 h. Waiters are served in order, but a caller can pass
+    /// them while there is a free slot for each. Zero, the default, does not wait.
     pub fn wait(mut self, wait: Duration) -> Self {
         self.hold = self.hold.wait(wait);
         self
@@ -140,7 +149,7 @@ impl IntoFuture for HoldSlot {
         Box::pin(async move {
             self.validate()?;
             let pending = self.hold.begin();
-            let mut search = SlotSearch::new(self.clone());
+            let search = SlotSearch::new(self.clone());
             let result = search.run().await;
             let is_held_here = |slot| search.hold(slot).is_held_here(&search.holder);
             self.hold
@@ -165,8 +174,14 @@ struct SlotSearch {
     request: HoldSlot,
     holder: Holder,
     deadline: BootInstant,
-    has_warned: bool,
+    has_warned: AtomicBool,
+    /// Whether the caller has got the queue lock.
+    is_first: AtomicBool,
 }
+
+/// The outcome of the request for the queue lock. `None` if it was granted and is already lost, which only affects the
+/// order.
+type Turn = Result<Option<HeldLock>, HoldError>;
 
 /// The held locks of a semaphore.
 #[derive(Default)]
@@ -180,64 +195,42 @@ impl SlotSearch {
         Self {
             holder: request.hold.choose_holder(),
             deadline: request.hold.client.now().plus(request.hold.wait),
-            has_warned: false,
+            has_warned: AtomicBool::new(false),
+            is_first: AtomicBool::new(false),
             request,
         }
     }
 
-    async fn run(&mut self) -> Result<HeldLock, HoldError> {
-        let occupancy = self.list().await?;
-        let first_try = match &occupancy.queue {
-            Some(first_waiter) => Err(held_by(first_waiter)),
-            None => self.try_free_slots(&occupancy).await,
+    async fn run(&self) -> Result<HeldLock, HoldError> {
+        if self.request.hold.wait.is_zero() {
+            return self.try_without_wait().await;
+        }
+        if let Some(slot) = self.try_on_arrival().await? {
+            return Ok(slot);
+        }
+        // The end of this request must not cancel an Acquire of a slot. Dropping it leaves the queue.
+        let (sender, turn) = oneshot::channel();
+        let request = async {
+            let turn = self.wait_for_turn().await;
+            self.is_first.store(turn.is_ok(), Ordering::Relaxed);
+            let _ = sender.send(turn);
+            std::future::pending::<Infallible>().await
         };
-        match first_try {
-            Err(error) if error.is_refusal() && !self.request.hold.wait.is_zero() => {}
-            result => return result,
-        }
-        let queue = self.wait_for_turn().await?;
-        let result = self.poll().await;
-        if let Some(queue) = queue {
-            // The release continues in the background.
-            let _ = tokio::time::timeout(QUEUE_RELEASE_WAIT, queue.release()).await;
-        }
+        let slot = tokio::select! {
+            biased;
+            never = request => match never {},
+            slot = self.poll(turn) => slot?,
+        };
         // A short lease may have ended meanwhile.
-        claim(self.client(), result?).await
+        claim(self.client(), slot).await
     }
 
-    /// Waits for the queue lock. Returns `None` if it was granted and is already lost, which only affects the order.
-    async fn wait_for_turn(&self) -> Result<Option<HeldLock>, HoldError> {
-        let ttl = Ttl::from_ms(QUEUE_TTL_MS).expect("5 s is a valid TTL");
-        let hold = self.hold(QUEUE).ttl(ttl).wait(self.remaining());
-        match hold.acquire(&self.holder).await {
-            Ok(queue) => Ok(Some(queue)),
-            Err(HoldError::Ended { .. }) => Ok(None),
-            Err(HoldError::HeldByOther { .. }) => Err(self.left(LeftHow::WaitedOut)),
-            Err(HoldError::LeftQueue { how, .. }) => Err(self.left(how)),
-            Err(failed @ HoldError::Failed(_)) => Err(failed),
+    /// Tries the free slots in order, unless others wait.
+    async fn try_without_wait(&self) -> Result<HeldLock, HoldError> {
+        let occupancy = self.list().await?;
+        if let Some(first_waiter) = &occupancy.queue {
+            return Err(held_by(first_waiter));
         }
-    }
-
-    /// Looks for a free slot until the wait ends, at least once.
-    async fn poll(&mut self) -> Result<HeldLock, HoldError> {
-        loop {
-            let next = self.client().now().plus(POLL_INTERVAL);
-            let occupancy = self.list().await?;
-            match self.try_free_slots(&occupancy).await {
-                Err(error) if error.is_refusal() => {}
-                result => return result,
-            }
-            if self.remaining().is_zero() {
-                return Err(self.left(LeftHow::WaitedOut));
-            }
-            let next = next.min(self.deadline);
-            self.client().shared.clock.sleep_until(next).await;
-        }
-    }
-
-    /// Tries the free slots in order, without a wait. After a failure it tries no other: the request may still be
-    /// granted, and this hold would have two slots.
-    async fn try_free_slots(&self, occupancy: &Occupancy) -> Result<HeldLock, HoldError> {
         let mut refusal = None;
         for slot in 0..self.request.slots {
             let result = match occupancy.slots.get(&slot) {
@@ -252,18 +245,134 @@ impl SlotSearch {
         Err(refusal.expect("a semaphore has at least one slot"))
     }
 
-    /// Lists the locks, through outages for as long as the wait lasts.
-    async fn list(&mut self) -> Result<Occupancy, Error> {
-        let occupancy = loop {
-            match self.list_once().await {
+    /// Tries the lowest spare slot, and random ones after it has lost a race.
+    async fn try_on_arrival(&self) -> Result<Option<HeldLock>, HoldError> {
+        for lost in 0..ARRIVAL_TRIES {
+            let occupancy = self.list().await?;
+            let mut spare = self.spare(&occupancy, 0);
+            if occupancy.queue.is_some() && !spare.is_empty() {
+                spare = self.look(self.count_ahead().await?).await?;
+            }
+            if spare.is_empty() {
+                break;
+            }
+            let index = match lost {
+                0 => 0,
+                _ => self.client().shared.rng.below(spare.len()),
+            };
+            if let Some(slot) = self.try_slots(&spare[index..=index]).await? {
+                return Ok(Some(slot));
+            }
+        }
+        Ok(None)
+    }
+
+    async fn wait_for_turn(&self) -> Turn {
+        let ttl = Ttl::from_ms(QUEUE_TTL_MS).expect("5 s is a valid TTL");
+        let hold = self.hold(QUEUE).ttl(ttl).wait(self.remaining());
+        match hold.acquire(&self.holder).await {
+            Ok(queue) => Ok(Some(queue)),
+            Err(HoldError::Ended { .. }) => Ok(None),
+            Err(HoldError::HeldByOther { .. }) => Err(self.left(LeftHow::WaitedOut)),
+            Err(HoldError::LeftQueue { how, .. }) => Err(self.left(how)),
+            Err(failed @ HoldError::Failed(_)) => Err(failed),
+        }
+    }
+
+    /// Looks for a spare slot until the request for the queue lock has ended, and then continues as the first waiter.
+    async fn poll(&self, mut turn: oneshot::Receiver<Turn>) -> Result<HeldLock, HoldError> {
+        let (joined, mut most_ahead, mut pause) = (self.client().now(), 1, POLL_INTERVAL);
+        let queue = loop {
+            if let Ok(turn) = tokio::time::timeout(pause, &mut turn).await {
+                break turn.expect("the request runs until it has sent its outcome")?;
+            }
+            let ahead = self.count_ahead().await?;
+            if let Some(slot) = self.try_slots(&self.look(ahead).await?).await? {
+                return Ok(slot);
+            }
+            most_ahead = most_ahead.max(ahead);
+            pause = self.client().now().since(joined) / 2 * ahead / most_ahead;
+            pause = pause.clamp(POLL_INTERVAL, PAUSE_PER_CALLER_MAX * ahead);
+        };
+        let result = self.poll_as_first().await;
+        // The program may end with an error. Otherwise, dropping the lock releases it in the background.
+        if let (Err(_), Some(queue)) = (&result, queue) {
+            let _ = tokio::time::timeout(QUEUE_RELEASE_WAIT, queue.release()).await;
+        }
+        result
+    }
+
+    /// Looks for a free slot until the wait ends, at least once.
+    async fn poll_as_first(&self) -> Result<HeldLock, HoldError> {
+        loop {
+            let next = self.client().now().plus(POLL_INTERVAL);
+            if let Some(slot) = self.try_slots(&self.look(0).await?).await? {
+                return Ok(slot);
+            }
+            if self.remaining().is_zero() {
+                return Err(self.left(LeftHow::WaitedOut));
+            }
+            let next = next.min(self.deadline);
+            self.client().shared.clock.sleep_until(next).await;
+        }
+    }
+
+    /// Acquires the first of `slots` that is still free. After a failure it tries no other: the request may still be
+    /// granted, and this hold would have two slots.
+    async fn try_slots(&self, slots: &[u32]) -> Result<Option<HeldLock>, HoldError> {
+        for slot in slots {
+            match self.hold(slot).acquire(&self.holder).await {
+                Err(HoldError::HeldByOther { .. }) => {}
+                Err(error) if error.is_refusal() => break,
+                result => return result.map(Some),
+            }
+        }
+        Ok(None)
+    }
+
+    /// Lists the spare slots. The count of the callers ahead must be older than this call, or 0.
+    async fn look(&self, ahead: u32) -> Result<Vec<u32>, Error> {
+        if ahead >= self.request.slots {
+            return Ok(Vec::new());
+        }
+        Ok(self.spare(&self.list().await?, ahead))
+    }
+
+    /// The spare slots in ascending order.
+    fn spare(&self, occupancy: &Occupancy, ahead: u32) -> Vec<u32> {
+        let others_wait = occupancy.queue.is_some() && !self.is_first.load(Ordering::Relaxed);
+        let reserved = if others_wait { ahead.max(1) } else { 0 };
+        let free = (0..self.request.slots).filter(|slot| !occupancy.slots.contains_key(slot));
+        free.skip(reserved as usize).collect()
+    }
+
+    /// Counts the holder of the queue lock, and the waiters before this caller.
+    async fn count_ahead(&self) -> Result<u32, Error> {
+        let queue = self.hold(QUEUE).resource;
+        let inspect = || self.client().position(&queue, &self.holder);
+        let state = self.read(inspect).await?;
+        Ok(state.position.unwrap_or(state.queue + 1))
+    }
+
+    /// Repeats a call through outages, for as long as the wait lasts.
+    async fn read<T, F>(&self, call: impl Fn() -> F) -> Result<T, Error>
+    where
+        F: Future<Output = Result<T, Error>>,
+    {
+        loop {
+            match call().await {
                 Err(error) if error.may_retry() && !self.remaining().is_zero() => {
                     tokio::time::sleep(POLL_INTERVAL).await;
                 }
-                result => break result?,
+                result => return result,
             }
-        };
+        }
+    }
+
+    async fn list(&self) -> Result<Occupancy, Error> {
+        let occupancy = self.read(|| self.list_once()).await?;
         if let Some((_, excess)) = occupancy.slots.range(self.request.slots..).next_back()
-            && !std::mem::replace(&mut self.has_warned, true)
+            && !self.has_warned.swap(true, Ordering::Relaxed)
         {
             match &self.request.on_excess_slot {
                 Some(handler) => handler(&excess.resource),

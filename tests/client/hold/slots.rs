@@ -34,6 +34,21 @@ async fn a_slot_that_was_taken_after_the_list_is_skipped() {
 }
 
 #[tokio::test]
+async fn a_caller_that_keeps_losing_races_queues() {
+    let node = FakeNode::start(|call, before| match (call, before) {
+        ("acquire", 0..4) => Action::HeldByOther,
+        _ => Action::Answer,
+    })
+    .await;
+    let hold = client(&node).hold_slot(&"pool".parse().unwrap(), 64);
+    let _slot = in_time(hold.wait(LONG_TIMEOUT)).await.unwrap();
+    let tried = node.acquires().into_iter().map(|sent| sent.resource);
+    let tried: Vec<_> = tried.collect();
+    assert_eq!(tried[0], "pool/slots/0");
+    assert_eq!(tried[4..], ["pool/slots/queue", "pool/slots/0"]);
+}
+
+#[tokio::test]
 async fn no_other_slot_is_tried_after_an_unknown_outcome() {
     let node = FakeNode::start_with("acquire", || Action::NoAnswer).await;
     let client = fake::client(&[&node.address], Duration::from_secs(2));
