@@ -120,7 +120,7 @@ public final class FencepostClient implements AutoCloseable {
 
   /**
    * Acquires a slot of a semaphore, which at most {@code slots} holders (1 to 64) have at once.
-   * Waiters are served in order.
+   * Waiters are served in order, but a caller can pass them while there is a free slot for each.
    *
    * <p>The lease is that of the slot, such as {@code reports/slots/0} for the resource {@code
    * reports}, whose name has at most 148 characters. A token fences only the earlier holders of its

@@ -44,11 +44,16 @@ final class Hold {
     jobs.add(cleanup.add(job));
   }
 
-  /** Releases a lease that the hold no longer needs. */
-  void release(Lease lease, long waitMs) {
+  /** Gives up a lease that the hold no longer needs. */
+  void release(Lease lease) {
     lease.markClosed(0);
     leases.remove(lease);
-    cleanup.await(List.of(lease.giveUp()), waitMs);
+    jobs.add(lease.giveUp());
+  }
+
+  /** Starts the cleanup of all that the hold has given up, without waiting for it. */
+  void startCleanup() {
+    cleanup.await(jobs, 0);
   }
 
   /** Starts the minimum now, and the maximum at the given time. This is a hold's last step. */

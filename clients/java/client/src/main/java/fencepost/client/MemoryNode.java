@@ -233,8 +233,12 @@ final class MemoryNode {
   private InspectResponse inspect(InspectRequest request) {
     Lock lock = find(request.getResource());
     var response = InspectResponse.newBuilder().setHeader(header);
-    return (lock == null ? response : response.setGrant(lock.grant).setQueue(lock.queue.size()))
-        .build();
+    if (lock != null) {
+      var waiters = lock.queue.stream().map(waiter -> waiter.request.getHolder()).toList();
+      response.setGrant(lock.grant).setQueue(waiters.size());
+      response.setPosition(waiters.indexOf(request.getHolder()) + 1);
+    }
+    return response.build();
   }
 
   private ListResponse list(ListRequest request) {

@@ -2,6 +2,8 @@ package fencepost.client;
 
 import fencepost.guard.InvalidArgumentException;
 import fencepost.guard.Sequencer;
+import fencepost.v1.IssuerOuterClass.InspectRequest;
+import fencepost.v1.IssuerOuterClass.InspectResponse;
 import fencepost.v1.IssuerOuterClass.ListRequest;
 import fencepost.v1.IssuerOuterClass.ListResponse;
 import java.lang.System.Logger.Level;
@@ -10,12 +12,15 @@ import java.util.HashSet;
 import java.util.List;
 import java.util.Optional;
 import java.util.Set;
+import java.util.concurrent.ThreadLocalRandom;
+import java.util.stream.IntStream;
 
 /**
  * One hold of a semaphore, whose slots are ordinary locks.
  *
- * <p>Waiters queue for a separate lock, and only its holder polls the slots. That lock only makes
- * the order fair, so its loss is ignored. Clients in all languages follow the same steps.
+ * <p>Waiters queue for a separate lock, which only makes the order fair, so its loss is ignored. A
+ * caller leaves the lowest free slots to the callers ahead of it, one for each. The others are its
+ * spare slots. Clients in all languages follow the same steps.
  */
 final class SlotSearch {
   private static final int SLOTS_MAX = 64;
@@ -29,8 +34,14 @@ final class SlotSearch {
   /** The protocol's limit for one List. */
   private static final int PAGE_SIZE = 1_000;
 
-  /** How long the caller waits for the release of the queue lock. */
-  private static final long QUEUE_RELEASE_MS = 1_000;
+  /** How many races a caller may lose before it queues, where it cannot starve. */
+  private static final int ARRIVAL_TRIES = 4;
+
+  /** The longest pause of a waiter, for each caller ahead of it. */
+  private static final long PAUSE_PER_CALLER_MAX_MS = 1_000;
+
+  /** The spare slots in ascending order, and whether any caller is ahead. */
+  private record Look(List<String> spare, boolean othersWait) {}
 
   private final Calls calls;
   private final Hold hold;
@@ -41,6 +52,9 @@ final class SlotSearch {
   private final HoldOptions options;
   private final Deadline waitEnd;
   private boolean warned;
+
+  /** Null until the caller queues. */
+  private QueueTurn turn;
 
   SlotSearch(Hold hold, String name, int slots, HoldOptions options) {
     this.hold = hold;
@@ -66,8 +80,7 @@ final class SlotSearch {
   }
 
   Lease run() throws NotAcquiredException, InterruptedException {
-    Set<String> held = list();
-    Optional<Lease> slot = held.contains(queue) ? Optional.empty() : trySlots(held);
+    Optional<Lease> slot = options.waitMs > 0 ? tryOnArrival() : tryWithoutWait();
     if (slot.isEmpty() && options.waitMs > 0) {
       slot = waitForSlot();
     }
@@ -88,47 +101,116 @@ final class SlotSearch {
     return resource.startsWith(prefix) && !resource.equals(queue);
   }
 
-  private Optional<Lease> waitForSlot() throws InterruptedException {
-    Optional<Lease> turn = acquire(queue, QUEUE.withWait(Duration.ofMillis(waitEnd.remainingMs())));
-    if (turn.isEmpty()) {
-      return Optional.empty();
+  private Optional<Lease> tryWithoutWait() throws InterruptedException {
+    Look look = look(0);
+    return look.othersWait ? Optional.empty() : trySlots(look.spare);
+  }
+
+  /** Tries the lowest spare slot, and random ones after it has lost a race. */
+  private Optional<Lease> tryOnArrival() throws InterruptedException {
+    Optional<Lease> slot = Optional.empty();
+    for (int lost = 0; lost < ARRIVAL_TRIES && slot.isEmpty(); lost++) {
+      Look look = look(0);
+      List<String> spare =
+          look.othersWait && !look.spare.isEmpty() ? look(countAhead()).spare : look.spare;
+      if (spare.isEmpty()) {
+        break;
+      }
+      int index = lost == 0 ? 0 : ThreadLocalRandom.current().nextInt(spare.size());
+      slot = trySlots(List.of(spare.get(index)));
     }
+    return slot;
+  }
+
+  private Optional<Lease> waitForSlot() throws InterruptedException {
+    turn = new QueueTurn(hold, queue, QUEUE.withWait(Duration.ofMillis(waitEnd.remainingMs())));
+    Optional<Lease> slot;
+    try {
+      turn.start();
+      slot = pollBehindOthers();
+      if (slot.isEmpty() && turn.hasCome()) {
+        slot = pollAsFirst();
+      } else if (slot.isEmpty()) {
+        turn.throwFailure();
+      }
+    } finally {
+      turn.stop();
+    }
+    if (slot.isPresent()) {
+      turn.release(); // A hold that fails releases the queue lock with its other leases.
+    }
+    return slot;
+  }
+
+  /** Looks for a spare slot until the request for the queue lock has ended. */
+  private Optional<Lease> pollBehindOthers() throws InterruptedException {
+    Moment joined = calls.now();
+    int mostAhead = 1;
+    long pauseMs = LIST_INTERVAL_MS;
+    Optional<Lease> slot = Optional.empty();
+    while (slot.isEmpty() && !turn.awaitEnd(pauseMs)) {
+      int ahead = countAhead();
+      slot = trySlots(look(ahead).spare);
+      mostAhead = Math.max(mostAhead, ahead);
+      pauseMs = joined.elapsedMs() / 2 * ahead / mostAhead;
+      pauseMs = Math.max(LIST_INTERVAL_MS, Math.min(pauseMs, ahead * PAUSE_PER_CALLER_MAX_MS));
+    }
+    return slot;
+  }
+
+  private Optional<Lease> pollAsFirst() throws InterruptedException {
     while (true) {
-      Optional<Lease> slot = trySlots(list());
+      Optional<Lease> slot = trySlots(look(0).spare);
       if (slot.isPresent() || waitEnd.hasPassed()) {
-        hold.release(turn.get(), QUEUE_RELEASE_MS);
         return slot;
       }
       calls.pause(Math.min(LIST_INTERVAL_MS, waitEnd.remainingMs()));
     }
   }
 
-  /** Acquires the lowest free slot, if there is one. */
-  private Optional<Lease> trySlots(Set<String> held) throws InterruptedException {
-    Optional<Lease> slot = Optional.empty();
-    for (int n = 0; n < slots && slot.isEmpty(); n++) {
-      if (!held.contains(prefix + n)) {
-        slot = acquire(prefix + n, options.withWait(Duration.ZERO));
+  /** Acquires the first of the slots that is still free, if there is one. */
+  private Optional<Lease> trySlots(List<String> candidates) throws InterruptedException {
+    for (String slot : candidates) {
+      try {
+        return Optional.of(new Acquisition(hold, slot, options.withWait(Duration.ZERO)).run());
+      } catch (NotAcquiredException e) {
+        // Another caller was faster.
       }
     }
-    return slot;
+    return Optional.empty();
   }
 
-  private Optional<Lease> acquire(String resource, HoldOptions how) throws InterruptedException {
-    try {
-      return Optional.of(new Acquisition(hold, resource, how).run());
-    } catch (NotAcquiredException e) {
-      return Optional.empty();
+  /** The count of the callers ahead must be older than this call, or 0. */
+  private Look look(int ahead) throws InterruptedException {
+    if (ahead >= slots) {
+      return new Look(List.of(), true);
     }
+    Set<String> held = list();
+    boolean othersWait = held.contains(queue) && (turn == null || !turn.hasCome());
+    var free = IntStream.range(0, slots).mapToObj(n -> prefix + n).filter(n -> !held.contains(n));
+    return new Look(free.skip(othersWait ? Math.max(ahead, 1) : 0).toList(), othersWait);
   }
 
-  /** Returns the held resources below the prefix. It outlasts an outage until the wait ends. */
+  /** Counts the holder of the queue lock, and the waiters before this caller. */
+  private int countAhead() throws InterruptedException {
+    var request = InspectRequest.newBuilder().setResource(queue).setHolder(hold.holder);
+    InspectResponse state =
+        calls.run(new Call<>(Rpc.INSPECT, request::build, readDeadline())).response();
+    return state.getPosition() > 0 ? state.getPosition() : state.getQueue() + 1;
+  }
+
+  /** Lets a call outlast an outage until the wait ends. */
+  private Deadline readDeadline() {
+    return Deadline.after(Math.max(waitEnd.remainingMs(), calls.timeoutMs));
+  }
+
+  /** Returns the held resources below the prefix. */
   private Set<String> list() throws InterruptedException {
     var held = new HashSet<String>();
     var request = ListRequest.newBuilder().setPrefix(prefix).setPageSize(PAGE_SIZE);
     do {
-      Deadline deadline = Deadline.after(Math.max(waitEnd.remainingMs(), calls.timeoutMs));
-      ListResponse page = calls.run(new Call<>(Rpc.LIST, request::build, deadline)).response();
+      ListResponse page =
+          calls.run(new Call<>(Rpc.LIST, request::build, readDeadline())).response();
       page.getGrantsList().forEach(grant -> held.add(grant.getResource()));
       request.setPageToken(page.getNextPageToken());
     } while (!request.getPageToken().isEmpty());

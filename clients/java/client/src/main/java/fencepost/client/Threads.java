@@ -2,6 +2,7 @@ package fencepost.client;
 
 import static java.util.concurrent.TimeUnit.SECONDS;
 
+import java.util.concurrent.Semaphore;
 import java.util.concurrent.SynchronousQueue;
 import java.util.concurrent.ThreadFactory;
 import java.util.concurrent.ThreadPoolExecutor;
@@ -14,6 +15,11 @@ import java.util.concurrent.ThreadPoolExecutor;
  * again at the next tick of the {@link Renewer}.
  */
 final class Threads {
+  /** Callers may be virtual threads, of which a process can have far more than of these. */
+  private static final int WAITERS_MAX = 256;
+
+  private final ThreadFactory factory;
+  private final Semaphore waiters = new Semaphore(WAITERS_MAX);
   private final ThreadPoolExecutor workers;
   private final ThreadPoolExecutor callbacks;
 
@@ -22,6 +28,7 @@ final class Threads {
   }
 
   Threads(ThreadFactory factory) {
+    this.factory = factory;
     workers = pool(factory, "fencepost-worker", 2);
     callbacks = pool(factory, "fencepost-callback", 1);
   }
@@ -49,6 +56,32 @@ final class Threads {
   /** Like {@link #tryWork}, for code of the application, which includes log handlers. */
   boolean tryCallback(Runnable task) {
     return tryRun(callbacks, task);
+  }
+
+  /**
+   * Starts a thread for a long wait, which must not use up the reserve of a pool. Returns null if
+   * there is none.
+   */
+  Thread tryStartWaiter(Runnable task) {
+    if (!waiters.tryAcquire()) {
+      return null;
+    }
+    try {
+      Runnable counted =
+          () -> {
+            try {
+              task.run();
+            } finally {
+              waiters.release();
+            }
+          };
+      Thread thread = daemon("fencepost-waiter", factory.newThread(counted));
+      thread.start();
+      return thread;
+    } catch (RuntimeException | Error e) {
+      waiters.release();
+      return null;
+    }
   }
 
   private static boolean tryRun(ThreadPoolExecutor pool, Runnable task) {

@@ -9,6 +9,8 @@ import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import fencepost.guard.InvalidArgumentException;
 import fencepost.v1.IssuerOuterClass.AcquireRequest;
+import fencepost.v1.IssuerOuterClass.AcquireResponse;
+import fencepost.v1.IssuerOuterClass.Held;
 import fencepost.v1.IssuerOuterClass.ListRequest;
 import fencepost.v1.IssuerOuterClass.ListResponse;
 import fencepost.v1.IssuerOuterClass.ReleaseRequest;
@@ -20,6 +22,7 @@ import java.util.Map;
 import java.util.concurrent.CopyOnWriteArrayList;
 import java.util.concurrent.ExecutionException;
 import java.util.concurrent.FutureTask;
+import java.util.concurrent.ThreadFactory;
 import java.util.function.Function;
 import java.util.logging.Logger;
 import org.junit.jupiter.api.AfterEach;
@@ -66,7 +69,7 @@ class SlotsTest {
     cluster.script =
         call ->
             call.request() instanceof ListRequest && lists() == 1
-                ? page("queue")
+                ? page("queue", "0")
                 : script.apply(call.request());
   }
 
@@ -177,15 +180,43 @@ class SlotsTest {
   }
 
   @Test
-  void slotThatIsLostDuringTheReleaseOfTheQueueLockIsNotAcquired() {
-    afterQueue(
-        request -> {
-          if (request instanceof ReleaseRequest) {
-            cluster.advanceMinutes(120);
-          }
-          return null;
-        });
-    assertThrows(NotAcquiredException.class, () -> client.holdSlot("s", 2, LONG));
+  void callerThatKeepsLosingRacesQueues() throws Exception {
+    cluster.on(
+        AcquireRequest.class,
+        request ->
+            cluster.requests(AcquireRequest.class).size() <= 4
+                ? AcquireResponse.newBuilder().setHeld(Held.newBuilder().setHolder("other"))
+                : null);
+    client.holdSlot("s", 64, LONG).close();
+    var tried =
+        cluster.requests(AcquireRequest.class).stream().map(AcquireRequest::getResource).toList();
+    assertEquals("s/slots/0", tried.get(0));
+    assertEquals(List.of(QUEUE, "s/slots/0"), tried.subList(4, tried.size()));
+  }
+
+  @Test
+  void waiterWithoutASecondThreadIsServedInOrder() throws Exception {
+    ThreadFactory factory =
+        task ->
+            new Thread(task) {
+              @Override
+              public void start() {
+                if (getName().equals("fencepost-waiter")) {
+                  throw new OutOfMemoryError("unable to create native thread");
+                }
+                super.start();
+              }
+            };
+    var limited =
+        cluster.client(
+            options -> {
+              options.threadFactory = factory;
+              return options;
+            });
+    afterQueue(request -> null);
+    assertEquals("s/slots/0", limited.holdSlot("s", 2, LONG).resource());
+    eventually(() -> !cluster.isLocked(QUEUE));
+    assertEquals(QUEUE, cluster.requests(AcquireRequest.class).get(0).getResource());
   }
 
   @Test
