@@ -128,9 +128,14 @@ def test_semaphore_reports_only_its_outcome(memory, heard, background):
 def test_slot_that_is_lost_before_its_block_was_not_acquired(
     cluster, client, clock, heard, monkeypatch
 ):
-    monkeypatch.setattr(_slots, "_QUEUE_RELEASE_SECONDS", PATIENCE)
+    clean_up = _slots.Acquisition.clean_up
+
+    def clean_up_after_a_suspend(part):
+        clock.advance(60)
+        return clean_up(part)
+
+    monkeypatch.setattr(_slots.Acquisition, "clean_up", clean_up_after_a_suspend)
     cluster.listed = ["s/slots/queue"]
-    cluster.script("Release", lambda _: clock.advance(60))
     with client, pytest.raises(NotAcquiredError), client.hold_slot("s", 1, wait=PATIENCE):
         pass
     assert summary(heard) == ["not_acquired s"]

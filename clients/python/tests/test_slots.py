@@ -3,7 +3,6 @@ import threading
 import time
 from collections.abc import Callable
 from concurrent.futures import Future
-from contextlib import suppress
 from typing import Any
 
 import grpc
@@ -105,7 +104,7 @@ def test_stopped_waiter_releases_the_queue_lock(
 
 
 def test_failed_acquire_of_a_slot_ends_the_hold(cluster: FakeCluster, client: Client) -> None:
-    cluster.script("List", page("queue"))
+    cluster.script("List", page("queue", "0"))
     cluster.script("Acquire", None, fail("PERMISSION_DENIED"))
     with pytest.raises(CallFailedError), client.hold_slot("s", 2, wait=PATIENCE):
         pass
@@ -114,31 +113,30 @@ def test_failed_acquire_of_a_slot_ends_the_hold(cluster: FakeCluster, client: Cl
     assert cluster.resources("Release") == [QUEUE]
 
 
-@pytest.mark.parametrize("is_lost", [False, True])
-def test_slow_release_of_the_queue_lock_does_not_hold_back_a_valid_slot(
-    cluster: FakeCluster,
-    client: Client,
-    clock: Clock,
-    monkeypatch: pytest.MonkeyPatch,
-    is_lost: bool,
+def test_slow_release_of_the_queue_lock_does_not_hold_back_the_slot(
+    cluster: FakeCluster, client: Client, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(_slots, "_QUEUE_RELEASE_SECONDS", PATIENCE if is_lost else 0.1)
+    monkeypatch.setattr(_slots, "_QUEUE_RELEASE_SECONDS", 2 * PATIENCE)
     proceed = threading.Event()
 
     def release_slowly(_: grpc.ServicerContext) -> None:
-        if is_lost:
-            clock.advance(60)
-        else:
-            proceed.wait(2 * PATIENCE)
+        proceed.wait(2 * PATIENCE)
 
-    cluster.script("List", page("queue"))
+    cluster.script("List", page("queue", "0"))
     cluster.script("Release", release_slowly)
     started = time.monotonic()
-    with suppress(NotAcquiredError), client.hold_slot("s", 2, wait=PATIENCE):
+    with client.hold_slot("s", 2, wait=PATIENCE):
         proceed.set()
-    assert proceed.is_set() != is_lost
     assert time.monotonic() - started < PATIENCE
-    assert sorted(cluster.resources("Release")) == ["s/slots/0", QUEUE]
+    client.close()
+    assert set(cluster.resources("Release")) == {"s/slots/0", QUEUE}
+
+
+def test_caller_that_keeps_losing_races_queues(cluster: FakeCluster, client: Client) -> None:
+    cluster.script("Acquire", *[{"held": {"holder": "other"}}] * 4)
+    with client.hold_slot("s", 64, wait=PATIENCE):
+        tried = cluster.resources("Acquire")
+    assert (tried[0], tried[4:]) == ("s/slots/0", [QUEUE, "s/slots/0"])
 
 
 def test_list_outlasts_the_timeout_during_a_wait(cluster: FakeCluster) -> None:

@@ -134,8 +134,9 @@ class Client:
         """Like `hold`, but for a semaphore: at most `slots` blocks (1 to 64) run at once.
 
         The lease is that of one slot, such as "reports/slots/0" for the resource "reports", whose
-        name has at most 148 characters. Waiters are served in order. A token fences only the
-        earlier holders of its slot, so each slot needs its own mark in a guard.
+        name has at most 148 characters. Waiters are served in order, but a caller can pass them
+        while there is a free slot for each. A token fences only the earlier holders of its slot,
+        so each slot needs its own mark in a guard.
         """
         wait = _validate.seconds("wait", wait, 0)
         return SlotHold(self, resource, slots, ttl, wait, Limits.parse(at_least, at_most))

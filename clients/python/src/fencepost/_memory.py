@@ -154,7 +154,7 @@ class _MemoryConnection(Connection):
             case pb.ReleaseRequest():
                 response = self._release(request)
             case pb.InspectRequest():
-                response = self._inspect(request.resource)
+                response = self._inspect(request.resource, request.holder)
             case guard_pb2.AdmitRequest():
                 response = self._admit(request)
             case pb.ListRequest():
@@ -249,9 +249,11 @@ class _MemoryConnection(Connection):
                 response.admitted.SetInParent()
         return response
 
-    def _inspect(self, name: str) -> pb.InspectResponse:
+    def _inspect(self, name: str, holder: str = "") -> pb.InspectResponse:
         with self._cluster.resource(name) as resource:
-            response = pb.InspectResponse(queue=len(resource.queue))
+            waiters = [claim.request.holder for claim in resource.queue]
+            position = waiters.index(holder) + 1 if holder in waiters else 0
+            response = pb.InspectResponse(queue=len(waiters), position=position)
             if owner := resource.owner:
                 response.grant.resource, response.grant.holder = name, owner.request.holder
                 response.grant.token.value = owner.token

@@ -1,9 +1,12 @@
 """A semaphore: the hold of one of several slots, each of which is an ordinary lock.
 
-Waiters queue for a separate lock, and only its holder polls the slots. That lock only makes the
-order fair, so its loss is ignored. Clients in all languages follow the same steps.
+Waiters queue for a separate lock, which only makes the order fair, so its loss is ignored. A caller
+leaves the lowest free slots to the callers ahead of it, one for each. The others are its spare
+slots. Clients in all languages follow the same steps.
 """
 
+import asyncio
+import secrets
 from contextlib import suppress
 from datetime import timedelta
 
@@ -14,11 +17,12 @@ from ._call_limit import Budget
 from ._errors import InvalidArgumentError, NotAcquiredError
 from ._hold import Hold
 from ._holding import Holding, Terms, with_own_lock
+from ._lease import Grant
 from ._limits import Limits
 from ._operation import Services
 from ._runtime import Owner
 from ._threads import warn
-from .v1.issuer_pb2 import ListRequest
+from .v1.issuer_pb2 import InspectRequest, ListRequest
 
 _SLOTS_MAX = 64
 _NAME_CHARS_MAX = _validate.RESOURCE_CHARS_MAX - len("/slots/queue")
@@ -26,7 +30,11 @@ _QUEUE_TTL = 5
 _LIST_INTERVAL = 0.1
 # The limit of a ListRequest.
 _PAGE_SIZE = 1000
-# How long the caller waits for the release of the queue lock.
+# How many races a caller may lose before it queues, where it cannot starve.
+_ARRIVAL_TRIES = 4
+# The longest pause of a waiter, for each caller ahead of it.
+_PAUSE_PER_CALLER_MAX = 1.0
+# How long a caller without a slot waits for the release of the queue lock.
 _QUEUE_RELEASE_SECONDS = 1.0
 
 
@@ -60,14 +68,19 @@ class _SlotSearch(Holding):
         resources = [f"{self._prefix}{n}" for n in range(_SLOTS_MAX)]
         self._slots, self._beyond = resources[:slots], resources[slots:]
         self._warned = False
+        # The request for the queue lock, which runs beside the search.
+        self._turn: asyncio.Task[Grant] | None = None
 
     async def work(self, services: Services) -> None:
-        held = await self._list(services.calls)
-        if self._queue not in held:
-            await self._try_slots(held, services)
-        if not self._grants and self.terms.wait:
-            with suppress(NotAcquiredError):
-                await self._wait(services)
+        if self.terms.wait:
+            await self._try_on_arrival(services)
+            if not self._grants:
+                with suppress(NotAcquiredError):
+                    await self._wait(services)
+        else:
+            spare, others_wait = await self._spare(services.calls)
+            if not others_wait:
+                await self._try_slots(spare, services)
         if not self._grants:
             error = NotAcquiredError(self._name, None, message=f"{self._name} has no free slot")
             raise with_own_lock(error, services, self._slots)
@@ -75,35 +88,95 @@ class _SlotSearch(Holding):
         self._report_acquired()
         await self._hold()
 
+    async def _try_on_arrival(self, services: Services) -> None:
+        """Tries the lowest spare slot, and random ones after it has lost a race."""
+        calls = services.calls
+        for lost in range(_ARRIVAL_TRIES):
+            spare, others_wait = await self._spare(calls)
+            if spare and others_wait:
+                spare, _ = await self._spare(calls, await self._count_ahead(calls))
+            if spare:
+                await self._try_slots([secrets.choice(spare) if lost else spare[0]], services)
+            if self._grants or not spare:
+                return
+
     async def _wait(self, services: Services) -> None:
-        """After an error or a cancellation, the cleanup of the hold releases the queue lock."""
+        """After an error or a cancellation, the cleanup of the hold leaves the queue."""
         holder, wait = self.terms.holder, self._remaining_wait()
         queue = Acquisition(services, self._queue, holder, _QUEUE_TTL, wait, Limits())
-        await self._acquire(queue)
-        while True:
-            await self._try_slots(await self._list(services.calls), services)
-            if self._grants or not self._remaining_wait():
-                break
-            await _clock.sleep(min(_LIST_INTERVAL, self._remaining_wait()))
-        if release := queue.clean_up():
-            await release.done.await_within(_QUEUE_RELEASE_SECONDS)
-        self._parts.remove(queue)
+        turn = self._turn = asyncio.create_task(self._acquire(queue))
+        try:
+            await self._poll_behind_others(turn, services)
+            if not self._grants:
+                turn.result()
+                await self._poll_as_first(services)
+        finally:
+            turn.cancel()
+            await asyncio.gather(turn, return_exceptions=True)
+        if queue in self._parts:
+            if (release := queue.clean_up()) and not self._grants:
+                await release.done.await_within(_QUEUE_RELEASE_SECONDS)
+            self._parts.remove(queue)
 
-    async def _try_slots(self, held: set[str], services: Services) -> None:
-        """Acquires the lowest free slot, if there is one."""
-        for slot in self._slots:
-            if slot not in held:
-                with suppress(NotAcquiredError):
-                    await self._take(services, slot, 0)
-                    return
+    async def _poll_behind_others(self, turn: asyncio.Task[Grant], services: Services) -> None:
+        """Looks for a spare slot until it has one, or the request for the queue lock has ended."""
+        joined, most_ahead, pause = _clock.monotonic(), 1, _LIST_INTERVAL
+        while not self._grants:
+            await asyncio.wait([turn], timeout=pause)
+            if turn.done():
+                return
+            ahead = await self._count_ahead(services.calls)
+            spare, _ = await self._spare(services.calls, ahead)
+            await self._try_slots(spare, services)
+            most_ahead = max(most_ahead, ahead)
+            pause = (_clock.monotonic() - joined) / 2 * ahead / most_ahead
+            pause = max(_LIST_INTERVAL, min(pause, ahead * _PAUSE_PER_CALLER_MAX))
+
+    async def _poll_as_first(self, services: Services) -> None:
+        while True:
+            spare, _ = await self._spare(services.calls)
+            await self._try_slots(spare, services)
+            if self._grants or not self._remaining_wait():
+                return
+            await _clock.sleep(min(_LIST_INTERVAL, self._remaining_wait()))
+
+    async def _try_slots(self, slots: list[str], services: Services) -> None:
+        """Acquires the first of the slots that is still free, if there is one."""
+        for slot in slots:
+            with suppress(NotAcquiredError):
+                await self._take(services, slot, 0)
+                return
+
+    async def _spare(self, calls: Calls, ahead: int = 0) -> tuple[list[str], bool]:
+        """Returns the spare slots in ascending order, and whether any caller is ahead.
+
+        The count of the callers ahead must be older than this call.
+        """
+        if ahead >= len(self._slots):
+            return [], True
+        held = await self._list(calls)
+        free = [slot for slot in self._slots if slot not in held]
+        is_first = self._turn and self._turn.done() and not self._turn.exception()
+        if is_first or self._queue not in held:
+            return free, False
+        return free[max(ahead, 1) :], True
+
+    async def _count_ahead(self, calls: Calls) -> int:
+        """Counts the holder of the queue lock, and the waiters before this caller."""
+        request = InspectRequest(resource=self._queue, holder=self.terms.holder)
+        state, _ = await calls.call(lambda: request, self._read_budget(calls))
+        return int(state.position or state.queue + 1)
+
+    def _read_budget(self, calls: Calls) -> Budget:
+        """Lets a call outlast an outage until the wait ends."""
+        return Budget(max(self._remaining_wait(), calls.timeout))
 
     async def _list(self, calls: Calls) -> set[str]:
-        """Returns the held resources below the prefix. Outlasts an outage until the wait ends."""
+        """Returns the held resources below the prefix."""
         held: set[str] = set()
         request = ListRequest(prefix=self._prefix, page_size=_PAGE_SIZE)
         while True:
-            budget = Budget(max(self._remaining_wait(), calls.timeout))
-            page, _ = await calls.call(lambda: request, budget)
+            page, _ = await calls.call(lambda: request, self._read_budget(calls))
             held.update(grant.resource for grant in page.grants)
             if not page.next_page_token:
                 break
