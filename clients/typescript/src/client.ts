@@ -101,8 +101,8 @@ export class Client {
    * Like `hold`, but for a semaphore: at most `slots` holders (1 to 64) run their work at once.
    *
    * The lease is that of one slot, such as "reports/slots/0" for the resource "reports", whose name has at most 148
-   * characters. Waiters are served in order. A token fences only the earlier holders of its slot, so each slot needs
-   * its own mark in a guard.
+   * characters. Waiters are served in order, but a caller can pass them while there is a free slot for each. A token
+   * fences only the earlier holders of its slot, so each slot needs its own mark in a guard.
    */
   holdSlot<T>(resource: string, slots: number, work: Work<T>): Promise<T>;
   holdSlot<T>(resource: string, slots: number, options: HoldOptions, work: Work<T>): Promise<T>;

@@ -40,7 +40,7 @@ export interface HoldTimes {
 export class Hold {
   /** Whether any request was granted, or may still be. */
   canHaveHadEffect = false;
-  readonly #holder: string;
+  readonly holder: string;
   readonly #locks = new Map<string, { acquisition: Acquisition; grant?: Grant }>();
   /** When the hold began, by `nowMs`. Only events need it. */
   readonly #begunAt: number;
@@ -53,14 +53,14 @@ export class Hold {
     private readonly times: HoldTimes,
   ) {
     // Two holds with the same name would take the lock from each other.
-    this.#holder = `${session.holderStart}:${randomId(5).toString("hex")}`;
+    this.holder = `${session.holderStart}:${randomId(5).toString("hex")}`;
     this.#begunAt = session.events ? nowMs() : 0;
     session.unreleased.add(this);
   }
 
   /** Returns a grant that is renewed until its release. Whether it succeeds or not, a release must follow. */
   async acquire(resource: string, waitMs: number, signal: AbortSignal, ttlMs = this.times.ttlMs): Promise<Grant> {
-    const acquisition = new Acquisition(this.session.transport, { resource, holder: this.#holder, ttlMs, waitMs });
+    const acquisition = new Acquisition(this.session.transport, { resource, holder: this.holder, ttlMs, waitMs });
     this.#locks.set(resource, { acquisition });
     // An election has no error that could say this.
     if (waitMs === Infinity && this.session.renewer.holds(resource))

@@ -1,13 +1,12 @@
 // A semaphore: the hold of one of several slots, each of which is an ordinary lock. Clients in all languages follow the
 // same steps.
 
-import type { MessageInitShape } from "@bufbuild/protobuf";
-
-import { abortable, nowMs, sleep, within } from "./clock.js";
+import { abortable, nowMs, onAbort, sleep, within } from "./clock.js";
 import { InvalidArgumentError, NotAcquiredError } from "./errors.js";
-import { Issuer, type ListRequestSchema, type ListResponse } from "./gen/fencepost/v1/issuer_pb.js";
+import { Issuer } from "./gen/fencepost/v1/issuer_pb.js";
 import { lostBeforeUse, type Hold } from "./hold.js";
 import type { Grant, Lease } from "./lease.js";
+import { randomId } from "./random.js";
 import { isRetryable } from "./status.js";
 import type { Transport } from "./transport.js";
 import { validName } from "./validate.js";
@@ -20,7 +19,11 @@ const QUEUE_TTL_MS = 5000;
 const LIST_INTERVAL_MS = 100;
 /** The protocol's limit for one List. */
 const PAGE_SIZE = 1000;
-/** How long the caller waits for the release of the queue lock. */
+/** How many races a caller may lose before it queues, where it cannot starve. */
+const ARRIVAL_TRIES = 4;
+/** The longest pause of a waiter, for each caller ahead of it. */
+const PAUSE_PER_CALLER_MAX_MS = 1000;
+/** How long the caller waits until it has left the queue, which work that blocks the event loop would stop. */
 const QUEUE_RELEASE_MS = 1000;
 
 interface SlotRequest {
@@ -37,8 +40,8 @@ export function validSemaphore(resource: unknown, slots: unknown): Omit<SlotRequ
 }
 
 /**
- * Acquires a free slot. Waiters queue for a separate lock, and only its holder polls the slots. That lock only makes
- * the order fair, so its loss is ignored.
+ * Acquires a free slot. Waiters queue for a separate lock, which only makes the order fair, so its loss is ignored. A
+ * caller leaves the lowest free slots to the callers ahead of it, one for each. The others are its spare slots.
  */
 export class SlotSearch {
   readonly #prefix: string;
@@ -47,6 +50,7 @@ export class SlotSearch {
   readonly #slots: string[];
   readonly #waitEnd: number;
   #warned = false;
+  #isFirst = false;
 
   constructor(
     private readonly transport: Transport,
@@ -62,9 +66,7 @@ export class SlotSearch {
 
   async run(): Promise<Lease> {
     const { name, slots, waitMs } = this.request;
-    const held = await this.#list();
-    let grant = held.has(this.#queue) ? undefined : await this.#trySlots(held);
-    if (!grant && waitMs > 0) grant = await this.#wait();
+    const grant = waitMs > 0 ? ((await this.#tryOnArrival()) ?? (await this.#wait())) : await this.#tryWithoutWait();
     this.signal.throwIfAborted();
     if (!grant) {
       const hint = this.hold.reentryHint(this.#slots.slice(0, slots));
@@ -74,46 +76,108 @@ export class SlotSearch {
     return grant.toLease();
   }
 
+  async #tryWithoutWait(): Promise<Grant | undefined> {
+    const { spare, othersWait } = await this.#look();
+    return othersWait ? undefined : this.#trySlots(spare);
+  }
+
+  /** Tries the lowest spare slot, and random ones after it has lost a race. */
+  async #tryOnArrival(): Promise<Grant | undefined> {
+    for (let lost = 0; lost < ARRIVAL_TRIES; lost++) {
+      const first = await this.#look();
+      const { spare } = first.othersWait && first.spare.length > 0 ? await this.#look(await this.#countAhead()) : first;
+      if (spare.length === 0) break;
+      const grant = await this.#acquire(spare[lost && randomId(2).readUInt16BE() % spare.length]!, 0);
+      if (grant) return grant;
+    }
+    return undefined;
+  }
+
   async #wait(): Promise<Grant | undefined> {
-    if (!(await this.#acquire(this.#queue, this.#remainingWaitMs(), QUEUE_TTL_MS))) return undefined;
+    const leave = new AbortController();
+    const stopListening = onAbort(this.signal, () => leave.abort(this.signal.reason));
+    const turn = this.#acquire(this.#queue, this.#remainingWaitMs(), QUEUE_TTL_MS, leave.signal);
+    const hasEnded = Promise.allSettled([turn.then((queue) => (this.#isFirst = queue !== undefined))]);
     try {
-      for (;;) {
-        const grant = await this.#trySlots(await this.#list());
-        if (grant || this.#remainingWaitMs() === 0) return grant;
-        await sleep(Math.min(LIST_INTERVAL_MS, this.#remainingWaitMs()), this.signal);
-      }
+      return (await this.#pollBehindOthers(hasEnded)) ?? ((await turn) && (await this.#pollAsFirst()));
     } finally {
+      stopListening();
+      leave.abort();
+      await hasEnded;
       // A slow release continues in the background. A cancelled hold releases this lock with the others.
       if (!this.signal.aborted) await within(QUEUE_RELEASE_MS, abortable(this.hold.release(this.#queue), this.signal));
     }
   }
 
-  /** Acquires the lowest free slot, if there is one. */
-  async #trySlots(held: Set<string>): Promise<Grant | undefined> {
-    for (const slot of this.#slots.slice(0, this.request.slots)) {
-      const grant = !held.has(slot) && (await this.#acquire(slot, 0));
+  /** Looks for a spare slot until the request for the queue lock has ended. */
+  async #pollBehindOthers(hasEnded: Promise<object>): Promise<Grant | undefined> {
+    const joined = nowMs();
+    let mostAhead = 1;
+    let pauseMs = LIST_INTERVAL_MS;
+    while (!(await within(pauseMs, hasEnded))) {
+      const ahead = await this.#countAhead();
+      const grant = await this.#trySlots((await this.#look(ahead)).spare);
+      if (grant) return grant;
+      mostAhead = Math.max(mostAhead, ahead);
+      pauseMs = ((nowMs() - joined) / 2) * (ahead / mostAhead);
+      pauseMs = Math.max(LIST_INTERVAL_MS, Math.min(pauseMs, ahead * PAUSE_PER_CALLER_MAX_MS));
+    }
+    return undefined;
+  }
+
+  async #pollAsFirst(): Promise<Grant | undefined> {
+    for (;;) {
+      const grant = await this.#trySlots((await this.#look()).spare);
+      if (grant || this.#remainingWaitMs() === 0) return grant;
+      await sleep(Math.min(LIST_INTERVAL_MS, this.#remainingWaitMs()), this.signal);
+    }
+  }
+
+  /** Acquires the first of the slots that is still free, if there is one. */
+  async #trySlots(slots: string[]): Promise<Grant | undefined> {
+    for (const slot of slots) {
+      const grant = await this.#acquire(slot, 0);
       if (grant) return grant;
     }
     return undefined;
   }
 
   /** Returns nothing if another holder has the resource. */
-  async #acquire(resource: string, waitMs: number, ttlMs?: number): Promise<Grant | undefined> {
+  async #acquire(resource: string, waitMs: number, ttlMs?: number, signal = this.signal): Promise<Grant | undefined> {
     try {
-      return await this.hold.acquire(resource, waitMs, this.signal, ttlMs);
+      return await this.hold.acquire(resource, waitMs, signal, ttlMs);
     } catch (error) {
-      if (!(error instanceof NotAcquiredError) || this.signal.aborted) throw error;
+      if (!(error instanceof NotAcquiredError) || signal.aborted) throw error;
       void this.hold.release(resource);
       return undefined;
     }
   }
 
-  /** Returns the held resources below the prefix. It outlasts an outage until the wait ends. */
+  /** Returns the spare slots in ascending order. The count of the callers ahead must be older than this call. */
+  async #look(ahead = 0): Promise<{ spare: string[]; othersWait: boolean }> {
+    const { slots } = this.request;
+    if (ahead >= slots) return { spare: [], othersWait: true };
+    const held = await this.#list();
+    const free = this.#slots.slice(0, slots).filter((slot) => !held.has(slot));
+    const othersWait = held.has(this.#queue) && !this.#isFirst;
+    return { spare: othersWait ? free.slice(Math.max(ahead, 1)) : free, othersWait };
+  }
+
+  /** Counts the holder of the queue lock, and the waiters before this caller. */
+  async #countAhead(): Promise<number> {
+    const { transport, signal } = this;
+    const request = { resource: this.#queue, holder: this.hold.holder };
+    const state = await this.#read(() => transport.call(Issuer.method.inspect, () => request, { signal }));
+    return state.position || state.queue + 1;
+  }
+
+  /** Returns the held resources below the prefix. */
   async #list(): Promise<Set<string>> {
+    const { transport, signal } = this;
     const held = new Set<string>();
     const request = { prefix: this.#prefix, pageSize: PAGE_SIZE, pageToken: "" };
     do {
-      const page = await this.#callList(request);
+      const page = await this.#read(() => transport.call(Issuer.method.list, () => request, { signal }));
       for (const { resource } of page.grants) held.add(resource);
       request.pageToken = page.nextPageToken;
     } while (request.pageToken);
@@ -127,11 +191,14 @@ export class SlotSearch {
     return held;
   }
 
-  /** Repeats whole calls, because one long call would keep other calls of the client from their turn. */
-  async #callList(request: MessageInitShape<typeof ListRequestSchema>): Promise<ListResponse> {
+  /**
+   * Outlasts an outage until the wait ends. It repeats whole calls, because one long call would keep other calls of the
+   * client from their turn.
+   */
+  async #read<T>(call: () => Promise<T>): Promise<T> {
     for (;;) {
       try {
-        return await this.transport.call(Issuer.method.list, () => request, { signal: this.signal });
+        return await call();
       } catch (error) {
         if (!isRetryable(error) || this.signal.aborted || this.#remainingWaitMs() === 0) throw error;
         this.transport.warn?.(error);

@@ -43,6 +43,14 @@ test("a newcomer does not pass the queue", async (t) => {
   assert.equal(acquire.requests.length, 0);
 });
 
+test("a caller that keeps losing races queues", async (t) => {
+  const { client, acquire } = await fakeCluster(t);
+  for (let lost = 0; lost < 4; lost++) acquire.next.push(() => outcome("held", { holder: "other" }));
+  await client.holdSlot("s", 64, WAIT, resourceOf);
+  const tried = resourcesOf(acquire);
+  assert.deepEqual([tried[0], ...tried.slice(4)], ["s/slots/0", QUEUE, "s/slots/0"]);
+});
+
 test("the first waiter polls, and survives the loss of the queue lock", async (t) => {
   const { client, list, acquire, release } = await fakeCluster(t);
   const suspend = steppable(t, Date);
@@ -87,7 +95,7 @@ test("cancelling and closing release the queue lock", async (t) => {
 
 test("a failed Acquire of a slot ends the hold", async (t) => {
   const { client, list, acquire, withdraw, release } = await fakeCluster(t);
-  list.next.push(() => page("queue"));
+  list.next.push(() => page("queue", "0"));
   acquire.next.push(() => granted(), failure(status.PERMISSION_DENIED));
   await assert.rejects(client.holdSlot("s", 2, WAIT, mustNotRun), { code: status.PERMISSION_DENIED });
   await client.close();
@@ -98,7 +106,7 @@ test("a slow release of the queue lock does not hold back the slot", { timeout: 
   const { client, list, release } = await fakeCluster(t);
   let respond = () => {};
   const response = new Promise<object>((resolve) => (respond = () => resolve({})));
-  list.next.push(() => page("queue"));
+  list.next.push(() => page("queue", "0"));
   release.next.push(() => response);
   await client.holdSlot("s", 2, WAIT, respond);
 });
@@ -106,7 +114,7 @@ test("a slow release of the queue lock does not hold back the slot", { timeout: 
 test("a slot that is lost during the release of the queue lock is not acquired", async (t) => {
   const { client, list, release } = await fakeCluster(t);
   const suspend = steppable(t, Date);
-  list.next.push(() => page("queue"));
+  list.next.push(() => page("queue", "0"));
   release.next.push(() => (suspend(2 * TTL_MS), {}));
   await assert.rejects(client.holdSlot("s", 2, WAIT, mustNotRun), { name: "NotAcquiredError", resource: "s" });
   assert.deepEqual(resourcesOf(release), [QUEUE, "s/slots/0"]);

@@ -79,7 +79,7 @@ export class MemoryIssuer {
     return outcome("released", {});
   }
 
-  inspect(resource: string): MessageInitShape<typeof v1.InspectResponseSchema> {
+  inspect(resource: string, holder = ""): MessageInitShape<typeof v1.InspectResponseSchema> {
     const lock = this.#locks.get(resource);
     const header = { appliedIndex: this.#indexOf(resource) };
     if (!lock) return { header };
@@ -88,6 +88,7 @@ export class MemoryIssuer {
       header,
       grant: { holder: lock.holder, token: { value: lock.token }, remainingMs },
       queue: lock.waiters.size,
+      position: [...lock.waiters.keys()].indexOf(holder) + 1,
     };
   }
 

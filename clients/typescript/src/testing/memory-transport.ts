@@ -94,7 +94,7 @@ export class MemoryTransport implements Transport {
       case Issuer.method.release.name:
         return this.issuer.release(request as v1.ReleaseRequest);
       case Issuer.method.inspect.name:
-        return this.issuer.inspect((request as v1.InspectRequest).resource);
+        return this.issuer.inspect((request as v1.InspectRequest).resource, (request as v1.InspectRequest).holder);
       case Issuer.method.list.name:
         return this.issuer.list((request as v1.ListRequest).prefix);
       case Guard.method.admit.name:
