@@ -2,6 +2,7 @@
 
 use std::time::{Duration, Instant};
 
+use futures_util::future::join_all;
 use tokio::time::sleep;
 
 use super::{
@@ -16,6 +17,7 @@ pub(super) async fn semaphores(language: Language) {
     without_a_network(fixture).await;
     each_slot_has_one_holder(fixture).await;
     a_new_client_does_not_pass_a_waiter(fixture).await;
+    newcomers_do_not_starve_the_first_waiter(fixture).await;
     cancelled_waiters_leave_nothing(fixture).await;
     a_waiter_continues_without_the_queue_lock(fixture).await;
 }
@@ -23,6 +25,8 @@ pub(super) async fn semaphores(language: Language) {
 pub(super) async fn without_a_network(fixture: &Fixture<impl Backend>) {
     bad_arguments_name_their_field(fixture).await;
     waiters_are_served_in_order(fixture).await;
+    newcomers_take_spare_slots_without_queueing(fixture).await;
+    a_waiter_passes_only_with_a_free_slot_for_each_ahead(fixture).await;
     other_resources_are_no_slots(fixture).await;
 }
 
@@ -94,6 +98,83 @@ async fn waiters_are_served_in_order(fixture @ Fixture { driver, .. }: &Fixture<
         fixture.kept_position(&queue_lock(&name))
     })
     .await;
+}
+
+/// The test is the first waiter. Like a client up to 0.1.5, it takes the lowest slot and then releases the queue lock.
+async fn newcomers_take_spare_slots_without_queueing(
+    fixture @ Fixture { driver, .. }: &Fixture<impl Backend>,
+) {
+    let name = unique("spare");
+    let (queue, slot) = (queue_lock(&name), |n: u32| format!("{name}/slots/{n}"));
+    fixture.occupy(&queue).await;
+    let refused = driver.request_slot(&name, 4, LONG, NO_WAIT);
+    driver.expect(&refused, "not_acquired").await;
+    for n in 1..4 {
+        let id = driver.request_slot(&name, 4, LONG, LONG);
+        assert_eq!(driver.expect(&id, "held").await["resource"], slot(n));
+        assert_eq!(fixture.inspect(&queue).await.queue, 0);
+    }
+    let waiter = fixture.enqueue_for_slot(driver, &name, 4, 1).await;
+    assert_eq!(fixture.inspect(&slot(0)).await.grant, None);
+    fixture.occupy(&slot(0)).await;
+    fixture.vacate(&queue).await;
+
+    // Now there are four holders.
+    let refused = driver.request_slot(&name, 4, LONG, Duration::from_millis(150));
+    driver.expect(&refused, "not_acquired").await;
+    fixture.vacate(&slot(0)).await;
+    assert_eq!(driver.expect(&waiter, "held").await["resource"], slot(0));
+}
+
+/// The waiters around the one that passes use a single slot, so they can pass no other.
+async fn a_waiter_passes_only_with_a_free_slot_for_each_ahead(
+    fixture @ Fixture { driver, .. }: &Fixture<impl Backend>,
+) {
+    meets_deadline("a waiter that passes others", async || {
+        let name = unique("passing");
+        let (queue, slot) = (queue_lock(&name), |n: u32| format!("{name}/slots/{n}"));
+        for resource in [&queue, &slot(2), &slot(3)] {
+            fixture.occupy(resource).await;
+        }
+        let ahead = fixture.enqueue_for_slot(driver, &name, 1, 1).await;
+        // Two slots are free, and two callers are ahead.
+        let passing = fixture.enqueue_for_slot(driver, &name, 4, 2).await;
+        let behind = fixture.enqueue_for_slot(driver, &name, 1, 3).await;
+        // Three times the interval at which a new waiter looks.
+        sleep(Duration::from_millis(300)).await;
+        let early = fixture.inspect(&slot(1)).await.grant;
+        fixture.kept_position(&queue)?;
+        assert_eq!(early, None);
+
+        fixture.vacate(&slot(3)).await;
+        assert_eq!(driver.expect(&passing, "held").await["resource"], slot(3));
+        fixture.wait_for_waiters(&queue, 2).await;
+        fixture.vacate(&queue).await;
+        join_all([ahead, behind].map(async |waiter| {
+            assert_eq!(driver.expect(&waiter, "held").await["resource"], slot(0));
+            driver.release_held(&waiter).await;
+        }))
+        .await;
+        fixture.wait_until_free(&queue).await;
+        Ok(())
+    })
+    .await;
+}
+
+/// The first waiter never looks, while more workers than slots race, queue and pass it.
+async fn newcomers_do_not_starve_the_first_waiter(fixture @ Fixture { driver, .. }: &Fixture) {
+    let name = unique("stream");
+    fixture.occupy(&queue_lock(&name)).await;
+    let workers = (0..6).map(async |_| {
+        for _ in 0..3 {
+            let id = driver.request_slot(&name, 4, LONG, LONG);
+            driver.expect(&id, "held").await;
+            driver.release_held(&id).await;
+        }
+    });
+    join_all(workers).await;
+    assert!(fixture.events(&format!("{name}/slots/0")).is_empty());
+    fixture.wait_for_waiters(&queue_lock(&name), 0).await;
 }
 
 async fn a_new_client_does_not_pass_a_waiter(fixture @ Fixture { driver, .. }: &Fixture) {
