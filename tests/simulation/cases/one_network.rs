@@ -33,7 +33,8 @@ enum Role {
     Successor,
 }
 
-/// Each filter in each role, with three and with five nodes. Later seeds repeat them with other timings.
+/// Each filter in each role, with three and with five nodes. Later seeds repeat them with other timings, and every
+/// second time in a quiet cluster, where no commit stalls.
 const CASES: u64 = Filter::ALL.len() as u64 * 3 * 2;
 
 fn case(seed: u64) -> (Filter, Role, u8) {
@@ -51,7 +52,7 @@ fn no_filter_at_any_one_node_stops_the_grants() {
         nodes: case(seed).2,
         ..quiet(seed)
     };
-    Test { name, scenario }.check(0..short_or_full(3, CASES), run);
+    Test { name, scenario }.check(0..short_or_full(3, 2 * CASES), run);
 }
 
 async fn run(mut script: Script) {
@@ -71,8 +72,11 @@ async fn run(mut script: Script) {
         Role::Successor => script.need_successor(victim, filter).await,
         _ => None,
     };
+    let is_quiet = script.control.scenario.seed / CASES % 2 == 1;
     let grants = async {
-        script.burst().await;
+        if !is_quiet {
+            script.burst().await;
+        }
         tokio::join!(grant(&old_client, "old"), grant(&new_client, "new"));
     };
     // A client doubles its timeout at each silent node, so a second one can delay it beyond the cluster's recovery.
