@@ -2,7 +2,8 @@
 //!
 //! A batch is proposed as soon as no other one is in flight, and renewals that arrive in the meantime form the next
 //! batch. So a single renewal never waits, and ten thousand holders cost tens of entries a second. A full batch
-//! is proposed immediately.
+//! is proposed immediately. So is one with a claim, because the next holder of a lock waits for it. That costs at most
+//! one more entry for each hand-over.
 
 use std::{collections::VecDeque, time::Instant};
 
@@ -32,6 +33,8 @@ const BYTES_MAX: usize = COMMAND_BYTES_MAX - COMMAND_HEAD_BYTES_MAX;
 #[derive(Debug)]
 struct PendingRenewals {
     renewals: Vec<Renewal>,
+    /// The call has the first renewal of a grant from the queue.
+    has_claim: bool,
     deadline: Instant,
     answer: oneshot::Sender<Result<Vec<RenewOutcome>, CallError>>,
 }
@@ -53,6 +56,7 @@ impl RenewalBatcher {
     pub(super) async fn renew(
         &self,
         renewals: Vec<Renewal>,
+        has_claim: bool,
         deadline: Instant,
     ) -> Result<Vec<RenewOutcome>, CallError> {
         let mut waiting = Vec::new();
@@ -60,6 +64,7 @@ impl RenewalBatcher {
             let (answer, outcome) = oneshot::channel();
             let pending = PendingRenewals {
                 renewals,
+                has_claim,
                 deadline,
                 answer,
             };
@@ -162,7 +167,8 @@ fn next_batch(
         .take_while(|pending| size.try_add(&pending.renewals))
         .count();
     let full = fitting < waiting.len();
-    (fitting > 0 && (is_idle || full)).then(|| waiting.drain(..fitting).collect())
+    let has_claim = || waiting.iter().any(|pending| pending.has_claim);
+    (fitting > 0 && (is_idle || full || has_claim())).then(|| waiting.drain(..fitting).collect())
 }
 
 async fn propose_batch(batch: Vec<PendingRenewals>, proposer: &Proposer) {
@@ -213,6 +219,7 @@ mod tests {
     fn pending(count: u64) -> PendingRenewals {
         PendingRenewals {
             renewals: renewals(count, None),
+            has_claim: false,
             deadline: clock::now(),
             answer: oneshot::channel().0,
         }
@@ -246,6 +253,19 @@ mod tests {
         assert_eq!(
             next_batch(&mut waiting, true).map(|batch| batch.len()),
             Some(2)
+        );
+    }
+
+    #[test]
+    fn a_claim_does_not_wait_and_takes_the_waiting_renewals_along() {
+        let claim = PendingRenewals {
+            has_claim: true,
+            ..pending(1)
+        };
+        let mut waiting = VecDeque::from([pending(100), claim, pending(1)]);
+        assert_eq!(
+            next_batch(&mut waiting, false).map(|batch| batch.len()),
+            Some(3)
         );
     }
 

@@ -3,7 +3,7 @@
 use std::time::Instant;
 
 use fencepost_core::token::TokenValue;
-use fencepost_issuer::RenewOutcome;
+use fencepost_issuer::{RenewOutcome, Renewal, Replica};
 use fencepost_proto::{
     failure::Failure,
     v1::{self, renew_outcome::Outcome as Wire},
@@ -53,7 +53,8 @@ impl Method for Renew {
         let applied = if live.is_empty() {
             Vec::new()
         } else {
-            backend.renewals.renew(live, deadline).await?
+            let has_claim = backend.has_claim(&live);
+            backend.renewals.renew(live, has_claim, deadline).await?
         };
         let mut applied = applied.into_iter();
         let outcomes = validated.iter().zip(states).map(|(validated, state)| {
@@ -94,6 +95,16 @@ impl Method for Renew {
 }
 
 impl Backend {
+    /// Returns whether one of the renewals is the first of a grant from the queue.
+    fn has_claim(&self, renewals: &[Renewal]) -> bool {
+        let look = |replica: &Replica| {
+            let machine = replica.machine();
+            let mut tokens = renewals.iter().map(|renewal| renewal.token);
+            tokens.any(|token| machine.unclaimed_queued_at_index(token).is_some())
+        };
+        self.node.read_applied(look).unwrap_or(false)
+    }
+
     fn renew_outcome(&self, token: TokenValue, outcome: RenewOutcome) -> v1::RenewOutcome {
         let counters = &self.counters.renewals;
         let outcome = match outcome {
