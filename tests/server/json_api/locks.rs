@@ -8,7 +8,7 @@ use fencepost_testing::{
 };
 use serde_json::{Value, json};
 
-use super::{REQUEST_ID, connect, expect, receive, wait_for_queue};
+use super::{REQUEST_ID, connect, exchange, expect, receive, wait_for_queue};
 use crate::{metrics::wait_for_metric, nodes::Nodes};
 
 const TTL: u64 = 600_000;
@@ -111,6 +111,37 @@ async fn a_lock_from_the_queue_has_its_whole_ttl() {
     let live = grant(&nodes, follower).await;
     assert_eq!(live["token"], lease["token"]);
     assert!(live["remaining_ms"].as_u64().unwrap() > TTL / 2, "{live}");
+}
+
+/// Lets a request with a TTL of 2 s wait for this time. Returns its `valid_ms`, and a time that the call did not exceed.
+async fn wait_with_a_short_ttl(nodes: &Nodes, n: usize, wait: Duration) -> (u64, Duration) {
+    let first = hold(nodes, n).await;
+    let mut waiter = connect(nodes, n).await;
+    let sent = Instant::now();
+    let job = json!({"resource": "r", "ttl_ms": 2_000, "wait_ms": 60_000});
+    waiter.send(request("acquire", job)).await.unwrap();
+    wait_for_queue(nodes, n, 1).await;
+    tokio::time::sleep(wait).await;
+    expect(nodes, n, "release", &first, 200).await;
+    let lease = receive(&mut waiter).await.body;
+    let took = sent.elapsed();
+    exchange(nodes, n, request("release", &lease)).await;
+    (lease["valid_ms"].as_u64().unwrap(), took)
+}
+
+/// After a claim, `valid_ms` includes the wait.
+#[tokio::test(flavor = "multi_thread")]
+async fn with_a_short_ttl_only_a_late_lock_from_the_queue_is_claimed() {
+    let nodes = Nodes::start(3).await;
+    let follower = nodes.follower().await;
+    let third = Duration::from_millis(666);
+    let prompt = eventually("a grant is prompt", TIMEOUT, async || {
+        let (valid_ms, took) = wait_with_a_short_ttl(&nodes, follower, third / 10).await;
+        (took < third).then_some(valid_ms)
+    });
+    assert_eq!(prompt.await, 2_000);
+    let (valid_ms, _) = wait_with_a_short_ttl(&nodes, follower, third).await;
+    assert!(valid_ms > 2_600, "{valid_ms}");
 }
 
 #[tokio::test(flavor = "multi_thread")]

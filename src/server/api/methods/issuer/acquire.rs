@@ -178,8 +178,9 @@ impl Method for Acquire {
             let message = "the leader queued a request that did not ask to wait";
             return Err(Failure::new(Reason::UnknownOutcome, message));
         };
+        let queued_at = response.header.map_or(0, |header| header.applied_index);
         match tokio::time::timeout_at(deadline.into(), waiting.outcome()).await {
-            Ok(outcome) => backend.wait_response(outcome),
+            Ok(outcome) => backend.wait_response(outcome, queued_at),
             Err(_) => Err(Failure::deadline(
                 "the call's deadline passed while it waited in the queue: to keep its position, send \
                  the same request id again within 1.5 s, with a higher attempt",
@@ -221,7 +222,12 @@ impl Backend {
         )
     }
 
-    fn wait_response(&self, outcome: WaitOutcome) -> Result<v1::AcquireResponse, Failure> {
+    /// `queued_at` is the index of the entry of this call.
+    fn wait_response(
+        &self,
+        outcome: WaitOutcome,
+        queued_at: u64,
+    ) -> Result<v1::AcquireResponse, Failure> {
         let (at, outcome) = match outcome {
             WaitOutcome::Granted {
                 at,
@@ -234,7 +240,8 @@ impl Backend {
                     token: Some(token.into()),
                     lease_ms: lease.as_ms(),
                     after_wait,
-                    replayed: false,
+                    // A node that lags may find an old grant of an id that the leader has forgotten and queued again.
+                    replayed: token.index() < queued_at,
                     granted_at_unix_ms: self.granted_at_ms(token),
                 }),
             ),

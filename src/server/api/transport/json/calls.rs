@@ -83,12 +83,14 @@ impl Call<'_> {
             token: present(granted.token)?.value,
             ttl_ms: 0,
         };
-        let is_fresh = self.elapsed() < Duration::from_millis(granted.lease_ms / 3);
-        if is_fresh && !granted.after_wait && !granted.replayed {
-            return self.lease(&grant, granted.lease_ms);
-        }
         if granted.after_wait && self.origin.has_input_ended() {
             return Err(count(self.api, caller_left()));
+        }
+        // Unless it is replayed, the grant was made after this request arrived, even if an earlier copy joined the queue.
+        let is_fresh = self.elapsed() < Duration::from_millis(granted.lease_ms / 3);
+        let has_whole_ttl = !granted.after_wait || granted.lease_ms == request.ttl_ms;
+        if is_fresh && has_whole_ttl && !granted.replayed {
+            return self.lease(&grant, granted.lease_ms);
         }
         // Only a renewal says how long this grant lasts. It also claims one from the queue, which would end after 2 s.
         let forgotten = || response::ended(v1::EndedHow::Unspecified.into());
