@@ -135,6 +135,23 @@ func TestTwoClustersFail(t *testing.T) {
 	}
 }
 
+func TestPinnedClusterWaitsForNoOtherEndpointButComparesItsAnswer(t *testing.T) {
+	id := strings.Repeat("a", 32)
+	for other, later := range map[string]codes.Code{id: codes.OK, "other": codes.FailedPrecondition} {
+		setup{config: Config{ClusterID: id}}.simulate(t, func(e *exchange) {
+			if e.header.ClusterId = id; e.node == 3 {
+				e.header.ClusterId = other
+				e.delay(150 * ms)
+			}
+		}, func(f *fake) {
+			equal(f, f.inspectCode(), codes.OK)
+			equal(f, f.elapsed(), 0)
+			time.Sleep(151 * ms)
+			equal(f, f.inspectCode(), later)
+		})
+	}
+}
+
 func TestNewClusterIsFollowedOnlyIfItContinuesTheTokens(t *testing.T) {
 	oldID := strings.Repeat("a", 32)
 	for name, c := range map[string]struct {

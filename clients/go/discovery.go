@@ -114,6 +114,8 @@ func (c *knownCluster) verify(ctx context.Context, limit, timeout time.Duration)
 				failures = append(failures, a.err)
 			case a.Header.ClusterId == known && !disputed:
 				return c.decide([]answer{a}) // The other cluster has taken over an address of this one.
+			case a.Header.ClusterId == c.pinned && known == "":
+				return c.decide(append(members, a)) // No later answer can change the choice, and drain compares it.
 			case a.Header.ClusterId != known && !c.isConfirmed(a.node):
 				failures = append(failures, status.Errorf(codes.Unavailable, "%v belongs to another cluster, and DNS has not confirmed the address", a.node))
 			default:

@@ -24,7 +24,8 @@ type Config struct {
 	// Timeout limits a call with all its retries, not counting a wait in the queue. The default is 10 s.
 	Timeout time.Duration
 	// ClusterID is the only cluster to accept. By default, the client accepts the first that answers,
-	// and one that replaces it after a loss of all disks.
+	// and one that replaces it after a loss of all disks. With it, the first call does not wait up to
+	// 200 ms for an endpoint that is far or off.
 	ClusterID string
 	// Holder is the start of holder names. Each hold takes its first 44 characters, and adds ":" and a
 	// random end. It can carry an address for [Client.Holders]. The default is user@host:pid.

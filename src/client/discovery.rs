@@ -3,6 +3,9 @@
 //! Otherwise two holders whose endpoint lists differ in order could acquire "the same" lock from different
 //! clusters. The responses also name the leader, and contain the applied index that an acquire carries
 //! (`asked_at`).
+//!
+//! A client with a configured cluster id cannot choose the wrong cluster, so it calls the leader as soon as one
+//! endpoint has named it. It still compares the other responses.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -50,8 +53,21 @@ enum ProbeResult {
 }
 
 impl Shared {
-    /// Returns once all endpoints that answer are known to belong to one cluster.
+    /// Returns once the next attempt may be sent.
     pub(crate) async fn verify(self: &Arc<Self>, attempts: &mut Attempts) -> Result<(), Error> {
+        self.choose_cluster(attempts).await?;
+        let goes_to_leader = || attempts.count == 0 && self.view().router.leader().is_some();
+        if self.options.cluster.is_some() && !goes_to_leader() {
+            // The attempt may go to an endpoint that has not answered yet. Another cluster would obey it.
+            let limit = GRACE.min(attempts.remaining(self.clock.now()));
+            drop(tokio::time::timeout(limit, self.grace.lock()).await);
+            self.is_verified(attempts)?;
+        }
+        Ok(())
+    }
+
+    /// Returns once all endpoints that have answered are known to belong to one cluster.
+    async fn choose_cluster(self: &Arc<Self>, attempts: &mut Attempts) -> Result<(), Error> {
         if self.is_verified(attempts)? {
             return Ok(());
         }
@@ -187,6 +203,10 @@ impl Shared {
         }
         while let Some(probe) = probes.join_next().await {
             match self.record_probe(attempts, probe)? {
+                ProbeResult::InCluster if self.options.cluster.is_some() => {
+                    self.start_grace(probes);
+                    return Ok(true);
+                }
                 ProbeResult::InCluster => return self.record_remaining(attempts, probes).await,
                 ProbeResult::Forming(cause) => forming = Some(cause),
                 ProbeResult::Denied => is_denied = true,
@@ -272,6 +292,17 @@ impl Shared {
             Ok(Err(error)) => Err(error),
             Ok(Ok(())) | Err(_) => Ok(true),
         }
+    }
+
+    /// Like [`Self::record_remaining`], in the background. The task of each answer compares it with the first.
+    fn start_grace(&self, mut probes: JoinSet<Probe>) {
+        let grace = Arc::clone(&self.grace).try_lock_owned();
+        tokio::spawn(async move {
+            let remaining = async { while probes.join_next().await.is_some() {} };
+            let _ = tokio::time::timeout(GRACE, remaining).await;
+            probes.detach_all();
+            drop(grace);
+        });
     }
 
     fn record_probe(

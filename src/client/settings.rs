@@ -89,6 +89,8 @@ impl Options {
     /// The only cluster whose nodes the client accepts. By default, it accepts the cluster that answers first, and a
     /// new one that replaces it after a loss of all disks.
     /// It then cannot notice that its endpoints belong to two clusters while all nodes of one of them are down.
+    ///
+    /// With this option, the first call does not wait up to 200 ms for an endpoint that is far or off.
     #[must_use]
     pub fn cluster(mut self, cluster: ClusterId) -> Self {
         self.cluster = Some(cluster);

@@ -29,6 +29,8 @@ pub(crate) struct Shared {
     pub(crate) verified: AtomicBool,
     /// One task verifies the endpoints while the others wait.
     pub(crate) verifying: tokio::sync::Mutex<()>,
+    /// Locked while a client with a configured cluster records the other endpoints in the background.
+    pub(crate) grace: Arc<tokio::sync::Mutex<()>>,
     pub(crate) cleanup: Cleanup,
     pub(crate) log: Log,
     /// `None` without a listener.
@@ -68,6 +70,7 @@ impl Shared {
             resends: AtomicU64::new(0),
             verified: AtomicBool::new(false),
             verifying: tokio::sync::Mutex::new(()),
+            grace: Arc::default(),
             lowest_token: watch::Sender::new(0),
             view: Mutex::new(ClusterView {
                 router,

@@ -1,6 +1,7 @@
 //! A client belongs to exactly one cluster.
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
+use std::time::{Duration, Instant};
 
 use fencepost::grant::ClusterId;
 use fencepost::{Client, ClusterMismatch, Error, ErrorKind, LossReason, Options};
@@ -64,6 +65,11 @@ async fn a_client_with_a_cluster_option_rejects_every_other_cluster() {
 
 #[tokio::test]
 async fn a_late_answer_from_another_cluster_makes_later_calls_fail() {
+    fail_after_a_late_answer(Options::default()).await;
+    fail_after_a_late_answer(Options::default().cluster(ClusterId::new(1))).await;
+}
+
+async fn fail_after_a_late_answer(options: Options) {
     let signal = Arc::new(Notify::new());
     let ours = FakeNode::start(|_, _| Action::Answer).await;
     let answer = Arc::clone(&signal);
@@ -73,7 +79,7 @@ async fn a_late_answer_from_another_cluster_makes_later_calls_fail() {
     });
     let theirs = theirs.await;
     theirs.configure(|node| node.cluster = 2);
-    let options = Options::default().attempt_timeout(LONG_TIMEOUT);
+    let options = options.attempt_timeout(LONG_TIMEOUT);
     let client = Client::connect([&ours.address, &theirs.address], options).unwrap();
     acquire_grant(&client).await;
     signal.notify_one();
@@ -86,6 +92,33 @@ async fn a_late_answer_from_another_cluster_makes_later_calls_fail() {
     };
     let error = tokio::time::timeout(LONG_TIMEOUT, refused).await.unwrap();
     assert_eq!(mismatch(&error).second.get(), 2);
+}
+
+/// It could belong to another cluster, which would obey a call such as the removal of a node.
+#[tokio::test]
+async fn with_a_cluster_option_a_silent_endpoint_gets_no_call_during_the_grace() {
+    for names_leader in [true, false] {
+        let refuse = || Action::ProxyStatus(tonic::Status::unavailable("no leader"));
+        let ours = FakeNode::start_with("acquire", refuse).await;
+        if !names_leader {
+            ours.configure(|node| node.leader.clear());
+        }
+        let called = Arc::new(OnceLock::new());
+        let first_call = Arc::clone(&called);
+        let silent = FakeNode::start(move |call, _| {
+            if call == "status" {
+                return Action::NoAnswer;
+            }
+            first_call.get_or_init(Instant::now);
+            Action::Answer
+        })
+        .await;
+        let options = Options::default().cluster(ClusterId::new(1));
+        let client = Client::connect([&ours.address, &silent.address], options).unwrap();
+        let start = Instant::now();
+        acquire_grant(&client).await;
+        assert!(*called.get().unwrap() >= start + Duration::from_millis(200));
+    }
 }
 
 #[tokio::test]

@@ -1,14 +1,17 @@
 import os
 import subprocess
 import sys
+import threading
+from typing import Any
 
 import pytest
-from fake_cluster import PATIENCE, TOKEN, eventually, fail, hang
+from fake_cluster import PATIENCE, TOKEN, FakeCluster, FakeNode, eventually, fail, hang
 
 from fencepost import CallFailedError, Client, LeaseLostError, _call, _node, _router
 from fencepost._backoff import Backoff
 from fencepost._fork import gate
 from fencepost._node import AttemptError, Code
+from fencepost.v1.cluster_pb2 import StatusRequest
 
 
 def test_exhaustion_is_retried_only_after_the_time_that_the_node_names(cluster, client):
@@ -153,6 +156,43 @@ def test_only_the_required_cluster_is_accepted(cluster):
     client = Client(cluster.endpoints, cluster_id="b" * 32)
     with client, pytest.raises(CallFailedError, match="only cluster"):
         client.inspect("r")
+
+
+def delay_status(node: FakeNode, monkeypatch: pytest.MonkeyPatch) -> threading.Event:
+    """Returns the event that lets the node answer `Status`."""
+    proceed, answer = threading.Event(), node._answer
+
+    def answer_late(request: Any, *arguments: Any, **fields: Any) -> Any:
+        if isinstance(request, StatusRequest):
+            proceed.wait(PATIENCE)
+        return answer(request, *arguments, **fields)
+
+    monkeypatch.setattr(node, "_answer", answer_late)
+    return proceed
+
+
+def test_required_cluster_calls_a_leader_whose_status_is_missing(
+    cluster: FakeCluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    leader = cluster.nodes[2]
+    cluster.leader, proceed = leader.address, delay_status(leader, monkeypatch)
+    # The grace of these tests is longer than this timeout.
+    with Client(cluster.endpoints, cluster_id="a" * 32, timeout=PATIENCE / 2) as client:
+        client.inspect("r")
+        proceed.set()
+    assert cluster.calls["Inspect"][0].node is leader
+
+
+def test_required_cluster_still_compares_a_late_status(
+    cluster: FakeCluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    other = cluster.nodes[2]
+    other.cluster_id, proceed = "b" * 32, delay_status(other, monkeypatch)
+    with Client(cluster.endpoints, cluster_id="a" * 32, timeout=PATIENCE / 2) as client:
+        client.inspect("r")
+        proceed.set()
+        with pytest.raises(CallFailedError, match="only cluster"):
+            eventually(lambda: not client.inspect("r"))
 
 
 def form_anew(cluster, floor, issuer="test"):

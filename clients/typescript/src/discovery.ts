@@ -106,14 +106,17 @@ export class KnownCluster {
     const survey = (this.#survey = new AbortController());
     const answers: NodeStatus[] = [];
     const errors: unknown[] = [];
+    const isFirst = !this.id;
+    // At the first contact, no later response can change the choice of a required cluster.
+    const graceMs = isFirst && expected ? 0 : GRACE_MS;
     let cancelGrace: (() => void) | undefined;
     const read = async (node: Node): Promise<NodeStatus> => {
       // The calls of the first survey outlast it, because a late response still reveals a second cluster.
-      const signal = expected ? survey.signal : undefined;
+      const signal = isFirst ? undefined : survey.signal;
       const response = await node.attempt(Cluster.method.status, {}, { timeoutMs, signal });
       assertMember(node, response.header);
       const answer = { ...response, header: response.header, node };
-      if (!expected && survey.signal.aborted) this.#compareLate(answer, answers);
+      if (isFirst && survey.signal.aborted) this.#compareLate(answer, answers);
       return answer;
     };
     const ask = async (node: Node) => {
@@ -121,7 +124,7 @@ export class KnownCluster {
         const answer = await abortable(read(node), survey.signal);
         answers.push(answer);
         // Before the client leaves a cluster, its nodes get the full timeout.
-        if (!expected || answer.header.clusterId === expected) cancelGrace ??= after(GRACE_MS, () => survey.abort());
+        if (!expected || answer.header.clusterId === expected) cancelGrace ??= after(graceMs, () => survey.abort());
       } catch (error) {
         this.router.avoid(node);
         errors.push(error);
@@ -141,6 +144,11 @@ export class KnownCluster {
 
   #compareLate(late: NodeStatus, earlier: NodeStatus[]): void {
     if (!this.id || late.header.clusterId === this.id) return;
+    // As in `verify`, an address from DNS may only be out of date.
+    if (this.requiredId && late.node.address !== late.node.name) {
+      this.router.avoid(late.node);
+      return;
+    }
     const answers = [...earlier, late];
     this.#conflict = { error: new CallFailedError(describe(TWO_CLUSTERS, answers)), answers };
     this.verified = false;

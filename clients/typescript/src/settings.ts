@@ -13,7 +13,7 @@ export interface ClientOptions {
   endpoints?: string | readonly string[] | undefined;
   /** How long a call tries to reach the cluster, in addition to its wait. `FENCEPOST_TIMEOUT`; by default 10 s. */
   timeoutMs?: number | undefined;
-  /** The only cluster to accept. `FENCEPOST_CLUSTER_ID`. */
+  /** The only cluster to accept. The first call then waits for no far or dead endpoint. `FENCEPOST_CLUSTER_ID`. */
   clusterId?: string | undefined;
   /** Holder names are its first 44 characters, ":" and a random end. `FENCEPOST_HOLDER`; by default `user@host:pid`. */
   holder?: string | undefined;

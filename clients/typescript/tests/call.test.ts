@@ -134,6 +134,26 @@ test("clusterId refuses any other cluster", async (t) => {
   await assert.rejects(client.inspect("a"), /only cluster b+ may answer/);
 });
 
+test("with clusterId, the first call waits for no other endpoint, but a late response still counts", async (t) => {
+  // Without clusterId, no trial could take less than the grace of 200 ms.
+  await until(async () => {
+    const { client, nodeStatus } = await fakeCluster(t, 2, { clusterId: "a".repeat(32) });
+    const late = delayed({});
+    nodeStatus.next.push(late.handler);
+    const started = performance.now();
+    await client.inspect("a");
+    const tookMs = performance.now() - started;
+    const other = nodeStatus.nodes[0]!;
+    other.header.clusterId = OTHER_CLUSTER;
+    late.respond();
+    await assert.rejects(
+      until(async () => !(await client.inspect("a"))),
+      /different clusters/,
+    );
+    return tookMs < 190;
+  });
+});
+
 test("the client follows a cluster that was formed anew with higher tokens, and loses its leases", async (t) => {
   const { client, node, nodeStatus, acquire } = await fakeCluster(t);
   node.header.appliedIndex = 900n;

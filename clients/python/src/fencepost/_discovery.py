@@ -50,7 +50,9 @@ class KnownCluster:
             self._strangers, self._conflict = {}, ""
         if self._conflict:
             raise CallFailedError(self._conflict)
-        statuses = await self._read_statuses(router, timeout)
+        # At the first contact, no later response can change the choice of a required cluster.
+        has_grace = not self._required_id or bool(self.issuer)
+        statuses = await self._read_statuses(router, timeout, _GRACE if has_grace else 0)
         own = {n: s for n, s in statuses.items() if s.header.cluster_id == self.cluster_id}
         node, status = max((own or statuses).items(), key=lambda item: _token_floor(item[1]))
         if problem := self._problem(status):
@@ -75,7 +77,8 @@ class KnownCluster:
             self.applied_index, *(s.header.applied_index for s in own.values())
         )
         self.last_token = max(self.last_token, *(s.last_token for s in own.values()))
-        for each in router.all:
+        # Without the grace, a node that has not answered yet may well be a healthy leader.
+        for each in router.all if has_grace else statuses:
             if each not in own:
                 each.failed_at = _clock.monotonic()
         self._strangers, self.verified = {}, True
@@ -96,7 +99,9 @@ class KnownCluster:
                 return "the new cluster has another issuer, or lower tokens"
         return None
 
-    async def _read_statuses(self, router: Router, timeout: float) -> dict[Node, StatusResponse]:
+    async def _read_statuses(
+        self, router: Router, timeout: float, grace: float
+    ) -> dict[Node, StatusResponse]:
         statuses: dict[Node, StatusResponse] = {}
         errors: list[AttemptError] = []
         enough: asyncio.Future[None] = asyncio.Future()
@@ -110,7 +115,7 @@ class KnownCluster:
             else:
                 # A known cluster counts as replaced only if none of its nodes answers.
                 if self.accepts(node, statuses[node].header) or not self.cluster_id:
-                    asyncio.get_running_loop().call_later(_GRACE, enough.cancel)
+                    asyncio.get_running_loop().call_later(grace, enough.cancel)
 
         async def read_added(lookup: asyncio.Task[list[Node]]) -> None:
             await asyncio.wait([lookup], timeout=timeout)

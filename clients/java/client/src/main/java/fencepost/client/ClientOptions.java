@@ -102,7 +102,10 @@ public final class ClientOptions {
     return this;
   }
 
-  /** Accepts only the cluster with this id, which {@code fencepost status} prints. */
+  /**
+   * Accepts only the cluster with this id, which {@code fencepost status} prints. The first call
+   * then does not wait up to 200 ms for an endpoint that is far or off.
+   */
   public ClientOptions clusterId(String id) {
     if (id == null || !id.matches("\\p{XDigit}{32}")) {
       throw new InvalidArgumentException("clusterId", "must have 32 hexadecimal digits");

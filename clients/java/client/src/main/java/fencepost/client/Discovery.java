@@ -132,9 +132,14 @@ final class Discovery {
     if (!cluster.isVerified()) {
       boolean isFirst = cluster.id().isEmpty();
       var replies = new LinkedBlockingQueue<Reply>();
-      CompletableFuture<Void> asked =
-          all(router.endpoints.stream().map(each -> ask(each, timeoutMs, replies::add)))
-              .whenComplete((done, error) -> replies.add(LAST));
+      var firstDecision = new CompletableFuture<Void>();
+      Consumer<Reply> onReply =
+          reply -> {
+            replies.add(reply);
+            firstDecision.thenRun(() -> compareLate(reply));
+          };
+      all(router.endpoints.stream().map(each -> ask(each, timeoutMs, onReply)))
+          .whenComplete((done, error) -> replies.add(LAST));
       Map<Node, StatusResponse> members = awaitMembers(replies, timeoutMs);
       Node first =
           members.keySet().stream()
@@ -144,7 +149,7 @@ final class Discovery {
       router.answered(first, members.get(first).getHeader());
       cluster.verify(members);
       if (isFirst) {
-        asked.thenRun(() -> replies.forEach(this::compareLate));
+        firstDecision.complete(null);
       }
     }
   }
@@ -176,7 +181,8 @@ final class Discovery {
       } else {
         // Before a known cluster counts as gone, its nodes get the whole timeout.
         if (members.isEmpty() && cluster.id().isEmpty()) {
-          end = Deadline.after(STRAGGLER_MS);
+          // No later reply can change the choice of a cluster that the options name.
+          end = Deadline.after(cluster.isRequired(reply.status.getHeader()) ? 0 : STRAGGLER_MS);
         }
         members.put(reply.node, reply.status);
       }

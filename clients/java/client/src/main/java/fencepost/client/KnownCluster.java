@@ -37,6 +37,11 @@ final class KnownCluster {
     return newest.getClusterId();
   }
 
+  /** Returns whether the options name the cluster of this response. */
+  boolean isRequired(ResponseHeader header) {
+    return header.getClusterId().equals(requiredId);
+  }
+
   boolean isVerified() {
     return verified;
   }

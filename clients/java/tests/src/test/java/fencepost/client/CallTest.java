@@ -12,6 +12,7 @@ import io.grpc.Status;
 import java.time.Duration;
 import java.util.List;
 import java.util.Map;
+import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.atomic.AtomicBoolean;
 import org.junit.jupiter.api.AfterEach;
@@ -150,6 +151,35 @@ class CallTest {
     var pinned = cluster.client(options -> options.clusterId(OTHER));
     assertEquals(Status.Code.FAILED_PRECONDITION, failure(() -> pinned.hold("r")));
     assertEquals(List.of(), cluster.requests(AcquireRequest.class));
+  }
+
+  @Test
+  void requiredClusterWaitsForNoOtherEndpoint() throws Exception {
+    cluster.script = call -> call.node() == 1 ? FakeCluster.SILENCE : null;
+    // Otherwise, no trial could take less than 200 ms.
+    FakeCluster.eventually(
+        () -> {
+          try (var pinned = cluster.client(options -> options.clusterId(cluster.ids.get(0)))) {
+            Deadline grace = Deadline.after(190);
+            pinned.inspect("r");
+            return !grace.hasPassed();
+          }
+        });
+  }
+
+  @Test
+  void requiredClusterStillComparesALateStatus() {
+    var proceed = new CompletableFuture<Object>();
+    cluster.ids.set(1, OTHER);
+    cluster.script = call -> call.node() == 1 ? proceed.join() : null;
+    var pinned = cluster.client(options -> options.clusterId(cluster.ids.get(0)));
+    try {
+      pinned.inspect("r");
+    } finally {
+      proceed.complete(null);
+    }
+    Executable repeat = () -> FakeCluster.eventually(() -> pinned.inspect("r") == null);
+    assertEquals(Status.Code.FAILED_PRECONDITION, failure(repeat));
   }
 
   @Test
