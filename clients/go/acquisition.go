@@ -173,7 +173,9 @@ func (c *Client) accept(ctx context.Context, lease *Lease, outcome *pb.AcquireRe
 	case granted != nil:
 		lease.token, lease.issuer = granted.Token.GetValue(), outcome.Header.Issuer
 		c.cluster.observeToken(lease.token)
-		if granted.AfterWait || granted.Replayed || c.now()-firstSent >= lease.ttl/3 {
+		// With a TTL of at most 2 s, a grant from the queue already has its whole lease.
+		isShort := granted.AfterWait && granted.LeaseMs != toMillis(lease.ttl)
+		if isShort || granted.Replayed || c.now()-firstSent >= lease.ttl/3 {
 			return c.claim(ctx, lease, deadline)
 		}
 		lease.confirm(firstSent, granted.LeaseMs)

@@ -65,7 +65,7 @@ func TestRefusalArrivesAfterAWaitThatTheClusterHasExtended(t *testing.T) {
 
 func TestGrantOfUnknownAgeIsRenewedFirst(t *testing.T) {
 	for _, script := range []func(*exchange){
-		func(e *exchange) { e.granted().AfterWait = true },
+		func(e *exchange) { e.grantFromQueue() },
 		func(e *exchange) { e.granted().Replayed = true },
 		func(e *exchange) { e.delay(testTTL / 3) },
 	} {
@@ -78,11 +78,35 @@ func TestGrantOfUnknownAgeIsRenewedFirst(t *testing.T) {
 	}
 }
 
+func TestOnlyAPromptGrantWithItsWholeTTLNeedsNoClaim(t *testing.T) {
+	for _, c := range []struct {
+		ttl, wait time.Duration
+		replayed  bool
+		calls     string
+	}{
+		{ttl: 2000 * ms, wait: 666 * ms, calls: "Acquire1"},
+		{ttl: 2000 * ms, wait: 667 * ms, calls: "Acquire1 Renew1"},
+		{ttl: 2001 * ms, calls: "Acquire1 Renew1"},
+		{ttl: 2000 * ms, replayed: true, calls: "Acquire1 Renew1"},
+	} {
+		simulate(t, on("Acquire", func(e *exchange) {
+			e.delay(c.wait)
+			e.grantFromQueue()
+			e.granted().Replayed = c.replayed
+		}), func(f *fake) {
+			f.wantError(f.run(func(context.Context, *Lease) error {
+				f.wantCalls(c.calls)
+				return nil
+			}, WithTTL(c.ttl), WithWait(time.Minute)), nil)
+		})
+	}
+}
+
 func TestEndedRequestStartsAgainWithTheRestOfTheWait(t *testing.T) {
 	for calls, end := range map[string]func(*exchange){
 		"Acquire1 Acquire1 Release1":          func(e *exchange) { e.response = leftQueue(pb.LeftHow_LEFT_HOW_DETACHED) },
 		"Acquire1 Inspect1 Acquire1 Release1": func(e *exchange) { e.fail(codes.Aborted, nil) },
-		"Acquire1 Renew1 Acquire1 Release1":   func(e *exchange) { e.granted().AfterWait = true },
+		"Acquire1 Renew1 Acquire1 Release1":   func(e *exchange) { e.grantFromQueue() },
 	} {
 		simulate(t, func(e *exchange) {
 			if e.is("Acquire", 1) {
@@ -106,7 +130,7 @@ func TestEndedRequestStartsAgainWithTheRestOfTheWait(t *testing.T) {
 func TestForgottenGrantStartsAgain(t *testing.T) {
 	simulate(t, func(e *exchange) {
 		if e.is("Acquire", 1) {
-			e.granted().AfterWait = true
+			e.grantFromQueue()
 		} else if e.method == "Renew" {
 			e.response = &pb.RenewResponse{Outcomes: []*pb.RenewOutcome{{Outcome: &pb.RenewOutcome_Unknown{Unknown: &pb.Unknown{}}}}}
 		}

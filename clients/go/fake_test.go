@@ -50,6 +50,11 @@ func (e *exchange) is(method string, number int) bool {
 func (e *exchange) acquire() *pb.AcquireRequest { return e.request.(*pb.AcquireRequest) }
 func (e *exchange) granted() *pb.Granted        { return e.response.(*pb.AcquireResponse).GetGranted() }
 
+func (e *exchange) grantFromQueue() {
+	granted := e.granted()
+	granted.AfterWait, granted.LeaseMs = true, min(granted.LeaseMs, 2000)
+}
+
 func (e *exchange) delay(duration time.Duration) {
 	sleep(e.ctx, duration)
 	e.err = status.FromContextError(e.ctx.Err()).Err()

@@ -75,8 +75,10 @@ impl Client {
     ///     .wait(Duration::from_secs(60));
     /// match client.acquire_with(&mut request).await? {
     ///     AcquireOutcome::Granted(grant) => {
-    ///         // The lease of a grant from the queue lasts 2 s until its first renewal: renew it immediately.
-    ///         client.renew(&[grant.renewal()]).await?;
+    ///         // The lease of a grant from the queue lasts at most 2 s until its first renewal.
+    ///         if grant.safe_until().is_none() {
+    ///             client.renew(&[grant.renewal()]).await?;
+    ///         }
     ///     }
     ///     AcquireOutcome::LeftQueue(how) => println!("not granted within a minute: {how}"),
     ///     other => println!("{other:?}"),
@@ -195,9 +197,14 @@ impl Client {
             self.with_cluster(|cluster| cluster.issuer.clone()),
             "issuer",
         )?;
-        // A grant from the queue, or a repeated answer, began at a time that is not known here.
-        let is_start_known = !granted.after_wait && !granted.replayed;
-        let start = request.known_start().filter(|_| is_start_known);
+        // A grant from the queue needs no claim if it already has its whole TTL, and most of that is certainly left.
+        let needs_claim = |start| {
+            granted.after_wait
+                && (lease != request.ttl.as_duration() || self.now().since(start) >= lease / 3)
+        };
+        // A repeated answer may show a lease that began at any time.
+        let start = request.known_start();
+        let start = start.filter(|start| !granted.replayed && !needs_claim(*start));
         Ok(AcquiredGrant {
             resource: request.resource.clone(),
             holder: request.holder.clone(),

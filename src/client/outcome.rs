@@ -66,7 +66,7 @@ pub struct AcquiredGrant {
     /// The duration of the lease until its first renewal.
     pub lease: Duration,
     /// The grant came from the queue. Its lease lasts at most 2 s until the first renewal, which extends it to
-    /// the TTL: renew it immediately.
+    /// the TTL: renew it immediately, unless [`safe_until`](Self::safe_until) is known.
     pub after_wait: bool,
     /// The cluster had already answered an earlier attempt of this request, and repeats that answer.
     pub replayed: bool,
@@ -82,7 +82,7 @@ impl AcquiredGrant {
     ///
     /// `None` if this process does not know when the lease began, because the grant came from the queue or the
     /// answer was repeated. The token already protects the resource, but renew the lease before you rely on its
-    /// duration.
+    /// duration. A grant from the queue has a deadline only if its TTL is at most 2 s, and it arrived within a third of it.
     #[must_use]
     pub fn safe_until(&self) -> Option<BootInstant> {
         self.safe_until

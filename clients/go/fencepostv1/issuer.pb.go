@@ -1119,7 +1119,8 @@ type Granted struct {
 	// request, on a clock that includes time in suspend.
 	LeaseMs uint64 `protobuf:"varint,2,opt,name=lease_ms,json=leaseMs,proto3" json:"lease_ms,omitempty"`
 	// The grant came from the queue. The lease is at most 2 s until the first Renew, and you do not know when
-	// it started: renew at once.
+	// it started: renew at once. There is one exception. If `lease_ms` is the TTL of the request, and less than
+	// a third of it has passed since you sent the first copy, treat it like a grant without a wait.
 	AfterWait bool `protobuf:"varint,3,opt,name=after_wait,json=afterWait,proto3" json:"after_wait,omitempty"`
 	// This repeats the response to an earlier copy of the request. You do not know when the lease started:
 	// renew before you rely on it.

@@ -90,7 +90,8 @@ type IssuerClient interface {
 	// Withdraw.
 	//
 	// A grant from the queue starts with a lease of at most 2 s, because the waiter may have crashed. Send a
-	// Renew at once: the first one claims the grant and extends the lease to the full TTL.
+	// Renew at once: the first one claims the grant and extends the lease to the full TTL. A TTL of at most
+	// 2 s may need no claim: see Granted.after_wait.
 	Acquire(ctx context.Context, in *AcquireRequest, opts ...grpc.CallOption) (*AcquireResponse, error)
 	// Leaves the queue. It never ends a grant; if the request was granted, the response says so, and the caller
 	// can release it. It may be repeated. It may also overtake the Acquire: copies of the Acquire up to this
@@ -252,7 +253,8 @@ type IssuerServer interface {
 	// Withdraw.
 	//
 	// A grant from the queue starts with a lease of at most 2 s, because the waiter may have crashed. Send a
-	// Renew at once: the first one claims the grant and extends the lease to the full TTL.
+	// Renew at once: the first one claims the grant and extends the lease to the full TTL. A TTL of at most
+	// 2 s may need no claim: see Granted.after_wait.
 	Acquire(context.Context, *AcquireRequest) (*AcquireResponse, error)
 	// Leaves the queue. It never ends a grant; if the request was granted, the response says so, and the caller
 	// can release it. It may be repeated. It may also overtake the Acquire: copies of the Acquire up to this

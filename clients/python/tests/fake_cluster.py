@@ -29,6 +29,10 @@ def granted(**fields):
     return {"granted": {"token": {"value": TOKEN}, "lease_ms": 30_000, **fields}}
 
 
+def granted_from_queue() -> dict[str, Any]:
+    return granted(after_wait=True, lease_ms=2_000)
+
+
 def fail(code, **metadata):
     def step(context):
         status = status_pb2.Status()

@@ -1,5 +1,5 @@
 import pytest
-from fake_cluster import PATIENCE, TOKEN, fail, granted, hang
+from fake_cluster import PATIENCE, TOKEN, fail, granted, granted_from_queue, hang
 
 from fencepost import CallFailedError, Client, Inspection, NotAcquiredError, _connection
 from fencepost.v1 import issuer_pb2 as pb
@@ -51,7 +51,8 @@ def test_retries_change_only_the_attempt(cluster, client):
 
 @pytest.mark.parametrize("why", ["after_wait", "replayed", "slow"])
 def test_grant_of_uncertain_age_is_renewed_first(cluster, client, clock, why):
-    step = (lambda _: clock.advance(10)) if why == "slow" else granted(**{why: True})
+    steps = {"after_wait": granted_from_queue(), "replayed": granted(replayed=True)}
+    step = steps.get(why, lambda _: clock.advance(10))
     cluster.script("Acquire", step)
     cluster.script("Renew", {"outcomes": [{"ended": {"how": pb.ENDED_HOW_REVOKED}}]})
     with pytest.raises(CallFailedError, match="revoked"), client.hold("r"):
@@ -59,7 +60,7 @@ def test_grant_of_uncertain_age_is_renewed_first(cluster, client, clock, why):
 
 
 @pytest.mark.parametrize(
-    "step", [{"left": {"how": pb.LEFT_HOW_DETACHED}}, EXPIRED, granted(after_wait=True)]
+    "step", [{"left": {"how": pb.LEFT_HOW_DETACHED}}, EXPIRED, granted_from_queue()]
 )
 def test_lost_turn_starts_again_with_the_rest_of_the_wait(cluster, client, step):
     cluster.script("Acquire", fail("UNAVAILABLE"), step)

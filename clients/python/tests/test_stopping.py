@@ -10,7 +10,7 @@ import textwrap
 import threading
 
 import pytest
-from fake_cluster import PATIENCE, TOKEN, eventually, granted, hang
+from fake_cluster import PATIENCE, TOKEN, eventually, granted, granted_from_queue, hang
 
 from fencepost import Client, ClientClosedError, HoldCancelledError, LeaseLostError
 
@@ -71,7 +71,7 @@ def test_open_block_survives_cancel_and_a_second_entry(client):
 @pytest.mark.parametrize("repeatedly", [False, True])
 def test_task_cancellation_cleans_up(cluster, client, during, cleanup, repeatedly):
     cluster.script(during, hang)
-    cluster.script("Acquire", granted(after_wait=True))
+    cluster.script("Acquire", granted_from_queue())
 
     async def cancel():
         task = asyncio.create_task(client.elect("r").__aenter__())

@@ -101,12 +101,14 @@ export class Acquisition {
     return undefined;
   }
 
-  /** Renews a new grant first if the start of its lease is unknown, or long ago. */
+  /** Renews a new grant first if its lease is short, or if its start is unknown or long ago. */
   async #claim(granted: Granted, firstSent: Instant, signal: AbortSignal): Promise<Grant | undefined> {
     const key = this.#record(granted);
     let sent = firstSent;
     let { leaseMs } = granted;
-    if (granted.afterWait || granted.replayed || firstSent.elapsedMs() > this.#ttlMs / 3) {
+    // With a TTL of at most 2 s, a grant from the queue already has its whole lease.
+    const isShort = granted.afterWait && leaseMs !== BigInt(this.#ttlMs);
+    if (isShort || granted.replayed || firstSent.elapsedMs() > this.#ttlMs / 3) {
       const request = () => {
         sent = new Instant();
         return { items: [key] };

@@ -65,7 +65,7 @@ test("a queued, replayed or slow grant is renewed before the work begins", async
   const { client, acquire, renew } = await fakeCluster(t);
   const step = steppable(t, Date);
   acquire.next.push(
-    () => granted({ afterWait: true }),
+    () => granted({ afterWait: true, leaseMs: 2_000n }),
     () => granted({ replayed: true }),
     () => {
       step(TTL_MS / 2);
@@ -81,7 +81,7 @@ test("a waiter that missed its turn starts again, with a new id and the rest of 
   const { client, acquire, renew } = await fakeCluster(t);
   acquire.next.push(
     () => outcome("left", { how: LeftHow.DETACHED }),
-    () => granted({ afterWait: true }),
+    () => granted({ afterWait: true, leaseMs: 2_000n }),
   );
   renew.next.push(() => ({ outcomes: [outcome("ended", { how: EndedHow.EXPIRED })] }));
   await client.hold("a", { waitMs: TTL_MS }, tokenOf);

@@ -37,7 +37,7 @@ test("a lease reports its wait, each attempt to renew with the time left, and th
   const { events, expect, listener } = recorder();
   const { client, acquire, renew } = await fakeCluster(t, 1, { listener });
   const step = steppable(t, monotonic);
-  acquire.next.push(() => (step(TTL_MS * 0.2), granted({ afterWait: true })));
+  acquire.next.push(() => (step(TTL_MS * 0.2), granted({ afterWait: true, leaseMs: 2_000n })));
   await client.hold("a", { ttlMs: TTL_MS }, async () => {
     renew.next.push(failure(status.UNAVAILABLE), failure(status.PERMISSION_DENIED), () => ({}));
     step(TTL_MS * 0.4);

@@ -199,8 +199,8 @@ impl HeldLock {
     }
 
     /// Waits until [`safe_until`](Self::safe_until) is known. For most grants it is known immediately. A grant from
-    /// the queue is claimed by its first renewal, which the client sends immediately. [`Client::hold`] has already
-    /// waited for that.
+    /// the queue [usually](AcquiredGrant::safe_until) has to be claimed by its first renewal, which the client sends
+    /// immediately. [`Client::hold`] has already waited for that.
     ///
     /// # Errors
     ///

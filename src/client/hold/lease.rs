@@ -156,7 +156,8 @@ impl Lease {
     pub(super) fn longest_ttl(&self) -> Duration {
         let ttl = self.state.borrow().lease.max(self.grant.lease);
         // A grant from the queue does not name its TTL, and a renewal may have claimed it without a response.
-        match self.grant.after_wait && ttl == Duration::from_millis(UNCLAIMED_LEASE_MS) {
+        let needs_claim = self.grant.after_wait && self.grant.safe_until.is_none();
+        match needs_claim && ttl == Duration::from_millis(UNCLAIMED_LEASE_MS) {
             true => Duration::from_millis(TTL_MS_MAX),
             false => ttl,
         }

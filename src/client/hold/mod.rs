@@ -121,7 +121,8 @@ impl Client {
 impl Hold {
     /// The duration of the lease without a renewal, 100 ms to 24 h; the default is 30 s. If a holder crashes,
     /// the resource stays locked for this time. A holder that is disconnected or paused has two thirds of it to
-    /// recover.
+    /// recover. With at most 2 s, a lock passes to a waiter in one commit instead of two, if the waiter has waited for less
+    /// than a third of it.
     pub fn ttl(mut self, ttl: Ttl) -> Self {
         self.ttl = ttl;
         self

@@ -180,7 +180,8 @@ pub struct Granted {
     #[prost(uint64, tag = "2")]
     pub lease_ms: u64,
     /// The grant came from the queue. The lease is at most 2 s until the first Renew, and you do not know when
-    /// it started: renew at once.
+    /// it started: renew at once. There is one exception. If `lease_ms` is the TTL of the request, and less than
+    /// a third of it has passed since you sent the first copy, treat it like a grant without a wait.
     #[prost(bool, tag = "3")]
     pub after_wait: bool,
     /// This repeats the response to an earlier copy of the request. You do not know when the lease started:
@@ -767,7 +768,8 @@ pub mod issuer_client {
         /// Withdraw.
         ///
         /// A grant from the queue starts with a lease of at most 2 s, because the waiter may have crashed. Send a
-        /// Renew at once: the first one claims the grant and extends the lease to the full TTL.
+        /// Renew at once: the first one claims the grant and extends the lease to the full TTL. A TTL of at most
+        /// 2 s may need no claim: see Granted.after_wait.
         pub async fn acquire(
             &mut self,
             request: impl tonic::IntoRequest<super::AcquireRequest>,
@@ -1008,7 +1010,8 @@ pub mod issuer_server {
         /// Withdraw.
         ///
         /// A grant from the queue starts with a lease of at most 2 s, because the waiter may have crashed. Send a
-        /// Renew at once: the first one claims the grant and extends the lease to the full TTL.
+        /// Renew at once: the first one claims the grant and extends the lease to the full TTL. A TTL of at most
+        /// 2 s may need no claim: see Granted.after_wait.
         async fn acquire(
             &self,
             request: tonic::Request<super::AcquireRequest>,

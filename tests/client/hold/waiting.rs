@@ -4,7 +4,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use fencepost::{Client, HoldError, Options};
+use fencepost::grant::Ttl;
+use fencepost::{AcquireOutcome, Client, HoldError, Options};
 use fencepost_proto::failure::{Failure, Reason};
 use fencepost_proto::v1::{EndedHow, LeftHow, Member};
 use fencepost_testing::{
@@ -51,6 +52,29 @@ async fn a_waiter_that_misses_its_turn_keeps_waiting() {
             (50_000..=60_000).contains(&sent[1].wait_ms),
             "the rest of the wait"
         );
+    }
+}
+
+#[tokio::test]
+async fn only_a_prompt_grant_with_its_whole_ttl_has_a_deadline() {
+    for (ttl_ms, wait_ms, is_known) in [(2_000, 666, true), (2_000, 667, false), (2_001, 0, false)]
+    {
+        let clock = ManualClock::new();
+        let node_clock = Arc::clone(&clock);
+        let node = FakeNode::start_with("acquire", move || {
+            node_clock.advance(Duration::from_millis(wait_ms));
+            Action::GrantFromQueue
+        })
+        .await;
+        let client = client_on(clock, &node);
+        let (sent, ttl) = (client.now(), Ttl::from_ms(ttl_ms).unwrap());
+        let request = client.acquire_request("jobs".parse().unwrap(), "me".parse().unwrap(), ttl);
+        let outcome = client.acquire_with(&mut request.wait(MINUTE)).await;
+        let Ok(AcquireOutcome::Granted(grant)) = outcome else {
+            panic!("expected a grant, got {outcome:?}");
+        };
+        let deadline = is_known.then(|| sent.plus(ttl.as_duration()));
+        assert_eq!(grant.safe_until(), deadline, "{ttl} after {wait_ms} ms");
     }
 }
 

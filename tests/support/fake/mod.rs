@@ -374,7 +374,10 @@ impl Issuer for NodeService {
             Action::Ended(how) => Outcome::Ended(ended(7, how)),
             action => Outcome::Granted(Granted {
                 token: token(header.applied_index),
-                lease_ms: request.get_ref().ttl_ms,
+                lease_ms: match action {
+                    Action::GrantFromQueue => request.get_ref().ttl_ms.min(2_000),
+                    _ => request.get_ref().ttl_ms,
+                },
                 after_wait: matches!(action, Action::GrantFromQueue),
                 replayed: matches!(action, Action::Replay),
                 granted_at_unix_ms: 0,

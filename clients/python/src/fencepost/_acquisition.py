@@ -111,7 +111,9 @@ class Acquisition:
                 fence = Fence(token=self._token, resource=self.resource, issuer=cluster.issuer)
                 grant = Grant(fence, self._holder, first_sent, granted.lease_ms)
                 is_old = _clock.now().since(first_sent) >= self._ttl / 3
-                if granted.after_wait or granted.replayed or is_old:
+                # With a TTL of at most 2 s, a grant from the queue already has its whole lease.
+                is_short = granted.after_wait and granted.lease_ms != request.ttl_ms
+                if is_short or granted.replayed or is_old:
                     return await self._claim(grant)
                 return grant
             case "held":

@@ -22,7 +22,8 @@ the requests, that grants do not overlap, that tokens increase, and that each cl
 events. If a check fails, the exit code is 1.
 
 The clients do not claim their grants. A real holder claims a grant from the queue with a renewal before it \
-starts its work. Its hand-over thus takes two commits instead of one, so expect about half this rate.
+starts its work. Its hand-over thus takes two commits instead of one, so expect about half this rate. The \
+exception is a holder with a TTL of at most 2s that has waited for less than a third of it.
 
 Examples:
   fencepost bench handover
@@ -97,7 +98,7 @@ fn write_report(f: &mut String, report: &HandoverReport) -> fmt::Result {
     )?;
     writeln!(
         f,
-        "  grants are not claimed: real holders renew first, and reach about half this rate"
+        "  grants are not claimed: with a TTL above 2s, real holders renew first, and reach about half this rate"
     )?;
     writeln!(f, "  {} refused, {} failed", report.refused, report.failed)?;
     write_errors(f, &report.errors)?;

@@ -29,6 +29,7 @@ mod events;
 mod failover;
 mod fixture;
 mod following;
+mod hand_over;
 mod host;
 mod language;
 mod loss;
@@ -69,7 +70,7 @@ macro_rules! long_cases {
     ($language:ident) => {
         cases! {
             $language,
-            cleanup::cleanup, following::holders, host::busy_host,
+            cleanup::cleanup, following::holders, hand_over::hand_over, host::busy_host,
             endpoints::one_endpoint, endpoints::two_clusters, routing::routing,
             failover::failed_nodes, failover::many_leases_on_five_nodes,
             loss::lost_locks, network::bad_network, outage::all_nodes_down, security::tls_and_access,
@@ -133,7 +134,7 @@ mod python_async {
     cases! {
         PYTHON_ASYNC,
         basics::basics, loss::lost_locks, network::bad_network, several::several_resources, slots::semaphores,
-        cleanup::cleanup, following::holders, host::busy_host, memory::in_memory
+        cleanup::cleanup, following::holders, hand_over::hand_over, host::busy_host, memory::in_memory
     }
 }
 

@@ -8,6 +8,7 @@ use super::{
     basics,
     failover::{self, Fault},
     fixture::Fixture,
+    hand_over,
     language::PYTHON,
     loss,
     trials::TRIALS,
@@ -31,6 +32,16 @@ async fn a_lease_counted_from_the_response_fails() {
         Fixture::with_proxy(PYTHON.with_argument("--wrong=lease-from-response")).await;
     assert_fails("after the next grant", async || {
         loss::delayed_responses_extend_no_lease(&fixture, &proxy).await;
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn a_grant_from_the_queue_counted_from_the_response_fails() {
+    let (fixture, proxy) =
+        Fixture::with_proxy(PYTHON.with_argument("--wrong=lease-from-response")).await;
+    assert_fails("a TTL after the first attempt", async || {
+        hand_over::a_prompt_grant_counts_from_the_first_attempt(&fixture, &proxy).await;
     })
     .await;
 }

@@ -75,7 +75,8 @@ class IssuerServicer(object):
         Withdraw.
 
         A grant from the queue starts with a lease of at most 2 s, because the waiter may have crashed. Send a
-        Renew at once: the first one claims the grant and extends the lease to the full TTL.
+        Renew at once: the first one claims the grant and extends the lease to the full TTL. A TTL of at most
+        2 s may need no claim: see Granted.after_wait.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

@@ -499,7 +499,8 @@ export type Granted = Message<"fencepost.v1.Granted"> & {
 
   /**
    * The grant came from the queue. The lease is at most 2 s until the first Renew, and you do not know when
-   * it started: renew at once.
+   * it started: renew at once. There is one exception. If `lease_ms` is the TTL of the request, and less than
+   * a third of it has passed since you sent the first copy, treat it like a grant without a wait.
    *
    * @generated from field: bool after_wait = 3;
    */
@@ -1566,7 +1567,8 @@ export const Issuer: GenService<{
    * Withdraw.
    *
    * A grant from the queue starts with a lease of at most 2 s, because the waiter may have crashed. Send a
-   * Renew at once: the first one claims the grant and extends the lease to the full TTL.
+   * Renew at once: the first one claims the grant and extends the lease to the full TTL. A TTL of at most
+   * 2 s may need no claim: see Granted.after_wait.
    *
    * @generated from rpc fencepost.v1.Issuer.Acquire
    */

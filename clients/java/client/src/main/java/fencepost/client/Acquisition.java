@@ -117,7 +117,7 @@ final class Acquisition {
     return request.setAttempt(request.getAttempt() + 1).build();
   }
 
-  /** Turns a grant into a lease. It renews first if the grant is old or its age is unknown. */
+  /** Turns a grant into a lease. It renews first if the grant is short, old or of unknown age. */
   private Optional<Lease> claim(ResponseHeader header, Granted granted)
       throws InterruptedException {
     grant = item(request.getResource(), request.getHolder(), granted);
@@ -125,9 +125,9 @@ final class Acquisition {
     // The age is read afterwards, because loading the classes of the first lease takes time.
     var lease =
         new Lease(hold, header, grant, options, new Interval(firstSent, granted.getLeaseMs()));
-    if (!granted.getAfterWait()
-        && !granted.getReplayed()
-        && firstSent.elapsedMs() < options.leaseMs() / 3) {
+    // With a TTL of at most 2 s, a grant from the queue already has its whole lease.
+    boolean isShort = granted.getAfterWait() && granted.getLeaseMs() != request.getTtlMs();
+    if (!isShort && !granted.getReplayed() && firstSent.elapsedMs() < options.leaseMs() / 3) {
       return Optional.of(lease);
     }
     do {
