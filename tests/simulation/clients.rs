@@ -154,7 +154,11 @@ impl Clients {
     }
 
     pub(crate) fn library(&mut self) -> Client {
-        Client::connect_with(self.environment(), self.endpoints(), Options::default()).unwrap()
+        self.library_with(Options::default())
+    }
+
+    pub(crate) fn library_with(&mut self, options: Options) -> Client {
+        Client::connect_with(self.environment(), self.endpoints(), options).unwrap()
     }
 
     fn environment(&mut self) -> Environment {

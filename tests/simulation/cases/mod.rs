@@ -7,6 +7,7 @@ mod one_network;
 mod readiness;
 mod reads;
 mod restarts;
+mod round_trips;
 mod slow_disks;
 mod snapshots;
 mod successors;

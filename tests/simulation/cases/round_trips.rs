@@ -1,0 +1,107 @@
+//! Hand-overs and first calls take no more round trips than they need.
+
+use std::time::Duration;
+
+use fencepost::{Client, Options, grant::Ttl};
+use fencepost_proto::v1::RenewItem;
+use futures_util::future::join_all;
+use tokio::time::{Instant, sleep};
+
+use super::{LONG, check, ms, quiet};
+use crate::{
+    control::Condition::{Delayed, Killed, PoweredOff},
+    scenario::Scenario,
+};
+
+/// The delay of the replies of the followers. Each differs from it by up to a half.
+const ROUND_TRIP: Duration = ms(40);
+
+fn instant(seed: u64) -> Scenario {
+    Scenario {
+        step: ms(1),
+        latency: ms(0),
+        sync_time: ms(0),
+        ..quiet(seed)
+    }
+}
+
+/// Returns the mean time of a hand-over among three holders of a lock, in commits. A release shows what a commit takes.
+async fn hand_over(client: &Client, lock: u32, ttl: Ttl) -> f64 {
+    const TURNS: u32 = 6;
+    // The locks must not run in step, or their claims would share a batch.
+    sleep(ROUND_TRIP * lock / 8).await;
+    let resource = format!("hot/{lock}").parse().unwrap();
+    let holder = async |_| {
+        let mut turns = Vec::new();
+        for _ in 0..TURNS {
+            let held = client.hold(&resource).ttl(ttl).wait(LONG).await.unwrap();
+            let start = Instant::now();
+            held.release().await.unwrap();
+            turns.push((start, start.elapsed()));
+        }
+        turns
+    };
+    let mut turns = join_all((0..3).map(holder)).await.concat();
+    turns.sort();
+    let (last_start, _) = turns.pop().unwrap();
+    let releases = turns.iter().map(|(_, release)| *release).sum();
+    (last_start - turns[0].0).div_duration_f64(releases)
+}
+
+#[test]
+fn eight_hot_locks_pass_on_in_one_commit_or_with_a_claim_in_two() {
+    check(instant, |mut script| async move {
+        let [_, followers @ ..] = script.start().await;
+        let client = script.clients.library();
+        let delays = followers.map(|host| Delayed(host, ROUND_TRIP));
+        let _far = script.control.impose(delays);
+        for (ttl_ms, commits) in [(2_000, 1.0), (2_001, 2.0), (30_000, 2.0)] {
+            let ttl = Ttl::from_ms(ttl_ms).unwrap();
+            for took in join_all((0..8).map(|lock| hand_over(&client, lock, ttl))).await {
+                assert!((took - commits).abs() < 0.2, "{ttl}: {took}");
+            }
+        }
+    });
+}
+
+#[test]
+fn ordinary_renewals_still_wait_for_the_previous_batch() {
+    check(instant, |mut script| async move {
+        let [leader, followers @ ..] = script.start().await;
+        let node = script.node(leader);
+        let grant = node.inspect("any").await.unwrap().grant.unwrap();
+        let item = RenewItem {
+            resource: grant.resource,
+            holder: grant.holder,
+            token: grant.token.unwrap().value,
+            ttl_ms: 0,
+        };
+        let delays = followers.map(|host| Delayed(host, ROUND_TRIP));
+        let _far = script.control.impose(delays);
+        let before = script.status(leader).await.last_log_index;
+        let renew = async |number| {
+            sleep(ROUND_TRIP * number / 20).await;
+            node.renew(item.clone()).await.unwrap();
+        };
+        join_all((0..8).map(renew)).await;
+        assert_eq!(script.status(leader).await.last_log_index, before + 2);
+    });
+}
+
+#[test]
+fn with_a_cluster_id_the_first_call_waits_for_no_node_that_is_off() {
+    check(instant, |mut script| async move {
+        let [leader, _, off] = script.start().await;
+        let id = script.status(leader).await.header.unwrap().cluster_id;
+        let _off = script.control.impose([Killed(off), PoweredOff(off)]);
+        sleep(ms(500)).await;
+        let pinned = Options::default().cluster(id.parse().unwrap());
+        for (options, range) in [(pinned, 0..50), (Options::default(), 200..250)] {
+            let (client, start) = (script.clients.library_with(options), Instant::now());
+            let held = client.hold(&"job".parse().unwrap()).await.unwrap();
+            held.release().await.unwrap();
+            let took = start.elapsed();
+            assert!(range.contains(&took.as_millis()), "{took:?}");
+        }
+    });
+}
