@@ -112,7 +112,8 @@ pub struct NodeStatus {
     /// seconds or so. Otherwise it cannot process calls, and [`leader`](Self::leader) may be out of date.
     pub in_touch: bool,
     /// Why the node does not take part in its cluster, as a sentence; `None` if it does. For example, it may
-    /// run on a copy of another node's data directory.
+    /// run on a copy of another node's data directory. A follower that is [`in_touch`](Self::in_touch) also says here
+    /// why the cluster cannot rely on it.
     pub why_no_part: Option<String>,
     /// The current term.
     pub term: u64,

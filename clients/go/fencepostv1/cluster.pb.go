@@ -1259,7 +1259,7 @@ func (x *RemoveNodeResponse) GetHeader() *ResponseHeader {
 
 type TransferLeaderRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// 0 selects the voter whose log is the most complete.
+	// 0 lets the leader choose a healthy voter that is near the others.
 	NodeId        uint64 `protobuf:"varint,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -279,6 +279,7 @@ type ResponseHeader struct {
 	NodeId uint64 `protobuf:"varint,5,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
 	// Why this node does not currently take part in a cluster, as a sentence: for instance, it waits for the
 	// other initial members, or it runs on a copy of another node's data directory. Empty if it takes part.
+	// In a status, a follower also says here why the cluster cannot rely on it.
 	WhyNoPart     string `protobuf:"bytes,6,opt,name=why_no_part,json=whyNoPart,proto3" json:"why_no_part,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -20,6 +20,7 @@ pub struct ResponseHeader {
     pub node_id: u64,
     /// Why this node does not currently take part in a cluster, as a sentence: for instance, it waits for the
     /// other initial members, or it runs on a copy of another node's data directory. Empty if it takes part.
+    /// In a status, a follower also says here why the cluster cannot rely on it.
     #[prost(string, tag = "6")]
     pub why_no_part: ::prost::alloc::string::String,
 }
@@ -1793,7 +1794,7 @@ pub struct RemoveNodeResponse {
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct TransferLeaderRequest {
-    /// 0 selects the voter whose log is the most complete.
+    /// 0 lets the leader choose a healthy voter that is near the others.
     #[prost(uint64, tag = "1")]
     pub node_id: u64,
 }

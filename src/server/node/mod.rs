@@ -67,6 +67,9 @@ const TRANSFER_SYNCS: u32 = 10;
 /// And this many round trips, which leave time for a test of the links.
 const TRANSFER_ROUND_TRIPS: u32 = 24;
 
+/// The longest supported one. A whole stop must take less than the 30 s that systemd and Kubernetes allow.
+const ROUND_TRIP_MAX: Duration = Duration::from_millis(300);
+
 /// How long running calls may take to complete when a node stops.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -389,7 +392,7 @@ impl Node {
             return;
         }
         let sync = self.store.sync_times().usual.min(Duration::from_secs(1));
-        let network = self.raft.round_trip().min(Duration::from_millis(400)) * TRANSFER_ROUND_TRIPS;
+        let network = self.raft.round_trip().min(ROUND_TRIP_MAX) * TRANSFER_ROUND_TRIPS;
         let deadline = clock::now() + TRANSFER_TIMEOUT + sync * TRANSFER_SYNCS + network;
         match self.raft.transfer_leader(None, deadline).await {
             Ok(leader) => tracing::info!(leader = leader.node_id, "transferred leadership"),

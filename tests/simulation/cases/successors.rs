@@ -234,3 +234,41 @@ fn with_long_timeouts_a_stopping_leader_still_tests_its_successor() {
         assert_eq!(script.successor_of(leader).await, healthy);
     });
 }
+
+/// Two transfers to different nodes would split the vote.
+#[test]
+fn a_removed_leader_hands_over_in_one_election_also_with_slow_disks() {
+    let scenario = |seed| Scenario {
+        sync_time: ms(100),
+        ..quiet(seed)
+    };
+    check(scenario, |mut script| async move {
+        let leader = script.settle().await;
+        let term = script.last_term().unwrap();
+        script.control.leaving.set(leader).unwrap();
+        let removal = script.nemesis.operator.remove_node(leader.into());
+        removal.await.unwrap();
+        script.successor_of(leader).await;
+        assert_eq!(script.last_term(), Some(term + 1));
+    });
+}
+
+/// All survivors wait for a better node, which never campaigns.
+#[test]
+fn after_the_loss_of_the_near_site_the_others_do_not_split_the_vote() {
+    let scenario = |seed| Scenario {
+        nodes: 5,
+        flags: vec![("election-min", "900ms"), ("election-max", "1s")],
+        ..quiet(seed)
+    };
+    check(scenario, |mut script| async move {
+        let leader = script.settle().await;
+        let [near, far @ ..] = [0, 1, 2, 3].map(|step| (leader + step) % 5 + 1);
+        let _distance = script.control.impose(far.map(|host| Delayed(host, ms(80))));
+        sleep(2 * MEASURED).await;
+        let term = script.last_term().unwrap();
+        let _site = script.control.impose([Paused(leader), Paused(near)]);
+        script.successor_of(leader).await;
+        assert_eq!(script.last_term(), Some(term + 1));
+    });
+}

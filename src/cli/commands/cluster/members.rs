@@ -90,11 +90,11 @@ Use this before maintenance of the leader. No lease ends, no token is lost, and 
 moments.
 
 Examples:
-  fencepost cluster transfer-leader       # to the node with the most complete log
+  fencepost cluster transfer-leader       # to a healthy node near the others
   fencepost cluster transfer-leader 3
   fencepost cluster transfer-leader node-3.example.org")]
 pub(super) struct TransferArgs {
-    /// Id or address of the new leader [default: the node with the most complete log]
+    /// Id or address of the new leader [default: a healthy node near the others]
     #[arg(value_parser = node_name::parse)]
     node: Option<NodeName>,
 }

@@ -5,10 +5,10 @@
 
 use std::time::Duration;
 
-use tokio::time::{Instant, sleep};
+use tokio::time::sleep;
 
 use super::{Transfers, hand_over::CHECK_INTERVAL, successor::Occasion};
-use crate::raft::{ChangeError, Leadership};
+use crate::raft::Leadership;
 
 /// The pause after an attempt. It doubles each time, for a successor that fails again and again without knowing it.
 const PAUSE_MIN: Duration = Duration::from_secs(2);
@@ -22,7 +22,7 @@ impl Transfers {
             return;
         }
         let mut leadership = self.live.leader().subscribe();
-        let (mut pause, mut paused_until): (_, Instant) = (PAUSE_MIN, self.local.now());
+        let (mut pause, mut paused_until) = (PAUSE_MIN, self.local.now());
         while Leadership::wait_until_leader(&mut leadership)
             .await
             .is_some()
@@ -33,22 +33,19 @@ impl Transfers {
                 sleep(CHECK_INTERVAL).await;
                 continue;
             }
+            let Some(to) = self.find_successor(Occasion::Setting).await else {
+                sleep(PAUSE_MIN).await;
+                continue;
+            };
             if self.local.now() > paused_until + PAUSE_MAX {
                 pause = PAUSE_MIN;
             }
-            if let Err(error) = self.hand_over_by_setting().await {
+            tracing::info!(to, "handing the leadership over because of avoid_leading");
+            if let Err(error) = self.transfer_to(to, true, self.deadline()).await {
                 tracing::warn!(%error, "could not transfer leadership");
             }
             sleep(pause).await;
             (pause, paused_until) = ((pause * 2).min(PAUSE_MAX), self.local.now());
         }
-    }
-
-    async fn hand_over_by_setting(&self) -> Result<(), ChangeError> {
-        if let Some(to) = self.find_successor(Occasion::Setting).await {
-            tracing::info!(to, "handing the leadership over because of avoid_leading");
-            self.transfer_to(to, true, self.deadline()).await?;
-        }
-        Ok(())
     }
 }

@@ -60,7 +60,7 @@ impl Transfers {
             let distance = distance.or_else(|| liveness.distances().to(id));
             Candidate {
                 id,
-                is_alive: view.alive.contains(&id) && links.is_none_or(|it| it.has_answered(id)),
+                is_alive: view.alive.contains(&id) && !links.is_some_and(|it| it.is_silent(id)),
                 links: links.map(|it| it.connectivity(id)),
                 can_commit: links.is_some_and(|it| it.can_commit(id)),
                 calls_unanswered: reply.is_some_and(|it| it.calls_unanswered),

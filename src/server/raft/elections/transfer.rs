@@ -108,14 +108,6 @@ impl Transfers {
         self.transfer_to(to, false, deadline).await
     }
 
-    /// For a leader that has removed itself. A moment later, openraft would choose by the logs alone.
-    pub(in crate::raft) async fn hand_over_after_removal(&self) {
-        if let Some(to) = self.live.liveness().succession().first() {
-            // It fails only if Raft has stopped.
-            drop(self.raft.trigger().transfer_leader(to).await);
-        }
-    }
-
     pub(super) fn can_vote(&self) -> bool {
         self.disk.can_store()
     }

@@ -173,7 +173,7 @@ mod tests {
     use super::*;
     use crate::{
         clock,
-        raft::{Bootstrap, Forming, RaftConfig, SnapshotPolicy, Timing},
+        raft::{Bootstrap, Forming, NodeOptions, RaftConfig, SnapshotPolicy, Timing},
         store::{ClusterKey, InstanceId, MemoryDisk, MemoryStore},
     };
 
@@ -198,7 +198,12 @@ mod tests {
         };
         let disk = MemoryDisk::new(1, InstanceId::from_bytes([1; 16]));
         let store: SharedStore = Arc::new(MemoryStore::open(&disk).0);
-        let local = LocalNode::new(config, None, Forming::Immediate, Arc::clone(&store));
+        let options = NodeOptions {
+            replace: None,
+            forming: Forming::Immediate,
+            avoids_leading: false,
+        };
+        let local = LocalNode::new(config, options, Arc::clone(&store));
         Acknowledgements::new(Arc::new(local), store, metrics)
     }
 

@@ -227,15 +227,16 @@ impl Liveness {
     }
 
     /// How long this node waits with a pre-vote after an election timeout, so that a better successor can win. That one
-    /// campaigns at most two `election_max` after the last heartbeat. A campaign during the lease has another cause.
+    /// campaigns at most two `election_max` after the last heartbeat. The others then take turns, so that they do not split the
+    /// vote. A campaign during the lease has another cause.
     pub(in crate::raft) fn pre_vote_delay(&self) -> Duration {
         let (lease, now) = (self.local.timing().election_max, self.now());
         let rank = self.succession.own_rank(self.local.term());
         let heard_at = *lock(&self.leader_heard_at);
         match (rank, heard_at) {
             (Some(rank), Some(at)) if rank.is_outranked && now >= at + lease => {
-                let election = 2 * self.distances.longest() + self.local.timing().heartbeat;
-                (at + 2 * lease + election).saturating_duration_since(now)
+                let turn = 2 * self.distances.longest() + self.local.timing().heartbeat;
+                (at + 2 * lease + turn * rank.number).saturating_duration_since(now)
             }
             _ => Duration::ZERO,
         }
@@ -334,6 +335,17 @@ impl Liveness {
             !lags && spare_followers::is_spare(follower, &preferred, last)
         });
         found.unwrap_or(false)
+    }
+
+    /// The first follower in the order of the campaigns, if it still answers and this leader is no longer a member.
+    pub(in crate::raft) fn successor_after_removal(&self) -> Option<u64> {
+        let (first, limit) = (self.succession.first()?, self.local.timing().election_max);
+        let applies = self.metrics.read(|metrics| {
+            let membership = metrics.membership_config.membership();
+            membership.get_node(&metrics.id).is_none()
+                && last_contact(metrics, first).is_some_and(|ago| ago <= limit)
+        });
+        applies?.then_some(first)
     }
 
     /// Sorts voters: this leader, and then the followers that get new entries first.

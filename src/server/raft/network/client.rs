@@ -186,18 +186,19 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
         request: TransferLeaderRequest<TypeConfig>,
         _option: RPCOption,
     ) -> Result<TransferLeaderResponse<TypeConfig>, RPCError<TypeConfig>> {
-        let sync_ms = self
-            .network
-            .liveness
-            .follower_sync_ms(*request.to_node_id());
-        if *request.to_node_id() != NO_NODE {
+        // A leader that has removed itself hands over by a rule of openraft, which compares only the logs.
+        let liveness = &self.network.liveness;
+        let to = liveness.successor_after_removal();
+        let to = to.unwrap_or(*request.to_node_id());
+        let sync_ms = liveness.follower_sync_ms(to);
+        if to != NO_NODE {
             self.network.disk.back_off_for_transfer(sync_ms);
         }
         let message = wire::TransferLeaderRequest {
             sync_ms,
             envelope: Some(self.envelope()?),
             leader: Some(convert::encode_vote(request.from_leader())),
-            to: *request.to_node_id(),
+            to,
             last: request
                 .last_log_id()
                 .copied()

@@ -47,9 +47,9 @@ impl Links {
         self.connectivity(id) == Connectivity::BothWays
     }
 
-    /// Whether this voter has taken part in the test.
-    pub(in crate::raft) fn has_answered(&self, id: u64) -> bool {
-        self.reports.contains_key(&id)
+    /// Whether this voter has not answered, while another one has. If none has, the leader itself may have been slow.
+    pub(in crate::raft) fn is_silent(&self, id: u64) -> bool {
+        !self.reports.contains_key(&id) && self.reports.len() > 1
     }
 
     /// Whether the entries of this voter would reach a majority, even if large calls to it fail.

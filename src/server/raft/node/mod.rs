@@ -231,11 +231,7 @@ impl RaftNode {
 
     /// Removes a node, alive or dead. Its id is never reused.
     pub async fn remove_node(&self, node_id: u64, deadline: Instant) -> Result<(), ChangeError> {
-        self.groups.members.remove_node(node_id, deadline).await?;
-        if node_id == self.groups.local.node_id() {
-            self.groups.transfers.hand_over_after_removal().await;
-        }
-        Ok(())
+        self.groups.members.remove_node(node_id, deadline).await
     }
 
     /// Records that a member runs at another peer address now.

@@ -218,7 +218,7 @@ impl Method for TransferLeader {
     const PRIORITY: Priority = Priority::High;
     type Request = v1::TransferLeaderRequest;
     type Response = v1::TransferLeaderResponse;
-    /// `None` selects the node with the most complete log.
+    /// `None` lets the leader choose.
     type Validated = Option<u64>;
 
     fn validate(request: &Self::Request) -> Result<Option<u64>, Failure> {

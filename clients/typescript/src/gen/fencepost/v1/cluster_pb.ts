@@ -627,7 +627,7 @@ export const RemoveNodeResponseSchema: GenMessage<RemoveNodeResponse> = /*@__PUR
  */
 export type TransferLeaderRequest = Message<"fencepost.v1.TransferLeaderRequest"> & {
   /**
-   * 0 selects the voter whose log is the most complete.
+   * 0 lets the leader choose a healthy voter that is near the others.
    *
    * @generated from field: uint64 node_id = 1;
    */

@@ -100,6 +100,7 @@ export type ResponseHeader = Message<"fencepost.v1.ResponseHeader"> & {
   /**
    * Why this node does not currently take part in a cluster, as a sentence: for instance, it waits for the
    * other initial members, or it runs on a copy of another node's data directory. Empty if it takes part.
+   * In a status, a follower also says here why the cluster cannot rely on it.
    *
    * @generated from field: string why_no_part = 6;
    */
