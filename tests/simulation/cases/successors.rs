@@ -88,7 +88,7 @@ async fn lose_leaders_beside_a_far_node(mut script: Script) {
     let [_, followers @ ..] = script.start().await;
     let seed = script.control.scenario.seed;
     let far = followers[usize::from(seed % 2 == 1)];
-    let delay = if seed / 2 % 2 == 0 { 40 } else { 70 };
+    let delay = if seed % 4 < 2 { 40 } else { 70 };
     let _distance = script.control.impose([Delayed(far, ms(delay))]);
     sleep(MEASURED).await;
     script.assert_never_follows(far).await;
