@@ -157,18 +157,18 @@ class CallTest {
   void requiredClusterWaitsForNoOtherEndpoint() throws Exception {
     cluster.script = call -> call.node() == 1 ? FakeCluster.SILENCE : null;
     // Otherwise, no trial could take less than 200 ms.
-    FakeCluster.eventually(
-        () -> {
-          try (var pinned = cluster.client(options -> options.clusterId(cluster.ids.get(0)))) {
-            Deadline grace = Deadline.after(190);
-            pinned.inspect("r");
-            return !grace.hasPassed();
-          }
-        });
+    Deadline trials = Deadline.after(60_000);
+    Deadline grace;
+    do {
+      assertFalse(trials.hasPassed(), "each first call has waited");
+      var pinned = cluster.client(options -> options.clusterId(cluster.ids.get(0)));
+      grace = Deadline.after(190);
+      pinned.inspect("r");
+    } while (grace.hasPassed());
   }
 
   @Test
-  void requiredClusterStillComparesALateStatus() {
+  void requiredClusterStillComparesALateStatus() throws Exception {
     var proceed = new CompletableFuture<Object>();
     cluster.ids.set(1, OTHER);
     cluster.script = call -> call.node() == 1 ? proceed.join() : null;
@@ -178,7 +178,12 @@ class CallTest {
     } finally {
       proceed.complete(null);
     }
-    Executable repeat = () -> FakeCluster.eventually(() -> pinned.inspect("r") == null);
+    Executable repeat =
+        () -> {
+          for (Deadline end = Deadline.after(60_000); !end.hasPassed(); ) {
+            pinned.inspect("r");
+          }
+        };
     assertEquals(Status.Code.FAILED_PRECONDITION, failure(repeat));
   }
 
