@@ -1,6 +1,6 @@
 //! What is compared: the ways to take a lock in each language, and the cases in which they are measured.
 
-use std::{env, fmt, process::Command};
+use std::{env, fmt, process::Command, time::Duration};
 
 use clap::ValueEnum;
 use fencepost_testing::binary::client_program;
@@ -130,7 +130,16 @@ impl Contender {
         }
     }
 
+    /// Whether this only shows developers what limits a client.
+    pub(crate) fn is_variant(self) -> bool {
+        !self.is_client() && self.api != Api::Usual
+    }
+
     pub(crate) fn supports(self, case: Case) -> bool {
+        // The drivers of the other languages take no TTL in the command `cycle`.
+        if case.ttl().is_some() && self.language != Language::Java {
+            return false;
+        }
         match self.api {
             // The lock of etcd3 cannot wait.
             Api::Usual => (self.language, case) != (Language::Typescript, Case::HandOvers),
@@ -183,9 +192,12 @@ pub(crate) enum Case {
     Processes,
     /// Holders of one process wait for the same lock
     HandOvers,
+    /// The same with a TTL of 2 s, only in Java. Curator has no TTL, and repeats its case
+    ShortTtlHandOvers,
 }
 
 impl Case {
+    /// The cases that every language has.
     pub(crate) const ALL: [Self; 4] = [
         Self::OneHolder,
         Self::ManyHolders,
@@ -200,8 +212,18 @@ impl Case {
             Self::ManyHolders => 64,
             // Each process of Node.js has to compile its code during the warm-up.
             Self::Processes => 8,
-            Self::HandOvers => 16,
+            Self::HandOvers | Self::ShortTtlHandOvers => 16,
         }
+    }
+
+    /// Whether all holders wait for the same lock.
+    pub(crate) fn is_shared(self) -> bool {
+        matches!(self, Self::HandOvers | Self::ShortTtlHandOvers)
+    }
+
+    /// The TTL, unless it is the client's default.
+    pub(crate) fn ttl(self) -> Option<Duration> {
+        (self == Self::ShortTtlHandOvers).then_some(Duration::from_secs(2))
     }
 }
 
@@ -212,6 +234,7 @@ impl fmt::Display for Case {
             Self::ManyHolders => "holders",
             Self::Processes => "processes",
             Self::HandOvers => "holders, one lock",
+            Self::ShortTtlHandOvers => "holders, one lock, TTL of 2 s",
         };
         write!(f, "{} {what}", self.holders())
     }

@@ -44,6 +44,9 @@ const ROOT: &str = env!("CARGO_MANIFEST_DIR");
 /// docs/benchmarks.svg. Any other run saves partial.json and partial.svg there, and does not change the documents.
 /// Neither does a run during which a leader changes.
 ///
+/// To compare only hand-overs with Curator, with both TTLs, in 90 s:
+/// `benches/clients/run java --cases hand-overs,short-ttl-hand-overs --no-variants --no-leases`
+///
 /// FENCEPOST_TEST_BINARY names an optimized `fencepost`, which saves its build. FENCEPOST_TEST_CLIENTS replaces
 /// target/clients, and JAVA_OPTS has flags for the Java clients; with either, a run is partial.
 #[derive(Parser, PartialEq)]
@@ -58,6 +61,9 @@ struct Settings {
     /// Leave out the many leases through a failover
     #[arg(long)]
     no_leases: bool,
+    /// Leave out single calls and bare calls
+    #[arg(long)]
+    no_variants: bool,
     /// Number of turns of each library in each case
     #[arg(long, default_value_t = 5)]
     rounds: u32,
@@ -79,7 +85,8 @@ impl Settings {
     fn contenders(&self) -> impl Iterator<Item = Contender> {
         let languages = Language::ALL.into_iter();
         let selected = languages.filter(|language| self.languages.contains(language));
-        selected.flat_map(Language::contenders)
+        let contenders = selected.flat_map(Language::contenders);
+        contenders.filter(|contender| !(self.no_variants && contender.is_variant()))
     }
 
     fn is_full_run(&self) -> bool {

@@ -28,6 +28,7 @@ pub(crate) fn for_developers(results: &Results) -> String {
         failovers(results),
         against_limits(results),
         hand_overs_on_streams(results),
+        hand_overs_by_ttl(results),
     ];
     tables.retain(|table| !table.is_empty());
     tables.join("\n")
@@ -40,6 +41,20 @@ fn hand_overs_on_streams(results: &Results) -> String {
         (own.to_string(), vec![ratio.map(Summary::with_range)])
     });
     format_table("hand-overs", &["÷ its single calls"], rows)
+}
+
+fn hand_overs_by_ttl(results: &Results) -> String {
+    let cases = [Case::HandOvers, Case::ShortTtlHandOvers];
+    let [own, usual] = [Api::Client, Api::Usual].map(|api| Language::Java.with(api));
+    let row = |name: String, summaries: [Option<Summary>; 2]| {
+        let cells = summaries.map(|summary| summary.map(Summary::with_range));
+        (name, cells.to_vec())
+    };
+    let rates = |it: Contender| row(it.to_string(), cases.map(|case| results.rate(it, case)));
+    let ratios = cases.map(|case| results.ratio(own, usual, case));
+    let ratios = row(format!("{own} ÷ {}", usual.name()), ratios);
+    let rows = [rates(own), rates(usual), ratios];
+    format_table("hand-overs per second", &cases, rows)
 }
 
 /// Names the machine and the other systems.

@@ -144,12 +144,15 @@ impl<'a> Runner<'a> {
             let mut fields = json!({
                 "prefix": format!("cycle/{}/lock", driver.process.child.id()),
                 "holders": case.holders() / drivers.len(),
-                "shared": case == Case::HandOvers,
+                "shared": case.is_shared(),
                 "duration_ms": duration.as_millis(),
                 "wait_ms": WAIT.as_millis(),
             });
             if case == Case::Processes && drivers.len() == 1 {
                 fields["separate_clients"] = true.into();
+            }
+            if let Some(ttl) = case.ttl() {
+                fields["ttl_ms"] = json!(ttl.as_millis());
             }
             driver.send_with("cycle", &id, fields);
         }

@@ -29,7 +29,7 @@ final class CuratorLock {
             .build();
     client.start();
     client.blockUntilConnected();
-    return (resource, wait) -> {
+    return (resource, wait, ttl) -> {
       var mutex = new InterProcessMutex(client, "/" + resource);
       return () -> {
         if (!mutex.acquire(wait.toMillis(), MILLISECONDS)) {

@@ -12,6 +12,7 @@ import java.time.Duration;
 import java.util.ArrayList;
 import java.util.List;
 import java.util.Map;
+import java.util.Optional;
 import java.util.concurrent.Callable;
 import java.util.concurrent.ExecutorService;
 import java.util.concurrent.Executors;
@@ -30,7 +31,7 @@ final class Cycles {
 
   /** A client with its own connection. */
   interface Client {
-    Lock lock(String resource, Duration wait);
+    Lock lock(String resource, Duration wait, Optional<Duration> ttl);
   }
 
   /** The lock of one holder. */
@@ -77,13 +78,15 @@ final class Cycles {
     String prefix = command.get("prefix").getAsString();
     boolean shared = command.get("shared").getAsBoolean();
     Duration wait = Duration.ofMillis(command.get("wait_ms").getAsLong());
+    Optional<Duration> ttl =
+        Optional.ofNullable(command.get("ttl_ms")).map(ms -> Duration.ofMillis(ms.getAsLong()));
     List<Lock> locks = new ArrayList<>();
     for (int n = 0; n < command.get("holders").getAsInt(); n++) {
       int client = command.has("separate_clients") ? n : 0;
       if (client == clients.size()) {
         clients.add(connect.call());
       }
-      locks.add(clients.get(client).lock(shared ? prefix : prefix + n, wait));
+      locks.add(clients.get(client).lock(shared ? prefix : prefix + n, wait, ttl));
     }
     return locks;
   }

@@ -14,8 +14,9 @@ final class FencepostLock {
 
   private static Cycles.Client connect() {
     FencepostClient client = FencepostClient.create(ClientOptions.fromEnv());
-    return (resource, wait) -> {
-      HoldOptions options = HoldOptions.defaults().withWait(wait);
+    return (resource, wait, ttl) -> {
+      HoldOptions waiting = HoldOptions.defaults().withWait(wait);
+      HoldOptions options = ttl.map(waiting::withTtl).orElse(waiting);
       return () -> client.hold(resource, options).close();
     };
   }
