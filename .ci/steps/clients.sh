@@ -55,6 +55,11 @@ step_client_benchmark() {
     FENCEPOST_TEST_BINARY="$(debug_binary)" benches/clients/run --rounds 1 --duration 200ms --warm-up 1s
 }
 
+# Runs each case of benches/zones once. Its checks of mutual exclusion, leaders and delays apply, but its figures mean nothing.
+step_zones_benchmark() {
+    FENCEPOST_BINARY="$(debug_binary)" benches/zones/run --rounds 1 --warm-up 1 --allow-busy
+}
+
 # Runs subcommands of each script in .ci/clients. Two languages run at a time, because each often waits for downloads.
 each_client() {
     export -f one_client

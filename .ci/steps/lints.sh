@@ -38,6 +38,7 @@ step_benches() {
     cargo clippy --locked --manifest-path tests/side/Cargo.toml -p fencepost-peers -p fencepost-driver -p fencepost-generator \
         --target-dir target/side --all-targets -- -D warnings
     .ci/clients/go etcd
+    .ci/clients/go zones
 }
 
 # Users generate their stubs with protoc. The Rust code comes from another compiler, and the other clients use only some files.

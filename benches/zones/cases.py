@@ -1,0 +1,259 @@
+"""The groups of rows. Each has a function that measures one system."""
+
+import json
+import os
+import signal
+import subprocess
+import sys
+import time
+from collections.abc import Iterator
+from contextlib import contextmanager
+from dataclasses import dataclass, replace
+from statistics import median
+
+import load
+import machine
+import programs
+from clusters import Cluster, CommandLineCluster, Fencepost, ZooKeeper
+from load import History, Load
+from network import FAR_ZONE, NEAR_ZONES, Network
+from processes import InvalidError
+from report import SHORT_TTL_COLUMN, SHORT_TTL_MS, Report, number, with_quartiles, with_range
+
+# The round trip between the zones of a region, and a sync of a disk in a cloud.
+NEAR_MS, SYNC_MS = 2, 4
+# The round trips to a far node. The default timeouts allow both.
+FAR_MS, FARTHEST_MS = 30, 70
+# How long the nodes get to measure their links, and to move the leadership if they want to.
+SETTLE_SECONDS = 2
+# Other programs may use this many cores during a case.
+MOST_OTHER_CORES = 0.25
+
+
+@dataclass
+class Run:
+    """What all cases share."""
+
+    network: Network
+    report: Report
+    round_trip_ms: float
+    rounds: int
+    warm_up_seconds: int
+
+    def lay_out(self, near_ms: float, far_ms: float | None) -> float:
+        """Sets and checks the round trips. Returns the measured one between the near zones."""
+        self.network.set_round_trips(near_ms, far_ms)
+        start, end = NEAR_ZONES
+        if far_ms is not None:
+            self._check_round_trip(start, FAR_ZONE, far_ms)
+        elif self.network.measure_round_trip(start, FAR_ZONE) is not None:
+            raise InvalidError("the zone that is cut off still answers")
+        return self._check_round_trip(start, end, near_ms)
+
+    def _check_round_trip(self, start: int, end: int, expected: float) -> float:
+        measured = self.network.measure_round_trip(start, end)
+        if measured is None:
+            raise InvalidError(f"zone {end} does not answer zone {start}")
+        message = f"a round trip of {expected:g} ms took {measured:.2f} ms"
+        if measured < expected:
+            raise InvalidError(message)
+        if measured > expected * 1.05 + 0.75:
+            self.report.disturbances.append(message)
+        return measured
+
+    @contextmanager
+    def watching_machine(self, what: str) -> Iterator[None]:
+        others = machine.OtherPrograms()
+        yield
+        cores = others.cores()
+        self.report.other_cores = max(self.report.other_cores, cores)
+        if cores > MOST_OTHER_CORES:
+            self.report.disturbances.append(
+                f"{what}: other programs used {cores:.2f} cores; the limit is {MOST_OTHER_CORES}"
+            )
+
+    def warm_up(self, cluster: Cluster, zone: int, slots: int) -> None:
+        """Lets the JVMs compile their code. Where the network dominates, a short time suffices."""
+        if isinstance(cluster, ZooKeeper):
+            duration_ms = self.warm_up_seconds * 1000 / 5
+            load.run(cluster, zone, Load(duration_ms, 0, holders=16, resources=4, slots=slots))
+
+
+@contextmanager
+def steady_leader(cluster: Cluster) -> Iterator[int]:
+    """Yields the zone of the leader, which must not change."""
+    before = cluster.leader()
+    yield before.zone
+    if (after := cluster.leader()) != before:
+        raise InvalidError(f"the leader changed during the case, from {before} to {after}")
+
+
+def locks(run: Run, cluster: Cluster) -> None:
+    run.warm_up(cluster, cluster.leader().zone, slots=0)
+    unit = run.lay_out(run.round_trip_ms, run.round_trip_ms)
+    free = Load(80 * unit, 5 * unit, pause_ms=unit, work_ms=unit / 4)
+    hot = replace(free, duration_ms=110 * unit, lead_in_ms=30 * unit, holders=8)
+    eight = replace(hot, holders=64, resources=8)
+    for row, case, times_of in (
+        ("a free lock", free, History.acquire_times),
+        ("hand-over of one hot lock", hot, History.hand_over_times),
+        ("hand-over with eight hot locks", eight, History.hand_over_times),
+    ):
+        for column, history in _with_each_ttl(run, cluster, row, case):
+            _add_round_trips(run, row, column, times_of(history), unit)
+
+
+def slots(run: Run, cluster: Cluster) -> None:
+    run.warm_up(cluster, cluster.leader().zone, slots=2)
+    unit = run.lay_out(run.round_trip_ms, run.round_trip_ms)
+    free = Load(80 * unit, 5 * unit, slots=2, pause_ms=unit, work_ms=unit / 4)
+    # The work takes much longer than a hand-over, so that waiters find all slots taken.
+    full = replace(free, duration_ms=160 * unit, holders=12, resources=3, work_ms=40 * unit)
+    for row, case, times_of in (
+        ("a free slot", free, History.acquire_times),
+        ("hand-over of a slot after a long job", full, History.hand_over_times),
+    ):
+        for column, history in _with_each_ttl(run, cluster, row, case):
+            _add_round_trips(run, row, column, times_of(history), unit)
+    # Here the queue limits the rate, and not the slots. So no grant follows one certain release.
+    row = "hand-over of a slot with short jobs, in round trips between grants"
+    short = replace(free, duration_ms=120 * unit, lead_in_ms=20 * unit, holders=12, slots=4)
+    for column, history in _with_each_ttl(run, cluster, row, short):
+        run.report.add(row, column, f"**{number(1000 / history.jobs_per_second() / unit)}**")
+
+
+def _with_each_ttl(
+    run: Run, cluster: Cluster, row: str, usual: Load
+) -> Iterator[tuple[str, History]]:
+    """Runs the load beside the leader, once for each column of the system."""
+    columns = {cluster.name: usual}
+    if isinstance(cluster, Fencepost):
+        columns[SHORT_TTL_COLUMN] = replace(usual, ttl_ms=SHORT_TTL_MS)
+    for column, case in columns.items():
+        with steady_leader(cluster) as zone, run.watching_machine(f"{row}; {column}"):
+            history = load.run(cluster, zone, case)
+        yield column, history
+
+
+def _add_round_trips(run: Run, row: str, column: str, times: list[float], unit: float) -> None:
+    _check_commit(min(times), run.round_trip_ms)
+    counts = [each / unit for each in times]
+    run.report.add(f"{row}, in round trips", column, with_quartiles(counts))
+
+
+def _check_commit(took_ms: float, least_ms: float) -> None:
+    if took_ms < least_ms:
+        raise InvalidError(
+            f"a grant took {took_ms:.2f} ms, but a durable majority needs {least_ms:g} ms: "
+            "the delays have no effect, or the system does not wait for a commit"
+        )
+
+
+def jobs(run: Run, cluster: Cluster) -> None:
+    workers = Load(6000, 1500, holders=32, slots=32, work_ms=200)
+    limit = workers.slots * 1000 / workers.work_ms
+    with steady_leader(cluster) as leader:
+        run.warm_up(cluster, leader, workers.slots)
+        run.lay_out(NEAR_MS, NEAR_MS)
+        cluster.delay_syncs(SYNC_MS)
+        alone = load.run(cluster, leader, Load(1000, 0))
+        _check_commit(min(alone.acquire_times()), NEAR_MS + SYNC_MS)
+    follower = next(zone for zone in NEAR_ZONES if zone != leader)
+    for place, zone in {"the leader": leader, "a follower": follower}.items():
+        row = f"32 workers with 32 slots beside {place}, jobs a second (at most {limit:.0f})"
+        with steady_leader(cluster), run.watching_machine(f"jobs, {cluster.name}"):
+            history = load.run(cluster, zone, workers)
+        run.report.add(row, cluster.name, f"**{number(history.jobs_per_second())}**")
+
+
+def restarts(run: Run, cluster: Cluster) -> None:
+    assert isinstance(cluster, CommandLineCluster)
+    cluster.make_leader(NEAR_ZONES[0])
+    run.lay_out(NEAR_MS, FAR_MS)
+    time.sleep(SETTLE_SECONDS)
+    before, cells = [], {}
+    for name, how in {"`kill -9`": signal.SIGKILL, "SIGTERM": signal.SIGTERM}.items():
+        after, far_leaders = [], 0
+        with run.watching_machine(f"restarts, {cluster.name}"):
+            for _ in range(run.rounds):
+                if cluster.leader().zone == FAR_ZONE:
+                    cluster.make_leader(NEAR_ZONES[0])
+                    time.sleep(SETTLE_SECONDS)
+                before.append(_near_acquire_ms(cluster))
+                _restart_leader(cluster, how)
+                after.append(_near_acquire_ms(cluster))
+                far_leaders += cluster.leader().zone == FAR_ZONE
+        cells[f"the same after the leader's restart by {name}, ms"] = with_range(after)
+        cells[f"how often the far node then led, after {name}"] = f"{far_leaders} of {run.rounds}"
+    run.report.add("an acquire with one far node, ms", cluster.name, with_range(before))
+    for row, cell in cells.items():
+        run.report.add(row, cluster.name, cell)
+
+
+def _restart_leader(cluster: Cluster, how: signal.Signals) -> None:
+    zone = cluster.leader().zone
+    cluster.stop(zone, how)
+    # The node returns only after the election, as after a reboot.
+    cluster.leader()
+    cluster.start(zone)
+    cluster.wait_until_ready()
+    time.sleep(SETTLE_SECONDS)
+
+
+def _near_acquire_ms(cluster: Cluster) -> float:
+    """The median acquire in a near zone: that of the leader, if the leader is near."""
+    with steady_leader(cluster) as leader:
+        # Under a far leader, enough samples take longer.
+        zone, duration_ms = (NEAR_ZONES[0], 1200) if leader == FAR_ZONE else (leader, 500)
+        history = load.run(cluster, zone, Load(duration_ms, 0, pause_ms=10))
+    return median(history.acquire_times())
+
+
+def commands(run: Run, cluster: Cluster) -> None:
+    assert isinstance(cluster, CommandLineCluster)
+    cluster.make_leader(NEAR_ZONES[0])
+    variants = {"": cluster.hold_command()}
+    if isinstance(cluster, Fencepost):
+        variants[", with a pinned cluster id"] = cluster.pinned_hold_command()
+    layouts = {"all nodes are near": NEAR_MS, "one is far": FARTHEST_MS, "one is off": None}
+    for layout, far_ms in layouts.items():
+        run.lay_out(NEAR_MS, far_ms)
+        with steady_leader(cluster) as zone, run.watching_machine(f"commands, {cluster.name}"):
+            for variant, command in variants.items():
+                times = [_command_ms(cluster, zone, command) for _ in range(4 * run.rounds + 1)]
+                row = f"a command while {layout}{variant}, ms"
+                run.report.add(row, cluster.name, with_quartiles(times))
+
+
+def _command_ms(cluster: Cluster, zone: int, command: list[str]) -> float:
+    began = time.monotonic()
+    cluster.run(zone, *command)
+    return (time.monotonic() - began) * 1000
+
+
+def loopback(run: Run) -> None:
+    """Lets benches/clients measure the Java client and Curator, in turns."""
+    columns = {"hand-overs": Fencepost.name, "short-ttl-hand-overs": SHORT_TTL_COLUMN}
+    command = ["benches/clients/run", "java", "--no-variants", "--no-leases"]
+    command += [f"--cases={','.join(columns)}", f"--rounds={run.rounds}"]
+    command += [f"--warm-up={run.warm_up_seconds}s"]
+    environment = os.environ | {"FENCEPOST_TEST_BINARY": str(programs.fencepost())}
+    with run.watching_machine("loopback"):
+        done = subprocess.run(command, cwd=programs.ROOT, env=environment, stdout=sys.stderr)
+    if done.returncode != 0:
+        raise InvalidError(f"`{' '.join(command)}` exited with {done.returncode}")
+    results = json.loads((programs.ROOT / "target/client-benchmark/partial.json").read_text())
+    if results["has_leader_changed"]:
+        raise InvalidError("a leader changed during the case")
+
+    def rates(api: str, case: str) -> list[float]:
+        turns = (turn for turn in results["turns"] if turn["contender"]["api"] == api)
+        return [turn["locks_per_second"] for turn in turns if turn["case"] == case]
+
+    row = "hand-overs a second on loopback, in Java"
+    run.report.add(row, ZooKeeper.name, with_range([r for c in columns for r in rates("usual", c)]))
+    for case, column in columns.items():
+        own, curator = rates("client", case), rates("usual", case)
+        run.report.add(row, column, with_range(own))
+        ratios = [ours / theirs for ours, theirs in zip(own, curator, strict=True)]
+        run.report.add("the same ÷ Curator", column, with_range(ratios))

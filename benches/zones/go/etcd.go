@@ -1,0 +1,39 @@
+package main
+
+import (
+	"context"
+	"errors"
+
+	clientv3 "go.etcd.io/etcd/client/v3"
+	"go.etcd.io/etcd/client/v3/concurrency"
+)
+
+// An etcdHolder keeps its session for all its locks, so a free lock takes one call.
+type etcdHolder struct {
+	session *concurrency.Session
+}
+
+func connectEtcd(endpoints []string, r request) (holder, error) {
+	if r.Slots > 0 {
+		return nil, errors.New("etcd has no semaphore")
+	}
+	client, err := clientv3.New(clientv3.Config{Endpoints: endpoints})
+	if err != nil {
+		return nil, err
+	}
+	session, err := concurrency.NewSession(client)
+	return etcdHolder{session}, err
+}
+
+func (h etcdHolder) hold(ctx context.Context, resource string, work func()) error {
+	mutex := concurrency.NewMutex(h.session, resource)
+	if err := mutex.Lock(ctx); err != nil {
+		return err
+	}
+	work()
+	return mutex.Unlock(ctx)
+}
+
+func (h etcdHolder) Close() error {
+	return errors.Join(h.session.Close(), h.session.Client().Close())
+}

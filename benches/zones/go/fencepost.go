@@ -1,0 +1,34 @@
+package main
+
+import (
+	"context"
+	"time"
+
+	"fencepost.invalid/fencepost"
+)
+
+type fencepostHolder struct {
+	*fencepost.Client
+	slots   int
+	options []fencepost.Option
+}
+
+func connectFencepost(endpoints []string, r request) (holder, error) {
+	options := []fencepost.Option{fencepost.WithWait(time.Minute)}
+	if r.TTLMs > 0 {
+		options = append(options, fencepost.WithTTL(duration(r.TTLMs)))
+	}
+	client, err := fencepost.New(fencepost.Config{Endpoints: endpoints})
+	return fencepostHolder{client, r.Slots, options}, err
+}
+
+func (h fencepostHolder) hold(ctx context.Context, resource string, work func()) error {
+	withLease := func(_ context.Context, lease *fencepost.Lease) error {
+		work()
+		return lease.Check()
+	}
+	if h.slots > 0 {
+		return h.HoldSlot(ctx, resource, h.slots, withLease, h.options...)
+	}
+	return h.Hold(ctx, resource, withLease, h.options...)
+}

@@ -1,0 +1,122 @@
+// Runs the holders of fencepost or etcd: `zones-load fencepost|etcd ENDPOINTS`. ../load.py
+// describes the requests and the answers.
+package main
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"log"
+	"math/rand/v2"
+	"os"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+)
+
+type request struct {
+	// The resource of each holder.
+	Resources  []string
+	Slots      int
+	TTLMs      float64 `json:"ttl_ms"`
+	PauseMs    float64 `json:"pause_ms"`
+	WorkMs     float64 `json:"work_ms"`
+	DurationMs float64 `json:"duration_ms"`
+}
+
+type hold struct {
+	Resource  string  `json:"resource"`
+	Requested float64 `json:"requested"`
+	Granted   float64 `json:"granted"`
+	Finished  float64 `json:"finished"`
+}
+
+// A holder is a client with its own connections.
+type holder interface {
+	hold(ctx context.Context, resource string, work func()) error
+	io.Closer
+}
+
+type connector func(endpoints []string, r request) (holder, error)
+
+var systems = map[string]connector{"fencepost": connectFencepost, "etcd": connectEtcd}
+
+func main() {
+	if len(os.Args) != 3 || systems[os.Args[1]] == nil {
+		log.Fatal("usage: zones-load fencepost|etcd ENDPOINTS")
+	}
+	connect, endpoints := systems[os.Args[1]], strings.Split(os.Args[2], ",")
+	for input := json.NewDecoder(os.Stdin); input.More(); {
+		var r request
+		if err := input.Decode(&r); err != nil {
+			log.Fatal(err)
+		}
+		holds, err := run(connect, endpoints, r)
+		if err != nil {
+			log.Fatal(err)
+		}
+		if err := json.NewEncoder(os.Stdout).Encode(holds); err != nil {
+			log.Fatal(err)
+		}
+	}
+}
+
+func run(connect connector, endpoints []string, r request) ([]hold, error) {
+	ctx, count := context.Background(), len(r.Resources)
+	holders, holds := make([]holder, count), make([][]hold, count)
+	err := inParallel(count, func(i int) (err error) {
+		if holders[i], err = connect(endpoints, r); err != nil {
+			return err
+		}
+		return holders[i].hold(ctx, fmt.Sprint(r.Resources[i], "-first-", i), func() {})
+	})
+	if err != nil {
+		return nil, err
+	}
+	start := time.Now()
+	err = inParallel(count, func(i int) (err error) {
+		holds[i], err = repeat(ctx, holders[i], r.Resources[i], r, start)
+		return errors.Join(err, holders[i].Close())
+	})
+	return slices.Concat(holds...), err
+}
+
+func repeat(ctx context.Context, h holder, resource string, r request, start time.Time) ([]hold, error) {
+	now := func() float64 { return time.Since(start).Seconds() * 1000 }
+	var holds []hold
+	for len(holds) == 0 || now() < r.DurationMs {
+		sleepAbout(r.PauseMs)
+		times := hold{Resource: resource, Requested: now()}
+		err := h.hold(ctx, resource, func() {
+			times.Granted = now()
+			sleepAbout(r.WorkMs)
+			times.Finished = now()
+		})
+		if err != nil {
+			return nil, err
+		}
+		holds = append(holds, times)
+	}
+	return holds, nil
+}
+
+func inParallel(count int, task func(int) error) error {
+	var group sync.WaitGroup
+	errs := make([]error, count)
+	for i := range count {
+		group.Go(func() { errs[i] = task(i) })
+	}
+	group.Wait()
+	return errors.Join(errs...)
+}
+
+func sleepAbout(ms float64) {
+	time.Sleep(duration(ms * (0.5 + rand.Float64())))
+}
+
+func duration(ms float64) time.Duration {
+	return time.Duration(ms * float64(time.Millisecond))
+}

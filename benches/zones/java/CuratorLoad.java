@@ -1,0 +1,137 @@
+package fencepost.benchmark;
+
+import static java.nio.charset.StandardCharsets.UTF_8;
+
+import com.google.gson.Gson;
+import com.google.gson.annotations.SerializedName;
+import java.io.BufferedReader;
+import java.io.InputStreamReader;
+import java.util.ArrayList;
+import java.util.List;
+import java.util.concurrent.ExecutorService;
+import java.util.concurrent.Executors;
+import java.util.concurrent.Future;
+import java.util.concurrent.ThreadLocalRandom;
+import java.util.concurrent.locks.LockSupport;
+import org.apache.curator.framework.CuratorFramework;
+import org.apache.curator.framework.CuratorFrameworkFactory;
+import org.apache.curator.framework.recipes.locks.InterProcessMutex;
+import org.apache.curator.framework.recipes.locks.InterProcessSemaphoreV2;
+import org.apache.curator.retry.ExponentialBackoffRetry;
+
+/**
+ * Runs the holders of ZooKeeper, with Curator's recipes. The argument is the server in their zone.
+ * {@code ../load.py} describes the requests and the answers.
+ */
+final class CuratorLoad {
+  private static final Gson JSON = new Gson();
+  private static final ExecutorService THREADS = Executors.newCachedThreadPool();
+
+  private record Request(
+      List<String> resources,
+      int slots,
+      @SerializedName("pause_ms") double pauseMs,
+      @SerializedName("work_ms") double workMs,
+      @SerializedName("duration_ms") double durationMs) {}
+
+  private record Hold(String resource, double requested, double granted, double finished) {}
+
+  /** A mutex or a semaphore. Closing the result releases it. */
+  private interface Lock {
+    AutoCloseable acquire() throws Exception;
+  }
+
+  private CuratorLoad() {}
+
+  public static void main(String[] arguments) {
+    try (var input = new BufferedReader(new InputStreamReader(System.in, UTF_8))) {
+      for (String line = input.readLine(); line != null; line = input.readLine()) {
+        System.out.println(JSON.toJson(run(arguments[0], JSON.fromJson(line, Request.class))));
+      }
+    } catch (Exception e) {
+      e.printStackTrace();
+      System.exit(1);
+    }
+    System.exit(0);
+  }
+
+  private static List<Hold> run(String server, Request request) throws Exception {
+    List<Future<CuratorFramework>> connecting = new ArrayList<>();
+    for (String resource : request.resources()) {
+      String first = resource + "-first-" + connecting.size();
+      connecting.add(THREADS.submit(() -> connect(server, first, request.slots())));
+    }
+    List<CuratorFramework> clients = results(connecting);
+    long start = System.nanoTime();
+    List<Future<List<Hold>>> running = new ArrayList<>();
+    for (CuratorFramework client : clients) {
+      String resource = request.resources().get(running.size());
+      running.add(THREADS.submit(() -> repeat(client, resource, request, start)));
+    }
+    return results(running).stream().flatMap(List::stream).toList();
+  }
+
+  private static CuratorFramework connect(String server, String firstResource, int slots)
+      throws Exception {
+    CuratorFramework client =
+        CuratorFrameworkFactory.builder()
+            .connectString(server)
+            .retryPolicy(new ExponentialBackoffRetry(1000, 3))
+            // Otherwise, the client learns the addresses in other zones and may move there.
+            .ensembleTracker(false)
+            .build();
+    client.start();
+    client.blockUntilConnected();
+    lock(client, firstResource, slots).acquire().close();
+    return client;
+  }
+
+  private static Lock lock(CuratorFramework client, String resource, int slots) {
+    if (slots > 0) {
+      return new InterProcessSemaphoreV2(client, "/" + resource, slots)::acquire;
+    }
+    var mutex = new InterProcessMutex(client, "/" + resource);
+    return () -> {
+      mutex.acquire();
+      return mutex::release;
+    };
+  }
+
+  private static List<Hold> repeat(
+      CuratorFramework client, String resource, Request request, long start) throws Exception {
+    Lock lock = lock(client, resource, request.slots());
+    List<Hold> holds = new ArrayList<>();
+    while (millisSince(start) < request.durationMs()) {
+      sleepAbout(request.pauseMs());
+      double requested = millisSince(start);
+      AutoCloseable held = lock.acquire();
+      double granted = millisSince(start);
+      sleepAbout(request.workMs());
+      holds.add(new Hold(resource, requested, granted, millisSince(start)));
+      held.close();
+    }
+    client.close();
+    return holds;
+  }
+
+  private static <T> List<T> results(List<Future<T>> tasks) throws Exception {
+    List<T> results = new ArrayList<>();
+    for (Future<T> task : tasks) {
+      results.add(task.get());
+    }
+    return results;
+  }
+
+  private static double millisSince(long start) {
+    return (System.nanoTime() - start) / 1e6;
+  }
+
+  /** {@code Thread.sleep} would round to milliseconds. */
+  private static void sleepAbout(double millis) {
+    double nanos = millis * 1e6 * ThreadLocalRandom.current().nextDouble(0.5, 1.5);
+    long end = System.nanoTime() + (long) nanos;
+    for (long left = (long) nanos; left > 0; left = end - System.nanoTime()) {
+      LockSupport.parkNanos(left);
+    }
+  }
+}
