@@ -168,17 +168,15 @@ def jobs(run: Run, cluster: Cluster) -> None:
 
 def restarts(run: Run, cluster: Cluster) -> None:
     assert isinstance(cluster, CommandLineCluster)
-    cluster.make_leader(NEAR_ZONES[0])
     run.lay_out(NEAR_MS, FAR_MS)
-    time.sleep(SETTLE_SECONDS)
     before, cells = [], {}
     for name, how in {"`kill -9`": signal.SIGKILL, "SIGTERM": signal.SIGTERM}.items():
         after, far_leaders = [], 0
         with run.watching_machine(f"restarts, {cluster.name}"):
             for _ in range(run.rounds):
-                if cluster.leader().zone == FAR_ZONE:
-                    cluster.make_leader(NEAR_ZONES[0])
-                    time.sleep(SETTLE_SECONDS)
+                # The winner depends on how the last leader was chosen, so all rounds start alike.
+                cluster.make_leader(NEAR_ZONES[0])
+                time.sleep(SETTLE_SECONDS)
                 before.append(_near_acquire_ms(cluster))
                 _restart_leader(cluster, how)
                 after.append(_near_acquire_ms(cluster))
@@ -220,7 +218,7 @@ def commands(run: Run, cluster: Cluster) -> None:
         run.lay_out(NEAR_MS, far_ms)
         with steady_leader(cluster) as zone, run.watching_machine(f"commands, {cluster.name}"):
             for variant, command in variants.items():
-                times = [_command_ms(cluster, zone, command) for _ in range(4 * run.rounds + 1)]
+                times = [_command_ms(cluster, zone, command) for _ in range(2 * run.rounds + 1)]
                 row = f"a command while {layout}{variant}, ms"
                 run.report.add(row, cluster.name, with_quartiles(times))
 

@@ -100,14 +100,14 @@ def parse_arguments() -> argparse.Namespace:
     add(
         "--rounds",
         type=whole_number(1, 1000),
-        default=5,
+        default=4,
         metavar="N",
         help="restarts by each signal, and turns on loopback (default: %(default)s)",
     )
     add(
         "--warm-up",
         type=whole_number(1, 600),
-        default=30,
+        default=20,
         metavar="SECONDS",
         help="warm-up of each JVM on loopback; other groups take a fifth (default: %(default)s)",
     )
