@@ -21,7 +21,7 @@ use super::attempts::{AttemptError, Attempts};
 use super::clock::BootInstant;
 use super::error::{Cause, Error, ErrorKind, NextStep};
 use super::known_cluster::{ClusterConflict, ClusterMismatch, Succession};
-use super::method::{Method, ShowStatus};
+use super::method::{Method, Release, Renew, ShowStatus, Withdraw};
 use super::shared::Shared;
 
 /// How long the other endpoints may take once one has answered, so that a failed node does not delay each new
@@ -91,11 +91,18 @@ impl Shared {
         Ok(())
     }
 
-    /// Fails if the endpoints certainly belong to different clusters.
+    /// Fails if the endpoints certainly belong to different clusters. A client with a configured cluster may learn that
+    /// after its first grant, so it still keeps and returns the locks that it has.
     fn is_verified(&self, attempts: &Attempts) -> Result<bool, Error> {
         let conflict = self.view().conflict.clone();
+        let is_verified = self.verified.load(Ordering::Acquire);
+        let is_maintenance = || {
+            self.options.cluster.is_some()
+                && [Renew::NAME, Release::NAME, Withdraw::NAME].contains(&attempts.operation)
+        };
         match conflict {
-            None => Ok(self.verified.load(Ordering::Acquire)),
+            None => Ok(is_verified),
+            Some(ClusterConflict::Certain(_)) if is_verified && is_maintenance() => Ok(true),
             Some(ClusterConflict::Suspected(_)) => Ok(false),
             Some(ClusterConflict::Certain(mismatch)) => {
                 Err(self.error(attempts, ErrorKind::ClusterMismatch(mismatch)))

@@ -94,6 +94,7 @@ impl Shared {
                 other_cluster(NextStep::TryNextNode)
             }
             HeaderError::OtherCluster(other) => {
+                router.skip(&address);
                 *conflict = Some(ClusterConflict::Certain(other.clone()));
                 other_cluster(NextStep::Fail(ErrorKind::ClusterMismatch(other)))
             }

@@ -4,7 +4,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use fencepost::grant::ClusterId;
-use fencepost::{Client, ClusterMismatch, Error, ErrorKind, LossReason, Options};
+use fencepost::{Client, ClusterMismatch, Error, ErrorKind, LossReason, Options, ReleaseOutcome};
 use fencepost_testing::fake::{Action, FakeNode, client, unused_address};
 use tokio::sync::Notify;
 
@@ -65,11 +65,15 @@ async fn a_client_with_a_cluster_option_rejects_every_other_cluster() {
 
 #[tokio::test]
 async fn a_late_answer_from_another_cluster_makes_later_calls_fail() {
-    fail_after_a_late_answer(Options::default()).await;
-    fail_after_a_late_answer(Options::default().cluster(ClusterId::new(1))).await;
+    let released = fail_after_a_late_answer(Options::default()).await;
+    mismatch(&released.unwrap_err());
+    // This client has not waited for the other endpoint, so it must not strand its lock.
+    let released = fail_after_a_late_answer(Options::default().cluster(ClusterId::new(1))).await;
+    released.unwrap();
 }
 
-async fn fail_after_a_late_answer(options: Options) {
+/// Returns the result of releasing a grant from before that answer.
+async fn fail_after_a_late_answer(options: Options) -> Result<ReleaseOutcome, Error> {
     let signal = Arc::new(Notify::new());
     let ours = FakeNode::start(|_, _| Action::Answer).await;
     let answer = Arc::clone(&signal);
@@ -81,7 +85,7 @@ async fn fail_after_a_late_answer(options: Options) {
     theirs.configure(|node| node.cluster = 2);
     let options = options.attempt_timeout(LONG_TIMEOUT);
     let client = Client::connect([&ours.address, &theirs.address], options).unwrap();
-    acquire_grant(&client).await;
+    let grant = acquire_grant(&client).await;
     signal.notify_one();
     let refused = async {
         loop {
@@ -92,6 +96,9 @@ async fn fail_after_a_late_answer(options: Options) {
     };
     let error = tokio::time::timeout(LONG_TIMEOUT, refused).await.unwrap();
     assert_eq!(mismatch(&error).second.get(), 2);
+    client
+        .release(&grant.resource, &grant.holder, grant.token.value())
+        .await
 }
 
 /// It could belong to another cluster, which would obey a call such as the removal of a node.

@@ -19,7 +19,7 @@ use tokio::sync::oneshot;
 use tracing::warn;
 
 use super::{HeldLock, Hold, HoldError, claim};
-use crate::{BootInstant, Client, Error, HeldBy, LiveGrant};
+use crate::{BootInstant, Client, Error, ErrorKind, HeldBy, LiveGrant};
 
 /// The most slots of a semaphore. They fit into one page of a list, which the first waiter reads again and again.
 const SLOTS_MAX: u32 = 64;
@@ -287,8 +287,14 @@ impl SlotSearch {
                 break turn.expect("the request runs until it has sent its outcome")?;
             }
             let ahead = self.count_ahead().await?;
-            if let Some(slot) = self.try_slots(&self.look(ahead).await?).await? {
-                return Ok(slot);
+            match self.try_slots(&self.look(ahead).await?).await {
+                Ok(Some(slot)) => return Ok(slot),
+                Ok(None) => {}
+                // A caller's limit of grants counts this try and the position in the queue. Waiting needs only the latter.
+                Err(HoldError::Failed(error))
+                    if matches!(error.kind(), ErrorKind::Exhausted)
+                        && !error.can_have_had_effect() => {}
+                Err(error) => return Err(error),
             }
             most_ahead = most_ahead.max(ahead);
             pause = self.client().now().since(joined) / 2 * ahead / most_ahead;

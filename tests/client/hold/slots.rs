@@ -4,6 +4,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use fencepost::HoldError;
+use fencepost_proto::failure::{Failure, Reason};
 use fencepost_testing::fake::{self, Action, FakeNode, grant};
 use tonic::Status;
 
@@ -46,6 +47,22 @@ async fn a_caller_that_keeps_losing_races_queues() {
     let tried: Vec<_> = tried.collect();
     assert_eq!(tried[0], "pool/slots/0");
     assert_eq!(tried[4..], ["pool/slots/queue", "pool/slots/0"]);
+}
+
+#[tokio::test]
+async fn a_waiter_at_its_limit_of_grants_keeps_waiting() {
+    let node = FakeNode::start(|call, before| match (call, before) {
+        ("acquire", 0..4) => Action::HeldByOther,
+        ("acquire", 4) => Action::Wait,
+        ("acquire", 5) => Action::Fail(Failure::new(Reason::Limit, "max_grants")),
+        _ => Action::Answer,
+    })
+    .await;
+    let hold = client(&node).hold_slot(&"pool".parse().unwrap(), 64);
+    let _slot = in_time(hold.wait(LONG_TIMEOUT)).await.unwrap();
+    let tried = ["pool/slots/queue", "pool/slots/0"];
+    assert!(requested(&node).ends_with(&tried.map(str::to_owned)));
+    assert_eq!(node.acquires().len(), 7);
 }
 
 #[tokio::test]

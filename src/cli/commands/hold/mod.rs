@@ -84,6 +84,8 @@ Examples:
   fencepost hold encoders --slots 3 --wait 1h -- ./encode film.mkv
   fencepost hold db-migration --ttl 10s -- sh -c 'migrate --token \"$FENCEPOST_TOKEN\"'";
 
+const QUEUE_CLEANUP_WAIT: Duration = Duration::from_secs(1);
+
 #[derive(Debug, clap::Args)]
 #[command(after_help = AFTER_HELP)]
 pub(crate) struct Args {
@@ -270,10 +272,16 @@ async fn hold(
         Err(_) => lease_end::leave(held),
     };
     // The last one first, so that the next holder of the first usually finds the others free.
-    let lease_ends = join_all(locks.into_vec().into_iter().rev().map(&end_lease));
+    let lease_ends = async {
+        join_all(locks.into_vec().into_iter().rev().map(&end_lease)).await;
+        if args.slots.is_some() {
+            // After a short command, the hold may still be leaving the queue.
+            let _ = tokio::time::timeout(QUEUE_CLEANUP_WAIT, client.finish()).await;
+        }
+    };
     tokio::select! {
         biased;
-        _ = lease_ends => {}
+        () = lease_ends => {}
         () = signals.recv_second_terminating() => print_notice(&format!(
             "interrupted before the release: {names} may stay locked for {}",
             duration::human(remaining.unwrap_or_default())
