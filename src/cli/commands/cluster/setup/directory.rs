@@ -24,6 +24,9 @@ pub(super) const NODES: &str = "nodes.toml";
 
 const AVOID_LEADING: &str = "avoid_leading";
 
+/// A file name has 255 bytes, and that of a key ends in `-key.pem`.
+const HOST_BYTES_MAX: usize = 247;
+
 /// The hosts, by their numbers in `peers`.
 pub(super) type Nodes = BTreeMap<u32, Name>;
 
@@ -139,9 +142,7 @@ impl Directory {
             Some(value) => std::slice::from_ref(value),
         };
         let parse = |value: &toml::Value| {
-            let host = value
-                .as_str()
-                .and_then(|text| parse_node_address(text).ok());
+            let host = value.as_str().and_then(|text| parse_host(text).ok());
             let host = host.filter(|host| self.nodes.values().any(|node| node == host));
             host.ok_or_else(|| {
                 let hosts = Vec::from_iter(self.nodes.values().map(|host| format!("\"{host}\"")));
@@ -178,6 +179,23 @@ impl Directory {
         let app = cluster + &file("ACCESS_TOKEN_FILE", "app.token");
         files::write(&self.path.join("ops.env"), ops, 0o600, true)?;
         files::write(&self.path.join("app.env"), app, 0o600, true)
+    }
+}
+
+/// Parses a host as people type it.
+pub(super) fn parse_host(text: &str) -> Result<Name, String> {
+    let text = text.trim().to_ascii_lowercase();
+    let text = text.trim_end_matches('.').trim_matches(['[', ']']);
+    if text.contains("://") {
+        return Err("give the host without a scheme and a port".to_owned());
+    }
+    match parse_node_address(text)? {
+        Name::Ip(ip) if ip.is_unspecified() => Err("others cannot connect to it".to_owned()),
+        _ if text.len() > HOST_BYTES_MAX => Err(format!("it has over {HOST_BYTES_MAX} characters")),
+        _ if ["ca", "ops"].contains(&text) || text.ends_with("-key") => {
+            Err("its certificate would get the name of another file; add the domain".to_owned())
+        }
+        host => Ok(host),
     }
 }
 

@@ -9,12 +9,12 @@ use fencepost_core::resource::IssuerName;
 use time::OffsetDateTime;
 
 use super::bundle::{self, Bundle};
-use super::directory::{self, Directory, NODES, Nodes, SETTINGS, read_text};
+use super::directory::{self, Directory, NODES, Nodes, SETTINGS, parse_host, read_text};
 use super::expiry;
 use crate::certificates::access_token::AccessToken;
 use crate::certificates::authority::{self, Signed, Target, default_ca_name};
 use crate::certificates::files::{self, Pair};
-use crate::certificates::names::{self, Name, parse_node_address};
+use crate::certificates::names::{self, Name};
 use crate::os::unit;
 use crate::output::exit::{self, Failure, USAGE};
 use crate::output::{OutputFormat, console};
@@ -28,9 +28,6 @@ const GITIGNORE: &str = "# Secrets, and files with the paths of one machine. Sha
 
 const MISSING_KEY: &str =
     "A clone from Git has no keys: copy them from the original directory, or from its backup.";
-
-/// A file name has 255 bytes, and that of a key ends in `-key.pem`.
-const HOST_BYTES_MAX: usize = 247;
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
@@ -81,22 +78,6 @@ fn parse_issuer(text: &str) -> Result<IssuerName, String> {
             Err("clusters for tests have this name, so guards would accept their tokens".to_owned())
         }
         _ => IssuerName::new(text).map_err(|error| error.to_string()),
-    }
-}
-
-fn parse_host(text: &str) -> Result<Name, String> {
-    let text = text.trim().to_ascii_lowercase();
-    let text = text.trim_end_matches('.').trim_matches(['[', ']']);
-    if text.contains("://") {
-        return Err("give the host without a scheme and a port".to_owned());
-    }
-    match parse_node_address(text)? {
-        Name::Ip(ip) if ip.is_unspecified() => Err("others cannot connect to it".to_owned()),
-        _ if text.len() > HOST_BYTES_MAX => Err(format!("it has over {HOST_BYTES_MAX} characters")),
-        _ if ["ca", "ops"].contains(&text) || text.ends_with("-key") => {
-            Err("its certificate would get the name of another file; add the domain".to_owned())
-        }
-        host => Ok(host),
     }
 }
 
