@@ -104,7 +104,7 @@ fn settings(control: &Control, host: Host) -> Sources {
             .iter()
             .map(|(name, value)| (*name, (*value).to_owned())),
     );
-    if scenario.avoids_leading == Some(host) {
+    if scenario.avoids_leading.contains(&host) {
         flags.push(("avoid-leading", "true".to_owned()));
     }
     if is_new && !has_moved {

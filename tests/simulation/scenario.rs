@@ -45,8 +45,8 @@ pub(crate) struct Scenario {
     pub(crate) step_case: Option<Case>,
     /// At the end, all nodes lose their disks and form a new cluster.
     pub(crate) loses_all_disks: bool,
-    /// The node on this host has the setting `avoid-leading`.
-    pub(crate) avoids_leading: Option<Host>,
+    /// The nodes on these hosts have the setting `avoid-leading`.
+    pub(crate) avoids_leading: Vec<Host>,
 }
 
 impl Scenario {
@@ -105,7 +105,7 @@ impl Scenario {
             member_change,
             step_case: None,
             loses_all_disks: can_form_again && rng.percent(20),
-            avoids_leading: rng.percent(15).then(|| *rng.pick(&[1, 2, 3])),
+            avoids_leading: (1..=5).filter(|_| rng.percent(7)).collect(),
         }
     }
 

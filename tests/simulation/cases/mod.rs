@@ -56,7 +56,7 @@ pub(crate) fn quiet(seed: u64) -> Scenario {
         latency: Duration::from_millis(2),
         sync_time: Duration::from_millis(2),
         member_change: None,
-        avoids_leading: None,
+        avoids_leading: Vec::new(),
         ..Scenario::new(seed)
     }
 }

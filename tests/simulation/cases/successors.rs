@@ -30,7 +30,7 @@ const LOSSES: [fn(Host) -> Condition; 5] = [
 
 fn with_node_1_avoiding(seed: u64) -> Scenario {
     Scenario {
-        avoids_leading: Some(1),
+        avoids_leading: vec![1],
         ..quiet(seed)
     }
 }
@@ -255,19 +255,16 @@ fn a_removed_leader_hands_over_in_one_election_also_with_slow_disks() {
 
 /// All survivors wait for a better node, which never campaigns.
 #[test]
-fn after_the_loss_of_the_near_site_the_others_do_not_split_the_vote() {
+fn after_the_loss_of_the_preferred_site_the_others_do_not_split_the_vote() {
     let scenario = |seed| Scenario {
         nodes: 5,
-        flags: vec![("election-min", "900ms"), ("election-max", "1s")],
+        avoids_leading: vec![3, 4, 5],
         ..quiet(seed)
     };
     check(scenario, |mut script| async move {
         let leader = script.settle().await;
-        let [near, far @ ..] = [0, 1, 2, 3].map(|step| (leader + step) % 5 + 1);
-        let _distance = script.control.impose(far.map(|host| Delayed(host, ms(80))));
-        sleep(2 * MEASURED).await;
         let term = script.last_term().unwrap();
-        let _site = script.control.impose([Paused(leader), Paused(near)]);
+        let _site = script.control.impose([Paused(1), Paused(2)]);
         script.successor_of(leader).await;
         assert_eq!(script.last_term(), Some(term + 1));
     });
