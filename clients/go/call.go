@@ -32,6 +32,8 @@ type callOptions struct {
 	retry     func(error) bool // nil means isRetryable
 	isSpent   func() bool      // if set, true ends the call, but later calls still avoid the node
 	callLimit *callLimit       // nil for renewals
+	// followsAcquire marks renewals and cleanup. With a pinned cluster, they continue despite a conflict.
+	followsAcquire bool
 }
 
 func deadlineIn(duration time.Duration) *time.Time { return pointerTo(time.Now().Add(duration)) }
@@ -110,8 +112,10 @@ func (a *attempts) next(ctx context.Context, send sendFunc) (response, error) {
 
 // sendInTurn first waits until the cluster is known, and the call limit has room.
 func (a *attempts) sendInTurn(ctx context.Context, send sendFunc) (result response, err error) {
-	if err := a.client.cluster.verify(ctx, a.options.timeLeft(), max(a.backoff.timeout, attemptTimeout)); err != nil {
-		return nil, err
+	if !a.options.followsAcquire || a.client.cluster.pinned == "" {
+		if err := a.client.cluster.verify(ctx, a.options.timeLeft(), max(a.backoff.timeout, attemptTimeout)); err != nil {
+			return nil, err
+		}
 	}
 	if permits := a.options.callLimit; permits != nil && !a.urgent {
 		if err := permits.enter(ctx, a.options.deadline); err != nil {
@@ -137,7 +141,10 @@ func (a *attempts) route(ctx context.Context, send sendFunc) (result response, e
 	preferred, answers := c.router.current.Load(), c.router.answers.Load()
 	a.node = cmp.Or(a.node, preferred)
 	if result, err = a.send(ctx, send); err == nil {
+		c.cluster.noteOrigin(a.node, result.GetHeader())
 		err = c.cluster.observe(result.GetHeader())
+	} else if a.node.isForeign.Load() && !isRetryable(err) {
+		err = errOtherCluster // A refusal has no header, and says nothing about the pinned cluster.
 	}
 	if err != nil {
 		_, a.wasCut = err.(streamEnded)

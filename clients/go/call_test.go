@@ -152,6 +152,68 @@ func TestPinnedClusterWaitsForNoOtherEndpointButComparesItsAnswer(t *testing.T) 
 	}
 }
 
+func TestPinnedClusterCallsALeaderWhoseStatusIsMissing(t *testing.T) {
+	id := strings.Repeat("a", 32)
+	setup{config: Config{ClusterID: id}}.simulate(t, func(e *exchange) {
+		if e.header.ClusterId, e.header.Leader.Address = id, "node:3"; e.method == "Status" && e.node == 3 {
+			e.hang()
+		} else if e.method == "Status" {
+			e.delay(ms)
+		}
+	}, func(f *fake) {
+		equal(f, f.inspectCode(), codes.OK)
+		f.wantCalls("Inspect3")
+	})
+}
+
+// lateConflict pins the cluster of nodes 1 and 3. Node 2 belongs to another, and answers Status late.
+func lateConflict(t *testing.T, script func(*exchange), test func(*fake)) {
+	id := strings.Repeat("a", 32)
+	setup{config: Config{ClusterID: id}}.simulate(t, func(e *exchange) {
+		if e.header.ClusterId = id; e.node == 2 {
+			e.header.ClusterId = "other"
+		}
+		if e.method == "Status" {
+			e.delay(time.Duration(e.node) * ms)
+		}
+		script(e)
+	}, test)
+}
+
+func TestPinnedClusterRenewsAndReleasesDespiteAConflict(t *testing.T) {
+	lateConflict(t, func(e *exchange) {
+		switch {
+		case e.is("Renew", 1):
+			e.fail(codes.Unavailable, nil)
+		case e.method == "Renew" && e.node == 2:
+			e.response = renewalEnded(pb.EndedHow_ENDED_HOW_REVOKED)
+		}
+	}, func(f *fake) {
+		f.wantError(f.run(workFor(2*testTTL)), nil)
+		f.wantCalls("Acquire1 Renew1 Renew2 Renew3 Renew3 Renew3 Renew3 Renew3 Release3")
+		equal(f, f.inspectCode(), codes.FailedPrecondition)
+	})
+}
+
+func TestRefusalOfAnotherClusterDoesNotEndAWithdrawal(t *testing.T) {
+	lateConflict(t, func(e *exchange) {
+		switch {
+		case e.method == "Acquire":
+			e.hang()
+		case e.is("Withdraw", 1):
+			e.fail(codes.Unavailable, nil)
+		case e.method == "Withdraw" && e.node == 2:
+			e.fail(codes.Aborted, nil)
+		}
+	}, func(f *fake) {
+		ctx, cancel := context.WithCancel(f.Context())
+		time.AfterFunc(100*ms, cancel)
+		f.wantError(f.Hold(ctx, "r", f.mustNotRun), context.Canceled)
+		f.Close()
+		f.wantCalls("Acquire1 Withdraw1 Withdraw2 Withdraw3")
+	})
+}
+
 func TestNewClusterIsFollowedOnlyIfItContinuesTheTokens(t *testing.T) {
 	oldID := strings.Repeat("a", 32)
 	for name, c := range map[string]struct {

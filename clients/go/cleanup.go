@@ -88,7 +88,7 @@ func (q *cleanup) start(job *cleanupJob) { go q.attempt(q.client.router.open, jo
 
 // attempt gives a cleanup its own attempt. If ctx ends first, it starts again in the background.
 func (q *cleanup) attempt(ctx context.Context, job *cleanupJob, timeout time.Duration) {
-	a := q.client.newAttempts(callOptions{timeout: timeout, callLimit: q.callLimit})
+	a := q.client.newAttempts(callOptions{timeout: timeout, callLimit: q.callLimit, followsAcquire: true})
 	switch err := q.send(ctx, &a, job); {
 	case err == nil || q.client.router.open.Err() != nil:
 	case ctx.Err() != nil:
@@ -179,7 +179,7 @@ func (q *cleanup) enqueue(job *cleanupJob, failure error) {
 // retry runs until the queue is empty.
 func (q *cleanup) retry() {
 	open := q.client.router.open
-	a := q.client.newAttempts(callOptions{callLimit: q.callLimit})
+	a := q.client.newAttempts(callOptions{callLimit: q.callLimit, followsAcquire: true})
 	for pause := minPause; ; {
 		sleep(open, pause)
 		q.mu.Lock()

@@ -59,10 +59,17 @@ func (c *knownCluster) observe(header *pb.ResponseHeader) error {
 		if c.verified {
 			c.verified, c.doubtedAt = false, time.Now()
 		}
-		return status.Error(codes.Unavailable, "the node belongs to another cluster")
+		return errOtherCluster
 	}
 	c.appliedIndex = max(c.appliedIndex, header.AppliedIndex)
 	return nil
+}
+
+// noteOrigin records whether a node belongs to another cluster than the pinned one.
+func (c *knownCluster) noteOrigin(n *node, header *pb.ResponseHeader) {
+	if id := header.GetClusterId(); c.pinned != "" && id != "" {
+		n.isForeign.Store(id != c.pinned)
+	}
 }
 
 func checkMember(header *pb.ResponseHeader) error {
@@ -139,7 +146,10 @@ func (c *knownCluster) isConfirmed(n *node) bool {
 	return n.isListedSince(c.doubtedAt)
 }
 
-var errNoAnswer = status.Error(codes.DeadlineExceeded, "the endpoints did not answer in time")
+var (
+	errNoAnswer     = status.Error(codes.DeadlineExceeded, "the endpoints did not answer in time")
+	errOtherCluster = status.Error(codes.Unavailable, "the node belongs to another cluster")
+)
 
 // An answer is the status of a member of any cluster, or an error.
 type answer struct {
@@ -155,6 +165,7 @@ func (c *knownCluster) survey(timeout time.Duration) <-chan answer {
 	var group waitGroup
 	ask := func(n *node) {
 		state, err := n.status(c.router.open, timeout)
+		c.noteOrigin(n, state.GetHeader())
 		if err = cmp.Or(err, checkMember(state.GetHeader())); err != nil {
 			err = annotate(n.String()+": ", err, "")
 		}

@@ -62,8 +62,10 @@ func (e *exchange) delay(duration time.Duration) {
 
 func (e *exchange) hang() { e.delay(100 * time.Hour) }
 
-func (e *exchange) fail(code codes.Code, metadata map[string]string) {
-	s, _ := status.New(code, "scripted").WithDetails(&errdetails.ErrorInfo{Domain: "fencepost", Metadata: metadata})
+func (e *exchange) fail(code codes.Code, metadata map[string]string) { e.failFor("", code, metadata) }
+
+func (e *exchange) failFor(reason string, code codes.Code, metadata map[string]string) {
+	s, _ := status.New(code, "scripted").WithDetails(&errdetails.ErrorInfo{Domain: "fencepost", Reason: reason, Metadata: metadata})
 	e.err = s.Err()
 }
 

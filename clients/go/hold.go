@@ -54,6 +54,8 @@ type hold struct {
 	// abandoned is the cleanup that the hold waits for if it fails, and grace is how long.
 	abandoned []*cleanupJob
 	grace     time.Duration
+	// queueCleanup leaves the queue of a semaphore. It starts before the work.
+	queueCleanup []*cleanupJob
 	// These are set only with a listener.
 	beganAt time.Duration
 	awaited string // the resource whose outcome is reported next, or empty
@@ -133,12 +135,16 @@ func (h *hold) unlock(ctx context.Context) (loss error) {
 	for _, lease := range h.leases[1:] {
 		jobs = append(jobs, lease.release())
 	}
+	queueEnd := time.Now().Add(min(queueGrace, c.timeout))
 	end := time.Now().Add(c.timeout) // Each job is then old enough for its warning.
 	// Most holds have one lease, whose release needs no other goroutine.
 	if isNew {
 		c.cleanup.attempt(waiting, first, min(attemptTimeout, c.timeout))
 	}
 	c.cleanup.wait(waiting, jobs, end)
+	if len(h.queueCleanup) > 0 {
+		c.cleanup.wait(waiting, h.queueCleanup, queueEnd)
+	}
 	for _, lease := range h.leases {
 		// An expiry came after the check above. A revocation may have come at any time since the last renewal.
 		if job := lease.cleanup; await(waiting, job.done, 0) && loss == nil && isRevocation(job.ended) {

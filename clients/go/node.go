@@ -25,6 +25,7 @@ type node struct {
 	endpoint, address string
 	listedAt          atomic.Pointer[time.Time] // the start of the last lookup that returned the address
 	failedAt          recent
+	isForeign         atomic.Bool // its last response was not from the pinned cluster
 
 	mu         sync.Mutex
 	connection *connection

@@ -171,7 +171,7 @@ func isDeniedInPart(err error, batch []*Lease) bool {
 // renew asks for the leases before each attempt. It returns one outcome for each lease of the
 // acknowledged attempt, and when that was sent.
 func (c *Client) renew(ctx context.Context, options callOptions, leases func() []*Lease) (_ []*pb.RenewOutcome, sent time.Duration, _ error) {
-	options.method = "Renew"
+	options.method, options.followsAcquire = "Renew", true
 	result, err := c.call(ctx, options, func(ctx context.Context, conn *connection) (response, error) {
 		request := &pb.RenewRequest{}
 		for _, lease := range leases() {

@@ -28,6 +28,8 @@ const (
 	arrivalTries = 4
 	// maxPausePerCaller limits the pause of a waiter, for each caller ahead of it.
 	maxPausePerCaller = time.Second
+	// queueGrace is how long the end of a hold waits for the cleanup of the queue.
+	queueGrace = time.Second
 )
 
 // HoldSlot is [Client.Hold] for a semaphore: at most slots holders (1 to 64) run their work at once.
@@ -153,7 +155,8 @@ func (s *slotSearch) pollBehindOthers(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		if err := s.look(ctx, ahead); !errors.Is(err, ErrNotAcquired) {
+		// A quota counts both the waiter and the slot. It may have room when the caller is first.
+		if err := s.look(ctx, ahead); !errors.Is(err, ErrNotAcquired) && !isLimitRefusal(err) {
 			return err
 		}
 		mostAhead = max(mostAhead, ahead)
@@ -259,15 +262,16 @@ func (s *slotSearch) joinQueue(ctx context.Context) {
 	}()
 }
 
-// leaveQueue starts to withdraw or release. Only a hold that fails waits for this.
+// leaveQueue starts to withdraw or release. The end of the hold waits for this, but the work does not.
 func (s *slotSearch) leaveQueue() {
 	s.turn.cancel()
 	<-s.turn.done
-	for _, job := range s.turn.hold.abandoned {
-		s.abandon(job, s.turn.hold.grace)
-	}
 	if s.turn.err == nil {
 		s.turn.lease.finish()
-		s.abandon(s.turn.lease.release(), cleanupGrace)
+		s.turn.hold.abandon(s.turn.lease.release(), cleanupGrace)
+	}
+	s.queueCleanup = s.turn.hold.abandoned
+	for _, job := range s.queueCleanup {
+		s.abandon(job, s.turn.hold.grace)
 	}
 }

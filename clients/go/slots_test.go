@@ -150,7 +150,29 @@ func TestSlowReleaseOfTheQueueLockDoesNotDelayTheWork(t *testing.T) {
 			equal(f, f.elapsed(), 100*ms)
 			return nil
 		}, time.Minute), nil)
+		equal(f, f.elapsed(), 1100*ms)
 	})
+}
+
+func TestEndOfTheHoldWaitsForTheReleaseOfTheQueueLock(t *testing.T) {
+	for isCancelled, end := range map[bool]time.Duration{false: 600 * ms, true: 350 * ms} {
+		simulate(t, func(e *exchange) {
+			fullUntil(50 * ms)(e)
+			if release, ok := e.request.(*pb.ReleaseRequest); ok && release.Resource == "s/slots/queue" {
+				e.delay(500 * ms)
+			}
+		}, func(f *fake) {
+			ctx, cancel := context.WithCancel(f.Context())
+			defer cancel()
+			f.wantError(f.HoldSlot(ctx, "s", 2, func(context.Context, *Lease) error {
+				if isCancelled {
+					cancel()
+				}
+				return nil
+			}, WithWait(time.Minute)), nil)
+			equal(f, f.elapsed(), end)
+		})
+	}
 }
 
 // behind keeps the caller at a position in the queue.
@@ -177,6 +199,29 @@ func TestWaiterTakesASpareSlotAndLeavesTheQueue(t *testing.T) {
 		equal(f, f.resources("Withdraw"), "s/slots/queue")
 		equal(f, f.calls("Inspect")[0].request.(*pb.InspectRequest).Holder, f.calls("Acquire")[0].acquire().Holder)
 	})
+}
+
+func TestWaiterBehindOthersOutlastsOnlyALimitWithoutEffect(t *testing.T) {
+	for _, c := range []struct {
+		reason, effect string
+		want           codes.Code
+	}{
+		{"LIMIT", "none", codes.OK},
+		{"LIMIT", "unknown", codes.ResourceExhausted},
+		{"DISK_FULL", "none", codes.ResourceExhausted},
+	} {
+		simulate(t, func(e *exchange) {
+			behind(e, 1)
+			switch {
+			case e.is("List", 1):
+				e.list("queue", "0", "1")
+			case e.is("Acquire", 2):
+				e.failFor(c.reason, codes.ResourceExhausted, map[string]string{"effect": c.effect})
+			}
+		}, func(f *fake) {
+			equal(f, status.Code(f.runSlot(noWork, time.Minute)), c.want)
+		})
+	}
 }
 
 func TestWaiterFarBackInspectsRarelyAndNeverLists(t *testing.T) {

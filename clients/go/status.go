@@ -48,6 +48,12 @@ func isTemporary(err error) bool {
 	return isRetryable(err) || status.Code(err) == codes.ResourceExhausted
 }
 
+// isLimitRefusal reports whether a limit, such as a quota, has refused a call that had no effect.
+func isLimitRefusal(err error) bool {
+	failure, ok := err.(*CallError)
+	return ok && !failure.effect && errorInfo(err).GetReason() == "LIMIT"
+}
+
 // annotate adds text around the message of a status, and keeps its code and details.
 func annotate(before string, err error, after string) error {
 	failure := status.Convert(err).Proto()
