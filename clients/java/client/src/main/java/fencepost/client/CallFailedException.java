@@ -97,6 +97,11 @@ public final class CallFailedException extends FencepostException {
     return retryable && !hadOldCredentials() && code != Status.Code.RESOURCE_EXHAUSTED;
   }
 
+  /** Returns whether a limit, such as a quota, has refused a call that had no effect. */
+  boolean isLimitRefusal() {
+    return !canHaveHadEffect() && errorInfo(grpcError).getReason().equals("LIMIT");
+  }
+
   boolean isRetryable() {
     return retryable;
   }
@@ -114,16 +119,20 @@ public final class CallFailedException extends FencepostException {
   }
 
   private static Map<String, String> details(Throwable error) {
+    return errorInfo(error).getMetadataMap();
+  }
+
+  private static ErrorInfo errorInfo(Throwable error) {
     try {
-      var status = StatusProto.fromThrowable(error);
+      var status = error == null ? null : StatusProto.fromThrowable(error);
       for (Any detail : status == null ? List.<Any>of() : status.getDetailsList()) {
         if (detail.is(ErrorInfo.class)) {
-          return ErrorInfo.parseFrom(detail.getValue()).getMetadataMap();
+          return ErrorInfo.parseFrom(detail.getValue());
         }
       }
-      return Map.of();
+      return ErrorInfo.getDefaultInstance();
     } catch (InvalidProtocolBufferException | IllegalArgumentException malformed) {
-      return Map.of();
+      return ErrorInfo.getDefaultInstance();
     }
   }
 }

@@ -129,7 +129,7 @@ final class Calls {
     Node node = null;
     call.streamEnded = false;
     try {
-      if (!cluster.isVerified()) {
+      if (cluster.needsVerification(call.rpc)) {
         discovery.verify(context, surveyMs, call);
         // A slow start of the JVM must not slow down the probes of a long wait.
         call.backoff.reset();
@@ -208,9 +208,9 @@ final class Calls {
       }
       R response = attempt.await();
       ResponseHeader header = call.rpc.header().apply(response);
+      cluster.noteOrigin(node, header);
       if (!cluster.accept(header)) {
-        throw new CallFailedException(
-            Status.UNAVAILABLE, node + " is not part of cluster " + cluster.id());
+        throw notAMember(node);
       }
       if (answering.accept(node, attempt.startNanos)) {
         router.answered(node, header);
@@ -222,12 +222,18 @@ final class Calls {
       if (!attempt.canHaveBeenSent() || (attempt.wasRefused() && !failure.canHaveHadEffect())) {
         call.canHaveHadEffect = hadEffect;
       }
-      throw failure;
+      // A refusal has no header, and that of another cluster says nothing about the required one.
+      throw node.isForeign && !failure.isRetryable() ? notAMember(node) : failure;
     } finally {
       if (attempt != null) {
         attempt.response.cancel(false);
       }
     }
+  }
+
+  private CallFailedException notAMember(Node node) {
+    return new CallFailedException(
+        Status.UNAVAILABLE, node + " is not part of cluster " + cluster.id());
   }
 
   private static <Q, R> Attempt<Q, R> prepare(Context context, Call<Q, R> call) {

@@ -27,6 +27,9 @@ final class Cleanup {
   /** How long a failed hold that knows a token waits, and the least that closing does. */
   static final long BRIEF_WAIT_MS = 2_000;
 
+  /** How long the end of a hold waits for the cleanup of a semaphore's queue. */
+  private static final long QUEUE_WAIT_MS = 1_000;
+
   private static final int THREADS_MAX = 32;
   private static final long PAUSE_MAX_MS = 1_000;
   private static final long WARNING_INTERVAL_MS = 1_000;
@@ -69,7 +72,13 @@ final class Cleanup {
    * keeps the interrupt status.
    */
   void await(List<CleanupJob> awaited, long waitMs) {
+    await(awaited, List.of(), waitMs);
+  }
+
+  /** Also waits briefly for the jobs that leave the queue of a semaphore. */
+  void await(List<CleanupJob> awaited, List<CleanupJob> queueCleanup, long waitMs) {
     Deadline deadline = Deadline.after(waitMs);
+    Deadline queueEnd = Deadline.after(Math.min(QUEUE_WAIT_MS, waitMs));
     if (!Context.current().isCancelled()) {
       try {
         // The usual release needs no second thread. A short wait would cut its attempt off.
@@ -77,6 +86,7 @@ final class Cleanup {
           run(awaited.get(0), new Backoff(Calls.ATTEMPT_MS), deadline);
         }
         awaitUntil(awaited, deadline);
+        awaitUntil(queueCleanup, queueEnd);
         if (waitMs >= calls.timeoutMs && warnAboutAll(awaited)) {
           calls.warnings.awaitWritten(); // The program may end next.
         }
@@ -87,6 +97,8 @@ final class Cleanup {
     }
     Deadline soon = Deadline.after(Math.min(CANCELLED_WAIT_MS, deadline.remainingMs()));
     Threads.uninterruptibly(() -> awaitUntil(awaited, soon));
+    Deadline earlier = queueEnd.remainingMs() < soon.remainingMs() ? queueEnd : soon;
+    Threads.uninterruptibly(() -> awaitUntil(queueCleanup, earlier));
   }
 
   private void awaitUntil(List<CleanupJob> awaited, Deadline deadline) throws InterruptedException {

@@ -146,7 +146,9 @@ final class Discovery {
               .min(Comparator.comparing(router.nodes()::indexOf))
               .orElseThrow();
       // Other threads use the current node as soon as the cluster is verified.
-      router.answered(first, members.get(first).getHeader());
+      if (!first.isForeign) {
+        router.answered(first, members.get(first).getHeader());
+      }
       cluster.verify(members);
       if (isFirst) {
         firstDecision.complete(null);
@@ -231,6 +233,7 @@ final class Discovery {
               if (error != null) {
                 return new Reply(node, null, CallFailedException.of(node, error));
               }
+              cluster.noteOrigin(node, status.getHeader());
               if (!status.getHeader().getClusterId().isEmpty()) {
                 return new Reply(node, status, null);
               }

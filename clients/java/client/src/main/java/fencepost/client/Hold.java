@@ -51,9 +51,10 @@ final class Hold {
     jobs.add(lease.giveUp());
   }
 
-  /** Starts the cleanup of all that the hold has given up, without waiting for it. */
-  void startCleanup() {
+  /** Starts the cleanup of all that the hold has given up, and returns it without waiting. */
+  List<CleanupJob> startCleanup() {
     cleanup.await(jobs, 0);
+    return jobs;
   }
 
   /** Starts the minimum now, and the maximum at the given time. This is a hold's last step. */

@@ -42,6 +42,18 @@ final class KnownCluster {
     return header.getClusterId().equals(requiredId);
   }
 
+  /** Records whether a node belongs to another cluster than the required one. */
+  void noteOrigin(Node node, ResponseHeader header) {
+    if (requiredId != null && !header.getClusterId().isEmpty()) {
+      node.isForeign = !isRequired(header);
+    }
+  }
+
+  /** With a required cluster, renewals and cleanup continue despite a conflict. */
+  boolean needsVerification(Rpc<?, ?> rpc) {
+    return !verified && (requiredId == null || !rpc.followsAcquire());
+  }
+
   boolean isVerified() {
     return verified;
   }

@@ -46,6 +46,9 @@ public final class Lease implements AutoCloseable, FencingTokens {
   /** Why renewals have failed since the last success, or null. */
   transient volatile CallFailedException renewalFailure;
 
+  /** Leaves the queue of a semaphore. It starts before the caller gets the lease of its slot. */
+  transient volatile List<CleanupJob> queueCleanup = List.of();
+
   private final transient Calls calls;
   private final transient Renewer renewer;
   private final transient Cleanup cleanup;
@@ -289,7 +292,8 @@ public final class Lease implements AutoCloseable, FencingTokens {
 
   private static void finishClosing(List<Lease> leases) {
     Lease first = leases.get(0);
-    first.cleanup.await(leases.stream().map(Lease::giveUp).toList(), first.calls.timeoutMs);
+    List<CleanupJob> jobs = leases.stream().map(Lease::giveUp).toList();
+    first.cleanup.await(jobs, first.queueCleanup, first.calls.timeoutMs);
     leases.forEach(Lease::checkEnd);
   }
 

@@ -20,6 +20,9 @@ final class Node {
   /** The {@link System#nanoTime} at the start of the last lookup that returned the address. */
   volatile long listedNanos;
 
+  /** Whether its last response was from another cluster than the required one. */
+  volatile boolean isForeign;
+
   private final String endpoint;
   private final Channels channels;
 

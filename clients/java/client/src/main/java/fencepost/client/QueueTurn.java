@@ -2,6 +2,7 @@ package fencepost.client;
 
 import static java.util.concurrent.TimeUnit.MILLISECONDS;
 
+import java.util.List;
 import java.util.concurrent.CountDownLatch;
 
 /** A request for the queue lock of a semaphore, which runs beside the {@link SlotSearch}. */
@@ -69,11 +70,11 @@ final class QueueTurn {
     }
   }
 
-  /** Leaves the queue in the background, after {@link #stop}. */
-  void release() {
+  /** Leaves the queue in the background, after {@link #stop}. Returns the jobs that do so. */
+  List<CleanupJob> release() {
     if (lease != null) {
       hold.release(lease);
     }
-    hold.startCleanup();
+    return hold.startCleanup();
   }
 }

@@ -87,6 +87,10 @@ record Rpc<Q, R>(
     this(method, header, null);
   }
 
+  boolean followsAcquire() {
+    return this == RENEW || this == RELEASE || this == WITHDRAW;
+  }
+
   boolean changesState() {
     return this == ACQUIRE || this == RENEW || this == RELEASE || this == WITHDRAW || this == ADMIT;
   }

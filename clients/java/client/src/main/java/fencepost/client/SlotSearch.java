@@ -137,7 +137,8 @@ final class SlotSearch {
       turn.stop();
     }
     if (slot.isPresent()) {
-      turn.release(); // A hold that fails releases the queue lock with its other leases.
+      // A hold that fails releases the queue lock with its other leases.
+      slot.get().queueCleanup = turn.release();
     }
     return slot;
   }
@@ -150,7 +151,14 @@ final class SlotSearch {
     Optional<Lease> slot = Optional.empty();
     while (slot.isEmpty() && !turn.awaitEnd(pauseMs)) {
       int ahead = countAhead();
-      slot = trySlots(look(ahead).spare);
+      try {
+        slot = trySlots(look(ahead).spare);
+      } catch (CallFailedException e) {
+        // A quota counts both the waiter and the slot. It may have room when the caller is first.
+        if (!e.isLimitRefusal()) {
+          throw e;
+        }
+      }
       mostAhead = Math.max(mostAhead, ahead);
       pauseMs = joined.elapsedMs() / 2 * ahead / mostAhead;
       pauseMs = Math.max(LIST_INTERVAL_MS, Math.min(pauseMs, ahead * PAUSE_PER_CALLER_MAX_MS));

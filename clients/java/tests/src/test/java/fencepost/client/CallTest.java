@@ -5,8 +5,10 @@ import static org.junit.jupiter.api.Assertions.assertFalse;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
+import fencepost.v1.ClusterOuterClass.StatusRequest;
 import fencepost.v1.IssuerOuterClass.AcquireRequest;
 import fencepost.v1.IssuerOuterClass.InspectRequest;
+import fencepost.v1.IssuerOuterClass.ReleaseRequest;
 import io.grpc.Context;
 import io.grpc.Status;
 import java.time.Duration;
@@ -178,6 +180,10 @@ class CallTest {
     } finally {
       proceed.complete(null);
     }
+    assertRefusedSoon(pinned);
+  }
+
+  private static void assertRefusedSoon(FencepostClient pinned) {
     Executable repeat =
         () -> {
           for (Deadline end = Deadline.after(60_000); !end.hasPassed(); ) {
@@ -185,6 +191,60 @@ class CallTest {
           }
         };
     assertEquals(Status.Code.FAILED_PRECONDITION, failure(repeat));
+  }
+
+  @Test
+  void requiredClusterCallsALeaderWhoseStatusIsMissing() throws Exception {
+    cluster.leader = cluster.address(1);
+    cluster.script =
+        call ->
+            call.node() == 1 && call.request() instanceof StatusRequest
+                ? FakeCluster.SILENCE
+                : null;
+    var pinned = cluster.client(options -> options.clusterId(cluster.ids.get(0)));
+    pinned.inspect("r");
+    // The client follows a hint only once it has a connection.
+    FakeCluster.eventually(() -> cluster.calls.stream().anyMatch(call -> call.node() == 1));
+    pinned.inspect("r");
+    pinned.inspect("r");
+    assertEquals(1, cluster.lastNode(InspectRequest.class));
+  }
+
+  @Test
+  void requiredClusterRenewsAndReleasesDespiteAConflict() throws Exception {
+    cluster.ids.set(1, OTHER);
+    FencepostClient pinned;
+    Lease lease;
+    Deadline inTime;
+    // On a slow machine, the late Status can time out, and then reveals no conflict.
+    do {
+      var proceed = new CompletableFuture<Object>();
+      cluster.forgetLocks();
+      cluster.script = call -> call.node() == 1 ? proceed.join() : null;
+      pinned = cluster.client(options -> options.clusterId(cluster.ids.get(0)));
+      inTime = Deadline.after(Calls.ATTEMPT_MS / 2);
+      try {
+        lease = pinned.hold("r", HoldOptions.defaults().withTtl(Duration.ofHours(1)));
+      } finally {
+        proceed.complete(null);
+      }
+    } while (inTime.hasPassed());
+    assertRefusedSoon(pinned);
+    lease.extend(Duration.ofHours(1));
+
+    // The first Release fails over to the other cluster, whose refusal must not end the cleanup.
+    cluster.on(
+        ReleaseRequest.class,
+        request -> {
+          if (cluster.lastNode(ReleaseRequest.class) == 1) {
+            return FakeCluster.error(Status.PERMISSION_DENIED, Map.of());
+          }
+          boolean isFirst = cluster.requests(ReleaseRequest.class).size() == 1;
+          return isFirst ? FakeCluster.error(Status.UNAVAILABLE, Map.of()) : null;
+        });
+    lease.close();
+    assertFalse(cluster.isLocked("r"));
+    assertTrue(cluster.requests(ReleaseRequest.class).size() >= 3);
   }
 
   @Test

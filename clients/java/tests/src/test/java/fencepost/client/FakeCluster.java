@@ -239,7 +239,16 @@ public final class FakeCluster implements AutoCloseable {
   }
 
   static StatusRuntimeException error(Status status, Map<String, String> details) {
-    var info = ErrorInfo.newBuilder().putMetadata("effect", "none").putAllMetadata(details).build();
+    return error(status, "", details);
+  }
+
+  static StatusRuntimeException error(Status status, String reason, Map<String, String> details) {
+    var info =
+        ErrorInfo.newBuilder()
+            .setReason(reason)
+            .putMetadata("effect", "none")
+            .putAllMetadata(details)
+            .build();
     return StatusProto.toStatusRuntimeException(
         com.google.rpc.Status.newBuilder()
             .setCode(status.getCode().value())

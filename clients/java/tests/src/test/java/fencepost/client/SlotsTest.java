@@ -23,6 +23,7 @@ import java.util.concurrent.CopyOnWriteArrayList;
 import java.util.concurrent.ExecutionException;
 import java.util.concurrent.FutureTask;
 import java.util.concurrent.ThreadFactory;
+import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.function.Function;
 import java.util.logging.Logger;
 import org.junit.jupiter.api.AfterEach;
@@ -177,6 +178,54 @@ class SlotsTest {
     afterQueue(request -> request instanceof ReleaseRequest ? FakeCluster.SILENCE : null);
     client.holdSlot("s", 2, LONG).check();
     assertTrue(cluster.isLocked(QUEUE));
+  }
+
+  @Test
+  void endOfTheHoldWaitsBrieflyForTheReleaseOfTheQueueLock() throws Exception {
+    afterQueue(
+        request ->
+            request instanceof ReleaseRequest release && release.getResource().equals(QUEUE)
+                ? FakeCluster.SILENCE
+                : null);
+    Lease slot = client.holdSlot("s", 2, LONG);
+    Deadline timeout = Deadline.after(50_000);
+    slot.close();
+    assertTrue(timeout.elapsedMs() >= 900);
+    assertFalse(timeout.hasPassed());
+  }
+
+  /** Keeps the caller behind others, and refuses its first try of a slot. */
+  private void refuseSpareSlot(String reason, String effect) {
+    var refused = new AtomicBoolean();
+    afterQueue(
+        request -> {
+          if (!(request instanceof AcquireRequest acquire)) {
+            return null;
+          } else if (acquire.getResource().equals(QUEUE)) {
+            return FakeCluster.SILENCE;
+          }
+          return refused.getAndSet(true)
+              ? null
+              : FakeCluster.error(Status.RESOURCE_EXHAUSTED, reason, Map.of("effect", effect));
+        });
+  }
+
+  @Test
+  void waiterBehindOthersOutlastsALimitWithoutEffect() throws Exception {
+    refuseSpareSlot("LIMIT", "none");
+    assertEquals("s/slots/0", client.holdSlot("s", 2, LONG).resource());
+  }
+
+  @Test
+  void limitWithAnUnknownEffectEndsTheHold() {
+    refuseSpareSlot("LIMIT", "unknown");
+    assertThrows(CallFailedException.class, () -> client.holdSlot("s", 2, LONG));
+  }
+
+  @Test
+  void fullDiskEndsTheHold() {
+    refuseSpareSlot("DISK_FULL", "none");
+    assertThrows(CallFailedException.class, () -> client.holdSlot("s", 2, LONG));
   }
 
   @Test
