@@ -33,10 +33,10 @@ def granted_from_queue() -> dict[str, Any]:
     return granted(after_wait=True, lease_ms=2_000)
 
 
-def fail(code, **metadata):
+def fail(code, reason="", **metadata):
     def step(context):
         status = status_pb2.Status()
-        info = error_details_pb2.ErrorInfo(domain="fencepost", metadata=metadata)
+        info = error_details_pb2.ErrorInfo(domain="fencepost", reason=reason, metadata=metadata)
         status.details.add().Pack(info)
         context.set_trailing_metadata([("grpc-status-details-bin", status.SerializeToString())])
         context.abort(grpc.StatusCode[code], "scripted failure")

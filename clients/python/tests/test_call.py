@@ -5,6 +5,7 @@ import threading
 from typing import Any
 
 import pytest
+from conftest import Clock
 from fake_cluster import PATIENCE, TOKEN, FakeCluster, FakeNode, eventually, fail, hang
 
 from fencepost import CallFailedError, Client, LeaseLostError, _call, _node, _router
@@ -193,6 +194,23 @@ def test_required_cluster_still_compares_a_late_status(
         proceed.set()
         with pytest.raises(CallFailedError, match="only cluster"):
             eventually(lambda: not client.inspect("r"))
+
+
+def test_required_cluster_renews_and_releases_despite_a_conflict(
+    cluster: FakeCluster, clock: Clock, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    own, other = cluster.nodes[:2]
+    other.cluster_id, proceed = "b" * 32, delay_status(other, monkeypatch)
+    cluster.script("Release", fail("UNAVAILABLE"), fail("PERMISSION_DENIED"))
+    client = Client([own.address, other.address], cluster_id="a" * 32, timeout=PATIENCE / 2)
+    with client, client.hold("r") as lease:
+        proceed.set()
+        with pytest.raises(CallFailedError, match="only cluster"):
+            eventually(lambda: not client.inspect("r"))
+        clock.advance(11)
+        cluster.await_calls("Renew")
+        lease.check()
+    assert [call.node for call in cluster.calls["Release"]] == [own, other, own]
 
 
 def form_anew(cluster, floor, issuer="test"):

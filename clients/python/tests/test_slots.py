@@ -3,12 +3,13 @@ import threading
 import time
 from collections.abc import Callable
 from concurrent.futures import Future
+from contextlib import nullcontext
 from typing import Any
 
 import grpc
 import pytest
 from conftest import Clock
-from fake_cluster import PATIENCE, FakeCluster, eventually, fail
+from fake_cluster import PATIENCE, FakeCluster, eventually, fail, hang
 
 from fencepost import (
     CallFailedError,
@@ -130,6 +131,53 @@ def test_slow_release_of_the_queue_lock_does_not_hold_back_the_slot(
     assert time.monotonic() - started < PATIENCE
     client.close()
     assert set(cluster.resources("Release")) == {"s/slots/0", QUEUE}
+
+
+@pytest.mark.parametrize("is_async", [False, True])
+def test_end_of_the_hold_waits_briefly_for_the_release_of_the_queue_lock(
+    cluster: FakeCluster, client: Client, is_async: bool
+) -> None:
+    proceed = threading.Event()
+
+    def release_slowly(_: grpc.ServicerContext) -> None:
+        proceed.wait(PATIENCE)
+
+    def work() -> float:
+        cluster.await_calls("Release")
+        return time.monotonic()
+
+    async def hold_async() -> float:
+        async with hold:
+            return work()
+
+    cluster.script("List", page("queue", "0"))
+    cluster.script("Release", release_slowly)
+    hold = client.hold_slot("s", 2, wait=PATIENCE)
+    if is_async:
+        work_ended = asyncio.run(hold_async())
+    else:
+        with hold:
+            work_ended = work()
+    waited = time.monotonic() - work_ended
+    proceed.set()
+    assert 0.9 < waited < PATIENCE / 2
+
+
+@pytest.mark.parametrize(
+    ("reason", "effect", "is_acquired"),
+    [("LIMIT", "none", True), ("LIMIT", "unknown", False), ("DISK_FULL", "none", False)],
+)
+def test_waiter_behind_others_outlasts_only_a_limit_without_effect(
+    cluster: FakeCluster, client: Client, reason: str, effect: str, is_acquired: bool
+) -> None:
+    def look_once_queued(_: grpc.ServicerContext) -> None:
+        cluster.await_calls("Acquire")
+
+    cluster.script("List", page("queue", "0"), look_once_queued)
+    cluster.script("Acquire", hang, fail("RESOURCE_EXHAUSTED", reason, effect=effect))
+    outcome = nullcontext() if is_acquired else pytest.raises(CallFailedError, match="EXHAUSTED")
+    with outcome, client.hold_slot("s", 2, wait=PATIENCE):
+        assert cluster.resources("Acquire") == [QUEUE, "s/slots/0", "s/slots/0"]
 
 
 def test_caller_that_keeps_losing_races_queues(cluster: FakeCluster, client: Client) -> None:

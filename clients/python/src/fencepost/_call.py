@@ -87,7 +87,7 @@ class Calls:
                 timer = asyncio.get_running_loop().call_later(_SENDING_SECONDS, leave)
             timeout = self.timeout if once else ATTEMPT_SECONDS
             reply = await self.call_now(
-                request, budget, attempt_timeout=timeout, wait=wait, retry=retry
+                request, budget, attempt_timeout=timeout, wait=wait, retry=retry, is_new_work=True
             )
             was_answered = True
             return reply
@@ -104,10 +104,12 @@ class Calls:
         attempt_timeout: float = ATTEMPT_SECONDS,
         wait: float = 0,
         retry: Callable[[AttemptError], bool] = lambda error: error.retryable,
+        is_new_work: bool = False,
     ) -> Reply:
         """Sends `request()` until a node answers, or the budget ends.
 
         With a `wait`, an attempt stays open for that long if its node answers probes.
+        `is_new_work` marks all calls but renewals and cleanup.
         """
 
         async def attempt(node: Node, backoff: Backoff) -> Reply:
@@ -124,11 +126,14 @@ class Calls:
             except AttemptError as error:
                 if not error.can_have_had_effect:
                     budget.can_have_had_effect = had_effect
+                # A refusal has no header, and says nothing about the required cluster.
+                if node.is_foreign and not error.retryable:
+                    raise AttemptError(f"{node} belongs to another cluster") from None
                 raise
             self._accept(node, number, response)
             return Reply(response, sent)
 
-        return await self._retry(attempt, budget, retry)
+        return await self._retry(attempt, budget, retry, is_new_work)
 
     async def watch(
         self, request: WatchRequest, receive: Callable[[WatchResponse], None], budget: Budget
@@ -157,12 +162,13 @@ class Calls:
         attempt: Callable[[Node, Backoff], Coroutine[Any, Any, Reply]],
         budget: Budget,
         retry: Callable[[AttemptError], bool],
+        is_new_work: bool = True,
     ) -> Reply:
         backoff, began, timeouts = Backoff(), _clock.monotonic(), 0
         while True:
             node, credentials = None, self._router.credentials
             try:
-                if not self.cluster.verified:
+                if self.cluster.needs_verification(is_new_work):
                     await self._verify(ATTEMPT_SECONDS * backoff.timeout_scale, budget)
                 node = self._router.choose(backoff.tried)
                 return await attempt(node, backoff)
@@ -208,6 +214,7 @@ class Calls:
         code = int(error.code.value[0])
         failure = CallFailedError(self.explain(error), code, budget.can_have_had_effect)
         failure._is_outage = error.unavailable and error.code is not Code.RESOURCE_EXHAUSTED
+        failure._is_limit = error.is_limit
         return failure
 
     async def _verify(self, timeout: float, budget: Budget) -> None:

@@ -242,5 +242,5 @@ def _error_info(call: Any) -> Mapping[str, str] | None:
     with suppress(DecodeError):
         for detail in status_pb2.Status.FromString(details).details:
             if detail.Unpack(info) and info.domain == "fencepost":
-                return dict(info.metadata)
+                return dict(info.metadata, reason=info.reason)
     return None

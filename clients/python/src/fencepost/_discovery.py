@@ -31,8 +31,13 @@ class KnownCluster:
         self._conflict = ""
         self._survey: asyncio.Task[None] | None = None
 
+    def needs_verification(self, is_new_work: bool) -> bool:
+        """With a required cluster, renewals and cleanup continue despite a conflict."""
+        return not self.verified and (is_new_work or not self._required_id)
+
     def accepts(self, node: Node, header: ResponseHeader) -> bool:
         """Returns whether a response is from the known cluster. If not, `verify` must decide."""
+        node.is_foreign = bool(self._required_id) and header.cluster_id != self._required_id
         if header.cluster_id != self.cluster_id:
             self._strangers[node] = header.cluster_id
             self.verified = False

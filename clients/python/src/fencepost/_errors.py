@@ -57,6 +57,7 @@ class CallFailedError(FencepostError):
     """A call to the cluster failed. `code` is the number of its last gRPC status, if it has one."""
 
     _is_outage = False
+    _is_limit = False
 
     def __init__(
         self, message: str, code: int | None = None, can_have_had_effect: bool = True

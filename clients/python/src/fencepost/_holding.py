@@ -102,6 +102,10 @@ class Holding(Operation[list[Grant]]):
         except NotAcquiredError:
             self._parts.remove(part)
             raise
+        except CallFailedError:
+            if not part.budget.can_have_had_effect:
+                self._parts.remove(part)
+            raise
 
     async def _take(self, services: Services, resource: str, wait: float) -> Grant:
         """Acquires a lock for the caller."""

@@ -31,7 +31,7 @@ _ACCESS_CODES = (Code.UNAUTHENTICATED, Code.PERMISSION_DENIED)
 
 
 class AttemptError(Exception):
-    """One attempt failed. `info` is the metadata of its ErrorInfo, which only nodes send."""
+    """One attempt failed. `info` has the metadata and the reason of a node's ErrorInfo."""
 
     def __init__(
         self,
@@ -46,6 +46,7 @@ class AttemptError(Exception):
         super().__init__(message)
         self.code = code
         self.is_from_node = info is not None
+        self.is_limit = (info or {}).get("reason") == "LIMIT"
         self.can_have_had_effect = was_sent and (info or {}).get("effect") != "none"
         transport = info is None and code in _TRANSPORT_CODES
         self.unavailable = transport or code in (Code.UNAVAILABLE, Code.DEADLINE_EXCEEDED)
@@ -123,6 +124,8 @@ class Node:
         self.credentials = credentials
         self.closed = False
         self.failed_at = -math.inf
+        # Whether its last response was from another cluster than the required one.
+        self.is_foreign = False
         self._connect = connect
         # The last one is in use.
         self.connections = [connect(self)]

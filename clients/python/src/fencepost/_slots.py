@@ -8,18 +8,21 @@ slots. Clients in all languages follow the same steps.
 import asyncio
 import secrets
 from contextlib import suppress
+from dataclasses import replace
 from datetime import timedelta
 
 from . import _clock, _validate
 from ._acquisition import Acquisition
 from ._call import Calls
 from ._call_limit import Budget
-from ._errors import InvalidArgumentError, NotAcquiredError
+from ._cleanup import CleanupJob
+from ._errors import CallFailedError, InvalidArgumentError, NotAcquiredError
 from ._hold import Hold
 from ._holding import Holding, Terms, with_own_lock
 from ._lease import Grant
 from ._limits import Limits
 from ._operation import Services
+from ._promise import Promise
 from ._runtime import Owner
 from ._threads import warn
 from .v1.issuer_pb2 import InspectRequest, ListRequest
@@ -34,7 +37,7 @@ _PAGE_SIZE = 1000
 _ARRIVAL_TRIES = 4
 # The longest pause of a waiter, for each caller ahead of it.
 _PAUSE_PER_CALLER_MAX = 1.0
-# How long a caller without a slot waits for the release of the queue lock.
+# How long the end of a hold waits for the cleanup of the queue.
 _QUEUE_RELEASE_SECONDS = 1.0
 
 
@@ -70,6 +73,18 @@ class _SlotSearch(Holding):
         self._warned = False
         # The request for the queue lock, which runs beside the search.
         self._turn: asyncio.Task[Grant] | None = None
+        # Leaves the queue while the work runs.
+        self._queue_cleanup: CleanupJob | None = None
+
+    def clean_up(self, services: Services) -> list[CleanupJob]:
+        jobs = super().clean_up(services)
+        if (job := self._queue_cleanup) and not job.done.is_done():
+            # The caller waits for a copy, which is done with the job or after a short time.
+            done: Promise[None] = Promise()
+            job.done.listen(lambda: done.set(None))
+            asyncio.get_running_loop().call_later(_QUEUE_RELEASE_SECONDS, done.set, None)
+            jobs.append(replace(job, done=done))
+        return jobs
 
     async def work(self, services: Services) -> None:
         if self.terms.wait:
@@ -114,7 +129,10 @@ class _SlotSearch(Holding):
             turn.cancel()
             await asyncio.gather(turn, return_exceptions=True)
         if queue in self._parts:
-            if (release := queue.clean_up()) and not self._grants:
+            release = queue.clean_up()
+            if self._grants:
+                self._queue_cleanup = release
+            elif release:
                 await release.done.await_within(_QUEUE_RELEASE_SECONDS)
             self._parts.remove(queue)
 
@@ -127,7 +145,12 @@ class _SlotSearch(Holding):
                 return
             ahead = await self._count_ahead(services.calls)
             spare, _ = await self._spare(services.calls, ahead)
-            await self._try_slots(spare, services)
+            try:
+                await self._try_slots(spare, services)
+            except CallFailedError as error:
+                # A quota counts both the waiter and the slot. It may have room later.
+                if not error._is_limit or error.can_have_had_effect:
+                    raise
             most_ahead = max(most_ahead, ahead)
             pause = (_clock.monotonic() - joined) / 2 * ahead / most_ahead
             pause = max(_LIST_INTERVAL, min(pause, ahead * _PAUSE_PER_CALLER_MAX))
