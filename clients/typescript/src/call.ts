@@ -117,7 +117,7 @@ export class Calls implements Transport {
       const limitMs = attemptMs * factor + Math.max(0, waitEnd - started);
       let node: Node | undefined;
       try {
-        if (!this.cluster.verified) {
+        if (this.cluster.needsVerification(method.name)) {
           // Only the wait ends with the call. In a shorter survey, a slow cluster would seem replaced.
           const verified = abortable(this.#verify(ATTEMPT_MS * factor), signal);
           if (!(await within(remainingMs(), verified, isBackground))) throw lastError ?? silence();
@@ -140,7 +140,8 @@ export class Calls implements Transport {
           onMessage: onMessage && ((message) => onMessage(this.#accept(chosen, message, nodeChanges))),
         });
         return this.#accept(chosen, response, nodeChanges);
-      } catch (error) {
+      } catch (caught) {
+        const error = node?.isForeign ? asOtherCluster(node, caught) : caught;
         const hadNoEffect = error instanceof CallFailedError && !error.canHaveHadEffect && !signal?.aborted;
         if (node && !hadNoEffect) onUnknownEffect?.();
         // The reason of a signal can be any error, even that of another call.
@@ -223,4 +224,12 @@ export class Calls implements Transport {
     this.#warnedAt = nowMs();
     warn(`still waiting for ${awaited}, but the cluster is unavailable: ${this.#router.explain(error)}`);
   }
+}
+
+/** Makes the refusal of a foreign node retryable. It has no header, and says nothing about the required cluster. */
+function asOtherCluster({ label }: Node, error: unknown): unknown {
+  if (!(error instanceof StatusError)) return error;
+  const { canHaveHadEffect } = error;
+  if (isRetryable(error)) return error;
+  return new StatusError(`${label} belongs to another cluster`, status.UNAVAILABLE, undefined, canHaveHadEffect);
 }

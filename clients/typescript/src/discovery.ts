@@ -3,7 +3,7 @@ import { status } from "@grpc/grpc-js";
 import { abortable, after, sleep } from "./clock.js";
 import { CallFailedError, ClientClosedError } from "./errors.js";
 import { Cluster, type StatusResponse } from "./gen/fencepost/v1/cluster_pb.js";
-import type { ResponseHeader } from "./gen/fencepost/v1/issuer_pb.js";
+import { Issuer, type ResponseHeader } from "./gen/fencepost/v1/issuer_pb.js";
 import type { Node } from "./node.js";
 import type { Router } from "./router.js";
 import { isRetryable, StatusError } from "./status.js";
@@ -13,6 +13,7 @@ const GRACE_MS = 200;
 /** Each Raft term adds 2^16 to the tokens. */
 const TOKEN_TERM_SHIFT = 16n;
 const TWO_CLUSTERS = "the endpoints belong to different clusters";
+const AFTER_ACQUIRE = [Issuer.method.renew.name, Issuer.method.release.name, Issuer.method.withdraw.name];
 
 export type NodeStatus = StatusResponse & { header: ResponseHeader; node: Node };
 
@@ -27,10 +28,9 @@ export class KnownCluster {
   id = "";
   issuer = "";
   appliedIndex = 0n;
-  /** While this is false, calls must `verify` first. */
-  verified = false;
+  #verified = false;
   #lastToken = 0n;
-  /** No call succeeds until the address of one of these nodes is no longer in DNS. */
+  /** `verify` fails until the address of one of these nodes is no longer in DNS. */
   #conflict?: { error: CallFailedError; answers: NodeStatus[] };
   #survey?: AbortController;
 
@@ -40,11 +40,17 @@ export class KnownCluster {
     private readonly onReplaced: () => void,
   ) {}
 
+  /** Whether a call must `verify` first. With a required cluster, renewals and cleanup continue despite a conflict. */
+  needsVerification(method: string): boolean {
+    return !this.#verified && !(this.requiredId && AFTER_ACQUIRE.includes(method));
+  }
+
   /** Learns from a response. Throws a retryable error if it does not come from the known cluster. */
   observe(node: Node, header: ResponseHeader | undefined): void {
     assertMember(node, header);
+    this.#noteOrigin(node, header);
     if (header.clusterId !== this.id) {
-      this.verified = false;
+      this.#verified = false;
       throw new StatusError(`${node.label} belongs to cluster ${header.clusterId}`, status.UNAVAILABLE);
     }
     if (header.appliedIndex > this.appliedIndex) this.appliedIndex = header.appliedIndex;
@@ -88,7 +94,7 @@ export class KnownCluster {
     }
     this.id = clusterId;
     this.issuer = issuer;
-    this.verified = true;
+    this.#verified = true;
     for (const answer of answers) {
       this.observe(answer.node, answer.header);
       this.observeToken(answer.lastToken);
@@ -115,6 +121,7 @@ export class KnownCluster {
       const signal = isFirst ? undefined : survey.signal;
       const response = await node.attempt(Cluster.method.status, {}, { timeoutMs, signal });
       assertMember(node, response.header);
+      this.#noteOrigin(node, response.header);
       const answer = { ...response, header: response.header, node };
       if (isFirst && survey.signal.aborted) this.#compareLate(answer, answers);
       return answer;
@@ -126,7 +133,8 @@ export class KnownCluster {
         // Before the client leaves a cluster, its nodes get the full timeout.
         if (!expected || answer.header.clusterId === expected) cancelGrace ??= after(graceMs, () => survey.abort());
       } catch (error) {
-        this.router.avoid(node);
+        // Without the grace, a node that has not answered yet may well be a healthy leader.
+        if (graceMs > 0 || !survey.signal.aborted) this.router.avoid(node);
         errors.push(error);
       }
     };
@@ -142,6 +150,10 @@ export class KnownCluster {
     throw errors.find((error) => !isRetryable(error)) ?? errors.at(-1);
   }
 
+  #noteOrigin(node: Node, { clusterId }: ResponseHeader): void {
+    if (this.requiredId) node.isForeign = clusterId !== this.requiredId;
+  }
+
   #compareLate(late: NodeStatus, earlier: NodeStatus[]): void {
     if (!this.id || late.header.clusterId === this.id) return;
     // As in `verify`, an address from DNS may only be out of date.
@@ -151,7 +163,7 @@ export class KnownCluster {
     }
     const answers = [...earlier, late];
     this.#conflict = { error: new CallFailedError(describe(TWO_CLUSTERS, answers)), answers };
-    this.verified = false;
+    this.#verified = false;
   }
 }
 

@@ -86,6 +86,11 @@ export class Hold {
     return own ? `; this client already holds ${own}; holds are not reentrant` : "";
   }
 
+  /** Whether the last request for a resource was granted, or may still be. */
+  needsCleanup(resource: string): boolean {
+    return Boolean(this.#locks.get(resource)?.acquisition.remains().length);
+  }
+
   knowsToken(): boolean {
     return [...this.#locks.values()].some(({ acquisition }) => acquisition.remains().some((key) => "token" in key));
   }

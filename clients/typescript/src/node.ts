@@ -47,6 +47,8 @@ export const hostOf = (name: string) => name.replace(/^\[|\]?:\d+$/g, "");
 
 /** One node: one IP `address` of a configured `name`. Both have a port. */
 export class Node {
+  /** Whether its last response was from another cluster than the required one. */
+  isForeign = false;
   /** When an attempt last failed here, by `nowMs`. */
   failedAt = -Infinity;
   closed = false;

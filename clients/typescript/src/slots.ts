@@ -7,7 +7,7 @@ import { Issuer } from "./gen/fencepost/v1/issuer_pb.js";
 import { lostBeforeUse, type Hold } from "./hold.js";
 import type { Grant, Lease } from "./lease.js";
 import { randomId } from "./random.js";
-import { isRetryable } from "./status.js";
+import { isRetryable, StatusError } from "./status.js";
 import type { Transport } from "./transport.js";
 import { validName } from "./validate.js";
 import { warn } from "./warning.js";
@@ -116,7 +116,13 @@ export class SlotSearch {
     let pauseMs = LIST_INTERVAL_MS;
     while (!(await within(pauseMs, hasEnded))) {
       const ahead = await this.#countAhead();
-      const grant = await this.#trySlots((await this.#look(ahead)).spare);
+      const { spare } = await this.#look(ahead);
+      const grant = await this.#trySlots(spare).catch((error: unknown) => {
+        // A quota counts both the waiter and the slot. It may have room when the caller is first.
+        const isLimit = error instanceof StatusError && error.info?.reason === "LIMIT";
+        if (!isLimit || spare.some((slot) => this.hold.needsCleanup(slot))) throw error;
+        return undefined;
+      });
       if (grant) return grant;
       mostAhead = Math.max(mostAhead, ahead);
       pauseMs = ((nowMs() - joined) / 2) * (ahead / mostAhead);

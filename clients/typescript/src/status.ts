@@ -16,7 +16,7 @@ const TRANSPORT_CODES = [
 ];
 
 export class StatusError extends CallFailedError {
-  /** `info` is the metadata of the node's ErrorInfo. It is absent if the status comes from the network. */
+  /** `info` has the metadata and the reason of the node's ErrorInfo. A status from the network has none. */
   constructor(
     message: string,
     override readonly code: status,
@@ -67,7 +67,7 @@ export function isOutage(error: unknown): boolean {
   return isRetryable(error) && error.code !== status.RESOURCE_EXHAUSTED;
 }
 
-/** Reads google.rpc.Status.details (3), Any.value (2) and ErrorInfo.metadata (3), which saves a dependency. */
+/** Reads google.rpc.Status.details (3), Any.value (2), ErrorInfo.reason (1) and .metadata (3), to save a dependency. */
 function errorInfo(details: Uint8Array): Record<string, string> | undefined {
   const text = (message: Uint8Array, number: number) => Buffer.concat(fields(message, number)).toString();
   try {
@@ -75,7 +75,9 @@ function errorInfo(details: Uint8Array): Record<string, string> | undefined {
       .filter((any) => text(any, 1).endsWith("/google.rpc.ErrorInfo"))
       .flatMap((any) => fields(any, 2))
       .find((info) => text(info, 2) === "fencepost");
-    return info && Object.fromEntries(fields(info, 3).map((entry) => [text(entry, 1), text(entry, 2)]));
+    if (!info) return undefined;
+    const metadata = fields(info, 3).map((entry) => [text(entry, 1), text(entry, 2)] as const);
+    return { ...Object.fromEntries(metadata), reason: text(info, 1) };
   } catch {
     return undefined; // Malformed details count as none.
   }

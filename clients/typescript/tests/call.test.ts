@@ -8,7 +8,7 @@ import { ATTEMPT_MS } from "../src/call.js";
 import { monotonic } from "../src/clock.js";
 import { KnownCluster } from "../src/discovery.js";
 import { delayed, failure, fakeCluster, granted, rateLimited, TOKEN, TTL_MS } from "./fake-cluster.js";
-import { runScript, until } from "./support.js";
+import { runScript, steppable, until } from "./support.js";
 
 const OTHER_CLUSTER = "b".repeat(32);
 
@@ -152,6 +152,38 @@ test("with clusterId, the first call waits for no other endpoint, but a late res
     );
     return tookMs < 190;
   });
+});
+
+test("with clusterId, calls go to a leader whose status is missing", async (t) => {
+  const { client, nodes, nodeStatus, inspect } = await fakeCluster(t, 2, { clusterId: "a".repeat(32) });
+  const late = delayed({});
+  nodeStatus.next.push(() => {
+    for (const node of nodes) node.header.leader.address = nodeStatus.nodes[0]!.address;
+    return late.handler();
+  });
+  await client.inspect("a");
+  late.respond();
+  assert.ok(inspect.nodes[0] === nodeStatus.nodes[0]);
+});
+
+test("with clusterId, renewals and cleanup continue at that cluster despite a conflict", async (t) => {
+  const { client, nodeStatus, renew, release } = await fakeCluster(t, 2, { clusterId: "a".repeat(32) });
+  const step = steppable(t, monotonic);
+  const late = delayed({});
+  nodeStatus.next.push(late.handler);
+  release.next.push(failure(status.UNAVAILABLE), failure(status.PERMISSION_DENIED));
+  await client.hold("a", { ttlMs: TTL_MS }, async () => {
+    nodeStatus.nodes[0]!.header.clusterId = OTHER_CLUSTER;
+    late.respond();
+    await assert.rejects(
+      until(async () => !(await client.inspect("a"))),
+      /different clusters/,
+    );
+    step(TTL_MS / 2);
+    await until(() => renew.requests.length > 0);
+  });
+  const isOther = release.nodes.map((node) => node.header.clusterId === OTHER_CLUSTER);
+  assert.deepEqual(isOther, [false, true, false]);
 });
 
 test("the client follows a cluster that was formed anew with higher tokens, and loses its leases", async (t) => {

@@ -29,7 +29,7 @@ export const resourcesOf = (method: { requests: { resource: string }[] }) => met
 export const noResponse = () => new Promise<never>(() => {});
 
 /** Returns a handler that fails with a status and an ErrorInfo, as a node does. */
-export function failure(code: status, info: Record<string, string> = {}): () => never {
+export function failure(code: status, info: Record<string, string> = {}, reason = ""): () => never {
   const field = (number: number, ...parts: (string | Uint8Array)[]) =>
     new BinaryWriter()
       .tag(number, WireType.LengthDelimited)
@@ -39,7 +39,7 @@ export function failure(code: status, info: Record<string, string> = {}): () => 
   const details = field(
     3,
     field(1, "type.googleapis.com/google.rpc.ErrorInfo"),
-    field(2, field(2, "fencepost"), ...entries),
+    field(2, field(1, reason), field(2, "fencepost"), ...entries),
   );
   const metadata = new Metadata();
   metadata.set("grpc-status-details-bin", Buffer.from(details));

@@ -5,7 +5,7 @@ import { status } from "@grpc/grpc-js";
 
 import { monotonic } from "../src/clock.js";
 import { ClientClosedError, NotAcquiredError, type Lease } from "../src/index.js";
-import { failure, fakeCluster, granted, outcome, resourcesOf, TTL_MS } from "./fake-cluster.js";
+import { failure, fakeCluster, granted, noResponse, outcome, resourcesOf, TTL_MS } from "./fake-cluster.js";
 import { invalid, steppable, until } from "./support.js";
 
 const QUEUE = "s/slots/queue";
@@ -101,6 +101,24 @@ test("a failed Acquire of a slot ends the hold", async (t) => {
   await client.close();
   assert.deepEqual([withdraw, release].map(resourcesOf), [["s/slots/0"], [QUEUE]]);
 });
+
+for (const [reason, effect, isAcquired] of [
+  ["LIMIT", "none", true],
+  ["LIMIT", "unknown", false],
+  ["DISK_FULL", "none", false],
+] as const) {
+  test(`a waiter behind others ${isAcquired ? "outlasts" : "reports"} ${reason} with effect ${effect}`, async (t) => {
+    const { client, list, acquire } = await fakeCluster(t);
+    list.next.push(
+      () => page("queue", "0"),
+      () => until(() => acquire.requests.length > 0).then(() => page()),
+    );
+    acquire.next.push(noResponse, failure(status.RESOURCE_EXHAUSTED, { effect }, reason));
+    const hold = client.holdSlot("s", 2, WAIT, resourceOf);
+    if (isAcquired) assert.equal(await hold, "s/slots/0");
+    else await assert.rejects(hold, { code: status.RESOURCE_EXHAUSTED });
+  });
+}
 
 test("a slow release of the queue lock does not hold back the slot", { timeout: 50_000 }, async (t) => {
   const { client, list, release } = await fakeCluster(t);
