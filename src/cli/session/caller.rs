@@ -311,6 +311,9 @@ fn explain(error: &Error, next: &NextStep, answered: bool) -> Failure {
             .hint("It is safe to try again. Is the cluster running, and are these its nodes?")
             .hint("`fencepost dev` starts a local cluster; --endpoints selects another one."),
         ErrorKind::Exhausted => failure.hint("The request had no effect. Try again later."),
+        ErrorKind::ClusterMismatch(mismatch) if mismatch.first_endpoint.is_none() => failure.hint(
+            "Check --cluster-id or FENCEPOST_CLUSTER_ID, and that all endpoints belong to this cluster.",
+        ),
         ErrorKind::ClusterMismatch(_) => {
             failure.hint("List nodes of only one cluster in --endpoints or FENCEPOST_ENDPOINTS.")
         }

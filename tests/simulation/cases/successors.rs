@@ -218,6 +218,11 @@ fn a_follower_that_is_too_far_for_the_timeouts_names_the_settings() {
         sleep(2 * MEASURED).await;
         assert!(script.why_no_part(far).await.contains("--election-min"));
         assert_eq!(script.why_no_part(near).await, "");
+
+        // The cause must not give way to its effect, that the leader has no quorum.
+        let _down = script.control.impose([Killed(near)]);
+        sleep(2 * MEASURED).await;
+        assert!(script.why_no_part(far).await.contains("--election-min"));
     });
 }
 

@@ -92,13 +92,13 @@ impl Transfers {
             let hint = self.live.leader().leader_hint(to);
             return hint.ok_or(ChangeError::NoSuchNode(to));
         }
-        view.check_can_lead(to)?;
-        view.check_can_elect(self.can_vote())?;
         if view.reply(to).is_some_and(|reply| reply.avoids_leading) {
             return Err(refusal(format!(
-                "node {to} has the setting avoid_leading, and would hand over again: name another node, or none"
+                "node {to} has the setting avoid_leading, and would hand over again: name another node"
             )));
         }
+        view.check_can_lead(to)?;
+        view.check_can_elect(self.can_vote())?;
         let (view, links) = self.test_links(view, to, deadline).await?;
         view.check_can_lead(to)?;
         let accepted = self.successors(Occasion::Request, &view, links.as_ref());

@@ -273,7 +273,8 @@ impl LeaderView {
             return Ok(());
         }
         Err(refusal(format!(
-            "node {id} does not answer the leader: check that it runs and can be reached, and that its disk works"
+            "node {id} does not answer the leader: check that it runs and can be reached, and that its disk works; \
+             `fencepost cluster status` may name the cause"
         )))
     }
 

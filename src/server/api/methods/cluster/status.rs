@@ -60,7 +60,8 @@ impl Backend {
         let in_touch =
             not_serving.is_none() && self.node.raft().contact(began) == ClusterContact::InTouch;
         if header.why_no_part.is_empty() {
-            let why = not_serving.or_else(|| self.node.raft().why_unreliable());
+            // The first is the cause of the second, if the leader needs this node.
+            let why = self.node.raft().why_unreliable().or(not_serving);
             header.why_no_part = why.unwrap_or_default();
         }
         if let Some(why) = self.node.raft().why_stuck() {
