@@ -1,8 +1,8 @@
 //! Collects the facts for the choice of a successor, and keeps the order of the campaigns up to date.
 
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
 use super::{
     Transfers,
@@ -18,10 +18,14 @@ use crate::raft::{
 /// The round trips of a call on a new connection, with TLS, and two to spare.
 const LINK_TEST_ROUND_TRIPS: u32 = 5;
 
+/// From a reply to a heartbeat until the next ranking. The other replies of its round arrive meanwhile.
+const RANKING_DELAY: Duration = Duration::from_millis(10);
+
 impl Transfers {
-    /// Decides again and again in which order the followers campaign if this leader dies.
+    /// Decides after each round of heartbeats in which order the followers campaign if this leader dies.
     pub(in crate::raft) async fn rank_followers(self) {
         let mut leadership = self.live.leader().subscribe();
+        let mut replies = self.live.liveness().watch_heartbeat_replies();
         while Leadership::wait_until_leader(&mut leadership)
             .await
             .is_some()
@@ -30,7 +34,8 @@ impl Transfers {
                 let order = self.successors(Occasion::Death, &view, None);
                 self.live.liveness().succession().set_order(order);
             }
-            sleep(CHECK_INTERVAL).await;
+            drop(timeout(CHECK_INTERVAL, replies.changed()).await);
+            sleep(RANKING_DELAY).await;
         }
     }
 

@@ -118,7 +118,13 @@ pub(super) fn successors(
         (candidate.standing(), is_older, lag)
     });
     let rank = |(number, candidate): (u32, &Candidate)| {
-        let is_outranked = candidate.standing() > accepted[0].standing();
+        // One that was silent or behind is back when it learns its rank, and need not wait for an equal one.
+        let returned = Candidate {
+            is_alive: true,
+            lag: 0,
+            ..*candidate
+        };
+        let is_outranked = returned.standing() > accepted[0].standing();
         (
             candidate.id,
             Rank {

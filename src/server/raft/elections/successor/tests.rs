@@ -135,3 +135,10 @@ fn noise_does_not_change_the_order_of_the_campaigns() {
     assert_eq!(ranks, expected);
     assert_eq!(ids(Request, Some(BothWays), &all), [3, 4, 2, 5]);
 }
+
+#[test]
+fn a_node_that_returns_does_not_wait_for_an_equal_one() {
+    let ranks = successors(Death, None, &candidates(&[DEAD, LAGS, HEALTHY]));
+    assert_eq!(ranks[0].0, 4);
+    assert!(ranks.iter().all(|(_, rank)| !rank.is_outranked));
+}
