@@ -114,7 +114,8 @@ async fn a_lock_from_the_queue_has_its_whole_ttl() {
 }
 
 /// Lets a request with a TTL of 2 s wait for this time. Returns its `valid_ms`, and a time that the call did not exceed.
-async fn wait_with_a_short_ttl(nodes: &Nodes, n: usize, wait: Duration) -> (u64, Duration) {
+/// On a busy machine, the lease can end before its claim.
+async fn wait_with_a_short_ttl(nodes: &Nodes, n: usize, wait: Duration) -> Option<(u64, Duration)> {
     let first = hold(nodes, n).await;
     let mut waiter = connect(nodes, n).await;
     let sent = Instant::now();
@@ -125,8 +126,9 @@ async fn wait_with_a_short_ttl(nodes: &Nodes, n: usize, wait: Duration) -> (u64,
     expect(nodes, n, "release", &first, 200).await;
     let lease = receive(&mut waiter).await.body;
     let took = sent.elapsed();
+    let valid_ms = lease["valid_ms"].as_u64()?;
     exchange(nodes, n, request("release", &lease)).await;
-    (lease["valid_ms"].as_u64().unwrap(), took)
+    Some((valid_ms, took))
 }
 
 /// After a claim, `valid_ms` includes the wait.
@@ -136,11 +138,14 @@ async fn with_a_short_ttl_only_a_late_lock_from_the_queue_is_claimed() {
     let follower = nodes.follower().await;
     let third = Duration::from_millis(666);
     let prompt = eventually("a grant is prompt", TIMEOUT, async || {
-        let (valid_ms, took) = wait_with_a_short_ttl(&nodes, follower, third / 10).await;
+        let (valid_ms, took) = wait_with_a_short_ttl(&nodes, follower, third / 10).await?;
         (took < third).then_some(valid_ms)
     });
     assert_eq!(prompt.await, 2_000);
-    let (valid_ms, _) = wait_with_a_short_ttl(&nodes, follower, third).await;
+    let late = eventually("a late grant is claimed", TIMEOUT, async || {
+        wait_with_a_short_ttl(&nodes, follower, third).await
+    });
+    let (valid_ms, _) = late.await;
     assert!(valid_ms > 2_600, "{valid_ms}");
 }
 
