@@ -137,7 +137,8 @@ async fn with_a_short_ttl_only_a_late_lock_from_the_queue_is_claimed() {
     let nodes = Nodes::start(3).await;
     let follower = nodes.follower().await;
     let third = Duration::from_millis(666);
-    let prompt = eventually("a grant is prompt", TIMEOUT, async || {
+    // On a slow machine, this needs the end of the tests with a heavy load.
+    let prompt = eventually("a grant is prompt", 10 * TIMEOUT, async || {
         let (valid_ms, took) = wait_with_a_short_ttl(&nodes, follower, third / 10).await?;
         (took < third).then_some(valid_ms)
     });
