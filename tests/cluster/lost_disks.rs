@@ -98,8 +98,13 @@ async fn a_new_cluster_with_a_wrong_clock_issues_no_tokens_and_names_the_node() 
     })
     .await;
     let acquire = ["acquire", "r", "--holder", "h", "--timeout", "6s"];
-    let refused = cluster.run_command(&acquire).await;
-    assert_eq!(refused.status.code(), Some(4));
+    // On a busy machine, an attempt can time out, which leaves the outcome unknown.
+    let refused = eventually("all attempts are answered", 4 * TIMEOUT, async || {
+        let output = cluster.run_command(&acquire).await;
+        (output.status.code() != Some(5)).then_some(output)
+    });
+    let refused = refused.await;
+    assert_eq!(refused.status.code(), Some(4), "{refused:?}");
     let message = String::from_utf8_lossy(&refused.stderr).into_owned();
     let page = cluster.layout.http_address(leader);
     let (code, reason) = pages::get(page, "/readyz").await.unwrap();
