@@ -20,12 +20,22 @@ struct Measured {
     /// The times of the last calls to each member.
     calls: BTreeMap<u64, VecDeque<Duration>>,
     other_voters: BTreeSet<u64>,
+    to_majority: Option<Duration>,
     longest: Duration,
 }
 
 impl Measured {
     fn round_trip(&self, member: u64) -> Option<Duration> {
         self.calls.get(&member)?.iter().min().copied()
+    }
+
+    /// Each reply to a heartbeat has the result, and the measurements change far less often.
+    fn update_majority(&mut self) {
+        let voters = self.other_voters.iter();
+        let mut times: Vec<_> = voters.filter_map(|id| self.round_trip(*id)).collect();
+        times.sort_unstable();
+        let last_needed = self.other_voters.len().div_ceil(2).checked_sub(1);
+        self.to_majority = last_needed.and_then(|last| times.get(last).copied());
     }
 }
 
@@ -39,6 +49,7 @@ impl Distances {
         let mut measured = self.lock();
         measured.calls.retain(|id, _| is_member(*id));
         measured.other_voters = other_voters;
+        measured.update_majority();
     }
 
     pub(in crate::raft) fn record_call(&self, member: u64, took: Duration) {
@@ -46,6 +57,7 @@ impl Distances {
         let calls = measured.calls.entry(member).or_default();
         calls.push_front(took);
         calls.truncate(ROUND_TRIP_CALLS);
+        measured.update_majority();
     }
 
     /// The round trip to a member, from its first call on.
@@ -62,12 +74,7 @@ impl Distances {
 
     /// The round trip within which this node reaches a majority. A commit under its leadership takes that long.
     pub(in crate::raft) fn to_majority(&self) -> Option<Duration> {
-        let measured = self.lock();
-        let voters = measured.other_voters.iter();
-        let mut times: Vec<_> = voters.filter_map(|id| measured.round_trip(*id)).collect();
-        times.sort_unstable();
-        let needed = measured.other_voters.len().div_ceil(2);
-        times.get(needed.checked_sub(1)?).copied()
+        self.lock().to_majority
     }
 
     /// The longest round trip to a member that answers.

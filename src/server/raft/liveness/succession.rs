@@ -7,8 +7,6 @@ use std::{
 
 use fencepost_core::limits::MEMBERS_MAX;
 
-use crate::raft::adapter::Vote;
-
 /// For this long, a node that gave up the leadership gets it back only if the cluster needs it.
 const GAVE_WAY_FOR: Duration = Duration::from_secs(600);
 
@@ -28,8 +26,8 @@ pub(in crate::raft) struct Succession(Mutex<Records>);
 struct Records {
     /// What this node has last decided as the leader.
     followers: Vec<(u64, Rank)>,
-    /// What the leader with this vote has last said about this node.
-    own: Option<(Vote, Rank)>,
+    /// What the leader of this term has last said about this node.
+    own: Option<(u64, Rank)>,
     gave_way_at: Option<Instant>,
 }
 
@@ -49,16 +47,16 @@ impl Succession {
         self.lock().followers.first().map(|(id, _)| *id)
     }
 
-    /// Records what a leader said in a heartbeat.
-    pub(in crate::raft) fn set_own_rank(&self, leader: Vote, rank: Option<Rank>) {
+    /// Records what the leader of a term said in a heartbeat.
+    pub(in crate::raft) fn set_own_rank(&self, term: u64, rank: Option<Rank>) {
         let is_valid = |rank: &Rank| usize::try_from(rank.number).is_ok_and(|it| it < MEMBERS_MAX);
-        self.lock().own = rank.filter(is_valid).map(|rank| (leader, rank));
+        self.lock().own = rank.filter(is_valid).map(|rank| (term, rank));
     }
 
     /// `None` if the leader of this term has not said it.
     pub(in crate::raft) fn own_rank(&self, term: u64) -> Option<Rank> {
-        let (leader, rank) = self.lock().own?;
-        (leader.leader_id.term == term).then_some(rank)
+        let (said_in, rank) = self.lock().own?;
+        (said_in == term).then_some(rank)
     }
 
     pub(in crate::raft) fn record_giving_way(&self, now: Instant) {

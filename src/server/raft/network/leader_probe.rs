@@ -95,8 +95,8 @@ impl LeaderProbe {
                 },
                 () = self.probe_regularly(own_handler) => {}
                 // A firewall may refuse only new connections, so that of the calls must be as old as that of the probes.
-                () = self.probe_also(Traffic::Forward, 0, own_handler) => {}
-                () = self.probe_also(Traffic::LargeProbe, LARGE_PROBE_BYTES, own_handler) => {}
+                () = self.probe_forwarding(own_handler) => {}
+                () = self.probe_large_calls(own_handler) => {}
             }
         }
     }
@@ -121,18 +121,26 @@ impl LeaderProbe {
         }
     }
 
-    /// These results do not make this node unready: load delays forwarded calls, and small calls need no large packets.
-    async fn probe_also(&self, traffic: Traffic, bytes: usize, own_handler: &dyn OpenCallsHandler) {
+    /// The results do not make this node unready, because load delays forwarded calls.
+    async fn probe_forwarding(&self, own_handler: &dyn OpenCallsHandler) {
+        loop {
+            let _ = self.send(Traffic::Forward, 0, own_handler).await;
+            tokio::time::sleep(INTERVAL).await;
+        }
+    }
+
+    /// The results do not make this node unready, because small calls need no large packets.
+    async fn probe_large_calls(&self, own_handler: &dyn OpenCallsHandler) {
         let mut has_warned = false;
         loop {
-            let _ = self.send(traffic, bytes, own_handler).await;
-            if traffic == Traffic::LargeProbe {
-                let why = self.why_large_calls_fail();
-                if let Some(why) = why.as_ref().filter(|_| !has_warned) {
-                    tracing::warn!(why, "this node could not take over");
-                }
-                has_warned = why.is_some();
+            let _ = self
+                .send(Traffic::LargeProbe, LARGE_PROBE_BYTES, own_handler)
+                .await;
+            let why = self.why_large_calls_fail();
+            if let Some(why) = why.as_ref().filter(|_| !has_warned) {
+                tracing::warn!(why, "this node could not take over");
             }
+            has_warned = why.is_some();
             tokio::time::sleep(INTERVAL).await;
         }
     }

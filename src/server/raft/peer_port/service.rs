@@ -207,10 +207,10 @@ impl Peer for PeerService {
         if !contains_committed_entries(&self.local, &self.shutdown_reason, &request) {
             return Err(stopping_status());
         }
-        let vote = request.vote;
+        let term = request.vote.leader_id.term;
         let result = self.answer_heartbeat(request).await?;
         if result.is_ok() {
-            self.liveness.succession().set_own_rank(vote, rank);
+            self.liveness.succession().set_own_rank(term, rank);
             // A blocked node applies no entries, so its watches and waiting calls should move elsewhere.
             if !self.disk.blocks_raft() {
                 self.liveness.record_leader_contact();
