@@ -4,7 +4,7 @@ info:
   version: "1"
   summary: Locks with fencing tokens, for programs without a client library.
   description: |
-    Status 200 with a token from `acquire` or `renew` means that you hold the lock. docs/locks-over-http.md has the rules and examples.
+    Status 200 with a token from `acquire`, `renew` or `resume` means that you hold the lock. docs/locks-over-http.md has the rules and examples.
 
     Send a call to the client port of any node. A body has at most 4 KiB, and no field twice. A field that is `null` counts as
     absent. Names are compared exactly, and their lengths count Unicode scalar values.
@@ -43,6 +43,7 @@ paths:
           links:
             renew: { operationId: renew, requestBody: $response.body }
             release: { operationId: release, requestBody: $response.body }
+            resume: { operationId: resume, requestBody: $response.body }
             admit: { operationId: admit, requestBody: $response.body }
             inspect:
               operationId: inspect
@@ -92,6 +93,37 @@ paths:
             application/json:
               schema: { $ref: "#/components/schemas/Released" }
         "409": { $ref: "#/components/responses/NotHeld" }
+        "400": { $ref: "#/components/responses/Invalid" }
+        "401": { $ref: "#/components/responses/Unauthenticated" }
+        "403": { $ref: "#/components/responses/Forbidden" }
+        "429": { $ref: "#/components/responses/AtLimit" }
+        "431": { $ref: "#/components/responses/HeadersTooLarge" }
+        "503": { $ref: "#/components/responses/Unavailable" }
+
+  /v1/resume:
+    post:
+      operationId: resume
+      summary: Take a lock over from another process
+      description: |
+        The request is a ticket: a lease that its holder has passed on, or the result of `detach` in a client library. Of all
+        requests for one ticket, at most one gets a lease, which has a higher token. Waiters keep their positions. After a
+        timeout or status 429 or 503, send the same request to another node. All nodes need version 0.1.5 or newer.
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema: { $ref: "#/components/schemas/ResumeRequest" }
+      responses:
+        "200":
+          description: You hold the lock, and the ticket is used.
+          content:
+            application/json:
+              schema: { $ref: "#/components/schemas/Lease" }
+        "409":
+          description: You do not hold the lock. With `superseded`, another request has resumed the ticket.
+          content:
+            application/json:
+              schema: { $ref: "#/components/schemas/ResumeRefusal" }
         "400": { $ref: "#/components/responses/Invalid" }
         "401": { $ref: "#/components/responses/Unauthenticated" }
         "403": { $ref: "#/components/responses/Forbidden" }
@@ -165,7 +197,7 @@ components:
   requestBodies:
     HeldLease:
       required: true
-      description: The response of `acquire` or `renew`, unchanged.
+      description: The response of `acquire`, `renew` or `resume`, unchanged.
       content:
         application/json:
           schema: { $ref: "#/components/schemas/LeaseRequest" }
@@ -183,7 +215,7 @@ components:
         application/json:
           schema: { $ref: "#/components/schemas/LeaseRefusal" }
     Invalid:
-      description: "`INVALID_FIELD`, or `REQUEST_ID_REUSED` with another `ttl_ms` or `wait_ms`. Do not retry."
+      description: "`INVALID_FIELD`, or `REQUEST_ID_REUSED` with another `ttl_ms` or `wait_ms`, or in another call. Do not retry."
       content:
         application/json:
           schema: { $ref: "#/components/schemas/Failure" }
@@ -197,7 +229,7 @@ components:
         application/json:
           schema: { $ref: "#/components/schemas/Failure" }
     Forbidden:
-      description: "`PERMISSION_DENIED`: the caller lacks a permission, the request may be from a web page, or the API is off."
+      description: "`PERMISSION_DENIED`: the caller lacks a permission, a ticket is of another caller, the request may be from a web page, or the API is off."
       content:
         application/json:
           schema: { $ref: "#/components/schemas/Failure" }
@@ -257,7 +289,7 @@ components:
       required: [resource]
       properties:
         resource: { $ref: "#/components/schemas/Resource" }
-        ttl_ms:
+        ttl_ms: &ttl
           type: [integer, "null"]
           description: How long the lease lasts without a renewal. The access file may set a lower maximum.
           minimum: 100
@@ -282,7 +314,7 @@ components:
             A new random UUID or 32 random hexadecimal digits, not all zero. Requests with the same id, resource and name share
             one grant, so send it again only in a retry. The cluster remembers it while it waits or holds the lock, and for
             131,072 later ids.
-          pattern: "^([0-9a-fA-F]{32}|[0-9a-fA-F]{8}(-[0-9a-fA-F]{4}){3}-[0-9a-fA-F]{12})$"
+          pattern: &uuid "^([0-9a-fA-F]{32}|[0-9a-fA-F]{8}(-[0-9a-fA-F]{4}){3}-[0-9a-fA-F]{12})$"
     LeaseRequest:
       type: object
       additionalProperties: false
@@ -303,6 +335,23 @@ components:
           description: Ignored, so that a lease is a valid request.
           minimum: 0
           maximum: 9223372036854775807
+    ResumeRequest:
+      type: object
+      additionalProperties: false
+      required: [resource, holder, token, issuer]
+      properties:
+        resource: { $ref: "#/components/schemas/Resource" }
+        holder: { $ref: "#/components/schemas/Holder" }
+        token: { $ref: "#/components/schemas/PresentedToken" }
+        issuer: { $ref: "#/components/schemas/Issuer", description: Another issuer than that of this cluster gives status 400. }
+        valid_ms: *ignoredValidity
+        ttl_ms: *ttl
+        request_id:
+          type: [string, "null"]
+          description: |
+            A UUID or 32 hexadecimal digits that the process that resumes has drawn at random. Without it, a retry may be refused.
+            Never use the id of the task: all processes that send the same id share one grant.
+          pattern: *uuid
     AdmitRequest:
       type: object
       additionalProperties: false
@@ -388,6 +437,15 @@ components:
           held: "#/components/schemas/Held"
           left: "#/components/schemas/Left"
           ended: "#/components/schemas/Ended"
+    ResumeRefusal:
+      oneOf:
+        - $ref: "#/components/schemas/Ended"
+        - $ref: "#/components/schemas/Left"
+      discriminator:
+        propertyName: outcome
+        mapping:
+          ended: "#/components/schemas/Ended"
+          left: "#/components/schemas/Left"
     LeaseRefusal:
       oneOf:
         - $ref: "#/components/schemas/Ended"

@@ -6,7 +6,7 @@ use fencepost::{Client, HoldError, Options, WatchOptions, resource::ResourceName
 use fencepost_proto::v1::{
     self, callers_client::CallersClient, cluster_client::ClusterClient, guard_client::GuardClient,
     issuer_client::IssuerClient, locks_client::LocksClient, membership_client::MembershipClient,
-    pipeline_request::Operation, pipeline_response::Answer,
+    pipeline_request::Operation, pipeline_response::Answer, tickets_client::TicketsClient,
 };
 use fencepost_testing::waiting::{TIMEOUT, eventually, wait_until};
 use fencepost_tls::{ClientTls, TlsFiles};
@@ -95,6 +95,12 @@ async fn refused_methods(channel: &Channel, resource: &str) -> Refusals {
     let mut callers = CallersClient::new(channel.clone());
     let listed = callers.list_callers(v1::ListCallersRequest {}).await;
     record(&mut refusals, "ListCallers", listed.err());
+    let request = v1::ResumeRequest {
+        resource: resource.to_owned(),
+        ..Default::default()
+    };
+    let resumed = TicketsClient::new(channel.clone()).resume(request).await;
+    record(&mut refusals, "Resume", resumed.err());
     refusals
 }
 
@@ -382,6 +388,7 @@ async fn each_method_needs_its_permission() {
             "Release",
             "Renew",
             "Report",
+            "Resume",
             "Withdraw",
         ];
         assert_eq!(mine, with_reads(&holding));

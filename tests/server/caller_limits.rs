@@ -20,6 +20,7 @@ use crate::{
     access::{channel, files},
     nodes::{Nodes, acquire, expect_granted, inspect, release, renew, value},
     stalled_output::Pipe,
+    tickets,
     tls_files::Files,
 };
 
@@ -434,4 +435,27 @@ async fn usage_is_reported_for_the_callers_of_the_current_file() {
     eventually("the removed caller has no metrics", TIMEOUT, is_gone).await;
     assert_eq!(cluster.metric("refusals_total", "billing").await, None);
     assert_eq!(seen_by("ops").await, ("ops 3".into(), Some(2)));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_caller_at_its_limit_resumes_its_ticket_within_its_ttl_and_no_other_caller_does() {
+    let cluster = Limited::start(1, "max_grants = 1\nmax_ttl = '1h'").await;
+    let token = grant(&cluster.billing(0), acquire("r", "sender", HOUR_MS)).await;
+    let resume = async |certificate, ttl_ms| {
+        let channel = channel(&cluster.files, &cluster.nodes, 0, Some(certificate));
+        let request = v1::ResumeRequest {
+            ttl_ms,
+            ..tickets::resume(token, "")
+        };
+        let outcome = tickets::send(channel, request).await;
+        outcome.map_err(|status| failure(&status))
+    };
+    let refusal = resume("ops", HOUR_MS).await.unwrap_err();
+    assert_eq!(refusal.reason, Reason::PermissionDenied);
+    assert!(refusal.message.contains("same caller"), "{refusal}");
+    let refusal = resume("client", HOUR_MS + 1).await.unwrap_err();
+    assert!(refusal.message.contains("max_ttl"), "{refusal}");
+    let outcome = resume("client", HOUR_MS).await.unwrap();
+    assert!(matches!(outcome, v1::resume_response::Outcome::Granted(_)));
+    assert_eq!(cluster.usage().await.counts.grants, 1);
 }

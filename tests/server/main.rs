@@ -25,6 +25,7 @@ mod register;
 mod serve;
 mod stalled_output;
 mod stream;
+mod tickets;
 #[allow(dead_code, reason = "tests/system uses the rest")]
 mod tls_files;
 #[allow(dead_code, reason = "tests/system uses the rest")]

@@ -82,7 +82,7 @@ metrics! {
             "Expiries that this node proposed as the leader: expired, or void if a renewal or a release came \
              first.";
         pub(super) refusals: Counters = "fencepost_refusals_total" by ["reason"],
-            "Acquires that this node refused as the leader: held, ended.";
+            "Acquires and resumes that this node refused as the leader: held, ended, ticket.";
         pub(super) admissions: Counters = "fencepost_admissions_total" by ["verdict"],
             "Verdicts of this node's guard register on presented tokens: admitted, stale, foreign, ahead.";
         pub(super) tokens_ahead: Counters = "fencepost_tokens_ahead_total" by ["via"],

@@ -233,3 +233,34 @@ async fn the_register_refuses_a_holder_that_was_overtaken() {
         );
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_lease_is_a_ticket_that_one_request_resumes() {
+    let nodes = Nodes::start(3).await;
+    let (leader, follower) = (nodes.leader().await, nodes.follower().await);
+    let ticket = hold(&nodes, leader).await;
+    let with = |field: &str, value: Value| {
+        let mut request = ticket.clone();
+        request[field] = value;
+        request
+    };
+    for issuer in [json!("other"), Value::Null] {
+        let failure = expect(&nodes, follower, "resume", &with("issuer", issuer), 400).await;
+        assert_eq!([&failure["field"], &failure["effect"]], ["issuer", "none"]);
+    }
+    let mut request = with("request_id", REQUEST_ID.into());
+    request["ttl_ms"] = (2 * TTL).into();
+    let lease = expect(&nodes, follower, "resume", &request, 200).await;
+    let token = |lease: &Value| lease["token"].as_str().unwrap().parse::<u64>().unwrap();
+    assert!(token(&lease) > token(&ticket));
+    assert_eq!(lease["holder"], ticket["holder"]);
+    assert_eq!(lease["valid_ms"], 2 * TTL);
+
+    let duplicate = expect(&nodes, leader, "resume", &ticket, 409).await;
+    assert_eq!(refusal(&duplicate), ("ended", Some("superseded")));
+    // A retry does not know when the lease began, so the node renews it.
+    let retry = expect(&nodes, leader, "resume", &request, 200).await;
+    assert_eq!(retry["token"], lease["token"]);
+    assert_eq!(grant(&nodes, leader).await["renewals"], 1);
+    expect(&nodes, leader, "release", &lease, 200).await;
+}

@@ -103,6 +103,19 @@ impl ControlledRequest for v1::ReleaseRequest {
     }
 }
 
+impl ControlledRequest for v1::ResumeRequest {
+    fn permissions(&self) -> Vec<Permission<'_>> {
+        vec![on(Right::Hold, &self.resource)]
+    }
+
+    fn holders(&mut self) -> Vec<HolderName<'_>> {
+        vec![HolderName {
+            name: &mut self.holder,
+            granted: Some(&self.resource),
+        }]
+    }
+}
+
 fn new_holder(name: &mut String) -> Vec<HolderName<'_>> {
     let granted = None;
     vec![HolderName { name, granted }]

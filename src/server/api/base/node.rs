@@ -80,6 +80,12 @@ impl NodeView {
         self.leadership.borrow().role == Role::Leader
     }
 
+    /// `None` unless this node leads.
+    pub(in crate::api) fn term_as_leader(&self) -> Option<u64> {
+        let leadership = self.leadership.borrow();
+        (leadership.role == Role::Leader).then_some(leadership.term)
+    }
+
     /// The response reflects the log up to `applied`.
     pub(in crate::api) fn header(&self, applied: u64) -> v1::ResponseHeader {
         let leader = leader_message(&self.leadership.borrow());

@@ -5,6 +5,7 @@ use crate::telemetry::{Counter, Metrics};
 pub(super) struct MethodCounters {
     pub(super) held_refusals: Counter,
     pub(super) ended_refusals: Counter,
+    pub(super) ticket_refusals: Counter,
     pub(super) renewals: OutcomeCounters,
     pub(super) releases: OutcomeCounters,
     pub(super) admissions: AdmitCounters,
@@ -34,6 +35,7 @@ impl MethodCounters {
         MethodCounters {
             held_refusals: metrics.refusals("held"),
             ended_refusals: metrics.refusals("ended"),
+            ticket_refusals: metrics.refusals("ticket"),
             renewals: outcome_counters("renewed", &|outcome| metrics.renewals(outcome)),
             releases: outcome_counters("released", &|outcome| metrics.releases(outcome)),
             admissions: AdmitCounters {

@@ -5,7 +5,7 @@
 //!
 //! | folder | for |
 //! |---|---|
-//! | [`issuer`], [`watch`] | lock holders |
+//! | [`issuer`], [`tickets`], [`watch`] | lock holders |
 //! | [`guard`] | guards |
 //! | [`cluster`] | operators |
 //! | [`locks`], [`list_callers`] | people and dashboards |
@@ -27,6 +27,7 @@ mod method;
 mod propose;
 mod renewals;
 mod request_ids;
+pub(super) mod tickets;
 pub(super) mod watch;
 
 use std::{
@@ -44,6 +45,7 @@ use guard::TokenAheadAlarm;
 use propose::Proposer;
 use renewals::RenewalBatcher;
 use request_ids::RequestIdGenerator;
+use tickets::PendingResumes;
 
 pub(super) use method::{Declared, Method};
 
@@ -55,6 +57,7 @@ pub(super) struct Backend {
     waits: Arc<Waits>,
     proposer: Proposer,
     renewals: RenewalBatcher,
+    resumes: PendingResumes,
     request_ids: RequestIdGenerator,
     counters: MethodCounters,
     ahead_alarm: TokenAheadAlarm,
@@ -79,6 +82,7 @@ impl Backend {
         let instance = store.identity().instance.to_bytes();
         Backend {
             renewals: RenewalBatcher::start(proposer.clone()),
+            resumes: PendingResumes::default(),
             request_ids: RequestIdGenerator::new(instance, store.boots()),
             counters: MethodCounters::new(node.metrics()),
             ahead_alarm: TokenAheadAlarm::new(node.metrics()),

@@ -21,6 +21,9 @@ use crate::{
 /// How long a reservation outlasts its call if the leader neither commits nor steps down.
 const RESERVATION_OVERTIME: Duration = Duration::from_secs(60);
 
+/// Stands for no deadline. Raft answers each proposal once its entry is applied or discarded.
+const UNTIL_DECIDED: Duration = Duration::from_hours(365 * 24);
+
 #[derive(Clone)]
 pub(super) struct Proposer {
     raft: RaftNode,
@@ -75,14 +78,23 @@ impl Proposer {
     }
 
     /// Waits until the command is applied here.
-    pub(super) async fn propose(
+    pub(super) fn propose<'a>(
+        &'a self,
+        command: &'a Command,
+        deadline: Instant,
+    ) -> impl Future<Output = Result<AppliedCommand, CallError>> + 'a {
+        self.propose_bound(command, None, deadline)
+    }
+
+    async fn propose_bound(
         &self,
         command: &Command,
+        term: Option<u64>,
         deadline: Instant,
     ) -> Result<AppliedCommand, CallError> {
         self.count(command);
         let began = clock::now();
-        let result = self.raft.propose(command, deadline).await;
+        let result = self.raft.propose_bound(command, term, deadline).await;
         if result.is_ok() {
             let took = clock::now().saturating_duration_since(began);
             self.metrics.commit_seconds.observe_duration(took);
@@ -90,8 +102,7 @@ impl Proposer {
         result.map_err(|error| propose_error(error, deadline))
     }
 
-    /// Like [`propose`](Self::propose), and keeps `reservation` until the command is applied. A command stays in the
-    /// log when its call is cancelled or times out, so a separate task waits for it.
+    /// Like [`propose`](Self::propose), and keeps `reservation` until the command is applied.
     pub(super) async fn propose_reserved(
         &self,
         command: Command,
@@ -99,22 +110,48 @@ impl Proposer {
         deadline: Instant,
     ) -> Result<AppliedCommand, CallError> {
         let proposer = self.clone();
-        let task = tokio::spawn(async move {
+        let proposal = async move {
             let _reservation = reservation;
             let deadline = deadline + RESERVATION_OVERTIME;
             proposer.propose(&command, deadline).await
-        });
-        let why = match tokio::time::timeout_at(deadline.into(), task).await {
-            Ok(Ok(result)) => return result,
-            Ok(Err(_)) => "this node stopped in the meantime",
-            Err(_) => "the deadline passed",
         };
-        Err(propose_error(ProposeError::Unknown { why }, deadline))
+        outlast_call(proposal, deadline).await
+    }
+
+    /// Proposes the command only while this node leads in `term`. It keeps `reservation` until the command is applied or
+    /// never will be, however long that takes.
+    pub(super) async fn propose_in_term(
+        &self,
+        command: Command,
+        term: u64,
+        reservation: impl Send + 'static,
+        deadline: Instant,
+    ) -> Result<AppliedCommand, CallError> {
+        let proposer = self.clone();
+        let proposal = async move {
+            let _reservation = reservation;
+            let deadline = deadline + UNTIL_DECIDED;
+            proposer.propose_bound(&command, Some(term), deadline).await
+        };
+        outlast_call(proposal, deadline).await
     }
 
     pub(super) fn record_batch_size(&self, renewals: usize) {
         self.metrics.renewal_batch.observe_count(renewals);
     }
+}
+
+/// A command stays in the log when its call is cancelled or times out, so a separate task waits for it.
+async fn outlast_call(
+    proposal: impl Future<Output = Result<AppliedCommand, CallError>> + Send + 'static,
+    deadline: Instant,
+) -> Result<AppliedCommand, CallError> {
+    let why = match tokio::time::timeout_at(deadline.into(), tokio::spawn(proposal)).await {
+        Ok(Ok(result)) => return result,
+        Ok(Err(_)) => "this node stopped in the meantime",
+        Err(_) => "the deadline passed",
+    };
+    Err(propose_error(ProposeError::Unknown { why }, deadline))
 }
 
 fn propose_error(error: ProposeError, deadline: Instant) -> CallError {

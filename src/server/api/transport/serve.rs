@@ -11,7 +11,7 @@ use fencepost_proto::{
     v1::{
         callers_server::CallersServer, cluster_server::ClusterServer, guard_server::GuardServer,
         issuer_server::IssuerServer, locks_server::LocksServer,
-        membership_server::MembershipServer,
+        membership_server::MembershipServer, tickets_server::TicketsServer,
     },
 };
 use fencepost_tls::PortTls;
@@ -134,6 +134,11 @@ fn router(api: Api, health: HealthService) -> Router {
         ))
         .add_service(RejectMalformed(
             MembershipServer::new(api.clone())
+                .max_decoding_message_size(REQUEST_BYTES_MAX)
+                .max_encoding_message_size(RESPONSE_BYTES_MAX),
+        ))
+        .add_service(RejectMalformed(
+            TicketsServer::new(api.clone())
                 .max_decoding_message_size(REQUEST_BYTES_MAX)
                 .max_encoding_message_size(RESPONSE_BYTES_MAX),
         ))

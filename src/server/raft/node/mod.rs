@@ -149,6 +149,16 @@ impl RaftNode {
         command: &Command,
         deadline: Instant,
     ) -> Result<AppliedCommand, ProposeError> {
+        self.propose_bound(command, None, deadline).await
+    }
+
+    /// Like [`Self::propose`]. With a `term`, it fails without an effect unless this node leads in that term.
+    pub(crate) async fn propose_bound(
+        &self,
+        command: &Command,
+        term: Option<u64>,
+        deadline: Instant,
+    ) -> Result<AppliedCommand, ProposeError> {
         let groups = &self.groups;
         if groups.shutdown_reason.get().is_some() || groups.tasks.is_stopping() {
             return Err(ProposeError::Stopped);
@@ -156,7 +166,7 @@ impl RaftNode {
         if matches!(command, Command::Acquire(_) | Command::Renew(_)) {
             groups.liveness.record_client_call();
         }
-        groups.proposer.propose(command, deadline).await
+        groups.proposer.propose(command, term, deadline).await
     }
 
     /// Waits until reads on this node reflect everything that was acknowledged before this call, or until

@@ -88,10 +88,12 @@ impl Proposer {
         self.limits.try_acquire(ProposalClass::ExistingWork)
     }
 
-    /// Proposes a command and waits until this node has applied it or `deadline` has passed.
+    /// Proposes a command and waits until this node has applied it or `deadline` has passed. With `only_in`, its entry can have
+    /// no other term.
     pub(in crate::raft) async fn propose(
         &self,
         command: &Command,
+        only_in: Option<u64>,
         deadline: Instant,
     ) -> Result<AppliedCommand, ProposeError> {
         let class = match command {
@@ -112,6 +114,9 @@ impl Proposer {
         let retry_until = deadline.min(self.local.now() + self.local.timing().election_max);
         loop {
             let term = self.wait_until_allowed(command, deadline).await?;
+            if only_in.is_some_and(|only_in| only_in != term) {
+                return Err(ProposeError::NotLeader { hint: None });
+            }
             match self
                 .submit(proposal.clone(), permit.clone(), term, deadline)
                 .await?

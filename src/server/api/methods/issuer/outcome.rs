@@ -138,7 +138,7 @@ impl Backend {
         })
     }
 
-    fn new_grant(
+    pub(in crate::api::methods) fn new_grant(
         &self,
         token: Token,
         lease: Ttl,
@@ -160,7 +160,7 @@ impl Backend {
         }
     }
 
-    pub(super) fn existing_grant(&self, token: Token) -> v1::Granted {
+    pub(in crate::api::methods) fn existing_grant(&self, token: Token) -> v1::Granted {
         let known = |replica: &Replica| {
             let grant = replica.machine().grant(token.value())?;
             Some(v1::Granted {

@@ -12,6 +12,7 @@ use std::time::Duration;
 use fencepost_proto::v1::{
     self, callers_server::Callers, cluster_server::Cluster, guard_server::Guard,
     issuer_server::Issuer, locks_server::Locks, membership_server::Membership,
+    tickets_server::Tickets,
 };
 use tonic::{Request, Response, Status, Streaming, async_trait};
 
@@ -28,6 +29,7 @@ use crate::{
             issuer::{Acquire, Inspect, List, Release, Renew, Withdraw},
             list_callers::ListCallers,
             locks::{Describe, History, ListContended, ListLocks},
+            tickets::Resume,
             watch::CurrentIndex as Watch,
         },
         transport::{Api, pipeline::PipelineResponses},
@@ -118,6 +120,12 @@ services! {
             ) -> Result<Response<Self::PipelineStream>, Status> {
                 self.open_pipeline(request)
             }
+        }
+    }
+
+    Tickets {
+        on_leader {
+            Resume => resume(ResumeRequest) -> ResumeResponse,
         }
     }
 

@@ -6,10 +6,13 @@ use bytes::Bytes;
 use fencepost_core::limits::LEASE_MARGIN_PER_MILLE;
 use fencepost_proto::{
     failure::{Effect, Failure, Reason},
-    v1::{self, acquire_response::Outcome as Acquired, renew_outcome::Outcome as Renewal},
+    v1::{
+        self, acquire_response::Outcome as Acquired, renew_outcome::Outcome as Renewal,
+        resume_response::Outcome as Resumed,
+    },
 };
 use http::Response;
-use tonic::Status;
+use tonic::{Code, Status};
 
 use super::{count, fields::Input, response, wait_limit::WaitLimit};
 use crate::{
@@ -21,6 +24,7 @@ use crate::{
             Method,
             guard::Admit,
             issuer::{Acquire, Inspect, Release, Renew},
+            tickets::Resume,
         },
         transport::Api,
     },
@@ -53,6 +57,7 @@ impl Call<'_> {
                 let outcome = self.call::<Release>(&mut request).await?.outcome;
                 Ok(response::release(present(outcome)?))
             }
+            Input::Resume(request) => self.resume(request).await,
             Input::Admit(mut request) => {
                 let outcome = self.call::<Admit>(&mut request).await?.outcome;
                 Ok(response::admission(present(outcome)?))
@@ -86,9 +91,34 @@ impl Call<'_> {
         if granted.after_wait && self.origin.has_input_ended() {
             return Err(count(self.api, caller_left()));
         }
+        self.confirm(grant, &granted, request.ttl_ms).await
+    }
+
+    async fn resume(&self, mut request: v1::ResumeRequest) -> CallResult {
+        let granted = match present(self.call::<Resume>(&mut request).await?.outcome)? {
+            Resumed::Granted(granted) => granted,
+            Resumed::Refused(refused) => return Ok(response::refused_ticket(refused.how)),
+            Resumed::Left(left) => return Ok(response::left(left.how)),
+        };
+        let grant = v1::RenewItem {
+            resource: request.resource,
+            holder: request.holder,
+            token: present(granted.token)?.value,
+            ttl_ms: 0,
+        };
+        self.confirm(grant, &granted, request.ttl_ms).await
+    }
+
+    /// Returns the lease of a grant that has just been received.
+    async fn confirm(
+        &self,
+        grant: v1::RenewItem,
+        granted: &v1::Granted,
+        ttl_ms: u64,
+    ) -> CallResult {
         // Unless it is replayed, the grant was made after this request arrived, even if an earlier copy joined the queue.
         let is_fresh = self.elapsed() < Duration::from_millis(granted.lease_ms / 3);
-        let has_whole_ttl = !granted.after_wait || granted.lease_ms == request.ttl_ms;
+        let has_whole_ttl = !granted.after_wait || granted.lease_ms == ttl_ms;
         if is_fresh && has_whole_ttl && !granted.replayed {
             return self.lease(&grant, granted.lease_ms);
         }
@@ -159,7 +189,11 @@ fn advise_new_id(mut failure: Failure) -> Failure {
 }
 
 fn failure(status: &Status) -> Failure {
-    let foreign = || Failure::new(Reason::UnknownOutcome, status.message());
+    let foreign = || match status.code() {
+        // The leader has an older version.
+        Code::Unimplemented => Failure::new(Reason::Refused, status.message()),
+        _ => Failure::new(Reason::UnknownOutcome, status.message()),
+    };
     let mut failure = Failure::from_status(status).unwrap_or_else(foreign);
     // These callers do not count their attempts.
     failure.message = failure.message.replace(", with a higher attempt", "");

@@ -39,6 +39,7 @@ pub(super) enum Operation {
     Acquire,
     Renew,
     Release,
+    Resume,
     Admit,
     Inspect,
 }
@@ -49,6 +50,7 @@ pub(super) enum Input {
     Acquire(v1::AcquireRequest),
     Renew(v1::RenewItem),
     Release(v1::RenewItem),
+    Resume(v1::ResumeRequest),
     Admit(v1::AdmitRequest),
     Inspect(v1::InspectRequest),
 }
@@ -59,6 +61,7 @@ impl Operation {
             "acquire" => Self::Acquire,
             "renew" => Self::Renew,
             "release" => Self::Release,
+            "resume" => Self::Resume,
             "admit" => Self::Admit,
             "inspect" => Self::Inspect,
             _ => return None,
@@ -69,6 +72,15 @@ impl Operation {
         match self {
             Self::Acquire => &["resource", "ttl_ms", "wait_ms", "name", "request_id"],
             Self::Renew | Self::Release => &["resource", "holder", "token", "issuer", "valid_ms"],
+            Self::Resume => &[
+                "resource",
+                "holder",
+                "token",
+                "issuer",
+                "valid_ms",
+                "ttl_ms",
+                "request_id",
+            ],
             // A lease is a valid request.
             Self::Admit => &["issuer", "resource", "token", "once", "holder", "valid_ms"],
             Self::Inspect => &["resource"],
@@ -83,6 +95,7 @@ impl Operation {
             Self::Acquire => Input::Acquire(acquire(resource, fields, api)?),
             Self::Renew => Input::Renew(lease(resource, fields, api)?),
             Self::Release => Input::Release(lease(resource, fields, api)?),
+            Self::Resume => Input::Resume(resume(resource, fields, api)?),
             Self::Admit => {
                 fields.text("holder")?;
                 Input::Admit(v1::AdmitRequest {
@@ -110,11 +123,7 @@ fn acquire(resource: String, mut fields: Fields, api: &Api) -> Result<v1::Acquir
         );
         return Err(Failure::invalid("name", limit));
     }
-    // Attempt 0 says that there may be earlier copies.
-    let (request_id, attempt) = match fields.text("request_id")? {
-        Some(id) => (parse_uuid(&id)?, 0),
-        None => (api.backend.new_request_id(), 1),
-    };
+    let (request_id, attempt) = request_id(&mut fields, api)?;
     let hash = blake3::hash(&request_id).to_hex();
     let ttl_ms = fields.number("ttl_ms", TTL_MS_MIN..=TTL_MS_MAX)?;
     Ok(v1::AcquireRequest {
@@ -125,6 +134,29 @@ fn acquire(resource: String, mut fields: Fields, api: &Api) -> Result<v1::Acquir
         request_id,
         attempt,
         asked_at: None,
+    })
+}
+
+/// A lease is a ticket.
+fn resume(resource: String, mut fields: Fields, api: &Api) -> Result<v1::ResumeRequest, Failure> {
+    let (request_id, attempt) = request_id(&mut fields, api)?;
+    let ttl_ms = fields.number("ttl_ms", TTL_MS_MIN..=TTL_MS_MAX)?;
+    Ok(v1::ResumeRequest {
+        resource,
+        holder: required("holder", fields.text("holder")?)?,
+        token: fields.token()?,
+        issuer: required("issuer", fields.text("issuer")?)?,
+        ttl_ms: ttl_ms.unwrap_or(TTL_MS_DEFAULT),
+        request_id,
+        attempt,
+    })
+}
+
+/// Also returns the attempt: 0 says that there may be earlier copies.
+fn request_id(fields: &mut Fields, api: &Api) -> Result<(Bytes, u32), Failure> {
+    Ok(match fields.text("request_id")? {
+        Some(id) => (parse_uuid(&id)?, 0),
+        None => (api.backend.new_request_id(), 1),
     })
 }
 

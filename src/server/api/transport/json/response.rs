@@ -83,6 +83,13 @@ pub(super) fn ended(how: i32) -> Response<Bytes> {
     refusal("ended", message, json!({ "how": how }))
 }
 
+pub(super) fn refused_ticket(how: i32) -> Response<Bytes> {
+    let message =
+        "this lease was resumed before, or has ended: that does not mean that its work is done";
+    let how = ended_how(how).ok().map(|how| how.as_str());
+    refusal("ended", message, json!({ "how": how }))
+}
+
 pub(super) fn unknown() -> Response<Bytes> {
     let message = "the cluster does not know this lease: it has ended long ago, or resource, holder and token do not belong \
                    together";
@@ -165,7 +172,7 @@ pub(super) fn failure(failure: &Failure) -> Response<Bytes> {
 }
 
 pub(super) fn wrong_path() -> Response<Bytes> {
-    let limit = "must be /v1/acquire, /v1/renew, /v1/release, /v1/admit or /v1/inspect";
+    let limit = "must be /v1/acquire, /v1/renew, /v1/release, /v1/resume, /v1/admit or /v1/inspect";
     let mut response = failure(&Failure::invalid("path", limit));
     *response.status_mut() = StatusCode::NOT_FOUND;
     response
