@@ -10,6 +10,10 @@
 //! | `hold_slot` {resource, slots, ttl_ms, wait_ms} | the same; `held` also has the `resource` of the slot |
 //! | `hold_all` {resources, ttl_ms, wait_ms} | `held_all` {leases: a list of {resource, token}} or `not_acquired`; later one `lost` |
 //! | `elect` {resource, ttl_ms} | as `hold`, through leader election |
+//! | `resume` {ticket, ttl_ms} | as `hold`, with the `resource`, or `refused` {reason} |
+//! | `detach` {keep_ms}, with the id of a hold | `detached` {ticket}; the hold still ends with `release` |
+//! | `release_ticket` {ticket} | `ticket_released` {ok} |
+//! | `move_at_most` {at_most_ms}, with the id of a hold (not Rust) | `moved` |
 //! | `hold_many` {prefix, count, ttl_ms} | `held_many`; later `lost` for each lease |
 //! | `check`, with the id of a hold | `checked` {ok} |
 //! | `release`, with the id of a hold | `released` {lost} |
@@ -20,12 +24,13 @@
 //! | `cycle` {prefix, holders, duration_ms, wait_ms, shared} | `cycled` {count, elapsed_ms}: each holder acquired and released in a loop |
 //! | `close` | `closed`, when everything is withdrawn and released |
 //!
-//! `hold`, `hold_slot` and `hold_all` may also have `at_least_ms` and `at_most_ms`. In `cycle`, each hold waits for
+//! `hold`, `hold_slot`, `hold_all` and `resume` may also have `at_least_ms`, `at_most_ms` and `timeout_ms`. `detach` with the id of
+//! a `hold_all` tries its first lease. `not_acquired` has the `message` of the error. In `cycle`, each hold waits for
 //! `wait_ms` (default 0). With `shared` (default false), all holders use the one resource `prefix`.
 //!
-//! A command that fails prints `error` {kind, message}. The kind is `invalid` (with `field`), `closed`, or `failed` (with
-//! `effect`, true if the call can have had one, and `code`, if there is a gRPC status). The library's warnings go to
-//! standard error.
+//! A command that fails prints `error` {kind, message}. The kind is `invalid` (with `field`), `closed`, `lost`, or `failed` (with
+//! `effect`, true if the call can have had one, and `code`, if there is a gRPC status). A lease that cannot be detached is
+//! `invalid`, with the field `lease`, or `lost`. The library's warnings go to standard error.
 //!
 //! With the argument `--events`, a listener prints `heard` {kind, resource, token, duration_ms, ttl_ms, node, error} with the id
 //! `listener`; `error` is true or false. With `--stuck-listener`, it throws at its first event, and never finishes the second.
