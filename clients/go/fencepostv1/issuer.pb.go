@@ -1892,6 +1892,262 @@ func (*Released) Descriptor() ([]byte, []int) {
 	return file_fencepost_v1_issuer_proto_rawDescGZIP(), []int{22}
 }
 
+type ResumeRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The ticket. With access control, only the caller that holds its grant can resume it: another one gets
+	// PERMISSION_DENIED.
+	Resource string `protobuf:"bytes,1,opt,name=resource,proto3" json:"resource,omitempty"`
+	Holder   string `protobuf:"bytes,2,opt,name=holder,proto3" json:"holder,omitempty"`
+	// Token.value of the grant.
+	Token uint64 `protobuf:"varint,3,opt,name=token,proto3" json:"token,omitempty"`
+	// ResponseHeader.issuer of the cluster that made the grant. Another cluster answers with INVALID_FIELD.
+	Issuer string `protobuf:"bytes,4,opt,name=issuer,proto3" json:"issuer,omitempty"`
+	// The TTL of the new grant, as in AcquireRequest.
+	TtlMs uint64 `protobuf:"varint,5,opt,name=ttl_ms,json=ttlMs,proto3" json:"ttl_ms,omitempty"`
+	// As in AcquireRequest. The process that resumes must draw it at random. Never take it from the task or its sender:
+	// processes with the same id would all get the grant.
+	RequestId []byte `protobuf:"bytes,6,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
+	// As in AcquireRequest.
+	Attempt       uint32 `protobuf:"varint,7,opt,name=attempt,proto3" json:"attempt,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ResumeRequest) Reset() {
+	*x = ResumeRequest{}
+	mi := &file_fencepost_v1_issuer_proto_msgTypes[23]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ResumeRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ResumeRequest) ProtoMessage() {}
+
+func (x *ResumeRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_fencepost_v1_issuer_proto_msgTypes[23]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ResumeRequest.ProtoReflect.Descriptor instead.
+func (*ResumeRequest) Descriptor() ([]byte, []int) {
+	return file_fencepost_v1_issuer_proto_rawDescGZIP(), []int{23}
+}
+
+func (x *ResumeRequest) GetResource() string {
+	if x != nil {
+		return x.Resource
+	}
+	return ""
+}
+
+func (x *ResumeRequest) GetHolder() string {
+	if x != nil {
+		return x.Holder
+	}
+	return ""
+}
+
+func (x *ResumeRequest) GetToken() uint64 {
+	if x != nil {
+		return x.Token
+	}
+	return 0
+}
+
+func (x *ResumeRequest) GetIssuer() string {
+	if x != nil {
+		return x.Issuer
+	}
+	return ""
+}
+
+func (x *ResumeRequest) GetTtlMs() uint64 {
+	if x != nil {
+		return x.TtlMs
+	}
+	return 0
+}
+
+func (x *ResumeRequest) GetRequestId() []byte {
+	if x != nil {
+		return x.RequestId
+	}
+	return nil
+}
+
+func (x *ResumeRequest) GetAttempt() uint32 {
+	if x != nil {
+		return x.Attempt
+	}
+	return 0
+}
+
+type ResumeResponse struct {
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Header *ResponseHeader        `protobuf:"bytes,1,opt,name=header,proto3" json:"header,omitempty"`
+	// Types that are valid to be assigned to Outcome:
+	//
+	//	*ResumeResponse_Granted
+	//	*ResumeResponse_Refused
+	//	*ResumeResponse_Left
+	Outcome       isResumeResponse_Outcome `protobuf_oneof:"outcome"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ResumeResponse) Reset() {
+	*x = ResumeResponse{}
+	mi := &file_fencepost_v1_issuer_proto_msgTypes[24]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ResumeResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ResumeResponse) ProtoMessage() {}
+
+func (x *ResumeResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_fencepost_v1_issuer_proto_msgTypes[24]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ResumeResponse.ProtoReflect.Descriptor instead.
+func (*ResumeResponse) Descriptor() ([]byte, []int) {
+	return file_fencepost_v1_issuer_proto_rawDescGZIP(), []int{24}
+}
+
+func (x *ResumeResponse) GetHeader() *ResponseHeader {
+	if x != nil {
+		return x.Header
+	}
+	return nil
+}
+
+func (x *ResumeResponse) GetOutcome() isResumeResponse_Outcome {
+	if x != nil {
+		return x.Outcome
+	}
+	return nil
+}
+
+func (x *ResumeResponse) GetGranted() *Granted {
+	if x != nil {
+		if x, ok := x.Outcome.(*ResumeResponse_Granted); ok {
+			return x.Granted
+		}
+	}
+	return nil
+}
+
+func (x *ResumeResponse) GetRefused() *TicketRefused {
+	if x != nil {
+		if x, ok := x.Outcome.(*ResumeResponse_Refused); ok {
+			return x.Refused
+		}
+	}
+	return nil
+}
+
+func (x *ResumeResponse) GetLeft() *Left {
+	if x != nil {
+		if x, ok := x.Outcome.(*ResumeResponse_Left); ok {
+			return x.Left
+		}
+	}
+	return nil
+}
+
+type isResumeResponse_Outcome interface {
+	isResumeResponse_Outcome()
+}
+
+type ResumeResponse_Granted struct {
+	// The caller holds the resource.
+	Granted *Granted `protobuf:"bytes,2,opt,name=granted,proto3,oneof"`
+}
+
+type ResumeResponse_Refused struct {
+	// This request has no live grant, and no request for this ticket will get another.
+	Refused *TicketRefused `protobuf:"bytes,3,opt,name=refused,proto3,oneof"`
+}
+
+type ResumeResponse_Left struct {
+	// The request was withdrawn before it had an effect.
+	Left *Left `protobuf:"bytes,4,opt,name=left,proto3,oneof"`
+}
+
+func (*ResumeResponse_Granted) isResumeResponse_Outcome() {}
+
+func (*ResumeResponse_Refused) isResumeResponse_Outcome() {}
+
+func (*ResumeResponse_Left) isResumeResponse_Outcome() {}
+
+// It does not say whether the work of the ticket was done: the process that resumed it may have crashed.
+type TicketRefused struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// How the grant of the ticket ended: SUPERSEDED if it was resumed. If an earlier copy of this request was granted,
+	// how that grant ended. UNSPECIFIED if the cluster does not know, as with Unknown.
+	How           EndedHow `protobuf:"varint,1,opt,name=how,proto3,enum=fencepost.v1.EndedHow" json:"how,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TicketRefused) Reset() {
+	*x = TicketRefused{}
+	mi := &file_fencepost_v1_issuer_proto_msgTypes[25]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TicketRefused) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TicketRefused) ProtoMessage() {}
+
+func (x *TicketRefused) ProtoReflect() protoreflect.Message {
+	mi := &file_fencepost_v1_issuer_proto_msgTypes[25]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TicketRefused.ProtoReflect.Descriptor instead.
+func (*TicketRefused) Descriptor() ([]byte, []int) {
+	return file_fencepost_v1_issuer_proto_rawDescGZIP(), []int{25}
+}
+
+func (x *TicketRefused) GetHow() EndedHow {
+	if x != nil {
+		return x.How
+	}
+	return EndedHow_ENDED_HOW_UNSPECIFIED
+}
+
 type InspectRequest struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
 	Resource string                 `protobuf:"bytes,1,opt,name=resource,proto3" json:"resource,omitempty"`
@@ -1903,7 +2159,7 @@ type InspectRequest struct {
 
 func (x *InspectRequest) Reset() {
 	*x = InspectRequest{}
-	mi := &file_fencepost_v1_issuer_proto_msgTypes[23]
+	mi := &file_fencepost_v1_issuer_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1915,7 +2171,7 @@ func (x *InspectRequest) String() string {
 func (*InspectRequest) ProtoMessage() {}
 
 func (x *InspectRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_fencepost_v1_issuer_proto_msgTypes[23]
+	mi := &file_fencepost_v1_issuer_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1928,7 +2184,7 @@ func (x *InspectRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InspectRequest.ProtoReflect.Descriptor instead.
 func (*InspectRequest) Descriptor() ([]byte, []int) {
-	return file_fencepost_v1_issuer_proto_rawDescGZIP(), []int{23}
+	return file_fencepost_v1_issuer_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *InspectRequest) GetResource() string {
@@ -1960,7 +2216,7 @@ type InspectResponse struct {
 
 func (x *InspectResponse) Reset() {
 	*x = InspectResponse{}
-	mi := &file_fencepost_v1_issuer_proto_msgTypes[24]
+	mi := &file_fencepost_v1_issuer_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1972,7 +2228,7 @@ func (x *InspectResponse) String() string {
 func (*InspectResponse) ProtoMessage() {}
 
 func (x *InspectResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_fencepost_v1_issuer_proto_msgTypes[24]
+	mi := &file_fencepost_v1_issuer_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1985,7 +2241,7 @@ func (x *InspectResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InspectResponse.ProtoReflect.Descriptor instead.
 func (*InspectResponse) Descriptor() ([]byte, []int) {
-	return file_fencepost_v1_issuer_proto_rawDescGZIP(), []int{24}
+	return file_fencepost_v1_issuer_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *InspectResponse) GetHeader() *ResponseHeader {
@@ -2039,7 +2295,7 @@ type Grant struct {
 
 func (x *Grant) Reset() {
 	*x = Grant{}
-	mi := &file_fencepost_v1_issuer_proto_msgTypes[25]
+	mi := &file_fencepost_v1_issuer_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2051,7 +2307,7 @@ func (x *Grant) String() string {
 func (*Grant) ProtoMessage() {}
 
 func (x *Grant) ProtoReflect() protoreflect.Message {
-	mi := &file_fencepost_v1_issuer_proto_msgTypes[25]
+	mi := &file_fencepost_v1_issuer_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2064,7 +2320,7 @@ func (x *Grant) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Grant.ProtoReflect.Descriptor instead.
 func (*Grant) Descriptor() ([]byte, []int) {
-	return file_fencepost_v1_issuer_proto_rawDescGZIP(), []int{25}
+	return file_fencepost_v1_issuer_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *Grant) GetResource() string {
@@ -2137,7 +2393,7 @@ type ListRequest struct {
 
 func (x *ListRequest) Reset() {
 	*x = ListRequest{}
-	mi := &file_fencepost_v1_issuer_proto_msgTypes[26]
+	mi := &file_fencepost_v1_issuer_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2149,7 +2405,7 @@ func (x *ListRequest) String() string {
 func (*ListRequest) ProtoMessage() {}
 
 func (x *ListRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_fencepost_v1_issuer_proto_msgTypes[26]
+	mi := &file_fencepost_v1_issuer_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2162,7 +2418,7 @@ func (x *ListRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListRequest.ProtoReflect.Descriptor instead.
 func (*ListRequest) Descriptor() ([]byte, []int) {
-	return file_fencepost_v1_issuer_proto_rawDescGZIP(), []int{26}
+	return file_fencepost_v1_issuer_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *ListRequest) GetPrefix() string {
@@ -2198,7 +2454,7 @@ type ListResponse struct {
 
 func (x *ListResponse) Reset() {
 	*x = ListResponse{}
-	mi := &file_fencepost_v1_issuer_proto_msgTypes[27]
+	mi := &file_fencepost_v1_issuer_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2210,7 +2466,7 @@ func (x *ListResponse) String() string {
 func (*ListResponse) ProtoMessage() {}
 
 func (x *ListResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_fencepost_v1_issuer_proto_msgTypes[27]
+	mi := &file_fencepost_v1_issuer_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2223,7 +2479,7 @@ func (x *ListResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListResponse.ProtoReflect.Descriptor instead.
 func (*ListResponse) Descriptor() ([]byte, []int) {
-	return file_fencepost_v1_issuer_proto_rawDescGZIP(), []int{27}
+	return file_fencepost_v1_issuer_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *ListResponse) GetHeader() *ResponseHeader {
@@ -2269,7 +2525,7 @@ type PipelineRequest struct {
 
 func (x *PipelineRequest) Reset() {
 	*x = PipelineRequest{}
-	mi := &file_fencepost_v1_issuer_proto_msgTypes[28]
+	mi := &file_fencepost_v1_issuer_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2281,7 +2537,7 @@ func (x *PipelineRequest) String() string {
 func (*PipelineRequest) ProtoMessage() {}
 
 func (x *PipelineRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_fencepost_v1_issuer_proto_msgTypes[28]
+	mi := &file_fencepost_v1_issuer_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2294,7 +2550,7 @@ func (x *PipelineRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PipelineRequest.ProtoReflect.Descriptor instead.
 func (*PipelineRequest) Descriptor() ([]byte, []int) {
-	return file_fencepost_v1_issuer_proto_rawDescGZIP(), []int{28}
+	return file_fencepost_v1_issuer_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *PipelineRequest) GetId() uint64 {
@@ -2431,7 +2687,7 @@ type PipelineResponse struct {
 
 func (x *PipelineResponse) Reset() {
 	*x = PipelineResponse{}
-	mi := &file_fencepost_v1_issuer_proto_msgTypes[29]
+	mi := &file_fencepost_v1_issuer_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2443,7 +2699,7 @@ func (x *PipelineResponse) String() string {
 func (*PipelineResponse) ProtoMessage() {}
 
 func (x *PipelineResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_fencepost_v1_issuer_proto_msgTypes[29]
+	mi := &file_fencepost_v1_issuer_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2456,7 +2712,7 @@ func (x *PipelineResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PipelineResponse.ProtoReflect.Descriptor instead.
 func (*PipelineResponse) Descriptor() ([]byte, []int) {
-	return file_fencepost_v1_issuer_proto_rawDescGZIP(), []int{29}
+	return file_fencepost_v1_issuer_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *PipelineResponse) GetId() uint64 {
@@ -2597,7 +2853,7 @@ type PipelineFailure struct {
 
 func (x *PipelineFailure) Reset() {
 	*x = PipelineFailure{}
-	mi := &file_fencepost_v1_issuer_proto_msgTypes[30]
+	mi := &file_fencepost_v1_issuer_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2609,7 +2865,7 @@ func (x *PipelineFailure) String() string {
 func (*PipelineFailure) ProtoMessage() {}
 
 func (x *PipelineFailure) ProtoReflect() protoreflect.Message {
-	mi := &file_fencepost_v1_issuer_proto_msgTypes[30]
+	mi := &file_fencepost_v1_issuer_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2622,7 +2878,7 @@ func (x *PipelineFailure) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PipelineFailure.ProtoReflect.Descriptor instead.
 func (*PipelineFailure) Descriptor() ([]byte, []int) {
-	return file_fencepost_v1_issuer_proto_rawDescGZIP(), []int{30}
+	return file_fencepost_v1_issuer_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *PipelineFailure) GetCode() int32 {
@@ -2657,7 +2913,7 @@ type Cursor struct {
 
 func (x *Cursor) Reset() {
 	*x = Cursor{}
-	mi := &file_fencepost_v1_issuer_proto_msgTypes[31]
+	mi := &file_fencepost_v1_issuer_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2669,7 +2925,7 @@ func (x *Cursor) String() string {
 func (*Cursor) ProtoMessage() {}
 
 func (x *Cursor) ProtoReflect() protoreflect.Message {
-	mi := &file_fencepost_v1_issuer_proto_msgTypes[31]
+	mi := &file_fencepost_v1_issuer_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2682,7 +2938,7 @@ func (x *Cursor) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Cursor.ProtoReflect.Descriptor instead.
 func (*Cursor) Descriptor() ([]byte, []int) {
-	return file_fencepost_v1_issuer_proto_rawDescGZIP(), []int{31}
+	return file_fencepost_v1_issuer_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *Cursor) GetClusterId() string {
@@ -2719,7 +2975,7 @@ type WatchRequest struct {
 
 func (x *WatchRequest) Reset() {
 	*x = WatchRequest{}
-	mi := &file_fencepost_v1_issuer_proto_msgTypes[32]
+	mi := &file_fencepost_v1_issuer_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2731,7 +2987,7 @@ func (x *WatchRequest) String() string {
 func (*WatchRequest) ProtoMessage() {}
 
 func (x *WatchRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_fencepost_v1_issuer_proto_msgTypes[32]
+	mi := &file_fencepost_v1_issuer_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2744,7 +3000,7 @@ func (x *WatchRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchRequest.ProtoReflect.Descriptor instead.
 func (*WatchRequest) Descriptor() ([]byte, []int) {
-	return file_fencepost_v1_issuer_proto_rawDescGZIP(), []int{32}
+	return file_fencepost_v1_issuer_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *WatchRequest) GetWhat() isWatchRequest_What {
@@ -2824,7 +3080,7 @@ type WatchResponse struct {
 
 func (x *WatchResponse) Reset() {
 	*x = WatchResponse{}
-	mi := &file_fencepost_v1_issuer_proto_msgTypes[33]
+	mi := &file_fencepost_v1_issuer_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2836,7 +3092,7 @@ func (x *WatchResponse) String() string {
 func (*WatchResponse) ProtoMessage() {}
 
 func (x *WatchResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_fencepost_v1_issuer_proto_msgTypes[33]
+	mi := &file_fencepost_v1_issuer_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2849,7 +3105,7 @@ func (x *WatchResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchResponse.ProtoReflect.Descriptor instead.
 func (*WatchResponse) Descriptor() ([]byte, []int) {
-	return file_fencepost_v1_issuer_proto_rawDescGZIP(), []int{33}
+	return file_fencepost_v1_issuer_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *WatchResponse) GetHeader() *ResponseHeader {
@@ -2896,7 +3152,7 @@ type WatchEvent struct {
 
 func (x *WatchEvent) Reset() {
 	*x = WatchEvent{}
-	mi := &file_fencepost_v1_issuer_proto_msgTypes[34]
+	mi := &file_fencepost_v1_issuer_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2908,7 +3164,7 @@ func (x *WatchEvent) String() string {
 func (*WatchEvent) ProtoMessage() {}
 
 func (x *WatchEvent) ProtoReflect() protoreflect.Message {
-	mi := &file_fencepost_v1_issuer_proto_msgTypes[34]
+	mi := &file_fencepost_v1_issuer_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2921,7 +3177,7 @@ func (x *WatchEvent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchEvent.ProtoReflect.Descriptor instead.
 func (*WatchEvent) Descriptor() ([]byte, []int) {
-	return file_fencepost_v1_issuer_proto_rawDescGZIP(), []int{34}
+	return file_fencepost_v1_issuer_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *WatchEvent) GetKind() WatchEventKind {
@@ -3092,7 +3348,24 @@ const file_fencepost_v1_issuer_proto_rawDesc = "" +
 	"\aunknown\x18\x04 \x01(\v2\x15.fencepost.v1.UnknownH\x00R\aunknownB\t\n" +
 	"\aoutcome\"\n" +
 	"\n" +
-	"\bReleased\"D\n" +
+	"\bReleased\"\xc1\x01\n" +
+	"\rResumeRequest\x12\x1a\n" +
+	"\bresource\x18\x01 \x01(\tR\bresource\x12\x16\n" +
+	"\x06holder\x18\x02 \x01(\tR\x06holder\x12\x14\n" +
+	"\x05token\x18\x03 \x01(\x04R\x05token\x12\x16\n" +
+	"\x06issuer\x18\x04 \x01(\tR\x06issuer\x12\x15\n" +
+	"\x06ttl_ms\x18\x05 \x01(\x04R\x05ttlMs\x12\x1d\n" +
+	"\n" +
+	"request_id\x18\x06 \x01(\fR\trequestId\x12\x18\n" +
+	"\aattempt\x18\a \x01(\rR\aattempt\"\xe7\x01\n" +
+	"\x0eResumeResponse\x124\n" +
+	"\x06header\x18\x01 \x01(\v2\x1c.fencepost.v1.ResponseHeaderR\x06header\x121\n" +
+	"\agranted\x18\x02 \x01(\v2\x15.fencepost.v1.GrantedH\x00R\agranted\x127\n" +
+	"\arefused\x18\x03 \x01(\v2\x1b.fencepost.v1.TicketRefusedH\x00R\arefused\x12(\n" +
+	"\x04left\x18\x04 \x01(\v2\x12.fencepost.v1.LeftH\x00R\x04leftB\t\n" +
+	"\aoutcome\"9\n" +
+	"\rTicketRefused\x12(\n" +
+	"\x03how\x18\x01 \x01(\x0e2\x16.fencepost.v1.EndedHowR\x03how\"D\n" +
 	"\x0eInspectRequest\x12\x1a\n" +
 	"\bresource\x18\x01 \x01(\tR\bresource\x12\x16\n" +
 	"\x06holder\x18\x02 \x01(\tR\x06holder\"\xa4\x01\n" +
@@ -3207,7 +3480,9 @@ const file_fencepost_v1_issuer_proto_rawDesc = "" +
 	"\aInspect\x12\x1c.fencepost.v1.InspectRequest\x1a\x1d.fencepost.v1.InspectResponse\x12=\n" +
 	"\x04List\x12\x19.fencepost.v1.ListRequest\x1a\x1a.fencepost.v1.ListResponse\x12M\n" +
 	"\bPipeline\x12\x1d.fencepost.v1.PipelineRequest\x1a\x1e.fencepost.v1.PipelineResponse(\x010\x01\x12B\n" +
-	"\x05Watch\x12\x1a.fencepost.v1.WatchRequest\x1a\x1b.fencepost.v1.WatchResponse0\x01B\x1aZ\x18fencepost/v1;fencepostv1b\x06proto3"
+	"\x05Watch\x12\x1a.fencepost.v1.WatchRequest\x1a\x1b.fencepost.v1.WatchResponse0\x012N\n" +
+	"\aTickets\x12C\n" +
+	"\x06Resume\x12\x1b.fencepost.v1.ResumeRequest\x1a\x1c.fencepost.v1.ResumeResponseB\x1aZ\x18fencepost/v1;fencepostv1b\x06proto3"
 
 var (
 	file_fencepost_v1_issuer_proto_rawDescOnce sync.Once
@@ -3222,7 +3497,7 @@ func file_fencepost_v1_issuer_proto_rawDescGZIP() []byte {
 }
 
 var file_fencepost_v1_issuer_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_fencepost_v1_issuer_proto_msgTypes = make([]protoimpl.MessageInfo, 35)
+var file_fencepost_v1_issuer_proto_msgTypes = make([]protoimpl.MessageInfo, 38)
 var file_fencepost_v1_issuer_proto_goTypes = []any{
 	(LeftHow)(0),             // 0: fencepost.v1.LeftHow
 	(EndedHow)(0),            // 1: fencepost.v1.EndedHow
@@ -3250,18 +3525,21 @@ var file_fencepost_v1_issuer_proto_goTypes = []any{
 	(*ReleaseRequest)(nil),   // 23: fencepost.v1.ReleaseRequest
 	(*ReleaseResponse)(nil),  // 24: fencepost.v1.ReleaseResponse
 	(*Released)(nil),         // 25: fencepost.v1.Released
-	(*InspectRequest)(nil),   // 26: fencepost.v1.InspectRequest
-	(*InspectResponse)(nil),  // 27: fencepost.v1.InspectResponse
-	(*Grant)(nil),            // 28: fencepost.v1.Grant
-	(*ListRequest)(nil),      // 29: fencepost.v1.ListRequest
-	(*ListResponse)(nil),     // 30: fencepost.v1.ListResponse
-	(*PipelineRequest)(nil),  // 31: fencepost.v1.PipelineRequest
-	(*PipelineResponse)(nil), // 32: fencepost.v1.PipelineResponse
-	(*PipelineFailure)(nil),  // 33: fencepost.v1.PipelineFailure
-	(*Cursor)(nil),           // 34: fencepost.v1.Cursor
-	(*WatchRequest)(nil),     // 35: fencepost.v1.WatchRequest
-	(*WatchResponse)(nil),    // 36: fencepost.v1.WatchResponse
-	(*WatchEvent)(nil),       // 37: fencepost.v1.WatchEvent
+	(*ResumeRequest)(nil),    // 26: fencepost.v1.ResumeRequest
+	(*ResumeResponse)(nil),   // 27: fencepost.v1.ResumeResponse
+	(*TicketRefused)(nil),    // 28: fencepost.v1.TicketRefused
+	(*InspectRequest)(nil),   // 29: fencepost.v1.InspectRequest
+	(*InspectResponse)(nil),  // 30: fencepost.v1.InspectResponse
+	(*Grant)(nil),            // 31: fencepost.v1.Grant
+	(*ListRequest)(nil),      // 32: fencepost.v1.ListRequest
+	(*ListResponse)(nil),     // 33: fencepost.v1.ListResponse
+	(*PipelineRequest)(nil),  // 34: fencepost.v1.PipelineRequest
+	(*PipelineResponse)(nil), // 35: fencepost.v1.PipelineResponse
+	(*PipelineFailure)(nil),  // 36: fencepost.v1.PipelineFailure
+	(*Cursor)(nil),           // 37: fencepost.v1.Cursor
+	(*WatchRequest)(nil),     // 38: fencepost.v1.WatchRequest
+	(*WatchResponse)(nil),    // 39: fencepost.v1.WatchResponse
+	(*WatchEvent)(nil),       // 40: fencepost.v1.WatchEvent
 }
 var file_fencepost_v1_issuer_proto_depIdxs = []int32{
 	4,  // 0: fencepost.v1.ResponseHeader.leader:type_name -> fencepost.v1.Leader
@@ -3293,51 +3571,58 @@ var file_fencepost_v1_issuer_proto_depIdxs = []int32{
 	25, // 26: fencepost.v1.ReleaseResponse.released:type_name -> fencepost.v1.Released
 	16, // 27: fencepost.v1.ReleaseResponse.ended:type_name -> fencepost.v1.Ended
 	17, // 28: fencepost.v1.ReleaseResponse.unknown:type_name -> fencepost.v1.Unknown
-	3,  // 29: fencepost.v1.InspectResponse.header:type_name -> fencepost.v1.ResponseHeader
-	28, // 30: fencepost.v1.InspectResponse.grant:type_name -> fencepost.v1.Grant
-	5,  // 31: fencepost.v1.Grant.token:type_name -> fencepost.v1.Token
-	3,  // 32: fencepost.v1.ListResponse.header:type_name -> fencepost.v1.ResponseHeader
-	28, // 33: fencepost.v1.ListResponse.grants:type_name -> fencepost.v1.Grant
-	7,  // 34: fencepost.v1.PipelineRequest.acquire:type_name -> fencepost.v1.AcquireRequest
-	18, // 35: fencepost.v1.PipelineRequest.renew:type_name -> fencepost.v1.RenewRequest
-	23, // 36: fencepost.v1.PipelineRequest.release:type_name -> fencepost.v1.ReleaseRequest
-	10, // 37: fencepost.v1.PipelineRequest.withdraw:type_name -> fencepost.v1.WithdrawRequest
-	26, // 38: fencepost.v1.PipelineRequest.inspect:type_name -> fencepost.v1.InspectRequest
-	29, // 39: fencepost.v1.PipelineRequest.list:type_name -> fencepost.v1.ListRequest
-	8,  // 40: fencepost.v1.PipelineResponse.acquire:type_name -> fencepost.v1.AcquireResponse
-	20, // 41: fencepost.v1.PipelineResponse.renew:type_name -> fencepost.v1.RenewResponse
-	24, // 42: fencepost.v1.PipelineResponse.release:type_name -> fencepost.v1.ReleaseResponse
-	11, // 43: fencepost.v1.PipelineResponse.withdraw:type_name -> fencepost.v1.WithdrawResponse
-	27, // 44: fencepost.v1.PipelineResponse.inspect:type_name -> fencepost.v1.InspectResponse
-	30, // 45: fencepost.v1.PipelineResponse.list:type_name -> fencepost.v1.ListResponse
-	33, // 46: fencepost.v1.PipelineResponse.failure:type_name -> fencepost.v1.PipelineFailure
-	34, // 47: fencepost.v1.WatchRequest.after:type_name -> fencepost.v1.Cursor
-	3,  // 48: fencepost.v1.WatchResponse.header:type_name -> fencepost.v1.ResponseHeader
-	34, // 49: fencepost.v1.WatchResponse.cursor:type_name -> fencepost.v1.Cursor
-	37, // 50: fencepost.v1.WatchResponse.events:type_name -> fencepost.v1.WatchEvent
-	2,  // 51: fencepost.v1.WatchEvent.kind:type_name -> fencepost.v1.WatchEventKind
-	5,  // 52: fencepost.v1.WatchEvent.token:type_name -> fencepost.v1.Token
-	7,  // 53: fencepost.v1.Issuer.Acquire:input_type -> fencepost.v1.AcquireRequest
-	10, // 54: fencepost.v1.Issuer.Withdraw:input_type -> fencepost.v1.WithdrawRequest
-	18, // 55: fencepost.v1.Issuer.Renew:input_type -> fencepost.v1.RenewRequest
-	23, // 56: fencepost.v1.Issuer.Release:input_type -> fencepost.v1.ReleaseRequest
-	26, // 57: fencepost.v1.Issuer.Inspect:input_type -> fencepost.v1.InspectRequest
-	29, // 58: fencepost.v1.Issuer.List:input_type -> fencepost.v1.ListRequest
-	31, // 59: fencepost.v1.Issuer.Pipeline:input_type -> fencepost.v1.PipelineRequest
-	35, // 60: fencepost.v1.Issuer.Watch:input_type -> fencepost.v1.WatchRequest
-	8,  // 61: fencepost.v1.Issuer.Acquire:output_type -> fencepost.v1.AcquireResponse
-	11, // 62: fencepost.v1.Issuer.Withdraw:output_type -> fencepost.v1.WithdrawResponse
-	20, // 63: fencepost.v1.Issuer.Renew:output_type -> fencepost.v1.RenewResponse
-	24, // 64: fencepost.v1.Issuer.Release:output_type -> fencepost.v1.ReleaseResponse
-	27, // 65: fencepost.v1.Issuer.Inspect:output_type -> fencepost.v1.InspectResponse
-	30, // 66: fencepost.v1.Issuer.List:output_type -> fencepost.v1.ListResponse
-	32, // 67: fencepost.v1.Issuer.Pipeline:output_type -> fencepost.v1.PipelineResponse
-	36, // 68: fencepost.v1.Issuer.Watch:output_type -> fencepost.v1.WatchResponse
-	61, // [61:69] is the sub-list for method output_type
-	53, // [53:61] is the sub-list for method input_type
-	53, // [53:53] is the sub-list for extension type_name
-	53, // [53:53] is the sub-list for extension extendee
-	0,  // [0:53] is the sub-list for field type_name
+	3,  // 29: fencepost.v1.ResumeResponse.header:type_name -> fencepost.v1.ResponseHeader
+	14, // 30: fencepost.v1.ResumeResponse.granted:type_name -> fencepost.v1.Granted
+	28, // 31: fencepost.v1.ResumeResponse.refused:type_name -> fencepost.v1.TicketRefused
+	9,  // 32: fencepost.v1.ResumeResponse.left:type_name -> fencepost.v1.Left
+	1,  // 33: fencepost.v1.TicketRefused.how:type_name -> fencepost.v1.EndedHow
+	3,  // 34: fencepost.v1.InspectResponse.header:type_name -> fencepost.v1.ResponseHeader
+	31, // 35: fencepost.v1.InspectResponse.grant:type_name -> fencepost.v1.Grant
+	5,  // 36: fencepost.v1.Grant.token:type_name -> fencepost.v1.Token
+	3,  // 37: fencepost.v1.ListResponse.header:type_name -> fencepost.v1.ResponseHeader
+	31, // 38: fencepost.v1.ListResponse.grants:type_name -> fencepost.v1.Grant
+	7,  // 39: fencepost.v1.PipelineRequest.acquire:type_name -> fencepost.v1.AcquireRequest
+	18, // 40: fencepost.v1.PipelineRequest.renew:type_name -> fencepost.v1.RenewRequest
+	23, // 41: fencepost.v1.PipelineRequest.release:type_name -> fencepost.v1.ReleaseRequest
+	10, // 42: fencepost.v1.PipelineRequest.withdraw:type_name -> fencepost.v1.WithdrawRequest
+	29, // 43: fencepost.v1.PipelineRequest.inspect:type_name -> fencepost.v1.InspectRequest
+	32, // 44: fencepost.v1.PipelineRequest.list:type_name -> fencepost.v1.ListRequest
+	8,  // 45: fencepost.v1.PipelineResponse.acquire:type_name -> fencepost.v1.AcquireResponse
+	20, // 46: fencepost.v1.PipelineResponse.renew:type_name -> fencepost.v1.RenewResponse
+	24, // 47: fencepost.v1.PipelineResponse.release:type_name -> fencepost.v1.ReleaseResponse
+	11, // 48: fencepost.v1.PipelineResponse.withdraw:type_name -> fencepost.v1.WithdrawResponse
+	30, // 49: fencepost.v1.PipelineResponse.inspect:type_name -> fencepost.v1.InspectResponse
+	33, // 50: fencepost.v1.PipelineResponse.list:type_name -> fencepost.v1.ListResponse
+	36, // 51: fencepost.v1.PipelineResponse.failure:type_name -> fencepost.v1.PipelineFailure
+	37, // 52: fencepost.v1.WatchRequest.after:type_name -> fencepost.v1.Cursor
+	3,  // 53: fencepost.v1.WatchResponse.header:type_name -> fencepost.v1.ResponseHeader
+	37, // 54: fencepost.v1.WatchResponse.cursor:type_name -> fencepost.v1.Cursor
+	40, // 55: fencepost.v1.WatchResponse.events:type_name -> fencepost.v1.WatchEvent
+	2,  // 56: fencepost.v1.WatchEvent.kind:type_name -> fencepost.v1.WatchEventKind
+	5,  // 57: fencepost.v1.WatchEvent.token:type_name -> fencepost.v1.Token
+	7,  // 58: fencepost.v1.Issuer.Acquire:input_type -> fencepost.v1.AcquireRequest
+	10, // 59: fencepost.v1.Issuer.Withdraw:input_type -> fencepost.v1.WithdrawRequest
+	18, // 60: fencepost.v1.Issuer.Renew:input_type -> fencepost.v1.RenewRequest
+	23, // 61: fencepost.v1.Issuer.Release:input_type -> fencepost.v1.ReleaseRequest
+	29, // 62: fencepost.v1.Issuer.Inspect:input_type -> fencepost.v1.InspectRequest
+	32, // 63: fencepost.v1.Issuer.List:input_type -> fencepost.v1.ListRequest
+	34, // 64: fencepost.v1.Issuer.Pipeline:input_type -> fencepost.v1.PipelineRequest
+	38, // 65: fencepost.v1.Issuer.Watch:input_type -> fencepost.v1.WatchRequest
+	26, // 66: fencepost.v1.Tickets.Resume:input_type -> fencepost.v1.ResumeRequest
+	8,  // 67: fencepost.v1.Issuer.Acquire:output_type -> fencepost.v1.AcquireResponse
+	11, // 68: fencepost.v1.Issuer.Withdraw:output_type -> fencepost.v1.WithdrawResponse
+	20, // 69: fencepost.v1.Issuer.Renew:output_type -> fencepost.v1.RenewResponse
+	24, // 70: fencepost.v1.Issuer.Release:output_type -> fencepost.v1.ReleaseResponse
+	30, // 71: fencepost.v1.Issuer.Inspect:output_type -> fencepost.v1.InspectResponse
+	33, // 72: fencepost.v1.Issuer.List:output_type -> fencepost.v1.ListResponse
+	35, // 73: fencepost.v1.Issuer.Pipeline:output_type -> fencepost.v1.PipelineResponse
+	39, // 74: fencepost.v1.Issuer.Watch:output_type -> fencepost.v1.WatchResponse
+	27, // 75: fencepost.v1.Tickets.Resume:output_type -> fencepost.v1.ResumeResponse
+	67, // [67:76] is the sub-list for method output_type
+	58, // [58:67] is the sub-list for method input_type
+	58, // [58:58] is the sub-list for extension type_name
+	58, // [58:58] is the sub-list for extension extendee
+	0,  // [0:58] is the sub-list for field type_name
 }
 
 func init() { file_fencepost_v1_issuer_proto_init() }
@@ -3368,7 +3653,12 @@ func file_fencepost_v1_issuer_proto_init() {
 		(*ReleaseResponse_Ended)(nil),
 		(*ReleaseResponse_Unknown)(nil),
 	}
-	file_fencepost_v1_issuer_proto_msgTypes[28].OneofWrappers = []any{
+	file_fencepost_v1_issuer_proto_msgTypes[24].OneofWrappers = []any{
+		(*ResumeResponse_Granted)(nil),
+		(*ResumeResponse_Refused)(nil),
+		(*ResumeResponse_Left)(nil),
+	}
+	file_fencepost_v1_issuer_proto_msgTypes[31].OneofWrappers = []any{
 		(*PipelineRequest_Acquire)(nil),
 		(*PipelineRequest_Renew)(nil),
 		(*PipelineRequest_Release)(nil),
@@ -3376,7 +3666,7 @@ func file_fencepost_v1_issuer_proto_init() {
 		(*PipelineRequest_Inspect)(nil),
 		(*PipelineRequest_List)(nil),
 	}
-	file_fencepost_v1_issuer_proto_msgTypes[29].OneofWrappers = []any{
+	file_fencepost_v1_issuer_proto_msgTypes[32].OneofWrappers = []any{
 		(*PipelineResponse_Acquire)(nil),
 		(*PipelineResponse_Renew)(nil),
 		(*PipelineResponse_Release)(nil),
@@ -3385,7 +3675,7 @@ func file_fencepost_v1_issuer_proto_init() {
 		(*PipelineResponse_List)(nil),
 		(*PipelineResponse_Failure)(nil),
 	}
-	file_fencepost_v1_issuer_proto_msgTypes[32].OneofWrappers = []any{
+	file_fencepost_v1_issuer_proto_msgTypes[35].OneofWrappers = []any{
 		(*WatchRequest_Resource)(nil),
 		(*WatchRequest_Prefix)(nil),
 	}
@@ -3395,9 +3685,9 @@ func file_fencepost_v1_issuer_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_fencepost_v1_issuer_proto_rawDesc), len(file_fencepost_v1_issuer_proto_rawDesc)),
 			NumEnums:      3,
-			NumMessages:   35,
+			NumMessages:   38,
 			NumExtensions: 0,
-			NumServices:   1,
+			NumServices:   2,
 		},
 		GoTypes:           file_fencepost_v1_issuer_proto_goTypes,
 		DependencyIndexes: file_fencepost_v1_issuer_proto_depIdxs,

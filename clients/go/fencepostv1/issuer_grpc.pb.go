@@ -524,3 +524,123 @@ var Issuer_ServiceDesc = grpc.ServiceDesc{
 	},
 	Metadata: "fencepost/v1/issuer.proto",
 }
+
+const (
+	Tickets_Resume_FullMethodName = "/fencepost.v1.Tickets/Resume"
+)
+
+// TicketsClient is the client API for Tickets service.
+//
+// For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
+//
+// Moves a lock from one process to another. Nodes before 0.1.5 answer with UNIMPLEMENTED, and so do all others while one
+// of those leads.
+//
+// A ticket names a live grant by its resource, holder, token and issuer. The sender makes a last Renew, whose TTL says
+// how long the ticket stays valid, and passes the ticket on. To give a ticket up, call Release.
+type TicketsClient interface {
+	// Replaces the grant of a ticket by a new one, with the same holder and a higher token. Of all requests for one
+	// ticket, at most one is granted. It does not wait, and waiters keep their positions. To cancel it, call Withdraw, and
+	// release a grant that this returns.
+	Resume(ctx context.Context, in *ResumeRequest, opts ...grpc.CallOption) (*ResumeResponse, error)
+}
+
+type ticketsClient struct {
+	cc grpc.ClientConnInterface
+}
+
+func NewTicketsClient(cc grpc.ClientConnInterface) TicketsClient {
+	return &ticketsClient{cc}
+}
+
+func (c *ticketsClient) Resume(ctx context.Context, in *ResumeRequest, opts ...grpc.CallOption) (*ResumeResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ResumeResponse)
+	err := c.cc.Invoke(ctx, Tickets_Resume_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+// TicketsServer is the server API for Tickets service.
+// All implementations must embed UnimplementedTicketsServer
+// for forward compatibility.
+//
+// Moves a lock from one process to another. Nodes before 0.1.5 answer with UNIMPLEMENTED, and so do all others while one
+// of those leads.
+//
+// A ticket names a live grant by its resource, holder, token and issuer. The sender makes a last Renew, whose TTL says
+// how long the ticket stays valid, and passes the ticket on. To give a ticket up, call Release.
+type TicketsServer interface {
+	// Replaces the grant of a ticket by a new one, with the same holder and a higher token. Of all requests for one
+	// ticket, at most one is granted. It does not wait, and waiters keep their positions. To cancel it, call Withdraw, and
+	// release a grant that this returns.
+	Resume(context.Context, *ResumeRequest) (*ResumeResponse, error)
+	mustEmbedUnimplementedTicketsServer()
+}
+
+// UnimplementedTicketsServer must be embedded to have
+// forward compatible implementations.
+//
+// NOTE: this should be embedded by value instead of pointer to avoid a nil
+// pointer dereference when methods are called.
+type UnimplementedTicketsServer struct{}
+
+func (UnimplementedTicketsServer) Resume(context.Context, *ResumeRequest) (*ResumeResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method Resume not implemented")
+}
+func (UnimplementedTicketsServer) mustEmbedUnimplementedTicketsServer() {}
+func (UnimplementedTicketsServer) testEmbeddedByValue()                 {}
+
+// UnsafeTicketsServer may be embedded to opt out of forward compatibility for this service.
+// Use of this interface is not recommended, as added methods to TicketsServer will
+// result in compilation errors.
+type UnsafeTicketsServer interface {
+	mustEmbedUnimplementedTicketsServer()
+}
+
+func RegisterTicketsServer(s grpc.ServiceRegistrar, srv TicketsServer) {
+	// If the following call panics, it indicates UnimplementedTicketsServer was
+	// embedded by pointer and is nil.  This will cause panics if an
+	// unimplemented method is ever invoked, so we test this at initialization
+	// time to prevent it from happening at runtime later due to I/O.
+	if t, ok := srv.(interface{ testEmbeddedByValue() }); ok {
+		t.testEmbeddedByValue()
+	}
+	s.RegisterService(&Tickets_ServiceDesc, srv)
+}
+
+func _Tickets_Resume_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ResumeRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(TicketsServer).Resume(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Tickets_Resume_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(TicketsServer).Resume(ctx, req.(*ResumeRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+// Tickets_ServiceDesc is the grpc.ServiceDesc for Tickets service.
+// It's only intended for direct use with grpc.RegisterService,
+// and not to be introspected or modified (even as a copy)
+var Tickets_ServiceDesc = grpc.ServiceDesc{
+	ServiceName: "fencepost.v1.Tickets",
+	HandlerType: (*TicketsServer)(nil),
+	Methods: []grpc.MethodDesc{
+		{
+			MethodName: "Resume",
+			Handler:    _Tickets_Resume_Handler,
+		},
+	},
+	Streams:  []grpc.StreamDesc{},
+	Metadata: "fencepost/v1/issuer.proto",
+}
