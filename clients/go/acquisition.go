@@ -41,6 +41,8 @@ func (c *Client) newHolder() string {
 
 // campaign is acquire without a time limit.
 func (h *hold) campaign(ctx context.Context, resource string) error {
+	h.outage = &outageReporter{hold: h, resource: resource}
+	defer h.outage.end()
 	for {
 		h.abandoned, h.grace = nil, 0
 		switch err := h.acquire(ctx, resource, maxWait); {
@@ -72,10 +74,9 @@ func (h *hold) acquire(ctx context.Context, resource string, wait time.Duration)
 // obtain gives the lease its token and starts its renewals, or cleans up after its request. After a
 // success, the caller must release the lease.
 func (h *hold) obtain(ctx context.Context, lease *Lease, wait time.Duration) error {
-	c := h.client
 	waitEnd := time.Now().Add(wait)
 	// The cluster allows for slow clocks, so its waits are 0.2 % longer.
-	deadline := deadlineIn(wait + wait/256 + c.timeout)
+	deadline := deadlineIn(wait + wait/256 + h.callTimeout())
 	for hadEffect := false; ; wait = time.Until(waitEnd) {
 		request := &pb.AcquireRequest{
 			Resource:  lease.resource,
@@ -85,12 +86,9 @@ func (h *hold) obtain(ctx context.Context, lease *Lease, wait time.Duration) err
 			RequestId: randomBytes(16),
 		}
 		lease.token = 0
-		lastSent, hasEffect, err := c.request(ctx, lease, request, deadline)
+		lastSent, hasEffect, err := h.request(ctx, lease, request, deadline)
 		if err == nil {
-			c.renewer.add(lease)
-			if c.memory != nil {
-				c.memory.OnRevocation(lease.resource, lease.token, func() { lease.lose(endReason(&pb.Ended{How: pb.EndedHow_ENDED_HOW_REVOKED})) })
-			}
+			h.client.startRenewals(lease)
 			return nil
 		}
 		if errors.Is(err, ErrNotAcquired) {
@@ -109,9 +107,16 @@ func (h *hold) obtain(ctx context.Context, lease *Lease, wait time.Duration) err
 	}
 }
 
+func (c *Client) startRenewals(lease *Lease) {
+	c.renewer.add(lease)
+	if c.memory != nil {
+		c.memory.OnRevocation(lease.resource, lease.token, func() { lease.lose(endReason(&pb.Ended{How: pb.EndedHow_ENDED_HOW_REVOKED})) })
+	}
+}
+
 // withdraw takes a request out of the queue, or releases its grant. The token is 0 if it is unknown.
 func (h *hold) withdraw(sent *pb.AcquireRequest, token uint64) {
-	job := h.client.cleanup.add(&cleanupJob{resource: sent.Resource, holder: sent.Holder, token: token, withdrawal: &pb.WithdrawRequest{
+	job := h.client.cleanup.add(&cleanupJob{resource: sent.Resource, holder: sent.Holder, token: token, timeout: h.timeout, withdrawal: &pb.WithdrawRequest{
 		Resource:  sent.Resource,
 		Holder:    sent.Holder,
 		RequestId: sent.RequestId,
@@ -128,8 +133,9 @@ func (h *hold) withdraw(sent *pb.AcquireRequest, token uint64) {
 
 // request sends one request id until it has an outcome. It returns the last attempt, and whether any
 // can have had an effect. After a failure, the lease has a token if a grant may still be live.
-func (c *Client) request(ctx context.Context, lease *Lease, request *pb.AcquireRequest, deadline *time.Time) (_ *pb.AcquireRequest, hasEffect bool, _ error) {
-	options := callOptions{method: "Acquire", deadline: deadline, callLimit: c.callLimit}
+func (h *hold) request(ctx context.Context, lease *Lease, request *pb.AcquireRequest, deadline *time.Time) (_ *pb.AcquireRequest, hasEffect bool, _ error) {
+	c := h.client
+	options := callOptions{method: "Acquire", deadline: deadline, callLimit: c.callLimit, outage: h.outage}
 	if request.WaitMs > 0 {
 		options.waits, options.timeout = true, urgentTimeout
 	}
@@ -146,14 +152,14 @@ func (c *Client) request(ctx context.Context, lease *Lease, request *pb.AcquireR
 		return result, err
 	})
 	if status.Code(err) == codes.Aborted { // TOO_OLD. The header of an Inspect has a new asked_at.
-		if _, err = c.inspect(ctx, lease.resource, callOptions{deadline: deadline}); err == nil {
+		if _, err = c.inspect(ctx, lease.resource, callOptions{deadline: deadline, outage: h.outage}); err == nil {
 			err = errStartAgain
 		}
 	}
 	if err != nil {
 		return request, hasEffect, err
 	}
-	return request, true, c.accept(ctx, lease, result.(*pb.AcquireResponse), firstSent, deadline)
+	return request, true, h.accept(ctx, lease, result.(*pb.AcquireResponse), firstSent, deadline)
 }
 
 // sendAcquire makes one attempt, and reports whether it may have reached the node.
@@ -168,22 +174,15 @@ func sendAcquire(ctx context.Context, conn *connection, request *pb.AcquireReque
 	return result, receiver.Addr != nil, err
 }
 
-func (c *Client) accept(ctx context.Context, lease *Lease, outcome *pb.AcquireResponse, firstSent time.Duration, deadline *time.Time) error {
+func (h *hold) accept(ctx context.Context, lease *Lease, outcome *pb.AcquireResponse, firstSent time.Duration, deadline *time.Time) error {
 	switch granted, left := outcome.GetGranted(), outcome.GetLeft().GetHow(); {
 	case granted != nil:
-		lease.token, lease.issuer = granted.Token.GetValue(), outcome.Header.Issuer
-		c.cluster.observeToken(lease.token)
-		// With a TTL of at most 2 s, a grant from the queue already has its whole lease.
-		isShort := granted.AfterWait && granted.LeaseMs != toMillis(lease.ttl)
-		if isShort || granted.Replayed || c.now()-firstSent >= lease.ttl/3 {
-			return c.claim(ctx, lease, deadline)
-		}
-		lease.confirm(firstSent, granted.LeaseMs)
-		return nil
+		lease.issuer = outcome.Header.Issuer
+		return h.acceptGrant(ctx, lease, granted, firstSent, deadline)
 	case outcome.GetHeld().GetHolder() != "":
-		return errorf("%w: %q is held by %q%s", ErrNotAcquired, lease.resource, outcome.GetHeld().Holder, c.reentryHint(lease.resource))
+		return errorf("%w: %q is held by %q%s", ErrNotAcquired, lease.resource, outcome.GetHeld().Holder, h.ownHolderHint(lease.resource))
 	case outcome.GetHeld() != nil || left == pb.LeftHow_LEFT_HOW_WAITED_OUT:
-		return errorf("%w: %q did not become free in time%s", ErrNotAcquired, lease.resource, c.reentryHint(lease.resource))
+		return errorf("%w: %q did not become free in time%s", ErrNotAcquired, lease.resource, h.ownHolderHint(lease.resource))
 	case left == pb.LeftHow_LEFT_HOW_DETACHED:
 		return errStartAgain
 	case outcome.GetEnded() != nil:
@@ -193,15 +192,30 @@ func (c *Client) accept(ctx context.Context, lease *Lease, outcome *pb.AcquireRe
 	}
 }
 
+func (h *hold) acceptGrant(ctx context.Context, lease *Lease, granted *pb.Granted, firstSent time.Duration, deadline *time.Time) error {
+	lease.token = granted.Token.GetValue()
+	h.client.cluster.observeToken(lease.token)
+	// With a TTL of at most 2 s, a grant from the queue already has its whole lease.
+	isShort := granted.AfterWait && granted.LeaseMs != toMillis(lease.ttl)
+	if isShort || granted.Replayed || h.client.now()-firstSent >= lease.ttl/3 {
+		return h.claim(ctx, lease, deadline)
+	}
+	lease.confirm(firstSent, granted.LeaseMs)
+	return nil
+}
+
 // claim renews a grant whose lease began at an unknown time.
-func (c *Client) claim(ctx context.Context, lease *Lease, deadline *time.Time) error {
-	outcomes, sent, err := c.renew(ctx, callOptions{deadline: deadline, timeout: urgentTimeout}, func() []*Lease { return []*Lease{lease} })
+func (h *hold) claim(ctx context.Context, lease *Lease, deadline *time.Time) error {
+	c := h.client
+	outcomes, sent, err := c.renew(ctx, callOptions{deadline: deadline, timeout: urgentTimeout, outage: h.outage}, func() []*Lease { return []*Lease{lease} })
 	if err != nil {
 		return err
 	}
 	renewed := outcomes[0].GetRenewed()
 	if renewed == nil {
-		lease.token = 0
+		if lease.token = 0; h.resumes {
+			return ticketRefusal(lease.resource, outcomes[0].GetEnded().GetHow())
+		}
 		return endedBeforeUse(outcomes[0].GetEnded())
 	}
 	if lease.confirm(sent, renewed.LeaseMs); c.now() >= lease.deadline {

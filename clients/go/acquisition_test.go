@@ -230,7 +230,8 @@ func TestNestedHoldSaysThatItsClientHasTheLock(t *testing.T) {
 		f.wantText(f.Hold(outer.Context(), "s/slots/0", f.mustNotRun), hint)
 		f.wantText(f.HoldSlot(outer.Context(), "s", 1, f.mustNotRun), hint)
 		f.wantText(f.Hold(outer.Context(), "s/slots/0", f.mustNotRun, WithWait(time.Second)), hint)
-		f.wantText(f.Hold(f.Context(), "s/slots/0", f.mustNotRun, WithWait(time.Second)), hint)
+		equal(f, f.Hold(f.Context(), "s/slots/0", f.mustNotRun, WithWait(time.Second)).Error(),
+			`fencepost: lock not acquired: "s/slots/0" did not become free in time; another hold of this client has s/slots/0`)
 		f.wantError(outer.Unlock(f.Context()), nil)
 		equal(f, f.Hold(f.Context(), "s/slots/0", f.mustNotRun).Error(), `fencepost: lock not acquired: "s/slots/0" is held by "h"`)
 	})

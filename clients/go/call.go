@@ -32,6 +32,7 @@ type callOptions struct {
 	retry     func(error) bool // nil means isRetryable
 	isSpent   func() bool      // if set, true ends the call, but later calls still avoid the node
 	callLimit *callLimit       // nil for renewals
+	outage    *outageReporter  // nil except for a candidate for leader
 	// followsAcquire marks renewals and cleanup. With a pinned cluster, they continue despite a conflict.
 	followsAcquire bool
 }
@@ -56,6 +57,7 @@ func (c *Client) call(ctx context.Context, options callOptions, send sendFunc) (
 		started := time.Now()
 		result, err := a.next(ctx, send)
 		if err == nil {
+			options.outage.end()
 			return result, nil
 		}
 		if ctx.Err() != nil {
@@ -69,7 +71,7 @@ func (c *Client) call(ctx context.Context, options callOptions, send sendFunc) (
 			// Probes have succeeded since the last failure, so this is a new outage.
 			a.backoff, failingSince = initial, time.Now()
 		}
-		if time.Since(failingSince) >= warnAfter {
+		if !options.outage.record(failure) && time.Since(failingSince) >= warnAfter {
 			c.log.keepsFailing(failure)
 		}
 		sleep(ctx, min(a.failed(err), options.timeLeft()))
@@ -142,12 +144,17 @@ func (a *attempts) route(ctx context.Context, send sendFunc) (result response, e
 	a.node = cmp.Or(a.node, preferred)
 	if result, err = a.send(ctx, send); err == nil {
 		c.cluster.noteOrigin(a.node, result.GetHeader())
-		err = c.cluster.observe(result.GetHeader())
+		if err = c.router.members.checkOrigin(a.node, result.GetHeader()); err == nil {
+			err = c.cluster.observe(result.GetHeader())
+		}
 	} else if a.node.isForeign.Load() && !isRetryable(err) {
 		err = errOtherCluster // A refusal has no header, and says nothing about the pinned cluster.
 	}
 	if err != nil {
 		_, a.wasCut = err.(streamEnded)
+		if ctx.Err() == nil {
+			c.router.members.failed(a.node, err)
+		}
 		return nil, annotate(a.node.String()+": ", err, "")
 	}
 	// A late response, as at the end of a wait, must not lead back to a node that the client has left.
@@ -176,7 +183,7 @@ func (a *attempts) send(ctx context.Context, send sendFunc) (response, error) {
 	}
 	defer conn.done()
 	if a.options.waits {
-		return conn.sendProbed(ctx, timeout, send)
+		return conn.sendProbed(ctx, timeout, a.options.outage, send)
 	}
 	return send(ctx, conn)
 }

@@ -31,6 +31,7 @@ type cleanupJob struct {
 	withdrawal       *pb.WithdrawRequest // used while the token is unknown
 	token            uint64
 	keepUntil        time.Duration // the end of the minimum hold, on the client's clock, or 0
+	timeout          time.Duration // that of the hold; add replaces 0 with the client's
 	triedRelease     bool
 
 	addedAt, giveUpAt time.Time
@@ -77,7 +78,8 @@ type cleanup struct {
 // add registers a cleanup that is useful for this long. The caller must then start or attempt it.
 func (q *cleanup) add(job *cleanupJob, useful time.Duration) *cleanupJob {
 	job.addedAt, job.done = time.Now(), make(chan struct{})
-	job.giveUpAt = job.addedAt.Add(max(useful, q.client.timeout))
+	job.timeout = cmp.Or(job.timeout, q.client.timeout)
+	job.giveUpAt = job.addedAt.Add(max(useful, job.timeout, q.client.timeout))
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	q.unfinished[job] = struct{}{}
@@ -101,7 +103,7 @@ func (q *cleanup) attempt(ctx context.Context, job *cleanupJob, timeout time.Dur
 
 // send finishes the cleanup, or returns a temporary error.
 func (q *cleanup) send(ctx context.Context, a *attempts, job *cleanupJob) error {
-	a.options.deadline = deadlineIn(max(q.client.timeout, a.backoff.timeout))
+	a.options.deadline = deadlineIn(max(job.timeout, a.backoff.timeout))
 	result, err := a.next(ctx, func(ctx context.Context, conn *connection) (response, error) {
 		return job.send(ctx, conn, q.client.now)
 	})
@@ -235,7 +237,7 @@ func (q *cleanup) watch() {
 }
 
 func (q *cleanup) needsWarningLocked(job *cleanupJob) bool {
-	return q.isUnfinishedLocked(job) && !job.warned && time.Since(job.addedAt) >= q.client.timeout
+	return q.isUnfinishedLocked(job) && !job.warned && time.Since(job.addedAt) >= job.timeout
 }
 
 func (q *cleanup) warnLocked(job *cleanupJob) {

@@ -100,6 +100,7 @@ func newClient(config Config, env environment) (*Client, error) {
 		verifying:  make(chan struct{}, 1),
 	}
 	c.router.open, c.router.disconnect = context.WithCancel(context.Background())
+	c.router.members = &members{router: c.router, lookup: env.lookup, log: c.log, isOff: config.FixedEndpoints}
 	for _, address := range config.Endpoints {
 		c.router.endpoints = append(c.router.endpoints, &endpoint{address: address, lookup: env.lookup, router: c.router})
 	}

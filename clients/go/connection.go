@@ -97,10 +97,11 @@ func (c *observedConn) Read(buffer []byte) (int, error) {
 type connection struct {
 	pb.IssuerClient
 	transport
-	router *router
-	users  atomic.Int64 // the calls, and the node until it replaces the connection
-	readAt atomic.Int64 // since the router's epoch
-	alive  chan struct{}
+	router   *router
+	endpoint string
+	users    atomic.Int64 // the calls, and the node until it replaces the connection
+	readAt   atomic.Int64 // since the router's epoch
+	alive    chan struct{}
 
 	pipeline pipeline
 
@@ -112,10 +113,11 @@ type connection struct {
 type waiter struct {
 	probeTimeout time.Duration
 	cancel       context.CancelCauseFunc
+	outage       *outageReporter // may be nil
 }
 
 func newConnection(r *router, endpoint, address string) (_ *connection, err error) {
-	conn := &connection{router: r, alive: make(chan struct{}, 1)}
+	conn := &connection{router: r, endpoint: endpoint, alive: make(chan struct{}, 1)}
 	conn.IssuerClient = pb.NewIssuerClient(conn)
 	conn.pipeline.connection = conn
 	conn.users.Store(1)
@@ -180,10 +182,10 @@ func (conn *connection) awaitReportedState(ctx context.Context) {
 
 // sendProbed sends a call that stays open, and fails it if the node stops answering. Otherwise a
 // frozen node would cost the waiter its position.
-func (conn *connection) sendProbed(ctx context.Context, probeTimeout time.Duration, send sendFunc) (response, error) {
+func (conn *connection) sendProbed(ctx context.Context, probeTimeout time.Duration, outage *outageReporter, send sendFunc) (response, error) {
 	probed, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	w := &waiter{probeTimeout, cancel}
+	w := &waiter{probeTimeout, cancel, outage}
 	conn.mu.Lock()
 	if conn.waiters == nil {
 		conn.waiters = map[*waiter]struct{}{}
@@ -219,7 +221,13 @@ func (conn *connection) probe() {
 	for w := range waiters {
 		timeout = max(timeout, w.probeTimeout)
 	}
-	_, err := conn.status(timeout)
+	state, err := conn.status(timeout)
+	if state.GetInTouch() {
+		for w := range waiters {
+			w.outage.end()
+		}
+	}
+	conn.router.members.observe(conn.endpoint, state)
 	switch {
 	case err == nil, !isRetryable(err), status.Code(err) == codes.ResourceExhausted:
 		return // A node that answers ends its waits itself if they cannot continue.

@@ -165,7 +165,7 @@ func (c *clientCredentials) reload(set *fileSet, r *router, log *logger) {
 	if loaded, err := set.poll(); err != nil {
 		log.warn(set.warning, "error", err)
 	} else if loaded {
-		for _, n := range r.nodes() {
+		for _, n := range r.allNodes() {
 			set.applyTo(n)
 		}
 		c.generation.Add(1)

@@ -42,6 +42,12 @@ func (c *knownCluster) askedAt() *pb.AskedAt {
 	return &pb.AskedAt{ClusterId: c.id, AppliedIndex: c.appliedIndex}
 }
 
+func (c *knownCluster) issuerName() string {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.issuer
+}
+
 func (c *knownCluster) observeToken(token uint64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -104,9 +110,9 @@ func (c *knownCluster) verify(ctx context.Context, limit, timeout time.Duration)
 		return nil
 	}
 	answers := c.survey(timeout)
-	defer func() { go c.drain(answers, known == "") }()
-
 	var members []answer
+	defer func() { go c.drain(members, answers, known == "") }()
+
 	var failures []error
 	var grace <-chan time.Time
 	for {
@@ -120,9 +126,11 @@ func (c *knownCluster) verify(ctx context.Context, limit, timeout time.Duration)
 			case a.err != nil:
 				failures = append(failures, a.err)
 			case a.Header.ClusterId == known && !disputed:
-				return c.decide([]answer{a}) // The other cluster has taken over an address of this one.
+				members = []answer{a}
+				return c.decide(members) // The other cluster has taken over an address of this one.
 			case a.Header.ClusterId == c.pinned && known == "":
-				return c.decide(append(members, a)) // No later answer can change the choice, and drain compares it.
+				members = append(members, a)
+				return c.decide(members) // No later answer can change the choice, and drain compares it.
 			case a.Header.ClusterId != known && !c.isConfirmed(a.node):
 				failures = append(failures, status.Errorf(codes.Unavailable, "%v belongs to another cluster, and DNS has not confirmed the address", a.node))
 			default:
@@ -166,10 +174,15 @@ func (c *knownCluster) survey(timeout time.Duration) <-chan answer {
 	ask := func(n *node) {
 		state, err := n.status(c.router.open, timeout)
 		c.noteOrigin(n, state.GetHeader())
-		if err = cmp.Or(err, checkMember(state.GetHeader())); err != nil {
+		if err = cmp.Or(err, checkMember(state.GetHeader()), c.router.members.checkOrigin(n, state.GetHeader())); err != nil {
 			err = annotate(n.String()+": ", err, "")
 		}
 		answers <- answer{state, n, err}
+	}
+	for _, n := range c.router.nodes() {
+		if n.isLearned {
+			group.Go(func() { ask(n) })
+		}
 	}
 	for _, e := range c.router.endpoints {
 		group.Go(func() {
@@ -186,8 +199,15 @@ func (c *knownCluster) survey(timeout time.Duration) <-chan answer {
 }
 
 // drain reads the answers that came too late. In the first survey, they still reveal a second cluster.
-func (c *knownCluster) drain(answers <-chan answer, first bool) {
+// It also takes the members from all answers, which is possible only once the cluster is known.
+func (c *knownCluster) drain(early []answer, answers <-chan answer, first bool) {
+	for _, a := range early {
+		c.router.members.observe(a.node.endpoint, a.StatusResponse)
+	}
 	for a := range answers {
+		if a.err == nil {
+			c.router.members.observe(a.node.endpoint, a.StatusResponse)
+		}
 		c.mu.Lock()
 		if first && a.err == nil && c.id != "" && a.Header.ClusterId != c.id {
 			c.verified, c.disputed = false, true
@@ -244,6 +264,7 @@ func (c *knownCluster) decide(members []answer) error {
 	for _, m := range members {
 		c.appliedIndex, c.lastToken = max(c.appliedIndex, m.Header.AppliedIndex), max(c.lastToken, m.LastToken)
 	}
+	c.router.members.setCluster(id)
 	c.router.answered(c.router.current.Load(), members[0].node, first.Leader.GetAddress())
 	c.id, c.issuer, c.verified, c.disputed = id, first.Issuer, true, false
 	return nil

@@ -26,11 +26,15 @@ type endpoint struct {
 	lookup  lookupFunc
 	router  *router
 
+	isLearned bool // it is not in the configuration
+	checkedAt recent
+
 	mu      sync.Mutex
 	nodes   []*node // replaced, never changed
 	started time.Time
 	running chan struct{} // nil between lookups
 	failure error         // of the last lookup
+	closed  bool
 }
 
 // refresh starts a lookup unless the last one is recent or still runs.
@@ -50,7 +54,7 @@ func (e *endpoint) update() {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	close(e.running)
-	if e.running, e.failure = nil, err; err != nil || e.router.open.Err() != nil {
+	if e.running, e.failure = nil, err; err != nil || e.closed || e.router.open.Err() != nil {
 		return
 	}
 	var addresses []string
@@ -74,11 +78,21 @@ func (e *endpoint) update() {
 				e.failure = err
 				continue
 			}
+			n.isLearned = e.isLearned
 			i, nodes = len(nodes), append(nodes, n)
 		}
 		nodes[i].listedAt.Store(pointerTo(e.started))
 	}
 	e.nodes = nodes
+}
+
+// close returns the nodes, which the caller must close.
+func (e *endpoint) close() []*node {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	nodes := e.nodes
+	e.nodes, e.closed = nil, true
+	return nodes
 }
 
 func (e *endpoint) known() []*node {

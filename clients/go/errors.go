@@ -13,6 +13,8 @@ var (
 	ErrNotAcquired = errorf("fencepost: lock not acquired")
 	// ErrLost means that the lease has ended, and another holder may have the lock.
 	ErrLost = errorf("fencepost: lock lost")
+	// ErrTicketRefused matches each [TicketRefusedError].
+	ErrTicketRefused = errorf("fencepost: ticket refused")
 	// ErrClosed means that [Client.Close] was called.
 	ErrClosed = errorf("fencepost: client closed")
 )
@@ -38,7 +40,8 @@ func (e *textError) Unwrap() error {
 // InvalidError reports a bad argument or setting. Nothing was sent.
 type InvalidError struct {
 	// Field is "resource", "resources", "slots", "work", "options", "ttl", "wait", "atLeast", "atMost",
-	// "clock", "fence", "token", "issuer", a field of [Config], or an environment variable.
+	// "timeout", "keep", "lease", "ticket", "clock", "fence", "token", "issuer", a field of [Config], or an
+	// environment variable.
 	Field  string
 	Reason string
 }
@@ -71,12 +74,39 @@ func (e *CallError) GRPCStatus() *status.Status { return e.status }
 
 // CanHaveHadEffect reports whether the cluster may have granted or queued the request. The client
 // then withdraws it in the background, and the resource can seem busy until that succeeds.
-// After [Client.Admit], it reports whether the mark may have risen.
+// After [Client.Admit], it reports whether the mark may have risen, and after [Client.ReleaseTicket],
+// whether the lock may be released.
 func (e *CallError) CanHaveHadEffect() bool { return e.effect }
 
-// NestedError means that the work of a hold ran, and returned the [ErrNotAcquired] of another hold.
-// It hides ErrNotAcquired from [errors.Is], because that would claim that the work did not run.
-// errors.Is and [errors.As] find everything else in Err.
+// A TicketReason says why a ticket was refused. Later releases may add reasons.
+type TicketReason string
+
+// The reasons have the same names in all languages.
+const (
+	TicketUsed     TicketReason = "used" // Another call has resumed it.
+	TicketReleased TicketReason = "released"
+	TicketExpired  TicketReason = "expired"
+	TicketRevoked  TicketReason = "revoked"
+	TicketUnknown  TicketReason = "unknown" // The cluster never had its grant, or has forgotten how that ended.
+)
+
+// TicketRefusedError means that a ticket can no longer be resumed, and that this call did not run the
+// work. It does not mean that the work is done: the process that used the ticket may have crashed.
+type TicketRefusedError struct {
+	Resource string
+	Reason   TicketReason
+}
+
+func (e *TicketRefusedError) Error() string {
+	return fmt.Sprintf("%v: %q (%s); this does not mean that the work is done", ErrTicketRefused, e.Resource, e.Reason)
+}
+
+// Is supports [errors.Is].
+func (e *TicketRefusedError) Is(target error) bool { return target == ErrTicketRefused }
+
+// NestedError means that the work of a hold ran, and returned the [ErrNotAcquired] or the
+// [TicketRefusedError] of another hold. It hides these from [errors.Is] and [errors.As], because they
+// would claim that the work did not run. Both functions find everything else in Err.
 type NestedError struct {
 	// Err is what the work returned.
 	Err error
@@ -89,18 +119,21 @@ func (e *NestedError) MarshalText() ([]byte, error) { return []byte(e.Error()), 
 
 // Is supports [errors.Is].
 func (e *NestedError) Is(target error) bool {
-	return target != ErrNotAcquired && errors.Is(e.Err, target)
+	return target != ErrNotAcquired && target != ErrTicketRefused && errors.Is(e.Err, target)
 }
 
 // As supports [errors.As].
-func (e *NestedError) As(target any) bool { return errors.As(e.Err, target) }
+func (e *NestedError) As(target any) bool {
+	_, isRefusal := target.(**TicketRefusedError)
+	return !isRefusal && errors.As(e.Err, target)
+}
 
 // holdError combines the error of the work with the loss of its lock. Both may be nil.
 func holdError(err, loss error) error {
 	if err == nil {
 		return loss
 	}
-	if errors.Is(err, ErrNotAcquired) {
+	if errors.Is(err, ErrNotAcquired) || errors.Is(err, ErrTicketRefused) {
 		err = &NestedError{err}
 	}
 	if loss == nil || errors.Is(err, loss) {

@@ -25,6 +25,7 @@ const (
 	// EventAcquired has the time since the hold began.
 	EventAcquired EventKind = "acquired"
 	// EventNotAcquired has the time since the hold began, a [Reason], and an error if it failed or was cancelled.
+	// In an outage, [Client.Lead] reports it after each timeout, and keeps waiting.
 	EventNotAcquired EventKind = "not_acquired"
 	// EventRenewed has the time that was left until the previous deadline.
 	EventRenewed EventKind = "renewed"
@@ -32,7 +33,7 @@ const (
 	EventRenewalFailed EventKind = "renewal_failed"
 	// EventLost has the time held, and an error that wraps [ErrLost].
 	EventLost EventKind = "lost"
-	// EventReleased has the time held. The release itself may still be in progress.
+	// EventReleased has the time held. The release itself may still be in progress. [Lease.Detach] reports it too.
 	EventReleased EventKind = "released"
 	// EventNodeChanged means that another node than before has answered a call.
 	EventNodeChanged EventKind = "node_changed"
@@ -124,6 +125,8 @@ func (c *Client) reasonOf(err error) Reason {
 	switch failure, isCall := err.(*CallError); {
 	case err == nil:
 		return ReasonBusy
+	case isCall && failure.status == statusNoTickets:
+		return ReasonOther
 	case isCall && isRetryable(err) && failure.status.Code() != codes.ResourceExhausted && failure.status != errStartAgain.status:
 		return ReasonUnavailable
 	case c.router.isFailing() && (errors.Is(err, context.DeadlineExceeded) || errors.Is(err, ErrNotAcquired)):

@@ -158,6 +158,7 @@ func (s setup) run(t *testing.T, script func(*exchange), test func(*fake)) {
 		pb.RegisterIssuerServer(server, fakeIssuer{fake: f, node: i + 1, onStream: s.onStream})
 		pb.RegisterClusterServer(server, pb.UnimplementedClusterServer{})
 		pb.RegisterGuardServer(server, pb.UnimplementedGuardServer{})
+		pb.RegisterTicketsServer(server, pb.UnimplementedTicketsServer{})
 		go server.Serve(listeners[i])
 		defer server.Stop()
 	}
@@ -210,6 +211,9 @@ func success(request any) proto.Message {
 	case *pb.AcquireRequest:
 		granted := &pb.Granted{Token: &pb.Token{Value: testToken}, LeaseMs: request.TtlMs}
 		return &pb.AcquireResponse{Outcome: &pb.AcquireResponse_Granted{Granted: granted}}
+	case *pb.ResumeRequest:
+		granted := &pb.Granted{Token: &pb.Token{Value: request.Token + 1}, LeaseMs: request.TtlMs}
+		return &pb.ResumeResponse{Outcome: &pb.ResumeResponse_Granted{Granted: granted}}
 	case *pb.RenewRequest:
 		result := &pb.RenewResponse{}
 		for range request.Items {

@@ -39,6 +39,9 @@ func (g *Group) Lease(resource string) *Lease {
 // Check is [Lease.Check] for all leases.
 func (g *Group) Check() error { return checkAll(g.leases) }
 
+// MoveAtMost is [Lease.MoveAtMost].
+func (g *Group) MoveAtMost(atMost time.Duration) error { return g.leases[0].MoveAtMost(atMost) }
+
 func checkAll(leases []*Lease) error {
 	for _, lease := range leases {
 		if err := lease.Check(); err != nil {
@@ -57,6 +60,7 @@ func checkAll(leases []*Lease) error {
 func (c *Client) HoldAll(ctx context.Context, resources []string, work func(context.Context, *Group) error, options ...Option) error {
 	resources = slices.Compact(slices.Sorted(slices.Values(resources)))
 	h := c.newHold()
+	h.isGroup = true
 	if err := cmp.Or(checkResources(resources), h.apply(options), checkWork(work)); err != nil {
 		return err
 	}

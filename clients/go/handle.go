@@ -6,7 +6,7 @@ import (
 	"sync/atomic"
 )
 
-// A Handle is a lock from [Client.Lock]. It is safe for concurrent use.
+// A Handle is a lock from [Client.Lock] or [Client.ResumeLock]. It is safe for concurrent use.
 type Handle struct {
 	*Lease
 	hold      *hold
@@ -25,15 +25,19 @@ func (c *Client) Lock(ctx context.Context, resource string, options ...Option) (
 	if err := cmp.Or(checkResource(resource), h.apply(options)); err != nil {
 		return nil, err
 	}
-	err := h.lock(ctx, context.WithoutCancel(ctx), resource, func(ctx context.Context) error { return h.acquire(ctx, resource, h.wait) })
-	if err != nil {
+	return h.newHandle(ctx, resource, func(ctx context.Context) error { return h.acquire(ctx, resource, h.wait) })
+}
+
+func (h *hold) newHandle(ctx context.Context, resource string, acquire func(context.Context) error) (*Handle, error) {
+	if err := h.lock(ctx, context.WithoutCancel(ctx), resource, acquire); err != nil {
 		return nil, err
 	}
 	return &Handle{Lease: h.leases[0], hold: h, unlocked: make(chan struct{})}, nil
 }
 
 // Context returns a context that ends with the lock. After a loss, its cause wraps [ErrLost]. It has
-// the values of the context of [Client.Lock], but not its deadline.
+// the values of the context of [Client.Lock], but not its deadline. After [Lease.Detach], it lasts until
+// [Handle.Unlock].
 func (h *Handle) Context() context.Context { return h.hold.held }
 
 // Unlock releases the lock, even if ctx has ended. It returns nil, or an error that wraps [ErrLost]

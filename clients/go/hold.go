@@ -27,6 +27,8 @@ func (c *Client) Hold(ctx context.Context, resource string, work func(context.Co
 
 // Lead runs work as the elected leader, for one term. It is [Client.Hold] with a wait that has no
 // limit and outlasts outages of the cluster. Errors such as a missing permission still end it.
+//
+// In an outage, it logs one warning, and reports [EventNotAcquired] after each [Config.Timeout].
 func (c *Client) Lead(ctx context.Context, resource string, work func(context.Context, *Lease) error, options ...Option) error {
 	h := c.newHold()
 	h.election = true
@@ -46,11 +48,13 @@ func checkWork[T any](work func(context.Context, T) error) error {
 // A hold has the leases that one caller acquires and releases together.
 type hold struct {
 	holdOptions
-	client *Client
-	holder string
-	held   context.Context // ends with the first loss, or with the hold
-	notify context.CancelCauseFunc
-	leases []*Lease
+	client  *Client
+	holder  string
+	held    context.Context // ends with the first loss, or with the hold
+	notify  context.CancelCauseFunc
+	leases  []*Lease
+	isGroup bool
+	outage  *outageReporter // nil unless the hold is a candidate for leader
 	// abandoned is the cleanup that the hold waits for if it fails, and grace is how long.
 	abandoned []*cleanupJob
 	grace     time.Duration
@@ -64,6 +68,8 @@ type hold struct {
 func (c *Client) newHold() *hold {
 	return &hold{holdOptions: holdOptions{ttl: defaultTTL}, client: c, holder: c.newHolder()}
 }
+
+func (h *hold) callTimeout() time.Duration { return cmp.Or(h.timeout, h.client.timeout) }
 
 func (h *hold) withLease(work func(context.Context, *Lease) error) func() error {
 	return func() error { return work(h.held, h.leases[0]) }
@@ -83,7 +89,7 @@ func (h *hold) run(ctx context.Context, resource string, acquire func(context.Co
 // the first that the caller has named.
 func (h *hold) lock(ctx, parent context.Context, resource string, acquire func(context.Context) error) error {
 	c := h.client
-	h.held, h.notify = context.WithCancelCause(context.WithValue(parent, holderKey(h.holder), true))
+	h.held, h.notify = context.WithCancelCause(context.WithValue(parent, holdKey{h}, true))
 	if c.events != nil {
 		h.beganAt, h.awaited = c.now(), resource
 	}
@@ -111,6 +117,9 @@ func (h *hold) lock(ctx, parent context.Context, resource string, acquire func(c
 		if len(h.abandoned) > 0 {
 			waiting, cancel := c.patience(ctx)
 			defer cancel()
+			if h.timeout != 0 {
+				h.grace = min(h.grace, h.timeout/2) // The caller may already have waited for a whole timeout.
+			}
 			c.cleanup.wait(waiting, h.abandoned, time.Now().Add(h.grace))
 		}
 	}
@@ -135,11 +144,11 @@ func (h *hold) unlock(ctx context.Context) (loss error) {
 	for _, lease := range h.leases[1:] {
 		jobs = append(jobs, lease.release())
 	}
-	queueEnd := time.Now().Add(min(queueGrace, c.timeout))
-	end := time.Now().Add(c.timeout) // Each job is then old enough for its warning.
+	queueEnd := time.Now().Add(min(queueGrace, h.callTimeout()))
+	end := time.Now().Add(h.callTimeout()) // Each job is then old enough for its warning.
 	// Most holds have one lease, whose release needs no other goroutine.
 	if isNew {
-		c.cleanup.attempt(waiting, first, min(attemptTimeout, c.timeout))
+		c.cleanup.attempt(waiting, first, min(attemptTimeout, h.callTimeout()))
 	}
 	c.cleanup.wait(waiting, jobs, end)
 	if len(h.queueCleanup) > 0 {
@@ -186,20 +195,26 @@ func (h *hold) checkAcquired(ctx context.Context) error {
 	return errorf("%w: %v", ErrNotAcquired, loss)
 }
 
-// reentryHint continues the message for a busy resource, if this client is its holder.
-func (c *Client) reentryHint(resource string) string {
-	if c.renewer.holderOf(resource) == "" {
+// ownHolderHint continues the message for a busy resource, if this client is its holder.
+func (h *hold) ownHolderHint(resource string) string {
+	switch other := h.client.renewer.holdOf(resource); {
+	case other == nil:
 		return ""
+	case h.isNestedIn(other):
+		return "; this client already holds " + resource + "; holds are not reentrant"
 	}
-	return "; this client already holds " + resource + "; holds are not reentrant"
+	return "; another hold of this client has " + resource
 }
 
-// A holderKey marks the context of a hold's work.
-type holderKey string
+// A holdKey marks the context of a hold's work.
+type holdKey struct{ hold *hold }
+
+// isNestedIn reports whether the caller has passed the context of another hold's work.
+func (h *hold) isNestedIn(outer *hold) bool { return h.held.Value(holdKey{outer}) != nil }
 
 // warnIfNested explains a wait that may never end, or only with the error of its context.
 func (h *hold) warnIfNested(resource string) {
-	if holder := h.client.renewer.holderOf(resource); holder != "" && h.held.Value(holderKey(holder)) != nil {
+	if h.isNestedIn(h.client.renewer.holdOf(resource)) {
 		h.client.log.warn("a nested hold waits for its outer hold; holds are not reentrant", "resource", resource)
 	}
 }

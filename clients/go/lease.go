@@ -18,11 +18,15 @@ import (
 // releaseDelay lets work that has reached its maximum react before another holder gets the lock.
 const releaseDelay = 100 * time.Millisecond
 
-var errReleased = errorf("%w: it was released", ErrLost)
+var (
+	errReleased = errorf("%w: it was released", ErrLost)
+	errDetached = errorf("%w: Detach has ended the lease", ErrLost)
+)
 
 // A Lease is a held lock. It is safe for concurrent use.
 type Lease struct {
 	client                   *Client
+	owner                    *hold
 	resource, holder, issuer string
 	token                    uint64
 	ttl                      time.Duration
@@ -31,6 +35,7 @@ type Lease struct {
 	mu                sync.Mutex
 	renewAt, deadline time.Duration // on the client's clock
 	keepUntil, loseAt time.Duration // the ends of the minimum and the maximum hold
+	keep              time.Duration // the TTL that Detach may have set
 	renewalFailure    error         // since the last acknowledged renewal
 	ended             error         // final
 	cleanup           *cleanupJob   // final
@@ -39,7 +44,7 @@ type Lease struct {
 }
 
 func (h *hold) newLease(resource string, ttl time.Duration, notify context.CancelCauseFunc) *Lease {
-	return &Lease{client: h.client, resource: resource, holder: h.holder, ttl: ttl, notify: notify, loseAt: never}
+	return &Lease{client: h.client, owner: h, resource: resource, holder: h.holder, ttl: ttl, notify: notify, loseAt: never}
 }
 
 // Token returns the fencing token. Send it with each write.
@@ -76,6 +81,40 @@ func (l *Lease) Check() error {
 	return l.checkLocked(l.client.now())
 }
 
+// MoveAtMost moves the limit of [WithAtMost] to this long from now, at least 1 ms, or gives the hold
+// its first limit. Work that calls it after each step loses its lock when it is stuck.
+//
+// It makes no call, so an outage can still end the lease earlier, and it does not shorten a minimum.
+// It applies to all leases of a [Group]. If one has ended, it returns an error that wraps [ErrLost].
+func (l *Lease) MoveAtMost(atMost time.Duration) error {
+	if atMost < time.Millisecond {
+		return invalid("atMost", "must be at least 1ms, not %v", atMost)
+	}
+	loseAt := timeAfter(l.client.now(), atMost)
+	err := checkAll(l.owner.leases)
+	for _, lease := range l.owner.leases {
+		if err == nil {
+			err = lease.moveMaximum(loseAt)
+		}
+	}
+	l.client.renewer.wake(loseAt)
+	return err
+}
+
+func (l *Lease) moveMaximum(loseAt time.Duration) error {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.checkLocked(l.client.now()) == nil {
+		l.loseAt = loseAt
+	}
+	return l.ended
+}
+
+// timeAfter adds without an overflow.
+func timeAfter(start, duration time.Duration) time.Duration {
+	return start + min(duration, never-start)
+}
+
 func (l *Lease) checkLocked(now time.Duration) error {
 	if now >= l.loseAt {
 		l.loseAt = never
@@ -106,7 +145,7 @@ func (l *Lease) schedule(now time.Duration) (renewAt, checkAt time.Duration, liv
 func (l *Lease) limit(start, atLeast, atMost time.Duration) {
 	loseAt := never
 	if atMost != 0 {
-		loseAt = start + min(atMost, never-start)
+		loseAt = timeAfter(start, atMost)
 	}
 	l.mu.Lock()
 	l.keepUntil, l.loseAt = start+atLeast, loseAt
@@ -168,7 +207,7 @@ func (l *Lease) finish() error {
 	defer l.mu.Unlock()
 	loss := l.checkLocked(l.client.now())
 	l.loseAt = never
-	if loss == nil || loss == errReleased {
+	if loss == nil || loss == errReleased || loss == errDetached {
 		l.ended = errReleased
 		l.reportEndLocked(EventReleased, nil)
 		return nil
@@ -182,7 +221,8 @@ func (l *Lease) end() (_ *cleanupJob, isNew bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if isNew = l.cleanup == nil; isNew {
-		l.cleanup = l.client.cleanup.add(&cleanupJob{resource: l.resource, holder: l.holder, token: l.token, keepUntil: l.keepUntil}, l.ttl)
+		job := &cleanupJob{resource: l.resource, holder: l.holder, token: l.token, keepUntil: l.keepUntil, timeout: l.owner.timeout}
+		l.cleanup = l.client.cleanup.add(job, max(l.ttl, l.keep))
 	}
 	return l.cleanup, isNew
 }

@@ -2,6 +2,7 @@ package fencepost
 
 import (
 	"context"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -26,6 +27,11 @@ type node struct {
 	listedAt          atomic.Pointer[time.Time] // the start of the last lookup that returned the address
 	failedAt          recent
 	isForeign         atomic.Bool // its last response was not from the pinned cluster
+
+	// The client uses a node that it has learned from the members only while it is approved.
+	isLearned  bool
+	isApproved atomic.Bool
+	hasFailed  atomic.Bool // since its last check
 
 	mu         sync.Mutex
 	connection *connection
@@ -80,7 +86,9 @@ func (n *node) String() string {
 	return n.endpoint + " (" + n.address + ")"
 }
 
-func (n *node) isAt(address string) bool { return address == n.endpoint || address == n.address }
+func (n *node) isAt(address string) bool {
+	return strings.EqualFold(address, n.endpoint) || address == n.address
+}
 
 // isListedSince reports whether the address is known to belong to the endpoint at that time or later.
 func (n *node) isListedSince(at time.Time) bool {

@@ -7,6 +7,7 @@ const (
 	minTTL     = 100 * time.Millisecond
 	maxTTL     = 24 * time.Hour
 	maxWait    = 24 * time.Hour
+	maxTimeout = 24 * time.Hour
 )
 
 // An Option changes how [Client.Hold] and its variants acquire a lock.
@@ -15,7 +16,9 @@ type Option func(*holdOptions)
 type holdOptions struct {
 	ttl, wait       time.Duration
 	atLeast, atMost time.Duration
+	timeout         time.Duration // 0 means that of the client
 	election        bool
+	resumes         bool
 }
 
 // WithTTL sets how long the lease lasts without a renewal, and thus how long a crashed holder blocks
@@ -34,8 +37,13 @@ func WithAtLeast(atLeast time.Duration) Option { return func(o *holdOptions) { o
 
 // WithAtMost takes the lock from work that runs for this long: the client cancels its context with
 // the cause [ErrLost], and releases the lock 100 ms later, even if the work still runs. It must not
-// be below the minimum; 0 means no maximum.
+// be below the minimum; 0 means no maximum. See also [Lease.MoveAtMost].
 func WithAtMost(atMost time.Duration) Option { return func(o *holdOptions) { o.atMost = atMost } }
+
+// WithTimeout replaces [Config.Timeout] for all that one hold waits for: the acquisition,
+// [Lease.Detach] and the release. It is at most 24 h; 0 means the client's. In an outage, a hold with
+// a wait of 1 s and a timeout of 1 s fails within 3 s.
+func WithTimeout(timeout time.Duration) Option { return func(o *holdOptions) { o.timeout = timeout } }
 
 func (o *holdOptions) apply(options []Option) error {
 	for _, option := range options {
@@ -51,6 +59,10 @@ func (o *holdOptions) apply(options []Option) error {
 		return invalid("wait", "must be 0 to 24h, not %v", o.wait)
 	case o.wait != 0 && o.election:
 		return invalid("wait", "Lead waits without a limit; use Hold")
+	case o.wait != 0 && o.resumes:
+		return invalid("wait", "a ticket is resumed without a wait")
+	case o.timeout < 0 || o.timeout > maxTimeout:
+		return invalid("timeout", "must be 0 to 24h, not %v", o.timeout)
 	case o.atLeast != 0 && (o.atLeast < minTTL || o.atLeast > maxTTL):
 		return invalid("atLeast", "must be 100ms to 24h, not %v", o.atLeast)
 	case o.atMost != 0 && o.atMost < max(o.atLeast, time.Millisecond):

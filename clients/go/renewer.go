@@ -49,14 +49,14 @@ func (r *renewer) remove(lease *Lease) {
 	}
 }
 
-// holderOf returns the name of the hold with a live lease of the resource, or "".
-func (r *renewer) holderOf(resource string) string {
+// holdOf returns the hold with a live lease of the resource, or nil.
+func (r *renewer) holdOf(resource string) *hold {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if lease := r.newest[resource]; lease != nil && lease.Check() == nil {
-		return lease.holder
+		return lease.owner
 	}
-	return ""
+	return nil
 }
 
 func (r *renewer) loseAll(reason error) []*Lease {
@@ -123,6 +123,7 @@ func (r *renewer) scan() {
 	}
 	if r.wakeAt = never; wakeAt != never {
 		r.wakeLocked(wakeAt)
+		r.client.router.members.poll() // With a long TTL, calls are too rare for this.
 	}
 }
 

@@ -30,7 +30,8 @@ func (r *recent) within(duration time.Duration) bool {
 
 // A router chooses the node for each attempt.
 type router struct {
-	endpoints   []*endpoint
+	endpoints   []*endpoint // those of the configuration
+	members     *members
 	connect     connectFunc
 	singleCalls bool
 	epoch       time.Time
@@ -44,10 +45,15 @@ type router struct {
 	disconnect context.CancelFunc
 }
 
-// nodes lists IPv6 addresses last, so that the two addresses of a machine are not tried in a row.
+// nodes returns those that calls may use.
 func (r *router) nodes() []*node {
+	return slices.DeleteFunc(r.allNodes(), func(n *node) bool { return n.isLearned && !n.isApproved.Load() })
+}
+
+// allNodes lists IPv6 addresses last, so that the two addresses of a machine are not tried in a row.
+func (r *router) allNodes() []*node {
 	var v4, v6 []*node
-	for _, e := range r.endpoints {
+	for _, e := range slices.Concat(r.endpoints, r.members.learnedEndpoints()) {
 		for _, n := range e.known() {
 			if strings.HasPrefix(n.address, "[") {
 				v6 = append(v6, n)
@@ -61,8 +67,13 @@ func (r *router) nodes() []*node {
 
 // answered stays at n, or moves to the leader that it named, unless the router has left from meanwhile.
 func (r *router) answered(from, n *node, leader string) {
+	r.members.poll()
 	if !n.isAt(leader) {
-		for _, other := range r.nodes() {
+		nodes := r.nodes()
+		if leader != "" && !slices.ContainsFunc(nodes, func(other *node) bool { return other.isAt(leader) }) {
+			r.members.ask(n)
+		}
+		for _, other := range nodes {
 			if other.isAt(leader) && other.isUsable() && !other.failedAt.within(avoidFor) {
 				n = other
 				break
@@ -118,6 +129,9 @@ func (r *router) refresh(maxAge time.Duration) {
 	for _, e := range r.endpoints {
 		e.refresh(maxAge)
 	}
+	for _, e := range r.members.learnedEndpoints() {
+		e.refresh(maxAge)
+	}
 }
 
 // close does not wait for a connection that is stuck.
@@ -126,7 +140,7 @@ func (r *router) close() {
 	closed := make(chan struct{})
 	go func() {
 		var group waitGroup
-		for _, n := range r.nodes() {
+		for _, n := range r.allNodes() {
 			group.Go(n.close)
 		}
 		group.Wait()

@@ -18,10 +18,14 @@ import (
 //
 // The client reads the files every 5 s, and uses changed contents once two reads agree.
 type Config struct {
-	// Endpoints are the nodes of one cluster, as host:port. The client calls no others, so list all,
-	// or a name that has the addresses of all.
+	// Endpoints are the nodes of one cluster, as host:port. List all, or a name that has the addresses
+	// of all. If one is the address that its node advertises, the client also uses the other members, and
+	// those that join later. Behind a proxy or a translated port, it calls only the endpoints.
 	Endpoints []string
+	// FixedEndpoints makes the client call only the endpoints, whatever the members are.
+	FixedEndpoints bool
 	// Timeout limits a call with all its retries, not counting a wait in the queue. The default is 10 s.
+	// [WithTimeout] replaces it for one hold.
 	Timeout time.Duration
 	// ClusterID is the only cluster to accept. By default, the client accepts the first that answers,
 	// and one that replaces it after a loss of all disks. With it, the first call does not wait up to
@@ -45,7 +49,8 @@ type Config struct {
 
 // ConfigFromEnv reads FENCEPOST_ENDPOINTS, FENCEPOST_TIMEOUT, FENCEPOST_CLUSTER_ID, FENCEPOST_HOLDER,
 // FENCEPOST_CA, FENCEPOST_CERT, FENCEPOST_KEY and FENCEPOST_ACCESS_TOKEN_FILE, as the commands do.
-// It also reads FENCEPOST_SINGLE_CALLS: true or 1, false or 0.
+// It also reads FENCEPOST_SINGLE_CALLS and FENCEPOST_FOLLOW_MEMBERS: true or 1, false or 0. The second
+// is the opposite of [Config.FixedEndpoints].
 func ConfigFromEnv() (Config, error) {
 	get := func(suffix string) string { return strings.TrimSpace(os.Getenv("FENCEPOST_" + suffix)) }
 	config := Config{
@@ -66,14 +71,26 @@ func ConfigFromEnv() (Config, error) {
 		}
 		config.Timeout = timeout
 	}
-	switch text := get("SINGLE_CALLS"); strings.ToLower(text) {
-	case "true", "1":
-		config.SingleCalls = true
-	case "false", "0", "":
-	default:
-		return Config{}, invalid("FENCEPOST_SINGLE_CALLS", "must be true, 1, false or 0, not %q", shown(text))
+	singleCalls, err := parseSwitch("FENCEPOST_SINGLE_CALLS", cmp.Or(get("SINGLE_CALLS"), "false"))
+	if err != nil {
+		return Config{}, err
 	}
+	followsMembers, err := parseSwitch("FENCEPOST_FOLLOW_MEMBERS", cmp.Or(get("FOLLOW_MEMBERS"), "true"))
+	if err != nil {
+		return Config{}, err
+	}
+	config.SingleCalls, config.FixedEndpoints = singleCalls, !followsMembers
 	return config, nil
+}
+
+func parseSwitch(variable, text string) (bool, error) {
+	switch strings.ToLower(text) {
+	case "true", "1":
+		return true, nil
+	case "false", "0":
+		return false, nil
+	}
+	return false, invalid(variable, "must be true, 1, false or 0, not %q", shown(text))
 }
 
 var (

@@ -87,7 +87,7 @@ func (s *slotSearch) slot(n int) string { return s.prefix() + strconv.Itoa(n) }
 func (s *slotSearch) notAcquired() error {
 	hint := ""
 	for n := 0; n < s.slots && hint == ""; n++ {
-		hint = s.client.reentryHint(s.slot(n))
+		hint = s.ownHolderHint(s.slot(n))
 	}
 	return errorf("%w: %q has no free slot%s", ErrNotAcquired, s.name, hint)
 }
@@ -222,7 +222,7 @@ func (s *slotSearch) countAhead(ctx context.Context) (int, error) {
 
 // read makes a call that outlasts an outage until the wait ends.
 func (s *slotSearch) read(ctx context.Context, method string, send sendFunc) (response, error) {
-	deadline := deadlineIn(max(time.Until(s.waitEnd), s.client.timeout))
+	deadline := deadlineIn(max(time.Until(s.waitEnd), s.callTimeout()))
 	return s.client.call(ctx, callOptions{method: method, deadline: deadline, callLimit: s.client.callLimit}, send)
 }
 
@@ -250,7 +250,7 @@ func (s *slotSearch) list(ctx context.Context) (map[string]bool, error) {
 func (s *slotSearch) joinQueue(ctx context.Context) {
 	ctx, cancel := context.WithCancel(ctx)
 	turn := &queueTurn{
-		hold:   &hold{client: s.client, holder: s.holder},
+		hold:   &hold{holdOptions: holdOptions{timeout: s.timeout}, client: s.client, holder: s.holder, held: s.held},
 		lease:  s.newLease(s.queue(), queueTTL, func(error) {}),
 		cancel: cancel,
 		done:   make(chan struct{}),

@@ -43,6 +43,11 @@ func isRetryable(err error) bool {
 	return false
 }
 
+// isUnknownMethod reports whether an old node, or another service, has refused a call without reading it.
+func isUnknownMethod(err error) bool {
+	return status.Code(err) == codes.Unimplemented && errorInfo(err) == nil
+}
+
 // isTemporary reports whether a caller without a deadline should try again after err.
 func isTemporary(err error) bool {
 	return isRetryable(err) || status.Code(err) == codes.ResourceExhausted

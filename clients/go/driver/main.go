@@ -22,6 +22,7 @@ import (
 
 type command struct {
 	Op, ID, Resource, Prefix string
+	Ticket                   string
 	Resources                []string
 	Count, Holders, Slots    int
 	Shared                   bool
@@ -30,6 +31,8 @@ type command struct {
 	AtLeast                  millis  `json:"at_least_ms"`
 	AtMost                   millis  `json:"at_most_ms"`
 	Duration                 millis  `json:"duration_ms"`
+	Keep                     millis  `json:"keep_ms"`
+	Timeout                  millis  `json:"timeout_ms"`
 }
 
 type millis int64
@@ -41,6 +44,7 @@ func (c command) options() []fencepost.Option {
 		fencepost.WithWait(c.Wait.duration()),
 		fencepost.WithAtLeast(c.AtLeast.duration()),
 		fencepost.WithAtMost(c.AtMost.duration()),
+		fencepost.WithTimeout(c.Timeout.duration()),
 	}
 	if c.TTL != nil {
 		options = append(options, fencepost.WithTTL(c.TTL.duration()))
@@ -71,6 +75,8 @@ func (c command) fail(err error) {
 		f["code"], f["effect"] = int(call.GRPCStatus().Code()), call.CanHaveHadEffect()
 	} else if errors.Is(err, fencepost.ErrClosed) {
 		f["kind"] = "closed"
+	} else if errors.Is(err, fencepost.ErrLost) {
+		f["kind"] = "lost"
 	}
 	c.emit("error", f)
 }
@@ -103,18 +109,23 @@ func (j *job) run(client *fencepost.Client) {
 		err = client.HoldSlot(j.cancelled, j.Resource, j.Slots, j.work, j.options()...)
 	case "hold_all":
 		err = client.HoldAll(j.cancelled, j.Resources, j.workWithAll, j.options()...)
+	case "resume":
+		err = client.Resume(j.cancelled, j.Ticket, j.work, j.options()...)
 	case "hold_many":
 		err = j.holdMany(client)
 	case "follow":
 		err = j.follow(client)
 	}
+	var refusal *fencepost.TicketRefusedError
 	switch {
 	case errors.Is(err, context.Canceled):
 		j.emit("cancelled", fields{})
 	case err == nil || len(j.leases) >= max(j.Count, 1):
 		j.emit("released", fields{"lost": errors.Is(err, fencepost.ErrLost)})
 	case errors.Is(err, fencepost.ErrNotAcquired) && j.Op != "hold_many":
-		j.emit("not_acquired", fields{})
+		j.emit("not_acquired", fields{"message": err.Error()})
+	case errors.As(err, &refusal):
+		j.emit("refused", fields{"reason": refusal.Reason, "message": err.Error()})
 	default:
 		j.fail(err)
 	}
@@ -202,6 +213,31 @@ func (j *job) check() {
 		ok = ok && lease.Check() == nil
 	}
 	j.emit("checked", fields{"ok": ok})
+}
+
+func (j *job) firstLease() *fencepost.Lease {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	return j.leases[0]
+}
+
+func (j *job) detach(keep millis) {
+	ticket, err := j.firstLease().Detach(j.cancelled, keep.duration())
+	j.reply("detached", fields{"ticket": ticket}, err)
+}
+
+func (c command) releaseTicket(client *fencepost.Client) {
+	ok, err := client.ReleaseTicket(context.Background(), c.Ticket)
+	c.reply("ticket_released", fields{"ok": ok}, err)
+}
+
+// reply emits the event, or the error if there is one.
+func (c command) reply(event string, f fields, err error) {
+	if err != nil {
+		c.fail(err)
+	} else {
+		c.emit(event, f)
+	}
 }
 
 // forEach runs f for all resources concurrently, and returns one of the errors.
@@ -307,11 +343,17 @@ func main() {
 			log.Fatal(err)
 		}
 		switch c.Op {
-		case "hold", "elect", "hold_slot", "hold_all", "hold_many", "follow":
+		case "hold", "elect", "hold_slot", "hold_all", "hold_many", "resume", "follow":
 			jobs[c.ID] = newJob(c)
 			go jobs[c.ID].run(client)
 		case "check":
 			jobs[c.ID].check()
+		case "detach":
+			go jobs[c.ID].detach(c.Keep)
+		case "release_ticket":
+			go c.releaseTicket(client)
+		case "move_at_most":
+			c.reply("moved", fields{}, jobs[c.ID].firstLease().MoveAtMost(c.AtMost.duration()))
 		case "release":
 			jobs[c.ID].release()
 		case "cancel":

@@ -29,8 +29,9 @@ func (c connection) Invoke(ctx context.Context, method string, request, reply an
 	case *pb.RenewRequest:
 		result = c.renew(request)
 	case *pb.ReleaseRequest:
-		c.release(request)
-		result = &pb.ReleaseResponse{}
+		result = c.release(request)
+	case *pb.ResumeRequest:
+		result = c.resume(request)
 	case *pb.InspectRequest:
 		result = c.inspect(request.Resource, request.Holder)
 	case *pb.ListRequest:

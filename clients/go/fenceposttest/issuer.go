@@ -17,6 +17,9 @@ import (
 // isolatedOffset, in microseconds, keeps tokens about 54 years behind those of real clusters.
 const isolatedOffset = 1_700_000_000_000_000
 
+// maxEnded is how many ended grants a cluster remembers, as a real one does.
+const maxEnded = 1 << 17
+
 // All clusters of one kind share their tokens, because a test's database may outlive one. They start
 // from the real time, which a bubble of testing/synctest does not have.
 var (
@@ -37,17 +40,19 @@ type issuer struct {
 	tokens *tokenSource
 	isDown atomic.Bool
 
-	mu        sync.Mutex
-	locks     map[string]*lock  // only those that are held
-	changed   chan struct{}     // closed at the next change of a holder; nil if no watch waits
-	marks     map[string]uint64 // the guard register
-	lastToken uint64
+	mu         sync.Mutex
+	locks      map[string]*lock  // only those that are held
+	changed    chan struct{}     // closed at the next change of a holder; nil if no watch waits
+	marks      map[string]uint64 // the guard register
+	lastToken  uint64
+	ended      map[uint64]pb.EndedHow // by token
+	endedOrder []uint64               // its keys, the oldest first
 }
 
 var errUnavailable = status.Error(codes.Unavailable, "the test has made the cluster unavailable")
 
 func newIssuer(name string, tokens *tokenSource) *issuer {
-	return &issuer{name: name, tokens: tokens, locks: map[string]*lock{}, marks: map[string]uint64{}}
+	return &issuer{name: name, tokens: tokens, locks: map[string]*lock{}, marks: map[string]uint64{}, ended: map[uint64]pb.EndedHow{}}
 }
 
 func (s *issuer) setAvailable(available bool) {
@@ -90,7 +95,7 @@ func (s *issuer) acquire(ctx context.Context, request *pb.AcquireRequest) (*pb.A
 	case s.isDown.Load():
 		return nil, errUnavailable
 	case l == nil || l.grant.holder == g.holder:
-		s.replace(request.Resource, g)
+		s.replace(request.Resource, g, pb.EndedHow_ENDED_HOW_SUPERSEDED)
 	case request.WaitMs == 0:
 		return &pb.AcquireResponse{Outcome: &pb.AcquireResponse_Held{Held: &pb.Held{Holder: l.grant.holder}}}, nil
 	case request.Attempt > 1:
@@ -115,8 +120,20 @@ func (s *issuer) acquire(ctx context.Context, request *pb.AcquireRequest) (*pb.A
 	return &pb.AcquireResponse{Outcome: &pb.AcquireResponse_Left{Left: left}}, status.FromContextError(ctx.Err()).Err()
 }
 
+func (s *issuer) resume(request *pb.ResumeRequest) *pb.ResumeResponse {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if old := s.find(request.Resource, request.Token); old == nil || old.holder != request.Holder {
+		return &pb.ResumeResponse{Outcome: &pb.ResumeResponse_Refused{Refused: &pb.TicketRefused{How: s.ended[request.Token]}}}
+	}
+	g := &grant{holder: request.Holder, ttl: millis(request.TtlMs), granted: make(chan struct{})}
+	s.replace(request.Resource, g, pb.EndedHow_ENDED_HOW_SUPERSEDED)
+	granted := &pb.Granted{Token: &pb.Token{Value: g.token}, LeaseMs: request.TtlMs}
+	return &pb.ResumeResponse{Outcome: &pb.ResumeResponse_Granted{Granted: granted}}
+}
+
 // replace ends the grant of a resource, and gives the lock to next, or else to the first waiter.
-func (s *issuer) replace(resource string, next *grant) {
+func (s *issuer) replace(resource string, next *grant, how pb.EndedHow) {
 	if s.changed != nil {
 		close(s.changed)
 		s.changed = nil
@@ -124,8 +141,8 @@ func (s *issuer) replace(resource string, next *grant) {
 	l := s.locks[resource]
 	if l == nil {
 		l = &lock{}
-	} else if l.grant.expiry != nil {
-		l.grant.expiry.Stop()
+	} else {
+		s.end(l.grant, how)
 	}
 	if next == nil && len(l.queue) > 0 {
 		next, l.queue = l.queue[0], l.queue[1:]
@@ -139,6 +156,17 @@ func (s *issuer) replace(resource string, next *grant) {
 	if next.ttl != 0 {
 		s.extend(resource, next)
 		close(next.granted)
+	}
+}
+
+func (s *issuer) end(g *grant, how pb.EndedHow) {
+	if g.expiry != nil {
+		g.expiry.Stop()
+	}
+	s.ended[g.token] = how
+	if s.endedOrder = append(s.endedOrder, g.token); len(s.endedOrder) > maxEnded {
+		delete(s.ended, s.endedOrder[0])
+		s.endedOrder = s.endedOrder[1:]
 	}
 }
 
@@ -158,7 +186,7 @@ func (s *issuer) extend(resource string, g *grant) {
 // well, so that their result does not depend on the order of two timers.
 func (s *issuer) expire(resource string) *lock {
 	if l := s.locks[resource]; l != nil && l.grant.expiry != nil && time.Until(l.grant.expiresAt) <= 0 {
-		s.replace(resource, nil)
+		s.replace(resource, nil, pb.EndedHow_ENDED_HOW_EXPIRED)
 	}
 	return s.locks[resource]
 }
@@ -189,12 +217,16 @@ func (s *issuer) renew(request *pb.RenewRequest) *pb.RenewResponse {
 	return result
 }
 
-func (s *issuer) release(request *pb.ReleaseRequest) {
+func (s *issuer) release(request *pb.ReleaseRequest) *pb.ReleaseResponse {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.find(request.Resource, request.Token) != nil {
-		s.replace(request.Resource, nil)
+	if g := s.find(request.Resource, request.Token); g != nil && g.holder == request.Holder {
+		s.replace(request.Resource, nil, pb.EndedHow_ENDED_HOW_RELEASED)
 	}
+	if s.ended[request.Token] != pb.EndedHow_ENDED_HOW_RELEASED {
+		return &pb.ReleaseResponse{}
+	}
+	return &pb.ReleaseResponse{Outcome: &pb.ReleaseResponse_Released{Released: &pb.Released{}}}
 }
 
 func (s *issuer) inspect(resource, holder string) *pb.InspectResponse {
@@ -277,7 +309,7 @@ func (s *issuer) revokeFor(resource string, next *grant) {
 	if l := s.locks[resource]; l != nil && l.grant.lose != nil {
 		l.grant.lose()
 	}
-	s.replace(resource, next)
+	s.replace(resource, next, pb.EndedHow_ENDED_HOW_REVOKED)
 }
 
 func millis(ms uint64) time.Duration { return time.Duration(ms) * time.Millisecond }

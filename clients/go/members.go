@@ -1,0 +1,212 @@
+package fencepost
+
+import (
+	"context"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	pb "fencepost.invalid/fencepost/fencepostv1"
+)
+
+const (
+	// memberPollInterval is how often a client in use asks for the members without a cause.
+	memberPollInterval = time.Minute
+	// memberAskInterval is how often it asks at most.
+	memberAskInterval = time.Second
+	// memberCheckInterval is the shortest time between two checks of a learned endpoint.
+	memberCheckInterval = 5 * time.Second
+	// memberTimeout allows for a handshake on a slow link. No caller waits for it.
+	memberTimeout = 5 * time.Second
+)
+
+// members learns the addresses of the cluster's nodes, so that a client outlives the machines in its
+// configuration. It begins only after an endpoint has answered as the member that advertises this very
+// endpoint. Otherwise the client would bypass a proxy.
+//
+// It has no timer: responses, failures, probes and the renewer drive it, so an idle client makes no
+// calls. Like the router, it must not refer to the client, which could then never be collected.
+type members struct {
+	router *router
+	lookup lookupFunc
+	log    *logger
+	isOff  bool
+
+	isFollowing       atomic.Bool
+	learned           atomic.Pointer[[]*endpoint] // replaced under mu, never changed
+	askedAt, polledAt recent
+
+	mu           sync.Mutex
+	clusterID    string
+	appliedIndex uint64 // of the last list
+	warned       bool
+}
+
+func (m *members) learnedEndpoints() []*endpoint {
+	if learned := m.learned.Load(); learned != nil {
+		return *learned
+	}
+	return nil
+}
+
+// setCluster forgets all that was learned from another cluster.
+func (m *members) setCluster(id string) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if m.clusterID != id {
+		m.clusterID, m.appliedIndex = id, 0
+		m.isFollowing.Store(false)
+		m.learnLocked(nil)
+	}
+}
+
+func (m *members) isOwnCluster(header *pb.ResponseHeader) bool {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return header.GetClusterId() == m.clusterID
+}
+
+// checkOrigin ends the use of a learned node that has answered for another cluster. That is no conflict,
+// because the configuration does not name it.
+func (m *members) checkOrigin(n *node, header *pb.ResponseHeader) error {
+	if !n.isLearned || header.GetClusterId() == "" || m.isOwnCluster(header) {
+		return nil
+	}
+	n.isApproved.Store(false)
+	return errOtherCluster
+}
+
+// observe takes the members from the status of a node at an endpoint. The status may be nil.
+func (m *members) observe(endpoint string, state *pb.StatusResponse) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if m.isOff || len(state.GetMembers()) == 0 || m.clusterID == "" || state.Header.GetClusterId() != m.clusterID {
+		return
+	}
+	var addresses []string
+	for _, member := range state.Members {
+		if member.NodeId == state.Header.NodeId && strings.EqualFold(member.ClientAddress, endpoint) && !m.isFollowing.Load() {
+			m.polledAt.mark()
+			m.isFollowing.Store(true)
+		}
+		if parsed, err := parseEndpoints([]string{member.ClientAddress}, true); err == nil {
+			addresses = append(addresses, parsed...)
+		}
+	}
+	if !m.isFollowing.Load() || state.AppliedIndex < m.appliedIndex || state.Header.WhyNoPart != "" {
+		return
+	}
+	m.appliedIndex = state.AppliedIndex
+	unlisted := slices.Clone(addresses)
+	hasOutdated := false
+	for _, e := range m.router.endpoints {
+		isEndpoint := func(address string) bool { return strings.EqualFold(address, e.address) }
+		hasOutdated = hasOutdated || !slices.ContainsFunc(addresses, isEndpoint)
+		unlisted = slices.DeleteFunc(unlisted, isEndpoint)
+	}
+	if hasOutdated && len(unlisted) > 0 && !m.warned {
+		m.warned = true
+		m.log.warn("the endpoints are outdated; update FENCEPOST_ENDPOINTS or Config.Endpoints, because a restart forgets the other members",
+			"endpoints", m.router.addresses(), "members", strings.Join(addresses, ","))
+	}
+	m.learnLocked(unlisted)
+	m.checkLearned()
+}
+
+// learnLocked makes these addresses the learned endpoints, and closes the others.
+func (m *members) learnLocked(addresses []string) {
+	old := m.learnedEndpoints()
+	var learned []*endpoint
+	for _, address := range slices.Compact(slices.Sorted(slices.Values(addresses))) {
+		if i := slices.IndexFunc(old, func(e *endpoint) bool { return e.address == address }); i >= 0 {
+			learned = append(learned, old[i])
+		} else {
+			learned = append(learned, &endpoint{address: address, lookup: m.lookup, router: m.router, isLearned: true})
+		}
+	}
+	m.learned.Store(&learned)
+	for _, e := range old {
+		if !slices.Contains(learned, e) {
+			for _, n := range e.close() {
+				m.router.failed(n) // It may be the current node.
+				go n.close()
+			}
+		}
+	}
+}
+
+func needsCheck(n *node) bool { return !n.isApproved.Load() || n.hasFailed.Load() }
+
+// checkLearned starts the checks that are due. Each address of a name needs one.
+func (m *members) checkLearned() {
+	for _, e := range m.learnedEndpoints() {
+		nodes := e.known()
+		if (len(nodes) == 0 || slices.ContainsFunc(nodes, needsCheck)) && e.checkedAt.markUnlessWithin(memberCheckInterval) {
+			go e.resolve(memberTimeout, func(n *node) {
+				if needsCheck(n) {
+					go m.check(n)
+				}
+			})
+		}
+	}
+}
+
+// check approves a learned node if it answers for the cluster. Without an answer, nothing changes.
+func (m *members) check(n *node) {
+	n.hasFailed.Store(false)
+	state, err := m.status(n)
+	if err == nil && m.isOwnCluster(state.Header) {
+		n.isApproved.Store(true)
+	} else if !isTemporary(err) && n.isApproved.Swap(false) {
+		m.router.failed(n)
+	}
+}
+
+// status is [node.status], except that a timeout casts no doubt on the connections that calls use.
+func (m *members) status(n *node) (*pb.StatusResponse, error) {
+	ctx, cancel := context.WithTimeout(m.router.open, memberTimeout)
+	defer cancel()
+	conn, err := n.use(ctx, memberTimeout)
+	if err != nil {
+		return nil, err
+	}
+	defer conn.done()
+	state, err := pb.NewClusterClient(conn.transport).Status(ctx, &pb.StatusRequest{})
+	if err == nil {
+		conn.awaitReportedState(ctx)
+		m.observe(n.endpoint, state)
+	}
+	return state, err
+}
+
+// failed records an attempt. Even a refusal causes a check, because it may come from another cluster.
+func (m *members) failed(n *node, err error) {
+	n.hasFailed.Store(true)
+	if n.isLearned || isRetryable(err) {
+		m.ask(nil)
+	}
+}
+
+// poll asks for the members if that is due. The client calls it while it is in use.
+func (m *members) poll() {
+	if m.isFollowing.Load() && m.polledAt.markUnlessWithin(memberPollInterval) {
+		m.ask(nil)
+	}
+}
+
+// ask reads the members in the background from one node, or from all if that is nil.
+func (m *members) ask(only *node) {
+	if !m.isFollowing.Load() || !m.askedAt.markUnlessWithin(memberAskInterval) {
+		return
+	}
+	go func() {
+		for _, n := range m.router.nodes() {
+			if only == nil || n == only {
+				go m.status(n)
+			}
+		}
+		m.checkLearned() // If all nodes have moved to new IP addresses, no list can arrive before this.
+	}()
+}
