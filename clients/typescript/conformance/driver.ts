@@ -9,8 +9,9 @@ import {
   InvalidArgumentError,
   LeaseLostError,
   NotAcquiredError,
+  TicketRefusedError,
 } from "fencepost";
-import type { Event, Lease, LeaseGroup, Listener } from "fencepost";
+import type { Event, HeldLease, HeldLeaseGroup, Lease, Listener } from "fencepost";
 import { MemoryCluster } from "fencepost/testing";
 
 /** Each operation has only some of these fields. */
@@ -25,6 +26,9 @@ interface Command {
   wait_ms?: number;
   at_least_ms?: number;
   at_most_ms?: number;
+  timeout_ms?: number;
+  keep_ms: number;
+  ticket: string;
   count: number;
   holders: number;
   duration_ms: number;
@@ -60,25 +64,36 @@ const timesOf = (command: Command) => ({
   ttlMs: command.ttl_ms,
   atLeastMs: command.at_least_ms,
   atMostMs: command.at_most_ms,
+  timeoutMs: command.timeout_ms,
 });
 
 /** Keeps the leases of one command until `release` or `cancel`. */
 class Block {
-  readonly leases: (Lease | LeaseGroup)[] = [];
+  readonly leases: (HeldLease | HeldLeaseGroup)[] = [];
   readonly cancellation = new AbortController();
   end = () => {};
+  #isDetaching = false;
   readonly #ended = new Promise<void>((resolve) => (this.end = resolve));
 
   constructor(readonly id: string) {
     blocks.set(id, this);
   }
 
-  async keep(lease: Lease | LeaseGroup): Promise<void> {
-    const onLost = () => emit("lost", this.id);
+  async keep(lease: HeldLease | HeldLeaseGroup): Promise<void> {
+    const onLost = () => this.#isDetaching || emit("lost", this.id);
     this.leases.push(lease);
     lease.signal.addEventListener("abort", onLost);
     await this.#ended;
     lease.signal.removeEventListener("abort", onLost);
+  }
+
+  /** The signal of a lease also aborts when a detach begins, which is no loss. */
+  detach(keepMs: number): Promise<string> {
+    const held = this.leases[0]!;
+    this.#isDetaching = true;
+    const ticket = ("leases" in held ? (held.leases[0] as HeldLease) : held).detach(keepMs);
+    this.#isDetaching = false;
+    return ticket;
   }
 
   check(): boolean {
@@ -109,10 +124,11 @@ function hold(command: Command): Promise<void> {
   const { op, id, resource, slots, wait_ms: waitMs } = command;
   const block = new Block(id);
   const options = { ...timesOf(command), signal: block.cancellation.signal };
-  const work = (lease: Lease) => {
+  const work = (lease: HeldLease) => {
     emit("held", id, { ...nameOf(lease), holder: lease.holder, headers: lease.headers() });
     return block.keep(lease);
   };
+  if (op === "resume") return block.finish([client.resume(command.ticket, options, work)]);
   if (op === "elect") return block.finish([client.elect(resource, options, work)]);
   if (op === "hold_slot") return block.finish([client.holdSlot(resource, slots, { ...options, waitMs }, work)]);
   return block.finish([client.hold(resource, { ...options, waitMs }, work)]);
@@ -121,7 +137,7 @@ function hold(command: Command): Promise<void> {
 function holdAll(command: Command): Promise<void> {
   const { id, resources, wait_ms: waitMs } = command;
   const block = new Block(id);
-  const work = (group: LeaseGroup) => {
+  const work = (group: HeldLeaseGroup) => {
     emit("held_all", id, { leases: group.leases.map(nameOf) });
     return block.keep(group);
   };
@@ -131,7 +147,7 @@ function holdAll(command: Command): Promise<void> {
 
 function holdMany({ id, prefix, count, ttl_ms: ttlMs }: Command): Promise<void> {
   const block = new Block(id);
-  const work = (lease: Lease) => {
+  const work = (lease: HeldLease) => {
     if (block.leases.length + 1 === count) emit("held_many", id);
     return block.keep(lease);
   };
@@ -171,7 +187,15 @@ async function run(command: Command): Promise<void> {
     case "hold":
     case "elect":
     case "hold_slot":
+    case "resume":
       return hold(command);
+    case "detach":
+      return emit("detached", id, { ticket: await block!.detach(command.keep_ms) });
+    case "release_ticket":
+      return emit("ticket_released", id, { ok: await client.releaseTicket(command.ticket) });
+    case "move_at_most":
+      block!.leases[0]!.moveAtMost(command.at_most_ms!);
+      return emit("moved", id);
     case "hold_all":
       return holdAll(command);
     case "hold_many":
@@ -206,7 +230,10 @@ async function run(command: Command): Promise<void> {
 
 function report({ op, id }: Command, error: Error): void {
   const { message } = error;
-  if (error instanceof NotAcquiredError && ["hold", "hold_slot", "hold_all"].includes(op)) emit("not_acquired", id);
+  if (error instanceof NotAcquiredError && ["hold", "hold_slot", "hold_all"].includes(op))
+    emit("not_acquired", id, { message });
+  else if (error instanceof TicketRefusedError) emit("refused", id, { reason: error.reason });
+  else if (error instanceof LeaseLostError) emit("error", id, { kind: "lost", message });
   else if (error instanceof InvalidArgumentError) emit("error", id, { kind: "invalid", message, field: error.field });
   else if (error instanceof ClientClosedError) emit("error", id, { kind: "closed", message });
   else if (error instanceof CallFailedError)

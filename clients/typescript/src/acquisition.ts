@@ -3,11 +3,12 @@ import { status } from "@grpc/grpc-js";
 import type { RequestKey } from "./cleanup.js";
 import { Instant, nowMs, sleep } from "./clock.js";
 import { CallFailedError, NotAcquiredError } from "./errors.js";
-import { EndedHow, Issuer, LeftHow } from "./gen/fencepost/v1/issuer_pb.js";
+import { EndedHow, Issuer, LeftHow, Tickets } from "./gen/fencepost/v1/issuer_pb.js";
 import type { AcquireResponse, Granted, RenewOutcome } from "./gen/fencepost/v1/issuer_pb.js";
 import { Grant, type GrantKey } from "./lease.js";
 import { randomId } from "./random.js";
 import { isRetryable, StatusError } from "./status.js";
+import { checkIssuer, refusalOf, type Ticket } from "./ticket.js";
 import type { Transport } from "./transport.js";
 import { DAY_MS } from "./validate.js";
 
@@ -21,7 +22,12 @@ export interface LockRequest {
   ttlMs: number;
   /** `Infinity` also outlasts outages. */
   waitMs: number;
+  timeoutMs: number;
+  /** Learns of each attempt that has failed and may be retried. */
+  onFailure?: (error: StatusError) => void;
 }
+
+type Outcome = AcquireResponse["outcome"] | RenewOutcome["outcome"] | undefined;
 
 /** Acquires one lock, and remembers what it must withdraw or release afterwards. */
 export class Acquisition {
@@ -30,16 +36,20 @@ export class Acquisition {
   readonly #names: { resource: string; holder: string };
   readonly #ttlMs: number;
   readonly #waitEnd: number;
+  readonly #timeoutMs: number;
+  readonly #onFailure: LockRequest["onFailure"];
   /** The requests that may be queued or granted. */
   readonly #unresolved = new Set<RequestKey>();
   #granted?: GrantKey;
 
   constructor(
     private readonly transport: Transport,
-    { resource, holder, ttlMs, waitMs }: LockRequest,
+    { resource, holder, ttlMs, waitMs, timeoutMs, onFailure }: LockRequest,
   ) {
     this.#names = { resource, holder };
     this.#ttlMs = ttlMs;
+    this.#timeoutMs = timeoutMs;
+    this.#onFailure = onFailure;
     this.lifeMs = ttlMs + Math.min(waitMs, DAY_MS);
     this.#waitEnd = nowMs() + waitMs;
   }
@@ -55,8 +65,38 @@ export class Acquisition {
         if (!mayPass || this.#waitEnd !== Infinity) throw error;
       }
       await sleep(RESTART_PAUSE_MS, signal);
-    } while (nowMs() < this.#waitEnd + this.transport.timeoutMs);
+    } while (nowMs() < this.#waitEnd + this.#timeoutMs);
     throw new CallFailedError(`all requests for ${this.#names.resource} expired before use; try a longer TTL`);
+  }
+
+  /** Like `run`, but replaces the grant of `ticket`. It never starts again: a second request would be a duplicate. */
+  async resume(ticket: Ticket, signal: AbortSignal): Promise<Grant> {
+    let key: RequestKey | undefined;
+    let firstSent = new Instant();
+    const request = () => {
+      checkIssuer(ticket, this.transport.cluster.issuer);
+      if (!key) {
+        key = this.#newKey();
+        firstSent = new Instant();
+      }
+      key.attempt += 1;
+      return { ttlMs: BigInt(this.#ttlMs), requestId: key.requestId, attempt: key.attempt, ...ticket };
+    };
+    const onUnknownEffect = () => this.#unresolved.add(key!);
+    const limits = { signal, timeoutMs: this.#timeoutMs, onUnknownEffect };
+    const { outcome } = await this.transport.call(Tickets.method.resume, request, limits);
+    if (outcome.case) this.#unresolved.delete(key!);
+    else onUnknownEffect();
+    if (outcome.case === "refused") throw refusalOf(ticket, outcome.value.how);
+
+    const result = outcome.case === "granted" ? await this.#claim(outcome.value, firstSent, signal) : outcome;
+    if (result instanceof Grant) {
+      if (result.isLive()) return result;
+      throw refusalOf(ticket, EndedHow.EXPIRED);
+    }
+    if (result?.case === "ended") throw refusalOf(ticket, result.value.how);
+    if (result?.case === "unknown") throw refusalOf(ticket);
+    throw new CallFailedError(`the resume of ${ticket.resource} has the outcome ${result?.case ?? "none"}`);
   }
 
   /** Returns the requests to withdraw, and the grant to release. */
@@ -66,15 +106,13 @@ export class Acquisition {
 
   /** Uses one request id. Returns nothing if the acquisition must start again. */
   async #request(signal: AbortSignal): Promise<Grant | undefined> {
-    const { cluster } = this.transport;
-    const { resource, holder } = this.#names;
+    const { resource } = this.#names;
     let key: RequestKey | undefined;
     let firstSent = new Instant();
     let waitMs = this.#remainingWaitMs();
     const request = () => {
       if (!key) {
-        const askedAt = { clusterId: cluster.id, appliedIndex: cluster.appliedIndex };
-        key = { resource, holder, requestId: randomId(16), askedAt, attempt: 0 };
+        key = this.#newKey();
         firstSent = new Instant();
         waitMs = this.#remainingWaitMs();
       }
@@ -83,26 +121,35 @@ export class Acquisition {
       return { ttlMs: BigInt(this.#ttlMs), waitMs: BigInt(waitMs), ...key };
     };
     const onUnknownEffect = () => this.#unresolved.add(key!);
+    const limits = { signal, waitMs, timeoutMs: this.#timeoutMs, onFailure: this.#onFailure, onUnknownEffect };
 
     let outcome: AcquireResponse["outcome"];
     try {
-      ({ outcome } = await this.transport.call(Issuer.method.acquire, request, { signal, waitMs, onUnknownEffect }));
+      ({ outcome } = await this.transport.call(Issuer.method.acquire, request, limits));
     } catch (error) {
       if (!(error instanceof StatusError && error.code === status.ABORTED) || signal.aborted) throw error;
       // TOO_OLD, so there is no grant. The header of this response has a current log position for the next request.
       this.#unresolved.delete(key!);
-      await this.transport.call(Issuer.method.inspect, () => ({ resource }), { signal });
+      await this.transport.call(Issuer.method.inspect, () => ({ resource }), { signal, timeoutMs: this.#timeoutMs });
       return undefined;
     }
     if (outcome.case) this.#unresolved.delete(key!);
     else onUnknownEffect();
-    if (outcome.case === "granted") return this.#claim(outcome.value, firstSent, signal);
-    this.#throwIfFinal(outcome);
+    const result = outcome.case === "granted" ? await this.#claim(outcome.value, firstSent, signal) : outcome;
+    if (result instanceof Grant) return result;
+    this.#throwIfFinal(result);
     return undefined;
   }
 
-  /** Renews a new grant first if its lease is short, or if its start is unknown or long ago. */
-  async #claim(granted: Granted, firstSent: Instant, signal: AbortSignal): Promise<Grant | undefined> {
+  #newKey(): RequestKey {
+    const { cluster } = this.transport;
+    const { resource, holder } = this.#names;
+    const askedAt = { clusterId: cluster.id, appliedIndex: cluster.appliedIndex };
+    return { resource, holder, requestId: randomId(16), askedAt, attempt: 0 };
+  }
+
+  /** Renews a new grant first if its lease is short, or if its start is unknown or long ago. Returns a refusal of that. */
+  async #claim(granted: Granted, firstSent: Instant, signal: AbortSignal): Promise<Grant | Outcome> {
     const key = this.#record(granted);
     let sent = firstSent;
     let { leaseMs } = granted;
@@ -116,20 +163,18 @@ export class Acquisition {
       const limits = {
         signal,
         attemptMs: CLAIM_ATTEMPT_MS,
-        timeoutMs: this.transport.timeoutMs + this.#remainingWaitMs(),
+        timeoutMs: this.#timeoutMs + this.#remainingWaitMs(),
+        onFailure: this.#onFailure,
       };
       const outcome = (await this.transport.call(Issuer.method.renew, request, limits)).outcomes[0]?.outcome;
-      if (outcome?.case !== "renewed") {
-        this.#throwIfFinal(outcome);
-        return undefined;
-      }
+      if (outcome?.case !== "renewed") return outcome;
       leaseMs = outcome.value.leaseMs;
     }
     return new Grant(key, this.transport.cluster.issuer, this.#ttlMs, { sent, leaseMs: Number(leaseMs) });
   }
 
   /** Returns only if this holder has merely missed its turn. */
-  #throwIfFinal(outcome: AcquireResponse["outcome"] | RenewOutcome["outcome"] | undefined): void {
+  #throwIfFinal(outcome: Outcome): void {
     const { resource } = this.#names;
     switch (outcome?.case) {
       case "held":

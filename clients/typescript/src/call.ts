@@ -7,7 +7,9 @@ import { abortable, after, nowMs, sleep, within } from "./clock.js";
 import { KnownCluster } from "./discovery.js";
 import { CallFailedError } from "./errors.js";
 import type { EventQueue } from "./events.js";
-import { Issuer, type ResponseHeader } from "./gen/fencepost/v1/issuer_pb.js";
+import type { StatusResponse } from "./gen/fencepost/v1/cluster_pb.js";
+import { Issuer, Tickets, type ResponseHeader } from "./gen/fencepost/v1/issuer_pb.js";
+import { Members } from "./members.js";
 import type { Node } from "./node.js";
 import { Router } from "./router.js";
 import type { Settings } from "./settings.js";
@@ -36,7 +38,9 @@ export class Calls implements Transport {
   readonly cluster: KnownCluster;
   readonly timeoutMs: number;
   answeredAt = -Infinity;
+  reachedAt = -Infinity;
   readonly #router: Router;
+  #members?: Members;
   readonly #singleCalls: boolean;
   readonly #ordinaryCalls = new CallLimit(CONCURRENT_CALLS_MAX);
   readonly #waitingStarts = new CallLimit(STARTS_PER_TURN);
@@ -51,11 +55,16 @@ export class Calls implements Transport {
     settings: Settings,
     onClusterReplaced: () => void,
     private readonly events?: EventQueue,
+    hasLeases = () => false,
   ) {
     this.timeoutMs = settings.timeoutMs;
     this.#singleCalls = settings.singleCalls;
-    this.#router = new Router(settings);
-    this.cluster = new KnownCluster(this.#router, settings.clusterId, onClusterReplaced);
+    this.#router = new Router(settings, (node, response) => this.#onStatus(node, response));
+    this.cluster = new KnownCluster(this.#router, settings.clusterId, () => {
+      this.#members?.reset();
+      onClusterReplaced();
+    });
+    if (settings.followMembers) this.#members = new Members(this.#router, this.cluster, settings.endpoints, hasLeases);
   }
 
   get isUnavailable(): boolean {
@@ -71,8 +80,12 @@ export class Calls implements Transport {
     // A waiter has 1.5 s to reach another node, and a renewal has the rest of its lease.
     const isUrgent = Boolean(parameters.waitMs) || method.name === Issuer.method.renew.name;
     // The time behind other calls does not count while the cluster answers them.
-    const retry = () => this.#retry(method, request, parameters, Math.max(queued, this.answeredAt), isUrgent);
-    return isUrgent || parameters.isBackground ? retry() : this.#ordinaryCalls.run(retry, parameters.signal);
+    const begun = () => Math.max(queued, this.answeredAt);
+    const retry = () => this.#retry(method, request, parameters, begun(), isUrgent);
+    if (isUrgent || parameters.isBackground) return retry();
+    const { signal, timeoutMs = this.timeoutMs } = parameters;
+    // The calls ahead may have more time than this one.
+    return this.#ordinaryCalls.run(retry, signal, () => begun() + timeoutMs - nowMs());
   }
 
   async #retry<I extends DescMessage, O extends DescMessage>(
@@ -102,8 +115,11 @@ export class Calls implements Transport {
     let lastError: StatusError | undefined;
     let retryAt: Node | undefined;
     let timeouts = 0;
+    /** The nodes that have failed, from the first one that lacks the method. */
+    let triedForMethod: Set<Node> | undefined;
     const silence = () => new StatusError("no endpoint has answered", status.DEADLINE_EXCEEDED);
     const timeoutError = (cause: StatusError) => {
+      if (triedForMethod) return upgradeError();
       const failure = `${method.name} did not succeed within ${Math.round(waitMs + timeoutMs)} ms`;
       return new StatusError(`${failure}: ${this.#router.explain(cause)}`, cause.code, cause.info);
     };
@@ -128,9 +144,12 @@ export class Calls implements Transport {
           started = nowMs();
         }
         signal?.throwIfAborted();
-        const chosen = (node = retryAt ?? this.#router.choose(backoff.tried));
+        const chosen = retryAt ?? this.#router.choose(triedForMethod ?? backoff.tried);
+        // If this throws, nothing was sent.
+        const message = request();
+        node = chosen;
         const nodeChanges = this.#nodeChanges;
-        const response = await chosen.attempt(method, request(), {
+        const response = await chosen.attempt(method, message, {
           timeoutMs: Math.min(limitMs, remainingMs()),
           probeMs: waitMs > 0 ? PROBE_MS * factor : undefined,
           signal,
@@ -142,11 +161,18 @@ export class Calls implements Transport {
         return this.#accept(chosen, response, nodeChanges);
       } catch (caught) {
         const error = node?.isForeign ? asOtherCluster(node, caught) : caught;
-        const hadNoEffect = error instanceof CallFailedError && !error.canHaveHadEffect && !signal?.aborted;
+        const isOldNode = method.name === Tickets.method.resume.name && !node?.isForeign && isUnimplemented(error);
+        const hadNoEffect =
+          error instanceof CallFailedError && (isOldNode || !error.canHaveHadEffect) && !signal?.aborted;
         if (node && !hadNoEffect) onUnknownEffect?.();
         // The reason of a signal can be any error, even that of another call.
         signal?.throwIfAborted();
         onAnyFailure?.(error);
+        if (node && isOldNode) {
+          const tried = (triedForMethod ??= new Set()).add(node);
+          if (this.#router.nodes.every((each) => tried.has(each))) throw upgradeError();
+          continue;
+        }
         const now = nowMs();
         if (node && waitMs > 0 && now - started > HEALTHY_MS) {
           backoff = new Backoff(isUrgent);
@@ -158,7 +184,10 @@ export class Calls implements Transport {
         if (!isRetryable(error)) throw error;
         lastError = error;
         if (retryAt && remainingMs() > 0) continue;
+        if (node) triedForMethod?.add(node);
+        if (triedForMethod && this.#router.nodes.every((each) => triedForMethod?.has(each))) throw upgradeError();
         this.#lastFailure = error;
+        this.#members?.onFailure();
         onFailure?.(new StatusError(this.#router.explain(error), error.code, error.info));
         if (now < waitEnd && now - failingSince > Math.min(timeoutMs, WARNING_DELAY_MS))
           this.warn(error, onMessage && "a change of holder");
@@ -180,6 +209,8 @@ export class Calls implements Transport {
   }
 
   close(): void {
+    this.#members?.reset();
+    this.#members = undefined;
     this.cluster.close();
     this.#router.close();
   }
@@ -201,9 +232,22 @@ export class Calls implements Transport {
       this.#nodeChanges += 1;
     }
     if (node.address === this.#answering) this.#router.prefer(node, header);
-    this.answeredAt = nowMs();
+    this.reachedAt = this.answeredAt = nowMs();
     this.#lastFailure = undefined;
+    this.#members?.onResponse(header);
     return response;
+  }
+
+  /** Learns from each Status, also from those of probes. */
+  #onStatus(node: Node, response: StatusResponse): void {
+    const clusterId = response.header?.clusterId;
+    if (!clusterId) return;
+    if (clusterId === this.cluster.id) {
+      if (response.inTouch) this.reachedAt = nowMs();
+      this.#members?.onStatus(node, response);
+    } else if (node.isLearned) {
+      this.#router.drop(node);
+    }
   }
 
   /** Concurrent calls share one verification. */
@@ -218,12 +262,21 @@ export class Calls implements Transport {
     return this.#verifying;
   }
 
-  /** Without a warning, a wrong address would look like a long queue. */
+  /** Without a warning, a wrong address would look like a long queue. Each outage has only one. */
   warn(error: StatusError, awaited = "a lock"): void {
-    if (nowMs() - this.#warnedAt < WARNING_INTERVAL_MS) return;
+    if (this.#warnedAt > this.reachedAt || nowMs() - this.#warnedAt < WARNING_INTERVAL_MS) return;
     this.#warnedAt = nowMs();
     warn(`still waiting for ${awaited}, but the cluster is unavailable: ${this.#router.explain(error)}`);
   }
+}
+
+function isUnimplemented(error: unknown): boolean {
+  return error instanceof StatusError && error.code === status.UNIMPLEMENTED && !error.info;
+}
+
+function upgradeError(): CallFailedError {
+  const message = "the cluster cannot resume tickets: upgrade all nodes to 0.1.5 or newer";
+  return new CallFailedError(message, status.UNIMPLEMENTED);
 }
 
 /** Makes the refusal of a foreign node retryable. It has no header, and says nothing about the required cluster. */

@@ -10,25 +10,26 @@ import {
 } from "./errors.js";
 import { EventQueue } from "./events.js";
 import { Issuer } from "./gen/fencepost/v1/issuer_pb.js";
-import { acquireAll, sortedResources, type LeaseGroup } from "./group.js";
+import { acquireAll, sortedResources, type HeldLeaseGroup } from "./group.js";
 import type { Fence } from "./guard/headers.js";
 import { startHandle, type StartedHold, type LeaseGroupHandle, type LeaseHandle } from "./handle.js";
 import { HOLDER_START_CHARS, Hold, type HoldTimes, type Session } from "./hold.js";
 import { changes, follow, type CurrentHolder } from "./holders.js";
 import { withJson } from "./json.js";
-import type { Lease } from "./lease.js";
+import type { HeldLease } from "./lease.js";
 import { AdmitCall } from "./register.js";
 import { Renewer } from "./renewer.js";
 import { resolveSettings, type ClientOptions } from "./settings.js";
 import { SlotSearch, validSemaphore } from "./slots.js";
 import { withEffect } from "./status.js";
+import { checkIssuer, parseTicket } from "./ticket.js";
 import { TRANSPORT, type Transport } from "./transport.js";
 import { checkOptions, TTL_MS_MIN, validDuration, validName } from "./validate.js";
 
 const TTL_MS_DEFAULT = 30_000;
 /** How long a hold that has failed, or has lost its lease, waits for its release. */
 const FAILED_WAIT_MS = 2000;
-const ELECT_OPTIONS = ["ttlMs", "atLeastMs", "atMostMs", "signal"] as const;
+const ELECT_OPTIONS = ["ttlMs", "atLeastMs", "atMostMs", "timeoutMs", "signal"] as const;
 
 export interface CallOptions {
   /** Cancels the call, which then rejects with the signal's reason. It never releases the lock of running work. */
@@ -42,7 +43,12 @@ export interface ElectOptions extends CallOptions {
   atLeastMs?: number | undefined;
   /** Ends the lease so long after the work has started, and releases the lock 100 ms later: 100 ms to 24 h. */
   atMostMs?: number | undefined;
+  /** Replaces the client's `timeoutMs` for all that this hold waits for: its start, a detach, and its release. */
+  timeoutMs?: number | undefined;
 }
+
+/** A resume never waits. The TTL and the limits of the sender's hold are not part of a ticket. */
+export type ResumeOptions = ElectOptions;
 
 export interface HoldOptions extends ElectOptions {
   /** How long to wait in the queue: up to 24 h, by default not at all. */
@@ -61,8 +67,8 @@ export interface LockState {
   waiters: number;
 }
 
-type Held = Lease | LeaseGroup;
-type Work<T, H extends Held = Lease> = (held: H) => T | PromiseLike<T>;
+type Held = HeldLease | HeldLeaseGroup;
+type Work<T, H extends Held = HeldLease> = (held: H) => T | PromiseLike<T>;
 
 /** A client of one cluster. It connects at its first call, and does not keep the process alive while it is idle. */
 export class Client {
@@ -75,11 +81,13 @@ export class Client {
     const given = (options as { [TRANSPORT]?: Transport } | null)?.[TRANSPORT];
     const settings = resolveSettings(options, given ? {} : process.env);
     const events = settings.listener && new EventQueue(settings.listener);
-    const transport = given ?? new Calls(settings, () => renewer.endAll("the cluster was formed anew"), events);
+    const onClusterReplaced = () => renewer.endAll("the cluster was formed anew");
+    const transport = given ?? new Calls(settings, onClusterReplaced, events, () => renewer.hasLeases);
     const renewer: Renewer = new Renewer(transport);
     const cleanup = new Cleanup(transport);
     const holderStart = [...settings.holder].slice(0, HOLDER_START_CHARS).join("");
-    this.#session = { transport, renewer, cleanup, events, holderStart, unreleased: new Set() };
+    const change: Session["change"] = (signal, call) => this.#cancellable([signal], call, { canHaveHadEffect: true });
+    this.#session = { transport, renewer, cleanup, events, holderStart, unreleased: new Set(), change };
     // Keeps the shared listener in place, so that no call pays for adding it.
     onAbort(this.#closed.signal, () => {});
   }
@@ -117,12 +125,12 @@ export class Client {
    *
    * If one is not acquired, or is lost before `work` starts, it releases the others and rejects with `NotAcquiredError`.
    */
-  holdAll<T>(resources: readonly string[], work: Work<T, LeaseGroup>): Promise<T>;
-  holdAll<T>(resources: readonly string[], options: HoldOptions, work: Work<T, LeaseGroup>): Promise<T>;
+  holdAll<T>(resources: readonly string[], work: Work<T, HeldLeaseGroup>): Promise<T>;
+  holdAll<T>(resources: readonly string[], options: HoldOptions, work: Work<T, HeldLeaseGroup>): Promise<T>;
   async holdAll<T>(
     resources: readonly string[],
-    options: HoldOptions | Work<T, LeaseGroup> = {},
-    work?: Work<T, LeaseGroup>,
+    options: HoldOptions | Work<T, HeldLeaseGroup> = {},
+    work?: Work<T, HeldLeaseGroup>,
   ): Promise<T> {
     if (typeof options === "function") return this.holdAll(resources, noOptions(work), options);
     return runWork(work, () => this.#holdAll(resources, options));
@@ -138,8 +146,8 @@ export class Client {
   }
 
   /** Like `hold`, but returns the lease, which is renewed until you release it: `await using lease = await ...`. */
-  acquire(resource: string, options?: HoldOptions): Promise<LeaseHandle>;
-  acquire(resource: string, options: HoldOptions = {}, work?: unknown): Promise<LeaseHandle> {
+  acquire(resource: string, options?: HoldOptions): Promise<LeaseHandle & HeldLease>;
+  acquire(resource: string, options: HoldOptions = {}, work?: unknown): Promise<LeaseHandle & HeldLease> {
     return startHandle(resource, () => {
       refuseWork("hold", options, work);
       return this.#holdOne(resource, waitOf(options), options);
@@ -147,8 +155,13 @@ export class Client {
   }
 
   /** Like `holdSlot`, but returns a handle as `acquire` does. */
-  acquireSlot(resource: string, slots: number, options?: HoldOptions): Promise<LeaseHandle>;
-  acquireSlot(resource: string, slots: number, options: HoldOptions = {}, work?: unknown): Promise<LeaseHandle> {
+  acquireSlot(resource: string, slots: number, options?: HoldOptions): Promise<LeaseHandle & HeldLease>;
+  acquireSlot(
+    resource: string,
+    slots: number,
+    options: HoldOptions = {},
+    work?: unknown,
+  ): Promise<LeaseHandle & HeldLease> {
     return startHandle(resource, () => {
       refuseWork("holdSlot", options, work);
       return this.#holdSlot(resource, slots, options);
@@ -156,12 +169,51 @@ export class Client {
   }
 
   /** Like `holdAll`, but returns a handle as `acquire` does. */
-  acquireAll(resources: readonly string[], options?: HoldOptions): Promise<LeaseGroupHandle>;
-  acquireAll(resources: readonly string[], options: HoldOptions = {}, work?: unknown): Promise<LeaseGroupHandle> {
+  acquireAll(resources: readonly string[], options?: HoldOptions): Promise<LeaseGroupHandle & HeldLeaseGroup>;
+  acquireAll(
+    resources: readonly string[],
+    options: HoldOptions = {},
+    work?: unknown,
+  ): Promise<LeaseGroupHandle & HeldLeaseGroup> {
     return startHandle(resources, () => {
       refuseWork("holdAll", options, work);
       return this.#holdAll(resources, options);
     });
+  }
+
+  /**
+   * Like `hold`, but takes over the lock of a ticket from `HeldLease.detach`, with a higher token. Without `work`, it
+   * returns a handle as `acquire` does.
+   *
+   * Of all calls for one ticket, at most one gets the lock. The others reject with `TicketRefusedError`. A call that
+   * fails or is cancelled may use the ticket up.
+   */
+  resume<T>(ticket: string, work: Work<T>): Promise<T>;
+  resume<T>(ticket: string, options: ResumeOptions, work: Work<T>): Promise<T>;
+  resume(ticket: string, options?: ResumeOptions): Promise<LeaseHandle & HeldLease>;
+  resume<T>(ticket: string, options: ResumeOptions | Work<T> = {}, ...rest: Work<T>[]): Promise<unknown> {
+    if (typeof options === "function") return runWork(options, () => this.#resume(ticket, noOptions(rest[0])));
+    const start = () => this.#resume(ticket, options);
+    // A function that is `undefined` by mistake must not leave a handle that is never released.
+    return rest.length > 0 ? runWork(rest[0], start) : startHandle(undefined, start);
+  }
+
+  /**
+   * Gives up the lock of a ticket. Returns true if this call or an earlier one has released it, and false if the ticket
+   * has ended in another way. It never affects a holder that has resumed the ticket.
+   */
+  async releaseTicket(ticket: string, options: CallOptions = {}): Promise<boolean> {
+    checkOptions(options, ["signal"]);
+    const { transport } = this.#session;
+    const parsed = parseTicket(ticket);
+    const request = () => {
+      checkIssuer(parsed, transport.cluster.issuer);
+      return { resource: parsed.resource, holder: parsed.holder, token: parsed.token };
+    };
+    const change = { canHaveHadEffect: false };
+    const onUnknownEffect = () => (change.canHaveHadEffect = true);
+    const call = (signal: AbortSignal) => transport.call(Issuer.method.release, request, { signal, onUnknownEffect });
+    return (await this.#cancellable([options.signal], call, change)).outcome.case === "released";
   }
 
   /**
@@ -227,21 +279,29 @@ export class Client {
     return this.#closing;
   }
 
-  #holdOne(resource: string, waitMs: number, options: ElectOptions): Promise<StartedHold<Lease>> {
+  #holdOne(resource: string, waitMs: number, options: ElectOptions): Promise<StartedHold<HeldLease>> {
     validName("resource", resource);
     return this.#hold(resource, options, async (hold, signal) =>
-      (await hold.acquire(resource, waitMs, signal)).toLease(),
+      hold.toLease(await hold.acquire(resource, waitMs, signal)),
     );
   }
 
-  #holdSlot(resource: string, slots: number, options: HoldOptions): Promise<StartedHold<Lease>> {
+  #resume(text: string, options: ResumeOptions): Promise<StartedHold<HeldLease>> {
+    checkOptions(options, [...ELECT_OPTIONS]);
+    const ticket = parseTicket(text);
+    return this.#hold(ticket.resource, options, async (hold, signal) =>
+      hold.toLease(await hold.resume(ticket, signal)),
+    );
+  }
+
+  #holdSlot(resource: string, slots: number, options: HoldOptions): Promise<StartedHold<HeldLease>> {
     const request = { ...validSemaphore(resource, slots), waitMs: waitOf(options) };
     return this.#hold(resource, options, (hold, signal) =>
       new SlotSearch(this.#session.transport, hold, request, signal).run(),
     );
   }
 
-  #holdAll(resources: readonly string[], options: HoldOptions): Promise<StartedHold<LeaseGroup>> {
+  #holdAll(resources: readonly string[], options: HoldOptions): Promise<StartedHold<HeldLeaseGroup>> {
     const sorted = sortedResources(resources);
     const waitMs = waitOf(options);
     return this.#hold(sorted, options, (hold, signal) => acquireAll(hold, sorted, waitMs, signal));
@@ -266,15 +326,17 @@ export class Client {
       hold.reportNotAcquired(resources, isBusy ? undefined : error);
       // After a call has failed, its withdrawal will probably take long too.
       const waits = hold.knowsToken() || !(error instanceof CallFailedError);
-      await (waits ? hold.releaseWithin(FAILED_WAIT_MS, signal) : void hold.releaseAll());
+      const waitMs = Math.min(FAILED_WAIT_MS, times.timeoutMs ?? Infinity);
+      await (waits ? hold.releaseWithin(waitMs, signal) : void hold.releaseAll());
       throw error;
     }
     hold.reportAcquired();
     hold.startWork();
 
     const end = async () => {
+      if (hold.detachment && (await hold.detachment)) return undefined;
       const loss = lossOf(held);
-      const waitMs = Math.min(this.#session.transport.timeoutMs, loss ? FAILED_WAIT_MS : Infinity);
+      const waitMs = Math.min(hold.timeoutMs, loss ? FAILED_WAIT_MS : Infinity);
       const revoked = await hold.releaseWithin(waitMs, signal);
       return loss ?? (revoked ? new LeaseLostError(revoked, "the cluster reports it as revoked") : undefined);
     };
@@ -351,7 +413,7 @@ function lossOf(held: Held): Error | undefined {
   }
 }
 
-function timesOf({ ttlMs, atLeastMs, atMostMs }: ElectOptions): HoldTimes {
+function timesOf({ ttlMs, atLeastMs, atMostMs, timeoutMs }: ElectOptions): HoldTimes {
   const optional = (field: string, ms: unknown, min: number) =>
     ms === undefined ? undefined : validDuration(field, ms, min);
   const least = optional("atLeastMs", atLeastMs, TTL_MS_MIN);
@@ -359,6 +421,7 @@ function timesOf({ ttlMs, atLeastMs, atMostMs }: ElectOptions): HoldTimes {
     ttlMs: Math.max(validDuration("ttlMs", ttlMs ?? TTL_MS_DEFAULT, TTL_MS_MIN), least ?? 0),
     atLeastMs: least,
     atMostMs: optional("atMostMs", atMostMs, atLeastMs ?? TTL_MS_MIN),
+    timeoutMs: optional("timeoutMs", timeoutMs, 1),
   };
 }
 

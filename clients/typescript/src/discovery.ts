@@ -42,7 +42,7 @@ export class KnownCluster {
 
   /** Whether a call must `verify` first. With a required cluster, renewals and cleanup continue despite a conflict. */
   needsVerification(method: string): boolean {
-    return !this.#verified && !(this.requiredId && AFTER_ACQUIRE.includes(method));
+    return !this.#verified && !(this.requiredId && this.id && AFTER_ACQUIRE.includes(method));
   }
 
   /** Learns from a response. Throws a retryable error if it does not come from the known cluster. */
@@ -98,6 +98,8 @@ export class KnownCluster {
     for (const answer of answers) {
       this.observe(answer.node, answer.header);
       this.observeToken(answer.lastToken);
+      // When it arrived, the cluster may not have been known.
+      this.router.onStatus(answer.node, answer);
     }
     for (const answer of all) if (!answers.includes(answer)) this.router.avoid(answer.node);
     return first;
@@ -151,6 +153,11 @@ export class KnownCluster {
   }
 
   #noteOrigin(node: Node, { clusterId }: ResponseHeader): void {
+    if (node.isLearned && clusterId !== this.id) {
+      // The user has not configured this address, so it is no conflict.
+      this.router.drop(node);
+      throw new StatusError(`${node.label} belongs to cluster ${clusterId}`, status.UNAVAILABLE);
+    }
     if (this.requiredId) node.isForeign = clusterId !== this.requiredId;
   }
 

@@ -50,6 +50,21 @@ export class LeaseLostError extends FencepostError {
   }
 }
 
+/** "used": another call has resumed it. "unknown": the cluster has forgotten it, or never had it. */
+export type TicketRefusedReason = "used" | "released" | "expired" | "revoked" | "unknown";
+
+/** A ticket cannot be resumed, now or later. Its work may not be done: a process that resumed it may have crashed. */
+export class TicketRefusedError extends FencepostError {
+  override name = "TicketRefusedError";
+
+  constructor(
+    readonly resource: string,
+    readonly reason: TicketRefusedReason,
+  ) {
+    super(`the ticket for ${resource} is refused as ${reason}; this does not mean that its work is done`);
+  }
+}
+
 /** The cluster could not be reached, or refused the call. `code` is the gRPC status, if there is one. */
 export class CallFailedError extends FencepostError {
   override name = "CallFailedError";
@@ -78,6 +93,7 @@ shareClasses({
   InvalidArgumentError,
   NotAcquiredError,
   LeaseLostError,
+  TicketRefusedError,
   CallFailedError,
   ClientClosedError,
 });

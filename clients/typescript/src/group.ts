@@ -21,6 +21,12 @@ export interface LeaseGroup {
   check(): void;
 }
 
+/** A group as a client provides it. Its leases cannot be detached, because each would be resumed separately. */
+export interface HeldLeaseGroup extends LeaseGroup {
+  /** Like `HeldLease.moveAtMost`, for all locks together. */
+  moveAtMost(atMostMs: number): void;
+}
+
 /** Checks the names, removes duplicates, and sorts by UTF-8 bytes as clients in all languages do. */
 export function sortedResources(resources: unknown): string[] {
   if (!Array.isArray(resources)) throw new InvalidArgumentError("resources", "must be an array of names");
@@ -36,7 +42,7 @@ export async function acquireAll(
   resources: string[],
   waitMs: number,
   signal: AbortSignal,
-): Promise<LeaseGroup> {
+): Promise<HeldLeaseGroup> {
   const waitEnd = nowMs() + waitMs;
   const ended = new AbortController();
   const waiting = new AbortController();
@@ -58,8 +64,8 @@ export async function acquireAll(
   const lost = grants.find((grant) => !grant.isLive());
   if (lost) throw signal.reason ?? lostBeforeUse(lost);
 
-  const leases = Object.freeze(grants.map((grant) => grant.toLease()));
-  return withJson<LeaseGroup>({
+  const leases = Object.freeze(grants.map((grant) => hold.toLease(grant, true)));
+  return withJson<HeldLeaseGroup>({
     leases,
     signal: ended.signal,
     lease(resource) {
@@ -68,5 +74,6 @@ export async function acquireAll(
       return lease;
     },
     check: () => leases.forEach((lease) => lease.check()),
+    moveAtMost: (atMostMs) => hold.moveAtMost(atMostMs),
   });
 }

@@ -1,9 +1,10 @@
 // Holds that the caller ends, with `await using` or `release`.
 
 import { after } from "./clock.js";
+import { InvalidArgumentError } from "./errors.js";
 import type { LeaseGroup } from "./group.js";
 import { withJson } from "./json.js";
-import type { Lease } from "./lease.js";
+import type { HeldLease, Lease } from "./lease.js";
 import { warn } from "./warning.js";
 
 /** How long a caller may do other things before it awaits a handle that is ready. */
@@ -50,14 +51,16 @@ class WatchedPromise<T> extends Promise<T> {
 
 /** Returns the handle of a hold. It warns if the caller never takes it, because the lock would be renewed for ever. */
 export function startHandle<H extends Lease | LeaseGroup>(
-  resources: string | readonly string[],
+  resources: string | readonly string[] | undefined,
   start: () => Promise<StartedHold<H>>,
 ): Promise<H & Releaser> {
   let isUsed = false;
   const advice =
     "stays locked, but its handle was never awaited; write `await client.acquire(...)`, and release the handle";
   const finish = (hold: StartedHold<H>) => {
-    if (!isUsed) promise.onUse = after(UNAWAITED_MS, () => warn(`${String(resources)} ${advice}`));
+    // The resource of a ticket is not known before.
+    const names = resources ?? (hold.held as Lease).resource;
+    if (!isUsed) promise.onUse = after(UNAWAITED_MS, () => warn(`${String(names)} ${advice}`));
     return toHandle(hold);
   };
   const promise = new WatchedPromise<H & Releaser>((resolve) => resolve(start().then(finish)));
@@ -76,6 +79,11 @@ function toHandle<H extends Lease | LeaseGroup>(hold: StartedHold<H>): H & Relea
       throw error;
     }
   };
+  const detach: HeldLease["detach"] = (keepMs, options) =>
+    (hold.held as HeldLease).detach(keepMs, options).catch((error: unknown) => {
+      hasThrown ||= !(error instanceof InvalidArgumentError);
+      throw error;
+    });
   const release = async () => {
     if (ending) return void (await ending);
     // Listeners of the signal may release too, so `ending` must be set before they run.
@@ -85,10 +93,16 @@ function toHandle<H extends Lease | LeaseGroup>(hold: StartedHold<H>): H & Relea
     const loss = await ending;
     if (loss) throw loss;
   };
-  // A second error would wrap that of `check` in a SuppressedError. Use of the signal does not show that the block has
+  // A second error would wrap that of `check` or `detach` in a SuppressedError. Use of the signal does not show that the block has
   // failed, and disposal cannot see the block's error, so it must throw in all other cases.
   const dispose = () => (hasThrown ? release().catch(() => {}) : release());
   // Before Node 20.5, compilers use this name.
   const key: symbol = Symbol.asyncDispose ?? Symbol.for("Symbol.asyncDispose");
-  return withJson({ ...hold.held, check, release, [key]: dispose }) as unknown as H & Releaser;
+  return withJson({
+    ...hold.held,
+    check,
+    release,
+    [key]: dispose,
+    ...("detach" in hold.held && { detach }),
+  }) as unknown as H & Releaser;
 }

@@ -3,13 +3,17 @@ import { status } from "@grpc/grpc-js";
 import { Acquisition } from "./acquisition.js";
 import type { Cleanup } from "./cleanup.js";
 import { after, Instant, nowMs, onAbort } from "./clock.js";
-import { NotAcquiredError, type LeaseLostError } from "./errors.js";
+import { renewForTicket } from "./detach.js";
+import { InvalidArgumentError, NotAcquiredError, type LeaseLostError } from "./errors.js";
 import type { EventQueue, NotAcquiredReason } from "./events.js";
-import type { Grant } from "./lease.js";
+import type { Grant, HeldLease } from "./lease.js";
+import { OutageTimer } from "./outage-timer.js";
 import { randomId } from "./random.js";
 import type { Renewer } from "./renewer.js";
 import { isOutage, StatusError } from "./status.js";
+import type { Ticket } from "./ticket.js";
 import type { Transport } from "./transport.js";
+import { checkOptions, TTL_MS_MIN, validDuration } from "./validate.js";
 import { warn } from "./warning.js";
 
 /** With the random end, a name has 55 characters. This leaves room for the caller's name, which the cluster may add. */
@@ -28,12 +32,15 @@ export interface Session {
   holderStart: string;
   /** The holds that a closing client must release. */
   unreleased: Set<Hold>;
+  /** Runs a call that changes something, until `signal` aborts or the client closes. */
+  change<T>(signal: AbortSignal | undefined, call: (signal: AbortSignal) => Promise<T>): Promise<T>;
 }
 
 export interface HoldTimes {
   ttlMs: number;
   atLeastMs?: number;
   atMostMs?: number;
+  timeoutMs?: number;
 }
 
 /** The locks of one hold, which share a holder name. There is at most one for each resource. */
@@ -41,9 +48,14 @@ export class Hold {
   /** Whether any request was granted, or may still be. */
   canHaveHadEffect = false;
   readonly holder: string;
+  readonly timeoutMs: number;
+  /** Set when a detach begins. Returns whether it has made a ticket. */
+  detachment?: Promise<boolean>;
   readonly #locks = new Map<string, { acquisition: Acquisition; grant?: Grant }>();
   /** When the hold began, by `nowMs`. Only events need it. */
   readonly #begunAt: number;
+  /** The grants with which the work has started. */
+  #working: Grant[] = [];
   #keepUntil = -Infinity;
   #cancelMaximum?: () => void;
   #released?: Promise<string | undefined>;
@@ -54,36 +66,95 @@ export class Hold {
   ) {
     // Two holds with the same name would take the lock from each other.
     this.holder = `${session.holderStart}:${randomId(5).toString("hex")}`;
+    this.timeoutMs = times.timeoutMs ?? session.transport.timeoutMs;
     this.#begunAt = session.events ? nowMs() : 0;
     session.unreleased.add(this);
   }
 
   /** Returns a grant that is renewed until its release. Whether it succeeds or not, a release must follow. */
   async acquire(resource: string, waitMs: number, signal: AbortSignal, ttlMs = this.times.ttlMs): Promise<Grant> {
-    const acquisition = new Acquisition(this.session.transport, { resource, holder: this.holder, ttlMs, waitMs });
-    this.#locks.set(resource, { acquisition });
+    const { transport } = this.session;
+    const { holder, timeoutMs } = this;
+    const outages =
+      waitMs === Infinity && this.session.events
+        ? new OutageTimer(transport, timeoutMs, (error) => this.reportNotAcquired(resource, error))
+        : undefined;
+    const request = { resource, holder, ttlMs, waitMs, timeoutMs, onFailure: outages?.onFailure };
+    const acquisition = new Acquisition(transport, request);
     // An election has no error that could say this.
     if (waitMs === Infinity && this.session.renewer.holds(resource))
       warn(`an election must wait${this.reentryHint([resource])}`);
     try {
-      const grant = await acquisition.run(signal);
-      this.#locks.set(resource, { acquisition, grant });
-      this.session.renewer.add(grant);
-      this.session.transport.track?.(grant);
-      return grant;
+      return await this.#obtain(resource, acquisition, () => acquisition.run(signal));
     } catch (error) {
       const hint = this.reentryHint([resource]);
       if (!hint || !(error instanceof NotAcquiredError) || error === signal.reason) throw error;
       throw new NotAcquiredError(resource, error.holder, error.message + hint);
     } finally {
+      outages?.stop();
+    }
+  }
+
+  /** Like `acquire`, for the lock of a ticket and with its holder name. */
+  resume(ticket: Ticket, signal: AbortSignal): Promise<Grant> {
+    const { resource, holder } = ticket;
+    const request = { resource, holder, ttlMs: this.times.ttlMs, waitMs: 0, timeoutMs: this.timeoutMs };
+    const acquisition = new Acquisition(this.session.transport, request);
+    return this.#obtain(resource, acquisition, () => acquisition.resume(ticket, signal));
+  }
+
+  async #obtain(resource: string, acquisition: Acquisition, run: () => Promise<Grant>): Promise<Grant> {
+    this.#locks.set(resource, { acquisition });
+    try {
+      const grant = await run();
+      this.#locks.set(resource, { acquisition, grant });
+      this.session.renewer.add(grant);
+      this.session.transport.track?.(grant);
+      return grant;
+    } finally {
       this.canHaveHadEffect ||= acquisition.remains().length > 0;
     }
   }
 
-  /** Continues the message for busy resources, if this client holds one of them. */
+  toLease(grant: Grant, isInGroup = false): HeldLease {
+    const detach: HeldLease["detach"] = async (keepMs, options = {}) => {
+      checkOptions(options, ["signal"]);
+      const ttlMs = validDuration("keepMs", keepMs, TTL_MS_MIN);
+      if (isInGroup) throw new InvalidArgumentError("lease", "is one of several resources, which cannot be detached");
+      grant.check();
+      const restMs = Math.ceil(this.#keepUntil - nowMs());
+      if (restMs > 0)
+        throw new InvalidArgumentError(
+          "lease",
+          `cannot be detached within its minimum hold, which ends in ${restMs} ms`,
+        );
+      return this.session.change(options.signal, (signal) => this.#detach(grant, ttlMs, signal));
+    };
+    return Object.assign(grant.toLease(), { detach, moveAtMost: (atMostMs: number) => this.moveAtMost(atMostMs) });
+  }
+
+  /** Ends the hold. Its lock is released only if there is no ticket. */
+  #detach(grant: Grant, keepMs: number, signal: AbortSignal): Promise<string> {
+    const { transport, cleanup } = this.session;
+    this.#cancelMaximum?.();
+    this.#locks.delete(grant.key.resource);
+    this.session.unreleased.delete(this);
+    const ticket = renewForTicket(transport, grant, keepMs, { signal, timeoutMs: this.timeoutMs });
+    const release = () => {
+      // The renewal may have had an effect.
+      this.#released = cleanup.add(grant.key, Math.max(grant.ttlMs, keepMs)).then(() => undefined);
+      return false;
+    };
+    this.detachment = ticket.then(() => true, release);
+    // Listeners of the signal may end the hold, so this comes last.
+    grant.endForDetach();
+    return ticket;
+  }
+
+  /** Continues the message for busy resources, if this client holds one of them. It cannot tell which task does. */
   reentryHint(resources: string[]): string {
     const own = resources.find((resource) => this.session.renewer.holds(resource));
-    return own ? `; this client already holds ${own}; holds are not reentrant` : "";
+    return own ? `; this client holds ${own}, either in a concurrent task or in an outer hold` : "";
   }
 
   /** Whether the last request for a resource was granted, or may still be. */
@@ -112,7 +183,8 @@ export class Hold {
   reportNotAcquired(resources: string | string[], error: unknown): void {
     const { events } = this.session;
     // An invalid argument has no event, also if only the node notices it.
-    if (!events || (error instanceof StatusError && error.code === status.INVALID_ARGUMENT)) return;
+    if (!events || error instanceof InvalidArgumentError) return;
+    if (error instanceof StatusError && error.code === status.INVALID_ARGUMENT) return;
     const resource = [resources].flat().find((name) => !this.#locks.get(name)?.grant?.isReported);
     const durationMs = nowMs() - this.#begunAt;
     if (resource) events.add("not_acquired", { resource, durationMs, error, reason: this.#reasonOf(error) });
@@ -129,8 +201,19 @@ export class Hold {
   startWork(): void {
     const { atLeastMs, atMostMs } = this.times;
     if (atLeastMs) this.#keepUntil = nowMs() + atLeastMs;
-    if (!atMostMs) return;
-    const grants = [...this.#locks.values()].flatMap(({ grant }) => grant ?? []);
+    this.#working = [...this.#locks.values()].flatMap(({ grant }) => grant ?? []);
+    if (atMostMs) this.#startMaximum(atMostMs);
+  }
+
+  moveAtMost(atMostMs: number): void {
+    const ms = validDuration("atMostMs", atMostMs, 0);
+    for (const grant of this.#working) grant.check();
+    this.#cancelMaximum?.();
+    this.#startMaximum(ms);
+  }
+
+  #startMaximum(atMostMs: number): void {
+    const grants = this.#working;
     for (const grant of grants) grant.maximum = { since: new Instant(), ms: atMostMs };
     const notify = () => {
       this.#cancelMaximum = after(NOTICE_MS, () => void this.releaseAll());

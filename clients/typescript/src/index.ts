@@ -3,7 +3,7 @@
 import { endLoading } from "./bundling.js";
 
 export { Client } from "./client.js";
-export type { AdmitOptions, CallOptions, ElectOptions, HoldOptions, LockState } from "./client.js";
+export type { AdmitOptions, CallOptions, ElectOptions, HoldOptions, LockState, ResumeOptions } from "./client.js";
 export {
   CallFailedError,
   ClientClosedError,
@@ -11,12 +11,14 @@ export {
   InvalidArgumentError,
   LeaseLostError,
   NotAcquiredError,
+  TicketRefusedError,
 } from "./errors.js";
+export type { TicketRefusedReason } from "./errors.js";
 export type { Event, EventKind, Listener, NotAcquiredReason } from "./events.js";
-export type { LeaseGroup } from "./group.js";
+export type { HeldLeaseGroup, LeaseGroup } from "./group.js";
 export type { LeaseGroupHandle, LeaseHandle } from "./handle.js";
 export type { CurrentHolder } from "./holders.js";
-export type { Lease } from "./lease.js";
+export type { HeldLease, Lease } from "./lease.js";
 export type { ClientOptions } from "./settings.js";
 
 endLoading();

@@ -21,6 +21,23 @@ export interface Lease {
   headers(): Record<string, string>;
 }
 
+/** A lease as a client provides it. Guards need only a `Lease`. */
+export interface HeldLease extends Lease {
+  /**
+   * Ends this lease but keeps the lock for `keepMs` (100 ms to 24 h), and returns a ticket for `Client.resume`.
+   * `signal` of the lease aborts, and the end of the hold then neither releases the lock nor reports a loss.
+   *
+   * Within a minimum hold, it rejects with `InvalidArgumentError` and changes nothing. If its call fails or is
+   * cancelled, there is no ticket, and the lock is released.
+   */
+  detach(keepMs: number, options?: { signal?: AbortSignal | undefined }): Promise<string>;
+  /**
+   * Sets the maximum hold to `atMostMs` from now (up to 24 h), also if there was none. It makes no call, and does not
+   * shorten a minimum hold. Throws a `LeaseLostError` if the lock is lost.
+   */
+  moveAtMost(atMostMs: number): void;
+}
+
 /** Identifies a grant in Renew and Release. It has no TTL: a delayed renewal that sets one could shorten the lease. */
 export type GrantKey = Pick<Lease, "resource" | "holder" | "token">;
 
@@ -34,6 +51,7 @@ export interface Acknowledgement {
 const INSPECT = Symbol.for("nodejs.util.inspect.custom");
 
 const RELEASED = "it was released";
+const DETACHED = "a detach has ended its lease";
 
 function copy(this: object): object {
   return { ...this };
@@ -54,7 +72,7 @@ export class Grant {
 
   constructor(
     readonly key: GrantKey,
-    private readonly issuer: string,
+    readonly issuer: string,
     readonly ttlMs: number,
     private last: Acknowledgement,
   ) {}
@@ -72,9 +90,6 @@ export class Grant {
     const { resource, holder, token } = this.key;
     const { issuer } = this;
     let getSignal = () => this.signal;
-    const check = () => {
-      if (!this.isLive()) this.signal.throwIfAborted();
-    };
     const lease = withJson({
       resource,
       holder,
@@ -86,10 +101,14 @@ export class Grant {
       set signal(signal) {
         getSignal = () => signal;
       },
-      check,
+      check: () => this.check(),
       headers: () => fencingHeaders({ resource, token, issuer }),
     });
     return Object.defineProperty(lease, INSPECT, { value: copy });
+  }
+
+  check(): void {
+    if (!this.isLive()) this.signal.throwIfAborted();
   }
 
   /** The time until the deadline, which leaves a margin for late timers. */
@@ -136,6 +155,10 @@ export class Grant {
     if (!this.#reporting || this.isLive()) this.end(RELEASED);
   }
 
+  endForDetach(): void {
+    this.end(DETACHED);
+  }
+
   endAtMaximum(): void {
     this.end(`the maximum hold of ${this.maximum?.ms} ms is over`);
   }
@@ -155,7 +178,7 @@ export class Grant {
   #reportIfEnded(): void {
     if (!this.#end || !this.#reporting) return;
     const heldMs = this.#reporting.since.elapsedMs();
-    if (this.#end.why === RELEASED) this.#report("released", heldMs);
+    if (this.#end.why === RELEASED || this.#end.why === DETACHED) this.#report("released", heldMs);
     else this.#report("lost", heldMs, this.#lossError());
   }
 

@@ -7,7 +7,7 @@ import { ChannelCredentials, status, type ChannelOptions } from "@grpc/grpc-js";
 import { abortable, sleep } from "./clock.js";
 import { checkNextTick, Connection, isNextTickFake, type SendOptions } from "./connection.js";
 import type { Credentials } from "./credentials.js";
-import { Cluster } from "./gen/fencepost/v1/cluster_pb.js";
+import { Cluster, type StatusResponse } from "./gen/fencepost/v1/cluster_pb.js";
 import { StreamPause } from "./pipelines.js";
 import { isRetryable, OldCredentialsError, StatusError, withEffect } from "./status.js";
 import type { Method } from "./transport.js";
@@ -45,10 +45,12 @@ interface Probe {
 /** Returns the host of `host:port`, without the brackets of IPv6. */
 export const hostOf = (name: string) => name.replace(/^\[|\]?:\d+$/g, "");
 
-/** One node: one IP `address` of a configured `name`. Both have a port. */
+/** One node: one IP `address` of a configured or learned `name`. Both have a port. */
 export class Node {
   /** Whether its last response was from another cluster than the required one. */
   isForeign = false;
+  /** Whether its name comes from the list of members, and not from the endpoints. */
+  isLearned = false;
   /** When an attempt last failed here, by `nowMs`. */
   failedAt = -Infinity;
   closed = false;
@@ -64,6 +66,7 @@ export class Node {
     readonly address: string,
     private credentials: Credentials,
     private readonly rereadToken?: () => Promise<void>,
+    private readonly onStatus?: (node: Node, response: StatusResponse) => void,
   ) {
     this.label = name === address ? name : `${name} at ${address}`;
   }
@@ -81,7 +84,9 @@ export class Node {
     const probe = probeMs ? (fail: (error: Error) => void) => this.#joinProbe(connection, probeMs, fail) : undefined;
     const { credentials } = this;
     try {
-      return await connection.send(method, request, options, probe);
+      const response = await connection.send(method, request, options, probe);
+      if (method.name === Cluster.method.status.name) this.onStatus?.(this, response as unknown as StatusResponse);
+      return response;
     } catch (error) {
       const isDenied = error instanceof StatusError && ACCESS_CODES.includes(error.code);
       if (isDenied && error.code === status.UNAUTHENTICATED && credentials === this.credentials)

@@ -3,7 +3,7 @@ import { status } from "@grpc/grpc-js";
 import { ATTEMPT_MS } from "./call.js";
 import { after, Instant, nowMs, sleep } from "./clock.js";
 import { CallFailedError } from "./errors.js";
-import { EndedHow, Issuer } from "./gen/fencepost/v1/issuer_pb.js";
+import { EndedHow, Issuer, type RenewOutcome } from "./gen/fencepost/v1/issuer_pb.js";
 import type { Grant } from "./lease.js";
 import type { Transport } from "./transport.js";
 
@@ -35,6 +35,10 @@ export class Renewer {
     this.#byResource.set(grant.key.resource, grant);
     grant.onEnd = () => this.#remove(grant);
     this.#tickWithin(grant.untilRenewalMs());
+  }
+
+  get hasLeases(): boolean {
+    return this.#grants.size > 0;
   }
 
   holds(resource: string): boolean {
@@ -128,10 +132,9 @@ export class Renewer {
         grant.renewed({ sent, leaseMs: Number(outcome.value.leaseMs) });
         this.#leaveBatch(grant);
         this.#tickWithin(grant.untilRenewalMs());
-      } else if (outcome?.case === "ended") {
-        grant.end(`the cluster reports it as ${EndedHow[outcome.value.how]?.toLowerCase() ?? "ended"}`);
-      } else if (outcome?.case === "unknown") {
-        grant.end("the cluster does not know its token");
+      } else {
+        const why = whyEnded(outcome);
+        if (why) grant.end(why);
       }
     }
     if (batch.grants.size === 0) return;
@@ -139,4 +142,11 @@ export class Renewer {
     onAnyFailure(error);
     throw error;
   }
+}
+
+/** Returns the cause of a loss, if the outcome of a renewal shows one. */
+export function whyEnded(outcome: RenewOutcome["outcome"] | undefined): string | undefined {
+  if (outcome?.case === "unknown") return "the cluster does not know its token";
+  if (outcome?.case !== "ended") return undefined;
+  return `the cluster reports it as ${EndedHow[outcome.value.how]?.toLowerCase() ?? "ended"}`;
 }

@@ -3,6 +3,7 @@ import { isIP, isIPv6 } from "node:net";
 
 import { after, nowMs } from "./clock.js";
 import { CredentialsReloader } from "./credentials.js";
+import type { StatusResponse } from "./gen/fencepost/v1/cluster_pb.js";
 import type { ResponseHeader } from "./gen/fencepost/v1/issuer_pb.js";
 import { Node, hostOf } from "./node.js";
 import type { Settings } from "./settings.js";
@@ -28,6 +29,8 @@ export class Router {
   readonly lookups = new Map<string, Promise<Node[]>>();
   readonly #addresses = new Map<string, string[]>();
   readonly #dnsErrors = new Map<string, string>();
+  /** The learned nodes whose check is in progress. */
+  readonly #candidates = new Set<Node>();
   readonly #credentials: CredentialsReloader;
   #preferred?: Node;
   #answering?: Node;
@@ -35,9 +38,12 @@ export class Router {
   #isTickDue = false;
   #closed = false;
 
-  constructor(private readonly settings: Settings) {
+  constructor(
+    private readonly settings: Settings,
+    readonly onStatus: (node: Node, response: StatusResponse) => void,
+  ) {
     this.#credentials = new CredentialsReloader(settings, (credentials) => {
-      for (const node of this.nodes) node.replaceCredentials(credentials);
+      for (const node of [...this.nodes, ...this.#candidates]) node.replaceCredentials(credentials);
     });
     for (const name of settings.endpoints) this.#addresses.set(name, isIP(hostOf(name)) ? [name] : []);
     this.#update();
@@ -65,6 +71,30 @@ export class Router {
     this.refresh();
   }
 
+  /** Looks up the name of a member, and adds each new address that passes the check. It never rejects. */
+  async learn(name: string, isMember: (node: Node) => Promise<boolean>): Promise<void> {
+    const addresses = isIP(hostOf(name)) ? [name] : await addressesOf(name).catch(() => undefined);
+    if (!addresses || this.#closed) return;
+    for (const node of this.nodes) {
+      if (node.name === name && !addresses.includes(node.address) && node !== this.#answering) this.drop(node);
+    }
+    const check = async (address: string) => {
+      const node = this.#newNode(name, address);
+      node.isLearned = true;
+      this.#candidates.add(node);
+      if (await isMember(node).catch(() => false)) this.nodes = [...this.nodes, node];
+      else node.close();
+      this.#candidates.delete(node);
+    };
+    await Promise.all(addresses.filter((address) => !this.nodes.some((node) => node.address === address)).map(check));
+  }
+
+  /** Removes a learned node. Its open calls continue at another one. */
+  drop(learned: Node): void {
+    learned.close();
+    this.nodes = this.nodes.filter((node) => node !== learned);
+  }
+
   /** Returns whether the address is configured, or in a current answer of DNS. */
   isConfirmed({ name, address }: Node): boolean {
     return !this.#dnsErrors.has(name) && this.#addresses.get(name)!.includes(address);
@@ -90,7 +120,7 @@ export class Router {
   close(): void {
     this.#closed = true;
     this.#credentials.close();
-    for (const node of this.nodes) node.close();
+    for (const node of [...this.nodes, ...this.#candidates]) node.close();
   }
 
   #tick(): void {
@@ -110,10 +140,7 @@ export class Router {
   async #lookUp(name: string): Promise<Node[]> {
     const cancelSlow = after(SLOW_LOOKUP_MS, () => this.#dnsErrors.set(name, "no answer yet"), true);
     try {
-      const found = await dns.lookup(hostOf(name), { all: true });
-      const port = name.slice(name.lastIndexOf(":"));
-      const addresses = found.map(({ address }) => (isIPv6(address) ? `[${address}]` : address) + port);
-      this.#addresses.set(name, [...new Set(addresses)]);
+      this.#addresses.set(name, await addressesOf(name));
       this.#dnsErrors.delete(name);
       return this.#closed ? [] : this.#update();
     } catch (error) {
@@ -127,18 +154,28 @@ export class Router {
   /** Replaces outdated nodes, except one that still answers. Returns the new ones. */
   #update(): Node[] {
     for (const node of this.nodes) {
-      const isListed = this.#addresses.get(node.name)?.includes(node.address);
+      const isListed = node.isLearned || this.#addresses.get(node.name)?.includes(node.address);
       if (!isListed && node !== this.#answering) node.close();
     }
     const kept = this.nodes.filter((node) => !node.closed);
     const added = [...this.#addresses].flatMap(([name, addresses]) =>
       addresses
         .filter((address) => !kept.some((node) => node.name === name && node.address === address))
-        .map((address) => new Node(name, address, this.#credentials.current, () => this.#credentials.rereadToken())),
+        .map((address) => this.#newNode(name, address)),
     );
     this.nodes = [...kept, ...added];
     return added;
   }
+
+  #newNode(name: string, address: string): Node {
+    return new Node(name, address, this.#credentials.current, () => this.#credentials.rereadToken(), this.onStatus);
+  }
+}
+
+async function addressesOf(name: string): Promise<string[]> {
+  const found = await dns.lookup(hostOf(name), { all: true });
+  const port = name.slice(name.lastIndexOf(":"));
+  return [...new Set(found.map(({ address }) => (isIPv6(address) ? `[${address}]` : address) + port))];
 }
 
 /** Returns the first of the nodes whose last failure is the oldest. */

@@ -27,6 +27,8 @@ export interface ClientOptions {
   accessTokenFile?: string | undefined;
   /** Makes a call for each request, and never opens a stream for many. `FENCEPOST_SINGLE_CALLS`; by default false. */
   singleCalls?: boolean | undefined;
+  /** Also uses the members that join later, unless the endpoints are proxies. `FENCEPOST_FOLLOW_MEMBERS`; by default true. */
+  followMembers?: boolean | undefined;
   /** Receives the events of this client, in order. It shares the event loop with the renewals, so it must not block. */
   listener?: Listener | undefined;
 }
@@ -43,6 +45,7 @@ export interface Settings {
   timeoutMs: number;
   holder: string;
   singleCalls: boolean;
+  followMembers: boolean;
   clusterId?: string;
   tls?: TlsFiles;
   listener?: Listener;
@@ -68,9 +71,11 @@ export function resolveSettings(options: ClientOptions, env: Record<string, stri
     "keyFile",
     "accessTokenFile",
     "singleCalls",
+    "followMembers",
     "listener",
   ]);
   const variable = (name: string) => env[name]?.trim() || undefined;
+  const flag = (name: string, otherwise: string) => parseFlag(name, variable(name) ?? otherwise);
   const {
     endpoints = variable("FENCEPOST_ENDPOINTS") ?? DEV_ENDPOINTS,
     timeoutMs = parseTimeout(variable("FENCEPOST_TIMEOUT") ?? "10s"),
@@ -80,12 +85,14 @@ export function resolveSettings(options: ClientOptions, env: Record<string, stri
     certFile = variable("FENCEPOST_CERT"),
     keyFile = variable("FENCEPOST_KEY"),
     accessTokenFile = variable("FENCEPOST_ACCESS_TOKEN_FILE"),
-    singleCalls = parseSingleCalls(variable("FENCEPOST_SINGLE_CALLS") ?? "false"),
+    singleCalls = flag("FENCEPOST_SINGLE_CALLS", "false"),
+    followMembers = flag("FENCEPOST_FOLLOW_MEMBERS", "true"),
     listener,
   } = options;
 
   checkCallback("listener", listener);
   if (typeof singleCalls !== "boolean") throw new InvalidArgumentError("singleCalls", "must be true or false");
+  if (typeof followMembers !== "boolean") throw new InvalidArgumentError("followMembers", "must be true or false");
   if (clusterId !== undefined && !/^[\da-f]{32}$/i.test(clusterId)) {
     throw new InvalidArgumentError("clusterId", "must be 32 hexadecimal digits");
   }
@@ -99,6 +106,7 @@ export function resolveSettings(options: ClientOptions, env: Record<string, stri
     timeoutMs: validDuration("timeoutMs", timeoutMs, 1),
     holder: validName("holder", holder),
     singleCalls,
+    followMembers,
     listener,
     clusterId: clusterId?.toLowerCase(),
     tls: caFile === undefined ? undefined : { caFile, certFile, keyFile, accessTokenFile },
@@ -132,6 +140,15 @@ function parseEndpoint(text: string, hasCa: boolean): string {
   throw refusal("write host:port, with a port from 1 to 65535");
 }
 
+/** Whether `text` is a valid endpoint in the form `host:port`. */
+export function isEndpoint(text: string): boolean {
+  try {
+    return parseEndpoint(text, false) === text;
+  } catch {
+    return false;
+  }
+}
+
 function parseTimeout(text: string): number {
   let ms = 0;
   const rest = text.replace(/([\d.]+)\s*([a-z]+)\s*/g, (_, count: string, unit: string) => {
@@ -143,9 +160,9 @@ function parseTimeout(text: string): number {
   return validDuration("FENCEPOST_TIMEOUT", ms, 1);
 }
 
-function parseSingleCalls(text: string): boolean {
+function parseFlag(name: string, text: string): boolean {
   if (/^(true|1|false|0)$/i.test(text)) return /^(true|1)$/i.test(text);
-  throw new InvalidArgumentError("FENCEPOST_SINGLE_CALLS", `must be true, 1, false or 0, but is "${hideSecret(text)}"`);
+  throw new InvalidArgumentError(name, `must be true, 1, false or 0, but is "${hideSecret(text)}"`);
 }
 
 function processName(user: string): string {

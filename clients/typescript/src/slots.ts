@@ -5,7 +5,7 @@ import { abortable, nowMs, onAbort, sleep, within } from "./clock.js";
 import { InvalidArgumentError, NotAcquiredError } from "./errors.js";
 import { Issuer } from "./gen/fencepost/v1/issuer_pb.js";
 import { lostBeforeUse, type Hold } from "./hold.js";
-import type { Grant, Lease } from "./lease.js";
+import type { Grant, HeldLease } from "./lease.js";
 import { randomId } from "./random.js";
 import { isRetryable, StatusError } from "./status.js";
 import type { Transport } from "./transport.js";
@@ -25,6 +25,8 @@ const ARRIVAL_TRIES = 4;
 const PAUSE_PER_CALLER_MAX_MS = 1000;
 /** How long the caller waits until it has left the queue, which work that blocks the event loop would stop. */
 const QUEUE_RELEASE_MS = 1000;
+/** The same in an outage, which has already used up the timeout. */
+const QUEUE_RELEASE_IN_OUTAGE_MS = 250;
 
 interface SlotRequest {
   name: string;
@@ -64,7 +66,7 @@ export class SlotSearch {
     this.#waitEnd = nowMs() + request.waitMs;
   }
 
-  async run(): Promise<Lease> {
+  async run(): Promise<HeldLease> {
     const { name, slots, waitMs } = this.request;
     const grant = waitMs > 0 ? ((await this.#tryOnArrival()) ?? (await this.#wait())) : await this.#tryWithoutWait();
     this.signal.throwIfAborted();
@@ -73,7 +75,7 @@ export class SlotSearch {
       throw new NotAcquiredError(name, undefined, `${name} has no free slot${hint}`);
     }
     if (!grant.isLive()) throw lostBeforeUse(grant, name);
-    return grant.toLease();
+    return this.hold.toLease(grant);
   }
 
   async #tryWithoutWait(): Promise<Grant | undefined> {
@@ -104,8 +106,9 @@ export class SlotSearch {
       stopListening();
       leave.abort();
       await hasEnded;
+      const waitMs = this.transport.isUnavailable ? QUEUE_RELEASE_IN_OUTAGE_MS : QUEUE_RELEASE_MS;
       // A slow release continues in the background. A cancelled hold releases this lock with the others.
-      if (!this.signal.aborted) await within(QUEUE_RELEASE_MS, abortable(this.hold.release(this.#queue), this.signal));
+      if (!this.signal.aborted) await within(waitMs, abortable(this.hold.release(this.#queue), this.signal));
     }
   }
 
@@ -172,18 +175,20 @@ export class SlotSearch {
   /** Counts the holder of the queue lock, and the waiters before this caller. */
   async #countAhead(): Promise<number> {
     const { transport, signal } = this;
+    const { timeoutMs } = this.hold;
     const request = { resource: this.#queue, holder: this.hold.holder };
-    const state = await this.#read(() => transport.call(Issuer.method.inspect, () => request, { signal }));
+    const state = await this.#read(() => transport.call(Issuer.method.inspect, () => request, { signal, timeoutMs }));
     return state.position || state.queue + 1;
   }
 
   /** Returns the held resources below the prefix. */
   async #list(): Promise<Set<string>> {
     const { transport, signal } = this;
+    const { timeoutMs } = this.hold;
     const held = new Set<string>();
     const request = { prefix: this.#prefix, pageSize: PAGE_SIZE, pageToken: "" };
     do {
-      const page = await this.#read(() => transport.call(Issuer.method.list, () => request, { signal }));
+      const page = await this.#read(() => transport.call(Issuer.method.list, () => request, { signal, timeoutMs }));
       for (const { resource } of page.grants) held.add(resource);
       request.pageToken = page.nextPageToken;
     } while (request.pageToken);

@@ -49,6 +49,8 @@ export interface Transport {
   readonly answeredAt: number;
   /** Whether an attempt has found an outage since then. */
   readonly isUnavailable: boolean;
+  /** Like `answeredAt`, but also counts the Status of a node that is in contact with its cluster. */
+  readonly reachedAt: number;
   /** Returns the first response of the known cluster. `request` runs just before each attempt is sent. */
   call<I extends DescMessage, O extends DescMessage>(
     method: Method<I, O>,

@@ -11,7 +11,7 @@ import type { handleUnaryCall, ServerDuplexStream, ServerWritableStream, Service
 
 import { Cluster } from "../src/gen/fencepost/v1/cluster_pb.js";
 import { Guard } from "../src/gen/fencepost/v1/guard_pb.js";
-import { Issuer } from "../src/gen/fencepost/v1/issuer_pb.js";
+import { Issuer, Tickets } from "../src/gen/fencepost/v1/issuer_pb.js";
 import type { PipelineRequest, WatchRequest, WatchResponseSchema } from "../src/gen/fencepost/v1/issuer_pb.js";
 import { Client, type ClientOptions } from "../src/index.js";
 import { Node } from "../src/node.js";
@@ -62,7 +62,14 @@ export function delayed<T>(response: T) {
 
 class FakeNode {
   readonly server = new Server();
-  readonly header = { clusterId: "a".repeat(32), issuer: "test", appliedIndex: 1n, leader: { address: "" } };
+  readonly header = {
+    clusterId: "a".repeat(32),
+    issuer: "test",
+    appliedIndex: 1n,
+    leader: { address: "" },
+    nodeId: 0n,
+    whyNoPart: "",
+  };
   host = "127.0.0.1";
   address = "";
   frozen = false;
@@ -194,6 +201,7 @@ export async function fakeCluster(t: TestContext, size = 1, options: ClientOptio
   const methods = {
     nodeStatus: serve(nodes, Cluster.method.status, () => ({})),
     acquire: serve(nodes, Issuer.method.acquire, () => granted()),
+    resume: serve(nodes, Tickets.method.resume, () => granted()),
     renew: serve(nodes, Issuer.method.renew, ({ items }) => ({ outcomes: items.map(() => renewed) })),
     release: serve(nodes, Issuer.method.release, () => outcome("released", {})),
     withdraw: serve(nodes, Issuer.method.withdraw, () => outcome("left", {})),

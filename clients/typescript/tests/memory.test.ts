@@ -7,7 +7,7 @@ import { inspect } from "node:util";
 
 import { Client, LeaseLostError, NotAcquiredError } from "../src/index.js";
 import { MemoryCluster } from "../src/testing/index.js";
-import { invalid, runScript, until } from "./support.js";
+import { invalid, runScript, steppable, until } from "./support.js";
 
 const WAIT = { waitMs: 50_000 };
 
@@ -166,4 +166,23 @@ test("a listener that throws stops no renewal", async () => {
       while (!renewals.mock.callCount()) await require("timers/promises").setTimeout(5);
     }).then(() => console.log("held"));`);
   assert.equal(output, "thrown\nheld");
+});
+
+test("the maximum hold moves from now, also for a group and for a hold that had none", async (t) => {
+  const client = MemoryCluster.isolated().client();
+  t.after(() => client.close());
+  const step = steppable(t, Date);
+  const lease = await client.acquire("a", { ttlMs: 86_400_000, atMostMs: 100_000 });
+  for (let n = 0; n < 3; n++) {
+    step(60_000);
+    lease.moveAtMost(100_000);
+  }
+  assert.throws(() => lease.moveAtMost(-1), { field: "atMostMs" });
+  step(100_000);
+  assert.throws(() => lease.moveAtMost(100_000), { name: "LeaseLostError" });
+
+  const group = await client.acquireAll(["b", "c"], { ttlMs: 86_400_000 });
+  group.moveAtMost(1);
+  await until(async () => !(await client.inspect("b")).grant && !(await client.inspect("c")).grant);
+  await assert.rejects(group.release(), /maximum hold of 1 ms/);
 });

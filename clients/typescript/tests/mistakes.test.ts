@@ -26,11 +26,11 @@ test("a failed hold that is not awaited is an unhandled rejection", async () => 
   assert.equal(output, "InvalidArgumentError\nNotAcquiredError\nNotAcquiredError");
 });
 
-test("a nested hold says that it has waited for its own client", async (t) => {
+test("a hold that has waited for its own client says so, and names both possible causes", async (t) => {
   const warnings = collectWarnings(t);
   const cluster = MemoryCluster.isolated();
   const client = cluster.client();
-  const message = /this client already holds s\/slots\/0; holds are not reentrant$/;
+  const message = /this client holds s\/slots\/0, either in a concurrent task or in an outer hold$/;
   await client.holdSlot("s", 1, async ({ resource }) => {
     for (const options of [{}, { waitMs: 1 }]) {
       await assert.rejects(client.acquire(resource, options), { name: "NotAcquiredError", message });

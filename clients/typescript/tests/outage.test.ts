@@ -6,7 +6,7 @@ import { status } from "@grpc/grpc-js";
 import type { ClientOptions, Event } from "../src/index.js";
 import { MemoryCluster } from "../src/testing/index.js";
 import { failure, fakeCluster, outcome, TTL_MS } from "./fake-cluster.js";
-import { steppable, until } from "./support.js";
+import { collectWarnings, steppable, until } from "./support.js";
 
 async function unreachable(t: TestContext, inMemory: boolean, options: ClientOptions) {
   if (inMemory) {
@@ -64,4 +64,49 @@ test("an outage in memory ends a lease and a short wait; a long wait and a watch
   await assert.rejects(lease.release(), /was not renewed in time/);
   const { token } = await long;
   await until(async () => (await holders.next()).value?.token === token);
+});
+
+for (const inMemory of [false, true]) {
+  const where = inMemory ? "in memory" : "of a node";
+
+  test(`in an outage ${where}, a hold keeps its own timeout, also behind a burst`, { timeout: 30_000 }, async (t) => {
+    const client = await unreachable(t, inMemory, { timeoutMs: TTL_MS });
+    const burst = Promise.allSettled(Array.from({ length: 64 }, () => client.inspect("a")));
+    const ticket = JSON.stringify({ resource: "a", holder: "h", token: "1", issuer: "test" });
+    const holds: Promise<unknown>[] = [0, 10].flatMap((waitMs) => [
+      client.acquire("a", { waitMs, timeoutMs: 50 }),
+      client.acquireSlot("a", 1, { waitMs, timeoutMs: 50 }),
+      client.acquireAll(["a", "b"], { waitMs, timeoutMs: 50 }),
+    ]);
+    holds.push(client.resume(ticket, { timeoutMs: 50 }));
+    await Promise.all(holds.map((hold) => assert.rejects(hold, { name: "CallFailedError" })));
+    await Promise.all([client.close(), burst]);
+  });
+
+  test(`a candidate reports each timeout of an outage ${where}, and keeps waiting`, async (t) => {
+    const warnings = collectWarnings(t);
+    const events: Event[] = [];
+    const client = await unreachable(t, inMemory, { timeoutMs: 50, listener: (event) => events.push(event) });
+    const election = assert.rejects(
+      client.elect("a", () => {}),
+      { name: "ClientClosedError" },
+    );
+    await until(() => events.length >= 3 && (inMemory || warnings.length));
+    for (const { kind, reason, resource } of events)
+      assert.deepEqual([kind, reason, resource], ["not_acquired", "unavailable", "a"]);
+    assert.ok(events[2]!.durationMs >= 140 && warnings.length <= 1);
+    await Promise.all([client.close(), election]);
+  });
+}
+
+test("the timeout of a hold also limits its detach, and the wait for its release", { timeout: 30_000 }, async (t) => {
+  const cluster = MemoryCluster.isolated();
+  const client = cluster.client({ timeoutMs: TTL_MS });
+  t.after(() => (cluster.setAvailable(true), client.close()));
+  const [a, b] = [await client.acquire("a", { timeoutMs: 20 }), await client.acquire("b", { timeoutMs: 20 })];
+  cluster.setAvailable(false);
+  await a.release();
+  await assert.rejects(b.detach(TTL_MS), { name: "CallFailedError" });
+  cluster.setAvailable(true);
+  await until(async () => !(await client.inspect("a")).grant && !(await client.inspect("b")).grant);
 });

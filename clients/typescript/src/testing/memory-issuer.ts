@@ -1,17 +1,20 @@
 // The locking rules of a cluster, without a log. No request is lost or repeated here, and each hold has its own holder
-// name, so that name identifies a request.
+// name, so that name identifies a request. Only the resumes of a ticket share a name, and their ids tell them apart.
 
 import type { MessageInitShape } from "@bufbuild/protobuf";
 
 import { after, nowMs } from "../clock.js";
 import type { AdmitRequest, AdmitResponseSchema } from "../gen/fencepost/v1/guard_pb.js";
-import { LeftHow, WatchEventKind } from "../gen/fencepost/v1/issuer_pb.js";
+import { EndedHow, LeftHow, WatchEventKind } from "../gen/fencepost/v1/issuer_pb.js";
 import type * as v1 from "../gen/fencepost/v1/issuer_pb.js";
 import type { GrantKey } from "../lease.js";
 import { DAY_MS } from "../validate.js";
 
 type AcquireResponse = MessageInitShape<typeof v1.AcquireResponseSchema>;
 type Watcher = (events: MessageInitShape<typeof v1.WatchEventSchema>[]) => void;
+
+/** How many grants that have ended are remembered at most. A real cluster forgets them too. */
+const ENDED_MAX = 131_072;
 
 interface Lock {
   holder: string;
@@ -21,6 +24,8 @@ interface Lock {
   expiresAt: number;
   cancelExpiry?: () => void;
   onRevoked?: () => void;
+  /** The id of the resume that has made this grant. */
+  resumedBy?: Uint8Array;
   /** In order, by holder. */
   waiters: Map<string, { ttlMs: number; respond(response: AcquireResponse): void }>;
 }
@@ -35,6 +40,8 @@ export class MemoryIssuer {
   readonly #marks = new Map<string, bigint>();
   #lastToken = 0n;
   readonly #locks = new Map<string, Lock>();
+  /** By token, the oldest first. */
+  readonly #ended = new Map<bigint, EndedHow>();
   readonly #watchers = new Set<{ resource: string; notify: Watcher }>();
 
   constructor(
@@ -57,9 +64,18 @@ export class MemoryIssuer {
     });
   }
 
-  withdraw({ resource, holder }: v1.WithdrawRequest): MessageInitShape<typeof v1.WithdrawResponseSchema> {
+  resume(request: v1.ResumeRequest): MessageInitShape<typeof v1.ResumeResponseSchema> {
+    if (!this.#find(request)) return outcome("refused", { how: this.#ended.get(request.token) });
+    this.#remember(request.token, EndedHow.SUPERSEDED);
+    const lock = this.#grant(request.resource, request.holder, Number(request.ttlMs));
+    lock.resumedBy = request.requestId;
+    return granted(lock);
+  }
+
+  withdraw({ resource, holder, requestId }: v1.WithdrawRequest): MessageInitShape<typeof v1.WithdrawResponseSchema> {
     const lock = this.#locks.get(resource);
-    if (lock?.holder === holder) return granted(lock);
+    const isOfAnother = lock?.resumedBy && Buffer.compare(lock.resumedBy, requestId) !== 0;
+    if (lock?.holder === holder && !isOfAnother) return granted(lock);
     const left = outcome("left", { how: LeftHow.WITHDRAWN });
     lock?.waiters.get(holder)?.respond(left);
     return left;
@@ -74,9 +90,8 @@ export class MemoryIssuer {
   }
 
   release(key: GrantKey): MessageInitShape<typeof v1.ReleaseResponseSchema> {
-    if (!this.#find(key)) return outcome("unknown", {});
-    this.#end(key.resource, WatchEventKind.RELEASED);
-    return outcome("released", {});
+    if (this.#find(key)) this.#end(key.resource, "RELEASED");
+    return this.#ended.get(key.token) === EndedHow.RELEASED ? outcome("released", {}) : outcome("unknown", {});
   }
 
   inspect(resource: string, holder = ""): MessageInitShape<typeof v1.InspectResponseSchema> {
@@ -128,13 +143,14 @@ export class MemoryIssuer {
 
   occupy(resource: string, holder: string): bigint {
     const previous = this.#locks.get(resource);
+    if (previous) this.#remember(previous.token, EndedHow.REVOKED);
     const { token } = this.#grant(resource, holder, Infinity);
     previous?.onRevoked?.();
     return token;
   }
 
   revoke(resource: string): void {
-    this.#end(resource, WatchEventKind.REVOKED)?.onRevoked?.();
+    this.#end(resource, "REVOKED")?.onRevoked?.();
   }
 
   /** Runs `action` when the grant is revoked, or now if it has ended. */
@@ -149,9 +165,16 @@ export class MemoryIssuer {
     return this.#locks.get(resource)?.token ?? 0n;
   }
 
-  #find({ resource, token }: GrantKey): Lock | undefined {
+  #find({ resource, holder, token }: GrantKey): Lock | undefined {
     const lock = this.#locks.get(resource);
-    return lock?.token === token ? lock : undefined;
+    return lock?.token === token && lock.holder === holder ? lock : undefined;
+  }
+
+  #remember(token: bigint, how: EndedHow): void {
+    this.#ended.set(token, how);
+    if (this.#ended.size <= ENDED_MAX) return;
+    // Half at a time, because V8 walks over all deleted entries to find the first one.
+    for (const oldest of [...this.#ended.keys()].slice(0, ENDED_MAX / 2)) this.#ended.delete(oldest);
   }
 
   /** Replaces the current grant, if there is one, and keeps its waiters. */
@@ -170,13 +193,14 @@ export class MemoryIssuer {
   #startLease(resource: string, lock: Lock): void {
     lock.cancelExpiry?.();
     lock.expiresAt = nowMs() + lock.ttlMs;
-    lock.cancelExpiry = after(lock.ttlMs, () => this.#end(resource, WatchEventKind.EXPIRED), true);
+    lock.cancelExpiry = after(lock.ttlMs, () => this.#end(resource, "EXPIRED"), true);
   }
 
   /** Passes the resource to the first waiter, or frees it. Returns the grant that has ended. */
-  #end(resource: string, kind: WatchEventKind): Lock | undefined {
+  #end(resource: string, how: "RELEASED" | "EXPIRED" | "REVOKED"): Lock | undefined {
     const lock = this.#locks.get(resource);
     if (!lock) return undefined;
+    this.#remember(lock.token, EndedHow[how]);
     const [next] = lock.waiters;
     if (next) {
       const [holder, waiter] = next;
@@ -184,7 +208,7 @@ export class MemoryIssuer {
     } else {
       lock.cancelExpiry?.();
       this.#locks.delete(resource);
-      this.#publish(resource, kind, lock);
+      this.#publish(resource, WatchEventKind[how], lock);
     }
     return lock;
   }

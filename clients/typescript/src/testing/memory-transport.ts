@@ -4,7 +4,7 @@ import { status } from "@grpc/grpc-js";
 import { Backoff } from "../backoff.js";
 import { abortable, nowMs, onAbort, sleep } from "../clock.js";
 import { Guard, type AdmitRequest } from "../gen/fencepost/v1/guard_pb.js";
-import { Issuer } from "../gen/fencepost/v1/issuer_pb.js";
+import { Issuer, Tickets } from "../gen/fencepost/v1/issuer_pb.js";
 import type * as v1 from "../gen/fencepost/v1/issuer_pb.js";
 import type { Grant } from "../lease.js";
 import { StatusError } from "../status.js";
@@ -32,6 +32,10 @@ export class MemoryTransport implements Transport {
 
   get isUnavailable(): boolean {
     return this.issuer.outage.signal.aborted;
+  }
+
+  get reachedAt(): number {
+    return this.isUnavailable ? -Infinity : Infinity;
   }
 
   async call<I extends DescMessage, O extends DescMessage>(
@@ -87,6 +91,8 @@ export class MemoryTransport implements Transport {
     switch (method) {
       case Issuer.method.acquire.name:
         return this.issuer.acquire(request as v1.AcquireRequest);
+      case Tickets.method.resume.name:
+        return this.issuer.resume(request as v1.ResumeRequest);
       case Issuer.method.withdraw.name:
         return this.issuer.withdraw(request as v1.WithdrawRequest);
       case Issuer.method.renew.name:

@@ -53,7 +53,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file fencepost/v1/issuer.proto.
  */
 export const file_fencepost_v1_issuer: GenFile = /*@__PURE__*/
-  fileDesc("ChlmZW5jZXBvc3QvdjEvaXNzdWVyLnByb3RvEgxmZW5jZXBvc3QudjEilwEKDlJlc3BvbnNlSGVhZGVyEhIKCmNsdXN0ZXJfaWQYASABKAkSDgoGaXNzdWVyGAIgASgJEhUKDWFwcGxpZWRfaW5kZXgYAyABKAQSJAoGbGVhZGVyGAQgASgLMhQuZmVuY2Vwb3N0LnYxLkxlYWRlchIPCgdub2RlX2lkGAUgASgEEhMKC3doeV9ub19wYXJ0GAYgASgJIjgKBkxlYWRlchIPCgdub2RlX2lkGAEgASgEEg8KB2FkZHJlc3MYAiABKAkSDAoEdGVybRgDIAEoBCIzCgVUb2tlbhINCgV2YWx1ZRgBIAEoBBIMCgR0ZXJtGAIgASgEEg0KBWluZGV4GAMgASgEIjQKB0Fza2VkQXQSEgoKY2x1c3Rlcl9pZBgBIAEoCRIVCg1hcHBsaWVkX2luZGV4GAIgASgEIqEBCg5BY3F1aXJlUmVxdWVzdBIQCghyZXNvdXJjZRgBIAEoCRIOCgZob2xkZXIYAiABKAkSDgoGdHRsX21zGAMgASgEEhIKCnJlcXVlc3RfaWQYBCABKAwSDwoHYXR0ZW1wdBgFIAEoDRInCghhc2tlZF9hdBgGIAEoCzIVLmZlbmNlcG9zdC52MS5Bc2tlZEF0Eg8KB3dhaXRfbXMYByABKAQi6AEKD0FjcXVpcmVSZXNwb25zZRIsCgZoZWFkZXIYASABKAsyHC5mZW5jZXBvc3QudjEuUmVzcG9uc2VIZWFkZXISKAoHZ3JhbnRlZBgCIAEoCzIVLmZlbmNlcG9zdC52MS5HcmFudGVkSAASIgoEaGVsZBgDIAEoCzISLmZlbmNlcG9zdC52MS5IZWxkSAASJAoFZW5kZWQYBCABKAsyEy5mZW5jZXBvc3QudjEuRW5kZWRIABIiCgRsZWZ0GAUgASgLMhIuZmVuY2Vwb3N0LnYxLkxlZnRIAEIJCgdvdXRjb21lSgQIBhAHIioKBExlZnQSIgoDaG93GAEgASgOMhUuZmVuY2Vwb3N0LnYxLkxlZnRIb3cigQEKD1dpdGhkcmF3UmVxdWVzdBIQCghyZXNvdXJjZRgBIAEoCRIOCgZob2xkZXIYAiABKAkSEgoKcmVxdWVzdF9pZBgDIAEoDBIPCgdhdHRlbXB0GAQgASgNEicKCGFza2VkX2F0GAUgASgLMhUuZmVuY2Vwb3N0LnYxLkFza2VkQXQijwIKEFdpdGhkcmF3UmVzcG9uc2USLAoGaGVhZGVyGAEgASgLMhwuZmVuY2Vwb3N0LnYxLlJlc3BvbnNlSGVhZGVyEiIKBGxlZnQYAiABKAsyEi5mZW5jZXBvc3QudjEuTGVmdEgAEigKB2dyYW50ZWQYAyABKAsyFS5mZW5jZXBvc3QudjEuR3JhbnRlZEgAEiQKBWVuZGVkGAQgASgLMhMuZmVuY2Vwb3N0LnYxLkVuZGVkSAASJAoFc3RhbGUYBSABKAsyEy5mZW5jZXBvc3QudjEuU3RhbGVIABIoCgdyZWZ1c2VkGAYgASgLMhUuZmVuY2Vwb3N0LnYxLlJlZnVzZWRIAEIJCgdvdXRjb21lIgcKBVN0YWxlIgkKB1JlZnVzZWQigQEKB0dyYW50ZWQSIgoFdG9rZW4YASABKAsyEy5mZW5jZXBvc3QudjEuVG9rZW4SEAoIbGVhc2VfbXMYAiABKAQSEgoKYWZ0ZXJfd2FpdBgDIAEoCBIQCghyZXBsYXllZBgEIAEoCBIaChJncmFudGVkX2F0X3VuaXhfbXMYBSABKAQicQoESGVsZBIOCgZob2xkZXIYASABKAkSIgoFdG9rZW4YAiABKAsyEy5mZW5jZXBvc3QudjEuVG9rZW4SFAoMcmVtYWluaW5nX21zGAMgASgEEg0KBXF1ZXVlGAQgASgNEhAKCHJlcGxheWVkGAUgASgIIlAKBUVuZGVkEiIKBXRva2VuGAEgASgLMhMuZmVuY2Vwb3N0LnYxLlRva2VuEiMKA2hvdxgCIAEoDjIWLmZlbmNlcG9zdC52MS5FbmRlZEhvdyIJCgdVbmtub3duIjYKDFJlbmV3UmVxdWVzdBImCgVpdGVtcxgBIAMoCzIXLmZlbmNlcG9zdC52MS5SZW5ld0l0ZW0iTAoJUmVuZXdJdGVtEhAKCHJlc291cmNlGAEgASgJEg4KBmhvbGRlchgCIAEoCRINCgV0b2tlbhgDIAEoBBIOCgZ0dGxfbXMYBCABKAQiawoNUmVuZXdSZXNwb25zZRIsCgZoZWFkZXIYASABKAsyHC5mZW5jZXBvc3QudjEuUmVzcG9uc2VIZWFkZXISLAoIb3V0Y29tZXMYAiADKAsyGi5mZW5jZXBvc3QudjEuUmVuZXdPdXRjb21lIpMBCgxSZW5ld091dGNvbWUSKAoHcmVuZXdlZBgBIAEoCzIVLmZlbmNlcG9zdC52MS5SZW5ld2VkSAASJAoFZW5kZWQYAiABKAsyEy5mZW5jZXBvc3QudjEuRW5kZWRIABIoCgd1bmtub3duGAMgASgLMhUuZmVuY2Vwb3N0LnYxLlVua25vd25IAEIJCgdvdXRjb21lIhsKB1JlbmV3ZWQSEAoIbGVhc2VfbXMYASABKAQiQQoOUmVsZWFzZVJlcXVlc3QSEAoIcmVzb3VyY2UYASABKAkSDgoGaG9sZGVyGAIgASgJEg0KBXRva2VuGAMgASgEIsYBCg9SZWxlYXNlUmVzcG9uc2USLAoGaGVhZGVyGAEgASgLMhwuZmVuY2Vwb3N0LnYxLlJlc3BvbnNlSGVhZGVyEioKCHJlbGVhc2VkGAIgASgLMhYuZmVuY2Vwb3N0LnYxLlJlbGVhc2VkSAASJAoFZW5kZWQYAyABKAsyEy5mZW5jZXBvc3QudjEuRW5kZWRIABIoCgd1bmtub3duGAQgASgLMhUuZmVuY2Vwb3N0LnYxLlVua25vd25IAEIJCgdvdXRjb21lIgoKCFJlbGVhc2VkIjIKDkluc3BlY3RSZXF1ZXN0EhAKCHJlc291cmNlGAEgASgJEg4KBmhvbGRlchgCIAEoCSKEAQoPSW5zcGVjdFJlc3BvbnNlEiwKBmhlYWRlchgBIAEoCzIcLmZlbmNlcG9zdC52MS5SZXNwb25zZUhlYWRlchIiCgVncmFudBgCIAEoCzITLmZlbmNlcG9zdC52MS5HcmFudBINCgVxdWV1ZRgDIAEoDRIQCghwb3NpdGlvbhgEIAEoDSK9AQoFR3JhbnQSEAoIcmVzb3VyY2UYASABKAkSDgoGaG9sZGVyGAIgASgJEiIKBXRva2VuGAMgASgLMhMuZmVuY2Vwb3N0LnYxLlRva2VuEg4KBnR0bF9tcxgEIAEoBBIUCgxyZW1haW5pbmdfbXMYBSABKAQSEAoIcmVuZXdhbHMYBiABKAQSGgoSZ3JhbnRlZF9hdF91bml4X21zGAcgASgEEhoKEmV4cGlyZXNfYXRfdW5peF9tcxgIIAEoBCJECgtMaXN0UmVxdWVzdBIOCgZwcmVmaXgYASABKAkSEQoJcGFnZV9zaXplGAIgASgNEhIKCnBhZ2VfdG9rZW4YAyABKAkiegoMTGlzdFJlc3BvbnNlEiwKBmhlYWRlchgBIAEoCzIcLmZlbmNlcG9zdC52MS5SZXNwb25zZUhlYWRlchIjCgZncmFudHMYAiADKAsyEy5mZW5jZXBvc3QudjEuR3JhbnQSFwoPbmV4dF9wYWdlX3Rva2VuGAMgASgJItwCCg9QaXBlbGluZVJlcXVlc3QSCgoCaWQYASABKAQSEgoKdGltZW91dF9tcxgCIAEoBBIvCgdhY3F1aXJlGAMgASgLMhwuZmVuY2Vwb3N0LnYxLkFjcXVpcmVSZXF1ZXN0SAASKwoFcmVuZXcYBCABKAsyGi5mZW5jZXBvc3QudjEuUmVuZXdSZXF1ZXN0SAASLwoHcmVsZWFzZRgFIAEoCzIcLmZlbmNlcG9zdC52MS5SZWxlYXNlUmVxdWVzdEgAEjEKCHdpdGhkcmF3GAYgASgLMh0uZmVuY2Vwb3N0LnYxLldpdGhkcmF3UmVxdWVzdEgAEi8KB2luc3BlY3QYByABKAsyHC5mZW5jZXBvc3QudjEuSW5zcGVjdFJlcXVlc3RIABIpCgRsaXN0GAggASgLMhkuZmVuY2Vwb3N0LnYxLkxpc3RSZXF1ZXN0SABCCwoJb3BlcmF0aW9uIv4CChBQaXBlbGluZVJlc3BvbnNlEgoKAmlkGAEgASgEEjAKB2FjcXVpcmUYAiABKAsyHS5mZW5jZXBvc3QudjEuQWNxdWlyZVJlc3BvbnNlSAASLAoFcmVuZXcYAyABKAsyGy5mZW5jZXBvc3QudjEuUmVuZXdSZXNwb25zZUgAEjAKB3JlbGVhc2UYBCABKAsyHS5mZW5jZXBvc3QudjEuUmVsZWFzZVJlc3BvbnNlSAASMgoId2l0aGRyYXcYBSABKAsyHi5mZW5jZXBvc3QudjEuV2l0aGRyYXdSZXNwb25zZUgAEjAKB2luc3BlY3QYBiABKAsyHS5mZW5jZXBvc3QudjEuSW5zcGVjdFJlc3BvbnNlSAASKgoEbGlzdBgHIAEoCzIaLmZlbmNlcG9zdC52MS5MaXN0UmVzcG9uc2VIABIwCgdmYWlsdXJlGAggASgLMh0uZmVuY2Vwb3N0LnYxLlBpcGVsaW5lRmFpbHVyZUgAQggKBmFuc3dlciJBCg9QaXBlbGluZUZhaWx1cmUSDAoEY29kZRgBIAEoBRIPCgdtZXNzYWdlGAIgASgJEg8KB2RldGFpbHMYAyABKAwiKwoGQ3Vyc29yEhIKCmNsdXN0ZXJfaWQYASABKAkSDQoFaW5kZXgYAiABKAQiiAEKDFdhdGNoUmVxdWVzdBISCghyZXNvdXJjZRgBIAEoCUgAEhAKBnByZWZpeBgCIAEoCUgAEiMKBWFmdGVyGAMgASgLMhQuZmVuY2Vwb3N0LnYxLkN1cnNvchIQCghyZW5ld2FscxgEIAEoCBITCgtwcm9ncmVzc19tcxgFIAEoDUIGCgR3aGF0Io0BCg1XYXRjaFJlc3BvbnNlEiwKBmhlYWRlchgBIAEoCzIcLmZlbmNlcG9zdC52MS5SZXNwb25zZUhlYWRlchIkCgZjdXJzb3IYAiABKAsyFC5mZW5jZXBvc3QudjEuQ3Vyc29yEigKBmV2ZW50cxgDIAMoCzIYLmZlbmNlcG9zdC52MS5XYXRjaEV2ZW50ItoBCgpXYXRjaEV2ZW50EioKBGtpbmQYASABKA4yHC5mZW5jZXBvc3QudjEuV2F0Y2hFdmVudEtpbmQSEAoIcmVzb3VyY2UYAiABKAkSDgoGaG9sZGVyGAMgASgJEiIKBXRva2VuGAQgASgLMhMuZmVuY2Vwb3N0LnYxLlRva2VuEhAKCGxlYXNlX21zGAUgASgEEhIKCmFmdGVyX3dhaXQYBiABKAgSEAoIcG9zaXRpb24YByABKA0SDgoGcmVhc29uGAggASgJEhIKCmF0X3VuaXhfbXMYCSABKAQqhAEKB0xlZnRIb3cSGAoUTEVGVF9IT1dfVU5TUEVDSUZJRUQQABIWChJMRUZUX0hPV19XSVRIRFJBV04QARIXChNMRUZUX0hPV19XQUlURURfT1VUEAISFwoTTEVGVF9IT1dfU1VQRVJTRURFRBADEhUKEUxFRlRfSE9XX0RFVEFDSEVEEAQqhQEKCEVuZGVkSG93EhkKFUVOREVEX0hPV19VTlNQRUNJRklFRBAAEhYKEkVOREVEX0hPV19SRUxFQVNFRBABEhUKEUVOREVEX0hPV19FWFBJUkVEEAISFQoRRU5ERURfSE9XX1JFVk9LRUQQAxIYChRFTkRFRF9IT1dfU1VQRVJTRURFRBAEKo4DCg5XYXRjaEV2ZW50S2luZBIgChxXQVRDSF9FVkVOVF9LSU5EX1VOU1BFQ0lGSUVEEAASHAoYV0FUQ0hfRVZFTlRfS0lORF9HUkFOVEVEEAESHAoYV0FUQ0hfRVZFTlRfS0lORF9SRU5FV0VEEAISHQoZV0FUQ0hfRVZFTlRfS0lORF9SRUxFQVNFRBADEhwKGFdBVENIX0VWRU5UX0tJTkRfRVhQSVJFRBAEEhwKGFdBVENIX0VWRU5UX0tJTkRfUkVWT0tFRBAFEh8KG1dBVENIX0VWRU5UX0tJTkRfU1VQRVJTRURFRBAGEhsKF1dBVENIX0VWRU5UX0tJTkRfUVVFVUVEEAcSHgoaV0FUQ0hfRVZFTlRfS0lORF9XSVRIRFJBV04QCBIfChtXQVRDSF9FVkVOVF9LSU5EX1dBSVRFRF9PVVQQCRIlCiFXQVRDSF9FVkVOVF9LSU5EX1BMQUNFX1NVUEVSU0VERUQQChIdChlXQVRDSF9FVkVOVF9LSU5EX0RFVEFDSEVEEAsyvwQKBklzc3VlchJGCgdBY3F1aXJlEhwuZmVuY2Vwb3N0LnYxLkFjcXVpcmVSZXF1ZXN0Gh0uZmVuY2Vwb3N0LnYxLkFjcXVpcmVSZXNwb25zZRJJCghXaXRoZHJhdxIdLmZlbmNlcG9zdC52MS5XaXRoZHJhd1JlcXVlc3QaHi5mZW5jZXBvc3QudjEuV2l0aGRyYXdSZXNwb25zZRJACgVSZW5ldxIaLmZlbmNlcG9zdC52MS5SZW5ld1JlcXVlc3QaGy5mZW5jZXBvc3QudjEuUmVuZXdSZXNwb25zZRJGCgdSZWxlYXNlEhwuZmVuY2Vwb3N0LnYxLlJlbGVhc2VSZXF1ZXN0Gh0uZmVuY2Vwb3N0LnYxLlJlbGVhc2VSZXNwb25zZRJGCgdJbnNwZWN0EhwuZmVuY2Vwb3N0LnYxLkluc3BlY3RSZXF1ZXN0Gh0uZmVuY2Vwb3N0LnYxLkluc3BlY3RSZXNwb25zZRI9CgRMaXN0EhkuZmVuY2Vwb3N0LnYxLkxpc3RSZXF1ZXN0GhouZmVuY2Vwb3N0LnYxLkxpc3RSZXNwb25zZRJNCghQaXBlbGluZRIdLmZlbmNlcG9zdC52MS5QaXBlbGluZVJlcXVlc3QaHi5mZW5jZXBvc3QudjEuUGlwZWxpbmVSZXNwb25zZSgBMAESQgoFV2F0Y2gSGi5mZW5jZXBvc3QudjEuV2F0Y2hSZXF1ZXN0GhsuZmVuY2Vwb3N0LnYxLldhdGNoUmVzcG9uc2UwAUIaWhhmZW5jZXBvc3QvdjE7ZmVuY2Vwb3N0djFiBnByb3RvMw");
+  fileDesc("ChlmZW5jZXBvc3QvdjEvaXNzdWVyLnByb3RvEgxmZW5jZXBvc3QudjEilwEKDlJlc3BvbnNlSGVhZGVyEhIKCmNsdXN0ZXJfaWQYASABKAkSDgoGaXNzdWVyGAIgASgJEhUKDWFwcGxpZWRfaW5kZXgYAyABKAQSJAoGbGVhZGVyGAQgASgLMhQuZmVuY2Vwb3N0LnYxLkxlYWRlchIPCgdub2RlX2lkGAUgASgEEhMKC3doeV9ub19wYXJ0GAYgASgJIjgKBkxlYWRlchIPCgdub2RlX2lkGAEgASgEEg8KB2FkZHJlc3MYAiABKAkSDAoEdGVybRgDIAEoBCIzCgVUb2tlbhINCgV2YWx1ZRgBIAEoBBIMCgR0ZXJtGAIgASgEEg0KBWluZGV4GAMgASgEIjQKB0Fza2VkQXQSEgoKY2x1c3Rlcl9pZBgBIAEoCRIVCg1hcHBsaWVkX2luZGV4GAIgASgEIqEBCg5BY3F1aXJlUmVxdWVzdBIQCghyZXNvdXJjZRgBIAEoCRIOCgZob2xkZXIYAiABKAkSDgoGdHRsX21zGAMgASgEEhIKCnJlcXVlc3RfaWQYBCABKAwSDwoHYXR0ZW1wdBgFIAEoDRInCghhc2tlZF9hdBgGIAEoCzIVLmZlbmNlcG9zdC52MS5Bc2tlZEF0Eg8KB3dhaXRfbXMYByABKAQi6AEKD0FjcXVpcmVSZXNwb25zZRIsCgZoZWFkZXIYASABKAsyHC5mZW5jZXBvc3QudjEuUmVzcG9uc2VIZWFkZXISKAoHZ3JhbnRlZBgCIAEoCzIVLmZlbmNlcG9zdC52MS5HcmFudGVkSAASIgoEaGVsZBgDIAEoCzISLmZlbmNlcG9zdC52MS5IZWxkSAASJAoFZW5kZWQYBCABKAsyEy5mZW5jZXBvc3QudjEuRW5kZWRIABIiCgRsZWZ0GAUgASgLMhIuZmVuY2Vwb3N0LnYxLkxlZnRIAEIJCgdvdXRjb21lSgQIBhAHIioKBExlZnQSIgoDaG93GAEgASgOMhUuZmVuY2Vwb3N0LnYxLkxlZnRIb3cigQEKD1dpdGhkcmF3UmVxdWVzdBIQCghyZXNvdXJjZRgBIAEoCRIOCgZob2xkZXIYAiABKAkSEgoKcmVxdWVzdF9pZBgDIAEoDBIPCgdhdHRlbXB0GAQgASgNEicKCGFza2VkX2F0GAUgASgLMhUuZmVuY2Vwb3N0LnYxLkFza2VkQXQijwIKEFdpdGhkcmF3UmVzcG9uc2USLAoGaGVhZGVyGAEgASgLMhwuZmVuY2Vwb3N0LnYxLlJlc3BvbnNlSGVhZGVyEiIKBGxlZnQYAiABKAsyEi5mZW5jZXBvc3QudjEuTGVmdEgAEigKB2dyYW50ZWQYAyABKAsyFS5mZW5jZXBvc3QudjEuR3JhbnRlZEgAEiQKBWVuZGVkGAQgASgLMhMuZmVuY2Vwb3N0LnYxLkVuZGVkSAASJAoFc3RhbGUYBSABKAsyEy5mZW5jZXBvc3QudjEuU3RhbGVIABIoCgdyZWZ1c2VkGAYgASgLMhUuZmVuY2Vwb3N0LnYxLlJlZnVzZWRIAEIJCgdvdXRjb21lIgcKBVN0YWxlIgkKB1JlZnVzZWQigQEKB0dyYW50ZWQSIgoFdG9rZW4YASABKAsyEy5mZW5jZXBvc3QudjEuVG9rZW4SEAoIbGVhc2VfbXMYAiABKAQSEgoKYWZ0ZXJfd2FpdBgDIAEoCBIQCghyZXBsYXllZBgEIAEoCBIaChJncmFudGVkX2F0X3VuaXhfbXMYBSABKAQicQoESGVsZBIOCgZob2xkZXIYASABKAkSIgoFdG9rZW4YAiABKAsyEy5mZW5jZXBvc3QudjEuVG9rZW4SFAoMcmVtYWluaW5nX21zGAMgASgEEg0KBXF1ZXVlGAQgASgNEhAKCHJlcGxheWVkGAUgASgIIlAKBUVuZGVkEiIKBXRva2VuGAEgASgLMhMuZmVuY2Vwb3N0LnYxLlRva2VuEiMKA2hvdxgCIAEoDjIWLmZlbmNlcG9zdC52MS5FbmRlZEhvdyIJCgdVbmtub3duIjYKDFJlbmV3UmVxdWVzdBImCgVpdGVtcxgBIAMoCzIXLmZlbmNlcG9zdC52MS5SZW5ld0l0ZW0iTAoJUmVuZXdJdGVtEhAKCHJlc291cmNlGAEgASgJEg4KBmhvbGRlchgCIAEoCRINCgV0b2tlbhgDIAEoBBIOCgZ0dGxfbXMYBCABKAQiawoNUmVuZXdSZXNwb25zZRIsCgZoZWFkZXIYASABKAsyHC5mZW5jZXBvc3QudjEuUmVzcG9uc2VIZWFkZXISLAoIb3V0Y29tZXMYAiADKAsyGi5mZW5jZXBvc3QudjEuUmVuZXdPdXRjb21lIpMBCgxSZW5ld091dGNvbWUSKAoHcmVuZXdlZBgBIAEoCzIVLmZlbmNlcG9zdC52MS5SZW5ld2VkSAASJAoFZW5kZWQYAiABKAsyEy5mZW5jZXBvc3QudjEuRW5kZWRIABIoCgd1bmtub3duGAMgASgLMhUuZmVuY2Vwb3N0LnYxLlVua25vd25IAEIJCgdvdXRjb21lIhsKB1JlbmV3ZWQSEAoIbGVhc2VfbXMYASABKAQiQQoOUmVsZWFzZVJlcXVlc3QSEAoIcmVzb3VyY2UYASABKAkSDgoGaG9sZGVyGAIgASgJEg0KBXRva2VuGAMgASgEIsYBCg9SZWxlYXNlUmVzcG9uc2USLAoGaGVhZGVyGAEgASgLMhwuZmVuY2Vwb3N0LnYxLlJlc3BvbnNlSGVhZGVyEioKCHJlbGVhc2VkGAIgASgLMhYuZmVuY2Vwb3N0LnYxLlJlbGVhc2VkSAASJAoFZW5kZWQYAyABKAsyEy5mZW5jZXBvc3QudjEuRW5kZWRIABIoCgd1bmtub3duGAQgASgLMhUuZmVuY2Vwb3N0LnYxLlVua25vd25IAEIJCgdvdXRjb21lIgoKCFJlbGVhc2VkIoUBCg1SZXN1bWVSZXF1ZXN0EhAKCHJlc291cmNlGAEgASgJEg4KBmhvbGRlchgCIAEoCRINCgV0b2tlbhgDIAEoBBIOCgZpc3N1ZXIYBCABKAkSDgoGdHRsX21zGAUgASgEEhIKCnJlcXVlc3RfaWQYBiABKAwSDwoHYXR0ZW1wdBgHIAEoDSLHAQoOUmVzdW1lUmVzcG9uc2USLAoGaGVhZGVyGAEgASgLMhwuZmVuY2Vwb3N0LnYxLlJlc3BvbnNlSGVhZGVyEigKB2dyYW50ZWQYAiABKAsyFS5mZW5jZXBvc3QudjEuR3JhbnRlZEgAEi4KB3JlZnVzZWQYAyABKAsyGy5mZW5jZXBvc3QudjEuVGlja2V0UmVmdXNlZEgAEiIKBGxlZnQYBCABKAsyEi5mZW5jZXBvc3QudjEuTGVmdEgAQgkKB291dGNvbWUiNAoNVGlja2V0UmVmdXNlZBIjCgNob3cYASABKA4yFi5mZW5jZXBvc3QudjEuRW5kZWRIb3ciMgoOSW5zcGVjdFJlcXVlc3QSEAoIcmVzb3VyY2UYASABKAkSDgoGaG9sZGVyGAIgASgJIoQBCg9JbnNwZWN0UmVzcG9uc2USLAoGaGVhZGVyGAEgASgLMhwuZmVuY2Vwb3N0LnYxLlJlc3BvbnNlSGVhZGVyEiIKBWdyYW50GAIgASgLMhMuZmVuY2Vwb3N0LnYxLkdyYW50Eg0KBXF1ZXVlGAMgASgNEhAKCHBvc2l0aW9uGAQgASgNIr0BCgVHcmFudBIQCghyZXNvdXJjZRgBIAEoCRIOCgZob2xkZXIYAiABKAkSIgoFdG9rZW4YAyABKAsyEy5mZW5jZXBvc3QudjEuVG9rZW4SDgoGdHRsX21zGAQgASgEEhQKDHJlbWFpbmluZ19tcxgFIAEoBBIQCghyZW5ld2FscxgGIAEoBBIaChJncmFudGVkX2F0X3VuaXhfbXMYByABKAQSGgoSZXhwaXJlc19hdF91bml4X21zGAggASgEIkQKC0xpc3RSZXF1ZXN0Eg4KBnByZWZpeBgBIAEoCRIRCglwYWdlX3NpemUYAiABKA0SEgoKcGFnZV90b2tlbhgDIAEoCSJ6CgxMaXN0UmVzcG9uc2USLAoGaGVhZGVyGAEgASgLMhwuZmVuY2Vwb3N0LnYxLlJlc3BvbnNlSGVhZGVyEiMKBmdyYW50cxgCIAMoCzITLmZlbmNlcG9zdC52MS5HcmFudBIXCg9uZXh0X3BhZ2VfdG9rZW4YAyABKAki3AIKD1BpcGVsaW5lUmVxdWVzdBIKCgJpZBgBIAEoBBISCgp0aW1lb3V0X21zGAIgASgEEi8KB2FjcXVpcmUYAyABKAsyHC5mZW5jZXBvc3QudjEuQWNxdWlyZVJlcXVlc3RIABIrCgVyZW5ldxgEIAEoCzIaLmZlbmNlcG9zdC52MS5SZW5ld1JlcXVlc3RIABIvCgdyZWxlYXNlGAUgASgLMhwuZmVuY2Vwb3N0LnYxLlJlbGVhc2VSZXF1ZXN0SAASMQoId2l0aGRyYXcYBiABKAsyHS5mZW5jZXBvc3QudjEuV2l0aGRyYXdSZXF1ZXN0SAASLwoHaW5zcGVjdBgHIAEoCzIcLmZlbmNlcG9zdC52MS5JbnNwZWN0UmVxdWVzdEgAEikKBGxpc3QYCCABKAsyGS5mZW5jZXBvc3QudjEuTGlzdFJlcXVlc3RIAEILCglvcGVyYXRpb24i/gIKEFBpcGVsaW5lUmVzcG9uc2USCgoCaWQYASABKAQSMAoHYWNxdWlyZRgCIAEoCzIdLmZlbmNlcG9zdC52MS5BY3F1aXJlUmVzcG9uc2VIABIsCgVyZW5ldxgDIAEoCzIbLmZlbmNlcG9zdC52MS5SZW5ld1Jlc3BvbnNlSAASMAoHcmVsZWFzZRgEIAEoCzIdLmZlbmNlcG9zdC52MS5SZWxlYXNlUmVzcG9uc2VIABIyCgh3aXRoZHJhdxgFIAEoCzIeLmZlbmNlcG9zdC52MS5XaXRoZHJhd1Jlc3BvbnNlSAASMAoHaW5zcGVjdBgGIAEoCzIdLmZlbmNlcG9zdC52MS5JbnNwZWN0UmVzcG9uc2VIABIqCgRsaXN0GAcgASgLMhouZmVuY2Vwb3N0LnYxLkxpc3RSZXNwb25zZUgAEjAKB2ZhaWx1cmUYCCABKAsyHS5mZW5jZXBvc3QudjEuUGlwZWxpbmVGYWlsdXJlSABCCAoGYW5zd2VyIkEKD1BpcGVsaW5lRmFpbHVyZRIMCgRjb2RlGAEgASgFEg8KB21lc3NhZ2UYAiABKAkSDwoHZGV0YWlscxgDIAEoDCIrCgZDdXJzb3ISEgoKY2x1c3Rlcl9pZBgBIAEoCRINCgVpbmRleBgCIAEoBCKIAQoMV2F0Y2hSZXF1ZXN0EhIKCHJlc291cmNlGAEgASgJSAASEAoGcHJlZml4GAIgASgJSAASIwoFYWZ0ZXIYAyABKAsyFC5mZW5jZXBvc3QudjEuQ3Vyc29yEhAKCHJlbmV3YWxzGAQgASgIEhMKC3Byb2dyZXNzX21zGAUgASgNQgYKBHdoYXQijQEKDVdhdGNoUmVzcG9uc2USLAoGaGVhZGVyGAEgASgLMhwuZmVuY2Vwb3N0LnYxLlJlc3BvbnNlSGVhZGVyEiQKBmN1cnNvchgCIAEoCzIULmZlbmNlcG9zdC52MS5DdXJzb3ISKAoGZXZlbnRzGAMgAygLMhguZmVuY2Vwb3N0LnYxLldhdGNoRXZlbnQi2gEKCldhdGNoRXZlbnQSKgoEa2luZBgBIAEoDjIcLmZlbmNlcG9zdC52MS5XYXRjaEV2ZW50S2luZBIQCghyZXNvdXJjZRgCIAEoCRIOCgZob2xkZXIYAyABKAkSIgoFdG9rZW4YBCABKAsyEy5mZW5jZXBvc3QudjEuVG9rZW4SEAoIbGVhc2VfbXMYBSABKAQSEgoKYWZ0ZXJfd2FpdBgGIAEoCBIQCghwb3NpdGlvbhgHIAEoDRIOCgZyZWFzb24YCCABKAkSEgoKYXRfdW5peF9tcxgJIAEoBCqEAQoHTGVmdEhvdxIYChRMRUZUX0hPV19VTlNQRUNJRklFRBAAEhYKEkxFRlRfSE9XX1dJVEhEUkFXThABEhcKE0xFRlRfSE9XX1dBSVRFRF9PVVQQAhIXChNMRUZUX0hPV19TVVBFUlNFREVEEAMSFQoRTEVGVF9IT1dfREVUQUNIRUQQBCqFAQoIRW5kZWRIb3cSGQoVRU5ERURfSE9XX1VOU1BFQ0lGSUVEEAASFgoSRU5ERURfSE9XX1JFTEVBU0VEEAESFQoRRU5ERURfSE9XX0VYUElSRUQQAhIVChFFTkRFRF9IT1dfUkVWT0tFRBADEhgKFEVOREVEX0hPV19TVVBFUlNFREVEEAQqjgMKDldhdGNoRXZlbnRLaW5kEiAKHFdBVENIX0VWRU5UX0tJTkRfVU5TUEVDSUZJRUQQABIcChhXQVRDSF9FVkVOVF9LSU5EX0dSQU5URUQQARIcChhXQVRDSF9FVkVOVF9LSU5EX1JFTkVXRUQQAhIdChlXQVRDSF9FVkVOVF9LSU5EX1JFTEVBU0VEEAMSHAoYV0FUQ0hfRVZFTlRfS0lORF9FWFBJUkVEEAQSHAoYV0FUQ0hfRVZFTlRfS0lORF9SRVZPS0VEEAUSHwobV0FUQ0hfRVZFTlRfS0lORF9TVVBFUlNFREVEEAYSGwoXV0FUQ0hfRVZFTlRfS0lORF9RVUVVRUQQBxIeChpXQVRDSF9FVkVOVF9LSU5EX1dJVEhEUkFXThAIEh8KG1dBVENIX0VWRU5UX0tJTkRfV0FJVEVEX09VVBAJEiUKIVdBVENIX0VWRU5UX0tJTkRfUExBQ0VfU1VQRVJTRURFRBAKEh0KGVdBVENIX0VWRU5UX0tJTkRfREVUQUNIRUQQCzK/BAoGSXNzdWVyEkYKB0FjcXVpcmUSHC5mZW5jZXBvc3QudjEuQWNxdWlyZVJlcXVlc3QaHS5mZW5jZXBvc3QudjEuQWNxdWlyZVJlc3BvbnNlEkkKCFdpdGhkcmF3Eh0uZmVuY2Vwb3N0LnYxLldpdGhkcmF3UmVxdWVzdBoeLmZlbmNlcG9zdC52MS5XaXRoZHJhd1Jlc3BvbnNlEkAKBVJlbmV3EhouZmVuY2Vwb3N0LnYxLlJlbmV3UmVxdWVzdBobLmZlbmNlcG9zdC52MS5SZW5ld1Jlc3BvbnNlEkYKB1JlbGVhc2USHC5mZW5jZXBvc3QudjEuUmVsZWFzZVJlcXVlc3QaHS5mZW5jZXBvc3QudjEuUmVsZWFzZVJlc3BvbnNlEkYKB0luc3BlY3QSHC5mZW5jZXBvc3QudjEuSW5zcGVjdFJlcXVlc3QaHS5mZW5jZXBvc3QudjEuSW5zcGVjdFJlc3BvbnNlEj0KBExpc3QSGS5mZW5jZXBvc3QudjEuTGlzdFJlcXVlc3QaGi5mZW5jZXBvc3QudjEuTGlzdFJlc3BvbnNlEk0KCFBpcGVsaW5lEh0uZmVuY2Vwb3N0LnYxLlBpcGVsaW5lUmVxdWVzdBoeLmZlbmNlcG9zdC52MS5QaXBlbGluZVJlc3BvbnNlKAEwARJCCgVXYXRjaBIaLmZlbmNlcG9zdC52MS5XYXRjaFJlcXVlc3QaGy5mZW5jZXBvc3QudjEuV2F0Y2hSZXNwb25zZTABMk4KB1RpY2tldHMSQwoGUmVzdW1lEhsuZmVuY2Vwb3N0LnYxLlJlc3VtZVJlcXVlc3QaHC5mZW5jZXBvc3QudjEuUmVzdW1lUmVzcG9uc2VCGloYZmVuY2Vwb3N0L3YxO2ZlbmNlcG9zdHYxYgZwcm90bzM");
 
 /**
  * Part of every response.
@@ -845,6 +845,135 @@ export const ReleasedSchema: GenMessage<Released> = /*@__PURE__*/
   messageDesc(file_fencepost_v1_issuer, 22);
 
 /**
+ * @generated from message fencepost.v1.ResumeRequest
+ */
+export type ResumeRequest = Message<"fencepost.v1.ResumeRequest"> & {
+  /**
+   * The ticket. With access control, only the caller that holds its grant can resume it: another one gets
+   * PERMISSION_DENIED.
+   *
+   * @generated from field: string resource = 1;
+   */
+  resource: string;
+
+  /**
+   * @generated from field: string holder = 2;
+   */
+  holder: string;
+
+  /**
+   * Token.value of the grant.
+   *
+   * @generated from field: uint64 token = 3;
+   */
+  token: bigint;
+
+  /**
+   * ResponseHeader.issuer of the cluster that made the grant. Another cluster answers with INVALID_FIELD.
+   *
+   * @generated from field: string issuer = 4;
+   */
+  issuer: string;
+
+  /**
+   * The TTL of the new grant, as in AcquireRequest.
+   *
+   * @generated from field: uint64 ttl_ms = 5;
+   */
+  ttlMs: bigint;
+
+  /**
+   * As in AcquireRequest. The process that resumes must draw it at random. Never take it from the task or its sender:
+   * processes with the same id would all get the grant.
+   *
+   * @generated from field: bytes request_id = 6;
+   */
+  requestId: Uint8Array;
+
+  /**
+   * As in AcquireRequest.
+   *
+   * @generated from field: uint32 attempt = 7;
+   */
+  attempt: number;
+};
+
+/**
+ * Describes the message fencepost.v1.ResumeRequest.
+ * Use `create(ResumeRequestSchema)` to create a new message.
+ */
+export const ResumeRequestSchema: GenMessage<ResumeRequest> = /*@__PURE__*/
+  messageDesc(file_fencepost_v1_issuer, 23);
+
+/**
+ * @generated from message fencepost.v1.ResumeResponse
+ */
+export type ResumeResponse = Message<"fencepost.v1.ResumeResponse"> & {
+  /**
+   * @generated from field: fencepost.v1.ResponseHeader header = 1;
+   */
+  header?: ResponseHeader;
+
+  /**
+   * @generated from oneof fencepost.v1.ResumeResponse.outcome
+   */
+  outcome: {
+    /**
+     * The caller holds the resource.
+     *
+     * @generated from field: fencepost.v1.Granted granted = 2;
+     */
+    value: Granted;
+    case: "granted";
+  } | {
+    /**
+     * This request has no live grant, and no request for this ticket will get another.
+     *
+     * @generated from field: fencepost.v1.TicketRefused refused = 3;
+     */
+    value: TicketRefused;
+    case: "refused";
+  } | {
+    /**
+     * The request was withdrawn before it had an effect.
+     *
+     * @generated from field: fencepost.v1.Left left = 4;
+     */
+    value: Left;
+    case: "left";
+  } | { case: undefined; value?: undefined };
+};
+
+/**
+ * Describes the message fencepost.v1.ResumeResponse.
+ * Use `create(ResumeResponseSchema)` to create a new message.
+ */
+export const ResumeResponseSchema: GenMessage<ResumeResponse> = /*@__PURE__*/
+  messageDesc(file_fencepost_v1_issuer, 24);
+
+/**
+ * It does not say whether the work of the ticket was done: the process that resumed it may have crashed.
+ *
+ * @generated from message fencepost.v1.TicketRefused
+ */
+export type TicketRefused = Message<"fencepost.v1.TicketRefused"> & {
+  /**
+   * How the grant of the ticket ended: SUPERSEDED if it was resumed. If an earlier copy of this request was granted,
+   * how that grant ended. UNSPECIFIED if the cluster does not know, as with Unknown.
+   *
+   * @generated from field: fencepost.v1.EndedHow how = 1;
+   */
+  how: EndedHow;
+};
+
+/**
+ * Describes the message fencepost.v1.TicketRefused.
+ * Use `create(TicketRefusedSchema)` to create a new message.
+ */
+export const TicketRefusedSchema: GenMessage<TicketRefused> = /*@__PURE__*/
+  messageDesc(file_fencepost_v1_issuer, 25);
+
+/**
  * @generated from message fencepost.v1.InspectRequest
  */
 export type InspectRequest = Message<"fencepost.v1.InspectRequest"> & {
@@ -866,7 +995,7 @@ export type InspectRequest = Message<"fencepost.v1.InspectRequest"> & {
  * Use `create(InspectRequestSchema)` to create a new message.
  */
 export const InspectRequestSchema: GenMessage<InspectRequest> = /*@__PURE__*/
-  messageDesc(file_fencepost_v1_issuer, 23);
+  messageDesc(file_fencepost_v1_issuer, 26);
 
 /**
  * @generated from message fencepost.v1.InspectResponse
@@ -904,7 +1033,7 @@ export type InspectResponse = Message<"fencepost.v1.InspectResponse"> & {
  * Use `create(InspectResponseSchema)` to create a new message.
  */
 export const InspectResponseSchema: GenMessage<InspectResponse> = /*@__PURE__*/
-  messageDesc(file_fencepost_v1_issuer, 24);
+  messageDesc(file_fencepost_v1_issuer, 27);
 
 /**
  * A live grant.
@@ -969,7 +1098,7 @@ export type Grant = Message<"fencepost.v1.Grant"> & {
  * Use `create(GrantSchema)` to create a new message.
  */
 export const GrantSchema: GenMessage<Grant> = /*@__PURE__*/
-  messageDesc(file_fencepost_v1_issuer, 25);
+  messageDesc(file_fencepost_v1_issuer, 28);
 
 /**
  * @generated from message fencepost.v1.ListRequest
@@ -1002,7 +1131,7 @@ export type ListRequest = Message<"fencepost.v1.ListRequest"> & {
  * Use `create(ListRequestSchema)` to create a new message.
  */
 export const ListRequestSchema: GenMessage<ListRequest> = /*@__PURE__*/
-  messageDesc(file_fencepost_v1_issuer, 26);
+  messageDesc(file_fencepost_v1_issuer, 29);
 
 /**
  * @generated from message fencepost.v1.ListResponse
@@ -1031,7 +1160,7 @@ export type ListResponse = Message<"fencepost.v1.ListResponse"> & {
  * Use `create(ListResponseSchema)` to create a new message.
  */
 export const ListResponseSchema: GenMessage<ListResponse> = /*@__PURE__*/
-  messageDesc(file_fencepost_v1_issuer, 27);
+  messageDesc(file_fencepost_v1_issuer, 30);
 
 /**
  * One operation on a Pipeline.
@@ -1100,7 +1229,7 @@ export type PipelineRequest = Message<"fencepost.v1.PipelineRequest"> & {
  * Use `create(PipelineRequestSchema)` to create a new message.
  */
 export const PipelineRequestSchema: GenMessage<PipelineRequest> = /*@__PURE__*/
-  messageDesc(file_fencepost_v1_issuer, 28);
+  messageDesc(file_fencepost_v1_issuer, 31);
 
 /**
  * @generated from message fencepost.v1.PipelineResponse
@@ -1166,7 +1295,7 @@ export type PipelineResponse = Message<"fencepost.v1.PipelineResponse"> & {
  * Use `create(PipelineResponseSchema)` to create a new message.
  */
 export const PipelineResponseSchema: GenMessage<PipelineResponse> = /*@__PURE__*/
-  messageDesc(file_fencepost_v1_issuer, 29);
+  messageDesc(file_fencepost_v1_issuer, 32);
 
 /**
  * The status that a separate call would have returned.
@@ -1199,7 +1328,7 @@ export type PipelineFailure = Message<"fencepost.v1.PipelineFailure"> & {
  * Use `create(PipelineFailureSchema)` to create a new message.
  */
 export const PipelineFailureSchema: GenMessage<PipelineFailure> = /*@__PURE__*/
-  messageDesc(file_fencepost_v1_issuer, 30);
+  messageDesc(file_fencepost_v1_issuer, 33);
 
 /**
  * A position in the event history of one cluster: everything up to this log index.
@@ -1223,7 +1352,7 @@ export type Cursor = Message<"fencepost.v1.Cursor"> & {
  * Use `create(CursorSchema)` to create a new message.
  */
 export const CursorSchema: GenMessage<Cursor> = /*@__PURE__*/
-  messageDesc(file_fencepost_v1_issuer, 31);
+  messageDesc(file_fencepost_v1_issuer, 34);
 
 /**
  * @generated from message fencepost.v1.WatchRequest
@@ -1278,7 +1407,7 @@ export type WatchRequest = Message<"fencepost.v1.WatchRequest"> & {
  * Use `create(WatchRequestSchema)` to create a new message.
  */
 export const WatchRequestSchema: GenMessage<WatchRequest> = /*@__PURE__*/
-  messageDesc(file_fencepost_v1_issuer, 32);
+  messageDesc(file_fencepost_v1_issuer, 35);
 
 /**
  * @generated from message fencepost.v1.WatchResponse
@@ -1309,7 +1438,7 @@ export type WatchResponse = Message<"fencepost.v1.WatchResponse"> & {
  * Use `create(WatchResponseSchema)` to create a new message.
  */
 export const WatchResponseSchema: GenMessage<WatchResponse> = /*@__PURE__*/
-  messageDesc(file_fencepost_v1_issuer, 33);
+  messageDesc(file_fencepost_v1_issuer, 36);
 
 /**
  * @generated from message fencepost.v1.WatchEvent
@@ -1378,7 +1507,7 @@ export type WatchEvent = Message<"fencepost.v1.WatchEvent"> & {
  * Use `create(WatchEventSchema)` to create a new message.
  */
 export const WatchEventSchema: GenMessage<WatchEvent> = /*@__PURE__*/
-  messageDesc(file_fencepost_v1_issuer, 34);
+  messageDesc(file_fencepost_v1_issuer, 37);
 
 /**
  * How a waiter left the queue without a grant.
@@ -1676,4 +1805,29 @@ export const Issuer: GenService<{
   },
 }> = /*@__PURE__*/
   serviceDesc(file_fencepost_v1_issuer, 0);
+
+/**
+ * Moves a lock from one process to another. Nodes before 0.1.5 answer with UNIMPLEMENTED, and so do all others while one
+ * of those leads.
+ *
+ * A ticket names a live grant by its resource, holder, token and issuer. The sender makes a last Renew, whose TTL says
+ * how long the ticket stays valid, and passes the ticket on. To give a ticket up, call Release.
+ *
+ * @generated from service fencepost.v1.Tickets
+ */
+export const Tickets: GenService<{
+  /**
+   * Replaces the grant of a ticket by a new one, with the same holder and a higher token. Of all requests for one
+   * ticket, at most one is granted. It does not wait, and waiters keep their positions. To cancel it, call Withdraw, and
+   * release a grant that this returns.
+   *
+   * @generated from rpc fencepost.v1.Tickets.Resume
+   */
+  resume: {
+    methodKind: "unary";
+    input: typeof ResumeRequestSchema;
+    output: typeof ResumeResponseSchema;
+  },
+}> = /*@__PURE__*/
+  serviceDesc(file_fencepost_v1_issuer, 1);
 

@@ -1,0 +1,107 @@
+import assert from "node:assert/strict";
+import { test, type TestContext } from "node:test";
+
+import { monotonic } from "../src/clock.js";
+import { Client, type ClientOptions } from "../src/index.js";
+import { Router } from "../src/router.js";
+import { resolveSettings } from "../src/settings.js";
+import { fakeCluster } from "./fake-cluster.js";
+import { collectWarnings, invalid, steppable, until } from "./support.js";
+
+/** Starts three nodes, and a client that knows only the first. The first two are members. */
+async function cluster(t: TestContext, options: ClientOptions = {}) {
+  const fake = await fakeCluster(t, 3);
+  const { nodes, node } = fake;
+  const members = nodes.map(({ address, header }, n) => ({
+    clientAddress: address,
+    nodeId: (header.nodeId = BigInt(n)),
+  }));
+  const list = { members: members.slice(0, 2), appliedIndex: 5n };
+  fake.nodeStatus.usually = () => list;
+  const [learn, choose] = [t.mock.method(Router.prototype, "learn"), t.mock.method(Router.prototype, "choose")];
+  const client = new Client({ endpoints: node.address, timeoutMs: 60_000, ...options });
+  t.after(() => client.close());
+  const step = steppable(t, monotonic);
+  const router = () => choose.mock.calls[0]!.this as Router;
+  /** Makes a call, and returns the indexes of the nodes that the client has after its checks. */
+  const known = async () => {
+    await client.inspect("a");
+    await Promise.all(learn.mock.calls.map(({ result }) => result!));
+    return router().nodes.map(({ address }) => nodes.findIndex((node) => node.address === address));
+  };
+  /** Lets the client read the list again, because a response names an unknown leader. */
+  const reread = async () => {
+    const attempts = router().nodes.map((node) => t.mock.method(node, "attempt"));
+    for (const { header } of nodes) header.leader.address = "unknown.invalid:1";
+    step(6000);
+    await client.inspect("a");
+    for (const { header } of nodes) header.leader.address = "";
+    await Promise.allSettled(attempts.flatMap(({ mock }) => mock.calls.map(({ result }) => result!)));
+    return known();
+  };
+  return { ...fake, client, members, list, known, reread };
+}
+
+test("a client follows the members, warns once, and outlives its endpoint", async (t) => {
+  const warnings = collectWarnings(t);
+  const { client, nodes, node, members, list, known, reread, inspect } = await cluster(t);
+  assert.deepEqual([await known(), warnings], [[0, 1], []]);
+  list.members = members.slice(2);
+  assert.deepEqual(await reread(), [0, 2]);
+  node.server.forceShutdown();
+  await client.inspect("a");
+  assert.equal(inspect.nodes.at(-1), nodes[2]);
+  assert.equal(warnings.length, 1);
+  assert.match(warnings[0]!, new RegExp(`outdated.*${node.address}.*${nodes[2]!.address}$`));
+});
+
+test("an older list is ignored, and so is that of a node without a part in the cluster", async (t) => {
+  const { node, members, list, known, reread } = await cluster(t);
+  await known();
+  Object.assign(list, { members, appliedIndex: 4n });
+  assert.deepEqual(await reread(), [0, 1]);
+  list.appliedIndex = 6n;
+  node.header.whyNoPart = "it was removed";
+  assert.deepEqual(await reread(), [0, 1]);
+  node.header.whyNoPart = "";
+  assert.deepEqual(await reread(), [0, 1, 2]);
+});
+
+test("an address of another cluster is not used, or is dropped, and is no conflict", async (t) => {
+  const { client, nodes, node, known, reread, inspect } = await cluster(t);
+  const { header, address } = nodes[1]!;
+  header.clusterId = "b".repeat(32);
+  assert.deepEqual(await known(), [0]);
+  header.clusterId = node.header.clusterId;
+  assert.deepEqual(await reread(), [0, 1]);
+
+  header.clusterId = "b".repeat(32);
+  node.header.leader.address = address;
+  await until(async () => (await client.inspect("a")) && inspect.nodes.includes(nodes[1]!));
+  assert.deepEqual(await known(), [0]);
+});
+
+test("nothing is learned behind a proxy, or with the setting off", async (t) => {
+  for (const followMembers of [true, false]) {
+    await t.test(`followMembers: ${followMembers}`, async (t) => {
+      const { members, known, reread, nodeStatus } = await cluster(t, { followMembers });
+      if (followMembers) members[0]!.clientAddress = "behind-the-proxy.invalid:1";
+      assert.deepEqual([await known(), await reread(), nodeStatus.requests.length], [[0], [0], 1]);
+    });
+  }
+  const resolve = (text: string) => resolveSettings({}, { FENCEPOST_FOLLOW_MEMBERS: text }).followMembers;
+  assert.deepEqual(["", "0", "true"].map(resolve), [true, false, true]);
+  assert.throws(() => resolve("no"), invalid("FENCEPOST_FOLLOW_MEMBERS"));
+});
+
+test("a waiter learns the members from its probes", async (t) => {
+  const { client, members, list, known, acquire } = await cluster(t);
+  await known();
+  list.members = members;
+  acquire.usually = () => new Promise(() => {});
+  const cancellation = new AbortController();
+  const waiter = client.acquire("a", { waitMs: 60_000, signal: cancellation.signal });
+  await until(async () => (await known()).includes(2));
+  cancellation.abort();
+  await assert.rejects(waiter, { name: "AbortError" });
+});

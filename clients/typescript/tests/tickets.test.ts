@@ -1,0 +1,165 @@
+import assert from "node:assert/strict";
+import { test, type TestContext } from "node:test";
+
+import { status } from "@grpc/grpc-js";
+
+import { EndedHow } from "../src/gen/fencepost/v1/issuer_pb.js";
+import { ClientClosedError, LeaseLostError, type ClientOptions, type Event, type HeldLease } from "../src/index.js";
+import { MemoryCluster } from "../src/testing/index.js";
+import { delayed, failure, fakeCluster, granted, noResponse, outcome, renewed, TOKEN, TTL_MS } from "./fake-cluster.js";
+import { invalid, until } from "./support.js";
+
+const FIELDS = { resource: "a", holder: "h", token: "5", issuer: "test" };
+const TICKET = JSON.stringify(FIELDS);
+const refused = (reason: string) => ({ name: "TicketRefusedError", reason, message: /not mean that its work is done/ });
+const mustNotRun = () => assert.fail("the work has run");
+
+function unimplemented(): never {
+  throw Object.assign(new Error("no such method"), { code: status.UNIMPLEMENTED });
+}
+
+function inMemory(t: TestContext, options?: ClientOptions) {
+  const cluster = MemoryCluster.isolated();
+  const client = cluster.client(options);
+  t.after(() => client.close());
+  const detached = (resource: string, keepMs = TTL_MS) => client.hold(resource, (lease) => lease.detach(keepMs));
+  return { cluster, client, detached };
+}
+
+test("one of several duplicates enters, with a higher token and before the waiter", async (t) => {
+  const { client, detached } = inMemory(t);
+  const ticket = await detached("a");
+  const waiter = client.hold("a", { waitMs: TTL_MS }, ({ token }) => token);
+  const [first, second] = [client.resume(`\uFEFF ${ticket}\r\n`), client.resume(ticket, mustNotRun)];
+  await assert.rejects(second, refused("used"));
+  const lease = await first;
+  assert.ok(lease.token > BigInt((JSON.parse(ticket) as typeof FIELDS).token));
+
+  // The withdrawal of a cancelled duplicate has the winner's holder name.
+  const cancellation = new AbortController();
+  const cancelled = client.resume(ticket, { signal: cancellation.signal }, mustNotRun);
+  cancellation.abort();
+  await assert.rejects(cancelled, { name: "AbortError" });
+  assert.equal(await client.releaseTicket(ticket), false);
+  assert.equal((await client.inspect("a")).grant?.token, lease.token);
+
+  const next = await lease.detach(TTL_MS);
+  await lease.release();
+  const token = await client.resume(next, { ttlMs: TTL_MS }, ({ token }) => token);
+  assert.ok(lease.token < token && token < (await waiter));
+});
+
+test("a refusal has its cause, and its event is neither busy nor an outage", async (t) => {
+  const events: Event[] = [];
+  const { cluster, client, detached } = inMemory(t, { listener: (event) => events.push(event) });
+  const tickets = {
+    released: await client.holdSlot("s", 1, (lease) => lease.detach(TTL_MS)),
+    expired: await detached("b", 100),
+    revoked: await detached("c"),
+    unknown: JSON.stringify({ ...FIELDS, issuer: "memory" }),
+  };
+  for (let n = 0; n < 2; n++) assert.equal(await client.releaseTicket(tickets.released), true);
+  cluster.revoke("c");
+  await until(async () => !(await client.inspect("b")).grant);
+  for (const [reason, ticket] of Object.entries(tickets)) await assert.rejects(client.resume(ticket), refused(reason));
+  await client.close();
+  assert.deepEqual(
+    events.map(({ kind, reason, error }) => (error ? `${kind} ${reason}` : kind)).join(),
+    "acquired,released,".repeat(3) + Array<string>(4).fill("not_acquired other").join(),
+  );
+});
+
+test("a detach that is refused changes nothing", async (t) => {
+  const { cluster, client } = inMemory(t);
+  const group = await client.acquireAll(["a", "b"]);
+  const [minimum, plain] = [await client.acquire("c", { atLeastMs: TTL_MS }), await client.acquire("d")];
+  await assert.rejects((group.leases[0] as HeldLease).detach(TTL_MS), invalid("lease"));
+  await assert.rejects(minimum.detach(TTL_MS), invalid("lease"));
+  await assert.rejects(plain.detach(99), invalid("keepMs"));
+  for (const held of [group, minimum, plain]) held.check();
+  cluster.revoke("d");
+  await assert.rejects(plain.detach(TTL_MS), LeaseLostError);
+});
+
+test("a damaged or foreign ticket causes no call with an effect, and no event", async (t) => {
+  const events: Event[] = [];
+  const options = { clusterId: "a".repeat(32), listener: (event: Event) => events.push(event) };
+  const { client, resume, release, withdraw } = await fakeCluster(t, 1, options);
+  const tokens = [5, "0", "-1", " 5", "0x5", String(2n ** 63n), undefined].map((token) => ({ token }));
+  const changes = [{ issuer: "other" }, ...tokens, { holder: undefined }, { resource: " a" }, { x: "x".repeat(4096) }];
+  const texts = changes.map((change) => JSON.stringify({ ...FIELDS, ...change }));
+  for (const text of [...texts, "", "null", TICKET.slice(0, -1), FIELDS as never]) {
+    await assert.rejects(client.releaseTicket(text), invalid("ticket"));
+    await assert.rejects(client.resume(text), invalid("ticket"));
+  }
+  await assert.rejects(client.resume(TICKET, { waitMs: 1 } as never), invalid("waitMs"));
+  await assert.rejects(client.resume(TICKET, {}, undefined as never), invalid("work"));
+  assert.equal(await client.releaseTicket(JSON.stringify({ ...FIELDS, valid_ms: 1 })), true);
+  await client.close();
+  assert.deepEqual([resume.requests, withdraw.requests, events, release.requests.length], [[], [], [], 1]);
+});
+
+test("nothing releases a detached lock, even if the hold ends before the response", async (t) => {
+  const { client, renew, release } = await fakeCluster(t);
+  const late = delayed({ outcomes: [renewed] });
+  renew.next.push(failure(status.UNAVAILABLE), late.handler);
+  const lease = await client.acquire("a", { ttlMs: TTL_MS });
+  const [ticket, ended] = [lease.detach(7000), lease.release()];
+  assert.throws(() => lease.check(), LeaseLostError);
+  await until(() => renew.requests.length === 2);
+  late.respond();
+  assert.equal(await ticket, `{"resource":"a","holder":"${lease.holder}","token":"${TOKEN}","issuer":"test"}`);
+  await ended;
+  await client.close();
+  assert.deepEqual([renew.requests[1]!.items[0]!.ttlMs, release.requests], [7000n, []]);
+});
+
+test("a detach releases the lock after a refusal, a cancellation, or when the client closes", async (t) => {
+  const { client, renew, release } = await fakeCluster(t);
+  const acquire = () => client.acquire("a", { ttlMs: TTL_MS });
+  renew.next.push(() => ({ outcomes: [outcome("ended", { how: EndedHow.REVOKED })] }));
+  renew.usually = noResponse;
+  await assert.rejects((await acquire()).detach(TTL_MS), { name: "LeaseLostError", message: /revoked/ });
+
+  const lease = await acquire();
+  await assert.rejects(lease.detach(TTL_MS, { signal: AbortSignal.timeout(10) }), { name: "TimeoutError" });
+  await assert.rejects(lease.release(), LeaseLostError);
+
+  await Promise.all([assert.rejects((await acquire()).detach(TTL_MS), ClientClosedError), client.close()]);
+  assert.equal(release.requests.length, 3);
+});
+
+test("a resume keeps its id after a lost response, and never starts again", async (t) => {
+  const { client, resume, renew, acquire } = await fakeCluster(t, 2);
+  resume.next.push(failure(status.UNAVAILABLE));
+  resume.usually = () => granted({ replayed: true });
+  assert.equal(await client.resume(TICKET, { ttlMs: TTL_MS }, ({ holder }) => holder), "h");
+  renew.next.push(() => ({ outcomes: [outcome("ended", { how: EndedHow.EXPIRED })] }));
+  await assert.rejects(client.resume(TICKET, mustNotRun), refused("expired"));
+  const ids = resume.requests.map(({ requestId }) => Buffer.from(requestId).toString("hex"));
+  assert.deepEqual([ids.length, ids[0] === ids[1], ids[1] === ids[2]], [3, true, false]);
+  assert.deepEqual([resume.requests[1]!.attempt, renew.requests.length, acquire.requests], [2, 2, []]);
+});
+
+test("a cancelled resume is withdrawn, and its grant is released", async (t) => {
+  const { client, resume, withdraw, release } = await fakeCluster(t);
+  resume.usually = noResponse;
+  withdraw.usually = () => granted();
+  const cancellation = new AbortController();
+  const result = client.resume(TICKET, { signal: cancellation.signal }, mustNotRun);
+  await until(() => resume.requests.length);
+  cancellation.abort();
+  await assert.rejects(result, { name: "AbortError" });
+  await client.close();
+  assert.deepEqual(withdraw.requests[0]!.requestId, resume.requests[0]!.requestId);
+  assert.equal(release.requests[0]!.token, TOKEN);
+});
+
+test("after an old node, a resume tries each other one once, and then names the upgrade", async (t) => {
+  const { client, resume, withdraw } = await fakeCluster(t, 3);
+  resume.next.push(unimplemented, failure(status.UNAVAILABLE, { effect: "none" }), unimplemented, unimplemented);
+  const expected = { name: "CallFailedError", message: /all nodes to 0\.1\.5/, canHaveHadEffect: false };
+  await assert.rejects(client.resume(TICKET), expected);
+  assert.deepEqual([resume.nodes.length, new Set(resume.nodes).size, withdraw.requests], [3, 3, []]);
+  assert.equal(await client.resume(TICKET, { ttlMs: TTL_MS }, ({ token }) => token), TOKEN);
+});
