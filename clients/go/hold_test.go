@@ -234,3 +234,88 @@ func TestLeavingTheLoopEndsTheWatch(t *testing.T) {
 		t.Error("there was no value")
 	})
 }
+
+func TestMovedMaximumCountsFromNowForAllLeases(t *testing.T) {
+	for _, atMost := range []time.Duration{0, time.Second} {
+		inMemory(t, func(m memory) {
+			start := time.Now()
+			err := m.HoldAll(m.Context(), []string{"a", "b"}, func(ctx context.Context, group *fencepost.Group) error {
+				_, isInvalid := errors.AsType[*fencepost.InvalidError](group.MoveAtMost(0))
+				m.want(isInvalid && group.MoveAtMost(math.MaxInt64) == nil)
+				for range 8 {
+					time.Sleep(400 * time.Millisecond)
+					m.want(group.Lease("b").MoveAtMost(500*time.Millisecond) == nil)
+				}
+				<-ctx.Done()
+				m.want(time.Since(start) == 3700*time.Millisecond, time.Since(start))
+				m.want(errors.Is(group.MoveAtMost(time.Hour), fencepost.ErrLost))
+				time.Sleep(100 * time.Millisecond)
+				m.wantHeld("a", false)
+				m.wantHeld("b", false)
+				return nil
+			}, fencepost.WithAtMost(atMost))
+			m.want(errors.Is(err, fencepost.ErrLost), err)
+		})
+	}
+}
+
+func (m memory) detach(resource string) string {
+	m.Helper()
+	handle, _ := m.Lock(m.Context(), resource)
+	ticket, err := handle.Detach(m.Context(), time.Minute)
+	m.want(err == nil && handle.Unlock(m.Context()) == nil, err)
+	return ticket
+}
+
+func TestSlotMovesTwiceAheadOfItsWaiter(t *testing.T) {
+	inMemory(t, func(m memory) {
+		var ticket string
+		var tokens []int64
+		pass := func(ctx context.Context, lease *fencepost.Lease) (err error) {
+			tokens = append(tokens, lease.Token())
+			ticket, err = lease.Detach(ctx, time.Minute)
+			return err
+		}
+		m.want(m.HoldSlot(m.Context(), "s", 1, pass) == nil)
+		waiter := make(chan error)
+		go func() { waiter <- m.Hold(m.Context(), "s/slots/0", idle, fencepost.WithWait(time.Hour)) }()
+		for range 2 {
+			time.Sleep(59 * time.Second)
+			m.want(m.Resume(m.Context(), ticket, pass) == nil)
+		}
+		m.want(len(tokens) == 3 && tokens[0] < tokens[1] && tokens[1] < tokens[2], tokens)
+		start := time.Now()
+		m.want(<-waiter == nil && time.Since(start) == time.Minute, time.Since(start))
+	})
+}
+
+func TestRefusalSaysHowTheTicketHasEnded(t *testing.T) {
+	for want, end := range map[fencepost.TicketReason]func(memory, *string){
+		fencepost.TicketUsed:     func(m memory, ticket *string) { m.ResumeLock(m.Context(), *ticket) },
+		fencepost.TicketReleased: func(m memory, ticket *string) { m.ReleaseTicket(m.Context(), *ticket) },
+		fencepost.TicketExpired:  func(memory, *string) { time.Sleep(time.Minute) },
+		fencepost.TicketRevoked:  func(m memory, _ *string) { m.cluster.Revoke("r") },
+		fencepost.TicketUnknown:  func(_ memory, ticket *string) { *ticket = strings.Replace(*ticket, `"holder":"`, `"holder":"x`, 1) },
+	} {
+		inMemory(t, func(m memory) {
+			ticket := m.detach("r")
+			end(m, &ticket)
+			_, err := m.ResumeLock(m.Context(), ticket)
+			refusal, ok := errors.AsType[*fencepost.TicketRefusedError](err)
+			m.want(ok && refusal.Reason == want, err)
+			released, err := m.ReleaseTicket(m.Context(), ticket)
+			m.want(err == nil && released == (want == fencepost.TicketReleased), want, released, err)
+			m.wantHeld("r", want == fencepost.TicketUsed || want == fencepost.TicketUnknown)
+		})
+	}
+}
+
+func TestNestedRefusalOfATicketIsNotThatOfTheOuterOne(t *testing.T) {
+	inMemory(t, func(m memory) {
+		ticket := m.detach("r")
+		err := m.Resume(m.Context(), ticket, func(ctx context.Context, _ *fencepost.Lease) error { return m.Resume(ctx, ticket, idle) })
+		_, isRefusal := errors.AsType[*fencepost.TicketRefusedError](err)
+		nested, ok := errors.AsType[*fencepost.NestedError](err)
+		m.want(ok && errors.Is(nested.Err, fencepost.ErrTicketRefused) && !errors.Is(err, fencepost.ErrTicketRefused) && !isRefusal, err)
+	})
+}

@@ -1,0 +1,177 @@
+//go:build go1.26
+
+package fencepost
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"google.golang.org/grpc/codes"
+
+	pb "fencepost.invalid/fencepost/fencepostv1"
+)
+
+var firstNodeOnly = setup{config: Config{Endpoints: []string{"node:1"}}}
+
+// members makes a status list these nodes, each at its own port of the host.
+func (e *exchange) members(host string, nodes ...int) {
+	e.header.NodeId = uint64(e.node)
+	if state, ok := e.response.(*pb.StatusResponse); ok {
+		state.Members = nil
+		for _, node := range nodes {
+			state.Members = append(state.Members, &pb.Member{NodeId: uint64(node), ClientAddress: fmt.Sprint(host, ":", node)})
+		}
+	}
+}
+
+func (f *fake) wantNodes(want string) {
+	f.Helper()
+	var endpoints []string
+	for _, n := range f.router.nodes() {
+		endpoints = append(endpoints, n.endpoint)
+	}
+	equal(f, strings.Join(endpoints, " "), want)
+}
+
+func TestHolderOutlivesTheMachinesOfItsEndpoints(t *testing.T) {
+	count := recordLog(t)
+	firstNodeOnly.simulate(t, func(e *exchange) {
+		switch {
+		case e.at < 30*time.Second:
+			e.members("NODE", 1)
+		case e.at < 70*time.Second:
+			e.members("NODE", 1, 2)
+		case e.node == 1:
+			e.hang()
+		default:
+			e.members("NODE", 3)
+		}
+	}, func(f *fake) {
+		f.wantError(f.run(workFor(3*time.Minute)), nil)
+		equal(f, f.last("Release").node, 3)
+		f.wantNodes("node:1 NODE:3")
+	})
+	equal(t, count("the endpoints are outdated"), 1)
+}
+
+func TestProxyOrTheSettingKeepsTheClientAtItsEndpoints(t *testing.T) {
+	for host, isFixed := range map[string]bool{"behind-proxy": false, "node": true} {
+		setup{config: Config{Endpoints: []string{"node:1"}, FixedEndpoints: isFixed}}.simulate(t, func(e *exchange) {
+			e.members(host, 1, 2, 3)
+			e.header.Leader.Address = host + ":2"
+		}, func(f *fake) {
+			f.wantError(f.run(workFor(3*time.Minute)), nil)
+			equal(f, len(f.calls("Status")), 1)
+			equal(f, f.dials.Load(), 1)
+		})
+	}
+}
+
+func TestMembersAreReadEachMinuteOnlyWhileTheClientIsInUse(t *testing.T) {
+	firstNodeOnly.simulate(t, func(e *exchange) { e.members("node", 1) }, func(f *fake) {
+		f.wantError(f.run(workFor(190*time.Second), WithTTL(time.Hour)), nil)
+		time.Sleep(time.Hour)
+		equal(f, len(f.calls("Status")), 4)
+	})
+}
+
+func TestUnknownLeaderIsLearnedAtOnce(t *testing.T) {
+	firstNodeOnly.simulate(t, func(e *exchange) {
+		if e.members("node", 1); e.at > 5*time.Second {
+			e.members("node", 1, 2)
+			e.header.Leader.Address = "node:2"
+		}
+	}, func(f *fake) {
+		f.wantError(f.run(workFor(10*time.Second)), nil)
+		equal(f, f.last("Release").node, 2)
+	})
+}
+
+func TestWaiterTakesOnlyCurrentListsFromItsProbes(t *testing.T) {
+	firstNodeOnly.simulate(t, func(e *exchange) {
+		e.members("node", 1)
+		switch state, isStatus := e.response.(*pb.StatusResponse); {
+		case e.method == "Acquire":
+			e.hang()
+		case !isStatus || e.at < time.Second:
+		case e.at < 2*time.Second:
+			e.members("node", 1, 2)
+			state.AppliedIndex = 5
+		case e.at < 3*time.Second:
+			state.AppliedIndex = 4
+		default:
+			state.AppliedIndex, e.header.WhyNoPart = 6, "it runs on a copy"
+		}
+	}, func(f *fake) {
+		go f.Lead(f.Context(), "r", f.mustNotRun)
+		time.Sleep(5 * time.Second)
+		f.wantNodes("node:1 node:2")
+	})
+}
+
+func TestLearnedAddressOfAnotherClusterGetsOnlyChecks(t *testing.T) {
+	firstNodeOnly.simulate(t, func(e *exchange) {
+		e.members("node", 1, 2, 4)
+		if e.header.Leader.Address = "node:2"; e.node == 2 {
+			e.header.ClusterId = "other"
+		}
+	}, func(f *fake) {
+		f.wantError(f.run(workFor(30*time.Second)), nil)
+		f.wantNodes("node:1")
+		atOther := func(method string) int {
+			return len(slices.DeleteFunc(f.calls(method), func(e *exchange) bool { return e.node != 2 }))
+		}
+		equal(f, atOther("Renew"), 0)
+		between(f, atOther("Status"), 2, 7)
+	})
+}
+
+func TestLearnedAddressThatPassesToAnotherClusterIsNoConflict(t *testing.T) {
+	for _, asOther := range []func(*exchange){
+		func(e *exchange) { e.header.ClusterId = "other" },
+		func(e *exchange) { e.fail(codes.Unauthenticated, nil) },
+	} {
+		firstNodeOnly.simulate(t, func(e *exchange) {
+			e.members("node", 1, 2)
+			if e.header.Leader.Address = "node:2"; e.node == 2 && e.at > 10*time.Second {
+				asOther(e)
+			}
+		}, func(f *fake) {
+			f.wantError(f.run(workFor(9*time.Second)), nil)
+			equal(f, f.last("Release").node, 2)
+			time.Sleep(2 * time.Second)
+			f.inspectCode()
+			time.Sleep(time.Second)
+			f.wantNodes("node:1")
+			_, verified, _ := f.cluster.state()
+			equal(f, verified, true)
+			f.wantError(f.run(noWork), nil)
+		})
+	}
+}
+
+func TestLearnedNodeKeepsTheClusterWhenAnotherTakesTheEndpoint(t *testing.T) {
+	firstNodeOnly.simulate(t, func(e *exchange) {
+		if e.members("node", 1, 2); e.node == 1 && e.at > 5*time.Second {
+			e.header.ClusterId = "other"
+		}
+	}, func(f *fake) {
+		f.wantError(f.run(workFor(time.Minute)), nil)
+		equal(f, f.last("Release").node, 2)
+	})
+}
+
+func TestFollowingTheMembersIsSetByAVariable(t *testing.T) {
+	for text, want := range map[string]bool{"": false, "1": false, " False ": true, "0": true} {
+		t.Setenv("FENCEPOST_FOLLOW_MEMBERS", text)
+		config, err := ConfigFromEnv()
+		equal(t, err, nil)
+		equal(t, config.FixedEndpoints, want)
+	}
+	t.Setenv("FENCEPOST_FOLLOW_MEMBERS", "no")
+	_, err := FromEnv()
+	wantInvalid(t, err, "FENCEPOST_FOLLOW_MEMBERS")
+}

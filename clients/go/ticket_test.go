@@ -1,0 +1,239 @@
+//go:build go1.26
+
+package fencepost
+
+import (
+	"context"
+	"errors"
+	"strings"
+	"testing"
+	"time"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	pb "fencepost.invalid/fencepost/fencepostv1"
+)
+
+const testTicket = `{"resource":"r","holder":"h","token":"7","issuer":"test"}`
+
+func (e *exchange) resume() *pb.ResumeRequest { return e.request.(*pb.ResumeRequest) }
+
+func (e *exchange) lackMethod() { e.err = status.Error(codes.Unimplemented, "") }
+
+func (f *fake) lock(options ...Option) *Handle {
+	f.Helper()
+	handle, err := f.Lock(f.Context(), "r", append([]Option{WithTTL(testTTL)}, options...)...)
+	if err != nil {
+		f.Fatal(err)
+	}
+	return handle
+}
+
+func (f *fake) wantRefusal(err error, want TicketReason) {
+	f.Helper()
+	if refusal, ok := errors.AsType[*TicketRefusedError](err); !ok || refusal.Reason != want || errors.Is(err, ErrNotAcquired) {
+		f.Errorf("got %v, want the refusal %s", err, want)
+	}
+	f.wantError(err, ErrTicketRefused)
+	f.wantText(err, "does not mean that the work is done")
+}
+
+func TestTicketHasOneFormAndIsReadLeniently(t *testing.T) {
+	want := ticket{"a<é>\"", "h", 1<<63 - 1, "test"}
+	equal(t, want.String(), `{"resource":"a<é>\"","holder":"h","token":"9223372036854775807","issuer":"test"}`)
+	got, err := parseTicket("\ufeff \t" + strings.Replace(want.String(), "{", `{"valid_ms": 1e999, "Token": 1, `, 1) + "\r\n")
+	equal(t, err, nil)
+	equal(t, got, want)
+}
+
+func TestDamagedOrForeignTicketSendsNothing(t *testing.T) {
+	tickets := []string{"", "secret", "null", "[]", testTicket + "x", testTicket[:20]}
+	for _, change := range [][2]string{
+		{`"7"`, `7`}, {`"7"`, `"0"`}, {`"7"`, `"+7"`}, {`"7"`, `"9223372036854775808"`}, {`"7"`, `null`},
+		{`"holder"`, `"Holder"`}, {`"h"`, `" h"`}, {`"r"`, `""`}, {`"r"`, "\"\xff\""}, {`"test"`, `"other"`},
+		{`{`, `{"more":"` + strings.Repeat("x", maxTicketBytes) + `",`},
+	} {
+		tickets = append(tickets, strings.Replace(testTicket, change[0], change[1], 1))
+	}
+	simulate(t, nil, func(f *fake) {
+		for _, ticket := range tickets {
+			wantInvalid(f, f.Resume(f.Context(), ticket, f.mustNotRun), "ticket")
+			_, err := f.ReleaseTicket(f.Context(), ticket)
+			wantInvalid(f, err, "ticket")
+		}
+		wantInvalid(f, f.Resume(f.Context(), testTicket, f.mustNotRun, WithWait(time.Second)), "wait")
+		wantInvalid(f, f.Resume(f.Context(), testTicket, nil), "work")
+		f.wantCalls("")
+	})
+}
+
+func TestDetachOutlastsALostResponseAndNothingReleasesItsGrant(t *testing.T) {
+	wantEvents(t, func(e *exchange) {
+		if e.is("Renew", 1) {
+			e.hang()
+		}
+	}, func(f *fake) {
+		f.wantError(f.run(func(ctx context.Context, lease *Lease) error {
+			_, err := lease.Detach(ctx, time.Hour)
+			time.Sleep(time.Minute)
+			f.wantError(lease.Check(), ErrLost)
+			return errors.Join(err, ctx.Err())
+		}, WithAtMost(10*time.Second)), nil)
+		f.Close()
+		f.wantCalls("Acquire1 Renew1 Renew2")
+		equal(f, f.last("Renew").request.(*pb.RenewRequest).Items[0].TtlMs, 3_600_000)
+	}, "acquired r 0s", "released r 0s", "node_changed 192.0.2.1:2 0s")
+}
+
+func TestRefusedDetachChangesNothing(t *testing.T) {
+	simulate(t, nil, func(f *fake) {
+		handle := f.lock(WithAtLeast(time.Second))
+		for keep, field := range map[time.Duration]string{99 * ms: "keep", 25 * time.Hour: "keep", time.Hour: "lease"} {
+			_, err := handle.Detach(f.Context(), keep)
+			wantInvalid(f, err, field)
+		}
+		f.wantError(f.runGroup(f.Context(), func(ctx context.Context, group *Group) error {
+			_, err := group.Leases()[0].Detach(ctx, time.Hour)
+			wantInvalid(f, err, "lease")
+			return group.Check()
+		}), nil)
+		time.Sleep(time.Second)
+		_, err := handle.Detach(f.Context(), time.Hour)
+		f.wantError(err, nil)
+		_, err = handle.Detach(f.Context(), time.Hour)
+		f.wantError(err, ErrLost)
+	})
+}
+
+func TestInterruptedDetachReleasesAndYieldsNoTicket(t *testing.T) {
+	for _, c := range []struct {
+		interrupt func(*fake, *Handle, context.CancelFunc)
+		want      error
+	}{
+		{func(_ *fake, _ *Handle, cancel context.CancelFunc) { cancel() }, context.Canceled},
+		{func(f *fake, _ *Handle, _ context.CancelFunc) { f.Close() }, ErrClosed},
+		{func(f *fake, handle *Handle, _ context.CancelFunc) { handle.Unlock(f.Context()) }, ErrLost},
+	} {
+		simulate(t, on("Renew", func(e *exchange) { e.delay(200 * ms) }), func(f *fake) {
+			handle := f.lock()
+			ctx, cancel := context.WithCancel(f.Context())
+			defer cancel()
+			time.AfterFunc(100*ms, func() { c.interrupt(f, handle, cancel) })
+			ticket, err := handle.Detach(ctx, time.Hour)
+			f.wantError(err, c.want)
+			equal(f, ticket, "")
+			f.wantError(handle.Context().Err(), context.Canceled)
+			time.Sleep(time.Minute)
+			f.wantCalls("Acquire1 Renew1 Release1")
+		})
+	}
+}
+
+func TestDetachOfAnEndedGrantIsALoss(t *testing.T) {
+	simulate(t, on("Renew", func(e *exchange) { e.response = renewalEnded(pb.EndedHow_ENDED_HOW_REVOKED) }), func(f *fake) {
+		_, err := f.lock().Detach(f.Context(), time.Hour)
+		f.wantError(err, ErrLost)
+	})
+}
+
+func TestFailedDetachReleasesForAsLongAsKeep(t *testing.T) {
+	simulate(t, outage(500*ms, time.Minute), func(f *fake) {
+		handle := f.lock(WithTimeout(time.Second))
+		time.Sleep(500 * ms)
+		_, err := handle.Detach(f.Context(), time.Hour)
+		equal(f, f.hadEffect(err), true)
+		f.wantError(handle.Unlock(f.Context()), nil)
+		equal(f, f.elapsed(), 2500*ms)
+		time.Sleep(2 * time.Minute)
+		between(f, f.last("Release").at, time.Minute, 62*time.Second)
+	})
+}
+
+func TestResumeRepeatsItsRequestAndRenewsAReplayedGrant(t *testing.T) {
+	simulate(t, on("Resume", func(e *exchange) {
+		if e.response.(*pb.ResumeResponse).GetGranted().Replayed = e.number == 2; e.number == 1 {
+			e.hang()
+		}
+	}), func(f *fake) {
+		for range 2 {
+			handle, err := f.ResumeLock(f.Context(), testTicket)
+			f.wantError(err, nil)
+			equal(f, ticket{handle.Resource(), handle.Holder(), handle.token, handle.Issuer()}, ticket{"r", "h", 8, "test"})
+			f.wantError(handle.Unlock(f.Context()), nil)
+		}
+		f.wantCalls("Resume1 Resume2 Renew2 Release2 Resume2 Release2")
+		calls := f.calls("Resume")
+		equal(f, string(calls[1].resume().RequestId), string(calls[0].resume().RequestId))
+		equal(f, calls[1].resume().Attempt, 2)
+		equal(f, string(calls[2].resume().RequestId) == string(calls[0].resume().RequestId), false)
+	})
+}
+
+func TestResumeNeverStartsAgainAfterItsGrantHasEnded(t *testing.T) {
+	for how, want := range map[pb.EndedHow]TicketReason{pb.EndedHow_ENDED_HOW_EXPIRED: TicketExpired, 99: TicketUnknown} {
+		wantEvents(t, func(e *exchange) {
+			if e.method == "Resume" {
+				e.response.(*pb.ResumeResponse).GetGranted().Replayed = true
+			} else if e.method == "Renew" {
+				e.response = renewalEnded(how)
+			}
+		}, func(f *fake) {
+			err := f.Resume(f.Context(), testTicket, f.mustNotRun)
+			f.wantRefusal(err, want)
+			equal(f, f.reasonOf(err), ReasonOther)
+			f.wantCalls("Resume1 Renew1")
+		}, "not_acquired r 0s!")
+	}
+}
+
+func TestCancelledResumeIsWithdrawnAndItsLateGrantReleased(t *testing.T) {
+	simulate(t, func(e *exchange) {
+		if e.method == "Resume" {
+			e.hang()
+		} else if e.method == "Withdraw" {
+			e.response = &pb.WithdrawResponse{Outcome: &pb.WithdrawResponse_Granted{Granted: &pb.Granted{Token: &pb.Token{Value: 8}}}}
+		}
+	}, func(f *fake) {
+		ctx, cancel := context.WithTimeout(f.Context(), 500*ms)
+		defer cancel()
+		f.wantError(f.Resume(ctx, testTicket, f.mustNotRun), context.DeadlineExceeded)
+		f.wantCalls("Resume1 Withdraw1 Release1")
+		equal(f, string(f.last("Withdraw").request.(*pb.WithdrawRequest).RequestId), string(f.last("Resume").resume().RequestId))
+		equal(f, f.last("Release").request.(*pb.ReleaseRequest).Token, 8)
+	})
+}
+
+func TestResumeAtOldNodesNamesTheUpgrade(t *testing.T) {
+	simulate(t, on("Resume", func(e *exchange) {
+		if e.number <= 5 {
+			e.lackMethod()
+		}
+	}), func(f *fake) {
+		err := f.Resume(f.Context(), testTicket, f.mustNotRun)
+		f.wantText(err, "upgrade all nodes to 0.1.5")
+		equal(f, status.Code(err), codes.Unimplemented)
+		equal(f, f.hadEffect(err), false)
+		equal(f, f.reasonOf(err), ReasonOther)
+		f.wantCalls("Resume1 Resume2 Resume3")
+		f.wantError(f.Resume(f.Context(), testTicket, noWork), nil) // The third node has the method now.
+	})
+}
+
+func TestReleaseOfATicketIsNoCleanup(t *testing.T) {
+	simulate(t, on("Release", outage(0, time.Hour)), func(f *fake) {
+		released, err := f.ReleaseTicket(f.Context(), testTicket)
+		equal(f, released, false)
+		equal(f, f.hadEffect(err), true)
+		time.Sleep(time.Minute)
+		between(f, f.last("Release").at, 9*time.Second, 10*time.Second)
+	})
+}
+
+func TestDuplicatesWithOneHolderNameAreNotNested(t *testing.T) {
+	simulate(t, on("Acquire", (*exchange).refuse), func(f *fake) {
+		first, _ := f.ResumeLock(f.Context(), testTicket)
+		f.ResumeLock(f.Context(), strings.Replace(testTicket, `"r"`, `"s"`, 1))
+		f.wantText(f.Hold(first.Context(), "s", f.mustNotRun), "another hold of this client has s")
+	})
+}
