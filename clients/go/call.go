@@ -153,7 +153,7 @@ func (a *attempts) route(ctx context.Context, send sendFunc) (result response, e
 	if err != nil {
 		_, a.wasCut = err.(streamEnded)
 		if ctx.Err() == nil {
-			c.router.members.failed(a.node, err)
+			c.router.members.doubt(a.node)
 		}
 		return nil, annotate(a.node.String()+": ", err, "")
 	}
@@ -201,5 +201,6 @@ func (a *attempts) failed(err error) time.Duration {
 		a.urgent = a.options.waits && (status.Code(err) != codes.ResourceExhausted || errorInfo(err) == nil)
 	}
 	a.client.router.search()
+	a.client.router.members.ask(nil)
 	return a.backoff.failed(err, roundLength)
 }

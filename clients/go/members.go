@@ -181,11 +181,11 @@ func (m *members) status(n *node) (*pb.StatusResponse, error) {
 	return state, err
 }
 
-// failed records an attempt. Even a refusal causes a check, because it may come from another cluster.
-func (m *members) failed(n *node, err error) {
-	n.hasFailed.Store(true)
-	if n.isLearned || isRetryable(err) {
-		m.ask(nil)
+// doubt checks a learned node again after any error. Even a refusal may come from another cluster.
+func (m *members) doubt(n *node) {
+	if n.isLearned {
+		n.hasFailed.Store(true)
+		m.checkLearned()
 	}
 }
 
