@@ -287,6 +287,42 @@ class Released(_message.Message):
     __slots__ = ()
     def __init__(self) -> None: ...
 
+class ResumeRequest(_message.Message):
+    __slots__ = ("resource", "holder", "token", "issuer", "ttl_ms", "request_id", "attempt")
+    RESOURCE_FIELD_NUMBER: _ClassVar[int]
+    HOLDER_FIELD_NUMBER: _ClassVar[int]
+    TOKEN_FIELD_NUMBER: _ClassVar[int]
+    ISSUER_FIELD_NUMBER: _ClassVar[int]
+    TTL_MS_FIELD_NUMBER: _ClassVar[int]
+    REQUEST_ID_FIELD_NUMBER: _ClassVar[int]
+    ATTEMPT_FIELD_NUMBER: _ClassVar[int]
+    resource: str
+    holder: str
+    token: int
+    issuer: str
+    ttl_ms: int
+    request_id: bytes
+    attempt: int
+    def __init__(self, resource: _Optional[str] = ..., holder: _Optional[str] = ..., token: _Optional[int] = ..., issuer: _Optional[str] = ..., ttl_ms: _Optional[int] = ..., request_id: _Optional[bytes] = ..., attempt: _Optional[int] = ...) -> None: ...
+
+class ResumeResponse(_message.Message):
+    __slots__ = ("header", "granted", "refused", "left")
+    HEADER_FIELD_NUMBER: _ClassVar[int]
+    GRANTED_FIELD_NUMBER: _ClassVar[int]
+    REFUSED_FIELD_NUMBER: _ClassVar[int]
+    LEFT_FIELD_NUMBER: _ClassVar[int]
+    header: ResponseHeader
+    granted: Granted
+    refused: TicketRefused
+    left: Left
+    def __init__(self, header: _Optional[_Union[ResponseHeader, _Mapping]] = ..., granted: _Optional[_Union[Granted, _Mapping]] = ..., refused: _Optional[_Union[TicketRefused, _Mapping]] = ..., left: _Optional[_Union[Left, _Mapping]] = ...) -> None: ...
+
+class TicketRefused(_message.Message):
+    __slots__ = ("how",)
+    HOW_FIELD_NUMBER: _ClassVar[int]
+    how: EndedHow
+    def __init__(self, how: _Optional[_Union[EndedHow, str]] = ...) -> None: ...
+
 class InspectRequest(_message.Message):
     __slots__ = ("resource", "holder")
     RESOURCE_FIELD_NUMBER: _ClassVar[int]

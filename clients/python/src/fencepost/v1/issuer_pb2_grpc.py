@@ -347,3 +347,82 @@ class Issuer(object):
             fencepost_dot_v1_dot_issuer__pb2.WatchResponse.FromString,
             options, channel_credentials,
             insecure, call_credentials, compression, wait_for_ready, timeout, metadata)
+
+
+class TicketsStub(object):
+    """Moves a lock from one process to another. Nodes before 0.1.5 answer with UNIMPLEMENTED, and so do all others while one
+    of those leads.
+
+    A ticket names a live grant by its resource, holder, token and issuer. The sender makes a last Renew, whose TTL says
+    how long the ticket stays valid, and passes the ticket on. To give a ticket up, call Release.
+    """
+
+    def __init__(self, channel):
+        """Constructor.
+
+        Args:
+            channel: A grpc.Channel.
+        """
+        self.Resume = channel.unary_unary(
+                '/fencepost.v1.Tickets/Resume',
+                request_serializer=fencepost_dot_v1_dot_issuer__pb2.ResumeRequest.SerializeToString,
+                response_deserializer=fencepost_dot_v1_dot_issuer__pb2.ResumeResponse.FromString,
+                )
+
+
+class TicketsServicer(object):
+    """Moves a lock from one process to another. Nodes before 0.1.5 answer with UNIMPLEMENTED, and so do all others while one
+    of those leads.
+
+    A ticket names a live grant by its resource, holder, token and issuer. The sender makes a last Renew, whose TTL says
+    how long the ticket stays valid, and passes the ticket on. To give a ticket up, call Release.
+    """
+
+    def Resume(self, request, context):
+        """Replaces the grant of a ticket by a new one, with the same holder and a higher token. Of all requests for one
+        ticket, at most one is granted. It does not wait, and waiters keep their positions. To cancel it, call Withdraw, and
+        release a grant that this returns.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+
+def add_TicketsServicer_to_server(servicer, server):
+    rpc_method_handlers = {
+            'Resume': grpc.unary_unary_rpc_method_handler(
+                    servicer.Resume,
+                    request_deserializer=fencepost_dot_v1_dot_issuer__pb2.ResumeRequest.FromString,
+                    response_serializer=fencepost_dot_v1_dot_issuer__pb2.ResumeResponse.SerializeToString,
+            ),
+    }
+    generic_handler = grpc.method_handlers_generic_handler(
+            'fencepost.v1.Tickets', rpc_method_handlers)
+    server.add_generic_rpc_handlers((generic_handler,))
+
+
+ # This class is part of an EXPERIMENTAL API.
+class Tickets(object):
+    """Moves a lock from one process to another. Nodes before 0.1.5 answer with UNIMPLEMENTED, and so do all others while one
+    of those leads.
+
+    A ticket names a live grant by its resource, holder, token and issuer. The sender makes a last Renew, whose TTL says
+    how long the ticket stays valid, and passes the ticket on. To give a ticket up, call Release.
+    """
+
+    @staticmethod
+    def Resume(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(request, target, '/fencepost.v1.Tickets/Resume',
+            fencepost_dot_v1_dot_issuer__pb2.ResumeRequest.SerializeToString,
+            fencepost_dot_v1_dot_issuer__pb2.ResumeResponse.FromString,
+            options, channel_credentials,
+            insecure, call_credentials, compression, wait_for_ready, timeout, metadata)
