@@ -49,6 +49,7 @@ def print_event(event: fencepost.Event) -> None:
         ttl_ms=round(event.ttl * 1000),
         node=event.node,
         error=event.error is not None,
+        reason=event.reason,
     )
 
 
@@ -67,7 +68,9 @@ class StuckListener:
 def options(ttl_ms, **fields):
     """Returns the arguments of a hold. A command may have fields for other kinds of hold."""
     names = [
-        name for name in ("wait", "at_least", "at_most") if fields.get(f"{name}_ms") is not None
+        name
+        for name in ("wait", "at_least", "at_most", "timeout")
+        if fields.get(f"{name}_ms") is not None
     ]
     return {"ttl": ttl_ms / 1000} | {name: fields[f"{name}_ms"] / 1000 for name in names}
 
@@ -100,12 +103,12 @@ class Threads:
 
     @asynccontextmanager
     async def enter(self, hold):
-        # The two halves of `with`, so that an open block needs no thread.
-        lease = await asyncio.to_thread(hold.__enter__)
+        # Without `with`, an open block needs no thread.
+        lease = await asyncio.to_thread(hold.acquire)
         try:
             yield lease
         finally:
-            await asyncio.to_thread(hold.__exit__, None, None, None)
+            await asyncio.to_thread(hold.release)
 
     def cancel(self, block):
         for hold in block.holds:
@@ -116,6 +119,12 @@ class Threads:
 
     async def inspect(self, resource):
         return await asyncio.to_thread(self.client.inspect, resource)
+
+    async def detach(self, lease: fencepost.Lease, keep: float) -> str:
+        return await asyncio.to_thread(lease.detach, keep)
+
+    async def release_ticket(self, ticket: str) -> bool:
+        return await asyncio.to_thread(self.client.release_ticket, ticket)
 
     async def follow(self, block, resource, report):
         def run(holders):
@@ -151,6 +160,8 @@ class Tasks:
         self.client = client
         self.inspect = client.ainspect
         self.close = client.aclose
+        self.detach = fencepost.Lease.adetach
+        self.release_ticket = client.arelease_ticket
 
     def enter(self, hold):
         return hold
@@ -187,12 +198,17 @@ class Driver:
     async def run(self, op, id, **arguments):
         try:
             await getattr(self, op)(id, **arguments)
-        except fencepost.NotAcquiredError:
-            emit("not_acquired", id=id)
+        except fencepost.NotAcquiredError as error:
+            emit("not_acquired", id=id, message=str(error))
+        except fencepost.TicketRefusedError as error:
+            emit("refused", id=id, reason=error.reason, message=str(error))
         except (fencepost.HoldCancelledError, asyncio.CancelledError):
             emit("cancelled", id=id)
-        except fencepost.LeaseLostError:
-            emit("released", id=id, lost=True)
+        except fencepost.LeaseLostError as error:
+            if op in ("detach", "move_at_most"):
+                emit("error", id=id, kind="lost", message=str(error))
+            else:
+                emit("released", id=id, lost=True)
         except fencepost.InvalidArgumentError as error:
             emit("error", id=id, kind="invalid", field=error.field, message=str(error))
         except fencepost.ClientClosedError as error:
@@ -219,6 +235,22 @@ class Driver:
 
     async def hold_all(self, id, resources, **fields):
         await self._hold(id, self.client.hold_all(resources, **options(**fields)))
+
+    async def resume(self, id: str, ticket: str, **fields: int) -> None:
+        fields.pop("wait_ms", None)
+        await self._hold(id, self.client.resume(ticket, **options(**fields)))
+
+    async def detach(self, id: str, keep_ms: int) -> None:
+        held = self.blocks[id].leases[0]
+        lease = next(iter(held.values())) if isinstance(held, fencepost.LeaseGroup) else held
+        emit("detached", id=id, ticket=await self.style.detach(lease, keep_ms / 1000))
+
+    async def release_ticket(self, id: str, ticket: str) -> None:
+        emit("ticket_released", id=id, ok=await self.style.release_ticket(ticket))
+
+    async def move_at_most(self, id: str, at_most_ms: int) -> None:
+        self.blocks[id].leases[0].move_at_most(at_most_ms / 1000)
+        emit("moved", id=id)
 
     async def _hold(self, id, hold):
         block = self.blocks[id] = Block(asyncio.current_task(), [hold])

@@ -63,6 +63,8 @@ class FakeCluster:
         self.calls = defaultdict(list)
         self.steps = defaultdict(deque)
         self.leader = ""
+        self.members: dict[int, str] = {}  # the advertised addresses, by node id
+        self.why_no_part = ""
         self.issuer = "test"
         self.applied_index = 7
         self.floor = 1
@@ -94,12 +96,14 @@ class FakeNode(
         issuer_pb2_grpc.add_IssuerServicer_to_server(self, self.server)
         cluster_pb2_grpc.add_ClusterServicer_to_server(self, self.server)
         guard_pb2_grpc.add_GuardServicer_to_server(self, self.server)
+        issuer_pb2_grpc.add_TicketsServicer_to_server(self, self.server)
         self.host = host
         if tls:
             self.port = self.server.add_secure_port(f"{host}:{port}", tls)
         else:
             self.port = self.server.add_insecure_port(f"{host}:{port}")
         self.address = f"{host}:{self.port}"
+        self.node_id = self.port
         self.server.start()
 
     def _answer(self, request, context, response_type, **default):
@@ -115,11 +119,25 @@ class FakeNode(
             issuer=cluster.issuer,
             applied_index=cluster.applied_index,
             leader={"address": cluster.leader},
+            node_id=self.node_id,
+            why_no_part=cluster.why_no_part,
         )
         return response_type(header=header, **(fields or default))
 
     def Status(self, request, context):
-        return self._answer(request, context, cluster_pb2.StatusResponse, floor=self.cluster.floor)
+        cluster = self.cluster
+        return self._answer(
+            request,
+            context,
+            cluster_pb2.StatusResponse,
+            floor=cluster.floor,
+            in_touch=True,
+            applied_index=cluster.applied_index,
+            members=[{"node_id": n, "client_address": a} for n, a in cluster.members.items()],
+        )
+
+    def Resume(self, request: pb.ResumeRequest, context: grpc.ServicerContext) -> pb.ResumeResponse:
+        return self._answer(request, context, pb.ResumeResponse, **granted(lease_ms=request.ttl_ms))
 
     def Acquire(self, request, context):
         return self._answer(

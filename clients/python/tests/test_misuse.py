@@ -63,6 +63,24 @@ def test_nested_hold_says_so(client: Client, kind: str, wait: float) -> None:
     assert caught.value.resource == "r"
 
 
+@pytest.mark.parametrize("kind", HOLDS)
+def test_competing_hold_is_not_called_nested(client: Client, kind: str) -> None:
+    async def compete() -> None:
+        with pytest.raises(NotAcquiredError, match=r"; another hold of this client has r\S*$"):
+            await HOLDS[kind](client).aacquire()
+
+    async def main() -> None:
+        async with HOLDS[kind](client):
+            await asyncio.create_task(compete())
+        with HOLDS[kind](client):
+            await asyncio.to_thread(asyncio.run, compete())
+        # Without a block, the lock may have been passed on.
+        await HOLDS[kind](client).aacquire()
+        await compete()
+
+    asyncio.run(main())
+
+
 def test_lock_whose_block_has_ended_is_only_busy(client: Client) -> None:
     with client.hold("r", at_least=600):
         pass

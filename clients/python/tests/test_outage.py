@@ -91,3 +91,29 @@ def test_holder_waiter_and_watch_outlast_a_short_outage(
         holder = next(holders)
         assert holder
         assert holder.token == entered.result(PATIENCE).token
+
+
+def test_candidate_reports_each_timeout_and_logs_each_outage(
+    memory: MemoryCluster, background: Background, caplog: pytest.LogCaptureFixture
+) -> None:
+    events: list[Event] = []
+
+    def cause_outage(number: int) -> None:
+        eventually(lambda: client.inspect("leader").waiters)
+        assert hold._acquisition
+        watch = hold._acquisition._parts[0].budget.outage
+        eventually(lambda: watch and watch.began is None)
+        count = len(events)
+        memory.set_available(False)
+        eventually(lambda: len(events) >= count + 3)
+        eventually(lambda: caplog.text.count("cluster is unavailable") == number)
+        memory.set_available(True)
+
+    memory.occupy("leader")
+    with memory.client(listener=events.append) as client:
+        term = background((hold := client.elect("leader", timeout=0.05)).acquire)
+        cause_outage(1)
+        cause_outage(2)
+        assert {(e.kind, e.reason) for e in events} == {("not_acquired", "unavailable")}
+        memory.revoke("leader")
+        term.result(PATIENCE).check()

@@ -14,6 +14,7 @@ from ._errors import (
     InvalidArgumentError,
     LeaseLostError,
     NotAcquiredError,
+    TicketRefusedError,
 )
 from ._events import Event
 from ._lease import Lease
@@ -36,6 +37,7 @@ __all__ = [
     "LeaseGroup",
     "LeaseLostError",
     "NotAcquiredError",
+    "TicketRefusedError",
     "current_lease",
 ]
 

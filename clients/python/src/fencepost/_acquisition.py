@@ -4,15 +4,16 @@ import math
 import secrets
 
 from . import _clock
-from ._call import longest_wait
+from ._call import ATTEMPT_SECONDS, longest_wait
 from ._call_limit import Budget
 from ._cleanup import CleanupJob
-from ._errors import CallFailedError, NotAcquiredError
+from ._errors import CallFailedError, LeaseLostError, NotAcquiredError
 from ._lease import Grant
 from ._limits import Limits
 from ._node import Code
 from ._operation import Services
 from ._renewer import end_reason, renew_request
+from ._ticket import Ticket
 from ._validate import SECONDS_MAX
 from .guard._fence import Fence
 from .v1 import issuer_pb2 as pb
@@ -34,14 +35,15 @@ class Acquisition:
         limits: Limits,
     ) -> None:
         self.resource = resource
-        self.budget = Budget(longest_wait(wait) + services.calls.timeout)
+        self.timeout = limits.timeout or services.calls.timeout
+        self.budget = Budget(longest_wait(wait) + self.timeout)
         self.job: CleanupJob | None = None
         self._services = services
         self._holder = holder
         self._ttl = ttl
         self._wait = wait
         self._limits = limits
-        self._request = pb.AcquireRequest()
+        self._request: pb.AcquireRequest | pb.ResumeRequest = pb.AcquireRequest()
         self._token = 0
         self._grant: Grant | None = None
 
@@ -57,6 +59,23 @@ class Acquisition:
         self._services.on_grant(grant)
         self._services.renewer.add(grant)
         return grant
+
+    async def detach(self, keep: float) -> Ticket:
+        """Sends the last renewal of a lease that has ended for its holder."""
+        assert self._grant
+        self._services.renewer.remove(self._grant)
+        request = renew_request([self._grant])
+        request.items[0].ttl_ms = round(keep * 1000)
+        # After a failure, the cleanup must last as long as the grant can.
+        self._request.ttl_ms = max(self._request.ttl_ms, request.items[0].ttl_ms)
+        response, _ = await self._services.calls.call_now(
+            lambda: request,
+            Budget(self.timeout),
+            attempt_timeout=min(ATTEMPT_SECONDS, self._ttl / 6),
+        )
+        if not response.outcomes[0].HasField("renewed"):
+            raise LeaseLostError(self.resource, end_reason(response.outcomes[0].ended))
+        return Ticket(self.resource, self._holder, self._token, self._grant.fence.issuer or "")
 
     def clean_up(self) -> CleanupJob | None:
         """Ends the lease, and returns the job that withdraws or releases, if one is needed."""
@@ -105,17 +124,7 @@ class Acquisition:
         budget.can_have_had_effect = response.HasField("granted")
         match response.WhichOneof("outcome"):
             case "granted":
-                granted = response.granted
-                self._token = granted.token.value
-                cluster.last_token = max(cluster.last_token, self._token)
-                fence = Fence(token=self._token, resource=self.resource, issuer=cluster.issuer)
-                grant = Grant(fence, self._holder, first_sent, granted.lease_ms)
-                is_old = _clock.now().since(first_sent) >= self._ttl / 3
-                # With a TTL of at most 2 s, a grant from the queue already has its whole lease.
-                is_short = granted.after_wait and granted.lease_ms != request.ttl_ms
-                if is_short or granted.replayed or is_old:
-                    return await self._claim(grant)
-                return grant
+                return await self._confirm(response.granted, first_sent)
             case "held":
                 raise NotAcquiredError(self.resource, response.held.holder or None)
             case "left" if response.left.how == pb.LEFT_HOW_WAITED_OUT:
@@ -129,6 +138,20 @@ class Acquisition:
                 raise CallFailedError(f"the cluster has ended the request for {self.resource}")
         return None
 
+    async def _confirm(self, granted: pb.Granted, first_sent: _clock.Instant) -> Grant | None:
+        """Returns the lease of a response, after a renewal if it needs one."""
+        cluster = self._services.calls.cluster
+        self._token = granted.token.value
+        cluster.last_token = max(cluster.last_token, self._token)
+        fence = Fence(token=self._token, resource=self.resource, issuer=cluster.issuer)
+        grant = Grant(fence, self._holder, first_sent, granted.lease_ms)
+        is_old = _clock.now().since(first_sent) >= self._ttl / 3
+        # With a TTL of at most 2 s, a grant from the queue already has its whole lease.
+        is_short = granted.after_wait and granted.lease_ms != self._request.ttl_ms
+        if is_short or granted.replayed or is_old:
+            return await self._claim(grant)
+        return grant
+
     async def _claim(self, grant: Grant) -> Grant | None:
         """Renews a grant whose remaining time is unknown or short. Returns None if it expired."""
         request = renew_request([grant])
@@ -139,14 +162,18 @@ class Acquisition:
             outcome: pb.RenewOutcome = response.outcomes[0]
             if not outcome.HasField("renewed"):
                 self._token, self.budget.can_have_had_effect = 0, False
-                # After a long outage, the cluster may have forgotten the grant: `unknown`.
-                if outcome.HasField("ended"):
-                    self._raise_unless_expired(outcome.ended)
+                self._on_failed_claim(outcome)
                 break
             claimed = Grant(grant.fence, self._holder, sent, outcome.renewed.lease_ms)
             if not claimed.loss():
                 return claimed
         return None
+
+    def _on_failed_claim(self, outcome: pb.RenewOutcome) -> None:
+        """Raises an error, unless the hold may start again."""
+        # After a long outage, the cluster may have forgotten the grant: `unknown`.
+        if outcome.HasField("ended"):
+            self._raise_unless_expired(outcome.ended)
 
     def _raise_unless_expired(self, ended: pb.Ended) -> None:
         if ended.how != pb.ENDED_HOW_EXPIRED:

@@ -2,6 +2,7 @@
 
 import asyncio
 import itertools
+import math
 from collections.abc import Callable, Coroutine
 from typing import Any, NamedTuple
 
@@ -13,12 +14,19 @@ from ._call_limit import Budget, CallLimit
 from ._discovery import KnownCluster
 from ._errors import CallFailedError
 from ._events import EventQueue
-from ._node import PROBE_SECONDS, AttemptError, Code, Connection, Node
+from ._members import Members
+from ._node import PROBE_SECONDS, AttemptError, Code, Connection, Node, OldNodeError
 from ._router import Router
 from ._settings import Settings
 from ._threads import warn
 from .v1.guard_pb2 import AdmitRequest
-from .v1.issuer_pb2 import AcquireRequest, WatchRequest, WatchResponse
+from .v1.issuer_pb2 import (
+    AcquireRequest,
+    ReleaseRequest,
+    ResumeRequest,
+    WatchRequest,
+    WatchResponse,
+)
 
 ATTEMPT_SECONDS = 1.0
 # Longer than an election. Without a warning, a wrong address would look like a long queue.
@@ -26,6 +34,7 @@ _WARNING_DELAY = 3.0
 _WARNING_INTERVAL = 60.0
 # The longest that a waiting Acquire counts as a call in progress. This paces a burst of them.
 _SENDING_SECONDS = 0.01
+_WITH_EFFECT = (AcquireRequest, ResumeRequest, ReleaseRequest, AdmitRequest)
 
 
 class Reply(NamedTuple):
@@ -40,17 +49,20 @@ class Calls:
         connect: Callable[[Node], Connection],
         on_replaced: Callable[[], None],
         events: EventQueue | None,
+        is_in_use: Callable[[], bool],
     ) -> None:
         self.timeout = settings.timeout
-        self.cluster = KnownCluster(settings.cluster_id, on_replaced)
         self._router = Router(settings, connect, events)
+        self._members = Members(settings, self._router, is_in_use)
+        self.cluster = KnownCluster(settings.cluster_id, on_replaced, self._members.observe)
         self._attempts = itertools.count(1)
         self._call_limit = CallLimit()
         self._verification: asyncio.Task[Exception | None] | None = None
         self._last_error = AttemptError("no response", Code.DEADLINE_EXCEEDED)
-        self._warn_at = 0.0
+        self._warned_at = -math.inf
 
     async def close(self) -> None:
+        self._members.close()
         await self._router.close()
 
     async def call(
@@ -119,11 +131,17 @@ class Calls:
             if wait:
                 timeout = longest_wait(wait) + self.timeout
             had_effect = budget.can_have_had_effect
-            budget.can_have_had_effect |= isinstance(message, AcquireRequest | AdmitRequest)
+            budget.can_have_had_effect |= isinstance(message, _WITH_EFFECT)
             call = connection.send(message, min(timeout, budget.remaining()))
             try:
-                response = await (_while_alive(connection, call, backoff) if wait else call)
+                if wait:
+                    call = self._while_alive(node, connection, call, backoff, budget)
+                response = await call
             except AttemptError as error:
+                is_unknown = error.code is Code.UNIMPLEMENTED and not error.is_from_node
+                if is_unknown and isinstance(message, ResumeRequest):
+                    budget.can_have_had_effect = had_effect
+                    raise OldNodeError(node) from None
                 if not error.can_have_had_effect:
                     budget.can_have_had_effect = had_effect
                 # A refusal has no header, and says nothing about the required cluster.
@@ -133,7 +151,11 @@ class Calls:
             self._accept(node, number, response)
             return Reply(response, sent)
 
-        return await self._retry(attempt, budget, retry, is_new_work)
+        try:
+            return await self._retry(attempt, budget, retry, is_new_work)
+        finally:
+            if budget.outage:
+                budget.outage.end()
 
     async def watch(
         self, request: WatchRequest, receive: Callable[[WatchResponse], None], budget: Budget
@@ -147,7 +169,8 @@ class Calls:
                 request.after.CopyFrom(response.cursor)
 
             connection, number = node.connection(), next(self._attempts)
-            await _while_alive(connection, connection.watch(request, advance), backoff)
+            call = connection.watch(request, advance)
+            await self._while_alive(node, connection, call, backoff, budget)
 
         # Another node may have room for a watch.
         await self._retry(
@@ -157,6 +180,12 @@ class Calls:
     def explain(self, error: AttemptError) -> str:
         return self._router.explain(error)
 
+    def warn_unavailable(self, cause: str, unless_since: float) -> None:
+        """Logs an outage, unless any call has done so since this time."""
+        if self._warned_at < unless_since:
+            self._warned_at = _clock.monotonic()
+            warn("the cluster is unavailable; retrying: %s", cause)
+
     async def _retry(
         self,
         attempt: Callable[[Node, Backoff], Coroutine[Any, Any, Reply]],
@@ -165,6 +194,7 @@ class Calls:
         is_new_work: bool = True,
     ) -> Reply:
         backoff, began, timeouts = Backoff(), _clock.monotonic(), 0
+        old_node: OldNodeError | None = None
         while True:
             node, credentials = None, self._router.credentials
             try:
@@ -184,6 +214,10 @@ class Calls:
                     raise self._failure(error, budget) from None
                 if error.retryable:
                     self._last_error = error
+                if isinstance(error, OldNodeError) and not old_node:
+                    old_node = error
+                    backoff.reset()  # Begins the last round.
+                self._members.ask()
                 may_retry = retry(error)
                 if error.is_from_node and not error.retryable and not may_retry:
                     self._router.refresh()  # The node works, but the credentials may be old.
@@ -197,18 +231,28 @@ class Calls:
                 pause = backoff.record(
                     [node] if node else self._router.all, error, self._router.all
                 )
-                if not may_retry or pause >= budget.remaining():
+                if not may_retry:
                     raise self._failure(error, budget) from None
-                now = _clock.monotonic()
-                if now > max(backoff.failing_since + _WARNING_DELAY, self._warn_at):
-                    self._warn_at = now + _WARNING_INTERVAL
-                    warn("the cluster is unavailable; retrying: %s", self.explain(error))
+                if pause >= budget.remaining() or (old_node and not backoff.tried):
+                    raise self._failure(old_node or error, budget) from None
+                self._report_failure(error, backoff, budget)
             await _clock.sleep(pause)
 
+    def _report_failure(self, error: AttemptError, backoff: Backoff, budget: Budget) -> None:
+        """Reports an attempt that will be retried."""
+        now, outage = _clock.monotonic(), budget.outage
+        if outage and (failure := self._failure(error, budget))._is_outage:
+            outage.record(failure)
+        if now > backoff.failing_since + _WARNING_DELAY:
+            since = outage.began if outage and outage.began else now - _WARNING_INTERVAL
+            self.warn_unavailable(self.explain(error), since)
+
     def _accept(self, node: Node, attempt: int, response: Any) -> None:
+        self._router.reject_if_reused(node, response.header, self.cluster.cluster_id)
         if not self.cluster.accepts(node, response.header):
             raise AttemptError(f"{node} belongs to another cluster")
         self._router.record_response(node, attempt, response.header)
+        self._members.on_response(response.header)
 
     def _failure(self, error: AttemptError, budget: Budget) -> CallFailedError:
         code = int(error.code.value[0])
@@ -237,29 +281,38 @@ class Calls:
         if error := done.pop().result():
             raise error
 
+    async def _while_alive(
+        self,
+        node: Node,
+        connection: Connection,
+        call: Coroutine[Any, Any, Any],
+        backoff: Backoff,
+        budget: Budget,
+    ) -> Any:
+        """Awaits an open call, and cancels it if a probe fails. A frozen node never ends it."""
+        attempt = asyncio.create_task(call)
+        try:
+            while True:
+                probe = connection.probe(PROBE_SECONDS * backoff.timeout_scale)
+                await asyncio.wait([attempt, probe], return_when=asyncio.FIRST_COMPLETED)
+                if attempt.done():
+                    return attempt.result()
+                round_trip = probe.result()
+                if isinstance(round_trip, AttemptError):
+                    raise round_trip
+                status = connection.status
+                if status and status.header.cluster_id == self.cluster.cluster_id:
+                    self._members.observe(node, status)
+                    if budget.outage and status.in_touch:
+                        budget.outage.end()
+                # Past failures must not delay the next failover, but a slow link keeps its pace.
+                if round_trip < PROBE_SECONDS / 2:
+                    backoff.reset()
+        finally:
+            if not attempt.cancel() and not attempt.cancelled():
+                attempt.exception()  # Or asyncio logs an error that raced with a cancellation.
+
 
 def longest_wait(wait: float) -> float:
     """Returns how long the cluster may take for a wait, because it allows for slow clocks."""
     return wait + wait / 256
-
-
-async def _while_alive(
-    connection: Connection, call: Coroutine[Any, Any, Any], backoff: Backoff
-) -> Any:
-    """Awaits an open call, and cancels it if a probe fails. A frozen node would never end it."""
-    attempt = asyncio.create_task(call)
-    try:
-        while True:
-            probe = connection.probe(PROBE_SECONDS * backoff.timeout_scale)
-            await asyncio.wait([attempt, probe], return_when=asyncio.FIRST_COMPLETED)
-            if attempt.done():
-                return attempt.result()
-            round_trip = probe.result()
-            if isinstance(round_trip, AttemptError):
-                raise round_trip
-            # Past failures must not delay the next failover, but a slow link keeps its timeouts.
-            if round_trip < PROBE_SECONDS / 2:
-                backoff.reset()
-    finally:
-        if not attempt.cancel() and not attempt.cancelled():
-            attempt.exception()  # Otherwise asyncio logs an error that raced with a cancellation.

@@ -5,6 +5,7 @@ import math
 from collections import deque
 
 from . import _clock
+from ._outage import OutageWatch
 
 # The client's thread handles so many responses in a few milliseconds.
 CALLS_MAX = 32
@@ -16,6 +17,7 @@ class Budget:
     def __init__(self, seconds: float) -> None:
         self.deadline = _clock.monotonic() + seconds
         self.can_have_had_effect = False
+        self.outage: OutageWatch | None = None
 
     def remaining(self) -> float:
         return self.deadline - _clock.monotonic()

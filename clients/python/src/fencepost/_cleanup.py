@@ -34,7 +34,7 @@ _UNEXPECTED_PAUSE = 0.1
 class CleanupJob:
     """Ends one request or grant. It withdraws `request` unless it has a token."""
 
-    request: pb.AcquireRequest
+    request: pb.AcquireRequest | pb.ResumeRequest
     token: int
     limits: Limits
     created: float = field(default_factory=_clock.monotonic)
@@ -52,7 +52,7 @@ class CleanupJob:
                 holder=acquire.holder,
                 request_id=acquire.request_id,
                 attempt=acquire.attempt,
-                asked_at=acquire.asked_at,
+                asked_at=acquire.asked_at if isinstance(acquire, pb.AcquireRequest) else None,
             )
         if (rest := self.limits.until_minimum(_clock.now())) > 0:
             item = pb.RenewItem(resource=acquire.resource, holder=acquire.holder, token=self.token)
@@ -87,7 +87,8 @@ class Cleanup:
         self._timer: asyncio.TimerHandle | None = None
 
     def add(self, job: CleanupJob) -> None:
-        lifetime = (job.request.ttl_ms + job.request.wait_ms) / 1000
+        wait_ms = job.request.wait_ms if isinstance(job.request, pb.AcquireRequest) else 0
+        lifetime = (job.request.ttl_ms + wait_ms) / 1000
         job.expires = job.created + max(lifetime, self._calls.timeout)
         self._jobs[job] = None
         if self._is_failing and len(self._tasks) >= CALLS_MAX:

@@ -19,6 +19,7 @@ from ._holders import CurrentHolder, Holders
 from ._limits import Duration, Limits
 from ._operation import Operation, Services
 from ._promise import Promise
+from ._resume import ResumeHold, TicketRelease
 from ._runtime import Runtime, Transport
 from ._slots import SlotHold
 from ._threads import require_waiting
@@ -61,6 +62,8 @@ class Client:
         key: A PEM file with the private key of that certificate.
         access_token_file: A file with the access token of this client.
         listener: Gets each `Event`, in order and in a separate thread. It must not be async.
+        follow_members: Whether to use members that are not among the endpoints, such as new
+            machines. The default is true. Behind a proxy or a published port, it has no effect.
     """
 
     def __init__(
@@ -75,6 +78,7 @@ class Client:
         key: File | None = None,
         access_token_file: File | None = None,
         listener: Listener | None = None,
+        follow_members: bool | None = None,
     ) -> None:
         credentials = _settings.credentials(ca, cert, key, access_token_file)
         settings = _settings.Settings(
@@ -82,6 +86,7 @@ class Client:
             _settings.timeout(timeout),
             _settings.cluster_id(cluster_id),
             credentials,
+            _settings.follow_members(follow_members),
         )
         self._open(settings, _settings.holder(holder), Transport(), listener)
 
@@ -106,6 +111,7 @@ class Client:
         wait: Duration = 0,
         at_least: Duration | None = None,
         at_most: Duration | None = None,
+        timeout: Duration | None = None,
     ) -> Hold:
         """Holds a lock during a `with` or `async with` block, and renews its lease.
 
@@ -116,10 +122,12 @@ class Client:
             at_least: The seconds that the lock stays held after the block has started, even if it
                 ends earlier or the process crashes: 0.1 to 86,400. It raises a lower `ttl`.
             at_most: The seconds after which the lease is lost. The lock is released 0.1 s later,
-                even if the block still runs.
+                even if the block still runs. `Lease.move_at_most` moves this limit.
+            timeout: Replaces the client's `timeout` for this hold. In an outage, entering fails
+                after `wait` plus this time.
         """
         wait = _validate.seconds("wait", wait, 0)
-        return Hold(self, resource, ttl, wait, Limits.parse(at_least, at_most))
+        return Hold(self, resource, ttl, wait, Limits.parse(at_least, at_most, timeout))
 
     def hold_slot(
         self,
@@ -130,6 +138,7 @@ class Client:
         wait: Duration = 0,
         at_least: Duration | None = None,
         at_most: Duration | None = None,
+        timeout: Duration | None = None,
     ) -> Hold:
         """Like `hold`, but for a semaphore: at most `slots` blocks (1 to 64) run at once.
 
@@ -139,7 +148,7 @@ class Client:
         so each slot needs its own mark in a guard.
         """
         wait = _validate.seconds("wait", wait, 0)
-        return SlotHold(self, resource, slots, ttl, wait, Limits.parse(at_least, at_most))
+        return SlotHold(self, resource, slots, ttl, wait, Limits.parse(at_least, at_most, timeout))
 
     def hold_all(
         self,
@@ -149,6 +158,7 @@ class Client:
         wait: Duration = 0,
         at_least: Duration | None = None,
         at_most: Duration | None = None,
+        timeout: Duration | None = None,
     ) -> GroupHold:
         """Like `hold`, but for 1 to 64 resources. The block gets a `LeaseGroup`.
 
@@ -156,7 +166,7 @@ class Client:
         deadlock. They share one wait, during which the earlier locks are held.
         """
         wait = _validate.seconds("wait", wait, 0)
-        return GroupHold(self, resources, ttl, wait, Limits.parse(at_least, at_most))
+        return GroupHold(self, resources, ttl, wait, Limits.parse(at_least, at_most, timeout))
 
     def elect(
         self,
@@ -165,9 +175,47 @@ class Client:
         ttl: Duration = 30,
         at_least: Duration | None = None,
         at_most: Duration | None = None,
+        timeout: Duration | None = None,
     ) -> Hold:
-        """Like `hold`, but waits without a limit, also through outages. The block is the term."""
-        return Hold(self, resource, ttl, math.inf, Limits.parse(at_least, at_most))
+        """Like `hold`, but waits without a limit, also through outages. The block is the term.
+
+        During an outage, the listener gets "not_acquired" as "unavailable" after each `timeout`.
+        """
+        return Hold(self, resource, ttl, math.inf, Limits.parse(at_least, at_most, timeout))
+
+    def resume(
+        self,
+        ticket: str,
+        *,
+        ttl: Duration = 30,
+        at_least: Duration | None = None,
+        at_most: Duration | None = None,
+        timeout: Duration | None = None,
+    ) -> Hold:
+        """Like `hold`, but takes over the lock of a ticket from `Lease.detach`, with a new token.
+
+        Of all who resume one ticket, at most one enters. The others get `TicketRefusedError`, as
+        for a ticket that has expired or was released. After `CallFailedError` or a cancellation,
+        the ticket may be used up. With access control, use the same caller as the sender.
+        """
+        return ResumeHold(self, ticket, ttl, Limits.parse(at_least, at_most, timeout))
+
+    def release_ticket(self, ticket: str) -> bool:
+        """Releases the lock of a ticket, for example if its task could not be queued.
+
+        Returns whether this call or an earlier one has released it. It does nothing to a ticket
+        that was resumed or has expired.
+        """
+        require_waiting()
+        result = self._release_ticket(ticket)
+        result.wait()
+        return result.get()
+
+    async def arelease_ticket(self, ticket: str) -> bool:
+        """`release_ticket` for asyncio. A cancelled call continues in the background."""
+        result = self._release_ticket(ticket)
+        await result.await_done()
+        return result.get()
 
     @overload
     def locked(
@@ -178,6 +226,7 @@ class Client:
         wait: Duration = 0,
         at_least: Duration | None = None,
         at_most: Duration | None = None,
+        timeout: Duration | None = None,
         skip_if_busy: Literal[False] = False,
     ) -> Callable[[Callable[P, R]], Callable[P, R]]: ...
 
@@ -190,6 +239,7 @@ class Client:
         wait: Duration = 0,
         at_least: Duration | None = None,
         at_most: Duration | None = None,
+        timeout: Duration | None = None,
         skip_if_busy: bool,
     ) -> Callable[[Callable[P, Any]], Callable[P, Any]]: ...
 
@@ -201,6 +251,7 @@ class Client:
         wait: Duration = 0,
         at_least: Duration | None = None,
         at_most: Duration | None = None,
+        timeout: Duration | None = None,
         skip_if_busy: bool = False,
     ) -> Callable[[Any], Any]:
         """Returns a decorator that runs each call of a function, sync or async, in a new `hold`.
@@ -214,7 +265,9 @@ class Client:
         """
 
         def hold(name: str) -> Hold:
-            return self.hold(name, ttl=ttl, wait=wait, at_least=at_least, at_most=at_most)
+            return self.hold(
+                name, ttl=ttl, wait=wait, at_least=at_least, at_most=at_most, timeout=timeout
+            )
 
         def new_hold(*args: Any, **kwargs: Any) -> Hold:
             return hold(resource(*args, **kwargs) if callable(resource) else resource)
@@ -307,6 +360,11 @@ class Client:
 
     def __reduce__(self) -> NoReturn:
         raise TypeError("a Client cannot be pickled; create one in the other process")
+
+    def _release_ticket(self, ticket: str) -> Promise[bool]:
+        operation = TicketRelease(ticket, self._runtime.timeout)
+        self._runtime.start(operation)
+        return operation.result
 
     def _inspect(self, resource: str) -> Promise[Inspection]:
         operation = _Inspect(_validate.name("resource", resource))

@@ -32,8 +32,8 @@ from ._threads import Signal, is_client_call, require_real_threads, spawn
 from .v1.cluster_pb2_grpc import ClusterStub
 from .v1.guard_pb2 import AdmitRequest
 from .v1.guard_pb2_grpc import GuardStub
-from .v1.issuer_pb2 import AcquireRequest, WatchRequest, WatchResponse
-from .v1.issuer_pb2_grpc import IssuerStub
+from .v1.issuer_pb2 import AcquireRequest, ResumeRequest, WatchRequest, WatchResponse
+from .v1.issuer_pb2_grpc import IssuerStub, TicketsStub
 
 # How long after its deadline gRPC may report the end of a call. On a busy machine, a response that
 # came in time may still wait for the GIL.
@@ -84,7 +84,7 @@ class GrpcConnection(Connection):
                     raise self._error(call, credentials)
                 # A fork has cancelled the call. That says nothing about the node.
                 was_sent = True
-                if isinstance(request, AcquireRequest):
+                if isinstance(request, AcquireRequest | ResumeRequest):
                     request.attempt += 1
                 elif isinstance(request, AdmitRequest) and request.once:
                     raise AttemptError("a fork has cancelled the call", had_old_connection=True)
@@ -217,9 +217,8 @@ class GrpcConnection(Connection):
             node = self._node
             self._channel = channel = open_channel(node.address, node.endpoint, self._tls)
             never_finalized.add(channel)
-            self._methods = (
-                vars(IssuerStub(channel)) | vars(ClusterStub(channel)) | vars(GuardStub(channel))
-            )
+            stubs = [stub(channel) for stub in (IssuerStub, TicketsStub, ClusterStub, GuardStub)]
+            self._methods = {name: call for stub in stubs for name, call in vars(stub).items()}
         return self._methods[name]
 
     def _error(self, call: Any, credentials: Credentials | None) -> AttemptError:

@@ -19,7 +19,12 @@ _TOKENS_PER_TERM = 1 << 16
 
 
 class KnownCluster:
-    def __init__(self, required_id: str | None, on_replaced: Callable[[], None]) -> None:
+    def __init__(
+        self,
+        required_id: str | None,
+        on_replaced: Callable[[], None],
+        on_status: Callable[[Node, StatusResponse], None],
+    ) -> None:
         self.cluster_id = required_id or ""
         self.issuer = ""
         self.applied_index = 0
@@ -27,6 +32,7 @@ class KnownCluster:
         self.verified = False
         self._required_id = required_id
         self._on_replaced = on_replaced
+        self._on_status = on_status  # gets only those of the known cluster
         self._strangers: dict[Node, str] = {}  # nodes that have answered with another cluster id
         self._conflict = ""
         self._survey: asyncio.Task[None] | None = None
@@ -87,6 +93,8 @@ class KnownCluster:
             if each not in own:
                 each.failed_at = _clock.monotonic()
         self._strangers, self.verified = {}, True
+        for each, own_status in own.items():
+            self._on_status(each, own_status)
         return node, status.header
 
     def _problem(self, status: StatusResponse) -> str | None:
@@ -113,13 +121,17 @@ class KnownCluster:
 
         async def read(node: Node) -> None:
             try:
-                statuses[node] = await node.connection().send(StatusRequest(), timeout)
+                status = await node.connection().send(StatusRequest(), timeout)
+                router.reject_if_reused(node, status.header, self.cluster_id)
             except AttemptError as error:
                 router.avoid(node)
                 errors.append(error)
             else:
+                statuses[node] = status
+                if is_known := self.accepts(node, status.header):
+                    self._on_status(node, status)
                 # A known cluster counts as replaced only if none of its nodes answers.
-                if self.accepts(node, statuses[node].header) or not self.cluster_id:
+                if is_known or not self.cluster_id:
                     asyncio.get_running_loop().call_later(grace, enough.cancel)
 
         async def read_added(lookup: asyncio.Task[list[Node]]) -> None:

@@ -7,7 +7,8 @@ class FencepostError(Exception):
     """The base of all errors of this package.
 
     `can_have_had_effect` is true if the failed call may have acquired a lock or joined a queue. The
-    client undoes that in the background. After `admit`, it means that the mark may have risen.
+    client undoes that in the background. After `admit`, it means that the mark may have risen,
+    and after `release_ticket`, that the lock may be released.
     """
 
     can_have_had_effect = False
@@ -39,6 +40,25 @@ class NotAcquiredError(FencepostError):
 
     def __str__(self) -> str:
         return self._message or f"{self.resource} is held by {self.holder or 'another holder'}"
+
+
+class TicketRefusedError(FencepostError):
+    """A ticket for `resource` cannot be resumed, now or later.
+
+    `reason` is "used", "released", "expired", "revoked" or "unknown". None of them means that the
+    work is done: the process that has used the ticket may have crashed.
+    """
+
+    def __init__(self, resource: str, reason: str) -> None:
+        super().__init__(resource, reason)
+        self.resource = resource
+        self.reason = reason
+
+    def __str__(self) -> str:
+        return (
+            f"the ticket for {self.resource} is refused ({self.reason});"
+            " this does not mean that its work is done"
+        )
 
 
 class LeaseLostError(FencepostError):

@@ -3,6 +3,7 @@
 import asyncio
 from collections.abc import Iterable
 from datetime import timedelta
+from typing import NoReturn
 
 from . import _validate
 from ._errors import InvalidArgumentError, LeaseLostError
@@ -10,7 +11,7 @@ from ._hold import BaseHold
 from ._holding import Holding, Terms, incomplete
 from ._lease import Lease
 from ._lease_group import LeaseGroup
-from ._limits import Limits
+from ._limits import Duration, Limits
 from ._operation import Services
 from ._runtime import Owner
 
@@ -47,6 +48,10 @@ class GroupHold(BaseHold[LeaseGroup]):
 
     def _value(self, leases: list[Lease]) -> LeaseGroup:
         return LeaseGroup(leases)
+
+    def _detaching(self, keep: Duration) -> NoReturn:
+        reason = "the locks of `hold_all` cannot be detached, because each would be resumed alone"
+        raise InvalidArgumentError("lease", reason)
 
 
 class _GroupHolding(Holding):

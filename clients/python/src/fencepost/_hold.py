@@ -1,9 +1,12 @@
 """The context managers that start an acquisition in the client's thread, and wait for it."""
 
 import asyncio
+import threading
 import warnings
+import weakref
 from abc import ABC, abstractmethod
-from contextlib import suppress
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
 from datetime import timedelta
 from typing import Generic, TypeVar
 
@@ -11,7 +14,7 @@ from . import _clock, _operation, _settings, _validate
 from ._errors import HoldCancelledError, LeaseLostError, with_effect
 from ._holding import Holding, SingleHolding, Terms
 from ._lease import Grant, Lease
-from ._limits import Limits
+from ._limits import Duration, Limits
 from ._promise import Promise
 from ._runtime import Owner
 from ._threads import can_wait, require_waiting
@@ -21,7 +24,8 @@ T = TypeVar("T")
 
 _NOT_ENTERED = (
     "the hold of {} was never entered, so it has locked nothing;"
-    " use it in `with` or `async with`, and `Client.locked` as a decorator"
+    " use it in `with` or `async with` or call its `acquire`,"
+    " and use `Client.locked` as a decorator"
 )
 
 
@@ -29,6 +33,7 @@ class BaseHold(ABC, Generic[T]):
     """Holds locks during one block, which gets a `T`."""
 
     _grants: list[Grant]
+    _leases: list[weakref.ref[Lease]]
     _is_unused = False  # stays false if the constructor fails
 
     def __init__(
@@ -46,6 +51,9 @@ class BaseHold(ABC, Generic[T]):
         # The minimum hold must survive a crash.
         self._ttl = max(_validate.seconds("ttl", ttl, 0.1), self._limits.at_least)
         self._wait = wait
+        self._timeout = self._limits.timeout or self._runtime.timeout
+        # Has an item from the start of the block until the first release. `pop` is atomic.
+        self._unreleased: dict[None, bool] = {}
         self._acquisition: Holding | None = None
         self._cancelled = False
         self._is_unused = True
@@ -84,6 +92,34 @@ class BaseHold(ABC, Generic[T]):
         self._cancelled = True
         self._runtime.call(stop_waiting)
 
+    def acquire(self) -> T:
+        """Does what entering `with` does. A busy lock raises `NotAcquiredError`.
+
+        Keep this hold: the lease is renewed until `release`, `at_most` or the end of the client.
+        """
+        return self._without_block(self.__enter__())
+
+    async def aacquire(self) -> T:
+        """`acquire` for asyncio."""
+        return self._without_block(await self.__aenter__())
+
+    def release(self) -> None:
+        """Does what leaving `with` does, so it can raise `LeaseLostError`. Any thread may call it.
+
+        It does nothing the second time, or before the lock is acquired; `cancel` ends a wait.
+        """
+        self.__exit__(None)
+
+    async def arelease(self) -> None:
+        """`release` for asyncio."""
+        await self.__aexit__(None)
+
+    def _without_block(self, value: T) -> T:
+        # The caller may pass the lock on, so its next hold need not be a nested one.
+        for grant in self._grants:
+            grant.caller = 0
+        return value
+
     def __enter__(self) -> T:
         self._is_unused = False
         require_waiting()
@@ -108,6 +144,8 @@ class BaseHold(ABC, Generic[T]):
             raise
 
     def __exit__(self, error_type: type[BaseException] | None, *_: object) -> None:
+        if not self._unreleased.pop(None, False):
+            return
         patience = self._patience(error_type)
         loss, released = self._release(patience)
         released.wait(patience)
@@ -115,6 +153,8 @@ class BaseHold(ABC, Generic[T]):
             self._raise_loss(loss)
 
     async def __aexit__(self, error_type: type[BaseException] | None, *_: object) -> None:
+        if not self._unreleased.pop(None, False):
+            return
         loss, released = self._release(self._patience(error_type))
         await finish(released)
         if error_type is None:
@@ -125,8 +165,8 @@ class BaseHold(ABC, Generic[T]):
         if self._cancelled or error_type in (asyncio.CancelledError, KeyboardInterrupt):
             return _operation.CANCELLED_SECONDS
         if error_type is GeneratorExit:  # The garbage collector may have interrupted other work.
-            return min(_operation.FAILED_SECONDS, self._runtime.timeout)
-        return self._runtime.timeout
+            return min(_operation.FAILED_SECONDS, self._timeout)
+        return self._timeout
 
     def _raise_loss(self, loss: LeaseLostError | None) -> None:
         if loss := loss or (self._acquisition.revocation() if self._acquisition else None):
@@ -137,8 +177,10 @@ class BaseHold(ABC, Generic[T]):
             raise RuntimeError("a Hold can be entered only once; call Client.hold again")
         # The name is made only now: forked copies of this object must not share it.
         holder = _settings.unique_holder(self._client._holder)
-        limits = Limits(self._limits.at_least, self._limits.at_most)
-        terms = Terms(holder, self._ttl, self._wait, limits, current_caller())
+        limits = Limits(self._limits.at_least, self._limits.at_most, self._limits.timeout)
+        terms = Terms(
+            holder, self._ttl, self._wait, limits, current_caller(), threading.get_ident()
+        )
         acquisition = self._holding(terms)
         if self._cancelled:
             self._runtime.report_unstarted(acquisition, self._cancellation())
@@ -155,7 +197,23 @@ class BaseHold(ABC, Generic[T]):
     def _begin(self, acquisition: Holding, loop: asyncio.AbstractEventLoop | None) -> T:
         self._grants = acquisition.result.get()
         acquisition.terms.limits.started = _clock.now()
-        return self._value([Lease(grant, loop) for grant in self._grants])
+        leases = [Lease(grant, loop, self) for grant in self._grants]
+        self._leases = list(map(weakref.ref, leases))
+        self._unreleased[None] = True
+        return self._value(leases)
+
+    @contextmanager
+    def _detaching(self, keep: Duration) -> Iterator[Promise[str]]:
+        """Starts to detach the lease. The block waits for the ticket, and then the hold is over."""
+        assert self._acquisition
+        detachment = self._acquisition.detach(_validate.seconds("keep", keep, 0.1))
+        try:
+            yield detachment.ticket
+        except BaseException:
+            detachment.is_abandoned = True
+            raise
+        finally:
+            self._runtime.stop(self._acquisition, self._cancellation(), self._timeout)
 
     def _abandon(self, acquisition: Holding) -> Promise[None]:
         """Stops a hold whose block does not run, and which therefore has no minimum."""
@@ -165,12 +223,15 @@ class BaseHold(ABC, Generic[T]):
     def _release(self, patience: float) -> tuple[LeaseLostError | None, Promise[None]]:
         assert self._acquisition
         try:
-            losses = [grant.loss() for grant in self._grants]
+            losses = [grant.unwanted_loss() for grant in self._grants]
             for grant, loss in zip(self._grants, losses, strict=True):
                 if not loss:
                     grant.end()
         finally:
             released = self._runtime.stop(self._acquisition, self._cancellation(), patience)
+        for reference in self._leases:
+            if lease := reference():
+                lease._hold = None
         return next(filter(None, losses), None), released
 
     def _cancellation(self) -> HoldCancelledError:
@@ -178,11 +239,13 @@ class BaseHold(ABC, Generic[T]):
 
 
 class Hold(BaseHold[Lease]):
-    """A context manager that holds a lock once. `Client.hold`, `hold_slot` and `elect` create it.
+    """A context manager that holds a lock once. `Client.hold` and similar methods create it.
 
     Entering returns a `Lease`, or raises `NotAcquiredError` or `CallFailedError`. KeyboardInterrupt
     and task cancellation withdraw the request. Leaving releases the lock, and raises
     `LeaseLostError` if the lease was lost and the block itself has raised nothing.
+
+    Where no block fits, call `acquire` and `release`.
 
     Holds are not reentrant. One that is never entered locks nothing, and gives a `RuntimeWarning`.
     """

@@ -3,17 +3,27 @@
 import asyncio
 import math
 from collections.abc import Sequence
+from dataclasses import dataclass, field
+from functools import partial
 from typing import NamedTuple
 
 from . import _clock
 from ._acquisition import Acquisition
 from ._cleanup import CleanupJob
-from ._errors import CallFailedError, LeaseLostError, NotAcquiredError, with_effect
+from ._errors import (
+    CallFailedError,
+    InvalidArgumentError,
+    LeaseLostError,
+    NotAcquiredError,
+    with_effect,
+)
 from ._events import Event, EventQueue
-from ._lease import NOT_RENEWED, Grant
+from ._lease import DETACHED, NOT_RENEWED, Grant
 from ._limits import Limits
 from ._node import Code
 from ._operation import Operation, Services
+from ._outage import OutageWatch
+from ._promise import Promise
 from ._renewer import REVOKED
 from ._threads import warn
 from .guard._locked_marks import has_locked
@@ -25,6 +35,7 @@ _TICK_SECONDS = 1.0
 # How long a caller waits for a lock whose mark it has locked. The holder may not need that mark.
 _DEADLOCK_SECONDS = 2.0
 _NESTED = "this client already holds %s; holds are not reentrant"
+_OWN = "another hold of this client has %s"
 _DEADLOCK = (
     "your open transaction has locked its mark, so that holder cannot write;"
     " take the lock outside the transaction, which may be that of Django's ATOMIC_REQUESTS"
@@ -39,13 +50,27 @@ class Terms(NamedTuple):
     wait: float
     limits: Limits
     caller: int
+    thread: int
+
+    def is_inside(self, grant: Grant) -> bool:
+        """Returns whether the caller runs in the block of a grant, perhaps in `asyncio.run`."""
+        return grant.caller in (self.caller, self.thread)
+
+
+@dataclass
+class Detachment:
+    keep: float
+    ticket: Promise[str] = field(default_factory=Promise)
+    is_acknowledged: bool = False
+    # The caller has left without the ticket, so the lock is released even if there is one.
+    is_abandoned: bool = False
 
 
 class Holding(Operation[list[Grant]]):
-    """Holds locks until it is stopped, or reaches its maximum."""
+    """Holds locks until it is stopped, reaches its maximum, or is detached."""
 
     def __init__(self, names: Sequence[str], terms: Terms) -> None:
-        super().__init__()
+        super().__init__(terms.limits.timeout)
         self.terms = terms
         # What the caller asks for: one name for each grant.
         self._names = names
@@ -57,6 +82,23 @@ class Holding(Operation[list[Grant]]):
         self._grants: list[Grant] = []
         # For how many names the listener needs no further outcome.
         self._reported = 0
+        # The first call of `detach`. `setdefault` is atomic.
+        self._detachments: dict[None, Detachment] = {}
+
+    def detach(self, keep: float) -> Detachment:
+        """Ends the only lease, and lets `work` make its ticket. Any thread may call it."""
+        (grant,), limits, detachment = self._grants, self.terms.limits, Detachment(keep)
+        if (rest := limits.until_minimum(_clock.now())) > 0:
+            reason = f"it cannot be detached within its minimum hold, which ends in {rest:.1f} s"
+            raise InvalidArgumentError("lease", reason)
+        if self._detachments.setdefault(None, detachment) is not detachment:
+            raise LeaseLostError(grant.fence.resource, DETACHED)
+        grant.end(DETACHED)
+        # Otherwise, the cleanup has not begun, and will see the detachment.
+        if not grant.is_detached() and (loss := grant.loss()):
+            raise loss
+        limits.wake_hold()
+        return detachment
 
     def revocation(self) -> LeaseLostError | None:
         """Returns an error if a release has found that an operator had revoked the grant."""
@@ -71,7 +113,20 @@ class Holding(Operation[list[Grant]]):
     def clean_up(self, services: Services) -> list[CleanupJob]:
         if self.events:
             self._report_not_acquired(self.events, self._error)
-        return [job for part in self._parts if (job := part.clean_up())]
+        detachment = self._detachments.get(None)
+        if detachment and detachment.is_acknowledged and not detachment.is_abandoned:
+            return []
+        jobs = [job for part in self._parts if (job := part.clean_up())]
+        self._fail_detachment(self._error)
+        return jobs
+
+    def finish(self, error: Exception | None = None) -> None:
+        super().finish(error)
+        self._fail_detachment(self._error or error)
+
+    def _fail_detachment(self, error: Exception | None) -> None:
+        if error and (detachment := self._detachments.get(None)):
+            detachment.ticket.fail(with_effect(error, True))
 
     def report_end(self, events: EventQueue, error: Exception | None) -> None:
         self._report_not_acquired(events, error)
@@ -83,14 +138,21 @@ class Holding(Operation[list[Grant]]):
         # An invalid argument has no event, also if only the node notices it.
         if isinstance(error, CallFailedError) and error.code == Code.INVALID_ARGUMENT.value[0]:
             return
+        if isinstance(error, InvalidArgumentError):
+            return
         if error and not self.result.is_done() and (missing := self._names[self._reported :]):
             self._reported = len(self._names)
-            reason, wait = _reason(error), _clock.monotonic() - self._began
-            cause = None if reason == "busy" else with_effect(error, self.can_have_had_effect())
-            event = Event(
-                kind="not_acquired", resource=missing[0], duration=wait, error=cause, reason=reason
-            )
-            events.emit(event)
+            events.emit(self._not_acquired(missing[0], error))
+
+    def _report_outage(self, services: Services, error: CallFailedError, began: float) -> None:
+        services.calls.warn_unavailable(str(error), unless_since=began)
+        if self.events:
+            self.events.emit(self._not_acquired(self._names[0], error))
+
+    def _not_acquired(self, name: str, error: Exception) -> Event:
+        reason, wait = _reason(error), _clock.monotonic() - self._began
+        cause = None if reason == "busy" else with_effect(error, self.can_have_had_effect())
+        return Event(kind="not_acquired", resource=name, duration=wait, error=cause, reason=reason)
 
     def _remaining_wait(self) -> float:
         return max(0, self._wait_end - _clock.monotonic())
@@ -109,7 +171,7 @@ class Holding(Operation[list[Grant]]):
 
     async def _take(self, services: Services, resource: str, wait: float) -> Grant:
         """Acquires a lock for the caller."""
-        holder, ttl, _, limits, caller = self.terms
+        holder, ttl, _, limits, caller, _ = self.terms
         if wait > _DEADLOCK_SECONDS and has_locked(caller, resource):
             try:
                 return await self._take(services, resource, _DEADLOCK_SECONDS)
@@ -119,15 +181,31 @@ class Holding(Operation[list[Grant]]):
                     raise NotAcquiredError(resource, error.holder, message=message) from None
             wait = self._remaining_wait()
         own = services.renewer.grant_of(resource)
-        if own and own.caller == caller and wait == math.inf:  # No error will end this wait.
-            warn(f"an election waits for its own caller: {_NESTED}", resource)
+        part = Acquisition(services, resource, holder, ttl, wait, limits)
+        if wait == math.inf:  # No error will end this wait.
+            if own and self.terms.is_inside(own):
+                warn(f"an election waits for its own caller: {_NESTED}", resource)
+            part.budget.outage = OutageWatch(part.timeout, partial(self._report_outage, services))
         try:
-            grant = await self._acquire(Acquisition(services, resource, holder, ttl, wait, limits))
+            return self._keep(await self._acquire(part))
         except NotAcquiredError as error:
-            raise with_own_lock(error, services, [resource]) from None
-        grant.caller = caller
+            raise self._with_own_lock(error, services, [resource]) from None
+
+    def _keep(self, grant: Grant) -> Grant:
+        grant.caller = self.terms.caller
         self._grants.append(grant)
         return grant
+
+    def _with_own_lock(
+        self, error: NotAcquiredError, services: Services, busy: list[str]
+    ) -> NotAcquiredError:
+        """Adds to an error that this client holds one of the busy resources, if it does."""
+        own = list(filter(None, map(services.renewer.grant_of, busy)))
+        if not own:
+            return error
+        outer = next(filter(self.terms.is_inside, own), None)
+        remark = _NESTED % outer.fence.resource if outer else _OWN % own[0].fence.resource
+        return NotAcquiredError(error.resource, error.holder, message=f"{error}; {remark}")
 
     def _report_acquired(self) -> None:
         """Starts the events of the newest grant."""
@@ -146,13 +224,30 @@ class Holding(Operation[list[Grant]]):
         # The caller corrects this. Until then, closing the client must keep the minimum hold.
         limits.started = _clock.now()
         self.result.set(self._grants)
-        if not limits.has_maximum():
-            await asyncio.Future()
-        while (rest := limits.until_maximum(_clock.now())) > 0:
-            await _clock.sleep(min(rest, _TICK_SECONDS))
+        await self._await_maximum_or_detach()
         for grant in self._grants:
             grant.end(limits.maximum_reason())
-        await _clock.sleep(_NOTICE_SECONDS)
+        if not self._grants[0].is_detached():
+            await _clock.sleep(_NOTICE_SECONDS)
+            return
+        (part,), detachment = self._parts, self._detachments[None]
+        ticket = await part.detach(detachment.keep)
+        detachment.is_acknowledged = True
+        detachment.ticket.set(ticket.text())
+        # The caller stops the hold when it has the ticket, or has left without it.
+        await asyncio.Future()
+
+    async def _await_maximum_or_detach(self) -> None:
+        limits = self.terms.limits
+        while True:
+            change = limits.change = Promise()  # before the reads, so that no change is missed
+            rest = limits.until_maximum(_clock.now())
+            if rest <= 0 or self._grants[0].is_detached():
+                return
+            if rest == math.inf:
+                await change.await_done()
+            else:
+                await change.await_within(min(rest, _TICK_SECONDS))
 
 
 class SingleHolding(Holding):
@@ -166,16 +261,6 @@ def incomplete(name: str, loss: LeaseLostError) -> NotAcquiredError:
     message = f"{loss}; this happened before the hold was complete"
     error = NotAcquiredError(name, None, message=message)
     error.__cause__ = loss
-    return error
-
-
-def with_own_lock(error: NotAcquiredError, services: Services, busy: list[str]) -> NotAcquiredError:
-    """Adds to an error that this client holds one of the busy resources, if it does.
-
-    It ignores the caller, because a block can also wait for a hold in another thread or task.
-    """
-    if own := next(filter(services.renewer.grant_of, busy), None):
-        return NotAcquiredError(error.resource, error.holder, message=f"{error}; {_NESTED % own}")
     return error
 
 

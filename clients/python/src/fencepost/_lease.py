@@ -4,18 +4,22 @@ import asyncio
 import os
 import threading
 from collections.abc import Callable
-from contextlib import suppress
+from contextlib import AbstractContextManager, suppress
 from contextvars import copy_context
+from typing import Protocol
 
 from . import _clock, _validate
 from ._errors import CallFailedError, FencepostError, LeaseLostError
 from ._events import EventQueue, LeaseEvents
-from ._limits import Limits
+from ._limits import Duration, Limits
 from ._promise import Promise
-from ._threads import defer, require_real_threads
+from ._threads import defer, require_real_threads, require_waiting
 from .guard._fence import Fence
 
 _RELEASED = "it was released"
+DETACHED = "it was detached"
+# The holder has ended the lease itself.
+_NO_LOSS = (_RELEASED, DETACHED)
 NOT_RENEWED = "no renewal was acknowledged in time"
 
 
@@ -28,7 +32,7 @@ class Grant:
         self.sent = sent  # of the last acknowledged request
         self.ttl = lease_ms / 1000
         self.limits = Limits()
-        self.caller = 0  # the thread or task that has entered the hold
+        self.caller = 0  # the thread or task whose block has the lock, if there is one
         self.failure = ""  # of the last attempt to renew
         self._events: LeaseEvents | None = None
         self._pid = os.getpid()
@@ -48,12 +52,20 @@ class Grant:
         if not self._end_reason.is_done() and self.remaining(now := _clock.now()) <= 0:
             if self.limits.until_maximum(now) <= 0:
                 self.end(self.limits.maximum_reason())
-            else:
+            elif self._until_expiry(now) <= 0:  # Another thread may have moved the maximum.
                 cause = self.failure and f": {self.failure}"
                 self.end(f"{NOT_RENEWED}{cause}")
         if self._end_reason.is_done():
             return LeaseLostError(self.fence.resource, self._end_reason.get())
         return None
+
+    def unwanted_loss(self) -> LeaseLostError | None:
+        """Like `loss`, but a lease that its holder has ended is not lost."""
+        loss = self.loss()
+        return loss if loss and loss.reason not in _NO_LOSS else None
+
+    def is_detached(self) -> bool:
+        return self._end_reason.is_done() and self._end_reason.get() == DETACHED
 
     def extend(self, sent: _clock.Instant, lease_ms: int) -> None:
         if not self.loss():
@@ -75,8 +87,8 @@ class Grant:
         self._end_reason.listen(self.report_end)
 
     def report_end(self) -> None:
-        if self._events and (loss := self.loss()):
-            self._events.end(None if loss.reason == _RELEASED else loss)
+        if self._events and self.loss():
+            self._events.end(self.unwanted_loss())
 
     def end(self, reason: str = _RELEASED) -> None:
         """Ends the lease. The first reason is final."""
@@ -86,7 +98,7 @@ class Grant:
         """Calls `listener`, which must not block, once the lease is lost."""
 
         def notify() -> None:
-            if (loss := self.loss()) and loss.reason != _RELEASED:
+            if loss := self.unwanted_loss():
                 listener(loss)
 
         if self.loss():
@@ -95,15 +107,22 @@ class Grant:
             self._end_reason.listen(notify)
 
 
+class _Hold(Protocol):
+    def _detaching(self, keep: Duration) -> AbstractContextManager[Promise[str]]: ...
+
+
 class Lease:
     """A lock that is held. Entering a `Hold` returns it; any thread may use it.
 
     A copy is the same lease. An unpickled one has the token and the headers, but fails its check.
     """
 
-    def __init__(self, grant: Grant, loop: asyncio.AbstractEventLoop | None) -> None:
+    def __init__(
+        self, grant: Grant, loop: asyncio.AbstractEventLoop | None, hold: _Hold | None = None
+    ) -> None:
         self._grant = grant
         self._loop = loop
+        self._hold = hold  # keeps the client reachable, and so open, until the release
 
     @property
     def token(self) -> int:
@@ -143,10 +162,11 @@ class Lease:
         After `with`, it runs in a new thread. After `async with`, it runs in that event loop.
         """
         _validate.callback(callback)
-        context = copy_context()
+        # The client's thread keeps `notify`, which must not keep the client reachable.
+        context, loop = copy_context(), self._loop
 
         def notify(loss: LeaseLostError) -> None:
-            if self._loop is None:
+            if loop is None:
                 try:
                     require_real_threads()
                     threading.Thread(target=callback, args=[loss], daemon=True).start()
@@ -154,9 +174,49 @@ class Lease:
                     defer(lambda: callback(loss))
             else:
                 with suppress(RuntimeError):  # The loop is closed, so the block has stopped.
-                    self._loop.call_soon_threadsafe(callback, loss, context=context)
+                    loop.call_soon_threadsafe(callback, loss, context=context)
 
         self._grant.listen(notify)
+
+    def move_at_most(self, at_most: Duration) -> None:
+        """Moves the maximum of the hold to this many seconds from now, also if it had none.
+
+        Call it after each step of a job, so that a job that is stuck loses its lock. It does not
+        contact the cluster, or shorten a minimum hold. It raises `LeaseLostError` as `check` does.
+        """
+        self.check()
+        self._grant.limits.move_maximum(at_most)
+
+    def detach(self, keep: Duration) -> str:
+        """Ends this lease but keeps the lock, and returns a ticket for `Client.resume`.
+
+        Stop writing before you call it. The end of the hold then releases nothing. If the call to
+        the cluster fails or is cancelled, the lease has ended too, and the lock is released.
+
+        Args:
+            keep: The seconds until the lock expires, unless the ticket is resumed: 0.1 to 86,400.
+
+        Raises:
+            InvalidArgumentError: The lease is of `hold_all`, or within its minimum hold.
+            LeaseLostError: The lease has ended.
+            CallFailedError: The cluster has refused `keep`, or has not answered in time.
+        """
+        require_waiting()
+        with self._detaching(keep) as ticket:
+            ticket.wait()
+            return ticket.get()
+
+    async def adetach(self, keep: Duration) -> str:
+        """`detach` for asyncio."""
+        with self._detaching(keep) as ticket:
+            await ticket.await_done()
+            return ticket.get()
+
+    def _detaching(self, keep: Duration) -> AbstractContextManager[Promise[str]]:
+        hold = self._hold
+        self.check()
+        assert hold is not None  # A lease without one has ended.
+        return hold._detaching(keep)
 
     def __repr__(self) -> str:
         return f"<Lease of {self.resource!r} with token {self.token}>"

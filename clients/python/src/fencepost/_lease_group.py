@@ -6,6 +6,7 @@ from collections.abc import Callable, Iterator, Mapping
 from . import _validate
 from ._errors import LeaseLostError
 from ._lease import Lease
+from ._limits import Duration
 
 
 class LeaseGroup(Mapping[str, Lease]):
@@ -31,6 +32,11 @@ class LeaseGroup(Mapping[str, Lease]):
         """Raises `LeaseLostError` if any lease has ended. It does not contact the cluster."""
         for lease in self.values():
             lease.check()
+
+    def move_at_most(self, at_most: Duration) -> None:
+        """Like `Lease.move_at_most`. All leases of the group have one maximum."""
+        self.check()
+        next(iter(self.values())).move_at_most(at_most)
 
     def on_lost(self, callback: Callable[[LeaseLostError], object]) -> None:
         """Like `Lease.on_lost`: calls `callback` once, for the first lease that is lost."""

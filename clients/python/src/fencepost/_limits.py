@@ -1,4 +1,4 @@
-"""The minimum and the maximum of a hold."""
+"""The minimum and the maximum of a hold, and its timeout."""
 
 import math
 from dataclasses import dataclass
@@ -6,6 +6,7 @@ from datetime import timedelta
 
 from . import _clock, _validate
 from ._errors import InvalidArgumentError
+from ._promise import Promise
 
 Duration = float | timedelta
 
@@ -18,12 +19,21 @@ class Limits:
 
     at_least: float = 0
     at_most: float = math.inf
+    timeout: float | None = None  # replaces that of the client
     # When the work started. None before, and if the caller never got its locks.
     started: _clock.Instant | None = None
+    # When the holder has last moved the maximum, and by how much. This replaces `at_most`.
+    moved: tuple[_clock.Instant, float] | None = None
+    # The hold waits for this in the client's thread.
+    change: Promise[None] | None = None
 
     @staticmethod
-    def parse(at_least: Duration | None, at_most: Duration | None) -> "Limits":
+    def parse(
+        at_least: Duration | None, at_most: Duration | None, timeout: Duration | None
+    ) -> "Limits":
         limits = Limits()
+        if timeout is not None:
+            limits.timeout = _validate.seconds("timeout", timeout, 0.001)
         if at_least is not None:
             limits.at_least = _validate.seconds("at_least", at_least, 0.1)
         if at_most is not None:
@@ -33,16 +43,23 @@ class Limits:
             raise InvalidArgumentError("at_most", reason)
         return limits
 
+    def move_maximum(self, at_most: Duration) -> None:
+        self.moved = _clock.now(), _validate.seconds("at_most", at_most, 0, _AT_MOST_MAX)
+        self.wake_hold()
+
+    def wake_hold(self) -> None:
+        if change := self.change:
+            change.set(None)
+
     def until_minimum(self, now: _clock.Instant) -> float:
         started = self.started
         return self.at_least - now.since(started) if started and self.at_least else 0
 
     def until_maximum(self, now: _clock.Instant) -> float:
-        started = self.started
-        return self.at_most - now.since(started) if started else math.inf
-
-    def has_maximum(self) -> bool:
-        return self.at_most != math.inf
+        start, at_most = self.moved or (self.started, self.at_most)
+        return at_most - now.since(start) if start else math.inf
 
     def maximum_reason(self) -> str:
+        if moved := self.moved:
+            return f"the hold has reached its maximum, {moved[1]:g} s after it was last moved"
         return f"the hold has reached its maximum of {self.at_most:g} s"

@@ -30,6 +30,9 @@ CLOCK_TOKENS = itertools.count(_MICROSECONDS)
 # Below all real tokens, because a token column has no issuer. Tests may fake an early date.
 LOW_TOKENS = itertools.count(max(_MICROSECONDS - 1_700_000_000_000_000, 1))
 
+# For how many grants of a resource the cluster remembers how they ended.
+_ENDED_MAX = 1024
+
 _UNAVAILABLE = "UNAVAILABLE: the cluster in memory was made unavailable"
 
 
@@ -51,9 +54,18 @@ class _Resource:
     last_token: int = 0
     mark: int = 0
     change: Promise[None] = field(default_factory=Promise)
+    # By holder and token.
+    ended: dict[tuple[str, int], pb.EndedHow] = field(default_factory=dict)
 
-    def pass_on(self) -> None:
+    def is_held_by(self, holder: str, token: int) -> bool:
+        return bool(self.owner and (self.owner.request.holder, self.owner.token) == (holder, token))
+
+    def pass_on(self, how: pb.EndedHow = pb.ENDED_HOW_EXPIRED) -> None:
         """Ends the grant, and gives the resource to the first waiter."""
+        if self.owner:
+            self.ended[self.owner.request.holder, self.owner.token] = how
+            if len(self.ended) > _ENDED_MAX:
+                del self.ended[next(iter(self.ended))]
         self.owner = self.queue.pop(0) if self.queue else None
         if self.owner:
             self.owner.token = self.last_token = self.issue()
@@ -76,7 +88,7 @@ class _Resource:
     def revoke(self) -> None:
         if self.owner and self.owner.lease:
             self.owner.lease.end(REVOKED)
-        self.pass_on()
+        self.pass_on(pb.ENDED_HOW_REVOKED)
 
 
 class MemoryTransport(Transport):
@@ -147,6 +159,8 @@ class _MemoryConnection(Connection):
         match request:
             case pb.AcquireRequest():
                 response = await self._acquire(request)
+            case pb.ResumeRequest():
+                response = self._resume(request)
             case pb.WithdrawRequest():
                 response = self._withdraw(request)
             case pb.RenewRequest():
@@ -165,7 +179,7 @@ class _MemoryConnection(Connection):
                 response = pb.ListResponse(grants=[s.grant for s in states if s.HasField("grant")])
             case _:
                 assert isinstance(request, StatusRequest)
-                response = StatusResponse(floor=1)
+                response = StatusResponse(floor=1, in_touch=True)
         response.header.CopyFrom(self._cluster.header)
         return response
 
@@ -213,6 +227,18 @@ class _MemoryConnection(Connection):
                 change, rest = resource.change, min(rest, resource.until_expiry())
             await change.await_within(rest)
 
+    def _resume(self, request: pb.ResumeRequest) -> pb.ResumeResponse:
+        with self._cluster.resource(request.resource) as resource:
+            if not resource.is_held_by(request.holder, request.token):
+                how = resource.ended.get((request.holder, request.token))
+                return pb.ResumeResponse(refused=pb.TicketRefused(how=how))
+            acquire = pb.AcquireRequest(
+                holder=request.holder, ttl_ms=request.ttl_ms, request_id=request.request_id
+            )
+            resource.queue.insert(0, claim := _Claim(acquire))
+            resource.pass_on(pb.ENDED_HOW_SUPERSEDED)
+            return pb.ResumeResponse(granted=_granted(claim, after_wait=False))
+
     def _withdraw(self, request: pb.WithdrawRequest) -> pb.WithdrawResponse:
         with self._cluster.resource(request.resource) as resource:
             if resource.owner and resource.owner.request.request_id == request.request_id:
@@ -231,9 +257,12 @@ class _MemoryConnection(Connection):
 
     def _release(self, request: pb.ReleaseRequest) -> pb.ReleaseResponse:
         with self._cluster.resource(request.resource) as resource:
-            if resource.owner and resource.owner.token == request.token:
-                resource.pass_on()
-            return pb.ReleaseResponse(released=pb.Released())
+            if resource.is_held_by(request.holder, request.token):
+                resource.pass_on(pb.ENDED_HOW_RELEASED)
+            how = resource.ended.get((request.holder, request.token))
+            if how == pb.ENDED_HOW_RELEASED:
+                return pb.ReleaseResponse(released=pb.Released())
+            return pb.ReleaseResponse(ended=pb.Ended(how=how))
 
     def _admit(self, request: guard_pb2.AdmitRequest) -> guard_pb2.AdmitResponse:
         response, issuer = guard_pb2.AdmitResponse(), self._cluster.header.issuer

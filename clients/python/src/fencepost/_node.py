@@ -11,7 +11,7 @@ from google.protobuf.message import Message
 
 from . import _clock
 from ._credentials import Credentials
-from .v1.cluster_pb2 import StatusRequest
+from .v1.cluster_pb2 import StatusRequest, StatusResponse
 from .v1.issuer_pb2 import WatchRequest, WatchResponse
 
 Code = grpc.StatusCode
@@ -60,12 +60,22 @@ class AttemptError(Exception):
         self.retryable = self.unavailable or is_throttled or self.is_outdated
 
 
+class OldNodeError(AttemptError):
+    """A node does not know `Resume`. Another one may, if this address has passed to a stranger."""
+
+    def __init__(self, node: "Node") -> None:
+        message = f"{node} cannot resume a ticket: upgrade all nodes to 0.1.5 or newer"
+        super().__init__(message, Code.UNIMPLEMENTED, {"effect": "none"})
+        self.retryable = True
+
+
 class Connection(ABC):
     """Carries attempts to one node. A retired one finishes its calls, but gets no new ones."""
 
     def __init__(self) -> None:
         self.is_retired = False
         self.is_closed = False
+        self.status: StatusResponse | None = None  # from the last probe
         self._received_at = -math.inf
         self._probes: dict[float, asyncio.Task[float | AttemptError]] = {}
 
@@ -99,8 +109,9 @@ class Connection(ABC):
         await _clock.sleep(PROBE_SECONDS)
         start = _clock.monotonic()
         try:
-            await self.send(StatusRequest(), timeout)
+            self.status = await self.send(StatusRequest(), timeout)
         except AttemptError as error:
+            self.status = None
             # A rate limit says nothing about the calls that are open.
             if error.unavailable and error.code is not Code.RESOURCE_EXHAUSTED:
                 # This ends a waiting call, which was sent even if the probe was not.
@@ -126,6 +137,8 @@ class Node:
         self.failed_at = -math.inf
         # Whether its last response was from another cluster than the required one.
         self.is_foreign = False
+        # Whether it is a member that the client has found, and no configured endpoint.
+        self.is_learned = False
         self._connect = connect
         # The last one is in use.
         self.connections = [connect(self)]

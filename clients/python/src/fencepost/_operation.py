@@ -35,12 +35,13 @@ class Operation(ABC, Generic[T]):
     error reaches `result` at the same time.
     """
 
-    def __init__(self) -> None:
+    def __init__(self, timeout: float | None = None) -> None:
         self.result: Promise[T] = Promise()
         self.finished: Promise[None] = Promise()
         self.events: EventQueue | None = None
         self._error: Exception | None = None
-        self._patience = math.inf
+        self._timeout = timeout  # replaces that of the client
+        self._patience = timeout or math.inf
         self._working: asyncio.Task[Any] | None = None
         self._timers: list[asyncio.TimerHandle] = []
 
@@ -97,7 +98,8 @@ class Operation(ABC, Generic[T]):
             if has_failed:
                 # A Withdraw after a failed call would rarely succeed in time.
                 jobs = [job for job in jobs if job.token]
-            limit = services.calls.timeout if self.result.is_done() else FAILED_SECONDS
+            timeout = self._timeout or services.calls.timeout
+            limit = timeout if self.result.is_done() else FAILED_SECONDS
             self._finish_after(jobs, min(limit, self._patience))
         except Exception as error:
             self.finish(error)

@@ -100,6 +100,26 @@ class Router:
             self._answering = None
         self.refresh()
 
+    def new_node(self, endpoint: str, address: str) -> Node:
+        return Node(endpoint, address, self.credentials, self._connect)
+
+    def learn(self, node: Node) -> None:
+        """Adds a member that has answered for the cluster."""
+        if self.credentials:
+            node.use(self.credentials)
+        node.is_learned = True
+        self.all = [*self.all, node]
+
+    def forget(self, learned: Node) -> None:
+        learned.close()
+        self._update()
+
+    def reject_if_reused(self, node: Node, header: ResponseHeader, cluster_id: str) -> None:
+        """Drops a learned address that has passed to another cluster. That is no conflict."""
+        if node.is_learned and header.cluster_id != cluster_id:
+            self.forget(node)
+            raise AttemptError(f"{node} belongs to another cluster")
+
     def is_confirmed(self, node: Node) -> bool:
         """Returns whether the address of a node is configured, or in a current answer of DNS."""
         is_listed = node.address in self._addresses[node.endpoint]
@@ -159,18 +179,22 @@ class Router:
     def _update(self) -> list[Node]:
         """Replaces outdated nodes, except one that still answers. Returns the new ones."""
         for node in self.all:
-            is_listed = node.address in self._addresses[node.endpoint]
+            is_listed = node.is_learned or node.address in self._addresses[node.endpoint]
             if not is_listed and node is not self._answering:
                 node.close()
         kept = {(node.endpoint, node.address): node for node in self.all if not node.closed}
         added = [
-            Node(endpoint, address, self.credentials, self._connect)
+            self.new_node(endpoint, address)
             for endpoint, addresses in self._addresses.items()
             for address in addresses
             if (endpoint, address) not in kept
         ]
         self.all = [*kept.values(), *added]
         return added
+
+
+async def addresses_of(endpoint: str) -> list[str] | OSError:
+    return [endpoint] if _is_ip(endpoint) else await _resolve(endpoint)
 
 
 def _is_ip(endpoint: str) -> bool:

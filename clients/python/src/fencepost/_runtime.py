@@ -141,7 +141,9 @@ class _Worker:
         try:
             if listener is not None:
                 self.events = EventQueue(listener)
-            calls = Calls(settings, transport.connect, self._on_replaced, self.events)
+            calls = Calls(
+                settings, transport.connect, self._on_replaced, self.events, self._is_in_use
+            )
             self.services = Services(calls, Renewer(calls), Cleanup(calls), transport.on_grant)
             never_finalized.add(self)
             _threads.spawn("fencepost", self._run)
@@ -165,6 +167,9 @@ class _Worker:
                 self.operations[operation] = asyncio.create_task(operation.run(self.services))
         except Exception as error:
             operation.finish(error)
+
+    def _is_in_use(self) -> bool:
+        return bool(self.operations)
 
     def _on_replaced(self) -> None:
         self.services.renewer.lose_all("the cluster was replaced by a new one")

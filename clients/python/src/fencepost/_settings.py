@@ -32,6 +32,7 @@ class Settings:
     timeout: float
     cluster_id: str | None
     credentials: CredentialFiles | None
+    follow_members: bool = True
 
 
 def _variable(field: str) -> str | None:
@@ -81,6 +82,18 @@ def cluster_id(given: str | None) -> str | None:
     if text is not None and not re.fullmatch("[0-9a-fA-F]{32}", text):
         raise InvalidArgumentError("cluster_id", "must be 32 hexadecimal digits")
     return text and text.lower()
+
+
+def follow_members(given: bool | None) -> bool:
+    if given is None:
+        text = _variable("follow_members") or "true"
+        if text not in ("true", "1", "false", "0"):
+            reason = f"FENCEPOST_FOLLOW_MEMBERS must be true, 1, false or 0, not {_shown(text)}"
+            raise InvalidArgumentError("follow_members", reason)
+        return text in ("true", "1")
+    if not isinstance(given, bool):
+        raise InvalidArgumentError("follow_members", f"must be a bool, not {type(given).__name__}")
+    return given
 
 
 def holder(given: str | None) -> str | None:

@@ -18,7 +18,7 @@ from ._call_limit import Budget
 from ._cleanup import CleanupJob
 from ._errors import CallFailedError, InvalidArgumentError, NotAcquiredError
 from ._hold import Hold
-from ._holding import Holding, Terms, with_own_lock
+from ._holding import Holding, Terms
 from ._lease import Grant
 from ._limits import Limits
 from ._operation import Services
@@ -98,7 +98,7 @@ class _SlotSearch(Holding):
                 await self._try_slots(spare, services)
         if not self._grants:
             error = NotAcquiredError(self._name, None, message=f"{self._name} has no free slot")
-            raise with_own_lock(error, services, self._slots)
+            raise self._with_own_lock(error, services, self._slots)
         self._require_leases()
         self._report_acquired()
         await self._hold()
@@ -118,7 +118,8 @@ class _SlotSearch(Holding):
     async def _wait(self, services: Services) -> None:
         """After an error or a cancellation, the cleanup of the hold leaves the queue."""
         holder, wait = self.terms.holder, self._remaining_wait()
-        queue = Acquisition(services, self._queue, holder, _QUEUE_TTL, wait, Limits())
+        limits = Limits(timeout=self._timeout)
+        queue = Acquisition(services, self._queue, holder, _QUEUE_TTL, wait, limits)
         turn = self._turn = asyncio.create_task(self._acquire(queue))
         try:
             await self._poll_behind_others(turn, services)
@@ -192,7 +193,7 @@ class _SlotSearch(Holding):
 
     def _read_budget(self, calls: Calls) -> Budget:
         """Lets a call outlast an outage until the wait ends."""
-        return Budget(max(self._remaining_wait(), calls.timeout))
+        return Budget(max(self._remaining_wait(), self._timeout or calls.timeout))
 
     async def _list(self, calls: Calls) -> set[str]:
         """Returns the held resources below the prefix."""

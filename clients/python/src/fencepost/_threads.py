@@ -109,7 +109,8 @@ def require_real_threads() -> None:
         return
     raise FencepostError(
         f"{library} has replaced the threads that renew leases; use workers with real threads or"
-        " processes, such as `gunicorn -k gthread` or `celery worker -P prefork`"
+        " processes, such as `gunicorn -k gthread` or `celery worker -P prefork`, or call the JSON"
+        " API, which needs no threads (docs/locks-over-http.md)"
     )
 
 
