@@ -29,6 +29,8 @@
     <maven.compiler.release>17</maven.compiler.release>
     <project.build.sourceEncoding>UTF-8</project.build.sourceEncoding>
     <grpc.version>1.85.1</grpc.version>
+    <!-- The version that grpc-core depends on. -->
+    <gson.version>2.14.0</gson.version>
     <jackson.version>2.19.2</jackson.version>
     <!-- The JVM options of a tracer, from tracers/check. -->
     <test.agent></test.agent>

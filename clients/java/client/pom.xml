@@ -27,6 +27,12 @@
       <artifactId>grpc-netty-shaded</artifactId>
       <version>${grpc.version}</version>
     </dependency>
+    <!-- Reads tickets. gRPC needs it too. -->
+    <dependency>
+      <groupId>com.google.code.gson</groupId>
+      <artifactId>gson</artifactId>
+      <version>${gson.version}</version>
+    </dependency>
     <!-- Only for the compiler. The JVM ignores annotations whose classes are missing. -->
     <dependency>
       <groupId>com.fasterxml.jackson.core</groupId>

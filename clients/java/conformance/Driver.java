@@ -22,6 +22,7 @@ import fencepost.client.Listener;
 import fencepost.client.LockState;
 import fencepost.client.MemoryCluster;
 import fencepost.client.NotAcquiredException;
+import fencepost.client.TicketRefusedException;
 import fencepost.guard.InvalidArgumentException;
 import java.io.BufferedReader;
 import java.io.InputStreamReader;
@@ -116,7 +117,14 @@ public final class Driver {
     switch (command.text("op")) {
       case "check" -> command.emit("checked", "ok", hold.isHeld());
       case "release" -> hold.released.countDown();
-      case "cancel" -> hold.thread.interrupt();
+      case "cancel" -> {
+        hold.changes.forEach(Thread::interrupt);
+        hold.thread.interrupt();
+      }
+      case "detach", "move_at_most" -> {
+        hold.changes.add(command.thread);
+        command.thread.start();
+      }
       default -> {
         running.putIfAbsent(command.id, command);
         command.thread.start();
@@ -158,6 +166,11 @@ public final class Driver {
     private final CountDownLatch released = new CountDownLatch(1);
     private final List<Lease> leases = new CopyOnWriteArrayList<>();
 
+    /** The threads of the commands that act on this hold. */
+    private final List<Thread> changes = new CopyOnWriteArrayList<>();
+
+    private volatile LeaseGroup heldGroup;
+
     Command(JsonObject fields) {
       this.fields = fields;
       id = text("id");
@@ -168,6 +181,10 @@ public final class Driver {
         switch (text("op")) {
           case "hold" -> keep(client.hold(text("resource"), options()));
           case "elect" -> keep(client.elect(text("resource"), options()));
+          case "resume" -> keep(client.resume(text("ticket"), options()));
+          case "detach", "move_at_most" -> changeHold();
+          case "release_ticket" ->
+              finish("ticket_released", "ok", client.releaseTicket(text("ticket")));
           case "hold_slot" ->
               keep(client.holdSlot(text("resource"), fields.get("slots").getAsInt(), options()));
           case "hold_all" -> holdAll();
@@ -189,7 +206,9 @@ public final class Driver {
           default -> throw new InvalidArgumentException("op", "is unknown");
         }
       } catch (NotAcquiredException e) {
-        finish("not_acquired");
+        finish("not_acquired", "message", e.getMessage());
+      } catch (TicketRefusedException e) {
+        finish("refused", "reason", e.reason().toString(), "message", e.getMessage());
       } catch (InterruptedException e) {
         finish("cancelled");
       } catch (LeaseLostException e) {
@@ -233,9 +252,30 @@ public final class Driver {
       finish("released", "lost", false);
     }
 
+    private void changeHold() {
+      Command hold = running.get(id);
+      try {
+        if (text("op").equals("detach")) {
+          emit("detached", "ticket", hold.leases.get(0).detach(duration("keep_ms")));
+          return;
+        }
+        if (hold.heldGroup == null) {
+          hold.leases.get(0).moveAtMost(duration("at_most_ms"));
+        } else {
+          hold.heldGroup.moveAtMost(duration("at_most_ms"));
+        }
+        emit("moved");
+      } catch (LeaseLostException e) {
+        emit("error", "kind", "lost", "message", e.getMessage());
+      } catch (InterruptedException e) {
+        // The hold reports the cancellation.
+      }
+    }
+
     private void holdAll() throws NotAcquiredException, InterruptedException {
       List<String> resources = List.of(JSON.fromJson(fields.get("resources"), String[].class));
       try (LeaseGroup group = client.holdAll(resources, options())) {
+        heldGroup = group;
         leases.addAll(group.leases());
         emit(
             "held_all",
@@ -344,6 +384,9 @@ public final class Driver {
       }
       if (fields.has("at_most_ms")) {
         options = options.withAtMost(duration("at_most_ms"));
+      }
+      if (fields.has("timeout_ms")) {
+        options = options.withTimeout(duration("timeout_ms"));
       }
       return fields.has("wait_ms") ? options.withWait(duration("wait_ms")) : options;
     }

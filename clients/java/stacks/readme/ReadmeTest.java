@@ -125,6 +125,17 @@ class ReadmeTest {
   }
 
   @Test
+  void ticket() throws Exception {
+    moveLock(fencepost, context.getBean(Bank.class), new ArrayDeque<>());
+    assertEquals(110, database.balance());
+  }
+
+  private static void moveLock(FencepostClient client, Bank bank, Queue<String> tasks)
+      throws Exception {
+    // README: ticket
+  }
+
+  @Test
   void springBlock() throws Exception {
     assertFenced(
         lease -> {

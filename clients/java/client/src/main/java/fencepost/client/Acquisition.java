@@ -9,12 +9,15 @@ import fencepost.v1.IssuerOuterClass.RenewItem;
 import fencepost.v1.IssuerOuterClass.RenewOutcome;
 import fencepost.v1.IssuerOuterClass.RenewRequest;
 import fencepost.v1.IssuerOuterClass.ResponseHeader;
+import fencepost.v1.IssuerOuterClass.ResumeResponse;
 import fencepost.v1.IssuerOuterClass.WithdrawRequest;
 import io.grpc.Status;
+import java.util.HashSet;
 import java.util.Optional;
 
 /**
- * One hold, from its first Acquire until it has a lease that it can rely on or has left the queue.
+ * One hold, from its first Acquire or Resume until it has a lease that it can rely on or has left
+ * the queue.
  */
 final class Acquisition {
   /** A grant from the queue must be claimed within 2 s, which is time for several attempts. */
@@ -31,10 +34,13 @@ final class Acquisition {
   private Moment firstSent;
 
   /** The call for the current request id, while the cluster may have something to give up. */
-  private Call<AcquireRequest, AcquireResponse> call;
+  private Call<?, ?> call;
 
   /** The grant of that call, once it is known. */
   private RenewItem grant;
+
+  /** How that grant had ended at its first renewal. */
+  private EndedHow endedHow = EndedHow.ENDED_HOW_UNSPECIFIED;
 
   Acquisition(Hold hold, String resource, HoldOptions options) {
     this.hold = hold;
@@ -46,7 +52,7 @@ final class Acquisition {
             .setHolder(hold.holder)
             .setTtlMs(options.leaseMs());
     waitEnd = Deadline.after(options.waitMs);
-    deadline = Deadline.after(Limits.longestWaitMs(options.waitMs) + calls.timeoutMs);
+    deadline = Deadline.after(Limits.longestWaitMs(options.waitMs) + hold.timeoutMs);
   }
 
   Lease run() throws NotAcquiredException, InterruptedException {
@@ -65,14 +71,42 @@ final class Acquisition {
     }
   }
 
+  /** Resumes a ticket. It never starts again: an Acquire would let a duplicate enter too. */
+  Lease resume(Ticket ticket) throws TicketRefusedException, InterruptedException {
+    var resume =
+        new Call<>(Rpc.RESUME, () -> ticket.toResume(calls.cluster, nextAttempt()), deadline);
+    resume.oldNodes = new HashSet<>();
+    call = resume;
+    try {
+      ResumeResponse response = calls.run(resume).response();
+      if (!response.hasGranted()) {
+        call = null;
+        if (response.hasRefused()) {
+          throw TicketRefusedException.of(ticket.resource(), response.getRefused().getHow());
+        }
+        throw ended("the request was withdrawn");
+      }
+      Lease lease =
+          claim(response.getHeader(), response.getGranted(), true)
+              .orElseThrow(() -> TicketRefusedException.of(ticket.resource(), endedHow));
+      hold.keep(lease);
+      return lease;
+    } catch (InterruptedException | RuntimeException | Error e) {
+      giveUp();
+      throw e;
+    }
+  }
+
   /** Follows one request id to its outcome. An empty result means to start again. */
   private Optional<Lease> acquire() throws NotAcquiredException, InterruptedException {
     firstSent = null;
     grant = null;
-    call = new Call<>(Rpc.ACQUIRE, this::nextAttempt, deadline);
+    var acquire = new Call<>(Rpc.ACQUIRE, this::nextAttempt, deadline);
+    acquire.candidate = hold.candidate;
+    call = acquire;
     AcquireResponse response;
     try {
-      response = calls.run(call).response();
+      response = calls.run(acquire).response();
     } catch (CallFailedException e) {
       if (e.code() != Status.Code.ABORTED) {
         throw e;
@@ -83,12 +117,11 @@ final class Acquisition {
       return Optional.empty();
     }
     if (response.hasGranted()) {
-      return claim(response.getHeader(), response.getGranted());
+      return claim(response.getHeader(), response.getGranted(), false);
     }
     call = null;
     if (response.hasHeld() || response.getLeft().getHow() == LeftHow.LEFT_HOW_WAITED_OUT) {
-      throw NotAcquiredException.held(
-          request.getResource(), response.getHeld().getHolder(), hold.renewer);
+      throw NotAcquiredException.held(request.getResource(), response.getHeld().getHolder(), hold);
     }
     if (response.getLeft().getHow() == LeftHow.LEFT_HOW_DETACHED
         || response.getEnded().getHow() == EndedHow.ENDED_HOW_EXPIRED) {
@@ -118,7 +151,7 @@ final class Acquisition {
   }
 
   /** Turns a grant into a lease. It renews first if the grant is short, old or of unknown age. */
-  private Optional<Lease> claim(ResponseHeader header, Granted granted)
+  private Optional<Lease> claim(ResponseHeader header, Granted granted, boolean isResume)
       throws InterruptedException {
     grant = item(request.getResource(), request.getHolder(), granted);
     calls.cluster.sawToken(grant.getToken());
@@ -133,10 +166,13 @@ final class Acquisition {
     do {
       var renewal =
           new Call<>(Rpc.RENEW, RenewRequest.newBuilder().addItems(grant)::build, deadline);
+      renewal.candidate = hold.candidate;
       var reply = calls.run(renewal.urgent(CLAIM_ATTEMPT_MS));
       RenewOutcome outcome = Renewer.outcome(reply.response(), 0);
+      endedHow = outcome.getEnded().getHow();
       // After a long outage, the cluster may have forgotten that the grant expired.
-      if (outcome.getEnded().getHow() == EndedHow.ENDED_HOW_EXPIRED
+      if (endedHow == EndedHow.ENDED_HOW_EXPIRED
+          || (isResume && !outcome.hasRenewed())
           || outcome.hasUnknown()
           || !header.getClusterId().equals(calls.cluster.id())) {
         call = null;

@@ -2,6 +2,7 @@ package fencepost.client;
 
 import static java.util.concurrent.TimeUnit.MILLISECONDS;
 
+import fencepost.v1.ClusterOuterClass.StatusResponse;
 import fencepost.v1.IssuerOuterClass.PipelineRequest;
 import fencepost.v1.IssuerOuterClass.PipelineResponse;
 import io.grpc.Attributes;
@@ -16,6 +17,7 @@ import io.grpc.StatusRuntimeException;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ExecutionException;
 import java.util.concurrent.TimeoutException;
+import java.util.function.Consumer;
 import java.util.function.Predicate;
 
 /**
@@ -36,6 +38,9 @@ final class Attempt<Q, R> extends ClientCall.Listener<R> {
 
   /** Whether the attempt has failed because its stream ended. */
   volatile boolean streamEnded;
+
+  /** Gets the response to each probe during a wait, on the network thread. */
+  volatile Consumer<StatusResponse> onProbe = status -> {};
 
   private final Context context;
   private final Rpc<Q, R> rpc;

@@ -1,5 +1,6 @@
 package fencepost.client;
 
+import java.util.Set;
 import java.util.function.Predicate;
 import java.util.function.Supplier;
 
@@ -27,6 +28,15 @@ final class Call<Q, R> {
 
   /** Selects the message of a stream that ends the call. */
   Predicate<R> isAwaited = any -> true;
+
+  /** Whether the call needs a verified cluster, although its method usually follows an Acquire. */
+  boolean isNewWork;
+
+  /** Null unless the call is part of an election. */
+  Candidate candidate;
+
+  /** The nodes that lack the method. Null if all versions have it. */
+  Set<Node> oldNodes;
 
   /** Whether the next attempt is a retry. No stream carries one, because it may be stuck. */
   boolean isRetry;

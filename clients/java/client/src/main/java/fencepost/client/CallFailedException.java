@@ -92,6 +92,17 @@ public final class CallFailedException extends FencepostException {
     return new CallFailedException(getMessage(), code, cause, details(cause));
   }
 
+  /** Returns the final error of a Resume that no node knows. */
+  CallFailedException asOldCluster() {
+    String advice = "; to resume a ticket, upgrade all nodes to 0.1.5 or newer";
+    return new CallFailedException(
+        getMessage() + advice, code, grpcError, Map.of("effect", "none"));
+  }
+
+  boolean isUnknownMethod() {
+    return code == Status.Code.UNIMPLEMENTED && !fromNode;
+  }
+
   /** Returns whether no node could serve the call, as opposed to a refusal of this caller. */
   boolean isOutage() {
     return retryable && !hadOldCredentials() && code != Status.Code.RESOURCE_EXHAUSTED;

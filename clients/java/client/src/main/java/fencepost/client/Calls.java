@@ -4,6 +4,7 @@ import static fencepost.guard.InvalidArgumentException.required;
 import static java.util.concurrent.TimeUnit.MILLISECONDS;
 
 import fencepost.client.Call.Priority;
+import fencepost.v1.ClusterOuterClass.StatusResponse;
 import fencepost.v1.IssuerOuterClass.AcquireRequest;
 import fencepost.v1.IssuerOuterClass.InspectRequest;
 import fencepost.v1.IssuerOuterClass.InspectResponse;
@@ -13,6 +14,8 @@ import io.grpc.Context;
 import io.grpc.Status;
 import java.time.InstantSource;
 import java.util.List;
+import java.util.Set;
+import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.CountDownLatch;
 import java.util.concurrent.ExecutionException;
 import java.util.concurrent.TimeoutException;
@@ -38,6 +41,8 @@ final class Calls {
   final long timeoutMs;
   final Threads threads;
   final Warnings warnings;
+  final Members members;
+  final Set<Candidate> candidates = ConcurrentHashMap.newKeySet();
 
   /** Null without a listener. */
   volatile EventQueue events;
@@ -69,7 +74,8 @@ final class Calls {
     answering = new AnsweringNode(events);
     cluster = new KnownCluster(options.clusterId);
     router = new Router(endpoints, channels, options.resolver, threads);
-    discovery = new Discovery(cluster, router, threads);
+    members = new Members(options.followMembers, cluster, router, threads, warnings);
+    discovery = new Discovery(cluster, router, members, threads);
     tokenReread = new TokenReread(threads, () -> channels.reloadToken(warnings::add));
     reloads = options.ca == null ? null : new RateLimit(options.reloadMs);
     Rpc.warmUp();
@@ -98,6 +104,9 @@ final class Calls {
         try {
           return attempt(call);
         } catch (CallFailedException failure) {
+          if (call.candidate != null) {
+            call.candidate.failed(failure);
+          }
           if (call.pauseMs < 0) {
             throw failure;
           }
@@ -105,7 +114,8 @@ final class Calls {
           if (call.deadline.hasPassed()) {
             throw failure;
           }
-          if (call.warning.hasPassed() && failureWarnings.allows()) {
+          boolean isReported = call.candidate != null && failure.isOutage();
+          if (!isReported && call.warning.hasPassed() && failureWarnings.allows()) {
             warnings.add("a call keeps failing; retrying: " + failure.getMessage());
           }
         }
@@ -128,8 +138,9 @@ final class Calls {
     int credentialsVersion = router.channels.credentialsVersion();
     Node node = null;
     call.streamEnded = false;
+    members.noteUse();
     try {
-      if (cluster.needsVerification(call.rpc)) {
+      if (cluster.needsVerification(call.rpc) || (call.isNewWork && !cluster.isVerified())) {
         discovery.verify(context, surveyMs, call);
         // A slow start of the JVM must not slow down the probes of a long wait.
         call.backoff.reset();
@@ -147,6 +158,7 @@ final class Calls {
       return send(context, node, call, limit);
     } catch (CallFailedException e) {
       checkOpen(context);
+      members.noteFailure();
       var failure = e.withAdvice(e.isRetryable() && !e.isFromNode() ? router.advice() : "");
       if (failure.code() == Status.Code.UNAUTHENTICATED) {
         tokenReread.await();
@@ -194,6 +206,9 @@ final class Calls {
       try {
         checkOpen(context);
         attempt = prepare(context, call);
+        if (attempt.probeMs > 0) {
+          attempt.onProbe = status -> probed(node, call, status);
+        }
         sent = now();
         call.canHaveHadEffect = call.rpc.changesState();
         boolean mayStream = !singleCalls && !call.isRetry && call.rpc.operation() != null;
@@ -209,8 +224,12 @@ final class Calls {
       R response = attempt.await();
       ResponseHeader header = call.rpc.header().apply(response);
       cluster.noteOrigin(node, header);
-      if (!cluster.accept(header)) {
+      if (!members.check(node, header) || !cluster.accept(header)) {
         throw notAMember(node);
+      }
+      members.noteLeader(header.getLeader().getAddress());
+      if (call.candidate != null) {
+        call.candidate.reachedCluster();
       }
       if (answering.accept(node, attempt.startNanos)) {
         router.answered(node, header);
@@ -222,12 +241,25 @@ final class Calls {
       if (!attempt.canHaveBeenSent() || (attempt.wasRefused() && !failure.canHaveHadEffect())) {
         call.canHaveHadEffect = hadEffect;
       }
+      if (call.oldNodes != null && failure.isUnknownMethod()) {
+        call.canHaveHadEffect = hadEffect;
+        if (!call.oldNodes.add(node) || call.oldNodes.containsAll(router.nodes())) {
+          failure = failure.asOldCluster();
+        }
+      }
       // A refusal has no header, and that of another cluster says nothing about the required one.
       throw node.isForeign && !failure.isRetryable() ? notAMember(node) : failure;
     } finally {
       if (attempt != null) {
         attempt.response.cancel(false);
       }
+    }
+  }
+
+  private void probed(Node node, Call<?, ?> call, StatusResponse status) {
+    members.noteStatus(node, status);
+    if (call.candidate != null && status.getInTouch()) {
+      call.candidate.reachedCluster();
     }
   }
 
@@ -270,6 +302,10 @@ final class Calls {
   void tick() {
     warnings.tick();
     router.tick();
+    if (!untilClosing.isCancelled()) {
+      members.tick();
+      candidates.forEach(Candidate::tick);
+    }
     if (reloads != null
         && reloads.allows()
         && !reloading.getAndSet(true)

@@ -55,7 +55,8 @@ final class Cleanup {
 
   /** Returns how long to retry the cleanup of a hold. */
   long retryMs(HoldOptions options) {
-    return Math.max(options.leaseMs() + options.waitMs, calls.timeoutMs);
+    return Math.max(
+        options.leaseMs() + options.waitMs, Math.max(options.timeoutMs, calls.timeoutMs));
   }
 
   /** Adds a job, which starts with {@link #await} or the next {@link #tick}. */
@@ -72,11 +73,14 @@ final class Cleanup {
    * keeps the interrupt status.
    */
   void await(List<CleanupJob> awaited, long waitMs) {
-    await(awaited, List.of(), waitMs);
+    await(awaited, List.of(), waitMs, calls.timeoutMs);
   }
 
-  /** Also waits briefly for the jobs that leave the queue of a semaphore. */
-  void await(List<CleanupJob> awaited, List<CleanupJob> queueCleanup, long waitMs) {
+  /**
+   * Also waits briefly for the jobs that leave the queue of a semaphore. A wait of the whole
+   * timeout ends with a warning about the unfinished jobs.
+   */
+  void await(List<CleanupJob> awaited, List<CleanupJob> queueCleanup, long waitMs, long timeoutMs) {
     Deadline deadline = Deadline.after(waitMs);
     Deadline queueEnd = Deadline.after(Math.min(QUEUE_WAIT_MS, waitMs));
     if (!Context.current().isCancelled()) {
@@ -87,7 +91,7 @@ final class Cleanup {
         }
         awaitUntil(awaited, deadline);
         awaitUntil(queueCleanup, queueEnd);
-        if (waitMs >= calls.timeoutMs && warnAboutAll(awaited)) {
+        if (waitMs >= timeoutMs && warnAboutAll(awaited)) {
           calls.warnings.awaitWritten(); // The program may end next.
         }
         return;

@@ -28,6 +28,7 @@ public final class ClientOptions {
   boolean hasHttpsEndpoint;
   long timeoutMs = 10_000;
   boolean singleCalls;
+  boolean followMembers = true;
   InstantSource wallClock = InstantSource.system();
   Endpoint.Resolver resolver = InetAddress::getAllByName;
   ThreadFactory threadFactory = Thread::new;
@@ -68,8 +69,12 @@ public final class ClientOptions {
     variable.apply("HOLDER").ifPresent(options::holder);
     variable
         .apply("SINGLE_CALLS")
-        .map(ClientOptions::parseSingleCalls)
+        .map(text -> parseSwitch("singleCalls", "SINGLE_CALLS", text))
         .ifPresent(options::singleCalls);
+    variable
+        .apply("FOLLOW_MEMBERS")
+        .map(text -> parseSwitch("followMembers", "FOLLOW_MEMBERS", text))
+        .ifPresent(options::followMembers);
     variable.apply("CA").map(Path::of).ifPresent(options::ca);
     variable.apply("ACCESS_TOKEN_FILE").map(Path::of).ifPresent(options::accessTokenFile);
     return options.certificate(
@@ -78,8 +83,9 @@ public final class ClientOptions {
   }
 
   /**
-   * Sets the nodes, each as {@code host:port} or as a list with commas. The client uses no others.
-   * A name stands for all its addresses. The prefix {@code https://} needs {@link #ca}.
+   * Sets the nodes, each as {@code host:port} or as a list with commas. See also {@link
+   * #followMembers}. A name stands for all its addresses. The prefix {@code https://} needs {@link
+   * #ca}.
    */
   public ClientOptions endpoints(String... addresses) {
     List<String> texts =
@@ -119,11 +125,7 @@ public final class ClientOptions {
    * characters, and adds a colon and 10 random hexadecimal digits.
    */
   public ClientOptions holder(String name) {
-    if (name == null || !name.matches("(?!\\p{Z})[^\\p{Cc}\\p{Cs}]{1,80}(?<!\\p{Z})")) {
-      throw new InvalidArgumentException(
-          "holder",
-          "must have 1 to 80 characters, no control characters, and no whitespace at either end");
-    }
+    Identities.checkHolder(name);
     holder = name;
     return this;
   }
@@ -134,6 +136,15 @@ public final class ClientOptions {
    */
   public ClientOptions singleCalls(boolean only) {
     singleCalls = only;
+    return this;
+  }
+
+  /**
+   * Sets whether the client also uses the other members of the cluster, as it does by default. It
+   * does so only if an endpoint is the address that its node advertises, so it bypasses no proxy.
+   */
+  public ClientOptions followMembers(boolean follow) {
+    followMembers = follow;
     return this;
   }
 
@@ -172,14 +183,24 @@ public final class ClientOptions {
 
   /** Leaves out the paths, because people put the secret itself there by mistake. */
   String describe() {
-    return "timeout=%dms, clusterId=%s, singleCalls=%s, tls=%s, certificate=%s, accessToken=%s"
+    return ("timeout=%dms, clusterId=%s, singleCalls=%s, tls=%s, certificate=%s, accessToken=%s,"
+            + " followMembers=%s")
         .formatted(
             timeoutMs,
             clusterId == null ? "(any)" : clusterId,
             singleCalls,
             ca != null,
             certificate != null,
-            accessTokenFile != null);
+            accessTokenFile != null,
+            followMembers);
+  }
+
+  static boolean isHostAndPort(String address) {
+    try {
+      return parseEndpoint(address).equals(address);
+    } catch (InvalidArgumentException e) {
+      return false;
+    }
   }
 
   private static String parseEndpoint(String address) {
@@ -192,13 +213,13 @@ public final class ClientOptions {
     return parts.group(1);
   }
 
-  private static boolean parseSingleCalls(String text) {
+  private static boolean parseSwitch(String field, String variable, String text) {
     return switch (text.toLowerCase(Locale.ROOT)) {
       case "true", "1" -> true;
       case "false", "0" -> false;
       default ->
           throw new InvalidArgumentException(
-              "singleCalls", "(FENCEPOST_SINGLE_CALLS) must be true, 1, false or 0");
+              field, "(FENCEPOST_" + variable + ") must be true, 1, false or 0");
     };
   }
 

@@ -125,6 +125,9 @@ final class Connection {
     probe.response.whenComplete(
         (response, error) -> {
           nextProbe = Deadline.after(PROBE_PAUSE_MS);
+          if (error == null) {
+            waiting.forEach(attempt -> attempt.onProbe.accept(response));
+          }
           // A node that refuses the probe is alive, and ends its waits itself if it must.
           if (error != null
               && CallFailedException.of(null, error).isRetryable()

@@ -39,6 +39,7 @@ final class Discovery {
 
   private final KnownCluster cluster;
   private final Router router;
+  private final Members following;
   private final Threads threads;
 
   /** How many threads are handing a request to gRPC. */
@@ -47,9 +48,10 @@ final class Discovery {
   private volatile Deadline starting;
   private CompletableFuture<Void> survey = CompletableFuture.completedFuture(null);
 
-  Discovery(KnownCluster cluster, Router router, Threads threads) {
+  Discovery(KnownCluster cluster, Router router, Members following, Threads threads) {
     this.cluster = cluster;
     this.router = router;
+    this.following = following;
     this.threads = threads;
   }
 
@@ -138,7 +140,10 @@ final class Discovery {
             replies.add(reply);
             firstDecision.thenRun(() -> compareLate(reply));
           };
-      all(router.endpoints.stream().map(each -> ask(each, timeoutMs, onReply)))
+      Stream<Node> learned = router.nodes().stream().filter(router::isLearned);
+      all(Stream.concat(
+              router.endpoints.stream().map(each -> ask(each, timeoutMs, onReply)),
+              learned.map(node -> ask(node, timeoutMs).thenAccept(onReply))))
           .whenComplete((done, error) -> replies.add(LAST));
       Map<Node, StatusResponse> members = awaitMembers(replies, timeoutMs);
       Node first =
@@ -234,6 +239,11 @@ final class Discovery {
                 return new Reply(node, null, CallFailedException.of(node, error));
               }
               cluster.noteOrigin(node, status.getHeader());
+              following.noteStatus(node, status);
+              if (!following.check(node, status.getHeader())) {
+                String why = node + " has left the cluster";
+                return new Reply(node, null, new CallFailedException(Status.UNAVAILABLE, why));
+              }
               if (!status.getHeader().getClusterId().isEmpty()) {
                 return new Reply(node, status, null);
               }

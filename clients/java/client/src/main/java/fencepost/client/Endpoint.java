@@ -11,7 +11,7 @@ import java.util.concurrent.CompletableFuture;
 import java.util.function.Predicate;
 
 /**
- * A configured host:port, with a node for each address of the host.
+ * A configured or learned host:port, with a node for each address of the host.
  *
  * <p>Lookups run in the background, so slow or failing DNS delays no call to a known address.
  * gRPC's resolver would keep addresses for 30 s, and stay at one that has stopped answering.
@@ -58,6 +58,11 @@ final class Endpoint {
 
   List<Node> nodes() {
     return nodes;
+  }
+
+  boolean isAt(String hostAndPort) {
+    return address.equalsIgnoreCase(hostAndPort)
+        || nodes.stream().anyMatch(node -> node.isAt(hostAndPort));
   }
 
   /** Starts a lookup unless the last one is recent or still runs. Returns the newest lookup. */

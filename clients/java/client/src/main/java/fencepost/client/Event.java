@@ -9,7 +9,10 @@ public final class Event {
   public enum Kind {
     /** A hold has got a lock, or one of its locks. The duration is its wait. */
     ACQUIRED,
-    /** A hold has ended without the lock. The duration is its wait. */
+    /**
+     * A hold has ended without the lock, or a candidate has not reached the cluster for another
+     * timeout. The duration is the wait.
+     */
     NOT_ACQUIRED,
     /** A renewal was acknowledged. The duration is what was left until the previous deadline. */
     RENEWED,
@@ -17,7 +20,9 @@ public final class Event {
     RENEWAL_FAILED,
     /** A lease was lost, or its client was closed. The duration is the time held. */
     LOST,
-    /** The caller has closed a lease that it still held. The duration is the time held. */
+    /**
+     * The caller has closed or detached a lease that it still held. The duration is the time held.
+     */
     RELEASED,
     /** Another node than before has answered a call. */
     NODE_CHANGED;

@@ -11,6 +11,7 @@ import java.util.Collection;
 import java.util.List;
 import java.util.Set;
 import java.util.concurrent.ConcurrentHashMap;
+import java.util.function.Supplier;
 import java.util.function.UnaryOperator;
 
 /**
@@ -87,23 +88,71 @@ public final class FencepostClient implements AutoCloseable {
    */
   public Lease hold(String resource, HoldOptions options)
       throws NotAcquiredException, InterruptedException {
-    return holdOne(resource, options, false);
+    return holdOne(resource, options, null);
   }
 
-  private Lease holdOne(String resource, HoldOptions options, boolean isElection)
+  private Lease holdOne(String resource, HoldOptions options, Candidate candidate)
       throws NotAcquiredException, InterruptedException {
     Sequencer.checkResource(resource);
     return acquire(
         resource,
         options,
-        isElection,
+        this::newHolder,
         hold -> {
-          Lease lease = new Acquisition(hold, resource, options).run();
-          hold.emitAcquired(lease);
-          // Counting from the request lets a TTL that equals the maximum do without renewals.
-          hold.begin(List.of(lease), options, lease.renewedAt());
-          return lease;
+          hold.candidate = candidate;
+          return begin(hold, new Acquisition(hold, resource, options).run(), options);
         });
+  }
+
+  private static Lease begin(Hold hold, Lease lease, HoldOptions options) {
+    hold.emitAcquired(lease);
+    // Counting from the request lets a TTL that equals the maximum do without renewals.
+    hold.begin(List.of(lease), options, lease.renewedAt());
+    return lease;
+  }
+
+  /** Resumes a ticket with the default options. */
+  public Lease resume(String ticket) throws TicketRefusedException, InterruptedException {
+    return resume(ticket, HoldOptions.defaults());
+  }
+
+  /**
+   * Takes over the lock of a ticket from {@link Lease#detach}, with a higher token. Of all calls
+   * for one ticket, at most one succeeds. With access control, the same caller must have detached
+   * it.
+   *
+   * @throws TicketRefusedException if the ticket was used, released or revoked, or has expired
+   * @throws InvalidArgumentException if the ticket is damaged or from another issuer, or the
+   *     options have a wait
+   * @throws InterruptedException on an interrupt; the ticket may then be used up
+   */
+  public Lease resume(String ticket, HoldOptions options)
+      throws TicketRefusedException, InterruptedException {
+    Ticket parsed = Ticket.parse(ticket);
+    if (required("options", options).waitMs > 0) {
+      throw new InvalidArgumentException("wait", "must be 0, because a resume never waits");
+    }
+    String resource = parsed.resource();
+    return acquire(
+        resource,
+        options,
+        parsed::holder,
+        hold -> begin(hold, new Acquisition(hold, resource, options).resume(parsed), options));
+  }
+
+  /**
+   * Gives up a ticket, and frees its lock. Returns true if this call or an earlier one has released
+   * it, and false if it has ended in another way. It never affects a lease that has resumed it.
+   *
+   * @throws InvalidArgumentException if the ticket is damaged or from another issuer
+   */
+  public boolean releaseTicket(String ticket) throws InterruptedException {
+    Ticket parsed = Ticket.parse(ticket);
+    var call =
+        new Call<>(
+            Rpc.RELEASE, () -> parsed.toRelease(calls.cluster), Deadline.after(calls.timeoutMs));
+    call.isNewWork = true;
+    return calls.run(call).response().hasReleased();
   }
 
   /** Acquires a slot of a semaphore if one is free. */
@@ -133,7 +182,10 @@ public final class FencepostClient implements AutoCloseable {
       throws NotAcquiredException, InterruptedException {
     SlotSearch.check(resource, slots);
     return acquire(
-        resource, options, false, hold -> new SlotSearch(hold, resource, slots, options).run());
+        resource,
+        options,
+        this::newHolder,
+        hold -> new SlotSearch(hold, resource, slots, options).run());
   }
 
   /** Acquires the locks of several resources if all are free. */
@@ -159,30 +211,38 @@ public final class FencepostClient implements AutoCloseable {
       throws NotAcquiredException, InterruptedException {
     List<String> sorted = GroupAcquisition.sorted(resources);
     return acquire(
-        sorted.get(0), options, false, hold -> new GroupAcquisition(hold, sorted, options).run());
+        sorted.get(0),
+        options,
+        this::newHolder,
+        hold -> new GroupAcquisition(hold, sorted, options).run());
   }
 
-  private interface Acquirer<T> {
-    T run(Hold hold) throws NotAcquiredException, InterruptedException;
+  private interface Acquirer<T, E extends Exception> {
+    T run(Hold hold) throws E, InterruptedException;
+  }
+
+  private String newHolder() {
+    return Identities.holder(holderStart);
   }
 
   /**
-   * Runs a hold under a new holder name, and reports its outcome. Closing the client waits for it.
-   * An election starts again after the longest wait of the protocol, and after an outage.
+   * Runs a hold, and reports its outcome. Closing the client waits for it. An election starts again
+   * after the longest wait of the protocol, and after an outage.
    */
-  private <T> T acquire(String first, HoldOptions options, boolean isElection, Acquirer<T> acquirer)
-      throws NotAcquiredException, InterruptedException {
+  private <T, E extends Exception> T acquire(
+      String first, HoldOptions options, Supplier<String> holder, Acquirer<T, E> acquirer)
+      throws E, InterruptedException {
     required("options", options).check();
     long startNanos = calls.events == null ? 0 : System.nanoTime();
     while (true) {
-      var hold = new Hold(calls, renewer, cleanup, Identities.holder(holderStart), startNanos);
+      var hold = new Hold(calls, renewer, cleanup, holder.get(), options, startNanos);
       hold.wanted = first;
       acquiring.add(hold);
       try {
         return acquirer.run(hold);
-      } catch (NotAcquiredException | InterruptedException | RuntimeException | Error e) {
+      } catch (Exception | Error e) {
         hold.abandon(e);
-        if (!isElection || !isTemporary(e)) {
+        if (hold.candidate == null || !isTemporary(e)) {
           hold.emitNotAcquired(e);
           throw e;
         }
@@ -200,7 +260,7 @@ public final class FencepostClient implements AutoCloseable {
 
   /**
    * Waits to become the leader, without a time limit and through outages. Closing the lease
-   * resigns.
+   * resigns. During an outage, the listener gets NOT_ACQUIRED after each timeout.
    */
   public Lease elect(String resource) throws InterruptedException {
     return elect(resource, HoldOptions.defaults());
@@ -209,13 +269,20 @@ public final class FencepostClient implements AutoCloseable {
   /** Like {@link #elect(String)}, with options. It ignores their wait. */
   public Lease elect(String resource, HoldOptions options) throws InterruptedException {
     required("options", options);
-    if (renewer.findHeld(lease -> lease.resource().equals(resource)).isPresent()) {
+    Thread caller = Thread.currentThread();
+    if (renewer
+        .findHeld(lease -> lease.caller == caller && lease.resource().equals(resource))
+        .isPresent()) {
       calls.warnings.add("an election waits, but " + NotAcquiredException.alreadyHolds(resource));
     }
+    var candidate = new Candidate(calls, resource, options.timeoutOr(calls.timeoutMs));
+    calls.candidates.add(candidate);
     try {
-      return holdOne(resource, options.withWait(Duration.ofMillis(Limits.DAY_MS)), true);
+      return holdOne(resource, options.withWait(Duration.ofMillis(Limits.DAY_MS)), candidate);
     } catch (NotAcquiredException e) {
       throw new AssertionError("an election has no time limit", e);
+    } finally {
+      calls.candidates.remove(candidate);
     }
   }
 

@@ -1,5 +1,6 @@
 package fencepost.client;
 
+import fencepost.guard.InvalidArgumentException;
 import io.grpc.Status;
 import java.util.List;
 import java.util.concurrent.CopyOnWriteArrayList;
@@ -11,6 +12,15 @@ final class Hold {
   final Renewer renewer;
   final Cleanup cleanup;
   final String holder;
+  final Thread caller = Thread.currentThread();
+  final long timeoutMs;
+
+  /** How long a failure waits for the release of a grant. */
+  final long failureWaitMs;
+
+  /** Null unless the hold is part of an election. */
+  Candidate candidate;
+
   final CountDownLatch done = new CountDownLatch(1);
   private final List<Lease> leases = new CopyOnWriteArrayList<>();
   private final List<CleanupJob> jobs = new CopyOnWriteArrayList<>();
@@ -21,12 +31,20 @@ final class Hold {
   /** The resource or the semaphore that the hold is acquiring, or null if it has all. */
   volatile String wanted;
 
-  Hold(Calls calls, Renewer renewer, Cleanup cleanup, String holder, long startNanos) {
+  Hold(
+      Calls calls,
+      Renewer renewer,
+      Cleanup cleanup,
+      String holder,
+      HoldOptions options,
+      long startNanos) {
     this.calls = calls;
     this.renewer = renewer;
     this.cleanup = cleanup;
     this.holder = holder;
     this.startNanos = startNanos;
+    timeoutMs = options.timeoutOr(calls.timeoutMs);
+    failureWaitMs = Math.min(options.timeoutOr(Cleanup.BRIEF_WAIT_MS), Cleanup.BRIEF_WAIT_MS);
   }
 
   /** Has the renewer renew a lease. */
@@ -76,8 +94,9 @@ final class Hold {
 
   void emitNotAcquired(Throwable outcome) {
     boolean invalid =
-        outcome instanceof CallFailedException failure
-            && failure.code() == Status.Code.INVALID_ARGUMENT;
+        outcome instanceof InvalidArgumentException
+            || outcome instanceof CallFailedException failure
+                && failure.code() == Status.Code.INVALID_ARGUMENT;
     if (startNanos != 0 && wanted != null && !invalid) {
       calls.events.notAcquired(wanted, System.nanoTime() - startNanos, outcome);
     }
@@ -93,7 +112,7 @@ final class Hold {
     if (failure instanceof FencepostException error) {
       error.setEffect(!jobs.isEmpty());
     }
-    long waitMs = jobs.stream().anyMatch(CleanupJob::knowsToken) ? Cleanup.BRIEF_WAIT_MS : 0;
+    long waitMs = jobs.stream().anyMatch(CleanupJob::knowsToken) ? failureWaitMs : 0;
     if (failure instanceof InterruptedException || failure instanceof ClientClosedException) {
       waitMs = Cleanup.CANCELLED_WAIT_MS;
     }

@@ -10,28 +10,32 @@ public final class HoldOptions {
   final long atLeastMs;
   final long atMostMs;
 
-  private HoldOptions(long ttlMs, long waitMs, long atLeastMs, long atMostMs) {
+  /** 0 stands for the client's timeout. */
+  final long timeoutMs;
+
+  private HoldOptions(long ttlMs, long waitMs, long atLeastMs, long atMostMs, long timeoutMs) {
     this.ttlMs = ttlMs;
     this.waitMs = waitMs;
     this.atLeastMs = atLeastMs;
     this.atMostMs = atMostMs;
+    this.timeoutMs = timeoutMs;
   }
 
   /** Returns the defaults: a TTL of 30 s, no wait, and renewals until the lease is closed. */
   public static HoldOptions defaults() {
-    return new HoldOptions(30_000, 0, 0, Limits.FOREVER_MS);
+    return new HoldOptions(30_000, 0, 0, Limits.FOREVER_MS, 0);
   }
 
   /** Sets how long the lease lasts without a renewal: 100 ms to 24 h. */
   public HoldOptions withTtl(Duration ttl) {
     long ms = Limits.check("ttl", ttl, Limits.TTL_MIN_MS, Limits.DAY_MS);
-    return new HoldOptions(ms, waitMs, atLeastMs, atMostMs);
+    return new HoldOptions(ms, waitMs, atLeastMs, atMostMs, timeoutMs);
   }
 
   /** Sets how long to wait in the queue if another holder has the lock: up to 24 h. */
   public HoldOptions withWait(Duration wait) {
     return new HoldOptions(
-        ttlMs, Limits.check("wait", wait, 0, Limits.DAY_MS), atLeastMs, atMostMs);
+        ttlMs, Limits.check("wait", wait, 0, Limits.DAY_MS), atLeastMs, atMostMs, timeoutMs);
   }
 
   /**
@@ -40,7 +44,7 @@ public final class HoldOptions {
    */
   public HoldOptions withAtLeast(Duration atLeast) {
     long ms = Limits.check("atLeast", atLeast, Limits.TTL_MIN_MS, Limits.DAY_MS);
-    return new HoldOptions(ttlMs, waitMs, ms, atMostMs);
+    return new HoldOptions(ttlMs, waitMs, ms, atMostMs, timeoutMs);
   }
 
   /**
@@ -50,7 +54,21 @@ public final class HoldOptions {
    */
   public HoldOptions withAtMost(Duration atMost) {
     long ms = Limits.check("atMost", atMost, 0, Limits.FOREVER_MS);
-    return new HoldOptions(ttlMs, waitMs, atLeastMs, ms);
+    return new HoldOptions(ttlMs, waitMs, atLeastMs, ms, timeoutMs);
+  }
+
+  /**
+   * Replaces the client's {@linkplain ClientOptions#timeout timeout} for this hold: 1 ms to 24 h.
+   * In an outage, the hold fails after its wait and this time. It also limits the calls of the
+   * lease, such as {@link Lease#close}, but not its renewals.
+   */
+  public HoldOptions withTimeout(Duration timeout) {
+    long ms = Limits.check("timeout", timeout, 1, Limits.DAY_MS);
+    return new HoldOptions(ttlMs, waitMs, atLeastMs, atMostMs, ms);
+  }
+
+  long timeoutOr(long defaultMs) {
+    return timeoutMs == 0 ? defaultMs : timeoutMs;
   }
 
   /** Returns the TTL to ask for. */

@@ -1,6 +1,7 @@
 package fencepost.client;
 
 import com.google.protobuf.ByteString;
+import fencepost.guard.InvalidArgumentException;
 import java.io.IOException;
 import java.nio.file.Files;
 import java.nio.file.Path;
@@ -20,6 +21,14 @@ final class Identities {
 
   static String holder(String start) {
     return cut(start, START_CHARS_MAX) + ":" + HexFormat.of().formatHex(random(5));
+  }
+
+  static void checkHolder(String name) {
+    if (name == null || !name.matches("(?!\\p{Z})[^\\p{Cc}\\p{Cs}]{1,80}(?<!\\p{Z})")) {
+      throw new InvalidArgumentException(
+          "holder",
+          "must have 1 to 80 characters, no control characters, and no whitespace at either end");
+    }
   }
 
   static ByteString requestId() {

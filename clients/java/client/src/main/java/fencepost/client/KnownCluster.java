@@ -37,6 +37,10 @@ final class KnownCluster {
     return newest.getClusterId();
   }
 
+  String issuer() {
+    return newest.getIssuer();
+  }
+
   /** Returns whether the options name the cluster of this response. */
   boolean isRequired(ResponseHeader header) {
     return header.getClusterId().equals(requiredId);

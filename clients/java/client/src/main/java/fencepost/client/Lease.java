@@ -6,6 +6,7 @@ import static java.util.concurrent.TimeUnit.MILLISECONDS;
 import com.fasterxml.jackson.annotation.JsonProperty;
 import fencepost.client.Event.Kind;
 import fencepost.guard.FencingTokens;
+import fencepost.guard.InvalidArgumentException;
 import fencepost.guard.Sequencer;
 import fencepost.v1.IssuerOuterClass.Ended;
 import fencepost.v1.IssuerOuterClass.EndedHow;
@@ -32,6 +33,13 @@ public final class Lease implements AutoCloseable, FencingTokens {
   /** The time between the notice of the maximum and the release. */
   private static final long NOTICE_MS = 100;
 
+  /** How far {@link #detach} has come. After a failure, it is NONE again. */
+  private enum Detachment {
+    NONE,
+    RUNNING,
+    DONE
+  }
+
   // Serializers see only these three fields. JSON numbers are too short for a token.
   @JsonProperty private final String resource;
   @JsonProperty private final String token;
@@ -39,6 +47,11 @@ public final class Lease implements AutoCloseable, FencingTokens {
 
   final transient RenewItem grant;
   final transient long ttlMs;
+
+  /** The thread that has acquired the lease. */
+  final transient Thread caller;
+
+  transient volatile boolean isInGroup;
 
   /** Whether the renewer has a renewal in progress. */
   transient volatile boolean renewing;
@@ -52,7 +65,8 @@ public final class Lease implements AutoCloseable, FencingTokens {
   private final transient Calls calls;
   private final transient Renewer renewer;
   private final transient Cleanup cleanup;
-  private final transient long cleanupMs;
+  private final transient long timeoutMs;
+  private final transient long failureWaitMs;
   private final transient String clusterId;
   private final transient Sequencer sequencer;
 
@@ -74,6 +88,8 @@ public final class Lease implements AutoCloseable, FencingTokens {
   /** Whether a listener has got ACQUIRED, but not yet LOST or RELEASED. */
   private transient boolean emitsEvents;
 
+  private transient Detachment detachment = Detachment.NONE;
+  private transient long cleanupMs;
   private transient long acquiredNanos;
   private transient CleanupJob job;
   private transient String lossReason;
@@ -83,6 +99,9 @@ public final class Lease implements AutoCloseable, FencingTokens {
     calls = hold.calls;
     renewer = hold.renewer;
     cleanup = hold.cleanup;
+    caller = hold.caller;
+    timeoutMs = hold.timeoutMs;
+    failureWaitMs = hold.failureWaitMs;
     this.grant = grant;
     this.validity = validity;
     resource = grant.getResource();
@@ -135,9 +154,10 @@ public final class Lease implements AutoCloseable, FencingTokens {
   public void check() {
     synchronized (state) {
       if (!isHeld()) {
+        String end = detachment == Detachment.NONE ? "it was released" : "it was detached";
         throw new LeaseLostException(
             resource(),
-            lossReason == null ? "it was released" : lossReason,
+            lossReason == null ? end : lossReason,
             renewalFailure != null && renewalFailure.isOutage());
       }
     }
@@ -176,7 +196,7 @@ public final class Lease implements AutoCloseable, FencingTokens {
           check();
           return RenewRequest.newBuilder().addItems(grant).build();
         };
-    var call = new Call<>(Rpc.RENEW, request, Deadline.after(calls.timeoutMs));
+    var call = new Call<>(Rpc.RENEW, request, Deadline.after(timeoutMs));
     call.retry =
         failure -> {
           renewalFailed(failure);
@@ -222,9 +242,86 @@ public final class Lease implements AutoCloseable, FencingTokens {
   }
 
   /**
+   * Ends this lease without releasing its lock, and returns a ticket for {@link
+   * FencepostClient#resume}. The ticket is one line of text without credentials. It keeps the lock
+   * for the given time: 100 ms to 24 h. Afterwards, {@link #close} does nothing.
+   *
+   * <p>If the call fails or is interrupted, the lease has ended too, and the client releases it.
+   *
+   * @throws InvalidArgumentException if the time is invalid, or the lease is part of a group or
+   *     within its minimum hold; the lease then continues
+   * @throws LeaseLostException if the lease is lost or closed
+   */
+  public String detach(Duration keep) throws InterruptedException {
+    long keepMs = Limits.check("keep", keep, Limits.TTL_MIN_MS, Limits.DAY_MS);
+    String ticket =
+        new Ticket(resource, holder, token(), sequencer.issuer().orElseThrow()).toJson();
+    var request = RenewRequest.newBuilder().addItems(grant.toBuilder().setTtlMs(keepMs));
+    var call = new Call<>(Rpc.RENEW, request::build, Deadline.after(timeoutMs));
+    beginDetaching(keepMs);
+    try {
+      var reply = calls.run(call.urgent(Renewer.attemptMs(ttlMs)));
+      finishDetaching(Renewer.outcome(reply.response(), 0));
+    } catch (InterruptedException | RuntimeException | Error e) {
+      synchronized (state) {
+        detachment = Detachment.NONE;
+      }
+      long waitMs = e instanceof InterruptedException ? Cleanup.CANCELLED_WAIT_MS : failureWaitMs;
+      if (e instanceof FencepostException failure) {
+        failure.setEffect(true);
+      }
+      cleanup.await(List.of(giveUp()), queueCleanup, waitMs, timeoutMs);
+      throw e;
+    }
+    cleanup.await(List.of(), queueCleanup, timeoutMs, timeoutMs);
+    return ticket;
+  }
+
+  private void beginDetaching(long keepMs) {
+    synchronized (state) {
+      check();
+      if (isInGroup) {
+        throw new InvalidArgumentException(
+            "lease", "is one of several resources; only a single lock or a slot can be detached");
+      }
+      if (!keepUntil.hasPassed()) {
+        throw new InvalidArgumentException(
+            "lease",
+            "cannot be detached within its minimum hold, which ends in "
+                + keepUntil.remainingMs()
+                + " ms");
+      }
+      callbacks.clear();
+      closed = true;
+      detachment = Detachment.RUNNING;
+      cleanupMs = Math.max(cleanupMs, keepMs);
+      emitEnd();
+    }
+  }
+
+  private void finishDetaching(RenewOutcome outcome) {
+    synchronized (state) {
+      if (job != null) {
+        throw new ClientClosedException(); // Closing the client has begun to release the grant.
+      }
+      if (!outcome.hasRenewed()) {
+        throw new LeaseLostException(resource, describe(outcome.getEnded()));
+      }
+      detachment = Detachment.DONE;
+      renewer.remove(this);
+    }
+  }
+
+  boolean isDetaching() {
+    synchronized (state) {
+      return detachment == Detachment.RUNNING;
+    }
+  }
+
+  /**
    * Releases the lock, or leaves it to the end of its minimum hold. Further calls do nothing.
    *
-   * <p>It waits for up to the client's timeout, but only 250 ms on an interrupted thread or in a
+   * <p>It waits for up to the hold's timeout, but only 250 ms on an interrupted thread or in a
    * cancelled gRPC context. If no node has answered by then, the client retries in the background.
    *
    * @throws LeaseLostException if the lease was lost or revoked before this call
@@ -293,7 +390,7 @@ public final class Lease implements AutoCloseable, FencingTokens {
   private static void finishClosing(List<Lease> leases) {
     Lease first = leases.get(0);
     List<CleanupJob> jobs = leases.stream().map(Lease::giveUp).toList();
-    first.cleanup.await(jobs, first.queueCleanup, first.calls.timeoutMs);
+    first.cleanup.await(jobs, first.queueCleanup, first.timeoutMs, first.timeoutMs);
     leases.forEach(Lease::checkEnd);
   }
 
@@ -329,11 +426,14 @@ public final class Lease implements AutoCloseable, FencingTokens {
     }
   }
 
-  /** Returns the cleanup of a lease that has ended. Only the first call adds it to the queue. */
+  /**
+   * Returns the cleanup of a lease that has ended. Only the first call adds it to the queue. A
+   * detached lease has none.
+   */
   CleanupJob giveUp() {
     synchronized (state) {
       emitEnd();
-      if (job == null) {
+      if (job == null && detachment != Detachment.DONE) {
         job = cleanup.add(CleanupJob.release(grant, keepUntil, cleanupMs));
       }
       if (callbacks.isEmpty()) {
@@ -351,6 +451,9 @@ public final class Lease implements AutoCloseable, FencingTokens {
     synchronized (state) {
       if (isHeld()) {
         return Math.min(limit.remainingMs(), Math.min(validity.safeMs(), untilRenewalMs()));
+      }
+      if (detachment == Detachment.RUNNING) {
+        return Limits.FOREVER_MS;
       }
       notifyHolder();
       if (!closed && giveUpAt == null) {

@@ -6,6 +6,7 @@ import com.fasterxml.jackson.annotation.JsonProperty;
 import fencepost.guard.FencingTokens;
 import fencepost.guard.InvalidArgumentException;
 import fencepost.guard.Sequencer;
+import java.time.Duration;
 import java.util.List;
 import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.function.Consumer;
@@ -19,6 +20,7 @@ public final class LeaseGroup implements AutoCloseable, FencingTokens {
 
   LeaseGroup(List<Lease> leases) {
     this.leases = List.copyOf(leases);
+    this.leases.forEach(lease -> lease.isInGroup = true);
   }
 
   /**
@@ -46,6 +48,16 @@ public final class LeaseGroup implements AutoCloseable, FencingTokens {
   /** Throws {@link LeaseLostException} if any lease is lost or closed. It makes no call. */
   public void check() {
     leases.forEach(Lease::check);
+  }
+
+  /**
+   * Like {@link Lease#moveAtMost}, for all leases.
+   *
+   * @throws LeaseLostException if any lease is lost
+   */
+  public void moveAtMost(Duration atMost) {
+    check();
+    leases.forEach(lease -> lease.moveAtMost(atMost));
   }
 
   /** Like {@link Lease#onLost}: runs the callback once, for the first lease that is lost. */

@@ -23,6 +23,8 @@ import fencepost.v1.IssuerOuterClass.RenewItem;
 import fencepost.v1.IssuerOuterClass.RenewRequest;
 import fencepost.v1.IssuerOuterClass.RenewResponse;
 import fencepost.v1.IssuerOuterClass.ResponseHeader;
+import fencepost.v1.IssuerOuterClass.ResumeRequest;
+import fencepost.v1.IssuerOuterClass.ResumeResponse;
 import fencepost.v1.IssuerOuterClass.Token;
 import fencepost.v1.IssuerOuterClass.WatchEventKind;
 import fencepost.v1.IssuerOuterClass.WatchRequest;
@@ -34,6 +36,7 @@ import java.util.ArrayList;
 import java.util.HashMap;
 import java.util.HashSet;
 import java.util.HexFormat;
+import java.util.LinkedHashMap;
 import java.util.List;
 import java.util.Map;
 import java.util.Set;
@@ -46,6 +49,9 @@ import java.util.function.LongSupplier;
 final class MemoryNode {
   /** How often to look for expired leases and waits while a call is open. */
   private static final long TICK_MS = 10;
+
+  /** Like a real cluster, it forgets how older grants ended. */
+  private static final int ENDINGS_MAX = 131_072;
 
   private static final Status OUTAGE =
       Status.UNAVAILABLE.withDescription("the cluster in memory is set to unavailable");
@@ -64,7 +70,7 @@ final class MemoryNode {
   private final LongSupplier tokens;
   private final Map<String, Lock> locks = new HashMap<>();
   private final Map<Consumer<Object>, String> watches = new HashMap<>();
-  private final Set<Long> revoked = new HashSet<>();
+  private final Map<Long, EndedHow> endings = new LinkedHashMap<>();
   private final Map<String, Long> marks = new HashMap<>();
 
   /** The request ids of the waiters that an outage has removed. */
@@ -87,6 +93,8 @@ final class MemoryNode {
       reply.accept(admit(request));
     } else if (message instanceof AcquireRequest request) {
       acquire(request, reply);
+    } else if (message instanceof ResumeRequest request) {
+      reply.accept(resume(request));
     } else if (message instanceof WithdrawRequest request) {
       reply.accept(withdraw(request));
     } else if (message instanceof RenewRequest request) {
@@ -104,7 +112,7 @@ final class MemoryNode {
       reply.accept(event(request.getResource()));
       startTicking();
     } else {
-      reply.accept(StatusResponse.newBuilder().setHeader(header).build());
+      reply.accept(StatusResponse.newBuilder().setHeader(header).setInTouch(true).build());
     }
   }
 
@@ -148,9 +156,8 @@ final class MemoryNode {
   private Lock markRevoked(String resource, LongConsumer notifyHolder) {
     Lock lock = find(resource);
     if (lock != null) {
-      long token = lock.grant.getToken().getValue();
-      revoked.add(token);
-      notifyHolder.accept(token);
+      recordEnd(lock, EndedHow.ENDED_HOW_REVOKED);
+      notifyHolder.accept(lock.grant.getToken().getValue());
     }
     return lock;
   }
@@ -175,6 +182,20 @@ final class MemoryNode {
     reply.accept(response.build());
   }
 
+  /** No response is lost in memory, so a request that has had an effect is never repeated. */
+  private ResumeResponse resume(ResumeRequest request) {
+    Lock lock = find(request.getResource(), request.getHolder(), request.getToken());
+    var response = ResumeResponse.newBuilder().setHeader(header);
+    if (lock == null) {
+      response.getRefusedBuilder().setHow(ended(request.getToken()).getHow());
+    } else {
+      recordEnd(lock, EndedHow.ENDED_HOW_SUPERSEDED);
+      var acquire = lock.request.toBuilder().setRequestId(request.getRequestId());
+      response.setGranted(grant(lock, acquire.setTtlMs(request.getTtlMs()).build()));
+    }
+    return response.build();
+  }
+
   private WithdrawResponse withdraw(WithdrawRequest request) {
     Lock lock = find(request.getResource());
     var response = WithdrawResponse.newBuilder().setHeader(header);
@@ -190,7 +211,7 @@ final class MemoryNode {
   private RenewResponse renew(RenewRequest request) {
     var response = RenewResponse.newBuilder().setHeader(header);
     for (RenewItem item : request.getItemsList()) {
-      Lock lock = find(item.getResource(), item.getToken());
+      Lock lock = find(item.getResource(), item.getHolder(), item.getToken());
       if (lock == null) {
         response.addOutcomesBuilder().setEnded(ended(item.getToken()));
       } else {
@@ -204,12 +225,16 @@ final class MemoryNode {
   }
 
   private ReleaseResponse release(ReleaseRequest request) {
-    Lock lock = find(request.getResource(), request.getToken());
-    var response = ReleaseResponse.newBuilder().setHeader(header);
-    if (lock == null) {
-      response.setEnded(ended(request.getToken()));
-    } else {
+    Lock lock = find(request.getResource(), request.getHolder(), request.getToken());
+    if (lock != null) {
+      recordEnd(lock, EndedHow.ENDED_HOW_RELEASED);
       passOn(lock);
+    }
+    var response = ReleaseResponse.newBuilder().setHeader(header);
+    if (endings.get(request.getToken()) == EndedHow.ENDED_HOW_RELEASED) {
+      response.getReleasedBuilder();
+    } else {
+      response.setEnded(ended(request.getToken()));
     }
     return response.build();
   }
@@ -265,14 +290,19 @@ final class MemoryNode {
       waiter.reply.accept(response.build());
     }
     if (lock.expiry.hasPassed()) {
+      recordEnd(lock, EndedHow.ENDED_HOW_EXPIRED);
       passOn(lock);
     }
     return locks.get(resource);
   }
 
-  private Lock find(String resource, long token) {
+  private Lock find(String resource, String holder, long token) {
     Lock lock = find(resource);
-    return lock != null && lock.grant.getToken().getValue() == token ? lock : null;
+    return lock != null
+            && lock.grant.getToken().getValue() == token
+            && lock.grant.getHolder().equals(holder)
+        ? lock
+        : null;
   }
 
   private void passOn(Lock lock) {
@@ -307,8 +337,14 @@ final class MemoryNode {
   }
 
   private Ended.Builder ended(long token) {
-    return Ended.newBuilder()
-        .setHow(revoked.contains(token) ? EndedHow.ENDED_HOW_REVOKED : EndedHow.ENDED_HOW_EXPIRED);
+    return Ended.newBuilder().setHow(endings.getOrDefault(token, EndedHow.ENDED_HOW_UNSPECIFIED));
+  }
+
+  private void recordEnd(Lock lock, EndedHow how) {
+    endings.put(lock.grant.getToken().getValue(), how);
+    if (endings.size() > ENDINGS_MAX) {
+      endings.remove(endings.keySet().iterator().next());
+    }
   }
 
   private void publish(String resource) {

@@ -12,6 +12,7 @@ import java.util.concurrent.CopyOnWriteArrayList;
 final class Node {
   private static final long RECONNECT_MS = 500;
 
+  final String endpoint;
   final String address;
 
   /** Until when the router ignores hints to this node. */
@@ -23,7 +24,9 @@ final class Node {
   /** Whether its last response was from another cluster than the required one. */
   volatile boolean isForeign;
 
-  private final String endpoint;
+  /** Whether its last response was from the client's cluster. Only a learned node needs this. */
+  volatile boolean isChecked;
+
   private final Channels channels;
 
   /**
@@ -73,7 +76,7 @@ final class Node {
   }
 
   boolean isAt(String hostAndPort) {
-    return endpoint.equals(hostAndPort) || address.equals(hostAndPort);
+    return endpoint.equalsIgnoreCase(hostAndPort) || address.equals(hostAndPort);
   }
 
   /** Returns whether the address is known to belong to the endpoint at that time or later. */

@@ -18,25 +18,28 @@ public final class NotAcquiredException extends Exception {
     this.resource = resource;
   }
 
-  static NotAcquiredException held(String resource, String holder, Renewer renewer) {
+  static NotAcquiredException held(String resource, String holder, Hold hold) {
     String message = resource + " is held by " + (holder.isEmpty() ? "another holder" : holder);
-    return new NotAcquiredException(resource, message + ownHold(renewer, resource::equals));
+    return new NotAcquiredException(resource, message + ownHold(hold, resource::equals));
   }
 
-  static NotAcquiredException noSlot(String semaphore, Predicate<String> isSlot, Renewer renewer) {
+  static NotAcquiredException noSlot(String semaphore, Predicate<String> isSlot, Hold hold) {
     return new NotAcquiredException(
-        semaphore, semaphore + " has no free slot" + ownHold(renewer, isSlot));
+        semaphore, semaphore + " has no free slot" + ownHold(hold, isSlot));
   }
 
-  private static String ownHold(Renewer renewer, Predicate<String> isWanted) {
-    return renewer
-        .findHeld(lease -> isWanted.test(lease.resource()))
+  /** Names a nested hold. The threads of a client compete like any other holders. */
+  private static String ownHold(Hold hold, Predicate<String> isWanted) {
+    return hold.renewer
+        .findHeld(lease -> lease.caller == hold.caller && isWanted.test(lease.resource()))
         .map(own -> ": " + alreadyHolds(own.resource()))
         .orElse("");
   }
 
   static String alreadyHolds(String resource) {
-    return "this client already holds " + resource + "; holds are not reentrant";
+    return "this client already holds "
+        + resource
+        + ", which this thread acquired; holds are not reentrant";
   }
 
   /** A lease was lost before the caller could get it. */

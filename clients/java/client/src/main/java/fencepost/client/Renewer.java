@@ -112,7 +112,8 @@ final class Renewer {
    * client does not release them.
    */
   synchronized boolean stopIfIdleOrPast(Deadline end) {
-    if (!end.hasPassed() && findHeld(any -> true).isPresent()) {
+    if (!end.hasPassed()
+        && leases.stream().anyMatch(lease -> lease.isHeld() || lease.isDetaching())) {
       return false;
     }
     stopped = true;
@@ -141,6 +142,9 @@ final class Renewer {
       try {
         if (nextTick.hasPassed()) {
           nextTick = Deadline.after(TICK_MS / 2);
+          if (!leases.isEmpty()) {
+            calls.members.noteUse();
+          }
           cleanup.tick();
           calls.tick();
         }

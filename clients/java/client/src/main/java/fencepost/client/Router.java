@@ -7,7 +7,10 @@ import java.util.ArrayList;
 import java.util.Collections;
 import java.util.Comparator;
 import java.util.List;
+import java.util.Set;
 import java.util.concurrent.atomic.AtomicReference;
+import java.util.function.Function;
+import java.util.stream.Stream;
 
 /** Chooses the node for the next attempt. */
 final class Router {
@@ -21,7 +24,16 @@ final class Router {
 
   private static final Deadline PASSED = Deadline.after(0);
 
+  /** The configured endpoints. */
   final List<Endpoint> endpoints;
+
+  private final Set<String> configured;
+  private final Function<String, Endpoint> newEndpoint;
+
+  /** The addresses of the other {@link Members}. */
+  private volatile List<Endpoint> learned = List.of();
+
+  private boolean closed;
 
   /** Null until a node has answered. */
   private final AtomicReference<Node> current = new AtomicReference<>();
@@ -31,10 +43,52 @@ final class Router {
 
   Router(List<String> addresses, Channels channels, Endpoint.Resolver resolver, Threads threads) {
     this.channels = channels;
-    endpoints =
+    configured = Set.copyOf(addresses);
+    newEndpoint = address -> new Endpoint(address, channels, resolver, threads, this::isInUse);
+    endpoints = addresses.stream().map(newEndpoint).toList();
+  }
+
+  List<Endpoint> learned() {
+    return learned;
+  }
+
+  /** Replaces the learned endpoints. Those that remain keep their connections. */
+  synchronized void learn(List<String> addresses) {
+    if (closed) {
+      return;
+    }
+    List<Endpoint> before = learned;
+    learned =
         addresses.stream()
-            .map(address -> new Endpoint(address, channels, resolver, threads, this::isInUse))
+            .map(
+                address ->
+                    before.stream()
+                        .filter(it -> it.address.equals(address))
+                        .findAny()
+                        .orElseGet(() -> newEndpoint.apply(address)))
             .toList();
+    before.stream().filter(endpoint -> !learned.contains(endpoint)).forEach(Endpoint::close);
+  }
+
+  boolean isLearned(Node node) {
+    return !configured.contains(node.endpoint);
+  }
+
+  boolean knows(String address) {
+    Node node = current();
+    return (node != null && node.isAt(address))
+        || nodes().stream().anyMatch(other -> other.isAt(address));
+  }
+
+  void leaveDroppedNode() {
+    Node node = current();
+    if (node != null && isLearned(node) && !nodes().contains(node)) {
+      failed(node);
+    }
+  }
+
+  private Stream<Endpoint> all() {
+    return Stream.concat(endpoints.stream(), learned.stream());
   }
 
   Node current() {
@@ -43,8 +97,9 @@ final class Router {
 
   /** Lists IPv6 addresses last, so that the two addresses of a machine are not tried in a row. */
   List<Node> nodes() {
-    return endpoints.stream()
+    return all()
         .flatMap(endpoint -> endpoint.nodes().stream())
+        .filter(node -> node.isChecked || !isLearned(node))
         .sorted(Comparator.comparing(node -> node.address.startsWith("[")))
         .toList();
   }
@@ -85,6 +140,7 @@ final class Router {
   }
 
   void tick() {
+    learned.forEach(endpoint -> endpoint.nodes().forEach(Node::tick));
     for (Endpoint endpoint : endpoints) {
       endpoint.nodes().forEach(Node::tick);
       if (!failing.hasPassed()) {
@@ -101,9 +157,10 @@ final class Router {
         + ", or set FENCEPOST_ENDPOINTS or ClientOptions.endpoints";
   }
 
-  void close() {
+  synchronized void close() {
+    closed = true;
     failing = PASSED;
-    endpoints.forEach(Endpoint::close);
+    all().forEach(Endpoint::close);
     channels.close();
   }
 

@@ -28,11 +28,14 @@ import fencepost.v1.IssuerOuterClass.RenewRequest;
 import fencepost.v1.IssuerOuterClass.RenewResponse;
 import fencepost.v1.IssuerOuterClass.Renewed;
 import fencepost.v1.IssuerOuterClass.ResponseHeader;
+import fencepost.v1.IssuerOuterClass.ResumeRequest;
+import fencepost.v1.IssuerOuterClass.ResumeResponse;
 import fencepost.v1.IssuerOuterClass.Token;
 import fencepost.v1.IssuerOuterClass.WatchRequest;
 import fencepost.v1.IssuerOuterClass.WatchResponse;
 import fencepost.v1.IssuerOuterClass.WithdrawRequest;
 import fencepost.v1.IssuerOuterClass.WithdrawResponse;
+import fencepost.v1.TicketsGrpc;
 import io.grpc.MethodDescriptor;
 import io.grpc.protobuf.StatusProto;
 import java.util.function.BiFunction;
@@ -62,6 +65,8 @@ record Rpc<Q, R>(
               PipelineRequest.Builder::setAcquire,
               PipelineResponse::hasAcquire,
               PipelineResponse::getAcquire));
+  static final Rpc<ResumeRequest, ResumeResponse> RESUME =
+      new Rpc<>(TicketsGrpc.getResumeMethod(), ResumeResponse::getHeader);
   static final Rpc<WithdrawRequest, WithdrawResponse> WITHDRAW =
       new Rpc<>(IssuerGrpc.getWithdrawMethod(), WithdrawResponse::getHeader);
   static final Rpc<RenewRequest, RenewResponse> RENEW =
@@ -92,7 +97,7 @@ record Rpc<Q, R>(
   }
 
   boolean changesState() {
-    return this == ACQUIRE || this == RENEW || this == RELEASE || this == WITHDRAW || this == ADMIT;
+    return this == ACQUIRE || this == RESUME || this == ADMIT || followsAcquire();
   }
 
   /**

@@ -84,8 +84,7 @@ final class SlotSearch {
     if (slot.isEmpty() && options.waitMs > 0) {
       slot = waitForSlot();
     }
-    Lease lease =
-        slot.orElseThrow(() -> NotAcquiredException.noSlot(name, this::isSlot, hold.renewer));
+    Lease lease = slot.orElseThrow(() -> NotAcquiredException.noSlot(name, this::isSlot, hold));
     try {
       lease.check();
       hold.emitAcquired(lease);
@@ -209,7 +208,7 @@ final class SlotSearch {
 
   /** Lets a call outlast an outage until the wait ends. */
   private Deadline readDeadline() {
-    return Deadline.after(Math.max(waitEnd.remainingMs(), calls.timeoutMs));
+    return Deadline.after(Math.max(waitEnd.remainingMs(), hold.timeoutMs));
   }
 
   /** Returns the held resources below the prefix. */

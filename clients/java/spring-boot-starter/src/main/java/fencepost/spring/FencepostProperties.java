@@ -20,6 +20,7 @@ import org.springframework.format.datetime.standard.DurationFormatterUtils;
  * @param clusterId Id of the only cluster to accept, as "fencepost status" prints it.
  * @param holder Start of holder names. The default is user@host:pid.
  * @param singleCalls Whether to make a gRPC call for each request, instead of sharing a stream.
+ * @param followMembers Whether to also use the other members of the cluster. The default is true.
  * @param ca Path of the PEM file with the CA of the nodes. It turns on TLS.
  * @param cert Path of the PEM file with the client's certificate.
  * @param key Path of the PEM file with the certificate's key, in PKCS #8.
@@ -33,6 +34,7 @@ record FencepostProperties(
     String clusterId,
     String holder,
     Boolean singleCalls,
+    Boolean followMembers,
     String ca,
     String cert,
     String key,
@@ -59,6 +61,7 @@ record FencepostProperties(
     nonBlank(clusterId).ifPresent(options::clusterId);
     nonBlank(holder).ifPresent(options::holder);
     options.singleCalls(Boolean.TRUE.equals(singleCalls));
+    options.followMembers(!Boolean.FALSE.equals(followMembers));
     nonBlank(ca).map(Path::of).ifPresent(options::ca);
     nonBlank(accessTokenFile).map(Path::of).ifPresent(options::accessTokenFile);
     return options.certificate(

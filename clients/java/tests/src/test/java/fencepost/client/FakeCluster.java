@@ -28,8 +28,11 @@ import fencepost.v1.IssuerOuterClass.RenewItem;
 import fencepost.v1.IssuerOuterClass.RenewRequest;
 import fencepost.v1.IssuerOuterClass.RenewResponse;
 import fencepost.v1.IssuerOuterClass.ResponseHeader;
+import fencepost.v1.IssuerOuterClass.ResumeRequest;
+import fencepost.v1.IssuerOuterClass.ResumeResponse;
 import fencepost.v1.IssuerOuterClass.WithdrawRequest;
 import fencepost.v1.IssuerOuterClass.WithdrawResponse;
+import fencepost.v1.TicketsGrpc;
 import io.grpc.Attributes;
 import io.grpc.Context;
 import io.grpc.Contexts;
@@ -233,6 +236,7 @@ public final class FakeCluster implements AutoCloseable {
     return ResponseHeader.newBuilder()
         .setClusterId(ids.get(node))
         .setIssuer("test")
+        .setNodeId(node + 1)
         .setAppliedIndex(calls.size())
         .setLeader(Leader.newBuilder().setAddress(leader))
         .build();
@@ -271,6 +275,23 @@ public final class FakeCluster implements AutoCloseable {
       response.getGrantedBuilder().setLeaseMs(entry.ttlMs).getTokenBuilder().setValue(entry.token);
     } else {
       response.getHeldBuilder().setHolder(entry.request.getHolder());
+    }
+    return response;
+  }
+
+  synchronized ResumeResponse.Builder resume(ResumeRequest request) {
+    var response = ResumeResponse.newBuilder();
+    Entry entry = locks.get(request.getResource());
+    if (entry != null && entry.token == request.getToken()) {
+      var acquire = entry.request.toBuilder().setRequestId(request.getRequestId()).build();
+      entry = new Entry(acquire, lastToken.incrementAndGet(), request.getTtlMs(), nowMs.get());
+      locks.put(request.getResource(), entry);
+    }
+    if (entry != null && entry.request.getRequestId().equals(request.getRequestId())) {
+      response.getGrantedBuilder().setLeaseMs(entry.ttlMs).getTokenBuilder().setValue(entry.token);
+      response.getGrantedBuilder().setReplayed(request.getAttempt() > 1);
+    } else {
+      response.getRefusedBuilder().setHow(EndedHow.ENDED_HOW_SUPERSEDED);
     }
     return response;
   }
@@ -335,6 +356,8 @@ public final class FakeCluster implements AutoCloseable {
         node,
         Rpc.ADMIT,
         request -> AdmitResponse.newBuilder().setAdmitted(Admitted.newBuilder()));
+    var tickets = ServerServiceDefinition.builder(TicketsGrpc.SERVICE_NAME);
+    serve(tickets, node, Rpc.RESUME, this::resume);
     serve(issuer, node, Rpc.ACQUIRE, this::acquire);
     serve(issuer, node, Rpc.RENEW, this::renew);
     serve(issuer, node, Rpc.RELEASE, this::release);
@@ -364,6 +387,7 @@ public final class FakeCluster implements AutoCloseable {
           .addService(issuer.build())
           .addService(cluster.build())
           .addService(guard.build())
+          .addService(tickets.build())
           .build()
           .start();
     } catch (IOException e) {

@@ -127,4 +127,20 @@ class GroupTest {
     assertFalse(cluster.isLocked("c"));
     assertEquals(1, losses.get());
   }
+
+  @Test
+  void maximumMovesForAllLeasesAlsoIfThereWasNone() throws Exception {
+    try (var nodes = new FakeCluster()) {
+      var options = HoldOptions.defaults().withTtl(Duration.ofHours(1));
+      LeaseGroup group = nodes.client().holdAll(List.of("a", "b"), options);
+      for (int i = 0; i < 2; i++) {
+        group.moveAtMost(Duration.ofMinutes(3));
+        nodes.advanceMinutes(2);
+        group.check();
+      }
+      nodes.advanceMinutes(2);
+      assertThrows(LeaseLostException.class, () -> group.moveAtMost(Duration.ofMinutes(3)));
+      FakeCluster.eventually(() -> !nodes.isLocked("a") && !nodes.isLocked("b"));
+    }
+  }
 }

@@ -1,5 +1,6 @@
 package fencepost.client;
 
+import static java.util.concurrent.TimeUnit.MILLISECONDS;
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertFalse;
 import static org.junit.jupiter.api.Assertions.assertNotEquals;
@@ -109,6 +110,83 @@ class NotAcquiredTest {
   }
 
   @Test
+  void competingThreadsAreNoNestedHold() throws Exception {
+    var other = new FutureTask<>(() -> List.of(client.hold("r"), client.holdSlot("r", 1)));
+    Threads.daemon("other", other).start();
+    other.get();
+    for (Executable hold : holds(client)) {
+      String message = assertThrows(NotAcquiredException.class, hold).getMessage();
+      assertFalse(message.contains("reentrant"), message);
+    }
+  }
+
+  @Test
+  void candidateReportsEachTimeoutOfAnOutageAndWarnsOnce() throws Exception {
+    try (var log = new Log("fencepost.client")) {
+      cluster.occupy("r");
+      cluster.setAvailable(false);
+      var hasty = HoldOptions.defaults().withTimeout(BRIEF);
+      var election = new FutureTask<>(() -> client.elect("r", hasty));
+      Threads.daemon("candidate", election).start();
+      for (int i = 0; i < 5; i++) {
+        assertEquals("unavailable", reasons.take());
+      }
+      log.await("the candidate for r cannot reach the cluster");
+      assertEquals(1, log.count("the candidate for r"));
+
+      // The events stop with the outage, and the next one has a new warning.
+      while (log.count("the candidate for r") == 1) {
+        cluster.setAvailable(true);
+        while (reasons.poll(300, MILLISECONDS) != null) {
+          assertFalse(election.isDone());
+        }
+        cluster.setAvailable(false);
+        for (int i = 0; i < 5; i++) {
+          assertEquals("unavailable", reasons.take());
+        }
+      }
+      cluster.setAvailable(true);
+      cluster.revoke("r");
+      election.get().check();
+    }
+  }
+
+  @Test
+  void timeoutOfOneHoldLimitsAllItsCallsAtFrozenNodes() throws Exception {
+    try (var nodes = new FakeCluster()) {
+      var remote = nodes.client(options -> options.timeout(Duration.ofHours(1)));
+      var hasty = HoldOptions.defaults().withTimeout(BRIEF).withWait(BRIEF);
+      nodes.script = call -> FakeCluster.SILENCE;
+      assertThrows(CallFailedException.class, () -> remote.hold("first", hasty));
+      nodes.script = call -> null;
+      remote.inspect("r");
+      var brief = hasty.withTimeout(Duration.ofMillis(300));
+      Lease closed = holdPatiently(remote, "closed", brief);
+      Lease detached = holdPatiently(remote, "detached", brief);
+      nodes.script = call -> FakeCluster.SILENCE;
+      assertThrows(CallFailedException.class, () -> remote.hold("r", hasty));
+      assertThrows(CallFailedException.class, () -> remote.holdSlot("r", 2, hasty));
+      assertThrows(CallFailedException.class, () -> remote.holdAll(List.of("a", "b"), hasty));
+      var closing = new FutureTask<>(closed::close, null);
+      Threads.daemon("closing", closing).start();
+      assertThrows(CallFailedException.class, () -> detached.detach(Duration.ofHours(1)));
+      closing.get();
+    }
+  }
+
+  /** A busy machine can miss a short timeout. */
+  private static Lease holdPatiently(FencepostClient by, String prefix, HoldOptions options)
+      throws Exception {
+    for (int n = 0; ; n++) {
+      try {
+        return by.hold(prefix + n, options);
+      } catch (CallFailedException e) {
+        assertEquals(Status.Code.DEADLINE_EXCEEDED, e.code());
+      }
+    }
+  }
+
+  @Test
   void mixedVersionsAreNoOutage() {
     var failure =
         CallFailedException.of(
@@ -120,8 +198,8 @@ class NotAcquiredTest {
   @Test
   void nestedElectionWarns() throws Exception {
     try (var log = new Log("fencepost.client")) {
-      client.elect("r");
-      Threads.daemon("nested", new FutureTask<>(() -> client.elect("r"))).start();
+      var nested = new FutureTask<>(() -> List.of(client.elect("r"), client.elect("r")));
+      Threads.daemon("nested", nested).start();
       log.await("this client already holds r");
     }
   }

@@ -58,6 +58,16 @@ class SettingsTest {
   }
 
   @Test
+  void followingTheMembersCanBeTurnedOff() {
+    String name = "FENCEPOST_FOLLOW_MEMBERS";
+    Map.of("1", true, "FALSE", false, "0", false, " ", true)
+        .forEach(
+            (text, value) ->
+                assertEquals(value, ClientOptions.fromEnv(Map.of(name, text)).followMembers));
+    assertInvalid("followMembers", () -> ClientOptions.fromEnv(Map.of(name, "no")));
+  }
+
+  @Test
   void badSettingsNameTheirField() {
     for (String bad : List.of(",", "host", "host:0", "host:65536", "ftp://host:1")) {
       assertInvalid("endpoints", () -> ClientOptions.defaults().endpoints(bad));

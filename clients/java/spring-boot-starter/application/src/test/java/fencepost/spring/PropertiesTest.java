@@ -24,6 +24,7 @@ class PropertiesTest {
           "FENCEPOST_CLUSTER_ID", "0123456789ABCDEF0123456789abcdef",
           "FENCEPOST_HOLDER", " billing ",
           "FENCEPOST_SINGLE_CALLS", "1",
+          "FENCEPOST_FOLLOW_MEMBERS", "0",
           "FENCEPOST_CA", "tls/ca.pem",
           "FENCEPOST_CERT", "/tls/app.pem",
           "FENCEPOST_KEY", "../app.key",

@@ -1,0 +1,150 @@
+package fencepost.client;
+
+import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertFalse;
+
+import fencepost.v1.ClusterOuterClass.StatusRequest;
+import fencepost.v1.ClusterOuterClass.StatusResponse;
+import fencepost.v1.IssuerOuterClass.InspectRequest;
+import io.grpc.Status;
+import java.util.List;
+import java.util.Map;
+import java.util.function.BooleanSupplier;
+import org.junit.jupiter.api.AfterEach;
+import org.junit.jupiter.api.BeforeEach;
+import org.junit.jupiter.api.Test;
+import org.junit.jupiter.api.Timeout;
+
+/** Node 0 is the only endpoint, and node 1 is the leader. */
+@Timeout(120)
+class MembersTest {
+  private final FakeCluster nodes = new FakeCluster();
+  private volatile List<String> members = List.of(nodes.address(0), nodes.address(1));
+  private volatile long appliedIndex = 10;
+  private volatile int downNode = -1;
+
+  @BeforeEach
+  void start() {
+    nodes.leader = nodes.address(1);
+    nodes.script =
+        call -> {
+          if (call.node() == downNode) {
+            return FakeCluster.error(Status.UNAVAILABLE, Map.of());
+          }
+          var status = StatusResponse.newBuilder().setAppliedIndex(appliedIndex);
+          members.forEach(
+              address ->
+                  status
+                      .addMembersBuilder()
+                      .setNodeId(address.equals(nodes.address(0)) ? 1 : 2)
+                      .setClientAddress(address));
+          return call.request() instanceof StatusRequest ? status : null;
+        };
+  }
+
+  @AfterEach
+  void stop() {
+    nodes.close();
+  }
+
+  private FencepostClient client() {
+    return nodes.client(options -> options.endpoints(nodes.address(0)));
+  }
+
+  private void inspectUntil(FencepostClient client, BooleanSupplier condition) throws Exception {
+    do {
+      client.inspect("r");
+      Thread.sleep(10);
+    } while (!condition.getAsBoolean());
+  }
+
+  private FencepostClient clientAtLeader() throws Exception {
+    var client = client();
+    inspectUntil(client, () -> nodes.lastNode(InspectRequest.class) == 1);
+    return client;
+  }
+
+  private long statusCalls(int node) {
+    return nodes.calls.stream()
+        .filter(call -> call.node() == node && call.request() instanceof StatusRequest)
+        .count();
+  }
+
+  @Test
+  void outlivesItsEndpointAndWarnsOnce() throws Exception {
+    try (var log = new Log("fencepost.client")) {
+      var client = clientAtLeader();
+      assertEquals(0, log.count("outdated"));
+      members = List.of(nodes.address(1));
+      downNode = 0;
+      nodes.leader = "unknown.invalid:1"; // makes the client ask
+      long before = statusCalls(1);
+      inspectUntil(client, () -> statusCalls(1) >= before + 3);
+      log.await("no member has the address " + nodes.address(0));
+      assertEquals(1, log.count("outdated"));
+      client.hold("r").close();
+    }
+  }
+
+  @Test
+  void dropsAMemberThatLeavesButNotForAnOlderList() throws Exception {
+    var client = clientAtLeader();
+    appliedIndex = 9;
+    members = List.of(nodes.address(0));
+    nodes.leader = "unknown.invalid:1";
+    long before = statusCalls(1);
+    inspectUntil(client, () -> statusCalls(1) >= before + 2);
+    appliedIndex = 11;
+    inspectUntil(client, () -> nodes.lastNode(InspectRequest.class) == 0);
+  }
+
+  @Test
+  void addressOfAnotherClusterGetsOnlyTheCheck() throws Exception {
+    nodes.ids.set(1, "b".repeat(32));
+    inspectUntil(client(), () -> statusCalls(1) > 0 && statusCalls(0) >= 3);
+    assertFalse(
+        nodes.calls.stream()
+            .anyMatch(call -> call.node() == 1 && call.request() instanceof InspectRequest));
+  }
+
+  @Test
+  void learnedAddressThatPassesToAnotherClusterIsNoConflict() throws Exception {
+    var client = clientAtLeader();
+    nodes.ids.set(1, "b".repeat(32));
+    client.inspect("r");
+    assertEquals(0, nodes.lastNode(InspectRequest.class));
+    client.hold("r").close();
+  }
+
+  @Test
+  void learnedMemberKeepsTheClientInItsClusterWhenTheEndpointPassesToAnother() throws Exception {
+    var client = clientAtLeader();
+    nodes.ids.set(0, "b".repeat(32));
+    downNode = 1;
+    var usual = nodes.script;
+    nodes.script =
+        call -> {
+          if (call.node() == 0 && call.request() instanceof InspectRequest) {
+            downNode = -1;
+          }
+          return usual.apply(call);
+        };
+    client.inspect("r");
+    assertEquals(1, nodes.lastNode(InspectRequest.class));
+  }
+
+  @Test
+  void nothingChangesBehindAProxyOrWithTheSettingOff() throws Exception {
+    String proxy = nodes.address(0).replace("127.0.0.1", "localhost");
+    var proxied = nodes.client(options -> options.endpoints(proxy));
+    var off = nodes.client(options -> options.endpoints(nodes.address(0)).followMembers(false));
+    proxied.inspect("r");
+    off.inspect("r");
+    clientAtLeader(); // By now, the others would have followed too.
+    for (var client : List.of(proxied, off)) {
+      client.inspect("r");
+      client.inspect("r");
+      assertEquals(0, nodes.lastNode(InspectRequest.class));
+    }
+  }
+}

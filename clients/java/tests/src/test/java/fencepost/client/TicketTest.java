@@ -1,0 +1,282 @@
+package fencepost.client;
+
+import static fencepost.client.FakeCluster.SILENCE;
+import static fencepost.client.FakeCluster.eventually;
+import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertFalse;
+import static org.junit.jupiter.api.Assertions.assertInstanceOf;
+import static org.junit.jupiter.api.Assertions.assertThrows;
+import static org.junit.jupiter.api.Assertions.assertTrue;
+
+import fencepost.client.TicketRefusedException.Reason;
+import fencepost.guard.InvalidArgumentException;
+import fencepost.v1.IssuerOuterClass.AcquireRequest;
+import fencepost.v1.IssuerOuterClass.EndedHow;
+import fencepost.v1.IssuerOuterClass.ReleaseRequest;
+import fencepost.v1.IssuerOuterClass.RenewRequest;
+import fencepost.v1.IssuerOuterClass.RenewResponse;
+import fencepost.v1.IssuerOuterClass.ResumeRequest;
+import fencepost.v1.IssuerOuterClass.WithdrawRequest;
+import io.grpc.Status;
+import java.time.Duration;
+import java.util.List;
+import java.util.concurrent.Callable;
+import java.util.concurrent.CopyOnWriteArrayList;
+import java.util.concurrent.ExecutionException;
+import java.util.concurrent.FutureTask;
+import java.util.function.Consumer;
+import org.junit.jupiter.api.AfterEach;
+import org.junit.jupiter.api.Test;
+import org.junit.jupiter.api.Timeout;
+import org.junit.jupiter.api.function.Executable;
+
+@Timeout(120)
+class TicketTest {
+  private static final Duration HOUR = Duration.ofHours(1);
+  private final MemoryCluster memory = MemoryCluster.isolated();
+  private final FencepostClient client = memory.client();
+  private final FakeCluster nodes = new FakeCluster();
+
+  @AfterEach
+  void stop() {
+    memory.close();
+    nodes.close();
+  }
+
+  private void assertRefused(Reason reason, String ticket) {
+    assertEquals(
+        reason, assertThrows(TicketRefusedException.class, () -> client.resume(ticket)).reason());
+  }
+
+  private static void assertInvalid(String field, Executable call) {
+    assertEquals(field, assertThrows(InvalidArgumentException.class, call).field());
+  }
+
+  /** Makes a call, stops it when a node has a request of the type, and returns its failure. */
+  private Throwable stopped(Class<?> type, Callable<?> call, Consumer<Thread> stop)
+      throws Exception {
+    var task = new FutureTask<>(call);
+    Thread thread = Threads.daemon("caller", task);
+    thread.start();
+    eventually(() -> !nodes.requests(type).isEmpty());
+    stop.accept(thread);
+    return assertThrows(ExecutionException.class, task::get).getCause();
+  }
+
+  @Test
+  void ticketOutlivesItsSenderAndIsResumedOnceBeforeAWaiter() throws Exception {
+    var events = new CopyOnWriteArrayList<String>();
+    var options = ClientOptions.defaults().listener(e -> events.add(e.kind() + " " + e.reason()));
+    var sender = memory.client(options);
+    Lease first = sender.hold("a \"b\" ü");
+    String ticket = first.detach(HOUR);
+    assertEquals(
+        "{\"resource\":\"a \\\"b\\\" ü\",\"holder\":\"%s\",\"token\":\"%d\",\"issuer\":\"memory\"}"
+            .formatted(first.holder(), first.token()),
+        ticket);
+    assertThrows(LeaseLostException.class, first::check);
+    assertThrows(LeaseLostException.class, () -> first.detach(HOUR));
+    first.close();
+    assertThrows(
+        TicketRefusedException.class,
+        () -> sender.resume(new Ticket("r", "h", 1, "memory").toJson()));
+    assertInvalid("ticket", () -> sender.resume(ticket.replace("memory", "other")));
+    sender.close();
+    assertEquals(List.of("acquired ", "released ", "not_acquired other"), events);
+
+    var waiter = new FutureTask<>(() -> client.hold(first.resource(), HOUR));
+    Threads.daemon("waiter", waiter).start();
+    while (client.inspect(first.resource()).waiters() == 0) {
+      Thread.sleep(1);
+    }
+    Lease second = client.resume("\uFEFF " + ticket.replace("}", ",\"x\":[{}]}") + "\r\n");
+    assertTrue(second.token() > first.token());
+    assertRefused(Reason.USED, ticket);
+    assertFalse(client.releaseTicket(ticket));
+    Lease third = client.resume(second.detach(HOUR));
+    assertEquals(1, client.inspect(first.resource()).waiters());
+    third.close();
+    assertTrue(waiter.get().token() > third.token());
+  }
+
+  @Test
+  void refusalNamesItsCause() throws Exception {
+    String released = client.holdSlot("s", 1).detach(HOUR);
+    assertTrue(client.releaseTicket(released));
+    assertTrue(client.releaseTicket(released));
+    assertRefused(Reason.RELEASED, released);
+
+    String expired = client.hold("r").detach(Duration.ofMillis(100));
+    String revoked = client.hold("r", HOUR).detach(HOUR);
+    assertRefused(Reason.EXPIRED, expired);
+    assertRefused(Reason.UNKNOWN, revoked.replace("\"holder\":\"", "\"holder\":\"x"));
+    memory.revoke("r");
+    assertRefused(Reason.REVOKED, revoked);
+  }
+
+  @Test
+  void refusedDetachChangesNothing() throws Exception {
+    try (Lease plain = client.hold("r");
+        Lease job = client.hold("job", HoldOptions.defaults().withAtLeast(HOUR));
+        LeaseGroup group = client.holdAll(List.of("a"))) {
+      assertInvalid("keep", () -> plain.detach(Duration.ofMillis(99)));
+      assertInvalid("lease", () -> job.detach(HOUR));
+      assertInvalid("lease", () -> group.lease("a").detach(HOUR));
+      List.of(plain, job, group.lease("a")).forEach(Lease::check);
+    }
+  }
+
+  @Test
+  void damagedTicketCausesNoCallWithAnEffect() {
+    String good = new Ticket("r", "h", 7, "test").toJson();
+    for (String bad :
+        List.of(
+            "",
+            "[]",
+            "{}",
+            "null",
+            good + "x",
+            good + good,
+            good.replace("}", ""),
+            good.replace("\"7\"", "7"),
+            good.replace("7", "0"),
+            good.replace("7", "+7"),
+            good.replace("7", "9223372036854775808"),
+            good.replace("\"r\"", "\" r\""),
+            good.replace("\"r\"", "\"\\uZZZZ\""),
+            good.replace("\"h\"", "\"\""),
+            good.replace("test", "other"),
+            good.replace("}", ",\"x\":\"" + "ü".repeat(2_048) + "\"}"))) {
+      try (var remote = nodes.client(options -> options.clusterId(nodes.ids.get(0)))) {
+        assertInvalid("ticket", () -> remote.releaseTicket(bad));
+        assertInvalid("ticket", () -> remote.resume(bad));
+      }
+    }
+    assertInvalid("wait", () -> client.resume(good, HoldOptions.defaults().withWait(HOUR)));
+    for (var type : List.of(ResumeRequest.class, ReleaseRequest.class, WithdrawRequest.class)) {
+      assertEquals(List.of(), nodes.requests(type));
+    }
+  }
+
+  @Test
+  void lostResponseIsRetriedWithTheSameIdAndThenRenewed() throws Exception {
+    var remote = nodes.client();
+    String ticket = remote.hold("r").detach(HOUR);
+    assertEquals(60, nodes.remainingMinutes("r"));
+    nodes.calls.clear();
+    nodes.on(
+        ResumeRequest.class,
+        request -> {
+          var response = nodes.resume(request);
+          return request.getAttempt() == 1 ? Status.UNAVAILABLE.asException() : response;
+        });
+    remote.resume(ticket).check();
+    assertFalse(nodes.requests(RenewRequest.class).isEmpty());
+  }
+
+  @Test
+  void grantThatHasEndedAtItsFirstRenewalIsRefusedAndNotAcquiredAgain() throws Exception {
+    var remote = nodes.client();
+    for (Reason reason : List.of(Reason.EXPIRED, Reason.REVOKED)) {
+      nodes.script = call -> null;
+      String ticket = remote.hold(reason.name()).detach(HOUR);
+      nodes.calls.clear();
+      nodes.script =
+          call -> {
+            if (call.request() instanceof ResumeRequest request) {
+              nodes.advanceMinutes(1); // The response is late.
+              return nodes.resume(request);
+            }
+            var ended = RenewResponse.newBuilder();
+            ended
+                .addOutcomesBuilder()
+                .getEndedBuilder()
+                .setHow(EndedHow.valueOf("ENDED_HOW_" + reason.name()));
+            return call.request() instanceof RenewRequest ? ended : null;
+          };
+      assertEquals(
+          reason, assertThrows(TicketRefusedException.class, () -> remote.resume(ticket)).reason());
+      assertEquals(List.of(), nodes.requests(AcquireRequest.class));
+    }
+  }
+
+  @Test
+  void oldNodesAreSkippedAndThenNamed() throws Exception {
+    var remote = nodes.client();
+    String ticket = remote.hold("r").detach(HOUR);
+    nodes.on(ResumeRequest.class, request -> Status.UNIMPLEMENTED.asException());
+    var failure = assertThrows(CallFailedException.class, () -> remote.resume(ticket));
+    assertTrue(failure.getMessage().contains("upgrade all nodes to 0.1.5"), failure.getMessage());
+    assertFalse(failure.canHaveHadEffect() || failure.isOutage());
+    assertEquals(2, nodes.requests(ResumeRequest.class).size());
+
+    nodes.on(
+        ResumeRequest.class,
+        request -> request.getAttempt() == 1 ? Status.UNIMPLEMENTED.asException() : null);
+    remote.resume(ticket).check();
+  }
+
+  @Test
+  void cancelledResumeReleasesItsGrant() throws Exception {
+    var remote = nodes.client();
+    String ticket = remote.hold("r").detach(HOUR);
+    nodes.on(
+        ResumeRequest.class,
+        request -> {
+          nodes.resume(request);
+          return SILENCE;
+        });
+    assertInstanceOf(
+        InterruptedException.class,
+        stopped(ResumeRequest.class, () -> remote.resume(ticket), Thread::interrupt));
+    eventually(() -> !nodes.isLocked("r"));
+  }
+
+  @Test
+  void cancelledDetachReleasesTheLock() throws Exception {
+    Lease lease = nodes.client().hold("r");
+    nodes.on(RenewRequest.class, request -> SILENCE);
+    assertInstanceOf(
+        InterruptedException.class,
+        stopped(RenewRequest.class, () -> lease.detach(HOUR), Thread::interrupt));
+    eventually(() -> !nodes.isLocked("r"));
+  }
+
+  @Test
+  void closingTheClientDuringADetachReleasesTheLock() throws Exception {
+    var remote = nodes.client();
+    Lease lease = remote.hold("r");
+    nodes.on(RenewRequest.class, request -> SILENCE);
+    assertInstanceOf(
+        ClientClosedException.class,
+        stopped(RenewRequest.class, () -> lease.detach(HOUR), thread -> remote.close()));
+    assertFalse(nodes.isLocked("r"));
+  }
+
+  @Test
+  void slowDetachIsReleasedNeitherByItsMaximumNorByAShutdown() throws Exception {
+    var remote = nodes.client();
+    Lease lease = remote.hold("r", HoldOptions.defaults().withAtMost(Duration.ofSeconds(10)));
+    nodes.on(
+        RenewRequest.class,
+        request ->
+            nodes.requests(RenewRequest.class).size() < 5
+                ? Status.UNAVAILABLE.asException()
+                : null);
+    var detach = new FutureTask<>(() -> lease.detach(HOUR));
+    Threads.daemon("sender", detach).start();
+    eventually(() -> !lease.isHeld());
+    nodes.advanceMs(15_000);
+    lease.close();
+    remote.beginShutdown(HOUR).close();
+    assertEquals(lease.token(), Ticket.parse(detach.get()).token());
+    assertEquals(List.of(), nodes.requests(ReleaseRequest.class));
+  }
+
+  @Test
+  void endedGrantYieldsNoTicket() throws Exception {
+    Lease lease = nodes.client().hold("r");
+    nodes.forgetLocks();
+    assertThrows(LeaseLostException.class, () -> lease.detach(HOUR));
+  }
+}
