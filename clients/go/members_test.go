@@ -140,7 +140,7 @@ func TestLearnedAddressThatPassesToAnotherClusterIsNoConflict(t *testing.T) {
 				asOther(e)
 			}
 		}, func(f *fake) {
-			f.wantError(f.run(workFor(9*time.Second)), nil)
+			f.wantError(f.run(workFor(8500*ms)), nil) // A renewal that meets the end would use up the check.
 			equal(f, f.last("Release").node, 2)
 			time.Sleep(2 * time.Second)
 			f.inspectCode()
