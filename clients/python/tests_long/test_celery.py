@@ -88,6 +88,7 @@ def test_decorated_task_keeps_its_name_and_signature():
         fencepost.InvalidArgumentError("ttl", "too short"),
         fencepost.LeaseLostError("r", "it expired"),
         fencepost.NotAcquiredError("r", "other"),
+        fencepost.TicketRefusedError("r", "used"),
         RowNotFoundError("no row"),
         StaleTokenError(2**53 + 1, 2**53 + 3),
     ],
