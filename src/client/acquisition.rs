@@ -94,7 +94,7 @@ impl Client {
         &self,
         request: &mut AcquireRequest,
     ) -> Result<AcquireOutcome, Error> {
-        let mut attempts = self.shared.attempts::<Acquire>().with_wait(request.wait);
+        let mut attempts = self.attempts::<Acquire>().with_wait(request.wait);
         // The outcome of an earlier call may be unknown, and no failure of this one changes that.
         attempts.outcome_unknown = request.outcome_unknown;
         let mut on_drop = WithdrawOnDrop::new(self, request, &mut attempts);
@@ -193,10 +193,7 @@ impl Client {
         let token = fencepost_proto::convert::token(granted.token)?;
         self.shared.record_token(token.value().get());
         let lease = Duration::from_millis(granted.lease_ms);
-        let issuer = convert::required(
-            self.with_cluster(|cluster| cluster.issuer.clone()),
-            "issuer",
-        )?;
+        let issuer = convert::required(self.issuer(), "issuer")?;
         // A grant from the queue needs no claim if it already has its whole TTL, and most of that is certainly left.
         let needs_claim = |start| {
             granted.after_wait

@@ -70,7 +70,7 @@ impl Client {
         request: M::Request,
         decode: impl FnOnce(M::Response) -> Result<T, DecodeError>,
     ) -> Result<T, Error> {
-        let mut attempts = self.shared.attempts::<M>();
+        let mut attempts = self.attempts::<M>();
         let timeout =
             attempts.next_timeout(self.shared.options.attempt_timeout, self.shared.clock.now());
         attempts.count = 1;

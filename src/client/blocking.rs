@@ -7,7 +7,7 @@ use fencepost_core::resource::ResourceName;
 use tokio::runtime::{Builder, Handle};
 use tokio::sync::oneshot;
 
-use super::{Client, Hold};
+use super::{Client, Hold, Resume};
 
 /// A client for programs without async code. It renews the leases on a separate thread.
 ///
@@ -67,6 +67,11 @@ impl BlockingClient {
     /// Acquires and holds `resource`; see [`Client::hold`]. Pass the result to [`block_on`](Self::block_on).
     pub fn hold(&self, resource: &ResourceName) -> Hold {
         self.client.hold(resource)
+    }
+
+    /// Takes over the lock of `ticket`; see [`Client::resume`]. Pass the result to [`block_on`](Self::block_on).
+    pub fn resume(&self, ticket: &str) -> Resume {
+        self.client.resume(ticket)
     }
 
     /// The async client. Pass the futures of its calls to [`block_on`](Self::block_on).

@@ -11,8 +11,8 @@ use super::address::Address;
 use super::attempts::{AttemptError, Attempts};
 use super::backoff;
 use super::clock::BootInstant;
-use super::discovery::MEMBERS_INTERVAL;
 use super::error::Error;
+use super::members::{MEMBERS_INTERVAL, MEMBERS_INTERVAL_MIN};
 use super::method::Method;
 use super::pipeline::OperationError;
 use super::response;
@@ -55,10 +55,11 @@ impl Shared {
                 self.resends.fetch_add(1, Ordering::Relaxed);
             }
             attempts.is_in_flight = true;
+            let may_wait = !attempts.remaining_wait(sent).is_zero();
             let response = tokio::select! {
                 biased;
                 response = self.send_once::<M>(&address, prepare(sent), timeout) => response,
-                never = self.follow_members(&address), if timeout > MEMBERS_INTERVAL => match never {},
+                never = self.follow_members_closely(), if may_wait => match never {},
             };
             attempts.is_in_flight = false;
             match response {
@@ -67,10 +68,12 @@ impl Shared {
                     return Ok(Answer { response, sent });
                 }
                 Err(error) => {
-                    attempts.record_duration(&error, self.clock.now().since(sent), timeout);
+                    let now = self.clock.now();
+                    attempts.record_duration(&error, now.since(sent), timeout);
                     if let Some(kind) = attempts.record_failure(address, error) {
                         return Err(self.error(attempts, kind));
                     }
+                    self.refresh_members(MEMBERS_INTERVAL_MIN, now);
                 }
             }
             if attempts.must_back_off() {
@@ -103,6 +106,7 @@ impl Shared {
                 self.connections.retire_streams(&address);
                 let silence = self.timed_out(&address, patience, sent, now);
                 attempts.record_failure(address.clone(), silence);
+                self.refresh_members(MEMBERS_INTERVAL_MIN, now);
                 on_silence(self.timeout_error(attempts));
                 answer.await
             }
@@ -114,13 +118,16 @@ impl Shared {
             }
             Err(error) => Err(match attempts.record_failure(address.clone(), error) {
                 Some(kind) => self.error(attempts, kind),
-                None => self.timeout_error(attempts),
+                None => {
+                    self.refresh_members(MEMBERS_INTERVAL_MIN, self.clock.now());
+                    self.timeout_error(attempts)
+                }
             }),
         }
     }
 
     fn record_response(self: &Arc<Self>, address: &Address, sent: BootInstant) {
-        self.refresh_members(address, sent);
+        self.refresh_members(MEMBERS_INTERVAL, sent);
         if let Some(events) = &self.events {
             events.record_response(address, sent);
         }

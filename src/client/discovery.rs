@@ -7,18 +7,16 @@
 //! A client with a configured cluster id cannot choose the wrong cluster, so it calls the leader as soon as one
 //! endpoint has named it. It still compares the other responses.
 
-use std::convert::Infallible;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use fencepost_proto::v1::{StatusRequest, StatusResponse};
-use tokio::task::JoinSet;
+use tokio::task::{JoinError, JoinSet};
 use tracing::warn;
 
 use super::address::Address;
 use super::attempts::{AttemptError, Attempts};
-use super::clock::BootInstant;
 use super::error::{Cause, Error, ErrorKind, NextStep};
 use super::known_cluster::{ClusterConflict, ClusterMismatch, Succession};
 use super::method::{Method, Release, Renew, ShowStatus, Withdraw};
@@ -27,12 +25,6 @@ use super::shared::Shared;
 /// How long the other endpoints may take once one has answered, so that a failed node does not delay each new
 /// client. A later answer still counts: if it comes from another cluster, all further calls fail.
 const GRACE: Duration = Duration::from_millis(200);
-
-/// How often the client reads the members of the cluster. Members change rarely, and never all at once.
-pub(crate) const MEMBERS_INTERVAL: Duration = Duration::from_secs(300);
-
-/// How often a waiting call checks whether that time has passed.
-const MEMBERS_POLL_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Slow endpoints get at most this many times the timeout of an attempt.
 const TIMEOUT_FACTOR_MAX: u32 = 16;
@@ -130,6 +122,7 @@ impl Shared {
                     warn!(%old, new = %new_id, "the cluster was replaced by a new one, so all leases are lost");
                 });
                 view.router.forget_cluster();
+                view.member_lists.forget_cluster();
                 view.cluster = Some(new);
                 view.conflict = None;
                 self.lowest_token.send_replace(above);
@@ -206,7 +199,7 @@ impl Shared {
         let mut is_denied = false;
         for address in configured {
             let shared = Arc::clone(self);
-            probes.spawn(async move { shared.read_members(&address, timeout).await });
+            probes.spawn(async move { shared.probe(&address, timeout).await });
         }
         while let Some(probe) = probes.join_next().await {
             match self.record_probe(attempts, probe)? {
@@ -214,7 +207,10 @@ impl Shared {
                     self.start_grace(probes);
                     return Ok(true);
                 }
-                ProbeResult::InCluster => return self.record_remaining(attempts, probes).await,
+                ProbeResult::InCluster => {
+                    let record = |probe| self.record_probe(attempts, probe).map(drop);
+                    return record_during_grace(probes, record).await.map(|()| true);
+                }
                 ProbeResult::Forming(cause) => forming = Some(cause),
                 ProbeResult::Denied => is_denied = true,
                 ProbeResult::Unusable => unusable += 1,
@@ -239,75 +235,19 @@ impl Shared {
     }
 
     /// Asks the node at `address` for its status, and learns the members of the cluster from it.
-    async fn read_members(&self, address: &Address, timeout: Duration) -> Probe {
+    async fn probe(&self, address: &Address, timeout: Duration) -> Probe {
         let request = StatusRequest {};
         let status = self.send_once::<ShowStatus>(address, request, timeout);
         let status = status.await?;
-        let members = status.members.iter().map(|member| &*member.client_address);
-        let mut view = self.view();
-        view.router.learn_members(members);
-        let members = view.router.members().to_vec();
-        drop(view);
-        self.connections.look_up(&members);
-        self.record_token(status.last_token);
+        self.learn_members(address, &status);
         Ok(status)
     }
 
-    /// Reads the members again in the background, at most once in [`MEMBERS_INTERVAL`]. `address` has just answered, or has
-    /// an open call.
-    pub(crate) fn refresh_members(self: &Arc<Self>, address: &Address, now: BootInstant) {
-        {
-            let mut view = self.view();
-            let read_at = *view.members_read_at.get_or_insert(now);
-            if now.since(read_at) < MEMBERS_INTERVAL {
-                return;
-            }
-            view.members_read_at = Some(now);
-        }
-        let (shared, address) = (Arc::clone(self), address.clone());
-        tokio::spawn(async move {
-            let timeout = shared.options.attempt_timeout;
-            // After a failure, the next refresh asks again.
-            drop(shared.read_members(&address, timeout).await);
-        });
-    }
-
-    /// Keeps the members current while a call waits at `address`. All nodes may be replaced during a long wait.
-    pub(crate) async fn follow_members(self: &Arc<Self>, address: &Address) -> Infallible {
-        loop {
-            self.refresh_members(address, self.clock.now());
-            tokio::time::sleep(MEMBERS_POLL_INTERVAL).await;
-        }
-    }
-
-    /// One endpoint belongs to a cluster. Records the others for as long as [`GRACE`] allows.
-    async fn record_remaining(
-        &self,
-        attempts: &mut Attempts,
-        mut probes: JoinSet<Probe>,
-    ) -> Result<bool, Error> {
-        let remaining = async {
-            while let Some(probe) = probes.join_next().await {
-                self.record_probe(attempts, probe)?;
-            }
-            Ok(())
-        };
-        let result = tokio::time::timeout(GRACE, remaining).await;
-        // The task of each later answer compares it with the first.
-        probes.detach_all();
-        match result {
-            Ok(Err(error)) => Err(error),
-            Ok(Ok(())) | Err(_) => Ok(true),
-        }
-    }
-
-    /// Like [`Self::record_remaining`], in the background. The task of each answer compares it with the first.
-    fn start_grace(&self, mut probes: JoinSet<Probe>) {
+    /// Gives the other endpoints their grace in the background.
+    fn start_grace(&self, probes: JoinSet<Probe>) {
         let grace = Arc::clone(&self.grace).try_lock_owned();
         tokio::spawn(async move {
-            let remaining = async { while probes.join_next().await.is_some() {} };
-            let _ = tokio::time::timeout(GRACE, remaining).await;
-            probes.detach_all();
+            let _ = record_during_grace(probes, |_| Ok(())).await;
             drop(grace);
         });
     }
@@ -315,7 +255,7 @@ impl Shared {
     fn record_probe(
         &self,
         attempts: &mut Attempts,
-        probe: Result<Probe, tokio::task::JoinError>,
+        probe: Result<Probe, JoinError>,
     ) -> Result<ProbeResult, Error> {
         let Ok(answer) = probe else {
             return Ok(ProbeResult::Unknown);
@@ -341,4 +281,21 @@ impl Shared {
             }
         }
     }
+}
+
+/// One endpoint belongs to a cluster. Passes the probes of the others to `record` for as long as [`GRACE`] allows.
+async fn record_during_grace(
+    mut probes: JoinSet<Probe>,
+    mut record: impl FnMut(Result<Probe, JoinError>) -> Result<(), Error>,
+) -> Result<(), Error> {
+    let remaining = async {
+        while let Some(probe) = probes.join_next().await {
+            record(probe)?;
+        }
+        Ok(())
+    };
+    let result = tokio::time::timeout(GRACE, remaining).await;
+    // The task of each later answer compares it with the first.
+    probes.detach_all();
+    result.unwrap_or(Ok(()))
 }

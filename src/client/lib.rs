@@ -20,8 +20,9 @@
 //! # }
 //! ```
 //!
-//! [`Client::hold_slot`] holds one slot of a semaphore, and [`Client::hold_all`] several resources. Programs without
-//! async code use [`BlockingClient`]. [`Options::listener`] is for metrics.
+//! [`Client::hold_slot`] holds one slot of a semaphore, and [`Client::hold_all`] several resources. [`HeldLock::detach`]
+//! and [`Client::resume`] move a lock to another process. Programs without async code use [`BlockingClient`].
+//! [`Options::listener`] is for metrics.
 //!
 //! The resource must reject stale tokens. `fencepost-guards` has guards for databases, files and services.
 //!
@@ -47,8 +48,9 @@
 //! one, and avoids the failed node for a while, longer after each further failure. A client that was connected to
 //! an isolated member therefore succeeds within two attempts.
 //!
-//! One endpoint is enough while its node answers: the client learns the addresses of all members from it. Name
-//! several, so that a new client also finds the cluster when one of them has failed.
+//! One endpoint is enough while its node answers: the client learns the addresses of all members from it, and
+//! [follows them](Options::follow_members) when machines are replaced. Name several, so that a new client also finds the
+//! cluster when one of them has failed.
 //!
 //! An endpoint may be a DNS name with the addresses of several nodes: the client uses one that answers, and moves to
 //! the next after a failure. While a lookup is slow or fails, it uses the last known addresses.
@@ -90,6 +92,7 @@ mod known_cluster;
 mod legacy;
 mod locks;
 mod log;
+mod members;
 mod method;
 mod outcome;
 mod pipeline;
@@ -103,6 +106,7 @@ mod router;
 mod settings;
 mod shared;
 mod status;
+mod ticket;
 mod watch;
 mod withdraw;
 
@@ -122,8 +126,8 @@ pub use error::{Cause, Error, ErrorKind};
 pub use events::{Event, EventKind, NotAcquiredReason};
 pub use history::{GrantEnd, GrantHistory, GrantRecord, GrantStart};
 pub use hold::{
-    CurrentHolder, HeldLock, HeldLocks, Hold, HoldAll, HoldError, HoldSlot, Holders, LockLost,
-    LossReason,
+    CurrentHolder, DetachError, HeldLock, HeldLocks, Hold, HoldAll, HoldError, HoldSlot, Holders,
+    LockLost, LossReason, Resume, ResumeError, TicketRefused, TicketRefusedReason,
 };
 pub use holder::process_holder;
 pub use known_cluster::ClusterMismatch;
@@ -137,6 +141,7 @@ pub use register::{AdmitOutcome, AheadToken, GuardRegister, GuardRegisterError, 
 pub use request::{AcquireRequest, RequestKey, RequestKeyError};
 pub use settings::Options;
 pub use status::{CallerIdentity, Leader, Member, NodeSecurity, NodeStatus, Role};
+pub use ticket::{Ticket, TicketError};
 pub use watch::{Change, EventBatch, Watch, WatchEvent, WatchOptions};
 
 use std::sync::atomic::Ordering;
@@ -145,6 +150,7 @@ use std::time::Duration;
 
 use convert::DecodeError;
 use fencepost_core::grant::ClusterId;
+use fencepost_core::sequencer::IssuerName;
 use known_cluster::KnownCluster;
 use method::Method;
 use shared::Shared;
@@ -154,6 +160,8 @@ use shared::Shared;
 pub struct Client {
     shared: Arc<Shared>,
     renewer: Arc<hold::Renewer>,
+    /// The timeout of calls. The clone in a hold may have another one than the options.
+    timeout: Duration,
 }
 
 /// The clock, the random numbers and the network that a client uses. A simulation provides its own.
@@ -228,6 +236,8 @@ impl Client {
     ) -> Result<Self, SettingsError> {
         let mut addresses: Vec<Address> = Vec::new();
         options.single_calls.clone().map_err(SettingsError::Tls)?;
+        let follows_members = options.follow_members.clone();
+        let follows_members = follows_members.map_err(SettingsError::Tls)?;
         let tls = options.open_tls()?;
         for endpoint in endpoints {
             let endpoint = endpoint.as_ref().trim();
@@ -245,7 +255,10 @@ impl Client {
         let rng = rng::Rng::new(environment.seed);
         // Clients start at different endpoints, to spread their load.
         let start = rng.below(addresses.len());
-        let router = router::Router::new(addresses, start);
+        let mut router = router::Router::new(addresses, start);
+        if !follows_members {
+            router.keep_to_endpoints();
+        }
         let connections = connections::Connections::new(
             &options,
             Arc::clone(&environment.clock),
@@ -261,6 +274,7 @@ impl Client {
             shared.log = log::Log::without_thread();
         }
         Ok(Self {
+            timeout: shared.options.timeout,
             shared: Arc::new(shared),
             renewer: Arc::default(),
         })
@@ -270,6 +284,12 @@ impl Client {
     #[must_use]
     pub fn cluster_id(&self) -> Option<ClusterId> {
         self.with_cluster(|cluster| cluster.id)
+    }
+
+    /// The issuer of the cluster's tokens; `None` before the first response.
+    #[must_use]
+    pub fn issuer(&self) -> Option<IssuerName> {
+        self.with_cluster(|cluster| cluster.issuer.clone())
     }
 
     /// The address of the leader, as named by the latest responses.
@@ -290,6 +310,14 @@ impl Client {
         self.shared.clock.now()
     }
 
+    fn set_timeout(&mut self, timeout: Duration) {
+        self.timeout = timeout.max(settings::TIMEOUT_MIN);
+    }
+
+    fn attempts<M: Method>(&self) -> attempts::Attempts {
+        self.shared.attempts_for::<M>(self.timeout)
+    }
+
     fn with_cluster<T>(&self, read: impl FnOnce(&KnownCluster) -> T) -> Option<T> {
         self.shared.view().cluster.as_ref().map(read)
     }
@@ -300,8 +328,8 @@ impl Client {
         request: M::Request,
         decode: impl FnOnce(M::Response) -> Result<T, DecodeError>,
     ) -> Result<T, Error> {
-        let timeout = self.shared.options.timeout;
-        self.call_within::<M, T>(timeout, request, decode).await
+        self.call_within::<M, T>(self.timeout, request, decode)
+            .await
     }
 
     async fn call_within<M: Method<Request: Clone + Sync>, T>(

@@ -6,7 +6,7 @@ use fencepost_proto::v1::pipeline_request::Operation;
 use fencepost_proto::v1::pipeline_response::Answer;
 use fencepost_proto::v1::{
     self, callers_client::CallersClient, cluster_client::ClusterClient, guard_client::GuardClient,
-    locks_client::LocksClient, membership_client::MembershipClient,
+    locks_client::LocksClient, membership_client::MembershipClient, tickets_client::TicketsClient,
 };
 use tokio::time::timeout;
 use tonic::{Request, Status};
@@ -90,6 +90,42 @@ operations! {
     Withdraw = Withdraw(WithdrawRequest) -> WithdrawResponse, Idempotent, withdraw, |_| OperationClass::Maintenance;
     Inspect = Inspect(InspectRequest) -> InspectResponse, ReadOnly, inspect, |_| OperationClass::Request;
     List = List(ListRequest) -> ListResponse, ReadOnly, list, |_| OperationClass::Request;
+}
+
+/// A stream cannot carry it. It shares the limit of single acquires, so that a burst delays no renewal.
+pub(crate) struct ResumeTicket;
+
+impl Method for ResumeTicket {
+    type Request = v1::ResumeRequest;
+    type Response = v1::ResumeResponse;
+    const NAME: &'static str = "resume";
+    const RETRY_POLICY: RetryPolicy = RetryPolicy::Idempotent;
+    const IS_OPTIONAL: bool = true;
+
+    async fn send(
+        connections: &Connections,
+        address: &Address,
+        request: Self::Request,
+        limit: Duration,
+    ) -> Result<Self::Response, OperationError> {
+        let mut request = Request::new(request);
+        request.set_timeout(limit);
+        let (connection, mut sent) = (connections.get(address), false);
+        let call = async {
+            let _slot = connection.request_slot().await;
+            sent = true;
+            TicketsClient::new(connection.channel())
+                .resume(request)
+                .await
+        };
+        let result = timeout(limit, call).await;
+        let response = result.map_err(|_| OperationError::TimedOut { sent })?;
+        Ok(response.map_err(OperationError::failed)?.into_inner())
+    }
+
+    fn header(response: &Self::Response) -> Option<&v1::ResponseHeader> {
+        response.header.as_ref()
+    }
 }
 
 /// Methods with their own RPC: those for operators, and those for guards, which hold no lease.

@@ -26,7 +26,7 @@ impl Client {
     /// A failure says nothing about any of the grants. Renew them again: the call is safe to repeat.
     pub async fn renew(&self, renewals: &[Renewal]) -> Result<Vec<RenewOutcome>, Error> {
         self.renewer.record_ttls(self.now(), renewals);
-        let mut attempts = self.shared.attempts::<Renew>();
+        let mut attempts = self.attempts::<Renew>();
         let request = |_| renew_request(renewals);
         let answer = self.shared.call::<Renew>(&mut attempts, request).await?;
         let mut outcomes = self.decode_renewals(&attempts, renewals, answer)?;
@@ -116,8 +116,7 @@ impl Client {
             token,
             ttl: None,
         };
-        self.release_within(&grant, self.shared.options.timeout)
-            .await
+        self.release_within(&grant, self.timeout).await
     }
 
     pub(super) async fn release_within(

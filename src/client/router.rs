@@ -24,6 +24,8 @@ pub(crate) struct Router {
     /// The members of the cluster that are not configured.
     members: Vec<Address>,
     leader: Option<Address>,
+    /// Whether to follow hints that name no configured endpoint.
+    follows_any_hint: bool,
     /// The highest term of a leader hint. A node that lags behind may name an earlier leader.
     term: u64,
     /// The configured endpoint that is tried next.
@@ -51,12 +53,18 @@ impl Router {
             configured,
             members: Vec::new(),
             leader: None,
+            follows_any_hint: true,
             term: 0,
             next_index,
             unreachable: Vec::new(),
             distrusted: Vec::new(),
             silent: Vec::new(),
         }
+    }
+
+    /// Ignores all leaders that are not configured.
+    pub(crate) fn keep_to_endpoints(&mut self) {
+        self.follows_any_hint = false;
     }
 
     pub(crate) fn configured(&self) -> &[Address] {
@@ -69,6 +77,12 @@ impl Router {
 
     pub(crate) fn leader(&self) -> Option<&Address> {
         self.leader.as_ref()
+    }
+
+    /// Returns whether the leader is neither configured nor a known member.
+    pub(crate) fn has_unknown_leader(&self) -> bool {
+        let is_known = |leader| self.configured.contains(leader) || self.members.contains(leader);
+        !self.leader.iter().all(is_known)
     }
 
     /// The next node in a round that has already tried `tried`. `None` ends the round.
@@ -120,7 +134,9 @@ impl Router {
         let Ok(address) = hint.parse::<Address>() else {
             return;
         };
-        if !self.is_unreachable(&address, now) && !self.distrusted.contains(&address) {
+        if !self.follows_any_hint && !self.configured.contains(&address) {
+            self.leader = None;
+        } else if !self.is_unreachable(&address, now) && !self.distrusted.contains(&address) {
             self.leader = Some(address);
         }
     }

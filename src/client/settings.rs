@@ -17,8 +17,9 @@ pub struct Options {
     pub(crate) connections: usize,
     pub(crate) cluster: Option<ClusterId>,
     pub(crate) listener: Option<Listener>,
-    /// The error describes an invalid variable.
+    /// The error of this switch and the next describes an invalid variable.
     pub(crate) single_calls: Result<bool, String>,
+    pub(crate) follow_members: Result<bool, String>,
     #[cfg(feature = "tls")]
     pub(crate) ca: Option<PathBuf>,
     /// The certificate and its key.
@@ -34,6 +35,8 @@ pub struct Options {
 /// a few.
 const CONNECTIONS_MAX: usize = 64;
 
+pub(crate) const TIMEOUT_MIN: Duration = Duration::from_millis(1);
+
 impl Default for Options {
     fn default() -> Self {
         Self {
@@ -44,6 +47,7 @@ impl Default for Options {
             cluster: None,
             listener: None,
             single_calls: Ok(false),
+            follow_members: Ok(true),
             #[cfg(feature = "tls")]
             ca: None,
             #[cfg(feature = "tls")]
@@ -61,7 +65,7 @@ impl Options {
     /// minimum 1 ms.
     #[must_use]
     pub fn timeout(mut self, timeout: Duration) -> Self {
-        self.timeout = timeout.max(Duration::from_millis(1));
+        self.timeout = timeout.max(TIMEOUT_MIN);
         self
     }
 
@@ -71,7 +75,7 @@ impl Options {
     /// get at least half of [`timeout`](Self::timeout) instead.
     #[must_use]
     pub fn attempt_timeout(mut self, timeout: Duration) -> Self {
-        self.attempt_timeout = timeout.max(Duration::from_millis(1));
+        self.attempt_timeout = timeout.max(TIMEOUT_MIN);
         // A failed connection must be reported before the attempt times out. The client then knows that nothing
         // was sent, and that the call had no effect.
         self.connect_timeout = self.attempt_timeout * 3 / 4;
@@ -116,6 +120,16 @@ impl Options {
     #[must_use]
     pub fn single_calls(mut self, single_calls: bool) -> Self {
         self.single_calls = Ok(single_calls);
+        self
+    }
+
+    /// Whether the client also uses the addresses that the leader and the other members advertise. The default is true: it
+    /// then keeps working while all machines of the cluster are replaced, and logs a warning when its endpoints are outdated.
+    ///
+    /// With false, it connects only to its endpoints. Use that if all calls must pass a proxy.
+    #[must_use]
+    pub fn follow_members(mut self, follow: bool) -> Self {
+        self.follow_members = Ok(follow);
         self
     }
 }

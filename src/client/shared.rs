@@ -8,12 +8,13 @@ use tokio::sync::watch;
 
 use super::attempts::Attempts;
 use super::cleanup::Cleanup;
-use super::clock::{BootInstant, Clock};
+use super::clock::Clock;
 use super::connections::Connections;
 use super::error::{Cause, Error, ErrorKind};
 use super::events::EventQueue;
 use super::known_cluster::{ClusterConflict, KnownCluster};
 use super::log::Log;
+use super::members::{MemberLists, MemberReads};
 use super::method::Method;
 use super::rng::Rng;
 use super::router::Router;
@@ -31,6 +32,7 @@ pub(crate) struct Shared {
     pub(crate) verifying: tokio::sync::Mutex<()>,
     /// Locked while a client with a configured cluster records the other endpoints in the background.
     pub(crate) grace: Arc<tokio::sync::Mutex<()>>,
+    pub(crate) member_reads: MemberReads,
     pub(crate) cleanup: Cleanup,
     pub(crate) log: Log,
     /// `None` without a listener.
@@ -46,8 +48,7 @@ pub(crate) struct ClusterView {
     pub(crate) cluster: Option<KnownCluster>,
     /// Set when the endpoints belong to different clusters.
     pub(crate) conflict: Option<ClusterConflict>,
-    /// When the client last read the members of the cluster.
-    pub(crate) members_read_at: Option<BootInstant>,
+    pub(crate) member_lists: MemberLists,
 }
 
 impl Shared {
@@ -71,12 +72,13 @@ impl Shared {
             verified: AtomicBool::new(false),
             verifying: tokio::sync::Mutex::new(()),
             grace: Arc::default(),
+            member_reads: MemberReads::default(),
             lowest_token: watch::Sender::new(0),
             view: Mutex::new(ClusterView {
                 router,
                 cluster: None,
                 conflict: None,
-                members_read_at: None,
+                member_lists: MemberLists::default(),
             }),
         }
     }
@@ -91,10 +93,6 @@ impl Shared {
         if let Some(cluster) = &mut self.view().cluster {
             cluster.last_token = cluster.last_token.max(token);
         }
-    }
-
-    pub(crate) fn attempts<M: Method>(&self) -> Attempts {
-        self.attempts_for::<M>(self.options.timeout)
     }
 
     pub(crate) fn attempts_for<M: Method>(&self, timeout: Duration) -> Attempts {

@@ -13,6 +13,7 @@ const GUIDES: [(&str, &str, &[&str]); 2] = [
             "examples/transfer.rs",
             "examples/blocking.rs",
             "examples/leader_election.rs",
+            "tests/client/hold/tickets.rs",
         ],
     ),
     (

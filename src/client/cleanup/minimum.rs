@@ -29,6 +29,12 @@ impl MinimumHolds {
         }
     }
 
+    /// When the minimum hold of a grant ends; `None` if it has none, or if that is over.
+    pub(crate) fn end(&self, now: BootInstant, token: TokenValue) -> Option<BootInstant> {
+        let end = self.ends().by_token.get(&token).copied();
+        end.filter(|end| now < *end)
+    }
+
     fn ends(&self) -> MutexGuard<'_, Ends> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -42,8 +48,7 @@ impl Client {
         timeout: Duration,
     ) -> Result<ReleaseOutcome, Error> {
         let holds = &self.shared.cleanup.minimum_holds;
-        let end = holds.ends().by_token.get(&grant.token).copied();
-        let Some(end) = end.filter(|end| self.now() < *end) else {
+        let Some(end) = holds.end(self.now(), grant.token) else {
             return self.release_within(grant, timeout).await;
         };
         Ok(match self.renew_until(grant, end, timeout).await? {

@@ -58,6 +58,8 @@ pub(crate) struct Job {
     pub(crate) lifetime: Duration,
     /// How long to wait before the first call.
     pub(crate) delay: Duration,
+    /// The timeout of the first call, if it is not that of the client.
+    pub(crate) timeout: Option<Duration>,
     /// Receives the result of the first call.
     pub(crate) caller: Option<oneshot::Sender<CleanupResult>>,
 }
@@ -68,6 +70,7 @@ impl Job {
             request,
             lifetime,
             delay: Duration::ZERO,
+            timeout: None,
             caller: None,
         }
     }
@@ -156,7 +159,11 @@ impl CleanupQueue {
         self.entries.is_empty()
     }
 
-    pub(super) fn push(&mut self, now: BootInstant, job: Job) {
+    pub(super) fn push(&mut self, now: BootInstant, mut job: Job) {
+        if job.timeout.is_some_and(|timeout| timeout < self.timeout) {
+            // An impatient caller must not end the retries early.
+            job.lifetime = job.lifetime.max(self.timeout);
+        }
         self.last_id += 1;
         match job.request {
             Request::Release(_) => self.releases.push_back(self.last_id),
@@ -198,7 +205,8 @@ impl CleanupQueue {
             } else {
                 Duration::ZERO
             };
-            (id, entry.job.delay, self.timeout.saturating_sub(spent))
+            let timeout = entry.job.timeout.unwrap_or(self.timeout);
+            (id, entry.job.delay, timeout.saturating_sub(spent))
         } else if !self.is_failing {
             (self.failed.pop_last()?.1, Duration::ZERO, self.timeout)
         } else if self.probe.is_none() {

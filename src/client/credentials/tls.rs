@@ -18,9 +18,12 @@ mod enabled {
     /// A change of a file is in use after two such intervals, well within the promised 20 s.
     const CHECK_INTERVAL: Duration = Duration::from_secs(5);
 
-    /// Reads a variable that turns something on.
-    fn switch(name: &str) -> Result<bool, String> {
+    /// Reads a variable that turns something on or off.
+    fn switch(name: &str, default: bool) -> Result<bool, String> {
         let value = std::env::var_os(name).unwrap_or_default();
+        if value.to_string_lossy().trim().is_empty() {
+            return Ok(default);
+        }
         switch::parse(&value.to_string_lossy())
             .ok_or_else(|| secrets::hide(&format!("{name} is {value:?}: use true, 1, false or 0")))
     }
@@ -30,8 +33,9 @@ mod enabled {
         /// and `FENCEPOST_ACCESS_TOKEN_FILE` name: see [`ca`](Self::ca), [`certificate`](Self::certificate) and
         /// [`access_token`](Self::access_token). Connections are plain if none of them is set.
         ///
-        /// `FENCEPOST_SINGLE_CALLS` sets [`single_calls`](Self::single_calls): `true` or `1`, `false` or `0`. Another
-        /// value is an error when the client is created.
+        /// `FENCEPOST_SINGLE_CALLS` sets [`single_calls`](Self::single_calls), and `FENCEPOST_FOLLOW_MEMBERS` sets
+        /// [`follow_members`](Self::follow_members): `true` or `1`, `false` or `0`. Another value is an error when the client
+        /// is created.
         #[must_use]
         pub fn from_env() -> Self {
             let path = |name| std::env::var_os(name).filter(|path| !path.is_empty());
@@ -47,7 +51,8 @@ mod enabled {
                 ca: path("FENCEPOST_CA"),
                 certificate,
                 access_token: path("FENCEPOST_ACCESS_TOKEN_FILE"),
-                single_calls: switch("FENCEPOST_SINGLE_CALLS"),
+                single_calls: switch("FENCEPOST_SINGLE_CALLS", false),
+                follow_members: switch("FENCEPOST_FOLLOW_MEMBERS", true),
                 ..Self::default()
             }
         }

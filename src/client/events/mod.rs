@@ -64,6 +64,7 @@ pub enum EventKind {
     /// A hold has its lock. The duration is its wait. Either `Lost` or `Released` follows, once.
     Acquired,
     /// A hold has ended without its lock. The duration is its wait. It has an error if it failed or was cancelled.
+    /// [`until_held`](crate::Hold::until_held) also reports it after each timeout without a response, and goes on waiting.
     NotAcquired,
     /// The duration is what was left of the lease when the renewal was acknowledged.
     Renewed,

@@ -4,7 +4,7 @@ use fencepost_core::grant::{EndedHow, LeftHow};
 use fencepost_core::resource::ResourceName;
 
 use super::lost::{LockLost, LossReason};
-use crate::{EndedGrant, Error, HeldBy};
+use crate::{Client, EndedGrant, Error, ErrorKind, HeldBy};
 
 /// Why a [`Hold`](super::Hold) did not result in a lock.
 #[derive(Debug, thiserror::Error)]
@@ -36,6 +36,28 @@ pub enum HoldError {
     /// The call failed.
     #[error(transparent)]
     Failed(#[from] Error),
+}
+
+/// Why a new grant did not get its first renewal.
+pub(super) enum ClaimError {
+    Lost(LockLost),
+    Failed(Error),
+}
+
+impl From<ClaimError> for HoldError {
+    fn from(error: ClaimError) -> Self {
+        match error {
+            ClaimError::Lost(lost) => Self::ended_early(lost),
+            ClaimError::Failed(error) => Self::Failed(error),
+        }
+    }
+}
+
+/// The error for a grant whose first renewal got no response. `renewal` is the last one that has failed.
+pub(super) fn unclaimed(client: &Client, renewal: Option<&Error>) -> Error {
+    let cause = renewal.and_then(Error::last_cause).cloned();
+    let error = Error::new("acquire", ErrorKind::UnknownOutcome).with_effect(true);
+    error.with_cause(cause, client.leader())
 }
 
 impl HoldError {

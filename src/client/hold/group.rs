@@ -93,6 +93,12 @@ impl HoldAll {
         self
     }
 
+    /// Replaces the timeout of the client for this hold; see [`Hold::timeout`](super::Hold::timeout).
+    pub fn timeout(mut self, timeout: Duration) -> Self {
+        self.client.set_timeout(timeout);
+        self
+    }
+
     /// Begins the holder name with `name`; see [`Hold::named`](super::Hold::named).
     pub fn named(mut self, name: &Holder) -> Self {
         self.holder = HolderChoice::Unique(Some(name.clone()));
@@ -113,7 +119,8 @@ impl HoldAll {
         let mut held = HeldLocks { locks: Vec::new() };
         match self.acquire_into(&mut held).await {
             Ok(()) => {
-                for lock in &held.locks {
+                for lock in &mut held.locks {
+                    lock.is_in_group = true;
                     lock.keep_at_least(self.at_least);
                 }
                 Ok(held)

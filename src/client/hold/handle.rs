@@ -34,10 +34,22 @@ use super::schedule::LeaseId;
 /// succeeds too late.
 #[must_use = "dropping the lock releases it"]
 pub struct HeldLock {
-    client: Client,
+    pub(super) client: Client,
     pub(super) lease: Arc<Lease>,
-    id: LeaseId,
-    released: bool,
+    pub(super) id: LeaseId,
+    pub(super) ownership: Ownership,
+    /// It comes from a hold of several resources.
+    pub(super) is_in_group: bool,
+}
+
+/// Whether the handle still has to release its grant.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Ownership {
+    Held,
+    /// A release has begun.
+    Released,
+    /// The grant belongs to a ticket.
+    Detached,
 }
 
 impl HeldLock {
@@ -48,7 +60,8 @@ impl HeldLock {
             client: client.clone(),
             lease,
             id,
-            released: false,
+            ownership: Ownership::Held,
+            is_in_group: false,
         }
     }
 
@@ -231,13 +244,16 @@ impl HeldLock {
 
     /// Releases the lock and returns the outcome. Renewals stop immediately. If the future is dropped, the release
     /// continues in the background. Within a [minimum hold](super::Hold::at_least), `Released` means that the lease ends
-    /// with it.
+    /// with it. After [`detach`](Self::detach) has returned a ticket, this does nothing and returns `Released`.
     ///
     /// # Errors
     ///
     /// If no node answered in time. The client then goes on trying in the background, for one TTL.
     pub async fn release(mut self) -> Result<ReleaseOutcome, Error> {
-        self.released = true;
+        if self.ownership == Ownership::Detached {
+            return Ok(ReleaseOutcome::Released);
+        }
+        self.ownership = Ownership::Released;
         let (_, renewing) = self.client.renewer.remove(self.id);
         // The runtime of the renewals may shut down in the meantime. That of the caller runs.
         for runtime in [renewing, Handle::try_current().ok()] {
@@ -259,12 +275,17 @@ impl HeldLock {
         if self.check().is_ok() {
             self.lease.mark_lost(LossReason::Released);
         }
-        let request = Request::Release(self.lease.grant.renewal());
         let job = Job {
+            timeout: Some(self.client.timeout),
             caller,
-            ..Job::new(request, self.lease.longest_ttl())
+            ..self.release_job()
         };
         self.client.clean_up(job, runtime);
+    }
+
+    pub(super) fn release_job(&self) -> Job {
+        let request = Request::Release(self.lease.grant.renewal());
+        Job::new(request, self.lease.longest_ttl())
     }
 }
 
@@ -286,7 +307,7 @@ async fn wait_for<T>(
 
 impl Drop for HeldLock {
     fn drop(&mut self) {
-        if self.released {
+        if self.ownership != Ownership::Held {
             return;
         }
         let (was_kept, runtime) = self.client.renewer.remove(self.id);

@@ -9,6 +9,7 @@ use crate::clock::BootInstant;
 use crate::events::EventQueue;
 use crate::{AcquiredGrant, Error, Event, EventKind};
 use std::fmt::Display;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -24,6 +25,7 @@ pub(super) struct Lease {
     state: watch::Sender<LeaseState>,
     /// With the time at which the application got the lock. Empty before that, and without a listener.
     events: OnceLock<(Arc<EventQueue>, BootInstant)>,
+    is_detached: AtomicBool,
 }
 
 #[derive(Debug, Clone)]
@@ -98,6 +100,7 @@ impl Lease {
             grant,
             state,
             events: OnceLock::new(),
+            is_detached: AtomicBool::new(false),
         }
     }
 
@@ -227,6 +230,15 @@ impl Lease {
             }
             is_alive
         });
+    }
+
+    /// Makes the client ignore the responses to renewals, which would otherwise release the grant of a ticket.
+    pub(super) fn mark_detached(&self) {
+        self.is_detached.store(true, Ordering::Release);
+    }
+
+    pub(super) fn is_detached(&self) -> bool {
+        self.is_detached.load(Ordering::Acquire)
     }
 
     fn mark_lost_in(&self, state: &mut LeaseState, reason: LossReason) {

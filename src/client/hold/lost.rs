@@ -30,7 +30,7 @@ pub enum LossReason {
     Ended(EndedHow),
     /// The cluster does not know the grant.
     Unknown,
-    /// This process released the lock, or dropped the handle.
+    /// This process released or detached the lock, or dropped the handle.
     Released,
     /// The runtime that renewed the lease has shut down.
     RuntimeStopped,
@@ -70,7 +70,7 @@ impl fmt::Display for LockLost {
             LossReason::NotRenewed => f.write_str("no renewal was acknowledged in time")?,
             LossReason::Ended(how) => write!(f, "the grant is {how}")?,
             LossReason::Unknown => f.write_str("the cluster does not know this grant")?,
-            LossReason::Released => f.write_str("it was released")?,
+            LossReason::Released => f.write_str("it was released or detached")?,
             LossReason::RuntimeStopped => {
                 f.write_str("the runtime that renewed it has shut down")?
             }

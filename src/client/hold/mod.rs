@@ -1,5 +1,6 @@
 //! Locks that the client keeps alive in the background.
 
+mod detach;
 mod error;
 mod group;
 mod handle;
@@ -8,16 +9,19 @@ mod lease;
 mod lost;
 mod pending;
 mod renewer;
+mod resume;
 mod schedule;
 mod sent_ttls;
 mod slots;
 
+pub use detach::DetachError;
 pub use error::HoldError;
 pub use group::{HeldLocks, HoldAll};
 pub use handle::HeldLock;
 pub use holders::{CurrentHolder, Holders};
 pub use lost::{LockLost, LossReason};
 pub(super) use renewer::Renewer;
+pub use resume::{Resume, ResumeError, TicketRefused, TicketRefusedReason};
 pub use slots::HoldSlot;
 
 use std::fmt;
@@ -32,7 +36,8 @@ use tracing::{info, warn};
 use super::cleanup::BRIEF_WAIT;
 use super::clock::BootInstant;
 use super::outcome::{AcquireOutcome, AcquiredGrant};
-use super::{Client, Error, ErrorKind};
+use super::{Client, Error};
+use error::{ClaimError, unclaimed};
 use pending::PendingHold;
 
 /// The shortest remaining wait for which the client rejoins the queue.
@@ -148,6 +153,14 @@ impl Hold {
         self
     }
 
+    /// Replaces the [timeout](crate::Options::timeout) of the client for all that this hold waits for: the acquisition, a
+    /// [detach](HeldLock::detach) and the [release](HeldLock::release). In an outage, the hold fails after its wait plus this
+    /// time. Renewals and the cleanup in the background last as long as before.
+    pub fn timeout(mut self, timeout: Duration) -> Self {
+        self.client.set_timeout(timeout);
+        self
+    }
+
     /// Begins the holder name with `name`, in place of `user@host:pid`. A random end makes it unique.
     pub fn named(mut self, name: &Holder) -> Self {
         self.holder = HolderChoice::Unique(Some(name.clone()));
@@ -167,8 +180,8 @@ impl Hold {
     /// Waits until the resource is acquired, without a time limit, through elections and outages. The client
     /// rejoins the queue whenever it has to. A configured [wait](Self::wait) applies to each time in the queue.
     ///
-    /// If the cluster cannot be reached, the client logs a warning every minute. Dropping the future is safe: the
-    /// client leaves the queue.
+    /// If the cluster cannot be reached, the client logs a warning every minute, and a listener hears
+    /// [`NotAcquired`](crate::EventKind::NotAcquired) after each timeout. Dropping the future is safe: the client leaves the queue.
     ///
     /// # Errors
     ///
@@ -177,24 +190,30 @@ impl Hold {
         if self.wait.is_zero() {
             self.wait = Duration::from_millis(fencepost_core::limits::WAIT_MS_MAX);
         }
+        let pending = self.begin();
+        let result = tokio::select! {
+            biased;
+            result = self.acquire_until_held() => result,
+            never = pending.report_outages(&self.client) => match never {},
+        };
+        match &result {
+            Ok(lock) => pending.acquired(lock),
+            Err(error) => pending.failed(error),
+        }
+        result.inspect(|lock| lock.keep_at_least(self.at_least))
+    }
+
+    async fn acquire_until_held(&self) -> Result<HeldLock, Error> {
         // All attempts have the same name, so that a later one takes over a grant whose response was lost.
         let holder = self.choose_holder();
         let mut next_warning = BootInstant::from_boot(Duration::ZERO);
         let mut is_nested = false;
-        let pending = self.begin();
         loop {
             let result = self.acquire(&holder).await;
             is_nested = is_nested || self.warn_if_nested(&result, || self.is_held_here(&holder));
             match result {
-                Ok(lock) => {
-                    pending.acquired(&lock);
-                    lock.keep_at_least(self.at_least);
-                    return Ok(lock);
-                }
-                Err(HoldError::Failed(error)) if !error.may_retry() => {
-                    pending.failed(&error);
-                    return Err(error);
-                }
+                Ok(lock) => return Ok(lock),
+                Err(HoldError::Failed(error)) if !error.may_retry() => return Err(error),
                 Err(HoldError::Failed(error)) => {
                     let (now, resource) = (self.client.now(), self.resource.clone());
                     if now >= next_warning {
@@ -222,6 +241,7 @@ impl Hold {
     }
 
     /// Warns, and returns true, if the hold has waited in vain for its own client. [`HoldError`] has no field for this.
+    /// The client cannot tell whether the hold is nested or belongs to another task.
     fn warn_if_nested(
         &self,
         result: &Result<HeldLock, HoldError>,
@@ -232,7 +252,7 @@ impl Hold {
         if is_nested {
             let resource = self.resource.clone();
             self.client.shared.log.write(move || {
-                warn!(%resource, "this client already holds the resource; holds are not reentrant");
+                warn!(%resource, "this client holds the resource: another of its tasks has the lock, or this hold is inside that one");
             });
         }
         is_nested
@@ -292,13 +312,7 @@ impl Hold {
         match client.acquire_with(&mut request).await {
             // There is no await between the response and the handle, so a dropped future leaves no lease that
             // would be renewed.
-            Ok(AcquireOutcome::Granted(mut grant)) => {
-                // A grant whose renewal is already due is renewed first. Otherwise, the work could start with
-                // almost no lease left.
-                let fresh_until = client.now().plus(grant.lease - grant.lease / 3);
-                grant.safe_until.take_if(|until| *until <= fresh_until);
-                claim(client, HeldLock::new(client, grant)).await
-            }
+            Ok(AcquireOutcome::Granted(grant)) => Ok(start(client, grant).await?),
             Ok(AcquireOutcome::HeldByOther(by)) => {
                 let by = Box::new(by);
                 Err(HoldError::HeldByOther { resource, by })
@@ -316,27 +330,28 @@ impl Hold {
     }
 }
 
+/// Begins to keep a new grant alive. One whose renewal is already due is renewed first. Otherwise, the work could start with
+/// almost no lease left.
+async fn start(client: &Client, mut grant: AcquiredGrant) -> Result<HeldLock, ClaimError> {
+    let fresh_until = client.now().plus(grant.lease - grant.lease / 3);
+    grant.safe_until.take_if(|until| *until <= fresh_until);
+    claim(client, HeldLock::new(client, grant)).await
+}
+
 /// Waits for the first renewal if the start of the lease is not known, because the grant came from the queue or its
 /// response was repeated or late. Until then, the lease may have expired unnoticed.
-async fn claim(client: &Client, lock: HeldLock) -> Result<HeldLock, HoldError> {
+async fn claim(client: &Client, lock: HeldLock) -> Result<HeldLock, ClaimError> {
     if lock.safe_until().is_some() {
         return Ok(lock);
     }
-    let timeout = client.shared.options.timeout;
-    let error = match tokio::time::timeout(timeout, lock.claimed()).await {
+    let error = match tokio::time::timeout(client.timeout, lock.claimed()).await {
         Ok(Ok(_)) => return Ok(lock),
         // The cluster has ended the grant, so there is nothing to release.
         Ok(Err(lost)) if lost.reason != LossReason::NotRenewed => {
-            return Err(HoldError::ended_early(lost));
+            return Err(ClaimError::Lost(lost));
         }
-        Ok(Err(lost)) => HoldError::ended_early(lost),
-        Err(_) => {
-            let cause = lock
-                .renewal_error()
-                .and_then(|error| error.last_cause().cloned());
-            let error = Error::new("acquire", ErrorKind::UnknownOutcome).with_effect(true);
-            error.with_cause(cause, client.leader()).into()
-        }
+        Ok(Err(lost)) => ClaimError::Lost(lost),
+        Err(_) => ClaimError::Failed(unclaimed(client, lock.renewal_error().as_deref())),
     };
     // The program may end with this error. The release continues in the background.
     let _ = tokio::time::timeout(BRIEF_WAIT, lock.release()).await;

@@ -1,6 +1,8 @@
 //! Reports whether a hold gets its lock.
 
+use std::convert::Infallible;
 use std::sync::Arc;
+use std::time::Duration;
 
 use fencepost_core::grant::LeftHow;
 use fencepost_core::resource::ResourceName;
@@ -8,7 +10,10 @@ use fencepost_core::resource::ResourceName;
 use super::{HeldLock, HoldError};
 use crate::events::EventQueue;
 use crate::events::NotAcquiredReason::{self, Busy, Other, Unavailable};
-use crate::{BootInstant, Client, Error, ErrorKind, Event, EventKind};
+use crate::{BootInstant, Client, Error, ErrorKind, Event, EventKind, TicketRefused};
+
+/// The shortest pause before a waiting hold checks whether the cluster answers. A free resource is granted earlier.
+const OUTAGE_CHECK_DELAY: Duration = Duration::from_millis(100);
 
 /// A hold of the application that has no result yet. Dropping it reports a cancellation.
 pub(super) struct PendingHold<'a> {
@@ -62,8 +67,37 @@ impl<'a> PendingHold<'a> {
         }
     }
 
+    pub(super) fn refused(mut self, refusal: &TicketRefused) {
+        self.not_acquired(Other, || Some(refusal.to_string()));
+    }
+
+    /// Reports each timeout in which the cluster does not answer, for a hold that goes on waiting. Its own call cannot tell:
+    /// it gets no response in the queue either.
+    pub(super) async fn report_outages(&self, client: &Client) -> Infallible {
+        if self.events.is_none() {
+            return std::future::pending().await;
+        }
+        let mut pause = OUTAGE_CHECK_DELAY;
+        loop {
+            tokio::time::sleep(pause).await;
+            let next = client.now().plus(client.timeout);
+            if let Err(error) = client.inspect(self.resource).await
+                && *error.kind() == ErrorKind::Unavailable
+            {
+                let error = error.for_operation("acquire", false);
+                self.report(Unavailable, || Some(error.to_string()));
+            }
+            pause = next.since(client.now()).max(OUTAGE_CHECK_DELAY);
+        }
+    }
+
     fn not_acquired(&mut self, reason: NotAcquiredReason, error: impl FnOnce() -> Option<String>) {
-        if let Some((events, start)) = self.events.take() {
+        self.report(reason, error);
+        self.events = None;
+    }
+
+    fn report(&self, reason: NotAcquiredReason, error: impl FnOnce() -> Option<String>) {
+        if let Some((events, start)) = self.events {
             events.send(Event {
                 resource: Some(self.resource.clone()),
                 error: error(),

@@ -8,6 +8,7 @@ use super::schedule::{DueWork, LeaseId, RenewalBatch, Schedule};
 use crate::cleanup::{Job, Request};
 use crate::clock::BootInstant;
 use crate::{Cause, Client, Error, RenewOutcome, Renewal};
+use std::pin::pin;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -164,6 +165,7 @@ async fn run(client: Client, mut on_drop: MarkLostOnDrop) {
     let mut calls = JoinSet::new();
     let mut lowest_token = client.shared.lowest_token.subscribe();
     let mut slews = SlewDetector::default();
+    let mut members = pin!(client.shared.follow_members());
     while let Some((due, next)) = renewer.take_due(client.now(), calls.is_empty()) {
         if let Some(slew) = slews.check() {
             client.shared.log.write(move || tracing::warn!("{slew}"));
@@ -193,6 +195,7 @@ async fn run(client: Client, mut on_drop: MarkLostOnDrop) {
                 continue;
             }
             Some(completed) = calls.join_next() => completed,
+            never = &mut members => match never {},
         };
         // If a call panicked, its leases are renewed again after their resend delay.
         if let Ok((batch, outcomes)) = completed {

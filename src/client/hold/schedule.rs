@@ -68,10 +68,11 @@ impl Entry {
     }
 }
 
-#[derive(Debug)]
 pub(super) struct RenewalBatch {
     pub(super) ids: Vec<LeaseId>,
     pub(super) renewals: Vec<Renewal>,
+    /// A lease may leave the schedule while its renewal is on the way.
+    leases: Vec<Arc<Lease>>,
     /// When the last lease of the batch is lost if no renewal succeeds.
     pub(super) lost_at: BootInstant,
     /// If the node does not respond within this time, other calls avoid it.
@@ -88,7 +89,8 @@ impl RenewalBatch {
         let middle = self.ids.len() / 2;
         [0..middle, middle..self.ids.len()].map(|half| Self {
             ids: self.ids[half.clone()].to_vec(),
-            renewals: self.renewals[half].to_vec(),
+            renewals: self.renewals[half.clone()].to_vec(),
+            leases: self.leases[half].to_vec(),
             has_failed: AtomicBool::new(false),
             ..*self
         })
@@ -257,6 +259,7 @@ impl Schedule {
         let mut batch = RenewalBatch {
             ids: Vec::with_capacity(chunk.len()),
             renewals: Vec::with_capacity(chunk.len()),
+            leases: Vec::with_capacity(chunk.len()),
             lost_at: now,
             patience: RESEND_DELAY,
             timeout: longest,
@@ -270,6 +273,7 @@ impl Schedule {
                 batch.patience = batch.patience.min(delay);
                 batch.ids.push(*id);
                 batch.renewals.push(entry.lease.grant.renewal());
+                batch.leases.push(Arc::clone(&entry.lease));
                 batch.lost_at = batch.lost_at.max(*lost_at);
             }
             self.reschedule(*id, now);
@@ -293,7 +297,11 @@ impl Schedule {
             }
         };
         let mut late = Vec::new();
-        for ((id, renewal), mut outcome) in batch.ids.iter().zip(&batch.renewals).zip(outcomes) {
+        let sent = batch.ids.iter().zip(&batch.renewals).zip(&batch.leases);
+        for (((id, renewal), lease), mut outcome) in sent.zip(outcomes) {
+            if lease.is_detached() {
+                continue;
+            }
             self.sent_ttls.limit(now, renewal.token, &mut outcome);
             let shortest = self.sent_ttls.shortest(renewal.token);
             let renewed_for = match outcome {

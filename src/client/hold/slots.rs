@@ -108,6 +108,12 @@ impl HoldSlot {
         self
     }
 
+    /// Replaces the timeout of the client for this hold; see [`Hold::timeout`].
+    pub fn timeout(mut self, timeout: Duration) -> Self {
+        self.hold = self.hold.timeout(timeout);
+        self
+    }
+
     /// Begins the holder name with `name`; see [`Hold::named`].
     pub fn named(mut self, name: &Holder) -> Self {
         self.hold = self.hold.named(name);
@@ -222,7 +228,7 @@ impl SlotSearch {
             slot = self.poll(turn) => slot?,
         };
         // A short lease may have ended meanwhile.
-        claim(self.client(), slot).await
+        Ok(claim(self.client(), slot).await?)
     }
 
     /// Tries the free slots in order, unless others wait.

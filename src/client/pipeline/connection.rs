@@ -81,6 +81,11 @@ impl Connection {
         self.channel.clone()
     }
 
+    /// Waits until the [`channel`](Self::channel) has room for another request. The room is taken until the result is dropped.
+    pub(crate) async fn request_slot(&self) -> impl Send {
+        self.single_calls.slot(OperationClass::Request).await
+    }
+
     /// Sends `operation` and returns its response within `limit`.
     ///
     /// If the future is dropped, an operation that was not sent yet is cancelled. A wait that was sent on a stream keeps

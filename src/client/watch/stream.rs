@@ -13,6 +13,7 @@ use crate::backoff::{self, BackoffReason};
 use crate::clock::BootInstant;
 use crate::cursor::Cursor;
 use crate::error::{Cause, Error, ErrorKind, NextStep};
+use crate::members::{MEMBERS_INTERVAL, MEMBERS_INTERVAL_MIN};
 use crate::method::RetryPolicy;
 use crate::shared::Shared;
 
@@ -140,6 +141,7 @@ impl Watcher {
                     .check_header(header, &open.address, open.since, now)
                 {
                     Ok(()) => {
+                        self.shared.refresh_members(MEMBERS_INTERVAL, now);
                         let batch = self.accept(message)?;
                         self.open = Some(open);
                         return Ok(batch);
@@ -201,7 +203,11 @@ impl Watcher {
     fn record_failure(&mut self, address: Address, error: AttemptError) -> Result<(), Error> {
         match self.attempts.record_failure(address, error) {
             Some(kind) => Err(self.shared.error(&self.attempts, kind)),
-            None => Ok(()),
+            None => {
+                let now = self.shared.clock.now();
+                self.shared.refresh_members(MEMBERS_INTERVAL_MIN, now);
+                Ok(())
+            }
         }
     }
 

@@ -10,6 +10,8 @@ mod release;
 mod renewer;
 mod shortest_ttl;
 mod slots;
+mod tickets;
+mod timeout;
 mod waiting;
 
 use std::sync::Arc;

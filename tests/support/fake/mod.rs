@@ -8,6 +8,7 @@ use fencepost_proto::failure::Failure;
 use fencepost_proto::v1::cluster_server::{Cluster, ClusterServer};
 use fencepost_proto::v1::guard_server::GuardServer;
 use fencepost_proto::v1::issuer_server::{Issuer, IssuerServer};
+use fencepost_proto::v1::tickets_server::TicketsServer;
 use fencepost_proto::v1::*;
 use tokio::net::TcpListener;
 use tokio::sync::Notify;
@@ -19,6 +20,7 @@ use self::pipeline::PipelineAnswers;
 
 mod guard;
 mod pipeline;
+mod tickets;
 pub mod watch;
 
 /// What the node does with one call.
@@ -39,7 +41,7 @@ pub enum Action {
     After(Arc<Notify>, Box<Action>),
     /// Performs the action after this time, like a node behind a slow link.
     Slow(Duration, Box<Action>),
-    /// Reports that the acquired grant, or the one to be renewed or released, has ended.
+    /// Reports that the acquired grant, the ticket, or the grant to be renewed or released, has ended.
     Ended(EndedHow),
     /// Reports that the grant to be renewed does not exist.
     UnknownGrant,
@@ -99,6 +101,7 @@ struct NodeState {
     withdraws: Vec<WithdrawRequest>,
     renews: Vec<RenewRequest>,
     releases: Vec<ReleaseRequest>,
+    resumes: Vec<ResumeRequest>,
     withdrawals: BTreeMap<Vec<u8>, Arc<Notify>>,
     watches: Vec<WatchRequest>,
     timeouts: Vec<Option<String>>,
@@ -160,6 +163,7 @@ impl FakeNode {
             withdraws: Vec::new(),
             renews: Vec::new(),
             releases: Vec::new(),
+            resumes: Vec::new(),
             withdrawals: BTreeMap::new(),
             watches: Vec::new(),
             timeouts: Vec::new(),
@@ -171,6 +175,7 @@ impl FakeNode {
             .add_service(IssuerServer::new(node.clone()))
             .add_service(ClusterServer::new(node.clone()))
             .add_service(GuardServer::new(node.clone()))
+            .add_service(TicketsServer::new(node.clone()))
             .serve_with_incoming(TcpListenerStream::new(listener));
         let task = tokio::spawn(async move { server.await.unwrap() });
         Self {
@@ -205,6 +210,10 @@ impl FakeNode {
 
     pub fn releases(&self) -> Vec<ReleaseRequest> {
         self.node.0.lock().unwrap().releases.clone()
+    }
+
+    pub fn resumes(&self) -> Vec<ResumeRequest> {
+        self.node.0.lock().unwrap().resumes.clone()
     }
 
     pub fn watches(&self) -> Vec<WatchRequest> {

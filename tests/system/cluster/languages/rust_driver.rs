@@ -14,8 +14,8 @@ use std::{
 };
 
 use fencepost::{
-    Client, Error, ErrorKind, Event, HeldLock, Hold, HoldAll, HoldError, HoldSlot, Options,
-    grant::Ttl, resource::ResourceName,
+    Client, DetachError, Error, ErrorKind, Event, HeldLock, Hold, HoldAll, HoldError, HoldSlot,
+    NotAcquiredReason, Options, Resume, ResumeError, grant::Ttl, resource::ResourceName,
 };
 use futures_util::{
     StreamExt as _, TryStreamExt as _,
@@ -29,8 +29,9 @@ use tokio::{
     task::JoinSet,
 };
 
-/// The gRPC status code.
+/// The gRPC status codes.
 const PERMISSION_DENIED: u8 = 7;
+const UNIMPLEMENTED: u8 = 12;
 
 #[derive(Default, Deserialize)]
 #[serde(default)]
@@ -44,6 +45,9 @@ struct Command {
     ttl_ms: u64,
     wait_ms: u64,
     at_least_ms: Option<u64>,
+    timeout_ms: Option<u64>,
+    ticket: String,
+    keep_ms: u64,
     duration_ms: u64,
     count: u32,
     holders: u32,
@@ -74,7 +78,7 @@ pub(super) async fn run() {
             "check" if is_closed => print(&id, json!({"event": "checked", "ok": false})),
             _ if is_closed => print(&id, closed()),
             "hold" | "hold_slot" | "hold_all" | "elect" | "hold_many" | "inspect" | "cycle"
-            | "follow" => {
+            | "follow" | "resume" | "release_ticket" => {
                 let (sender, ops) = mpsc::unbounded_channel();
                 senders.insert(id, sender);
                 tasks.spawn(execute(client.clone(), command, ops));
@@ -86,7 +90,7 @@ pub(super) async fn run() {
                 client.finish().await;
                 print(&id, json!({"event": "closed"}));
             }
-            _ => senders[&id].send(command.op).expect("the hold is open"),
+            _ => assert!(senders[&id].send(command).is_ok(), "the hold is open"),
         }
     }
     drop(senders);
@@ -110,6 +114,7 @@ fn options() -> Options {
 }
 
 fn print_heard(event: Event) {
+    let reason = event.reason().map(NotAcquiredReason::as_str);
     let heard = json!({
         "event": "heard",
         "kind": event.kind.as_str(),
@@ -119,13 +124,15 @@ fn print_heard(event: Event) {
         "ttl_ms": event.ttl.as_millis(),
         "node": event.node.map(|node| node.to_string()),
         "error": event.error.is_some(),
+        "reason": reason,
     });
     print("listener", heard);
 }
 
-async fn execute(client: Client, command: Command, ops: UnboundedReceiver<String>) {
+async fn execute(client: Client, command: Command, ops: UnboundedReceiver<Command>) {
     let (Ok(event) | Err(event)) = match command.op.as_str() {
         "inspect" => inspect(&client, &command).await,
+        "release_ticket" => release_ticket(&client, &command).await,
         "cycle" => cycle(&client, &command).await,
         "follow" => follow(&client, &command, ops).await,
         _ => hold(&client, &command, ops).await,
@@ -134,13 +141,14 @@ async fn execute(client: Client, command: Command, ops: UnboundedReceiver<String
 }
 
 /// Returns the last event of the hold.
-async fn hold(client: &Client, command: &Command, mut ops: UnboundedReceiver<String>) -> Outcome {
+async fn hold(client: &Client, command: &Command, mut ops: UnboundedReceiver<Command>) -> Outcome {
     let (cancelled, lost) = (json!({"event": "cancelled"}), json!({"event": "lost"}));
-    let locks = tokio::select! {
+    let mut locks = tokio::select! {
         locks = acquire(client, command) => locks?,
         op = ops.recv() => return op.map(|_| cancelled).ok_or_else(closed),
     };
     let mut losses: FuturesUnordered<_> = locks.iter().map(HeldLock::lost).collect();
+    let mut has_ended = false;
     loop {
         let op = tokio::select! {
             op = ops.recv() => op,
@@ -153,15 +161,26 @@ async fn hold(client: &Client, command: &Command, mut ops: UnboundedReceiver<Str
             }
         };
         let ok = locks.iter().all(|lock| lock.check().is_ok());
-        match op.as_deref() {
+        let keep_ms = op.as_ref().map_or(0, |op| op.keep_ms);
+        match op.as_ref().map(|op| op.op.as_str()) {
+            Some("detach") => {
+                let (Ok(event) | Err(event)) = detach(&mut locks[0], keep_ms).await;
+                // The library reports the end of a hold like a loss.
+                if ok && event["kind"] != "lost" && locks[0].check().is_err() {
+                    has_ended = true;
+                    losses.clear();
+                }
+                print(&command.id, event);
+            }
             Some("check") => print(&command.id, json!({"event": "checked", "ok": ok})),
             Some("release") => {
                 // A release that has failed continues in the background.
                 let _ = try_join_all(locks.into_iter().map(HeldLock::release)).await;
-                return Ok(json!({"event": "released", "lost": !ok}));
+                return Ok(json!({"event": "released", "lost": !ok && !has_ended}));
             }
             Some("cancel") => return Ok(cancelled),
             Some(op) => panic!("unknown op {op}"),
+            None if has_ended => return Ok(json!({"event": "released", "lost": false})),
             None => {
                 drop(locks);
                 losses.next().await;
@@ -185,27 +204,40 @@ async fn acquire(client: &Client, command: &Command) -> Outcome<Vec<HeldLock>> {
     let wait = Duration::from_millis(command.wait_ms);
     let minimum = command.at_least_ms.map(Ttl::from_ms).transpose();
     let minimum = minimum.map_err(|error| invalid("at_least", error))?;
+    let timeout = command.timeout_ms.map(Duration::from_millis);
     if command.op == "hold_all" {
         let resources = command.resources.iter().map(|resource| parse(resource));
         let hold = client.hold_all(&resources.collect::<Outcome<Vec<_>>>()?);
         let hold = minimum.into_iter().fold(hold, HoldAll::at_least);
+        let hold = timeout.into_iter().fold(hold, HoldAll::timeout);
         let held = hold.ttl(ttl).wait(wait).await.map_err(not_held)?;
         let lease = |lock: &HeldLock| json!({"resource": lock.resource().as_str(), "token": lock.token().value().to_string()});
         let leases: Vec<_> = held.locks().iter().map(lease).collect();
         print(&command.id, json!({"event": "held_all", "leases": leases}));
         return Ok(held.into_locks());
     }
-    let resource = parse(&command.resource)?;
-    let hold = client.hold(&resource).ttl(ttl);
-    let hold = minimum.into_iter().fold(hold, Hold::at_least);
     let lock = match command.op.as_str() {
-        "elect" => hold.until_held().await.map_err(failed)?,
+        "resume" => {
+            let hold = client.resume(&command.ticket).ttl(ttl);
+            let hold = minimum.into_iter().fold(hold, Resume::at_least);
+            let hold = timeout.into_iter().fold(hold, Resume::timeout);
+            hold.await.map_err(not_resumed)?
+        }
         "hold_slot" => {
-            let hold = client.hold_slot(&resource, command.slots);
+            let hold = client.hold_slot(&parse(&command.resource)?, command.slots);
             let hold = minimum.into_iter().fold(hold, HoldSlot::at_least);
+            let hold = timeout.into_iter().fold(hold, HoldSlot::timeout);
             hold.ttl(ttl).wait(wait).await.map_err(not_held)?
         }
-        _ => hold.wait(wait).await.map_err(not_held)?,
+        op => {
+            let hold = client.hold(&parse(&command.resource)?).ttl(ttl);
+            let hold = minimum.into_iter().fold(hold, Hold::at_least);
+            let hold = timeout.into_iter().fold(hold, Hold::timeout);
+            match op {
+                "elect" => hold.until_held().await.map_err(failed)?,
+                _ => hold.wait(wait).await.map_err(not_held)?,
+            }
+        }
     };
     let held = json!({
         "event": "held",
@@ -216,6 +248,20 @@ async fn acquire(client: &Client, command: &Command) -> Outcome<Vec<HeldLock>> {
     });
     print(&command.id, held);
     Ok(vec![lock])
+}
+
+async fn detach(lock: &mut HeldLock, keep_ms: u64) -> Outcome {
+    let keep = Ttl::from_ms(keep_ms).map_err(|error| invalid("keep", error))?;
+    match lock.detach(keep).await {
+        Ok(ticket) => Ok(json!({"event": "detached", "ticket": ticket})),
+        Err(DetachError::Failed(error)) => Err(failed(error)),
+        Err(lost) => Err(json!({"event": "error", "kind": "lost", "message": lost.to_string()})),
+    }
+}
+
+async fn release_ticket(client: &Client, command: &Command) -> Outcome {
+    let ok = client.release_ticket(&command.ticket).await;
+    Ok(json!({"event": "ticket_released", "ok": ok.map_err(failed)?}))
 }
 
 async fn inspect(client: &Client, command: &Command) -> Outcome {
@@ -232,7 +278,11 @@ async fn inspect(client: &Client, command: &Command) -> Outcome {
     }))
 }
 
-async fn follow(client: &Client, command: &Command, mut ops: UnboundedReceiver<String>) -> Outcome {
+async fn follow(
+    client: &Client,
+    command: &Command,
+    mut ops: UnboundedReceiver<Command>,
+) -> Outcome {
     let mut holders = client.holders(&parse(&command.resource)?);
     loop {
         let current = tokio::select! {
@@ -280,7 +330,17 @@ fn parse(resource: &str) -> Outcome<ResourceName> {
 fn not_held(error: HoldError) -> Value {
     match error {
         HoldError::Failed(error) => failed(error),
-        _ => json!({"event": "not_acquired"}),
+        _ => json!({"event": "not_acquired", "message": error.to_string()}),
+    }
+}
+
+fn not_resumed(error: ResumeError) -> Value {
+    match error {
+        ResumeError::Refused(refusal) => {
+            json!({"event": "refused", "reason": refusal.reason.as_str(), "message": refusal.to_string()})
+        }
+        ResumeError::Failed(error) => failed(error),
+        _ => panic!("unknown error: {error}"),
     }
 }
 
@@ -288,7 +348,7 @@ fn failed(error: Error) -> Value {
     let code = match error.kind() {
         ErrorKind::Invalid { field, .. } => return invalid(field, &error),
         ErrorKind::Denied => Some(PERMISSION_DENIED),
-        _ => None,
+        _ => error.is_unsupported().then_some(UNIMPLEMENTED),
     };
     let effect = error.can_have_had_effect();
     json!({"event": "error", "kind": "failed", "code": code, "effect": effect, "message": error.to_string()})

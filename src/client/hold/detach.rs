@@ -1,0 +1,122 @@
+//! Turns a held lock into a ticket.
+
+use fencepost_core::grant::Ttl;
+
+use super::handle::{HeldLock, Ownership};
+use super::lost::{LockLost, LossReason};
+use crate::{Error, RenewOutcome, Renewal, Ticket};
+
+/// Why a lock was not [detached](HeldLock::detach).
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum DetachError {
+    /// The lock was lost, or detached before.
+    #[error(transparent)]
+    Lost(#[from] LockLost),
+    /// This lock cannot be detached, or the call has failed.
+    #[error(transparent)]
+    Failed(#[from] Error),
+}
+
+impl HeldLock {
+    /// Ends this hold without releasing the resource, and returns a *ticket*: one line of text, with which another
+    /// process can [resume](crate::Client::resume) the lock within `keep`. After that time, the lock expires.
+    ///
+    /// ```no_run
+    /// # use fencepost::{Client, grant::Ttl};
+    /// # async fn enqueue(_: &str) {}
+    /// # async fn example(client: Client) -> Result<(), Box<dyn std::error::Error>> {
+    /// let mut lock = client.hold(&"datasets/7".parse()?).await?;
+    /// let ticket = lock.detach(Ttl::from_ms(600_000)?).await?;
+    /// enqueue(&ticket).await;
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
+    /// Finish your writes first: the handle counts as released from now on, and dropping or releasing it has no effect on
+    /// the ticket. Waiters keep their positions. To give the ticket up, call
+    /// [`release_ticket`](crate::Client::release_ticket).
+    ///
+    /// # Errors
+    ///
+    /// Nothing changes if the lock is lost, comes from [`hold_all`](crate::Client::hold_all), or is within its
+    /// [minimum hold](super::Hold::at_least). After any other error, or if the future is dropped, the hold has ended
+    /// and the client releases the lock in the background.
+    pub async fn detach(&mut self, keep: Ttl) -> Result<String, DetachError> {
+        self.check()?;
+        self.check_detachable()?;
+        // In this order, because the renewer releases a grant that it finds lost, or renewed and no longer held.
+        self.lease.mark_detached();
+        let (_, runtime) = self.client.renewer.remove(self.id);
+        self.lease.mark_lost(LossReason::Released);
+        self.ownership = Ownership::Released;
+        let on_drop = ReleaseOnDrop {
+            lock: self,
+            keep,
+            runtime,
+        };
+        let lock = &mut *on_drop.lock;
+        // The lease may have been lost since the check, and its release may be on the way.
+        if let Err(lost) = lock.check()
+            && lost.reason != LossReason::Released
+        {
+            return Err(lost.into());
+        }
+        let renewals = [Renewal {
+            ttl: Some(keep),
+            ..lock.grant().renewal()
+        }];
+        let outcomes = lock.client.renew(&renewals).await;
+        let outcomes = outcomes.map_err(|error| error.for_operation("detach", false))?;
+        let reason = match outcomes[0] {
+            RenewOutcome::Renewed { .. } => {
+                lock.ownership = Ownership::Detached;
+                lock.client.renewer.forget_ttls(lock.token().value());
+                let ticket = Ticket::new(lock.sequencer().clone(), lock.holder().clone());
+                return Ok(ticket.to_string());
+            }
+            RenewOutcome::Ended(ended) => LossReason::Ended(ended.how),
+            RenewOutcome::Unknown => LossReason::Unknown,
+        };
+        Err(DetachError::Lost(LockLost {
+            resource: lock.resource().clone(),
+            token: lock.token(),
+            reason,
+            cause: None,
+        }))
+    }
+
+    fn check_detachable(&self) -> Result<(), Error> {
+        let minimum_holds = &self.client.shared.cleanup.minimum_holds;
+        let now = self.client.now();
+        let why = match minimum_holds.end(now, self.token().value()) {
+            _ if self.is_in_group => {
+                "it is one of several resources, which cannot move together".to_owned()
+            }
+            Some(end) => format!(
+                "its minimum hold lasts another {} ms, and would not move with the ticket",
+                end.since(now).as_millis()
+            ),
+            None => return Ok(()),
+        };
+        Err(Error::invalid("detach", "lease", why))
+    }
+}
+
+/// Releases the grant unless it has become a ticket.
+struct ReleaseOnDrop<'a> {
+    lock: &'a mut HeldLock,
+    keep: Ttl,
+    runtime: Option<tokio::runtime::Handle>,
+}
+
+impl Drop for ReleaseOnDrop<'_> {
+    fn drop(&mut self) {
+        if self.lock.ownership != Ownership::Detached {
+            let mut job = self.lock.release_job();
+            // The last renewal may still arrive.
+            job.lifetime = job.lifetime.max(self.keep.as_duration());
+            self.lock.client.clean_up(job, self.runtime.as_ref());
+        }
+    }
+}

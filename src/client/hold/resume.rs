@@ -1,0 +1,285 @@
+//! Holds that begin with a ticket.
+
+use std::fmt;
+use std::pin::Pin;
+use std::time::Duration;
+
+use fencepost_core::grant::{EndedHow, Ttl};
+use fencepost_core::resource::ResourceName;
+use fencepost_proto::v1::{self, resume_response::Outcome};
+use tokio::runtime::Handle;
+
+use super::error::{ClaimError, unclaimed};
+use super::{HeldLock, LossReason, PendingHold, start};
+use crate::attempts::Attempts;
+use crate::convert::DecodeError;
+use crate::method::ResumeTicket;
+use crate::withdraw::WithdrawOnDrop;
+use crate::{AcquireRequest, AcquiredGrant, Cause, Client, Error, ErrorKind, Ticket};
+
+/// A request to resume a ticket; see [`Client::resume`]. Await it.
+#[derive(Clone)]
+#[must_use = "a hold does nothing unless awaited"]
+pub struct Resume {
+    client: Client,
+    ticket: String,
+    ttl: Ttl,
+    at_least: Option<Ttl>,
+}
+
+/// Why a [`Resume`] did not result in a lock.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum ResumeError {
+    /// The ticket is no longer valid.
+    #[error(transparent)]
+    Refused(#[from] TicketRefused),
+    /// The ticket is damaged, or the call has failed. If the call [can have had an effect](Error::can_have_had_effect), the
+    /// ticket may be used up, and the client releases that grant in the background.
+    #[error(transparent)]
+    Failed(#[from] Error),
+}
+
+/// The cluster has refused a ticket, and will never accept it again. The work may be undone: the process that resumed the
+/// ticket may have crashed.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error(
+    "the ticket for {resource} {}; this does not mean that its work is done",
+    .reason.predicate()
+)]
+#[non_exhaustive]
+pub struct TicketRefused {
+    /// The resource.
+    pub resource: ResourceName,
+    /// How the ticket has ended.
+    pub reason: TicketRefusedReason,
+}
+
+/// How a [refused ticket](TicketRefused) has ended.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+#[non_exhaustive]
+pub enum TicketRefusedReason {
+    /// It was resumed before, or its holder has acquired the resource again.
+    Used,
+    /// It was released.
+    Released,
+    /// It was not resumed in time.
+    Expired,
+    /// An operator has revoked it.
+    Revoked,
+    /// It has ended so long ago that the cluster has forgotten how, or it was never valid.
+    Unknown,
+}
+
+impl TicketRefusedReason {
+    /// The name in all languages, such as `used`.
+    #[must_use]
+    pub const fn as_str(self) -> &'static str {
+        match self {
+            Self::Used => "used",
+            Self::Released => "released",
+            Self::Expired => "expired",
+            Self::Revoked => "revoked",
+            Self::Unknown => "unknown",
+        }
+    }
+
+    const fn predicate(self) -> &'static str {
+        match self {
+            Self::Used => "was already used",
+            Self::Released => "was released",
+            Self::Expired => "has expired",
+            Self::Revoked => "was revoked",
+            Self::Unknown => "is unknown to the cluster",
+        }
+    }
+}
+
+fn refused(resource: &ResourceName, how: Option<EndedHow>) -> ResumeError {
+    let reason = match how {
+        Some(EndedHow::Superseded) => TicketRefusedReason::Used,
+        Some(EndedHow::Released) => TicketRefusedReason::Released,
+        Some(EndedHow::Expired) => TicketRefusedReason::Expired,
+        Some(EndedHow::Revoked) => TicketRefusedReason::Revoked,
+        None => TicketRefusedReason::Unknown,
+    };
+    let resource = resource.clone();
+    TicketRefused { resource, reason }.into()
+}
+
+impl Client {
+    /// Takes over the lock of a [ticket](HeldLock::detach), with a higher token, and holds it like [`hold`](Self::hold).
+    /// Of all calls for one ticket, at most one succeeds. It never waits for the resource.
+    ///
+    /// ```no_run
+    /// # use fencepost::{Client, ResumeError};
+    /// # async fn work(_: fencepost::token::Token) {}
+    /// # async fn example(client: Client, ticket: &str) -> Result<(), Box<dyn std::error::Error>> {
+    /// match client.resume(ticket).await {
+    ///     Ok(lock) => lock.while_held(work(lock.token())).await?,
+    ///     Err(ResumeError::Refused(refusal)) => println!("{refusal}"),
+    ///     Err(error) => return Err(error.into()),
+    /// }
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
+    /// The holder name stays, so with access control the sender and the receiver must be the same caller. All nodes need
+    /// 0.1.5 or newer.
+    pub fn resume(&self, ticket: &str) -> Resume {
+        Resume {
+            client: self.clone(),
+            ticket: ticket.to_owned(),
+            ttl: Ttl::default(),
+            at_least: None,
+        }
+    }
+}
+
+impl Resume {
+    /// The duration of the new lease; see [`Hold::ttl`](super::Hold::ttl).
+    pub fn ttl(mut self, ttl: Ttl) -> Self {
+        self.ttl = ttl;
+        self
+    }
+
+    /// Keeps the resource for at least this time; see [`Hold::at_least`](super::Hold::at_least).
+    pub fn at_least(mut self, minimum: Ttl) -> Self {
+        self.at_least = Some(minimum);
+        self
+    }
+
+    /// Replaces the timeout of the client for this hold; see [`Hold::timeout`](super::Hold::timeout).
+    pub fn timeout(mut self, timeout: Duration) -> Self {
+        self.client.set_timeout(timeout);
+        self
+    }
+
+    async fn run(self) -> Result<HeldLock, ResumeError> {
+        let ticket = Ticket::from_argument("resume", &self.ticket)?;
+        let pending = PendingHold::new(&self.client, &ticket.sequencer.resource, || {
+            self.client.now()
+        });
+        let result = self.hold(&ticket).await;
+        match &result {
+            Ok(lock) => {
+                pending.acquired(lock);
+                lock.keep_at_least(self.at_least);
+            }
+            Err(ResumeError::Refused(refusal)) => pending.refused(refusal),
+            Err(ResumeError::Failed(error)) => pending.failed(error),
+        }
+        result
+    }
+
+    async fn hold(&self, ticket: &Ticket) -> Result<HeldLock, ResumeError> {
+        let (client, resource) = (&self.client, &ticket.sequencer.resource);
+        let ttl = self.ttl.max(self.at_least.unwrap_or(self.ttl));
+        // The cluster runs a resume as this acquire, so the same withdrawal cancels it.
+        let mut request = client.acquire_request(resource.clone(), ticket.holder.clone(), ttl);
+        let mut attempts = client.attempts::<ResumeTicket>();
+        client.check_issuer(ticket, &mut attempts).await?;
+        let mut on_drop = WithdrawOnDrop::new(client, &mut request, &mut attempts);
+        let (attempts, request) = on_drop.parts();
+        let granted = self.request_grant(ticket, attempts, request).await;
+        let request = on_drop.disarm();
+        if matches!(&granted, Err(ResumeError::Failed(error)) if error.can_have_had_effect()) {
+            client.withdraw_in_background(request, &Handle::current());
+        }
+        let outage = match start(client, granted?).await {
+            Ok(lock) => return Ok(lock),
+            Err(ClaimError::Lost(lost)) => match lost.reason {
+                LossReason::Ended(how) => return Err(refused(resource, Some(how))),
+                LossReason::Unknown => return Err(refused(resource, None)),
+                _ => unclaimed(client, lost.cause()),
+            },
+            Err(ClaimError::Failed(error)) => error,
+        };
+        Err(outage.for_operation("resume", true).into())
+    }
+
+    async fn request_grant(
+        &self,
+        ticket: &Ticket,
+        attempts: &mut Attempts,
+        request: &mut AcquireRequest,
+    ) -> Result<AcquiredGrant, ResumeError> {
+        let client = &self.client;
+        let decoded = match self.send(ticket, attempts, request).await?.outcome {
+            Some(Outcome::Granted(granted)) => client.decode_grant(request, granted),
+            Some(Outcome::Refused(refusal)) => {
+                let how = fencepost_proto::convert::ended_how(refusal.how).ok();
+                return Err(refused(&request.resource, how));
+            }
+            // Only this client knows the request id, and it has not withdrawn the request.
+            Some(Outcome::Left(_)) | None => Err(DecodeError(
+                "the outcome is neither a grant nor a refusal".to_owned(),
+            )),
+        };
+        Ok(decoded.map_err(|error| client.bad_answer(attempts, error))?)
+    }
+
+    /// During an upgrade only some nodes have the call, so this fails only when each has been tried.
+    async fn send(
+        &self,
+        ticket: &Ticket,
+        attempts: &mut Attempts,
+        request: &mut AcquireRequest,
+    ) -> Result<v1::ResumeResponse, Error> {
+        let shared = &self.client.shared;
+        let mut old_nodes = Vec::new();
+        loop {
+            let call = shared.call::<ResumeTicket>(attempts, |now| {
+                request.count_send(now);
+                let acquire = request.to_message();
+                v1::ResumeRequest {
+                    resource: acquire.resource,
+                    holder: acquire.holder,
+                    token: ticket.sequencer.token.get(),
+                    issuer: ticket.sequencer.issuer.to_string(),
+                    ttl_ms: acquire.ttl_ms,
+                    request_id: acquire.request_id,
+                    attempt: acquire.attempt,
+                }
+            });
+            let error = match call.await {
+                Ok(answer) => return Ok(answer.response),
+                Err(error) => error,
+            };
+            let Some(Cause::Unsupported { address, .. }) = error.last_cause().cloned() else {
+                return Err(error);
+            };
+            let untried = shared
+                .view()
+                .router
+                .next(&attempts.tried, self.client.now());
+            let has_timed_out = *error.kind() != ErrorKind::BadAnswer;
+            if has_timed_out || untried.is_none() || old_nodes.contains(&address) {
+                let why = "to resume a ticket, upgrade all nodes to 0.1.5 or newer".to_owned();
+                let cause = Cause::Unsupported { address, why };
+                return Err(error.with_cause(Some(cause), self.client.leader()));
+            }
+            old_nodes.push(address);
+        }
+    }
+}
+
+impl IntoFuture for Resume {
+    type Output = Result<HeldLock, ResumeError>;
+    type IntoFuture = Pin<Box<dyn Future<Output = Self::Output> + Send>>;
+
+    /// Dropping the future cancels the request. If the cluster has already granted it, the ticket is used up, and the client
+    /// releases the lock.
+    fn into_future(self) -> Self::IntoFuture {
+        Box::pin(self.run())
+    }
+}
+
+impl fmt::Debug for Resume {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Resume")
+            .field("ticket", &self.ticket)
+            .field("ttl", &self.ttl)
+            .finish_non_exhaustive()
+    }
+}

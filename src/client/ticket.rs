@@ -1,0 +1,168 @@
+//! Tickets, which move a lock to another process, and the calls that take one.
+
+use std::fmt;
+use std::str::FromStr;
+
+use fencepost_core::resource::Holder;
+use fencepost_core::sequencer::Sequencer;
+use serde_json::{Map, Value};
+
+use super::attempts::Attempts;
+use super::method::Release;
+use super::{Client, Error, ReleaseOutcome, Renewal};
+
+/// The longest ticket that the client reads. One with the longest names has about 1 KiB.
+const BYTES_MAX: usize = 4096;
+
+/// The parts of a ticket. Its text is one line of JSON, the same in all languages.
+///
+/// [`HeldLock::detach`](crate::HeldLock::detach) and [`Client::resume`] use the text. Parse it to see which resource a
+/// ticket is for. It contains no credentials.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Ticket {
+    /// The issuer, the resource and the token of the grant.
+    pub sequencer: Sequencer,
+    /// The holder of the grant.
+    pub holder: Holder,
+}
+
+/// The text is not a ticket.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("{0}; pass the whole text that detach has returned")]
+pub struct TicketError(String);
+
+impl Ticket {
+    /// The ticket of a grant that the caller renews itself. It is valid until the lease of the last renewal ends.
+    #[must_use]
+    pub fn new(sequencer: Sequencer, holder: Holder) -> Self {
+        Self { sequencer, holder }
+    }
+
+    /// Parses the argument of `operation`.
+    pub(crate) fn from_argument(operation: &'static str, text: &str) -> Result<Self, Error> {
+        text.parse()
+            .map_err(|error: TicketError| Error::invalid(operation, "ticket", error.to_string()))
+    }
+}
+
+impl fmt::Display for Ticket {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(
+            f,
+            r#"{{"resource":{},"holder":{},"token":"{}","issuer":{}}}"#,
+            Value::from(self.sequencer.resource.as_str()),
+            Value::from(self.holder.as_str()),
+            self.sequencer.token,
+            Value::from(self.sequencer.issuer.as_str()),
+        )
+    }
+}
+
+impl FromStr for Ticket {
+    type Err = TicketError;
+
+    /// Ignores white space around the ticket, a byte order mark, and further fields.
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        let text = text.trim_matches(|c: char| c.is_whitespace() || c == '\u{feff}');
+        if text.len() > BYTES_MAX {
+            let why = format!("it has {} bytes, and may have {BYTES_MAX}", text.len());
+            return Err(TicketError(why));
+        }
+        let fields = serde_json::from_str(text)
+            .map_err(|_| TicketError("it is not a JSON object".to_owned()))?;
+        let (resource, holder) = (field(&fields, "resource")?, field(&fields, "holder")?);
+        let sequencer = Sequencer {
+            resource,
+            token: field(&fields, "token")?,
+            issuer: field(&fields, "issuer")?,
+        };
+        Ok(Self { sequencer, holder })
+    }
+}
+
+fn field<T: FromStr<Err: fmt::Display>>(
+    fields: &Map<String, Value>,
+    name: &str,
+) -> Result<T, TicketError> {
+    let text = fields.get(name).and_then(Value::as_str);
+    let text = text.ok_or_else(|| TicketError(format!("it has no string `{name}`")))?;
+    text.parse()
+        .map_err(|error| TicketError(format!("its `{name}` is damaged: {error}")))
+}
+
+impl Client {
+    /// Gives a [ticket](crate::HeldLock::detach) up, so that the resource is free before the ticket expires. Returns
+    /// whether the ticket is released, by this call or an earlier one. A ticket that was resumed or has expired gives
+    /// false, and the current holder keeps its lock.
+    ///
+    /// # Errors
+    ///
+    /// If the ticket is damaged or from another issuer, or if no node answers. The call is safe to repeat.
+    pub async fn release_ticket(&self, ticket: &str) -> Result<bool, Error> {
+        let mut attempts = self.attempts::<Release>();
+        let ticket = Ticket::from_argument(attempts.operation, ticket)?;
+        self.check_issuer(&ticket, &mut attempts).await?;
+        let grant = Renewal {
+            resource: ticket.sequencer.resource,
+            holder: ticket.holder,
+            token: ticket.sequencer.token,
+            ttl: None,
+        };
+        let released = self.release_within(&grant, attempts.remaining(self.now()));
+        Ok(released.await? == ReleaseOutcome::Released)
+    }
+
+    /// Refuses a ticket of another issuer, whose token could by chance be that of a grant here.
+    pub(crate) async fn check_issuer(
+        &self,
+        ticket: &Ticket,
+        attempts: &mut Attempts,
+    ) -> Result<(), Error> {
+        self.shared.verify(attempts).await?;
+        let theirs = &ticket.sequencer.issuer;
+        match self.issuer() {
+            Some(ours) if ours != *theirs => {
+                let limit = format!(
+                    "its issuer is `{theirs}`, not `{ours}`; send it to the cluster that it is from"
+                );
+                Err(Error::invalid(attempts.operation, "ticket", limit))
+            }
+            _ => Ok(()),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const TEXT: &str = r#"{"resource":"a \"b\"/é","holder":"me","token":"7","issuer":"dev"}"#;
+
+    #[test]
+    fn a_ticket_is_printed_without_what_surrounded_it() {
+        let extended = TEXT.replace('{', r#"{ "ttl_ms": 5, "#);
+        for text in [TEXT.to_owned(), format!("\u{feff} {extended}\r\n")] {
+            assert_eq!(text.parse::<Ticket>().unwrap().to_string(), TEXT);
+        }
+    }
+
+    #[test]
+    fn a_damaged_ticket_is_refused_with_the_cause() {
+        let long = format!(r#"{{"more":"{}","#, "x".repeat(BYTES_MAX));
+        for (from, to, cause) in [
+            ("}", "", "JSON"),
+            (TEXT, r#"["a","me","7","dev"]"#, "JSON"),
+            ("{", &long, "4096"),
+            ("holder", "owner", "`holder`"),
+            ("\"me\"", "\"\"", "`holder`"),
+            ("\"7\"", "7", "`token`"),
+            ("7", "+7", "`token`"),
+            ("7", "0", "`token`"),
+            ("7", "9223372036854775808", "`token`"),
+        ] {
+            let error = TEXT.replace(from, to).parse::<Ticket>().unwrap_err();
+            assert!(error.to_string().contains(cause), "{to}: {error}");
+        }
+    }
+}

@@ -1,0 +1,252 @@
+//! Locks that move to another process.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use fencepost::grant::Ttl;
+use fencepost::{
+    Client, DetachError, Error, ErrorKind, EventKind, HeldLock, LossReason, Options, ResumeError,
+};
+use fencepost_proto::failure::{Failure, Reason};
+use fencepost_proto::v1::EndedHow;
+use fencepost_testing::fake::{self, Action, FakeNode, unused_address};
+use fencepost_testing::waiting::wait_until;
+use tokio::sync::Notify;
+use tonic::Status;
+
+use super::{ManualClock, client, client_on, hold, in_time};
+use crate::LONG_TIMEOUT;
+
+const TICKET: &str = r#"{"resource":"jobs","holder":"me","token":"5","issuer":"test"}"#;
+
+fn keep() -> Ttl {
+    Ttl::from_ms(600_000).unwrap()
+}
+
+fn failure(result: Result<HeldLock, ResumeError>) -> Error {
+    match result {
+        Err(ResumeError::Failed(error)) => error,
+        other => panic!("expected a failure, got {other:?}"),
+    }
+}
+
+fn is_invalid(error: &Error, name: &str) -> bool {
+    matches!(error.kind(), ErrorKind::Invalid { field, .. } if field == name)
+}
+
+/// The example of the README.
+async fn move_a_lock(client: &Client) -> Result<String, Box<dyn std::error::Error>> {
+    let mut lock = client.hold(&"datasets/7".parse()?).await?;
+    let ticket = lock.detach(Ttl::from_ms(600_000)?).await?;
+
+    // In the worker:
+    let lock = client.resume(&ticket).await?;
+    lock.release().await?;
+    Ok(ticket)
+}
+
+#[tokio::test]
+async fn only_the_resumed_lock_is_released() {
+    let node = FakeNode::start(|_, _| Action::Answer).await;
+    let client = client(&node);
+    let ticket = in_time(move_a_lock(&client)).await.unwrap();
+    client.finish().await;
+    let (renewal, resume) = (&node.renews()[0].items[0], &node.resumes()[0]);
+    assert_eq!((renewal.ttl_ms, renewal.token), (600_000, resume.token));
+    assert_eq!(resume.holder, node.acquires()[0].holder);
+    assert!(ticket.contains(&format!(r#""token":"{}""#, resume.token)));
+    let [release] = &node.releases()[..] else {
+        panic!("expected one release")
+    };
+    assert!(release.token > resume.token);
+}
+
+#[tokio::test]
+async fn a_renewal_that_is_answered_after_the_detach_does_not_release_the_ticket() {
+    let signal = Arc::new(Notify::new());
+    let answer = Arc::clone(&signal);
+    let node = FakeNode::start(move |call, before| match (call, before) {
+        ("renew", 0) => Action::After(Arc::clone(&answer), Box::new(Action::Answer)),
+        _ => Action::Answer,
+    })
+    .await;
+    let clock = ManualClock::new();
+    let client = client_on(clock.clone(), &node);
+    let mut lock = hold(&client, "jobs", 30_000).await;
+    // It shares the renewal, and so shows when the client has read the response.
+    let witness = hold(&client, "other", 30_000).await;
+    let first_deadline = witness.safe_until();
+    clock.advance(Duration::from_secs(10));
+    wait_until("the renewal arrives", || node.count("renew") == 1).await;
+    in_time(lock.detach(keep())).await.unwrap();
+    signal.notify_one();
+    in_time(witness.safe_until_changed(first_deadline)).await;
+    let again = lock.detach(keep()).await;
+    assert!(matches!(again, Err(DetachError::Lost(_))), "{again:?}");
+    lock.release().await.unwrap();
+    client.finish().await;
+    assert_eq!(node.releases(), []);
+}
+
+#[tokio::test]
+async fn a_detach_without_a_ticket_releases_the_lock() {
+    let actions: [fn() -> Action; 3] = [
+        || Action::NoAnswer,
+        || Action::Fail(Failure::invalid("ttl_ms", "at most 1 s")),
+        || Action::Ended(EndedHow::Revoked),
+    ];
+    for (case, action) in actions.into_iter().enumerate() {
+        let node = FakeNode::start_with("renew", action).await;
+        let client = client(&node);
+        let mut lock = hold(&client, "jobs", 30_000).await;
+        match case {
+            0 => tokio::select! {
+                result = lock.detach(keep()) => panic!("{result:?}"),
+                () = wait_until("the renewal arrives", || node.count("renew") > 0) => {}
+            },
+            1 => assert!(matches!(
+                lock.detach(keep()).await,
+                Err(DetachError::Failed(_))
+            )),
+            _ => assert!(matches!(
+                lock.detach(keep()).await,
+                Err(DetachError::Lost(lost)) if matches!(lost.reason(), LossReason::Ended(_))
+            )),
+        }
+        assert!(lock.check().is_err());
+        client.finish().await;
+        assert_eq!(node.count("release"), 1, "case {case}");
+    }
+}
+
+#[tokio::test]
+async fn a_minimum_hold_and_several_resources_stay_where_they_are() {
+    let node = FakeNode::start(|_, _| Action::Answer).await;
+    let clock = ManualClock::new();
+    let client = client_on(clock.clone(), &node);
+    let minimum = Ttl::from_ms(1_000).unwrap();
+    let mut single = client.resume(TICKET).at_least(minimum).await.unwrap();
+    let several = client.hold_all(&["a".parse().unwrap(), "b".parse().unwrap()]);
+    let mut several = several.await.unwrap().into_locks();
+    for lock in [&mut single, &mut several[0]] {
+        let refused = lock.detach(keep()).await;
+        assert!(matches!(&refused, Err(DetachError::Failed(error)) if is_invalid(error, "lease")));
+        lock.check().unwrap();
+    }
+    clock.advance(minimum.as_duration());
+    in_time(single.detach(keep())).await.unwrap();
+}
+
+#[tokio::test]
+async fn a_resume_whose_response_is_lost_is_repeated_with_its_id_and_renewed() {
+    let node = FakeNode::start(|call, before| match (call, before) {
+        ("resume", 0) => Action::ProxyStatus(Status::unavailable("reset")),
+        ("resume", 1) => Action::Replay,
+        _ => Action::Answer,
+    })
+    .await;
+    let client = client(&node);
+    let _lock = in_time(client.resume(TICKET)).await.unwrap();
+    assert_eq!((node.count("renew"), node.count("acquire")), (1, 0));
+    let _duplicate = in_time(client.resume(TICKET)).await.unwrap();
+    let sent = node.resumes();
+    assert_eq!((sent[0].attempt, sent[1].attempt), (1, 2));
+    assert_eq!(sent[0].request_id, sent[1].request_id);
+    assert_ne!(sent[0].request_id, sent[2].request_id);
+}
+
+#[tokio::test]
+async fn a_refusal_names_its_reason_and_is_final() {
+    for (call, how, reason) in [
+        ("resume", EndedHow::Superseded, "used"),
+        ("resume", EndedHow::Released, "released"),
+        ("resume", EndedHow::Revoked, "revoked"),
+        ("resume", EndedHow::Unspecified, "unknown"),
+        ("renew", EndedHow::Expired, "expired"),
+    ] {
+        let node = FakeNode::start(move |called, _| match called {
+            _ if called == call => Action::Ended(how),
+            _ => Action::Replay,
+        })
+        .await;
+        let (sender, mut events) = tokio::sync::mpsc::unbounded_channel();
+        let options = Options::default().listener(move |event| drop(sender.send(event)));
+        let client = Client::connect([&node.address], options).unwrap();
+        let Err(ResumeError::Refused(refusal)) = in_time(client.resume(TICKET)).await else {
+            panic!("expected a refusal as {reason}")
+        };
+        assert_eq!(refusal.reason.as_str(), reason);
+        let event = in_time(events.recv()).await.unwrap();
+        assert_eq!(event.kind, EventKind::NotAcquired);
+        assert_eq!(event.reason().unwrap().as_str(), "other");
+        assert_eq!(event.error, Some(refusal.to_string()));
+        client.finish().await;
+        assert_eq!(node.count("acquire") + node.count("withdraw"), 0);
+    }
+}
+
+#[tokio::test]
+async fn a_resume_that_is_cancelled_or_fails_is_withdrawn_and_its_grant_released() {
+    for is_cancelled in [true, false] {
+        let node = FakeNode::start(move |call, before| match (call, before) {
+            ("resume", _) if is_cancelled => Action::NoAnswer,
+            ("resume", 0) => Action::ProxyStatus(Status::unavailable("reset")),
+            ("resume", _) => Action::Fail(Failure::new(Reason::PermissionDenied, "no")),
+            ("withdraw", _) => Action::GrantFromQueue,
+            _ => Action::Answer,
+        })
+        .await;
+        let client = client(&node);
+        tokio::select! {
+            result = client.resume(TICKET).into_future() => assert!(failure(result).can_have_had_effect()),
+            () = wait_until("the resume arrives", || node.count("resume") > 0), if is_cancelled => {}
+        }
+        client.finish().await;
+        assert_eq!(node.withdraws()[0].request_id, node.resumes()[0].request_id);
+        assert_eq!(node.count("release"), 1);
+    }
+}
+
+#[tokio::test]
+async fn a_resume_tries_each_old_node_and_then_names_the_upgrade() {
+    let old = || Action::ProxyStatus(Status::unimplemented(""));
+    let first = FakeNode::start_with("resume", old).await;
+    let second = FakeNode::start_with("resume", old).await;
+    second.configure(|node| node.leader.clone_from(&first.address));
+    for stopped in [String::new(), unused_address()] {
+        let client = fake::client(&[&first.address, &second.address, &stopped], LONG_TIMEOUT);
+        let error = failure(in_time(client.resume(TICKET)).await);
+        assert!(error.is_unsupported() && !error.may_retry() && !error.can_have_had_effect());
+        assert!(error.to_string().contains("all nodes to 0.1.5"), "{error}");
+    }
+    assert_eq!(second.count("resume"), 2);
+    second.configure(|node| node.script = Box::new(|_, _| Action::Answer));
+    let client = fake::client(&[&first.address, &second.address], LONG_TIMEOUT);
+    drop(in_time(client.resume(TICKET)).await.unwrap());
+}
+
+#[tokio::test]
+async fn a_damaged_or_foreign_ticket_is_refused_before_any_effect() {
+    let node = FakeNode::start(|_, _| Action::Answer).await;
+    let client = client(&node);
+    for ticket in [&TICKET[1..], &TICKET.replace("test", "other")] {
+        assert!(is_invalid(&failure(client.resume(ticket).await), "ticket"));
+        let error = client.release_ticket(ticket).await.unwrap_err();
+        assert!(is_invalid(&error, "ticket"), "{error}");
+    }
+    assert_eq!(node.count("resume") + node.count("release"), 0);
+}
+
+#[tokio::test]
+async fn releasing_a_ticket_says_whether_it_was_still_valid() {
+    let node = FakeNode::start(|call, before| match (call, before) {
+        ("release", 1) => Action::Ended(EndedHow::Superseded),
+        _ => Action::Answer,
+    })
+    .await;
+    let client = client(&node);
+    for expected in [true, false] {
+        assert_eq!(client.release_ticket(TICKET).await.unwrap(), expected);
+    }
+    assert_eq!(node.releases()[0].token, 5);
+}

@@ -1,0 +1,100 @@
+//! A client follows the members while the machines of its cluster are replaced.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use fencepost::{Client, Options};
+use fencepost_proto::failure::{Failure, Reason};
+use fencepost_proto::v1::Member;
+use fencepost_testing::fake::{Action, FakeNode, NodeBehavior, client};
+use fencepost_testing::waiting::wait_until;
+use tokio::sync::Notify;
+
+use crate::{LONG_TIMEOUT, SHORT_TIMEOUT, acquire, acquire_grant};
+
+fn stopping() -> Action {
+    Action::Fail(Failure::new(Reason::Stopping, "the node stops"))
+}
+
+/// Makes `node` list only `member`, at this index of the log.
+fn list(node: &FakeNode, member: &FakeNode, index: u64) {
+    let member = Member {
+        node_id: 1,
+        client_address: member.address.clone(),
+        ..Member::default()
+    };
+    node.configure(|node| (node.members, node.last_log_index) = (vec![member], index));
+}
+
+/// Waits until the client has read the current list of `node`: it starts a read only after the last one has ended.
+async fn wait_for_read(node: &FakeNode) {
+    let before = node.count("status");
+    wait_until("the client reads the members", || {
+        node.count("status") >= before + 2
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn a_waiter_finds_a_member_that_has_joined_during_its_wait() {
+    let stop = Arc::new(Notify::new());
+    let signal = Arc::clone(&stop);
+    let wait = move || Action::After(Arc::clone(&signal), Box::new(stopping()));
+    let old = FakeNode::start_with("acquire", wait).await;
+    let new = FakeNode::start(|_, _| Action::Answer).await;
+    list(&old, &old, 1);
+    let client = client(&[&old.address], LONG_TIMEOUT);
+    let hold = client.hold(&"jobs".parse().unwrap());
+    let waiter = tokio::spawn(hold.wait(Duration::from_secs(60)).into_future());
+    wait_until("the client waits", || old.count("acquire") == 1).await;
+    list(&old, &new, 2);
+    wait_for_read(&old).await;
+    old.configure(|node| node.script = Box::new(|_, _| stopping()));
+    stop.notify_one();
+    drop(waiter.await.unwrap().unwrap());
+    assert_eq!(new.count("acquire"), 1);
+}
+
+#[tokio::test]
+async fn a_failing_call_reads_the_members_and_uses_only_a_current_list() {
+    let check = async |(change, is_used): (fn(&mut NodeBehavior), bool)| {
+        let old = FakeNode::start(|_, _| Action::Answer).await;
+        let new = FakeNode::start(|_, _| Action::Answer).await;
+        list(&old, &old, 5);
+        let client = client(&[&old.address], LONG_TIMEOUT);
+        acquire_grant(&client).await;
+        old.configure(|node| {
+            node.script = Box::new(|call, _| match call {
+                "status" => Action::Answer,
+                _ => stopping(),
+            });
+            node.last_log_index = 6;
+            change(node);
+            node.members[0].client_address.clone_from(&new.address);
+        });
+        tokio::select! {
+            outcome = acquire(&client) => drop(outcome.unwrap()),
+            () = wait_for_read(&old), if !is_used => {}
+        }
+        assert_eq!(new.count("acquire"), usize::from(is_used));
+    };
+    tokio::join!(
+        check((|_| {}, true)),
+        check((|node| node.last_log_index = 4, false)),
+        check((|node| node.why_no_part = "it was removed", false)),
+        check((|node| node.cluster = 2, false)),
+    );
+}
+
+#[tokio::test]
+async fn with_the_switch_off_a_client_calls_only_its_endpoints() {
+    let endpoint = FakeNode::start_with("acquire", stopping).await;
+    let leader = FakeNode::start(|_, _| Action::Answer).await;
+    list(&endpoint, &leader, 1);
+    endpoint.configure(|node| node.leader.clone_from(&leader.address));
+    let options = Options::default().follow_members(false);
+    let client = Client::connect([&endpoint.address], options.timeout(SHORT_TIMEOUT)).unwrap();
+    acquire(&client).await.unwrap_err();
+    assert!(endpoint.count("acquire") > 0);
+    assert_eq!(leader.timeouts(), []);
+}
