@@ -3,6 +3,7 @@
 //!     cargo bench --bench cluster -- failover    # from the end of the leader to the next grant
 //!     cargo bench --bench cluster -- memory      # memory of each node, with many leases and under load
 //!     cargo bench --bench cluster -- register    # latency of the guard register
+//!     cargo bench --bench cluster -- tickets     # a resume, compared with an acquire
 //!
 //! `fencepost bench` measures throughput and latency of any running cluster. The benchmarks assert nothing.
 //! Their results go to `docs/benchmarks.md`, with the machine that they were measured on.
@@ -16,8 +17,10 @@
 mod failover;
 mod memory;
 mod register;
+mod tickets;
 
-const USAGE: &str = "usage: cargo bench --bench cluster -- [failover] [memory] [register]";
+const USAGE: &str =
+    "usage: cargo bench --bench cluster -- [failover] [memory] [register] [tickets]";
 
 #[tokio::main]
 async fn main() {
@@ -28,7 +31,7 @@ async fn main() {
         .collect();
     if let Some(unknown) = selected
         .iter()
-        .find(|name| !["failover", "memory", "register"].contains(&name.as_str()))
+        .find(|name| !["failover", "memory", "register", "tickets"].contains(&name.as_str()))
     {
         eprintln!("unknown benchmark {unknown}; {USAGE}");
         std::process::exit(2);
@@ -43,5 +46,8 @@ async fn main() {
     }
     if is_selected("register") {
         register::measure().await;
+    }
+    if is_selected("tickets") {
+        tickets::measure().await;
     }
 }
