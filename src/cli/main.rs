@@ -48,8 +48,8 @@ use std::process::ExitCode;
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 
 use commands::{
-    acquire, bench, callers, cert, cluster, completions, guard, history, hold, inspect, list, man,
-    raise_floor, release, renew, revoke, status, token, ui, wait, watch, whoami,
+    acquire, bench, callers, cert, cluster, completions, detach, guard, history, hold, inspect,
+    list, man, raise_floor, release, renew, resume, revoke, status, token, ui, wait, watch, whoami,
 };
 #[cfg(feature = "node")]
 use commands::{demo, dev, ready, serve};
@@ -114,6 +114,10 @@ enum Command {
     Renew(renew::Args),
     /// Release a resource
     Release(release::Args),
+    /// Turn a grant into a ticket for another process
+    Detach(detach::Args),
+    /// Take over the lock of a ticket and print its new token
+    Resume(resume::Args),
     /// Show who holds a resource, and who waits for it
     Inspect(inspect::Args),
     /// List all resources that are held
@@ -212,6 +216,8 @@ fn run(cli: Cli) -> exit::CommandResult {
         Command::HoldHelper(args) => hold::run_helper(args),
         Command::Renew(args) => caller::run(connection, |caller| renew::run(args, caller)),
         Command::Release(args) => caller::run(connection, |caller| release::run(args, caller)),
+        Command::Detach(args) => caller::run(connection, |caller| detach::run(args, caller)),
+        Command::Resume(args) => caller::run(connection, |caller| resume::run(args, caller)),
         Command::Inspect(args) => caller::run(connection, |caller| {
             inspect::run(args, caller, connection.ca.is_some())
         }),

@@ -3,11 +3,13 @@
 use crate::fencepost;
 
 /// The commands that connect to a cluster.
-const CLUSTER_COMMANDS: [&str; 16] = [
+const CLUSTER_COMMANDS: [&str; 18] = [
     "acquire",
     "hold",
     "renew",
     "release",
+    "detach",
+    "resume",
     "revoke",
     "inspect",
     "list",

@@ -14,6 +14,7 @@ pub(crate) mod cluster;
 pub(crate) mod completions;
 #[cfg(feature = "node")]
 pub(crate) mod demo;
+pub(crate) mod detach;
 #[cfg(feature = "node")]
 pub(crate) mod dev;
 pub(crate) mod guard;
@@ -27,6 +28,7 @@ pub(crate) mod raise_floor;
 pub(crate) mod ready;
 pub(crate) mod release;
 pub(crate) mod renew;
+pub(crate) mod resume;
 pub(crate) mod revoke;
 #[cfg(feature = "node")]
 pub(crate) mod serve;

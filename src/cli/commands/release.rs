@@ -1,55 +1,83 @@
 //! `fencepost release`: ends a grant for its holder.
 
-use fencepost::ReleaseOutcome;
-use fencepost_core::resource::ResourceName;
+use fencepost::{Error, ReleaseOutcome, Ticket};
+use fencepost_core::resource::{Holder, ResourceName};
 use fencepost_core::token::TokenValue;
 
 use crate::output::exit;
 use crate::session::caller::{Caller, NextStep};
-use crate::session::holder;
 use crate::session::target_grant::{REPEAT_ADVICE, TargetGrant};
+use crate::session::{holder, tickets};
 
 #[derive(Debug, clap::Args)]
+#[command(override_usage = "fencepost release [OPTIONS] <RESOURCE> <TOKEN>
+       fencepost release [OPTIONS] --ticket <TICKET>")]
 #[command(after_help = "\
 Ends the lease, so that another holder can acquire the resource at once.
 
 Examples:
   fencepost release nightly-report 65547
-  fencepost release nightly-report 65547 --holder worker-7")]
+  fencepost release nightly-report 65547 --holder worker-7
+  fencepost release --ticket \"$TICKET\"")]
 pub(crate) struct Args {
     /// Name of the resource
-    resource: ResourceName,
+    #[arg(required_unless_present = "ticket")]
+    resource: Option<ResourceName>,
     /// Token of the grant, as printed by `fencepost acquire`
-    token: TokenValue,
+    #[arg(required_unless_present = "ticket")]
+    token: Option<TokenValue>,
     #[command(flatten)]
     holder: holder::HolderOptions,
+    /// Give up this ticket from `fencepost detach`, unless it was resumed; - reads it from standard input
+    #[arg(long, conflicts_with_all = ["resource", "token"])]
+    ticket: Option<String>,
 }
 
 pub(crate) async fn run(args: Args, caller: Caller) -> exit::CommandResult {
-    let (holder, note) = args
-        .holder
-        .for_grant(&caller.client, &args.resource, args.token)
-        .await;
-    let outcome = caller
-        .client
-        .release(&args.resource, &holder, args.token)
-        .await;
+    let (Some(resource), Some(token)) = (&args.resource, args.token) else {
+        let ticket = args.ticket.expect("clap requires a grant or a ticket");
+        return release_ticket(&tickets::read(&ticket)?, &caller).await;
+    };
+    let (holder, note) = args.holder.for_grant(&caller.client, resource, token).await;
+    let outcome = caller.client.release(resource, &holder, token).await;
     if let (Some(note), Ok(ReleaseOutcome::Released | ReleaseOutcome::Ended(_))) = (note, &outcome)
     {
         note.remove();
     }
-    let grant = TargetGrant {
-        resource: &args.resource,
-        token: args.token,
+    report(&caller, TargetGrant { resource, token }, &holder, outcome).await
+}
+
+async fn release_ticket(ticket: &Ticket, caller: &Caller) -> exit::CommandResult {
+    let (resource, token) = (&ticket.sequencer.resource, ticket.sequencer.token);
+    let outcome = match caller.client.release_ticket(&ticket.to_string()).await {
+        Ok(true) => Ok(ReleaseOutcome::Released),
+        // This has no effect either, but says how the ticket has ended.
+        Ok(false) => caller.client.release(resource, &ticket.holder, token).await,
+        Err(error) => Err(error),
     };
+    report(
+        caller,
+        TargetGrant { resource, token },
+        &ticket.holder,
+        outcome,
+    )
+    .await
+}
+
+async fn report(
+    caller: &Caller,
+    grant: TargetGrant<'_>,
+    holder: &Holder,
+    outcome: Result<ReleaseOutcome, Error>,
+) -> exit::CommandResult {
     match outcome.map_err(|error| caller.report_error(&error, &NextStep::repeat(REPEAT_ADVICE)))? {
         ReleaseOutcome::Released => caller.print(
             &format!("Released {}.", grant.name()),
             &grant.json("released"),
         ),
         ReleaseOutcome::Ended(ended) => {
-            grant.refuse_ended(&caller, &ended, "There was nothing to release.")
+            grant.refuse_ended(caller, &ended, "There was nothing to release.")
         }
-        ReleaseOutcome::Unknown => grant.refuse_unknown(&caller, Some(holder.as_str())).await,
+        ReleaseOutcome::Unknown => grant.refuse_unknown(caller, Some(holder.as_str())).await,
     }
 }

@@ -76,6 +76,7 @@ impl Caller {
         client_warnings::start();
         let mut settings = fencepost::Options::default()
             .single_calls(options.single_calls)
+            .follow_members(options.follow_members)
             .timeout(options.timeout)
             .connections(connections);
         if let Some(cluster) = options.cluster_id {

@@ -74,6 +74,18 @@ pub(crate) struct Options {
     #[arg(value_parser = parse_single_calls)]
     pub(crate) single_calls: bool,
 
+    /// Also call the leader and the other members at the addresses that they advertise; with false, all calls go to
+    /// --endpoints, except those that ask each node
+    #[arg(
+        long,
+        id = "follow-members",
+        global = true,
+        env = "FENCEPOST_FOLLOW_MEMBERS",
+        value_name = "BOOL"
+    )]
+    #[arg(action = clap::ArgAction::Set, value_parser = parse_follow_members, default_value = "true")]
+    pub(crate) follow_members: bool,
+
     /// Output format
     #[arg(
         long,
@@ -88,6 +100,11 @@ pub(crate) struct Options {
 /// Only the variable can have a value.
 fn parse_single_calls(text: &str) -> Result<bool, &'static str> {
     switch::parse(text).ok_or("set FENCEPOST_SINGLE_CALLS to true, 1, false or 0")
+}
+
+fn parse_follow_members(text: &str) -> Result<bool, &'static str> {
+    let follows = switch::parse(text).map(|is_on| is_on || text.trim().is_empty());
+    follows.ok_or("set it or FENCEPOST_FOLLOW_MEMBERS to true, 1, false or 0")
 }
 
 /// Shadows the connection options in a command that needs no cluster. They disappear from its help, and using

@@ -5,7 +5,8 @@
 //!
 //! The other modules have the steps that several commands share:
 //!
-//! - To take a lock: [`holder`] names the holder, and [`queue`] waits for its turn.
+//! - To take a lock: [`holder`] names the holder, [`queue`] waits for its turn, and [`granted`] prints the grant.
+//! - To take the lock of another process: [`tickets`].
 //! - To act on a grant later: [`grant_notes`] remembers its holder, and [`target_grant`] reports the outcome.
 //! - To judge the cluster: [`quorum`] reads one status, [`answers`] asks every node, and [`health`] finds how many
 //!   failures the cluster survives. `readiness` asks only the node on this machine.
@@ -16,6 +17,7 @@ pub(crate) mod caller;
 mod client_warnings;
 pub(crate) mod connection;
 pub(crate) mod grant_notes;
+pub(crate) mod granted;
 pub(crate) mod health;
 pub(crate) mod holder;
 pub(crate) mod permissions;
@@ -24,6 +26,7 @@ pub(crate) mod quorum;
 #[cfg(feature = "node")]
 pub(crate) mod readiness;
 pub(crate) mod target_grant;
+pub(crate) mod tickets;
 
 use fencepost_core::limits::LIST_PAGE_MAX;
 

@@ -4,7 +4,6 @@
 
 mod take_over;
 
-use std::io::Write as _;
 use std::time::Duration;
 
 use fencepost::{
@@ -12,16 +11,16 @@ use fencepost::{
 };
 use fencepost_core::grant::{LeftHow, Ttl};
 use fencepost_core::resource::{Holder, ResourceName};
-use serde::Serialize;
 
+use crate::output::OutputFormat;
 use crate::output::exit::{self, Failure, REFUSED};
 use crate::output::json::{EndedJson, HeldJson, LeftJson};
-use crate::output::{OutputFormat, console};
 use crate::session::caller::{Caller, NextStep};
 use crate::session::grant_notes::GrantNotes;
+use crate::session::granted::{self, GrantedJson};
 use crate::session::holder;
 use crate::session::queue::{self, QueuedAcquire};
-use crate::text::duration::{self, millis};
+use crate::text::duration;
 use crate::text::shell::quote;
 
 const AFTER_HELP: &str = "\
@@ -74,7 +73,7 @@ pub(crate) struct Args {
     request_id: Option<RequestKey>,
 }
 
-/// Acquires the resource. A replayed or queued grant is renewed immediately, see [`granted`].
+/// Acquires the resource. A replayed or queued grant is renewed immediately, see [`granted()`].
 pub(crate) async fn run(args: Args, caller: Caller) -> exit::CommandResult {
     let resource = args.resource.clone();
     let holder = match args.no_take_over {
@@ -132,34 +131,16 @@ fn retry_step(args: &Args, holder: &Holder, request: &AcquireRequest) -> NextSte
     )
 }
 
-/// Notes the holder for `renew` and `release`, unless the script has named it. Returns whether there is a note.
-fn note_grant(args: &Args, caller: &Caller, holder: &Holder, grant: &AcquiredGrant) -> bool {
-    // The command that retries a request names the holder that the first one has made up.
-    let is_named = args.holder.given().is_some() && !args.no_take_over && args.request_id.is_none();
-    let Some(cluster) = caller.client.cluster_id().filter(|_| !is_named) else {
-        return false;
-    };
-    let notes = GrantNotes::new(&args.resource, grant.token.value());
-    let noted = notes.record_grant(cluster, holder, args.ttl.as_duration());
-    if let Err(error) = &noted
-        && args.no_take_over
-    {
-        let _ = writeln!(
-            console::stderr(),
-            "fencepost: warning: renew and release need --holder {}, because {error}",
-            quote(holder.as_str())
-        );
-    }
-    noted.is_ok()
-}
-
 async fn granted(
     args: &Args,
     caller: &Caller,
     holder: &Holder,
     grant: AcquiredGrant,
 ) -> exit::CommandResult {
-    let has_note = note_grant(args, caller, holder, &grant);
+    // The command that retries a request names the holder that the first one has made up.
+    let is_named = args.holder.given().is_some() && !args.no_take_over && args.request_id.is_none();
+    let has_note =
+        !is_named && granted::note(caller, &grant, args.ttl.as_duration(), args.no_take_over);
     let mut lease = grant.lease;
     if grant.safe_until().is_none() {
         // The start of a replayed or queued grant is unknown, so only a renewal tells how long the lease
@@ -193,23 +174,8 @@ async fn granted(
     if args.holder.given().is_none() && !args.no_take_over && !grant.after_wait {
         take_over::warn(&caller.client, &grant, lease).await;
     }
-    let token = grant.token;
-    if args.quiet && caller.output == OutputFormat::Human {
-        return caller.print(&token.to_string(), &());
-    }
-    let resource = quote(args.resource.as_str());
     let flag = args.holder.flag(holder, has_note);
-    let human = format!(
-        "Granted {resource} to {holder}.\n\
-         \n  token   {token}\n  issuer  {issuer}\n  lease   {lease}, unless renewed\n\n\
-         Send the token with every write, so that the resource can refuse lower ones.\n\
-         Next: fencepost renew {resource} {token}{flag}\n      \
-               fencepost release {resource} {token}{flag}",
-        holder = grant.holder,
-        issuer = grant.sequencer.issuer,
-        lease = duration::human(lease),
-    );
-    caller.print(&human, &GrantedJson::new(caller, &grant, lease))
+    granted::print(caller, &grant, lease, &flag, args.quiet)
 }
 
 fn refuse_held(args: &Args, caller: &Caller, held: &HeldBy) -> exit::CommandResult {
@@ -276,37 +242,4 @@ async fn refuse_left(args: &Args, caller: &Caller, how: LeftHow) -> exit::Comman
     };
     let json = LeftJson::new(args.resource.as_str(), how, grant.as_ref());
     caller.refuse(Failure::new(REFUSED, message).hint(hint), &json)
-}
-
-#[derive(Serialize)]
-struct GrantedJson<'a> {
-    outcome: &'static str,
-    resource: &'a str,
-    holder: &'a str,
-    token: String,
-    term: u64,
-    index: u64,
-    lease_ms: u64,
-    after_wait: bool,
-    replayed: bool,
-    issuer: &'a str,
-    cluster_id: Option<String>,
-}
-
-impl<'a> GrantedJson<'a> {
-    fn new(caller: &Caller, grant: &'a AcquiredGrant, lease: Duration) -> Self {
-        Self {
-            outcome: "granted",
-            resource: grant.resource.as_str(),
-            holder: grant.holder.as_str(),
-            token: grant.token.to_string(),
-            term: grant.token.term(),
-            index: grant.token.index(),
-            lease_ms: millis(lease),
-            after_wait: grant.after_wait,
-            replayed: grant.replayed,
-            issuer: grant.sequencer.issuer.as_str(),
-            cluster_id: caller.client.cluster_id().map(|id| id.to_string()),
-        }
-    }
 }

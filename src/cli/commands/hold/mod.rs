@@ -25,7 +25,7 @@ mod supervisor;
 mod terminal;
 mod watchdog;
 
-use std::{ffi::OsString, io::Write as _, time::Duration};
+use std::{env, ffi::OsString, io::Write as _, time::Duration};
 
 use fencepost::Client;
 use fencepost_core::{
@@ -41,7 +41,7 @@ use terminal::Terminal;
 use crate::output::console;
 use crate::output::exit::{self, Failure, HOLD_FAILED, HOLD_UNAVAILABLE, NOT_HELD};
 use crate::session::caller::{self, Caller};
-use crate::session::connection;
+use crate::session::{connection, tickets};
 use crate::text::duration;
 
 /// The name of the hidden command that runs the other processes.
@@ -58,6 +58,9 @@ FENCEPOST_SEQUENCERS instead of the variables above.
 
 With --slots N, up to N commands run at once. Each holds one of the resources RESOURCE/slots/0 and so on, and \
 its token fences only earlier holders of this slot.
+
+With --resume, the command runs under the lock of a ticket from `fencepost detach` or from a client library, \
+with a new token. Of all who resume one ticket, at most one runs. A refusal does not mean that the work is done.
 
 If the lease cannot be renewed, the command gets SIGTERM (--grace before the lease ends) and then SIGKILL, \
 before another holder can acquire the resource. If the lease was revoked, it gets SIGKILL immediately.
@@ -82,16 +85,25 @@ Examples:
   fencepost hold nightly-report --at-least 5m --conflict-exit-code 0 -- ./run-report   # from cron
   fencepost hold accounts/3 accounts/7 --wait 1m -- ./transfer
   fencepost hold encoders --slots 3 --wait 1h -- ./encode film.mkv
+  fencepost hold --resume \"$TICKET\" -- ./rebuild
   fencepost hold db-migration --ttl 10s -- sh -c 'migrate --token \"$FENCEPOST_TOKEN\"'";
 
 const QUEUE_CLEANUP_WAIT: Duration = Duration::from_secs(1);
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = AFTER_HELP)]
+#[command(
+    override_usage = "fencepost hold [OPTIONS] <RESOURCE>... -- <COMMAND>...
+       fencepost hold [OPTIONS] --resume <TICKET> -- <COMMAND>..."
+)]
 pub(crate) struct Args {
     /// Name of the resource, 1 to 160 characters; up to 64 names, followed by `--` and the command
-    #[arg(required = true, value_name = "RESOURCE")]
+    #[arg(required_unless_present = "resume", value_name = "RESOURCE")]
     resources: Vec<ResourceName>,
+
+    /// Take over the lock of this ticket instead of acquiring a resource; - reads it from standard input
+    #[arg(long, value_name = "TICKET", conflicts_with_all = ["resources", "slots", "take_over", "wait"])]
+    resume: Option<String>,
 
     /// Hold one of N slots of the resource, 1 to 64, so that up to N commands run at once
     #[arg(long, value_name = "N", conflicts_with = "take_over")]
@@ -123,8 +135,8 @@ pub(crate) struct Args {
     #[arg(long, value_name = "DURATION", value_parser = duration::parse_ttl, allow_hyphen_values = true)]
     at_least: Option<Ttl>,
 
-    /// Exit with this code, and without a message, if another holder has the resource [default: 123, with a
-    /// message]
+    /// Exit with this code, and without a message, if another holder has the resource or has used the ticket
+    /// [default: 123, with a message]
     #[arg(long, value_name = "CODE")]
     conflict_exit_code: Option<u8>,
 
@@ -190,7 +202,9 @@ pub(crate) fn run_helper(args: HelperArgs) -> exit::CommandResult {
     }
 }
 
-pub(crate) fn run(args: Args, connection: &connection::Options) -> exit::CommandResult {
+pub(crate) fn run(mut args: Args, connection: &connection::Options) -> exit::CommandResult {
+    // Standard input may block, so this comes before the signals are caught.
+    args.resume = read_ticket(&args).map_err(|failure| failure.map_code(|_| HOLD_FAILED))?;
     let terminal = Terminal::open();
     let mut signals = Signals::listen(terminal.as_ref())
         .map_err(|error| Failure::from(error).map_code(|_| HOLD_FAILED))?;
@@ -218,6 +232,20 @@ pub(crate) fn run(args: Args, connection: &connection::Options) -> exit::Command
         }
         result => result,
     }
+}
+
+/// Returns the text of the ticket that `--resume` names.
+fn read_ticket(args: &Args) -> Result<Option<String>, Failure> {
+    let Some(argument) = &args.resume else {
+        return Ok(None);
+    };
+    // The variable is meant for other commands too.
+    let from_variable = env::var("FENCEPOST_HOLDER").ok();
+    if args.holder.is_some() && args.holder != from_variable.and_then(|name| name.parse().ok()) {
+        let message = "--holder cannot be used with --resume, because the ticket names the holder";
+        return Err(Failure::new(HOLD_FAILED, message));
+    }
+    Ok(Some(tickets::read(argument)?.to_string()))
 }
 
 /// Returns the result of the command, or the reason why it did not run.

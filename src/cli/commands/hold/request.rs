@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use fencepost::{Client, HeldBy, HoldError};
+use fencepost::{Client, HeldBy, HoldError, ResumeError, TicketRefusedReason};
 use fencepost_core::{
     grant::LeftHow,
     resource::{Holder, ResourceName},
@@ -15,7 +15,7 @@ use super::{Args, print_notice};
 use crate::output::exit::{self, Failure, NOT_HELD};
 use crate::output::json::{HeldJson, HolderJson, LeftJson};
 use crate::session::caller::{Caller, NextStep};
-use crate::session::queue;
+use crate::session::{queue, tickets};
 use crate::text::duration;
 use crate::text::shell::quote;
 
@@ -29,6 +29,9 @@ pub(super) async fn acquire(
     args: &Args,
     caller: &Caller,
 ) -> Result<Result<Locks, Failure>, Failure> {
+    if let Some(ticket) = &args.resume {
+        return resume(ticket, args, caller).await;
+    }
     let holder = args.holder(&caller.client);
     let result = match args.semaphore() {
         Some((name, slots)) => tokio::select! {
@@ -63,6 +66,26 @@ pub(super) async fn acquire(
     // A hold of several resources may still be releasing the earlier ones.
     caller.finish(Duration::MAX).await;
     Ok(Err(refused))
+}
+
+async fn resume(
+    ticket: &str,
+    args: &Args,
+    caller: &Caller,
+) -> Result<Result<Locks, Failure>, Failure> {
+    let error = match caller.client.resume(ticket).ttl(args.lease()).await {
+        Ok(lock) => return Ok(Ok(Locks::Single(lock))),
+        Err(error) => error,
+    };
+    // A script expects duplicates. A ticket that has ended otherwise leaves its work undone.
+    let is_used =
+        matches!(&error, ResumeError::Refused(it) if it.reason == TicketRefusedReason::Used);
+    let failure = tickets::report(caller, error).await;
+    match is_used && args.conflict_exit_code.is_some() {
+        true => Ok(Err(conflict(args, Err(failure)))),
+        false if failure.is_silent() => Err(failure),
+        false => Err(failure.hint(DID_NOT_RUN)),
+    }
 }
 
 async fn acquire_slot(

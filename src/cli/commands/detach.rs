@@ -1,0 +1,95 @@
+//! `fencepost detach`: turns a grant into a ticket for another process.
+
+use std::env;
+
+use fencepost::{RenewOutcome, Renewal, Ticket};
+use fencepost_core::grant::Ttl;
+use fencepost_core::resource::ResourceName;
+use fencepost_core::sequencer::Sequencer;
+use fencepost_core::token::TokenValue;
+use serde::Serialize;
+
+use crate::output::exit::{self, Failure, USAGE};
+use crate::session::caller::{Caller, NextStep};
+use crate::session::holder;
+use crate::session::target_grant::{ActionJson, REPEAT_ADVICE, TargetGrant};
+use crate::text::duration::{self, millis};
+
+#[derive(Debug, clap::Args)]
+#[command(after_help = "\
+Prints a ticket: one line of text, with which another process takes the lock over. That process calls \
+`fencepost resume`, `fencepost hold --resume`, or resume in a client library. Waiters keep their positions. The \
+ticket contains no credentials.
+
+Finish your writes first. Afterwards, do not renew or release the grant: a release gives the ticket up.
+
+Examples:
+  TICKET=$(fencepost detach datasets/7 65547 --keep 10m)
+  fencepost detach datasets/7 65547 --holder worker-7 --keep 1h > ticket")]
+pub(crate) struct Args {
+    /// Name of the resource
+    resource: ResourceName,
+    /// Token of the grant, as printed by `fencepost acquire` or `fencepost resume`
+    token: TokenValue,
+    #[command(flatten)]
+    holder: holder::HolderOptions,
+    /// How long the ticket keeps the lock, 100ms to 24h; the lock expires unless it is resumed within this time
+    #[arg(long, value_name = "DURATION", value_parser = duration::parse_ttl, allow_hyphen_values = true)]
+    keep: Ttl,
+}
+
+pub(crate) async fn run(args: Args, caller: Caller) -> exit::CommandResult {
+    let (resource, token, client) = (&args.resource, args.token, &caller.client);
+    let grant = TargetGrant { resource, token };
+    let is_exported = |name, value: &str| env::var(name).is_ok_and(|it| it == value);
+    if env::var_os("FENCEPOST_HOLD").is_some()
+        && is_exported("FENCEPOST_RESOURCE", resource.as_str())
+        && is_exported("FENCEPOST_TOKEN", &token.to_string())
+    {
+        let message =
+            "this grant belongs to `fencepost hold`, which releases it when its command ends";
+        return Err(Failure::new(USAGE, message)
+            .hint("Take the lock with `fencepost acquire` or `fencepost resume` instead."));
+    }
+    let (holder, note) = args.holder.for_grant(client, resource, token).await;
+    let renewal = Renewal {
+        resource: resource.clone(),
+        holder: holder.clone(),
+        token,
+        ttl: Some(args.keep),
+    };
+    let outcomes = client.renew(&[renewal]).await;
+    let outcomes =
+        outcomes.map_err(|error| caller.report_error(&error, &NextStep::repeat(REPEAT_ADVICE)))?;
+    let lease = match outcomes[0] {
+        RenewOutcome::Renewed { lease, .. } => lease,
+        RenewOutcome::Ended(ended) => {
+            return grant.refuse_ended(&caller, &ended, "There is no lock to pass on.");
+        }
+        RenewOutcome::Unknown => return grant.refuse_unknown(&caller, Some(holder.as_str())).await,
+    };
+    if let Some(note) = note {
+        note.extend(lease);
+    }
+    let sequencer = Sequencer {
+        issuer: client.issuer().expect("a node has answered"),
+        resource: resource.clone(),
+        token,
+    };
+    let ticket = Ticket::new(sequencer, holder).to_string();
+    let json = DetachedJson {
+        action: ActionJson {
+            lease_ms: Some(millis(lease)),
+            ..grant.json("detached")
+        },
+        ticket: &ticket,
+    };
+    caller.print(&ticket, &json)
+}
+
+#[derive(Serialize)]
+struct DetachedJson<'a> {
+    #[serde(flatten)]
+    action: ActionJson<'a>,
+    ticket: &'a str,
+}
