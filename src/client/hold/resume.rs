@@ -255,7 +255,8 @@ impl Resume {
                 .next(&attempts.tried, self.client.now());
             let has_timed_out = *error.kind() != ErrorKind::BadAnswer;
             if has_timed_out || untried.is_none() || old_nodes.contains(&address) {
-                let why = "to resume a ticket, upgrade all nodes to 0.1.5 or newer".to_owned();
+                let why =
+                    "it or the leader is too old; upgrade all nodes to 0.1.5 or newer".to_owned();
                 let cause = Cause::Unsupported { address, why };
                 return Err(error.with_cause(Some(cause), self.client.leader()));
             }
