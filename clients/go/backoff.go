@@ -19,6 +19,7 @@ const (
 type backoff struct {
 	pause, timeout time.Duration
 	hadTimeout     bool // in an earlier round
+	rounds         int  // that have failed
 
 	// The current round.
 	failures            int
@@ -40,7 +41,7 @@ func (b *backoff) failed(err error, roundLength int) time.Duration {
 		if b.timedOut && (!b.responded || b.hadTimeout) {
 			timeout = min(2*timeout, maxAttemptTimeout)
 		}
-		*b = backoff{pause: min(2*b.pause, maxPause), timeout: timeout, hadTimeout: b.hadTimeout || b.timedOut}
+		*b = backoff{pause: min(2*b.pause, maxPause), timeout: timeout, hadTimeout: b.hadTimeout || b.timedOut, rounds: b.rounds + 1}
 	}
 	if requested, ok := retryAfter(err); ok {
 		return max(pause, requested)

@@ -197,7 +197,7 @@ func (a *attempts) failed(err error) time.Duration {
 	}
 	roundLength := 1
 	if a.node != nil {
-		a.node, roundLength = a.client.router.failed(a.node)
+		a.node, roundLength = a.client.router.failed(a.node, a.backoff.rounds+1)
 		a.urgent = a.options.waits && (status.Code(err) != codes.ResourceExhausted || errorInfo(err) == nil)
 	}
 	a.client.router.search()

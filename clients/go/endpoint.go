@@ -6,6 +6,7 @@ import (
 	"net"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 )
 
@@ -28,6 +29,9 @@ type endpoint struct {
 
 	isLearned bool // it is not in the configuration
 	checkedAt recent
+
+	isOutdated atomic.Bool // it is in the configuration, but leads to no member
+	answeredAs string      // the address of the member that last answered here; under the mutex of members
 
 	mu      sync.Mutex
 	nodes   []*node // replaced, never changed

@@ -36,8 +36,10 @@ func (h *hold) newHandle(ctx context.Context, resource string, acquire func(cont
 }
 
 // Context returns a context that ends with the lock. After a loss, its cause wraps [ErrLost]. It has
-// the values of the context of [Client.Lock], but not its deadline. After [Lease.Detach], it lasts until
-// [Handle.Unlock].
+// the values of the context of [Client.Lock], but not its deadline.
+//
+// The exception is a successful [Lease.Detach]: the context then stays valid without the lock until
+// [Handle.Unlock], so that the caller can send the ticket.
 func (h *Handle) Context() context.Context { return h.hold.held }
 
 // Unlock releases the lock, even if ctx has ended. It returns nil, or an error that wraps [ErrLost]

@@ -14,6 +14,9 @@ import (
 // both ErrLost and the error of work. Otherwise it returns the error of work unchanged, or in a
 // [NestedError] if it is the ErrNotAcquired of another hold.
 //
+// After a successful [Lease.Detach], the context of work stays valid without the lock, so that work can
+// send the ticket. Hold then releases nothing.
+//
 // If ctx ends during the wait, Hold leaves the queue and returns ctx.Err(). If it ends later, so
 // does the context of work, but the lock is kept until work returns. Once ctx has ended, Hold waits
 // at most 250 ms for the cluster, and the release continues in the background.
@@ -27,6 +30,8 @@ func (c *Client) Hold(ctx context.Context, resource string, work func(context.Co
 
 // Lead runs work as the elected leader, for one term. It is [Client.Hold] with a wait that has no
 // limit and outlasts outages of the cluster. Errors such as a missing permission still end it.
+//
+// After a successful [Lease.Detach], the context of work stays valid, although the term is over.
 //
 // In an outage, it logs one warning, and reports [EventNotAcquired] after each [Config.Timeout].
 func (c *Client) Lead(ctx context.Context, resource string, work func(context.Context, *Lease) error, options ...Option) error {

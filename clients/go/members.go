@@ -20,13 +20,15 @@ const (
 	memberCheckInterval = 5 * time.Second
 	// memberTimeout allows for a handshake on a slow link. No caller waits for it.
 	memberTimeout = 5 * time.Second
+	// outdatedGrace is the time in which an alias or a proxy can answer before the warning.
+	outdatedGrace = time.Second
 )
 
 // members learns the addresses of the cluster's nodes, so that a client outlives the machines in its
 // configuration. It begins only after an endpoint has answered as the member that advertises this very
 // endpoint. Otherwise the client would bypass a proxy.
 //
-// It has no timer: responses, failures, probes and the renewer drive it, so an idle client makes no
+// It has no ticker: responses, failures, probes and the renewer drive it, so an idle client makes no
 // calls. Like the router, it must not refer to the client, which could then never be collected.
 type members struct {
 	router *router
@@ -40,8 +42,9 @@ type members struct {
 
 	mu           sync.Mutex
 	clusterID    string
-	appliedIndex uint64 // of the last list
-	warned       bool
+	appliedIndex uint64      // of the last list
+	addresses    []string    // of the last list
+	warning      *time.Timer // nil unless the warning is due, or has been logged
 }
 
 func (m *members) learnedEndpoints() []*endpoint {
@@ -56,9 +59,14 @@ func (m *members) setCluster(id string) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.clusterID != id {
-		m.clusterID, m.appliedIndex = id, 0
+		m.clusterID, m.appliedIndex, m.addresses = id, 0, nil
+		for _, e := range m.router.endpoints {
+			e.answeredAs = ""
+			e.isOutdated.Store(false)
+		}
 		m.isFollowing.Store(false)
 		m.learnLocked(nil)
+		m.scheduleWarningLocked()
 	}
 }
 
@@ -86,33 +94,66 @@ func (m *members) observe(endpoint string, state *pb.StatusResponse) {
 		return
 	}
 	var addresses []string
+	var own string
 	for _, member := range state.Members {
-		if member.NodeId == state.Header.NodeId && strings.EqualFold(member.ClientAddress, endpoint) && !m.isFollowing.Load() {
-			m.polledAt.mark()
-			m.isFollowing.Store(true)
+		if member.NodeId == state.Header.NodeId {
+			own = member.ClientAddress
 		}
 		if parsed, err := parseEndpoints([]string{member.ClientAddress}, true); err == nil {
 			addresses = append(addresses, parsed...)
 		}
 	}
-	if !m.isFollowing.Load() || state.AppliedIndex < m.appliedIndex || state.Header.WhyNoPart != "" {
+	if strings.EqualFold(own, endpoint) && !m.isFollowing.Load() {
+		m.polledAt.mark()
+		m.isFollowing.Store(true)
+	}
+	isCurrent := m.isFollowing.Load() && state.AppliedIndex >= m.appliedIndex && state.Header.WhyNoPart == ""
+	if isCurrent {
+		m.appliedIndex, m.addresses = state.AppliedIndex, addresses
+	}
+	for _, e := range m.router.endpoints {
+		if e.address == endpoint && (m.addresses == nil || m.isMemberLocked(own)) {
+			e.answeredAs = own
+		}
+		e.isOutdated.Store(m.addresses != nil && !m.isMemberLocked(e.address) && !m.isMemberLocked(e.answeredAs))
+	}
+	if isCurrent {
+		m.learnLocked(slices.DeleteFunc(slices.Clone(addresses), m.router.isEndpoint))
+		m.checkLearned()
+	}
+	m.scheduleWarningLocked()
+}
+
+func (m *members) isMemberLocked(address string) bool {
+	return slices.ContainsFunc(m.addresses, func(member string) bool { return strings.EqualFold(member, address) })
+}
+
+// scheduleWarningLocked starts the time until the one warning of outdated endpoints, or cancels it if its
+// cause has passed.
+func (m *members) scheduleWarningLocked() {
+	hasOutdated := slices.ContainsFunc(m.router.endpoints, func(e *endpoint) bool { return e.isOutdated.Load() })
+	if !hasOutdated || len(m.learnedEndpoints()) == 0 {
+		if m.warning != nil && m.warning.Stop() {
+			m.warning = nil
+		}
 		return
 	}
-	m.appliedIndex = state.AppliedIndex
-	unlisted := slices.Clone(addresses)
-	hasOutdated := false
-	for _, e := range m.router.endpoints {
-		isEndpoint := func(address string) bool { return strings.EqualFold(address, e.address) }
-		hasOutdated = hasOutdated || !slices.ContainsFunc(addresses, isEndpoint)
-		unlisted = slices.DeleteFunc(unlisted, isEndpoint)
+	if m.warning != nil {
+		return
 	}
-	if hasOutdated && len(unlisted) > 0 && !m.warned {
-		m.warned = true
-		m.log.warn("the endpoints are outdated; update FENCEPOST_ENDPOINTS or Config.Endpoints, because a restart forgets the other members",
-			"endpoints", m.router.addresses(), "members", strings.Join(addresses, ","))
+	for _, n := range m.router.nodes() {
+		if m.router.isOutdated(n) {
+			go m.status(n) // A proxy may lead to another member by now.
+		}
 	}
-	m.learnLocked(unlisted)
-	m.checkLearned()
+	m.warning = time.AfterFunc(outdatedGrace, func() {
+		m.mu.Lock()
+		defer m.mu.Unlock()
+		if m.router.open.Err() == nil {
+			m.log.warn("the endpoints are outdated; update FENCEPOST_ENDPOINTS or Config.Endpoints, because a restart forgets the other members",
+				"endpoints", m.router.addresses(), "members", strings.Join(m.addresses, ","))
+		}
+	})
 }
 
 // learnLocked makes these addresses the learned endpoints, and closes the others.
@@ -130,7 +171,7 @@ func (m *members) learnLocked(addresses []string) {
 	for _, e := range old {
 		if !slices.Contains(learned, e) {
 			for _, n := range e.close() {
-				m.router.failed(n) // It may be the current node.
+				m.router.failed(n, 1) // It may be the current node.
 				go n.close()
 			}
 		}
@@ -159,8 +200,11 @@ func (m *members) check(n *node) {
 	state, err := m.status(n)
 	if err == nil && m.isOwnCluster(state.Header) {
 		n.isApproved.Store(true)
+		if current := m.router.current.Load(); current != nil && m.router.isOutdated(current) {
+			m.router.current.CompareAndSwap(current, n)
+		}
 	} else if !isTemporary(err) && n.isApproved.Swap(false) {
-		m.router.failed(n)
+		m.router.failed(n, 1)
 	}
 }
 

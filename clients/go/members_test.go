@@ -57,6 +57,60 @@ func TestHolderOutlivesTheMachinesOfItsEndpoints(t *testing.T) {
 	equal(t, count("the endpoints are outdated"), 1)
 }
 
+func TestMachinesThatAreGoneAreNotTriedBeforeTheMembers(t *testing.T) {
+	// All three names lead to node 1. After it has left, the learned node 3 leads, and then freezes.
+	gone := setup{config: Config{Endpoints: []string{"node:1", "b:1", "c:1"}}}
+	gone.simulate(t, func(e *exchange) {
+		e.members("node", 2, 3)
+		e.header.Leader.Address = "node:3"
+		switch {
+		case e.at < 5*time.Second:
+			e.members("node", 1, 2, 3)
+		case e.node == 1, e.node == 3 && e.at > 70*time.Second:
+			e.hang()
+		}
+	}, func(f *fake) {
+		f.wantError(f.run(workFor(80*time.Second)), nil)
+		equal(f, f.last("Release").node, 2)
+		equal(f, slices.ContainsFunc(f.calls("Renew"), func(e *exchange) bool { return e.node == 1 && e.at > 70*time.Second }), false)
+	})
+}
+
+func TestOutdatedEndpointIsTriedAfterSeveralRounds(t *testing.T) {
+	firstNodeOnly.simulate(t, func(e *exchange) {
+		if e.members("node", 2, 3); e.is("Status", 1) {
+			e.members("node", 1, 2, 3)
+		}
+		if e.method == "Inspect" && e.node != 1 {
+			e.fail(codes.Unavailable, nil)
+		}
+		e.header.Leader.Address = "node:2"
+	}, func(f *fake) {
+		f.wantError(f.run(workFor(2*time.Second)), nil)
+		equal(f, f.inspectCode(), codes.OK)
+		between(f, len(f.calls("Inspect")), 7, 10)
+	})
+}
+
+func TestAliasOrProxyIsNotOutdated(t *testing.T) {
+	count := recordLog(t)
+	// The proxy answers late as member 2, and as member 3 once that has left.
+	setup{config: Config{Endpoints: []string{"node:1", "proxy:2"}}}.simulate(t, func(e *exchange) {
+		behind := 2
+		if e.at > 5*time.Second {
+			behind = 3
+		}
+		if e.members("node", 1, behind); e.node == 2 {
+			e.delay(300 * ms)
+			e.header.NodeId = uint64(behind)
+		}
+	}, func(f *fake) {
+		f.wantError(f.run(workFor(90*time.Second)), nil)
+		f.wantNodes("node:1 proxy:2 node:3")
+	})
+	equal(t, count("the endpoints are outdated"), 0)
+}
+
 func TestProxyOrTheSettingKeepsTheClientAtItsEndpoints(t *testing.T) {
 	for host, isFixed := range map[string]bool{"behind-proxy": false, "node": true} {
 		setup{config: Config{Endpoints: []string{"node:1"}, FixedEndpoints: isFixed}}.simulate(t, func(e *exchange) {

@@ -12,6 +12,10 @@ import (
 // leader until the election, and a live one even if this client cannot reach it.
 const avoidFor = 5 * time.Second
 
+// outdatedRound is the first round of a call that includes the outdated endpoints, and their interval.
+// A timeout at each machine that is gone would outlast a lease.
+const outdatedRound = 4
+
 // recent is the time of an event, if there was one.
 type recent struct{ atomic.Pointer[time.Time] }
 
@@ -86,8 +90,9 @@ func (r *router) answered(from, n *node, leader string) {
 	r.refresh(lookupAgeAfterSuccess)
 }
 
-// failed returns the node to try after n, and the number of nodes that take turns.
-func (r *router) failed(n *node) (next *node, roundLength int) {
+// failed returns the node to try after n, and the number of nodes that take turns in this round of a
+// call. Rounds count from 1.
+func (r *router) failed(n *node, round int) (next *node, roundLength int) {
 	n.failedAt.mark()
 	nodes := r.nodes()
 	if len(nodes) == 0 {
@@ -95,11 +100,28 @@ func (r *router) failed(n *node) (next *node, roundLength int) {
 	}
 	after := slices.Index(nodes, n) + 1
 	nodes = slices.Concat(nodes[after:], nodes[:after])
-	if usable := slices.DeleteFunc(slices.Clone(nodes), func(n *node) bool { return !n.isUsable() }); len(usable) > 0 {
-		nodes = usable
+	isUnusable := func(n *node) bool { return !n.isUsable() }
+	turns := withoutUnlessAll(withoutUnlessAll(nodes, r.isOutdated), isUnusable)
+	r.current.CompareAndSwap(n, turns[0])
+	if round%outdatedRound == 0 {
+		turns = withoutUnlessAll(nodes, isUnusable)
 	}
-	r.current.CompareAndSwap(n, nodes[0])
-	return nodes[0], len(nodes)
+	return turns[0], len(turns)
+}
+
+func withoutUnlessAll(nodes []*node, isUnwanted func(*node) bool) []*node {
+	if rest := slices.DeleteFunc(slices.Clone(nodes), isUnwanted); len(rest) > 0 {
+		return rest
+	}
+	return nodes
+}
+
+func (r *router) isEndpoint(address string) bool {
+	return slices.ContainsFunc(r.endpoints, func(e *endpoint) bool { return strings.EqualFold(e.address, address) })
+}
+
+func (r *router) isOutdated(n *node) bool {
+	return slices.ContainsFunc(r.endpoints, func(e *endpoint) bool { return e.address == n.endpoint && e.isOutdated.Load() })
 }
 
 // suspect checks all connections that have been silent since a time. A NAT forgets them together,
