@@ -92,7 +92,8 @@ export class Acquisition {
     const result = outcome.case === "granted" ? await this.#claim(outcome.value, firstSent, signal) : outcome;
     if (result instanceof Grant) {
       if (result.isLive()) return result;
-      throw refusalOf(ticket, EndedHow.EXPIRED);
+      // The cluster has not refused anything: this call has used the ticket up.
+      throw new CallFailedError(`the grant of ${ticket.resource} arrived too late for its lease; try a longer TTL`);
     }
     if (result?.case === "ended") throw refusalOf(ticket, result.value.how);
     if (result?.case === "unknown") throw refusalOf(ticket);

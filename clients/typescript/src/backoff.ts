@@ -7,6 +7,8 @@ const TIMEOUT_FACTOR_MAX = 16;
 export class Backoff<Node> {
   /** The nodes that have failed in this round. */
   readonly tried = new Set<Node>();
+  /** Counts from 1. */
+  round = 1;
   timeoutFactor = 1;
   #pauseMs = PAUSE_MS;
   #timeouts = 0;
@@ -31,6 +33,7 @@ export class Backoff<Node> {
     const isSlow = 2 * this.#timeouts >= nodes.length || (this.#timeouts > 0 && this.#hadTimeout);
     if (this.isUrgent && isSlow) this.#doubleTimeouts();
     this.#hadTimeout ||= this.#timeouts > 0;
+    this.round += 1;
     this.tried.clear();
     this.#timeouts = 0;
     this.#pauseMs = Math.min(2 * this.#pauseMs, PAUSE_MS_MAX);

@@ -144,7 +144,7 @@ export class Calls implements Transport {
           started = nowMs();
         }
         signal?.throwIfAborted();
-        const chosen = retryAt ?? this.#router.choose(triedForMethod ?? backoff.tried);
+        const chosen = retryAt ?? this.#router.choose(triedForMethod ?? backoff.tried, backoff.round);
         // If this throws, nothing was sent.
         const message = request();
         node = chosen;
@@ -168,9 +168,10 @@ export class Calls implements Transport {
         // The reason of a signal can be any error, even that of another call.
         signal?.throwIfAborted();
         onAnyFailure?.(error);
+        const nodes = this.#router.nodesOf(backoff.round);
         if (node && isOldNode) {
           const tried = (triedForMethod ??= new Set()).add(node);
-          if (this.#router.nodes.every((each) => tried.has(each))) throw upgradeError();
+          if (nodes.every((each) => tried.has(each))) throw upgradeError();
           continue;
         }
         const now = nowMs();
@@ -185,25 +186,25 @@ export class Calls implements Transport {
         lastError = error;
         if (retryAt && remainingMs() > 0) continue;
         if (node) triedForMethod?.add(node);
-        if (triedForMethod && this.#router.nodes.every((each) => triedForMethod?.has(each))) throw upgradeError();
+        if (triedForMethod && nodes.every((each) => triedForMethod?.has(each))) throw upgradeError();
         this.#lastFailure = error;
-        this.#members?.onFailure();
+        if (!isBackground) this.#members?.onFailure();
         onFailure?.(new StatusError(this.#router.explain(error), error.code, error.info));
         if (now < waitEnd && now - failingSince > Math.min(timeoutMs, WARNING_DELAY_MS))
           this.warn(error, onMessage && "a change of holder");
 
         // A node that runs out of time reports this just before the deadline, possibly as UNAVAILABLE.
         const timedOut = error.code === status.DEADLINE_EXCEEDED || now - started > limitMs / 2;
-        const { nodes } = this.#router;
         // A NAT forgets all connections, and a timeout at each of five nodes can outlast a lease.
         if (error.code === status.DEADLINE_EXCEEDED && ++timeouts === 2)
-          for (const each of nodes) each.retireIfSilentSince(begun);
+          for (const each of this.#router.nodes) each.retireIfSilentSince(begun);
         const backoffMs = backoff.next(node ? [node] : nodes, timedOut, nodes);
         const askedMs = Number(error.info?.retry_after_ms) || 0;
         const pauseMs = Math.max(backoffMs, isBackground ? Math.min(askedMs, BACKGROUND_PAUSE_MS_MAX) : askedMs);
         const isLast = pauseMs >= remainingMs();
         await sleep(Math.min(pauseMs, remainingMs()), signal, isBackground);
         if (isLast || remainingMs() <= 0) throw timeoutError(error);
+        if (isBackground && now - begun > ATTEMPT_MS) this.#members?.afterBackgroundPause();
       }
     }
   }
@@ -217,8 +218,12 @@ export class Calls implements Transport {
 
   /** After its final refusal, a node keeps the calls. The client only checks whether its credentials have changed. */
   #recordFailure(node: Node, method: string, error: StatusError): void {
-    if (error.info && !isRetryable(error) && !REPEATED_METHODS.includes(method)) this.#router.refresh();
+    // A refusal has no header, and another cluster may have taken over a learned address.
+    const mayBeForeign = node.isLearned && error.code === status.UNAUTHENTICATED;
+    const isFinal = error.info && !isRetryable(error) && !REPEATED_METHODS.includes(method);
+    if (isFinal && !mayBeForeign) this.#router.refresh();
     else this.#router.avoid(node);
+    if (mayBeForeign) this.#members?.onFailure();
   }
 
   /** Learns from a response. Throws a retryable error if it does not come from the known cluster. */

@@ -24,7 +24,7 @@ import { SlotSearch, validSemaphore } from "./slots.js";
 import { withEffect } from "./status.js";
 import { checkIssuer, parseTicket } from "./ticket.js";
 import { TRANSPORT, type Transport } from "./transport.js";
-import { checkOptions, TTL_MS_MIN, validDuration, validName } from "./validate.js";
+import { checkOptions, checkSignal, TTL_MS_MIN, validDuration, validName } from "./validate.js";
 
 const TTL_MS_DEFAULT = 30_000;
 /** How long a hold that has failed, or has lost its lease, waits for its release. */
@@ -397,11 +397,6 @@ async function runWork<T, H extends Held>(
   const loss = await hold.end();
   if (loss) throw loss;
   return result;
-}
-
-function checkSignal(signal: AbortSignal | undefined): void {
-  if (signal && typeof signal.throwIfAborted !== "function")
-    throw new InvalidArgumentError("signal", "must be an AbortSignal");
 }
 
 function lossOf(held: Held): Error | undefined {

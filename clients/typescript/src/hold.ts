@@ -13,7 +13,7 @@ import type { Renewer } from "./renewer.js";
 import { isOutage, StatusError } from "./status.js";
 import type { Ticket } from "./ticket.js";
 import type { Transport } from "./transport.js";
-import { checkOptions, TTL_MS_MIN, validDuration } from "./validate.js";
+import { checkOptions, checkSignal, TTL_MS_MIN, validDuration } from "./validate.js";
 import { warn } from "./warning.js";
 
 /** With the random end, a name has 55 characters. This leaves room for the caller's name, which the cluster may add. */
@@ -119,6 +119,7 @@ export class Hold {
   toLease(grant: Grant, isInGroup = false): HeldLease {
     const detach: HeldLease["detach"] = async (keepMs, options = {}) => {
       checkOptions(options, ["signal"]);
+      checkSignal(options.signal);
       const ttlMs = validDuration("keepMs", keepMs, TTL_MS_MIN);
       if (isInGroup) throw new InvalidArgumentError("lease", "is one of several resources, which cannot be detached");
       grant.check();
@@ -128,26 +129,33 @@ export class Hold {
           "lease",
           `cannot be detached within its minimum hold, which ends in ${restMs} ms`,
         );
-      return this.session.change(options.signal, (signal) => this.#detach(grant, ttlMs, signal));
+      return this.#detach(grant, ttlMs, options.signal);
     };
     return Object.assign(grant.toLease(), { detach, moveAtMost: (atMostMs: number) => this.moveAtMost(atMostMs) });
   }
 
   /** Ends the hold. Its lock is released only if there is no ticket. */
-  #detach(grant: Grant, keepMs: number, signal: AbortSignal): Promise<string> {
+  #detach(grant: Grant, keepMs: number, signal: AbortSignal | undefined): Promise<string> {
     const { transport, cleanup } = this.session;
     this.#cancelMaximum?.();
     this.#locks.delete(grant.key.resource);
     this.session.unreleased.delete(this);
-    const ticket = renewForTicket(transport, grant, keepMs, { signal, timeoutMs: this.timeoutMs });
+    // Listeners of the lease's signal may end the hold, so `detachment` must be set before they run.
+    let settle!: (hasTicket: Promise<boolean>) => void;
+    this.detachment = new Promise((resolve) => (settle = resolve));
+    const wasCancelled = signal?.aborted;
+    grant.endForDetach();
+    // The signal of the lease, and any that follows it, must not cancel the detach that has just aborted it.
+    const followsLease = signal?.aborted && !wasCancelled;
+    const ticket = this.session.change(followsLease ? undefined : signal, (signal) =>
+      renewForTicket(transport, grant, keepMs, { signal, timeoutMs: this.timeoutMs }),
+    );
     const release = () => {
       // The renewal may have had an effect.
       this.#released = cleanup.add(grant.key, Math.max(grant.ttlMs, keepMs)).then(() => undefined);
       return false;
     };
-    this.detachment = ticket.then(() => true, release);
-    // Listeners of the signal may end the hold, so this comes last.
-    grant.endForDetach();
+    settle(ticket.then(() => true, release));
     return ticket;
   }
 

@@ -28,7 +28,7 @@ export interface HeldLease extends Lease {
    * `signal` of the lease aborts, and the end of the hold then neither releases the lock nor reports a loss.
    *
    * Within a minimum hold, it rejects with `InvalidArgumentError` and changes nothing. If its call fails or is
-   * cancelled, there is no ticket, and the lock is released.
+   * cancelled, there is no ticket, and the lock is released. The lease's own `signal` does not cancel it.
    */
   detach(keepMs: number, options?: { signal?: AbortSignal | undefined }): Promise<string>;
   /**

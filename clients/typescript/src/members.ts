@@ -13,6 +13,8 @@ const ASK_INTERVAL_MS = 1000;
 const CHECK_INTERVAL_MS = 5000;
 /** Includes a handshake. An open call keeps the process alive, so it must be short. */
 const STATUS_MS = 2000;
+/** The time in which an alias or a proxy can answer before the warning of outdated endpoints. */
+const OUTDATED_GRACE_MS = 1000;
 
 const isSame = (a: string, b: string) => a.toLowerCase() === b.toLowerCase();
 const has = (names: readonly string[], name: string) => names.some((each) => isSame(each, name));
@@ -24,15 +26,17 @@ const has = (names: readonly string[], name: string) => names.some((each) => isS
  * a proxy or a published port.
  */
 export class Members {
-  /** The last list, with the client addresses. Absent while the client does not follow the members. */
+  /** The last list, with the client addresses. Absent unless the client follows the members; it may be empty at first. */
   #list?: { names: string[]; appliedIndex: bigint };
-  /** The endpoints that have been in a list. */
-  readonly #listedEndpoints = new Set<string>();
+  /** For each endpoint, the client address of the member that last answered there. */
+  readonly #answeredAs = new Map<string, string>();
   /** When the check of each name that is no endpoint has ended, by `nowMs`. `Infinity` while it runs. */
   readonly #checkedAt = new Map<string, number>();
   #askedAt = -Infinity;
+  #outdatedAskedAt = -Infinity;
   #isListDue = false;
   #hasWarned = false;
+  #cancelWarning?: () => void;
   #cancelPoll?: () => void;
 
   constructor(
@@ -44,26 +48,21 @@ export class Members {
 
   /** Learns from a Status of the known cluster. */
   onStatus(node: Node, { header, members, appliedIndex }: StatusResponse): void {
-    if (header?.whyNoPart || members.length === 0) return;
-    if (!this.#list) {
-      const own = members.find(({ nodeId }) => nodeId === header?.nodeId);
-      if (node.isLearned || !own || !isSame(own.clientAddress, node.name)) return;
+    if (members.length === 0) return;
+    const own = members.find(({ nodeId }) => nodeId === header?.nodeId)?.clientAddress;
+    if (!this.#list && !node.isLearned && own && isSame(own, node.name)) {
+      this.#list = { names: [], appliedIndex: 0n };
+      this.#isListDue = true;
       this.#schedulePoll();
-    } else if (appliedIndex < this.#list.appliedIndex) {
-      return;
     }
-    const names = members.map(({ clientAddress }) => clientAddress).filter(isEndpoint);
-    this.#list = { names, appliedIndex };
-    this.#isListDue = false;
-    for (const each of this.router.nodes) {
-      if (has(names, each.name)) continue;
-      if (each.isLearned) this.router.drop(each);
-      // Calls try it last. A timeout at each machine that is gone could outlast a lease.
-      else if (!has(names, each.address)) each.failedAt = nowMs();
-    }
-    for (const name of this.#checkedAt.keys()) if (!names.includes(name)) this.#checkedAt.delete(name);
-    this.#checkNames(names);
-    this.#warnIfOutdated(names);
+    if (this.#list && !header?.whyNoPart && appliedIndex >= this.#list.appliedIndex)
+      this.#takeList(members.map(({ clientAddress }) => clientAddress).filter(isEndpoint), appliedIndex);
+    const names = this.#list?.names ?? [];
+    if (own && !node.isLearned && (names.length === 0 || has(names, own))) this.#answeredAs.set(node.name, own);
+    if (names.length === 0) return;
+    const isCurrent = (endpoint: string) => has(names, endpoint) || has(names, this.#answeredAs.get(endpoint) ?? "");
+    this.router.outdated = this.endpoints.filter((endpoint) => !isCurrent(endpoint));
+    this.#scheduleWarning(names);
   }
 
   onResponse(header: ResponseHeader | undefined): void {
@@ -80,6 +79,13 @@ export class Members {
     this.#ask();
     // If all addresses have changed, no list can arrive before the names are looked up again.
     this.#checkNames(this.#list.names);
+    // A call can end before the round that includes them.
+    if (nowMs() - this.#outdatedAskedAt >= CHECK_INTERVAL_MS) this.#askOutdated(this.router.outdated);
+  }
+
+  /** Like `onFailure`, for cleanup. A Status keeps the process alive, so each has ended in the pause before the next. */
+  afterBackgroundPause(): void {
+    if (nowMs() - this.#askedAt >= CHECK_INTERVAL_MS) this.onFailure();
   }
 
   /** Forgets all members, and stops the background work. */
@@ -88,7 +94,18 @@ export class Members {
     this.#cancelPoll?.();
     this.#cancelPoll = undefined;
     this.#checkedAt.clear();
+    this.#answeredAs.clear();
+    this.router.outdated = [];
+    this.#scheduleWarning([]);
     for (const node of this.router.nodes) if (node.isLearned) this.router.drop(node);
+  }
+
+  #takeList(names: string[], appliedIndex: bigint): void {
+    this.#list = { names, appliedIndex };
+    this.#isListDue = false;
+    for (const node of this.router.nodes) if (node.isLearned && !has(names, node.name)) this.router.drop(node);
+    for (const name of this.#checkedAt.keys()) if (!names.includes(name)) this.#checkedAt.delete(name);
+    this.#checkNames(names);
   }
 
   #poll(): void {
@@ -131,15 +148,32 @@ export class Members {
     this.#checkedAt.set(name, nowMs());
   }
 
-  #warnIfOutdated(names: string[]): void {
-    for (const endpoint of this.endpoints) if (has(names, endpoint)) this.#listedEndpoints.add(endpoint);
-    const gone = [...this.#listedEndpoints].filter((endpoint) => !has(names, endpoint));
-    if (this.#hasWarned || gone.length === 0 || names.every((name) => has(this.endpoints, name))) return;
-    this.#hasWarned = true;
-    warn(
-      `the endpoints are outdated: the cluster no longer has ${gone.join()}; this client follows the members, ` +
-        `but a restart forgets them, so set the endpoints (FENCEPOST_ENDPOINTS) to ${names.join()}`,
-    );
+  /** One that answers as a member is no longer outdated. */
+  #askOutdated(endpoints: string[]): void {
+    this.#outdatedAskedAt = nowMs();
+    for (const node of this.router.nodes) if (endpoints.includes(node.name)) readStatus(node).catch(() => {});
+  }
+
+  /** Starts the time until the warning, or cancels it if its cause has passed. */
+  #scheduleWarning(names: string[]): void {
+    const { outdated } = this.router;
+    if (outdated.length === 0 || names.every((name) => has(this.endpoints, name))) {
+      this.#cancelWarning?.();
+      this.#cancelWarning = undefined;
+      return;
+    }
+    if (this.#hasWarned || this.#cancelWarning) return;
+    // A proxy may lead to another member by now.
+    this.#askOutdated(outdated.filter((name) => !isSame(this.#answeredAs.get(name) ?? name, name)));
+    const report = () => {
+      this.#hasWarned = true;
+      warn(
+        `the endpoints are outdated: the cluster has no member at ${this.router.outdated.join()}; ` +
+          "this client follows the members, but a restart forgets them, " +
+          `so set the endpoints (FENCEPOST_ENDPOINTS) to ${this.#list?.names.join()}`,
+      );
+    };
+    this.#cancelWarning = after(OUTDATED_GRACE_MS, report, true);
   }
 }
 

@@ -16,6 +16,8 @@ const REFRESH_INTERVAL_MS = 1000;
 const REFRESH_MS = 20_000;
 /** Errors mention a lookup that has taken so long. */
 const SLOW_LOOKUP_MS = 250;
+/** Only one in so many rounds includes outdated endpoints. A timeout at each machine that is gone outlasts a lease. */
+const OUTDATED_ROUND = 4;
 
 /**
  * Finds the addresses of the configured names, and chooses one for each attempt.
@@ -25,6 +27,8 @@ const SLOW_LOOKUP_MS = 250;
  */
 export class Router {
   nodes: Node[] = [];
+  /** The endpoints that lead to no member. */
+  outdated: string[] = [];
   /** The lookups in progress. Each returns the nodes that it has added. */
   readonly lookups = new Map<string, Promise<Node[]>>();
   readonly #addresses = new Map<string, string[]>();
@@ -49,10 +53,17 @@ export class Router {
     this.#update();
   }
 
-  choose(tried: Set<Node>): Node {
-    const untried = this.nodes.filter((node) => !tried.has(node));
+  /** Returns the nodes that a call tries in one of its rounds. */
+  nodesOf(round: number): Node[] {
+    const current = this.nodes.filter(({ name }) => !this.outdated.includes(name));
+    return current.length === 0 || round % OUTDATED_ROUND === 0 ? this.nodes : current;
+  }
+
+  choose(tried: Set<Node>, round = 1): Node {
+    const nodes = this.nodesOf(round);
+    const untried = nodes.filter((node) => !tried.has(node));
     // Calls choose only after a node has answered, and a name never loses all its addresses.
-    return untried.find((each) => each === this.#preferred) ?? healthiest(untried) ?? healthiest(this.nodes)!;
+    return untried.find((each) => each === this.#preferred) ?? healthiest(untried) ?? healthiest(nodes)!;
   }
 
   prefer(answering: Node, header: ResponseHeader | undefined): void {
@@ -86,7 +97,9 @@ export class Router {
       else node.close();
       this.#candidates.delete(node);
     };
-    await Promise.all(addresses.filter((address) => !this.nodes.some((node) => node.address === address)).map(check));
+    // Under another name, the address is another node: TLS verifies the name.
+    const isNew = (address: string) => !this.nodes.some((node) => node.name === name && node.address === address);
+    await Promise.all(addresses.filter(isNew).map(check));
   }
 
   /** Removes a learned node. Its open calls continue at another one. */

@@ -47,3 +47,8 @@ export function checkOptions<T>(options: T, known: (keyof T & string)[], field =
   const unknown = Object.keys(options).find((key) => !known.some((name) => name === key));
   if (unknown) throw new InvalidArgumentError(unknown, `is not an option; the options are ${known.join(", ")}`);
 }
+
+export function checkSignal(signal: AbortSignal | undefined): void {
+  if (signal && typeof signal.throwIfAborted !== "function")
+    throw new InvalidArgumentError("signal", "must be an AbortSignal");
+}

@@ -173,3 +173,14 @@ test("cleanup lets the process exit, with a warning, but the wait for it does no
       .then(() => console.log("returned"));`);
   assert.match(output, /^returned\njob may stay locked.*the process ends/);
 });
+
+test("cleanup that has asked for the members still lets the process exit", async (t) => {
+  const { node, nodeStatus, release } = await fakeCluster(t);
+  nodeStatus.usually = () => (release.requests.length ? noResponse() : { members: [{ clientAddress: node.address }] });
+  release.usually = outage;
+  const output = await runScript(`
+    const { Client } = require("../src");
+    process.on("warning", ({ message }) => console.log(message));
+    new Client({ endpoints: "${node.address}" }).hold("job", { ttlMs: ${TTL_MS}, timeoutMs: 3000 }, () => {});`);
+  assert.match(output, /job may stay locked.*the process ends/);
+});

@@ -1,15 +1,22 @@
 import assert from "node:assert/strict";
+import { promises as dns } from "node:dns";
 import { test, type TestContext } from "node:test";
 
-import { monotonic } from "../src/clock.js";
+import { status } from "@grpc/grpc-js";
+
+import { monotonic, sleep } from "../src/clock.js";
 import { Client, type ClientOptions } from "../src/index.js";
 import { Router } from "../src/router.js";
 import { resolveSettings } from "../src/settings.js";
-import { fakeCluster } from "./fake-cluster.js";
+import { failure, fakeCluster } from "./fake-cluster.js";
 import { collectWarnings, invalid, steppable, until } from "./support.js";
 
-/** Starts three nodes, and a client that knows only the first. The first two are members. */
-async function cluster(t: TestContext, options: ClientOptions = {}) {
+/** Starts three nodes, and a client that knows the first, and `more` endpoints. The first two are members. */
+async function cluster(
+  t: TestContext,
+  options: ClientOptions = {},
+  more: (addresses: string[]) => string[] = () => [],
+) {
   const fake = await fakeCluster(t, 3);
   const { nodes, node } = fake;
   const members = nodes.map(({ address, header }, n) => ({
@@ -19,7 +26,11 @@ async function cluster(t: TestContext, options: ClientOptions = {}) {
   const list = { members: members.slice(0, 2), appliedIndex: 5n };
   fake.nodeStatus.usually = () => list;
   const [learn, choose] = [t.mock.method(Router.prototype, "learn"), t.mock.method(Router.prototype, "choose")];
-  const client = new Client({ endpoints: node.address, timeoutMs: 60_000, ...options });
+  const client = new Client({
+    endpoints: [node.address, ...more(nodes.map(({ address }) => address))],
+    timeoutMs: 60_000,
+    ...options,
+  });
   t.after(() => client.close());
   const step = steppable(t, monotonic);
   const router = () => choose.mock.calls[0]!.this as Router;
@@ -39,7 +50,7 @@ async function cluster(t: TestContext, options: ClientOptions = {}) {
     await Promise.allSettled(attempts.flatMap(({ mock }) => mock.calls.map(({ result }) => result!)));
     return known();
   };
-  return { ...fake, client, members, list, known, reread };
+  return { ...fake, client, members, list, known, reread, router };
 }
 
 test("a client follows the members, warns once, and outlives its endpoint", async (t) => {
@@ -51,6 +62,8 @@ test("a client follows the members, warns once, and outlives its endpoint", asyn
   node.server.forceShutdown();
   await client.inspect("a");
   assert.equal(inspect.nodes.at(-1), nodes[2]);
+  await until(() => warnings.length);
+  await reread();
   assert.equal(warnings.length, 1);
   assert.match(warnings[0]!, new RegExp(`outdated.*${node.address}.*${nodes[2]!.address}$`));
 });
@@ -104,4 +117,75 @@ test("a waiter learns the members from its probes", async (t) => {
   await until(async () => (await known()).includes(2));
   cancellation.abort();
   await assert.rejects(waiter, { name: "AbortError" });
+});
+
+test("outdated endpoints are tried only after three rounds over the members", async (t) => {
+  const { client, nodes, members, list, known, reread, inspect } = await cluster(t);
+  collectWarnings(t);
+  await known();
+  list.members = members.slice(1);
+  await reread();
+  inspect.nodes.length = 0;
+  inspect.next.push(...Array.from({ length: 6 }, () => failure(status.UNAVAILABLE)));
+  await client.inspect("a");
+  assert.equal(inspect.nodes.indexOf(nodes[0]!), 6);
+});
+
+test("a process that starts after a replacement warns", async (t) => {
+  const warnings = collectWarnings(t);
+  const { nodes, known } = await cluster(t, {}, (addresses) => addresses.slice(2));
+  nodes[2]!.server.forceShutdown();
+  await known();
+  await until(() => warnings.length);
+  assert.match(warnings[0]!, new RegExp(`no member at ${nodes[2]!.address};`));
+});
+
+test("a proxy among the endpoints is not outdated, even if its member leaves", async (t) => {
+  const warnings = collectWarnings(t);
+  const { nodes, members, list, known, reread, router } = await cluster(t, {}, (addresses) => addresses.slice(2));
+  nodes[2]!.header.nodeId = 1n;
+  await known();
+  await until(() => router().outdated.length === 0);
+  list.members = [
+    members[0]!,
+    { ...members[1]!, nodeId: 7n, clientAddress: nodes[1]!.address.replace("127.0.0.1", "localhost") },
+  ];
+  nodes[2]!.header.nodeId = 7n;
+  await reread();
+  await until(() => router().outdated.length === 0);
+  await sleep(1000); // Its timer is behind that of the warning.
+  assert.deepEqual(warnings, []);
+});
+
+test("a client follows the members although its first node had no part in the cluster", async (t) => {
+  const { node, known, reread } = await cluster(t);
+  node.header.whyNoPart = "it is catching up";
+  assert.deepEqual(await known(), [0]);
+  node.header.whyNoPart = "";
+  await until(async () => (await reread()).includes(1));
+});
+
+test("a member is learned at the IP address of an endpoint with another name", async (t) => {
+  const { node, members, known, router } = await cluster(t);
+  t.mock.method(dns, "lookup", () => Promise.resolve([{ address: node.host }]));
+  const name = (members[1]!.clientAddress = node.address.replace(node.host, "successor.invalid"));
+  await known();
+  assert.deepEqual(
+    router().nodes.map((each) => each.name),
+    [node.address, name],
+  );
+});
+
+test("calls leave a learned node that refuses the token", async (t) => {
+  const { client, nodes, node, known, inspect } = await cluster(t);
+  await known();
+  node.header.leader.address = nodes[1]!.address;
+  await client.inspect("a");
+  inspect.next.push(failure(status.UNAUTHENTICATED));
+  await assert.rejects(client.inspect("a"), { code: status.UNAUTHENTICATED });
+  await client.inspect("a");
+  assert.deepEqual(
+    inspect.nodes.slice(-2).map((each) => nodes.indexOf(each)),
+    [1, 0],
+  );
 });

@@ -3,9 +3,11 @@ import { test, type TestContext } from "node:test";
 
 import { status } from "@grpc/grpc-js";
 
+import { Calls } from "../src/call.js";
+import { monotonic } from "../src/clock.js";
 import type { ClientOptions, Event } from "../src/index.js";
 import { MemoryCluster } from "../src/testing/index.js";
-import { failure, fakeCluster, outcome, TTL_MS } from "./fake-cluster.js";
+import { failure, fakeCluster, noResponse, outcome, TTL_MS } from "./fake-cluster.js";
 import { collectWarnings, steppable, until } from "./support.js";
 
 async function unreachable(t: TestContext, inMemory: boolean, options: ClientOptions) {
@@ -84,20 +86,50 @@ for (const inMemory of [false, true]) {
   });
 
   test(`a candidate reports each timeout of an outage ${where}, and keeps waiting`, async (t) => {
-    const warnings = collectWarnings(t);
+    collectWarnings(t);
     const events: Event[] = [];
     const client = await unreachable(t, inMemory, { timeoutMs: 50, listener: (event) => events.push(event) });
     const election = assert.rejects(
       client.elect("a", () => {}),
       { name: "ClientClosedError" },
     );
-    await until(() => events.length >= 3 && (inMemory || warnings.length));
+    await until(() => events.length >= 3);
     for (const { kind, reason, resource } of events)
       assert.deepEqual([kind, reason, resource], ["not_acquired", "unavailable", "a"]);
-    assert.ok(events[2]!.durationMs >= 140 && warnings.length <= 1);
+    assert.ok(events[2]!.durationMs >= 140);
     await Promise.all([client.close(), election]);
   });
 }
+
+test("a candidate warns once in a long outage, and its events end with the outage", async (t) => {
+  const warnings = collectWarnings(t);
+  const events: Event[] = [];
+  const options = { timeoutMs: 50, listener: (event: Event) => events.push(event) };
+  const { client, acquire, nodeStatus } = await fakeCluster(t, 1, options);
+  const warn = t.mock.method(Calls.prototype, "warn");
+  const step = steppable(t, monotonic);
+  acquire.usually = failure(status.UNAVAILABLE);
+  const election = assert.rejects(
+    client.elect("a", () => {}),
+    { name: "ClientClosedError" },
+  );
+  await until(() => events.length && warnings.length);
+  // This passes the shortest time between two warnings.
+  step(120_000);
+  const before = warn.mock.callCount();
+  await until(() => warn.mock.callCount() > before);
+  assert.equal(warnings.length, 1);
+
+  acquire.usually = noResponse;
+  nodeStatus.usually = () => ({ inTouch: true });
+  const eventsAfterProbes = async (count: number) => {
+    const end = nodeStatus.requests.length + count;
+    await until(() => nodeStatus.requests.length >= end);
+    return events.length;
+  };
+  assert.equal(await eventsAfterProbes(2), await eventsAfterProbes(1));
+  await Promise.all([client.close(), election]);
+});
 
 test("the timeout of a hold also limits its detach, and the wait for its release", { timeout: 30_000 }, async (t) => {
   const cluster = MemoryCluster.isolated();

@@ -7,7 +7,7 @@ import { EndedHow } from "../src/gen/fencepost/v1/issuer_pb.js";
 import { ClientClosedError, LeaseLostError, type ClientOptions, type Event, type HeldLease } from "../src/index.js";
 import { MemoryCluster } from "../src/testing/index.js";
 import { delayed, failure, fakeCluster, granted, noResponse, outcome, renewed, TOKEN, TTL_MS } from "./fake-cluster.js";
-import { invalid, until } from "./support.js";
+import { invalid, steppable, until } from "./support.js";
 
 const FIELDS = { resource: "a", holder: "h", token: "5", issuer: "test" };
 const TICKET = JSON.stringify(FIELDS);
@@ -76,6 +76,7 @@ test("a detach that is refused changes nothing", async (t) => {
   await assert.rejects((group.leases[0] as HeldLease).detach(TTL_MS), invalid("lease"));
   await assert.rejects(minimum.detach(TTL_MS), invalid("lease"));
   await assert.rejects(plain.detach(99), invalid("keepMs"));
+  await assert.rejects(plain.detach(TTL_MS, { signal: {} as never }), invalid("signal"));
   for (const held of [group, minimum, plain]) held.check();
   cluster.revoke("d");
   await assert.rejects(plain.detach(TTL_MS), LeaseLostError);
@@ -127,6 +128,28 @@ test("a detach releases the lock after a refusal, a cancellation, or when the cl
 
   await Promise.all([assert.rejects((await acquire()).detach(TTL_MS), ClientClosedError), client.close()]);
   assert.equal(release.requests.length, 3);
+});
+
+test("the signal of a lease does not cancel its detach, and one that has aborted before releases the lock", async (t) => {
+  const { client } = inMemory(t);
+  for (const derive of [(signal: AbortSignal) => signal, (signal: AbortSignal) => AbortSignal.any([signal])]) {
+    const ticket = await client.hold("a", (lease) => lease.detach(TTL_MS, { signal: derive(lease.signal) }));
+    await client.resume(ticket, () => {});
+  }
+  const lease = await client.acquire("a", { ttlMs: TTL_MS });
+  await assert.rejects(lease.detach(TTL_MS, { signal: AbortSignal.abort() }), { name: "AbortError" });
+  assert.throws(() => lease.check(), LeaseLostError);
+  await until(async () => !(await client.inspect("a")).grant);
+});
+
+test("a first renewal that arrives after the deadline is no refusal, and its grant is released", async (t) => {
+  const { client, resume, renew, release } = await fakeCluster(t);
+  const step = steppable(t, Date);
+  resume.usually = () => granted({ replayed: true });
+  renew.next.push(() => (step(TTL_MS), { outcomes: [renewed] }));
+  const expected = { name: "CallFailedError", message: /too late/, canHaveHadEffect: true };
+  await assert.rejects(client.resume(TICKET, { ttlMs: TTL_MS }, mustNotRun), expected);
+  await until(() => release.requests.length);
 });
 
 test("a resume keeps its id after a lost response, and never starts again", async (t) => {
