@@ -28,9 +28,12 @@ from fencepost.guard.dbapi import fenced
 KEEP = 600
 # How long the lock of a dead worker stays.
 TTL = float(os.environ.get("TTL", "30"))
+# The gRPC codes of an outage or an overload: CANCELLED, UNKNOWN, DEADLINE_EXCEEDED,
+# RESOURCE_EXHAUSTED, INTERNAL and UNAVAILABLE. No retry helps with others, such as a denied access.
+TEMPORARY_CODES = (1, 2, 4, 8, 13, 14)
 # Each try of a task has a new token, so it may also follow a stale one.
 TEMPORARY_ERRORS = (
-    fencepost.CallFailedError,
+    ConnectionError,
     fencepost.LeaseLostError,
     fencepost.NotAcquiredError,
     StaleTokenError,
@@ -73,6 +76,15 @@ def request_rebuild(dataset: int) -> None:
     max_retries=None,
 )
 def rebuild(job: str, dataset: int, ticket: str) -> None:
+    try:
+        rebuild_once(job, dataset, ticket)
+    except fencepost.CallFailedError as error:
+        if error.code in TEMPORARY_CODES:
+            raise ConnectionError(str(error)) from error
+        raise
+
+
+def rebuild_once(job: str, dataset: int, ticket: str) -> None:
     with connect() as db, ExitStack() as stack:
         try:
             lease = stack.enter_context(client.resume(ticket, ttl=TTL))

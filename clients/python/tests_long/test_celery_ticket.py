@@ -16,6 +16,7 @@ from unittest import mock
 import grpc
 import pytest
 import redis
+from celery.exceptions import Retry
 from conftest import PACKAGE, PATIENCE, eventually, stop
 
 import fencepost
@@ -213,6 +214,28 @@ def test_lock_is_released_if_the_task_cannot_be_queued(system: System) -> None:
     with failing, pytest.raises(ConnectionError):
         system.example.request_rebuild(4)
     assert system.client.inspect("datasets/4").token is None
+
+
+@pytest.mark.parametrize(
+    ("code", "expected"),
+    [
+        ("UNAVAILABLE", Retry),
+        ("DEADLINE_EXCEEDED", Retry),
+        ("UNIMPLEMENTED", fencepost.CallFailedError),
+        ("PERMISSION_DENIED", fencepost.CallFailedError),
+        ("INVALID_ARGUMENT", fencepost.CallFailedError),
+    ],
+)
+def test_only_temporary_failures_are_retried(
+    system: System, code: str, expected: type[Exception]
+) -> None:
+    failure = fencepost.CallFailedError(code, grpc.StatusCode[code].value[0])
+    with (
+        mock.patch.object(system.client, "resume", side_effect=failure),
+        mock.patch.object(system.example.rebuild, "retry", side_effect=Retry),
+        pytest.raises(expected),
+    ):
+        system.example.rebuild("job", 5, "ticket")
 
 
 @pytest.mark.usefixtures("worker")
