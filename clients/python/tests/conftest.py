@@ -46,11 +46,11 @@ def cluster(monkeypatch, clock):
     cluster = FakeCluster()
     send = _connection.GrpcConnection.send
 
-    def send_patiently(channel, request, timeout):
+    def send_patiently(channel, request, timeout, **options):
         # Only frozen nodes time out, so that a stall of this process causes no extra attempts.
         address = channel._node.address
         frozen = any(fake.frozen and fake.address == address for fake in cluster.nodes)
-        return send(channel, request, timeout if frozen else 2 * PATIENCE)
+        return send(channel, request, timeout if frozen else 2 * PATIENCE, **options)
 
     monkeypatch.setattr(_connection.GrpcConnection, "send", send_patiently)
     monkeypatch.setattr(_discovery, "_GRACE", PATIENCE)

@@ -1,11 +1,14 @@
 """Following the members of the cluster."""
 
+import time
 from collections.abc import Iterator
+from typing import Any
 
+import grpc
 import pytest
 from fake_cluster import PATIENCE, FakeCluster, FakeNode, eventually, fail, hang
 
-from fencepost import Client, InvalidArgumentError, _members, _router
+from fencepost import Client, InvalidArgumentError, _fork, _members, _router
 from fencepost._call import Calls
 
 
@@ -61,6 +64,61 @@ def test_client_outlives_its_endpoint_and_warns_once(
     assert caplog.text.count("outdated") == 1
 
 
+@pytest.fixture
+def moved(cluster: FakeCluster) -> Iterator[Client]:
+    """Has three endpoints, which two other members have replaced."""
+    advertise(cluster, *cluster.nodes)
+    with Client(cluster.endpoints, timeout=PATIENCE) as client:
+        client.inspect("r")
+        cluster.nodes += [FakeNode(cluster), FakeNode(cluster)]
+        advertise(cluster, *cluster.nodes[3:])
+        cluster.leader = cluster.nodes[3].address
+        client.inspect("r")
+        await_nodes(client, *cluster.nodes)
+        cluster.calls["Inspect"].clear()
+        yield client
+
+
+def test_hanging_former_members_get_one_attempt_after_several_rounds(
+    cluster: FakeCluster, moved: Client
+) -> None:
+    former = cluster.nodes[:3]
+    for node in former:
+        node.frozen = True
+    cluster.script("Inspect", *[fail("UNAVAILABLE")] * 10)
+    moved.inspect("r")
+    is_former = [call.node in former for call in cluster.calls["Inspect"]]
+    assert (is_former.index(True), is_former.count(True)) == (8, 1)
+
+
+@pytest.mark.parametrize("answer", [None, fail("PERMISSION_DENIED")])
+def test_former_member_in_another_cluster_is_only_avoided(
+    cluster: FakeCluster, moved: Client, answer: object
+) -> None:
+    cluster.nodes[0].cluster_id = "b" * 32
+    cluster.script("Inspect", *[fail("UNAVAILABLE")] * 8, answer)
+    moved.inspect("r")
+    assert cluster.calls["Inspect"][8].node is cluster.nodes[0]
+    with moved.hold("r"):
+        pass
+
+
+def test_proxy_whose_member_leaves_is_not_outdated(cluster: FakeCluster) -> None:
+    first, proxy, third = cluster.nodes
+    cluster.members = {first.node_id: first.address, proxy.node_id: ""}
+    with Client(cluster.endpoints[:2], timeout=PATIENCE) as client:
+        client.inspect("r")
+        calls = calls_of(client)
+        eventually(lambda: proxy.address in calls._members._answered_as)
+        assert not calls._router.outdated
+        proxy.node_id = third.node_id
+        advertise(cluster, first, third)
+        cluster.leader = third.address
+        client.inspect("r")
+        await_nodes(client, *cluster.nodes)
+        assert not calls._router.outdated
+
+
 def test_idle_holder_reads_the_members(
     cluster: FakeCluster, client: Client, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -83,7 +141,7 @@ def test_waiter_takes_the_members_from_its_probes(cluster: FakeCluster, client: 
         assert len(cluster.calls["Acquire"]) == 1
 
 
-@pytest.mark.parametrize("case", ["proxy", "other member's port", "option", "variable"])
+@pytest.mark.parametrize("case", ["proxy", "other member's port", "option", "0", "False"])
 def test_nothing_is_followed(
     cluster: FakeCluster, monkeypatch: pytest.MonkeyPatch, case: str
 ) -> None:
@@ -93,7 +151,7 @@ def test_nothing_is_followed(
         cluster.members[first.node_id] = second.address
     elif case == "other member's port":
         first.node_id = second.node_id
-    monkeypatch.setenv("FENCEPOST_FOLLOW_MEMBERS", "0" if case == "variable" else "true")
+    monkeypatch.setenv("FENCEPOST_FOLLOW_MEMBERS", case if case in ("0", "False") else "TRUE")
     cluster.leader = second.address
     cluster.script("Inspect", fail("UNAVAILABLE"))
     with Client(first.address, follow_members=False if case == "option" else None) as client:
@@ -163,9 +221,37 @@ def test_learned_name_follows_its_address(
     await_nodes(client, first, moved)
 
 
-def test_frozen_member_delays_nothing(cluster: FakeCluster, client: Client) -> None:
-    cluster.script("Status", None, hang, hang)
+def test_frozen_member_delays_nothing(
+    cluster: FakeCluster, client: Client, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(_members, "_STATUS_SECONDS", 5 * PATIENCE)
+    monkeypatch.setattr(_fork, "_FINISH_SECONDS", PATIENCE)
+    began = time.monotonic()
+    cluster.nodes[1].frozen = cluster.nodes[2].frozen = True
     with client.hold("r"):
         cluster.await_calls("Status", 3)
+        _fork.gate.close()
+        _fork.gate.open()
+        cluster.await_calls("Status", 5)
     client.close()
     assert cluster.resources("Release") == ["r"]
+    assert time.monotonic() < began + PATIENCE
+
+
+def test_closing_during_a_check_leaves_no_channel(
+    cluster: FakeCluster, client: Client, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def remove_late(on_end: Any, call: Any) -> None:
+        if call.cancelled():
+            time.sleep(0.2)  # As on a busy machine. A close that does not wait ends meanwhile.
+        remove(on_end, call)
+
+    remove, before = _fork.gate._remove, _fork.never_finalized.copy()
+    monkeypatch.setattr(_fork.gate, "_remove", remove_late)
+    monkeypatch.setattr(_members, "_STATUS_SECONDS", PATIENCE)
+    monkeypatch.setattr(_router, "_CLOSE_SECONDS", PATIENCE)
+    cluster.script("Status", None, hang, hang)
+    client.inspect("r")
+    cluster.await_calls("Status", 3)
+    client.close()
+    assert not any(isinstance(each, grpc.Channel) for each in _fork.never_finalized - before)

@@ -22,6 +22,7 @@ class Backoff:
 
     def reset(self) -> None:
         self.tried: set[Node] = set()
+        self.failed_rounds = 0
         self.timeout_scale = 1
         self.failing_since = math.inf
         self._pause = _PAUSE_FIRST
@@ -38,6 +39,7 @@ class Backoff:
             # One timeout is enough: the other nodes may be down while this one is only slow.
             if self._timed_out:
                 self.timeout_scale = min(2 * self.timeout_scale, _SCALE_MAX)
+            self.failed_rounds += 1
             self.tried.clear()
             self._timed_out = False
         return max(pause, error.retry_after)

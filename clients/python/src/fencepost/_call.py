@@ -147,6 +147,8 @@ class Calls:
                 # A refusal has no header, and says nothing about the required cluster.
                 if node.is_foreign and not error.retryable:
                     raise AttemptError(f"{node} belongs to another cluster") from None
+                if not error.retryable and node not in self._router.current():
+                    raise AttemptError(f"{node} is no longer a member") from None
                 raise
             self._accept(node, number, response)
             return Reply(response, sent)
@@ -200,7 +202,7 @@ class Calls:
             try:
                 if self.cluster.needs_verification(is_new_work):
                     await self._verify(ATTEMPT_SECONDS * backoff.timeout_scale, budget)
-                node = self._router.choose(backoff.tried)
+                node = self._router.choose(backoff)
                 return await attempt(node, backoff)
             except AttemptError as error:
                 reloader = self._router.reloader
@@ -228,9 +230,8 @@ class Calls:
                 if error.timed_out and timeouts == 2:
                     for each in self._router.all:
                         each.connections[-1].retire_if_silent(began)
-                pause = backoff.record(
-                    [node] if node else self._router.all, error, self._router.all
-                )
+                nodes = self._router.round_of(backoff)
+                pause = backoff.record([node] if node else nodes, error, nodes)
                 if not may_retry:
                     raise self._failure(error, budget) from None
                 if pause >= budget.remaining() or (old_node and not backoff.tried):
@@ -249,7 +250,10 @@ class Calls:
 
     def _accept(self, node: Node, attempt: int, response: Any) -> None:
         self._router.reject_if_reused(node, response.header, self.cluster.cluster_id)
-        if not self.cluster.accepts(node, response.header):
+        # Any cluster may have taken over an outdated address. That is no conflict.
+        is_other = response.header.cluster_id != self.cluster.cluster_id
+        is_reused = is_other and self._router.is_outdated(node)
+        if is_reused or not self.cluster.accepts(node, response.header):
             raise AttemptError(f"{node} belongs to another cluster")
         self._router.record_response(node, attempt, response.header)
         self._members.on_response(response.header)

@@ -71,9 +71,9 @@ class GrpcConnection(Connection):
             call.cancel()
         self.retire()
 
-    async def send(self, request: Message, timeout: float) -> Any:
+    async def send(self, request: Message, timeout: float, *, is_background: bool = False) -> Any:
         began, credentials = _clock.monotonic(), self._node.credentials
-        stays_open = isinstance(request, AcquireRequest) and request.wait_ms > 0
+        stays_open = is_background or (isinstance(request, AcquireRequest) and request.wait_ms > 0)
         was_sent = False
         try:
             while True:

@@ -142,7 +142,7 @@ class KnownCluster:
         async def survey() -> None:
             await asyncio.gather(*map(read, known), *map(read_added, lookups))
 
-        known, lookups = router.all, list(router.lookups.values())
+        known, lookups = router.current(), list(router.lookups.values())
         self._survey = asyncio.create_task(survey())
         await asyncio.wait([self._survey, enough], return_when=asyncio.FIRST_COMPLETED)
         if not statuses:

@@ -52,8 +52,11 @@ class Members:
         # The advertised addresses by node id, and the node id that each endpoint has shown.
         self._members: dict[int, str] = {}
         self._answered_as: dict[str, int] = {}
+        # This includes the members whose address is not known yet.
+        self._ids: set[int] = set()
         self._checked_at: dict[str, float] = {}
         self._take({})
+        self._mark_outdated()
 
     def close(self) -> None:
         self._is_enabled = self._is_following = False
@@ -72,7 +75,9 @@ class Members:
                 self._follow()
         if self._is_following and status.applied_index >= self._applied_index:
             self._applied_index, self._listed_at = status.applied_index, _clock.monotonic()
+            self._ids = {member.node_id for member in status.members}
             self._take(members)
+        self._mark_outdated()
 
     def on_response(self, header: ResponseHeader) -> None:
         if self._is_following:
@@ -87,10 +92,13 @@ class Members:
         if self._is_following and _clock.monotonic() >= self._asked_at + _ASK_INTERVAL_MIN:
             self._asked_at = _clock.monotonic()
             for node in self._router.all:
-                if node not in self._tasks:
-                    self._start(node, self._read(node))
+                self._ask(node)
             # No node may be left to send another list.
             self._check_new_addresses()
+
+    def _ask(self, node: Node) -> None:
+        if node not in self._tasks:
+            self._start(node, self._read(node))
 
     def _follow(self) -> None:
         self._is_following = True
@@ -108,7 +116,16 @@ class Members:
             if node.is_learned and node.endpoint not in members.values():
                 self._router.forget(node)
         self._check_new_addresses()
-        if not self._has_warned and not self._warning and self._outdated_endpoints():
+
+    def _mark_outdated(self) -> None:
+        before, ids = self._router.outdated, self._endpoint_ids()
+        self._router.outdated = {e for e in ids if self._ids and ids[e] not in self._ids}
+        # A proxy that has answered as a former member now leads to another one.
+        doubted = (self._router.outdated - before) & self._answered_as.keys()
+        for node in self._router.all:
+            if node.endpoint.lower() in doubted:
+                self._ask(node)
+        if not self._has_warned and not self._warning and self._needs_warning():
             self._warning = asyncio.get_running_loop().call_later(_WARNING_DELAY, self._warn)
 
     def _check_new_addresses(self) -> None:
@@ -153,22 +170,24 @@ class Members:
     async def _status(self, node: Node) -> StatusResponse | None:
         """Returns the status of a node, if it answers for the client's cluster."""
         with suppress(AttemptError):
-            status: StatusResponse = await node.connection().send(StatusRequest(), _STATUS_SECONDS)
+            call = node.connection().send(StatusRequest(), _STATUS_SECONDS, is_background=True)
+            status: StatusResponse = await call
             self._router.reject_if_reused(node, status.header, self._cluster_id)
             if status.header.cluster_id == self._cluster_id:
                 return status
         return None
 
-    def _outdated_endpoints(self) -> list[str]:
-        """Returns the endpoints that are no members, unless the others reach all members."""
+    def _endpoint_ids(self) -> dict[str, int | None]:
+        """Returns for each endpoint the member that advertises it, or that has answered."""
         ids = self._answered_as | {a.lower(): node_id for node_id, a in self._members.items()}
-        if self._members.keys() <= {ids.get(endpoint) for endpoint in self._endpoints}:
-            return []
-        return sorted(each for each in self._endpoints if ids.get(each) not in self._members)
+        return {endpoint: ids.get(endpoint) for endpoint in self._endpoints}
+
+    def _needs_warning(self) -> bool:
+        return bool(self._router.outdated and self._members.keys() - self._endpoint_ids().values())
 
     def _warn(self) -> None:
         self._warning = None
-        if outdated := self._outdated_endpoints():
-            self._has_warned = True
+        if self._needs_warning():
+            self._has_warned, outdated = True, sorted(self._router.outdated)
             subject = ", ".join(outdated) + (" is" if len(outdated) == 1 else " are")
             warn(_OUTDATED, subject, ",".join(self._members.values()))

@@ -153,7 +153,7 @@ class _MemoryConnection(Connection):
         super().__init__()
         self._cluster = cluster
 
-    async def send(self, request: Message, timeout: float) -> Any:
+    async def send(self, request: Message, timeout: float, *, is_background: bool = False) -> Any:
         self._cluster.require_available()
         response: Any
         match request:

@@ -80,8 +80,11 @@ class Connection(ABC):
         self._probes: dict[float, asyncio.Task[float | AttemptError]] = {}
 
     @abstractmethod
-    async def send(self, request: Message, timeout: float) -> Any:
-        """Calls the method that takes `request`, and returns the response of a cluster member."""
+    async def send(self, request: Message, timeout: float, *, is_background: bool = False) -> Any:
+        """Calls the method that takes `request`, and returns the response of a cluster member.
+
+        A fork does not wait for a call that `is_background`.
+        """
 
     @abstractmethod
     async def watch(self, request: WatchRequest, receive: Callable[[WatchResponse], None]) -> Any:
@@ -164,3 +167,6 @@ class Node:
         self.closed = True
         for connection in self.connections:
             connection.close()
+
+    def has_ended(self) -> bool:
+        return self.closed and all(connection.is_closed for connection in self.connections)

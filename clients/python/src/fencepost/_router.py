@@ -7,11 +7,12 @@ address, and make calls wait for DNS. Here, calls use the known addresses during
 import asyncio
 import math
 import socket
-from collections.abc import Callable, Collection
+from collections.abc import Callable
 from contextlib import suppress
 from ipaddress import ip_address
 
 from . import _clock
+from ._backoff import Backoff
 from ._credentials import Credentials
 from ._events import Event, EventQueue
 from ._node import AttemptError, Connection, Node
@@ -22,6 +23,9 @@ from .v1.issuer_pb2 import ResponseHeader
 
 # Followers name a failed leader until they have elected another one.
 _AVOID_SECONDS = 5.0
+# After so many failed rounds, a call tries one outdated endpoint. Machines that are gone drop
+# packets, and a timeout at each would outlast a lease.
+_ROUNDS_PER_OUTDATED = 4
 _REFRESH_INTERVAL = 1.0
 # How long refreshes continue after a failure. This covers the longest attempt that can follow.
 _REFRESH_SECONDS = 20.0
@@ -38,6 +42,10 @@ class Router:
         self._connect = connect
         self._events = events
         self.all: list[Node] = []
+        # The endpoints that lead to no member, in lower case.
+        self.outdated: set[str] = set()
+        # The nodes that may have a channel, also those that are being checked or were dropped.
+        self._unclosed: list[Node] = []
         # The lookups in progress. Each returns the nodes that it has added.
         self.lookups: dict[str, asyncio.Task[list[Node]]] = {}
         files = settings.credentials
@@ -61,15 +69,31 @@ class Router:
         self._refresh_until = -math.inf
         if self.reloader:
             self.reloader.close()
-        for node in self.all:
+        for node in self._unclosed:
             node.close()
         deadline = _clock.monotonic() + _CLOSE_SECONDS
-        for connection in [each for node in self.all for each in node.connections]:
+        for connection in [each for node in self._unclosed for each in node.connections]:
             while not connection.is_closed and _clock.monotonic() < deadline:
                 await _clock.sleep(0.001)
 
-    def choose(self, tried: Collection[Node]) -> Node:
-        untried = [node for node in self.all if node not in tried] or self.all
+    def is_outdated(self, node: Node) -> bool:
+        return node.endpoint.lower() in self.outdated
+
+    def current(self) -> list[Node]:
+        """Returns the nodes that are not outdated, or all if there are no others."""
+        return [node for node in self.all if not self.is_outdated(node)] or self.all
+
+    def round_of(self, backoff: Backoff) -> list[Node]:
+        """Returns the nodes that a call tries in its present round."""
+        nodes = self.current()
+        turn, rest = divmod(backoff.failed_rounds, _ROUNDS_PER_OUTDATED)
+        if turn and not rest and (others := [node for node in self.all if node not in nodes]):
+            return [*nodes, others[(turn - 1) % len(others)]]
+        return nodes
+
+    def choose(self, backoff: Backoff) -> Node:
+        nodes = self.round_of(backoff)
+        untried = [node for node in nodes if node not in backoff.tried] or nodes
         if self._preferred in untried:
             return self._preferred
         return min(untried, key=lambda node: node.failed_at)
@@ -101,7 +125,9 @@ class Router:
         self.refresh()
 
     def new_node(self, endpoint: str, address: str) -> Node:
-        return Node(endpoint, address, self.credentials, self._connect)
+        node = Node(endpoint, address, self.credentials, self._connect)
+        self._unclosed = [each for each in self._unclosed if not each.has_ended()] + [node]
+        return node
 
     def learn(self, node: Node) -> None:
         """Adds a member that has answered for the cluster."""

@@ -87,10 +87,10 @@ def cluster_id(given: str | None) -> str | None:
 def follow_members(given: bool | None) -> bool:
     if given is None:
         text = _variable("follow_members") or "true"
-        if text not in ("true", "1", "false", "0"):
+        if text.lower() not in ("true", "1", "false", "0"):
             reason = f"FENCEPOST_FOLLOW_MEMBERS must be true, 1, false or 0, not {_shown(text)}"
             raise InvalidArgumentError("follow_members", reason)
-        return text in ("true", "1")
+        return text.lower() in ("true", "1")
     if not isinstance(given, bool):
         raise InvalidArgumentError("follow_members", f"must be a bool, not {type(given).__name__}")
     return given
