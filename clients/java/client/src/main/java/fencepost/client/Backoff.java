@@ -15,6 +15,7 @@ final class Backoff {
   private long attemptMs;
   private long pauseMs;
   private int failures;
+  private int failedRounds;
   private boolean timedOut;
   private boolean refused;
   private boolean excused;
@@ -28,6 +29,7 @@ final class Backoff {
     attemptMs = firstAttemptMs;
     pauseMs = PAUSE_MIN_MS;
     failures = 0;
+    failedRounds = 0;
     timedOut = false;
     refused = false;
     excused = false;
@@ -35,6 +37,10 @@ final class Backoff {
 
   synchronized long attemptMs() {
     return attemptMs;
+  }
+
+  synchronized int failedRounds() {
+    return failedRounds;
   }
 
   /** Counts a failure, and returns the pause before the next attempt. */
@@ -53,6 +59,7 @@ final class Backoff {
         attemptMs = Math.min(2 * attemptMs, ATTEMPT_MAX_MS);
       }
       excused |= timedOut;
+      failedRounds++;
       failures = 0;
       timedOut = false;
       refused = false;

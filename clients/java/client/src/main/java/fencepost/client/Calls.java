@@ -179,7 +179,7 @@ final class Calls {
           call.pauseMs = 0;
         } else {
           suspectConnections(call, failure);
-          int roundLength = node == null ? 1 : router.failed(node);
+          int roundLength = node == null ? 1 : router.failed(node, call.backoff.failedRounds());
           router.search();
           call.pauseMs = call.backoff.pauseAfter(failure, roundLength);
         }
@@ -224,7 +224,9 @@ final class Calls {
       R response = attempt.await();
       ResponseHeader header = call.rpc.header().apply(response);
       cluster.noteOrigin(node, header);
-      if (!members.check(node, header) || !cluster.accept(header)) {
+      // Any cluster may have taken over an outdated address. That is no conflict.
+      boolean isReused = router.isOutdated(node) && !header.getClusterId().equals(cluster.id());
+      if (isReused || !members.check(node, header) || !cluster.accept(header)) {
         throw notAMember(node);
       }
       members.noteLeader(header.getLeader().getAddress());
@@ -248,7 +250,8 @@ final class Calls {
         }
       }
       // A refusal has no header, and that of another cluster says nothing about the required one.
-      throw node.isForeign && !failure.isRetryable() ? notAMember(node) : failure;
+      boolean mayBeForeign = node.isForeign || router.isOutdated(node);
+      throw mayBeForeign && !failure.isRetryable() ? notAMember(node) : failure;
     } finally {
       if (attempt != null) {
         attempt.response.cancel(false);

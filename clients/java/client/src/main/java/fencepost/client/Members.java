@@ -1,11 +1,14 @@
 package fencepost.client;
 
+import static java.util.stream.Collectors.joining;
+
 import fencepost.v1.ClusterOuterClass.Member;
 import fencepost.v1.ClusterOuterClass.StatusResponse;
 import fencepost.v1.IssuerOuterClass.ResponseHeader;
 import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
+import java.util.Set;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.atomic.AtomicBoolean;
 
@@ -25,12 +28,16 @@ final class Members {
   /** Leaves a busy machine time for a handshake. */
   private static final long STATUS_MS = 4_000;
 
+  /** How long the other endpoints get to answer, in case they are aliases or proxies. */
+  private static final long WARNING_DELAY_MS = 1_000;
+
   private final boolean enabled;
   private final KnownCluster cluster;
   private final Router router;
   private final Threads threads;
   private final Warnings warnings;
   private final Map<Node, StatusResponse> received = new ConcurrentHashMap<>();
+  private final Set<Node> asked = ConcurrentHashMap.newKeySet();
   private final AtomicBoolean working = new AtomicBoolean();
   private final Runnable worker = this::work;
   private volatile boolean following;
@@ -39,7 +46,12 @@ final class Members {
   private volatile Deadline nextAsk = Deadline.after(0);
   private volatile Deadline earliestAsk = Deadline.after(0);
 
+  /** Null unless a warning is pending. */
+  private volatile Deadline warning;
+
   // Only the worker uses these.
+  private final Map<String, Long> answeredAs = new HashMap<>();
+  private List<Member> members = List.of();
   private final Map<Endpoint, RateLimit> checks = new HashMap<>();
   private String clusterId = "";
   private long appliedIndex;
@@ -86,8 +98,9 @@ final class Members {
   }
 
   void tick() {
+    Deadline pending = warning;
     if (cluster.isVerified()
-        && (!received.isEmpty() || mustAsk())
+        && (!received.isEmpty() || mustAsk() || (pending != null && pending.hasPassed()))
         && !working.getAndSet(true)
         && !threads.tryWork(worker)) {
       working.set(false);
@@ -104,18 +117,22 @@ final class Members {
         clusterId = cluster.id();
         following = false;
         appliedIndex = 0;
+        members = List.of();
+        answeredAs.clear();
         router.learn(List.of());
       }
       for (Node node : received.keySet()) {
         read(node, received.remove(node));
       }
+      markOutdated();
+      warnIfOutdated();
       router.leaveDroppedNode();
       if (mustAsk()) {
         doubted = false;
         used = false;
         earliestAsk = Deadline.after(ASK_INTERVAL_MIN_MS);
         nextAsk = Deadline.after(ASK_INTERVAL_MS);
-        ask(router.current());
+        router.nodes().forEach(this::ask); // Any of them may have left.
       }
       checkLearned();
     } finally {
@@ -128,11 +145,15 @@ final class Members {
     if (!check(node, header) || !header.getClusterId().equals(clusterId)) {
       return;
     }
+    if (!router.isLearned(node) && header.getWhyNoPart().isEmpty()) {
+      answeredAs.put(node.endpoint, header.getNodeId());
+    }
     following |= !router.isLearned(node) && advertises(status, node.endpoint);
     if (following && header.getWhyNoPart().isEmpty() && status.getAppliedIndex() >= appliedIndex) {
       appliedIndex = status.getAppliedIndex();
       nextAsk = Deadline.after(ASK_INTERVAL_MS);
-      follow(status.getMembersList().stream().map(Member::getClientAddress).toList());
+      members = status.getMembersList();
+      follow(members.stream().map(Member::getClientAddress).toList());
     }
   }
 
@@ -150,18 +171,46 @@ final class Members {
             .distinct()
             .toList();
     router.learn(others);
-    List<String> former =
+  }
+
+  private boolean leadsTo(Endpoint endpoint, Member member) {
+    return endpoint.isAt(member.getClientAddress())
+        || Long.valueOf(member.getNodeId()).equals(answeredAs.get(endpoint.address));
+  }
+
+  private void markOutdated() {
+    List<Endpoint> outdated =
         router.endpoints.stream()
-            .filter(endpoint -> addresses.stream().noneMatch(endpoint::isAt))
-            .map(endpoint -> endpoint.address)
+            .filter(it -> !members.isEmpty() && members.stream().noneMatch(m -> leadsTo(it, m)))
             .toList();
-    // A member whose address is not known yet may be one of the endpoints.
-    if (!warned && !others.isEmpty() && !former.isEmpty() && !addresses.contains("")) {
+    for (Endpoint endpoint : outdated) {
+      // A proxy that has answered as a former member now leads to another one.
+      if (answeredAs.remove(endpoint.address) != null
+          && !router.outdated.contains(endpoint.address)) {
+        endpoint.nodes().forEach(this::ask);
+      }
+    }
+    router.outdated = outdated.stream().map(endpoint -> endpoint.address).toList();
+  }
+
+  private void warnIfOutdated() {
+    List<Member> listed = members.stream().filter(m -> !m.getClientAddress().isEmpty()).toList();
+    if (warned
+        || router.outdated.isEmpty()
+        || listed.stream()
+            .allMatch(m -> router.endpoints.stream().anyMatch(it -> leadsTo(it, m)))) {
+      warning = null;
+    } else if (warning == null) {
+      warning = Deadline.after(WARNING_DELAY_MS);
+    } else if (warning.hasPassed()) {
       warned = true;
+      warning = null;
       warnings.add(
           ("the endpoints are outdated: no member has the address %s; the client follows the"
                   + " members until it restarts, so set its endpoints to %s")
-              .formatted(String.join(" or ", former), String.join(",", addresses)));
+              .formatted(
+                  String.join(" or ", router.outdated),
+                  listed.stream().map(Member::getClientAddress).collect(joining(","))));
     }
   }
 
@@ -179,6 +228,12 @@ final class Members {
   }
 
   private void ask(Node node) {
-    node.status(STATUS_MS).thenAccept(status -> noteStatus(node, status));
+    if (!asked.contains(node)) {
+      var response = node.status(STATUS_MS);
+      asked.add(node);
+      response
+          .whenComplete((status, error) -> asked.remove(node))
+          .thenAccept(status -> noteStatus(node, status));
+    }
   }
 }

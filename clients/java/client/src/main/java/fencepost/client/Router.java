@@ -22,6 +22,14 @@ final class Router {
   /** How long to ignore hints to a node that has failed. Others may not have noticed it yet. */
   private static final long AVOID_MS = 5_000;
 
+  /**
+   * When a call may try an outdated endpoint, and how often the client does. Machines that are gone
+   * drop packets, and a timeout at each would outlast a lease.
+   */
+  private static final int OUTDATED_AFTER_ROUNDS = 4;
+
+  private static final long OUTDATED_INTERVAL_MS = 5_000;
+
   private static final Deadline PASSED = Deadline.after(0);
 
   /** The configured endpoints. */
@@ -33,6 +41,10 @@ final class Router {
   /** The addresses of the other {@link Members}. */
   private volatile List<Endpoint> learned = List.of();
 
+  /** The configured endpoints that lead to no member. */
+  volatile List<String> outdated = List.of();
+
+  private final RateLimit outdatedTurns = new RateLimit(OUTDATED_INTERVAL_MS);
   private boolean closed;
 
   /** Null until a node has answered. */
@@ -74,6 +86,15 @@ final class Router {
     return !configured.contains(node.endpoint);
   }
 
+  /** Returns whether the node leads to no member, while another one does. */
+  boolean isOutdated(Node node) {
+    return leadsToNoMember(node) && !nodes().stream().allMatch(this::leadsToNoMember);
+  }
+
+  private boolean leadsToNoMember(Node node) {
+    return outdated.contains(node.endpoint);
+  }
+
   boolean knows(String address) {
     Node node = current();
     return (node != null && node.isAt(address))
@@ -83,7 +104,7 @@ final class Router {
   void leaveDroppedNode() {
     Node node = current();
     if (node != null && isLearned(node) && !nodes().contains(node)) {
-      failed(node);
+      failed(node, 0);
     }
   }
 
@@ -123,13 +144,21 @@ final class Router {
    * Moves to the next node, and returns how many take turns. Calls that fail together move only
    * once.
    */
-  int failed(Node node) {
+  int failed(Node node, int failedRounds) {
     node.avoided = Deadline.after(AVOID_MS);
     var ring = new ArrayList<>(nodes());
     Collections.rotate(ring, -1 - ring.indexOf(node));
+    List<Node> former = ring.stream().filter(this::isOutdated).toList();
+    if (former.size() < ring.size()) { // The members may have changed meanwhile.
+      ring.removeAll(former);
+    }
     List<Node> usable = ring.stream().filter(Node::isUsable).toList();
     List<Node> turns = usable.isEmpty() ? ring : usable;
-    current.compareAndSet(node, turns.get(0));
+    Node next = turns.get(0);
+    if (failedRounds >= OUTDATED_AFTER_ROUNDS && !former.isEmpty() && outdatedTurns.allows()) {
+      next = Collections.max(former, Comparator.comparing(other -> other.avoided.elapsedMs()));
+    }
+    current.compareAndSet(node, next);
     return turns.size() + (turns.contains(node) ? 0 : 1);
   }
 

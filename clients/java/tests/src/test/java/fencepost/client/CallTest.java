@@ -137,7 +137,7 @@ class CallTest {
     var channels = NetworkChannels.create(ClientOptions.defaults());
     var router = new Router(List.of(cluster.address(0)), channels, null, null);
     Node node = router.nodes().get(0);
-    router.failed(node);
+    router.failed(node, 0);
     router.close();
     assertTrue(node.avoided.remainingMs() + node.avoided.elapsedMs() >= 5_000);
   }

@@ -9,6 +9,7 @@ import fencepost.v1.IssuerOuterClass.InspectRequest;
 import io.grpc.Status;
 import java.util.List;
 import java.util.Map;
+import java.util.concurrent.atomic.AtomicInteger;
 import java.util.function.BooleanSupplier;
 import org.junit.jupiter.api.AfterEach;
 import org.junit.jupiter.api.BeforeEach;
@@ -83,6 +84,105 @@ class MembersTest {
       log.await("no member has the address " + nodes.address(0));
       assertEquals(1, log.count("outdated"));
       client.hold("r").close();
+    }
+  }
+
+  /** Returns a client whose endpoints are all outdated. Node 1 is the only member. */
+  private FencepostClient movedClient(String... endpoints) throws Exception {
+    var client = nodes.client(options -> options.endpoints(endpoints));
+    inspectUntil(client, () -> nodes.lastNode(InspectRequest.class) == 1);
+    members = List.of(nodes.address(1));
+    appliedIndex++;
+    nodes.leader = "unknown.invalid:1";
+    long before = statusCalls(1);
+    inspectUntil(client, () -> statusCalls(1) >= before + 3);
+    nodes.calls.clear();
+    return client;
+  }
+
+  private void failInspections(int count) {
+    var left = new AtomicInteger(count);
+    var usual = nodes.script;
+    nodes.script =
+        call ->
+            call.node() == 1
+                    && call.request() instanceof InspectRequest
+                    && left.getAndDecrement() > 0
+                ? FakeCluster.error(Status.UNAVAILABLE, Map.of())
+                : usual.apply(call);
+  }
+
+  private List<Integer> inspectedNodes() {
+    return nodes.calls.stream()
+        .filter(call -> call.request() instanceof InspectRequest)
+        .map(FakeCluster.Call::node)
+        .toList();
+  }
+
+  @Test
+  void hangingFormerMembersGetOneAttemptAfterSeveralRounds() throws Exception {
+    try (var gone = new FakeCluster()) {
+      gone.script = call -> FakeCluster.SILENCE;
+      var client = movedClient(nodes.address(0), gone.address(0), gone.address(1));
+      var usual = nodes.script;
+      nodes.script = call -> call.node() == 0 ? FakeCluster.SILENCE : usual.apply(call);
+      failInspections(4);
+      client.inspect("r");
+      assertEquals(List.of(1, 1, 1, 1, 1), inspectedNodes());
+      assertEquals(List.of(), gone.requests(InspectRequest.class));
+      failInspections(5);
+      client.inspect("r");
+      long atFirst = inspectedNodes().stream().filter(node -> node == 0).count();
+      assertEquals(1, atFirst + gone.requests(InspectRequest.class).size());
+    }
+  }
+
+  @Test
+  void formerMemberInAnotherClusterIsOnlyAvoided() throws Exception {
+    var client = movedClient(nodes.address(0));
+    nodes.ids.set(0, "b".repeat(32));
+    failInspections(5);
+    var usual = nodes.script;
+    // A survey would now find only the other cluster.
+    nodes.script =
+        call ->
+            call.node() == 1 && call.request() instanceof StatusRequest
+                ? FakeCluster.error(Status.UNAVAILABLE, Map.of())
+                : usual.apply(call);
+    client.inspect("r");
+    assertEquals(List.of(1, 1, 1, 1, 1, 0, 1), inspectedNodes());
+  }
+
+  @Test
+  void asksOtherNodesIfTheCurrentOneGivesNoList() throws Exception {
+    var client = clientAtLeader();
+    var usual = nodes.script;
+    nodes.script =
+        call ->
+            call.node() == 1 && call.request() instanceof StatusRequest
+                ? FakeCluster.SILENCE
+                : usual.apply(call);
+    members = List.of(nodes.address(0));
+    appliedIndex++;
+    nodes.leader = "unknown.invalid:1";
+    inspectUntil(client, () -> nodes.lastNode(InspectRequest.class) == 0);
+  }
+
+  @Test
+  void loadBalancerBesideAMemberIsNotOutdated() throws Exception {
+    try (var log = new Log("fencepost.client");
+        var balancer = new FakeCluster()) {
+      members = List.of(nodes.address(0));
+      nodes.leader = "unknown.invalid:1";
+      balancer.leader = nodes.leader;
+      balancer.script = nodes.script;
+      var client =
+          nodes.client(options -> options.endpoints(nodes.address(0), balancer.address(0)));
+      inspectUntil(client, () -> balancer.requests(StatusRequest.class).size() >= 3);
+      members = List.of(nodes.address(0), nodes.address(1));
+      // The client asks once a second, so this outlasts the delay of the warning.
+      inspectUntil(client, () -> statusCalls(1) >= 4);
+      assertEquals(0, log.count("outdated"));
     }
   }
 
