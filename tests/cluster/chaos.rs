@@ -7,7 +7,7 @@ use fencepost_testing::{
     nodes::Cluster,
     workload::{
         client::{self, RunState},
-        guards,
+        guards, tickets,
     },
 };
 use tokio::task::JoinSet;
@@ -25,6 +25,7 @@ async fn killing_the_leader_under_load_keeps_tokens_and_leases_safe() {
         .map(|id| client::run(caller(id), state.clone()))
         .collect();
     load.spawn(guards::run(caller(9), 1, state.clone()));
+    load.spawn(tickets::run(caller(10), state.clone()));
     for _ in 0..4 {
         wait_for_grants(&state, 25).await;
         let leader = cluster.wait_until_ready().await;

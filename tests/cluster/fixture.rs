@@ -15,7 +15,7 @@ use fencepost_testing::{
 };
 
 /// The checks that every history must pass, regardless of the faults in the test.
-pub(crate) const SAFETY_CHECKS: [&str; 9] = [
+pub(crate) const SAFETY_CHECKS: [&str; 10] = [
     "TOKEN-RT",
     "TOKEN-UNIQ",
     "LIN",
@@ -24,6 +24,7 @@ pub(crate) const SAFETY_CHECKS: [&str; 9] = [
     "NO-EARLY",
     "NO-LOST-GRANT",
     "HONEST",
+    "RESUMED-ONCE",
     "HASH",
 ];
 

@@ -18,17 +18,25 @@ type grant struct {
 	endedBy callKind
 	// From this time on, the grant may end unseen: by expiry, or by a call whose outcome is unknown.
 	mayEndAt timestamp
+	// When a response has first shown that the grant had ended.
+	endSeenAt timestamp
+	// The lowest token that a resume of this grant got, or 0.
+	resumedAs uint64
 }
 
 // collectGrants returns the grants of one resource by their tokens.
 func collectGrants(ops []operation) map[uint64]grant {
 	acquires := map[uint64]operation{}
 	uses := map[uint64][]operation{}
+	resumes := map[uint64][]operation{}
 	for _, op := range ops {
 		if op.is(acquire, granted) {
 			acquires[op.Outcome.Token] = op
 		} else if op.Call.Token != 0 {
 			uses[op.Call.Token] = append(uses[op.Call.Token], op)
+		}
+		if op.Call.Ticket != 0 {
+			resumes[op.Call.Ticket] = append(resumes[op.Call.Ticket], op)
 		}
 	}
 	open := filter(ops, func(op operation) bool { return op.is(acquire, unknown) })
@@ -36,10 +44,12 @@ func collectGrants(ops []operation) map[uint64]grant {
 	var previous uint64
 	for _, token := range slices.Sorted(maps.Keys(acquires)) {
 		grants[token] = grant{
-			holder:   acquires[token].Call.Holder,
-			previous: previous,
-			endedBy:  confirmedEnd(uses[token]),
-			mayEndAt: earliestUnseenEnd(acquires[token], uses[token], open),
+			holder:    acquires[token].Call.Holder,
+			previous:  previous,
+			endedBy:   confirmedEnd(uses[token]),
+			mayEndAt:  earliestUnseenEnd(acquires[token], uses[token], open),
+			endSeenAt: firstSeenEnd(slices.Concat(uses[token], resumes[token])),
+			resumedAs: lowestGranted(resumes[token]),
 		}
 		previous = token
 	}
@@ -53,6 +63,26 @@ func confirmedEnd(uses []operation) callKind {
 		}
 	}
 	return ""
+}
+
+func firstSeenEnd(uses []operation) timestamp {
+	first := never
+	for _, op := range uses {
+		if op.is(release, succeeded) || op.is(revoke, succeeded) || op.Outcome.Kind == refused {
+			first = min(first, op.CompletedAt)
+		}
+	}
+	return first
+}
+
+func lowestGranted(ops []operation) uint64 {
+	var lowest uint64
+	for _, op := range ops {
+		if op.is(acquire, granted) && (lowest == 0 || op.Outcome.Token < lowest) {
+			lowest = op.Outcome.Token
+		}
+	}
+	return lowest
 }
 
 // earliestUnseenEnd states Never early: a lease lasts until the holder's deadline, unless it is released, revoked

@@ -33,6 +33,8 @@ type call struct {
 	TTL       time.Duration
 	Wait      time.Duration
 	Until     timestamp
+	// For an acquire that resumes a ticket, the token of the ticket.
+	Ticket uint64
 }
 
 type callKind string
@@ -90,6 +92,10 @@ func (op operation) is(call callKind, outcome outcomeKind) bool {
 	return op.Call.Kind == call && op.Outcome.Kind == outcome
 }
 
+func (op operation) isRefusedResume() bool {
+	return op.is(acquire, refused) && op.Call.Ticket != 0
+}
+
 // isLibraryAcquire returns whether the operation is a call of the client library, whose requests are not recorded.
 func (op operation) isLibraryAcquire() bool {
 	return op.Call.Kind == acquire && op.Call.RequestID == ""
@@ -100,6 +106,9 @@ func (op operation) String() string {
 	argument, detail := op.Call.Holder, op.Outcome.Reason
 	if op.Call.Token != 0 {
 		argument = fmt.Sprint(op.Call.Token)
+	}
+	if op.Call.Ticket != 0 {
+		argument = fmt.Sprintf("%s, ticket %d", argument, op.Call.Ticket)
 	}
 	if op.Outcome.Token != 0 {
 		detail = fmt.Sprint(op.Outcome.Token)

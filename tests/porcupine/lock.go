@@ -35,6 +35,8 @@ func newLockModel(ops []operation) porcupine.Model {
 // isLockStep returns whether the outcome depends on the state of the lock.
 func isLockStep(op operation, ops []operation) bool {
 	switch {
+	case op.isRefusedResume():
+		return true
 	case op.is(acquire, held), op.is(acquire, refused):
 		return op.Outcome.Token != 0 || !mayHaveUnseenCause(op, ops)
 	case op.Call.Kind == acquire, op.Call.Kind == withdraw:
@@ -60,7 +62,14 @@ func (m lockModel) step(s lockState, op operation) (bool, lockState) {
 			s = m.endUnseen(s)
 		}
 		// Tokens rise, so the grants have only one possible order.
-		return m.grants[returned].previous == s.token, lockState{token: returned, live: true, now: s.now}
+		isNext := m.grants[returned].previous == s.token
+		return isNext && m.isResumedOnce(op), lockState{token: returned, live: true, now: s.now}
+
+	case op.isRefusedResume():
+		if s.token == op.Call.Ticket {
+			s = m.endUnseen(s)
+		}
+		return op.Call.Ticket <= s.token, s
 
 	case op.Call.Kind == acquire:
 		return s.live && current.holder != op.Call.Holder && (returned == 0 || returned == s.token), s
@@ -94,6 +103,15 @@ func (m lockModel) step(s lockState, op operation) (bool, lockState) {
 		return presented > s.token, s
 	}
 	panic(fmt.Sprintf("not a step of the lock: %v", op))
+}
+
+// isResumedOnce states Resumed once for a granted acquire. Its ticket may have ended during the call.
+func (m lockModel) isResumedOnce(op operation) bool {
+	if op.Call.Ticket == 0 {
+		return true
+	}
+	ticket := m.grants[op.Call.Ticket]
+	return op.Outcome.Token == ticket.resumedAs && op.Outcome.Token > op.Call.Ticket && op.InvokedAt <= ticket.endSeenAt
 }
 
 // endUnseen lets time pass until the live grant may have ended. A grant ends only when a response requires it,

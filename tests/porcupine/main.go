@@ -12,6 +12,7 @@
 // Not checked:
 //   - the order and uniqueness of tokens across resources, the order of waiters, late expiry, and watches
 //   - the early expiry of a grant that an unknown acquire of the same holder may have superseded
+//   - resumes that no response has shown as granted, the causes of their refusals, and the refusals of their retries
 //   - which unknown request got a token, and how long that lease lasted
 package main
 

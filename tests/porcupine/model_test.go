@@ -28,6 +28,11 @@ func asks(ms int, holder string, kind outcomeKind, token uint64) operation {
 	return at(ms, call{Kind: acquire, Holder: holder, RequestID: holder, TTL: time.Second}, kind, token)
 }
 
+// resumes returns a resume of the grant 10 of the holder "a".
+func resumes(ms int, kind outcomeKind, token uint64) operation {
+	return at(ms, call{Kind: acquire, Holder: "a", RequestID: "receiver", TTL: time.Second, Ticket: 10}, kind, token)
+}
+
 func reads(ms int, token uint64) operation {
 	return at(ms, call{Kind: inspect}, succeeded, token)
 }
@@ -92,6 +97,12 @@ func TestTheModelsTellRightResponsesFromWrongOnes(t *testing.T) {
 		"unknown revocation acts too soon": {ops{first, presents(500, revoke, 10, unknown)}, reads(500, 0), reads(400, 0)},
 		"unknown renewal with a short TTL": {ops{first, shortened}, reads(110, 0), reads(50, 0)},
 		"grant after a withdrawal":         {ops{open, reads(50, 10)}, at(10, withdrawal, granted, 10), at(10, withdrawal, left, 0)},
+
+		"ticket resumed twice":       {ops{first, resumes(10, granted, 20)}, resumes(12, refused, 0), resumes(12, granted, 30)},
+		"released ticket resumed":    {ops{first, released}, resumes(14, granted, 20), resumes(16, granted, 20)},
+		"refused ticket resumed":     {ops{first, resumes(1000, refused, 0)}, resumes(1010, refused, 0), resumes(1010, granted, 20)},
+		"refusal of a live ticket":   {ops{first}, resumes(995, refused, 0), resumes(994, refused, 0)},
+		"attempt after a withdrawal": {ops{at(0, withdrawal, left, 0), asks(20, "a", unknown, 0)}, reads(50, 10), reads(10, 10)},
 
 		"library releases a lost lease": {ops{library, presents(2000, release, 10, succeeded)}, reads(1000, 0), reads(900, 0)},
 		"library cannot claim a grant":  {ops{reads(900, 0)}, unclaimed, library},

@@ -6,7 +6,7 @@ import (
 )
 
 // settleWithdrawn gives an unknown acquire the outcome that its withdrawal has reported. The clients send no
-// further attempt after a withdrawal, so this outcome is final.
+// further attempt after a withdrawal that follows their acquire, so this outcome is final.
 func settleWithdrawn(ops []operation) []operation {
 	withdrawals := map[string]operation{}
 	for _, op := range ops {
@@ -16,7 +16,8 @@ func settleWithdrawn(ops []operation) []operation {
 	}
 	settled := slices.Clone(ops)
 	for i, op := range ops {
-		if withdrawal, found := withdrawals[op.Call.RequestID]; found && op.is(acquire, unknown) {
+		withdrawal, found := withdrawals[op.Call.RequestID]
+		if found && op.is(acquire, unknown) && op.InvokedAt <= withdrawal.InvokedAt {
 			settled[i].Outcome = withdrawal.Outcome
 			settled[i].CompletedAt = withdrawal.CompletedAt
 		}

@@ -17,7 +17,7 @@ use fencepost_testing::{
         library_client::LibraryClient,
         long_waiters, queueing, readers,
         requester::Requester,
-        ttl_changes,
+        tickets, ttl_changes,
     },
 };
 use tokio::{runtime::Handle, task::JoinSet};
@@ -45,6 +45,10 @@ impl Clients {
             tasks.spawn(self.requester().run(self.state.clone()));
             // It writes about as much as they would.
             clients = clients.div_ceil(2);
+        }
+        if self.rng.fork(1).percent(30) {
+            tasks.spawn(tickets::run(self.test_client(97), self.state.clone()));
+            clients = (clients - 1).max(1);
         }
         for id in 1..=clients {
             tasks.spawn(client::run(self.test_client(id), self.state.clone()));

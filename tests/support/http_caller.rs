@@ -92,6 +92,7 @@ impl HttpCaller {
             request_id: request_key(resource, &holder, &id.to_be_bytes()),
             ttl,
             wait,
+            ticket: None,
         };
         HttpAcquire {
             resource: resource.into(),

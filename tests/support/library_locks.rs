@@ -32,6 +32,7 @@ pub async fn hold_lock(
         request_id: String::new(),
         ttl,
         wait: Duration::ZERO,
+        ticket: None,
     };
     let pending = recorder.invoke(number, &name, invocation);
     let resource = ResourceName::new(name.as_str()).unwrap();

@@ -6,9 +6,10 @@
 use std::time::{Duration, Instant};
 
 use fencepost_proto::v1::{
-    AcquireRequest, AdmitRequest, AskedAt, InspectRequest, ReleaseRequest, RenewItem, RenewRequest,
-    ResponseHeader, RevokeRequest, WithdrawRequest, acquire_response, admit_response,
-    release_response, renew_outcome, revoke_response, withdraw_response,
+    AcquireRequest, AdmitRequest, AskedAt, EndedHow, InspectRequest, ReleaseRequest, RenewItem,
+    RenewRequest, ResponseHeader, ResumeRequest, RevokeRequest, WithdrawRequest, acquire_response,
+    admit_response, release_response, renew_outcome, resume_response, revoke_response,
+    withdraw_response,
 };
 use tokio::task::JoinHandle;
 use tonic::Status;
@@ -16,6 +17,7 @@ use tonic::Status;
 use crate::{
     history::{
         GrantResponse, Invocation, Outcome, Timestamp,
+        applied::EndReason,
         calls::{self, CallFailure, Request},
         recorder::{OpenCall, PendingOperation, Recorder},
     },
@@ -40,12 +42,14 @@ pub struct TestClient {
 
 pub type SendResult = Result<Outcome, Status>;
 
-/// An acquire that can be sent several times with the same request id.
+/// An acquire or a resume that can be sent several times with the same request id.
 #[derive(Clone, Debug)]
 pub struct LockRequest {
     message: AcquireRequest,
     ttl: Duration,
-    /// When [`TestClient::spawn_send`] first sent a copy.
+    /// For a resume, the token of its ticket.
+    ticket: Option<u64>,
+    /// When [`TestClient::spawn_send`] first sent a copy, or when a resume was first sent.
     first_sent_at: Option<Timestamp>,
 }
 
@@ -101,7 +105,16 @@ impl TestClient {
         LockRequest {
             message,
             ttl,
+            ticket: None,
             first_sent_at: None,
+        }
+    }
+
+    /// Creates a request that resumes the grant `token` of the request `sender`, with the same TTL.
+    pub fn resume_request(&mut self, sender: &LockRequest, token: u64) -> LockRequest {
+        LockRequest {
+            ticket: Some(token),
+            ..self.request(&sender.message.resource, &sender.message.holder, sender.ttl)
         }
     }
 
@@ -134,14 +147,16 @@ impl TestClient {
             request_id: request_key(&request.message),
             ttl: request.ttl,
             wait: Duration::from_millis(request.message.wait_ms),
+            ticket: request.ticket,
         };
         let pending = self
             .recorder
             .invoke(self.id, &request.message.resource, invocation);
+        let mut retry = RetryState::new(timeout);
         if let Some(first) = request.first_sent_at {
             pending.include_earlier_attempt(first);
+            retry.unknown_effect = Some("an earlier attempt was sent separately".into());
         }
-        let mut retry = RetryState::new(timeout);
         let outcome = loop {
             match self.send(request).await {
                 Ok(outcome) => break outcome,
@@ -158,6 +173,10 @@ impl TestClient {
         let mut node = self.nodes[self.preferred_node].clone();
         if let Some(attempt_timeout) = self.attempt_timeout {
             node = node.with_deadline(attempt_timeout);
+        }
+        if let Some(ticket) = request.ticket {
+            request.first_sent_at.get_or_insert(self.recorder.now());
+            return self.send_resume(&node, &request.message, ticket).await;
         }
         let call = self.open_call(request.message.clone());
         let response = node.acquire(request.message.clone()).await;
@@ -187,6 +206,30 @@ impl TestClient {
             Response::Ended(ended) => granted(ended.token, true, false),
             Response::Left(left) => Outcome::LeftQueue(left.how().as_str_name().to_owned()),
         })
+    }
+
+    async fn send_resume(
+        &mut self,
+        node: &NodeClient,
+        request: &AcquireRequest,
+        token: u64,
+    ) -> SendResult {
+        let message = ResumeRequest {
+            resource: request.resource.clone(),
+            holder: request.holder.clone(),
+            token,
+            issuer: "fencepost".into(),
+            ttl_ms: request.ttl_ms,
+            request_id: request.request_id.clone(),
+            attempt: request.attempt,
+        };
+        let call = self.open_call(message.clone());
+        let response = node.resume(message).await;
+        call.complete(&response);
+        let response = response?;
+        self.record_header(response.header);
+        let outcome = response.outcome.expect("a response has an outcome");
+        Ok(resume_outcome(outcome, request.attempt > 1))
     }
 
     /// Sends one renewal with the same TTL.
@@ -443,6 +486,32 @@ impl TestClient {
     pub(crate) async fn switch_node(&mut self) {
         self.preferred_node = (self.preferred_node + 1) % self.nodes.len();
         tokio::time::sleep(self.rng.millis(20, 60)).await;
+    }
+}
+
+fn resume_outcome(response: resume_response::Outcome, is_repeat: bool) -> Outcome {
+    use resume_response::Outcome as Response;
+    match response {
+        Response::Granted(grant) => {
+            let token = grant.token.expect("a grant has a token");
+            Outcome::Granted(GrantResponse {
+                token: token.value,
+                index: token.index,
+                start_unknown: grant.replayed,
+                after_wait: grant.after_wait,
+            })
+        }
+        Response::Refused(refused) => {
+            let how = match refused.how() {
+                EndedHow::Released => Some(EndReason::Released),
+                EndedHow::Expired => Some(EndReason::Expired),
+                EndedHow::Revoked => Some(EndReason::Revoked),
+                EndedHow::Superseded => Some(EndReason::Superseded),
+                EndedHow::Unspecified => None,
+            };
+            Outcome::TicketRefused { how, is_repeat }
+        }
+        Response::Left(left) => Outcome::LeftQueue(left.how().as_str_name().to_owned()),
     }
 }
 

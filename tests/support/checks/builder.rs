@@ -61,6 +61,7 @@ impl HistoryBuilder {
                 request_id,
                 ttl: ms(1_000),
                 wait: ms(0),
+                ticket: None,
             },
             invoked,
             completed,
@@ -114,6 +115,16 @@ impl HistoryBuilder {
             completed,
             Outcome::Granted(granted),
         )
+    }
+
+    /// Makes the last acquire a resume of this ticket. Its response shows all entries that were logged so far.
+    pub(crate) fn resuming(mut self, token: u64) -> Self {
+        let op = self.operations.last_mut().unwrap();
+        op.applied_index = Some(self.lines.len() as u64);
+        if let Invocation::Acquire { ticket, .. } = &mut op.invocation {
+            *ticket = Some(token);
+        }
+        self
     }
 
     /// Adds a renewal for 1,000 ms.
@@ -198,6 +209,20 @@ impl HistoryBuilder {
             r#","events":[{{"event":"granted","resource":"{resource}","holder":"{holder}","token":"{token}","request_id":"{holder}@{invoked}","ttl_ms":1000,"lease_ms":1000}}]"#
         );
         self.logged(&event)
+    }
+
+    /// Logs a grant that supersedes the grant `old`.
+    pub(crate) fn logged_takeover(
+        self,
+        resource: &str,
+        holder: &str,
+        invoked: u64,
+        old: u64,
+        token: u64,
+    ) -> Self {
+        self.logged(&format!(
+            r#","events":[{{"event":"superseded","resource":"{resource}","holder":"{holder}","token":"{old}"}},{{"event":"granted","resource":"{resource}","holder":"{holder}","token":"{token}","request_id":"{holder}@{invoked}","ttl_ms":1000,"lease_ms":1000}}]"#
+        ))
     }
 
     pub(crate) fn logged_renewal(self, token: u64) -> Self {

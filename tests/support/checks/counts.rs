@@ -18,6 +18,8 @@ pub struct RunCounts {
     pub unknown_outcomes: u64,
     pub expiries: u64,
     pub superseded: u64,
+    pub resumed_tickets: u64,
+    pub refused_tickets: u64,
     /// Terms with at least one applied entry.
     pub terms: u64,
     pub snapshots_installed: u64,
@@ -61,6 +63,7 @@ impl RunCounts {
         let library_renewals = log.grants.iter().filter(|grant| {
             grant.holder.starts_with("library-") && log.renewals.contains_key(&grant.token)
         });
+        let resumes = history.operations.iter().filter(|op| op.ticket().is_some());
         let messages = history.watches.iter().flat_map(|watch| &watch.messages);
         Self {
             nodes: history.audits.len() as u64,
@@ -73,6 +76,8 @@ impl RunCounts {
             unknown_outcomes: operations(|outcome| matches!(outcome, Outcome::Unknown(_))),
             expiries: history.applied.expiries.len() as u64,
             superseded: history.applied.superseded,
+            resumed_tickets: resumes.filter(|op| op.grant().is_some()).count() as u64,
+            refused_tickets: operations(|outcome| matches!(outcome, Outcome::TicketRefused { .. })),
             terms: terms.len() as u64,
             snapshots_installed: lines()
                 .filter(|line| line.kind == AuditLineKind::Snapshot)

@@ -116,6 +116,25 @@ mod tests {
     }
 
     #[test]
+    fn rejects_a_refused_resume_that_was_granted_unless_it_is_a_repeat() {
+        let result = |is_repeat| {
+            let refused = Outcome::TicketRefused {
+                how: None,
+                is_repeat,
+            };
+            let history = HistoryBuilder::default().logged_grant("r", "a", 0, 2);
+            check(
+                &history
+                    .acquire("r", "a", 0, 10, refused)
+                    .resuming(1)
+                    .build(),
+            )
+        };
+        assert!(matches!(result(false), CheckResult::Invalid(_)));
+        assert!(matches!(result(true), CheckResult::Valid(_)));
+    }
+
+    #[test]
     fn rejects_a_refused_renewal_that_was_applied() {
         let history = HistoryBuilder::default()
             .renew("r", 1, 0, 10, refused())

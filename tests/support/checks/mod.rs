@@ -18,6 +18,7 @@ mod no_late;
 mod no_lost_grant;
 pub mod protocol;
 mod recovery;
+mod resumed_once;
 mod sometimes;
 mod timeline;
 mod token_rt;
@@ -35,7 +36,7 @@ use crate::history::{
 
 pub type Check = fn(&RunHistory) -> CheckResult;
 
-pub const CHECKS: [(&str, Check); 14] = [
+pub const CHECKS: [(&str, Check); 15] = [
     ("TOKEN-RT", token_rt::check),
     ("TOKEN-UNIQ", token_uniq::check),
     ("LIN", lin::check),
@@ -46,6 +47,7 @@ pub const CHECKS: [(&str, Check); 14] = [
     ("FENCED-REGISTER", fenced_register::check),
     ("FIFO", fifo::check),
     ("HONEST", honest::check),
+    ("RESUMED-ONCE", resumed_once::check),
     ("HASH", hash::check),
     ("WATCH", watch::check),
     ("RECOVERY", recovery::check),

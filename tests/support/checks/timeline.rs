@@ -40,10 +40,12 @@ impl Timeline {
             Some((granted.max(op.applied_index)?, op.completed_at?))
         });
         // A lease check involves no node, and a node without a leader can answer some guard calls. Reads need no
-        // sync, so they succeed while slow disks commit nothing.
+        // sync, so they succeed while slow disks commit nothing. So do resumes without a new grant.
         let has_response = |op: &&Operation| {
             let failed = matches!(op.outcome, Outcome::Unknown(_) | Outcome::Failed(_));
+            let is_read = op.ticket().is_some() && op.grant().is_none_or(|it| it.start_unknown);
             !failed
+                && !is_read
                 && !matches!(
                     op.invocation,
                     Invocation::LeaseCheck { .. } | Invocation::Admit { .. } | Invocation::Inspect

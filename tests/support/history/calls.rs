@@ -65,6 +65,7 @@ macro_rules! unary_methods {
 
 unary_methods! {
     Acquire(AcquireRequest) -> AcquireResponse,
+    Resume(ResumeRequest) -> ResumeResponse,
     Withdraw(WithdrawRequest) -> WithdrawResponse,
     Renew(RenewRequest) -> RenewResponse,
     Release(ReleaseRequest) -> ReleaseResponse,

@@ -43,12 +43,14 @@ fn call(invocation: &Invocation) -> Value {
             request_id,
             ttl,
             wait,
+            ticket,
         } => json!({
             "kind": "acquire",
             "holder": holder,
             "request_id": request_id,
             "ttl": ttl.as_nanos(),
             "wait": wait.as_nanos(),
+            "ticket": ticket,
         }),
         Invocation::Renew { token, ttl } => {
             json!({ "kind": "renew", "token": token, "ttl": ttl.as_nanos() })
@@ -82,6 +84,13 @@ fn outcome(outcome: &Outcome) -> Value {
         Outcome::HeldByOther(token) => json!({ "kind": "held", "token": token }),
         Outcome::LeftQueue(reason) => json!({ "kind": "left", "reason": reason }),
         Outcome::Refused(reason) => json!({ "kind": "refused", "reason": reason }),
+        // The models know no outcome that may follow an unseen grant, except this one.
+        Outcome::TicketRefused {
+            is_repeat: true, ..
+        } => json!({ "kind": "unknown" }),
+        Outcome::TicketRefused { how, .. } => {
+            json!({ "kind": "refused", "reason": format!("{how:?}") })
+        }
         Outcome::Failed(reason) => json!({ "kind": "failed", "reason": reason }),
         Outcome::Unknown(reason) => json!({ "kind": "unknown", "reason": reason }),
     }

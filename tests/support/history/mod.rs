@@ -16,6 +16,8 @@ pub mod watches;
 
 use std::time::Duration;
 
+use self::applied::EndReason;
+
 /// Time since the start of the recorder, on its monotonic clock.
 pub type Timestamp = Duration;
 
@@ -30,6 +32,8 @@ pub enum Invocation {
         ttl: Duration,
         /// How long the request may wait in the queue. Zero means that it does not wait.
         wait: Duration,
+        /// For a resume, the token of its ticket.
+        ticket: Option<u64>,
     },
     /// Each attempt of a renewal is a separate operation, because each is applied separately.
     Renew {
@@ -80,6 +84,12 @@ pub enum Outcome {
     LeftQueue(String),
     /// Definite. The cluster refused the request.
     Refused(String),
+    /// The resume has no live grant, and no request for its ticket will get another.
+    TicketRefused {
+        how: Option<EndReason>,
+        /// An earlier attempt may have had a grant. Otherwise the outcome is definite.
+        is_repeat: bool,
+    },
     /// Definite. The call failed with an error that rules out any effect.
     Failed(String),
     /// No response in time, or an error that does not rule out an effect. The operation may take effect later.
@@ -129,6 +139,14 @@ impl Operation {
         }
     }
 
+    /// The token of the ticket, if the operation is a resume.
+    pub fn ticket(&self) -> Option<u64> {
+        match self.invocation {
+            Invocation::Acquire { ticket, .. } => ticket,
+            _ => None,
+        }
+    }
+
     /// Returns whether the outcome is definite: the operation had no effect and will have none.
     pub fn has_no_effect(&self) -> bool {
         matches!(
@@ -139,6 +157,10 @@ impl Operation {
                 | Outcome::LeftQueue(_)
                 | Outcome::Stale(_)
                 | Outcome::NeverIssued
+                | Outcome::TicketRefused {
+                    is_repeat: false,
+                    ..
+                }
         )
     }
 }

@@ -4,10 +4,11 @@ use std::{net::SocketAddr, time::Duration};
 
 use fencepost_proto::v1::{
     AcquireRequest, AcquireResponse, AdmitRequest, AdmitResponse, InspectRequest, InspectResponse,
-    ReleaseRequest, ReleaseResponse, RenewItem, RenewRequest, RenewResponse, RevokeRequest,
-    RevokeResponse, StatusRequest, StatusResponse, TransferLeaderRequest, WatchRequest,
-    WatchResponse, WithdrawRequest, WithdrawResponse, cluster_client::ClusterClient,
-    guard_client::GuardClient, issuer_client::IssuerClient,
+    ReleaseRequest, ReleaseResponse, RenewItem, RenewRequest, RenewResponse, ResumeRequest,
+    ResumeResponse, RevokeRequest, RevokeResponse, StatusRequest, StatusResponse,
+    TransferLeaderRequest, WatchRequest, WatchResponse, WithdrawRequest, WithdrawResponse,
+    cluster_client::ClusterClient, guard_client::GuardClient, issuer_client::IssuerClient,
+    tickets_client::TicketsClient,
 };
 use fencepost_tls::ClientTls;
 use tonic::{
@@ -69,6 +70,12 @@ impl NodeClient {
             self.issuer().acquire(request).await
         })
         .await
+    }
+
+    pub async fn resume(&self, message: ResumeRequest) -> Result<ResumeResponse, Status> {
+        let mut tickets = TicketsClient::new(self.channel.clone());
+        self.call(message, async |request| tickets.resume(request).await)
+            .await
     }
 
     /// The same connection with another deadline.

@@ -5,7 +5,7 @@ use std::time::Duration;
 use fencepost_proto::v1::{
     PipelineRequest, WatchRequest, cluster_client::ClusterClient, guard_client::GuardClient,
     issuer_client::IssuerClient, locks_client::LocksClient, pipeline_request::Operation,
-    pipeline_response::Answer,
+    pipeline_response::Answer, tickets_client::TicketsClient,
 };
 use tokio::{sync::mpsc, time::timeout};
 use tokio_stream::{StreamExt as _, wrappers::ReceiverStream};
@@ -92,6 +92,7 @@ impl Caller {
         }
         Ok(match request {
             Request::Acquire(message) => send!(IssuerClient.acquire(message)),
+            Request::Resume(message) => send!(TicketsClient.resume(message)),
             Request::Withdraw(message) => send!(IssuerClient.withdraw(message)),
             Request::Renew(message) => send!(IssuerClient.renew(message)),
             Request::Release(message) => send!(IssuerClient.release(message)),

@@ -51,6 +51,7 @@ impl LibraryClient {
             request_id: String::new(),
             ttl,
             wait,
+            ticket: None,
         };
         let pending = self.recorder.invoke(self.id, name, invocation);
         let (resource, holder) = (

@@ -12,5 +12,6 @@ pub mod long_waiters;
 pub mod queueing;
 pub mod readers;
 pub mod requester;
+pub mod tickets;
 pub mod ttl_changes;
 pub mod watcher;

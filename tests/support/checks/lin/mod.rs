@@ -127,6 +127,35 @@ mod tests {
     }
 
     #[test]
+    fn a_resume_needs_a_ticket_that_is_live_during_its_call() {
+        let resumed_at = |invoked| {
+            HistoryBuilder::default()
+                .grant("r", "a", 0, 10, 70)
+                .release("r", 70, 20, 30, Outcome::Released)
+                .grant("r", "a", invoked, 50, 71)
+                .resuming(70)
+        };
+        assert!(!is_invalid(resumed_at(25)));
+        assert!(is_invalid(resumed_at(35)));
+    }
+
+    #[test]
+    fn rejects_the_refusal_of_a_live_ticket() {
+        let refused_at = |completed| {
+            let refused = Outcome::TicketRefused {
+                how: None,
+                is_repeat: false,
+            };
+            let history = HistoryBuilder::default().grant("r", "a", 0, 10, 70);
+            history
+                .acquire("r", "a", 20, completed, refused)
+                .resuming(70)
+        };
+        assert!(is_invalid(refused_at(999)));
+        assert!(!is_invalid(refused_at(1_000)));
+    }
+
+    #[test]
     fn rejects_a_queue_grant_during_the_lease_of_the_holder() {
         let history = HistoryBuilder::default()
             .grant("r", "a", 0, 10, 70)

@@ -99,7 +99,13 @@ impl<'a> ActionBuilder<'a> {
         let mut recorded: HashSet<u64> = HashSet::new();
         for op in operations {
             match &op.invocation {
-                Invocation::Acquire { .. } => recorded.extend(self.add_acquire(op)),
+                Invocation::Acquire { .. } => {
+                    recorded.extend(self.add_acquire(op));
+                    if let (Some(token), Outcome::TicketRefused { .. }) = (op.ticket(), &op.outcome)
+                    {
+                        self.add_answered(op, Action::NotLive { token });
+                    }
+                }
                 Invocation::Renew { token, ttl } => {
                     self.add_renewal(
                         op,
@@ -191,6 +197,10 @@ impl<'a> ActionBuilder<'a> {
             }
         };
         let interval = (op.invoked_at, to);
+        // The ticket was live during the call. It may have ended before the grant.
+        if let Some(token) = op.ticket() {
+            self.add(Action::HeldBy { token }, interval);
+        }
         if after_wait {
             let lease = (*ttl).min(UNCLAIMED_MAX);
             self.add(Action::Enqueue { place, holder }, interval);

@@ -19,6 +19,7 @@ mod situations;
 mod state;
 #[cfg(test)]
 mod tests;
+mod ticket;
 
 use std::{
     collections::{BTreeMap, HashMap},
@@ -26,7 +27,7 @@ use std::{
     time::Duration,
 };
 
-use fencepost_proto::v1::AcquireRequest;
+use fencepost_proto::v1::{AcquireRequest, ResumeRequest};
 
 use self::{
     model::{Model, Step},
@@ -44,13 +45,14 @@ pub use proposals::MachineClock;
 
 pub type Check = fn(&CallHistory<'_>) -> CheckResult;
 
-pub const CHECKS: [(&str, Check); 12] = [
+pub const CHECKS: [(&str, Check); 13] = [
     ("MODEL", model::check),
     ("RESPONSE", response::check),
     ("FRESH", fresh::check),
     ("QUORUM", quorum::check),
     ("FAILURE", failure::check),
     ("ONCE", once::check),
+    ("TICKET", ticket::check),
     ("DEADLINE", deadline::check),
     ("ATTACHED", attached::check),
     ("GRACE", grace::check),
@@ -109,6 +111,8 @@ pub struct CallHistory<'a> {
     loads: Vec<(u64, &'a AuditLine)>,
     /// The copies of each Acquire, by its key in the log.
     copies: BTreeMap<String, Vec<(&'a Call, &'a AcquireRequest)>>,
+    /// The same for each Resume. Its entries are those of an Acquire.
+    resumes: BTreeMap<String, Vec<(&'a Call, &'a ResumeRequest)>>,
     leaders: HashMap<u64, u64>,
     model: Model,
 }
@@ -147,12 +151,15 @@ impl<'a> CallHistory<'a> {
         let cluster_id = cluster_id.unwrap_or_default();
         let lines = Vec::from_iter(first.into_values());
         let mut copies = BTreeMap::<String, Vec<_>>::new();
+        let mut resumes = BTreeMap::<String, Vec<_>>::new();
         for call in calls {
-            if let Request::Acquire(request) = &call.request {
-                copies
-                    .entry(key(request))
+            match &call.request {
+                Request::Acquire(sent) => copies.entry(key(sent)).or_default().push((call, sent)),
+                Request::Resume(sent) => resumes
+                    .entry(resume_key(sent))
                     .or_default()
-                    .push((call, request));
+                    .push((call, sent)),
+                _ => {}
             }
         }
         let too_old = copies.iter().filter(|(_, copies)| {
@@ -174,6 +181,7 @@ impl<'a> CallHistory<'a> {
             leaders: proposals::leaders(calls, &loads),
             loads,
             copies,
+            resumes,
             model,
         })
     }
@@ -243,5 +251,9 @@ fn require(holds: bool, otherwise: &str) -> Verdict {
 }
 
 fn key(request: &AcquireRequest) -> String {
+    request_key(&request.resource, &request.holder, &request.request_id)
+}
+
+fn resume_key(request: &ResumeRequest) -> String {
     request_key(&request.resource, &request.holder, &request.request_id)
 }

@@ -5,7 +5,7 @@
 
 use std::collections::{HashMap, VecDeque};
 
-use super::{CallHistory, key, model::number};
+use super::{CallHistory, key, model::number, resume_key};
 use crate::{
     checks::CheckResult,
     history::{
@@ -83,6 +83,12 @@ fn requested(request: &Request) -> Vec<Change<'_>> {
             ttl_ms: sent.ttl_ms,
             wait_ms: sent.wait_ms,
         },
+        Request::Resume(sent) => Change::Acquire {
+            request: resume_key(sent),
+            attempt: sent.attempt.max(1),
+            ttl_ms: sent.ttl_ms,
+            wait_ms: 0,
+        },
         Request::Withdraw(sent) => Change::Withdraw {
             request: request_key(&sent.resource, &sent.holder, &sent.request_id),
             attempt: sent.attempt.max(1),
@@ -110,7 +116,9 @@ fn requested(request: &Request) -> Vec<Change<'_>> {
 }
 
 fn logged<'a>(history: &'a CallHistory<'_>, command: &'a AuditCommand) -> Vec<Change<'a>> {
-    let is_recorded = |request: &str| history.copies.contains_key(request);
+    let is_recorded = |request: &str| {
+        history.copies.contains_key(request) || history.resumes.contains_key(request)
+    };
     let recorded_grant = |token: &str| {
         let grant = history.model.grants.get(&number(token))?;
         let name = (

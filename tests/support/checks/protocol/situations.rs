@@ -3,12 +3,13 @@
 use std::{cmp::Ordering, collections::BTreeMap, time::Duration};
 
 use fencepost_proto::v1::{
-    LeftHow, WatchEventKind, admit_response, renew_outcome, withdraw_response,
+    EndedHow, LeftHow, WatchEventKind, admit_response, renew_outcome, resume_response,
+    withdraw_response,
 };
 
 use super::{
     CallHistory, contact::knows_isolation, failure::DEADLINE_IN_QUEUE, fresh::linearized_at, grace,
-    key, state::RequestStatus,
+    key, resume_key, state::RequestStatus,
 };
 use crate::history::{
     audit::AuditLine,
@@ -43,6 +44,7 @@ impl CallHistory<'_> {
         for line in &self.lines {
             add("entries", &self.entry_situations(line));
             add("queues", &self.queue_situations(line));
+            add("tickets", &self.resume_entry_situations(line));
             let periods = grace::grace_periods(self, line);
             add(
                 "queues",
@@ -53,6 +55,7 @@ impl CallHistory<'_> {
             add("calls", &self.call_situations(call));
             add("waiting calls", &self.wait_situations(call));
             add("responses", &response_situations(call));
+            add("tickets", &self.resume_call_situations(call));
             let raced = self
                 .spans_terms(call)
                 .then(|| format!("{:?}", call.request));
@@ -162,6 +165,99 @@ impl CallHistory<'_> {
                 is_head == Some(true),
             ),
             ("a promotion comes too late", step.result == "nothing"),
+        ]
+    }
+
+    fn resume_entry_situations(&self, line: &AuditLine) -> [(&'static str, bool); 7] {
+        let (command, before) = (&line.command, self.state(line.index - 1));
+        let ticket = self
+            .resumes
+            .get(&command.request_id)
+            .map(|copies| copies[0].1.token);
+        let is = |result| ticket.is_some() && self.step(line.index).result == result;
+        let live = ticket.and_then(|token| before.grant(token));
+        let sender = ticket.and_then(|token| self.model.grants.get(&token));
+        let status = self.model.status(&command.request_id, line.index - 1);
+        [
+            (
+                "a resume with waiters",
+                is("granted") && before.queue_len(&command.resource) > 0,
+            ),
+            (
+                "a resumed grant is resumed",
+                is("granted") && sender.is_some_and(|it| self.resumes.contains_key(&it.request)),
+            ),
+            (
+                "a ticket of an earlier leader is resumed",
+                live.is_some_and(|it| it.token.term < line.term),
+            ),
+            (
+                "a ticket ends after the check, and the resource is free",
+                is("granted") && live.is_none(),
+            ),
+            (
+                "a ticket ends after the check, and a rival has the resource",
+                is("held"),
+            ),
+            ("a resume meets a tombstone", is("left")),
+            (
+                "a later attempt passes a tombstone",
+                is("granted") && status.is_some(),
+            ),
+        ]
+    }
+
+    fn resume_call_situations(&self, call: &Call) -> [(&'static str, bool); 8] {
+        use resume_response::Outcome::{Granted, Refused};
+        let (sent, got) = match (&call.request, call.response()) {
+            (Request::Resume(sent), Some(Response::Resume(got))) => (Some(sent), got.outcome),
+            _ => (None, None),
+        };
+        let is_refused = |how| matches!(got, Some(Refused(it)) if it.how() == how);
+        let status = sent.and_then(|sent| self.model.status(&resume_key(sent), u64::MAX));
+        let was_granted = matches!(status, Some((_, RequestStatus::Granted(_))));
+        let is_duplicate = is_refused(EndedHow::Superseded) && !was_granted;
+        let end = sent.and_then(|sent| self.model.grants.get(&sent.token)?.end.as_ref());
+        let pending = end.and_then(|(index, _)| self.line(*index));
+        let pending = pending.filter(|line| is_duplicate && call.sent_at < line.seen_at);
+        let has_left = pending.is_some_and(|line| {
+            let mut calls = self
+                .resumes
+                .get(&line.command.request_id)
+                .into_iter()
+                .flatten();
+            calls.all(|(call, _)| call.closed_at < line.seen_at)
+        });
+        [
+            ("a duplicate comes during the commit", pending.is_some()),
+            (
+                "a duplicate waits for a resume whose caller has left",
+                has_left,
+            ),
+            (
+                "a duplicate across a change of the leader",
+                is_duplicate && self.spans_terms(call),
+            ),
+            (
+                "a retry gets its grant again",
+                matches!(got, Some(Granted(it)) if it.replayed),
+            ),
+            (
+                "a retry after the end of its grant",
+                was_granted && matches!(got, Some(Refused(_))),
+            ),
+            (
+                "a released ticket is refused",
+                !was_granted && is_refused(EndedHow::Released),
+            ),
+            (
+                "a revoked ticket is refused",
+                !was_granted && is_refused(EndedHow::Revoked),
+            ),
+            (
+                "an expired ticket is refused",
+                !was_granted && is_refused(EndedHow::Expired),
+            ),
         ]
     }
 

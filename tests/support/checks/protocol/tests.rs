@@ -1,10 +1,12 @@
 //! Each test changes one thing in a valid history. Times are in milliseconds.
 
-use fencepost_proto::v1::{self, acquire_response::Outcome};
+use fencepost_proto::v1::{self, acquire_response::Outcome, resume_response};
 use serde_json::{Value, json};
 use tonic::Code;
 
-use super::{CHECKS, CallHistory, Circumstances, MachineClock, failure::DEADLINE_IN_QUEUE, key};
+use super::{
+    CHECKS, CallHistory, Circumstances, MachineClock, failure::DEADLINE_IN_QUEUE, key, resume_key,
+};
 use crate::{
     checks::{CheckResult, RunHistory, RunInfo, builder::ms},
     history::{
@@ -166,6 +168,53 @@ impl Run {
         for at in times {
             self.acquire(*at, request(&format!("at {at}"), 0), "held", &[]);
         }
+    }
+
+    /// Sends a resume for the grant of `a`.
+    fn send_resume(&mut self, at: u64, id: u8) -> v1::ResumeRequest {
+        let sent = v1::ResumeRequest {
+            resource: "r".into(),
+            holder: "a".into(),
+            token: TOKEN.value,
+            issuer: "fencepost".into(),
+            ttl_ms: 10_000,
+            request_id: vec![id].into(),
+            attempt: 1,
+        };
+        self.send(at, sent.clone().into());
+        sent
+    }
+
+    /// Logs a resume. Unless it is a copy, it supersedes the grant `old`.
+    fn log_resume(&mut self, at: u64, sent: &v1::ResumeRequest, old: Option<u64>) {
+        let command = json!({
+            "op": "acquire", "resource": "r", "holder": "a", "request_id": resume_key(sent),
+            "attempt": 1, "ttl_ms": 10_000, "wait_ms": 0,
+        });
+        let token = (65_536 + self.audit.lines.len()).to_string();
+        let events = old.map(|old| [
+            json!({"event": "superseded", "resource": "r", "holder": "a", "token": old.to_string()}),
+            json!({"event": "granted", "resource": "r", "holder": "a", "token": token, "lease_ms": 10_000}),
+        ]);
+        self.log(
+            at,
+            &command,
+            "granted",
+            events.as_ref().map_or(&[], |it| it),
+        );
+    }
+
+    /// The first resume is granted at 300, with the token 65,539.
+    fn resume(&mut self) {
+        let sent = self.send_resume(295, 2);
+        self.log_resume(300, &sent, Some(TOKEN.value));
+    }
+
+    fn answer_resume(&mut self, outcome: resume_response::Outcome) {
+        self.close(Ok(Response::Resume(v1::ResumeResponse {
+            header: header(self.audit.lines.len() as u64 - 1),
+            outcome: Some(outcome),
+        })));
     }
 
     fn make_healthy(&mut self) {
@@ -416,4 +465,68 @@ fn a_read_must_wait_for_a_majority() {
         read(|it| it.silent_links.push(((2, 1), ms(1_000)..ms(1_200)))),
         ["QUORUM"]
     );
+}
+
+#[test]
+fn a_resume_must_be_new_and_have_a_ticket_that_was_live_at_its_call() {
+    let second = |sent_at, id, old| {
+        violated(|run| {
+            run.resume();
+            let sent = run.send_resume(sent_at, id);
+            run.log_resume(400, &sent, old);
+        })
+    };
+    // Only RESUMED-ONCE rejects this one.
+    assert_eq!(second(299, 3, Some(65_539)), NONE);
+    assert_eq!(second(300, 3, Some(65_539)), ["TICKET"]);
+    assert_eq!(second(299, 2, None), ["TICKET"]);
+}
+
+#[test]
+fn a_resume_that_failed_without_effect_must_have_no_entry() {
+    let failed = |run: &mut Run| {
+        run.resume();
+        run.close(Err(failure(Code::Unavailable, "NO_LEADER", true, "")));
+    };
+    assert_eq!(violated(failed), ["ONCE"]);
+}
+
+#[test]
+fn only_the_request_that_resumed_a_ticket_gets_its_grant() {
+    use resume_response::Outcome::{Granted, Left, Refused};
+    let answer = |id, outcome| {
+        violated(|run| {
+            run.resume();
+            run.send_resume(400, id);
+            run.answer_resume(outcome);
+        })
+    };
+    let granted = |replayed| {
+        Granted(v1::Granted {
+            token: Some(v1::Token {
+                value: 65_539,
+                term: 1,
+                index: 3,
+            }),
+            lease_ms: 10_000,
+            replayed,
+            ..v1::Granted::default()
+        })
+    };
+    let refused = |how: v1::EndedHow| Refused(v1::TicketRefused { how: how.into() });
+    let (used, how) = (
+        refused(v1::EndedHow::Superseded),
+        v1::LeftHow::Withdrawn.into(),
+    );
+    assert_eq!(answer(2, granted(true)), NONE);
+    assert_eq!(answer(3, used), NONE);
+    for (id, wrong) in [
+        (2, granted(false)),
+        (2, used),
+        (3, granted(true)),
+        (3, refused(v1::EndedHow::Expired)),
+        (3, Left(v1::Left { how })),
+    ] {
+        assert_eq!(answer(id, wrong), ["RESPONSE"], "{id}: {wrong:?}");
+    }
 }

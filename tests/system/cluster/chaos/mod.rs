@@ -29,7 +29,7 @@ use fencepost_testing::{
         client::{self, RunState},
         guards,
         library_client::LibraryClient,
-        queueing, readers,
+        queueing, readers, tickets,
         watcher::Watcher,
     },
 };
@@ -50,6 +50,9 @@ const WATCHED_PREFIXES: [&str; 3] = ["", "resource-1", "resource-"];
 
 /// The deadline of one attempt. A client loses this time when it calls a stopped node.
 const ATTEMPT_DEADLINE: Duration = Duration::from_millis(400);
+
+/// The ids of the clients that pass locks on with tickets.
+const SENDERS: [u32; 2] = [96, 97];
 
 /// The id of the client that holds one resource for a long time.
 const LONG_HOLDER: u32 = 98;
@@ -177,7 +180,7 @@ async fn run_with(
     }
 }
 
-/// Starts the clients that call the nodes themselves, and the one that holds a resource for a long time.
+/// Starts the clients that call the nodes themselves. One holds a resource for a long time, and some pass tickets on.
 fn clients(
     cluster: &Cluster,
     recorder: &Recorder,
@@ -193,6 +196,7 @@ fn clients(
     (1..=CLIENTS)
         .map(start_client)
         .chain([long_holder])
+        .chain(SENDERS.map(|id| tokio::spawn(tickets::run(client(id), state.clone()))))
         .collect()
 }
 
@@ -305,7 +309,7 @@ fn required_events(
     let faults = faults.len() as u64;
     let replays = state.replays.load(Ordering::Relaxed);
     let resumed_waits = state.resumed_waits.load(Ordering::Relaxed);
-    let required: [(&'static str, u64, u64); 21] = [
+    let required: [(&'static str, u64, u64); 23] = [
         ("leader changes", counts.terms.saturating_sub(1), faults / 3),
         ("snapshots installed", counts.snapshots_installed, 1),
         ("restarts from a snapshot", counts.snapshots_loaded, 1),
@@ -315,6 +319,8 @@ fn required_events(
         ("renewals", counts.renewals, 200),
         ("expiries", counts.expiries, 20),
         ("grants superseded", counts.superseded, 20),
+        ("tickets resumed", counts.resumed_tickets, 5),
+        ("tickets refused", counts.refused_tickets, 5),
         ("grants from the queue", counts.queue_grants, 100),
         ("reconnected waiters that were granted", resumed_waits, 5),
         ("waiters withdrawn", counts.withdrawn_waiters, 10),

@@ -78,6 +78,7 @@ async fn hold_once(driver: &Driver, observer: &mut TestClient) {
         request_id: String::new(),
         ttl: TTL,
         wait: LONG,
+        ticket: None,
     });
     acquire.include_earlier_attempt(requested_at);
     acquire.complete(Outcome::Granted(GrantResponse {

@@ -93,6 +93,7 @@ impl View<'_> {
     fn check(&self, response: &Response) -> Verdict {
         match (&self.call.request, response) {
             (Request::Acquire(sent), Response::Acquire(got)) => self.acquire(sent, got),
+            (Request::Resume(sent), Response::Resume(got)) => self.resume(sent, got),
             (Request::Withdraw(sent), Response::Withdraw(got)) => self.withdraw(sent, got),
             (Request::Renew(sent), Response::Renew(got)) => self.renew(sent, got),
             (Request::Release(sent), Response::Release(got)) => self.release(sent, got),

@@ -1,8 +1,8 @@
 //! The responses to calls that change locks.
 
 use fencepost_proto::v1::{
-    self, EndedHow, LeftHow, acquire_response, release_response, renew_outcome, revoke_response,
-    withdraw_response,
+    self, EndedHow, LeftHow, acquire_response, release_response, renew_outcome, resume_response,
+    revoke_response, withdraw_response,
 };
 
 use super::{View, same};
@@ -10,7 +10,7 @@ use crate::{
     checks::protocol::{
         Verdict, key,
         model::number,
-        require,
+        require, resume_key,
         state::{LiveGrant, RequestStatus},
     },
     history::calls::request_key,
@@ -97,6 +97,49 @@ impl View<'_> {
             None => got.remaining_ms == 0,
         });
         require(is_right, "the remaining time is wrong")
+    }
+
+    /// The header may have a later index than the entry of the call.
+    pub(super) fn resume(&self, sent: &v1::ResumeRequest, got: &v1::ResumeResponse) -> Verdict {
+        use resume_response::Outcome;
+        let (history, request) = (self.history, resume_key(sent));
+        let own_entry = |result: &str| {
+            let mut during = history.applied_by(self.call.sent_at) + 1..=self.index;
+            let found = during.find(|index| {
+                let command = &history.line(*index).unwrap().command;
+                (&command.request_id, command.attempt) == (&request, Some(sent.attempt.max(1)))
+                    && history.step(*index).result == result
+            });
+            found.ok_or("the call has no entry with this outcome")
+        };
+        let own_token = match history.model.status(&request, self.index) {
+            Some((_, RequestStatus::Granted(token))) => Some(token),
+            _ => None,
+        };
+        match got.outcome.as_ref().ok_or("no outcome")? {
+            Outcome::Granted(got) => {
+                let state = match got.replayed {
+                    true => self.state,
+                    false => history.state(own_entry("granted")?),
+                };
+                let live = own_token.and_then(|token| state.grant(token));
+                self.granted(
+                    got,
+                    live.ok_or("the request has no live grant")?,
+                    got.replayed,
+                )
+            }
+            Outcome::Refused(got) => {
+                let how = history
+                    .model
+                    .end_by(own_token.unwrap_or(sent.token), self.index);
+                same(&got.how(), &how.ok_or("the grant is still live")?)
+            }
+            Outcome::Left(got) => {
+                own_entry("left")?;
+                same(got, &left(LeftHow::Withdrawn))
+            }
+        }
     }
 
     pub(super) fn withdraw(
