@@ -11,6 +11,7 @@ mod round_trips;
 mod slow_disks;
 mod snapshots;
 mod successors;
+mod tickets;
 mod traffic;
 mod transfers;
 mod waiters;

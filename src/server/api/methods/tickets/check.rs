@@ -6,6 +6,7 @@ use fencepost_issuer::{Machine, RequestStatus};
 use super::ValidatedResume;
 
 /// The response to a request that must not be proposed.
+#[derive(PartialEq, Eq)]
 pub(super) enum Answer {
     /// An earlier copy of the request has this live grant.
     Granted(Token),

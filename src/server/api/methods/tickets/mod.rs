@@ -126,7 +126,8 @@ impl Method for Resume {
 }
 
 impl Backend {
-    /// A proposal needs no read barrier, because a deposed leader cannot commit it. An answer does.
+    /// A proposal needs no read barrier, because a deposed leader cannot commit it. An answer needs one after it was found:
+    /// a deposed leader also ends the reservations of entries that a later leader may still commit.
     async fn decide_resume(
         &self,
         caller: &str,
@@ -134,7 +135,7 @@ impl Backend {
         deadline: Instant,
     ) -> Result<Decision, CallError> {
         let resource = &resume.acquire.resource;
-        let mut is_current = false;
+        let mut confirmed = None;
         loop {
             let term = self.node.term_as_leader();
             let term = term.ok_or(CallError::NotLeader(None))?;
@@ -145,12 +146,13 @@ impl Backend {
             };
             match self.node.read_applied(look).flatten() {
                 Some(Ok(())) => return Ok(Decision::Propose(reservation)),
-                Some(Err(answer)) if is_current => return Ok(Decision::Answer(answer)),
-                None if is_current => return Err(CallError::NotLeader(None)),
-                Some(Err(_)) | None => drop(reservation),
+                Some(Err(answer)) if confirmed.as_ref() == Some(&answer) => {
+                    return Ok(Decision::Answer(answer));
+                }
+                found => confirmed = found.and_then(Result::err),
             }
+            drop(reservation);
             self.node.read_barrier(deadline).await?;
-            is_current = true;
         }
     }
 
