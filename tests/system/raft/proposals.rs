@@ -37,6 +37,36 @@ async fn a_follower_refuses_a_proposal_and_names_the_leader() {
     assert_eq!(leader.status().last_log_index, before);
 }
 
+/// A resume relies on this: its check may be outdated in any later term.
+#[tokio::test]
+async fn a_leader_that_returns_refuses_a_proposal_for_its_earlier_term() {
+    let cluster = Cluster::steady(3).await;
+    let leader = cluster.leader().await;
+    let earlier = leader.status().leadership.term;
+    let other = &cluster.nodes[&cluster.followers(leader.setup.id)[0]];
+    for (from, to) in [(leader, other), (other, leader)] {
+        let transferred = from
+            .raft
+            .transfer_leader(Some(to.setup.id), deadline_in_10s());
+        transferred.await.unwrap();
+        assert_eq!(cluster.leader().await.setup.id, to.setup.id);
+    }
+    let command = acquire("a", "a");
+    let propose = |term| {
+        leader
+            .raft
+            .propose_bound(&command, Some(term), deadline_in_10s())
+    };
+    let refused = propose(earlier).await;
+    assert!(
+        matches!(refused, Err(ProposeError::NotLeader { .. })),
+        "{refused:?}"
+    );
+    let present = leader.status().leadership.term;
+    let applied = propose(present).await.unwrap();
+    assert_eq!(applied.at.term, present);
+}
+
 #[tokio::test]
 async fn a_read_sees_every_grant_that_was_acknowledged_before() {
     let cluster = Cluster::steady(3).await;

@@ -153,7 +153,7 @@ impl RaftNode {
     }
 
     /// Like [`Self::propose`]. With a `term`, it fails without an effect unless this node leads in that term.
-    pub(crate) async fn propose_bound(
+    pub async fn propose_bound(
         &self,
         command: &Command,
         term: Option<u64>,
