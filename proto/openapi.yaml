@@ -107,7 +107,8 @@ paths:
       description: |
         The request is a ticket: a lease that its holder has passed on, or the result of `detach` in a client library. Of all
         requests for one ticket, at most one gets a lease, which has a higher token. Waiters keep their positions. After a
-        timeout or status 429 or 503, send the same request to another node. All nodes need version 0.1.5 or newer.
+        timeout or status 429 or 503, send the same request to another node. A retry keeps the TTL of the first try.
+        All nodes need version 0.1.5 or newer: an older one answers with status 404, and its followers with 503 and `REFUSED`.
       requestBody:
         required: true
         content:
@@ -215,7 +216,7 @@ components:
         application/json:
           schema: { $ref: "#/components/schemas/LeaseRefusal" }
     Invalid:
-      description: "`INVALID_FIELD`, or `REQUEST_ID_REUSED` with another `ttl_ms` or `wait_ms`, or in another call. Do not retry."
+      description: "`INVALID_FIELD`, or `REQUEST_ID_REUSED` with another `ttl_ms` or `wait_ms` of `acquire`, or in another call. Do not retry."
       content:
         application/json:
           schema: { $ref: "#/components/schemas/Failure" }

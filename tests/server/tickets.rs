@@ -1,14 +1,17 @@
 //! Of all requests that resume one ticket, at most one is granted.
 
+use std::time::Duration;
+
 use fencepost_proto::v1::{
     self, EndedHow, resume_response::Outcome, tickets_client::TicketsClient,
 };
-use fencepost_testing::waiting::{TIMEOUT, eventually};
+use fencepost_testing::waiting::{TIMEOUT, eventually, wait_until};
 use futures_util::future::join_all;
 use tonic::{Code, Status, transport::Channel};
 
 use crate::{
     nodes::{Nodes, acquire, assert_invalid, error_info, expect_token, inspect, release, value},
+    stalled_output::Pipe,
     waiters::{LONG_MS, PendingAcquire, wait},
 };
 
@@ -207,4 +210,34 @@ async fn a_wrong_request_leaves_the_ticket_valid() {
     assert!(!resumed.replayed && resumed.lease_ms == LONG_MS);
     let (_, reason, _) = fail(resume(token, "of the sender")).await;
     assert_eq!(reason, "REQUEST_ID_REUSED");
+}
+
+/// A follower can apply the release first, and report it to a watch.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_release_counts_that_the_leader_has_committed_but_not_applied() {
+    let mut nodes = Nodes::prepare(1);
+    let pipe = Pipe::new(nodes.dir.path().join("audit.log"));
+    nodes.set(0, "audit-log", pipe.path.to_str().unwrap());
+    nodes.run_all().await;
+    let token = ticket(&nodes, 0).await;
+    // The state machine waits for the audit log, so later entries are not applied.
+    pipe.read_until("sender").await;
+    pipe.fill();
+    let (mut first, mut second) = (nodes.issuer(0), nodes.issuer(0));
+    tokio::spawn(async move { first.acquire(acquire("blocks", "other", LONG_MS)).await });
+    let raft = nodes.node(0).raft();
+    let is_applied = || raft.state().read(|it| it.machine().grants_len()) == Some(2);
+    wait_until("the state machine waits", is_applied).await;
+    let applied = raft.state().read(|it| it.machine().applied().index);
+    tokio::spawn(async move { second.release(release("r", "sender", token)).await });
+    let is_committed = || raft.status().committed.map(|id| id.index) > applied;
+    wait_until("the release is committed", is_committed).await;
+
+    let mut request = tonic::Request::new(resume(token, "a"));
+    request.set_timeout(Duration::from_millis(150));
+    let mut tickets = TicketsClient::new(nodes.raw(0));
+    tickets.resume(request).await.unwrap_err();
+    pipe.read_until("blocks").await;
+    let outcome = send(nodes.raw(0), resume(token, "a")).await;
+    assert_eq!(outcome.unwrap(), refused(EndedHow::Released));
 }

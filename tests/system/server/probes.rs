@@ -46,6 +46,7 @@ async fn health_and_readiness_follow_the_leader() {
             "fencepost.v1.Locks",
             "fencepost.v1.Callers",
             "fencepost.v1.Membership",
+            "fencepost.v1.Tickets",
         ] {
             eventually(
                 "the health check reports that the service is serving",

@@ -124,6 +124,16 @@ impl NodeView {
         self.raft.read_barrier(deadline).await.map_err(read_error)
     }
 
+    /// Afterwards this node's state contains every entry that it had committed before the call.
+    pub(in crate::api) async fn apply_committed(&self, deadline: Instant) -> Result<(), CallError> {
+        let applied = tokio::time::timeout_at(deadline.into(), self.raft.apply_committed());
+        let applied = applied.await.map_err(|_| {
+            let message = "the leader has not applied its log in time: retry, or use another node";
+            Failure::new(Reason::NoLeader, message)
+        })?;
+        applied.map_err(read_error)
+    }
+
     /// Reads the state as of the call. The header has the index that `look` saw, so a watch from there misses nothing.
     pub(in crate::api) async fn read_current<T: Default>(
         &self,

@@ -175,6 +175,17 @@ impl RaftNode {
         self.groups.reads.wait(deadline).await
     }
 
+    /// Waits until this node has applied all entries that it knows to be committed. A follower may apply them first.
+    /// It calls no other node, so it is no read barrier: a deposed leader does not know all commits.
+    pub(crate) async fn apply_committed(&self) -> Result<(), ReadError> {
+        let raft = &self.groups.raft;
+        let committed = raft.with_raft_state(|state| state.cluster_committed().map(|id| id.index));
+        let committed = committed.await.map_err(|_| ReadError::Stopped)?;
+        let wait = raft.wait(None);
+        let applied = wait.applied_index_at_least(committed, "committed entries");
+        applied.await.map(drop).map_err(|_| ReadError::Stopped)
+    }
+
     /// The replicated state. Call [`RaftNode::read_barrier`] first if the read must be linearizable.
     #[must_use]
     pub fn state(&self) -> &StateView {

@@ -9,8 +9,8 @@
 //! 3. A request id that the state knows is answered from the state. Proposed again, it would act as a new request if the
 //!    cluster forgot it on the way.
 //!
-//! The ticket can still be released, expire or be revoked between the check and the entry. The request then gets the
-//! resource if it is free, like any Acquire, and is still the only one for this ticket.
+//! The ticket can still be released, expire or be revoked between the check and the entry. The request then acts like
+//! any Acquire of its holder, and is still the only one for this ticket.
 
 mod check;
 mod pending;
@@ -110,6 +110,8 @@ impl Method for Resume {
             );
             return Err(Failure::invalid("issuer", limit).into());
         }
+        // A watch at a follower may have reported the end of the ticket already.
+        backend.node.apply_committed(deadline).await?;
         let outcome = match backend.decide_resume(caller, resume, deadline).await? {
             Decision::Propose(reservation) => {
                 backend
