@@ -235,7 +235,7 @@ impl Shared {
     }
 
     /// Asks the node at `address` for its status, and learns the members of the cluster from it.
-    async fn probe(&self, address: &Address, timeout: Duration) -> Probe {
+    async fn probe(self: &Arc<Self>, address: &Address, timeout: Duration) -> Probe {
         let request = StatusRequest {};
         let status = self.send_once::<ShowStatus>(address, request, timeout);
         let status = status.await?;

@@ -4,7 +4,11 @@
 //! else: a node that has lost its cluster still answers `Status`, and must not look healthy because of it.
 //!
 //! A learned address has the TLS settings of the endpoints, and calls try it only after them.
+//!
+//! An endpoint is *outdated* if no member advertises it, and it has not answered as a present member, as an alias or a proxy
+//! does. The router avoids such endpoints.
 
+use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
@@ -25,6 +29,9 @@ pub(crate) const MEMBERS_INTERVAL: Duration = Duration::from_secs(60);
 /// response that would name a new leader.
 pub(crate) const MEMBERS_INTERVAL_MIN: Duration = Duration::from_secs(1);
 
+/// How long an endpoint that looks outdated has to answer as a member, before the client warns.
+const OUTDATED_GRACE: Duration = Duration::from_secs(1);
+
 /// What the client knows about the lists of members so far. The router has their addresses.
 #[derive(Default)]
 pub(crate) struct MemberLists {
@@ -32,6 +39,10 @@ pub(crate) struct MemberLists {
     read_at: Option<BootInstant>,
     /// The applied index of the last list.
     applied_index: Option<u64>,
+    /// The last current list.
+    members: Vec<Member>,
+    /// The endpoints whose last answer came from a node that advertises another address, with the id of that node.
+    aliases: BTreeMap<Address, u64>,
     /// An endpoint has answered as the member that advertises it, so there is no proxy or translated port.
     is_direct: bool,
     has_warned: bool,
@@ -53,62 +64,117 @@ impl MemberLists {
     /// Accepts any next list, because the cluster was replaced by another one.
     pub(crate) fn forget_cluster(&mut self) {
         self.applied_index = None;
+        self.members.clear();
+        self.aliases.clear();
     }
 
-    /// Returns true for the first list in which some endpoints are no members, and some members are no endpoints. `sender`
-    /// has the address that gave this list, and the id of the node there.
-    fn is_warning_due(
-        &mut self,
-        endpoints: &[Address],
-        (address, node_id): (&Address, u64),
-        members: &[Member],
-    ) -> bool {
-        let is_sender = |member: &Member| member.node_id == node_id && advertises(member, address);
-        self.is_direct |= endpoints.contains(address) && members.iter().any(is_sender);
-        let is_member = |endpoint| members.iter().any(|member| advertises(member, endpoint));
+    /// Records that the node `node_id` has sent the list `members` through `endpoint`.
+    fn record_sender(&mut self, endpoint: &Address, node_id: u64, members: &[Member]) {
+        let is_sender = |member: &Member| member.node_id == node_id && advertises(member, endpoint);
+        if members.iter().any(is_sender) {
+            self.is_direct = true;
+            self.aliases.remove(endpoint);
+        } else {
+            self.aliases.insert(endpoint.clone(), node_id);
+        }
+    }
+
+    fn outdated(&self, endpoints: &[Address]) -> Vec<Address> {
+        if !self.is_direct || self.members.is_empty() {
+            return Vec::new();
+        }
+        let leads_to = |endpoint, member: &Member| {
+            advertises(member, endpoint) || self.aliases.get(endpoint) == Some(&member.node_id)
+        };
+        let is_outdated = |endpoint| !self.members.iter().any(|it| leads_to(endpoint, it));
+        let outdated = endpoints.iter().filter(|endpoint| is_outdated(*endpoint));
+        outdated.cloned().collect()
+    }
+
+    /// Returns whether some member is not among the `endpoints`.
+    fn has_others(&self, endpoints: &[Address]) -> bool {
         let is_endpoint = |member| endpoints.iter().any(|it| advertises(member, it));
-        let is_outdated = !endpoints.iter().all(is_member) && !members.iter().all(is_endpoint);
-        self.is_direct && is_outdated && !std::mem::replace(&mut self.has_warned, true)
+        !self.members.iter().all(is_endpoint)
     }
 }
 
 impl Shared {
     /// Takes the members from a `status` of the known cluster. Returns false if the list may be outdated.
-    pub(crate) fn learn_members(&self, address: &Address, status: &StatusResponse) -> bool {
+    pub(crate) fn learn_members(
+        self: &Arc<Self>,
+        address: &Address,
+        status: &StatusResponse,
+    ) -> bool {
         self.record_token(status.last_token);
         let (Some(header), Ok(true)) = (&status.header, &self.options.follow_members) else {
             return false;
         };
-        let addresses = || status.members.iter().map(|member| &*member.client_address);
         let mut guard = self.view();
         let view = &mut *guard;
         let (lists, router) = (&mut view.member_lists, &mut view.router);
-        lists.read_at.get_or_insert(self.clock.now());
+        let (endpoints, now) = (router.configured().to_vec(), self.clock.now());
+        let before = (lists.outdated(&endpoints), lists.has_others(&endpoints));
+        lists.read_at.get_or_insert(now);
+        if endpoints.contains(address) {
+            lists.record_sender(address, header.node_id, &status.members);
+        }
         let is_current =
             header.why_no_part.is_empty() && lists.applied_index <= Some(status.applied_index);
         if is_current {
             lists.applied_index = Some(status.applied_index);
+            lists.members.clone_from(&status.members);
+            if let Some(leader) = &header.leader {
+                router.learn_leader(&leader.address, Some(leader.term), now);
+            }
         }
         // Any list is better than none: it may be the only way to the cluster.
         if is_current || lists.applied_index.is_none() {
-            router.learn_members(addresses());
+            router.learn_members(status.members.iter().map(|member| &*member.client_address));
         }
-        let (endpoints, learned) = (router.configured().to_vec(), router.members().to_vec());
-        let sender = (address, header.node_id);
-        let must_warn = is_current && lists.is_warning_due(&endpoints, sender, &status.members);
+        let after = (lists.outdated(&endpoints), lists.has_others(&endpoints));
+        router.learn_outdated(after.0.clone());
+        let learned = router.members().to_vec();
         drop(guard);
         self.connections.look_up(&learned);
-        if must_warn {
-            let members = addresses().collect::<Vec<_>>().join(",");
-            self.log.write(move || {
-                warn!(
-                    ?endpoints,
-                    members,
-                    "the endpoints are outdated: set them to the members, which the client forgets at a restart"
-                );
-            });
+        if after != before && !after.0.is_empty() {
+            self.check_outdated(after.0);
         }
         is_current
+    }
+
+    /// Asks the `suspects` in the background, because a proxy may now lead to another member. Warns if one stays outdated.
+    fn check_outdated(self: &Arc<Self>, suspects: Vec<Address>) {
+        for suspect in suspects.iter().cloned() {
+            let shared = Arc::clone(self);
+            tokio::spawn(async move { shared.read_members_at(&suspect).await });
+        }
+        let shared = Arc::downgrade(self);
+        tokio::spawn(async move {
+            sleep(OUTDATED_GRACE).await;
+            if let Some(shared) = shared.upgrade() {
+                shared.warn_once_if_outdated(&suspects);
+            }
+        });
+    }
+
+    fn warn_once_if_outdated(&self, suspects: &[Address]) {
+        let mut guard = self.view();
+        let view = &mut *guard;
+        let (lists, endpoints) = (&mut view.member_lists, view.router.configured().to_vec());
+        let is_due = !lists.outdated(suspects).is_empty() && lists.has_others(&endpoints);
+        if !is_due || std::mem::replace(&mut lists.has_warned, true) {
+            return;
+        }
+        let addresses = lists.members.iter().map(|member| &*member.client_address);
+        let members = addresses.collect::<Vec<_>>().join(",");
+        drop(guard);
+        self.log.write(move || {
+            warn!(
+                ?endpoints,
+                members,
+                "the endpoints are outdated: set them to the members, which the client forgets at a restart"
+            );
+        });
     }
 
     /// Reads the members in the background, unless the last read began within `interval`.
@@ -133,23 +199,29 @@ impl Shared {
         });
     }
 
-    /// Asks one node after the other, until one has a current list.
-    async fn read_members(&self) {
+    /// Asks one node after the other, until one has a current list. The outdated endpoints come last.
+    async fn read_members(self: &Arc<Self>) {
         let mut tried = Vec::new();
-        loop {
-            let Some(address) = self.view().router.next(&tried, self.clock.now()) else {
-                return;
-            };
-            let timeout = self.options.attempt_timeout;
-            let status = ShowStatus::send(&self.connections, &address, StatusRequest {}, timeout);
-            if let Ok(status) = status.await
-                && self.is_from_known_cluster(&status)
-                && self.learn_members(&address, &status)
-            {
+        while let Some(address) = self.next_to_read(&tried) {
+            if self.read_members_at(&address).await {
                 return;
             }
             tried.push(address);
         }
+    }
+
+    fn next_to_read(&self, tried: &[Address]) -> Option<Address> {
+        let router = &self.view().router;
+        let outdated = router.outdated().iter().find(|it| !tried.contains(it));
+        let next = router.next(tried, self.clock.now());
+        next.or_else(|| outdated.cloned())
+    }
+
+    /// Returns whether the node has a current list.
+    async fn read_members_at(self: &Arc<Self>, address: &Address) -> bool {
+        let timeout = self.options.attempt_timeout;
+        let status = ShowStatus::send(&self.connections, address, StatusRequest {}, timeout).await;
+        status.is_ok_and(|it| self.is_from_known_cluster(&it) && self.learn_members(address, &it))
     }
 
     fn is_from_known_cluster(&self, status: &StatusResponse) -> bool {
@@ -182,30 +254,43 @@ impl Shared {
 mod tests {
     use super::*;
 
-    /// Passes lists to a client whose endpoints are `a:1` and `b:1`. Each comes from its first member, through `a:1`.
-    fn warnings<const N: usize>(lists: [&str; N]) -> [bool; N] {
-        let endpoints = ["a:1", "b:1"].map(|endpoint| endpoint.parse().unwrap());
-        let mut known = MemberLists::default();
-        lists.map(|list| {
-            let members = list.split(' ').zip(1..).map(|(address, node_id)| Member {
+    /// The outdated ones among the endpoints `a:1` and `b:1`, which have answered as the nodes 1 and 2 with the list `first`.
+    /// The members of a list have the ids 1, 2 and so on, and `-` has left.
+    fn outdated(first: &str, last: &str) -> Vec<String> {
+        let members = |list: &str| -> Vec<Member> {
+            let present = list.split(' ').zip(1..).filter(|(it, _)| *it != "-");
+            let member = |(address, node_id): (&str, u64)| Member {
                 node_id,
                 client_address: address.to_owned(),
                 ..Member::default()
-            });
-            let members: Vec<_> = members.collect();
-            known.is_warning_due(&endpoints, (&endpoints[0], 1), &members)
-        })
+            };
+            present.map(member).collect()
+        };
+        let endpoints = ["a:1", "b:1"].map(|endpoint| endpoint.parse().unwrap());
+        let mut lists = MemberLists::default();
+        for (endpoint, node_id) in endpoints.iter().zip(1..) {
+            lists.record_sender(endpoint, node_id, &members(first));
+        }
+        lists.members = members(last);
+        let outdated = lists.outdated(&endpoints);
+        outdated.iter().map(Address::to_string).collect()
     }
 
     #[test]
-    fn outdated_endpoints_are_reported_once() {
-        let replacement = ["A:1 b:1", "a:1 b:1 c:1", "c:1 b:1", "c:1 d:1"];
-        assert_eq!(warnings(replacement), [false, false, true, false]);
-        assert_eq!(warnings(["a:1", "a:1 c:1"]), [false, true]);
+    fn an_endpoint_is_outdated_when_its_member_leaves_or_moves() {
+        assert!(outdated("a:1 b:1", "A:1 b:1 c:1").is_empty());
+        assert_eq!(outdated("a:1 b:1", "- b:1 c:1"), ["a:1"]);
+        assert_eq!(outdated("a:1 b:1", "a:1 c:1"), ["b:1"]);
+    }
+
+    #[test]
+    fn an_alias_is_outdated_only_when_its_member_leaves() {
+        assert!(outdated("a:1 c:1", "a:1 c:1").is_empty());
+        assert_eq!(outdated("a:1 c:1", "a:1 - d:1"), ["b:1"]);
     }
 
     #[test]
     fn the_endpoints_of_a_proxy_are_never_outdated() {
-        assert_eq!(warnings(["a:2 b:2", "c:1 a:1"]), [false, false]);
+        assert!(outdated("a:2 b:2", "- - c:1 a:1").is_empty());
     }
 }

@@ -48,6 +48,7 @@ impl Shared {
             match known_cluster::check_header(cluster, self.options.cluster, header, address) {
                 Ok(()) => {
                     router.mark_reachable(address);
+                    router.end_outage();
                     if let Some(leader) = header.and_then(|header| header.leader.as_ref()) {
                         router.learn_leader(&leader.address, Some(leader.term), now);
                     }
@@ -71,7 +72,7 @@ impl Shared {
         let other_cluster = |next| broken("the node belongs to another cluster", next);
         Err(match error {
             HeaderError::Forming(why) => {
-                router.skip(&address);
+                router.skip(&address, now);
                 AttemptError {
                     cause: Cause::Forming { address, why },
                     outcome_unknown: false,
@@ -80,7 +81,7 @@ impl Shared {
             }
             // Another cluster may have taken over an old IP address of the name. That is no fault of the endpoints.
             HeaderError::OtherCluster(_) if is_misdirected => {
-                router.skip(&address);
+                router.skip(&address, now);
                 other_cluster(NextStep::TryNextNode)
             }
             HeaderError::OtherCluster(_) if router.distrust(&address) => {
@@ -94,7 +95,7 @@ impl Shared {
                 other_cluster(NextStep::TryNextNode)
             }
             HeaderError::OtherCluster(other) => {
-                router.skip(&address);
+                router.skip(&address, now);
                 *conflict = Some(ClusterConflict::Certain(other.clone()));
                 other_cluster(NextStep::Fail(ErrorKind::ClusterMismatch(other)))
             }
@@ -147,7 +148,7 @@ impl Shared {
         if let Some(failure) = Failure::from_status(status) {
             view.router.mark_reachable(address);
             if matches!(next_step(&failure), NextStep::TryNextNode) {
-                view.router.skip(address);
+                view.router.skip(address, now);
                 self.connections.leave(address, sent, now);
             }
             if let Some(leader) = &failure.leader {

@@ -4,6 +4,9 @@
 //! other members of the cluster. A node that could not be reached comes last for a while, and the client ignores
 //! hints that name it: a follower may continue to name a leader that has failed or that this client cannot reach,
 //! and each such hint would cost a timeout.
+//!
+//! Once some endpoints are outdated, the others take turns with the members. An outdated endpoint is tried only during a
+//! lasting outage, because a timeout at each machine that is gone would outlast a lease.
 
 use super::address::Address;
 use super::clock::BootInstant;
@@ -18,11 +21,24 @@ const UNREACHABLE_FOR_MAX: Duration = Duration::from_secs(32);
 /// Responses can name any number of addresses.
 const REMEMBERED_MAX: usize = 64;
 
+/// One outdated endpoint is tried after this many failed rounds, if they take longer than an election. The rounds alone
+/// would not do: many concurrent calls complete them at once.
+const OUTAGE_ROUNDS: usize = 4;
+const OUTAGE_TIME_MIN: Duration = Duration::from_secs(2);
+
+/// An outage is over after this time without a failure. A call that waits in a queue gets no response that would end it.
+const OUTAGE_PAUSE_MAX: Duration = Duration::from_secs(5);
+
 #[derive(Debug)]
 pub(crate) struct Router {
     configured: Vec<Address>,
-    /// The members of the cluster that are not configured.
+    /// The members of the cluster that are not configured. The one that has failed last comes last.
     members: Vec<Address>,
+    /// The configured endpoints that no longer lead to a member, in the same order.
+    outdated: Vec<Address>,
+    /// All other endpoints and the members, in the same order. Empty unless an endpoint is outdated.
+    current: Vec<Address>,
+    outage: Option<Outage>,
     leader: Option<Address>,
     /// Whether to follow hints that name no configured endpoint.
     follows_any_hint: bool,
@@ -35,6 +51,15 @@ pub(crate) struct Router {
     distrusted: Vec<Address>,
     /// The first two nodes that have timed out since the last response.
     silent: Vec<Address>,
+}
+
+/// The failures since the last success, or since an outdated endpoint was tried. They are counted over all calls, because
+/// each renewal is a call with one attempt.
+#[derive(Debug, Clone, Copy)]
+struct Outage {
+    failures: usize,
+    first: BootInstant,
+    last: BootInstant,
 }
 
 #[derive(Debug)]
@@ -52,6 +77,9 @@ impl Router {
         Self {
             configured,
             members: Vec::new(),
+            outdated: Vec::new(),
+            current: Vec::new(),
+            outage: None,
             leader: None,
             follows_any_hint: true,
             term: 0,
@@ -75,6 +103,10 @@ impl Router {
         &self.members
     }
 
+    pub(crate) fn outdated(&self) -> &[Address] {
+        &self.outdated
+    }
+
     pub(crate) fn leader(&self) -> Option<&Address> {
         self.leader.as_ref()
     }
@@ -95,16 +127,35 @@ impl Router {
         reachable.or_else(|| self.in_turn().find(untried)).cloned()
     }
 
-    /// The configured endpoints, beginning with the one whose turn it is.
+    /// The nodes that each round tries even if they are unreachable, beginning with the one whose turn it is.
     fn in_turn(&self) -> impl Iterator<Item = &Address> {
-        let (before, after) = self.configured.split_at(self.next_index);
+        let (before, after) = match self.current.is_empty() {
+            true => self.configured.split_at(self.next_index),
+            false => self.current.split_at(0),
+        };
         after.iter().chain(before)
     }
 
     fn first_reachable(&self, tried: &[Address], now: BootInstant) -> Option<&Address> {
-        self.in_turn()
-            .chain(&self.members)
-            .find(|address| !tried.contains(address) && !self.is_unreachable(address, now))
+        let due = self.due_outdated(now).filter(|it| !tried.contains(it));
+        due.or_else(|| {
+            self.in_turn()
+                .chain(&self.members)
+                .find(|address| !tried.contains(address) && !self.is_unreachable(address, now))
+        })
+    }
+
+    /// The outdated endpoint whose turn it is, if the other nodes have failed for long enough.
+    fn due_outdated(&self, now: BootInstant) -> Option<&Address> {
+        let outage = self.outage_at(now)?;
+        let is_due = outage.failures >= OUTAGE_ROUNDS * self.current.len()
+            && outage.last.since(outage.first) >= OUTAGE_TIME_MIN;
+        self.outdated.first().filter(|_| is_due)
+    }
+
+    fn outage_at(&self, now: BootInstant) -> Option<Outage> {
+        self.outage
+            .filter(|outage| now.since(outage.last) < OUTAGE_PAUSE_MAX)
     }
 
     /// The next node for a call that any node can serve: the configured endpoints in turn. The leader comes
@@ -147,14 +198,42 @@ impl Router {
         let members = members.filter(|address| {
             !self.configured.contains(address) && !self.distrusted.contains(address)
         });
-        self.members = members.take(REMEMBERED_MAX).collect();
+        let members = members.take(REMEMBERED_MAX).collect();
+        replace_in_order(&mut self.members, members);
     }
 
-    /// `address` did not process a request: it is no longer taken for the leader, and the next configured
-    /// endpoint gets its turn.
-    pub(crate) fn skip(&mut self, address: &Address) {
+    /// Replaces the outdated endpoints. Call it after each change of the members.
+    pub(crate) fn learn_outdated(&mut self, outdated: Vec<Address>) {
+        let nodes = self.configured.iter().chain(&self.members);
+        let current = nodes.filter(|node| !outdated.is_empty() && !outdated.contains(node));
+        replace_in_order(&mut self.current, current.cloned().collect());
+        replace_in_order(&mut self.outdated, outdated);
+    }
+
+    /// `address` did not process a request: it is no longer taken for the leader, and the next node gets its turn.
+    pub(crate) fn skip(&mut self, address: &Address, now: BootInstant) {
+        self.end_turn(address);
+        let earlier = self.outage_at(now);
+        self.outage = self.current.contains(address).then(|| Outage {
+            failures: earlier.map_or(1, |outage| outage.failures.saturating_add(1)),
+            first: earlier.map_or(now, |outage| outage.first),
+            last: now,
+        });
+    }
+
+    /// A node has processed a request.
+    pub(crate) fn end_outage(&mut self) {
+        self.outage = None;
+    }
+
+    fn end_turn(&mut self, address: &Address) {
         if self.leader.as_ref() == Some(address) {
             self.leader = None;
+        }
+        for nodes in [&mut self.members, &mut self.outdated, &mut self.current] {
+            if let Some(index) = nodes.iter().position(|node| node == address) {
+                nodes[index..].rotate_left(1);
+            }
         }
         if self.configured.get(self.next_index) == Some(address) {
             self.next_index = (self.next_index + 1) % self.configured.len();
@@ -163,8 +242,8 @@ impl Router {
 
     /// `address` could not be reached: skips it, and tries it last for a while.
     pub(crate) fn mark_unreachable(&mut self, address: &Address, now: BootInstant) {
-        self.skip(address);
-        // Other members are tried only while they are not avoided, so they may be the only way to the cluster.
+        self.skip(address, now);
+        // Other members may be left out while they are avoided, although they may be the only way to the cluster.
         let longest = match self.configured.contains(address) {
             true => UNREACHABLE_FOR_MAX,
             false => UNREACHABLE_FOR,
@@ -214,8 +293,9 @@ impl Router {
         if self.configured.contains(address) {
             return false;
         }
-        self.skip(address);
+        self.end_turn(address);
         self.members.retain(|member| member != address);
+        self.current.retain(|node| node != address);
         if self.distrusted.len() < REMEMBERED_MAX && !self.distrusted.contains(address) {
             self.distrusted.push(address.clone());
         }
@@ -227,6 +307,7 @@ impl Router {
         self.leader = None;
         self.term = 0;
         self.members.clear();
+        self.learn_outdated(Vec::new());
         self.distrusted.clear();
     }
 
@@ -235,6 +316,12 @@ impl Router {
             .iter()
             .any(|node| node.address == *address && node.until > now)
     }
+}
+
+/// Replaces `nodes`. Those that stay keep their order, and new ones come first, because they have not failed.
+fn replace_in_order(nodes: &mut Vec<Address>, mut new: Vec<Address>) {
+    new.sort_by_key(|node| nodes.iter().position(|known| known == node));
+    *nodes = new;
 }
 
 #[cfg(test)]
@@ -280,7 +367,7 @@ mod tests {
         let mut router = three();
         router.learn_leader("127.0.0.1:9", None, NOW);
         assert_eq!(router.next(&[], NOW), Some(at(9)));
-        router.skip(&at(9));
+        router.skip(&at(9), NOW);
         assert_eq!(router.next(&[], NOW), Some(at(1)));
     }
 
@@ -351,6 +438,59 @@ mod tests {
             None,
             "a failed member costs no further timeout"
         );
+    }
+
+    /// Nodes 4 and 5 have replaced the endpoints 1 and 2.
+    fn replace_two(router: &mut Router) {
+        router.learn_members(["127.0.0.1:3", "127.0.0.1:4", "127.0.0.1:5"].into_iter());
+        router.learn_outdated(vec![at(1), at(2)]);
+    }
+
+    /// The nodes of 30 renewals that fail at once, `pause` apart, while the same list arrives again and again.
+    fn failing_renewals(pause: Duration) -> Vec<Address> {
+        let mut router = three();
+        let renew = |count| {
+            let now = NOW.plus(pause * count);
+            replace_two(&mut router);
+            let node = router.next(&[], now).unwrap();
+            router.skip(&node, now);
+            node
+        };
+        (0..30).map(renew).collect()
+    }
+
+    #[test]
+    fn only_a_lasting_outage_leads_to_outdated_endpoints_and_to_one_at_a_time() {
+        let rounds = |count| vec![[3, 4, 5].map(at); count].concat();
+        assert_eq!(failing_renewals(Duration::from_millis(30)), rounds(10));
+        assert_eq!(failing_renewals(OUTAGE_PAUSE_MAX), rounds(10));
+        let expected = [rounds(4), vec![at(1)], rounds(4), vec![at(2)]].concat();
+        assert_eq!(failing_renewals(Duration::from_secs(1))[..26], expected);
+    }
+
+    #[test]
+    fn a_round_has_unreachable_members_instead_of_outdated_endpoints() {
+        for next in [Router::next, Router::next_any] {
+            let mut router = three();
+            replace_two(&mut router);
+            router.mark_unreachable(&at(4), NOW);
+            let mut tried = Vec::new();
+            while let Some(node) = next(&router, &tried, NOW) {
+                tried.push(node);
+            }
+            assert_eq!(tried, [3, 5, 4].map(at));
+        }
+    }
+
+    #[test]
+    fn members_take_turns_although_their_list_is_read_again() {
+        let mut router = Router::new(vec![at(1)], 0);
+        router.mark_unreachable(&at(1), NOW);
+        for port in [2, 3, 2] {
+            router.learn_members(["127.0.0.1:2", "127.0.0.1:3"].into_iter());
+            assert_eq!(router.next(&[], NOW), Some(at(port)));
+            router.skip(&at(port), NOW);
+        }
     }
 
     #[test]

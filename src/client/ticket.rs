@@ -100,6 +100,12 @@ impl Client {
     ///
     /// If the ticket is damaged or from another issuer, or if no node answers. The call is safe to repeat.
     pub async fn release_ticket(&self, ticket: &str) -> Result<bool, Error> {
+        Ok(self.release_ticket_with_outcome(ticket).await? == ReleaseOutcome::Released)
+    }
+
+    /// For the command line, which says how a ticket has ended.
+    #[doc(hidden)]
+    pub async fn release_ticket_with_outcome(&self, ticket: &str) -> Result<ReleaseOutcome, Error> {
         let mut attempts = self.attempts::<Release>();
         let ticket = Ticket::from_argument(attempts.operation, ticket)?;
         self.check_issuer(&ticket, &mut attempts).await?;
@@ -109,8 +115,8 @@ impl Client {
             token: ticket.sequencer.token,
             ttl: None,
         };
-        let released = self.release_within(&grant, attempts.remaining(self.now()));
-        Ok(released.await? == ReleaseOutcome::Released)
+        self.release_within(&grant, attempts.remaining(self.now()))
+            .await
     }
 
     /// Refuses a ticket of another issuer, whose token could by chance be that of a grant here.

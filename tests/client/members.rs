@@ -87,6 +87,58 @@ async fn a_failing_call_reads_the_members_and_uses_only_a_current_list() {
 }
 
 #[tokio::test]
+async fn calls_go_to_the_members_and_not_to_silent_endpoints_that_have_left() {
+    let start = || FakeNode::start(|_, _| Action::Answer);
+    let old = [start().await, start().await, start().await];
+    let (leader, follower) = (start().await, start().await);
+    let set_members = |node: &FakeNode, members: &[&FakeNode], first_id: u64| {
+        let member = |(member, node_id): (&&FakeNode, u64)| Member {
+            node_id,
+            client_address: member.address.clone(),
+            ..Member::default()
+        };
+        node.configure(|node| {
+            node.members = members.iter().zip(first_id..).map(member).collect();
+            node.leader.clone_from(&members[0].address);
+            node.last_log_index = first_id;
+        });
+    };
+    for (node, id) in old.iter().zip(1..) {
+        node.configure(|node| node.node_id = id);
+        set_members(node, &old.each_ref(), 1);
+    }
+    let client = client(&old.each_ref().map(|node| &*node.address), LONG_TIMEOUT);
+    acquire_grant(&client).await;
+
+    // The client makes no call that could name the new leader: only a read of the members does.
+    old[0].configure(|node| {
+        node.script = Box::new(|call, _| match call {
+            "acquire" => Action::Wait,
+            _ => Action::Answer,
+        })
+    });
+    let hold = client.hold(&"other".parse().unwrap());
+    let _waiter = tokio::spawn(hold.wait(Duration::from_secs(60)).into_future());
+    wait_until("the client waits", || old[0].count("acquire") == 2).await;
+    for node in old.iter().chain([&leader, &follower]) {
+        set_members(node, &[&leader, &follower], 4);
+    }
+    wait_until("the client knows the new leader", || {
+        client
+            .leader()
+            .is_some_and(|it| it.as_str() == leader.address)
+    })
+    .await;
+
+    for node in old.iter().chain([&leader]) {
+        node.configure(|node| node.script = Box::new(|_, _| Action::NoAnswer));
+    }
+    acquire_grant(&client).await;
+    assert_eq!(old.each_ref().map(|node| node.count("acquire")), [2, 0, 0]);
+    assert!(follower.count("acquire") > 0);
+}
+
+#[tokio::test]
 async fn with_the_switch_off_a_client_calls_only_its_endpoints() {
     let endpoint = FakeNode::start_with("acquire", stopping).await;
     let leader = FakeNode::start(|_, _| Action::Answer).await;

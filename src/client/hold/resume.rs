@@ -219,7 +219,8 @@ impl Resume {
         Ok(decoded.map_err(|error| client.bad_answer(attempts, error))?)
     }
 
-    /// During an upgrade only some nodes have the call, so this fails only when each has been tried.
+    /// During an upgrade only some nodes have the call, so this fails only when each has been tried. While the outcome is
+    /// unknown, it goes on until the timeout: a newer node may have granted the request, and can repeat its response.
     async fn send(
         &self,
         ticket: &Ticket,
@@ -246,6 +247,9 @@ impl Resume {
                 Ok(answer) => return Ok(answer.response),
                 Err(error) => error,
             };
+            if self.distrust_other_issuer(&error) {
+                continue;
+            }
             let Some(Cause::Unsupported { address, .. }) = error.last_cause().cloned() else {
                 return Err(error);
             };
@@ -254,6 +258,9 @@ impl Resume {
                 .router
                 .next(&attempts.tried, self.client.now());
             let has_timed_out = *error.kind() != ErrorKind::BadAnswer;
+            if attempts.outcome_unknown && !has_timed_out {
+                continue;
+            }
             if has_timed_out || untried.is_none() || old_nodes.contains(&address) {
                 let why =
                     "it or the leader is too old; upgrade all nodes to 0.1.5 or newer".to_owned();
@@ -262,6 +269,17 @@ impl Resume {
             }
             old_nodes.push(address);
         }
+    }
+
+    /// Returns whether a learned address has refused the issuer, and avoids it from now on. The endpoints have that issuer,
+    /// so the node belongs to another cluster. An error has no header that would show this.
+    fn distrust_other_issuer(&self, error: &Error) -> bool {
+        let (ErrorKind::Invalid { field, .. }, Some(Cause::NodeError { address, .. })) =
+            (error.kind(), error.last_cause())
+        else {
+            return false;
+        };
+        field == "issuer" && self.client.shared.view().router.distrust(address)
     }
 }
 

@@ -226,6 +226,34 @@ async fn a_resume_tries_each_old_node_and_then_names_the_upgrade() {
 }
 
 #[tokio::test]
+async fn old_nodes_do_not_end_a_resume_whose_outcome_is_unknown() {
+    let node = FakeNode::start(|call, before| match (call, before) {
+        ("resume", 0) => Action::ProxyStatus(Status::unavailable("reset")),
+        ("resume", 1..4) => Action::ProxyStatus(Status::unimplemented("")),
+        ("resume", _) => Action::Replay,
+        _ => Action::Answer,
+    })
+    .await;
+    let _lock = in_time(client(&node).resume(TICKET)).await.unwrap();
+    assert_eq!((node.count("resume"), node.count("withdraw")), (5, 0));
+}
+
+#[tokio::test]
+async fn a_resume_leaves_an_advertised_address_that_has_another_issuer() {
+    let refuse = || Action::Fail(Failure::invalid("issuer", "must be `dev`"));
+    let theirs = FakeNode::start_with("resume", refuse).await;
+    let ours = FakeNode::start(|_, _| Action::Answer).await;
+    ours.configure(|node| node.leader.clone_from(&theirs.address));
+    let published = client(&ours);
+    for _ in 0..2 {
+        drop(in_time(published.resume(TICKET)).await.unwrap());
+    }
+    assert_eq!((ours.count("resume"), theirs.count("resume")), (2, 1));
+    let configured = failure(in_time(client(&theirs).resume(TICKET)).await);
+    assert!(is_invalid(&configured, "issuer"), "{configured}");
+}
+
+#[tokio::test]
 async fn a_damaged_or_foreign_ticket_is_refused_before_any_effect() {
     let node = FakeNode::start(|_, _| Action::Answer).await;
     let client = client(&node);
