@@ -1,9 +1,12 @@
 //! `detach`, `resume`, `hold --resume` and `release --ticket`.
 
+use fencepost_proto::v1::EndedHow;
 use fencepost_testing::fake::{Action, FakeNode, unused_address};
 use fencepost_testing::nodes::Cluster;
 use tonic::Status;
 
+use crate::fake_cluster::assert_says;
+use crate::fencepost;
 use crate::secured_node::expect;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -48,8 +51,28 @@ async fn a_ticket_moves_a_lock_to_one_other_script() {
             2,
             "belongs to `fencepost hold`",
         ),
+        (
+            r#"fencepost hold $R-a $R-b -- sh -c 'fencepost detach $R-b $(echo "$FENCEPOST_SEQUENCERS" | sed "s/.*token...//; s/[^0-9].*//") --keep 1m'"#,
+            2,
+            "belongs to `fencepost hold`",
+        ),
+        ("fencepost release $R $OLD -o json", 3, r#""outcome":"ticket_kept""#),
+        (
+            "(trap 'fencepost release $R $OLD 2>&1 || true' EXIT); fencepost resume \"$T\"",
+            0,
+            "release --ticket",
+        ),
     ];
     expect(directory.path(), &start, &cases).await;
+}
+
+#[tokio::test]
+async fn one_release_says_how_a_ticket_has_ended() {
+    let node = FakeNode::start_with("release", || Action::Ended(EndedHow::Expired)).await;
+    let ticket = r#"{"resource":"jobs","holder":"me","token":"5","issuer":"test"}"#;
+    let run = fencepost(&["release", "--ticket", ticket, "--endpoints", &node.address]).await;
+    assert_says(&run, 3, "expired");
+    assert_eq!(node.count("release"), 1);
 }
 
 #[tokio::test]

@@ -1,6 +1,7 @@
 //! `fencepost detach`: turns a grant into a ticket for another process.
 
 use std::env;
+use std::io::Write as _;
 
 use fencepost::{RenewOutcome, Renewal, Ticket};
 use fencepost_core::grant::Ttl;
@@ -9,8 +10,11 @@ use fencepost_core::sequencer::Sequencer;
 use fencepost_core::token::TokenValue;
 use serde::Serialize;
 
+use super::hold::locks::is_held_by_outer;
+use crate::output::console;
 use crate::output::exit::{self, Failure, USAGE};
 use crate::session::caller::{Caller, NextStep};
+use crate::session::grant_notes::GrantNotes;
 use crate::session::holder;
 use crate::session::target_grant::{ActionJson, REPEAT_ADVICE, TargetGrant};
 use crate::text::duration::{self, millis};
@@ -21,7 +25,8 @@ Prints a ticket: one line of text, with which another process takes the lock ove
 `fencepost resume`, `fencepost hold --resume`, or resume in a client library. Waiters keep their positions. The \
 ticket contains no credentials.
 
-Finish your writes first. Afterwards, do not renew or release the grant: a release gives the ticket up.
+Finish your writes first. Afterwards, do not renew or release the grant. On this machine, `fencepost release` \
+refuses it with code 3, so that a trap does not give the ticket up; `fencepost release --ticket` does that.
 
 Examples:
   TICKET=$(fencepost detach datasets/7 65547 --keep 10m)
@@ -41,11 +46,7 @@ pub(crate) struct Args {
 pub(crate) async fn run(args: Args, caller: Caller) -> exit::CommandResult {
     let (resource, token, client) = (&args.resource, args.token, &caller.client);
     let grant = TargetGrant { resource, token };
-    let is_exported = |name, value: &str| env::var(name).is_ok_and(|it| it == value);
-    if env::var_os("FENCEPOST_HOLD").is_some()
-        && is_exported("FENCEPOST_RESOURCE", resource.as_str())
-        && is_exported("FENCEPOST_TOKEN", &token.to_string())
-    {
+    if env::var_os("FENCEPOST_HOLD").is_some() && is_held_by_outer(resource, token) {
         let message =
             "this grant belongs to `fencepost hold`, which releases it when its command ends";
         return Err(Failure::new(USAGE, message)
@@ -68,15 +69,12 @@ pub(crate) async fn run(args: Args, caller: Caller) -> exit::CommandResult {
         }
         RenewOutcome::Unknown => return grant.refuse_unknown(&caller, Some(holder.as_str())).await,
     };
-    if let Some(note) = note {
-        note.extend(lease);
-    }
     let sequencer = Sequencer {
         issuer: client.issuer().expect("a node has answered"),
         resource: resource.clone(),
         token,
     };
-    let ticket = Ticket::new(sequencer, holder).to_string();
+    let ticket = Ticket::new(sequencer, holder.clone()).to_string();
     let json = DetachedJson {
         action: ActionJson {
             lease_ms: Some(millis(lease)),
@@ -84,7 +82,17 @@ pub(crate) async fn run(args: Args, caller: Caller) -> exit::CommandResult {
         },
         ticket: &ticket,
     };
-    caller.print(&ticket, &json)
+    // If the ticket cannot be printed, the script must still be able to release the grant.
+    caller.print(&ticket, &json)?;
+    let cluster = client.cluster_id().expect("a node has answered");
+    let notes = GrantNotes::new(resource, token);
+    if let Err(error) = notes.record_detached(cluster, &holder, lease, note) {
+        let _ = writeln!(
+            console::stderr(),
+            "fencepost: warning: a release of this grant would give the ticket up, because {error}"
+        );
+    }
+    Ok(())
 }
 
 #[derive(Serialize)]

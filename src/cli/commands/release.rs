@@ -4,7 +4,7 @@ use fencepost::{Error, ReleaseOutcome, Ticket};
 use fencepost_core::resource::{Holder, ResourceName};
 use fencepost_core::token::TokenValue;
 
-use crate::output::exit;
+use crate::output::exit::{self, Failure, REFUSED};
 use crate::session::caller::{Caller, NextStep};
 use crate::session::target_grant::{REPEAT_ADVICE, TargetGrant};
 use crate::session::{holder, tickets};
@@ -39,22 +39,42 @@ pub(crate) async fn run(args: Args, caller: Caller) -> exit::CommandResult {
         return release_ticket(&tickets::read(&ticket)?, &caller).await;
     };
     let (holder, note) = args.holder.for_grant(&caller.client, resource, token).await;
+    let grant = TargetGrant { resource, token };
+    if let Some(note) = note.as_ref().filter(|note| note.is_detached) {
+        // Another cluster may have issued the same token. This makes the client learn its own.
+        let _ = caller.client.status().await;
+        if caller
+            .client
+            .cluster_id()
+            .is_none_or(|id| id == note.cluster)
+        {
+            return refuse_detached(&caller, &grant);
+        }
+    }
     let outcome = caller.client.release(resource, &holder, token).await;
     if let (Some(note), Ok(ReleaseOutcome::Released | ReleaseOutcome::Ended(_))) = (note, &outcome)
     {
         note.remove();
     }
-    report(&caller, TargetGrant { resource, token }, &holder, outcome).await
+    report(&caller, grant, &holder, outcome).await
+}
+
+/// A trap that releases the grant at the end of a script must not give up the ticket that the script has passed on.
+fn refuse_detached(caller: &Caller, grant: &TargetGrant<'_>) -> exit::CommandResult {
+    let message = format!(
+        "the grant of {} with token {} was detached, so this command leaves it alone",
+        grant.name(),
+        grant.token
+    );
+    let failure = Failure::new(REFUSED, message)
+        .hint("To give the ticket up, use `fencepost release --ticket \"$TICKET\"`.");
+    caller.refuse(failure, &grant.json("ticket_kept"))
 }
 
 async fn release_ticket(ticket: &Ticket, caller: &Caller) -> exit::CommandResult {
     let (resource, token) = (&ticket.sequencer.resource, ticket.sequencer.token);
-    let outcome = match caller.client.release_ticket(&ticket.to_string()).await {
-        Ok(true) => Ok(ReleaseOutcome::Released),
-        // This has no effect either, but says how the ticket has ended.
-        Ok(false) => caller.client.release(resource, &ticket.holder, token).await,
-        Err(error) => Err(error),
-    };
+    let text = ticket.to_string();
+    let outcome = caller.client.release_ticket_with_outcome(&text).await;
     report(
         caller,
         TargetGrant { resource, token },

@@ -42,12 +42,16 @@ pub(crate) struct GrantNotes {
 struct Contents {
     holder: String,
     job: Job,
+    #[serde(default)]
+    is_detached: bool,
 }
 
 /// The note of a grant.
 pub(crate) struct Note {
     pub(crate) cluster: ClusterId,
     pub(crate) holder: Holder,
+    /// The grant has become a ticket.
+    pub(crate) is_detached: bool,
     job: Job,
     directory: PrivateDir,
     name: String,
@@ -86,7 +90,37 @@ impl GrantNotes {
                 "the parent of this command is outside the container",
             ));
         }
-        let contents = serde_json::to_vec(&Contents { holder, job })?;
+        let contents = Contents {
+            holder,
+            job,
+            is_detached: false,
+        };
+        self.write_grant(cluster, &contents, lease)
+    }
+
+    /// Notes that the grant has become a ticket. It stays with the job of its `earlier` note.
+    pub(crate) fn record_detached(
+        &self,
+        cluster: ClusterId,
+        holder: &Holder,
+        lease: Duration,
+        earlier: Option<Note>,
+    ) -> io::Result<()> {
+        let contents = Contents {
+            holder: holder.to_string(),
+            job: earlier.map_or_else(Job::current, |note| note.job),
+            is_detached: true,
+        };
+        self.write_grant(cluster, &contents, lease)
+    }
+
+    fn write_grant(
+        &self,
+        cluster: ClusterId,
+        contents: &Contents,
+        lease: Duration,
+    ) -> io::Result<()> {
+        let contents = serde_json::to_vec(contents)?;
         self.write(
             GRANTED,
             &format!("{GRANTED}{}{cluster}", self.key),
@@ -113,6 +147,7 @@ impl GrantNotes {
             Some(Note {
                 cluster: name.strip_prefix(&prefix)?.parse().ok()?,
                 holder: contents.holder.parse().ok()?,
+                is_detached: contents.is_detached,
                 job: contents.job,
                 directory,
                 name,

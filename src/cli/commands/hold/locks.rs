@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use fencepost::{BootInstant, HeldLock, LockLost};
-use fencepost_core::{resource::ResourceName, token::Token};
+use fencepost_core::{resource::ResourceName, token::TokenValue};
 use futures_util::future::select_all;
 use serde_json::{Value, json};
 use tokio::process::Command;
@@ -109,7 +109,7 @@ impl Locks {
 }
 
 /// Returns whether this process runs directly below a `hold` that has this grant.
-pub(super) fn is_held_by_outer(resource: &ResourceName, token: Token) -> bool {
+pub(crate) fn is_held_by_outer(resource: &ResourceName, token: TokenValue) -> bool {
     let read = |name| serde_json::from_str::<Value>(&std::env::var(name).ok()?).ok();
     let is_same = |outer: &Value| {
         outer["resource"] == resource.as_str() && outer["token"] == token.to_string().as_str()

@@ -15,7 +15,7 @@ mod exec;
 mod grant_end;
 mod job_control;
 mod lease_end;
-mod locks;
+pub(super) mod locks;
 mod orphans;
 mod process_tag;
 mod relay;

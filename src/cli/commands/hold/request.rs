@@ -219,7 +219,7 @@ async fn refuse_queued(
 
 /// Adds a hint if the grant with `token`, which is in the way, belongs to the `hold` that runs this one.
 fn explain_nesting(failure: Failure, resource: &ResourceName, token: Option<Token>) -> Failure {
-    if !token.is_some_and(|token| is_held_by_outer(resource, token)) {
+    if !token.is_some_and(|token| is_held_by_outer(resource, token.value())) {
         return failure;
     }
     failure.hint(format_args!(
