@@ -144,8 +144,8 @@ impl Shared {
 
     /// Asks the `suspects` in the background, because a proxy may now lead to another member. Warns if one stays outdated.
     fn check_outdated(self: &Arc<Self>, suspects: Vec<Address>) {
-        for suspect in suspects.iter().cloned() {
-            let shared = Arc::clone(self);
+        for suspect in &suspects {
+            let (shared, suspect) = (Arc::clone(self), suspect.clone());
             tokio::spawn(async move { shared.read_members_at(&suspect).await });
         }
         let shared = Arc::downgrade(self);
