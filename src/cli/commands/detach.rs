@@ -83,7 +83,7 @@ pub(crate) async fn run(args: Args, caller: Caller) -> exit::CommandResult {
         ticket: &ticket,
     };
     // If the ticket cannot be printed, the script must still be able to release the grant.
-    caller.print(&ticket, &json)?;
+    caller.print(&console::escape_json(&ticket), &json)?;
     let cluster = client.cluster_id().expect("a node has answered");
     let notes = GrantNotes::new(resource, token);
     if let Err(error) = notes.record_detached(cluster, &holder, lease, note) {

@@ -91,6 +91,15 @@ fn escape(text: &str) -> Cow<'_, str> {
     Cow::Owned(written)
 }
 
+/// Replaces unsafe characters in a line of JSON with its escapes, such as `\u202e`. A [`Console`] then leaves it valid.
+pub(crate) fn escape_json(line: &str) -> String {
+    let escape = |character: char| match is_unsafe(character) {
+        true => format!("\\u{:04x}", u32::from(character)),
+        false => character.to_string(),
+    };
+    line.chars().map(escape).collect()
+}
+
 fn is_unsafe(character: char) -> bool {
     match character {
         '\n' | '\t' => false,
@@ -142,6 +151,14 @@ mod tests {
     #[test]
     fn json_is_not_changed() {
         assert!(written(true).contains("\u{1b}]0;owned\u{7}ann\u{e9} \u{202e}drow\u{9b}2J"));
+    }
+
+    #[test]
+    fn escaped_json_keeps_its_value_on_a_console() {
+        let name = "\u{5d0}\u{200f} \\\u{2028}\u{202e}";
+        let line = escape_json(&serde_json::to_string(name).unwrap());
+        assert_eq!(escape(&line), line);
+        assert_eq!(serde_json::from_str::<String>(&line).unwrap(), name);
     }
 
     #[test]
