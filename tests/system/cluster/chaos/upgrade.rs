@@ -5,7 +5,7 @@
 
 use std::{env, fs, time::Duration};
 
-use fencepost::{Client, Options, ReleaseOutcome};
+use fencepost::{Client, Options, ReleaseOutcome, ResumeError, grant::Ttl};
 use fencepost_proto::v1::{ListLocksRequest, locks_client::LocksClient};
 use fencepost_testing::{
     binary::fencepost,
@@ -13,6 +13,7 @@ use fencepost_testing::{
         Invocation, Outcome,
         audit::{AuditLineKind, NodeAudit},
     },
+    json_api::JsonConnection,
     library_locks::{hold_lock, record_lease_check},
     nodes::{Cluster, default_binary},
     process::Process,
@@ -99,30 +100,14 @@ async fn a_rolling_upgrade_and_downgrade_lose_no_lease() {
 #[tokio::test]
 #[ignore = "needs an older build in FENCEPOST_OLD_BINARY; `.ci/run upgrade` builds one"]
 async fn reads_say_what_an_old_leader_lacks() {
-    let old = env::var("FENCEPOST_OLD_BINARY").expect("the path of an older build of fencepost");
-    let mut cluster = Cluster::new(3).await;
-    cluster.set_flag("election-min", "3s");
-    cluster.set_flag("election-max", "4s");
-    cluster.use_binary(1, &old);
-    cluster.start_all();
-    let lead = async |node| {
-        eventually("the node leads", TIMEOUT, async || {
-            let leader = cluster.wait_until_ready().await;
-            if leader != node {
-                // The next round finds out whether it has worked.
-                let _ = cluster.client(leader).transfer_leader(node).await;
-            }
-            (leader == node).then_some(())
-        })
-        .await;
-    };
+    let cluster = start_mixed(&[1]).await;
     let run = async |line: &str| {
         let output = cluster
             .run_command(&line.split(' ').collect::<Vec<_>>())
             .await;
         String::from_utf8([output.stdout, output.stderr].concat()).unwrap()
     };
-    lead(1).await;
+    lead(&cluster, 1).await;
     run("acquire jobs --holder anna --ttl 1h").await;
     let mut waiter = fencepost(&["acquire", "jobs", "--holder", "ben", "--wait", "1h"]);
     let _waiter = Process::spawn(waiter.args(["--endpoints", &cluster.endpoints()]));
@@ -141,9 +126,69 @@ async fn reads_say_what_an_old_leader_lacks() {
         .unwrap_err();
     assert_eq!(refusal.code(), Code::Unimplemented, "{refusal}");
 
-    lead(2).await;
+    lead(&cluster, 2).await;
     assert!(run("inspect jobs").await.ends_with("  ben\n"));
     assert!(run("history jobs").await.contains("still held  anna\n"));
+}
+
+/// It has no load, because the old nodes would refuse a part of it. All releases before 0.1.5 lack `Resume`.
+#[tokio::test]
+#[ignore = "needs an older build in FENCEPOST_OLD_BINARY; `.ci/run upgrade` builds one"]
+async fn a_rolling_upgrade_lets_an_earlier_ticket_resume() {
+    let mut cluster = start_mixed(&[1, 2, 3]).await;
+    lead(&cluster, 1).await;
+    let client = Client::connect(cluster.endpoints().split(','), Options::default()).unwrap();
+    let (resource, hour) = ("moved".parse().unwrap(), Ttl::from_ms(3_600_000).unwrap());
+    let mut sender = client.hold(&resource).ttl(hour).await.unwrap();
+    let ticket = sender.detach(hour).await.unwrap();
+
+    for node in [2, 3, 1] {
+        let Err(ResumeError::Failed(error)) = client.resume(&ticket).await else {
+            panic!("an old leader has answered a resume");
+        };
+        assert!(error.to_string().contains("upgrade all nodes"), "{error}");
+        assert!(!error.can_have_had_effect(), "{error}");
+        assert_eq!(cluster.terminate(node).await, 0);
+        cluster.use_binary(node, default_binary());
+        cluster.start(node);
+        if node != 1 {
+            lead(&cluster, 1).await;
+            let follower = JsonConnection::open(cluster.layout.client_address(node)).await;
+            let body = ticket.parse().unwrap();
+            let response = follower.unwrap().call("resume", &body).await.unwrap();
+            assert_eq!(response.body["effect"], "none", "{response:?}");
+            let message = response.body["message"].as_str().unwrap();
+            assert!(message.contains("upgrade"), "{response:?}");
+        }
+    }
+    cluster.wait_until_ready().await;
+    let receiver = client.resume(&ticket).await.unwrap();
+    assert!(receiver.token().value() > sender.token().value());
+}
+
+/// Starts three nodes, of which these run the old build.
+async fn start_mixed(old_nodes: &[u64]) -> Cluster {
+    let old = env::var("FENCEPOST_OLD_BINARY").expect("the path of an older build of fencepost");
+    let mut cluster = Cluster::new(3).await;
+    cluster.set_flag("election-min", "3s");
+    cluster.set_flag("election-max", "4s");
+    for node in old_nodes {
+        cluster.use_binary(*node, &old);
+    }
+    cluster.start_all();
+    cluster
+}
+
+async fn lead(cluster: &Cluster, node: u64) {
+    eventually("the node leads", TIMEOUT, async || {
+        let leader = cluster.wait_until_ready().await;
+        if leader != node {
+            // The next round finds out whether it has worked.
+            let _ = cluster.client(leader).transfer_leader(node).await;
+        }
+        (leader == node).then_some(())
+    })
+    .await;
 }
 
 /// Restarts a node with another build. The node leads when it gets SIGTERM, so it also hands over by itself.
