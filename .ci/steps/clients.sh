@@ -7,7 +7,10 @@ step_clients() {
 
 # Needs what the step `clients` has built. Variants of `failed_nodes` and `one_name_for_all_nodes` run only for Rust.
 step_conformance() {
-    local language later=(languages::wrong::)
+    local language later=(
+        languages::wrong:: ::unused_members ::member_with_a_wrong_certificate
+        ::python_async::{all_nodes_down,scheduled_jobs,tls_and_access}
+    )
     for language in "${languages[@]}"; do
         later+=("::$language::"{many_leases_on_five_nodes,one_name_with_tls,unreliable_lookups})
     done

@@ -296,6 +296,7 @@ func printEvent(e fencepost.Event) {
 		"duration_ms": e.Duration.Milliseconds(),
 		"ttl_ms":      e.TTL.Milliseconds(),
 		"node":        e.Node,
+		"reason":      e.Reason,
 		"error":       e.Error != nil,
 	})
 }

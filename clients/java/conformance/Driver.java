@@ -96,6 +96,7 @@ public final class Driver {
     line.addProperty("duration_ms", event.duration().toMillis());
     line.addProperty("ttl_ms", event.ttl().toMillis());
     line.addProperty("node", event.node());
+    line.addProperty("reason", event.reason());
     line.addProperty("error", event.error() != null);
     OUT.println(line);
   }

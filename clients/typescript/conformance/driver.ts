@@ -44,9 +44,10 @@ function emit(event: string, id?: string, fields: object = {}): void {
   console.log(JSON.stringify({ event, id, ...fields }));
 }
 
-function printEvent({ kind, resource, token, durationMs, ttlMs, node, error }: Event): void {
+function printEvent({ kind, resource, token, durationMs, ttlMs, node, reason, error }: Event): void {
   const times = { duration_ms: Math.round(durationMs), ttl_ms: ttlMs };
-  emit("heard", "listener", { kind, resource, token: String(token), ...times, node, error: error !== undefined });
+  const cause = { reason, error: error !== undefined };
+  emit("heard", "listener", { kind, resource, token: String(token), ...times, node, ...cause });
 }
 
 function chooseListener(): Listener | undefined {

@@ -10,7 +10,7 @@ use serde_json::Value;
 use tokio::time::sleep;
 
 use super::{
-    commands::{LONG, NO_WAIT, token, unique},
+    commands::{KEEP, LONG, NO_WAIT, token, unique},
     fixture::{Backend, Fixture},
     language::Language,
     trials::meets_deadline,
@@ -102,7 +102,10 @@ async fn holds_of_one_client_exclude_each_other(
     for wait in [NO_WAIT, Duration::from_millis(300)] {
         let (id, started) = (unique("refused"), Instant::now());
         driver.request_as(&id, resource, LONG, wait);
-        driver.expect(&id, "not_acquired").await;
+        let refusal = driver.expect(&id, "not_acquired").await;
+        let message = refusal["message"].as_str().unwrap();
+        let blames_nesting = message.contains("nested") || message.contains("reentrant");
+        assert!(!blames_nesting, "{refusal}");
         assert!(started.elapsed() >= wait, "the wait ended early");
     }
     driver.request(resource, LONG, LONG);
@@ -110,6 +113,7 @@ async fn holds_of_one_client_exclude_each_other(
     assert_eq!(driver.inspect(resource).await["waiters"], 1);
     driver.release_held("first").await;
     fixture.expect_claimed(resource).await;
+    assert_eq!(driver.warnings("reentrant"), 0);
 }
 
 async fn a_candidate_follows_the_leader(fixture @ Fixture { driver, .. }: &Fixture<impl Backend>) {
@@ -184,10 +188,13 @@ pub(super) async fn closing_withdraws_and_releases(
     fixture @ Fixture { driver, .. }: &Fixture<impl Backend>,
 ) {
     driver.hold("open", LONG).await;
+    let detached = token(&driver.hold("detached", LONG).await);
+    driver.detach("detached", KEEP).await;
     let awaited = fixture.enqueue("awaited").await;
     driver.send("close", "close");
     driver.expect("close", "closed").await;
     assert_eq!(fixture.inspect("open").await.grant, None);
+    assert_eq!(fixture.token_of("detached").await, Some(detached));
     assert_eq!(fixture.inspect(&awaited).await.queue, 0);
     driver.wait_for_loss("open").await;
     driver.expect_error(&awaited, "closed").await;

@@ -14,6 +14,8 @@ use super::driver::Driver;
 /// A TTL or a wait that does not end during a test. Such a lease is not even due for a renewal.
 pub(super) const LONG: Duration = Duration::from_secs(1_800);
 pub(super) const NO_WAIT: Duration = Duration::ZERO;
+/// The time for which a ticket stays valid. It differs from [`LONG`], so that a step can tell them apart.
+pub(super) const KEEP: Duration = Duration::from_secs(1_200);
 
 /// Returns a new resource name or id.
 pub(super) fn unique(name: &str) -> String {
@@ -135,6 +137,66 @@ impl Driver {
         let letters = |name: &str| name.to_lowercase().replace(['_', ' '], "");
         let matches = letters(named).starts_with(&letters(field));
         assert!(matches, "expected {field}: {error}");
+    }
+
+    /// Returns the ticket, or else the event that reports the error.
+    pub(super) async fn try_detach(&self, id: &str, keep: Duration) -> Result<String, String> {
+        self.send_with("detach", id, json!({"keep_ms": keep.as_millis()}));
+        let event = self.next(id).await;
+        let ticket = event["ticket"].as_str().map(str::to_owned);
+        ticket.ok_or_else(|| event.to_string())
+    }
+
+    pub(super) async fn detach(&self, id: &str, keep: Duration) -> String {
+        self.try_detach(id, keep).await.unwrap()
+    }
+
+    /// Ends a hold after its detach, and requires that the library reports no loss.
+    pub(super) async fn end_detached(&self, id: &str) {
+        assert_eq!(self.release(id).await["lost"], false, "{id}");
+        assert_eq!(self.losses(id), 0, "{id} was reported as lost");
+    }
+
+    /// Holds a free resource, detaches it and ends the hold.
+    pub(super) async fn new_ticket(&self, resource: &str) -> String {
+        self.hold(resource, LONG).await;
+        let ticket = self.detach(resource, KEEP).await;
+        self.end_detached(resource).await;
+        ticket
+    }
+
+    /// Returns the id of the hold.
+    pub(super) fn request_resume(&self, ticket: &str, ttl: Duration) -> String {
+        let id = unique("resume");
+        let fields = json!({"ticket": ticket, "ttl_ms": ttl.as_millis()});
+        self.send_with("resume", &id, fields);
+        id
+    }
+
+    /// Returns the id of the hold and its `held` event.
+    pub(super) async fn resume(&self, ticket: &str) -> (String, Value) {
+        let id = self.request_resume(ticket, LONG);
+        let held = self.expect(&id, "held").await;
+        (id, held)
+    }
+
+    /// Requires that a resume is refused, and returns the reason.
+    pub(super) async fn refusal(&self, ticket: &str) -> Value {
+        let id = self.request_resume(ticket, LONG);
+        self.expect(&id, "refused").await["reason"].take()
+    }
+
+    /// Returns the id of the command.
+    pub(super) fn request_ticket_release(&self, ticket: &str) -> String {
+        let id = unique("ticket");
+        self.send_with("release_ticket", &id, json!({"ticket": ticket}));
+        id
+    }
+
+    pub(super) async fn release_ticket(&self, ticket: &str) -> bool {
+        let id = self.request_ticket_release(ticket);
+        let released = self.expect(&id, "ticket_released").await;
+        released["ok"].as_bool().unwrap()
     }
 
     pub(super) async fn inspect(&self, resource: &str) -> Value {

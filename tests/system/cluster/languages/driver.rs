@@ -32,8 +32,8 @@
 //! `effect`, true if the call can have had one, and `code`, if there is a gRPC status). A lease that cannot be detached is
 //! `invalid`, with the field `lease`, or `lost`. The library's warnings go to standard error.
 //!
-//! With the argument `--events`, a listener prints `heard` {kind, resource, token, duration_ms, ttl_ms, node, error} with the id
-//! `listener`; `error` is true or false. With `--stuck-listener`, it throws at its first event, and never finishes the second.
+//! With the argument `--events`, a listener prints `heard` {kind, resource, token, duration_ms, ttl_ms, node, reason, error} with
+//! the id `listener`; `error` is true or false. With `--stuck-listener`, it throws at its first event, and never finishes the second.
 //!
 //! With the argument `--memory`, the client belongs to a `MemoryCluster` with the issuer `memory`. These commands act
 //! on this cluster, also after `close`:

@@ -29,7 +29,7 @@ pub(super) async fn events(language: Language) {
 
 impl Driver {
     /// Waits for an event about `resource`, and returns the first.
-    async fn hear(&self, kind: &str, resource: &str) -> Value {
+    pub(super) async fn hear(&self, kind: &str, resource: &str) -> Value {
         let matches = |event: &Value| event["kind"] == kind && event["resource"] == resource;
         let what = format!("the listener hears `{kind}` of {resource}");
         eventually(&what, TIMEOUT, async || {
@@ -39,7 +39,7 @@ impl Driver {
     }
 
     /// The kinds of the events about `resource` so far.
-    fn kinds(&self, resource: &str) -> Vec<Value> {
+    pub(super) fn kinds(&self, resource: &str) -> Vec<Value> {
         let events = self.heard().into_iter();
         let events = events.filter(|event| event["resource"] == resource);
         events.map(|event| event["kind"].clone()).collect()

@@ -29,7 +29,7 @@ use super::{
 pub(super) const POLL_PAUSE: Duration = Duration::from_millis(50);
 
 /// Repeats `check`, with [`POLL_PAUSE`], until it returns a value.
-async fn poll<T>(what: &str, check: impl AsyncFn() -> Option<T>) -> T {
+pub(super) async fn poll<T>(what: &str, check: impl AsyncFn() -> Option<T>) -> T {
     eventually(what, TIMEOUT, async || {
         let value = check().await;
         if value.is_none() {
@@ -205,6 +205,11 @@ impl Backend for Cluster {
 impl<B: Backend> Fixture<B> {
     pub(super) async fn inspect(&self, resource: &str) -> InspectResponse {
         B::inspect(self, resource).await
+    }
+
+    /// The token of the live grant.
+    pub(super) async fn token_of(&self, resource: &str) -> Option<u64> {
+        Some(self.inspect(resource).await.grant?.token?.value)
     }
 
     /// Acquires a resource for the test itself, until [`Self::vacate`].

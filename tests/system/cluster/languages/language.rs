@@ -18,8 +18,12 @@ pub(super) const RUST: Language = Language::new("rust");
 pub(super) const GO: Language = Language::new("go");
 pub(super) const JAVA: Language = Language::new("java");
 pub(super) const PYTHON: Language = Language::new("python");
-pub(super) const PYTHON_ASYNC: Language = PYTHON.with_argument("--async");
+pub(super) const PYTHON_ASYNC: Language = Language {
+    is_async: true,
+    ..PYTHON
+};
 pub(super) const TYPESCRIPT: Language = Language::new("typescript");
+pub(super) const ALL: [Language; 6] = [RUST, GO, PYTHON, JAVA, TYPESCRIPT, PYTHON_ASYNC];
 
 /// The variable that turns the test binary into the Rust driver.
 pub(super) const BE_DRIVER: &str = "FENCEPOST_TEST_BE_DRIVER";
@@ -30,6 +34,7 @@ const SINGLE_CALLS: &str = "FENCEPOST_TEST_SINGLE_CALLS";
 #[derive(Clone, Copy)]
 pub(super) struct Language {
     pub(super) name: &'static str,
+    is_async: bool,
     argument: Option<&'static str>,
     timeout: Option<Duration>,
     single_calls: Option<bool>,
@@ -39,6 +44,7 @@ impl Language {
     const fn new(name: &'static str) -> Self {
         Self {
             name,
+            is_async: false,
             argument: None,
             timeout: None,
             single_calls: None,
@@ -76,6 +82,11 @@ impl Language {
         self.name != RUST.name
     }
 
+    /// Whether the client stays behind a proxy without a setting. Each release of Rust has called the advertised leader.
+    pub(super) fn detects_proxies(self) -> bool {
+        self.name != RUST.name
+    }
+
     /// The command that starts the driver.
     pub(super) fn command(self, endpoints: &str) -> Command {
         let mut command = if self.name != RUST.name {
@@ -88,6 +99,7 @@ impl Language {
             command
         };
         command
+            .args(self.is_async.then_some("--async"))
             .args(self.argument)
             .env("FENCEPOST_ENDPOINTS", endpoints);
         if let Some(timeout) = self.timeout {

@@ -12,7 +12,7 @@ use super::{
     fixture::{Backend, Fixture},
     following,
     language::{Language, start_warm},
-    scheduled, several, slots,
+    scheduled, several, slots, tickets,
 };
 
 /// The tokens of a real cluster start at the clock, in microseconds. This is the year 2023.
@@ -31,6 +31,7 @@ pub(super) async fn in_memory(language: Language) {
     slots::without_a_network(fixture).await;
     scheduled::minimum(fixture).await;
     scheduled::maximum(fixture).await;
+    tickets::without_a_network(fixture).await;
     following::each_change_is_reported(fixture).await;
     basics::closing_withdraws_and_releases(fixture).await;
 }

@@ -1,4 +1,4 @@
-//! Clients of all languages share semaphores and sets of resources.
+//! Clients of all languages share semaphores, sets of resources and tickets.
 
 use std::{
     cell::{Cell, RefCell},
@@ -10,11 +10,11 @@ use futures_util::future::join_all;
 use tokio::time::sleep;
 
 use super::{
-    commands::{LONG, queue_lock, token, unique},
+    commands::{KEEP, LONG, queue_lock, token, unique},
     driver::Driver,
     failover::{Fault, inject, repair},
     fixture::Fixture,
-    language::{GO, JAVA, PYTHON, PYTHON_ASYNC, RUST, TYPESCRIPT},
+    language::{ALL, RUST},
     several::SORTED,
     trials::meets_deadline,
 };
@@ -23,6 +23,9 @@ const SLOTS: u32 = 3;
 
 /// A slow election can end such a lease.
 const TTL: Duration = Duration::from_secs(2);
+
+/// JSON libraries escape different ones of these characters.
+const ESCAPED: &str = "a \"b\" \\ <&> é\u{2028}🔒";
 
 /// A time during which a client considered itself the holder of a slot.
 #[derive(Debug)]
@@ -34,14 +37,16 @@ struct SlotUse {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn all_languages_share_semaphores_and_sets_of_resources() {
+async fn all_languages_share_semaphores_resources_and_tickets() {
     let cluster = Cluster::new(3).await;
     let endpoints = cluster.endpoints();
     let mut fixture = Fixture::new(RUST, &endpoints, cluster).await;
-    let languages = [RUST, GO, PYTHON, JAVA, TYPESCRIPT, PYTHON_ASYNC];
-    let drivers = join_all(languages.map(|language| language.start(&endpoints))).await;
+    let drivers = join_all(ALL.map(|language| language.start(&endpoints))).await;
     waiters_are_served_in_order(&fixture, &drivers).await;
     opposite_orders_do_not_deadlock(&fixture, &drivers).await;
+    tickets_move_between_all_languages(&drivers).await;
+    one_of_all_languages_resumes_a_ticket(&drivers).await;
+    tickets_move_to_the_command_line_and_back(&fixture, &drivers).await;
     let uses = contend_while_leaders_fail(&mut fixture, &drivers).await;
     check_uses(&uses);
 }
@@ -85,6 +90,50 @@ async fn opposite_orders_do_not_deadlock(fixture: &Fixture, drivers: &[Driver]) 
             fixture.vacate(pair[0]).await;
         };
         tokio::join!(join_all(holds), start);
+    }
+}
+
+async fn tickets_move_between_all_languages(drivers: &[Driver]) {
+    let senders = drivers.iter().map(async |sender| {
+        for receiver in drivers {
+            let resource = unique(ESCAPED);
+            let (id, held) = receiver.resume(&sender.new_ticket(&resource).await).await;
+            assert_eq!(held["resource"], resource);
+            let ticket = receiver.detach(&id, KEEP).await;
+            receiver.end_detached(&id).await;
+            assert!(sender.release_ticket(&ticket).await);
+        }
+    });
+    join_all(senders).await;
+}
+
+async fn one_of_all_languages_resumes_a_ticket(drivers: &[Driver]) {
+    let ticket = drivers[0].new_ticket("duplicated").await;
+    let resume = async |driver: &Driver| driver.next(&driver.request_resume(&ticket, LONG)).await;
+    let mut events = join_all(drivers.iter().map(resume)).await;
+    events.retain(|event| event["reason"] != "used");
+    assert!(
+        matches!(&events[..], [only] if only["event"] == "held"),
+        "{events:?}"
+    );
+}
+
+async fn tickets_move_to_the_command_line_and_back(fixture: &Fixture, drivers: &[Driver]) {
+    let run = async |arguments: &[&str]| {
+        let output = fixture.cluster.run_command(arguments).await;
+        assert!(output.status.success(), "{output:?}");
+        String::from_utf8(output.stdout).unwrap()
+    };
+    for driver in drivers {
+        let resource = &unique(ESCAPED);
+        let ticket = driver.new_ticket(resource).await;
+        let resumed = run(&["resume", &ticket, "--ttl", "30m", "--quiet"]).await;
+        // The output has a line end.
+        let ticket = run(&["detach", resource, resumed.trim(), "--keep", "20m"]).await;
+        let (id, held) = driver.resume(&ticket).await;
+        assert!(token(&held) > resumed.trim().parse().unwrap());
+        run(&["release", "--ticket", &driver.detach(&id, KEEP).await]).await;
+        assert_eq!(fixture.token_of(resource).await, None);
     }
 }
 

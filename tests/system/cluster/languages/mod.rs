@@ -33,6 +33,7 @@ mod hand_over;
 mod host;
 mod language;
 mod loss;
+mod members;
 mod memory;
 mod mixed;
 mod names;
@@ -50,6 +51,9 @@ mod slot_marks;
 mod slots;
 mod streams;
 mod throttling;
+mod ticket_faults;
+mod tickets;
+mod timeouts;
 mod trials;
 mod wrong;
 
@@ -76,6 +80,8 @@ macro_rules! long_cases {
             loss::lost_locks, network::bad_network, outage::all_nodes_down, security::tls_and_access,
             several::several_resources, slot_marks::late_holder_of_a_slot, slots::semaphores,
             events::events, scheduled::scheduled_jobs, throttling::throttling,
+            tickets::tickets, ticket_faults::tickets_on_a_bad_network, timeouts::timeout_of_one_hold,
+            members::unused_members, members::member_with_a_wrong_certificate,
             names::one_name_for_all_nodes, names::one_name_with_tls, names::unreliable_lookups,
             names::another_cluster_at_an_old_address
         }
@@ -134,7 +140,9 @@ mod python_async {
     cases! {
         PYTHON_ASYNC,
         basics::basics, loss::lost_locks, network::bad_network, several::several_resources, slots::semaphores,
-        cleanup::cleanup, following::holders, hand_over::hand_over, host::busy_host, memory::in_memory
+        cleanup::cleanup, following::holders, hand_over::hand_over, host::busy_host, memory::in_memory,
+        tickets::tickets, ticket_faults::tickets_on_a_bad_network, timeouts::timeout_of_one_hold,
+        outage::all_nodes_down, scheduled::scheduled_jobs, security::tls_and_access
     }
 }
 

@@ -2,7 +2,9 @@
 
 use std::time::{Duration, Instant};
 
+use futures_util::future::join_all;
 use serde_json::{Value, json};
+use tokio::time::sleep;
 
 use super::{
     commands::{LONG, NO_WAIT, unique},
@@ -37,6 +39,13 @@ pub(super) async fn maximum(fixture @ Fixture { driver, .. }: &Fixture<impl Back
     let (id, _) = request(driver, "hold", below_the_minimum);
     driver.expect_invalid(&id, "at_").await;
     a_hung_job_is_notified_and_then_loses_its_lock(fixture).await;
+    let moves = ["hold", "hold_slot", "hold_all"].map(async |op| {
+        tokio::join!(
+            a_job_postpones_its_maximum(driver, op),
+            a_job_gets_a_maximum_later(fixture, op)
+        )
+    });
+    join_all(moves).await;
 }
 
 /// Starts a hold of any kind with these further fields. Returns its id, and the resources that it locks.
@@ -135,6 +144,49 @@ async fn a_hung_job_is_notified_and_then_loses_its_lock(
         })
         .await;
     }
+}
+
+fn move_maximum(driver: &Driver, id: &str, at_most_ms: u64) {
+    driver.send_with("move_at_most", id, json!({"at_most_ms": at_most_ms}));
+}
+
+/// A later job with the same maximum shows that the time has passed.
+async fn a_job_postpones_its_maximum(driver: &Driver, op: &str) {
+    meets_deadline("a move before the maximum", async || {
+        let limit = json!({"at_most_ms": SECOND_MS / 2});
+        let (id, _) = hold(driver, op, limit.clone()).await;
+        move_maximum(driver, &id, HOUR_MS);
+        let event = driver.next(&id).await;
+        if event["event"] != "moved" {
+            return Err(event.to_string());
+        }
+        let (later, _) = hold(driver, "hold", limit).await;
+        driver.release_lost(&later).await;
+        driver.release_held(&id).await;
+        Ok(())
+    })
+    .await;
+}
+
+/// The time counts from the move, and a lost lock does not return.
+async fn a_job_gets_a_maximum_later(
+    fixture @ Fixture { driver, .. }: &Fixture<impl Backend>,
+    op: &str,
+) {
+    let (id, resources) = hold(driver, op, json!({})).await;
+    let limit_ms = 300;
+    sleep(Duration::from_millis(limit_ms)).await;
+    let moved = Instant::now();
+    move_maximum(driver, &id, limit_ms);
+    driver.expect(&id, "moved").await;
+    driver.wait_for_loss(&id).await;
+    assert!(moved.elapsed() >= Duration::from_millis(limit_ms));
+    move_maximum(driver, &id, HOUR_MS);
+    driver.expect_error(&id, "lost").await;
+    for resource in &resources {
+        fixture.wait_until_free(resource).await;
+    }
+    driver.release_lost(&id).await;
 }
 
 /// The holder may crash.

@@ -10,7 +10,7 @@ use fencepost_testing::{
 use tonic::Code;
 
 use super::{
-    commands::{LONG, NO_WAIT},
+    commands::{KEEP, LONG, NO_WAIT},
     driver::Driver,
     language::{Language, reserve_core, start_warm},
     settings::use_unusual_settings,
@@ -32,7 +32,8 @@ pub(super) async fn tls_and_access(language: Language) {
         ("FENCEPOST_CERT", "billing.pem"),
         ("FENCEPOST_KEY", "billing-key.pem"),
     ];
-    acts_as(&start_warm(&mut command(&certificate)).await, "billing").await;
+    let billing = start_warm(&mut command(&certificate)).await;
+    acts_as(&billing, "billing").await;
 
     // This client must not trust the node. It may retry until its timeout, so the next one runs in the meantime.
     let mut other_ca = command(&[("FENCEPOST_CA", "other/ca.pem"), token]);
@@ -42,7 +43,9 @@ pub(super) async fn tls_and_access(language: Language) {
     distrustful.request("nightly/untrusted", LONG, NO_WAIT);
     let mut with_token = command(&[]);
     use_unusual_settings(&mut with_token, cluster.layout.dir());
-    acts_as(&start_warm(&mut with_token).await, "nightly").await;
+    let nightly = start_warm(&mut with_token).await;
+    acts_as(&nightly, "nightly").await;
+    only_its_caller_uses_a_ticket(&billing, &nightly).await;
     let error = distrustful
         .expect_error("nightly/untrusted", "failed")
         .await;
@@ -74,6 +77,22 @@ async fn acts_as(driver: &Driver, caller: &str) {
         assert_eq!(error["code"], Code::PermissionDenied as i32, "{error}");
         assert_eq!(error["effect"], false, "{error}");
     }
+}
+
+/// Both callers may hold the resource.
+async fn only_its_caller_uses_a_ticket(owner: &Driver, other: &Driver) {
+    let ticket = owner.new_ticket("warm-up/ticket").await;
+    let id = other.request_resume(&ticket, LONG);
+    let error = other.expect_error(&id, "failed").await;
+    assert_eq!(error["code"], Code::PermissionDenied as i32, "{error}");
+    assert_eq!(error["effect"], false, "{error}");
+    assert!(error.to_string().contains("the same caller"), "{error}");
+    let event = other.next(&other.request_ticket_release(&ticket)).await;
+    assert_ne!(event["ok"], true, "{event}");
+
+    let (id, _) = owner.resume(&ticket).await;
+    let ticket = owner.detach(&id, KEEP).await;
+    assert!(owner.release_ticket(&ticket).await);
 }
 
 pub(super) async fn start_secured_node() -> Cluster {
