@@ -51,6 +51,7 @@ step_machines() {
     from_apt dnsmasq dnsmasq-base
     from_apt openssl openssl
     prepare_debian
+    each_client build
     FENCEPOST_BINARY="$(debug_binary)" tests/deploy/machines
 }
 
