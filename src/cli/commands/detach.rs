@@ -10,12 +10,12 @@ use fencepost_core::sequencer::Sequencer;
 use fencepost_core::token::TokenValue;
 use serde::Serialize;
 
-use super::hold::locks::is_held_by_outer;
 use crate::output::console;
 use crate::output::exit::{self, Failure, USAGE};
 use crate::session::caller::{Caller, NextStep};
 use crate::session::grant_notes::GrantNotes;
 use crate::session::holder;
+use crate::session::outer_hold::is_held_by_outer;
 use crate::session::target_grant::{ActionJson, REPEAT_ADVICE, TargetGrant};
 use crate::text::duration::{self, millis};
 

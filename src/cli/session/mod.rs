@@ -7,6 +7,7 @@
 //!
 //! - To take a lock: [`holder`] names the holder, [`queue`] waits for its turn, and [`granted`] prints the grant.
 //! - To take the lock of another process: [`tickets`].
+//! - To recognize a grant of the enclosing `hold`: [`outer_hold`].
 //! - To act on a grant later: [`grant_notes`] remembers its holder, and [`target_grant`] reports the outcome.
 //! - To judge the cluster: [`quorum`] reads one status, [`answers`] asks every node, and [`health`] finds how many
 //!   failures the cluster survives. `readiness` asks only the node on this machine.
@@ -20,6 +21,7 @@ pub(crate) mod grant_notes;
 pub(crate) mod granted;
 pub(crate) mod health;
 pub(crate) mod holder;
+pub(crate) mod outer_hold;
 pub(crate) mod permissions;
 pub(crate) mod queue;
 pub(crate) mod quorum;

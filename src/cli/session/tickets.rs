@@ -20,7 +20,10 @@ pub(crate) fn read(argument: &str) -> Result<Ticket, Failure> {
         text => text.to_owned(),
     };
     text.parse::<Ticket>().map_err(|error| {
-        invalid(error.to_string()).hint("In a shell, put it in quotes, as in \"$TICKET\".")
+        invalid(error.to_string()).hint(
+            "In a shell, put it in quotes, as in \"$TICKET\". For a file, use `- < FILE`. In the JSON output of \
+             `detach`, it is the field `ticket`.",
+        )
     })
 }
 

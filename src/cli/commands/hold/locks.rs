@@ -3,11 +3,11 @@
 use std::time::Duration;
 
 use fencepost::{BootInstant, HeldLock, LockLost};
-use fencepost_core::{resource::ResourceName, token::TokenValue};
 use futures_util::future::select_all;
 use serde_json::{Value, json};
 use tokio::process::Command;
 
+use crate::session::outer_hold::{SEQUENCER_VARIABLE, SEVERAL_VARIABLE};
 use crate::text::shell::quote;
 
 const SINGLE_VARIABLES: [&str; 4] = [
@@ -16,8 +16,6 @@ const SINGLE_VARIABLES: [&str; 4] = [
     "FENCEPOST_ISSUER",
     SEQUENCER_VARIABLE,
 ];
-const SEQUENCER_VARIABLE: &str = "FENCEPOST_SEQUENCER";
-const SEVERAL_VARIABLE: &str = "FENCEPOST_SEQUENCERS";
 
 pub(super) enum Locks {
     Single(HeldLock),
@@ -105,18 +103,6 @@ impl Locks {
         let locks = self.all().iter();
         let waits = locks.map(|lock| Box::pin(lock.running_out(remaining)));
         &self.all()[select_all(waits).await.1]
-    }
-}
-
-/// Returns whether this process runs directly below a `hold` that has this grant.
-pub(crate) fn is_held_by_outer(resource: &ResourceName, token: TokenValue) -> bool {
-    let read = |name| serde_json::from_str::<Value>(&std::env::var(name).ok()?).ok();
-    let is_same = |outer: &Value| {
-        outer["resource"] == resource.as_str() && outer["token"] == token.to_string().as_str()
-    };
-    match read(SEQUENCER_VARIABLE).or_else(|| read(SEVERAL_VARIABLE)) {
-        Some(Value::Array(several)) => several.iter().any(is_same),
-        single => single.as_ref().is_some_and(is_same),
     }
 }
 

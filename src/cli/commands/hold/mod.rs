@@ -15,7 +15,7 @@ mod exec;
 mod grant_end;
 mod job_control;
 mod lease_end;
-pub(super) mod locks;
+mod locks;
 mod orphans;
 mod process_tag;
 mod relay;

@@ -10,11 +10,12 @@ use fencepost_core::{
 };
 use serde::Serialize;
 
-use super::locks::{Locks, is_held_by_outer};
+use super::locks::Locks;
 use super::{Args, print_notice};
 use crate::output::exit::{self, Failure, NOT_HELD};
 use crate::output::json::{HeldJson, HolderJson, LeftJson};
 use crate::session::caller::{Caller, NextStep};
+use crate::session::outer_hold::is_held_by_outer;
 use crate::session::{queue, tickets};
 use crate::text::duration;
 use crate::text::shell::quote;
