@@ -15,7 +15,7 @@ DATABASE_URL:
 
 import os
 import uuid
-from contextlib import ExitStack
+from contextlib import ExitStack, suppress
 
 import psycopg
 from celery import Celery
@@ -28,6 +28,8 @@ from fencepost.guard.dbapi import fenced
 KEEP = 600
 # How long the lock of a dead worker stays.
 TTL = float(os.environ.get("TTL", "30"))
+# How long a stuck worker keeps the lock.
+AT_MOST = 3600
 # The gRPC codes of an outage or an overload: CANCELLED, UNKNOWN, DEADLINE_EXCEEDED,
 # RESOURCE_EXHAUSTED, INTERNAL and UNAVAILABLE. No retry helps with others, such as a denied access.
 TEMPORARY_CODES = (1, 2, 4, 8, 13, 14)
@@ -63,7 +65,9 @@ def request_rebuild(dataset: int) -> None:
     try:
         rebuild.delay(str(uuid.uuid4()), dataset, ticket)
     except BaseException:
-        client.release_ticket(ticket)
+        # If the cluster is down too, the lock ends after KEEP.
+        with suppress(fencepost.CallFailedError):
+            client.release_ticket(ticket)
         raise
 
 
@@ -87,12 +91,13 @@ def rebuild(job: str, dataset: int, ticket: str) -> None:
 def rebuild_once(job: str, dataset: int, ticket: str) -> None:
     with connect() as db, ExitStack() as stack:
         try:
-            lease = stack.enter_context(client.resume(ticket, ttl=TTL))
+            lease = stack.enter_context(client.resume(ticket, ttl=TTL, at_most=AT_MOST))
         except fencepost.TicketRefusedError:
             if db.execute("SELECT 1 FROM done_jobs WHERE id = %s", [job]).fetchone():
                 return
             # This waits for a worker that still runs, or for the lease of a dead one.
-            lease = stack.enter_context(client.hold(f"datasets/{dataset}", ttl=TTL, wait=2 * TTL))
+            hold = client.hold(f"datasets/{dataset}", ttl=TTL, wait=2 * TTL, at_most=AT_MOST)
+            lease = stack.enter_context(hold)
         with fenced(db, lease):
             # The other worker may have finished during the wait.
             record = "INSERT INTO done_jobs (id) VALUES (%s) ON CONFLICT DO NOTHING"
