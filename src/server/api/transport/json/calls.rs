@@ -190,8 +190,11 @@ fn advise_new_id(mut failure: Failure) -> Failure {
 
 fn failure(status: &Status) -> Failure {
     let foreign = || match status.code() {
-        // The leader has an older version.
-        Code::Unimplemented => Failure::new(Reason::Refused, status.message()),
+        // The leader has an older version. The message of 0.1.0 would blame this node.
+        Code::Unimplemented => Failure::new(
+            Reason::Refused,
+            "the leader is too old for this call: upgrade all nodes",
+        ),
         _ => Failure::new(Reason::UnknownOutcome, status.message()),
     };
     let mut failure = Failure::from_status(status).unwrap_or_else(foreign);
