@@ -79,8 +79,7 @@ step_helm() {
 step_kubernetes() {
     local obstacle
     if ! obstacle="$(tests/deploy/kubernetes --can-run)"; then
-        remark="DID NOT RUN, because ${obstacle:?the test cannot say whether it can run}"
-        echo "   $remark"
+        cannot_run "${obstacle:?the test cannot say whether it can run}"
         return
     fi
     from_conda "kubernetes-server=$kubernetes_version" kube-apiserver kube-controller-manager kube-scheduler

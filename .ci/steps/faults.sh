@@ -47,6 +47,17 @@ step_cuts() {
     FENCEPOST_POWER_SECOND_STARTS=100 suite_tests storage crash_points::{a_start_survives,the_first_start,a_second_start}
 }
 
+# From 1,000 seeds on, the search also fails if it has missed a situation. The clock gives each run new seeds.
+step_seeds() {
+    local first=$((EPOCHSECONDS * 100))
+    local seeds="${FENCEPOST_SIMULATION_SEEDS:-$first..$((first + 2000))}"
+    FENCEPOST_SIMULATION_SEEDS="$seeds" counted cargo --locked simulate || {
+        grep 'repeat it: ' "target/ci-$current.log" || true
+        echo "To repeat the whole search on this commit: FENCEPOST_SIMULATION_SEEDS=$seeds .ci/run seeds"
+        return 1
+    }
+}
+
 # The step `simulation` tries only a few of these cases.
 step_steps() {
     FENCEPOST_SIMULATION_SEEDS=0..5000 cargo test --locked --package fencepost-simulation --profile simulation -- steps:: --ignored --nocapture

@@ -78,20 +78,22 @@ step_deny() {
     cargo-deny --locked check bans licenses sources
 }
 
-# Long, because the same commit can pass today and fail tomorrow. The nightly workflow must not pass without the database.
+# Long, because the same commit can pass today and fail tomorrow.
 step_advisories() {
     if cargo-deny --locked fetch db; then
         cargo-deny --locked check --disable-fetch advisories
     else
-        remark="DID NOT RUN, because RustSec's database cannot be fetched"
-        echo "   $remark" >&2
-        [[ -z "${GITHUB_ACTIONS:-}" ]]
+        cannot_run "RustSec's database cannot be fetched"
     fi
 }
 
 step_scripts() {
     git grep -z -l -E '^#!.*(ba|/)sh$' -- .ci benches clients deploy tests ':!*.rs' |
         xargs -0 shellcheck --external-sources --check-sourced
+}
+
+step_runner() {
+    tests/repository/long-run
 }
 
 step_workflows() {

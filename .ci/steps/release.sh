@@ -31,10 +31,15 @@ step_reproducible() {
     tests/rehearsal/reproducible "$FENCEPOST_RELEASE"
 }
 
-# Later steps of this run use the same release.
+# The steps share one release of the present commit.
 build_release() {
     [[ -z "${FENCEPOST_RELEASE:-}" ]] || return 0
     from_apt dpkg-shlibdeps dpkg-dev
-    deploy/release
     FENCEPOST_RELEASE=target/dist
+    is_whole_release_of_these_files "$FENCEPOST_RELEASE" || deploy/release
+}
+
+is_whole_release_of_these_files() {
+    [[ -e "$1/SHA256SUMS" && -z "$(git status --porcelain)" ]] &&
+        grep -qx "commit=$(git rev-parse HEAD)" "$1/RELEASE" && grep -qx missing= "$1/RELEASE"
 }

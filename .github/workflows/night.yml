@@ -25,7 +25,7 @@ jobs:
       - id: list
         shell: bash # with pipefail
         run: |
-          # `kubernetes` needs cgroup v1, which these machines lack. Its job would look as if it had passed.
+          # `kubernetes` needs cgroup v1, which these machines lack. Its job would always fail.
           steps="$(.ci/run --list-long | jq --compact-output '. - ["kubernetes"]')"
           echo "steps=$steps" >>"$GITHUB_OUTPUT"
 
