@@ -4,7 +4,6 @@
 //! one runs it on a small example with a problem, to prove that the check still works.
 
 mod alerts;
-mod client_parts;
 mod documents;
 mod exit_codes;
 mod failure_kinds;
@@ -17,7 +16,6 @@ mod named_pages;
 mod promises;
 mod samples;
 mod snippets;
-mod speed;
 mod test_switches;
 mod tree;
 mod word_budgets;

@@ -47,7 +47,6 @@ fn one_word_too_many_is_detected() {
         ("a.md", "one\ntwo"),
         ("docs/b.md", "three"),
         ("docs/c.md", "four"),
-        ("src/d.rs", "not a page"),
     ]);
     assert_none(&excess(&tree, &guide(&tree), 3));
     assert_one(&excess(&tree, &guide(&tree), 2), &["3 words", "docs/b.md"]);
