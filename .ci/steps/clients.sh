@@ -54,7 +54,7 @@ step_opentelemetry() {
 step_client_benchmark() {
     install_protoc
     cargo clippy --locked --manifest-path benches/clients/rust/Cargo.toml --target-dir target --features etcd-client --all-targets -- -D warnings
-    rm -f target/clients/{go/etcd-lock,java/curator-lock,{python,typescript}/bare-calls}
+    rm -f target/clients/{go/etcd-lock,java/curator-lock,python/kazoo-lock,typescript/etcd3-lock}
     FENCEPOST_TEST_BINARY="$(debug_binary)" benches/clients/run --rounds 1 --duration 200ms --warm-up 1s
 }
 

@@ -53,11 +53,10 @@ impl Language {
 
     /// Its contenders, in the order of their turns: those whose ratio matters are close together.
     pub(crate) fn contenders(self) -> impl Iterator<Item = Contender> {
-        use Api::{Asyncio, BareCalls, BarePipeline, Client, SingleCalls, Usual};
+        use Api::{Asyncio, Client, SingleCalls, Usual};
         let apis: &[Api] = match self {
-            Self::Rust | Self::Go | Self::Java => &[Usual, Client, SingleCalls],
-            Self::Typescript => &[Usual, Client, SingleCalls, BarePipeline, BareCalls],
-            Self::Python => &[Client, Usual, Asyncio, BarePipeline, BareCalls],
+            Self::Python => &[Client, Usual, Asyncio],
+            _ => &[Usual, Client, SingleCalls],
         };
         apis.iter().map(move |api| self.with(*api))
     }
@@ -92,10 +91,6 @@ pub(crate) enum Api {
     Usual,
     /// Our client with `FENCEPOST_SINGLE_CALLS`.
     SingleCalls,
-    /// Single gRPC calls without client logic.
-    BareCalls,
-    /// The same operations on one `Pipeline`.
-    BarePipeline,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -118,8 +113,6 @@ impl Contender {
             Api::Asyncio => "fencepost, asyncio",
             Api::Usual => self.language.usual_library().name,
             Api::SingleCalls => "fencepost, single calls",
-            Api::BareCalls => "bare single calls",
-            Api::BarePipeline => "bare calls on a stream",
         }
     }
 
@@ -145,7 +138,6 @@ impl Contender {
             Api::Usual => (self.language, case) != (Language::Typescript, Case::HandOvers),
             Api::Client | Api::Asyncio => true,
             Api::SingleCalls => matches!(case, Case::ManyHolders | Case::HandOvers),
-            Api::BareCalls | Api::BarePipeline => case == Case::ManyHolders,
         }
     }
 
@@ -153,7 +145,6 @@ impl Contender {
     pub(crate) fn cycle_program(self) -> Command {
         self.program(match (self.api, self.language) {
             (Api::Usual, language) => language.usual_library().program,
-            (Api::BareCalls | Api::BarePipeline, _) => "bare-calls",
             (_, Language::Java) => "fencepost-lock",
             _ => "driver",
         })
@@ -167,8 +158,7 @@ impl Contender {
         match self.api {
             Api::Asyncio => command.arg("--async"),
             Api::SingleCalls => command.env("FENCEPOST_SINGLE_CALLS", "1"),
-            Api::BarePipeline => command.arg("--pipeline"),
-            Api::Client | Api::Usual | Api::BareCalls => &mut command,
+            Api::Client | Api::Usual => &mut command,
         };
         command
     }

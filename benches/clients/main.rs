@@ -1,4 +1,4 @@
-//! Compares each client library with the lock library that its users would otherwise pick, and with bare gRPC calls.
+//! Compares each client library with the lock library that its users would otherwise pick.
 //! `benches/clients/run` builds and starts it, and `docs/benchmarks.md` describes the method.
 //!
 //! Each contender is a program that knows the command `cycle` of the conformance suite's drivers. The folders of the
@@ -61,7 +61,7 @@ struct Settings {
     /// Leave out the many leases through a failover
     #[arg(long)]
     no_leases: bool,
-    /// Leave out single calls and bare calls
+    /// Leave out single calls
     #[arg(long)]
     no_variants: bool,
     /// Number of turns of each library in each case

@@ -90,19 +90,15 @@ fn against_usual_libraries(results: &Results) -> String {
 fn against_limits(results: &Results) -> String {
     let case = Case::ManyHolders;
     let rows = clients(results).map(|own| {
-        let median = |contender| results.rate(contender, case).map_or(0.0, |it| it.median);
-        let [calls, stream] = [Api::BareCalls, Api::BarePipeline].map(|api| own.language.with(api));
-        let is_stream_faster = median(stream) > median(calls);
         let others = [
             own.language.with(Api::SingleCalls),
-            if is_stream_faster { stream } else { calls },
             Language::Rust.with(Api::Client),
         ];
         let ratio = |other| results.ratio(own, other, case).filter(|_| other != own);
         let cells = others.map(|other| ratio(other).map(Summary::with_range));
         (own.to_string(), cells.to_vec())
     });
-    let columns = ["÷ its single calls", "÷ the faster bare calls", "÷ Rust"];
+    let columns = ["÷ its single calls", "÷ Rust"];
     format_table(&format!("ratio with {case}"), &columns, rows)
 }
 

@@ -1,4 +1,4 @@
-// For the page of `fencepost ui`, its tests and its benchmark. The linter is that of the TypeScript client.
+// For the page of `fencepost ui` and its tests. The linter is that of the TypeScript client.
 
 import { createRequire } from "node:module";
 
