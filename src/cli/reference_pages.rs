@@ -1,4 +1,4 @@
-//! Generates the reference of commands and settings in `docs/reference`, and compares it with the checked-in pages.
+//! Generates the reference of commands, settings and metrics in `docs/reference`, and compares it with the checked-in pages.
 //!
 //! The pages are made from the definitions, not from the output of `--help`. So they do not depend on the terminal, the
 //! environment or the version.
@@ -7,36 +7,15 @@ use std::{env, fs, iter, path::Path};
 
 use clap::{Arg, ArgAction, Command};
 use fencepost_server::config::settings::{SETTINGS, Setting, SettingKind, find_setting};
+use fencepost_server::telemetry::{METRICS, Metric, MetricKind};
 
 /// If set, the tests rewrite the pages.
 const REGENERATE: &str = "FENCEPOST_REGENERATE";
 const TEST_COMMAND: &str = "cargo test --bin fencepost reference_pages";
 
-/// The help of these commands ends in a tour, which repeats the examples of their subcommands.
-const TOURS: [&str; 2] = ["fencepost", "fencepost guard"];
-
-/// The subcommands of this command are variants of it. Each gets a line instead of a section.
-const WITH_SCENARIOS: &str = "fencepost bench";
-
-/// How paragraphs begin whose subject another page has in full, and the link that replaces each.
-const REPEATED: [(&str, &str); 3] = [
-    (
-        "Every setting can be",
-        "See [Settings](settings.md) for variables and the file.",
-    ),
-    (
-        "Exit codes: 10 ",
-        "See its [exit codes](../repairing-a-cluster.md#exit-codes).",
-    ),
-    (
-        "Exit codes: that of the command",
-        "See its [exit codes](../command-line.md#exit-codes).",
-    ),
-];
-
 const COMMANDS_INTRODUCTION: &str = "\
-Every command, with the text of its `--help`, which has further examples. Arguments are listed in their order. \
-[Command line](../command-line.md) describes exit codes and JSON. `fencepost --version` prints the version.";
+Every command, with the text of its `--help`. [Command line](../command-line.md) describes exit codes and JSON. \
+`fencepost --version` prints the version.";
 
 const SETTINGS_INTRODUCTION: &str = "\
 Every setting of a node. Each heading is a key of the TOML file that [`fencepost serve`](commands.md#fencepost-serve) \
@@ -44,6 +23,10 @@ reads with `--config`. Flags override variables, variables override the file, an
 
 A `TIME` has the unit `ms`, `s` or `m`, and a `SIZE` a unit such as `KiB`, `MiB` or `GiB`. In the file, both are strings. \
 [`three-nodes.toml`](../../deploy/three-nodes.toml) is a complete example.";
+
+const METRICS_INTRODUCTION: &str = "\
+Every metric of a node, with the text of its `# HELP` line. Counters start at 0 with the process. \
+[Monitoring](../monitoring.md#metrics) says how to read them, and has the metrics of clients and guards.";
 
 /// Joins the blocks of a page, below a title and the note that it is generated.
 fn page(title: &str, source: &str, blocks: &[String]) -> String {
@@ -73,11 +56,8 @@ fn commands_page() -> String {
     page("Commands", "src/cli", &blocks)
 }
 
-/// Returns a command and those below it that get a section, in the order of the page.
+/// Returns a command and all visible ones below it, in the order of the page.
 fn with_descendants(command: &Command) -> Vec<&Command> {
-    if full_name(command) == WITH_SCENARIOS {
-        return vec![command];
-    }
     let descendants = subcommands(command).into_iter().flat_map(with_descendants);
     iter::once(command).chain(descendants).collect()
 }
@@ -99,65 +79,19 @@ fn describe_command(command: &Command, earlier: &[&Command], blocks: &mut Vec<St
     blocks.extend(about.map(|about| sentence(&about.to_string())));
     let usage = command.clone().render_usage().to_string();
     let usage = usage.trim_start_matches("Usage:").trim();
-    if usage != plain_usage(command) {
+    // Without arguments, the usage would only repeat the heading.
+    if usage != format!("{name} [OPTIONS]") {
         blocks.push(code_block(usage.lines().map(str::trim)));
     }
 
-    let subcommands = subcommands(command);
-    if name == WITH_SCENARIOS {
-        blocks.extend(bullets(subcommands.into_iter().map(summary)));
-        blocks.push(
-            "The `--help` of each scenario has its method and its options. The default one takes these:"
-                .to_owned(),
-        );
-    } else if !subcommands.is_empty() {
-        let links = comma_list(subcommands.into_iter().map(link));
+    let links = comma_list(subcommands(command).into_iter().map(link));
+    if !links.is_empty() {
         blocks.push(format!("Commands: {links}."));
     }
     describe_arguments(command, earlier, blocks);
-    let text = command.get_after_long_help().or(command.get_after_help());
-    if let Some(text) = text.filter(|_| !TOURS.contains(&name)) {
-        for paragraph in paragraphs(&with_one_example(&text.to_string(), name)) {
-            let repeated = REPEATED
-                .iter()
-                .find(|(start, _)| paragraph.starts_with(start));
-            blocks.push(repeated.map_or(paragraph, |(_, link)| (*link).to_owned()));
-        }
+    if let Some(text) = command.get_after_long_help().or(command.get_after_help()) {
+        blocks.extend(paragraphs(&text.to_string()));
     }
-}
-
-/// Returns the usage that would only repeat the heading and the list of arguments.
-fn plain_usage(command: &Command) -> String {
-    let mut words = vec![format!("{} [OPTIONS]", full_name(command))];
-    words.extend(command.get_positionals().map(ToString::to_string));
-    words.extend(command.has_subcommands().then(|| "<COMMAND>".to_owned()));
-    words.join(" ")
-}
-
-fn summary(command: &Command) -> String {
-    let about = command.get_about().expect("each command has a summary");
-    format!("`{}`: {}", command.get_name(), sentence(&about.to_string()))
-}
-
-/// Replaces the examples of a help text by the first one that calls the command `name`. If that has only plain
-/// arguments, it would repeat their list, so none stays.
-fn with_one_example(help: &str, name: &str) -> String {
-    let shorten = |paragraph: &str| {
-        let (_, code) = paragraph.strip_prefix("Example")?.split_once(":\n")?;
-        let lines: Vec<_> = code.lines().collect();
-        let examples = lines.split_inclusive(|line| !line.ends_with('\\'));
-        let mut examples = examples.map(|lines| lines.join("\n"));
-        let first = examples.find(|example| example.contains(name))?;
-        let is_plain = !first.contains(" -") && !first.contains(['&', '>']);
-        Some(if is_plain {
-            String::new()
-        } else {
-            format!("Example:\n{first}")
-        })
-    };
-    let paragraphs = help.split("\n\n");
-    let paragraphs = paragraphs.map(|it| shorten(it).unwrap_or_else(|| it.to_owned()));
-    paragraphs.collect::<Vec<_>>().join("\n\n")
 }
 
 /// Appends the arguments of a command, without the common options. Settings, and options that an earlier command has
@@ -262,6 +196,26 @@ fn settings_page() -> String {
     page("Settings", "src/server/config/settings.rs", &blocks)
 }
 
+fn metrics_page() -> String {
+    let mut metrics: Vec<_> = METRICS.iter().collect();
+    metrics.sort_by_key(|metric| metric.name);
+    let mut rows = vec!["| metric | type | labels | meaning |\n|---|---|---|---|".to_owned()];
+    rows.extend(metrics.into_iter().map(metric_row));
+    let blocks = [METRICS_INTRODUCTION.to_owned(), rows.join("\n")];
+    page("Metrics", "src/server/telemetry", &blocks)
+}
+
+fn metric_row(metric: &Metric) -> String {
+    let kind = match metric.kind {
+        MetricKind::Counter => "counter",
+        MetricKind::Gauge => "gauge",
+        MetricKind::Histogram => "histogram",
+    };
+    let labels = comma_list(metric.labels.iter().map(|label| format!("`{label}`")));
+    let (name, meaning) = (metric.name, sentence(metric.help));
+    format!("| `{name}` | {kind} | {labels} | {meaning} |")
+}
+
 fn full_name(command: &Command) -> &str {
     command.get_bin_name().unwrap_or(command.get_name())
 }
@@ -328,7 +282,8 @@ fn words(text: &str) -> impl Iterator<Item = &str> {
 /// Makes a page of the manual a link. Makes code of options and variables, and of all that Markdown could take for markup.
 fn word(word: &str) -> String {
     let end = word.trim_end_matches([',', '.', ':', ';', ')', ']']).len();
-    let start = word.len() - word.trim_start_matches(['(', '[']).len(); // The closing parenthesis of a call is part of it.
+    let start = word.len() - word.trim_start_matches(['(', '[']).len();
+    // The closing parenthesis of a call is part of it.
     let end = end + usize::from(word[start..].contains('(') && word[end..].starts_with(')'));
     let Some(core) = word.get(start..end) else {
         return word.to_owned();
@@ -365,6 +320,11 @@ fn the_page_of_settings_is_current() {
 }
 
 #[test]
+fn the_page_of_metrics_is_current() {
+    assert_current("docs/reference/metrics.md", &metrics_page());
+}
+
+#[test]
 fn help_texts_become_markdown() {
     let help =
         "Give <NAME> (--a), not `<b>` or [::].\n\nSee docs/limits.md:\n  a <b> \\\n      c\nEnd";
@@ -385,14 +345,4 @@ fn a_call_is_one_piece_of_code() {
         prose("Create a_b(c, d), or e_f() (not g_h)."),
         "Create `a_b(c, d)`, or `e_f()` (not `g_h`)."
     );
-}
-
-#[test]
-fn only_the_first_example_of_the_command_stays() {
-    let help = "Text\n\nExamples:\n  other\n  run a \\\n    -b\n  run c\n\nEnd";
-    assert_eq!(
-        with_one_example(help, "run"),
-        "Text\n\nExample:\n  run a \\\n    -b\n\nEnd"
-    );
-    assert_eq!(with_one_example("Example:\n  run a", "run"), "");
 }
