@@ -1,4 +1,4 @@
-//! The tutorial and the session of `docs/guards/files.md`: a shell runs their commands, and prints what the pages show.
+//! The README, the tutorial and `docs/guards/files.md`: a shell runs their commands, and prints what the pages show.
 //!
 //! A block `console` has commands after `$ `, each followed by its output. A block `sh NAME` is a file that the reader
 //! saves.
@@ -10,6 +10,7 @@ use fencepost_testing::{binary, databases, markdown::blocks, running::Running, s
 use crate::{dev, finish};
 
 const FILES: &str = include_str!("../../../docs/guards/files.md");
+const README: &str = include_str!("../../../README.md");
 const TUTORIAL: &str = include_str!("../../../docs/tutorial.md");
 
 /// A token starts at the time in microseconds, so it has more digits than any other number on these pages.
@@ -71,6 +72,11 @@ async fn follow(page: &str, port: u16, variables: &[(&str, &str)]) {
     shell.envs(variables.iter().copied());
     let printed = finish(&mut shell).await.stdout;
     assert_eq!(normalize(&printed), normalize(&shown), "\n{printed}");
+}
+
+#[tokio::test]
+async fn the_readme_prints_what_it_shows() {
+    follow(README, dev::port(8), &[]).await;
 }
 
 #[tokio::test]
