@@ -1,7 +1,6 @@
 //! Runs loads against a fencepost cluster, and measures them. This is the work behind `fencepost bench`.
 //!
-//! This crate is internal to the `fencepost` binary, and is published only so that the binary can be installed. Its
-//! interface may change in any release.
+//! This crate is internal to the `fencepost` binary, and is published only so that the binary can be installed.
 //!
 //! Each public module is a scenario with the same three parts: its `Settings`, a function `run`, and a report. `run`
 //! takes a [`Fleet`], which has the clients. A serialized report is the JSON output of the command, so its field names

@@ -1,7 +1,6 @@
 //! Tests whether an HTTP service refuses stale writers. This is the work behind `fencepost guard probe`.
 //!
-//! This crate is internal to the `fencepost` binary, and is published only so that the binary can be installed. Its
-//! interface may change in any release.
+//! This crate is internal to the `fencepost` binary, and is published only so that the binary can be installed.
 //! To test a guard from Rust, use `fencepost-conformance`.
 //!
 //! [`Run::new`] validates the [`Options`], and [`Run::execute`] returns a [`Report`]. The crate prints nothing, but

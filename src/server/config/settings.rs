@@ -201,7 +201,7 @@ pub const SETTINGS: &[Setting] = &[
         TLS,
         "The file that says which callers may do what; docs/securing-a-cluster.md describes it. \
          Required with TLS, and useless without it. All nodes need the same file. The node loads \
-         changes within 2 s.",
+         changes within 20 s.",
     ),
     Setting {
         name: "peers",

@@ -1,4 +1,4 @@
-//! The table of all metrics. A test compares it with `docs/monitoring.md`.
+//! The table of all metrics. `docs/reference/metrics.md` is generated from it.
 //!
 //! A row has the metric's name in the code, its type, its name in the output, its labels if any, and its description.
 //!

@@ -1,48 +1,6 @@
 //! Talks to a driver: a program that exposes one client of a library as JSON lines. `benches/clients` uses it too.
 //!
-//! The `FENCEPOST_*` variables configure the client. The driver prints `{"event":"ready"}` without contacting the
-//! cluster. It then runs commands concurrently, such as `{"op":"check","id":"a"}`, and its events repeat their `id`.
-//! Tokens are decimal strings. At the end of its input, it closes the client and exits with code 0.
-//!
-//! | `op` and fields | `event` and fields |
-//! |---|---|
-//! | `hold` {resource, ttl_ms, wait_ms} | `held` {token, holder, headers} or `not_acquired`; later `lost`, when the library reports it |
-//! | `hold_slot` {resource, slots, ttl_ms, wait_ms} | the same; `held` also has the `resource` of the slot |
-//! | `hold_all` {resources, ttl_ms, wait_ms} | `held_all` {leases: a list of {resource, token}} or `not_acquired`; later one `lost` |
-//! | `elect` {resource, ttl_ms} | as `hold`, through leader election |
-//! | `resume` {ticket, ttl_ms} | as `hold`, with the `resource`, or `refused` {reason} |
-//! | `detach` {keep_ms}, with the id of a hold | `detached` {ticket}; the hold still ends with `release` |
-//! | `release_ticket` {ticket} | `ticket_released` {ok} |
-//! | `move_at_most` {at_most_ms}, with the id of a hold (not Rust) | `moved` |
-//! | `hold_many` {prefix, count, ttl_ms} | `held_many`; later `lost` for each lease |
-//! | `check`, with the id of a hold | `checked` {ok} |
-//! | `release`, with the id of a hold | `released` {lost} |
-//! | `cancel`, with the id of a hold | `cancelled`, when the library returns: the caller cancels, and then ends its work if it has the lock |
-//! | `follow` {resource} | `holder` {token, holder} now and for each change, with nulls if it is free; `cancel` ends it |
-//! | `fork`, with the id of a hold (Python) | `forked` {ok}: the check of a child that then released, closed and exited |
-//! | `inspect` {resource} | `inspected` {token, holder, waiters}, with nulls if it is free |
-//! | `cycle` {prefix, holders, duration_ms, wait_ms, shared} | `cycled` {count, elapsed_ms}: each holder acquired and released in a loop |
-//! | `close` | `closed`, when everything is withdrawn and released |
-//!
-//! `hold`, `hold_slot`, `hold_all` and `resume` may also have `at_least_ms`, `at_most_ms` and `timeout_ms`. `detach` with the id of
-//! a `hold_all` tries its first lease. `not_acquired` has the `message` of the error. In `cycle`, each hold waits for
-//! `wait_ms` (default 0). With `shared` (default false), all holders use the one resource `prefix`.
-//!
-//! A command that fails prints `error` {kind, message}. The kind is `invalid` (with `field`), `closed`, `lost`, or `failed` (with
-//! `effect`, true if the call can have had one, and `code`, if there is a gRPC status). A lease that cannot be detached is
-//! `invalid`, with the field `lease`, or `lost`. The library's warnings go to standard error.
-//!
-//! With the argument `--events`, a listener prints `heard` {kind, resource, token, duration_ms, ttl_ms, node, reason, error} with
-//! the id `listener`; `error` is true or false. With `--stuck-listener`, it throws at its first event, and never finishes the second.
-//!
-//! With the argument `--memory`, the client belongs to a `MemoryCluster` with the issuer `memory`. These commands act
-//! on this cluster, also after `close`:
-//!
-//! | `op` and fields | `event` and fields |
-//! |---|---|
-//! | `occupy` {resource} | `occupied` {token} |
-//! | `revoke` {resource} | `revoked` |
-//! | `observe` {resource} | `inspected`, as for `inspect`, from a second client |
+//! "The driver" in docs/writing-a-client.md describes its commands and events.
 
 use std::{
     io::{BufRead as _, BufReader, Read, Write as _},
