@@ -120,6 +120,23 @@ def test_signal_that_does_not_wake_the_main_thread_ends_its_wait(cluster, progra
     assert cluster.calls["Withdraw"]
 
 
+def test_signal_also_ends_the_limited_wait_for_a_release(cluster, program):
+    cluster.script("Release", *[hang] * 100)
+    process = program("""
+        def interrupt():
+            input()
+            signal.raise_signal(signal.SIGTERM)  # Only this thread gets it.
+
+        signal.signal(signal.SIGTERM, lambda *_: os._exit(7))
+        threading.Thread(target=interrupt).start()
+        with client.hold("r", ttl=3600, timeout=3600):
+            pass
+    """)
+    cluster.await_calls("Release")
+    process.communicate(b"\n", PATIENCE)
+    assert process.returncode == 7
+
+
 def test_close_withdraws_and_releases_everything(cluster, client, background):
     cluster.script("Acquire", None, hang)
     hold = client.hold("held")

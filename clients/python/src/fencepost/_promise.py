@@ -5,6 +5,7 @@ its thread anywhere, and then wait for the client, which must not need a mutex o
 """
 
 import asyncio
+import math
 import time
 from _thread import allocate_lock  # Stays real if gevent or eventlet patch `threading` later.
 from collections.abc import Callable
@@ -12,6 +13,7 @@ from contextlib import suppress
 from functools import partial
 from typing import Any, Generic, TypeVar
 
+from . import _clock
 from ._loop import wake
 from ._threads import can_wait, is_main_thread, log_error
 
@@ -21,7 +23,7 @@ T = TypeVar("T")
 _NOTIFY_ATTEMPTS = 50
 _NOTIFY_PAUSE = 0.02
 # Python runs signal handlers in the main thread. A signal does not wake that thread if it arrives
-# just before a wait, or at another thread. So an unlimited wait wakes up this often.
+# just before a wait, or at another thread. So its waits wake up this often.
 _SIGNAL_SECONDS = 0.25
 
 
@@ -66,11 +68,13 @@ class Promise(Generic[T]):
             signal = allocate_lock()
             signal.acquire()
             self.listen(signal.release)
-            if timeout < 0 and is_main_thread():
-                while not signal.acquire(timeout=_SIGNAL_SECONDS):
-                    pass
-            else:
+            if not is_main_thread():
                 signal.acquire(timeout=timeout)
+                return
+            deadline = math.inf if timeout < 0 else _clock.monotonic() + timeout
+            while (remaining := deadline - _clock.monotonic()) > 0:
+                if signal.acquire(timeout=min(remaining, _SIGNAL_SECONDS)):
+                    return
 
     async def await_done(self) -> None:
         """Waits in any event loop. A cancellation does not affect the promise."""
