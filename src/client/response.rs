@@ -79,8 +79,10 @@ impl Shared {
                     next: NextStep::TryNextNode,
                 }
             }
-            // Another cluster may have taken over an old IP address of the name. That is no fault of the endpoints.
-            HeaderError::OtherCluster(_) if is_misdirected => {
+            // Another cluster may have taken over an old IP address of the name, or the address of a member that has left.
+            HeaderError::OtherCluster(_)
+                if is_misdirected || router.outdated().contains(&address) =>
+            {
                 router.skip(&address, now);
                 other_cluster(NextStep::TryNextNode)
             }
@@ -144,6 +146,23 @@ impl Shared {
         now: BootInstant,
     ) -> AttemptError {
         self.connections.reread_refused_token(status, sent).await;
+        let mut error = self.read_status(status, address, sent, now);
+        let router = &mut self.view().router;
+        // Any server may have this address by now, and a refusal has no header that would show it.
+        if matches!(error.next, NextStep::Fail(_)) && router.outdated().contains(address) {
+            router.skip(address, now);
+            error.next = NextStep::TryNextNode;
+        }
+        error
+    }
+
+    fn read_status(
+        &self,
+        status: &Status,
+        address: &Address,
+        sent: BootInstant,
+        now: BootInstant,
+    ) -> AttemptError {
         let mut view = self.view();
         if let Some(failure) = Failure::from_status(status) {
             view.router.mark_reachable(address);

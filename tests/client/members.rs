@@ -138,6 +138,51 @@ async fn calls_go_to_the_members_and_not_to_silent_endpoints_that_have_left() {
     assert!(follower.count("acquire") > 0);
 }
 
+/// The only endpoint leaves the cluster, and `reuse` gives its address to a stranger. Then the cluster has an outage.
+async fn outlast_a_stranger_at_the_endpoint(reuse: fn(&mut NodeBehavior)) {
+    let endpoint = FakeNode::start_with("acquire", stopping).await;
+    let member = FakeNode::start_with("acquire", stopping).await;
+    endpoint.configure(|node| node.node_id = 1);
+    list(&endpoint, &endpoint, 1);
+    list(&member, &member, 2);
+    let client = client(&[&endpoint.address], LONG_TIMEOUT);
+    let faults = async {
+        wait_until("the client calls", || endpoint.count("acquire") > 0).await;
+        endpoint.configure(|node| node.node_id = 9);
+        list(&endpoint, &member, 2);
+        wait_until("the client follows", || member.count("acquire") > 0).await;
+        endpoint.configure(reuse);
+        let before = endpoint.count("acquire");
+        wait_until("it tries the endpoint", || {
+            endpoint.count("acquire") > before
+        })
+        .await;
+        member.configure(|node| node.script = Box::new(|_, _| Action::Answer));
+    };
+    tokio::join!(acquire_grant(&client), faults);
+    let before = member.count("acquire");
+    acquire_grant(&client).await;
+    assert!(member.count("acquire") > before);
+}
+
+#[tokio::test]
+async fn another_cluster_at_an_outdated_endpoint_is_only_avoided() {
+    outlast_a_stranger_at_the_endpoint(|node| {
+        node.cluster += 1;
+        node.script = Box::new(|_, _| Action::Answer);
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn a_refusal_from_an_outdated_endpoint_is_not_final() {
+    outlast_a_stranger_at_the_endpoint(|node| {
+        let refusal = || Failure::new(Reason::PermissionDenied, "unknown caller");
+        node.script = Box::new(move |_, _| Action::Fail(refusal()));
+    })
+    .await;
+}
+
 #[tokio::test]
 async fn with_the_switch_off_a_client_calls_only_its_endpoints() {
     let endpoint = FakeNode::start_with("acquire", stopping).await;
