@@ -4,7 +4,7 @@ use fencepost_guards::enforcement::{Dialect, FenceFunctionScript, RequiredFenceS
 
 use crate::fencepost;
 
-async fn printed(args: &[&str]) -> String {
+pub(crate) async fn printed(args: &[&str]) -> String {
     let run = fencepost(&[&["guard", "sql"], args].concat()).await;
     assert_eq!(run.code, Some(0), "{args:?}: {}", run.stderr);
     assert_eq!(run.stderr, "");

@@ -38,6 +38,7 @@ mod misplaced_secrets;
 mod output;
 mod queue;
 mod ready;
+mod required_fences;
 mod sample_configs;
 mod secured_node;
 mod security_warnings;
