@@ -8,7 +8,8 @@ use super::{
     },
     marks::fence_serves_another,
     migration::function_oid,
-    table::{ROWS, from_triggers_that_need, function},
+    table::{from_triggers_that_need, function},
+    triggers::{HAS_ONE_TEXT, ROWS},
 };
 
 pub(super) fn marks(plan: &Enforcement) -> String {
@@ -86,12 +87,6 @@ pub(super) fn table(plan: &RequiredFenceScript) -> String {
     }
     checks
 }
-
-/// Two sessions must not take one row for two resources. The catalogue cannot tell which types are safe: it calls
-/// the output of floats and `bytea` immutable, although settings change it. A domain has the output of its base.
-pub(super) const HAS_ONE_TEXT: &str = " AND (SELECT proname FROM pg_type t JOIN pg_proc p ON p.oid = typoutput WHERE t.oid = atttypid)\n    \
-    IN ('int2out', 'int4out', 'int8out', 'numeric_out', 'textout', 'varcharout', 'bpcharout', 'nameout', 'citextout',\n    \
-    'uuid_out', 'boolout', 'enum_out')";
 
 /// An undo may follow a DROP TABLE, but a wrong name must not look like success.
 pub(super) fn warn_if_missing(table: &Table) -> String {

@@ -15,35 +15,13 @@ use super::{
     migration::{SET_PATH, Trigger, function_oid, indent, owned_function, owner, trigger_function},
     note::{self, ALLOW_UNFENCED, ALLOWS_UNFENCED, END_UNFENCED},
     status,
+    triggers::{NOTE, ON_MARKS},
 };
 
 /// For a mark of `memory`, the issuer of the test doubles of the clients.
 const TEST_MARK_HINT: &str = "If a test has left this mark, stop all holders, and delete it while the triggers of its \
     table are disabled.";
 const OTHER_ISSUER_HINT: &str = "Take the lock from the cluster that issued the mark.";
-
-pub(super) const NOTE: &str = "zz_fencepost_marks_note";
-/// Each trigger with its function. The usual statement for marks fires only the first.
-pub(super) const TRIGGERS: [(Trigger, &str); 3] = [
-    (RAISES, "note"),
-    (CHANGES, "protect"),
-    (TRUNCATES, "protect"),
-];
-const RAISES: Trigger = Trigger {
-    name: NOTE,
-    when: "AFTER INSERT OR UPDATE OF token",
-    each: "ROW",
-};
-const CHANGES: Trigger = Trigger {
-    name: "zz_fencepost_marks_keep",
-    when: "AFTER UPDATE OF resource, issuer OR DELETE",
-    each: "ROW",
-};
-const TRUNCATES: Trigger = Trigger {
-    name: "zz_fencepost_marks_truncate",
-    when: "BEFORE TRUNCATE",
-    each: "STATEMENT",
-};
 
 const FENCE: &str = "fencepost_fence(text, text, bigint)";
 const ALLOW: &str = "fencepost_allow_unfenced()";
@@ -60,12 +38,12 @@ pub(super) fn apply(marks: &Table) -> String {
     let class = regclass(marks);
     let mut steps = trigger_function(marks, &function(marks, "note"), &note_body());
     steps += &trigger_function(marks, &function(marks, "protect"), &protect_body());
-    for (trigger, part) in TRIGGERS {
+    for (trigger, part) in ON_MARKS {
         steps += &trigger.create(marks, &function(marks, part));
     }
     steps += &functions(marks);
     steps += &anchor(marks);
-    let names = TRIGGERS.map(|(trigger, _)| trigger.name).join("', '");
+    let names = ON_MARKS.map(|(trigger, _)| trigger.name).join("', '");
     format!(
         "  /* Protects the marks, and notes those that a transaction raises. */\n  \
          IF pg_has_role({}, 'USAGE') THEN\n{}  END IF;\n",
@@ -88,7 +66,7 @@ pub(super) fn undo(marks: &Table) -> String {
     let [fence, allow, end, status, anchor] =
         [FENCE, ALLOW, END, STATUS, ANCHOR].map(|name| beside(marks, name));
     let (serves_another, others) = (fence_serves_another(marks), others_in_schema(marks));
-    TRIGGERS.map(drop).concat()
+    ON_MARKS.map(drop).concat()
         + &format!(
             "  DROP FUNCTION IF EXISTS {note}, {protect};
   IF NOT {serves_another} THEN

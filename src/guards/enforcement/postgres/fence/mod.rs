@@ -8,6 +8,7 @@
 //! | module | generates |
 //! |---|---|
 //! | [`note`] | the expressions that write and find notes |
+//! | [`triggers`] | the names and events of all triggers |
 //! | [`marks`] | what all tables share: the triggers on the marks, and the functions that programs call |
 //! | [`table`] | the triggers on one table with data |
 //! | [`row_check`] | their function |
@@ -15,6 +16,8 @@
 //! | [`checks`] | the conditions under which a migration stops |
 //! | [`locks`] | the locks that it takes first |
 //! | [`migration`] | the statement around all this, and the creation of functions and triggers |
+//!
+//! `tests/cli/required_fences` has the resulting SQL.
 //!
 //! Two functions run for each write, and PostgreSQL prepares their expressions again in each transaction. So a valid
 //! write takes a short path through them, which names `pg_catalog` everywhere and has no operators, instead of
@@ -31,6 +34,7 @@ mod note;
 mod row_check;
 mod status;
 mod table;
+mod triggers;
 
 use super::super::{Enforcement, RequiredFenceScript, name::Table};
 
@@ -53,8 +57,8 @@ pub(in super::super) fn apply_requirement(plan: &RequiredFenceScript) -> String 
         checks::table(plan),
         locks::take_turn(&plan.marks.table),
         locks::to_create(&[
-            (&plan.marks.table, marks::NOTE),
-            (&plan.table, table::TRUNCATE),
+            (&plan.marks.table, triggers::NOTE),
+            (&plan.table, triggers::TRUNCATE),
         ]),
         marks::apply(&plan.marks.table),
         table::apply(plan),
@@ -67,7 +71,7 @@ pub(in super::super) fn undo_requirement(table: &Table) -> String {
                   tables and fencepost_fence keep working.";
     let steps = [
         checks::warn_if_missing(table),
-        locks::to_drop(table, table::TRUNCATE),
+        locks::to_drop(table, triggers::TRUNCATE),
         table::undo(table),
     ];
     migration::statement(header, &[table], &steps)
@@ -79,7 +83,7 @@ pub(in super::super) fn apply_function(plan: &Enforcement) -> String {
         checks::marks(plan),
         checks::function_is_free(&plan.table),
         locks::take_turn(&plan.table),
-        locks::to_create(&[(&plan.table, marks::NOTE)]),
+        locks::to_create(&[(&plan.table, triggers::NOTE)]),
         marks::apply(&plan.table),
     ];
     migration::statement(header, &[&plan.table], &steps)
@@ -92,7 +96,7 @@ pub(in super::super) fn undo_function(table: &Table) -> String {
         checks::warn_if_missing(table),
         locks::take_turn(table),
         checks::marks_are_unused(table),
-        locks::to_drop(table, marks::NOTE),
+        locks::to_drop(table, triggers::NOTE),
         marks::undo(table),
     ];
     migration::statement(header, &[table], &steps)

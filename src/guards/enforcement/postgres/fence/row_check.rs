@@ -5,7 +5,7 @@ use super::{
     marks::allow_call,
     migration::{SET_PATH, indent, inert_literal, inert_text},
     note::{self, ALLOWS_UNFENCED},
-    table::ROWS,
+    triggers::ROWS,
 };
 
 /// An expression for the resource of `OLD` or `NEW`. It is NULL if a column is, or if there is no such row.

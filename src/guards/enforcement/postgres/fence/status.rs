@@ -9,10 +9,8 @@ use super::{
         name::{Name, hex},
         plan::join_columns,
     },
-    checks::HAS_ONE_TEXT,
-    marks,
     migration::{Trigger, inert_literal},
-    table::{ON_MOVES, ON_ROWS, ROWS, TRUNCATE},
+    triggers::{HAS_ONE_TEXT, ON_MARKS, ON_MOVES, ON_ROWS, ROWS, TRUNCATE},
 };
 
 /// A replaced function cannot change its columns. Compiling the query would take longer than running it.
@@ -109,7 +107,7 @@ fn problem() -> String {
             "tgenabled IN ('O', 'A')",
         ),
     ];
-    queries.extend(marks::TRIGGERS.map(|(trigger, _)| broken("c.oid = m.oid", trigger)));
+    queries.extend(ON_MARKS.map(|(trigger, _)| broken("c.oid = m.oid", trigger)));
     format!(
         "coalesce(\n    ({}),
     (SELECT 'the table of marks has another name or schema' FROM pg_namespace n WHERE n.oid = m.relnamespace

@@ -9,26 +9,9 @@ use super::{
         regclass,
     },
     locks::with_partitions,
-    migration::{Trigger, function_oid, indent, trigger_function},
+    migration::{function_oid, indent, trigger_function},
     row_check, status,
-};
-
-/// Fires after the write, so it sees the row as other triggers have left it, and an upsert as what it has done.
-pub(super) const ROWS: &str = "zz_fencepost_required_rows";
-/// An UPDATE that moves a row to another partition fires [`ROWS`] as a DELETE and an INSERT. If inserts are exempt,
-/// only a trigger before the UPDATE can check the new resource.
-const MOVES: &str = "zz_fencepost_required_moves";
-pub(super) const TRUNCATE: &str = "zz_fencepost_required_truncate";
-
-pub(super) const ON_ROWS: Trigger = Trigger {
-    name: ROWS,
-    when: "AFTER INSERT OR UPDATE OR DELETE",
-    each: "ROW",
-};
-pub(super) const ON_MOVES: Trigger = Trigger {
-    name: MOVES,
-    when: "BEFORE UPDATE",
-    each: "ROW",
+    triggers::{MOVES, ON_MOVES, ON_ROWS, ROWS, TRUNCATE},
 };
 
 pub(super) fn apply(plan: &RequiredFenceScript) -> String {
