@@ -25,7 +25,7 @@ fn first_port() -> u16 {
         let mut ports = [0, 100, 200]
             .into_iter()
             .flat_map(|at| first + at..first + at + 3);
-        ports.all(|port| TcpListener::bind(("127.0.0.1", port)).is_ok())
+        ports.all(ports::is_free)
     };
     (9_400..9_500).find(is_free).unwrap()
 }

@@ -121,12 +121,21 @@ impl Nodes {
 
     /// Stops a node as SIGTERM would.
     pub(crate) async fn stop(&mut self, n: usize) {
-        self.slots[n].node.take().unwrap().stop().await;
+        self.end(n, Node::stop).await;
     }
 
     /// Stops a node without notice to the others.
     pub(crate) async fn crash(&mut self, n: usize) {
-        self.slots[n].node.take().unwrap().close().await;
+        self.end(n, Node::close).await;
+    }
+
+    async fn end<F: Future>(&mut self, n: usize, end: fn(Node) -> F) {
+        let node = self.slots[n].node.take().unwrap();
+        let addresses = node.addresses();
+        end(node).await;
+        for address in [addresses.client, addresses.peer, addresses.http] {
+            ports::wait_until_free(address).await;
+        }
     }
 
     fn running(&self) -> impl Iterator<Item = (usize, &Node)> {

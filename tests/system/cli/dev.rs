@@ -6,6 +6,7 @@ use fencepost::{AcquireOutcome, Client, Options};
 use fencepost_core::grant::Ttl;
 use fencepost_testing::{
     binary::{self, clean_command, fencepost},
+    ports,
     running::{PATIENCE, Running},
     scratch,
 };
@@ -21,7 +22,7 @@ pub(crate) fn port(salt: u16) -> u16 {
     let free = |first: &u16| {
         let ports = [0, 100, 200].map(|stride| first + stride);
         let mut all = ports.iter().flat_map(|port| *port..*port + 5);
-        all.all(|port| TcpListener::bind(("127.0.0.1", port)).is_ok())
+        all.all(ports::is_free)
     };
     (0..250)
         .map(|step| 10_000 + salt * 1_000 + (start + step) % 250 * 2)

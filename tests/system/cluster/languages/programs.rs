@@ -1,6 +1,6 @@
 //! The programs that come with a package, built against its installed copy.
 
-use std::{net::TcpListener, process::Command};
+use std::process::Command;
 
 use fencepost_testing::{
     binary::{client_program, fencepost},
@@ -79,10 +79,9 @@ struct DevCluster {
 impl DevCluster {
     fn start() -> Self {
         // The peer port and the HTTP port follow from the client port.
-        let is_free = |port| TcpListener::bind(("127.0.0.1", port)).is_ok();
         let mut candidates = std::iter::repeat_with(ports::free);
         let port = candidates
-            .find(|port| is_free(port + 100) && is_free(port + 200))
+            .find(|port| ports::is_free(port + 100) && ports::is_free(port + 200))
             .unwrap();
         let dir = scratch::in_memory();
         let mut command = fencepost(&["dev", "--nodes=1", &format!("--port={port}")]);
