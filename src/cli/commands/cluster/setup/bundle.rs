@@ -29,6 +29,9 @@ pub(super) const FILE_SETTINGS: [(&str, &str); 4] = [
     ("access-file", ACCESS),
 ];
 
+/// How many nodes a new cluster can have.
+pub(super) const FOUNDER_COUNTS: [usize; 3] = [1, 3, 5];
+
 /// More than a node accepts for all five files together.
 pub(super) const BYTES_MAX: u64 = 64 << 20;
 

@@ -89,12 +89,9 @@ pub(super) fn run(args: &Args) -> exit::CommandResult {
 
     // The node's user must be able to enter new directories. Each file gets its mode below.
     rustix::process::umask(Mode::WGRP | Mode::WOTH);
-    // Later bundles lack a founder or list a running one, so they cannot start a second cluster.
-    let numbers = Vec::from_iter(config.cluster_setup.peers().keys().copied());
-    let lists_founders = matches!(numbers[..], [1] | [1, 2, 3] | [1, 2, 3, 4, 5]);
     if args.new_cluster {
         machine::permit_forming(&config, &user, "")?;
-    } else if is_first && lists_founders && !machine::has_run(&config) {
+    } else if is_first && machine::lists_founders(&config) && !machine::has_run(&config) {
         machine::permit_forming(&config, &user, AUTOMATIC_PERMIT)?;
     }
     if present.as_ref().map(member_settings) != Some(member_settings(&wanted)) {

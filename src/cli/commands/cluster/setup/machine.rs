@@ -9,6 +9,7 @@ use std::process::Command;
 use fencepost_server::config::{Config, is_blank};
 use fencepost_server::store::FORMING_PERMIT;
 
+use super::bundle::FOUNDER_COUNTS;
 use crate::certificates::files;
 use crate::os::unit::{self, PRIVATE_DIR, STATE_DIR, User};
 use crate::output::exit::{self, Failure, REFUSED, UNEXPECTED, USAGE};
@@ -181,11 +182,20 @@ pub(super) fn has_run(config: &Config) -> bool {
     data_directory(config).join("IDENTITY").exists()
 }
 
+/// Whether the peers are numbered as `cluster init` numbers them. Only such a bundle forms a cluster without `--new-cluster`.
+///
+/// A later bundle must not form a second cluster. It has other numbers, or else it lists a node that already has the data of
+/// the first cluster. Forming needs all listed nodes to be blank.
+pub(super) fn lists_founders(config: &Config) -> bool {
+    let peers = config.cluster_setup.peers();
+    FOUNDER_COUNTS.contains(&peers.len()) && peers.keys().copied().eq((1..).take(peers.len()))
+}
+
 pub(super) fn check_new_cluster(config: &Config) -> exit::CommandResult {
     let directory = data_directory(config);
     let problem = match config.cluster_setup.peers().len() {
         _ if !is_blank(&directory) => format!("{} has the data of a cluster", directory.display()),
-        1 | 3 | 5 => return Ok(()),
+        count if FOUNDER_COUNTS.contains(&count) => return Ok(()),
         count => format!("the bundle lists {count} nodes, but a cluster starts with 1, 3 or 5"),
     };
     let hint = "See \"Lost disks\" in docs/repairing-a-cluster.md.";

@@ -8,7 +8,7 @@ use std::path::Path;
 use fencepost_core::resource::IssuerName;
 use time::OffsetDateTime;
 
-use super::bundle::{self, Bundle};
+use super::bundle::{self, Bundle, FOUNDER_COUNTS};
 use super::directory::{self, Directory, NODES, Nodes, SETTINGS, parse_host, read_text};
 use super::expiry;
 use crate::certificates::access_token::AccessToken;
@@ -136,7 +136,7 @@ fn check_founders(hosts: &[Name]) -> exit::CommandResult {
         (None, 2..) if hosts.contains(&Name::Dns("localhost".to_owned())) => {
             "the other nodes cannot reach the host localhost".to_owned()
         }
-        (None, 1 | 3 | 5) => return Ok(()),
+        (None, count) if FOUNDER_COUNTS.contains(&count) => return Ok(()),
         (None, count) => format!("a cluster starts with 1, 3 or 5 hosts, not {count}"),
     };
     Err(Failure::new(USAGE, message))
