@@ -83,8 +83,7 @@ impl JsonApi {
         headers::check_format(&request)?;
         let request = Request::from_http(request);
         let origin = CallOrigin::of(&request);
-        let may_wait = matches!(operation, Operation::Acquire);
-        let waiting_calls = may_wait.then(|| waiting_calls(&request)).flatten();
+        let waiting_calls = waiting_calls(&request);
         let body = request.into_inner();
         let call = Call {
             api: &self.api,
