@@ -41,6 +41,8 @@ export class Acquisition {
   /** The requests that may be queued or granted. */
   readonly #unresolved = new Set<RequestKey>();
   #granted?: GrantKey;
+  /** Whether the last request has left the queue because it did not reach a node in time. */
+  #wasDetached = false;
 
   constructor(
     private readonly transport: Transport,
@@ -66,7 +68,12 @@ export class Acquisition {
       }
       await sleep(RESTART_PAUSE_MS, signal);
     } while (nowMs() < this.#waitEnd + this.#timeoutMs);
-    throw new CallFailedError(`all requests for ${this.#names.resource} expired before use; try a longer TTL`);
+    const { resource } = this.#names;
+    if (this.#wasDetached || this.transport.isUnavailable) {
+      const message = `the cluster was unavailable, and no time is left to request ${resource} again`;
+      throw new StatusError(message, status.UNAVAILABLE);
+    }
+    throw new CallFailedError(`all requests for ${resource} expired before use; try a longer TTL`);
   }
 
   /** Like `run`, but replaces the grant of `ticket`. It never starts again: a second request would be a duplicate. */
@@ -124,6 +131,7 @@ export class Acquisition {
     const onUnknownEffect = () => this.#unresolved.add(key!);
     const limits = { signal, waitMs, timeoutMs: this.#timeoutMs, onFailure: this.#onFailure, onUnknownEffect };
 
+    this.#wasDetached = false;
     let outcome: AcquireResponse["outcome"];
     try {
       ({ outcome } = await this.transport.call(Issuer.method.acquire, request, limits));
@@ -181,7 +189,8 @@ export class Acquisition {
       case "held":
         throw new NotAcquiredError(resource, outcome.value.holder || undefined);
       case "left":
-        if (outcome.value.how === LeftHow.DETACHED) return;
+        this.#wasDetached = outcome.value.how === LeftHow.DETACHED;
+        if (this.#wasDetached) return;
         if (outcome.value.how === LeftHow.WAITED_OUT) throw new NotAcquiredError(resource);
         throw new CallFailedError(`the request for ${resource} left the queue: ${LeftHow[outcome.value.how]}`);
       case "ended":

@@ -5,6 +5,7 @@ import { status } from "@grpc/grpc-js";
 
 import { Calls } from "../src/call.js";
 import { monotonic } from "../src/clock.js";
+import { EndedHow, LeftHow } from "../src/gen/fencepost/v1/issuer_pb.js";
 import type { ClientOptions, Event } from "../src/index.js";
 import { MemoryCluster } from "../src/testing/index.js";
 import { failure, fakeCluster, noResponse, outcome, TTL_MS } from "./fake-cluster.js";
@@ -43,6 +44,30 @@ test("a refusal is no outage, and an argument that the node finds invalid has no
   for (let n = 0; n < 3; n++) await assert.rejects(client.acquire("a"));
   await client.close();
   assert.deepEqual(reasons, ["busy", "other"]);
+});
+
+test("a waiter that has no time left to start again reports the outage", async (t) => {
+  const reasons: unknown[] = [];
+  const cluster = MemoryCluster.isolated();
+  const client = cluster.client({ timeoutMs: 50, listener: ({ reason }) => reasons.push(reason) });
+  cluster.occupy("a");
+  const waiter = client.acquire("a", { waitMs: TTL_MS });
+  await until(async () => (await client.inspect("a")).waiters === 1);
+  cluster.setAvailable(false);
+  steppable(t, monotonic)(2 * TTL_MS);
+  await assert.rejects(waiter, { code: status.UNAVAILABLE, message: /unavailable/, canHaveHadEffect: false });
+  await client.close();
+  assert.deepEqual(reasons, ["unavailable"]);
+});
+
+test("after a late response, only an expired grant advises a longer TTL", async (t) => {
+  const { client, acquire } = await fakeCluster(t, 1, { timeoutMs: TTL_MS });
+  const step = steppable(t, monotonic);
+  const detached = () => outcome("left", { how: LeftHow.DETACHED });
+  acquire.next.push(() => (step(3 * TTL_MS), detached()));
+  await assert.rejects(client.acquire("a", { waitMs: TTL_MS }), { code: status.UNAVAILABLE });
+  acquire.next.push(detached, () => (step(3 * TTL_MS), outcome("ended", { how: EndedHow.EXPIRED })));
+  await assert.rejects(client.acquire("a", { waitMs: TTL_MS }), /try a longer TTL/);
 });
 
 test("an outage in memory ends a lease and a short wait; a long wait and a watch outlast it", async (t) => {
