@@ -1,0 +1,178 @@
+"""One short example of each feature. Run them with `pytest examples/test_features.py`.
+
+They use a cluster in memory. A program gets its client from `fencepost.Client()`.
+"""
+
+import asyncio
+import queue
+import sqlite3
+import threading
+from collections.abc import Iterator
+from contextlib import closing, suppress
+
+import pytest
+
+import fencepost
+from fencepost import Client
+from fencepost.guard import StaleTokenError, create_table_sql
+from fencepost.guard.dbapi import fenced, raise_mark
+from fencepost.testing import MemoryCluster
+
+
+@pytest.fixture
+def cluster() -> MemoryCluster:
+    return MemoryCluster.isolated()
+
+
+@pytest.fixture
+def client(cluster: MemoryCluster) -> Iterator[Client]:
+    with cluster.client() as client:
+        yield client
+
+
+def test_hold_and_inspect(client: Client) -> None:
+    with client.hold("reports", ttl=60, wait=60) as lease:
+        assert client.inspect("reports").token == lease.token
+    assert client.inspect("reports").token is None
+
+
+def test_hold_without_a_block(client: Client) -> None:
+    hold = client.hold("reports")
+    lease = hold.acquire()
+    try:
+        assert client.inspect("reports").token == lease.token
+    finally:
+        hold.release()
+
+
+def test_asyncio(client: Client) -> None:
+    async def report() -> None:
+        async with client.hold("reports", wait=60) as lease:
+            assert (await client.ainspect("reports")).token == lease.token
+
+    asyncio.run(report())
+
+
+def test_leader(cluster: MemoryCluster, client: Client) -> None:
+    terms = []
+    for _ in range(2):  # A service stays a candidate until it shuts down.
+        with suppress(fencepost.LeaseLostError), client.elect("scheduler") as lease:
+            while True:
+                lease.check()
+                terms.append(lease.token)  # Send the token with each write.
+                cluster.revoke("scheduler")  # An operator ends the term.
+    assert terms[0] < terms[1]
+
+
+def test_watch_the_leader(cluster: MemoryCluster, client: Client) -> None:
+    cluster.occupy("scheduler", holder="worker-1")
+    names = []
+    with client.holders("scheduler") as leaders:
+        for leader in leaders:
+            if leader is None:
+                break
+            names.append(leader.holder)
+            cluster.revoke("scheduler")
+    assert names == ["worker-1"]
+
+
+def test_semaphore(client: Client) -> None:
+    with client.hold_slot("exports", 2) as first, client.hold_slot("exports", 2) as second:
+        assert (first.resource, second.resource) == ("exports/slots/0", "exports/slots/1")
+        with pytest.raises(fencepost.NotAcquiredError), client.hold_slot("exports", 2):
+            pass
+
+
+def test_several_resources(client: Client) -> None:
+    with client.hold_all(["accounts/7", "accounts/3"], wait=60) as group:
+        # Each has its own token. `fenced` takes the whole group.
+        assert group["accounts/3"].token < group["accounts/7"].token
+
+
+def test_ticket(client: Client) -> None:
+    with client.hold("datasets/7") as lease:
+        ticket = lease.detach(keep=600)
+
+    with client.resume(ticket) as resumed:  # in a worker
+        assert resumed.token > lease.token
+
+    # A task queue may deliver the ticket twice.
+    with pytest.raises(fencepost.TicketRefusedError) as refusal, client.resume(ticket):
+        pass
+    assert refusal.value.reason == "used"
+
+
+def test_release_a_ticket(client: Client) -> None:
+    with client.hold("datasets/7") as lease:
+        ticket = lease.detach(keep=600)
+    client.release_ticket(ticket)  # The task could not be queued.
+    assert client.inspect("datasets/7").token is None
+
+
+def test_minimum_hold(client: Client) -> None:
+    runs = []
+
+    @client.locked("jobs/report", at_least=300, skip_if_busy=True)
+    def report() -> None:
+        runs.append(fencepost.current_lease().token)
+
+    report()
+    report()  # A second scheduler starts after the job has ended.
+    assert len(runs) == 1
+
+
+def test_maximum_hold(client: Client) -> None:
+    def job() -> None:
+        with client.hold("jobs/import", at_most=3600) as lease:
+            lost = threading.Event()
+            lease.on_lost(lambda _: lost.set())
+            lease.move_at_most(0.1)  # After each step, set the time that the next one may take.
+            assert lost.wait(60)  # This step is stuck.
+
+    with pytest.raises(fencepost.LeaseLostError):
+        job()
+
+
+def test_timeout(cluster: MemoryCluster, client: Client) -> None:
+    cluster.set_available(False)
+    with pytest.raises(fencepost.CallFailedError), client.hold("reports", timeout=0.1):
+        pass
+    cluster.set_available(True)
+
+
+def test_guard_register(client: Client) -> None:
+    with client.hold("printer") as old:
+        client.admit(old)  # Use the printer only if this returns.
+    with client.hold("printer") as current:
+        client.admit(current)
+    with pytest.raises(StaleTokenError):
+        client.admit(old)
+
+
+def test_events(cluster: MemoryCluster) -> None:
+    events: queue.Queue[fencepost.Event] = queue.Queue()
+    with cluster.client(listener=events.put) as client, client.hold("reports"):
+        event = events.get(timeout=60)
+    assert (event.kind, event.resource) == ("acquired", "reports")
+
+
+def test_fenced_transaction(client: Client) -> None:
+    deposit = "UPDATE accounts SET balance = balance + 10 WHERE id = 1"
+    issuer = "memory"  # in production, the issuer of your cluster
+    with closing(sqlite3.connect(":memory:")) as connection:
+        connection.execute(create_table_sql("sqlite"))
+        connection.execute("CREATE TABLE accounts AS SELECT 1 AS id, 0 AS balance")
+
+        # The block begins and commits the transaction.
+        with client.hold("accounts/1") as old, fenced(connection, old, issuer=issuer):
+            connection.execute(deposit)
+
+        # In your own transaction, raise the mark before the first read or write.
+        with client.hold("accounts/1") as current, connection:
+            connection.execute("BEGIN")
+            raise_mark(connection, current, issuer=issuer)
+            connection.execute(deposit)
+
+        with pytest.raises(StaleTokenError), fenced(connection, old, issuer=issuer):
+            connection.execute(deposit)
+        assert connection.execute("SELECT balance FROM accounts").fetchone() == (20,)
